@@ -1,4 +1,5 @@
 #include "engine_private.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -251,14 +252,10 @@ void engine_set_timers(struct engine *e, uint32_t election_timeout_ms, uint32_t 
 static int submit_change(struct engine *e, const struct engine_configuration *next, engine_cb cb,
                          void *ctx)
 {
-    struct buf bytes;
-    int rv;
+    buf_auto bytes = {.max = COMMAND_LEN_MAX};
 
-    buf_init(&bytes, COMMAND_LEN_MAX);
     engine_configuration_encode(next, &bytes);
-    rv = bytes.failed ? ERR_NOMEM : submit(e, RAFT_CHANGE, bytes.bytes, bytes.len, cb, ctx);
-    buf_close(&bytes);
-    return rv;
+    return bytes.failed ? ERR_NOMEM : submit(e, RAFT_CHANGE, bytes.bytes, bytes.len, cb, ctx);
 }
 
 /* The server that `next` makes a voter and that is not one now; 0 none. */
@@ -326,8 +323,7 @@ int engine_change(struct engine *e, const struct engine_configuration *next, eng
     id = promoted(&e->latest_configuration, next, &known);
     if (id != 0 && !known)
         return errmsg_fail(ERR_INVALID, errmsg,
-                           "a server is added as spare or standby first, and promoted when it has "
-                           "caught up");
+                           "a server is added as spare or standby first, and promoted when it has caught up");
     if (id == 0 ||
         (raft_match_index(&e->raft, id, &match) == 0 && match == raft_last_index(&e->raft)))
         return submit_change(e, next, cb, ctx);
@@ -366,7 +362,7 @@ static void change_poll(struct engine *e)
 _Static_assert((int)ENGINE_FOLLOWER == (int)RAFT_FOLLOWER, "states are the library's");
 _Static_assert((int)ENGINE_LEADER == (int)RAFT_LEADER, "states are the library's");
 
-static enum engine_state state_of(const struct engine *e)
+enum engine_state engine_state(const struct engine *e)
 {
     if (e->phase != ENGINE_RUNNING)
         return ENGINE_UNAVAILABLE;
@@ -376,7 +372,7 @@ static enum engine_state state_of(const struct engine *e)
 static struct seen seen_now(const struct engine *e)
 {
     return (struct seen){
-        .state = state_of(e),
+        .state = engine_state(e),
         .leader = engine_leader_id(e),
         .term = engine_term(e),
         .latest = e->latest_configuration.index,
@@ -522,14 +518,12 @@ static int take_loaded(struct engine *e, const struct storage_loaded *l)
 /* First start of a founder: term 1, and entry 1 is the first configuration. */
 static int bootstrap_write(struct engine *e, const struct engine_configuration *first)
 {
-    struct buf bytes;
+    buf_auto bytes = {.max = COMMAND_LEN_MAX};
     int rv = ERR_NOMEM;
 
-    buf_init(&bytes, COMMAND_LEN_MAX);
     engine_configuration_encode(first, &bytes);
     if (!bytes.failed)
         rv = entry_log_append(&e->log, 1, ENTRY_CHANGE, bytes.bytes, bytes.len);
-    buf_close(&bytes);
     if (rv != 0)
         return rv;
     e->term = 1;
@@ -701,11 +695,6 @@ void engine_free(struct engine *e)
 }
 
 /* ---- questions ---- */
-
-enum engine_state engine_state(const struct engine *e)
-{
-    return state_of(e);
-}
 
 uint64_t engine_leader_id(const struct engine *e)
 {

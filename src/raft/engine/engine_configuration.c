@@ -1,6 +1,5 @@
 #include "engine_configuration.h"
 
-#include <assert.h>
 #include <string.h>
 
 /* Membership as libraft encodes it: u8 format 1, u64 count, per server u64 id, address with its

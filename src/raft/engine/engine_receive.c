@@ -1,6 +1,5 @@
 #include "engine_private.h"
 
-#include <assert.h>
 #include <string.h>
 
 /* What comes from other nodes: every precondition of the library is checked here or in wire.c,

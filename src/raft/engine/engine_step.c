@@ -1,4 +1,5 @@
 #include "engine_private.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <stdarg.h>
@@ -286,7 +287,7 @@ static void update_snapshot(struct engine *e, const struct raft_update *update)
     };
     struct engine_configuration configuration;
     uint64_t start_last;
-    struct buf bytes;
+    buf_auto bytes = {.max = WIRE_LEN_MAX};
     struct write *w;
     int rv;
 
@@ -302,7 +303,6 @@ static void update_snapshot(struct engine *e, const struct raft_update *update)
     e->stored = e->applied; /* until it is durable nothing else is */
 
     configuration_from_raft(&m->configuration, m->configuration_index, &configuration);
-    buf_init(&bytes, WIRE_LEN_MAX);
     engine_configuration_encode(&configuration, &bytes);
     snapshot.configuration = bytes.bytes;
     snapshot.configuration_len = bytes.len;
@@ -314,7 +314,6 @@ static void update_snapshot(struct engine *e, const struct raft_update *update)
         rv = storage_write_snapshot(e->storage, &snapshot, true, m->index + 1, write_done, w);
         write_issued(e, w, rv);
     }
-    buf_close(&bytes);
     raft_free(update->snapshot.chunk.base);
 }
 
@@ -843,7 +842,7 @@ void engine_take_snapshot(struct engine *e)
     uint64_t last_index = last == NULL ? 0 : last->index;
     uint64_t keep_from = e->log.start;
     struct storage_snapshot snapshot = {0};
-    struct buf configuration, data;
+    buf_auto configuration = {.max = WIRE_LEN_MAX}, data = {.max = WIRE_SNAPSHOT_MAX};
     struct write *w = NULL;
     int rv;
 
@@ -851,13 +850,11 @@ void engine_take_snapshot(struct engine *e)
         e->applied < last_index + e->snapshot_threshold || e->applied < e->snapshot_retry ||
         e->applied_configuration.index == 0)
         return;
-    buf_init(&configuration, WIRE_LEN_MAX);
-    buf_init(&data, WIRE_SNAPSHOT_MAX);
     engine_configuration_encode(&e->applied_configuration, &configuration);
     e->hooks.snapshot(e->hooks.ctx, &data);
     if (configuration.failed || data.failed || data.len == 0) {
         engine_fail(e, ERR_TOOBIG, "the replicated state does not fit into a snapshot");
-        goto out;
+        return;
     }
     if (e->applied > e->snapshot_trailing && e->applied - e->snapshot_trailing + 1 > keep_from)
         keep_from = e->applied - e->snapshot_trailing + 1;
@@ -872,13 +869,9 @@ void engine_take_snapshot(struct engine *e)
     w = write_new(e, WRITE_OWN);
     if (w == NULL) {
         engine_fail(e, ERR_NOMEM, "out of memory");
-        goto out;
+        return;
     }
     rv = storage_write_snapshot(e->storage, &snapshot, false, keep_from, write_done, w);
     if (write_issued(e, w, rv) == 0)
         e->snapshotting = true;
-
-out:
-    buf_close(&configuration);
-    buf_close(&data);
 }

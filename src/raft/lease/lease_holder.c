@@ -98,11 +98,7 @@ void lease_holder_renew(struct lease_holder *h, uint64_t generation, uint64_t in
 
 static unsigned bits(uint32_t set)
 {
-    unsigned n = 0;
-
-    for (; set != 0; set &= set - 1)
-        n++;
-    return n;
+    return (unsigned)__builtin_popcount(set);
 }
 
 /* `renewed` tells of the renewal that the lease end stems from. One under a newer configuration

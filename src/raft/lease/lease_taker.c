@@ -1,7 +1,6 @@
 #include "pgquorum/lease.h"
 
 #include <assert.h>
-#include <string.h>
 
 /* The Raft leader takes the lock away (design section 4).
  *

@@ -5,7 +5,6 @@
 #include "pgquorum/fields.h"
 
 #include <assert.h>
-#include <string.h>
 
 #define BOOL(member) FIELD_OF(FIELD_BOOL, struct command, member)
 #define U32(member) FIELD_OF(FIELD_U32, struct command, member)
@@ -15,24 +14,20 @@
 #define OWNED(member, most) FIELD_MAX_OF(FIELD_OWNED_TEXT, struct command, member, most)
 #define LIST(kind, member, count, most, of)                                                        \
     FIELD_LIST_OF(kind, struct command, member, count, most, of)
-#define END                                                                                        \
-    {                                                                                              \
-        .kind = FIELD_END                                                                          \
-    }
 #define FIELDS (const struct field[])
 
 _Static_assert(sizeof(unsigned) == sizeof(uint32_t), "counts are walked as u32");
 _Static_assert(sizeof(enum request_kind) == sizeof(uint32_t), "enums are walked as u32");
 _Static_assert(sizeof(enum member_role) == sizeof(uint32_t), "enums are walked as u32");
 
-static const struct field slot_fields[] = {
+const struct field slot_position_fields[] = {
     FIELD_SIZED_OF(FIELD_TEXT, struct slot_position, name),
     FIELD_OF(FIELD_U64, struct slot_position, lsn),
     FIELD_OF(FIELD_U64, struct slot_position, generation),
     END,
 };
 
-static const struct field name_fields[] = {
+const struct field listed_name_fields[] = {
     {.kind = FIELD_TEXT, .max = NAME_LEN},
     END,
 };
@@ -66,11 +61,11 @@ static const struct {
     [COMMAND_ABANDONED] = {"abandoned", mark_fields},
     [COMMAND_STATUS] = {"status", FIELDS{U64(status.epoch), U64(status.lsn),
                                          LIST(FIELD_OWNED_ARRAY, status.slots, status.slots_nr,
-                                              SLOTS_MAX, slot_fields),
+                                              SLOTS_MAX, slot_position_fields),
                                          END}},
     [COMMAND_SYNC] = {"sync", FIELDS{U64(sync.epoch), U64(sync.expected_version), TEXT(sync.primary),
                                      LIST(FIELD_ARRAY, sync.standbys, sync.standbys_nr, MEMBERS_MAX,
-                                          name_fields),
+                                          listed_name_fields),
                                      U32(sync.quorum), BOOL(sync.active), END}},
     [COMMAND_MEMBER] = {"member",
                         FIELDS{TEXT(member.name), U64(member.node_id), U64(member.incarnation),

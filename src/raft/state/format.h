@@ -1,7 +1,15 @@
 #ifndef PGQUORUM_RAFT_STATE_FORMAT_H
 #define PGQUORUM_RAFT_STATE_FORMAT_H
 
-#include <stdint.h>
+#include "pgquorum/fields.h"
+
+#define END               \
+    {                     \
+        .kind = FIELD_END \
+    }
+
+/* Of a struct slot_position, and of a name in a list: the same in commands and in a snapshot. */
+extern const struct field slot_position_fields[], listed_name_fields[];
 
 /* The snapshot version that a cluster at this command format writes. Format 0 (no command yet) counts as 1. */
 uint8_t format_snapshot_version(uint32_t format);

@@ -1,8 +1,10 @@
 #include "state_private.h"
 
 #include "pgquorum/err.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
+#include <endian.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,23 +26,19 @@ static uint64_t fnv(uint64_t hash, const void *bytes, size_t len)
 
 static uint64_t fnv_u64(uint64_t hash, uint64_t v)
 {
-    for (int i = 0; i < 8; i++) {
-        uint8_t byte = (uint8_t)(v >> (8 * i));
-
-        hash = fnv(hash, &byte, 1);
-    }
-    return hash;
+    v = htole64(v);
+    return fnv(hash, &v, sizeof v);
 }
 
-void state_reject(struct state_result *ret, const char *fmt, ...)
+unsigned state_reject(struct state_result *ret, const char *fmt, ...)
 {
     va_list args;
 
     ret->err = ERR_REJECTED;
-    ret->changed = 0;
     va_start(args, fmt);
     vsnprintf(ret->reason, sizeof ret->reason, fmt, args);
     va_end(args);
+    return 0;
 }
 
 /* ---- applying ---- */
@@ -211,7 +209,7 @@ static void apply_new(struct state *s, uint64_t index, struct command *c, struct
     if (command_format(c->type) > 1 && command_format(c->type) > s->cluster.format)
         s->cluster.format = command_format(c->type);
     if (p == NULL || in_order(p, c, ret))
-        rules[c->type].apply(s, index, c, ret);
+        ret->changed = rules[c->type].apply(s, c, ret);
     if (p != NULL)
         remember(p, c, index, ret);
 }
@@ -273,15 +271,10 @@ void state_close(struct state *s)
 
 uint64_t state_digest(const struct state *s)
 {
-    uint64_t digest = 0;
-    struct buf b;
+    buf_auto b = {.max = SIZE_MAX / 2};
 
-    buf_init(&b, SIZE_MAX / 2);
     state_snapshot(s, &b);
-    if (!b.failed)
-        digest = fnv(FNV_START, b.bytes, b.len);
-    buf_close(&b);
-    return digest;
+    return b.failed ? 0 : fnv(FNV_START, b.bytes, b.len);
 }
 
 /* ---- looking ---- */
@@ -337,13 +330,7 @@ bool state_sync_has(const struct state *s, const char *name)
 
 const char *lock_phase_name(enum lock_phase phase)
 {
-    switch (phase) {
-    case LOCK_FREE:
-        return "free";
-    case LOCK_HELD:
-        return "held";
-    case LOCK_SEALED:
-        return "sealed";
-    }
-    return "unknown";
+    static const char *const names[] = {[LOCK_FREE] = "free", [LOCK_HELD] = "held", [LOCK_SEALED] = "sealed"};
+
+    return (unsigned)phase <= LOCK_SEALED ? names[phase] : "unknown";
 }

@@ -1,10 +1,8 @@
 #include "pgquorum/json.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/state.h"
 
-#include <assert.h>
-#include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 /* The replicated state under the key names that Patroni's users know. Only looked at, never read
@@ -14,20 +12,15 @@
 static json_t *text_json(const char *text)
 {
     json_t *json = json_string(text);
-    char *copy;
+    text_auto *copy = json == NULL ? strdup(text) : NULL;
 
-    if (json != NULL)
-        return json;
-    copy = strdup(text);
     if (copy == NULL)
-        return NULL;
+        return json;
     for (char *at = copy; *at != 0; at++) {
         if ((unsigned char)*at >= 0x80)
             *at = '?';
     }
-    json = json_string(copy);
-    free(copy);
-    return json;
+    return json_string(copy);
 }
 
 /* JSON's integers are signed 64 bits here: what does not fit is shown as text. */
@@ -93,14 +86,9 @@ static json_t *history_json(const struct state *s)
 
     for (unsigned i = 0; i < s->history_nr; i++) {
         const struct state_history *h = &s->history[i];
-        json_t *line = json_array();
 
-        json_array_append_new(line, number_json(h->timeline));
-        json_array_append_new(line, number_json(h->lsn));
-        json_array_append_new(line, text_json(h->reason));
-        json_array_append_new(line, text_json(h->time));
-        json_array_append_new(line, text_json(h->holder));
-        json_array_append_new(lines, line);
+        json_array_append_new(lines, json_pack("[o, o, o, o, o]", number_json(h->timeline), number_json(h->lsn),
+                                               text_json(h->reason), text_json(h->time), text_json(h->holder)));
     }
     return lines;
 }
@@ -109,39 +97,22 @@ static json_t *origins_json(const struct state *s)
 {
     json_t *origins = s->origins_nr > 0 ? json_array() : NULL;
 
-    for (const struct timeline_origin *o = s->origins; o < s->origins + s->origins_nr; o++) {
-        json_t *origin = json_object();
-
-        put_number(origin, "timeline", o->id);
-        put_number(origin, "parent", o->parent);
-        put_number(origin, "lsn", o->lsn);
-        json_array_append_new(origins, origin);
-    }
+    for (const struct timeline_origin *o = s->origins; o < s->origins + s->origins_nr; o++)
+        json_array_append_new(origins, json_pack("{s:o, s:o, s:o}", "timeline", number_json(o->id), "parent",
+                                                 number_json(o->parent), "lsn", number_json(o->lsn)));
     return origins;
 }
 
 static json_t *sync_json(const struct state *s)
 {
-    char names[MEMBERS_MAX * NAME_LEN] = "";
-    size_t len = 0;
-    json_t *object;
+    buf_auto names = {.max = (size_t)MEMBERS_MAX * NAME_LEN};
 
-    if (!s->sync.active)
+    for (unsigned i = 0; i < s->sync.standbys_nr; i++)
+        buf_printf(&names, "%s%s", i > 0 ? "," : "", s->sync.standbys[i]);
+    if (!s->sync.active || names.failed)
         return NULL;
-    for (unsigned i = 0; i < s->sync.standbys_nr; i++) {
-        size_t name_len = strlen(s->sync.standbys[i]);
-
-        if (i > 0)
-            names[len++] = ',';
-        assert(len + name_len < sizeof names);
-        memcpy(names + len, s->sync.standbys[i], name_len + 1);
-        len += name_len;
-    }
-    object = json_object();
-    put_text(object, "leader", s->sync.primary);
-    put_number(object, "quorum", s->sync.quorum);
-    json_object_set_new(object, "sync_standby", len == 0 ? json_null() : text_json(names));
-    return object;
+    return json_pack("{s:o, s:o, s:o}", "leader", text_json(s->sync.primary), "quorum", number_json(s->sync.quorum),
+                     "sync_standby", names.len == 0 ? json_null() : text_json(buf_cstr(&names)));
 }
 
 /* Member slots of the kinds from `lowest` to SLOT_AWAITED, from entry `first` on. Entry 0 is the holder itself. */
@@ -236,8 +207,7 @@ static json_t *cluster_json(const struct state *s)
     put_number(object, "generation", s->cluster.generation);
     put_number(object, "format", s->cluster.format);
     put_number(object, "config_version", s->config.version);
-    if (s->fractional_ttl)
-        json_object_set_new(object, "fractional_ttl", json_true());
+    json_add_true(object, "fractional_ttl", s->fractional_ttl);
     put_number(object, "index", s->index);
     return object;
 }
@@ -262,11 +232,8 @@ static json_t *member_json(const struct state_member *m)
 
 static json_t *removed_json(const struct state *s)
 {
-    json_t *list;
+    json_t *list = s->removed_nr > 0 ? json_array() : NULL;
 
-    if (s->removed_nr == 0)
-        return NULL;
-    list = json_array();
     for (unsigned i = 0; i < s->removed_nr; i++) {
         json_t *object = json_object();
 
@@ -282,11 +249,8 @@ static json_t *removed_json(const struct state *s)
 
 static json_t *slots_json(const struct state *s)
 {
-    json_t *all;
+    json_t *all = s->slots_nr > 0 ? json_object() : NULL;
 
-    if (s->slots_nr == 0)
-        return NULL;
-    all = json_object();
     for (unsigned i = 0; i < s->slots_nr; i++) {
         const struct state_slot *slot = &s->slots[i];
         json_t *object = json_object();
@@ -307,14 +271,9 @@ static json_t *slots_json(const struct state *s)
 
 static json_t *replace_json(const struct state *s)
 {
-    json_t *object;
-
     if (s->replace.old_name[0] == 0)
         return NULL;
-    object = json_object();
-    put_text(object, "old", s->replace.old_name);
-    put_text(object, "new", s->replace.new_name);
-    return object;
+    return json_pack("{s:o, s:o}", "old", text_json(s->replace.old_name), "new", text_json(s->replace.new_name));
 }
 
 static json_t *transition_json(const struct state *s)
@@ -353,7 +312,7 @@ static const struct {
     {"skipped_timelines", origins_json},
     {"transition", transition_json},
     {"removed", removed_json}, {"slots", slots_json},
-    {"removed", removed_json}, {"replace", replace_json},
+    {"replace", replace_json},
 };
 enum { KEYS_NR = sizeof keys / sizeof keys[0] };
 
@@ -361,12 +320,8 @@ static json_t *all_json(const struct state *s)
 {
     json_t *all = json_object();
 
-    for (size_t i = 0; i < KEYS_NR; i++) {
-        json_t *json = keys[i].json(s);
-
-        if (json != NULL)
-            json_object_set_new(all, keys[i].key, json);
-    }
+    for (size_t i = 0; i < KEYS_NR; i++)
+        json_add(all, keys[i].key, keys[i].json(s));
     for (unsigned i = 0; i < s->members_nr; i++) {
         char key[sizeof "members/" + NAME_LEN];
 

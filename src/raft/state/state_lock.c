@@ -132,16 +132,16 @@ static uint32_t next_timeline(const struct state_lock *lock, uint32_t timeline, 
     return promotion && top < UINT32_MAX ? top + 1 : top;
 }
 
-void state_rule_grant(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_grant(struct state *s, struct command *c, struct state_result *ret)
 {
     if (!grant_allowed(s, c, ret))
-        return;
+        return 0;
     s->lock = (struct state_lock){
         .phase = LOCK_HELD,
         .incarnation = c->grant.incarnation,
         .epoch = c->grant.epoch,
         .ttl_ms = c->grant.ttl_ms,
-        .granted_index = index,
+        .granted_index = ret->index,
         .grant_timeline = c->grant.timeline,
         .grant_lsn = c->grant.lsn,
         .timeline = s->lock.timeline,
@@ -152,28 +152,22 @@ void state_rule_grant(struct state *s, uint64_t index, struct command *c, struct
     s->sync_before = s->sync;
     s->sync_before_epoch = c->grant.epoch;
     s->transition.heir[0] = '\0';
-    ret->changed = STATE_LOCK;
-    if (c->grant.request_id != 0) {
-        state_end_request(s, "done: %s has the lock in epoch %" PRIu64, c->grant.name,
-                          c->grant.epoch);
-        ret->changed |= STATE_REQUEST;
-    }
+    if (c->grant.request_id == 0)
+        return STATE_LOCK;
+    state_end_request(s, "done: %s has the lock in epoch %" PRIu64, c->grant.name, c->grant.epoch);
+    return STATE_LOCK | STATE_REQUEST;
 }
 
-void state_rule_seal(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_seal(struct state *s, struct command *c, struct state_result *ret)
 {
-    (void)index;
     if (!state_held_at(s, c->seal.epoch, ret))
-        return;
-    if (s->lock.unenforced && !s->lock.abandoned && !c->seal.unfenced) {
-        state_reject(ret,
-                     "%s is not fenced (maintenance mode): its PostgreSQL may be writable; only a failover "
-                     "that names it as unfenced revokes the lock",
-                     s->lock.holder);
-        return;
-    }
+        return 0;
+    if (s->lock.unenforced && !s->lock.abandoned && !c->seal.unfenced)
+        return state_reject(ret,
+                            "%s is not fenced (maintenance mode): its PostgreSQL may be writable; only a failover "
+                            "that names it as unfenced revokes the lock", s->lock.holder);
     s->lock.phase = LOCK_SEALED;
-    ret->changed = STATE_LOCK;
+    return STATE_LOCK;
 }
 
 static void lock_end(struct state *s, bool released)
@@ -183,16 +177,13 @@ static void lock_end(struct state *s, bool released)
     s->lock.released = released;
 }
 
-void state_rule_free(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_free(struct state *s, struct command *c, struct state_result *ret)
 {
-    (void)index;
-    if (s->lock.phase != LOCK_SEALED || s->lock.epoch != c->free.epoch) {
-        state_reject(ret, "the lock of epoch %" PRIu64 " is not being revoked: %s", c->free.epoch,
-                     state_lock_words(&s->lock).text);
-        return;
-    }
+    if (s->lock.phase != LOCK_SEALED || s->lock.epoch != c->free.epoch)
+        return state_reject(ret, "the lock of epoch %" PRIu64 " is not being revoked: %s", c->free.epoch,
+                            state_lock_words(&s->lock).text);
     lock_end(s, false);
-    ret->changed = STATE_LOCK;
+    return STATE_LOCK;
 }
 
 /* A candidate records its own synchronous set before it opens. When it does not open, nobody has acknowledged anything
@@ -206,21 +197,15 @@ static bool sync_back(struct state *s, uint64_t index)
     return true;
 }
 
-void state_rule_release(struct state *s, uint64_t index, struct command *c,
-                        struct state_result *ret)
+unsigned state_rule_release(struct state *s, struct command *c, struct state_result *ret)
 {
     bool unused = c->type == COMMAND_RELEASE_UNUSED && s->lock.timeline_ours && s->lock.timeline_top > s->lock.timeline;
 
-    if (s->lock.phase == LOCK_FREE || s->lock.epoch != c->release.epoch) {
-        state_reject(ret, "nothing to release in epoch %" PRIu64 ": %s", c->release.epoch,
-                     state_lock_words(&s->lock).text);
-        return;
-    }
-    if (s->lock.incarnation != c->release.incarnation) {
-        state_reject(ret, "only %s itself may release epoch %" PRIu64, s->lock.holder,
-                     c->release.epoch);
-        return;
-    }
+    if (s->lock.phase == LOCK_FREE || s->lock.epoch != c->release.epoch)
+        return state_reject(ret, "nothing to release in epoch %" PRIu64 ": %s", c->release.epoch,
+                            state_lock_words(&s->lock).text);
+    if (s->lock.incarnation != c->release.incarnation)
+        return state_reject(ret, "only %s itself may release epoch %" PRIu64, s->lock.holder, c->release.epoch);
     lock_end(s, true);
     if (unused) {
         s->lock.timeline_top--;
@@ -232,84 +217,69 @@ void state_rule_release(struct state *s, uint64_t index, struct command *c,
     s->lock.release_lsn = c->release.lsn;
     s->lock.release_timeline = c->release.timeline;
     memcpy(s->lock.successor, c->release.successor, sizeof s->lock.successor);
-    ret->changed = STATE_LOCK;
-    if (unused && sync_back(s, index))
-        ret->changed |= STATE_SYNC;
+    return unused && sync_back(s, ret->index) ? STATE_LOCK | STATE_SYNC : STATE_LOCK;
 }
 
 /* Only while held: once sealed, voters count their wait by the record as it was. */
-void state_rule_ttl(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_ttl(struct state *s, struct command *c, struct state_result *ret)
 {
-    (void)index;
     if (!state_held_at(s, c->ttl.epoch, ret) || !ttl_fits(c->ttl.ttl_ms, ret))
-        return;
-    if (c->ttl.ttl_ms < s->lock.ttl_ms) {
-        state_reject(ret, "within an epoch the ttl only grows: it is %" PRIu32 " ms already",
-                     s->lock.ttl_ms);
-        return;
-    }
-    ret->changed = c->ttl.ttl_ms > s->lock.ttl_ms ? STATE_LOCK : 0;
+        return 0;
+    if (c->ttl.ttl_ms < s->lock.ttl_ms)
+        return state_reject(ret, "within an epoch the ttl only grows: it is %" PRIu32 " ms already", s->lock.ttl_ms);
+    if (c->ttl.ttl_ms == s->lock.ttl_ms)
+        return 0;
     s->lock.ttl_ms = c->ttl.ttl_ms;
+    return STATE_LOCK;
 }
 
 /* The holder proposes this when none of its leases is longer. It asks for a longer one again only after it has applied
  * a newer configuration, so a command that arrives after such a change must have no effect. */
-void state_rule_ttl_lower(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_ttl_lower(struct state *s, struct command *c, struct state_result *ret)
 {
-    (void)index;
     if (!state_held_at(s, c->ttl.epoch, ret) || !ttl_fits(c->ttl.ttl_ms, ret))
-        return;
-    if (c->ttl.config_version != s->config.version) {
-        state_reject(ret, "the dynamic configuration has changed since version %" PRIu64, c->ttl.config_version);
-        return;
-    }
+        return 0;
+    if (c->ttl.config_version != s->config.version)
+        return state_reject(ret, "the dynamic configuration has changed since version %" PRIu64, c->ttl.config_version);
     if (c->ttl.ttl_ms >= s->lock.ttl_ms)
-        return;
+        return 0;
     s->lock.ttl_ms = c->ttl.ttl_ms;
-    ret->changed = STATE_LOCK;
+    return STATE_LOCK;
 }
 
-void state_rule_mark(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_mark(struct state *s, struct command *c, struct state_result *ret)
 {
     struct state_lock *lock = &s->lock;
     bool unenforced, abandoned;
 
-    (void)index;
     if (!state_held_at(s, c->mark.epoch, ret))
-        return;
-    if (strcmp(lock->holder, c->mark.name) != 0) {
-        state_reject(ret, "%s does not hold the lock: %s", c->mark.name,
-                     state_lock_words(lock).text);
-        return;
-    }
+        return 0;
+    if (strcmp(lock->holder, c->mark.name) != 0)
+        return state_reject(ret, "%s does not hold the lock: %s", c->mark.name, state_lock_words(lock).text);
     abandoned = c->type == COMMAND_ABANDONED;
     unenforced = abandoned ? lock->unenforced : c->type == COMMAND_UNENFORCED;
-    if (lock->unenforced != unenforced || lock->abandoned != abandoned)
-        ret->changed = STATE_LOCK;
+    if (lock->unenforced == unenforced && lock->abandoned == abandoned)
+        return 0;
     lock->unenforced = unenforced;
     lock->abandoned = abandoned;
+    return STATE_LOCK;
 }
 
 /* Also a number above the reserved one counts: PostgreSQL may have found newer ones in its archive. */
-void state_rule_timeline(struct state *s, uint64_t index, struct command *c,
-                         struct state_result *ret)
+unsigned state_rule_timeline(struct state *s, struct command *c, struct state_result *ret)
 {
     struct state_lock *lock = &s->lock;
-    unsigned at;
+    struct state_member *holder = state_member_to_change(s, lock->holder);
 
-    (void)index;
     if (!state_promoted_at(s, c->timeline.epoch, ret))
-        return;
-    if (c->timeline.timeline <= lock->timeline) {
-        state_reject(ret, "timeline %" PRIu32 " is not newer than %" PRIu32, c->timeline.timeline,
-                     lock->timeline);
-        return;
-    }
+        return 0;
+    if (c->timeline.timeline <= lock->timeline)
+        return state_reject(ret, "timeline %" PRIu32 " is not newer than %" PRIu32, c->timeline.timeline,
+                            lock->timeline);
     lock->timeline = c->timeline.timeline;
-    at = state_member_place(s, lock->holder);
-    if (at < s->members_nr && strcmp(s->members[at].name, lock->holder) == 0)
-        s->members[at].led_timeline = lock->timeline;
+    if (holder != NULL)
+        holder->led_timeline = lock->timeline;
     if (lock->timeline_top < lock->timeline)
         lock->timeline_top = lock->timeline;
-    ret->changed = STATE_LOCK;
+    return STATE_LOCK;
 }

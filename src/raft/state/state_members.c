@@ -5,7 +5,6 @@
 #include "pgquorum/sites.h"
 #include "pgquorum/text.h"
 
-#include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,7 +18,8 @@
 
 /* ---- looking ---- */
 
-unsigned state_member_place(const struct state *s, const char *name)
+/* Index of the first member whose name is not less. */
+static unsigned state_member_place(const struct state *s, const char *name)
 {
     unsigned at = 0;
 
@@ -33,6 +33,11 @@ const struct state_member *state_find_member(const struct state *s, const char *
     unsigned at = state_member_place(s, name);
 
     return at < s->members_nr && strcmp(s->members[at].name, name) == 0 ? &s->members[at] : NULL;
+}
+
+struct state_member *state_member_to_change(struct state *s, const char *name)
+{
+    return (struct state_member *)(uintptr_t)state_find_member(s, name);
 }
 
 bool state_all_run(const struct state *s, const char *release)
@@ -84,17 +89,10 @@ uint64_t state_first_founder(const struct state *s)
 
 const char *member_role_name(enum member_role role)
 {
-    switch (role) {
-    case MEMBER_ROLE_UNSET:
-        return "";
-    case MEMBER_VOTER:
-        return "voter";
-    case MEMBER_NONVOTER:
-        return "nonvoter";
-    case MEMBER_WITNESS:
-        return "witness";
-    }
-    return "";
+    static const char *const names[] = {
+        [MEMBER_VOTER] = "voter", [MEMBER_NONVOTER] = "nonvoter", [MEMBER_WITNESS] = "witness"};
+
+    return role >= MEMBER_VOTER && role <= MEMBER_WITNESS ? names[role] : "";
 }
 
 uint64_t state_turn_next(uint64_t recorded, uint64_t turn, uint32_t random)
@@ -154,7 +152,7 @@ static struct state_member *member_take_place(struct state *s, const char *name,
 {
     unsigned at = state_member_place(s, name);
 
-    if (at < s->members_nr && strcmp(s->members[at].name, name) == 0)
+    if (state_find_member(s, name) != NULL)
         return &s->members[at];
     if (s->members_nr == MEMBERS_MAX) {
         state_reject(ret, "there are %d members already; remove one that is gone for good",
@@ -235,55 +233,44 @@ static bool member_allowed(const struct state *s, const struct command *c, struc
     return false;
 }
 
-void state_rule_member(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_member(struct state *s, struct command *c, struct state_result *ret)
 {
     const struct state_member *known = state_find_member(s, c->member.name);
     struct state_member *m;
 
-    (void)index;
     if (!member_allowed(s, c, ret) || (known != NULL && member_equal(known, c)))
-        return;
+        return 0;
     m = member_take_place(s, c->member.name, ret);
     if (m == NULL)
-        return;
+        return 0;
     member_write(m, c);
-    ret->changed = STATE_MEMBERS;
+    return STATE_MEMBERS;
 }
 
-void state_rule_turn(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_turn(struct state *s, struct command *c, struct state_result *ret)
 {
-    unsigned at = state_member_place(s, c->turn.name);
+    struct state_member *m = state_member_to_change(s, c->turn.name);
 
-    (void)index;
-    if (at == s->members_nr || strcmp(s->members[at].name, c->turn.name) != 0 ||
-        s->members[at].node_id != c->turn.node_id)
-        state_reject(ret, "there is no member %s with node id %" PRIu64, c->turn.name, c->turn.node_id);
-    else if (state_turn_passed(s->members[at].turn, c->turn.turn))
-        state_reject(ret, "another copy of the Raft directory of %s was started later", c->turn.name);
-    else
-        s->members[at].turn = c->turn.turn;
+    if (m == NULL || m->node_id != c->turn.node_id)
+        return state_reject(ret, "there is no member %s with node id %" PRIu64, c->turn.name, c->turn.node_id);
+    if (state_turn_passed(m->turn, c->turn.turn))
+        return state_reject(ret, "another copy of the Raft directory of %s was started later", c->turn.name);
+    m->turn = c->turn.turn;
+    return 0;
 }
 
-void state_rule_role(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_role(struct state *s, struct command *c, struct state_result *ret)
 {
-    unsigned at = state_member_place(s, c->role.name);
+    struct state_member *m = state_member_to_change(s, c->role.name);
 
-    (void)index;
-    if (at == s->members_nr || strcmp(s->members[at].name, c->role.name) != 0 ||
-        s->members[at].node_id != c->role.node_id) {
-        state_reject(ret, "there is no member %s with node id %" PRIu64, c->role.name,
-                     c->role.node_id);
-        return;
-    }
-    if (c->role.role == MEMBER_WITNESS && is_holder(s, c->role.name)) {
-        state_reject(ret, "%s; switch over before it becomes a witness",
-                     state_lock_words(&s->lock).text);
-        return;
-    }
-    if (s->members[at].role == c->role.role)
-        return;
-    s->members[at].role = c->role.role;
-    ret->changed = STATE_MEMBERS;
+    if (m == NULL || m->node_id != c->role.node_id)
+        return state_reject(ret, "there is no member %s with node id %" PRIu64, c->role.name, c->role.node_id);
+    if (c->role.role == MEMBER_WITNESS && is_holder(s, c->role.name))
+        return state_reject(ret, "%s; switch over before it becomes a witness", state_lock_words(&s->lock).text);
+    if (m->role == c->role.role)
+        return 0;
+    m->role = c->role.role;
+    return STATE_MEMBERS;
 }
 
 /* ---- ADMIT, MEMBER_REMOVE: who belongs ---- */
@@ -342,38 +329,33 @@ static void replace_end(struct state *s, uint64_t index)
     s->replace = (struct state_replace){.version = index};
 }
 
-static void member_remove(struct state *s, uint64_t index, const char *name, struct state_result *ret)
+static unsigned member_remove(struct state *s, const char *name, struct state_result *ret)
 {
     unsigned at = state_member_place(s, name);
 
-    if (at == s->members_nr || strcmp(s->members[at].name, name) != 0) {
-        state_reject(ret, "there is no member %s", name);
-        return;
-    }
-    if (is_holder(s, name)) {
-        state_reject(ret, "%s; switch over first", state_lock_words(&s->lock).text);
-        return;
-    }
+    if (state_find_member(s, name) == NULL)
+        return state_reject(ret, "there is no member %s", name);
+    if (is_holder(s, name))
+        return state_reject(ret, "%s; switch over first", state_lock_words(&s->lock).text);
     /* It could confirm writes that no other node has, and never be promoted. */
-    if (state_sync_has(s, name)) {
-        state_reject(ret, "%s is in the synchronous set of %s: stop it, or give it the tag nosync, first; when it is gone for "
-                          "good, switch synchronous_mode_strict off meanwhile", name, s->sync.primary);
-        return;
-    }
-    removed_add(s, &s->members[at], index, false);
+    if (state_sync_has(s, name))
+        return state_reject(ret, "%s is in the synchronous set of %s: stop it, or give it the tag nosync, first; when "
+                                 "it is gone for good, switch synchronous_mode_strict off meanwhile",
+                            name, s->sync.primary);
+    removed_add(s, &s->members[at], ret->index, false);
     state_forget_joiner(s, name);
     s->sync_before_epoch = 0; /* it may have been in that set */
     if (strcmp(name, s->replace.old_name) == 0 || strcmp(name, s->replace.new_name) == 0)
-        replace_end(s, index);
+        replace_end(s, ret->index);
     free(s->members[at].tags);
     s->members_nr--;
     memmove(s->members + at, s->members + at + 1, (s->members_nr - at) * sizeof s->members[0]);
     s->members[s->members_nr] = (struct state_member){0};
-    ret->changed = STATE_MEMBERS;
+    return STATE_MEMBERS;
 }
 
 /* A repetition leaves the id as it is: the asker reads it in the record. */
-void state_rule_admit(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_admit(struct state *s, struct command *c, struct state_result *ret)
 {
     const struct state_member *known = state_find_member(s, c->admit.name);
     const struct state_member *old = admit_in_place_of(s, c);
@@ -381,36 +363,32 @@ void state_rule_admit(struct state *s, uint64_t index, struct command *c, struct
     struct state_member *m;
 
     if (!admit_allowed(s, c, ret))
-        return;
+        return 0;
     if (known != NULL && known->incarnation == c->admit.incarnation)
-        return;
+        return 0;
     if (old != NULL) {
         memcpy(old_name, old->name, sizeof old_name);
-        member_remove(s, index, old_name, ret);
+        member_remove(s, old_name, ret);
         known = state_find_member(s, c->admit.name);
     }
     m = ret->err == 0 ? member_take_place(s, c->admit.name, ret) : NULL;
     if (m == NULL)
-        return;
+        return 0;
     if (known != NULL)
-        removed_add(s, m, index, true);
+        removed_add(s, m, ret->index, true);
     /* What is shown of a replaced node stays until the new one tells its own. */
-    m->node_id = index;
+    m->node_id = ret->index;
     m->incarnation = c->admit.incarnation;
     m->role = MEMBER_ROLE_UNSET;
     m->turn = 0;
     memcpy(m->name, c->admit.name, sizeof m->name);
     memcpy(m->raft_addr, c->admit.raft_addr, sizeof m->raft_addr);
-    ret->changed = STATE_MEMBERS;
+    return STATE_MEMBERS;
 }
 
-void state_rule_member_remove(struct state *s, uint64_t index, struct command *c,
-                              struct state_result *ret)
+unsigned state_rule_member_remove(struct state *s, struct command *c, struct state_result *ret)
 {
-    char name[NAME_LEN];
-
-    memcpy(name, c->member_remove.name, sizeof name);
-    member_remove(s, index, name, ret);
+    return member_remove(s, c->member_remove.name, ret);
 }
 
 /* ---- REPLACE, REPLACED: one member takes the place of another (replace.c carries the order out) ---- */
@@ -439,26 +417,25 @@ static bool replace_allowed(const struct state *s, const struct command *c, stru
     return false;
 }
 
-void state_rule_replace(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_replace(struct state *s, struct command *c, struct state_result *ret)
 {
     if (!replace_allowed(s, c, ret))
-        return;
-    replace_end(s, index);
+        return 0;
+    replace_end(s, ret->index);
     memcpy(s->replace.old_name, c->replace.old_name, sizeof s->replace.old_name);
     memcpy(s->replace.new_name, c->replace.new_name, sizeof s->replace.new_name);
-    ret->changed = STATE_MEMBERS;
+    return STATE_MEMBERS;
 }
 
 /* The Raft leader's word, which names the order: one that was taken back meanwhile removes nobody. */
-void state_rule_replaced(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_replaced(struct state *s, struct command *c, struct state_result *ret)
 {
     char name[NAME_LEN];
 
     memcpy(name, s->replace.old_name, sizeof name);
     if (name[0] == 0 || c->replaced.version != s->replace.version)
-        state_reject(ret, "this replacement was canceled");
-    else if (state_find_member(s, s->replace.new_name) == NULL)
-        state_reject(ret, "%s is not a member yet", s->replace.new_name);
-    else
-        member_remove(s, index, name, ret);
+        return state_reject(ret, "this replacement was canceled");
+    if (state_find_member(s, s->replace.new_name) == NULL)
+        return state_reject(ret, "%s is not a member yet", s->replace.new_name);
+    return member_remove(s, name, ret);
 }

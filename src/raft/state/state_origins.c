@@ -18,21 +18,19 @@ bool state_origin_is_news(const struct state *s, const struct timeline_origin *o
            (s->origins_nr < TIMELINE_ORIGINS_MAX || origin->id > s->origins[0].id);
 }
 
-void state_rule_origin(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_origin(struct state *s, struct command *c, struct state_result *ret)
 {
     unsigned at;
 
-    (void)index;
-    if (!state_origin_is_news(s, &c->origin)) {
-        state_reject(ret, "the origin of timeline %" PRIu32 " is already recorded, too old or invalid", c->origin.id);
-        return;
-    }
+    if (!state_origin_is_news(s, &c->origin))
+        return state_reject(ret, "the origin of timeline %" PRIu32 " is already recorded, too old or invalid",
+                            c->origin.id);
     if (s->origins_nr == TIMELINE_ORIGINS_MAX)
         memmove(s->origins, s->origins + 1, --s->origins_nr * sizeof(s->origins[0]));
     for (at = s->origins_nr++; at > 0 && s->origins[at - 1].id > c->origin.id; at--)
         s->origins[at] = s->origins[at - 1];
     s->origins[at] = c->origin;
-    ret->changed = STATE_HISTORY;
+    return STATE_HISTORY;
 }
 
 bool state_origins_valid(const struct state *s)

@@ -36,10 +36,9 @@ struct state_words {
     char text[REASON_LEN];
 };
 
-/* One rule per command type: judge, and change *s or reject. What the command owns may be moved out
- * of it. Nothing fails midway: memory was reserved before. */
-typedef void state_rule(struct state *s, uint64_t index, struct command *c,
-                        struct state_result *ret);
+/* One rule per command type: judge, and change *s or reject. Returns what has changed. ret->index is the command's.
+ * What the command owns may be moved out of it. Nothing fails midway: memory was reserved before. */
+typedef unsigned state_rule(struct state *s, struct command *c, struct state_result *ret);
 
 /* state_lock.c */
 state_rule state_rule_grant, state_rule_seal, state_rule_free, state_rule_release, state_rule_ttl,
@@ -96,12 +95,11 @@ state_rule state_rule_member, state_rule_member_remove, state_rule_admit, state_
 /* Before a recovery drops the member records: a mark keeps what state_first_founder() returns. */
 void state_keep_founder(struct state *s, uint64_t survivor);
 void state_member_read_site(struct state_member *m);
-/* Index of the first member whose name is not less. */
-unsigned state_member_place(const struct state *s, const char *name);
+struct state_member *state_member_to_change(struct state *s, const char *name); /* NULL none */
 
 /* state.c */
-void state_reject(struct state_result *ret, const char *fmt, ...)
-    __attribute__((format(printf, 2, 3)));
+/* Returns 0, since nothing has changed. */
+unsigned state_reject(struct state_result *ret, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* state_snapshot.c */
 /* The fields of snapshot version 10, and those that version 12 added. Those of version 11 own no memory. */

@@ -83,7 +83,7 @@ static struct state_procedure *place(struct state_procedures *all, uint64_t id)
     return id == 0 && all->nr < PROCEDURES_MAX ? &all->list[all->nr++] : NULL;
 }
 
-void state_rule_procedure(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_procedure(struct state *s, struct command *c, struct state_result *ret)
 {
     struct state_procedures *all = &s->procedures;
     struct state_procedure *next = &c->procedure.record, *stored = NULL;
@@ -91,20 +91,18 @@ void state_rule_procedure(struct state *s, uint64_t index, struct command *c, st
     const char *refusal = state_transition_refusal(s, next, &c->procedure.transition);
 
     if (other != NULL)
-        state_reject(ret, "procedure %" PRIu64 " (%s) is in progress", other->id, other->kind);
-    else if (c->procedure.expected_version != all->version)
-        state_reject(ret, "a procedure has changed meanwhile");
-    else if (refusal != NULL)
-        state_reject(ret, "%s", refusal);
-    else if ((stored = place(all, next->id)) == NULL)
-        state_reject(ret, next->id != 0 ? "the procedure has ended" : "there are too many kinds of procedure");
-    if (stored == NULL)
-        return;
-    next->id = next->id != 0 ? next->id : index;
+        return state_reject(ret, "procedure %" PRIu64 " (%s) is in progress", other->id, other->kind);
+    if (c->procedure.expected_version != all->version)
+        return state_reject(ret, "a procedure has changed meanwhile");
+    if (refusal != NULL)
+        return state_reject(ret, "%s", refusal);
+    if ((stored = place(all, next->id)) == NULL)
+        return state_reject(ret, next->id != 0 ? "the procedure has ended" : "there are too many kinds of procedure");
+    next->id = next->id != 0 ? next->id : ret->index;
     state_procedure_close(stored);
     *stored = *next;
     *next = (struct state_procedure){0};
-    all->version = index;
-    ret->changed = STATE_PROCEDURES | state_transition_apply(s, index, stored, &c->procedure.transition);
+    all->version = ret->index;
     assert(conflict(all, stored) == NULL);
+    return STATE_PROCEDURES | state_transition_apply(s, ret->index, stored, &c->procedure.transition);
 }

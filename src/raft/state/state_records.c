@@ -15,15 +15,14 @@
 
 /* ---- records of the holder ---- */
 
-void state_rule_status(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_status(struct state *s, struct command *c, struct state_result *ret)
 {
-    (void)index;
     if (!state_led_at(s, c->status.epoch, ret))
-        return;
+        return 0;
     s->status = (struct state_status){.lsn = c->status.lsn, .slots_nr = c->status.slots_nr};
     if (c->status.slots_nr > 0)
         memcpy(s->status.slots, c->status.slots, c->status.slots_nr * sizeof s->status.slots[0]);
-    ret->changed = STATE_STATUS;
+    return STATE_STATUS;
 }
 
 bool state_names_sorted(char names[][NAME_LEN], unsigned n)
@@ -37,33 +36,27 @@ bool state_names_sorted(char names[][NAME_LEN], unsigned n)
 
 /* Compare-and-set: what an earlier life of the holder, or an earlier try whose outcome it does not know,
  * still has on the way must not undo what it has built upon since (S13). */
-void state_rule_sync(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_sync(struct state *s, struct command *c, struct state_result *ret)
 {
     if (!state_led_at(s, c->sync.epoch, ret))
-        return;
-    if (c->sync.expected_version != s->sync.version) {
-        state_reject(ret, "the synchronous set was changed meanwhile: its version is %" PRIu64 ", %" PRIu64
-                     " was expected",
-                     s->sync.version, c->sync.expected_version);
-        return;
-    }
+        return 0;
+    if (c->sync.expected_version != s->sync.version)
+        return state_reject(ret,
+                            "the synchronous set was changed meanwhile: its version is %" PRIu64 ", %" PRIu64
+                            " was expected", s->sync.version, c->sync.expected_version);
     for (unsigned i = 0; i < c->sync.standbys_nr; i++) {
-        if (transition_bars(&s->transition, c->sync.standbys[i])) { /* S44 */
-            state_reject(ret, "a restore or upgrade bars %s from the synchronous set", c->sync.standbys[i]);
-            return;
-        }
+        if (transition_bars(&s->transition, c->sync.standbys[i])) /* S44 */
+            return state_reject(ret, "a restore or upgrade bars %s from the synchronous set", c->sync.standbys[i]);
     }
     if (!c->sync.active) {
-        s->sync = (struct state_sync){.version = index};
+        s->sync = (struct state_sync){.version = ret->index};
     } else if (strcmp(c->sync.primary, s->lock.holder) != 0) {
-        state_reject(ret, "%s cannot be the primary of the synchronous set: %s", c->sync.primary,
-                     state_lock_words(&s->lock).text);
-        return;
+        return state_reject(ret, "%s cannot be the primary of the synchronous set: %s", c->sync.primary,
+                            state_lock_words(&s->lock).text);
     } else if (!state_names_sorted(c->sync.standbys, c->sync.standbys_nr)) {
-        state_reject(ret, "synchronous standbys must be sorted, each named once");
-        return;
+        return state_reject(ret, "synchronous standbys must be sorted, each named once");
     } else {
-        s->sync = (struct state_sync){.version = index,
+        s->sync = (struct state_sync){.version = ret->index,
                                       .active = true,
                                       .standbys_nr = c->sync.standbys_nr,
                                       .quorum = c->sync.quorum};
@@ -71,19 +64,17 @@ void state_rule_sync(struct state *s, uint64_t index, struct command *c, struct 
         memcpy(s->sync.standbys, c->sync.standbys,
                c->sync.standbys_nr * sizeof s->sync.standbys[0]);
     }
-    ret->changed = STATE_SYNC;
+    return STATE_SYNC;
 }
 
 /* Timelines stay sorted; the array has room for one more (history_reserve). */
-void state_rule_history(struct state *s, uint64_t index, struct command *c,
-                        struct state_result *ret)
+unsigned state_rule_history(struct state *s, struct command *c, struct state_result *ret)
 {
     struct state_history *line;
     unsigned at = s->history_nr;
 
-    (void)index;
     if (!state_led_at(s, c->history.epoch, ret) || !state_promoted_at(s, c->history.epoch, ret))
-        return;
+        return 0;
     while (at > 0 && s->history[at - 1].timeline > c->history.timeline)
         at--;
     if (at > 0 && s->history[at - 1].timeline == c->history.timeline) {
@@ -92,9 +83,8 @@ void state_rule_history(struct state *s, uint64_t index, struct command *c,
         memmove(s->history + at + 1, s->history + at, (s->history_nr - at) * sizeof s->history[0]);
         s->history_nr++;
     } else if (at == 0) {
-        state_reject(ret, "timeline %" PRIu32 " is older than the oldest of the %d kept",
-                     c->history.timeline, HISTORY_MAX);
-        return;
+        return state_reject(ret, "timeline %" PRIu32 " is older than the oldest of the %d kept", c->history.timeline,
+                            HISTORY_MAX);
     } else { /* full: the oldest line makes room */
         at--;
         memmove(s->history, s->history + 1, at * sizeof s->history[0]);
@@ -105,7 +95,7 @@ void state_rule_history(struct state *s, uint64_t index, struct command *c,
     memcpy(line->reason, c->history.reason, sizeof line->reason);
     memcpy(line->time, c->history.time, sizeof line->time);
     memcpy(line->holder, c->history.holder, sizeof line->holder);
-    ret->changed = STATE_HISTORY;
+    return STATE_HISTORY;
 }
 
 int state_history_reserve(struct state *s)
@@ -121,35 +111,32 @@ int state_history_reserve(struct state *s)
     return 0;
 }
 
-void state_rule_failsafe(struct state *s, uint64_t index, struct command *c,
-                         struct state_result *ret)
+unsigned state_rule_failsafe(struct state *s, struct command *c, struct state_result *ret)
 {
     struct state_failsafe *f = &s->failsafe;
 
     if (!state_held_at(s, c->failsafe.epoch, ret))
-        return;
-    if (c->failsafe.expected_version != f->version) {
-        state_reject(ret, "the failsafe record was changed meanwhile");
-        return;
-    }
+        return 0;
+    if (c->failsafe.expected_version != f->version)
+        return state_reject(ret, "the failsafe record was changed meanwhile");
     free(f->names);
-    *f = (struct state_failsafe){.version = index, .names = c->failsafe.json};
+    *f = (struct state_failsafe){.version = ret->index, .names = c->failsafe.json};
     c->failsafe.json = NULL;
     for (unsigned i = 0; i < s->members_nr && f->names != NULL; i++) {
         if (s->members[i].role != MEMBER_WITNESS)
             f->ids[f->ids_nr++] = s->members[i].node_id;
     }
-    ret->changed = STATE_FAILSAFE;
+    return STATE_FAILSAFE;
 }
 
 /* ---- records of everybody ---- */
 
-void state_rule_noop(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_noop(struct state *s, struct command *c, struct state_result *ret)
 {
     (void)s;
-    (void)index;
     (void)c;
     (void)ret;
+    return 0;
 }
 
 const struct state_config *state_first_config(const struct state *s)
@@ -159,42 +146,34 @@ const struct state_config *state_first_config(const struct state *s)
 
 /* First command of a cluster. Afterwards only a recovery writes it again, with a greater
  * generation. */
-void state_rule_cluster(struct state *s, uint64_t index, struct command *c,
-                        struct state_result *ret)
+unsigned state_rule_cluster(struct state *s, struct command *c, struct state_result *ret)
 {
     struct state_cluster *cluster = &s->cluster;
 
-    (void)index;
     if (cluster->known &&
-        memcmp(cluster->cluster_id, c->cluster.cluster_id, sizeof cluster->cluster_id) != 0) {
-        state_reject(ret, "this is another cluster");
-        return;
-    }
-    if (cluster->known && c->cluster.generation <= cluster->generation) {
-        state_reject(ret, "the cluster is of generation %" PRIu64 " already", cluster->generation);
-        return;
-    }
+        memcmp(cluster->cluster_id, c->cluster.cluster_id, sizeof cluster->cluster_id) != 0)
+        return state_reject(ret, "this is another cluster");
+    if (cluster->known && c->cluster.generation <= cluster->generation)
+        return state_reject(ret, "the cluster is of generation %" PRIu64 " already", cluster->generation);
     memcpy(cluster->cluster_id, c->cluster.cluster_id, sizeof cluster->cluster_id);
     cluster->generation = c->cluster.generation;
     if (cluster->format == 0)
         cluster->format = 1;
     cluster->known = true;
-    ret->changed = STATE_CLUSTER;
+    return STATE_CLUSTER;
 }
 
-void state_rule_system_id(struct state *s, uint64_t index, struct command *c,
-                          struct state_result *ret)
+unsigned state_rule_system_id(struct state *s, struct command *c, struct state_result *ret)
 {
-    (void)index;
-    if (c->system_id.system_id == 0) {
-        state_reject(ret, "0 is not a valid system identifier");
-    } else if (s->cluster.system_id == 0) {
-        s->cluster.system_id = c->system_id.system_id;
-        ret->changed = STATE_CLUSTER;
-    } else if (s->cluster.system_id != c->system_id.system_id) {
-        state_reject(ret, "the cluster's system identifier is %" PRIu64 " already, not %" PRIu64,
-                     s->cluster.system_id, c->system_id.system_id);
-    }
+    if (c->system_id.system_id == 0)
+        return state_reject(ret, "0 is not a valid system identifier");
+    if (s->cluster.system_id == c->system_id.system_id)
+        return 0;
+    if (s->cluster.system_id != 0)
+        return state_reject(ret, "the cluster's system identifier is %" PRIu64 " already, not %" PRIu64,
+                            s->cluster.system_id, c->system_id.system_id);
+    s->cluster.system_id = c->system_id.system_id;
+    return STATE_CLUSTER;
 }
 
 static void config_keep_old(struct state *s)
@@ -208,31 +187,24 @@ static void config_keep_old(struct state *s)
     s->config_old_nr++;
 }
 
-void state_rule_config(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_config(struct state *s, struct command *c, struct state_result *ret)
 {
-    if (c->config.expected_version != s->config.version) {
-        state_reject(ret,
-                     "the configuration was changed meanwhile: its version is %" PRIu64 ", %" PRIu64
-                     " was expected",
-                     s->config.version, c->config.expected_version);
-        return;
-    }
-    if (state_converting(s)) { /* in maintenance mode, nobody would start the primary again */
-        state_reject(ret, "a major upgrade has stopped the primary; try again when it runs");
-        return;
-    }
-    if (c->config.json == NULL) {
-        state_reject(ret, "the configuration is empty");
-        return;
-    }
+    if (c->config.expected_version != s->config.version)
+        return state_reject(ret,
+                            "the configuration was changed meanwhile: its version is %" PRIu64 ", %" PRIu64
+                            " was expected", s->config.version, c->config.expected_version);
+    if (state_converting(s)) /* in maintenance mode, nobody would start the primary again */
+        return state_reject(ret, "a major upgrade has stopped the primary; try again when it runs");
+    if (c->config.json == NULL)
+        return state_reject(ret, "the configuration is empty");
     config_keep_old(s);
     s->config = (struct state_config){
-        .version = index, .json = c->config.json, .wall_us = c->config.wall_us};
+        .version = ret->index, .json = c->config.json, .wall_us = c->config.wall_us};
     memcpy(s->config.author, c->config.author, sizeof s->config.author);
     c->config.json = NULL;
     if (c->type == COMMAND_CONFIG_FRACTIONAL)
         s->fractional_ttl = true;
-    ret->changed = STATE_CONFIG;
+    return STATE_CONFIG;
 }
 
 void state_end_request(struct state *s, const char *fmt, ...)
@@ -260,23 +232,15 @@ uint64_t state_next_request_id(const struct state *s, uint64_t random)
     return (newest_request(s) | low) + 1 + (random & low);
 }
 
-void state_rule_request(struct state *s, uint64_t index, struct command *c,
-                        struct state_result *ret)
+unsigned state_rule_request(struct state *s, struct command *c, struct state_result *ret)
 {
-    (void)index;
-    if (c->request.id == 0 || c->request.kind == REQUEST_NONE) {
-        state_reject(ret, "a request needs an id and a kind");
-        return;
-    }
-    if (c->request.id == s->request.last_id) {
-        state_reject(ret, "request %" PRIu64 " has ended: %s", c->request.id, s->request.last_reason);
-        return;
-    }
-    if (c->request.id < newest_request(s)) {
-        state_reject(ret, "request %" PRIu64 " comes too late: request %" PRIu64 " is newer", c->request.id,
-                     newest_request(s));
-        return;
-    }
+    if (c->request.id == 0 || c->request.kind == REQUEST_NONE)
+        return state_reject(ret, "a request needs an id and a kind");
+    if (c->request.id == s->request.last_id)
+        return state_reject(ret, "request %" PRIu64 " has ended: %s", c->request.id, s->request.last_reason);
+    if (c->request.id < newest_request(s))
+        return state_reject(ret, "request %" PRIu64 " comes too late: request %" PRIu64 " is newer", c->request.id,
+                            newest_request(s));
     if (s->request.id != 0 && s->request.id != c->request.id)
         state_end_request(s, "replaced by request %" PRIu64, c->request.id);
     s->request.id = c->request.id;
@@ -286,17 +250,13 @@ void state_rule_request(struct state *s, uint64_t index, struct command *c,
     memcpy(s->request.candidate, c->request.candidate, sizeof s->request.candidate);
     memcpy(s->request.author, c->request.author, sizeof s->request.author);
     memcpy(s->request.unfenced, c->request.unfenced, sizeof s->request.unfenced);
-    ret->changed = STATE_REQUEST;
+    return STATE_REQUEST;
 }
 
-void state_rule_request_clear(struct state *s, uint64_t index, struct command *c,
-                              struct state_result *ret)
+unsigned state_rule_request_clear(struct state *s, struct command *c, struct state_result *ret)
 {
-    (void)index;
-    if (c->request_clear.id == 0 || s->request.id != c->request_clear.id) {
-        state_reject(ret, "request %" PRIu64 " is not pending", c->request_clear.id);
-        return;
-    }
+    if (c->request_clear.id == 0 || s->request.id != c->request_clear.id)
+        return state_reject(ret, "request %" PRIu64 " is not pending", c->request_clear.id);
     state_end_request(s, "%s", c->request_clear.reason);
-    ret->changed = STATE_REQUEST;
+    return STATE_REQUEST;
 }

@@ -31,7 +31,7 @@ int state_slots_reserve(struct state *s)
     return 0;
 }
 
-void state_rule_slot(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_slot(struct state *s, struct command *c, struct state_result *ret)
 {
     unsigned at = slot_place(s, c->slot.name);
     bool known = at < s->slots_nr && strcmp(s->slots[at].name, c->slot.name) == 0;
@@ -40,24 +40,19 @@ void state_rule_slot(struct state *s, uint64_t index, struct command *c, struct 
                               .lost_lsn = c->slot.lost_lsn,
                               .wall_us = c->slot.wall_us};
 
-    (void)index;
     if (!state_led_at(s, c->slot.epoch, ret))
-        return;
-    if (c->slot.name[0] == 0 || (known && c->slot.generation != 0 && c->slot.generation <= s->slots[at].generation)) {
-        state_reject(ret, "slot %s has generation %" PRIu64 " already", c->slot.name, known ? s->slots[at].generation : 0);
-        return;
-    }
-    if (!known && s->slots_nr == SLOTS_MAX && c->slot.generation != 0) {
-        state_reject(ret, "there are %d slots already", SLOTS_MAX);
-        return;
-    }
-    ret->changed = STATE_SLOTS;
+        return 0;
+    if (c->slot.name[0] == 0 || (known && c->slot.generation != 0 && c->slot.generation <= s->slots[at].generation))
+        return state_reject(ret, "slot %s has generation %" PRIu64 " already", c->slot.name,
+                            known ? s->slots[at].generation : 0);
+    if (!known && s->slots_nr == SLOTS_MAX && c->slot.generation != 0)
+        return state_reject(ret, "there are %d slots already", SLOTS_MAX);
     if (c->slot.generation == 0) { /* forgotten */
         if (known) {
             s->slots_nr--;
             memmove(s->slots + at, s->slots + at + 1, (s->slots_nr - at) * sizeof s->slots[0]);
         }
-        return;
+        return STATE_SLOTS;
     }
     memcpy(next.name, c->slot.name, sizeof next.name);
     memcpy(next.reason, c->slot.reason, sizeof next.reason);
@@ -73,4 +68,5 @@ void state_rule_slot(struct state *s, uint64_t index, struct command *c, struct 
         s->slots_nr++;
     }
     s->slots[at] = next;
+    return STATE_SLOTS;
 }

@@ -3,7 +3,6 @@
 #include "format.h"
 #include "pgquorum/err.h"
 
-#include <assert.h>
 #include <string.h>
 
 /* A snapshot: u32 magic, u8 version, the fields below, u32 CRC-32C of all before it. The checksum
@@ -22,28 +21,12 @@ _Static_assert(sizeof(int) == sizeof(uint32_t), "outcomes are walked as u32");
 #define U64(type, member) FIELD_OF(FIELD_U64, struct type, member)
 #define TEXT(type, member) FIELD_SIZED_OF(FIELD_TEXT, struct type, member)
 #define OWNED(type, member, most) FIELD_MAX_OF(FIELD_OWNED_TEXT, struct type, member, most)
-#define END                                                                                        \
-    {                                                                                              \
-        .kind = FIELD_END                                                                          \
-    }
 
 static const struct field config_fields[] = {
     U64(state_config, version),
     OWNED(state_config, json, CONFIG_LEN_MAX),
     TEXT(state_config, author),
     U64(state_config, wall_us),
-    END,
-};
-
-static const struct field slot_fields[] = {
-    TEXT(slot_position, name),
-    U64(slot_position, lsn),
-    U64(slot_position, generation),
-    END,
-};
-
-static const struct field name_fields[] = {
-    {.kind = FIELD_TEXT, .max = NAME_LEN},
     END,
 };
 
@@ -166,11 +149,11 @@ const struct field state_fields[] = {
     FIELD_LIST_OF(FIELD_ARRAY, struct state, config_old, config_old_nr, CONFIG_VERSIONS,
                   config_fields),
     U64(state, status.lsn),
-    FIELD_LIST_OF(FIELD_ARRAY, struct state, status.slots, status.slots_nr, SLOTS_MAX, slot_fields),
+    FIELD_LIST_OF(FIELD_ARRAY, struct state, status.slots, status.slots_nr, SLOTS_MAX, slot_position_fields),
     BOOL(state, sync.active),
     TEXT(state, sync.primary),
     FIELD_LIST_OF(FIELD_ARRAY, struct state, sync.standbys, sync.standbys_nr, MEMBERS_MAX,
-                  name_fields),
+                  listed_name_fields),
     U32(state, sync.quorum),
     FIELD_LIST_OF(FIELD_ARRAY, struct state, members, members_nr, MEMBERS_MAX, member_fields),
     U64(state, request.id),
@@ -205,7 +188,8 @@ const struct field state_fields[] = {
     U64(state, sync_before.version),
     BOOL(state, sync_before.active),
     TEXT(state, sync_before.primary),
-    FIELD_LIST_OF(FIELD_ARRAY, struct state, sync_before.standbys, sync_before.standbys_nr, MEMBERS_MAX, name_fields),
+    FIELD_LIST_OF(FIELD_ARRAY, struct state, sync_before.standbys, sync_before.standbys_nr, MEMBERS_MAX,
+                  listed_name_fields),
     U32(state, sync_before.quorum),
     END,
 };
@@ -273,7 +257,7 @@ const struct field state_fields_12[] = {
     U32(state, transition.floor),
     U64(state, transition.floor_lsn),
     U64(state, transition.switched),
-    FIELD_LIST_OF(FIELD_ARRAY, struct state, transition.barred, transition.barred_nr, MEMBERS_MAX, name_fields),
+    FIELD_LIST_OF(FIELD_ARRAY, struct state, transition.barred, transition.barred_nr, MEMBERS_MAX, listed_name_fields),
     U64(state, transition.upgrade.epoch),
     BOOL(state, transition.upgrade.needs_standby),
     U64(state, transition.upgrade.committed),

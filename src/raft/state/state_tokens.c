@@ -147,7 +147,7 @@ bool state_token_use_allowed(const struct state *state, const struct token_use *
 }
 
 /* A host with the name and address of the lost member needs nothing here: ADMIT replaces the record. */
-static void vacate_place(struct state *state, uint64_t index, const struct token_use *use, struct state_result *ret)
+static void vacate_place(struct state *state, const struct token_use *use, struct state_result *ret)
 {
     const struct state_member *old = state_find_member(state, use->replaces);
     struct command step = {0};
@@ -157,34 +157,32 @@ static void vacate_place(struct state *state, uint64_t index, const struct token
     if (strcmp(old->name, use->name) == 0) {
         memcpy(step.member_remove.name, old->name, NAME_LEN);
         if (strcmp(old->raft_addr, use->raft_addr) != 0)
-            state_rule_member_remove(state, index, &step, ret);
+            state_rule_member_remove(state, &step, ret);
     } else if (strcmp(state->replace.old_name, old->name) != 0 || strcmp(state->replace.new_name, use->name) != 0) {
         step.replace.expected_version = state->replace.version;
         memcpy(step.replace.old_name, old->name, NAME_LEN);
         memcpy(step.replace.new_name, use->name, NAME_LEN);
-        state_rule_replace(state, index, &step, ret);
+        state_rule_replace(state, &step, ret);
     }
 }
 
-void state_rule_token_use(struct state *state, uint64_t index, struct command *command, struct state_result *ret)
+unsigned state_rule_token_use(struct state *state, struct command *command, struct state_result *ret)
 {
     const struct token_use *use = &command->token_use;
     struct token_record *token = token_to_change(state, use->id);
     char why_not[REASON_LEN];
 
-    if (!state_token_use_allowed(state, use, why_not)) {
-        state_reject(ret, "%s", why_not);
-        return;
-    }
+    if (!state_token_use_allowed(state, use, why_not))
+        return state_reject(ret, "%s", why_not);
     if (state_token_use_is_repeat(state, use))
-        return;
-    vacate_place(state, index, use, ret);
+        return 0;
+    vacate_place(state, use, ret);
     if (ret->err != 0)
-        return;
+        return 0;
     assert(token != NULL && token_valid(token, use->wall_us));
     token->uses++;
     add_joiner(state, use);
-    ret->changed = STATE_MEMBERS;
+    return STATE_MEMBERS;
 }
 
 /* ---- creating and revoking ---- */
@@ -205,24 +203,22 @@ static bool make_room(struct state_tokens *tokens, uint64_t wall_us)
     return true;
 }
 
-void state_rule_token(struct state *state, uint64_t index, struct command *command, struct state_result *ret)
+unsigned state_rule_token(struct state *state, struct command *command, struct state_result *ret)
 {
-    (void)index;
     if (state_find_token(state, command->token.id) != NULL)
-        state_reject(ret, "token %016" PRIx64 " exists already", command->token.id);
-    else if (!make_room(&state->tokens, command->token.created_us))
-        state_reject(ret, "there are %d valid tokens already; revoke one", TOKENS_MAX);
-    else
-        state->tokens.records[state->tokens.records_nr++] = command->token;
+        return state_reject(ret, "token %016" PRIx64 " exists already", command->token.id);
+    if (!make_room(&state->tokens, command->token.created_us))
+        return state_reject(ret, "there are %d valid tokens already; revoke one", TOKENS_MAX);
+    state->tokens.records[state->tokens.records_nr++] = command->token;
+    return 0;
 }
 
-void state_rule_token_revoke(struct state *state, uint64_t index, struct command *command, struct state_result *ret)
+unsigned state_rule_token_revoke(struct state *state, struct command *command, struct state_result *ret)
 {
     struct token_record *token = token_to_change(state, command->token.id);
 
-    (void)index;
     if (token == NULL)
-        state_reject(ret, "there is no token %016" PRIx64, command->token.id);
-    else
-        token->revoked = true;
+        return state_reject(ret, "there is no token %016" PRIx64, command->token.id);
+    token->revoked = true;
+    return 0;
 }

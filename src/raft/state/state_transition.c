@@ -3,7 +3,6 @@
 #include "state_private.h"
 
 #include <assert.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -86,19 +85,17 @@ static void bar(struct state *s, const char *name)
 }
 
 /* Only the member itself knows that no job will write to its data directory any more. */
-void state_rule_caught_up(struct state *s, uint64_t index, struct command *c, struct state_result *ret)
+unsigned state_rule_caught_up(struct state *s, struct command *c, struct state_result *ret)
 {
     struct state_transition *t = &s->transition;
 
-    if (c->caught_up.expected_version != t->version || transition_sets_aside(t, c->caught_up.name)) {
-        state_reject(ret, "a restore or upgrade uses %s, or has changed meanwhile", c->caught_up.name);
-        return;
-    }
+    if (c->caught_up.expected_version != t->version || transition_sets_aside(t, c->caught_up.name))
+        return state_reject(ret, "a restore or upgrade uses %s, or has changed meanwhile", c->caught_up.name);
     if (t->phase == TRANSITION_UNDONE) /* the old version has a second copy */
         end(t);
     remove_name(t->barred, &t->barred_nr, c->caught_up.name);
-    t->version = index;
-    ret->changed = STATE_PROCEDURES;
+    t->version = ret->index;
+    return STATE_PROCEDURES;
 }
 
 /* ---- which changes are allowed ---- */
@@ -393,7 +390,7 @@ static void commit(struct state *s, uint64_t index, const struct transition_chan
     t->upgrade.major = change->from;
     memcpy(t->upgrade.bin_dir, change->bin_dir, URL_LEN);
     change_version(s, change->system_id, change->to, t->worker, change->standby);
-    s->members[state_member_place(s, t->worker)].led_timeline = 1;
+    state_member_to_change(s, t->worker)->led_timeline = 1;
     s->sync = (struct state_sync){.version = index, .active = s->sync.active};
     if (!s->sync.active)
         return;

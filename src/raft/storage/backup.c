@@ -1,9 +1,7 @@
 #include "pgquorum/recovery.h"
 
+#include "pgquorum/scoped.h"
 #include "storage_format.h"
-
-#include <stdlib.h>
-#include <string.h>
 
 /* The file: u32 magic "PQBK", u32 format (1), u32 length and identity (the text of the file `identity`), u32
  * length and snapshot (as the file `snapshot`), u32 CRC-32C of everything before. */
@@ -23,10 +21,8 @@ static void encode_snapshot(const struct replay *replay, struct buf *out)
     struct storage_snapshot s = {.index = replay->last_index,
                                  .term = replay->last_term,
                                  .configuration_index = replay->configuration.index};
-    struct buf configuration, state;
+    buf_auto configuration = {.max = COMMAND_LEN_MAX}, state = {.max = STORAGE_LEN_MAX};
 
-    buf_init(&configuration, COMMAND_LEN_MAX);
-    buf_init(&state, STORAGE_LEN_MAX);
     engine_configuration_encode(&replay->configuration, &configuration);
     state_snapshot(&replay->state, &state);
     s.configuration = configuration.bytes;
@@ -35,13 +31,11 @@ static void encode_snapshot(const struct replay *replay, struct buf *out)
     s.data_len = state.len;
     snapshot_encode(&s, out);
     out->failed = out->failed || configuration.failed || state.failed;
-    buf_close(&configuration);
-    buf_close(&state);
 }
 
 int backup_encode(const struct storage_look *look, struct buf *out, char *errmsg)
 {
-    struct buf identity, snapshot;
+    buf_auto identity = {.max = STORAGE_LEN_MAX}, snapshot = {.max = STORAGE_LEN_MAX};
     struct replay replay;
     int rv;
 
@@ -50,8 +44,6 @@ int backup_encode(const struct storage_look *look, struct buf *out, char *errmsg
     rv = replay_run(&look->loaded, NULL, NULL, &replay, errmsg);
     if (rv == 0 && (!look->has_identity || replay.configuration.n == 0))
         rv = errmsg_fail(ERR_NOTFOUND, errmsg, "it holds no cluster state yet");
-    buf_init(&identity, STORAGE_LEN_MAX);
-    buf_init(&snapshot, STORAGE_LEN_MAX);
     if (rv == 0) {
         identity_encode(&look->identity, &identity);
         encode_snapshot(&replay, &snapshot);
@@ -62,8 +54,6 @@ int backup_encode(const struct storage_look *look, struct buf *out, char *errmsg
         buf_u32(out, out->failed ? 0 : crc32c(0, out->bytes, out->len));
         rv = out->failed ? ERR_NOMEM : 0;
     }
-    buf_close(&identity);
-    buf_close(&snapshot);
     replay_close(&replay);
     return rv;
 }

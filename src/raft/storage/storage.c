@@ -1,12 +1,12 @@
 #include "pgquorum/storage.h"
 
+#include "pgquorum/scoped.h"
 #include "storage_file.h"
 #include "storage_format.h"
 
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -160,7 +160,8 @@ static int job_write_log(struct job *job)
     return 0;
 }
 
-/* The records of a fresh log file: header, term and vote, the entries from keep_from on. */
+/* The records of a fresh log file: header, term and vote, the entries from keep_from on. The caller frees next->spans,
+ * also after an error. */
 static int log_rebuild(const struct port_fs *fs, const struct log_file *old, uint64_t keep_from,
                        uint64_t start_index, struct log_file *next, struct buf *out, char *errmsg)
 {
@@ -168,9 +169,6 @@ static int log_rebuild(const struct port_fs *fs, const struct log_file *old, uin
     size_t skip = keep_from > old->start_index ? (size_t)(keep_from - old->start_index) : 0;
     size_t n = skip < old->spans_nr ? old->spans_nr - skip : 0;
     uint64_t sealed = LOG_HEADER_LEN + LOG_TERM_LEN;
-    uint8_t *bytes = NULL;
-    size_t bytes_cap = 0;
-    int rv = ERR_NOMEM;
 
     *next = (struct log_file){
         .fd = -1, .start_index = start_index, .term = old->term, .voted_for = old->voted_for, .owner = old->owner,
@@ -186,42 +184,24 @@ static int log_rebuild(const struct port_fs *fs, const struct log_file *old, uin
     record_put_term(&w, old->term, old->voted_for, old->owner, old->turn);
     for (size_t i = 0; i < n; i++) {
         struct record_span span = old->spans[skip + i];
+        text_auto *bytes = malloc(span.len);
         struct storage_entry entry;
+        int rv = ERR_NOMEM;
 
-        if (span.len > bytes_cap) {
-            free(bytes);
-            bytes_cap = span.len;
-            bytes = malloc(bytes_cap);
-            if (bytes == NULL)
-                goto err;
-        }
-        rv = fs_read(fs, old->fd, "log", bytes, span.len, span.offset, errmsg);
-        if (rv != 0)
-            goto err;
-        rv = record_read_entry(bytes, span.len, &entry);
-        if (rv != 0 || entry.index != start_index + i) {
-            rv = errmsg_fail(ERR_CORRUPT, errmsg, "log changed on disk at byte %llu", (unsigned long long)span.offset);
-            goto err;
-        }
+        if (bytes == NULL || (rv = fs_read(fs, old->fd, "log", (uint8_t *)bytes, span.len, span.offset, errmsg)) != 0)
+            return rv;
+        if (record_read_entry((uint8_t *)bytes, span.len, &entry) != 0 || entry.index != start_index + i)
+            return errmsg_fail(ERR_CORRUPT, errmsg, "log changed on disk at byte %llu",
+                               (unsigned long long)span.offset);
         next->spans[next->spans_nr++] = (struct record_span){out->len, span.len};
         record_put_entry(&w, &entry);
     }
-    free(bytes);
-    if (out->failed) {
-        rv = ERR_NOMEM;
-        goto err_after_bytes;
-    }
+    if (out->failed)
+        return ERR_NOMEM;
     assert(out->len == sealed);
     next->end = out->len;
     next->sequence = w.sequence;
     return 0;
-
-err:
-    free(bytes);
-err_after_bytes:
-    free(next->spans);
-    next->spans = NULL;
-    return rv;
 }
 
 /* Put a fresh log in place of the old one; *log is the new one afterwards. */
@@ -229,17 +209,14 @@ static int log_replace(const struct port_fs *fs, struct log_file *log, uint64_t 
                        uint64_t start_index, uint64_t ahead, uint64_t *written, char *errmsg)
 {
     struct log_file next;
-    struct buf bytes;
-    int rv;
+    buf_auto bytes = {.max = STORAGE_LEN_MAX};
+    int rv = log_rebuild(fs, log, keep_from, start_index, &next, &bytes, errmsg);
 
-    buf_init(&bytes, STORAGE_LEN_MAX);
-    rv = log_rebuild(fs, log, keep_from, start_index, &next, &bytes, errmsg);
-    if (rv != 0)
-        goto out;
-    rv = fs_replace(fs, "log", "log.tmp", &bytes, ahead, &next.fd, errmsg);
+    if (rv == 0)
+        rv = fs_replace(fs, "log", "log.tmp", &bytes, ahead, &next.fd, errmsg);
     if (rv != 0) {
         free(next.spans);
-        goto out;
+        return rv;
     }
     next.allocated = bytes.len + ahead;
     if (written != NULL)
@@ -248,10 +225,7 @@ static int log_replace(const struct port_fs *fs, struct log_file *log, uint64_t 
         fs->close(fs->ctx, log->fd);
     free(log->spans);
     *log = next;
-
-out:
-    buf_close(&bytes);
-    return rv;
+    return 0;
 }
 
 /* Snapshot first, then the log: a crash between leaves a log that reaches further back than needed,
@@ -732,14 +706,14 @@ static int open_lock(struct storage *s, char *errmsg)
     return 0;
 }
 
-static int open_identity(struct storage *s, struct identity *ret, bool *ret_found, char *errmsg)
+/* All zero if there is none. */
+static int open_identity(struct storage *s, struct identity *ret, char *errmsg)
 {
     uint8_t *bytes;
     size_t len;
     int rv = fs_read_file(s->fs, "identity", &bytes, &len, errmsg);
 
     *ret = (struct identity){0};
-    *ret_found = bytes != NULL;
     if (rv != 0 || bytes == NULL)
         return rv == 0 ? 0 : wrapped(s, errmsg, rv);
     rv = identity_decode(bytes, len, ret);
@@ -920,12 +894,29 @@ static int open_log(struct storage *s, uint64_t owner, char *errmsg)
     return rv;
 }
 
+static int open_files(struct storage *s, struct identity *ret_identity, char *errmsg)
+{
+    static const char *const temporaries[] = {"log.tmp", "snapshot.tmp", "identity.tmp"};
+    int rv = open_lock(s, errmsg);
+
+    if (rv != 0)
+        return rv;
+    for (size_t i = 0; i < sizeof temporaries / sizeof temporaries[0]; i++)
+        s->fs->unlink(s->fs->ctx, temporaries[i]);
+    rv = open_identity(s, ret_identity, errmsg);
+    if (rv == 0)
+        rv = open_permit(s, ret_identity->joined, errmsg);
+    if (rv == 0)
+        rv = open_snapshot(s, errmsg);
+    if (rv == 0)
+        rv = open_log(s, ret_identity->incarnation, errmsg);
+    return rv != 0 ? rv : open_allocate(s, errmsg);
+}
+
 int storage_open(const struct storage_config *cfg, struct storage **ret,
                  struct identity *ret_identity, char *errmsg)
 {
-    static const char *const temporaries[] = {"log.tmp", "snapshot.tmp", "identity.tmp"};
     struct storage *s = calloc(1, sizeof *s);
-    bool identity;
     int rv;
 
     if (errmsg != NULL)
@@ -941,31 +932,11 @@ int storage_open(const struct storage_config *cfg, struct storage **ret,
     s->log.fd = -1;
     s->tail = &s->head;
     s->space = true;
-    rv = open_lock(s, errmsg);
-    if (rv != 0)
-        goto err;
-    for (size_t i = 0; i < sizeof temporaries / sizeof temporaries[0]; i++)
-        s->fs->unlink(s->fs->ctx, temporaries[i]);
-    rv = open_identity(s, ret_identity, &identity, errmsg);
-    if (rv != 0)
-        goto err;
-    rv = open_permit(s, ret_identity->joined, errmsg);
-    if (rv != 0)
-        goto err;
-    rv = open_snapshot(s, errmsg);
-    if (rv != 0)
-        goto err;
-    rv = open_log(s, identity ? ret_identity->incarnation : 0, errmsg);
-    if (rv != 0)
-        goto err;
-    rv = open_allocate(s, errmsg);
-    if (rv != 0)
-        goto err;
-    *ret = s;
-    return 0;
-
-err:
-    storage_close(s);
+    rv = open_files(s, ret_identity, errmsg);
+    if (rv == 0)
+        *ret = s;
+    else
+        storage_close(s);
     return rv;
 }
 

@@ -9,13 +9,10 @@
 
 static void look_say(struct storage_look *look, const char *path, const char *words)
 {
-    size_t at = 0;
+    size_t at = strlen(look->damage);
 
     look->damages_nr++;
-    while (at < sizeof look->damage && look->damage[at] != 0)
-        at++;
-    if (at < sizeof look->damage)
-        snprintf(look->damage + at, sizeof look->damage - at, "%s%s: %s", at > 0 ? "; " : "", path, words);
+    snprintf(look->damage + at, sizeof look->damage - at, "%s%s: %s", at > 0 ? "; " : "", path, words);
 }
 
 static void look_err(struct storage_look *look, const char *path, int rv, const char *errmsg)

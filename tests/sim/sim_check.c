@@ -67,6 +67,7 @@ struct sim_check {
     uint64_t leased_local_ms;            /* the newest one, by its holder's clock */
     bool any_wiped;
     bool failover_requested; /* in the state before */
+    bool heir_awaited; /* a restore or rollback has named the next holder */
     uint64_t system_id;
     uint64_t lone_founder; /* incarnation of the first node that formed a cluster alone, 0 none */
     uint64_t sync_hash;
@@ -484,6 +485,8 @@ static void check_winner(struct sim *s, const struct sim_node *winner)
 
         if (rival.branch == 0 || rival.lsn == won.lsn || i == winner->index || !eligible(s, &s->nodes[i]))
             continue;
+        if (s->setup.site_mode != SITES_LABELS && (sim_site_nodes(&s->setup, winner->index) >> i & 1) == 0)
+            continue; /* S81 and S84 come first, and S3 judges the loss */
         s->stats.situations[SIM_RACE_JUDGED]++;
         if (sim_wal_has(&s->wals, rival, won))
             sim_fail(s, "S12: %s got the lock, and lacks %" PRIu64 " bytes that %s has", winner->name, rival.lsn - won.lsn,
@@ -575,8 +578,9 @@ static void check_newest(struct sim_node *n, const struct state *state)
     if (state->lock.granted_index == state->index && state->sync.active && !c->failover_requested &&
         sync_admission(state, state->lock.holder) > state->sync.version)
         sim_fail(s, "S13: %s was elected as synchronous after it had lost its Raft directory", state->lock.holder);
-    if (state->lock.granted_index == state->index && !c->failover_requested)
+    if (state->lock.granted_index == state->index && !c->failover_requested && !c->heir_awaited)
         sim_sites_granted(s, state, dynconf, c->lock.holder);
+    c->heir_awaited = state->transition.heir[0] != 0;
     c->failover_requested = state->request.id != 0 && state->request.kind == REQUEST_FAILOVER;
     check_fractional_ttl(s, state);
     note_lock(s, &state->lock);

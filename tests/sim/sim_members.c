@@ -1,6 +1,7 @@
 #include "sim_members.h"
 
 #include "sim_check.h"
+#include "sim_sites.h"
 
 #include "pgquorum/recovery.h"
 #include "raft/storage/storage_file.h"
@@ -56,7 +57,7 @@ bool sim_complete(struct sim *s)
 
         if (dcs_engine(n->dcs) == NULL || !sim_is_server(s, dcs_identity(n->dcs)->id))
             return false;
-        wanted += n->config.raft.voter;
+        wanted += n->config.raft.voter && !sim_vote_withheld(n);
     }
     return sim_voters(s) == wanted && sim_membership(s)->n == s->nodes_nr;
 }

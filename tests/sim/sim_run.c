@@ -4,7 +4,10 @@
 #include "sim_command.h"
 #include "sim_forecast.h"
 #include "sim_members.h"
+#include "sim_sites.h"
 #include "sim_stuck.h"
+
+#include "pgquorum/sites.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -111,6 +114,9 @@ static bool may_lead(const struct sim *s, unsigned without)
 
         if ((without >> i & 1) != 0 || s->nodes[i].config.tags.nofailover)
             continue;
+        if (state != NULL && s->setup.site_mode == SITES_STANDBY && !state_sync_has(state, name) &&
+            sites_differ(site_of(state, name), sites_home(state)))
+            continue;
         left++;
         if (state == NULL || !state->sync.active || strcmp(state->sync.primary, name) == 0)
             return true;
@@ -124,7 +130,8 @@ static bool has_place(struct sim *s, const struct sim_node *n)
 {
     if (n == sim_primary(s) && sim_must_hand_over(s) && !may_lead(s, 1u << n->index))
         return true;
-    return sim_check_member(n) && sim_check_votes(n) == sim_setup_votes(&s->setup, n->index) &&
+    return sim_check_member(n) &&
+           sim_check_votes(n) == (sim_setup_votes(&s->setup, n->index) && !sim_vote_withheld(n)) &&
            (n->leaving_ms == 0 || sim_must_hand_over(s));
 }
 

@@ -129,6 +129,23 @@ static void draw_roles(struct sim_setup *setup, uint64_t *state)
         *setup = with;
 }
 
+/* Every database is in one of two sites, and a witness in a third place. Where the votes follow the primary, nobody can
+ * tell beforehand which nodes are a minority. */
+static void draw_sites(struct sim_setup *setup, uint64_t *state)
+{
+    for (unsigned i = 0; i < setup->nodes; i++) {
+        if ((setup->witnesses >> i & 1) == 0)
+            *(draw(state, 2) == 0 ? &setup->east : &setup->west) |= 1u << i;
+    }
+    setup->site_ms = setup->ttl_ms < 2000 ? 1 : PICK(state, 1, 5, 25);
+    setup->site_mode = setup->sync_mode != SYNC_OFF && draw(state, 4) != 0 ? SITES_SYNCHRONOUS : SITES_STANDBY;
+    if (setup->site_mode == SITES_STANDBY) {
+        setup->end = SIM_END_HEAL;
+        setup->end_mask = 0;
+        setup->weights[SIM_FAMILY_MEMBERS] = 0;
+    }
+}
+
 void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
 {
     uint64_t state = seed * UINT64_C(0x2545f4914f6cdd1d) + 1;
@@ -170,6 +187,8 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
     setup->preallocate_kb = PICK(&state, 0, 4, 4, 8, 16, 16, 64, 64);
     setup->grown = seed % 8 == 5;
     setup->grown = setup->grown && sim_setup_flaw(setup) == NULL;
+    if (seed % 16 == 2)
+        draw_sites(setup, &state);
 }
 
 /* ---- as text ---- */

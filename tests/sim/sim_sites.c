@@ -42,6 +42,13 @@ unsigned sim_site_latency_ms(const struct sim_setup *setup, unsigned from, unsig
     return sim_site_nodes(setup, from) != sim_site_nodes(setup, to) ? setup->site_ms : 0;
 }
 
+bool sim_vote_withheld(const struct sim_node *n)
+{
+    struct votes votes = dcs_votes(n->dcs);
+
+    return votes_withheld(&votes, dcs_identity(n->dcs)->id);
+}
+
 void sim_lose_site(struct sim *s, unsigned nodes, uint64_t ms)
 {
     for (unsigned i = 0; i < s->nodes_nr; i++) {
@@ -66,7 +73,7 @@ void sim_sites_granted(struct sim *s, const struct state *state, const struct dy
     const char *holder = state->lock.holder;
 
     if (sites_mode(state, dynconf) != SITES_STANDBY || (move != NULL && move->state != PROCEDURE_SUCCEEDED) ||
-        state_sync_has(state, holder) || state->transition.phase != TRANSITION_NONE)
+        state_sync_has(state, holder))
         return;
     if (sites_differ(site_of(state, holder), site_of(state, former)))
         sim_fail(s, "S81: %s in a standby site has taken over from %s, and nobody ordered it", holder, former);

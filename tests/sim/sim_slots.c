@@ -249,7 +249,7 @@ static void judge(struct sim *s, const struct sim_pg *pg)
 static uint64_t surely_told(const struct sim *s)
 {
     const struct sim_consumer *c = &s->consumer;
-    uint64_t lsn = 0, bound_ms = TOLD_MS + SLACK_MS + 2 * (s->setup.latency_ms + s->setup.jitter_ms);
+    uint64_t lsn = 0, bound_ms = TOLD_MS + SLACK_MS + 2 * (s->setup.latency_ms + s->setup.site_ms + s->setup.jitter_ms);
 
     for (unsigned i = 0; i < SIM_PAST && i < c->past_nr; i++) {
         if (c->past[i].ms + bound_ms <= s->world.now_ms && c->past[i].lsn > lsn)

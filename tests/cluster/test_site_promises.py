@@ -1,0 +1,114 @@
+"""The two promises of `site_mode`, and `switchover --site`, on clusters made by `init --site` and `join --site`."""
+
+from lab.features.findings import in_api
+from lab.features.member_slots import slots
+from lab.features.procedures import application, assert_rows, procedures
+from lab.features.sites import hosts_in, join_site, site_cluster
+from lab.processes import wait_for
+
+
+def senders(node):
+    return dict(node.sql("select application_name, sync_state from pg_stat_replication where state = 'streaming'"))
+
+
+def wait_names(primary, names):
+    """PostgreSQL uses this value, and the synchronous set lists its standbys."""
+    def condition():
+        value = primary.value("show synchronous_standby_names")
+        listed = sorted(name for name, row in primary.cluster.members(primary).items() if row["role"].endswith("_standby"))
+        if value != names or f"({','.join(listed)})" not in names:
+            raise ValueError(value, listed)
+        return True
+
+    wait_for(condition, f"synchronous_standby_names = '{names}'")
+
+
+def wait_relay(primary, site):
+    """The one running member of the site that streams from the primary. The others stream from it."""
+    def condition():
+        members = {node.name: node for node in hosts_in(primary.cluster, site) if node.running()}
+        (relay,) = members.keys() & senders(primary).keys()
+        if senders(members[relay]).keys() != members.keys() - {relay} or senders(primary)[relay] != "async":
+            raise ValueError(relay, senders(members[relay]))
+        return members[relay]
+
+    return wait_for(condition, f"one relay in site {site}")
+
+
+def voters(node):
+    return set(node.rest("/cluster")[1]["voters"])
+
+
+def assert_nothing_wrong(node):
+    assert [key for key in in_api(node) if key[1] == "wrong"] == []
+
+
+def test_a_lost_site_loses_no_commit(make_cluster):
+    cluster = site_cluster(make_cluster, {"east": 2, "west": 2}, mode="synchronous", witness="")
+    east1, east2, west1, west2 = cluster.databases()
+    wait_names(east1, "ANY 2 (east2,west1,west2)")
+    refused = cluster.cli("edit-config", "--force", "--set", "synchronous_mode=off", check=False)
+    assert refused.returncode == 1 and "needs synchronous_mode" in refused.stdout + refused.stderr
+
+    with application(cluster) as writers:
+        writers.wait_writes(3)
+        east1.kill_postmaster()
+        assert cluster.wait_primary(other_than=east1) is east2
+        wait_names(east2, "ANY 2 (east1,west1,west2)")
+        wait_for(lambda: east2.rest("/may-stop")[0] == 200, "the cluster to be at rest")
+        writers.wait_writes(3)
+
+        east2.kill_all()
+        east1.kill_all()
+        assert cluster.wait_primary(other_than=east2) in (west1, west2)
+        writers.wait_writes(3)
+        east1.start()
+        east2.start()
+        primary = cluster.settle()
+        wait_for(lambda: primary.value("show synchronous_standby_names").startswith("ANY 2 (east1,east2,"), "both sites")
+    assert_rows(cluster.databases(), writers)
+
+
+def test_a_standby_site_and_the_way_there_and_back(make_cluster):
+    cluster = site_cluster(make_cluster, {"east": 2, "west": 1}, mode="standby", witness="")
+    west2 = join_site(cluster, "west2", "west")
+    east1, east2, west1 = (cluster.node(name) for name in ("east1", "east2", "west1"))
+    assert "bootstrap from replica 'west1'" in west2.whole_log()
+    wait_names(east1, "ANY 1 (east2)")
+    assert wait_relay(east1, "west") is west1
+    wait_for(lambda: slots(east1).keys() == {"east2", "west1"} and "west2" in slots(west1), "the slots to follow")
+
+    for arguments, words in [(["--candidate", "west1"], "--site"), (["--site", "east"], "already"),
+                             (["--site", "north"], "no database host"),
+                             (["--site", "west", "--candidate", "east2"], "not a member in that site")]:
+        refused = cluster.cli("switchover", "--force", *arguments, check=False)
+        assert refused.returncode == 1 and words in refused.stdout + refused.stderr
+    assert procedures(east1) == []
+
+    with application(cluster) as writers:
+        writers.wait_writes(3)
+        west1.kill_all()
+        assert wait_relay(east1, "west") is west2
+        west2.kill_all()
+        refused = cluster.cli("switchover", "--force", "--site", "west", check=False)
+        assert refused.returncode == 1 and "the site is unreachable" in refused.stdout
+        writers.wait_writes(3)
+        west1.start()
+        west2.start()
+        wait_relay(east1, "west")
+
+        cluster.cli("switchover", "--force", "--site", "west", "--candidate", "west2")
+        assert cluster.wait_primary() is west2
+        assert voters(west2) == {"west1", "west2", "w1"}
+        wait_names(west2, "ANY 1 (west1)")
+        wait_relay(west2, "east")
+        assert_nothing_wrong(west2)
+        writers.wait_writes(3)
+
+        cluster.cli("switchover", "--force", "--site", "east", node=west1)
+        primary = cluster.wait_primary()
+        assert primary in (east1, east2) and voters(primary) == {"east1", "east2", "w1"}
+        wait_relay(primary, "west")
+        assert_nothing_wrong(primary)
+        writers.wait_writes(3)
+    assert_rows(cluster.databases(), writers)

@@ -1,5 +1,6 @@
 #include "scene.h"
 
+#include "pgquorum/eligibility.h"
 #include "pgquorum/upstream.h"
 
 #include <setjmp.h>
@@ -113,6 +114,79 @@ static void test_clone_source(void **state)
     s.v.last.clone_failed_ms = 0;
     s.v.asked.from_leader = true;
     assert_string_equal(copied(&s), "n2");
+}
+
+/* n2 leads in the east, and the others are in the west. */
+static void setup_sites(struct scene *s)
+{
+    setup(s);
+    s->v.cluster.site_mode = SITES_STANDBY;
+    strcpy(s->v.cluster.home, "east");
+    strcpy(s->v.site, "west");
+    for (struct ha_peer *p = s->v.peers; p < s->v.peers + s->v.peers_nr; p++) {
+        strcpy(p->site, p->primary ? "east" : "west");
+        strcpy(p->upstream, "n2");
+        candidate_place(&s->v, p);
+    }
+}
+
+static void test_clone_source_in_own_site(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    setup_sites(&s);
+    assert_string_equal(copied(&s), "n3");
+    s.v.sync.active = s.v.sync.member = true;
+    assert_string_equal(copied(&s), "n2");
+    s.v.sync.member = false;
+    s.v.peers[1].running = s.v.peers[2].running = false;
+    assert_string_equal(copied(&s), "n2");
+    setup_sites(&s);
+    strcpy(s.v.site, "east");
+    s.v.peers[1].clonefrom = true;
+    assert_string_equal(copied(&s), "n2");
+    s.v.cluster.site_mode = SITES_LABELS;
+    assert_string_equal(copied(&s), "n3");
+}
+
+/* The relay of n4, while PostgreSQL does not run here. */
+static const char *relay(struct scene *s)
+{
+    struct ha_peer self = {.name = "n1", .site = "west", .standby_site = true};
+
+    s->v.peers[2].replicatefrom[0] = 0;
+    ha_assign_relays(&s->v, &self);
+    return s->v.peers[2].replicatefrom;
+}
+
+static void test_relay(void **state)
+{
+    struct scene s;
+    struct ha_peer *n3 = &s.v.peers[1], *n4 = &s.v.peers[2];
+
+    (void)state;
+    setup_sites(&s);
+    assert_string_equal(relay(&s), "n3");
+    assert_string_equal(n3->replicatefrom, "");
+    n3->lsn += 1 << 30; /* n4 first catches up over the link, ... */
+    assert_string_equal(relay(&s), "");
+    strcpy(n4->upstream, "n3"); /* ... but does not return there because it lags */
+    assert_string_equal(relay(&s), "n3");
+    n3->streaming = false;
+    assert_string_equal(relay(&s), "");
+
+    setup_sites(&s);
+    strcpy(n3->replicatefrom, "n4"); /* a tag */
+    assert_string_equal(relay(&s), "");
+    assert_string_equal(n3->replicatefrom, "n4");
+    setup_sites(&s);
+    strcpy(n3->site, "north");
+    assert_string_equal(relay(&s), "");
+    setup_sites(&s);
+    n4->in_sync = true; /* commits still wait for it */
+    candidate_place(&s.v, n4);
+    assert_string_equal(relay(&s), "");
 }
 
 /* S76 */
@@ -354,6 +428,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_cascade),
         cmocka_unit_test(test_clone_source),
+        cmocka_unit_test(test_clone_source_in_own_site),
+        cmocka_unit_test(test_relay),
         cmocka_unit_test(test_damaged_member_is_no_source),
         cmocka_unit_test(test_listed_node_beside_a_damaged_leader),
         cmocka_unit_test(test_listed_node_is_copied_from_the_leader),

@@ -391,7 +391,8 @@ static unsigned count(const struct restore *r, bool (*counts)(const json_t *memb
 }
 
 /* A new directory goes to the member that will be the keeper, so the others stay standbys. In place, that member is
- * the last choice. This host comes first otherwise, since the copy is inspected there. */
+ * the last choice. The worker becomes the primary, so a standby site comes late. This host comes first otherwise,
+ * since the copy is inspected there. */
 static const char *choose_worker(const struct restore *r, bool in_place)
 {
     const json_t *member;
@@ -402,9 +403,9 @@ static const char *choose_worker(const struct restore *r, bool in_place)
     json_array_foreach(cluster_members(&r->cluster), i, member)
     {
         const char *own = r->cli->config->name;
-        int score = 8 * answers(r, member_text(member, "name")) +
-                    4 * (member_is(member, "name", last_holder(r)) != in_place) + 2 * member_is_ready(member) +
-                    (own != NULL && member_is(member, "name", own));
+        int score = 16 * answers(r, member_text(member, "name")) +
+                    8 * (member_is(member, "name", last_holder(r)) != in_place) + 4 * member_is_ready(member) +
+                    2 * !member_flag(member, "vote_withheld") + (own != NULL && member_is(member, "name", own));
 
         if (may_restore(member) && !member_is(member, "state", "unreachable") && score > best_score) {
             best = member_text(member, "name");

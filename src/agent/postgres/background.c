@@ -111,15 +111,12 @@ void wal_want(void *ctx, uint64_t lsn)
 static void history_run(struct job *job)
 {
     struct history_job *history = (struct history_job *)(void *)job;
-    char *text = file_read(history->path, NULL);
+    text_auto *text = file_read(history->path, NULL);
 
-    if (text == NULL) {
-        job->err = errno == ENOENT ? ERR_NOTFOUND : ERR_IO;
-        errmsg_set(job->errmsg, "%s: %s", history->path, strerror(errno));
-        return;
-    }
-    job->err = history_parse_all(text, history->timeline, &history->lines, &history->n, job->errmsg);
-    free(text);
+    if (text == NULL)
+        job_error(job, errno == ENOENT ? ERR_NOTFOUND : ERR_IO, "%s: %s", history->path, strerror(errno));
+    else
+        job->err = history_parse_all(text, history->timeline, &history->lines, &history->n, job->errmsg);
 }
 
 static void history_free(struct job *job)
@@ -142,15 +139,10 @@ struct pg_history_line *history_read(const char *dir, uint32_t timeline, unsigne
 
 struct history_job *history_job_new(const struct pg *pg, uint32_t timeline)
 {
-    struct history_job *history = job_new(sizeof(*history), history_run);
+    struct history_job history = {.job = {.run = history_run, .close = history_free}, .timeline = timeline};
 
-    if (history == NULL)
-        return NULL;
-    history->job.close = history_free;
-    history->timeline = timeline;
-    snprintf(history->path, sizeof(history->path), "%s/pg_wal/%08" PRIX32 ".history", pg->data_dir,
-             timeline);
-    return history;
+    snprintf(history.path, sizeof(history.path), "%s/pg_wal/%08" PRIX32 ".history", pg->data_dir, timeline);
+    return (struct history_job *)(void *)JOB_COPY(history);
 }
 
 static void history_done(struct pg *pg, struct job *job)
@@ -174,7 +166,6 @@ static void history_done(struct pg *pg, struct job *job)
 void history_check(struct pg *pg)
 {
     struct background *background = &pg->background;
-    struct history_job *job;
     uint32_t timeline = pg->facts.timeline;
 
     if (pg->facts.recovery) /* after a major upgrade, a promotion may take the same ID again */
@@ -187,10 +178,7 @@ void history_check(struct pg *pg)
         pg->history_nr = 0;
         return;
     }
-    job = history_job_new(pg, timeline);
-    if (job == NULL)
-        return;
-    background->history_running = job_submit(pg, &job->job, history_done) == 0;
+    background->history_running = job_submit(pg, (struct job *)history_job_new(pg, timeline), history_done) == 0;
 }
 
 /* ---- what a major upgrade has left ---- */

@@ -180,15 +180,14 @@ static void exit_done(struct pg *pg, struct job *job)
  * status is unknown. If the disk does not answer in time, the status decides. */
 static bool inspect_exit(struct pg *pg)
 {
-    struct exit_job *e = job_new(sizeof(*e), exit_run);
+    struct exit_job e = {.job.run = exit_run, .pid = pg->process.pid};
 
     pg->process.shut_down = pg->process.exited_ok;
-    if (e == NULL)
+    snprintf(e.control, sizeof(e.control), "%s/global/pg_control", pg->data_dir);
+    if (job_submit(pg, JOB_COPY(e), exit_done) != 0)
         return false;
-    snprintf(e->control, sizeof(e->control), "%s/global/pg_control", pg->data_dir);
-    e->pid = pg->process.pid;
     uv_timer_start(&pg->process.again, again_cb, AGAIN_MS, 0);
-    return job_submit(pg, &e->job, exit_done) == 0;
+    return true;
 }
 
 static void died_cb(uv_poll_t *poll, int status, int events)

@@ -90,24 +90,19 @@ int archive_command_start(struct pg *pg, const char *dir, const char *name, chil
     const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
     struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = ARCHIVE_COMMAND_MS};
     char cwd[PG_PATH_LEN + BACKLOG_PATH_LEN], path[PG_PATH_LEN + BACKLOG_PATH_LEN];
-    struct buf command;
-    int err = ERR_NOMEM;
+    buf_auto command = {.max = 1 << 16};
 
     if (dir[strspn(dir, plain)] != '\0') { /* commands do not quote %p */
         snprintf(cwd, sizeof(cwd), "%s/%s", pg->data_dir, dir);
         options.cwd = cwd;
         dir = ".";
     }
-    buf_init(&command, 1 << 16);
     snprintf(path, sizeof(path), "%s/%s", dir, name);
     archive_command_expand(pg->archive.command, path, name, NULL, &command);
     argv[2] = buf_cstr(&command);
     if (command.failed)
-        errmsg_set(errmsg, "the command is too long");
-    else
-        err = child_start(pg->loop, &pg->open_handles, &options, cb, pg, ret, errmsg);
-    buf_close(&command);
-    return err;
+        return errmsg_fail(ERR_NOMEM, errmsg, "the command is too long");
+    return child_start(pg->loop, &pg->open_handles, &options, cb, pg, ret, errmsg);
 }
 
 /* ---- pg_stat_archiver ---- */

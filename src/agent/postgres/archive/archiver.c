@@ -61,15 +61,12 @@ static void stop_run(struct job *job)
 
 /* ---- on the loop ---- */
 
-static struct archiver_job *archiver_job_new(const struct pg *pg, void (*run)(struct job *job))
+static struct job *archiver_job_new(const struct pg *pg, void (*run)(struct job *job), bool kill_idle)
 {
-    struct archiver_job *a = job_new(sizeof(*a), run);
+    struct archiver_job a = {.job.run = run, .postmaster = pg->process.pid, .kill_idle = kill_idle};
 
-    if (a != NULL) {
-        snprintf(a->control, sizeof(a->control), "%s/global/pg_control", pg->data_dir);
-        a->postmaster = pg->process.pid;
-    }
-    return a;
+    snprintf(a.control, sizeof(a.control), "%s/global/pg_control", pg->data_dir);
+    return JOB_COPY(a);
 }
 
 /* The agent cannot run archive_library, so such an archiver works until the shutdown. */
@@ -91,29 +88,20 @@ static void paused(struct pg *pg, int err)
         op_return(pg, pg->op.abort_err);
 }
 
-static void pause_with(struct pg *pg, op_next next)
-{
-    struct archiver_job *a;
-
-    if (!may_pause(pg)) {
-        op_return(pg, pg->op.abort_err);
-        return;
-    }
-    a = archiver_job_new(pg, pause_run);
-    op_job(pg, a != NULL ? &a->job : NULL, next);
-}
-
 static void pause_again(struct pg *pg, int err)
 {
     (void)err;
-    pause_with(pg, paused);
+    if (may_pause(pg))
+        op_job(pg, archiver_job_new(pg, pause_run, false), paused);
+    else
+        op_return(pg, pg->op.abort_err);
 }
 
 void seq_archiver_pause(struct pg *pg, op_next after)
 {
     op_enter(pg, NULL, after);
     pg->archiver.since_ms = pg_now_ms(pg);
-    pause_with(pg, paused);
+    pause_again(pg, 0);
 }
 
 static void stop_done(struct pg *pg, struct job *job)
@@ -154,22 +142,18 @@ static void stop_timer_cb(uv_timer_t *timer)
 {
     struct pg *pg = timer->data;
     struct archiver *archiver = &pg->archiver;
-    struct archiver_job *a;
+    bool kill_idle = archiver->since_ms != 0 && pg_now_ms(pg) >= archiver->since_ms + IDLE_MS;
 
-    if (pg->facts.run != PG_RUN_STOPPING) {
+    if (pg->facts.run != PG_RUN_STOPPING)
         uv_timer_stop(timer);
+    if (pg->facts.run != PG_RUN_STOPPING || archiver->busy)
         return;
-    }
-    a = archiver->busy ? NULL : archiver_job_new(pg, stop_run);
-    if (a == NULL)
-        return;
-    a->kill_idle = archiver->since_ms != 0 && pg_now_ms(pg) >= archiver->since_ms + IDLE_MS;
-    if (a->kill_idle && is_only_route(pg) && pg_now_ms(pg) < archiver->since_ms + ONLY_ROUTE_MS) {
-        a->kill_idle = false;
+    if (kill_idle && is_only_route(pg) && pg_now_ms(pg) < archiver->since_ms + ONLY_ROUTE_MS) {
+        kill_idle = false;
         if (log_changed(&archiver->said, pg_now_ms(pg), ONLY_ROUTE_MS, "library"))
             log_info(pg->cfg.log, "waiting for archive_library to archive the last WAL, because no standby streams");
     }
-    archiver->busy = job_submit(pg, &a->job, stop_done) == 0;
+    archiver->busy = job_submit(pg, archiver_job_new(pg, stop_run, kill_idle), stop_done) == 0;
 }
 
 static void watch_stop(struct pg *pg, int err)
@@ -186,7 +170,7 @@ void seq_archiver_stop(struct pg *pg, op_next after)
 {
     op_enter(pg, NULL, after);
     if (may_pause(pg))
-        pause_with(pg, watch_stop);
+        op_job(pg, archiver_job_new(pg, pause_run, false), watch_stop);
     else
         watch_stop(pg, 0);
 }

@@ -51,10 +51,8 @@ static void job_run(struct job *job)
     if (b->try_keep) /* after a failure the files are archived from pg_wal */
         (void)backlog_keep(&b->node, b->how, errmsg);
     err = backlog_scan(&b->node, b->name, b->with_pending, &b->scan, errmsg);
-    if (err != 0 && job->err == 0) {
-        job->err = err;
-        errmsg_set(job->errmsg, "%s", errmsg);
-    }
+    if (err != 0 && job->err == 0)
+        job_error(job, err, "%s", errmsg);
 }
 
 static bool archives_last_wal(const struct pg *pg)
@@ -79,21 +77,17 @@ static bool owns_pending(const struct pg *pg)
     return pg->facts.server_version != 0 && (pg->closing || pg_now_ms(pg) >= pg->backlog.running_ms + STOPPED_MS);
 }
 
-static struct backlog_job *backlog_job_new(const struct pg *pg)
+static struct backlog_job backlog_job_of(const struct pg *pg)
 {
-    struct backlog_job *b = job_new(sizeof(*b), job_run);
+    struct backlog_job b = {.job = {.run = job_run, .in_turn = true},
+                            .node = {.system_id = pg->facts.system_id, .control = pg->control},
+                            .with_pending = owns_pending(pg),
+                            .last_wal = archives_last_wal(pg)};
     const char *raft_dir = pg->config->raft.data_dir;
 
-    if (b == NULL)
-        return NULL;
-    b->job.in_turn = true;
-    snprintf(b->node.data_dir, sizeof(b->node.data_dir), "%s", pg->data_dir);
-    snprintf(b->node.raft_dir, sizeof(b->node.raft_dir), "%s", raft_dir != NULL ? raft_dir : "");
-    b->node.system_id = pg->facts.system_id;
-    b->node.control = pg->control;
-    memcpy(b->name, pg->backlog.name, sizeof(b->name));
-    b->with_pending = owns_pending(pg);
-    b->last_wal = archives_last_wal(pg);
+    snprintf(b.node.data_dir, sizeof(b.node.data_dir), "%s", pg->data_dir);
+    snprintf(b.node.raft_dir, sizeof(b.node.raft_dir), "%s", raft_dir != NULL ? raft_dir : "");
+    memcpy(b.name, pg->backlog.name, sizeof(b.name));
     return b;
 }
 
@@ -268,15 +262,13 @@ static void scanned(struct pg *pg, struct job *job)
 
 static void submit(struct pg *pg, bool remove)
 {
-    struct backlog_job *b = backlog_job_new(pg);
+    struct backlog_job b = backlog_job_of(pg);
 
-    if (b == NULL)
-        return;
-    b->remove = remove;
+    b.remove = remove;
     /* A standby that this agent did not start may still have a primary's files, which its next restartpoint removes. */
-    b->try_keep = b->with_pending && pg->facts.run == PG_RUN_UP && pg->facts.adopted && !pg->op.running &&
-                  pg->facts.archive.pending_files > 0;
-    job_submit(pg, &b->job, scanned);
+    b.try_keep = b.with_pending && pg->facts.run == PG_RUN_UP && pg->facts.adopted && !pg->op.running &&
+                 pg->facts.archive.pending_files > 0;
+    job_submit(pg, JOB_COPY(b), scanned);
 }
 
 static void timer_cb(uv_timer_t *timer)
@@ -359,7 +351,7 @@ static void keep(struct pg *pg, int err)
 {
     enum backlog_step step = pg->backlog.step;
     enum archive_mode mode = pg->archive.mode;
-    struct backlog_job *b;
+    struct backlog_job b = backlog_job_of(pg);
 
     (void)err; /* the mode stays unknown, and .ready files alone count */
     pg->op.result.errmsg[0] = '\0';
@@ -367,15 +359,14 @@ static void keep(struct pg *pg, int err)
         step_end(pg, 0);
         return;
     }
-    b = backlog_job_new(pg);
-    if (b != NULL && step != BACKLOG_FIND) {
+    if (step != BACKLOG_FIND) {
         assert(pg->process.pid == 0);
         /* Even with archiving off, files that were kept inside pg_wal must get out of it. */
-        b->keep = step == BACKLOG_REPLACE ? mode != ARCHIVE_OFF || pg->facts.archive.kept_files > 0
-                                          : mode != ARCHIVE_OFF && mode != ARCHIVE_ALWAYS;
-        b->how = (struct backlog_keep){.unmarked = mode >= ARCHIVE_ON, .outside = step == BACKLOG_REPLACE};
+        b.keep = step == BACKLOG_REPLACE ? mode != ARCHIVE_OFF || pg->facts.archive.kept_files > 0
+                                         : mode != ARCHIVE_OFF && mode != ARCHIVE_ALWAYS;
+        b.how = (struct backlog_keep){.unmarked = mode >= ARCHIVE_ON, .outside = step == BACKLOG_REPLACE};
     }
-    op_job(pg, b != NULL ? &b->job : NULL, kept);
+    op_job(pg, JOB_COPY(b), kept);
 }
 
 static void mode_read(struct pg *pg, int err)
@@ -443,16 +434,13 @@ static void unshare_run(struct job *job)
 
 void seq_backlog_unshare(struct pg *pg, op_next after)
 {
-    struct backlog_job *b;
+    struct backlog_job b = backlog_job_of(pg);
 
-    if (pg->facts.archive.kept_files == 0) {
+    b.job.run = unshare_run;
+    if (pg->facts.archive.kept_files == 0)
         after(pg, 0);
-        return;
-    }
-    b = backlog_job_new(pg);
-    if (b != NULL)
-        b->job.run = unshare_run;
-    op_job(pg, b != NULL ? &b->job : NULL, after);
+    else
+        op_job(pg, JOB_COPY(b), after);
 }
 
 void backlog_close(struct pg *pg)

@@ -135,14 +135,11 @@ static void file_end(struct pg *pg, bool archived)
 static bool submit(struct pg *pg, uint32_t id, void (*run)(struct job *job),
                    void (*done)(struct pg *pg, struct job *job))
 {
-    struct file_job *f = job_new(sizeof(*f), run);
+    struct file_job f = {.job.run = run, .id = id};
 
-    if (f == NULL)
-        return false;
-    snprintf(f->dir, sizeof(f->dir), "%s/pg_wal", pg->data_dir);
-    f->id = id;
-    f->job.in_turn = run == fetched_run; /* with the sweeps of history_files.c */
-    return job_submit(pg, &f->job, done) == 0;
+    snprintf(f.dir, sizeof(f.dir), "%s/pg_wal", pg->data_dir);
+    f.job.in_turn = run == fetched_run; /* with the sweeps of history_files.c */
+    return job_submit(pg, JOB_COPY(f), done) == 0;
 }
 
 static void fetched(struct pg *pg, struct job *job)

@@ -116,18 +116,15 @@ static void fetched_run(struct job *job)
         install(f, text);
 }
 
-static struct fetch_job *fetch_job_new(const struct pg *pg, void (*run)(struct job *job), uint32_t id, bool background)
+static struct fetch_job fetch_job_of(const struct pg *pg, void (*run)(struct job *job), uint32_t id, bool background)
 {
-    struct fetch_job *f = job_new(sizeof(*f), run);
+    struct fetch_job f = {.job = {.run = run, .in_turn = true}, /* with the sweeps of history_files.c */
+                          .id = id,
+                          .always = pg->archive.mode == ARCHIVE_ALWAYS,
+                          .cluster = pg->history_files.wants};
 
-    if (f == NULL)
-        return NULL;
-    f->job.in_turn = true; /* with the sweeps of history_files.c */
-    memcpy(f->data_dir, pg->data_dir, sizeof(f->data_dir));
-    temporary_name(id, background, f->temporary);
-    f->id = id;
-    f->always = pg->archive.mode == ARCHIVE_ALWAYS;
-    f->cluster = pg->history_files.wants;
+    memcpy(f.data_dir, pg->data_dir, sizeof(f.data_dir));
+    temporary_name(id, background, f.temporary);
     return f;
 }
 
@@ -172,18 +169,15 @@ static void op_install(struct pg *pg, uint32_t id);
 
 static void op_command_ended(struct pg *pg, int err)
 {
-    struct fetch_job *f;
+    struct fetch_job f = fetch_job_of(pg, fetched_run, op_id(pg), false);
 
     if (op_return_if_error(pg, pg->op.abort_err))
         return;
     pg->op.result.errmsg[0] = '\0';
     self(pg)->timed_out = err == ERR_TIMEOUT;
-    f = fetch_job_new(pg, fetched_run, op_id(pg), false);
-    if (f != NULL) {
-        f->succeeded = err == 0;
-        f->install = self(pg)->install != 0;
-    }
-    op_job(pg, f != NULL ? &f->job : NULL, op_answered);
+    f.succeeded = err == 0;
+    f.install = self(pg)->install != 0;
+    op_job(pg, JOB_COPY(f), op_answered);
 }
 
 static bool op_fetch(struct pg *pg)
@@ -269,7 +263,7 @@ static void op_looked(struct pg *pg, int err)
 static void op_install(struct pg *pg, uint32_t id)
 {
     uint32_t own = control_timeline(&pg->facts.control), size = pg->facts.control.wal_segment_size;
-    struct fetch_job *f;
+    struct fetch_job f;
 
     self(pg)->segment[0] = '\0';
     if (id > own && size != 0)
@@ -282,8 +276,8 @@ static void op_install(struct pg *pg, uint32_t id)
     }
     self(pg)->install = id;
     history_files_prepare(pg); /* it records which timelines this server had on its own */
-    f = fetch_job_new(pg, present_run, id, false);
-    op_job(pg, f != NULL ? &f->job : NULL, op_looked);
+    f = fetch_job_of(pg, present_run, id, false);
+    op_job(pg, JOB_COPY(f), op_looked);
 }
 
 void seq_fetch_history(struct pg *pg, op_next after)
@@ -356,15 +350,12 @@ static void command_ended(void *ctx, const struct child_result *result)
 {
     struct pg *pg = ctx;
     struct history_fetch *h = &pg->history_fetch;
-    struct fetch_job *f = pg->closing ? NULL : fetch_job_new(pg, fetched_run, background_id(h), true);
+    struct fetch_job f = fetch_job_of(pg, fetched_run, background_id(h), true);
 
     h->child = NULL;
-    h->busy = f != NULL;
-    if (f == NULL)
-        return;
-    f->succeeded = result->err == 0;
-    f->install = h->installing && goes_on(pg);
-    job_submit(pg, &f->job, answered);
+    f.succeeded = result->err == 0;
+    f.install = h->installing && goes_on(pg);
+    h->busy = !pg->closing && job_submit(pg, JOB_COPY(f), answered) == 0;
 }
 
 static void fetch_next(struct pg *pg)
@@ -391,15 +382,13 @@ static void looked(struct pg *pg, struct job *job)
 static void install_begin(struct pg *pg)
 {
     struct history_fetch *h = &pg->history_fetch;
-    struct fetch_job *f = has_command(pg) ? fetch_job_new(pg, present_run, h->timeline, true) : NULL;
+    struct fetch_job f = fetch_job_of(pg, present_run, h->timeline, true);
 
     h->install_ms = pg_now_ms(pg) + h->install_delay_ms;
     if (h->install_delay_ms < INSTALL_RETRY_MAX_MS)
         h->install_delay_ms *= 2;
     h->installing = true;
-    h->busy = f != NULL;
-    if (f != NULL)
-        job_submit(pg, &f->job, looked);
+    h->busy = has_command(pg) && job_submit(pg, JOB_COPY(f), looked) == 0;
 }
 
 void history_fetch_check(struct pg *pg)

@@ -146,7 +146,8 @@ static void add_access(struct check_job *check, const struct pg *pg, json_t *sec
 int conf_report_check(struct pg *pg, const struct dynconf *candidate, void (*cb)(void *ctx, json_t *report), void *ctx)
 {
     char include[PG_PATH_LEN];
-    struct check_job *check;
+    struct check_job check = {.job = {.run = check_run, .close = check_close}, .cb = cb, .ctx = ctx};
+    json_auto_t *refused = json_object();
     struct pgconf_in in = {
         .local = pg->config->postgresql.settings,
         .dynamic = candidate->postgresql,
@@ -157,38 +158,29 @@ int conf_report_check(struct pg *pg, const struct dynconf *candidate, void (*cb)
         .port = pg->port,
         .config_dir = pg->config_dir,
         .include = include,
+        .refused = refused,
     };
 
     if (pg->closing || pg->facts.run != PG_RUN_UP || pg->in_effect.contexts == NULL)
         return ERR_STOPPED;
     if (pg->conf_check.candidate)
         return ERR_BUSY;
-    check = job_new(sizeof(*check), check_run);
-    if (check == NULL)
-        return ERR_NOMEM;
     settings_include(pg, include);
-    check->confs = json_object();
-    check->access = json_object();
-    in.refused = json_object();
+    check.confs = json_object();
+    check.access = json_object();
     for (int role = 0; role < 3; role++) {
         in.standby = role > 0;
         in.remote = role > 1;
-        add_conf(check, &in);
+        add_conf(&check, &in);
     }
-    add_access(check, pg, candidate->postgresql);
-    check->judge = conf_judge_new(pg, &in, ".candidate");
-    json_decref(in.refused);
-    check->report = json_pack("{s:{}, s:o, s:O}", "refused", "overridden",
-                              overridden_settings(pg, candidate->sync_mode != SYNC_OFF), "contexts",
-                              pg->in_effect.contexts);
-    if (check->judge == NULL || check->report == NULL) {
-        check_close(&check->job);
-        free(check);
-        return ERR_NOMEM;
-    }
-    check->cb = cb;
-    check->ctx = ctx;
-    check->job.close = check_close;
-    pg->conf_check.candidate = true;
-    return job_submit(pg, &check->job, check_done);
+    add_access(&check, pg, candidate->postgresql);
+    check.judge = conf_judge_new(pg, &in, ".candidate");
+    check.report = json_pack("{s:{}, s:o, s:O}", "refused", "overridden",
+                             overridden_settings(pg, candidate->sync_mode != SYNC_OFF), "contexts",
+                             pg->in_effect.contexts);
+    if (check.judge == NULL || check.report == NULL)
+        check_close(&check.job);
+    else
+        pg->conf_check.candidate = job_submit(pg, JOB_COPY(check), check_done) == 0;
+    return pg->conf_check.candidate ? 0 : ERR_NOMEM;
 }

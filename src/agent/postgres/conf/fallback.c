@@ -30,14 +30,14 @@ struct wanted_job {
 static void wanted_run(struct job *job)
 {
     struct wanted_job *ask = (struct wanted_job *)(void *)job;
-    json_t *record = ask->settings == NULL ? json_load_file(ask->record, 0, NULL) : NULL, *recorded;
+    json_auto_t *record = ask->settings == NULL ? json_load_file(ask->record, 0, NULL) : NULL;
+    json_t *recorded;
     const char *name;
     buf_auto value = {.max = 1 << 16};
 
     if (record != NULL && json_integer_value(json_object_get(record, "major")) == ask->major &&
         json_integer_value(json_object_get(record, "system_id")) == ask->system_id)
         ask->settings = json_incref(json_object_get(record, "settings"));
-    json_decref(record);
     ask->wanted = json_object();
     json_object_foreach(ask->settings, name, recorded)
     {
@@ -64,20 +64,19 @@ static void wanted_close(struct job *job)
     json_decref(ask->wanted);
 }
 
-static struct wanted_job *wanted_new(const struct pg *pg)
+/* Takes `settings`. */
+static struct job *wanted_new(const struct pg *pg, json_t *settings)
 {
-    struct wanted_job *ask = job_new(sizeof(*ask), wanted_run);
+    struct wanted_job ask = {.job = {.run = wanted_run, .close = wanted_close},
+                             .major = pg->major,
+                             .system_id = (json_int_t)pg->facts.system_id,
+                             .postmaster = pg->process.pid,
+                             .settings = settings};
 
-    if (ask == NULL)
-        return NULL;
-    ask->job.close = wanted_close;
-    server_program_init(&ask->program, pg);
-    settings_conf_path(pg, ask->conf);
-    in_effect_path(pg, ask->record, sizeof(ask->record));
-    ask->major = pg->major;
-    ask->system_id = (json_int_t)pg->facts.system_id;
-    ask->postmaster = pg->process.pid;
-    return ask;
+    server_program_init(&ask.program, pg);
+    settings_conf_path(pg, ask.conf);
+    in_effect_path(pg, ask.record, sizeof(ask.record));
+    return JOB_COPY(ask);
 }
 
 /* ---- the start ---- */
@@ -121,7 +120,6 @@ static void choose_values(struct pg *pg, int err)
 bool fallback_retry(struct pg *pg, int err, void (*retry)(struct pg *pg, int err))
 {
     struct fallback *fallback = &pg->fallback;
-    struct wanted_job *ask;
 
     if (err != ERR_CHILD || fallback->error[0] == '\0' || fallback->attempt == ATTEMPT_PREVIOUS)
         return false;
@@ -130,9 +128,8 @@ bool fallback_retry(struct pg *pg, int err, void (*retry)(struct pg *pg, int err
         op_wait(pg, 0, retry);
         return true;
     }
-    ask = wanted_new(pg);
     op_enter(pg, NULL, retry);
-    op_job(pg, ask != NULL ? &ask->job : NULL, choose_values);
+    op_job(pg, wanted_new(pg, NULL), choose_values);
     return true;
 }
 
@@ -213,10 +210,8 @@ static void decode_cause(const char *at, char ret[REASON_LEN])
     size_t len = 0;
 
     while (*at != '\0' && len < REASON_LEN - 1) {
-        if (at[0] == '%' && isxdigit((unsigned char)at[1]) && isxdigit((unsigned char)at[2])) {
-            const char digits[] = {at[1], at[2], '\0'};
-
-            ret[len++] = (char)strtol(digits, NULL, 16);
+        if (at[0] == '%' && hex_digit(at[1]) < 16 && hex_digit(at[2]) < 16) {
+            ret[len++] = (char)(hex_digit(at[1]) * 16 + hex_digit(at[2]));
             at += 3;
         } else {
             ret[len++] = *at++;
@@ -271,19 +266,14 @@ static void compared(struct pg *pg, struct job *job)
 
 void fallback_compare(struct pg *pg, void (*after)(struct pg *pg))
 {
-    struct wanted_job *ask = pg->fallback.restored != NULL ? wanted_new(pg) : NULL;
+    json_t *settings = pg->fallback.restored != NULL ? json_object() : NULL, *pending;
     const char *name;
-    json_t *pending;
 
-    if (ask == NULL) {
-        after(pg);
-        return;
-    }
-    ask->settings = json_object();
     json_object_foreach(pg->fallback.restored, name, pending)
-        json_object_set_new(ask->settings, name, json_deep_copy(json_object_get(pg->in_effect.settings, name)));
+        json_object_set_new(settings, name, json_deep_copy(json_object_get(pg->in_effect.settings, name)));
     pg->fallback.after = after;
-    job_submit(pg, &ask->job, compared);
+    if (settings == NULL || job_submit(pg, wanted_new(pg, settings), compared) != 0)
+        after(pg);
 }
 
 void fallback_pending(const struct pg *pg, json_t *reasons)

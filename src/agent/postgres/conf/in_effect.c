@@ -52,22 +52,18 @@ static void record_saved(struct pg *pg, struct job *job)
 
 static void record_save(struct pg *pg)
 {
-    struct record_job *save;
+    struct record_job save = {.job = {.run = record_run, .close = record_close}};
 
     pg->in_effect.save_again = pg->in_effect.saving;
     if (pg->in_effect.saving || pg->config->raft.data_dir == NULL)
         return;
-    save = job_new(sizeof(*save), record_run);
-    if (save == NULL)
-        return;
-    in_effect_path(pg, save->path, sizeof(save->path));
-    snprintf(save->config_dir, sizeof(save->config_dir), "%s", pg->config_dir);
-    settings_conf_path(pg, save->conf);
-    save->record = json_pack("{s:[i, I], s:i, s:I, s:o*}", "postmaster", pg->process.pid,
-                             (json_int_t)pg->process.start_ticks, "major", (int)pg->major, "system_id",
-                             (json_int_t)pg->facts.system_id, "settings", json_deep_copy(pg->in_effect.settings));
-    save->job.close = record_close;
-    pg->in_effect.saving = job_submit(pg, &save->job, record_saved) == 0;
+    in_effect_path(pg, save.path, sizeof(save.path));
+    snprintf(save.config_dir, sizeof(save.config_dir), "%s", pg->config_dir);
+    settings_conf_path(pg, save.conf);
+    save.record = json_pack("{s:[i, I], s:i, s:I, s:o*}", "postmaster", pg->process.pid,
+                            (json_int_t)pg->process.start_ticks, "major", (int)pg->major, "system_id",
+                            (json_int_t)pg->facts.system_id, "settings", json_deep_copy(pg->in_effect.settings));
+    pg->in_effect.saving = job_submit(pg, JOB_COPY(save), record_saved) == 0;
 }
 
 /* ---- queries ---- */

@@ -39,8 +39,7 @@ static const char *fit_for_12(struct pg *pg, const char *filtered, struct files 
     if (text.len > EXPANDED_LEN_12) {
         buf_clear(&text);
         archive_command_expand(filtered, "@path@", "@name@", "@restart@", &text);
-        pg_data_path(pg, COMMAND_FILE, path);
-        files_add(files, FILE_WRITE, path, NULL, buf_cstr(&text), 0600, false);
+        files_add(files, FILE_WRITE, path_join(path, pg->data_dir, COMMAND_FILE), NULL, buf_cstr(&text), 0600, false);
         free(pg->restore_command.in_file);
         pg->restore_command.in_file = strdup(restore_filter_strip(filtered));
         filtered = from_file;
@@ -116,17 +115,14 @@ static void read_close(struct job *job)
 
 static struct job *read_job_new(const struct pg *pg)
 {
-    struct read_job *r = job_new(sizeof(*r), read_run);
+    struct read_job r = {.job = {.run = read_run, .close = read_close}};
     char include[PG_PATH_LEN];
 
-    if (r == NULL)
-        return NULL;
-    r->job.close = read_close;
-    server_program_init(&r->program, pg);
+    server_program_init(&r.program, pg);
     settings_include(pg, include);
-    snprintf(r->include, sizeof(r->include), "%s/%s", include[0] == '/' ? "" : pg->config_dir, include);
-    settings_conf_path(pg, r->conf);
-    return &r->job;
+    snprintf(r.include, sizeof(r.include), "%s/%s", include[0] == '/' ? "" : pg->config_dir, include);
+    settings_conf_path(pg, r.conf);
+    return JOB_COPY(r);
 }
 
 /* Returns whether the command has changed. If the files are not valid by themselves, the server's value stands in. */
@@ -174,12 +170,9 @@ static void read_done(struct pg *pg, struct job *job)
 static void read_if_unknown(struct pg *pg)
 {
     struct restore_command *c = &pg->restore_command;
-    struct job *job = !c->known && !c->reading && !pg->closing ? read_job_new(pg) : NULL;
 
-    if (job == NULL)
-        return;
-    c->known = c->reading = true;
-    job_submit(pg, job, read_done);
+    if (!c->known && !c->reading && !pg->closing)
+        c->known = c->reading = job_submit(pg, read_job_new(pg), read_done) == 0;
 }
 
 bool restore_command_known(struct pg *pg)

@@ -2,7 +2,16 @@
 
 #include "agent/postgres/pg.h"
 
-#include <assert.h>
+#include <string.h>
+
+struct job *job_copy(void *work, size_t size)
+{
+    struct job *job = work, *copy = job_new(size, job->run);
+
+    if (copy == NULL && job->close != NULL)
+        job->close(job);
+    return copy != NULL ? memcpy(copy, work, size) : NULL;
+}
 
 static void ended(struct job *job)
 {
@@ -15,7 +24,8 @@ static void ended(struct job *job)
 
 int job_submit(struct pg *pg, struct job *job, job_done *done)
 {
-    assert(job != NULL);
+    if (job == NULL)
+        return ERR_NOMEM;
     job->owner = pg;
     job->owner_done = (void (*)(void))done;
     job_start(job, pg->loop, &pg->open_handles, &pg->jobs, ended);

@@ -73,6 +73,7 @@ static void check_run(struct job *job)
     uint64_t until_lsn = check->complete ? UINT64_MAX : check->goal_lsn, later_lsn;
     uint64_t left = until_lsn > check->at.lsn ? until_lsn - check->at.lsn : 0;
 
+    check->files.dir = check->dir;
     if (left > 0 && wal_end_find(files->dir, files->segment_size, files->block_size,
                                  left < STEP_BYTES ? left : STEP_BYTES, &check->at) == WAL_END_MORE)
         return;
@@ -113,18 +114,16 @@ static void step_done(struct pg *pg, int err)
 
 static void read_step(struct pg *pg, struct wal_position from)
 {
-    struct check_job *check = job_new(sizeof(*check), check_run);
+    struct check_job check = {
+        .job.run = check_run,
+        .files = {NULL, pg->control.control.wal_segment_size, pg->control.wal_block_size, pg->op.order.timeline},
+        .at = from,
+        .goal_lsn = pg->op.order.lsn_end,
+        .running = pg->op.order.lsn != 0};
 
-    if (check != NULL) {
-        snprintf(check->dir, sizeof(check->dir), "%s/pg_wal", pg->data_dir);
-        check->files = (struct wal_files){check->dir, pg->control.control.wal_segment_size, pg->control.wal_block_size,
-                                          pg->op.order.timeline};
-        check->at = from;
-        check->goal_lsn = pg->op.order.lsn_end;
-        check->running = pg->op.order.lsn != 0;
-        check->complete = !check->running && pg->facts.crashed && !pg->facts.standby_signal;
-    }
-    op_job(pg, check != NULL ? &check->job : NULL, step_done);
+    snprintf(check.dir, sizeof(check.dir), "%s/pg_wal", pg->data_dir);
+    check.complete = !check.running && pg->facts.crashed && !pg->facts.standby_signal;
+    op_job(pg, JOB_COPY(check), step_done);
 }
 
 static void begin(struct pg *pg, int err)

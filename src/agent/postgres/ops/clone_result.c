@@ -17,13 +17,10 @@ struct result_job {
 
 static void submit(struct pg *pg, const struct wal_link *wal, void (*run)(struct job *job), op_next after)
 {
-    struct result_job *work = job_new(sizeof(*work), run);
+    struct result_job work = {.job.run = run, .wal = *wal};
 
-    if (work != NULL) {
-        snprintf(work->data_dir, sizeof(work->data_dir), "%s", pg->data_dir);
-        work->wal = *wal;
-    }
-    op_job(pg, work != NULL ? &work->job : NULL, after);
+    snprintf(work.data_dir, sizeof(work.data_dir), "%s", pg->data_dir);
+    op_job(pg, JOB_COPY(work), after);
 }
 
 static void inspect_run(struct job *job)

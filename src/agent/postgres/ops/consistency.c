@@ -42,16 +42,14 @@ static void checked(struct pg *pg, int err)
 
 static void control_known(struct pg *pg, int err)
 {
-    struct consistency_job *check = err == 0 ? job_new(sizeof(*check), consistency_run) : NULL;
+    struct consistency_job check = {.job.run = consistency_run, .data = pg->control};
 
-    if (check == NULL) {
-        op_return(pg, pg->op.abort_err);
-        return;
-    }
-    pg_data_path(pg, "pg_wal", check->dir);
-    check->data = pg->control;
-    check->in_backup = pg->control.in_backup && pg->facts.run != PG_RUN_NONE; /* it waits for the backup's end */
-    op_job(pg, &check->job, checked);
+    pg_data_path(pg, "pg_wal", check.dir);
+    check.in_backup = pg->control.in_backup && pg->facts.run != PG_RUN_NONE; /* it waits for the backup's end */
+    if (err == 0)
+        op_job(pg, JOB_COPY(check), checked);
+    else
+        checked(pg, err);
 }
 
 /* Replay that is still busy may get the WAL from elsewhere when it needs it. */

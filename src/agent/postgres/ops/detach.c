@@ -35,13 +35,10 @@ struct signal_job {
 
 static void signal_processes(struct pg *pg, void (*run)(struct job *job), op_next next)
 {
-    struct signal_job *signals = job_new(sizeof(*signals), run);
+    struct signal_job signals = {.job.run = run, .postmaster = pg->process.pid};
 
-    if (signals != NULL) {
-        signals->postmaster = pg->process.pid;
-        signals->backend = pg->monitor.sql != NULL ? sql_backend_pid(pg->monitor.sql) : 0;
-    }
-    op_job(pg, signals != NULL ? &signals->job : NULL, next);
+    signals.backend = pg->monitor.sql != NULL ? sql_backend_pid(pg->monitor.sql) : 0;
+    op_job(pg, JOB_COPY(signals), next);
 }
 
 static int server_lost(struct pg *pg)

@@ -137,11 +137,10 @@ static void move_path(char path[PG_PATH_LEN], const char *directory)
 /* A restore may have emptied a lent directory. It needs the programs that ran last. */
 static void find_layout(struct look *look)
 {
-    json_t *last = look->lent && look->major == 0 ? json_load_file(look->in_effect_path, 0, NULL) : NULL;
+    json_auto_t *last = look->lent && look->major == 0 ? json_load_file(look->in_effect_path, 0, NULL) : NULL;
     struct layout *layout = &look->layout;
 
     layout_find(layout, last != NULL ? (unsigned)member_count(last, "major") : look->major);
-    json_decref(last);
     if (look->exe_in_bin_dir || layout->bin_dir[0] != '\0')
         move_path(look->exe, layout->bin_dir);
     move_path(look->conf, layout->config_moved || layout->config_dir[0] == '\0' ? look->data_dir : layout->config_dir);
@@ -299,22 +298,18 @@ static void looked(struct pg *pg, int err)
 
 void order_look(struct pg *pg)
 {
-    struct look *look = job_new(sizeof(*look), look_run);
+    struct look look = {.job = {.run = look_run, .close = look_close}, .exe_in_bin_dir = pg_bin_dir(pg)[0] != '\0'};
 
-    if (look != NULL) {
-        look->job.close = look_close;
-        snprintf(look->data_dir, sizeof(look->data_dir), "%s", pg->data_dir);
-        snprintf(look->marker, sizeof(look->marker), "%s", pg->marker);
-        snprintf(look->marker2, sizeof(look->marker2), "%s", pg->marker2);
-        pg_bin(pg, "postgres", look->exe);
-        look->exe_in_bin_dir = pg_bin_dir(pg)[0] != '\0';
-        settings_conf_path(pg, look->conf);
-        in_effect_path(pg, look->in_effect_path, sizeof(look->in_effect_path));
-        layout_init(&look->layout, pg);
-        reinits_path(pg, look->reinits_path);
-    }
+    snprintf(look.data_dir, sizeof(look.data_dir), "%s", pg->data_dir);
+    snprintf(look.marker, sizeof(look.marker), "%s", pg->marker);
+    snprintf(look.marker2, sizeof(look.marker2), "%s", pg->marker2);
+    pg_bin(pg, "postgres", look.exe);
+    settings_conf_path(pg, look.conf);
+    in_effect_path(pg, look.in_effect_path, sizeof(look.in_effect_path));
+    layout_init(&look.layout, pg);
+    reinits_path(pg, look.reinits_path);
     op_enter(pg, &sequence, op_end);
-    op_job(pg, look != NULL ? &look->job : NULL, looked);
+    op_job(pg, JOB_COPY(look), looked);
 }
 
 /* ---- reports of other operations ---- */

@@ -61,13 +61,9 @@ static void old_data_run(struct job *job)
 
 struct job *old_data_job_new(const struct pg *pg, bool in_place)
 {
-    struct old_data_job *old = job_new(sizeof(*old), old_data_run);
+    struct old_data_job old = {.job.run = old_data_run, .in_place = in_place, .damaged = pg->op.order.heals};
 
-    if (old == NULL)
-        return NULL;
-    old->in_place = in_place;
-    old->damaged = pg->op.order.heals;
-    snprintf(old->data_dir, sizeof(old->data_dir), "%s", pg->data_dir);
-    old_data_path(pg, old->aside);
-    return &old->job;
+    snprintf(old.data_dir, sizeof(old.data_dir), "%s", pg->data_dir);
+    old_data_path(pg, old.aside);
+    return JOB_COPY(old);
 }

@@ -75,14 +75,11 @@ static void layout_found(struct pg *pg, int err)
 
 void seq_layout(struct pg *pg, unsigned major, op_next after)
 {
-    struct layout_job *work = job_new(sizeof(*work), layout_run);
+    struct layout_job work = {.job.run = layout_run, .major = major};
 
-    if (work != NULL) {
-        layout_init(&work->layout, pg);
-        work->major = major;
-    }
+    layout_init(&work.layout, pg);
     op_enter(pg, NULL, after);
-    op_job(pg, work != NULL ? &work->job : NULL, layout_found);
+    op_job(pg, JOB_COPY(work), layout_found);
 }
 
 void seq_parameter(struct pg *pg, const char *name, op_next after)

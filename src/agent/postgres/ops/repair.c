@@ -207,16 +207,13 @@ static void repaired(struct pg *pg, int err)
 
 static void repair_submit(struct pg *pg, const char *socket_dirs)
 {
-    struct repair *repair = job_new(sizeof(*repair), repair_run);
+    struct repair repair = {.job.run = repair_run, .port = pg->port};
 
-    if (repair != NULL) {
-        snprintf(repair->data_dir, sizeof(repair->data_dir), "%s", pg->data_dir);
-        snprintf(repair->socket_dirs, sizeof(repair->socket_dirs), "%s", socket_dirs);
-        pg_bin(pg, "postgres", repair->program);
-        repair->port = pg->port;
-        repair->segment_size = pg->facts.standby_signal ? pg->facts.control.wal_segment_size : 0;
-    }
-    op_job(pg, repair != NULL ? &repair->job : NULL, repaired);
+    snprintf(repair.data_dir, sizeof(repair.data_dir), "%s", pg->data_dir);
+    snprintf(repair.socket_dirs, sizeof(repair.socket_dirs), "%s", socket_dirs);
+    pg_bin(pg, "postgres", repair.program);
+    repair.segment_size = pg->facts.standby_signal ? pg->facts.control.wal_segment_size : 0;
+    op_job(pg, JOB_COPY(repair), repaired);
 }
 
 static void socket_dirs_read(struct pg *pg, int err)

@@ -136,19 +136,13 @@ struct config_job {
 
 static bool of_another_cluster(const struct config_job *config)
 {
-    char path[PG_PATH_LEN + 32], *text;
-    const char *at, *own = config->scope;
-    size_t len;
-    bool other;
+    char path[PG_PATH_LEN];
+    text_auto *text = file_read(path_join(path, config->data_dir, "postgresql.conf"), NULL);
+    const char *at = text != NULL ? strstr(text, "\ncluster_name = '") : NULL, *own = config->scope;
 
-    snprintf(path, sizeof(path), "%s/postgresql.conf", config->data_dir);
-    text = file_read(path, &len);
-    at = text != NULL ? strstr(text, "\ncluster_name = '") : NULL;
     for (at = at != NULL ? strchr(at, '\'') + 1 : NULL; at != NULL && *own != '\0' && *at == *own; own++)
         at += (*own == '\'' || *own == '\\') && at[1] == *own ? 2 : 1; /* these are doubled */
-    other = config->scope[0] != '\0' && at != NULL && (*own != '\0' || strncmp(at, "'\n", 2) != 0);
-    free(text);
-    return other;
+    return config->scope[0] != '\0' && at != NULL && (*own != '\0' || strncmp(at, "'\n", 2) != 0);
 }
 
 /* A clone that has its own bootstrap.dcs must not inherit its origin's slots or archive_command. The copy is renamed,
@@ -187,20 +181,16 @@ static void config_read(struct pg *pg, int err)
 
 static void controlled(struct pg *pg, int err)
 {
-    struct config_job *config;
+    struct config_job config = {.job = {.run = config_run, .close = config_close}};
 
     if (err != 0 && pg->op.abort_err == 0)
         log_error(pg->cfg.log, "the command of bootstrap.method left no usable data directory");
     if (op_return_if_error(pg, err))
         return;
-    config = job_new(sizeof(*config), config_run);
-    if (config != NULL) {
-        config->job.close = config_close;
-        memcpy(config->data_dir, pg->data_dir, sizeof(config->data_dir));
-        if (json_object_get(pg->config->bootstrap, "dcs") != NULL)
-            snprintf(config->scope, sizeof(config->scope), "%s", pg->config->scope);
-    }
-    op_job(pg, config != NULL ? &config->job : NULL, config_read);
+    memcpy(config.data_dir, pg->data_dir, sizeof(config.data_dir));
+    if (json_object_get(pg->config->bootstrap, "dcs") != NULL)
+        snprintf(config.scope, sizeof(config.scope), "%s", pg->config->scope);
+    op_job(pg, JOB_COPY(config), config_read);
 }
 
 static void made(struct pg *pg, int err)

@@ -177,15 +177,11 @@ static void target_close(struct job *job)
     buf_close(&target->made_writable);
 }
 
-static struct target *target_new(const struct pg *pg, void (*run)(struct job *job))
+static struct target target_of(const struct pg *pg, void (*run)(struct job *job))
 {
-    struct target *target = job_new(sizeof(*target), run);
+    struct target target = {.job = {.run = run, .close = target_close}, .made_writable.max = PG_OUTPUT_MAX};
 
-    if (target != NULL) {
-        target->job.close = target_close;
-        snprintf(target->data_dir, sizeof(target->data_dir), "%s", pg->data_dir);
-        buf_init(&target->made_writable, PG_OUTPUT_MAX);
-    }
+    snprintf(target.data_dir, sizeof(target.data_dir), "%s", pg->data_dir);
     return target;
 }
 
@@ -214,20 +210,17 @@ static void source_failed(struct pg *pg, int err)
 static void source_listed(struct pg *pg, int err)
 {
     const PGresult *res = pg->op.res;
-    struct target *target;
+    struct target target = target_of(pg, check_run);
 
     if (err != 0 || PQntuples(res) != 1 || PQnfields(res) != COL_NR) {
         source_failed(pg, err);
         return;
     }
-    target = target_new(pg, check_run);
-    if (target != NULL) {
-        target->source_files = strdup(PQgetvalue(res, 0, COL_OTHER_FILES));
-        for (int area = 0; area < AREA_NR; area++)
-            target->growth[area] = strtoll(PQgetvalue(res, 0, area), NULL, 10);
-    }
+    target.source_files = strdup(PQgetvalue(res, 0, COL_OTHER_FILES));
+    for (int area = 0; area < AREA_NR; area++)
+        target.growth[area] = strtoll(PQgetvalue(res, 0, area), NULL, 10);
     op_sql_close(pg); /* pg_rewind may need the connection slot */
-    op_job(pg, target != NULL ? &target->job : NULL, target_checked);
+    op_job(pg, JOB_COPY(target), target_checked);
 }
 
 static void list_source(struct pg *pg, int err)
@@ -264,10 +257,8 @@ void seq_rewind_check(struct pg *pg, struct rewind_check *ret, op_next after)
 
 struct job *rewind_check_undo(const struct pg *pg, const struct rewind_check *check)
 {
-    struct target *target = target_new(pg, modes_run);
+    struct target target = target_of(pg, modes_run);
 
-    if (target == NULL)
-        return NULL;
-    buf_append(&target->made_writable, check->made_writable.bytes, check->made_writable.len);
-    return &target->job;
+    buf_append(&target.made_writable, check->made_writable.bytes, check->made_writable.len);
+    return JOB_COPY(target);
 }

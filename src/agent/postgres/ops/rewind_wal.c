@@ -141,11 +141,9 @@ static void release_run(struct job *job)
 
 static void submit(struct pg *pg, struct held_wal *held, void (*run)(struct job *job), op_next next)
 {
-    struct held_job *job = held != NULL ? job_new(sizeof(*job), run) : NULL;
+    struct held_job job = {.job.run = run, .held = held};
 
-    if (job != NULL)
-        job->held = held;
-    op_job(pg, job != NULL ? &job->job : NULL, next);
+    op_job(pg, held != NULL ? JOB_COPY(job) : NULL, next);
 }
 
 void seq_hold_wal(struct pg *pg, struct held_wal **ret, bool fits, op_next after)

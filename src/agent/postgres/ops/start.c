@@ -63,13 +63,11 @@ static void logical_run(struct job *job)
 
 static void look_for_logical(struct pg *pg, op_next next)
 {
-    struct logical_job *logical = job_new(sizeof(*logical), logical_run);
+    struct logical_job logical = {.job.run = logical_run};
 
-    if (logical != NULL) {
-        snprintf(logical->dir, sizeof(logical->dir), "%s/pg_replslot", pg->data_dir);
-        snprintf(logical->real_dir, sizeof(logical->real_dir), "%s", pg->data_dir);
-    }
-    op_job(pg, logical != NULL ? &logical->job : NULL, next);
+    snprintf(logical.dir, sizeof(logical.dir), "%s/pg_replslot", pg->data_dir);
+    snprintf(logical.real_dir, sizeof(logical.real_dir), "%s", pg->data_dir);
+    op_job(pg, JOB_COPY(logical), next);
 }
 
 static void keep_wal_level(struct pg *pg, const struct logical_job *logical, json_t *parameters)

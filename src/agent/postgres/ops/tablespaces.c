@@ -52,22 +52,18 @@ static void claim_close(struct job *job)
 static void listed(struct pg *pg, int err)
 {
     int rows = err == 0 ? PQntuples(pg->op.res) : 0;
-    struct claim_job *work = rows > 0 ? job_new(sizeof(*work), claim_run) : NULL;
+    struct claim_job work = {.job = {.run = claim_run, .close = claim_close}, .paths.max = FILE_LEN_MAX};
     char path[PG_PATH_LEN];
 
-    if (work != NULL) {
-        work->job.close = claim_close;
-        record_path(pg, work->record);
-        buf_init(&work->paths, FILE_LEN_MAX);
-    }
-    for (int i = 0; work != NULL && i < rows; i++) {
+    record_path(pg, work.record);
+    for (int i = 0; i < rows; i++) {
         pgconf_tablespace(pg_setting(pg, "basebackup"), PQgetvalue(pg->op.res, i, 0), path, sizeof(path));
-        buf_append(&work->paths, path, strlen(path) + 1);
+        buf_append(&work.paths, path, strlen(path) + 1);
     }
     op_sql_close(pg);
     pg->op.result.errmsg[0] = '\0';
     if (rows > 0)
-        op_job(pg, work != NULL ? &work->job : NULL, op_return);
+        op_job(pg, JOB_COPY(work), op_return);
     else
         op_return(pg, pg->op.abort_err);
 }

@@ -126,10 +126,8 @@ static void write_note(struct slots_lane *lane, const struct slot_step *step)
     snprintf(path, sizeof(path), "%.*s/pg_replslot/%s/" SLOT_NOTE_FILE, PG_PATH_LEN - 128, pg->data_dir, step->name);
     snprintf(text, sizeof(text), "%" PRIu64 " %" PRIu32 "\n", step->generation, step->timeline);
     files_add(files, FILE_MARK, path, NULL, text, 0600, false);
-    if (job_submit(pg, &files->job, noted) == 0)
-        lane->note = &files->job;
-    else
-        failed(lane, "out of memory");
+    lane->note = &files->job;
+    job_submit(pg, &files->job, noted);
 }
 
 /* ---- statements ---- */

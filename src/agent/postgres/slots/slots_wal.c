@@ -36,7 +36,7 @@ struct wal_job { /* in the pool: look what is there, write a piece, or finish a 
 
 static void wal_job_close(struct job *job)
 {
-    free(((struct wal_job *)(void *)job)->bytes);
+    PQfreemem(((struct wal_job *)(void *)job)->bytes);
 }
 
 /* Whatever its timeline: a standby has the primary's history. */
@@ -72,42 +72,27 @@ static void look_run(struct job *job)
         wal->missing = 0; /* too much, or there is no WAL at all: not for us */
 }
 
-static void temporary_path(const struct wal_job *wal, char ret[PG_PATH_LEN + 32])
-{
-    snprintf(ret, PG_PATH_LEN + 32, "%s/xlogtemp.pgquorum", wal->dir);
-}
-
 static void write_run(struct job *job)
 {
     struct wal_job *wal = (struct wal_job *)(void *)job;
     char path[PG_PATH_LEN + 32], whole[PG_PATH_LEN + 32];
-    int fd;
+    fd_auto fd = -1;
 
-    temporary_path(wal, path);
+    snprintf(path, sizeof(path), "%s/xlogtemp.pgquorum", wal->dir);
+    snprintf(whole, sizeof(whole), "%s/%s", wal->dir, wal->name);
     fd = group_access_open(path, O_WRONLY | (wal->at == 0 ? O_TRUNC : 0));
-    if (fd < 0 || pwrite(fd, wal->bytes, wal->len, (off_t)wal->at) != (ssize_t)wal->len)
-        job->err = ERR_IO;
-    if (job->err == 0 && wal->at + wal->len == wal->segment_size) {
-        snprintf(whole, sizeof(whole), "%s/%s", wal->dir, wal->name);
-        if (fsync(fd) != 0 || rename(path, whole) != 0)
-            job->err = ERR_IO;
-    }
-    if (job->err != 0)
-        errmsg_set(job->errmsg, "%s: %s", path, strerror(errno));
-    if (fd >= 0)
-        close(fd);
+    if (fd < 0 || pwrite(fd, wal->bytes, wal->len, (off_t)wal->at) != (ssize_t)wal->len ||
+        (wal->at + wal->len == wal->segment_size && (fsync(fd) != 0 || rename(path, whole) != 0)))
+        job_error(job, ERR_IO, "%s: %s", path, strerror(errno));
     (void)directory_synced(wal->dir);
 }
 
-static struct wal_job *wal_job_new(const struct pg *pg, void (*run)(struct job *job))
+static struct wal_job wal_job_of(const struct pg *pg, void (*run)(struct job *job))
 {
-    struct wal_job *wal = job_new(sizeof(*wal), run);
+    struct wal_job wal = {.job = {.run = run, .close = wal_job_close}};
 
-    if (wal == NULL)
-        return NULL;
-    wal->job.close = wal_job_close;
-    wal->segment_size = pg->control.control.wal_segment_size;
-    snprintf(wal->dir, sizeof(wal->dir), "%.*s/pg_wal", PG_PATH_LEN - 16, pg->data_dir);
+    wal.segment_size = pg->control.control.wal_segment_size;
+    snprintf(wal.dir, sizeof(wal.dir), "%.*s/pg_wal", PG_PATH_LEN - 16, pg->data_dir);
     return wal;
 }
 
@@ -145,30 +130,20 @@ static void next_piece(struct pg *pg, int err)
 static void got_piece(struct pg *pg, int err)
 {
     struct fetch *fetch = self(pg);
-    struct wal_job *wal = err == 0 ? wal_job_new(pg, write_run) : NULL;
-    unsigned char *bytes;
-    size_t len = 0;
+    struct wal_job wal = wal_job_of(pg, write_run);
 
-    if (wal == NULL) {
-        op_return(pg, err != 0 ? err : ERR_NOMEM);
+    if (op_return_if_error(pg, err))
         return;
-    }
-    bytes = PQunescapeBytea((const unsigned char *)PQgetvalue(pg->op.res, 0, 0), &len);
-    if (bytes != NULL && len == PIECE)
-        wal->bytes = malloc(len);
-    if (wal->bytes == NULL) { /* the primary has removed it meanwhile */
-        PQfreemem(bytes);
-        free(wal);
+    wal.bytes = PQunescapeBytea((const unsigned char *)PQgetvalue(pg->op.res, 0, 0), &wal.len);
+    if (wal.bytes == NULL || wal.len != PIECE) { /* the primary has removed it meanwhile */
+        PQfreemem(wal.bytes);
         op_return(pg, ERR_NOTFOUND);
         return;
     }
-    memcpy(wal->bytes, bytes, len);
-    PQfreemem(bytes);
-    wal->len = len;
-    wal->at = fetch->at;
-    memcpy(wal->name, fetch->names[fetch->segment], sizeof(wal->name));
-    fetch->at += len;
-    op_job(pg, &wal->job, next_piece);
+    wal.at = fetch->at;
+    memcpy(wal.name, fetch->names[fetch->segment], sizeof(wal.name));
+    fetch->at += wal.len;
+    op_job(pg, JOB_COPY(wal), next_piece);
 }
 
 static void got_names(struct pg *pg, int err)
@@ -186,14 +161,13 @@ static void looked(struct pg *pg, int err)
 {
     struct wal_job *wal = (struct wal_job *)(void *)pg->op.done_job;
     const char *separator = "";
-    struct buf query;
+    buf_auto query = {.max = 1 << 16};
     char name[WAL_NAME_LEN];
 
     if (err != 0 || wal->missing == 0) {
         op_return(pg, err);
         return;
     }
-    buf_init(&query, 1 << 16);
     buf_printf(&query, "SELECT f FROM pg_ls_dir('pg_wal', false, false) f WHERE length(f) = %d AND substr(f, 9) IN (",
                WAL_NAME_LEN - 1);
     for (unsigned i = 0; i < wal->missing; i++) {
@@ -203,15 +177,13 @@ static void looked(struct pg *pg, int err)
     }
     buf_printf(&query, ") ORDER BY substr(f, 9) DESC"); /* newest first: no hole is left behind an older one */
     op_sql_query(pg, buf_cstr(&query), PIECE_MS, got_names);
-    buf_close(&query);
 }
 
 void seq_fetch_wal(struct pg *pg, uint64_t lsn, op_next after)
 {
-    struct wal_job *wal = wal_job_new(pg, look_run);
+    struct wal_job wal = wal_job_of(pg, look_run);
 
     op_enter(pg, &sequence, after);
-    if (wal != NULL)
-        wal->from = lsn / wal->segment_size;
-    op_job(pg, wal != NULL ? &wal->job : NULL, looked);
+    wal.from = lsn / wal.segment_size;
+    op_job(pg, JOB_COPY(wal), looked);
 }

@@ -74,12 +74,9 @@ static void drop_run(struct job *job)
 
 struct job *slot_copies_drop(const struct pg *pg, uint32_t below_timeline)
 {
-    struct drop_job *drop = job_new(sizeof(*drop), drop_run);
+    struct drop_job drop = {.job.run = drop_run, .below_timeline = below_timeline};
 
     assert(pg->process.pid == 0 && below_timeline != 0);
-    if (drop == NULL)
-        return NULL;
-    slot_copies_init(&drop->copies, pg);
-    drop->below_timeline = below_timeline;
-    return &drop->job;
+    slot_copies_init(&drop.copies, pg);
+    return JOB_COPY(drop);
 }

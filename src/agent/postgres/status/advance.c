@@ -65,22 +65,22 @@ static void sample_done(struct pg *pg, struct job *job)
 static void timer_cb(uv_timer_t *timer)
 {
     struct pg *pg = timer->data;
-    struct sample_job *sample;
+    struct sample_job sample = {.job.run = sample_run};
 
     pg_changed(pg); /* the status shows how long ago it advanced */
-    if (pg->advance.busy || (sample = job_new(sizeof(*sample), sample_run)) == NULL)
+    if (pg->advance.busy)
         return;
     if (pg->op.child != NULL) {
-        sample->kind = pg->facts.progress_percent < 100 ? WORKER_TRANSFER : WORKER_PROGRAM;
-        sample->pid = child_pid(pg->op.child);
+        sample.kind = pg->facts.progress_percent < 100 ? WORKER_TRANSFER : WORKER_PROGRAM;
+        sample.pid = child_pid(pg->op.child);
     } else if (pg->op.job != NULL) {
-        sample->kind = WORKER_THREAD;
-        sample->pid = pg->op.job->thread;
+        sample.kind = WORKER_THREAD;
+        sample.pid = pg->op.job->thread;
     } else {
-        sample->kind = pg->facts.run == PG_RUN_STOPPING ? WORKER_SERVER : WORKER_CHECKPOINTER;
-        sample->pid = pg->process.pid;
+        sample.kind = pg->facts.run == PG_RUN_STOPPING ? WORKER_SERVER : WORKER_CHECKPOINTER;
+        sample.pid = pg->process.pid;
     }
-    pg->advance.busy = job_submit(pg, &sample->job, sample_done) == 0;
+    pg->advance.busy = job_submit(pg, JOB_COPY(sample), sample_done) == 0;
 }
 
 void advance_note(struct pg *pg)

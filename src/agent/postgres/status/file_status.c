@@ -39,10 +39,7 @@ static void timer_cb(uv_timer_t *timer);
 
 static bool absent(const char *dir, const char *name)
 {
-    char path[PG_PATH_LEN + 32];
-
-    snprintf(path, sizeof(path), "%s/%s", dir, name);
-    return access(path, F_OK) != 0 && errno == ENOENT;
+    return !has_file(dir, name) && errno == ENOENT;
 }
 
 static bool runs(int pid)
@@ -214,25 +211,20 @@ static struct wal_position scan_start(const struct pg *pg, const struct pg_contr
 static void control_cb(void *ctx, const struct child_result *result)
 {
     struct pg *pg = ctx;
-    struct controldata control;
-    struct inspect_job *inspect = NULL;
+    struct inspect_job inspect = {.job.run = inspect_run, .postmaster = pg->process.pid, .standby = WAL_END_UNKNOWN};
 
     pg->file_status.control = NULL;
     /* pg_controldata warns, and still succeeds, when it has read the file in the middle of a write. */
-    if (current(pg) && result->err == 0 && strstr(result->output, "CRC") == NULL &&
-        strstr(result->errors, "CRC") == NULL && controldata_parse(result->output, &control, NULL) == 0)
-        inspect = job_new(sizeof(*inspect), inspect_run);
-    if (inspect == NULL) {
+    if (!current(pg) || result->err != 0 || strstr(result->output, "CRC") != NULL ||
+        strstr(result->errors, "CRC") != NULL || controldata_parse(result->output, &inspect.control, NULL) != 0) {
         finish(pg);
         return;
     }
-    memcpy(inspect->data_dir, pg->data_dir, sizeof(inspect->data_dir));
-    inspect->postmaster = pg->process.pid;
-    inspect->control = control;
-    slot_copies_init(&inspect->copies, pg);
-    inspect->end = scan_start(pg, &control.control);
-    inspect->standby = WAL_END_UNKNOWN;
-    (void)job_submit(pg, &inspect->job, inspect_done);
+    memcpy(inspect.data_dir, pg->data_dir, sizeof(inspect.data_dir));
+    slot_copies_init(&inspect.copies, pg);
+    inspect.end = scan_start(pg, &inspect.control.control);
+    if (job_submit(pg, JOB_COPY(inspect), inspect_done) != 0)
+        finish(pg);
 }
 
 static void timer_cb(uv_timer_t *timer)

@@ -126,14 +126,12 @@ static void timer_cb(uv_timer_t *timer)
     const struct pg_facts *facts = &pg->facts;
     bool shutting_down = facts->run == PG_RUN_STOPPING;
     bool standby = pg_role_known(facts) ? facts->recovery : facts->standby_signal;
-    struct liveness_job *sample;
+    struct liveness_job sample = {.job.run = sample_run, .postmaster = pg->process.pid, .shutting_down = shutting_down};
 
-    if (pg->liveness.busy || (standby && !shutting_down) || (sample = job_new(sizeof(*sample), sample_run)) == NULL)
+    if (pg->liveness.busy || (standby && !shutting_down))
         return;
-    sample->postmaster = pg->process.pid;
-    sample->shutting_down = shutting_down;
-    sample->stopping = shutting_down || stop_awaits_checkpoint(pg);
-    pg->liveness.busy = job_submit(pg, &sample->job, sample_done) == 0;
+    sample.stopping = shutting_down || stop_awaits_checkpoint(pg);
+    pg->liveness.busy = job_submit(pg, JOB_COPY(sample), sample_done) == 0;
 }
 
 void liveness_reset(struct pg *pg)

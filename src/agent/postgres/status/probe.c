@@ -51,24 +51,19 @@ static void probe_space(struct probe_job *probe, const char *path)
 
 static int probe_write(struct job *job, const char *path, uint64_t stamp)
 {
-    int fd = group_access_open(path, O_WRONLY);
+    fd_auto fd = group_access_open(path, O_WRONLY);
 
     if (fd < 0 && errno_is_shortage(errno))
         return 0; /* no verdict on the disk */
-    if (fd < 0 || pwrite(fd, &stamp, sizeof(stamp), 0) != (ssize_t)sizeof(stamp) ||
-        fdatasync(fd) != 0) {
-        job->err = errno == ENOSPC ? ERR_NOSPACE : ERR_IO;
-        errmsg_set(job->errmsg, "%s: %s", path, strerror(errno));
-    }
-    if (fd >= 0)
-        close(fd);
+    if (fd < 0 || pwrite(fd, &stamp, sizeof(stamp), 0) != (ssize_t)sizeof(stamp) || fdatasync(fd) != 0)
+        job_error(job, errno == ENOSPC ? ERR_NOSPACE : ERR_IO, "%s: %s", path, strerror(errno));
     return job->err;
 }
 
 static void probe_run(struct job *job)
 {
     struct probe_job *probe = (struct probe_job *)(void *)job;
-    char path[PG_PATH_LEN + 32];
+    char wal_dir[PG_PATH_LEN], path[PG_PATH_LEN];
     struct stat data, wal;
     int fd = open("/", O_PATH | O_CLOEXEC);
 
@@ -77,18 +72,11 @@ static void probe_run(struct job *job)
     else if (errno_is_shortage(errno))
         probe->shortage = errno;
     probe_space(probe, probe->data_dir);
-    snprintf(path, sizeof(path), "%s/pg_wal", probe->data_dir);
-    probe_space(probe, path);
-    if (!probe->write)
+    probe_space(probe, path_join(wal_dir, probe->data_dir, "pg_wal"));
+    if (!probe->write || probe_write(job, path_join(path, probe->data_dir, "pgquorum.probe"), probe->stamp) != 0)
         return;
-    snprintf(path, sizeof(path), "%s/pgquorum.probe", probe->data_dir);
-    if (probe_write(job, path, probe->stamp) != 0)
-        return;
-    snprintf(path, sizeof(path), "%s/pg_wal", probe->data_dir);
-    if (stat(probe->data_dir, &data) != 0 || stat(path, &wal) != 0 || data.st_dev == wal.st_dev)
-        return;
-    snprintf(path, sizeof(path), "%s/pg_wal/pgquorum.probe", probe->data_dir);
-    probe_write(job, path, probe->stamp);
+    if (stat(probe->data_dir, &data) == 0 && stat(wal_dir, &wal) == 0 && data.st_dev != wal.st_dev)
+        probe_write(job, path_join(path, wal_dir, "pgquorum.probe"), probe->stamp);
 }
 
 static void judge(struct pg *pg, const char *why)
@@ -187,7 +175,7 @@ static void timer_cb(uv_timer_t *timer)
 {
     struct pg *pg = timer->data;
     struct probe *probe = &pg->probe;
-    struct probe_job *job;
+    struct probe_job job = {.job.run = probe_run, .write = probe->wanted};
 
     /* Whether WAL gets stuck is known only while the server answers: silence of its own is not
      * judged. */
@@ -198,13 +186,9 @@ static void timer_cb(uv_timer_t *timer)
     judge(pg, "");
     if (probe->running || pg->facts.data != PG_DATA_USED)
         return;
-    job = job_new(sizeof(*job), probe_run);
-    if (job == NULL)
-        return;
-    snprintf(job->data_dir, sizeof(job->data_dir), "%s", pg->data_dir);
-    job->write = probe->wanted;
-    job->stamp = probe->began_ms = pg_now_ms(pg);
-    probe->running = job_submit(pg, &job->job, probe_done) == 0;
+    snprintf(job.data_dir, sizeof(job.data_dir), "%s", pg->data_dir);
+    job.stamp = probe->began_ms = pg_now_ms(pg);
+    probe->running = job_submit(pg, JOB_COPY(job), probe_done) == 0;
 }
 
 void probe_want(void *ctx, bool on)

@@ -85,8 +85,7 @@ static void drained_cb(uv_timer_t *timer)
     child_read_pending(&log->pipe, alloc_cb, read_cb);
     uv_read_stop((uv_stream_t *)&log->pipe);
     log->job = job;
-    if (job != NULL)
-        job_submit(log->pg, job, file_read_cb);
+    job_submit(log->pg, job, file_read_cb);
     uv_timer_start(timer, file_timeout_cb, STEP_MS, 0);
 }
 
@@ -105,11 +104,8 @@ static void replay_read_cb(struct pg *pg, struct job *job)
 /* A standby accepts connections before it reaches a record that it cannot replay, so each of its starts succeeds. */
 static void read_replay_error(struct start_log *log)
 {
-    struct job *job = log_job_new(log->pg, &log->position, false);
-
     child_read_pending(&log->pipe, alloc_cb, read_cb);
-    if (job != NULL)
-        job_submit(log->pg, job, replay_read_cb);
+    job_submit(log->pg, log_job_new(log->pg, &log->position, false), replay_read_cb);
 }
 
 bool start_log_collect(struct pg *pg, void (*done)(struct pg *pg))
@@ -237,19 +233,17 @@ static int copy_open(struct start_log *log)
 int start_log_open(struct pg *pg)
 {
     fd_auto copy = pg->start_log != NULL ? copy_open(pg->start_log) : -1;
-    int ends[2], output = -1;
+    fd_auto input = -1;
+    int ends[2];
 
-    if (copy < 0)
+    if (copy < 0 || pipe2(ends, O_CLOEXEC) != 0)
         return -1;
-    if (pipe2(ends, O_CLOEXEC) == 0) {
-        (void)fcntl(ends[1], F_SETPIPE_SZ, PIPE_BYTES); /* what does not fit is lost: see process_start() */
-        if (tee_start(pg, ends[0], copy))
-            output = ends[1];
-        else
-            close(ends[1]);
-        close(ends[0]);
-    }
-    return output;
+    input = ends[0];
+    (void)fcntl(ends[1], F_SETPIPE_SZ, PIPE_BYTES); /* what does not fit is lost: see process_start() */
+    if (tee_start(pg, input, copy))
+        return ends[1];
+    close(ends[1]);
+    return -1;
 }
 
 /* ---- lifetime ---- */

@@ -79,17 +79,13 @@ static void end_conflict(struct pg *pg, const struct sample_job *sample)
     bool shown = last_word != NULL && strcmp(last_word, " waiting") == 0;
     bool replayed_all = pg->facts.replayed_lsn == pg->facts.received_lsn && !pg->facts.archive_recovery;
     bool asleep = !replayed_all && pg_now_ms(pg) >= pg->facts.progress_ms + CONFLICT_MS;
-    struct terminate_job *terminate;
+    struct terminate_job terminate = {.job.run = terminate_run, .postmaster = pg->process.pid};
 
     if (!pg->facts.recovery || sample->process.state != 'S' || sample->runs_command ||
         !(promoting(pg) ? shown || asleep : shown && commits_may_wait(pg)))
         return;
-    terminate = job_new(sizeof(*terminate), terminate_run);
-    if (terminate == NULL)
-        return;
-    terminate->postmaster = pg->process.pid;
-    terminate->spared_pid = pg->monitor.sql != NULL ? sql_backend_pid(pg->monitor.sql) : 0;
-    pg->startup.busy = job_submit(pg, &terminate->job, terminate_done) == 0;
+    terminate.spared_pid = pg->monitor.sql != NULL ? sql_backend_pid(pg->monitor.sql) : 0;
+    pg->startup.busy = job_submit(pg, JOB_COPY(terminate), terminate_done) == 0;
 }
 
 /* ---- restore_command ---- */
@@ -209,13 +205,10 @@ static void cleanup_done(struct pg *pg, struct job *job)
 
 void startup_end_command(struct pg *pg, const char *process)
 {
-    struct cleanup_job *cleanup = pg->process.pid != 0 ? job_new(sizeof(*cleanup), cleanup_run) : NULL;
+    struct cleanup_job cleanup = {.job.run = cleanup_run, .postmaster = pg->process.pid, .process = process};
 
-    if (cleanup == NULL)
-        return;
-    cleanup->postmaster = pg->process.pid;
-    cleanup->process = process;
-    (void)job_submit(pg, &cleanup->job, cleanup_done);
+    if (pg->process.pid != 0)
+        (void)job_submit(pg, JOB_COPY(cleanup), cleanup_done);
 }
 
 /* ---- WAL summarizer ---- */
@@ -235,7 +228,7 @@ static void wake_summarizer(int postmaster)
 static void sample_run(struct job *job)
 {
     struct sample_job *sample = (struct sample_job *)(void *)job;
-    char path[PG_PATH_LEN + 32];
+    char path[PG_PATH_LEN];
     struct stat file;
     int command;
 
@@ -244,13 +237,11 @@ static void sample_run(struct job *job)
     procfs_sample(procfs_auxiliary(sample->postmaster, "startup"), &sample->process);
     command = procfs_first_child(sample->process.pid);
     sample->runs_command = command != 0;
-    snprintf(path, sizeof(path), "%s/standby.signal", sample->data_dir);
-    if (command == 0 || access(path, F_OK) != 0)
+    if (command == 0 || !has_file(sample->data_dir, "standby.signal"))
         return;
     sample->restore.pid = command;
     sample->restore.start_ticks = process_start_ticks(command);
-    snprintf(path, sizeof(path), "%s/pg_wal/RECOVERYXLOG", sample->data_dir);
-    if (stat(path, &file) == 0)
+    if (stat(path_join(path, sample->data_dir, "pg_wal/RECOVERYXLOG"), &file) == 0)
         sample->restore.fetched_bytes = (uint64_t)file.st_size;
 }
 
@@ -309,18 +300,17 @@ static bool watched(const struct pg_facts *facts)
 static void timer_cb(uv_timer_t *timer)
 {
     struct pg *pg = timer->data;
-    struct sample_job *sample;
+    struct sample_job sample = {.job.run = sample_run, .postmaster = pg->process.pid};
 
     if (pg->facts.order == PG_ORDER_PROMOTE && pg->op.child != NULL) /* pre_promote has its own limit */
         advance_note_recovery(pg);
-    if (pg->startup.busy || (sample = job_new(sizeof(*sample), sample_run)) == NULL)
+    if (pg->startup.busy)
         return;
     if (pg->facts.order == PG_ORDER_PROMOTE)
         startup_end_command(pg, "checkpointer");
-    sample->postmaster = pg->process.pid;
-    sample->wake_summarizer = promoting(pg) && pg->major >= 17;
-    memcpy(sample->data_dir, pg->data_dir, sizeof(sample->data_dir));
-    pg->startup.busy = job_submit(pg, &sample->job, sample_done) == 0;
+    sample.wake_summarizer = promoting(pg) && pg->major >= 17;
+    memcpy(sample.data_dir, pg->data_dir, sizeof(sample.data_dir));
+    pg->startup.busy = job_submit(pg, JOB_COPY(sample), sample_done) == 0;
 }
 
 void startup_check(struct pg *pg)

@@ -79,27 +79,19 @@ static void compare_run(struct job *job)
 
 static struct control_note *note_new(const struct pg *pg, void (*run)(struct job *job))
 {
-    struct control_note *note = job_new(sizeof(*note), run);
+    struct control_note note = {.job = {.run = run, .close = note_close}, .fd = -1};
 
-    if (note != NULL) {
-        note->job.close = note_close;
-        note->fd = -1;
-        snprintf(note->path, sizeof(note->path), "%s/global/pg_control", pg->data_dir);
-    }
-    return note;
+    snprintf(note.path, sizeof(note.path), "%s/global/pg_control", pg->data_dir);
+    return (struct control_note *)(void *)JOB_COPY(note);
 }
 
 void seq_note_control(struct pg *pg, op_next next)
 {
-    struct control_note *note;
-
     unopened_forget(pg);
-    if (pg->op.order.kind != PG_ORDER_START_PRIMARY) {
+    if (pg->op.order.kind == PG_ORDER_START_PRIMARY)
+        op_job(pg, (struct job *)note_new(pg, note_run), next);
+    else
         next(pg, 0);
-        return;
-    }
-    note = note_new(pg, note_run);
-    op_job(pg, note != NULL ? &note->job : NULL, next);
 }
 
 void unopened_take_note(struct pg *pg, op_next next)

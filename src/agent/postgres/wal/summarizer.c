@@ -67,22 +67,17 @@ static void promotion_judged(struct pg *pg, int err)
 void seq_summarizer_promotion(struct pg *pg, op_next after)
 {
     bool suspect = pg->summarizer.failing || pg->summarizer.promoting;
-    struct promotion_job *ask;
+    struct promotion_job ask = {.job.run = promotion_run, .postmaster = pg->process.pid, .suspect = suspect};
 
     pg->summarizer.promoting = true;
     if (pg->major < 17 || !(suspect || pg->facts.query_failing)) {
         after(pg, 0);
         return;
     }
-    ask = job_new(sizeof(*ask), promotion_run);
-    if (ask != NULL) {
-        server_program_init(&ask->program, pg);
-        settings_conf_path(pg, ask->conf);
-        ask->postmaster = pg->process.pid;
-        ask->suspect = suspect;
-    }
+    server_program_init(&ask.program, pg);
+    settings_conf_path(pg, ask.conf);
     op_enter(pg, NULL, after);
-    op_job(pg, ask != NULL ? &ask->job : NULL, promotion_judged);
+    op_job(pg, JOB_COPY(ask), promotion_judged);
 }
 
 /* ---- afterwards ---- */
@@ -160,7 +155,7 @@ void summarizer_check(struct pg *pg)
 {
     struct summarizer *summarizer = &pg->summarizer;
     uint64_t now_ms = pg_now_ms(pg);
-    struct path_job *path;
+    struct path_job path = {.job.run = path_run, .segment_size = pg->facts.control.wal_segment_size};
 
     summarizer->promoting &= pg->facts.recovery;
     if (pg->facts.summaries != SUMMARIES_OFF) {
@@ -171,12 +166,10 @@ void summarizer_check(struct pg *pg)
             pg->facts.summaries = SUMMARIES_FAILING;
     }
     if ((pg->facts.summaries != SUMMARIES_OFF && (!summarizer->failing || pg->paused)) || summarizer->busy ||
-        pg->op.running || now_ms < summarizer->checked_ms + CHECK_MS || pg->facts.control.wal_segment_size == 0 ||
-        (path = job_new(sizeof(*path), path_run)) == NULL)
+        pg->op.running || now_ms < summarizer->checked_ms + CHECK_MS || path.segment_size == 0)
         return;
     summarizer->checked_ms = now_ms;
-    snprintf(path->directory, sizeof(path->directory), "%s/pg_wal", pg->data_dir);
-    path->segment_size = pg->facts.control.wal_segment_size;
-    path->strict = summarizer->failing || summarizer->gap;
-    summarizer->busy = job_submit(pg, &path->job, path_checked) == 0;
+    snprintf(path.directory, sizeof(path.directory), "%s/pg_wal", pg->data_dir);
+    path.strict = summarizer->failing || summarizer->gap;
+    summarizer->busy = job_submit(pg, JOB_COPY(path), path_checked) == 0;
 }

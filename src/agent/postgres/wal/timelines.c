@@ -38,20 +38,17 @@ struct reserve_job {
  * would look for differences from 100 on. "1 at 60, 2 at 60" is what happened. */
 static int begin_here(struct reserve_job *reserve, uint32_t timeline)
 {
-    char *original = history_file_read(reserve->dir, timeline);
+    text_auto *original = history_file_read(reserve->dir, timeline);
     struct timeline_origin origin;
-    struct buf text;
+    buf_auto text = {.max = SIZE_MAX / 2};
 
-    buf_init(&text, SIZE_MAX / 2);
     if (original != NULL && history_text_origin(original, &origin) && origin.lsn > reserve->end_lsn &&
         reserve->replayed_lsn != 0)
         history_text_clamp(original, reserve->replayed_lsn, &text);
-    free(original);
     if (text.failed)
         reserve->job.err = ERR_NOMEM;
     else if (text.len > 0)
         history_file_write(&reserve->job, reserve->dir, timeline, buf_cstr(&text));
-    buf_close(&text);
     return reserve->job.err;
 }
 
@@ -86,25 +83,20 @@ static void reserve_run(struct job *job)
 
 struct job *timelines_reserve(const struct pg *pg, uint32_t from, uint32_t number)
 {
-    struct reserve_job *reserve;
+    struct reserve_job reserve = {.job.run = reserve_run, .from = from, .number = number};
 
     assert(from > 0);
     assert(from <= number);
-    reserve = job_new(sizeof(*reserve), reserve_run);
-    if (reserve == NULL)
-        return NULL;
-    snprintf(reserve->dir, sizeof(reserve->dir), "%s/pg_wal", pg->data_dir);
-    reserve->from = from;
-    reserve->number = number;
+    snprintf(reserve.dir, sizeof(reserve.dir), "%s/pg_wal", pg->data_dir);
     /* Without SQL replayed_lsn may be far behind, and received_lsn is exactly where replay ends. */
-    reserve->replayed_lsn = pg->facts.files_ms > pg->facts.query_ms ? pg->facts.received_lsn : pg->facts.replayed_lsn;
-    reserve->end_lsn = reserve->replayed_lsn > pg->facts.received_lsn ? reserve->replayed_lsn : pg->facts.received_lsn;
+    reserve.replayed_lsn = pg->facts.files_ms > pg->facts.query_ms ? pg->facts.received_lsn : pg->facts.replayed_lsn;
+    reserve.end_lsn = reserve.replayed_lsn > pg->facts.received_lsn ? reserve.replayed_lsn : pg->facts.received_lsn;
     if (number - from > HISTORY_PLACEHOLDERS_MAX) /* nothing is written */
-        job_error(&reserve->job, ERR_TOOBIG,
+        job_error(&reserve.job, ERR_TOOBIG,
                   "the ID reserved for the new timeline, %" PRIu32 ", is more than %d above %" PRIu32
                   ": compare `pgquorum state lock` with this server's timeline",
                   number, HISTORY_PLACEHOLDERS_MAX, from - 1);
-    return &reserve->job;
+    return JOB_COPY(reserve);
 }
 
 /* ---- torn ---- */
@@ -113,14 +105,13 @@ struct job *timelines_reserve(const struct pg *pg, uint32_t from, uint32_t numbe
  * written: it may be the newest WAL that there is. */
 static bool torn(const char *path, uint64_t start, uint64_t begin)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    bool missing = false;
+    fd_auto fd = open(path, O_RDONLY | O_CLOEXEC);
 
-    for (uint64_t page = start; fd >= 0 && !missing && page < begin; page += PAGE_MAX)
-        missing = wal_page_look(fd, page, page - start) == 0;
-    if (fd >= 0)
-        close(fd);
-    return missing;
+    for (uint64_t page = start; fd >= 0 && page < begin; page += PAGE_MAX) {
+        if (wal_page_look(fd, page, page - start) == 0)
+            return true;
+    }
+    return false;
 }
 
 static uint64_t history_begin(const char *dir, uint32_t timeline)
@@ -163,6 +154,5 @@ void timelines_drop_torn(struct files *files, const struct pg *pg)
 {
     char dir[PG_PATH_LEN];
 
-    pg_data_path(pg, "pg_wal", dir);
-    files_add_call(files, drop_torn, dir, NULL, NULL);
+    files_add_call(files, drop_torn, path_join(dir, pg->data_dir, "pg_wal"), NULL, NULL);
 }

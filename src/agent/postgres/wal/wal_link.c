@@ -95,17 +95,14 @@ static void found(struct pg *pg, int err)
 
 void seq_wal_link_find(struct pg *pg, struct wal_link *ret, op_next after)
 {
-    struct find_job *find = job_new(sizeof(*find), find_run);
+    struct find_job find = {.job.run = find_run, .used = pg->facts.data == PG_DATA_USED || pg->facts.half_rewound};
 
-    if (find != NULL) {
-        snprintf(find->data_dir, sizeof(find->data_dir), "%s", pg->data_dir);
-        snprintf(find->marker, sizeof(find->marker), "%s", sure_marker(pg));
-        record_path(pg, find->record);
-        find->used = pg->facts.data == PG_DATA_USED || pg->facts.half_rewound;
-    }
+    snprintf(find.data_dir, sizeof(find.data_dir), "%s", pg->data_dir);
+    snprintf(find.marker, sizeof(find.marker), "%s", sure_marker(pg));
+    record_path(pg, find.record);
     op_enter(pg, &sequence, after);
     self(pg)->ret = ret;
-    op_job(pg, find != NULL ? &find->job : NULL, found);
+    op_job(pg, JOB_COPY(find), found);
 }
 
 void wal_link_forget(struct files *files, const struct pg *pg)

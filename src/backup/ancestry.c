@@ -3,11 +3,11 @@
 #include "agent/postgres/wal/segment.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define RESTORE_REASON "restore by pgquorum, replacing timeline %" PRIu32 TEXT_RESTORED_AT "%" PRIu64
 

@@ -82,11 +82,7 @@ void conninfo_local_host(const char *listen, char ret[ADDR_LEN])
 
 void pgpass_field(struct buf *out, const char *value)
 {
-    if (value == NULL || value[0] == '\0') {
-        buf_append(out, "*", 1);
-        return;
-    }
-    for (const char *at = value; *at != '\0'; at++) {
+    for (const char *at = value != NULL && value[0] != '\0' ? value : "*"; *at != '\0'; at++) {
         if (*at == ':' || *at == '\\')
             buf_append(out, "\\", 1);
         buf_append(out, at, 1);

@@ -1,8 +1,8 @@
 #include "pgquorum/pgparse.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -66,17 +66,14 @@ static bool find_lsn(const char *text, const char *label, uint64_t *ret)
     return find_value(text, label, value) && lsn_parse(value, ret);
 }
 
-static const struct {
-    const char *text;
-    enum pg_control_state state;
-} states[] = {
-    {"starting up", PG_CONTROL_STARTUP},
-    {"shut down", PG_CONTROL_SHUTDOWN},
-    {"shut down in recovery", PG_CONTROL_SHUTDOWN_IN_RECOVERY},
-    {"shutting down", PG_CONTROL_SHUTTING_DOWN},
-    {"in crash recovery", PG_CONTROL_IN_CRASH_RECOVERY},
-    {"in archive recovery", PG_CONTROL_IN_ARCHIVE_RECOVERY},
-    {"in production", PG_CONTROL_IN_PRODUCTION},
+static const char *const states[] = {
+    [PG_CONTROL_STARTUP] = "starting up",
+    [PG_CONTROL_SHUTDOWN] = "shut down",
+    [PG_CONTROL_SHUTDOWN_IN_RECOVERY] = "shut down in recovery",
+    [PG_CONTROL_SHUTTING_DOWN] = "shutting down",
+    [PG_CONTROL_IN_CRASH_RECOVERY] = "in crash recovery",
+    [PG_CONTROL_IN_ARCHIVE_RECOVERY] = "in archive recovery",
+    [PG_CONTROL_IN_PRODUCTION] = "in production",
 };
 
 static bool find_state(const char *text, const char *label, enum pg_control_state *ret)
@@ -87,8 +84,8 @@ static bool find_state(const char *text, const char *label, enum pg_control_stat
         return false;
     *ret = PG_CONTROL_UNKNOWN;
     for (size_t i = 0; i < sizeof(states) / sizeof(states[0]); i++) {
-        if (strcmp(value, states[i].text) == 0)
-            *ret = states[i].state;
+        if (same_text(value, states[i]))
+            *ret = (enum pg_control_state)i;
     }
     return true;
 }
@@ -168,8 +165,7 @@ int controldata_parse(const char *text, struct controldata *ret, char *errmsg)
 
     assert(text != NULL);
     if (strstr(text, "CRC checksum does not match") != NULL) { /* it prints the values all the same */
-        errmsg_set(errmsg, "pg_control is damaged: its checksum does not match");
-        return ERR_MALFORMED;
+        return errmsg_fail(ERR_MALFORMED, errmsg, "pg_control is damaged: its checksum does not match");
     }
     /* `label` is left at the first line that is not usable. */
     if (!find_number(text, label = "Database system identifier", &control->system_id) ||
@@ -180,10 +176,8 @@ int controldata_parse(const char *text, struct controldata *ret, char *errmsg)
         !find_lsn(text, label = "Minimum recovery ending location", &control->min_recovery_lsn) ||
         !find_number32(text, label = "Min recovery ending loc's timeline", &control->min_recovery_timeline) ||
         !find_size(text, label = "Bytes per WAL segment", &control->wal_segment_size) ||
-        !find_size(text, label = "WAL block size", &data.wal_block_size)) {
-        errmsg_set(errmsg, "pg_controldata printed no usable \"%s\"", label);
-        return ERR_MALFORMED;
-    }
+        !find_size(text, label = "WAL block size", &data.wal_block_size))
+        return errmsg_fail(ERR_MALFORMED, errmsg, "pg_controldata printed no usable \"%s\"", label);
     if (find_number32(text, "Data page checksum version", &checksums))
         control->checksums = checksums != 0;
     if (find_number32(text, "Blocks per segment of large relation", &data.segment_blocks))

@@ -11,8 +11,7 @@ static int bad_line(const char *text, const char *line, const char *fault, char 
 
     for (; text < line; text++)
         number += *text == '\n';
-    errmsg_set(errmsg, "line %u of the timeline history is %s", number, fault);
-    return ERR_MALFORMED;
+    return errmsg_fail(ERR_MALFORMED, errmsg, "line %u of the timeline history is %s", number, fault);
 }
 
 int history_parse(const char *text, uint32_t timeline, struct pg_history_line *ret, unsigned max,
@@ -23,10 +22,8 @@ int history_parse(const char *text, uint32_t timeline, struct pg_history_line *r
 
     assert(text != NULL);
     for (; history_next(text, &entry); n++) {
-        if (n == max) {
-            errmsg_set(errmsg, "timeline history has more than %u lines", max);
-            return ERR_TOOBIG;
-        }
+        if (n == max)
+            return errmsg_fail(ERR_TOOBIG, errmsg, "timeline history has more than %u lines", max);
         if (entry.reason == NULL)
             return bad_line(text, entry.line, "damaged", errmsg);
         if (entry.timeline >= timeline || (n > 0 && entry.timeline <= ret[n - 1].timeline))

@@ -119,23 +119,19 @@ char **child_environ(const char *const *extra, bool c_locale, bool postmaster)
 
 void child_close_fds(void)
 {
-    DIR *dir;
-    struct dirent *entry;
+    dir_auto *dir = NULL;
 
 #ifdef SYS_close_range
     if (syscall(SYS_close_range, 3u, ~0u, 4u /* CLOSE_RANGE_CLOEXEC */) == 0)
         return;
 #endif
     dir = opendir("/proc/self/fd");
-    if (dir == NULL)
-        return;
-    while ((entry = readdir(dir)) != NULL) {
-        int fd = atoi(entry->d_name);
+    for (const char *name; (name = directory_next(dir)) != NULL;) {
+        int fd = atoi(name);
 
         if (fd > 2)
             (void)fcntl(fd, F_SETFD, FD_CLOEXEC);
     }
-    closedir(dir);
 }
 
 /* ---- the end ---- */
@@ -446,11 +442,13 @@ static int spawn(struct child *child, uv_loop_t *loop, const struct child_option
     char passfile[PG_PATH_LEN + 16];
     const char *extra[16];
     unsigned n = 0;
-    int input = -1;
+    fd_auto input = options->input != NULL ? input_pipe(options->input) : -1;
     uv_stdio_container_t stdio[3] = {{.flags = UV_IGNORE}};
     uv_process_options_t spawned = {.exit_cb = exit_cb, .stdio_count = 3, .stdio = stdio};
     int rv;
 
+    if (options->input != NULL && input < 0)
+        return UV_EIO;
     for (; options->extra != NULL && options->extra[n] != NULL && n < 14; n++)
         extra[n] = options->extra[n];
     if (options->passfile != NULL) {
@@ -476,12 +474,7 @@ static int spawn(struct child *child, uv_loop_t *loop, const struct child_option
             stdio[i].data.stream = (uv_stream_t *)&pipe->pipe;
         }
     }
-    if (options->input != NULL) {
-        input = input_pipe(options->input);
-        if (input < 0) {
-            free(spawned.env);
-            return UV_EIO;
-        }
+    if (input >= 0) {
         stdio[0].flags = UV_INHERIT_FD;
         stdio[0].data.fd = input;
     }
@@ -493,8 +486,6 @@ static int spawn(struct child *child, uv_loop_t *loop, const struct child_option
     rv = uv_spawn(loop, &child->process, &spawned);
     capabilities_reclaim();
     free(spawned.env);
-    if (input >= 0)
-        close(input);
     return rv;
 }
 
@@ -506,10 +497,8 @@ int child_start(uv_loop_t *loop, unsigned *open_handles, const struct child_opti
     int rv;
 
     assert(cb != NULL);
-    if (child == NULL) {
-        errmsg_set(errmsg, "out of memory");
-        return ERR_NOMEM;
-    }
+    if (child == NULL)
+        return errmsg_fail(ERR_NOMEM, errmsg, "out of memory");
     slash = strrchr(options->argv[0], '/');
     snprintf(child->name, sizeof(child->name), "%s", slash != NULL ? slash + 1 : options->argv[0]);
     child->open_handles = open_handles;

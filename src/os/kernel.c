@@ -1,6 +1,7 @@
 #include "kernel.h"
 
 #include "pgquorum/err.h"
+#include "pgquorum/file_head.h"
 
 #include <errno.h>
 #include <string.h>
@@ -10,7 +11,7 @@
 /* Tries the calls, because distributions backport them and containers filter them. */
 bool kernel_supported(char *errmsg)
 {
-    int pidfd = (int)syscall(SYS_pidfd_open, getpid(), 0);
+    fd_auto pidfd = (int)syscall(SYS_pidfd_open, getpid(), 0);
     bool works = pidfd >= 0 && syscall(SYS_pidfd_send_signal, pidfd, 0, NULL, 0) == 0;
 
     if (!works)
@@ -18,7 +19,5 @@ bool kernel_supported(char *errmsg)
                    "cannot watch or fence PostgreSQL: %s: %s; Linux 5.3 or later is needed, and a container must "
                    "allow this system call",
                    pidfd < 0 ? "pidfd_open" : "pidfd_send_signal", strerror(errno));
-    if (pidfd >= 0)
-        close(pidfd);
     return works;
 }

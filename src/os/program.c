@@ -1,6 +1,7 @@
 #include "program.h"
 
 #include "clock.h"
+#include "pgquorum/file_head.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -151,12 +152,9 @@ static void read_lines(const struct program *p, int fd)
 /* Input and output are files in memory: a pipe would stay open in a daemon that the program starts. */
 int program_run(const struct program *p, struct buf *output)
 {
-    enum { IN,
-           OUT,
-           FAILURE,
-           FILES };
     const char *input = p->input != NULL ? p->input : "";
-    int files[FILES], lines[2] = {-1, -1}, status = -1, error;
+    fd_auto in = -1, out = -1, failure = -1;
+    int lines[2] = {-1, -1}, status = -1, error;
     char bytes[4096];
     pid_t pid = -1;
     ssize_t len;
@@ -165,16 +163,16 @@ int program_run(const struct program *p, struct buf *output)
     assert(p->line == NULL || (p->limit_ms == 0 && p->silence_ms == 0));
     if (p->silence_ms != 0)
         return run_trial(p, output);
-    for (int i = 0; i < FILES; i++)
-        files[i] = memfd_create("program", MFD_CLOEXEC);
-    if (files[IN] >= 0 && files[OUT] >= 0 && files[FAILURE] >= 0 &&
-        pwrite(files[IN], input, strlen(input), 0) == (ssize_t)strlen(input) &&
+    in = memfd_create("program", MFD_CLOEXEC);
+    out = memfd_create("program", MFD_CLOEXEC);
+    failure = memfd_create("program", MFD_CLOEXEC);
+    if (in >= 0 && out >= 0 && failure >= 0 && pwrite(in, input, strlen(input), 0) == (ssize_t)strlen(input) &&
         (p->line == NULL || pipe2(lines, O_CLOEXEC) == 0)) {
-        const int streams[STREAMS] = {p->input != NULL ? files[IN] : -1,
-                                      p->line != NULL ? lines[1] : captured(p, STDOUT_FILENO, files[OUT]),
-                                      captured(p, STDERR_FILENO, files[OUT])};
+        const int streams[STREAMS] = {p->input != NULL ? in : -1,
+                                      p->line != NULL ? lines[1] : captured(p, STDOUT_FILENO, out),
+                                      captured(p, STDERR_FILENO, out)};
 
-        pid = p->prepare != NULL ? start_prepared(p, streams, files[FAILURE]) : start_directly(p, streams);
+        pid = p->prepare != NULL ? start_prepared(p, streams, failure) : start_directly(p, streams);
     }
     if (lines[0] >= 0) {
         close(lines[1]);
@@ -183,15 +181,11 @@ int program_run(const struct program *p, struct buf *output)
     if (pid > 0)
         status = wait_for(pid, p->limit_ms);
     error = errno;
-    if (pread(files[FAILURE], &error, sizeof(error), 0) > 0)
+    if (pread(failure, &error, sizeof(error), 0) > 0)
         status = -1;
-    for (off_t at = 0; p->capture != 0 && !output->failed && (len = pread(files[OUT], bytes, sizeof(bytes), at)) > 0;
+    for (off_t at = 0; p->capture != 0 && !output->failed && (len = pread(out, bytes, sizeof(bytes), at)) > 0;
          at += len)
         buf_append(output, bytes, (size_t)len);
-    for (int i = 0; i < FILES; i++) {
-        if (files[i] >= 0)
-            close(files[i]);
-    }
     errno = error;
     return status;
 }

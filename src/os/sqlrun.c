@@ -200,27 +200,18 @@ static int poll_watch(struct sql *sql, int events)
 static void connect_step(struct sql *sql)
 {
     PostgresPollingStatusType status;
-    int rv = 0;
 
     if (sql->poll != NULL)
         uv_poll_stop(sql->poll);
     status = PQconnectPoll(sql->conn);
-    if (status == PGRES_POLLING_READING)
-        rv = poll_watch(sql, UV_READABLE);
-    else if (status == PGRES_POLLING_WRITING)
-        rv = poll_watch(sql, UV_WRITABLE);
-    else if (status == PGRES_POLLING_OK) {
-        if (PQsetnonblocking(sql->conn, 1) != 0 || poll_watch(sql, UV_READABLE) != 0)
-            rv = ERR_CONN;
-        if (rv == 0) {
-            params_free(sql);
-            sql->state = SQL_READY;
-            step_end(sql, 0);
-            return;
-        }
-    }
-    if (status == PGRES_POLLING_FAILED || rv != 0)
+    if (status == PGRES_POLLING_FAILED || (status == PGRES_POLLING_OK && PQsetnonblocking(sql->conn, 1) != 0) ||
+        poll_watch(sql, status == PGRES_POLLING_WRITING ? UV_WRITABLE : UV_READABLE) != 0) {
         connection_failed(sql);
+    } else if (status == PGRES_POLLING_OK) {
+        params_free(sql);
+        sql->state = SQL_READY;
+        step_end(sql, 0);
+    }
 }
 
 static bool flush(struct sql *sql)
@@ -249,30 +240,24 @@ static void collect(struct sql *sql)
     }
     while (PQisBusy(sql->conn) == 0) {
         PGresult *res = PQgetResult(sql->conn);
+        ExecStatusType status = PQresultStatus(sql->result);
         int err = 0;
 
-        if (res != NULL) {
-            bool failed = sql->result != NULL && PQresultStatus(sql->result) == PGRES_FATAL_ERROR;
-
-            if (failed) { /* the first error of several statements is the one to tell */
-                PQclear(res);
-                continue;
+        if (res == NULL) {
+            sql->state = SQL_READY;
+            if (status != PGRES_TUPLES_OK && status != PGRES_COMMAND_OK) {
+                result_error(sql, sql->result);
+                err = PQstatus(sql->conn) == CONNECTION_OK ? ERR_SQL : ERR_CONN;
             }
+            step_end(sql, err);
+            return;
+        }
+        if (sql->result != NULL && status == PGRES_FATAL_ERROR) {
+            PQclear(res); /* the first error of several statements is the one to tell */
+        } else {
             PQclear(sql->result);
             sql->result = res;
-            continue;
         }
-        sql->state = SQL_READY;
-        switch (PQresultStatus(sql->result)) {
-        case PGRES_TUPLES_OK:
-        case PGRES_COMMAND_OK:
-            break;
-        default:
-            result_error(sql, sql->result);
-            err = PQstatus(sql->conn) == CONNECTION_OK ? ERR_SQL : ERR_CONN;
-        }
-        step_end(sql, err);
-        return;
     }
     if (!flush(sql))
         connection_failed(sql);

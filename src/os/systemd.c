@@ -1,5 +1,7 @@
 #include "systemd.h"
 
+#include "pgquorum/file_head.h"
+
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,7 +14,7 @@ void systemd_notify(const char *text)
     const char *path = getenv("NOTIFY_SOCKET");
     struct sockaddr_un to = {.sun_family = AF_UNIX};
     size_t len;
-    int fd;
+    fd_auto fd = -1;
 
     if (path == NULL || (len = strlen(path)) == 0 || len >= sizeof(to.sun_path))
         return;
@@ -24,7 +26,6 @@ void systemd_notify(const char *text)
         to.sun_path[0] = 0;
     (void)sendto(fd, text, strlen(text), 0, (struct sockaddr *)&to,
                  (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len));
-    close(fd);
 }
 
 uint64_t systemd_watchdog_ms(void)

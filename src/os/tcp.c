@@ -39,16 +39,12 @@ int tcp_connect(const char *address, char errmsg[ERRMSG_LEN])
     int fd = -EINVAL, rv;
     unsigned port;
 
-    if (address_split(address, host, &port) != 0) {
-        errmsg_set(errmsg, "not an address");
-        return -1;
-    }
+    if (address_split(address, host, &port) != 0)
+        return errmsg_fail(-1, errmsg, "not an address");
     snprintf(service, sizeof(service), "%u", port);
     rv = getaddrinfo(host, service, &hints, &targets);
-    if (rv != 0) {
-        errmsg_set(errmsg, "%s", gai_strerror(rv));
-        return -1;
-    }
+    if (rv != 0)
+        return errmsg_fail(-1, errmsg, "%s", gai_strerror(rv));
     for (const struct addrinfo *target = targets; target != NULL && fd < 0; target = target->ai_next)
         fd = connect_once(target);
     freeaddrinfo(targets);

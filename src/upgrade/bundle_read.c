@@ -3,7 +3,6 @@
 
 #include "bundle.h"
 
-#include "pgquorum/text.h"
 #include "tree.h"
 
 #include <errno.h>

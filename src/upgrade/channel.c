@@ -124,8 +124,7 @@ bool channel_accept(struct channel *c)
         fprintf(stderr, "%s\n", c->errmsg);
         channel_close(c);
     }
-    errmsg_set(c->errmsg, "cannot take over connections from the agent: %s", strerror(errno));
-    return false;
+    return errmsg_fail(false, c->errmsg, "cannot take over connections from the agent: %s", strerror(errno));
 }
 
 bool channel_write(struct channel *c, const void *bytes, size_t len)

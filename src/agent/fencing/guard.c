@@ -1,6 +1,7 @@
 #include "pgquorum/guard.h"
 
 #include "guard_page.h"
+#include "pgquorum/file_head.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -95,69 +96,47 @@ static struct guard_page *page_map(int memfd)
     return page == MAP_FAILED ? NULL : page;
 }
 
-static int page_create(int *ret_memfd, struct guard_page **ret_page)
+/* The page and the process. After a failure the page may still be mapped. */
+static int guard_spawn(struct guard *g, char *errmsg)
 {
-    int memfd = memfd_create("pgquorum-guard", MFD_CLOEXEC | MFD_ALLOW_SEALING);
+    fd_auto memfd = memfd_create("pgquorum-guard", MFD_CLOEXEC | MFD_ALLOW_SEALING);
+    int pair[2];
 
-    if (memfd < 0)
-        return ERR_IO;
-    if (ftruncate(memfd, GUARD_PAGE_LEN) != 0 ||
-        fcntl(memfd, F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL) != 0)
-        goto err_after_memfd;
-    *ret_page = page_map(memfd);
-    if (*ret_page == NULL)
-        goto err_after_memfd;
-    *ret_memfd = memfd;
-    return 0;
-
-err_after_memfd:
-    close(memfd);
-    return ERR_IO;
+    if (memfd < 0 || ftruncate(memfd, GUARD_PAGE_LEN) != 0 ||
+        fcntl(memfd, F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL) != 0 ||
+        (g->page = page_map(memfd)) == NULL)
+        return errmsg_fail(ERR_IO, errmsg, "guard: shared memory: %s", strerror(errno));
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) != 0)
+        return errmsg_fail(ERR_IO, errmsg, "guard: socketpair: %s", strerror(errno));
+    g->pid = fork();
+    if (g->pid == 0)
+        guard_process_run(g->page, memfd, pair[1], g->build_id);
+    if (g->pid < 0) {
+        errmsg_set(errmsg, "guard: fork: %s", strerror(errno));
+        close(pair[0]);
+    }
+    close(pair[1]);
+    g->fd = pair[0];
+    return g->pid < 0 ? ERR_IO : 0;
 }
 
 int guard_fork_build(struct guard **ret, const uint8_t build_id[GUARD_BUILD_ID_LEN], char *errmsg)
 {
-    struct guard *g;
-    int memfd, pair[2];
+    struct guard *g = calloc(1, sizeof(*g));
 
-    g = calloc(1, sizeof(*g));
-    if (g == NULL) {
-        errmsg_set(errmsg, "guard: out of memory");
-        return ERR_NOMEM;
-    }
+    if (g == NULL)
+        return errmsg_fail(ERR_NOMEM, errmsg, "guard: out of memory");
     g->dirfd = -1;
     memcpy(g->build_id, build_id, sizeof(g->build_id));
-    if (page_create(&memfd, &g->page) != 0) {
-        errmsg_set(errmsg, "guard: shared memory: %s", strerror(errno));
-        goto err_after_alloc;
+    if (guard_spawn(g, errmsg) != 0) {
+        if (g->page != NULL)
+            munmap(g->page, GUARD_PAGE_LEN);
+        free(g);
+        return ERR_IO;
     }
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) != 0) {
-        errmsg_set(errmsg, "guard: socketpair: %s", strerror(errno));
-        goto err_after_page;
-    }
-    g->pid = fork();
-    if (g->pid < 0) {
-        errmsg_set(errmsg, "guard: fork: %s", strerror(errno));
-        goto err_after_pair;
-    }
-    if (g->pid == 0)
-        guard_process_run(g->page, memfd, pair[1], build_id);
-    close(memfd);
-    close(pair[1]);
-    g->fd = pair[0];
     g->child = true;
     *ret = g;
     return 0;
-
-err_after_pair:
-    close(pair[0]);
-    close(pair[1]);
-err_after_page:
-    munmap(g->page, GUARD_PAGE_LEN);
-    close(memfd);
-err_after_alloc:
-    free(g);
-    return ERR_IO;
 }
 
 /* ---- messages with a deadline ---- */
@@ -250,26 +229,20 @@ static int guard_connect(int dirfd, int *ret_fd, char *errmsg)
     struct sockaddr_un address;
     struct ucred peer;
     socklen_t len = sizeof(peer);
-    int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+    fd_auto fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
 
-    if (fd < 0) {
-        errmsg_set(errmsg, "guard: socket: %s", strerror(errno));
-        return ERR_IO;
-    }
+    if (fd < 0)
+        return errmsg_fail(ERR_IO, errmsg, "guard: socket: %s", strerror(errno));
     guard_address(dirfd, GUARD_SOCK, &address);
     if (connect(fd, (struct sockaddr *)&address, sizeof(address)) != 0) {
         int rv = errno == ENOENT || errno == ECONNREFUSED ? ERR_NOTFOUND : ERR_IO;
 
-        errmsg_set(errmsg, "guard: connect to %s: %s", GUARD_SOCK, strerror(errno));
-        close(fd);
-        return rv;
+        return errmsg_fail(rv, errmsg, "guard: connect to %s: %s", GUARD_SOCK, strerror(errno));
     }
-    if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) != 0 || peer.uid != geteuid()) {
-        errmsg_set(errmsg, "guard: %s belongs to another user", GUARD_SOCK);
-        close(fd);
-        return ERR_AUTH;
-    }
+    if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) != 0 || peer.uid != geteuid())
+        return errmsg_fail(ERR_AUTH, errmsg, "guard: %s belongs to another user", GUARD_SOCK);
     *ret_fd = fd;
+    fd = -1;
     return 0;
 }
 
@@ -291,12 +264,9 @@ static int guard_greet(int dirfd, int *ret_fd, struct guard_msg *ret_hello, int 
     close(fd);
     if (rv == 0 && *ret_memfd >= 0)
         close(*ret_memfd);
-    if (rv == 0) {
-        errmsg_set(errmsg, "another pgquorum runs with this directory: one process per node");
-        return ERR_LOCKED;
-    }
-    errmsg_set(errmsg, "guard: no answer from the guard of this directory: %s", err_text(rv));
-    return rv;
+    if (rv == 0)
+        return errmsg_fail(ERR_LOCKED, errmsg, "another pgquorum runs with this directory: one process per node");
+    return errmsg_fail(rv, errmsg, "guard: no answer from the guard of this directory: %s", err_text(rv));
 }
 
 static int guard_meet(int dirfd, int *ret_fd, struct guard_msg *ret_hello, int *ret_memfd,
@@ -328,10 +298,8 @@ static int guard_adopt(struct guard *g, int fd, const struct guard_msg *hello, i
     struct guard adopted = *g;
     int rv;
 
-    if (page == NULL) {
-        errmsg_set(errmsg, "guard: mmap: %s", strerror(errno));
-        return ERR_IO;
-    }
+    if (page == NULL)
+        return errmsg_fail(ERR_IO, errmsg, "guard: mmap: %s", strerror(errno));
     adopted.fd = fd;
     adopted.page = page;
     adopted.pid = hello->pid;
@@ -339,8 +307,7 @@ static int guard_adopt(struct guard *g, int fd, const struct guard_msg *hello, i
     rv = guard_order(&adopted, GUARD_ADOPT, 0, -1, deadline_ms);
     if (rv != 0) {
         munmap(page, GUARD_PAGE_LEN);
-        errmsg_set(errmsg, "guard: the existing guard cannot be adopted: %s", err_text(rv));
-        return rv;
+        return errmsg_fail(rv, errmsg, "guard: the existing guard cannot be adopted: %s", err_text(rv));
     }
     (void)guard_send(g, g->fd, GUARD_END, 0, -1);
     close(g->fd);
@@ -354,31 +321,21 @@ static int guard_adopt(struct guard *g, int fd, const struct guard_msg *hello, i
 static int guard_settle(struct guard *g, uint64_t deadline_ms, char *errmsg)
 {
     struct sockaddr_un address;
-    int rv, fd;
+    fd_auto fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+    int rv;
 
-    fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
-    if (fd < 0) {
-        errmsg_set(errmsg, "guard: socket: %s", strerror(errno));
-        return ERR_IO;
-    }
+    if (fd < 0)
+        return errmsg_fail(ERR_IO, errmsg, "guard: socket: %s", strerror(errno));
     guard_address(g->dirfd, GUARD_SOCK_NEW, &address);
     (void)unlinkat(g->dirfd, GUARD_SOCK_NEW, 0);
     if (bind(fd, (struct sockaddr *)&address, sizeof(address)) != 0 ||
-        fchmodat(g->dirfd, GUARD_SOCK_NEW, 0600, 0) != 0 || listen(fd, 4) != 0) {
-        errmsg_set(errmsg, "guard: bind %s: %s", GUARD_SOCK, strerror(errno));
-        close(fd);
-        return ERR_IO;
-    }
+        fchmodat(g->dirfd, GUARD_SOCK_NEW, 0600, 0) != 0 || listen(fd, 4) != 0)
+        return errmsg_fail(ERR_IO, errmsg, "guard: bind %s: %s", GUARD_SOCK, strerror(errno));
     rv = guard_order(g, GUARD_LISTEN, 0, fd, deadline_ms);
-    close(fd);
-    if (rv != 0) {
-        errmsg_set(errmsg, "guard: does not answer: %s", err_text(rv));
-        return rv;
-    }
-    if (renameat(g->dirfd, GUARD_SOCK_NEW, g->dirfd, GUARD_SOCK) != 0) {
-        errmsg_set(errmsg, "guard: rename %s: %s", GUARD_SOCK, strerror(errno));
-        return ERR_IO;
-    }
+    if (rv != 0)
+        return errmsg_fail(rv, errmsg, "guard: does not answer: %s", err_text(rv));
+    if (renameat(g->dirfd, GUARD_SOCK_NEW, g->dirfd, GUARD_SOCK) != 0)
+        return errmsg_fail(ERR_IO, errmsg, "guard: rename %s: %s", GUARD_SOCK, strerror(errno));
     return 0;
 }
 
@@ -394,11 +351,9 @@ static int guard_replace(struct guard *g, int fd, const struct guard_msg *hello,
     rv = guard_order(g, GUARD_SYNC, sequence, -1, deadline_ms);
     if (rv == 0)
         rv = guard_dismiss(g, fd, deadline_ms);
-    if (rv != 0) {
-        errmsg_set(errmsg, "guard: cannot replace the guard with pid %d: %s", (int)hello->pid,
-                   err_text(rv));
-        return rv;
-    }
+    if (rv != 0)
+        return errmsg_fail(rv, errmsg, "guard: cannot replace the guard with pid %d: %s", (int)hello->pid,
+                           err_text(rv));
     return guard_settle(g, deadline_ms, errmsg);
 }
 
@@ -424,22 +379,16 @@ static int guard_attach_now(struct guard *g, const char *raft_data_dir, bool *re
 
     assert(g->dirfd < 0);
     g->dirfd = open(raft_data_dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    if (g->dirfd < 0) {
-        errmsg_set(errmsg, "guard: %s: %s", raft_data_dir, strerror(errno));
-        return ERR_IO;
-    }
+    if (g->dirfd < 0)
+        return errmsg_fail(ERR_IO, errmsg, "guard: %s: %s", raft_data_dir, strerror(errno));
     rv = guard_may_write(g, errmsg);
     if (rv == 0)
         rv = guard_meet(g->dirfd, &fd, &hello, &memfd, deadline_ms, errmsg);
-    if (rv == ERR_NOTFOUND) {
-        rv = guard_settle(g, deadline_ms, errmsg);
-        if (rv != 0)
-            goto err_after_dir;
-        *ret_adopted = false;
-        return 0;
-    }
+    *ret_adopted = rv == 0;
+    if (rv == ERR_NOTFOUND)
+        return guard_settle(g, deadline_ms, errmsg);
     if (rv != 0)
-        goto err_after_dir;
+        return rv;
     same = hello.layout == GUARD_LAYOUT &&
            memcmp(hello.build_id, g->build_id, sizeof(g->build_id)) == 0;
     rv = same ? guard_adopt(g, fd, &hello, memfd, deadline_ms, errmsg)
@@ -447,14 +396,6 @@ static int guard_attach_now(struct guard *g, const char *raft_data_dir, bool *re
     close(memfd);
     if (rv != 0 || !same)
         close(fd);
-    if (rv != 0)
-        goto err_after_dir;
-    *ret_adopted = true;
-    return 0;
-
-err_after_dir:
-    close(g->dirfd);
-    g->dirfd = -1;
     return rv;
 }
 
@@ -463,15 +404,18 @@ int guard_attach(struct guard *g, const char *raft_data_dir, bool *ret_adopted, 
 {
     struct timespec pause = {.tv_nsec = GUARD_RETRY_MS * 1000000L};
     uint64_t deadline_ms = guard_now_ms() + GUARD_TURN_MS;
-    int turn, rv;
+    fd_auto turn = -1;
+    int rv;
 
     (void)mkdir(raft_data_dir, 0700); /* whatever is wrong with it is said below */
     turn = open(raft_data_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     while (turn >= 0 && flock(turn, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK && guard_now_ms() < deadline_ms)
         nanosleep(&pause, NULL);
     rv = guard_attach_now(g, raft_data_dir, ret_adopted, errmsg);
-    if (turn >= 0)
-        close(turn);
+    if (rv != 0 && g->dirfd >= 0) {
+        close(g->dirfd);
+        g->dirfd = -1;
+    }
     return rv;
 }
 

@@ -1,12 +1,13 @@
 #include "pgquorum/guard.h"
 
 #include "guard_page.h"
+#include "pgquorum/file_head.h"
 
 #include <assert.h>
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -207,7 +208,7 @@ static bool target_matches(const struct kill_target *t, int pid)
 /* SIGKILL one process if it is ours to kill; true when it was alive. */
 static bool target_kill(const struct kill_target *t, int pid)
 {
-    int pidfd;
+    fd_auto pidfd = -1;
 
     if (!target_matches(t, pid))
         return false;
@@ -218,40 +219,30 @@ static bool target_kill(const struct kill_target *t, int pid)
         return errno != ESRCH;
     if (target_matches(t, pid)) /* again: the number was free to be reused before */
         pidfd_signal(pidfd, SIGKILL);
-    close(pidfd);
     return true;
 }
-
-struct guard_dirent { /* getdents64(2) */
-    uint64_t ino;
-    int64_t off;
-    unsigned short reclen;
-    unsigned char type;
-    char name[];
-};
 
 /* One pass over /proc. Returns how many living processes were found, -1 when /proc cannot be read.
  */
 static int target_sweep(const struct kill_target *t)
 {
-    _Alignas(struct guard_dirent) char bytes[GUARD_DENTS_LEN];
-    int found = 0, fd;
+    _Alignas(struct dirent64) char bytes[GUARD_DENTS_LEN];
+    fd_auto fd = open("/proc", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int found = 0;
     long n;
 
-    fd = open("/proc", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
         return -1;
     while ((n = syscall(SYS_getdents64, fd, bytes, sizeof(bytes))) > 0) {
         for (long at = 0; at < n;) {
-            const struct guard_dirent *entry = (const void *)(bytes + at);
+            const struct dirent64 *entry = (const void *)(bytes + at);
 
-            if (entry->name[0] >= '1' && entry->name[0] <= '9' &&
-                target_kill(t, (int)stat_number(entry->name)))
+            if (entry->d_name[0] >= '1' && entry->d_name[0] <= '9' &&
+                target_kill(t, (int)stat_number(entry->d_name)))
                 found++;
-            at += entry->reclen;
+            at += entry->d_reclen;
         }
     }
-    close(fd);
     return n < 0 ? -1 : found;
 }
 
@@ -265,7 +256,7 @@ int guard_kill_postgres(int pid, uint64_t start_ticks, const char *data_dir, str
     assert(postgres_exe != NULL);
     target.self = (int)getpid();
     for (int round = 0; round == 0 || round < rounds; round++) {
-        int pidfd = guard_open_postgres(pid, start_ticks);
+        fd_auto pidfd = guard_open_postgres(pid, start_ticks);
         struct proc_stat facts;
 
         if (round > 0) {
@@ -277,10 +268,8 @@ int guard_kill_postgres(int pid, uint64_t start_ticks, const char *data_dir, str
             pidfd_signal(pidfd,
                          SIGSTOP); /* no new children: the kernel fails a fork from here on */
         left = target_sweep(&target);
-        if (pidfd >= 0) {
+        if (pidfd >= 0)
             pidfd_signal(pidfd, SIGKILL);
-            close(pidfd);
-        }
         if (left == 0)
             break;
     }
@@ -289,10 +278,8 @@ int guard_kill_postgres(int pid, uint64_t start_ticks, const char *data_dir, str
 
 void guard_quit_postgres(int pid, uint64_t start_ticks)
 {
-    int pidfd = guard_open_postgres(pid, start_ticks);
+    fd_auto pidfd = guard_open_postgres(pid, start_ticks);
 
-    if (pidfd < 0)
-        return;
-    pidfd_signal(pidfd, SIGQUIT);
-    close(pidfd);
+    if (pidfd >= 0)
+        pidfd_signal(pidfd, SIGQUIT);
 }

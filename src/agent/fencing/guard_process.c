@@ -1,6 +1,7 @@
 #include "guard_page.h"
 
 #include "agent/vip/vip_thread.h"
+#include "pgquorum/file_head.h"
 
 #include <assert.h>
 #include <dirent.h>
@@ -10,7 +11,6 @@
 #include <poll.h>
 #include <sched.h>
 #include <signal.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -166,19 +166,15 @@ static void lock_memory(struct guard_page *page)
 static void raise_priority(void)
 {
     struct sched_param param = {.sched_priority = GUARD_PRIORITY};
-    int fd;
+    fd_auto fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
 
     if (sched_setscheduler(0, SCHED_FIFO | SCHED_RESET_ON_FORK, &param) != 0) {
         param.sched_priority = sched_get_priority_min(SCHED_FIFO);
         if (sched_setscheduler(0, SCHED_FIFO | SCHED_RESET_ON_FORK, &param) != 0)
             (void)setpriority(PRIO_PROCESS, 0, -20);
     }
-    fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
-    if (fd >= 0) {
-        if (write(fd, "-1000", 5) != 5)
-            errno = 0; /* needs a privilege that the agent need not have */
-        close(fd);
-    }
+    if (fd >= 0 && write(fd, "-1000", 5) != 5)
+        errno = 0; /* needs a privilege that the agent need not have */
 }
 
 /* ---- messages ---- */
@@ -359,13 +355,11 @@ static bool process_run_keeper(struct guard_process *p)
 /* Judged without the keeper, which may be stuck in the kernel. */
 static bool claim_has_ended(const struct vip_claim *claim, uint64_t now_ms)
 {
-    int pidfd;
+    fd_auto pidfd = -1;
 
     if (claim->tenure != VIP_PAUSED)
         return claim->tenure == VIP_NONE || now_ms >= claim->remove_ms;
     pidfd = guard_open_postgres((int)claim->postmaster_pid, claim->postmaster_start);
-    if (pidfd >= 0)
-        close(pidfd);
     return pidfd < 0;
 }
 

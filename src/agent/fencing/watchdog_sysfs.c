@@ -17,8 +17,7 @@ static const char *attribute(const char *directory, const char *name, char text[
 {
     char path[PG_PATH_LEN];
 
-    snprintf(path, sizeof(path), "%s/%s", directory, name);
-    (void)file_head(path, text, TEXT_LEN);
+    (void)file_head(path_join(path, directory, name), text, TEXT_LEN);
     return text;
 }
 

@@ -1,5 +1,6 @@
 #include "driver.h"
 
+#include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
 #include <inttypes.h>
@@ -106,13 +107,12 @@ static void start_record(struct driver *d, enum disk_action action, const char *
 
 static void record_kill(struct driver *d)
 {
-    char *text = json_dumps(d->to_resume, 0);
+    text_auto *text = json_dumps(d->to_resume, 0);
 
     if (text != NULL)
         start_record(d, DISK_WRITE, text);
     else
         end_file_step(d, "out of memory", NULL);
-    free(text);
 }
 
 static void write_include(struct driver *d)

@@ -4,8 +4,8 @@
 #include "background.h"
 #include "agent/postgres/io/upgrade_files.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/scoped.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>

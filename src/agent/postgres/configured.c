@@ -28,15 +28,13 @@ const char *pg_bin_dir(const struct pg *pg)
     return strcmp(configured, pg->layout.configured) == 0 ? pg->layout.bin_dir : configured;
 }
 
-void pg_bin(const struct pg *pg, const char *name, char ret[PG_PATH_LEN])
+const char *pg_bin(const struct pg *pg, const char *name, char ret[PG_PATH_LEN])
 {
     const char *dir = pg_bin_dir(pg);
     const char *other = json_string_value(json_object_get(pg->config->postgresql.bin_name, name));
 
-    if (dir[0] != '\0')
-        snprintf(ret, PG_PATH_LEN, "%s/%s", dir, other != NULL ? other : name);
-    else
-        snprintf(ret, PG_PATH_LEN, "%s", other != NULL ? other : name);
+    snprintf(ret, PG_PATH_LEN, "%s%s%s", dir, dir[0] != '\0' ? "/" : "", other != NULL ? other : name);
+    return ret;
 }
 
 void pg_data_path(const struct pg *pg, const char *name, char ret[PG_PATH_LEN])
@@ -64,12 +62,13 @@ void settings_include(const struct pg *pg, char ret[PG_PATH_LEN])
         snprintf(ret, PG_PATH_LEN, "%.900s.base.conf", base_name(pg));
 }
 
-void settings_config_option(const struct pg *pg, char ret[PG_PATH_LEN + 32])
+const char *settings_config_option(const struct pg *pg, char ret[PG_PATH_LEN + 32])
 {
     char conf[PG_PATH_LEN];
 
     settings_conf_path(pg, conf);
     snprintf(ret, PG_PATH_LEN + 32, "--config-file=%s", conf);
+    return ret;
 }
 
 void reinits_path(const struct pg *pg, char ret[PG_PATH_LEN])
@@ -198,15 +197,11 @@ int pg_configure(struct pg *pg, const struct config *config, char *errmsg)
     const char *data_dir = postgresql->data_dir;
     size_t len;
 
-    if (data_dir == NULL || data_dir[0] == '\0' || strlen(data_dir) > PG_PATH_LEN - 64) {
-        errmsg_set(errmsg, "postgresql.data_dir: missing or too long");
-        return ERR_INVALID;
-    }
+    if (data_dir == NULL || data_dir[0] == '\0' || strlen(data_dir) > PG_PATH_LEN - 64)
+        return errmsg_fail(ERR_INVALID, errmsg, "postgresql.data_dir: missing or too long");
     if (postgresql->listen == NULL || config_split_address(postgresql->listen, 5432, pg->listen,
-                                                           sizeof(pg->listen), &pg->port) != 0) {
-        errmsg_set(errmsg, "postgresql.listen: expected host:port");
-        return ERR_INVALID;
-    }
+                                                           sizeof(pg->listen), &pg->port) != 0)
+        return errmsg_fail(ERR_INVALID, errmsg, "postgresql.listen: expected host:port");
     pg->config = config;
     snprintf(pg->data_dir, sizeof(pg->data_dir), "%s", data_dir);
     len = strlen(pg->data_dir);

@@ -17,13 +17,13 @@ void pg_new_config_dir(struct pg *pg);
 /* That of the data's version (pgquorum/programs.h); "" stands for PATH. */
 const char *pg_bin_dir(const struct pg *pg);
 /* "<bin_dir>/<name>", by bin_name. */
-void pg_bin(const struct pg *pg, const char *name, char ret[PG_PATH_LEN]);
+const char *pg_bin(const struct pg *pg, const char *name, char ret[PG_PATH_LEN]);
 void pg_data_path(const struct pg *pg, const char *name, char ret[PG_PATH_LEN]); /* "<data_dir>/<name>" */
 /* The generated postgresql.conf, and the file that it includes. */
 void settings_conf_path(const struct pg *pg, char ret[PG_PATH_LEN]);
 void settings_include(const struct pg *pg, char ret[PG_PATH_LEN]);
 /* "--config-file=..." for the server program. */
-void settings_config_option(const struct pg *pg, char ret[PG_PATH_LEN + 32]);
+const char *settings_config_option(const struct pg *pg, char ret[PG_PATH_LEN + 32]);
 /* The file of struct reinit_record. */
 void reinits_path(const struct pg *pg, char ret[PG_PATH_LEN]);
 /* Path of the record; "" if the node has no directory for it. It is outside the data directory, which may be replaced

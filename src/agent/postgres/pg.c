@@ -8,12 +8,12 @@
 #include "agent/postgres/ops/dispatch.h"
 #include "agent/postgres/status/start_log.h"
 #include "agent/postgres/status/sync_names.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 /* ---- events ---- */
 
@@ -45,18 +45,12 @@ static void notify(struct pg *pg, enum pg_event event)
 
 /* ---- delivery ---- */
 
-static void closed(struct pg *pg)
-{
-    void (*cb)(void *) = pg->close_cb;
-
-    pg->close_cb = NULL;
-    if (cb != NULL)
-        cb(pg->close_ctx);
-}
-
 static void kick_closed_cb(uv_handle_t *handle)
 {
-    closed(handle->data);
+    struct pg *pg = handle->data;
+
+    if (pg->close_cb != NULL)
+        pg->close_cb(pg->close_ctx);
 }
 
 static void kick_cb(uv_timer_t *timer)
@@ -220,15 +214,11 @@ static void port_want_sync_names(void *ctx, const char *value)
     struct pg *pg = ctx;
     char *copy = NULL;
 
-    if (pg->sync_known && (value == NULL) == (pg->sync_names == NULL) &&
-        (value == NULL || strcmp(value, pg->sync_names) == 0))
+    if (pg->sync_known && same_text(value, pg->sync_names))
         return;
-    if (value != NULL) {
-        copy = strdup(value);
-        if (copy == NULL) {
-            log_error(pg->cfg.log, "out of memory: synchronous_standby_names stays as it is");
-            return;
-        }
+    if (value != NULL && (copy = strdup(value)) == NULL) {
+        log_error(pg->cfg.log, "out of memory: synchronous_standby_names stays as it is");
+        return;
     }
     free(pg->sync_names);
     pg->sync_names = copy;
@@ -311,10 +301,8 @@ int pg_new(const struct pg_config *cfg, const struct pg_hooks *hooks, struct pg 
     struct pg *pg = calloc(1, sizeof(*pg));
     int rv;
 
-    if (pg == NULL) {
-        errmsg_set(errmsg, "out of memory");
-        return ERR_NOMEM;
-    }
+    if (pg == NULL)
+        return errmsg_fail(ERR_NOMEM, errmsg, "out of memory");
     pg->cfg = *cfg;
     pg->hooks = *hooks;
     pg->loop = cfg->loop;

@@ -210,31 +210,28 @@ static int watch(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg)
 {
     struct process *process = &pg->process;
     bool own_child = start_ticks == 0;
+    fd_auto pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
     uv_poll_t *poll;
 
     assert(process->pid == 0);
-    process->pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
-    if (process->pidfd < 0) {
-        errmsg_set(errmsg, "pidfd_open(%d): %s", pid, strerror(errno));
-        return errno == ESRCH ? ERR_NOTFOUND : ERR_IO;
-    }
+    if (pidfd < 0)
+        return errmsg_fail(errno == ESRCH ? ERR_NOTFOUND : ERR_IO, errmsg, "pidfd_open(%d): %s", pid, strerror(errno));
     if (own_child) /* it may have exited already: the pidfd reports that like any other exit */
         start_ticks = process_birth_ticks(pid);
     /* only now: the pidfd holds the process that these facts belong to */
-    if (start_ticks == 0 || (!own_child && process_start_ticks(pid) != start_ticks)) {
-        errmsg_set(errmsg, "process %d is gone", pid);
-        goto err_after_pidfd;
-    }
+    if (start_ticks == 0 || (!own_child && process_start_ticks(pid) != start_ticks))
+        return errmsg_fail(ERR_NOTFOUND, errmsg, "process %d is gone", pid);
     if (process->child == NULL) /* our own child may still be a wrapper script's shell */
         (void)process_program(pid, pg->exe, sizeof(pg->exe));
     pg->data_inode = guard_inode_of(pg->data_dir); /* cached: a job has just used the directory */
     guard_set_postmaster(pg->cfg.guard, pid, start_ticks, pg->real_dir, pg->data_inode, pg->exe);
     poll = malloc(sizeof(*poll));
-    if (poll == NULL || uv_poll_init(pg->loop, poll, process->pidfd) != 0) {
+    if (poll == NULL || uv_poll_init(pg->loop, poll, pidfd) != 0) {
         free(poll);
-        errmsg_set(errmsg, "out of memory");
-        goto err_after_pidfd;
+        return errmsg_fail(ERR_NOTFOUND, errmsg, "out of memory");
     }
+    process->pidfd = pidfd;
+    pidfd = -1;
     pg->open_handles++;
     poll->data = pg;
     process->poll = poll;
@@ -252,10 +249,6 @@ static int watch(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg)
     pg_notify(pg, PG_EVENT_SERVER_STARTED);
     pg_changed(pg);
     return 0;
-err_after_pidfd:
-    close(process->pidfd);
-    process->pidfd = -1;
-    return ERR_NOTFOUND;
 }
 
 /* libuv has reaped it; what it means is decided by the pidfd. */
@@ -299,8 +292,7 @@ int process_start(struct pg *pg, const char *const *argv, char *errmsg)
     if (child == NULL || options.env == NULL) {
         free(child);
         free(options.env);
-        errmsg_set(errmsg, "out of memory");
-        return ERR_NOMEM;
+        return errmsg_fail(ERR_NOMEM, errmsg, "out of memory");
     }
     child->data = pg;
     output = start_log_open(pg);

@@ -6,7 +6,6 @@
 #include "pgquorum/utf8.h"
 
 #include <fcntl.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -38,30 +37,26 @@ int open_collector_file(const char *data_dir)
     return open_regular(path);
 }
 
-/* Closes fd. The owner of a directory must not make root copy another user's file through a link. */
-static json_t *read_end(int fd, uid_t owner)
+/* Closes `opened`. The owner of a directory must not make root copy another user's file through a link. */
+static json_t *read_end(int opened, uid_t owner)
 {
-    char *text = fd >= 0 ? malloc(TAIL_BYTES) : NULL;
-    json_t *end = NULL;
+    fd_auto fd = opened;
+    char text[TAIL_BYTES];
     struct stat file;
+    ssize_t len;
+    off_t from;
 
-    if (text != NULL && fstat(fd, &file) == 0 && S_ISREG(file.st_mode) && file.st_uid == owner) {
-        off_t from = file.st_size > TAIL_BYTES ? file.st_size - TAIL_BYTES : 0;
-        ssize_t len = pread(fd, text, TAIL_BYTES, from);
-
-        for (ssize_t i = 0; i < len; i++) {
-            if (text[i] == '\0' || (i == 0 && from > 0)) /* a tab continues a message */
-                text[i] = '\t';
-        }
-        if (len > 0) {
-            utf8_sanitize(text, (size_t)len);
-            end = json_stringn(text, (size_t)len);
-        }
+    if (fd < 0 || fstat(fd, &file) != 0 || !S_ISREG(file.st_mode) || file.st_uid != owner)
+        return NULL;
+    from = file.st_size > TAIL_BYTES ? file.st_size - TAIL_BYTES : 0;
+    if ((len = pread(fd, text, TAIL_BYTES, from)) <= 0)
+        return NULL;
+    for (ssize_t i = 0; i < len; i++) {
+        if (text[i] == '\0' || (i == 0 && from > 0)) /* a tab continues a message */
+            text[i] = '\t';
     }
-    free(text);
-    if (fd >= 0)
-        close(fd);
-    return end;
+    utf8_sanitize(text, (size_t)len);
+    return json_stringn(text, (size_t)len);
 }
 
 void support_read_logs(json_t *logs, const char *log_dir, const char *data_dir, uid_t owner)

@@ -194,10 +194,8 @@ static int scan_directory(struct scan *scan, const char *dir, bool pending, bool
     dir_auto *list = opendir(pending ? file_path(path, dir, "archive_status") : dir);
     struct stat file;
 
-    if (list == NULL && errno != ENOENT && errno != ENOTDIR && errno != EACCES) {
-        errmsg_set(errmsg, "cannot read %s: %s", dir, strerror(errno));
-        return ERR_IO;
-    }
+    if (list == NULL && errno != ENOENT && errno != ENOTDIR && errno != EACCES)
+        return errmsg_fail(ERR_IO, errmsg, "cannot read %s: %s", dir, strerror(errno));
     while (next_name(list, pending ? ".ready" : "", name)) {
         if (stat(file_path(path, dir, name), &file) != 0)
             continue;
@@ -325,10 +323,8 @@ static int sync_places(struct collection *k)
     for (int place = 0; place < PLACES; place++) {
         const char *dir = k->places.dirs[place];
 
-        if (k->used[place] && (!directory_synced(dir) || !directory_synced(file_path(parent, dir, "..")))) {
-            errmsg_set(k->errmsg, "cannot keep unarchived WAL in %s: %s", dir, strerror(errno));
-            return ERR_BUSY;
-        }
+        if (k->used[place] && (!directory_synced(dir) || !directory_synced(file_path(parent, dir, ".."))))
+            return errmsg_fail(ERR_BUSY, k->errmsg, "cannot keep unarchived WAL in %s: %s", dir, strerror(errno));
     }
     return 0;
 }
@@ -448,14 +444,12 @@ static void disown(const char *wal)
 int backlog_keep(const struct backlog_node *node, struct backlog_keep how, char *errmsg)
 {
     struct collection k = {.node = node, .how = how, .errmsg = errmsg};
-    char path[FILE_PATH_LEN];
     int err = 0;
 
     assert(node->system_id != 0);
     find_places(node, &k.places);
-    if (access(file_path(path, node->data_dir, "backup_label"), F_OK) == 0 &&
-        (access(file_path(path, node->data_dir, "standby.signal"), F_OK) == 0 ||
-         access(file_path(path, node->data_dir, "recovery.signal"), F_OK) == 0)) {
+    if (has_file(node->data_dir, "backup_label") &&
+        (has_file(node->data_dir, "standby.signal") || has_file(node->data_dir, "recovery.signal"))) {
         disown(k.places.wal);
         k.how.unmarked = false;
     }
@@ -474,15 +468,11 @@ int backlog_remove(const struct backlog_node *node, const char *name, char *errm
     struct places places;
 
     find_places(node, &places);
-    if (!mark_done(places.wal, name)) {
-        errmsg_set(errmsg, "cannot mark %s as archived in %s: %s", name, places.wal, strerror(errno));
-        return ERR_IO;
-    }
+    if (!mark_done(places.wal, name))
+        return errmsg_fail(ERR_IO, errmsg, "cannot mark %s as archived in %s: %s", name, places.wal, strerror(errno));
     for (int place = 0; place < PLACES; place++) {
-        if (places.dirs[place][0] != '\0' && !remove_from(places.dirs[place], name)) {
-            errmsg_set(errmsg, "cannot remove %s from %s", name, places.dirs[place]);
-            return ERR_IO;
-        }
+        if (places.dirs[place][0] != '\0' && !remove_from(places.dirs[place], name))
+            return errmsg_fail(ERR_IO, errmsg, "cannot remove %s from %s", name, places.dirs[place]);
         remove_if_empty(&places, (enum place)place);
     }
     return 0;

@@ -47,20 +47,17 @@ static void own_run(struct job *job)
     history_name(f->id, name);
     snprintf(path, sizeof(path), "%s/archive_status/%s.ready", f->dir, name);
     f->waiting = access(path, F_OK) == 0;
-    snprintf(path, sizeof(path), "%s/" FETCHED, f->dir);
-    (void)unlink(path);
+    (void)unlink(path_join(path, f->dir, FETCHED));
 }
 
 static void fetched_run(struct job *job)
 {
     struct file_job *f = (struct file_job *)(void *)job;
     struct pg_history_line *lines = NULL;
-    text_auto *text = NULL, *local = history_file_read(f->dir, f->id);
-    char path[PG_PATH_LEN + 64];
+    char path[PG_PATH_LEN];
+    text_auto *local = history_file_read(f->dir, f->id), *text = file_read(path_join(path, f->dir, FETCHED), NULL);
     unsigned n = 0;
 
-    snprintf(path, sizeof(path), "%s/" FETCHED, f->dir);
-    text = file_read(path, NULL);
     (void)unlink(path);
     f->found = text != NULL;
     f->usable = f->found && history_text_kind(text) != HISTORY_PLACEHOLDER;

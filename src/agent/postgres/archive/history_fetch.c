@@ -94,8 +94,7 @@ static void install(struct fetch_job *f, const char *text)
     f->refused = !f->present && !timeline_may_install(&f->cluster, f->id, text);
     if (f->present || f->refused)
         return;
-    snprintf(path, sizeof(path), "%s/pg_wal", f->data_dir);
-    f->present = history_file_write(&f->job, path, f->id, text) == 0;
+    f->present = history_file_write(&f->job, path_join(path, f->data_dir, "pg_wal"), f->id, text) == 0;
     snprintf(path, sizeof(path), "%s/pg_wal/archive_status/%08" PRIX32 ".history.ready", f->data_dir, f->id);
     if (f->present && f->always)
         (void)write_atomically(&f->job, path, "", 0600, false);

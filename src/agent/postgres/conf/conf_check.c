@@ -6,7 +6,6 @@
 #include "pgquorum/utf8.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { START_TRIALS_MS = 2000 };

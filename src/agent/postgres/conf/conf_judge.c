@@ -22,14 +22,13 @@ enum { TEXT_MAX = 4 << 20,
 struct conf_judge *conf_judge_new(const struct pg *pg, const struct pgconf_in *in, const char *suffix)
 {
     struct conf_judge *judge = calloc(1, sizeof(*judge));
-    json_t *error, *parameters;
+    json_auto_t *parameters = pgconf_parameters(in, NULL);
+    json_t *error;
     const char *name;
 
     if (judge == NULL)
         return NULL;
-    parameters = pgconf_parameters(in, NULL);
     judge->validators = json_incref(json_object_get(parameters, OAUTH_VALIDATORS));
-    json_decref(parameters);
     server_program_init(&judge->program, pg);
     snprintf(judge->include, sizeof(judge->include), "%s", in->include);
     snprintf(judge->config_dir, sizeof(judge->config_dir), "%s", in->config_dir);
@@ -187,24 +186,23 @@ static void refuse(struct round *round, const char *name, const char *error)
 /* Some messages name no parameter. Tries each changed one alone; false if the included files are at fault. */
 static bool find_by_trying(struct round *round, char *ret_name, size_t len, char ret_error[REASON_LEN])
 {
-    json_t *alone = json_object(), *value;
-    bool includes_load = try_values(round, alone) == PROGRAM_OK, found = false;
+    json_auto_t *none = json_object();
     const char *name;
+    json_t *value;
 
+    if (try_values(round, none) != PROGRAM_OK)
+        return false;
     json_object_foreach(round->values, name, value)
     {
-        if (!includes_load || found || !is_changed(round, name))
-            continue;
-        json_object_clear(alone);
-        json_object_set(alone, name, value);
-        found = try_values(round, alone) == PROGRAM_FAILED;
-        if (found) {
+        json_auto_t *alone = json_pack("{s:O}", name, value);
+
+        if (is_changed(round, name) && try_values(round, alone) == PROGRAM_FAILED) {
             snprintf(ret_name, len, "%s", name);
             conf_parameter_error(buf_cstr(&round->log), ret_error);
+            return true;
         }
     }
-    json_decref(alone);
-    return found;
+    return false;
 }
 
 /* Returns whether PostgreSQL accepts the values that remain. */

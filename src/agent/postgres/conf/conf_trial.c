@@ -40,13 +40,11 @@ static bool shown_path(const struct conf_trial_in *in, const char *name, const c
     return value != NULL && snprintf(ret, PATH_LEN, "%s/%s", base, value) < PATH_LEN;
 }
 
-/* Takes `overrides`. */
-static bool try_start(const struct conf_trial_in *in, json_t *overrides, char ret_error[REASON_LEN])
+static bool try_start(const struct conf_trial_in *in, const json_t *overrides, char ret_error[REASON_LEN])
 {
     enum program_result result =
         overrides != NULL ? server_program_try_start(in->program, in->conf, overrides, in->log) : PROGRAM_UNKNOWN;
 
-    json_decref(overrides);
     return result == PROGRAM_OK || (result == PROGRAM_FAILED && conf_start_error(buf_cstr(in->log), ret_error));
 }
 
@@ -115,7 +113,7 @@ static bool try_server(const struct conf_trial_in *in, char ret_error[REASON_LEN
 
     snprintf(test_identity, sizeof(test_identity), "%s.pem", in->conf);
     known = (shown_is(in, "ssl", "off") || add_tls_files(in, test_identity, overrides)) &&
-            try_start(in, json_incref(overrides), ret_error);
+            try_start(in, overrides, ret_error);
     (void)unlink(test_identity);
     return known;
 }
@@ -126,7 +124,7 @@ static bool try_server(const struct conf_trial_in *in, char ret_error[REASON_LEN
 static bool try_libraries(const struct conf_trial_in *in, const char *list, const char *path,
                           char ret_error[REASON_LEN])
 {
-    json_t *overrides = without_shared_libraries();
+    json_auto_t *overrides = without_shared_libraries();
 
     json_object_update_new(overrides, json_pack("{s:s, s:s, s:s*}", "ssl", "off", "shared_preload_libraries", list,
                                                 "dynamic_library_path", path));

@@ -7,11 +7,11 @@
 #include "agent/postgres/io/server_program.h"
 #include "agent/postgres/pg.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 #include "pgquorum/utf8.h"
 
 #include <ctype.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 /* ---- what the files on disk ask for, in the thread pool ---- */

@@ -64,7 +64,8 @@ static const char *find_word(const char *rule)
 
 json_t *member_rules_expand(const json_t *rules, const json_t *hosts)
 {
-    json_t *expanded = json_array(), *rule, *host;
+    json_auto_t *expanded = json_array();
+    json_t *rule, *host;
     size_t i, k;
     int rv = 0;
 
@@ -82,10 +83,7 @@ json_t *member_rules_expand(const json_t *rules, const json_t *hosts)
                                                                json_string_value(host), word + strlen(MEMBERS_WORD)));
         }
     }
-    if (rv == 0)
-        return expanded;
-    json_decref(expanded);
-    return NULL;
+    return rv == 0 ? json_incref(expanded) : NULL;
 }
 
 bool member_rules_kept(const struct config *config, const json_t *dynamic)

@@ -41,27 +41,16 @@ bool pgconf_setting_bool(const json_t *local, const json_t *dynamic, const char 
 
 bool pgconf_scalar(const json_t *value, char *ret, size_t len)
 {
-    int n;
+    int n = -1;
 
-    switch (json_typeof(value)) {
-    case JSON_STRING:
+    if (json_is_string(value))
         n = snprintf(ret, len, "%s", json_string_value(value));
-        break;
-    case JSON_INTEGER:
+    else if (json_is_integer(value))
         n = snprintf(ret, len, "%" JSON_INTEGER_FORMAT, json_integer_value(value));
-        break;
-    case JSON_REAL:
+    else if (json_is_real(value))
         n = snprintf(ret, len, "%.15g", json_real_value(value));
-        break;
-    case JSON_TRUE:
-        n = snprintf(ret, len, "on");
-        break;
-    case JSON_FALSE:
-        n = snprintf(ret, len, "off");
-        break;
-    default:
-        return false;
-    }
+    else if (json_is_boolean(value))
+        n = snprintf(ret, len, "%s", json_is_true(value) ? "on" : "off");
     return n >= 0 && (size_t)n < len;
 }
 
@@ -777,29 +766,25 @@ void pgconf_options(const json_t *options, const char *const *forbidden, struct 
 void pgconf_waldir(const json_t *options, char *ret, size_t len)
 {
     static const char option[] = "--waldir=/";
-    struct buf words;
-    const char *at;
+    buf_auto words = {.max = 1 << 16};
     unsigned n = 0;
 
     ret[0] = '\0';
-    buf_init(&words, 1 << 16);
     pgconf_options(options, NULL, &words, &n, NULL);
-    for (at = buf_cstr(&words); n > 0 && !words.failed; n--, at += strlen(at) + 1) {
+    for (const char *at = buf_cstr(&words); n > 0 && !words.failed; n--, at += strlen(at) + 1) {
         if (strncmp(at, option, sizeof(option) - 1) == 0)
             snprintf(ret, len, "%s", strchr(at, '/'));
     }
-    buf_close(&words);
 }
 
 void pgconf_tablespace(const json_t *options, const char *location, char *ret, size_t len)
 {
     static const char option[] = "--tablespace-mapping=";
     size_t skip = sizeof(option) - 1, location_len = strlen(location);
-    struct buf words;
+    buf_auto words = {.max = 1 << 16};
     unsigned n = 0;
 
     snprintf(ret, len, "%s", location);
-    buf_init(&words, 1 << 16);
     pgconf_options(options, NULL, &words, &n, NULL);
     for (const char *at = buf_cstr(&words); n > 0 && !words.failed; n--, at += strlen(at) + 1) {
         const char *end;
@@ -811,5 +796,4 @@ void pgconf_tablespace(const json_t *options, const char *location, char *ret, s
         if (*end == '=')
             snprintf(ret, len, "%s", end + 1);
     }
-    buf_close(&words);
 }

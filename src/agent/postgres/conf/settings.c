@@ -8,10 +8,9 @@
 #include "settings.h"
 #include "agent/postgres/pg.h"
 #include "os/init.h"
-#include "os/libpq_environment.h"
-#include "pgquorum/dynconf.h"
 #include "pgquorum/member_rules.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -39,28 +38,24 @@ void settings_access_text(const struct pg *pg, const json_t *dynamic, const char
 {
     /* A container's address changes, and need not resolve back to its name. */
     const char *members = init_parent() >= INIT_SUPERVISE ? "all" : MEMBERS_WORD;
-    json_t *all = strncmp(setting, "pg_hba", strlen("pg_hba")) == 0
-                      ? member_rules_complete(pg->config, dynamic, list, members, pg->config->pgbouncer.manage_access)
-                      : json_incref((json_t *)list);
-    json_t *rules = all != NULL ? member_rules_expand(all, pg->settings.member_hosts) : NULL;
+    bool hba = starts_with(setting, "pg_hba"), pooled = pg->config->pgbouncer.manage_access;
+    json_auto_t *all =
+        hba ? member_rules_complete(pg->config, dynamic, list, members, pooled) : json_incref((json_t *)list);
+    json_auto_t *rules = all != NULL ? member_rules_expand(all, pg->settings.member_hosts) : NULL;
 
-    json_decref(all);
     pgconf_lines(rules, out);
     out->failed |= rules == NULL;
-    json_decref(rules);
 }
 
 void pg_members_changed(struct pg *pg, const struct state *state)
 {
-    json_t *hosts = member_rules_hosts(state);
+    json_auto_t *hosts = member_rules_hosts(state);
 
     monitor_refresh(pg); /* slots are planned after a status query, and a new member needs its slot before it streams */
-    if (hosts == NULL || pg->closing || json_equal(hosts, pg->settings.member_hosts)) {
-        json_decref(hosts);
+    if (hosts == NULL || pg->closing || json_equal(hosts, pg->settings.member_hosts))
         return;
-    }
     json_decref(pg->settings.member_hosts);
-    pg->settings.member_hosts = hosts;
+    pg->settings.member_hosts = json_incref(hosts);
     settings_apply(pg);
 }
 
@@ -95,10 +90,8 @@ static void add_base(struct pg *pg, struct files *files, char ret_include[PG_PAT
 
     settings_conf_path(pg, ret_conf);
     settings_include(pg, ret_include);
-    if (pg->config->postgresql.custom_conf != NULL)
-        return;
-    path_join(path, pg->config_dir, ret_include);
-    files_add(files, FILE_ORIGINAL, ret_conf, path, NULL, 0600, false);
+    if (pg->config->postgresql.custom_conf == NULL)
+        files_add(files, FILE_ORIGINAL, ret_conf, path_join(path, pg->config_dir, ret_include), NULL, 0600, false);
 }
 
 static void remark(struct pg *pg, struct buf *warnings)
@@ -269,10 +262,9 @@ static void pending_cb(void *ctx, int err, const PGresult *res)
 {
     struct pg *pg = ctx;
     struct pg_facts *facts = &pg->facts;
-    json_t *reason;
+    json_auto_t *reason = json_object();
 
     if (err == 0) {
-        reason = json_object();
         facts->recovery_stale = false;
         for (int i = 0; i < PQntuples(res); i++) {
             const char *wanted = PQgetisnull(res, i, 2) ? "?" : PQgetvalue(res, i, 2);
@@ -291,7 +283,6 @@ static void pending_cb(void *ctx, int err, const PGresult *res)
         facts->pending_restart = json_object_size(reason) > 0;
         facts->pending_restart_reason =
             facts->pending_restart ? json_dumps(reason, JSON_COMPACT | JSON_SORT_KEYS) : NULL;
-        json_decref(reason);
         pg_changed(pg);
     } else if (!pg->closing) { /* asked again, for a standby may be waiting for its restart */
         uv_timer_start(&pg->settings.timer, pending_timer_cb, PENDING_AGAIN_MS, 0);

@@ -107,17 +107,14 @@ static int do_mkdir(struct files *files, const struct file_action *a)
 
 bool files_has_links(const char *path)
 {
-    char inside[PG_PATH_LEN + 16];
-    dir_auto *dir = NULL;
+    char inside[PG_PATH_LEN];
+    dir_auto *dir = opendir(path_join(inside, path, "pg_tblspc"));
     struct stat st;
 
     if (lstat(path, &st) == 0 && S_ISLNK(st.st_mode))
         return true; /* the directory itself: a new one would be made on another disk */
-    snprintf(inside, sizeof(inside), "%s/pg_wal", path);
-    if (lstat(inside, &st) == 0 && S_ISLNK(st.st_mode))
+    if (lstat(path_join(inside, path, "pg_wal"), &st) == 0 && S_ISLNK(st.st_mode))
         return true;
-    snprintf(inside, sizeof(inside), "%s/pg_tblspc", path);
-    dir = opendir(inside);
     for (const char *name; (name = directory_next(dir)) != NULL;) {
         if (name[0] != '.')
             return true;
@@ -364,8 +361,7 @@ void files_add_in(struct files *files, const struct pg *pg, enum file_kind kind,
 {
     char path[PG_PATH_LEN];
 
-    pg_data_path(pg, name, path);
-    files_add(files, kind, path, NULL, NULL, 0600, false);
+    files_add(files, kind, path_join(path, pg->data_dir, name), NULL, NULL, 0600, false);
 }
 
 void files_add_data(struct files *files, const struct pg *pg, enum file_kind kind, const char *other, bool optional)

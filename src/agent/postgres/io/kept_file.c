@@ -61,8 +61,7 @@ void kept_file_want(void *ctx, enum pg_file which, const char *text)
     files = files_new();
     if (files == NULL)
         return; /* the next call tries again */
-    snprintf(path, sizeof(path), "%.*s/%s", PG_PATH_LEN - 32, pg->data_dir, pg_file_names[which]);
-    files_add(files, FILE_WRITE, path, NULL, file->text, 0600, false);
+    files_add(files, FILE_WRITE, path_join(path, pg->data_dir, pg_file_names[which]), NULL, file->text, 0600, false);
     file->due = false;
     file->job = &files->job;
     (void)job_submit(pg, &files->job, written);
@@ -80,8 +79,7 @@ char *kept_config_read(const char *data_dir, char words[REASON_LEN])
     struct stat st = {0};
 
     words[0] = '\0';
-    snprintf(path, sizeof(path), "%s/%s", data_dir, pg_file_names[PG_FILE_CONFIG]);
-    if (stat(path, &st) != 0 && errno == ENOENT)
+    if (stat(path_join(path, data_dir, pg_file_names[PG_FILE_CONFIG]), &st) != 0 && errno == ENOENT)
         return NULL;
     text = S_ISREG(st.st_mode) && st.st_size < CONFIG_LEN_MAX ? file_read(path, NULL) : NULL; /* a pipe would block */
     if (text == NULL)

@@ -2,6 +2,7 @@
 
 #include "agent/postgres/pg.h"
 #include "pgquorum/kept_files.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <errno.h>
@@ -40,12 +41,12 @@ static bool holds(const char *directory, const char *data_dir)
 
 static bool names_data(const char *path, const char *data_dir)
 {
-    char *text = file_read(path, NULL), *rest = text, value[PG_PATH_LEN];
+    text_auto *text = file_read(path, NULL);
+    char *rest = text, value[PG_PATH_LEN];
     bool named = false;
 
     while (rest != NULL && !named)
         named = sscanf(strsep(&rest, "\n"), " data_directory%*[ \t=]'%1023[^']", value) == 1 && holds(value, data_dir);
-    free(text);
     return named;
 }
 

@@ -16,15 +16,12 @@ static bool works_in(int pid, const char *dir, bool *ret_other)
 {
     struct stat theirs, ours;
     char path[64];
-    bool same;
+    bool seen;
 
-    *ret_other = false;
     snprintf(path, sizeof(path), "/proc/%d/cwd", pid);
-    if (stat(path, &theirs) != 0 || stat(dir, &ours) != 0)
-        return false;
-    same = theirs.st_dev == ours.st_dev && theirs.st_ino == ours.st_ino;
-    *ret_other = !same;
-    return same;
+    seen = stat(path, &theirs) == 0 && stat(dir, &ours) == 0;
+    *ret_other = seen && (theirs.st_dev != ours.st_dev || theirs.st_ino != ours.st_ino);
+    return seen && !*ret_other;
 }
 
 static bool runs_postgres(int pid)
@@ -61,8 +58,7 @@ int server_in(const char *dir, uint64_t *ret_ticks, bool *ret_stale)
 
     *ret_ticks = 0;
     *ret_stale = false;
-    snprintf(path, sizeof(path), "%s/postmaster.pid", dir);
-    if (!file_head(path, text, sizeof(text)))
+    if (!file_head(path_join(path, dir, "postmaster.pid"), text, sizeof(text)))
         return 0;
     pid = strtol(text, NULL, 10);
     if (pid <= 1 || pid > INT32_MAX) /* negative: single-user mode */

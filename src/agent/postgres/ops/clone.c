@@ -6,7 +6,6 @@
  * is emptied, unless the order has `keep_old`. Nothing is emptied that appeared after the last look (claim.c).
  * Methods are tried in their order. */
 
-#include "dispatch.h"
 #include "agent/postgres/ops/claim.h"
 #include "agent/postgres/ops/clone_result.h"
 #include "agent/postgres/ops/discard.h"
@@ -16,6 +15,8 @@
 #include "agent/postgres/ops/stop.h"
 #include "agent/postgres/ops/tablespaces.h"
 #include "agent/postgres/pg.h"
+#include "dispatch.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -140,15 +141,13 @@ static void clone_copied(struct pg *pg, int err)
     log_warning(pg->cfg.log, "clone failed: %s", pg->op.result.errmsg);
     if (self(pg)->spares && no_room(pg)) {
         refuse_to_delete(pg, "the disk cannot hold both");
-        return;
-    }
-    if (!self(pg)->made_room && no_room(pg)) {
+    } else if (!self(pg)->made_room && no_room(pg)) {
         make_room(pg);
-        return;
+    } else {
+        self(pg)->method++;
+        self(pg)->without_directory = false;
+        try_method(pg, 0);
     }
-    self(pg)->method++;
-    self(pg)->without_directory = false;
-    try_method(pg, 0);
 }
 
 /* ---- pg_basebackup ---- */
@@ -190,18 +189,14 @@ static void basebackup_ended(struct pg *pg, int err)
 static void run_basebackup(struct pg *pg, int err)
 {
     char program[PG_PATH_LEN], directory[PG_PATH_LEN + 16], wal[PG_PATH_LEN], wal_option[PG_PATH_LEN + 16];
-    const char *argv[PG_ARGV_MAX] = {program, directory, "-X", "stream", "-P"};
+    const char *argv[PG_ARGV_MAX] = {pg_bin(pg, "pg_basebackup", program), directory, "-X", "stream", "-P"};
     struct child_options options = {.argv = argv, .extra = settings_service(pg), .passfile = pg->pgpass, .c_locale = true};
-    struct buf conninfo, words, refused;
+    buf_auto conninfo = {.max = 1 << 16}, words = {.max = 1 << 16}, refused = {.max = 1024};
     unsigned n = 5, more = 0;
 
     if (op_return_if_error(pg, err))
         return;
     options.own_login = true; /* pg_basebackup drops the empty values that would neutralise the environment */
-    buf_init(&conninfo, 1 << 16);
-    buf_init(&words, 1 << 16);
-    buf_init(&refused, 1024);
-    pg_bin(pg, "pg_basebackup", program);
     snprintf(directory, sizeof(directory), "--pgdata=%s", pg->data_dir);
     buf_printf(&conninfo, "--dbname=");
     settings_program_conninfo(pg, &pg->config->postgresql.replication, SESSION_REPLICATION, &conninfo);
@@ -216,9 +211,6 @@ static void run_basebackup(struct pg *pg, int err)
     }
     argv_append(argv, n, &words, more);
     op_child_lines(pg, &options, progress_line, basebackup_ended);
-    buf_close(&conninfo);
-    buf_close(&words);
-    buf_close(&refused);
 }
 
 /* ---- custom methods ---- */
@@ -228,13 +220,11 @@ static void run_custom(struct pg *pg, const char *name, const json_t *section, o
     static const char *const own_keys[] = {"command", "no_params", NULL};
     static const char *const own_keys_and_flags[] = {"command", "no_params", "keep_data", "no_leader", NULL};
     const char *command = json_string_value(json_object_get(section, "command"));
-    struct method method;
-    struct buf conninfo;
+    struct method method = {.text.max = METHOD_TEXT_MAX};
+    buf_auto conninfo = {.max = 1 << 15};
 
-    method_init(&method);
     method_add_section(&method, section, method_flag(section, "no_params") ? own_keys_and_flags : own_keys);
     if (!method_flag(section, "no_params")) {
-        buf_init(&conninfo, 1 << 15);
         if (pg->op.order.upstream.host[0] != '\0')
             settings_conninfo(pg, &pg->config->postgresql.replication, &pg->op.order.upstream,
                               false, &conninfo);
@@ -242,7 +232,6 @@ static void run_custom(struct pg *pg, const char *name, const json_t *section, o
         method_add(&method, "role", "replica");
         method_add(&method, "datadir", pg->data_dir);
         method_add(&method, "connstring", buf_cstr(&conninfo));
-        buf_close(&conninfo);
     }
     method_run(pg, &method, command != NULL ? command : name, next);
 }

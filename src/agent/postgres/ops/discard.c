@@ -6,8 +6,6 @@
 #include "pgquorum/timestamp.h"
 
 #include <inttypes.h>
-#include <string.h>
-#include <time.h>
 
 struct counting {
     struct wal_scan scan;

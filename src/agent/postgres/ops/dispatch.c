@@ -7,40 +7,33 @@
 
 #include <assert.h>
 
-static void (*const orders[])(struct pg *pg) = {
-    [PG_ORDER_LOOK] = order_look,
-    [PG_ORDER_INITDB] = order_initdb,
-    [PG_ORDER_START_PRIMARY] = order_start,
-    [PG_ORDER_START_STANDBY] = order_start,
-    [PG_ORDER_PROMOTE] = order_promote,
-    [PG_ORDER_STOP] = order_stop,
-    [PG_ORDER_RESTART] = order_restart,
-    [PG_ORDER_POST_BOOTSTRAP] = order_post_bootstrap,
-    [PG_ORDER_CLONE] = order_clone,
-    [PG_ORDER_REWIND] = order_rewind,
-    [PG_ORDER_CHECK_DIVERGENCE] = order_check_divergence,
-    [PG_ORDER_CHECK_LOSSLESS] = order_check_lossless,
-    [PG_ORDER_DETACH] = order_detach,
-    [PG_ORDER_LEND] = order_lend,
-    [PG_ORDER_RECLAIM] = order_reclaim,
-    [PG_ORDER_CHECK_WAL] = order_check_wal,
-    [PG_ORDER_SALVAGE] = order_salvage,
+static const struct {
+    void (*begin)(struct pg *pg);
+    bool unlimited; /* it has no time limit of its own */
+} orders[] = {
+    [PG_ORDER_LOOK] = {order_look, false},
+    [PG_ORDER_INITDB] = {order_initdb, true},
+    [PG_ORDER_START_PRIMARY] = {order_start, false},
+    [PG_ORDER_START_STANDBY] = {order_start, false},
+    [PG_ORDER_PROMOTE] = {order_promote, false},
+    [PG_ORDER_STOP] = {order_stop, false},
+    [PG_ORDER_RESTART] = {order_restart, false},
+    [PG_ORDER_POST_BOOTSTRAP] = {order_post_bootstrap, true},
+    [PG_ORDER_CLONE] = {order_clone, true},
+    [PG_ORDER_REWIND] = {order_rewind, true},
+    [PG_ORDER_CHECK_DIVERGENCE] = {order_check_divergence, true}, /* its steps have limits */
+    [PG_ORDER_CHECK_LOSSLESS] = {order_check_lossless, false},
+    [PG_ORDER_DETACH] = {order_detach, false},
+    [PG_ORDER_LEND] = {order_lend, true},
+    [PG_ORDER_RECLAIM] = {order_reclaim, true},
+    [PG_ORDER_CHECK_WAL] = {order_check_wal, true}, /* it takes less time than the recovery that waits for it */
+    [PG_ORDER_SALVAGE] = {order_salvage, true},
 };
 
 /* 0: no limit of its own. */
 static uint64_t default_timeout_ms(const struct pg *pg, enum pg_order_kind kind)
 {
     switch (kind) {
-    case PG_ORDER_INITDB:
-    case PG_ORDER_POST_BOOTSTRAP:
-    case PG_ORDER_CLONE:
-    case PG_ORDER_REWIND:
-    case PG_ORDER_LEND:
-    case PG_ORDER_RECLAIM:
-    case PG_ORDER_CHECK_WAL: /* it takes less time than the recovery that waits for it */
-    case PG_ORDER_SALVAGE:
-    case PG_ORDER_CHECK_DIVERGENCE: /* its steps have limits */
-        return 0;
     case PG_ORDER_RESTART:
         return 2 * pg_ctl_timeout_ms(pg);
     case PG_ORDER_LOOK:
@@ -50,7 +43,7 @@ static uint64_t default_timeout_ms(const struct pg *pg, enum pg_order_kind kind)
     case PG_ORDER_DETACH: /* an election waits for it, so a slow host must be able to raise this */
         return pg->stall_timeout_ms > 10000 ? pg->stall_timeout_ms : 10000;
     default:
-        return pg_ctl_timeout_ms(pg);
+        return orders[kind].unlimited ? 0 : pg_ctl_timeout_ms(pg);
     }
 }
 
@@ -63,6 +56,6 @@ int operation_begin(struct pg *pg, const struct pg_order *order)
     op_begin(pg, order, default_timeout_ms(pg, order->kind));
     conf_check_operation_begins(pg);
     history_files_order(pg, order->kind);
-    orders[order->kind](pg);
+    orders[order->kind].begin(pg);
     return 0;
 }

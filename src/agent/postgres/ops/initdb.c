@@ -34,15 +34,13 @@ static void initdb_cleaned(struct pg *pg, int err)
 static void append_hba(struct pg *pg, struct files *files)
 {
     char path[PG_PATH_LEN];
-    struct buf text;
+    buf_auto text = {.max = 1 << 20};
 
     if (pg_setting(pg, "pg_hba") != NULL)
         return;
-    buf_init(&text, 1 << 20);
     pgconf_plain_lines(json_object_get(pg->config->bootstrap, "pg_hba"), &text);
     snprintf(path, sizeof(path), "%.*s/pg_hba.conf", PG_PATH_LEN - 16, pg->config_dir);
     files_add(files, FILE_APPEND, path, NULL, buf_cstr(&text), 0600, false);
-    buf_close(&text);
 }
 
 static void initdb_failed(struct pg *pg, int err)
@@ -99,9 +97,8 @@ static void run_post_initdb(struct pg *pg, int err)
 {
     const char *command = json_string_value(json_object_get(pg->config->bootstrap, "post_initdb"));
     char program[PG_PATH_LEN];
-    const char *args[] = {program, pg->data_dir, NULL};
+    const char *args[] = {pg_bin(pg, "postgres", program), pg->data_dir, NULL};
 
-    pg_bin(pg, "postgres", program);
     if (err != 0 || !op_command(pg, command, args, NULL, 0, log_post_initdb, bootstrapped))
         bootstrapped(pg, err);
 }
@@ -131,8 +128,7 @@ static void create_own_role(struct pg *pg, int err)
         return;
     }
     role_append(&sql, NULL, own, "SUPERUSER LOGIN");
-    pg_bin(pg, "postgres", program);
-    single_user_build(program, options, pg->major, buf_cstr(&sql), &run);
+    single_user_build(pg_bin(pg, "postgres", program), options, pg->major, buf_cstr(&sql), &run);
     if (sql.failed || run.input.failed)
         bootstrapped(pg, ERR_INVALID);
     else
@@ -145,22 +141,19 @@ static void initdb_run(struct pg *pg, int err)
     const char *username = first_superuser(pg, "username");
     char program[PG_PATH_LEN], pwfile[PG_PATH_LEN], pwfile_option[PG_PATH_LEN + 16];
     char user_option[NAME_LEN + 16];
-    const char *argv[PG_ARGV_MAX] = {program, "-D", pg->data_dir};
+    const char *argv[PG_ARGV_MAX] = {pg_bin(pg, "initdb", program), "-D", pg->data_dir};
     struct child_options options = {.argv = argv};
-    struct buf words, refused;
+    buf_auto words = {.max = 1 << 16}, refused = {.max = 1024};
     unsigned n = 3, more = 0;
 
     if (op_return_if_error(pg, err))
         return;
-    buf_init(&words, 1 << 16);
-    buf_init(&refused, 1024);
     pgconf_options(json_object_get(pg->config->bootstrap, "initdb"), initdb_forbidden, &words,
                    &more, &refused);
     if (refused.len > 0 || more > PG_ARGV_MAX - 16 || words.failed) {
         op_fail(pg, ERR_INVALID, "bootstrap.initdb: %s not allowed", buf_cstr(&refused));
-        goto out;
+        return;
     }
-    pg_bin(pg, "initdb", program);
     if (username != NULL) {
         snprintf(user_option, sizeof(user_option), "--username=%s", username);
         argv[n++] = user_option;
@@ -172,9 +165,6 @@ static void initdb_run(struct pg *pg, int err)
     }
     argv_append(argv, n, &words, more);
     op_child(pg, &options, create_own_role);
-out:
-    buf_close(&words);
-    buf_close(&refused);
 }
 
 static void restore_run(struct pg *pg, int err)

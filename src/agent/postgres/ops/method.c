@@ -6,15 +6,7 @@
 #include "pgquorum/text.h"
 #include "agent/postgres/conf/connections.h"
 
-#include <string.h>
-
 enum { METHOD_ARGS_MAX = PG_ARGV_MAX / 2 };
-
-void method_init(struct method *m)
-{
-    buf_init(&m->text, 1 << 16);
-    m->n = 0;
-}
 
 void method_add(struct method *m, const char *key, const char *value)
 {

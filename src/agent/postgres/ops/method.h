@@ -5,11 +5,11 @@
 
 #include <jansson.h>
 
+enum { METHOD_TEXT_MAX = 1 << 16 };
 struct method {
     struct buf text; /* its arguments, NUL-terminated one behind the other */
     unsigned n;
 };
-void method_init(struct method *m);
 void method_add(struct method *m, const char *key, const char *value);
 /* Every key of the section as an argument, except those of the NULL-terminated list `own`. */
 void method_add_section(struct method *m, const json_t *section, const char *const *own);

@@ -25,10 +25,9 @@ static void control_read(struct pg *pg, int err)
 void seq_control(struct pg *pg, op_next after)
 {
     char program[PG_PATH_LEN];
-    const char *argv[] = {program, pg->data_dir, NULL};
+    const char *argv[] = {pg_bin(pg, "pg_controldata", program), pg->data_dir, NULL};
     struct child_options options = {.argv = argv, .c_locale = true, .timeout_ms = 20000};
 
-    pg_bin(pg, "pg_controldata", program);
     op_enter(pg, NULL, after);
     op_child(pg, &options, control_read);
 }
@@ -44,10 +43,9 @@ static void version_read(struct pg *pg, int err)
 void seq_version(struct pg *pg, op_next after)
 {
     char program[PG_PATH_LEN];
-    const char *argv[] = {program, "--version", NULL};
+    const char *argv[] = {pg_bin(pg, "postgres", program), "--version", NULL};
     struct child_options options = {.argv = argv, .c_locale = true, .timeout_ms = 10000};
 
-    pg_bin(pg, "postgres", program);
     op_enter(pg, NULL, after);
     op_child(pg, &options, version_read);
 }
@@ -85,10 +83,9 @@ void seq_layout(struct pg *pg, unsigned major, op_next after)
 void seq_parameter(struct pg *pg, const char *name, op_next after)
 {
     char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32];
-    const char *argv[] = {program, "-D", pg->data_dir, conf, "-C", name, NULL};
+    const char *argv[] = {pg_bin(pg, "postgres", program), "-D", pg->data_dir, settings_config_option(pg, conf), "-C",
+                          name, NULL};
     struct child_options options = {.argv = argv, .timeout_ms = 20000};
 
-    pg_bin(pg, "postgres", program);
-    settings_config_option(pg, conf);
     op_child(pg, &options, after);
 }

@@ -1,5 +1,6 @@
 #include "op.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <stdarg.h>
@@ -464,14 +465,12 @@ bool op_command(struct pg *pg, const char *command, const char *const *args,
     const char *argv[PG_ARGV_MAX];
     struct child_options options = {.argv = argv, .extra = extra, .passfile = pg->pgpass, .timeout_ms = timeout_ms,
                                     .capable = true};
-    struct buf words;
+    buf_auto words = {.max = 1 << 16};
     unsigned n, i;
 
     if (command == NULL || command[0] == '\0')
         return false;
-    buf_init(&words, 1 << 16);
     if (words_split(command, &words, &n) != 0 || n > PG_ARGV_MAX - 16) {
-        buf_close(&words);
         pg->op.next = next;
         keep_words(&pg->op, "a configured command cannot be split into arguments");
         fail_later(pg, ERR_INVALID);
@@ -482,7 +481,6 @@ bool op_command(struct pg *pg, const char *command, const char *const *args,
         argv[i++] = *args;
     argv[i] = NULL;
     op_child_lines(pg, &options, line, next);
-    buf_close(&words);
     return true;
 }
 

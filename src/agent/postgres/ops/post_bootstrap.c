@@ -76,7 +76,6 @@ static void append_rewind_grants(struct pg *pg, struct buf *out, const char *use
     PQfreemem(identifier);
 }
 
-/* Closes `text`. */
 static void run_statements(struct pg *pg, struct buf *text, op_next next)
 {
     buf_printf(text, "SELECT 1");
@@ -84,7 +83,6 @@ static void run_statements(struct pg *pg, struct buf *text, op_next next)
         op_fail(pg, ERR_NOMEM, "out of memory");
     else
         op_sql_query(pg, buf_cstr(text), SQL_MS, next);
-    buf_close(text);
 }
 
 static void connect_locally(struct pg *pg, op_next next)
@@ -103,13 +101,12 @@ static void bootstrap_quiet(struct pg *pg, op_next next)
 static void bootstrap_superuser(struct pg *pg, op_next next)
 {
     const struct config_role *superuser = &pg->config->postgresql.superuser;
-    struct buf text;
+    buf_auto text = {.max = PG_OUTPUT_MAX};
 
     if (superuser->username == NULL || superuser->password == NULL) {
         next(pg, 0);
         return;
     }
-    buf_init(&text, PG_OUTPUT_MAX);
     role_append(&text, sql_conn(pg->op.sql), superuser, "SUPERUSER LOGIN");
     run_statements(pg, &text, next);
 }
@@ -145,9 +142,8 @@ static void bootstrap_command(struct pg *pg, op_next next)
 static void bootstrap_roles(struct pg *pg, op_next next)
 {
     const struct config_postgresql *postgresql = &pg->config->postgresql;
-    struct buf text;
+    buf_auto text = {.max = PG_OUTPUT_MAX};
 
-    buf_init(&text, PG_OUTPUT_MAX);
     if (postgresql->replication.username != NULL &&
         !same_text(postgresql->replication.username, postgresql->superuser.username))
         role_append(&text, sql_conn(pg->op.sql), &postgresql->replication, "REPLICATION LOGIN");

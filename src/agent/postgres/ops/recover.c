@@ -40,16 +40,14 @@ static void recover_run(struct pg *pg, int err)
     char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32];
     /* pg_rewind syncs each file once more. */
     const char *sync_method = pg->major >= 14 ? "--recovery_init_sync_method=syncfs" : NULL;
-    const char *options[] = {"-D", pg->data_dir, conf, "-c", keep_wal_setting(pg), "--log_destination=stderr",
-                             sync_method, NULL};
+    const char *options[] = {"-D", pg->data_dir, settings_config_option(pg, conf), "-c", keep_wal_setting(pg),
+                             "--log_destination=stderr", sync_method, NULL};
     struct single_user run;
 
     if (op_return_if_error(pg, err))
         return;
-    pg_bin(pg, "postgres", program);
-    settings_config_option(pg, conf);
     log_info(pg->cfg.log, "doing crash recovery in a single user mode");
-    single_user_build(program, options, pg->major, NULL, &run);
+    single_user_build(pg_bin(pg, "postgres", program), options, pg->major, NULL, &run);
     op_child(pg, &(struct child_options){.argv = run.argv}, recovered);
 }
 

@@ -148,15 +148,13 @@ static void repair_directories(struct repair *repair)
     struct stat directory, version;
     mode_t mode;
 
-    snprintf(path, sizeof(path), "%s/PG_VERSION", repair->data_dir);
-    if (stat(repair->data_dir, &directory) != 0 || stat(path, &version) != 0)
+    if (stat(repair->data_dir, &directory) != 0 || stat(path_join(path, repair->data_dir, "PG_VERSION"), &version) != 0)
         return;
     mode = (version.st_mode & directory.st_mode & S_IRGRP) != 0 ? 0750 : 0700;
     if ((directory.st_mode & (S_IWGRP | S_IRWXO)) != 0 && chmod(repair->data_dir, mode) == 0)
         note(repair, "restricted the permissions of", repair->data_dir);
     for (size_t i = 0; i < sizeof(scratch_directories) / sizeof(scratch_directories[0]); i++) {
-        snprintf(path, sizeof(path), "%s/%s", repair->data_dir, scratch_directories[i]);
-        if (mkdir(path, mode) == 0)
+        if (mkdir(path_join(path, repair->data_dir, scratch_directories[i]), mode) == 0)
             note(repair, "created the missing directory", path);
     }
 }
@@ -186,8 +184,7 @@ static void repair_run(struct job *job)
 
     repair_directories(repair);
     repair_segments(repair);
-    snprintf(path, sizeof(path), "%s/postmaster.pid", repair->data_dir);
-    retire_dead_pid(repair, path);
+    retire_dead_pid(repair, path_join(path, repair->data_dir, "postmaster.pid"));
     remove_stale_lock(repair, path);
     for (const char *dir = strtok_r(repair->socket_dirs, ",\n", &rest); dir != NULL;
          dir = strtok_r(NULL, ",\n", &rest))

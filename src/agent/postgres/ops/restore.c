@@ -53,8 +53,7 @@ static bool keep_complaint(struct pg *pg, const char *level)
 
     if (at == NULL)
         return false;
-    errmsg_set(pg->op.result.errmsg, "the restored data directory: %.*s", (int)strcspn(at, "\n"), at);
-    return true;
+    return errmsg_fail(true, pg->op.result.errmsg, "the restored data directory: %.*s", (int)strcspn(at, "\n"), at);
 }
 
 static void recovered(struct pg *pg, int err)
@@ -72,7 +71,7 @@ static void recovered(struct pg *pg, int err)
 static void recover(struct pg *pg, int err)
 {
     char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32];
-    const char *options[] = {"-D", pg->data_dir, conf,
+    const char *options[] = {"-D", pg->data_dir, settings_config_option(pg, conf),
                              /* no limits of the origin's, and no pause at the target */
                              "--hot_standby=off", "--recovery_target_action=promote", "--synchronous_standby_names=",
                              "--lc_messages=C", NULL};
@@ -83,9 +82,7 @@ static void recover(struct pg *pg, int err)
         return;
     buf_printf(&sql, "SET log_min_messages = warning\n");
     role_append(&sql, NULL, &pg->config->postgresql.superuser, "SUPERUSER LOGIN");
-    pg_bin(pg, "postgres", program);
-    settings_config_option(pg, conf);
-    single_user_build(program, options, pg->major, buf_cstr(&sql), &run);
+    single_user_build(pg_bin(pg, "postgres", program), options, pg->major, buf_cstr(&sql), &run);
     if (sql.failed || run.input.failed) {
         op_fail(pg, ERR_INVALID, "the name or password of the superuser cannot be used in a statement");
     } else {
@@ -202,10 +199,9 @@ static void made(struct pg *pg, int err)
 void seq_restore(struct pg *pg, op_next after)
 {
     const json_t *section = config_bootstrap_method(pg->config);
-    struct method method;
+    struct method method = {.text.max = METHOD_TEXT_MAX};
 
     op_enter(pg, NULL, after);
-    method_init(&method);
     method_add_section(&method, section, own_keys);
     if (!method_flag(section, "no_params")) {
         method_add(&method, "scope", pg->config->scope);

@@ -5,7 +5,6 @@
  * data that must not start. pg_rewind tells when it begins to change things; before that a failure
  * leaves the directory as it was. */
 
-#include "dispatch.h"
 #include "agent/postgres/ops/discard.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/ops/recover.h"
@@ -14,6 +13,8 @@
 #include "agent/postgres/ops/rewind_wal.h"
 #include "agent/postgres/ops/stop.h"
 #include "agent/postgres/pg.h"
+#include "dispatch.h"
+#include "pgquorum/scoped.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -135,11 +136,11 @@ static void rewind_not_marked(struct pg *pg, int err)
 static void rewind_run(struct pg *pg, int err)
 {
     char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32], directory[PG_PATH_LEN + 32];
-    const char *argv[PG_ARGV_MAX] = {program, directory, "--progress"};
+    const char *argv[PG_ARGV_MAX] = {pg_bin(pg, "pg_rewind", program), directory, "--progress"};
     struct child_options options = {.argv = argv, .extra = settings_service(pg), .passfile = pg->pgpass, .c_locale = true};
     bool restore = err == 0 && strcspn(buf_cstr(&pg->op.output), "\n") > 0;
     const char *base = pg->config->postgresql.config_base_name;
-    struct buf conninfo, words;
+    buf_auto conninfo = {.max = 1 << 16}, words = {.max = 1 << 16};
     unsigned n = 3, more = 0;
 
     if (pg->op.abort_err != 0) {
@@ -147,9 +148,6 @@ static void rewind_run(struct pg *pg, int err)
         return;
     }
     pg->op.result.errmsg[0] = '\0'; /* without an answer it is tried without the archive */
-    buf_init(&conninfo, 1 << 16);
-    buf_init(&words, 1 << 16);
-    pg_bin(pg, "pg_rewind", program);
     snprintf(directory, sizeof(directory), "--target-pgdata=%s", pg->data_dir);
     buf_printf(&conninfo, "--source-server=");
     settings_program_conninfo(pg, settings_rewind_role(pg), SESSION_SQL, &conninfo);
@@ -158,16 +156,12 @@ static void rewind_run(struct pg *pg, int err)
     if (restore && (pg->major >= 15 || (pg->major >= 13 && strcmp(pg->config_dir, pg->data_dir) == 0 &&
                                         (base == NULL || strcmp(base, "postgresql") == 0))))
         argv[n++] = "--restore-target-wal";
-    if (pg->major >= 15) {
-        settings_config_option(pg, conf);
-        argv[n++] = conf;
-    }
+    if (pg->major >= 15)
+        argv[n++] = settings_config_option(pg, conf);
     pgconf_options(pg_setting(pg, "rewind"), rewind_forbidden, &words, &more, NULL);
     argv_append(argv, n, &words, more);
     log_info(pg->cfg.log, "running pg_rewind from %s", pg->op.order.upstream.name);
     op_child_lines(pg, &options, rewind_line, rewound);
-    buf_close(&conninfo);
-    buf_close(&words);
 }
 
 /* Told to use restore_command, pg_rewind fails when the files that were just written have none. */

@@ -125,16 +125,14 @@ static void release_run(struct job *job)
     char path[WAL_PATH_LEN], label[256];
     uint64_t redo_lsn;
 
-    snprintf(path, sizeof(path), "%s/backup_label", held->data_dir);
-    (void)file_head(path, label, sizeof(label));
+    (void)file_head(path_join(path, held->data_dir, "backup_label"), label, sizeof(label));
     redo_lsn = lsn_after(label, "START WAL LOCATION: ");
     for (unsigned i = 0; i < held->nr; i++) {
         if (release->error == 0 && needed(held, held->segments[i].name, redo_lsn))
             release->error = write_back(held, &held->segments[i]);
         munmap(held->segments[i].bytes, held->segment_size);
     }
-    snprintf(path, sizeof(path), "%s/pg_wal", held->data_dir);
-    (void)directory_synced(path);
+    (void)directory_synced(path_join(path, held->data_dir, "pg_wal"));
 }
 
 /* ---- on the loop ---- */

@@ -180,13 +180,12 @@ static void spawn(struct pg *pg, op_next next)
 {
     struct start *start = self(pg);
     char program[PG_PATH_LEN], config_file[PG_PATH_LEN + 32];
-    const char *argv[PG_ARGV_MAX] = {program, "-D", pg->data_dir, config_file};
+    const char *argv[PG_ARGV_MAX] = {pg_bin(pg, "postgres", program), "-D", pg->data_dir,
+                                     settings_config_option(pg, config_file)};
     int err;
 
     pg->settings.synced = false;
     data_set_signals(pg, start->standby, false);
-    pg_bin(pg, "postgres", program);
-    settings_config_option(pg, config_file);
     argv_append(argv, 4, &start->arguments, start->arguments_nr);
     pg->start_again = pg->op.order.again;
     err = process_start(pg, argv, pg->op.result.errmsg);

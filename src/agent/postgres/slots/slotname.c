@@ -2,7 +2,6 @@
 
 #include <assert.h>
 #include <stdio.h>
-#include <string.h>
 
 /* Next code point of UTF-8 text; a byte that starts no valid sequence stands for itself. */
 static uint32_t utf8_next(const unsigned char **at)

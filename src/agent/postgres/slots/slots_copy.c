@@ -22,6 +22,7 @@
 #include "agent/postgres/wal/segment.h"
 #include "os/fs.h"
 #include "os/group_access.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <dirent.h>
@@ -31,7 +32,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 enum {
@@ -111,6 +111,13 @@ static bool read_state(struct copy *copy)
     return magic == STATE_MAGIC && copy->restart_lsn != 0;
 }
 
+static bool checksum_fits(const uint8_t *state, size_t len)
+{
+    uint32_t checksum = crc32c(0, state + VERSION_AT, len - VERSION_AT);
+
+    return memcmp(state + CHECKSUM_AT, &checksum, sizeof(checksum)) == 0;
+}
+
 static void update_checksum(uint8_t *state, size_t len)
 {
     uint32_t checksum = crc32c(0, state + VERSION_AT, len - VERSION_AT);
@@ -122,13 +129,11 @@ static void update_checksum(uint8_t *state, size_t len)
 static bool choose_keeper(const struct copies *copies, struct copy *copy)
 {
     enum slot_updater keeper;
-    uint32_t checksum;
 
     if (!copy->logical || !copies->syncs_slots)
         return true;
     keeper = slot_state_copy_updater(copy->state, copy->state_len, copies->no_sync, copies->replayed_lsn);
-    memcpy(&checksum, copy->state + CHECKSUM_AT, sizeof(checksum));
-    if (keeper == UPDATER_NONE || checksum != crc32c(0, copy->state + VERSION_AT, copy->state_len - VERSION_AT))
+    if (keeper == UPDATER_NONE || !checksum_fits(copy->state, copy->state_len))
         return false;
     slot_state_set_updater(copy->state, copy->state_len, keeper);
     update_checksum(copy->state, copy->state_len);
@@ -201,20 +206,17 @@ static bool install_snapshot(const struct copies *copies, const struct copy *cop
 static bool install_files(const struct copy *copy, const char *replslot, const char *slot_dir)
 {
     char made[PG_PATH_LEN + 128], path[PG_PATH_LEN + 160], text[24];
-    bool ok;
 
     snprintf(made, sizeof(made), "%s.tmp", slot_dir);
     remove_flat(made);
     if (group_access_mkdir(made) != 0)
         return false;
     snprintf(path, sizeof(path), "%s/state", made);
-    ok = write_synced(path, copy->state, copy->state_len);
-    if (ok) {
-        snprintf(path, sizeof(path), "%s/" SLOT_NOTE_FILE, made);
-        snprintf(text, sizeof(text), "%" PRIu64 "\n", !copy->logical || copy->synced ? copy->generation : 0);
-        ok = write_synced(path, text, strlen(text));
-    }
-    if (!ok || !directory_synced(made))
+    if (!write_synced(path, copy->state, copy->state_len))
+        return false;
+    snprintf(path, sizeof(path), "%s/" SLOT_NOTE_FILE, made);
+    snprintf(text, sizeof(text), "%" PRIu64 "\n", !copy->logical || copy->synced ? copy->generation : 0);
+    if (!write_synced(path, text, strlen(text)) || !directory_synced(made))
         return false;
     remove_flat(slot_dir);
     return rename(made, slot_dir) == 0 && directory_synced(replslot);
@@ -254,21 +256,14 @@ static void install_run(struct job *job)
 static bool state_load(const char *slot_dir, uint8_t state[STATE_MAX], size_t *ret_len)
 {
     char path[PG_PATH_LEN + 128];
-    uint32_t checksum;
+    fd_auto fd = -1;
     ssize_t len;
-    int fd;
 
     snprintf(path, sizeof(path), "%s/state", slot_dir);
     fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    len = read(fd, state, STATE_MAX);
-    close(fd);
-    if (len < RESTART_LSN_AT + 2 * (ssize_t)sizeof(uint64_t))
-        return false;
-    memcpy(&checksum, state + CHECKSUM_AT, sizeof(checksum));
+    len = fd >= 0 ? read(fd, state, STATE_MAX) : -1;
     *ret_len = (size_t)len;
-    return checksum == crc32c(0, state + VERSION_AT, *ret_len - VERSION_AT);
+    return len >= RESTART_LSN_AT + 2 * (ssize_t)sizeof(uint64_t) && checksum_fits(state, *ret_len);
 }
 
 static bool state_save(const char *slot_dir, uint8_t state[STATE_MAX], size_t len)
@@ -450,15 +445,13 @@ static void got_states(struct pg *pg, int err)
 {
     struct copies *copies = self(pg)->copies;
     const char *separator = "SELECT ";
-    struct buf query;
-    bool logical = false;
+    buf_auto query = {.max = 1 << 16};
 
     if (err != 0) {
         finish(pg, err);
         return;
     }
     read_states(copies, pg->op.res);
-    buf_init(&query, 1 << 16);
     for (unsigned i = 0; i < copies->nr; i++) {
         const struct copy *copy = &copies->copies[i];
 
@@ -467,40 +460,33 @@ static void got_states(struct pg *pg, int err)
         buf_printf(&query, "%sencode(pg_read_binary_file('pg_logical/snapshots/%" PRIX32 "-%" PRIX32 ".snap', 0, %d, true), 'hex')",
                    separator, (uint32_t)(copy->restart_lsn >> 32), (uint32_t)copy->restart_lsn, SNAPSHOT_MAX);
         separator = ", ";
-        logical = true;
     }
     if (copies->nr == 0)
         finish(pg, 0);
-    else if (logical)
+    else if (query.len > 0 || query.failed)
         op_sql_query(pg, buf_cstr(&query), QUERY_MS, got_snapshots);
     else
         fetch_wal(pg, 0);
-    buf_close(&query);
 }
 
 /* The rewind role may call pg_read_binary_file. Only slots with a note are the recorded ones. */
 static void ask_states(struct pg *pg, int err)
 {
     static const char from[] = "encode(pg_read_binary_file('pg_replslot/' || slot_name || '/";
-    const char *separator = "";
-    struct buf query;
+    buf_auto query = {.max = 1 << 16};
 
     if (err != 0) {
         finish(pg, err);
         return;
     }
-    buf_init(&query, 1 << 16);
     buf_printf(&query,
                "SELECT slot_name, slot_type = 'logical', %s" SLOT_NOTE_FILE "', 0, 20, true), 'escape'),"
                " %sstate', 0, %d, true), 'hex') FROM pg_replication_slots WHERE NOT temporary AND slot_name IN (",
                from, from, STATE_MAX);
-    for (unsigned i = 0; i < pg->slots.wanted_nr; i++) {
-        buf_printf(&query, "%s'%s'", separator, pg->slots.wanted[i].name);
-        separator = ", ";
-    }
+    for (unsigned i = 0; i < pg->slots.wanted_nr; i++)
+        buf_printf(&query, "%s'%s'", i > 0 ? ", " : "", pg->slots.wanted[i].name);
     buf_printf(&query, ")");
     op_sql_query(pg, buf_cstr(&query), QUERY_MS, got_states);
-    buf_close(&query);
 }
 
 static const json_t *parameter(const struct pg *pg, const char *name)

@@ -7,13 +7,13 @@
 #include "agent/postgres/wal/segment.h"
 #include "os/fs.h"
 #include "os/group_access.h"
+#include "pgquorum/scoped.h"
 
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -55,10 +55,9 @@ static bool segment_exists(const char *dir, uint64_t segment, uint64_t segment_s
 
 bool slots_wal_exists(const char *data_dir, uint64_t lsn, uint64_t segment_size)
 {
-    char dir[PG_PATH_LEN + 16];
+    char dir[PG_PATH_LEN];
 
-    snprintf(dir, sizeof(dir), "%s/pg_wal", data_dir);
-    return segment_exists(dir, lsn / segment_size, segment_size);
+    return segment_exists(path_join(dir, data_dir, "pg_wal"), lsn / segment_size, segment_size);
 }
 
 static void look_run(struct job *job)
@@ -160,7 +159,6 @@ static void got_names(struct pg *pg, int err)
 static void looked(struct pg *pg, int err)
 {
     struct wal_job *wal = (struct wal_job *)(void *)pg->op.done_job;
-    const char *separator = "";
     buf_auto query = {.max = 1 << 16};
     char name[WAL_NAME_LEN];
 
@@ -172,8 +170,7 @@ static void looked(struct pg *pg, int err)
                WAL_NAME_LEN - 1);
     for (unsigned i = 0; i < wal->missing; i++) {
         wal_name(0, wal->from + i, wal->segment_size, name);
-        buf_printf(&query, "%s'%s'", separator, name + TIMELINE_LEN);
-        separator = ", ";
+        buf_printf(&query, "%s'%s'", i > 0 ? ", " : "", name + TIMELINE_LEN);
     }
     buf_printf(&query, ") ORDER BY substr(f, 9) DESC"); /* newest first: no hole is left behind an older one */
     op_sql_query(pg, buf_cstr(&query), PIECE_MS, got_names);

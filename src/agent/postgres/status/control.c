@@ -128,14 +128,12 @@ static void control_cb(void *ctx, const struct child_result *result)
 void control_refresh(struct pg *pg)
 {
     char program[PG_PATH_LEN], errmsg[ERRMSG_LEN];
-    const char *argv[] = {program, pg->data_dir, NULL};
+    const char *argv[] = {pg_bin(pg, "pg_controldata", program), pg->data_dir, NULL};
     struct child_options options = {.argv = argv, .c_locale = true, .timeout_ms = CONTROL_MS};
 
     pg->control_watch.again = pg->control_watch.child != NULL;
-    if (pg->closing || pg->control_watch.child != NULL)
-        return;
-    pg_bin(pg, "pg_controldata", program);
-    (void)child_start(pg->loop, &pg->open_handles, &options, control_cb, pg, &pg->control_watch.child, errmsg);
+    if (!pg->closing && pg->control_watch.child == NULL)
+        (void)child_start(pg->loop, &pg->open_handles, &options, control_cb, pg, &pg->control_watch.child, errmsg);
 }
 
 void control_close(struct pg *pg)

@@ -13,7 +13,6 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 enum {
     POLL_MS = 500,
@@ -232,7 +231,7 @@ static void timer_cb(uv_timer_t *timer)
     struct pg *pg = timer->data;
     struct file_status *status = &pg->file_status;
     char program[PG_PATH_LEN], errmsg[ERRMSG_LEN];
-    const char *argv[] = {program, pg->data_dir, NULL};
+    const char *argv[] = {pg_bin(pg, "pg_controldata", program), pg->data_dir, NULL};
     struct child_options options = {.argv = argv, .c_locale = true, .timeout_ms = CONTROL_MS};
 
     if (!wanted(pg))
@@ -241,7 +240,6 @@ static void timer_cb(uv_timer_t *timer)
     status->again = false;
     status->postmaster = pg->process.pid;
     status->began_ms = pg_now_ms(pg);
-    pg_bin(pg, "pg_controldata", program);
     if (child_start(pg->loop, &pg->open_handles, &options, control_cb, pg, &status->control, errmsg) != 0)
         finish(pg);
 }

@@ -52,9 +52,10 @@ void history_name(uint32_t id, char ret[HISTORY_NAME_LEN])
     snprintf(ret, HISTORY_NAME_LEN, "%08" PRIX32 ".history", id);
 }
 
-static void file_path(const char *dir, uint32_t id, char ret[FILE_PATH_LEN])
+static const char *file_path(const char *dir, uint32_t id, char ret[FILE_PATH_LEN])
 {
     snprintf(ret, FILE_PATH_LEN, "%s/%08" PRIX32 ".history", dir, id);
+    return ret;
 }
 
 /* The ID in a history file's name, 0 for any other name. */
@@ -69,16 +70,14 @@ char *history_file_read(const char *dir, uint32_t id)
 {
     char path[FILE_PATH_LEN];
 
-    file_path(dir, id, path);
-    return file_read(path, NULL);
+    return file_read(file_path(dir, id, path), NULL);
 }
 
 int history_file_write(struct job *job, const char *dir, uint32_t id, const char *text)
 {
     char path[FILE_PATH_LEN];
 
-    file_path(dir, id, path);
-    return write_atomically(job, path, text, 0600, true);
+    return write_atomically(job, file_path(dir, id, path), text, 0600, true);
 }
 
 /* An interrupted write leaves the beginning of a comment, which means the same. */
@@ -86,10 +85,8 @@ int history_file_placeholder(struct job *job, const char *dir, uint32_t id)
 {
     char path[FILE_PATH_LEN];
     size_t len = strlen(history_placeholder);
-    fd_auto fd = -1;
+    fd_auto fd = open(file_path(dir, id, path), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 
-    file_path(dir, id, path);
-    fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0)
         return errno == EEXIST ? 0 : file_failed(job, "create", path);
     if (fchmod(fd, group_access_mode(path, 0600)) != 0 || write_all(fd, history_placeholder, len) != 0 ||

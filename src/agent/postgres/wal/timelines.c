@@ -8,6 +8,7 @@
 #include "timelines.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <dirent.h>
@@ -16,9 +17,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 enum {
     PAGE_MAX = 64 << 10, /* bytes: a page of WAL begins at each multiple, however PostgreSQL was built */

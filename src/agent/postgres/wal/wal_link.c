@@ -67,8 +67,7 @@ static void find_run(struct job *job)
     char path[PATH_MAX];
     struct stat st;
 
-    snprintf(path, sizeof(path), "%s/pg_wal", find->data_dir);
-    if (lstat(path, &st) == 0 && S_ISLNK(st.st_mode))
+    if (lstat(path_join(path, find->data_dir, "pg_wal"), &st) == 0 && S_ISLNK(st.st_mode))
         follow_link(find, path);
     else if (!find->used)
         read_record(find);

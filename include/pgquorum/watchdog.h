@@ -30,7 +30,7 @@ struct watchdog_traits {
 void watchdog_inspect(const char *device, struct watchdog_traits *ret);
 void watchdog_sysfs_read(const char *directory, struct watchdog_traits *ret);
 
-struct watchdog_system { /* system calls, replaced in tests; NULL members: the real ones */
+struct watchdog_system { /* system calls, replaced in tests; NULL for the real ones */
     int (*open)(const char *path, int flags);
     /* WDIOC_SETTIMEOUT: *seconds is what was set afterwards. */
     int (*set_timeout)(int fd, int *seconds);

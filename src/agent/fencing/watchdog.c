@@ -331,12 +331,8 @@ struct watchdog *watchdog_new(const struct config_watchdog *config, const struct
     w->log = log;
     w->trace = trace;
     w->system = (struct watchdog_system){.open = real_open, .set_timeout = real_set_timeout, .inspect = watchdog_inspect};
-    if (system != NULL && system->open != NULL)
-        w->system.open = system->open;
-    if (system != NULL && system->set_timeout != NULL)
-        w->system.set_timeout = system->set_timeout;
-    if (system != NULL && system->inspect != NULL)
-        w->system.inspect = system->inspect;
+    if (system != NULL)
+        w->system = *system;
     w->fd = -1;
     w->due_ms = UINT64_MAX;
     w->system.inspect(config->device, &w->traits);

@@ -436,7 +436,7 @@ static void test_refused(void **unused)
     sim_cut_link(&sim, site_nodes(primary), other_site(primary), 0);
     run(SETTLE_MS);
     begin_move(primary);
-    await(1000, has_ended);
+    await(SETTLE_MS, has_ended);
     assert_int_equal(move()->state, PROCEDURE_FAILED);
     assert_int_equal(state()->sync.version, sync_version);
     assert_in_range(pause_ms, 0, 500);

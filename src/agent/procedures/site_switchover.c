@@ -8,6 +8,8 @@
 #include "kind.h"
 #include "pgquorum/sites.h"
 
+enum { RECONNECT_MS = 3000 }; /* a standby may just be changing its relay */
+
 static bool in_site(const struct procedure_call *c, const char *member)
 {
     return same_text(site_of(c->view->state, member), c->given.site.site);
@@ -76,8 +78,13 @@ static bool fail(struct procedure_call *c, const char *why)
 
 static void prepare(struct procedure_call *c, const struct procedure_member *primary)
 {
-    if (!has_candidate(c, primary)) {
-        fail(c, "the site is unreachable, or no standby there streams and may become the primary");
+    static const char lack[] = "the site is unreachable, or no standby there streams and may become the primary";
+
+    c->failing = !has_candidate(c, primary);
+    if (c->failing && c->at == FIRST_STEP && c->waited_ms > RECONNECT_MS) {
+        fail(c, lack);
+    } else if (c->failing) {
+        procedure_wait(c, NULL, lack);
     } else if (c->at == FIRST_STEP) {
         procedure_say(c, "Waiting for a standby in site %s to catch up", c->given.site.site);
         procedure_go(c, SITE_SYNCHRONIZE, primary->name);

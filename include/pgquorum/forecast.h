@@ -8,19 +8,21 @@
 /* What would follow the loss of a member, as one node sees the cluster now. It is the source of
  * `explain`, `doctor`, the dashboard and the metrics. */
 
-enum { EXPLAIN_LEN = 640 };
+enum { EXPLAIN_LEN = 640,
+       LAG_UNKNOWN = INT32_MAX };
 
 struct forecast_member {
     struct agent_member shown;
     struct ha_peer candidate;
-    bool connected_voter;
+    bool voter, connected_voter;
+    unsigned lag_s; /* the age of the oldest WAL that it has not received, or LAG_UNKNOWN */
 };
 
 struct forecast {
     struct ha_view view;
     bool failsafe; /* a failsafe record is in force */
     bool membership_changing;
-    bool votes_moving, pair; /* as in votes.h */
+    bool votes_moving, pair;              /* as in votes.h */
     const struct state_procedure *reboot; /* the open turn to reboot; NULL none */
     unsigned sync_standbys;
     unsigned voters, voters_reachable, voters_needed;
@@ -44,10 +46,44 @@ unsigned forecast_voters_left(const struct forecast *f, const struct forecast_me
 bool forecast_successor(const struct forecast *f, struct ha_peer *ret);
 /* How many members may be lost at once, whichever they are, so that writes go on or resume automatically. */
 unsigned forecast_failures_tolerated(const struct forecast *f);
+/* Whether the member streams, and its confirmation can let a commit return. */
+bool forecast_may_confirm(const struct forecast *f, const struct forecast_member *m);
 /* Whether the lock holder runs as a writable primary or as the standby leader. */
 bool forecast_leader_ready(const struct forecast *f);
 /* Whether writes would go on, or resume automatically, if any one member stopped now. The text says why not. It leaves
  * turns to reboot aside. */
 enum stop_verdict forecast_stop(const struct forecast *f, char ret[EXPLAIN_LEN]);
+
+/* ---- site_forecast.c ---- */
+
+/* The codes are part of the API. From manual_failover on, writes stop until the owner acts. */
+/* clang-format off */
+#define SITE_LOSSES(X)                                                                                                 \
+    X(writes_go_on, "writes go on")                                                                                    \
+    X(one_site, "writes go on, but commits are in one site only")                                                      \
+    X(commits_wait, "commits wait until it is back (synchronous_mode_strict)")                                         \
+    X(failover, "another site takes over automatically, and no acknowledged commit is lost")                           \
+    X(failover_with_loss, "another site takes over automatically, and commits that it has not received are lost")      \
+    X(manual_failover, "writes stop until `pgquorum failover --candidate NAME`, which can lose the last commits")      \
+    X(takeover, "writes stop until `pgquorum takeover` in another site, which has every acknowledged commit")          \
+    X(takeover_with_loss, "writes stop until `pgquorum takeover` in another site, which can lose the last commits")    \
+    X(writes_stop, "writes stop until it is back")
+#define SITE_LOSS(code, text) SITE_LOSS_##code,
+enum site_loss { SITE_LOSS_UNKNOWN, SITE_LOSSES(SITE_LOSS) };
+#undef SITE_LOSS
+/* clang-format on */
+extern const struct site_loss_text {
+    const char *code, *text; /* NULL for SITE_LOSS_UNKNOWN */
+} site_losses[];
+
+struct site_forecast {
+    const char *name; /* borrowed from the forecast */
+    bool home, reachable;
+    unsigned databases;
+    unsigned lag_s;      /* the least of its members; LAG_UNKNOWN for the primary's site */
+    enum site_loss loss; /* unknown if it is lost already, or no leader is known to run */
+};
+
+unsigned forecast_sites(const struct forecast *f, struct site_forecast ret[MEMBERS_MAX]);
 
 #endif

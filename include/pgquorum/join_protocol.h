@@ -70,6 +70,7 @@ struct join_request {
     char name[NAME_LEN], replaces[NAME_LEN];
     char host[JOIN_HOST_LEN];   /* numeric, or a name, which members before 0.3.0 refuse */
     uint16_t ports[JOIN_PORTS]; /* a witness has 0 for PostgreSQL */
+    uint8_t site_mode;          /* 1 + the enum site_mode that a claim chooses; 0 none, which is not sent */
 };
 
 void join_request_encode(const struct join_request *request, struct buf *out);

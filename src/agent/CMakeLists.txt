@@ -18,9 +18,13 @@ target_sources(core PRIVATE
   findings/repairs.c
   findings/routing.c
   findings/settings.c
+  findings/sites.c
   findings/slots.c
   findings/trials.c
   findings/writes.c
+  member_forecast.c
+  site_forecast.c
+  wal_age.c
   policy/view.c
   policy/wall_clock.c
   policy/damage.c

@@ -5,6 +5,19 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
+
+/* A standby's position is a moment old, so it is first compared with the leader's of that moment. */
+static unsigned lag_s(const struct agent *agent, const struct forecast *f, const struct forecast_member *m)
+{
+    const struct ha_peer *p = &m->candidate;
+
+    if (p->lsn == 0 || !forecast_leader_ready(f))
+        return LAG_UNKNOWN;
+    if (strcmp(m->shown.state, "streaming") == 0 && p->lag_reference_lsn != 0 && p->lsn >= p->lag_reference_lsn)
+        return 0;
+    return (unsigned)(agent_wal_age_ms(agent, p->fork_lsn != 0 ? MIN(p->fork_lsn, p->lsn) : p->lsn) / 1000);
+}
 
 static void gather_members(const struct agent *agent, struct forecast *f)
 {
@@ -15,6 +28,8 @@ static void gather_members(const struct agent *agent, struct forecast *f)
         f->members[i].shown = shown[i];
         candidate_named(&f->view, shown[i].name, &f->members[i].candidate);
     }
+    for (struct forecast_member *m = f->members; m < f->members + f->members_nr; m++)
+        m->lag_s = lag_s(agent, f, m);
 }
 
 static bool connected(const struct dcs *dcs, uint64_t id)
@@ -33,17 +48,18 @@ static void add_voter(struct agent *agent, struct forecast *f, uint64_t id, cons
 {
     const struct state_member *record = state_find_member_id(dcs_known_state(agent_dcs(agent)), id);
     size_t at = strlen(f->missing);
+    bool reachable = connected(agent_dcs(agent), id);
 
     f->voters++;
-    if (!connected(agent_dcs(agent), id)) {
+    f->voters_reachable += reachable;
+    if (!reachable)
         snprintf(f->missing + at, sizeof(f->missing) - at, "%s%s", at > 0 ? ", " : "",
                  record != NULL ? record->name : address);
-        return;
-    }
-    f->voters_reachable++;
-    for (unsigned i = 0; record != NULL && i < f->members_nr; i++) {
-        if (f->members[i].shown.record == record)
-            f->members[i].connected_voter = true;
+    for (struct forecast_member *m = f->members; record != NULL && m < f->members + f->members_nr; m++) {
+        if (m->shown.record == record) {
+            m->voter = true;
+            m->connected_voter = reachable;
+        }
     }
 }
 
@@ -83,68 +99,4 @@ struct forecast *forecast_new(struct agent *agent)
     gather_members(agent, f);
     gather_voters(agent, f);
     return f;
-}
-
-const struct forecast_member *forecast_holder(const struct forecast *f)
-{
-    for (unsigned i = 0; f->view.lock.phase == LOCK_HELD && i < f->members_nr; i++) {
-        if (strcmp(f->members[i].shown.name, f->view.lock.holder) == 0)
-            return &f->members[i];
-    }
-    return NULL;
-}
-
-unsigned forecast_eligible(const struct forecast *f)
-{
-    unsigned n = 0;
-
-    for (unsigned i = 0; i < f->members_nr; i++)
-        n += eligible_for(&f->view, &f->members[i].candidate, LEAD_ELECTION);
-    return n;
-}
-
-unsigned forecast_voters_left(const struct forecast *f, const struct forecast_member *lost)
-{
-    return f->voters_reachable - (lost != NULL && lost->connected_voter);
-}
-
-bool forecast_successor(const struct forecast *f, struct ha_peer *ret)
-{
-    if (f->view.dynconf->pause || forecast_voters_left(f, forecast_holder(f)) < f->voters_needed)
-        return false;
-    return eligibility_successor(&f->view, LEAD_ELECTION, ret);
-}
-
-static unsigned at_most(unsigned n, unsigned have, unsigned needed)
-{
-    unsigned spare = have > needed ? have - needed : 0;
-
-    return spare < n ? spare : n;
-}
-
-unsigned forecast_failures_tolerated(const struct forecast *f)
-{
-    unsigned n = forecast_eligible(f), confirming = 0;
-
-    if (!f->view.raft.quorum || f->view.dynconf->pause || !forecast_leader_ready(f))
-        return 0;
-    if (f->view.sync.active) /* the successor needs the votes of other standbys */
-        n = at_most(n, n, f->view.sync.quorum);
-    for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
-        if (m->shown.status != NULL && !m->shown.status->nosync)
-            confirming += m->candidate.fresh && m->candidate.streaming;
-    }
-    if (f->view.dynconf->sync_mode != SYNC_OFF && f->view.dynconf->sync_strict)
-        n = at_most(n, confirming, 1);
-    return at_most(n, f->voters_reachable, f->voters_needed);
-}
-
-bool forecast_leader_ready(const struct forecast *f)
-{
-    const struct forecast_member *m = forecast_holder(f);
-    enum pg_role role =
-        f->view.dynconf->standby_cluster != NULL ? ROLE_STANDBY_LEADER : ROLE_PRIMARY;
-    const struct member_status *s = m != NULL && m->candidate.fresh ? m->shown.status : NULL;
-
-    return s != NULL && s->epoch == f->view.lock.epoch && s->state == PG_RUNNING && s->role == role;
 }

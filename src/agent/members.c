@@ -228,6 +228,11 @@ uint64_t agent_leader_lsn(const struct agent *a)
     return lsn;
 }
 
+uint64_t agent_wal_age_ms(const struct agent *a, uint64_t lsn)
+{
+    return wal_age_ms(&a->memory.wal_age, lsn, agent_now(a));
+}
+
 const char *agent_reason(const struct agent *a)
 {
     return a->shown.reason;

@@ -111,6 +111,7 @@ static void observe_holder_lsn(struct agent *a, struct ha_view *v)
         m->lag_reference_lsn = v->lock.holder_lsn;
     }
     v->local.lag_reference_lsn = m->lag_reference_lsn;
+    wal_age_note(&m->wal_age, agent_leader_lsn(a), v->now_ms);
 }
 
 static uint64_t since(bool holds, uint64_t *since_ms, uint64_t now_ms)

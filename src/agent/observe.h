@@ -3,6 +3,7 @@
 
 #include "pgquorum/agent.h"
 #include "pgquorum/view.h"
+#include "wal_age.h"
 
 /* The agent's memory between decisions. Views and events advance it, and nothing else does. */
 
@@ -30,6 +31,7 @@ struct agent_memory {
     uint64_t answered_ms;
     uint64_t holder_lsn, holder_lsn_epoch;
     uint64_t lag_reference_lsn, lag_reference_ms; /* holder_lsn at the last reading of our position, and its time */
+    struct wal_age wal_age;
 };
 
 /* Advances the memory by a view that was just gathered, and completes that view with it. */

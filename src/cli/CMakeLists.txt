@@ -55,6 +55,7 @@ add_library(cli STATIC
   control/standby_verbs.c
   control/switchover.c
   join/checks.c
+  join/site.c
   join/exchange.c
   join/follow.c
   join/join_token_verb.c

@@ -117,6 +117,7 @@ int cluster_need_quorum(const struct cli *cli, const struct cluster *c);
 const json_t *cluster_members(const struct cluster *c);                  /* array */
 const json_t *cluster_member(const struct cluster *c, const char *name); /* NULL none */
 const json_t *cluster_leader(const struct cluster *c);                   /* NULL none */
+const char *cluster_unreachable_site(const struct cluster *c);           /* NULL none */
 bool cluster_paused(const struct cluster *c);
 /* A number of the dynamic configuration, `fallback` when it is not set. */
 int64_t cluster_setting(const struct cluster *c, const char *key, int64_t fallback);
@@ -218,6 +219,8 @@ void table_tsv(FILE *out, const char *delimiter, const struct column *columns, s
 int watch_get(const struct cli *cli, unsigned *ret_ms);
 /* Which nodes refuse each other and why, as the answering node knows it (list.c). */
 void refusals_print(const struct cluster *c, FILE *out);
+/* A line for each site in the answer of /cluster or /explain (list.c). */
+void sites_print(const json_t *document, FILE *out);
 /* The cluster's table as every verb prints it (list.c). */
 void cluster_print(const struct cli *cli, const struct cluster *c, enum format format,
                    bool extended);

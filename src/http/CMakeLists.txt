@@ -21,6 +21,7 @@ add_library(http STATIC
   dashboard/events.c
   explain/explain.c
   explain/remedy.c
+  explain/sites.c
   explain/timeline_gaps.c
   relay/relay.c
   relay/relay_send.c

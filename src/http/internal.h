@@ -415,6 +415,8 @@ json_t *cluster_document(struct http *h); /* NULL: out of memory */
 json_t *member_replay_lag(const struct http *h, const struct agent_member *m); /* as in /cluster; NULL unknown */
 void api_events(struct http_request *r);
 void api_explain(struct http_request *r);
+json_t *sites_json(const struct forecast *f); /* NULL without sites, or if f is NULL */
+void sites_metrics(const struct forecast *f, const char *labels, struct buf *out);
 json_t *timeline_gaps_json(const char *name, const struct timeline_facts *facts);
 void api_dashboard(struct http_request *r);
 void api_docs(struct http_request *r);

@@ -1,7 +1,12 @@
 #include "cluster_facts.h"
 
+#include "pgquorum/forecast.h"
 #include "pgquorum/join_protocol.h"
+#include "pgquorum/json.h"
+#include "pgquorum/sites.h"
+#include "pgquorum/votes.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 static bool is_running(struct agent *agent, const struct state_member *member)
@@ -24,32 +29,41 @@ const char *cluster_running_in_place(struct agent *agent, const struct token_use
     return old != NULL && is_running(agent, old) ? old->name : NULL;
 }
 
-static json_t *member_facts(struct agent *agent, const struct agent_member *member)
+static json_t *member_facts(struct agent *agent, const struct forecast_member *m, const struct votes *standby)
 {
+    const struct agent_member *member = &m->shown;
     const struct state_member *record = member->record;
     bool serves = member->status != NULL && member->status->state == PG_RUNNING && member->host[0] != 0;
+    const char *vip = member->status != NULL ? member->status->vip.address : "";
+    bool loses = (m->voter && votes_withheld(standby, record->node_id)) ||
+                 (m->candidate.in_sync && sites_differ(record->site, sites_home(agent_state(agent))));
     char postgres[ADDR_LEN];
 
     join_address(member->host, (unsigned)member->port, postgres);
-    return json_pack("{s:s, s:s, s:s, s:s*, s:b, s:b}", "name", record->name, "raft", record->raft_addr, "api_url",
-                     record->api_url, "postgres", serves ? postgres : NULL, "witness", record->role == MEMBER_WITNESS,
-                     "running", is_running(agent, record));
+    return json_pack("{s:s, s:s, s:s, s:s*, s:b, s:b, s:s, s:s*, s:b, s:b}", "name", record->name, "raft",
+                     record->raft_addr, "api_url", record->api_url, "postgres", serves ? postgres : NULL, "witness",
+                     record->role == MEMBER_WITNESS, "running", is_running(agent, record), "site", record->site, "vip",
+                     vip[0] != 0 ? vip : NULL, "voter", m->voter, "loses_to_standby_site", loses);
 }
 
 json_t *cluster_facts(struct agent *agent)
 {
-    struct agent_member members[MEMBERS_MAX];
-    unsigned members_nr = agent_members(agent, members, MEMBERS_MAX);
+    const struct dynconf *d = agent_dynconf(agent);
+    struct forecast *f = forecast_new(agent);
+    struct votes standby = votes_place(agent_state(agent), &(struct dynconf){.site_mode = SITES_STANDBY});
     json_t *rows = json_array();
     int version = 0;
 
-    for (const struct agent_member *member = members; member < members + members_nr; member++) {
-        if (member->record == NULL)
-            continue;
-        json_array_append_new(rows, member_facts(agent, member));
+    for (unsigned i = 0; f != NULL && i < f->members_nr; i++) {
+        const struct agent_member *member = &f->members[i].shown;
+
+        json_array_append_new(rows, member_facts(agent, &f->members[i], &standby));
         if (member->status != NULL && member->status->server_version != 0 && (version == 0 || member->leader))
             version = member->status->server_version;
     }
-    return json_pack("{s:s, s:s, s:i, s:o}", "scope", agent_config(agent)->scope, "member", agent_config(agent)->name,
-                     "major", version / 10000, "members", rows);
+    free(f);
+    return json_pack("{s:s, s:s, s:i, s:o, s:s*, s:s}", "scope", agent_config(agent)->scope, "member",
+                     agent_config(agent)->name, "major", version / 10000, "members", rows, "home",
+                     sites_usable(agent_state(agent), d) ? sites_home(agent_state(agent)) : NULL, "site_mode",
+                     member_text(d->document, "site_mode"));
 }

@@ -1,6 +1,7 @@
 /* A message is a u32 length and that many bytes: fixed fields in a request, a JSON object in an answer. */
 #include "pgquorum/address.h"
 #include "pgquorum/config.h"
+#include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
 #include "pgquorum/join_protocol.h"
 #include "pgquorum/scoped.h"
@@ -28,6 +29,8 @@ void join_request_encode(const struct join_request *request, struct buf *out)
     buf_str(&body, request->host);
     for (int i = 0; i < JOIN_PORTS; i++)
         buf_u16(&body, request->ports[i]);
+    if (request->site_mode != 0)
+        buf_u8(&body, request->site_mode);
     buf_u32(out, (uint32_t)body.len);
     buf_append(out, body.bytes, body.len);
     out->failed |= body.failed;
@@ -70,7 +73,7 @@ static bool request_valid(const struct join_request *request)
     return request->step >= JOIN_ASK && request->step <= JOIN_CLAIM && request->name[0] != 0 &&
            config_name_valid(request->name) && (request->replaces[0] == 0 || config_name_valid(request->replaces)) &&
            (is_ip(request->host) || is_host_name(request->host)) && request->ports[JOIN_PORT_RAFT] != 0 &&
-           request->ports[JOIN_PORT_API] != 0;
+           request->ports[JOIN_PORT_API] != 0 && request->site_mode <= SITES_SYNCHRONOUS + 1;
 }
 
 int join_request_decode(const void *bytes, size_t len, struct join_request *ret)
@@ -93,6 +96,7 @@ int join_request_decode(const void *bytes, size_t len, struct join_request *ret)
     reader_str(&reader, request.host, sizeof(request.host));
     for (int i = 0; i < JOIN_PORTS; i++)
         request.ports[i] = reader_u16(&reader);
+    request.site_mode = reader.left > 0 ? reader_u8(&reader) : 0;
     if (!reader_done(&reader) || !request_valid(&request))
         return ERR_MALFORMED;
     *ret = request;

@@ -1,7 +1,7 @@
 /* A session is one connection with one request:
  *
  *   READING -> CHECKING (the survey, the probes) -> ANSWERED     ASK and PROBE
- *   READING -> CLAIMING (TOKEN_USE through Raft) -> ANSWERED     CLAIM
+ *   READING -> CLAIMING (TOKEN_USE through Raft) -> ANSWERED     CLAIM, which may first store the site_mode
  *
  * The joining host closes the connection; SESSION_MS ends it otherwise.
  * Invariant: the offer leaves only after the proof has matched and the use of the token is committed. */
@@ -234,6 +234,35 @@ static void begin_claim(struct session *session)
     refuse(session, false, err_text(rv));
 }
 
+static void mode_stored(void *ctx, int err, uint64_t index, const char *reason)
+{
+    (void)index;
+    if (err == 0)
+        begin_claim(ctx);
+    else
+        refuse(ctx, false, err == ERR_REJECTED ? reason : "the cluster did not confirm site_mode in time");
+}
+
+/* It precedes the use of the token in the Raft log, so it is in force before the new host is a member. */
+static void store_mode(struct session *session)
+{
+    struct agent *agent = session->server->cfg.agent;
+    struct command c = {.type = COMMAND_CONFIG};
+    json_auto_t *document = json_from_text(agent_state(agent)->config.json);
+    json_t *mode = json_string(site_mode_names[session->request.site_mode - 1]);
+    text_auto *text = json_object_set_new(document, "site_mode", mode) == 0 ? json_dumps(document, JSON_COMPACT) : NULL;
+    int rv;
+
+    c.config.json = text;
+    c.config.expected_version = agent_state(agent)->config.version;
+    c.config.wall_us = session->use.wall_us;
+    snprintf(c.config.author, sizeof(c.config.author), "join:%.50s", session->use.name);
+    session->phase = SESSION_CLAIMING;
+    rv = text != NULL ? dcs_propose(agent_dcs(agent), &c, CLAIM_MS, mode_stored, session) : ERR_NOMEM;
+    if (rv != 0)
+        refuse(session, false, err_text(rv));
+}
+
 /* ---- requests ---- */
 
 static bool proof_matches(const struct session *session, const struct token_record *token)
@@ -283,6 +312,11 @@ static void serve(struct session *session)
     } else if ((running = cluster_running_in_place(agent, &session->use)) != NULL) {
         snprintf(reason, sizeof(reason), "the member %s is running; a token replaces only a lost host", running);
         refuse(session, true, reason);
+    } else if (session->request.site_mode == 1 + SITES_SYNCHRONOUS && agent_dynconf(agent)->sync_mode == SYNC_OFF) {
+        refuse(session, true, "that site mode needs `pgquorum edit-config -s synchronous_mode=quorum` first");
+    } else if (session->request.step == JOIN_CLAIM && session->request.site_mode != 0 &&
+               json_given(agent_dynconf(agent)->document, "site_mode") == NULL) {
+        store_mode(session);
     } else if (session->request.step == JOIN_CLAIM) {
         begin_claim(session);
     } else {

@@ -31,7 +31,7 @@ NEW_DEFAULTS = {"primary_hang_timeout": 15, "boot_timeout": 30, "member_slots_pr
 BAD_WORDS = ("AddressSanitizer", "LeakSanitizer", "runtime error:", "Assertion `", "stack smashing")
 
 # Obstacles that the configuration asks for. In mode `on` only the synchronous standbys can take over.
-INTENDED = {None, "witness", "nofailover"}
+INTENDED = {None, "witness", "nofailover", "standby_site"}
 
 
 class Node:
@@ -344,6 +344,8 @@ def check_ready(explained, leader, nodes):
     if replication["synchronous_mode"] == "on" and None in obstacles:
         intended.add("not_synchronous")
     voters = [node for node in nodes if node.extra.get("raft", {}).get("voter", True)]
+    standby_sites = {site["name"] for site in explained.get("sites", []) if site.get("role") == "standby"}
+    voters = [node for node in voters if rows[node.name].get("site") not in standby_sites]
     if len(nodes) == len(rows) and len(voters) >= 3 and explained["voters"]["reachable"] <= explained["voters"]["needed"]:
         raise ValueError(f"a new member has no vote yet: {explained}")
     ready = explained["quorum"] and explained["leader"] == leader.name and explained["leader_ready"]
@@ -503,7 +505,8 @@ class Cluster:
             if leader.status("/primary") != 200:
                 raise ValueError(f"{leader} does not answer /primary")
             streaming = {r[0] for r in leader.sql("select application_name from pg_stat_replication where state = 'streaming'")}
-            missing = {n.name for n in nodes if n is not leader} - streaming
+            relayed = {name for name, m in members.items() if "site" in m and m["pgquorum"].get("upstream") in streaming}
+            missing = {n.name for n in nodes if n is not leader} - streaming - relayed
             if missing:
                 raise ValueError(f"not streaming from {leader}: {missing}")
             return leader

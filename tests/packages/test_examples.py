@@ -126,6 +126,15 @@ class Reader:
         self.settle()
         self.lose("node1", "node3")
 
+    def bring_back_east(self):
+        boot(self.members)
+        wait_streaming(self.site.hosts)
+
+    def forget_sites(self):
+        self.settle().run("pgquorum edit-config --force -s site_mode=null")
+        for host in self.members:
+            host.run("sed -i /^site:/d /etc/pgquorum/pgquorum.yml; systemctl reload pgquorum")
+
     def lose_raft_directory(self):
         survivor = wait_streaming([self.hosts["node2"]])
         survivor.run(f"pgquorum raft backup {RAFT_BACKUP}; systemctl stop pgquorum")
@@ -159,6 +168,8 @@ STEPS = {
     "node2 is back": lambda reader: boot([reader.hosts["node2"]]),
     "node1 is lost in pause": Reader.lose_in_pause,
     "node1 and node3 are lost": Reader.lose_majority,
+    "the site east is lost": lambda reader: reader.lose("node1", "node2", "node3"),
+    "the site east is back": Reader.bring_back_east,
     "node2 and node3 are stopped": lambda reader: reader.stop("node2", "node3"),
     "node4 is reset": lambda reader: reader.hosts["node4"].run("pgquorum reset --dissolve --force"),
     "every Raft directory is lost": Reader.lose_raft_directory,
@@ -180,6 +191,8 @@ def test_page(reader, page):
     if page != FIRST[0]:
         reader.turn_the_page()
     reader.read(page)
+    if page == "sites.md":
+        reader.forget_sites()
     if page == LAST[-1]:
         survivor = wait_streaming([reader.hosts["node2"]])
         wait_for(lambda: survivor.succeeds("pgquorum health primary"), "the recovered primary")

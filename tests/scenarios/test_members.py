@@ -22,6 +22,7 @@ def test_members(make_cluster):
         a_witness_completes_the_cluster,
         the_witness_gives_the_standby_a_majority,
         a_third_host_joins,
+        the_members_are_given_sites,
         the_witness_leaves_and_is_reset,
         a_running_member_is_replaced,
         a_lost_host_is_replaced,
@@ -82,6 +83,14 @@ def a_third_host_joins(cluster, leader, writers):
     again = third.setup("join", cluster.token)
     assert (again["code"], again["changed"]) == (0, False)
     assert "used up" in Host(cluster, "stranger").setup("join", cluster.token)["error"]
+
+
+def the_members_are_given_sites(cluster, leader, writers):
+    undo = [node.edit({"site": "west" if node is cluster.standbys()[0] else "east"}) for node in cluster.nodes]
+    line = " Site east (primary): if lost, writes stop until `pgquorum takeover`"
+    wait_for(lambda: line in cluster.cli("list").stdout, "the forecast for the primary's site")
+    for restore in undo:
+        restore()
 
 
 def the_witness_leaves_and_is_reset(cluster, leader, writers):

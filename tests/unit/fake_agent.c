@@ -373,6 +373,11 @@ uint64_t agent_leader_lsn(const struct agent *a)
     return a->leader_lsn;
 }
 
+uint64_t agent_wal_age_ms(const struct agent *a, uint64_t lsn)
+{
+    return lsn < a->leader_lsn ? 1000 : 0;
+}
+
 enum reason agent_reason_code(const struct agent *a)
 {
     (void)a;

@@ -75,15 +75,17 @@ void judge_absent_members(struct judgement *j, const struct judge_input *in)
 void judge_voters(struct judgement *j, const struct judge_input *in)
 {
     const struct forecast *f = in->forecast;
+    bool moving = f->votes_moving || f->view.cluster.destination[0] != 0;
 
     if (f->voters < 3)
-        FINDING_ADD(j, too_few_voters, NULL, f->voters);
+        FINDING_ADD(j, too_few_voters, NULL, f->voters,
+                    f->view.cluster.site_mode == SITES_STANDBY ? " in the primary's site or in a third place" : "");
     else if (f->voters_reachable <= f->voters_needed)
         FINDING_ADD(j, no_spare_voter, NULL, f->voters_reachable, f->voters, f->missing);
     else
         judgement_pass(j, NULL, "%u of %u voters answer, %u are needed", f->voters_reachable, f->voters,
                        f->voters_needed);
-    if (f->voters > 3 && f->voters % 2 == 0)
+    if (f->voters > 3 && f->voters % 2 == 0 && !moving)
         FINDING_ADD(j, even_voters, NULL, f->voters, f->voters - 1);
     EACH_MEMBER(in, m)
     {

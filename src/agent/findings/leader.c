@@ -104,10 +104,10 @@ void judge_leader(struct judgement *j, const struct judge_input *in)
     judge_last_change(j, in);
 }
 
-/* A member that is being created is no standby yet. */
+/* A member that is being created is no standby yet. One in a standby site is not meant to take over. */
 static bool is_standby(const struct forecast_member *m)
 {
-    return !m->shown.leader && strcmp(m->shown.role, "witness") != 0 &&
+    return !m->shown.leader && strcmp(m->shown.role, "witness") != 0 && !m->candidate.standby_site &&
            !(judge_present(m) && m->shown.status->state == PG_CREATING_REPLICA);
 }
 
@@ -116,10 +116,12 @@ void judge_successors(struct judgement *j, const struct judge_input *in)
     const struct ha_view *v = &in->forecast->view;
     uint32_t grace_ms = judge_leader_changing(in) ? GRACE_OPERATION_MS : SUCCESSOR_GRACE_MS;
     unsigned standbys = 0, successors = 0;
+    bool elsewhere = false;
     char text[REASON_LEN];
 
     EACH_MEMBER(in, m)
     {
+        elsewhere = elsewhere || (m->candidate.standby_site && !m->candidate.witness);
         if (!is_standby(m))
             continue;
         standbys++;
@@ -130,6 +132,8 @@ void judge_successors(struct judgement *j, const struct judge_input *in)
         judgement_pass(j, NULL, "%u of the others could take over", successors);
     else if (standbys > 0)
         FINDING_ADD(j, no_successor, NULL)->grace_ms = grace_ms;
+    else if (elsewhere)
+        FINDING_ADD(j, site_no_standby, NULL, v->cluster.home, v->cluster.home);
     else
         FINDING_ADD(j, no_standby, NULL);
     EACH_MEMBER(in, m)

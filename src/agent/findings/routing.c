@@ -2,13 +2,28 @@
 
 #include "rules.h"
 
-static void judge_member_vip(struct judgement *j, const struct judge_input *in, const struct forecast_member *m,
-                             const char *address)
+/* The leader's address is the reference, or else the first one that any member of the site has. */
+static const char *site_vip(const struct judge_input *in, const char *site)
+{
+    const char *address = "";
+
+    EACH_MEMBER(in, m)
+    {
+        if (judge_has_postgres(m) && strcmp(m->candidate.site, site) == 0 && m->shown.status->vip.address[0] != 0 &&
+            (address[0] == 0 || m->shown.leader))
+            address = m->shown.status->vip.address;
+    }
+    return address;
+}
+
+void judge_vip(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
 {
     const struct vip_status *vip = &m->shown.status->vip;
-    const char *name = m->shown.name;
+    const char *name = m->shown.name, *address = site_vip(in, m->candidate.site);
     bool leader = m->shown.leader, configured = vip->address[0] != 0;
 
+    if (!judge_informed(in))
+        return;
     if (strcmp(vip->address, address) != 0)
         FINDING_ADD(j, vip_differs, name, name, configured ? "the virtual IP " : "no virtual IP", vip->address, address)
             ->level = leader ? FINDING_WRONG : FINDING_RISK;
@@ -23,23 +38,6 @@ static void judge_member_vip(struct judgement *j, const struct judge_input *in, 
         judgement_pass(j, NULL, "the virtual IP %s is on %s (%s)", vip->address, name, vip->interface);
     if (vip->conflict[0] != 0)
         FINDING_ADD(j, vip_conflict, name, vip->conflict, vip->address);
-}
-
-/* The leader's address is the reference, or else the first one that any member has. */
-void judge_vip(struct judgement *j, const struct judge_input *in)
-{
-    const char *address = "";
-
-    EACH_MEMBER(in, m)
-    {
-        if (judge_has_postgres(m) && m->shown.status->vip.address[0] != 0 && (address[0] == 0 || m->shown.leader))
-            address = m->shown.status->vip.address;
-    }
-    EACH_MEMBER(in, m)
-    {
-        if (judge_has_postgres(m))
-            judge_member_vip(j, in, m, address);
-    }
 }
 
 static void judge_member_poolers(struct judgement *j, const struct forecast_member *m)

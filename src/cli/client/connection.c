@@ -11,19 +11,27 @@ enum { CONNECT_S = 2,      /* libpq's minimum */
        JDBC_CONNECT_S = 1, /* in a list of hosts, of which pgJDBC may try a lost one twice */
        SILENCE_MIN_S = 2 };
 
-const char *cluster_vip(const struct cluster *c)
+/* `site` NULL: of any. */
+static const char *site_vip(const struct cluster *c, const char *site)
 {
     const char *address = "";
 
     for (size_t i = 0; i < json_array_size(cluster_members(c)); i++) {
         const json_t *member = json_array_get(cluster_members(c), i), *vip = json_object_get(member, "vip");
 
+        if (site != NULL && strcmp(member_text(member, "site"), site) != 0)
+            continue;
         if (member_is_leader(member) && json_object_get(vip, "error") != NULL)
             return ""; /* it may be another machine's */
         if (vip != NULL && (address[0] == '\0' || member_is_leader(member)))
             address = member_text(vip, "address");
     }
     return address;
+}
+
+const char *cluster_vip(const struct cluster *c)
+{
+    return site_vip(c, NULL);
 }
 
 /* The members require it of each other. A witness, or a host outside the cluster, sees that only in the rules. */
@@ -54,25 +62,26 @@ int pooler_port(const json_t *member)
     return 0;
 }
 
-/* [{"host", "port"}] */
+/* [{"host", "port"}]. A virtual IP stands for the members of its site. The leader's comes first, because nobody
+ * answers at the others. */
 static json_t *list_servers(const struct cli *cli, const struct cluster *c, const struct connection *how)
 {
-    const char *vip = cluster_vip(c);
-    json_t *servers = json_array(), *member;
-    size_t i;
+    json_t *servers = json_array();
+    json_auto_t *listed = json_object();
+    bool by_vip = how->route == VIA_VIP;
 
-    json_array_foreach(cluster_members(c), i, member)
-    {
-        const char *host = how->route == VIA_VIP ? vip : member_text(member, "host");
+    for (size_t i = !by_vip; i <= json_array_size(cluster_members(c)) && (!by_vip || cluster_vip(c)[0] != '\0'); i++) {
+        const json_t *member = i == 0 ? cluster_leader(c) : json_array_get(cluster_members(c), i - 1);
+        const char *vip = by_vip ? site_vip(c, member_text(member, "site")) : "";
+        const char *host = vip[0] != '\0' ? vip : member_text(member, "host");
+        const char *key = vip[0] != '\0' ? vip : member_text(member, "name");
         int port = how->route == VIA_PGBOUNCER ? pooler_port(member) : (int)member_count(member, "port");
 
-        if (host[0] == '\0' || member_text(member, "host")[0] == '\0' || port == 0 ||
+        if (member_text(member, "host")[0] == '\0' || port == 0 || member_flag(listed, key) ||
             (how->only != NULL && member != how->only) || foreign_at_member(cli, member))
             continue;
-        if (how->route == VIA_VIP && member_is_leader(member))
-            json_array_clear(servers);
-        if (how->route != VIA_VIP || json_array_size(servers) == 0)
-            json_array_append_new(servers, json_pack("{s:s%, s:i}", "host", host, strcspn(host, "/"), "port", port));
+        json_add_true(listed, key, true);
+        json_array_append_new(servers, json_pack("{s:s%, s:i}", "host", host, strcspn(host, "/"), "port", port));
     }
     return servers;
 }
@@ -101,9 +110,11 @@ static void write_servers(struct buf *out, const json_t *servers)
 
 /* Whether the driver is to choose among the servers by their role. PgBouncer would answer from its cache, right or
  * wrong, and a standby cluster has no primary. */
-static bool chooses_by_role(const struct cluster *c, const struct connection *how)
+static bool chooses_by_role(const struct cluster *c, const struct connection *how, const json_t *servers)
 {
-    return how->route == VIA_MEMBERS && how->only == NULL &&
+    bool several = how->route == VIA_MEMBERS || (how->route == VIA_VIP && json_array_size(servers) > 1);
+
+    return several && how->only == NULL &&
            (how->prefer_standby || json_given(json_object_get(c->state, "config"), "standby_cluster") == NULL);
 }
 
@@ -120,7 +131,7 @@ static void write_libpq(struct buf *out, const struct cluster *c, const struct c
     write_escaped(out, "/", dbname, "?");
     buf_printf(out, "connect_timeout=%d&tcp_user_timeout=%d000&keepalives_idle=1&keepalives_interval=1", CONNECT_S,
                (int)(silence_s > SILENCE_MIN_S ? silence_s : SILENCE_MIN_S));
-    if (chooses_by_role(c, how))
+    if (chooses_by_role(c, how, servers))
         buf_printf(out, "&target_session_attrs=%s", how->prefer_standby ? "prefer-standby" : "read-write");
 }
 
@@ -134,7 +145,7 @@ static void write_jdbc(struct buf *out, const struct cluster *c, const struct co
     buf_printf(out, "connectTimeout=%d&tcpKeepAlive=true", json_array_size(servers) > 1 ? JDBC_CONNECT_S : CONNECT_S);
     if (how->answer_timeout_s != 0)
         buf_printf(out, "&socketTimeout=%u", how->answer_timeout_s);
-    if (chooses_by_role(c, how))
+    if (chooses_by_role(c, how, servers))
         buf_printf(out, "&targetServerType=%s", how->prefer_standby ? "preferSecondary" : "primary");
     if (how->route == VIA_PGBOUNCER)
         buf_printf(out, "&prepareThreshold=0");

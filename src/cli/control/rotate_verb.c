@@ -213,6 +213,9 @@ int rotate_verb(struct cli *cli)
         rv = cli_error(cli, "run this command on a member, as root; name its configuration file with -c");
     else if (cluster_paused(&c))
         rv = cli_error(cli, "the cluster is paused; run `pgquorum resume` first");
+    else if (cluster_unreachable_site(&c) != NULL)
+        rv = cli_error(cli, "nothing was changed: the site %s is unreachable, and every member needs the new secrets",
+                       cluster_unreachable_site(&c));
     else if (cli->config->postgresql.data_dir == NULL && (parts[PART_DATABASE] || parts[PART_AUTHORITY]))
         rv = cli_error(cli, "a witness may not know the database's secrets; run this command on a database host");
     else if (!cli_flag(cli, "done-by-hand"))

@@ -299,6 +299,10 @@ static int start(struct upgrade *u)
         rv = cancel(u);
     if (rv == 0 && is_open(u))
         rv = cli_error(u->cli, "another upgrade has not ended; see `pgquorum upgrade status`");
+    if (rv == 0 && cluster_unreachable_site(&u->cluster) != NULL)
+        cli_say(u->cli, "Warning: the site %s is unreachable. After an upgrade its members need new base backups, and "
+                        "until then it cannot take over.",
+                cluster_unreachable_site(&u->cluster));
     if (rv == 0)
         rv = procedure_run(u->cli, &u->cluster, PROCEDURE_UPGRADE, arguments, "nothing was changed");
     if (rv == PROCEDURE_UNAVAILABLE)

@@ -12,16 +12,14 @@ struct standing {
     unsigned voters, voters_up;
     unsigned candidates;            /* members that are ready and want a vote, including the voters */
     unsigned standbys, synchronous; /* that stream; those of them that are in the synchronous set */
-    bool votes, standby_cluster;
+    bool votes, standby_cluster, in_standby_site, has_standby_site;
 };
 
 static bool is_ready(const json_t *member)
 {
-    const char *state = member_text(member, "state");
+    bool without_upstream = member_is_leader(member) || member_is(member, "role", "witness");
 
-    if (member_is_leader(member) || strcmp(member_text(member, "role"), "witness") == 0)
-        return strcmp(state, "running") == 0 || strcmp(state, "streaming") == 0;
-    return strcmp(state, "streaming") == 0;
+    return member_is(member, "state", "streaming") || (without_upstream && member_is(member, "state", "running"));
 }
 
 static bool is_synchronous(const json_t *member)
@@ -39,18 +37,21 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
         const json_t *member = json_array_get(members, i);
         const char *name = member_text(member, "name");
         char key[sizeof("members/") + NAME_LEN];
-        const json_t *record;
+        const json_t *record, *site = json_find_named(json_object_get(cluster, "sites"), member_text(member, "site"));
 
         snprintf(key, sizeof(key), "members/%s", name);
         record = json_object_get(state, key);
-        if (strcmp(name, setup->name) == 0)
+        if (strcmp(name, setup->name) == 0) {
             standing.own = member;
+            standing.in_standby_site = member_is(site, "role", "standby");
+        }
+        standing.has_standby_site |= member_is(site, "role", "standby");
         standing.voters_up += names_have(voters, name) && strcmp(member_text(member, "state"), "unreachable") != 0;
         standing.candidates += is_ready(member) && !member_is(record, "raft_role", "nonvoter") &&
                                !member_flag(member, "vote_withheld");
         if (member_is_leader(member)) {
             standing.standby_cluster = strcmp(member_text(member, "role"), "standby_leader") == 0;
-        } else if (strcmp(member_text(member, "state"), "streaming") == 0) {
+        } else if (strcmp(member_text(member, "state"), "streaming") == 0 && !member_is(site, "role", "standby")) {
             standing.standbys++;
             standing.synchronous += is_synchronous(member);
         }
@@ -76,7 +77,7 @@ static bool awaits_synchronous_set(const struct setup *setup, const struct stand
     bool on = false;
 
     if (setup->witness || setup->cli->config->tags.nosync || setup->cli->config->tags.nofailover ||
-        standing->standby_cluster || json_is_true(json_object_get(config, "pause")))
+        standing->standby_cluster || standing->in_standby_site || json_is_true(json_object_get(config, "pause")))
         return false;
     if (strcmp(member_text(config, "synchronous_mode"), "quorum") == 0)
         return !is_synchronous(standing->own);
@@ -96,7 +97,7 @@ static void describe_progress(const json_t *own, char progress[CLI_TEXT_LEN])
         snprintf(progress, CLI_TEXT_LEN, "%s", reason);
 }
 
-static void report(struct setup *setup, const struct standing *standing)
+static void report(struct setup *setup, const struct standing *standing, const json_t *cluster)
 {
     unsigned majority = standing->voters / 2 + 1;
     unsigned tolerated = standing->voters_up > majority ? standing->voters_up - majority : 0;
@@ -113,11 +114,13 @@ static void report(struct setup *setup, const struct standing *standing)
     if (tolerated > 0)
         setup_say(setup, "The cluster has %u voters and tolerates the loss of %u.", standing->voters, tolerated);
     else if (standing->voters < 3)
-        setup_say(setup, "No failure is tolerated yet. Join a third host, or a witness (`pgquorum token create "
-                         "--witness`); then all three vote.");
+        setup_say(setup, "No failure is tolerated yet. Join %s, or a witness (`pgquorum token create "
+                         "--witness`); then all three vote.",
+                  standing->has_standby_site ? "hosts until the primary's site has three" : "a third host");
     else
         setup_say(setup, "No failure is tolerated: %u of %u voters are reachable, and %u standbys stream.",
                   standing->voters_up, standing->voters, standing->standbys);
+    sites_print(cluster, setup->json ? setup->cli->io.err : setup->cli->io.out);
 }
 
 static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
@@ -142,7 +145,7 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
     else
         rv = 0;
     if (rv == 0)
-        report(setup, &standing);
+        report(setup, &standing, cluster);
     if (rv == 0 && (installed = certificates_installed(setup->cli, state)) != NULL &&
         installed_for(installed, setup->name, setup->address) == NULL)
         setup_warn(setup, CERTIFICATE_NEEDED, setup->name, setup->address);

@@ -293,7 +293,8 @@ static int configure(struct joiner *joiner)
     if (rv != 0 || (rv = setup_choose_address(setup, route[0] != 0 ? route : NULL)) != 0 ||
         (rv = fill_request(joiner)) != 0)
         return rv;
-    if ((rv = attempt_choose(joiner, &repeated)) != 0 || (rv = ask(joiner, first)) != 0)
+    if ((rv = attempt_choose(joiner, &repeated)) != 0 || (rv = ask(joiner, first)) != 0 ||
+        (rv = join_choose_for_site(joiner)) != 0)
         return rv;
     if (setup->resumed && (rv = reset_removed_host(joiner, was_witness)) != 0)
         return rv;

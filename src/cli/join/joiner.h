@@ -47,6 +47,11 @@ enum exchange_result join_exchange(const struct joiner *joiner, enum join_step s
  * nothing, except that it installs a missing PgBouncer. */
 int join_check(struct joiner *joiner);
 
+/* ---- site.c ---- */
+
+/* Sets request.site_mode and this host's virtual IP. It may ask, and changes nothing. */
+int join_choose_for_site(struct joiner *joiner);
+
 /* ---- follow.c ---- */
 
 /* Waits until this node streams and has the vote that it can get, then reports the cluster's fault tolerance. */

@@ -89,16 +89,13 @@ static json_t *chosen_ttl(const struct setup *s)
 
 int defaults_check_flags(struct setup *s)
 {
-    const char *vip = cli_text(s->cli, "vip"), *network;
-    struct vip_address parsed;
+    const char *network;
     json_auto_t *ttl = chosen_ttl(s);
     char plain[NAME_LEN];
     unsigned at = 0;
 
     if (setup_check_name(s, "scope", defaults_scope(s)) != 0)
         return SETUP_USAGE;
-    if (vip != NULL && vip_address_parse(vip, &parsed) != NULL)
-        return setup_fail(s, SETUP_USAGE, "--vip: expected %s", vip_address_parse(vip, &parsed));
     while ((network = next_allowed(s, &at)) != NULL) {
         if (strchr(network, '/') == NULL || !network_parse(network, plain))
             return setup_fail(s, SETUP_USAGE, "--allow: expected a network such as 10.1.0.0/16, not '%s'", network);

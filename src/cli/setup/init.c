@@ -17,16 +17,18 @@ enum { TOLERANT_MEMBERS = 3 };
 
 /* ---- the first run ---- */
 
-int init_choose_address(struct setup *s)
+int setup_check_vip(struct setup *s)
 {
     const char *text = cli_text(s->cli, "vip");
     char shown[VIP_TEXT_LEN], owner[VIP_TEXT_LEN];
     struct vip_address vip;
     uint8_t own[sizeof(vip.bytes)] = {0};
-    int error, rv = setup_choose_address(s, NULL);
+    int error;
 
-    if (rv != 0 || text == NULL || vip_address_parse(text, &vip) != NULL)
-        return rv;
+    if (text == NULL)
+        return 0;
+    if (vip_address_parse(text, &vip) != NULL)
+        return setup_fail(s, SETUP_USAGE, "--vip: expected %s", vip_address_parse(text, &vip));
     if (strcmp(vip_address_text(&vip, shown), s->ip) == 0)
         return setup_fail(s, SETUP_USAGE, "--vip: %s is this host's own address; choose an unused one", shown);
     if (inet_pton((int)vip.family, s->ip, own) != 1 || !vip_address_matches(&vip, own, vip.prefix))
@@ -39,6 +41,13 @@ int init_choose_address(struct setup *s)
                                            "unused address",
                           owner, shown);
     return 0;
+}
+
+int init_choose_address(struct setup *s)
+{
+    int rv = setup_choose_address(s, NULL);
+
+    return rv != 0 ? rv : setup_check_vip(s);
 }
 
 int init_check_last(struct setup *s)

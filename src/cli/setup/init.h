@@ -12,7 +12,7 @@
 
 /* ---- defaults.c ---- */
 
-/* Checks --scope, --allow and --vip. */
+/* Checks --scope, --allow and --ttl. */
 int defaults_check_flags(struct setup *s);
 /* For a repeated `init`: names the command that applies a changed --allow, --ttl, --strict or --memory. */
 int defaults_warn_of_new_flags(struct setup *s);
@@ -70,7 +70,9 @@ void existing_forget(const struct setup *s);
 
 /* ---- init.c ---- */
 
-/* setup_choose_address, and whether --vip fits that address and is unused. */
+/* Whether --vip fits this host's address and is unused. */
+int setup_check_vip(struct setup *s);
+/* setup_choose_address, then setup_check_vip. */
 int init_choose_address(struct setup *s);
 /* The checks that take time or install a package, for after all others. */
 int init_check_last(struct setup *s);

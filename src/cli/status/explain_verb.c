@@ -3,20 +3,21 @@
 
 /* explain: why there is a leader or none, who may take over, what the loss of each member would mean. */
 
-static json_t *explain_rows(const json_t *members)
+static json_t *explain_rows(const json_t *answer)
 {
     json_t *rows = json_array();
     const json_t *member;
     size_t i;
 
-    json_array_foreach(members, i, member)
+    json_array_foreach(json_object_get(answer, "members"), i, member)
     {
         const json_t *may = json_object_get(member, "may_take_over");
-        const char *obstacle = member_text(member, "obstacle");
+        const json_t *site = json_find_named(json_object_get(answer, "sites"), member_text(member, "site"));
 
-        json_array_append_new(rows, json_pack("[s, s, s?, s]", member_text(member, "name"),
+        json_array_append_new(rows, json_pack("[s, s, O?, s, O?, O?]", member_text(member, "name"),
                                               may == NULL ? "leader" : json_is_true(may) ? "yes" : "no",
-                                              obstacle[0] != '\0' ? obstacle : NULL, member_text(member, "if_lost")));
+                                              json_object_get(member, "obstacle"), member_text(member, "if_lost"),
+                                              json_object_get(member, "site"), json_object_get(site, "if_lost")));
     }
     return rows;
 }
@@ -47,6 +48,7 @@ static void explain_print(const struct cli *cli, const struct cluster *c, const 
     cli_say(cli, "%d of %d voters answer, %d are needed", (int)json_integer_value(json_object_get(voters, "reachable")),
             (int)json_integer_value(json_object_get(voters, "all")),
             (int)json_integer_value(json_object_get(voters, "needed")));
+    sites_print(answer, cli->io.out);
     refusals_print(c, cli->io.out);
     remedies_print(cli, json_object_get(answer, "remedies"));
     json_array_foreach(members, i, member)
@@ -74,7 +76,8 @@ static void explain_print(const struct cli *cli, const struct cluster *c, const 
 int explain_verb(struct cli *cli)
 {
     static const struct column columns[] = {
-        {"Member", false, NULL}, {"May take over", false, NULL}, {"Obstacle", false, NULL}, {"If lost now", false, NULL}};
+        {"Member", false, NULL}, {"May take over", false, NULL}, {"Obstacle", false, NULL}, {"If lost now", false, NULL},
+        {"Site", false, NULL}, {"If its site is lost", false, NULL}};
     json_auto_t *answer = NULL, *rows = NULL;
     enum format format;
     cluster_auto c = {0};
@@ -90,8 +93,8 @@ int explain_verb(struct cli *cli)
     if (format == FORMAT_PRETTY) {
         explain_print(cli, &c, answer);
     } else {
-        rows = explain_rows(json_object_get(answer, "members"));
-        table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
+        rows = explain_rows(answer);
+        table_print(cli->io.out, format, NULL, columns, json_given(answer, "sites") != NULL ? 6 : 4, rows);
     }
     return 0;
 }

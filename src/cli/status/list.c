@@ -11,9 +11,9 @@
 
 enum { AGE_SHOWN_MS = 2000, REASON_SHOWN = 50, WATCH_MS = 2000, LIST_COLUMNS_MAX = 16, CELL_MAX = 1 << 16 };
 
-/* Columns that appear only where a member has a value, or with -e; the last is for programs, to whom
- * the other formats speak: for people it is part of the state. */
-enum { EXTRA_PENDING, EXTRA_REASON, EXTRA_SCHEDULED, EXTRA_TAGS, EXTRA_PROGRESS, EXTRA_NR };
+/* Columns that appear only where a member has a value. -e shows all but the site, and for people the progress, which
+ * is part of the state there. */
+enum { EXTRA_PENDING, EXTRA_REASON, EXTRA_SCHEDULED, EXTRA_TAGS, EXTRA_PROGRESS, EXTRA_SITE, EXTRA_NR };
 
 static bool is_pretty(enum format format)
 {
@@ -180,7 +180,7 @@ static json_t *progress_cell(const json_t *member, enum format format)
 {
     json_t *percent = json_object_get(member, "task_percent");
 
-    if (!json_is_integer(percent))
+    if (!json_is_integer(percent) || is_pretty(format))
         return json_null();
     if (format == FORMAT_TSV)
         return json_sprintf("%d%%", (int)json_integer_value(percent));
@@ -214,10 +214,10 @@ static void row_append(struct listing *l, const json_t *member, unsigned depth)
     json_array_append_new(row, reason_cell(member, l->format));
     json_array_append_new(row, scheduled_cell(member));
     json_array_append_new(row, tags_cell(member, l->format));
-    if (!is_pretty(l->format)) {
+    json_array_append_new(row, progress_cell(member, l->format));
+    json_array_append_new(row, json_pack("s?", json_string_value(json_object_get(member, "site"))));
+    if (!is_pretty(l->format))
         json_array_insert_new(row, 0, json_string(l->cluster->name));
-        json_array_append_new(row, progress_cell(member, l->format));
-    }
     json_array_append_new(l->rows, row);
     json_add_true(l->done, name, true);
 }
@@ -232,6 +232,8 @@ static void branch_append(struct listing *l, const json_t *parent, unsigned dept
     {
         const json_t *from = json_find_named(l->members, member_text(json_object_get(member, "tags"), "replicatefrom"));
 
+        if (from == NULL && json_object_get(member, "site") != NULL) /* a standby site cascades without a tag */
+            from = json_find_named(l->members, member_text(json_object_get(member, "pgquorum"), "upstream"));
         if (from == member || member_is_leader(from))
             from = NULL;
         if (from == parent && !member_flag(l->done, member_text(member, "name"))) {
@@ -327,6 +329,23 @@ void refusals_print(const struct cluster *c, FILE *out)
                 member_text(caller, "address"), member_text(caller, "refused"));
 }
 
+void sites_print(const json_t *document, FILE *out)
+{
+    const json_t *site;
+    size_t i;
+
+    json_array_foreach(json_object_get(document, "sites"), i, site)
+    {
+        fprintf(out, " Site %s", member_text(site, "name"));
+        if (json_given(site, "role") != NULL)
+            fprintf(out, " (%s)", member_text(site, "role"));
+        fputs(member_flag(site, "reachable") ? "" : ", unreachable", out);
+        if (json_given(site, "lag_seconds") != NULL)
+            fprintf(out, ", %u s behind", (unsigned)member_count(site, "lag_seconds"));
+        fprintf(out, "%s%s\n", json_given(site, "if_lost") != NULL ? ": if lost, " : "", member_text(site, "if_lost"));
+    }
+}
+
 /* As the nodes take it. */
 static uint32_t configured_ttl_ms(const struct cluster *c)
 {
@@ -371,6 +390,7 @@ static void footer_print(const struct cluster *c, FILE *out)
                 fprintf(out, " %s %s %s\n", member_text(member, "name"), troubles[k][1], member_text(member, troubles[k][0]));
         }
     }
+    sites_print(c->document, out);
     refusals_print(c, out);
     if (member_text(c->document, "membership")[0] != '\0')
         fprintf(out, " Membership: %s\n", member_text(c->document, "membership"));
@@ -435,16 +455,16 @@ void cluster_print(const struct cli *cli, const struct cluster *c, enum format f
         {"Scheduled restart", false, NULL},
         {"Tags", false, NULL},
         {"Progress", false, NULL},
+        {"Site", false, NULL},
     };
     struct column *shown = pretty ? columns + 1 : columns;
-    size_t n = pretty ? 13 : 15, first = pretty ? 13 - EXTRA_PROGRESS : 15 - EXTRA_NR;
+    size_t n = LIST_COLUMNS_MAX - pretty, optional = !extended ? EXTRA_PENDING : pretty ? EXTRA_PROGRESS : EXTRA_SITE;
     json_auto_t *rows = rows_build(c, format);
     char title[CLI_TEXT_LEN];
 
     snprintf(title, sizeof(title), " Cluster: %s (%s) ", c->name,
              system_id == NULL ? "uninitialized" : system_id[0] == '\0' ? "initializing" : system_id);
-    if (!extended)
-        n = columns_drop(shown, n, first, rows);
+    n = columns_drop(shown, n, n - EXTRA_NR + optional, rows);
     trust_print(c, pretty, pretty ? cli->io.out : cli->io.err);
     table_print(cli->io.out, format, title, shown, n, rows);
     if (pretty)

@@ -222,6 +222,7 @@ json_t *cluster_document(struct http *h)
     uint64_t leader_lsn = agent_leader_lsn(h->agent);
     struct votes votes = dcs_votes(agent_dcs(h->agent));
     json_t *cluster = json_object(), *rows = json_array();
+    struct forecast *forecast = forecast_new(h->agent);
 
     assert(n <= MEMBERS_MAX);
     for (const struct agent_member *m = members; m < members + n; m++) {
@@ -232,6 +233,8 @@ json_t *cluster_document(struct http *h)
     }
     json_add_text(cluster, "membership", agent_membership(h->agent));
     json_add(cluster, "members", rows);
+    json_add(cluster, "sites", sites_json(forecast));
+    free(forecast);
     cluster_refusals(h, cluster);
     json_add(cluster, "scope", json_string(h->config->scope));
     document_cluster_identity(h, cluster);
@@ -366,14 +369,12 @@ void api_config(struct http_request *r)
 
 void api_failsafe(struct http_request *r)
 {
-    json_t *failsafe = document_failsafe(r->http);
+    json_auto_t *failsafe = document_failsafe(r->http);
 
     if (json_is_object(failsafe))
-        reply_json(r, 200, NULL, failsafe);
-    else {
-        json_decref(failsafe);
+        reply_json(r, 200, NULL, json_incref(failsafe));
+    else
         reply_error(r, 502, NULL);
-    }
 }
 
 /* `key`: one member's, or "" with `value` all keys by name. */
@@ -498,8 +499,7 @@ void api_raft(struct http_request *r)
     json_add(raft, "ready", json_boolean(dcs_ready(dcs)));
     dcs_waiting(dcs, waiting, sizeof waiting);
     json_add_text(raft, "waiting", waiting);
-    if (dcs_admission_refused(dcs))
-        json_add(raft, "admission_refused", json_true());
+    json_add_true(raft, "admission_refused", dcs_admission_refused(dcs));
     json_add(raft, "caught_up", json_boolean(dcs_caught_up(dcs)));
     age_members(h, raft);
     if (e != NULL)

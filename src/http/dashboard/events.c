@@ -28,15 +28,12 @@ static void events_close(struct http_op *op)
 /* Without the age, which always differs; NULL: out of memory. */
 static char *events_document(const struct http_request *r)
 {
-    json_t *cluster = cluster_document(r->http);
-    char *text;
+    json_auto_t *cluster = cluster_document(r->http);
 
     if (conceal_needed(r))
         cluster = conceal_json(r->http, cluster);
     json_object_del(cluster, "age_ms");
-    text = json_dumps(cluster, JSON_COMPACT);
-    json_decref(cluster);
-    return text;
+    return json_dumps(cluster, JSON_COMPACT);
 }
 
 static void events_step(struct http_op *op, bool expired)

@@ -27,7 +27,7 @@ enum obstacle explain_obstacle(const struct forecast *f, const struct forecast_m
 /* A subscription confirms rows to its publisher before a standby has them, and does not fetch them again. */
 static void add_subscriptions(const struct member_status *s, char ret[EXPLAIN_LEN])
 {
-    json_t *report = s != NULL ? json_from_text(s->subscriptions) : NULL;
+    json_auto_t *report = s != NULL ? json_from_text(s->subscriptions) : NULL;
     const char *name = json_string_value(json_object_get(json_array_get(json_object_get(report, "list"), 0), "name"));
     json_int_t more = json_integer_value(json_object_get(report, "count")) - 1;
     size_t at = strlen(ret);
@@ -38,7 +38,6 @@ static void add_subscriptions(const struct member_status *s, char ret[EXPLAIN_LE
     if (name != NULL)
         snprintf(ret + at, EXPLAIN_LEN - at,
                  "; subscription %s%s can lose rows for good without synchronous_commit = on (pgquorum doctor)", name, others);
-    json_decref(report);
 }
 
 static void leader_lost(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
@@ -179,6 +178,7 @@ static json_t *explain_row(const struct forecast *f, const struct forecast_membe
     json_add_text(row, "name", m->shown.name);
     json_add_text(row, "role", m->shown.role);
     json_add_text(row, "state", m->shown.state);
+    json_add_text(row, "site", m->candidate.site);
     if (m != forecast_holder(f)) {
         json_add(row, "may_take_over", json_boolean(obstacle == OBSTACLE_NONE));
         json_add_text(row, "obstacle", text);
@@ -240,6 +240,7 @@ void api_explain(struct http_request *r)
     for (unsigned i = 0; i < f->members_nr; i++)
         json_array_append_new(rows, explain_row(f, &f->members[i]));
     json_add(answer, "members", rows);
+    json_add(answer, "sites", sites_json(f));
     json_add(answer, "timeline_gaps", timeline_gaps_json(f->view.name, &agent_facts(r->http->agent)->timelines));
     json_add(answer, "quorum", json_boolean(f->view.raft.quorum));
     json_add(answer, "age_ms", json_integer((json_int_t)agent_age_ms(r->http->agent)));

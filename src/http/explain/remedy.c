@@ -176,7 +176,7 @@ bool remedy_commits_wait(const struct forecast *f)
     if (f->view.raft.quorum && forecast_leader_ready(f) && forecast_holder(f)->shown.status->commits_await[0] != 0)
         return true;
     for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
-        if (m->candidate.fresh && m->candidate.streaming && m->shown.status != NULL && !m->shown.status->nosync)
+        if (forecast_may_confirm(f, m))
             return false;
     }
     return f->view.raft.quorum && f->view.sync.active && f->view.dynconf->sync_strict && forecast_leader_ready(f);

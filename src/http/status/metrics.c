@@ -129,21 +129,13 @@ static void metrics_postgres(struct metrics *m, struct http *h, const struct hea
           ok ? (uint64_t)facts->server_version : 0);
 }
 
-static bool failsafe_member(struct http *h)
-{
-    json_t *failsafe = document_failsafe(h);
-    bool member = json_object_get(failsafe, h->config->name) != NULL;
-
-    json_decref(failsafe);
-    return member;
-}
-
 static void metrics_cluster(struct metrics *m, struct http *h)
 {
     const struct member_status *self = agent_self(h->agent);
     const struct pg_facts *facts = agent_facts(h->agent);
     const struct dynconf *d = agent_dynconf(h->agent);
     const struct config_tags *tags = &h->config->tags;
+    json_auto_t *failsafe = document_failsafe(h);
 
     gauge(m, "patroni_cluster_unlocked", "1 if the cluster has no leader, 0 otherwise.",
           agent_cluster_unlocked(h->agent) || !health_view(h));
@@ -152,7 +144,7 @@ static void metrics_cluster(struct metrics *m, struct http *h)
     gauge(m, "patroni_failsafe_mode_enabled", "1 if failsafe mode is enabled, 0 otherwise.",
           d->failsafe_mode);
     gauge(m, "patroni_failsafe_member", "1 if this node is in the failsafe record, 0 otherwise.",
-          failsafe_member(h));
+          json_object_get(failsafe, h->config->name) != NULL);
     gauge(m, "patroni_postgres_timeline", "Timeline of this node (if running), 0 otherwise.",
           health_query_ok(facts) ? facts->timeline : 0);
     gauge(m, "patroni_dcs_last_seen", "Epoch seconds of the last contact with the cluster.",
@@ -179,6 +171,7 @@ static void metrics_outlook(struct metrics *m, struct http *h)
           f != NULL ? f->voters_reachable : 0);
     gauge(m, "pgquorum_successors", "Members that could take over from the leader now.",
           f != NULL ? forecast_eligible(f) : 0);
+    sites_metrics(f, m->labels, &m->out);
     free(f);
 }
 
@@ -212,7 +205,7 @@ static void metrics_archive(struct metrics *m, const struct archive_status *arch
 
 static void metrics_backups(struct metrics *m, struct http *h)
 {
-    json_t *report = backups_report(h), *own = json_from_text(agent_self(h->agent)->repository);
+    json_auto_t *report = backups_report(h), *own = json_from_text(agent_self(h->agent)->repository);
 
     gauge(m, "pgquorum_backup_last_timestamp_seconds", "When the last backup ended, 0 without one.",
           member_count(report, "ended"));
@@ -225,8 +218,6 @@ static void metrics_backups(struct metrics *m, struct http *h)
     gauge(m, "pgquorum_backup_repository_size_bytes", "Size of the repository's file system, 0 if it is not mounted.",
           member_count(own, "size"));
     gauge(m, "pgquorum_backup_repository_free_bytes", "Free space of that file system.", member_count(own, "free"));
-    json_decref(report);
-    json_decref(own);
 }
 
 static void metrics_vip(struct metrics *m, const struct vip_status *vip)

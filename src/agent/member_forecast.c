@@ -1,0 +1,76 @@
+/* What the loss of a member would mean. Pure. */
+
+#include "pgquorum/forecast.h"
+
+#include <string.h>
+
+const struct forecast_member *forecast_holder(const struct forecast *f)
+{
+    for (unsigned i = 0; f->view.lock.phase == LOCK_HELD && i < f->members_nr; i++) {
+        if (strcmp(f->members[i].shown.name, f->view.lock.holder) == 0)
+            return &f->members[i];
+    }
+    return NULL;
+}
+
+unsigned forecast_eligible(const struct forecast *f)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < f->members_nr; i++)
+        n += eligible_for(&f->view, &f->members[i].candidate, LEAD_ELECTION);
+    return n;
+}
+
+unsigned forecast_voters_left(const struct forecast *f, const struct forecast_member *lost)
+{
+    return f->voters_reachable - (lost != NULL && lost->connected_voter);
+}
+
+bool forecast_successor(const struct forecast *f, struct ha_peer *ret)
+{
+    if (f->view.dynconf->pause || forecast_voters_left(f, forecast_holder(f)) < f->voters_needed)
+        return false;
+    return eligibility_successor(&f->view, LEAD_ELECTION, ret);
+}
+
+bool forecast_may_confirm(const struct forecast *f, const struct forecast_member *m)
+{
+    const struct ha_peer *p = &m->candidate;
+    bool two_sites = f->view.cluster.site_mode == SITES_SYNCHRONOUS && f->view.cluster.home[0] != 0;
+
+    return p->fresh && p->streaming && m->shown.status != NULL && !m->shown.status->nosync &&
+           (two_sites ? p->away : !p->standby_site);
+}
+
+static unsigned at_most(unsigned n, unsigned have, unsigned needed)
+{
+    unsigned spare = have > needed ? have - needed : 0;
+
+    return spare < n ? spare : n;
+}
+
+unsigned forecast_failures_tolerated(const struct forecast *f)
+{
+    unsigned n = forecast_eligible(f), confirming = 0;
+
+    if (!f->view.raft.quorum || f->view.dynconf->pause || !forecast_leader_ready(f))
+        return 0;
+    if (f->view.sync.active) /* the successor needs the votes of other standbys */
+        n = at_most(n, n, f->view.sync.quorum);
+    for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++)
+        confirming += forecast_may_confirm(f, m);
+    if (f->view.dynconf->sync_mode != SYNC_OFF && f->view.dynconf->sync_strict)
+        n = at_most(n, confirming, 1);
+    return at_most(n, f->voters_reachable, f->voters_needed);
+}
+
+bool forecast_leader_ready(const struct forecast *f)
+{
+    const struct forecast_member *m = forecast_holder(f);
+    enum pg_role role =
+        f->view.dynconf->standby_cluster != NULL ? ROLE_STANDBY_LEADER : ROLE_PRIMARY;
+    const struct member_status *s = m != NULL && m->candidate.fresh ? m->shown.status : NULL;
+
+    return s != NULL && s->epoch == f->view.lock.epoch && s->state == PG_RUNNING && s->role == role;
+}

@@ -1,0 +1,123 @@
+/* What `join` decides for a host's site, before it uses the token: the cluster's site_mode, and the virtual IP. */
+#include "joiner.h"
+
+#include "cli/setup/init.h"
+#include "pgquorum/dynconf.h"
+#include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
+
+#define MODES                                                                         \
+    "    --site-mode standby       commits and failover stay in the primary's site\n" \
+    "    --site-mode synchronous   every commit is in two sites\n"                    \
+    "    --site-mode labels        neither: sites are only shown"
+
+static int request_mode(struct joiner *joiner, const char *name)
+{
+    for (enum site_mode mode = SITES_LABELS; mode <= SITES_SYNCHRONOUS; mode++) {
+        joiner->request.site_mode = (uint8_t)(mode + 1);
+        if (strcmp(name, site_mode_names[mode]) == 0)
+            return 0;
+    }
+    return setup_fail(&joiner->setup, SETUP_USAGE, "--site-mode: expected standby, synchronous or labels");
+}
+
+/* The members that have no site, or else those that a standby site would take a vote or the synchronous state from. */
+static const char *list_members(const struct joiner *joiner, bool without_site, struct buf *ret)
+{
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(json_object_get(joiner->facts, "members"), i, member)
+    {
+        bool unset = member_is(member, "site", "") && !member_flag(member, "witness");
+        bool loses = member_flag(member, "loses_to_standby_site") || /* a witness here was a third place until now */
+                     (member_flag(member, "voter") && member_is(member, "site", joiner->setup.site));
+
+        if ((without_site ? unset : loses) && !member_is(member, "name", joiner->request.replaces) &&
+            !member_is(member, "name", joiner->setup.name))
+            buf_printf(ret, "%s%s", ret->len > 0 ? ", " : "", member_text(member, "name"));
+    }
+    return buf_cstr(ret);
+}
+
+/* For the first choice of the cluster's mode. `mode` is that of --site-mode, or NULL. */
+static int choose_mode(struct joiner *joiner, const char *mode)
+{
+    struct setup *s = &joiner->setup;
+    buf_auto names = {.max = (size_t)MEMBERS_MAX * (NAME_LEN + 2)};
+    char answer[NAME_LEN];
+
+    if (mode != NULL && request_mode(joiner, mode) != 0)
+        return SETUP_USAGE;
+    if (!same_text(mode, "labels") && list_members(joiner, true, &names)[0] != '\0')
+        return setup_fail(s, SETUP_UNDECIDED,
+                          "nothing was changed, because these members have no site: %s. Run this on each, with the "
+                          "name of its site, and repeat the command:\n    echo 'site: NAME' | sudo tee -a %s && "
+                          "sudo systemctl reload pgquorum\nOr repeat it with --site-mode labels",
+                          buf_cstr(&names), CLI_NODE_FILE);
+    if (mode != NULL || member_is(joiner->facts, "home", s->site))
+        return 0;
+    if (list_members(joiner, false, &names)[0] == '\0')
+        return request_mode(joiner, "standby");
+    if (!s->interactive)
+        return setup_fail(s, SETUP_UNDECIDED,
+                          "a standby site would take the vote or the synchronous state from %s. Nothing was changed. "
+                          "Repeat the command with one of:\n" MODES,
+                          buf_cstr(&names));
+    setup_say(s, "A standby site would take the vote or the synchronous state from %s.\n" MODES, buf_cstr(&names));
+    return prompt_text(s->cli, "Site mode", "labels", answer, sizeof(answer)) != 0 ? 1 : request_mode(joiner, answer);
+}
+
+static int check_mode(struct joiner *joiner)
+{
+    struct setup *s = &joiner->setup;
+    const char *given = cli_text(s->cli, "site-mode"), *mode = member_text(joiner->facts, "site_mode");
+    const char *wanted = given != NULL ? given : mode;
+    bool usable = json_object_get(joiner->facts, "home") != NULL;
+
+    if (given != NULL && !same_text(given, mode) && (mode[0] != '\0' || !usable))
+        return setup_fail(s, SETUP_USAGE, "--site-mode: %s",
+                          usable ? "the cluster has another; `pgquorum edit-config` changes site_mode"
+                                 : "not in a standby cluster, nor before every member runs pgquorum 0.4.0");
+    if (s->site[0] == '\0' && !s->witness && !same_text(wanted, "labels") && wanted[0] != '\0')
+        return setup_fail(s, SETUP_UNDECIDED, "nothing was changed: site_mode %s needs --site NAME", wanted);
+    if (!usable && s->site[0] != '\0')
+        setup_warn(s, "sites are only labels in a standby cluster, and until every member runs pgquorum 0.4.0");
+    return usable && mode[0] == '\0' && (given != NULL || (s->site[0] != '\0' && !s->witness))
+               ? choose_mode(joiner, given)
+               : 0;
+}
+
+/* The member that sends its file may be in another site, whose address would not work here. */
+static int choose_vip(struct joiner *joiner)
+{
+    struct setup *s = &joiner->setup;
+    const char *vip = cli_text(s->cli, "vip");
+    bool elsewhere = false, known = false;
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(json_object_get(joiner->facts, "members"), i, member)
+    {
+        const char *address = json_string_value(json_object_get(member, "vip"));
+        bool here = strcmp(member_text(member, "site"), s->site) == 0;
+
+        vip = vip == NULL && here ? address : vip;
+        elsewhere = elsewhere || (address != NULL && !here);
+        known = known || (address != NULL && same_text(address, vip));
+    }
+    if (s->witness)
+        return cli_flag(s->cli, "vip") ? setup_fail(s, SETUP_USAGE, "--vip: a witness has no virtual IP") : 0;
+    if (vip == NULL && elsewhere)
+        setup_warn(s, "this site has no virtual IP; --vip, or vip.address in %s, gives it one", s->file);
+    if (vip != NULL || elsewhere)
+        s->own = json_pack("{s:o?}", "vip", json_pack("{s:s}", "address", vip));
+    return known ? 0 : setup_check_vip(s);
+}
+
+int join_choose_for_site(struct joiner *joiner)
+{
+    int rv = choose_vip(joiner);
+
+    return rv != 0 ? rv : check_mode(joiner);
+}

@@ -7,6 +7,9 @@
 #include "pgquorum/engine.h"
 #include "pgquorum/state.h"
 
+#define TEXT_TWO_HOSTS \
+    "Two hosts have no automatic failover: if the primary is lost, run `pgquorum takeover` on the standby"
+
 struct votes {      /* zero: every member votes as its role asks */
     bool follow;    /* vote_follows_primary is set */
     bool pair;      /* two members could vote, and only the lock holder is to */

@@ -25,6 +25,7 @@ __attribute__((format(printf, 2, 3))) static bool refuse(char ret[EXPLAIN_LEN], 
 static bool cluster_at_rest(const struct forecast *f, char ret[EXPLAIN_LEN])
 {
     const struct ha_view *v = &f->view;
+    bool awaits_third = f->members_nr == 2 && f->voters == 1 && !f->pair; /* M6: that wait has no end */
 
     if (!v->raft.quorum || !forecast_leader_ready(f))
         return refuse(ret, "no leader is known to run");
@@ -32,7 +33,7 @@ static bool cluster_at_rest(const struct forecast *f, char ret[EXPLAIN_LEN])
         return refuse(ret, "maintenance mode is on, so no member would take over");
     if (v->request.id != 0 && v->request.scheduled_at_us <= v->wall_us + SCHEDULED_SOON_US)
         return refuse(ret, "a switchover or failover is in progress, or scheduled within a minute");
-    if (f->membership_changing || f->votes_moving)
+    if ((f->membership_changing && !awaits_third) || f->votes_moving)
         return refuse(ret, "the membership is changing; see `pgquorum list`");
     if (f->voters_reachable < f->voters)
         return refuse(ret, "not all voters are connected; missing: %s", f->missing);

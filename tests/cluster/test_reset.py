@@ -44,7 +44,10 @@ def test_a_removed_host_joins_again_without_a_vote(two):
     shutil.rmtree(second.raft)
     second.start()
     wait_for(lambda: first.cluster.members(first)["n2"]["state"] == "streaming", "n2 to stream")
-    wait_for(lambda: "two voters tolerate no failure" in first.rest("/cluster")[1]["membership"], "the refused vote")
+    wait_for(lambda: first.cluster.members(first)["n2"].get("vote_withheld"), "the withheld vote")
+    first.cluster.cli("edit-config", "--force", "-s", "vote_follows_primary=false", node=first)
+    wait_for(lambda: "two voters tolerate no failure" in first.rest("/cluster")[1].get("membership", ""),
+             "the refused vote")
     assert voters(first) == ["n1"]
 
 

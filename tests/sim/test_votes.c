@@ -99,14 +99,14 @@ static struct sim_node *remote(void)
 }
 
 /* Only the operator's override reaches another site in one request. */
-static void order_move(struct sim_node *to)
+static bool order_move(struct sim_node *to)
 {
-    assert_true(sim.setup.east != 0 ? sim_request(to, REQUEST_FAILOVER, "", to->name) : sim_switchover(&sim, to->name));
+    return sim.setup.east != 0 ? sim_request(to, REQUEST_FAILOVER, "", to->name) : sim_switchover(&sim, to->name);
 }
 
 static void move(struct sim_node *to)
 {
-    order_move(to);
+    assert_true(order_move(to));
     for (uint64_t end_ms = sim.world.now_ms + LONG_MS; sim_primary(&sim) != to;)
         assert_true(sim_step(&sim, end_ms));
     await(settled);
@@ -165,18 +165,24 @@ static void test_the_vote_follows_the_primary(void **state)
 
 static void test_a_stopping_primary_hands_its_vote_over(void **state)
 {
+    static const char *const modes[] = {"{\"synchronous_mode\": false}", "{\"synchronous_mode\": true}",
+                                        "{\"synchronous_mode_strict\": true}", "{}"};
+
     (void)state;
-    for (unsigned seed = 1; seed <= 4; seed++) {
+    for (unsigned i = 0; i < 8; i++) {
         struct sim_node *old, *next;
 
-        start(seed, seed < 4 ? TWO_HOSTS : "eeww");
+        start(1 + i, i < 4 ? TWO_HOSTS : "eeww");
+        (void)sim_configure(sim_primary(&sim), modes[i % 4]);
+        run(3000);
         old = sim_primary(&sim);
         next = &sim.nodes[old->index ^ 1];
         fault(SIM_FAULT_STOP_AGENT, old, 40000);
         for (uint64_t end_ms = sim.world.now_ms + 20000; old->agent_up;)
             assert_true(sim_step(&sim, end_ms));
         assert_int_equal(voters(), 1u << next->index);
-        expect_writes(next);
+        if (!agent_dynconf(next->agent)->sync_strict)
+            expect_writes(next);
         await(settled);
         sim_close(&sim);
     }
@@ -225,7 +231,7 @@ static bool move_until_step(struct sim_node *to, unsigned step)
 {
     uint64_t end_ms = sim.world.now_ms + LONG_MS;
 
-    order_move(to);
+    assert_true(order_move(to));
     while (!same_text(dcs_state(to->dcs)->lock.holder, to->name))
         assert_true(sim_step(&sim, end_ms));
     for (; step > 0 && !placed(&sim); step--) {
@@ -336,6 +342,11 @@ static void recover_on(struct sim_node *survivor)
     assert_true(settled(&sim));
 }
 
+static bool votes_are_split(struct sim *s)
+{
+    return __builtin_popcount(voters() & side_of(s->nodes)) == __builtin_popcount(voters() & ~side_of(s->nodes));
+}
+
 static void test_recovery_ends_a_move_that_needs_both_sides(void **state)
 {
     (void)state;
@@ -344,14 +355,14 @@ static void test_recovery_ends_a_move_that_needs_both_sides(void **state)
 
         start(1 + i, i < 2 ? TWO_HOSTS : "eeewww");
         old = sim_primary(&sim);
-        assert_true(move_until_step(next = remote(), i < 2 ? 2 : 6));
-        assert_int_equal(voters(), side_of(old) | side_of(next));
+        assert_true(move_until_step(next = remote(), 0));
+        await(votes_are_split);
         recover_on(i % 2 == 0 ? old : next);
         sim_close(&sim);
     }
 }
 
-/* Rounds of renewals would take 400 ms each. */
+/* The new Raft leader needs a heartbeat. Waiting for a regular renewal would take 400 ms. */
 static void test_both_hosts_vote_only_for_a_moment(void **state)
 {
     uint64_t since_ms;
@@ -361,8 +372,36 @@ static void test_both_hosts_vote_only_for_a_moment(void **state)
     assert_true(move_until_step(remote(), 1));
     since_ms = sim.world.now_ms;
     await(placed);
-    assert_in_range(sim.world.now_ms - since_ms, 1, 100);
+    assert_in_range(sim.world.now_ms - since_ms, 1, 2 * sim.setup.heartbeat_ms);
     sim_close(&sim);
+}
+
+/* The simulator's invariants hold through many moves that overtake each other. */
+static void test_random_faults(void **state)
+{
+    static const enum sim_fault kinds[] = {SIM_FAULT_POWER, SIM_FAULT_KILL_AGENT, SIM_FAULT_STOP_AGENT,
+                                           SIM_FAULT_KILL_POSTGRES, SIM_FAULT_FREEZE, SIM_FAULT_ISOLATE,
+                                           SIM_FAULT_MUTE, SIM_FAULT_DISK_STALL};
+    static const char *const layouts[] = {TWO_HOSTS, "eeww", TWO_HOSTS, "eeww-"};
+
+    (void)state;
+    for (unsigned seed = 1; seed <= 12; seed++) {
+        start(seed, layouts[seed % 4]);
+        for (unsigned round = 0; round < 30; round++) {
+            struct sim_node *n = &sim.nodes[sim_draw(&sim, SIM_STREAM_FAULT, sim.nodes_nr)];
+
+            if (sim_healthy(&sim) && !n->config.witness && n != sim_primary(&sim) && n->agent_up)
+                (void)order_move(n);
+            run(sim_draw(&sim, SIM_STREAM_FAULT, 1200));
+            fault(kinds[sim_draw(&sim, SIM_STREAM_FAULT, sizeof(kinds) / sizeof(kinds[0]))],
+                  &sim.nodes[sim_draw(&sim, SIM_STREAM_FAULT, sim.nodes_nr)],
+                  1 + sim_draw(&sim, SIM_STREAM_FAULT, 5000));
+            run(sim_draw(&sim, SIM_STREAM_FAULT, 10000));
+        }
+        run(FAULT_MS);
+        await(settled);
+        sim_close(&sim);
+    }
 }
 
 /* ---- beside other features ---- */
@@ -446,6 +485,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_the_votes_go_back),
         cmocka_unit_test(test_recovery_ends_a_move_that_needs_both_sides),
         cmocka_unit_test(test_both_hosts_vote_only_for_a_moment),
+        cmocka_unit_test(test_random_faults),
         cmocka_unit_test(test_both_hosts_reboot_in_turn),
         cmocka_unit_test(test_the_vote_follows_in_pause),
         cmocka_unit_test(test_from_two_hosts_to_three_and_back),

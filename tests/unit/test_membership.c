@@ -1,5 +1,6 @@
 #include "raft/membership/membership.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -752,6 +753,118 @@ static void test_histories(void **unused)
     }
 }
 
+/* ---- where the votes are ---- */
+
+static const struct dynconf FOLLOW = {.vote_follows_primary = true}, STANDBY_SITE = {.site_mode = SITES_STANDBY},
+                            BOTH = {.vote_follows_primary = true, .site_mode = SITES_STANDBY};
+
+/* A letter for each member's site, and a capital for a witness; . is a database and - a witness without a site. The
+ * first member holds the lock. `voters` has a v for each one that votes, and the first of these leads Raft. */
+static struct world *in_sites(const char *layout, const char *voters)
+{
+    struct world *w = three();
+
+    w->s.members_nr = w->c.n = w->peers_nr = 0;
+    w->v.self_id = 1 + strcspn(voters, "v");
+    w->v.self_has_data = true;
+    w->s.lock = (struct state_lock){.phase = LOCK_HELD, .epoch = 4, .incarnation = 1001, .holder = "a"};
+    for (unsigned i = 0; layout[i] != 0; i++) {
+        const char name[] = {(char)('a' + i), 0};
+        bool witness = layout[i] == '-' || isupper(layout[i]);
+        struct state_member *m = record(w, name, i + 1, witness ? MEMBER_WITNESS : MEMBER_VOTER);
+
+        m->site[0] = (char)(isalpha(layout[i]) ? tolower(layout[i]) : 0);
+        strcpy(m->version, "0.4.0");
+        server(w, name, i + 1, voters[i] == 'v' ? ENGINE_VOTER : ENGINE_STANDBY);
+        if (i + 1 != w->v.self_id)
+            w->peers[w->peers_nr++] =
+                (struct membership_peer){.id = i + 1, .reachable = true, .caught_up = true, .has_data = !witness};
+    }
+    return w;
+}
+
+/* Makes every change that is allowed. */
+static void expect_voters(struct world *w, const struct dynconf *d, const char *expected)
+{
+    char voters[MEMBERS_MAX + 1] = "";
+
+    w->v.votes = votes_place(&w->s, d);
+    for (struct membership_plan plan = ask(w); plan.change; plan = ask(w)) {
+        check_change(w, &plan);
+        take(w, &plan);
+    }
+    for (unsigned i = 0; i < w->c.n; i++)
+        voters[i] = w->c.servers[i].role == ENGINE_VOTER ? 'v' : '.';
+    assert_string_equal(voters, expected);
+    free(w);
+}
+
+static void test_where_the_votes_belong(void **unused)
+{
+    static const struct dynconf labels, synchronous = {.site_mode = SITES_SYNCHRONOUS};
+    static const struct {
+        const struct dynconf *asked;
+        const char *layout, *before, *after;
+    } cases[] = {
+        {&labels, "ew", ".v", "vv"},
+        {&synchronous, "eeww-", "vvvvv", "vvvvv"},
+        {&FOLLOW, "..", ".v", "v."},
+        {&FOLLOW, "..", "vv", "v."},
+        {&FOLLOW, "..-", "v..", "vvv"},
+        {&STANDBY_SITE, "ew-", "vvv", "v.."},
+        {&STANDBY_SITE, "eeww", "..vv", "vv.."},
+        {&BOTH, "eeww", "..v.", "v..."},
+        {&BOTH, "eeww-", "..vvv", "vv..v"},
+        {&BOTH, "eewwNN", "..vvv.", "vv..v."},
+        {&BOTH, "eewwW", "..vvv", "v...."},
+        {&BOTH, "eeEww", "...v.", "vvv.."},
+        {&BOTH, "eeewww-", "...vvv.", "vvv...."},
+        {&BOTH, "eee.", "vvvv", "vvv."},
+        {&BOTH, ".ew", "vvv", "vvv"},
+        {&BOTH, "eeeeewwwww", ".....vvvvv", "vvvvv....."},
+    };
+
+    (void)unused;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++)
+        expect_voters(in_sites(cases[i].layout, cases[i].before), cases[i].asked, cases[i].after);
+}
+
+static void test_when_the_votes_stay(void **unused)
+{
+    struct world *w = in_sites("eeww-", "..vvv");
+
+    (void)unused;
+    w->peers[0].has_data = false; /* M7: the holder is not promoted yet */
+    expect_voters(w, &BOTH, "..vvv");
+    w = in_sites("eeww", "..v.");
+    w->s.lock.phase = LOCK_FREE; /* as after a recovery */
+    expect_voters(w, &STANDBY_SITE, "..v.");
+    w = in_sites("..", ".v");
+    w->peers[0].reachable = false;
+    expect_voters(w, &FOLLOW, ".v");
+    w = in_sites("..", ".v");
+    w->s.members[0].role = MEMBER_NONVOTER;
+    expect_voters(w, &FOLLOW, ".v");
+    w = in_sites("..", ".v");
+    strcpy(w->s.members[1].version, "0.3.0");
+    expect_voters(w, &FOLLOW, ".v");
+    w = in_sites("...", "v..");
+    w->peers[1].has_data = false; /* the third host may never finish its base backup */
+    expect_voters(w, &FOLLOW, "v..");
+    w = in_sites("ee-", "v..");
+    w->s.members[2].version[0] = 0; /* its record may yet name the other site */
+    expect_voters(w, &BOTH, "v..");
+}
+
+static void test_a_move_ends_without_a_lost_member(void **unused)
+{
+    struct world *w = in_sites("eeewww", "v..vvv");
+
+    (void)unused;
+    w->peers[1].reachable = false;
+    expect_voters(w, &BOTH, "vv....");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -763,6 +876,8 @@ int main(void)
         cmocka_unit_test(test_votes_of_token_joiners),
         cmocka_unit_test(test_replace), cmocka_unit_test(test_replace_one_of_seven),
         cmocka_unit_test(test_histories),
+        cmocka_unit_test(test_where_the_votes_belong), cmocka_unit_test(test_when_the_votes_stay),
+        cmocka_unit_test(test_a_move_ends_without_a_lost_member),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

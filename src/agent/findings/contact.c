@@ -72,6 +72,16 @@ void judge_absent_members(struct judgement *j, const struct judge_input *in)
     }
 }
 
+static const char *two_hosts_advice(const struct forecast *f)
+{
+    if (f->members_nr != 2 || f->members[0].candidate.witness || f->members[1].candidate.witness)
+        return "";
+    if (f->view.dynconf->vote_follows_primary)
+        return ". " TEXT_TWO_HOSTS;
+    return ". " TEXT_TWO_HOSTS ". To let either host stop as a standby, run `pgquorum edit-config -s "
+           "vote_follows_primary=true`";
+}
+
 void judge_voters(struct judgement *j, const struct judge_input *in)
 {
     const struct forecast *f = in->forecast;
@@ -79,7 +89,8 @@ void judge_voters(struct judgement *j, const struct judge_input *in)
 
     if (f->voters < 3)
         FINDING_ADD(j, too_few_voters, NULL, f->voters,
-                    f->view.cluster.site_mode == SITES_STANDBY ? " in the primary's site or in a third place" : "");
+                    f->view.cluster.site_mode == SITES_STANDBY ? " in the primary's site or in a third place" : "",
+                    two_hosts_advice(f));
     else if (f->voters_reachable <= f->voters_needed)
         FINDING_ADD(j, no_spare_voter, NULL, f->voters_reachable, f->voters, f->missing);
     else

@@ -4,6 +4,7 @@
 #include "cli/control/certificate_files.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/matched_texts.h"
+#include "pgquorum/votes.h"
 
 #include <string.h>
 
@@ -115,8 +116,9 @@ static void report(struct setup *setup, const struct standing *standing, const j
         setup_say(setup, "The cluster has %u voters and tolerates the loss of %u.", standing->voters, tolerated);
     else if (standing->voters < 3)
         setup_say(setup, "No failure is tolerated yet. Join %s, or a witness (`pgquorum token create "
-                         "--witness`); then all three vote.",
-                  standing->has_standby_site ? "hosts until the primary's site has three" : "a third host");
+                         "--witness`); then all three vote.%s",
+                  standing->has_standby_site ? "hosts until the primary's site has three" : "a third host",
+                  standing->standbys == 1 ? "\n" TEXT_TWO_HOSTS "." : "");
     else
         setup_say(setup, "No failure is tolerated: %u of %u voters are reachable, and %u standbys stream.",
                   standing->voters_up, standing->voters, standing->standbys);

@@ -8,6 +8,7 @@
 #include "pgquorum/join_protocol.h"
 #include "pgquorum/pgparse.h"
 #include "pgquorum/vip.h"
+#include "pgquorum/votes.h"
 
 #include <arpa/inet.h>
 #include <libpq-fe.h>
@@ -199,6 +200,7 @@ static void show_join_command(struct setup *s, unsigned missing)
     setup_say(s, "Within one hour, run this on %s:\n\n    sudo pgquorum join %s\n",
               missing == 1 ? "one more host" : "two more hosts", member_text(token, "token"));
     setup_say(s, "The third host can be a witness, without PostgreSQL: sudo pgquorum token create --witness");
+    setup_say(s, TEXT_TWO_HOSTS ".");
 }
 
 static int finish(struct setup *s, json_t *secret)

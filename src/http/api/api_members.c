@@ -90,7 +90,8 @@ void api_delete_member(struct http_request *r)
     else if (member == NULL)
         reply_textf(r, 404, "there is no member %.60s", name);
     else if (is_last_voter(r->http, member)) /* its record would be gone for good, and its vote could never follow */
-        reply_textf(r, 409, "%s is the last voter: set raft.voter: true on another member first", name);
+        reply_textf(r, 409, "%s is the last voter: %s first", name,
+                    dcs_votes(agent_dcs(agent)).withheld_nr > 0 ? "switch over" : "set raft.voter: true on another member");
     else
         m = pending_new(r, sizeof *m, remove_step);
     if (m == NULL)

@@ -90,6 +90,9 @@ void explain_loss(const struct forecast *f, const struct forecast_member *lost, 
     if (left < f->voters_needed && failsafe_covers(f, lost)) {
         snprintf(ret, EXPLAIN_LEN, "%s goes on in failsafe mode; no failover is possible until a majority of the voters is back",
                  v->lock.holder);
+    } else if (left < f->voters_needed && f->pair && lost == forecast_holder(f)) {
+        snprintf(ret, EXPLAIN_LEN, "it has the only vote: writes stop until it is back, or until you run `pgquorum "
+                                   "takeover` on a standby");
     } else if (left < f->voters_needed) {
         snprintf(ret, EXPLAIN_LEN, "%u of %u voters would be left, %u are needed: no node could be the leader, writes "
                                 "stop until one is back",
@@ -103,7 +106,8 @@ void explain_loss(const struct forecast *f, const struct forecast_member *lost, 
                                 "(synchronous_mode_strict)");
     } else {
         snprintf(ret, EXPLAIN_LEN, "%s goes on; %s", v->lock.holder,
-                 left == f->voters_needed ? "but no further voter may be lost then" : "nothing else changes");
+                 left == f->voters_needed && lost->connected_voter ? "but no further voter may be lost then"
+                                                                   : "nothing else changes");
     }
 }
 

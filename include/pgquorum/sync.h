@@ -40,6 +40,7 @@ struct sync_rule { /* a commit waits for n of the names; n 0: for nobody */
 void sync_rule_parse(const char *text, struct sync_rule *ret);
 /* The value for PostgreSQL, names quoted where needed; any: as a quorum (`ANY n (...)`). */
 void sync_rule_text(const struct sync_rule *rule, bool any, char ret[SYNC_NAMES_LEN]);
+bool sync_lists(const struct state_sync *record, const char *name); /* as a standby */
 /* Every commit quorum of the rule meets every promotion quorum of the record without the primary. */
 bool sync_agree(const struct state_sync *record, const struct sync_rule *rule);
 

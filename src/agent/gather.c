@@ -46,17 +46,11 @@ static void gather_ip(const struct agent *a, const struct peer_info *info, struc
 /* Tags that the decisions of others depend on. */
 static void gather_tags(const struct state_member *record, struct ha_peer *p)
 {
-    const char *from;
-    json_t *tags;
+    json_auto_t *tags = same_text(record->tags, "{}") ? NULL : json_from_text(record->tags);
 
-    if (record->tags == NULL || strcmp(record->tags, "{}") == 0)
-        return;
-    tags = json_loads(record->tags, 0, NULL);
-    from = json_string_value(json_object_get(tags, "replicatefrom"));
     p->clonefrom = json_object_get(tags, "clonefrom") != NULL; /* published only when it is true */
     p->nostream = json_object_get(tags, "nostream") != NULL;
-    snprintf(p->replicatefrom, sizeof(p->replicatefrom), "%s", from != NULL ? from : "");
-    json_decref(tags);
+    snprintf(p->replicatefrom, sizeof(p->replicatefrom), "%s", member_text(tags, "replicatefrom"));
 }
 
 /* A member that requires a watchdog can still start, or join, at such a ttl. */
@@ -365,15 +359,6 @@ static void gather_published(const struct agent *a, struct ha_view *v)
     v->local.cannot_serve = member_status_unfit(&a->status);
 }
 
-static bool gather_job_runs(const struct agent *a)
-{
-    json_t *job = json_from_text(a->status.job);
-    bool runs = json_is_true(json_object_get(job, "running"));
-
-    json_decref(job);
-    return runs;
-}
-
 void agent_gather(const struct agent *a, struct ha_view *v)
 {
     const struct config *c = a->config;
@@ -420,7 +405,7 @@ void agent_gather(const struct agent *a, struct ha_view *v)
     v->config.replace_on_diverged = a->settings.replace_on_diverged || ha_view_outdated(v);
     v->config.replace_on_rewind_failure = a->settings.replace_on_rewind_failure;
     v->local.guard_dead = !a->cfg.guard.alive(a->cfg.guard.ctx);
-    v->local.job_runs = (v->pg->lent || v->transition.heir[0] != 0) && gather_job_runs(a);
+    v->local.job_runs = (v->pg->lent || v->transition.heir[0] != 0) && procedure_job_runs(&a->status);
     v->local.watchdog_failed =
         v->local.guard_dead || !a->cfg.watchdog.usable(a->cfg.watchdog.ctx) ||
         (!c->witness && config_watchdog_required(&c->watchdog) && fraction_defeats_watchdog(a));

@@ -15,7 +15,8 @@ def wait_names(primary, names):
     """PostgreSQL uses this value, and the synchronous set lists its standbys."""
     def condition():
         value = primary.value("show synchronous_standby_names")
-        listed = sorted(name for name, row in primary.cluster.members(primary).items() if row["role"].endswith("_standby"))
+        members = primary.cluster.members(primary)
+        listed = sorted(name for name, row in members.items() if row["role"].endswith("_standby"))
         if value != names or f"({','.join(listed)})" not in names:
             raise ValueError(value, listed)
         return True
@@ -65,7 +66,7 @@ def test_a_lost_site_loses_no_commit(make_cluster):
         east1.start()
         east2.start()
         primary = cluster.settle()
-        wait_for(lambda: primary.value("show synchronous_standby_names").startswith("ANY 2 (east1,east2,"), "both sites")
+        wait_names(primary, f"ANY 2 (east1,east2,{west2.name if primary is west1 else west1.name})")
     assert_rows(cluster.databases(), writers)
 
 

@@ -1,5 +1,5 @@
-/* The two promises of sites, and the switchover to a site (S81 to S84, L26). The simulator checks every other property at
- * each step, above all that no commit of a synchronous mode is lost (S3). */
+/* The two promises of sites, and the switchover to a site (S81 to S84, L26). The simulator checks every other property
+ * at each step, above all that no commit of a synchronous mode is lost (S3). */
 
 #include "effort.h"
 #include "pgquorum/procedure.h"
@@ -112,6 +112,7 @@ static const struct state *state(void)
 
 static struct sim_node *start(uint64_t seed, const char *layout, enum site_mode mode, enum sync_mode sync, bool strict)
 {
+    const char *traced = getenv("SIM_TRACE"); /* a seed */
     struct sim_setup setup;
 
     sim_setup_default(&setup);
@@ -121,7 +122,7 @@ static struct sim_node *start(uint64_t seed, const char *layout, enum site_mode 
     setup.sync_mode = sync;
     setup.sync_strict = strict;
     sim_open(&sim, &setup);
-    sim.trace = getenv("SIM_TRACE") != NULL && strtoull(getenv("SIM_TRACE"), NULL, 10) == seed;
+    sim.trace = traced != NULL && strtoull(traced, NULL, 10) == seed;
     two_sites = false;
     await(END_MS, sim_healthy);
     run(SETTLE_MS);
@@ -171,7 +172,7 @@ static struct sim_node *expect_relay(void)
     for (struct sim_node *n = sim.nodes; n < sim.nodes + sim.nodes_nr; n++) {
         if (!n->up || !(other_site(primary) >> n->index & 1))
             continue;
-        assert_true(n->pg.streaming && (n == relay || n->pg.from == relay->index));
+        assert_true(n->pg.streaming && (n == relay || &sim.nodes[n->pg.from] == relay));
         assert_int_equal(sim_sync_priority(&primary->pg.sync, n->name), 0);
     }
     return relay;
@@ -227,7 +228,8 @@ static void test_failover_stays_at_home(void **unused)
 
 static void test_only_the_operator_overrides(void **unused)
 {
-    struct sim_node *primary = start(200, "ew-", SITES_STANDBY, SYNC_OFF, false), *remote = first_of(other_site(primary));
+    struct sim_node *primary = start(200, "ew-", SITES_STANDBY, SYNC_OFF, false);
+    struct sim_node *remote = first_of(other_site(primary));
 
     (void)unused;
     sim_switchover(&sim, remote->name);
@@ -296,7 +298,8 @@ static void test_link_is_lost(void **unused)
     (void)unused;
     for (unsigned seed = 0; seed < effort(8); seed++) {
         bool strict = seed / 2 % 2;
-        struct sim_node *primary = start(500 + seed, "eeww-", SITES_SYNCHRONOUS, seed % 2 ? SYNC_ON : SYNC_QUORUM, strict);
+        struct sim_node *primary =
+            start(500 + seed, "eeww-", SITES_SYNCHRONOUS, seed % 2 ? SYNC_ON : SYNC_QUORUM, strict);
 
         two_sites = strict;
         sim_cut_link(&sim, other_site(primary), seed < 4 ? ~other_site(primary) : site_nodes(primary), 0);
@@ -384,13 +387,24 @@ static const struct state_procedure *move(void)
 
 static bool has_ended(struct sim *s)
 {
+    const struct state_procedure *p = move();
+
     (void)s;
-    return move() != NULL && move()->state != PROCEDURE_RUNNING;
+    return p != NULL && p->state != PROCEDURE_RUNNING;
 }
 
 static bool is_at_step(struct sim *s)
 {
-    return has_ended(s) || (move() != NULL && strcmp(move()->step, awaited_step) == 0);
+    const struct state_procedure *p = move();
+
+    return has_ended(s) || (p != NULL && strcmp(p->step, awaited_step) == 0);
+}
+
+static enum procedure_state outcome(void)
+{
+    const struct state_procedure *p = move();
+
+    return p != NULL ? p->state : PROCEDURE_RUNNING;
 }
 
 static void begin_move(struct sim_node *primary)
@@ -411,7 +425,7 @@ static void test_there_and_back(void **unused)
         for (unsigned round = 0; round < 2; round++, primary = sim_primary(&sim)) {
             begin_move(primary);
             await(END_MS, has_ended);
-            assert_int_equal(move()->state, PROCEDURE_SUCCEEDED);
+            assert_int_equal(outcome(), PROCEDURE_SUCCEEDED);
             assert_int_equal(site_nodes(sim_primary(&sim)), other_site(primary));
             assert_int_equal(sim_check_votes(primary), mode != SITES_STANDBY);
             run(SETTLE_MS);
@@ -437,7 +451,7 @@ static void test_refused(void **unused)
     run(SETTLE_MS);
     begin_move(primary);
     await(SETTLE_MS, has_ended);
-    assert_int_equal(move()->state, PROCEDURE_FAILED);
+    assert_int_equal(outcome(), PROCEDURE_FAILED);
     assert_int_equal(state()->sync.version, sync_version);
     assert_in_range(pause_ms, 0, 500);
     finish();
@@ -447,7 +461,9 @@ static void test_refused(void **unused)
 static void test_fault_at_each_step(void **unused)
 {
     static const char *const steps[] = {"synchronize", "switch", "votes"};
-    enum { CANCEL = 5, LINK, FAULTS };
+    enum { CANCEL = 5,
+           LINK,
+           FAULTS };
 
     (void)unused;
     for (unsigned seed = 0; seed < effort(3 * FAULTS * 4); seed++) {

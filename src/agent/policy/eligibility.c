@@ -5,6 +5,7 @@
 #include <assert.h>
 #include <inttypes.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { /* sets of purposes */
        ELECTION = 1 << LEAD_ELECTION,
@@ -90,11 +91,6 @@ static bool holds_lock(const struct ha_view *v, const struct ha_peer *p)
 
 /* ---- lag ---- */
 
-static uint64_t greater(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 uint64_t yield_reference_lsn(const struct ha_view *v)
 {
     const struct yield_legacy *legacy = &v->yield.legacy;
@@ -116,7 +112,7 @@ static uint64_t lag_reference(const struct ha_view *v, const struct ha_peer *p,
     if (v->lock.ours) {
         if ((1U << purpose & BEGIN) != 0)
             return v->pg->recovery ? decide_own_lsn(v->pg) : v->pg->flush_lsn;
-        lsn = v->last.stopped_lsn != 0 ? v->last.stopped_lsn : greater(lsn, v->pg->flush_lsn);
+        lsn = v->last.stopped_lsn != 0 ? v->last.stopped_lsn : MAX(lsn, v->pg->flush_lsn);
         if (v->pg->crashed || (v->pg->run != PG_RUN_UP && !p->streaming))
             return lsn;
     }
@@ -231,7 +227,7 @@ static bool electable(const struct ha_view *v, const struct ha_peer *p)
 /* S62. A member has confirmed the commits up to this position, even if it can no longer read them. */
 static uint64_t vote_lsn(const struct ha_peer *p)
 {
-    return greater(p->lsn, p->known_lsn);
+    return MAX(p->lsn, p->known_lsn);
 }
 
 /* An undamaged candidate reads its WAL up to its own vote before it takes the lock. */

@@ -4,6 +4,7 @@
 #include "decide_private.h"
 
 #include <assert.h>
+#include <sys/param.h>
 
 enum {
     RECOMPARE_MIN_MS = 200, /* while replay goes on; the pause grows with the wait */
@@ -11,20 +12,15 @@ enum {
     INCONSISTENT_MS = 2000, /* without progress: a standby that is still starting waits for the primary's WAL */
 };
 
-static uint32_t newer(uint32_t a, uint32_t b)
-{
-    return a > b ? a : b;
-}
-
 static uint32_t holder_timeline(const struct ha_view *v)
 {
-    return newer(v->cluster.timeline, v->lock.reserved_timeline);
+    return MAX(v->cluster.timeline, v->lock.reserved_timeline);
 }
 
 /* pg_facts.timeline is that of the newest WAL here, which replay may never reach. */
 static uint32_t replay_timeline(const struct fork_gate *g, const struct pg_control *control)
 {
-    return control->valid ? newer(g->timeline, control_timeline(control)) : g->timeline;
+    return control->valid ? MAX(g->timeline, control_timeline(control)) : g->timeline;
 }
 
 static bool streams(const struct ha_view *v)

@@ -4,6 +4,7 @@
 #include "decide_private.h"
 
 #include <assert.h>
+#include <sys/param.h>
 
 enum {
     STALL_MS = 2000,
@@ -13,11 +14,6 @@ enum {
     RESTARTS_MAX = 3,
     RETRY_MS = 1000,
 };
-
-static uint64_t greater(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
 
 static bool runs_as_standby(const struct pg_facts *pg)
 {
@@ -36,7 +32,7 @@ static uint64_t received_by(const struct ha_view *v, const struct ha_peer *p)
 {
     uint32_t segment = v->pg->control.wal_segment_size;
 
-    return segment == 0 || p->received_lsn % segment == 0 ? p->replayed_lsn : greater(p->received_lsn, p->replayed_lsn);
+    return segment == 0 || p->received_lsn % segment == 0 ? p->replayed_lsn : MAX(p->received_lsn, p->replayed_lsn);
 }
 
 /* The server that wrote a timeline had all that any standby has of it. */
@@ -45,11 +41,11 @@ static void learn_from_standbys(struct own_wal *w, const struct ha_view *v)
     for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
         if (p->fresh && p->running && !p->primary && p->timeline == w->timeline && p->system_id == w->system_id &&
             (p->obstacles & OBSTACLE_BIT(OBSTACLE_DIVERGED)) == 0)
-            w->known_lsn = greater(w->known_lsn, received_by(v, p));
+            w->known_lsn = MAX(w->known_lsn, received_by(v, p));
     }
     if (w->wrote && v->lock.phase == LOCK_HELD && !v->lock.ours)
-        w->known_lsn = greater(w->known_lsn, v->lock.grant_timeline == w->timeline ? v->lock.grant_lsn
-                                                                                   : v->local.led_fork_lsn);
+        w->known_lsn = MAX(w->known_lsn, v->lock.grant_timeline == w->timeline ? v->lock.grant_lsn
+                                                                               : v->local.led_fork_lsn);
 }
 
 /* What is known about one timeline of one data directory ends. */
@@ -96,7 +92,7 @@ static void observe(struct own_wal *w, const struct ha_view *v)
         timeline > w->timeline || pg_is_open(pg))
         begin_again(w, v);
     else if (runs_as_standby(pg) && timeline == w->timeline)
-        w->known_lsn = greater(w->known_lsn, decide_own_lsn(pg));
+        w->known_lsn = MAX(w->known_lsn, decide_own_lsn(pg));
     if (pg->data != PG_DATA_USED || v->dynconf->standby_cluster != NULL || pg_is_open(pg))
         return;
     if (pg->run == PG_RUN_NONE && pg->control.valid && !pg->standby_signal && !pg->recovery_signal)
@@ -130,9 +126,9 @@ void own_wal_advance(struct own_wal *w, const struct ha_view *v, const struct ha
         w->phase = e->result->finding == PG_FOUND_LOSSLESS ? OWN_WAL_WHOLE : OWN_WAL_DAMAGED;
         if (e->result->finding == PG_FOUND_TWIN && v->pg->control.timeline == w->timeline) /* else it passed a fork */
             w->contradicted = true;
-        w->asked_lsn = greater(w->asked_lsn, e->result->written_lsn);
+        w->asked_lsn = MAX(w->asked_lsn, e->result->written_lsn);
         w->readable_lsn = e->result->lsn < w->asked_lsn ? e->result->lsn : w->asked_lsn;
-        w->known_lsn = greater(w->known_lsn, w->asked_lsn);
+        w->known_lsn = MAX(w->known_lsn, w->asked_lsn);
         w->damaged_us = e->result->finding == PG_FOUND_DAMAGED ? v->wall_us : w->damaged_us;
         w->lost = w->lost || (w->wrote && w->phase == OWN_WAL_DAMAGED);
     } else if (event_is(e, EVENT_BEGUN, PG_ORDER_RESTART) && w->phase == OWN_WAL_DAMAGED) {
@@ -146,14 +142,14 @@ void own_wal_advance(struct own_wal *w, const struct ha_view *v, const struct ha
 
 uint64_t own_wal_known_lsn(const struct ha_view *v)
 {
-    return greater(v->own_wal.known_lsn, decide_own_lsn(v->pg));
+    return MAX(v->own_wal.known_lsn, decide_own_lsn(v->pg));
 }
 
 uint64_t own_wal_readable_lsn(const struct ha_view *v)
 {
     const struct own_wal *w = &v->own_wal;
 
-    return greater(v->pg->replayed_lsn, w->phase != OWN_WAL_UNREAD ? w->readable_lsn : 0);
+    return MAX(v->pg->replayed_lsn, w->phase != OWN_WAL_UNREAD ? w->readable_lsn : 0);
 }
 
 static bool read_since(const struct ha_view *v, uint64_t since_ms)

@@ -144,7 +144,7 @@ static void propose(struct agent *a, const struct state_procedure *record, const
 static void propose_config(struct agent *a, const struct state_procedure *p, const json_t *change)
 {
     struct command c = {.type = COMMAND_CONFIG};
-    json_t *document = json_from_text(agent_state(a)->config.json);
+    json_auto_t *document = json_from_text(agent_state(a)->config.json);
 
     c.config.expected_version = agent_state(a)->config.version;
     c.config.wall_us = a->view.wall_us;
@@ -153,7 +153,6 @@ static void propose_config(struct agent *a, const struct state_procedure *p, con
         (c.config.json = json_dumps(document, JSON_COMPACT)) != NULL)
         agent_propose(a, PROPOSAL_CONFIG, &c);
     free(c.config.json);
-    json_decref(document);
 }
 
 const struct job_request *agent_wanted_job(const struct agent *a)

@@ -85,14 +85,9 @@ static bool cascades(const struct ha_view *v, const struct ha_peer *p, const str
 
 /* A member that streams from another one, or from nobody, would never move its slot here: it would keep WAL for
  * ever. */
-static bool streams_elsewhere(const struct agent *a, const struct state_member *m, const struct dcs_peer *peer)
+static bool streams_elsewhere(const struct agent *a, const struct ha_peer *p, const struct member_status *st)
 {
-    const struct ha_peer *p = ha_view_peer(&a->view, m->name);
-    const struct member_status *st = peer != NULL ? peer->status : NULL;
-
-    if (p != NULL && p->nostream)
-        return true;
-    return a->view.lock.ours && p != NULL && st != NULL && cascades(&a->view, p, st);
+    return p != NULL && (p->nostream || (a->view.lock.ours && st != NULL && cascades(&a->view, p, st)));
 }
 
 static bool has_slot(const struct agent *a, const char *name)
@@ -109,20 +104,6 @@ static bool has_slot(const struct agent *a, const char *name)
 static bool may_have_postgres(const struct agent *a, const struct state_member *m, const char *slot)
 {
     return m->role != MEMBER_WITNESS && (m->role != MEMBER_ROLE_UNSET || has_slot(a, slot));
-}
-
-static bool follows(const struct agent *a, const struct state_member *m)
-{
-    const struct ha_peer *p = ha_view_peer(&a->view, m->name);
-
-    return p != NULL && strcmp(p->replicatefrom, a->view.name) == 0;
-}
-
-static bool in_standby_site(const struct agent *a, const struct state_member *m)
-{
-    const struct ha_peer *p = ha_view_peer(&a->view, m->name);
-
-    return p != NULL && p->standby_site;
 }
 
 /* The declared slot of this name is a member's own. */
@@ -158,11 +139,12 @@ static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned
         const struct state_member *m = &s->members[i];
         const struct dcs_peer *peer = peer_find(peers, peers_nr, m->node_id);
         const struct member_status *st = peer != NULL ? peer->status : NULL;
+        const struct ha_peer *p = ha_view_peer(&a->view, m->name);
         bool keeper = keeps_old_version(&s->transition, m->name), kept;
-        bool unused = !keeper && streams_elsewhere(a, m, peer);
+        bool unused = !keeper && streams_elsewhere(a, p, st);
         struct slot_want *want;
 
-        if (followers && !follows(a, m))
+        if (followers && (p == NULL || strcmp(p->replicatefrom, a->view.name) != 0))
             continue;
         slot_name(m->name, name); /* nothing else than [a-z0-9_] goes into a statement */
         kept = permanent(a, name);
@@ -172,7 +154,7 @@ static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned
         want = name[0] != 0 ? add(a, wants, name) : NULL;
         if (want == NULL)
             continue;
-        want->awaited = st != NULL && !st->nofailover && !unused && !keeper && !in_standby_site(a, m);
+        want->awaited = st != NULL && !st->nofailover && !unused && !keeper && !(p != NULL && p->standby_site);
         want->permanent = kept;
         want->unused = unused;
         want->needs_backup = needs_no_wal(&s->transition, m->name, st);

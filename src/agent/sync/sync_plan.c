@@ -5,21 +5,12 @@
 #include <assert.h>
 #include <ctype.h>
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
-static void say(struct sync_step *step, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-static void say(struct sync_step *step, const char *fmt, ...)
-{
-    va_list args;
-
-    va_start(args, fmt);
-    vsnprintf(step->reason, sizeof(step->reason), fmt, args);
-    va_end(args);
-}
+#define say(step, ...) snprintf((step)->reason, REASON_LEN, __VA_ARGS__)
 
 /* ---- sets of names ---- */
 
@@ -38,9 +29,9 @@ static bool rule_has(const struct sync_rule *rule, const char *name)
     return has((char(*)[NAME_LEN])(uintptr_t)rule->names, rule->names_nr, name);
 }
 
-static bool record_has(const struct state_sync *record, const char *name)
+bool sync_lists(const struct state_sync *record, const char *name)
 {
-    return has((char(*)[NAME_LEN])(uintptr_t)record->standbys, record->standbys_nr, name);
+    return record->active && has((char(*)[NAME_LEN])(uintptr_t)record->standbys, record->standbys_nr, name);
 }
 
 /* Insert in order, once. */
@@ -393,7 +384,7 @@ static void keep_leaving(const struct sync_view *v, const struct state_sync *bas
     if (staying > base->quorum)
         return;
     for (const struct sync_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
-        if (rule_has(&v->remote, p->name) && counts(v, p) && record_has(base, p->name)) {
+        if (rule_has(&v->remote, p->name) && counts(v, p) && sync_lists(base, p->name)) {
             add(rule->names, &rule->names_nr, p->name);
             rule->n++;
         }

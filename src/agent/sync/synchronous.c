@@ -23,15 +23,6 @@ static bool holds(const struct ha_view *v)
     return v->raft.ready && ha_view_holds(v) && v->lease.valid;
 }
 
-static bool listed(const struct state_sync *sync, const char *name)
-{
-    for (unsigned i = 0; sync->active && i < sync->standbys_nr; i++) {
-        if (strcasecmp(sync->standbys[i], name) == 0)
-            return true;
-    }
-    return false;
-}
-
 /* ---- the view ---- */
 
 /* The position that a commit waits for. */
@@ -292,7 +283,7 @@ static bool in_change(const struct sync_view *s, const struct ha_view *v)
 
         if (peer != NULL && peer->in_sync && peer->fresh && !peer->streaming)
             return true;
-        if (s->mode != SYNC_OFF && !listed(s->record, s->peers[i].name) && s->peers[i].waited)
+        if (s->mode != SYNC_OFF && !sync_lists(s->record, s->peers[i].name) && s->peers[i].waited)
             return true; /* about to be confirmed */
     }
     return false;
@@ -308,7 +299,7 @@ static void gather_asked(struct agent *a, struct ha_view *v)
     else if (a->sync.asked_ms == 0)
         a->sync.asked_ms = v->now_ms;
     /* Worth waiting for: somebody is there to release this node. */
-    if (ends && a->dynconf.sync_mode != SYNC_OFF && listed(record, v->name) && v->lock.phase == LOCK_HELD &&
+    if (ends && a->dynconf.sync_mode != SYNC_OFF && sync_lists(record, v->name) && v->lock.phase == LOCK_HELD &&
         strcmp(record->primary, v->lock.holder) == 0 && v->raft.quorum && !a->config->tags.nosync)
         v->sync.asked_ms = a->sync.asked_ms;
 }

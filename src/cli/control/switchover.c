@@ -1,6 +1,7 @@
 #include "cli/internal.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/procedure.h"
+#include "pgquorum/scoped.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -177,17 +178,14 @@ static int order_unfenced(const struct cli *cli, const struct cluster *c, struct
 
 static char *order_body(const struct order *o)
 {
-    json_t *body = json_object();
-    char *text;
+    json_auto_t *body = json_object();
 
     if (!o->failover)
         json_object_set_new(body, "leader", json_string(o->leader));
     json_add_text(body, "candidate", o->candidate);
     json_add_text(body, "unfenced", o->unfenced);
     json_add_text(body, "scheduled_at", o->scheduled);
-    text = json_dumps(body, 0);
-    json_decref(body);
-    return text;
+    return json_dumps(body, 0);
 }
 
 /* The server waits for the outcome this long at most, and a little more. */
@@ -206,15 +204,15 @@ static const char *title_case(const struct order *o)
 static int order_send(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
     const json_t *leader = cluster_leader(c);
-    struct http_call call = {0};
-    char stamp[64], *body = order_body(o);
+    call_auto call = {0};
+    text_auto *body = order_body(o);
+    char stamp[64];
     int rv = 0;
 
     if (leader == NULL)
         leader = cluster_member(c, o->candidate);
     (void)cluster_call(cli, c, leader, "POST", o->failover ? "/failover" : "/switchover", body,
                        order_timeout_ms(c), &call);
-    free(body);
     if (call.err != 0 && call.sent) {
         rv = cli_error(cli, "%s result unknown, details: %s; check the member list before repeating",
                        title_case(o), call.errmsg);
@@ -232,7 +230,6 @@ static int order_send(const struct cli *cli, const struct cluster *c, const stru
                 call.status, buf_cstr(&call.answer));
         rv = 1;
     }
-    http_call_close(&call);
     return rv;
 }
 

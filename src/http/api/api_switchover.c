@@ -1,10 +1,10 @@
 #include "http/internal.h"
 #include "pgquorum/matched_texts.h"
+#include "pgquorum/sync.h"
 
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 /* POST /switchover, POST /failover, DELETE /switchover (rest-api.md section 6). The order becomes
  * the `request` record; whoever holds the lock carries it out, and this node waits for what becomes
@@ -36,22 +36,13 @@ static const struct state_lock *lock_of(const struct http *h)
 
 /* ---- possibility check (6.2) ---- */
 
-static bool in_sync(const struct state_sync *sync, const char *name)
-{
-    for (unsigned i = 0; sync->active && i < sync->standbys_nr; i++) {
-        if (strcasecmp(sync->standbys[i], name) == 0)
-            return true;
-    }
-    return false;
-}
-
 /* Members that come into question: the candidate, the synchronous ones, or all but the leader. */
 static bool considered(struct http *h, const struct order *o, const struct agent_member *m)
 {
     if (o->candidate[0] != 0)
         return strcmp(m->name, o->candidate) == 0;
     if (agent_dynconf(h->agent)->sync_mode == SYNC_ON)
-        return in_sync(&agent_state(h->agent)->sync, m->name);
+        return sync_lists(&agent_state(h->agent)->sync, m->name);
     return !m->leader && m->record != NULL && m->record->api_url[0] != 0 &&
            m->record->conn_url[0] != 0; /* a witness has no PostgreSQL */
 }
@@ -76,7 +67,7 @@ static const char *impossible(struct http *h, const struct order *o, const struc
     if (!o->failover && named.standby_site)
         return "%s is not possible: the candidate is in a standby site; use `pgquorum switchover --site`";
     if (o->candidate[0] != 0 && strcmp(o->action, "switchover") == 0 && sync_on &&
-        !in_sync(&agent_state(h->agent)->sync, o->candidate))
+        !sync_lists(&agent_state(h->agent)->sync, o->candidate))
         return "candidate name does not match with sync_standby";
     for (unsigned i = 0; i < f->members_nr; i++) {
         if (!considered(h, o, &f->members[i].shown))
@@ -296,16 +287,11 @@ static void switchover_propose(struct switchover_op *s)
 
 static void switchover_start(struct http_request *r, bool failover)
 {
-    json_t *body = json_body(r, false);
+    json_auto_t *body = json_body(r, false);
     struct order order = {.failover = failover};
     struct switchover_op *s;
-    bool readable;
 
-    if (body == NULL)
-        return;
-    readable = order_read(r, body, &order);
-    json_decref(body);
-    if (!readable)
+    if (body == NULL || !order_read(r, body, &order))
         return;
     if (order.scheduled_at_us == 0 && !check_possible(r, &order))
         return;

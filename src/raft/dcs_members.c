@@ -1,6 +1,7 @@
 #include "dcs_members.h"
 
 #include "pgquorum/rotation.h"
+#include "pgquorum/scoped.h"
 #include "raft/engine/engine_configuration.h"
 
 #include <assert.h>
@@ -235,7 +236,7 @@ static void members_ask(struct dcs_members *m, uint64_t now_ms)
 {
     const struct peer_info *list;
     unsigned n = peers_list(m->peers, &list);
-    struct buf out;
+    buf_auto out = {.max = 512};
 
     m->ask_ms = now_ms + ASK_SOON_MS;
     if (!m->data_known) { /* of which cluster its data is, decides whether it is taken in */
@@ -249,7 +250,6 @@ static void members_ask(struct dcs_members *m, uint64_t now_ms)
 
         if (!peer->connected || !peer->joined)
             continue;
-        buf_init(&out, 512);
         buf_u8(&out, JOIN_VERSION);
         buf_str(&out, m->scope);
         buf_str(&out, m->namespace_);
@@ -257,7 +257,6 @@ static void members_ask(struct dcs_members *m, uint64_t now_ms)
         if (!out.failed && peers_send(m->peers, peer->id, FRAME_JOIN, CLASS_NORMAL, out.bytes, out.len) == 0)
             m->ask_ms = now_ms + ASK_AGAIN_MS;
         m->ask_turn = (m->ask_turn + i + 1) % n;
-        buf_close(&out);
         return;
     }
 }
@@ -312,9 +311,8 @@ static void members_answer(struct dcs_members *m, uint64_t guest, const char *na
 {
     const struct state_member *record = state_find_member(m->state, name);
     bool ok = record != NULL && record->incarnation == incarnation;
-    struct buf out;
+    buf_auto out = {.max = 512};
 
-    buf_init(&out, 512);
     buf_u8(&out, JOIN_VERSION);
     buf_u8(&out, ok);
     buf_u64(&out, ok ? record->node_id : 0);
@@ -323,7 +321,6 @@ static void members_answer(struct dcs_members *m, uint64_t guest, const char *na
     buf_str(&out, ok ? "" : reason);
     if (!out.failed)
         (void)peers_send(m->peers, guest, FRAME_ADMITTED, CLASS_NORMAL, out.bytes, out.len);
-    buf_close(&out);
 }
 
 static void members_admitted(void *ctx, int err, uint64_t index, const char *reason)
@@ -675,19 +672,13 @@ void members_run(struct dcs_members *m, uint64_t now_ms)
 
 uint64_t members_due_ms(const struct dcs_members *m)
 {
-    uint64_t due = UINT64_MAX;
-
-    if (*m->engine == NULL) {
-        if (m->identity->joined)
-            return UINT64_MAX;
-        if (m->joining)
-            return m->ask_ms;
-        if (m->unknown)
-            return 0;
-        return m->unseen_ms != 0 ? m->unseen_ms + UNSEEN_MS : UINT64_MAX;
-    }
-    due = m->due_ms;
-    if (members_may_tell(m) && m->role_ms < due)
-        due = m->role_ms;
-    return due;
+    if (*m->engine != NULL)
+        return members_may_tell(m) && m->role_ms < m->due_ms ? m->role_ms : m->due_ms;
+    if (m->identity->joined)
+        return UINT64_MAX;
+    if (m->joining)
+        return m->ask_ms;
+    if (m->unknown)
+        return 0;
+    return m->unseen_ms != 0 ? m->unseen_ms + UNSEEN_MS : UINT64_MAX;
 }

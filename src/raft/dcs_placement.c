@@ -3,6 +3,7 @@
 #include "raft/engine/engine_configuration.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 /* With a short lease, a Raft election must not delay the failover (docs/internals/lease.md, "Where the Raft leader
  * runs"). The holder passes Raft leadership on, and until it has, the followers notice its loss sooner. */
@@ -54,11 +55,6 @@ static void pass_leadership_on(struct dcs *d, uint64_t now_ms)
     (void)engine_transfer(d->engine, successor->id);
 }
 
-static uint32_t shorter(uint32_t a, uint32_t b)
-{
-    return a < b ? a : b;
-}
-
 /* Only below a second: every member then knows this rule, so the heartbeats are as frequent as the followers expect. A
  * candidate has no leader and so gets the configured timeout, which a slow disk may need. */
 static void set_timers(struct dcs *d)
@@ -69,10 +65,10 @@ static void set_timers(struct dcs *d)
     if (lock->ttl_ms != 0 && lock->ttl_ms < 1000) {
         const struct state_member *holder = state_find_member(&d->state, lock->holder);
 
-        heartbeat_ms = shorter(heartbeat_ms, lease_renew_every_ms(lock->ttl_ms));
+        heartbeat_ms = MIN(heartbeat_ms, lease_renew_every_ms(lock->ttl_ms));
         if (lock->phase == LOCK_HELD && holder != NULL && holder->node_id == engine_leader_id(d->engine) &&
             engine_state(d->engine) != ENGINE_LEADER)
-            election_timeout_ms = shorter(election_timeout_ms, lock->ttl_ms / 2);
+            election_timeout_ms = MIN(election_timeout_ms, lock->ttl_ms / 2);
     }
     engine_set_timers(d->engine, election_timeout_ms, heartbeat_ms);
 }

@@ -24,23 +24,24 @@
 
 enum wish { WISH_DROP_LOST, WISH_MOVE, WISH_ADD, WISH_PROMOTE, WISH_DEMOTE, WISH_DROP, WISH_WITHHOLD, WISH_NR };
 
-static void say(struct membership_plan *plan, const char *fmt, ...)
-    __attribute__((format(printf, 2, 3)));
-
-static void say(struct membership_plan *plan, const char *fmt, ...)
+__attribute__((format(printf, 3, 4))) static bool say(struct membership_plan *plan, bool change, const char *fmt, ...)
 {
     va_list args;
 
-    if (plan->reason[0] != 0)
-        return; /* the first refusal stays */
     va_start(args, fmt);
-    vsnprintf(plan->reason, sizeof plan->reason, fmt, args);
+    if (change || plan->reason[0] == 0) /* the first refusal stays */
+        vsnprintf(plan->reason, sizeof plan->reason, fmt, args);
     va_end(args);
+    return change;
 }
+
+/* Set the reason, and give the result of a wish. */
+#define CHANGE(plan, ...) say(plan, true, __VA_ARGS__)
+#define WAIT(plan, ...) say(plan, false, __VA_ARGS__)
 
 /* ---- facts ---- */
 
-const struct membership_peer *membership_find_peer(const struct membership_view *v, uint64_t id)
+static const struct membership_peer *find_peer(const struct membership_view *v, uint64_t id)
 {
     for (unsigned i = 0; i < v->peers_nr; i++) {
         if (v->peers[i].id == id)
@@ -49,9 +50,9 @@ const struct membership_peer *membership_find_peer(const struct membership_view 
     return NULL;
 }
 
-static bool reachable(const struct membership_view *v, uint64_t id)
+bool membership_reaches(const struct membership_view *v, uint64_t id)
 {
-    const struct membership_peer *peer = membership_find_peer(v, id);
+    const struct membership_peer *peer = find_peer(v, id);
 
     return id == v->self_id || (peer != NULL && peer->reachable);
 }
@@ -63,9 +64,9 @@ static unsigned able_voters(const struct membership_view *v, const struct engine
 
     *ret_full = 0;
     for (unsigned i = 0; i < c->n; i++) {
-        const struct membership_peer *peer = membership_find_peer(v, c->servers[i].id);
+        const struct membership_peer *peer = find_peer(v, c->servers[i].id);
 
-        if (c->servers[i].role != ENGINE_VOTER || !reachable(v, c->servers[i].id))
+        if (c->servers[i].role != ENGINE_VOTER || !membership_reaches(v, c->servers[i].id))
             continue;
         if (peer != NULL && peer->full)
             ++*ret_full;
@@ -119,7 +120,7 @@ bool membership_due_vote(const struct votes *votes, const struct state_member *m
 
 bool membership_has_data(const struct membership_view *v, const struct state_member *m)
 {
-    const struct membership_peer *peer = membership_find_peer(v, m->node_id);
+    const struct membership_peer *peer = find_peer(v, m->node_id);
 
     return m->role == MEMBER_WITNESS || (peer != NULL ? peer->has_data : v->self_has_data);
 }
@@ -143,27 +144,28 @@ static const char *name_of(const struct state *s, uint64_t id)
     return m != NULL ? m->name : r != NULL ? r->name : "a former node";
 }
 
-/* Whoever takes the place of a voter may make the voters one too many for a while. */
-static unsigned voters_most(const struct state *s, const struct state_member *m)
+/* The server that has this address, NULL none. */
+static const char *name_at(const struct membership_view *v, const char *address)
 {
-    return PROMOTED_VOTERS_MAX + (strcmp(s->replace.new_name, m->name) == 0 ? 1 : 0);
+    for (unsigned i = 0; i < v->latest->n; i++) {
+        if (strcmp(v->latest->servers[i].address, address) == 0)
+            return name_of(v->state, v->latest->servers[i].id);
+    }
+    return NULL;
 }
 
 /* ---- single wishes: each makes the plan, or says why not ---- */
 
-static bool quorum_stays(const struct membership_view *v, struct membership_plan *plan,
-                         const char *what)
+static bool quorum_stays(const struct membership_view *v, struct membership_plan *plan, const char *what)
 {
     unsigned full, n = engine_configuration_voters(&plan->next), up = able_voters(v, &plan->next, &full);
 
     if (n > 0 && up >= n / 2 + 1)
         return true;
     if (full > 0)
-        say(plan, "%s waits: of the %u voters afterwards %u can be reached, and %u of these have no space left in "
-                  "raft.data_dir: free some there", what, n, up + full, full);
-    else
-        say(plan, "%s waits: of the %u voters afterwards %u can be reached, a majority is needed", what, n, up);
-    return false;
+        return WAIT(plan, "%s waits: of the %u voters afterwards %u can be reached, and %u of these have no space left "
+                          "in raft.data_dir: free some there", what, n, up + full, full);
+    return WAIT(plan, "%s waits: of the %u voters afterwards %u can be reached, a majority is needed", what, n, up);
 }
 
 /* The same membership without its index: the engine gives the next one. */
@@ -190,136 +192,100 @@ static bool drop(const struct membership_view *v, const struct engine_server *se
 
     assert(at != NULL);
     snprintf(what, sizeof what, "removing %s", name);
-    if (is_holder(v->state, server->id)) {
-        say(plan, "%s waits: it holds the lock; switch over first", what);
-        return false;
-    }
+    if (is_holder(v->state, server->id))
+        return WAIT(plan, "%s waits: it holds the lock; switch over first", what);
     plan->next.n--;
     memmove(at, at + 1, (size_t)(plan->next.servers + plan->next.n - at) * sizeof *at);
     if (server->role == ENGINE_VOTER && !quorum_stays(v, plan, what))
         return false;
-    plan->reason[0] = 0;
     if (mark != NULL && mark->replaced)
-        say(plan, "removing the former id of %s, whose Raft directory is new: %u voters until it has "
-                  "caught up under its new id", name, engine_configuration_voters(&plan->next));
-    else
-        say(plan, "removing %s: %u voters remain", name, engine_configuration_voters(&plan->next));
-    return true;
+        return CHANGE(plan, "removing the former id of %s, whose Raft directory is new: %u voters until it has "
+                            "caught up under its new id", name, engine_configuration_voters(&plan->next));
+    return CHANGE(plan, "removing %s: %u voters remain", name, engine_configuration_voters(&plan->next));
 }
 
-static bool add(const struct membership_view *v, const struct state_member *m,
-                struct membership_plan *plan)
+static bool add(const struct membership_view *v, const struct state_member *m, struct membership_plan *plan)
 {
+    const char *owner = name_at(v, m->raft_addr);
     struct engine_server *at;
 
     next_server(v, plan, m->node_id);
-    for (unsigned i = 0; i < plan->next.n; i++) {
-        if (strcmp(plan->next.servers[i].address, m->raft_addr) == 0) {
-            say(plan, "adding %s waits: its address %.80s still belongs to %s", m->name, m->raft_addr,
-                name_of(v->state, plan->next.servers[i].id));
-            return false;
-        }
-    }
-    if (plan->next.n == MEMBERS_MAX) {
-        say(plan, "adding %s waits: there are %d members already", m->name, MEMBERS_MAX);
-        return false;
-    }
+    if (owner != NULL)
+        return WAIT(plan, "adding %s waits: its address %.80s still belongs to %s", m->name, m->raft_addr, owner);
+    if (plan->next.n == MEMBERS_MAX)
+        return WAIT(plan, "adding %s waits: there are %d members already", m->name, MEMBERS_MAX);
     at = &plan->next.servers[plan->next.n++];
     *at = (struct engine_server){.id = m->node_id, .role = ENGINE_STANDBY};
     memcpy(at->address, m->raft_addr, sizeof at->address);
-    plan->reason[0] = 0;
-    say(plan, "adding %s: it has no vote until it has caught up", m->name);
-    return true;
+    return CHANGE(plan, "adding %s: it has no vote until it has caught up", m->name);
 }
 
 /* Identity is not the address: the member itself has said where it is now. */
 static bool move(const struct membership_view *v, const struct state_member *m, struct membership_plan *plan)
 {
     struct engine_server *at = next_server(v, plan, m->node_id);
+    const char *owner = name_at(v, m->raft_addr);
 
     assert(at != NULL);
-    for (unsigned i = 0; i < plan->next.n; i++) {
-        if (strcmp(plan->next.servers[i].address, m->raft_addr) == 0) {
-            say(plan, "the new address of %s, %.80s, still belongs to %s", m->name, m->raft_addr,
-                name_of(v->state, plan->next.servers[i].id));
-            return false;
-        }
-    }
-    plan->reason[0] = 0;
-    say(plan, "%s has moved to %.80s", m->name, m->raft_addr);
+    if (owner != NULL)
+        return WAIT(plan, "the new address of %s, %.80s, still belongs to %s", m->name, m->raft_addr, owner);
     memcpy(at->address, m->raft_addr, sizeof at->address);
-    return true;
+    return CHANGE(plan, "%s has moved to %.80s", m->name, m->raft_addr);
 }
 
-static bool promote(const struct membership_view *v, const struct state_member *m,
-                    struct membership_plan *plan)
+/* Why the member is not ready for a vote, or NULL. */
+static const char *vote_obstacle(const struct membership_view *v, const struct state_member *m)
 {
-    const struct membership_peer *peer = membership_find_peer(v, m->node_id);
+    const struct membership_peer *peer = find_peer(v, m->node_id);
+    const char *obstacle = token_vote_obstacle(v, m);
+
+    if (peer == NULL || !peer->reachable)
+        return "it cannot be reached";
+    if (peer->full)
+        return "no space is left in its raft.data_dir";
+    if (!peer->caught_up)
+        return "it is still catching up";
+    /* A holder that fails to promote gives the lock back. */
+    if (move_is_ahead(v) && !membership_has_data(v, state_find_member(v->state, v->state->lock.holder)))
+        return "the new leader's PostgreSQL does not run yet";
+    /* Until then the vote of a new machine that fails while it copies would only weaken the cluster. */
+    if (obstacle == NULL && strcmp(v->state->replace.new_name, m->name) == 0 && !membership_has_data(v, m))
+        return "its PostgreSQL does not stream yet";
+    return obstacle;
+}
+
+static bool promote(const struct membership_view *v, const struct state_member *m, struct membership_plan *plan)
+{
     struct engine_server *at = next_server(v, plan, m->node_id);
-    const char *obstacle;
+    unsigned voters = engine_configuration_voters(v->latest);
+    bool replaces = strcmp(v->state->replace.new_name, m->name) == 0; /* it may be one too many for a while */
+    const char *obstacle = vote_obstacle(v, m);
     char what[NAME_LEN + 48];
 
     assert(at != NULL);
     snprintf(what, sizeof what, "giving %s a vote", m->name);
     at->role = ENGINE_VOTER;
-    if (engine_configuration_voters(&plan->next) > voters_most(v->state, m)) {
-        say(plan, "%s waits: there are %u voters already; set raft.voter: false on one of them, or on the "
-                  "new node", what, engine_configuration_voters(v->latest));
-        return false;
-    }
-    if (peer == NULL || !peer->reachable) {
-        say(plan, "%s waits: it cannot be reached", what);
-        return false;
-    }
-    if (peer->full) {
-        say(plan, "%s waits: no space is left in its raft.data_dir", what);
-        return false;
-    }
-    if (!peer->caught_up) {
-        say(plan, "%s waits: it is still catching up", what);
-        return false;
-    }
-    /* A holder that fails to promote gives the lock back. */
-    if (move_is_ahead(v) && !membership_has_data(v, state_find_member(v->state, v->state->lock.holder)))
-        obstacle = "the new leader's PostgreSQL does not run yet";
-    else
-        obstacle = token_vote_obstacle(v, m);
-    if (obstacle != NULL) {
-        say(plan, "%s waits: %s", what, obstacle);
-        return false;
-    }
-    /* Until then the vote of a new machine that fails while it copies would only weaken the cluster. */
-    if (strcmp(v->state->replace.new_name, m->name) == 0 && !membership_has_data(v, m)) {
-        say(plan, "%s waits: its PostgreSQL does not stream yet", what);
-        return false;
-    }
-    if (!quorum_stays(v, plan, what))
-        return false;
-    plan->reason[0] = 0;
-    say(plan, "giving %s a vote: %u voters", m->name, engine_configuration_voters(&plan->next));
-    return true;
+    if (voters >= PROMOTED_VOTERS_MAX + (replaces ? 1U : 0))
+        return WAIT(plan, "%s waits: there are %u voters already; set raft.voter: false on one of them, or on the "
+                          "new node", what, voters);
+    if (obstacle != NULL)
+        return WAIT(plan, "%s waits: %s", what, obstacle);
+    return quorum_stays(v, plan, what) && CHANGE(plan, "%s: %u voters", what, voters + 1);
 }
 
-static bool demote(const struct membership_view *v, const struct state_member *m,
-                   struct membership_plan *plan)
+static bool demote(const struct membership_view *v, const struct state_member *m, struct membership_plan *plan)
 {
+    const char *why = m->role == MEMBER_NONVOTER ? "its configuration requests" : "the votes follow the leader";
     struct engine_server *at = next_server(v, plan, m->node_id);
     char what[NAME_LEN + 48];
 
     assert(at != NULL);
     snprintf(what, sizeof what, "removing the vote of %s", m->name);
-    if (is_holder(v->state, m->node_id)) {
-        say(plan, "%s waits: it holds the lock; switch over first", what);
-        return false;
-    }
+    if (is_holder(v->state, m->node_id))
+        return WAIT(plan, "%s waits: it holds the lock; switch over first", what);
     at->role = ENGINE_STANDBY;
-    if (!quorum_stays(v, plan, what))
-        return false;
-    plan->reason[0] = 0;
-    say(plan, "%s, as %s: %u voters remain", what,
-        m->role == MEMBER_NONVOTER ? "its configuration requests" : "the votes follow the leader",
-        engine_configuration_voters(&plan->next));
-    return true;
+    return quorum_stays(v, plan, what) &&
+           CHANGE(plan, "%s, as %s: %u voters remain", what, why, engine_configuration_voters(&plan->next));
 }
 
 /* ---- the wishes ---- */
@@ -332,7 +298,7 @@ static bool wish_of_server(const struct membership_view *v, const struct engine_
     if (to_go(v->state, server)) {
         /* An id whose directory was replaced has forgotten its votes, reachable or not. */
         const struct state_removed *mark = state_find_removed(v->state, server->id, 0);
-        bool lost = !reachable(v, server->id) || (mark != NULL && mark->replaced);
+        bool lost = !membership_reaches(v, server->id) || (mark != NULL && mark->replaced);
 
         if (!lost && mark == NULL && server->id >> FOUNDER_BIT != 0)
             return false; /* it is there, and about to write its record: somebody else gives a wrong address */
@@ -386,26 +352,25 @@ bool membership_wishes(const struct state *s, const struct votes *votes, const s
     return votes_moving(votes, c);
 }
 
+static bool may_change(const struct membership_view *v, struct membership_plan *plan)
+{
+    const char *holder = v->state->lock.holder;
+
+    if (v->changing || v->applied->index != v->latest->index)
+        return WAIT(plan, "the membership is being changed");
+    if (v->state->lock.phase == LOCK_SEALED)
+        return WAIT(plan, "the membership change waits: the lock of %s is being revoked", holder);
+    return v->lock_allows ||
+           WAIT(plan, "the membership change waits: leader %s has not yet renewed its lease with the current voters", holder);
+}
+
 void membership_next(const struct membership_view *v, struct membership_plan *ret)
 {
     ret->change = false;
     ret->id = 0;
     ret->reason[0] = 0;
-    if (!v->leading || v->latest->n == 0 || !membership_wishes(v->state, &v->votes, v->latest))
+    if (!v->leading || v->latest->n == 0 || !membership_wishes(v->state, &v->votes, v->latest) || !may_change(v, ret))
         return;
-    if (v->changing || v->applied->index != v->latest->index) {
-        say(ret, "the membership is being changed");
-        return;
-    }
-    if (v->state->lock.phase == LOCK_SEALED) {
-        say(ret, "the membership change waits: the lock of %s is being revoked", v->state->lock.holder);
-        return;
-    }
-    if (!v->lock_allows) {
-        say(ret, "the membership change waits: leader %s has not yet renewed its lease with the current "
-                 "voters", v->state->lock.holder);
-        return;
-    }
     for (unsigned wish = 0; wish < WISH_NR && !ret->change; wish++)
         ret->change = try_wish(v, (enum wish)wish, ret);
     if (!ret->change)

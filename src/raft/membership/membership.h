@@ -42,6 +42,7 @@ bool membership_wishes(const struct state *s, const struct votes *votes, const s
 bool membership_wants_vote(const struct state_member *m); /* NULL: no */
 /* It wants a vote, and may have one where it is. */
 bool membership_due_vote(const struct votes *votes, const struct state_member *m);
+bool membership_reaches(const struct membership_view *v, uint64_t id);
 /* As it said last. A witness needs none. */
 bool membership_has_data(const struct membership_view *v, const struct state_member *m);
 
@@ -51,7 +52,5 @@ const char *token_vote_obstacle(const struct membership_view *view, const struct
 /* The order of replacement in the state (replace.c): may the old member go now? Words: what is done or waited
  * for, "" when there is no order. */
 bool replace_next(const struct membership_view *v, char ret_words[REASON_LEN]);
-/* NULL none */
-const struct membership_peer *membership_find_peer(const struct membership_view *v, uint64_t id);
 
 #endif

@@ -10,9 +10,7 @@
  * has one, and its site may vote) and its data. So the voters are never fewer than before the order, and neither are the
  * copies. */
 
-static bool wait_for(char ret_words[REASON_LEN], const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-
-static bool wait_for(char ret_words[REASON_LEN], const char *fmt, ...)
+__attribute__((format(printf, 2, 3))) static bool wait_for(char ret_words[REASON_LEN], const char *fmt, ...)
 {
     va_list args;
 
@@ -20,13 +18,6 @@ static bool wait_for(char ret_words[REASON_LEN], const char *fmt, ...)
     vsnprintf(ret_words, REASON_LEN, fmt, args);
     va_end(args);
     return false;
-}
-
-static bool is_there(const struct membership_view *v, const struct state_member *m)
-{
-    const struct membership_peer *peer = membership_find_peer(v, m->node_id);
-
-    return peer != NULL ? peer->reachable : m->node_id == v->self_id;
 }
 
 bool replace_next(const struct membership_view *v, char ret_words[REASON_LEN])
@@ -57,7 +48,7 @@ bool replace_next(const struct membership_view *v, char ret_words[REASON_LEN])
     if (old_votes && !engine_configuration_votes(v->applied, next->node_id) &&
         !votes_withheld(&v->votes, next->node_id))
         return wait_for(ret_words, "%s replaces %s: it has no vote yet", new_name, old_name);
-    if (!is_there(v, next)) /* it may have died since: OLD is the better one then */
+    if (!membership_reaches(v, next->node_id)) /* it may have died since: OLD is the better one then */
         return wait_for(ret_words, "%s replaces %s: it cannot be reached", new_name, old_name);
     if (!membership_has_data(v, next))
         return wait_for(ret_words, "%s replaces %s: its PostgreSQL does not stream yet", new_name, old_name);

@@ -92,6 +92,10 @@ bool dcs_caught_up(const struct dcs *d);  /* rule (b) */
 /* A newer generation of the cluster exists, or this node has yielded to another cluster: it takes part in nothing any
  * more (dcs_waiting says what to do). */
 bool dcs_superseded(const struct dcs *d);
+/* It was a takeover, and this node rejoins at the next dcs_open(). */
+bool dcs_recalled(const struct dcs *d);
+/* After that, its data has no commit that the new primary lacks, or the operator has given them up. */
+void dcs_data_checked(struct dcs *d);
 bool dcs_met(const struct dcs *d);        /* since the start every member was heard, or could not be reached */
 uint64_t dcs_age_ms(const struct dcs *d); /* since the last contact; 0 while Raft leader */
 bool dcs_has_space(const struct dcs *d);

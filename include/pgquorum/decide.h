@@ -30,6 +30,7 @@ enum ha_role_action { /* at most one */
     HA_LEND,
     HA_RECLAIM,
     HA_SALVAGE,         /* for view.local.promise */
+    HA_FIND_COMMITS,    /* beyond the fork in view.takeover */
     HA_EXIT,            /* orderly stop is complete */
 };
 

@@ -62,6 +62,7 @@ enum hello_verdict { /* on the wire: never renumber */
     HELLO_REFUSED_COPY = 12,       /* a node of this very Raft directory is running */
     HELLO_REFUSED_PASSED = 13,     /* one has run since this directory was last used */
     HELLO_REFUSED_APART = 14,      /* both clusters were recovered from the same one, without each other */
+    HELLO_REFUSED_RECALLED = 15,   /* an older generation, of a node that is still a member after a takeover */
 };
 /* The refusal is a normal step of a bootstrap or join. `joined`: the refused node has been a member. */
 bool hello_verdict_routine(enum hello_verdict v, bool joined);
@@ -123,6 +124,8 @@ struct peers_hooks {
      * says "fresh" may pass when its incarnation was seen at formation. */
     enum hello_verdict (*judge)(void *ctx, uint64_t id, const char *name, uint64_t incarnation, uint64_t turn,
                                 bool fresh, const char *cert_name);
+    /* Is this node of an older generation a member of ours? May be NULL. */
+    bool (*recalls)(void *ctx, uint64_t id, uint64_t incarnation);
     /* We were refused: DUPLICATE (exit 1, by->refusal is the line to say), CLUSTER, ... Called at each
      * attempt; `by` is valid during the call only. */
     void (*refused)(void *ctx, const struct peer_info *by, enum hello_verdict v);

@@ -348,6 +348,7 @@ enum pg_order_kind {
     PG_ORDER_CHECK_WAL,        /* finding: LOSSLESS if the WAL can be read up to `lsn_end`, else DAMAGED;
                                   TWIN if the upstream has replaced WAL that was replayed */
     PG_ORDER_SALVAGE,          /* keep a copy of the data if a commit of `timeline` ends after `lsn`, up to `lsn_end` */
+    PG_ORDER_FIND_COMMITS,     /* of `timeline` after `lsn`: MORE; LOSSLESS; NOTHING without WAL there */
 };
 enum pg_finding {
     PG_FOUND_NOTHING,
@@ -407,6 +408,8 @@ struct pg_result {
     uint64_t lsn; /* STOP: LSN for the release (behaviour.md 6.3); CHECK_*: end of WAL found */
     uint32_t timeline;
     uint64_t fork_lsn; /* CHECK_DIVERGENCE: where the upstream's WAL leaves ours, 0 unknown */
+    uint32_t own_timeline; /* CHECK_DIVERGENCE: of `lsn` */
+    char commits[REASON_LEN]; /* FIND_COMMITS: how many, and of when */
     bool wal_gone; /* CHECK_DIVERGENCE of a running standby, PG_FOUND_SAME: the upstream has removed WAL
                       behind `lsn`, so that it cannot be streamed any more */
     bool wal_awaited; /* ... and replay waits for nothing else */

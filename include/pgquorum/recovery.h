@@ -16,6 +16,7 @@ struct recovery_self { /* the member with whom the cluster goes on */
     uint64_t node_id, incarnation;
     uint32_t timeline; /* of its PostgreSQL's data, 0 unknown */
     uint32_t epochs_passed; /* at most so many epochs came after this state: their numbers are left out */
+    bool takeover;          /* the others stay members, without a vote at first, and this one is to be promoted */
 };
 
 /* Greater than the old one. The number of recoveries stands in the upper half; the lower half is random, so
@@ -64,7 +65,9 @@ void recovery_close(struct recovery *r);
 /* Go on with this member alone. One rename decides: after an error or a crash either nothing has changed, and
  * it can be done again, or all has. */
 int recovery_go_on(struct recovery *r, const struct recovery_self *self, uint32_t random, char *errmsg);
-/* The same in an empty directory, from a backup, whose replay moves into r; the node gets a new identity. After
+/* All three steps, as a takeover by the directory's node. `timeline`: of its data. */
+int recovery_take_over(const struct port_fs *fs, uint32_t timeline, uint32_t random, char *errmsg);
+/* recovery_go_on() in an empty directory, from a backup, whose replay moves into r; the node gets a new identity. After
  * an error or a crash the directory is empty, or is refused by the agent and has to be emptied. */
 int recovery_restore(struct recovery *r, const struct identity *from, struct replay *replay,
                      const struct recovery_self *self, uint32_t random, char *errmsg);

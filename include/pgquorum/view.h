@@ -11,6 +11,7 @@
 #include "pgquorum/own_wal.h"
 #include "pgquorum/rejoin.h"
 #include "pgquorum/salvage.h"
+#include "pgquorum/takeover.h"
 #include "pgquorum/state.h"
 #include "pgquorum/stop_handover.h"
 #include "pgquorum/switchover.h"
@@ -88,6 +89,7 @@ struct ha_raft {
     bool vote_leaves;      /* dcs_vote_leaves(), while this agent stops */
     uint64_t no_quorum_ms; /* since when this node sees no quorum, 0 it does */
     bool superseded; /* the cluster was recovered without this node */
+    bool recalled;   /* it has rejoined after a takeover, and its data was not cleared since (takeover.h) */
     bool barred;     /* the failsafe record does not allow this node the lock */
     bool unmet;      /* since the start, members were neither heard nor found unreachable: they may know more */
     char waiting[REASON_LEN]; /* formation: for whom */
@@ -221,6 +223,7 @@ struct ha_view {
     struct fork_gate fork_gate;
     struct own_wal own_wal;
     struct salvage salvage;
+    struct takeover takeover;
     struct auto_reinit reinit;
     struct yield yield;
 

@@ -55,6 +55,7 @@ target_sources(core PRIVATE
   policy/own_wal.c
   policy/rejoin.c
   policy/salvage.c
+  policy/takeover.c
   policy/switchover.c
   policy/transition.c
   procedures/backup.c

@@ -76,6 +76,8 @@ void agent_run(struct agent *a)
     agent_run_restart(a, restart_decide(&a->view, &a->requests.scheduled, &a->status, slots_turn, &a->plan));
     agent_say(a, &a->plan);
     agent_run_origins(a);
+    if (a->view.takeover.phase == TAKEOVER_CLEARED)
+        dcs_data_checked(a->cfg.dcs);
     agent_carry_out(a, &a->view, &a->plan);
     /* Only a primary is judged by its storage, and an idle standby writes nothing. */
     a->cfg.postgres.want_storage_probe(a->cfg.postgres.ctx, agent_holds(a));

@@ -217,6 +217,12 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.lsn_end = v->local.promise.lsn;
         agent_order(a, &order);
         break;
+    case HA_FIND_COMMITS:
+        order.kind = PG_ORDER_FIND_COMMITS;
+        order.timeline = v->takeover.timeline;
+        order.lsn = v->takeover.fork_lsn;
+        agent_order(a, &order);
+        break;
     case HA_EXIT:
         if (!a->executed.exited) {
             a->executed.exited = true;
@@ -257,6 +263,9 @@ void agent_carry_out(struct agent *a, const struct ha_view *v, const struct ha_p
     }
     if (plan->also & HA_HOLD)
         agent_hold(a, v);
+    /* An adopted standby's settings are written only once its upstream is known, and the promotion waits for them. */
+    if ((plan->also & HA_PREPARE) && v->pg->adopted && v->pg->run == PG_RUN_UP && a->executed.upstream[0] == 0)
+        a->cfg.postgres.want_upstream(a->cfg.postgres.ctx, &(struct pg_upstream){0});
     if (plan->also & HA_DROP)
         dcs_lease_drop(a->cfg.dcs);
     agent_disarm_unneeded(a, v, plan);

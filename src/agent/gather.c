@@ -376,6 +376,7 @@ void agent_gather(const struct agent *a, struct ha_view *v)
     v->raft.replays_past = state_admission(v->node_id) > dcs_state(d)->index;
     v->raft.joined = a->joined_at_start;
     v->raft.superseded = dcs_superseded(d);
+    v->raft.recalled = dcs_identity(d)->recalled != 0;
     v->raft.unmet = !dcs_met(d);
     v->raft.barred = !state_failsafe_allows(dcs_state(d), v->node_id);
     v->raft.has_space = dcs_has_space(d);

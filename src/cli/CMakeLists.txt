@@ -67,6 +67,7 @@ add_library(cli STATIC
   membership/readdress_verb.c
   membership/recover_others.c
   membership/recover_verb.c
+  membership/takeover_verb.c
   membership/remove_verb.c
   migrate/migrate_file.c
   migrate/migrate_patroni.c

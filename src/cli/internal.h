@@ -286,6 +286,7 @@ int leave_verb(struct cli *cli);
 /* Says on err what a member that is being removed can still do, and how to prevent it. */
 void removal_warn(const struct cli *cli, const struct cluster *c, const char *name);
 int recover_verb(struct cli *cli);
+int takeover_verb(struct cli *cli);
 int raft_verb(struct cli *cli);
 int init_verb(struct cli *cli);
 int container_verb(struct cli *cli);

@@ -449,6 +449,8 @@ static const struct cli_verb verbs[] = {
      reset_verb, reset_options},
     {REPAIR, "readdress", "Apply the addresses in this node's configuration file, without a restart", "[OPTIONS]",
      "readdress", readdress_verb, group_options},
+    {REPAIR, "takeover", "Promote a survivor after the primary and its majority are lost", "[OPTIONS]",
+     "takeover --lost node1", takeover_verb, recover_options},
     {REPAIR, "recover", "Continue with this node alone after the majority is permanently lost", "[OPTIONS]",
      "recover --lost node1 --lost node3", recover_verb, recover_options},
     {RARE, "topology", "Print the members of a cluster as a tree", "[OPTIONS] [CLUSTER_NAMES]...", "topology",

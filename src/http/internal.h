@@ -468,6 +468,7 @@ json_t *members_voters(struct http *h);
 const struct engine_configuration *members_configuration(const struct http *h);
 void api_switchover(struct http_request *r);
 void api_failover(struct http_request *r);
+void api_takeover(struct http_request *r);
 void api_delete_switchover(struct http_request *r);
 void api_restart(struct http_request *r);
 void api_delete_restart(struct http_request *r);
@@ -498,6 +499,11 @@ struct http {
     struct log *log;
     const struct local_status *local;
     void (*reload)(void *ctx);
+    void (*take_over)(void *ctx);
+    struct {
+        char member[NAME_LEN];
+        uint64_t until_ms;
+    } takeover; /* that this node has agreed to */
     bool (*add_secret)(void *ctx, const char *content, char *ret_id);
     void (*judged)(void *ctx, const struct judge_input *in, const struct judgement *j, const uint64_t *tests);
     int (*relay)(void *ctx, uint64_t to, const void *bytes, size_t len);

@@ -50,6 +50,7 @@ static const struct route routes[] = {
     {HTTP_METHOD_POST, "notify", api_test_notify, false},
     {HTTP_METHOD_POST, "switchover", api_switchover, false},
     {HTTP_METHOD_POST, "failover", api_failover, false},
+    {HTTP_METHOD_POST, "takeover", api_takeover, false},
     {HTTP_METHOD_DELETE, "switchover", api_delete_switchover, false},
     {HTTP_METHOD_POST, "restart", api_restart, false},
     {HTTP_METHOD_DELETE, "restart", api_delete_restart, false},

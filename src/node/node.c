@@ -18,6 +18,7 @@
 #include "pgquorum/no_postgres.h"
 #include "pgquorum/poolers.h"
 #include "pgquorum/postgres.h"
+#include "pgquorum/recovery.h"
 #include "pgquorum/tls.h"
 #include "pgquorum/uv_ports.h"
 #include "pgquorum/vip.h"
@@ -96,6 +97,10 @@ struct node {
     uint64_t watchdog_ms, watchdog_due_ms; /* systemd's: how often, and when next; 0: not at all */
     uint64_t extend_due_ms;                /* when its timeout for the stop may be extended next */
     char status[REASON_LEN];               /* as last told to systemd */
+
+    uint64_t takeover_ms; /* when this node takes over; 0: it was not asked to */
+    uint32_t timeline;    /* of its data then */
+    bool reopens;         /* it closes to open again, as a new agent would, while PostgreSQL and the guard run on */
 
     bool closing, pg_closed, http_closed, keep_guard;
     bool exiting; /* the agent has ended; the poolers still wait for the next primary */
@@ -187,6 +192,21 @@ static void node_stop_if_removed(struct node *n)
     agent_stop(n->agent);
 }
 
+/* A takeover replaces the Raft log, on the member that takes over and on each that hears of it. */
+static void node_reopen_if_due(struct node *n, uint64_t now_ms)
+{
+    struct ha_view view;
+
+    if (n->closing || (!dcs_recalled(n->dcs) && (n->takeover_ms == 0 || now_ms < n->takeover_ms)))
+        return;
+    agent_view(n->agent, &view);
+    if (view.asked.stop || view.pg->data == PG_DATA_UNKNOWN || (view.raft.superseded && ha_view_writable(&view)))
+        return;
+    n->timeline = ha_view_timeline(&view);
+    n->reopens = true;
+    node_close(n, 0);
+}
+
 /* Nothing here is urgent, and heartbeats turn the loop several times a second. */
 static void node_run_local(struct node *n, uint64_t now_ms)
 {
@@ -216,6 +236,7 @@ static void node_prepare_cb(uv_prepare_t *prepare)
     if (!n->closing)
         node_run_local(n, n->clock.now_ms(n->clock.ctx));
     node_turn(n);
+    node_reopen_if_due(n, n->clock.now_ms(n->clock.ctx));
     if (!n->closing) {
         jobs_run(n->jobs, n->clock.now_ms(n->clock.ctx));
         http_watch(n->http);
@@ -272,7 +293,7 @@ static void node_close(struct node *n, int code)
         return;
     n->closing = true;
     n->exit_code = code;
-    if (n->watchdog_ms != 0) /* no more keep-alives follow, and archiving the last WAL can outlast WatchdogSec */
+    if (n->watchdog_ms != 0 && !n->reopens) /* no more keep-alives follow, and archiving the last WAL can outlast WatchdogSec */
         systemd_notify("WATCHDOG_USEC=60000000");
     /* Our last word: the others then show "stopped", not "unreachable". */
     for (int i = 0; i < 3 && n->dcs != NULL; i++)
@@ -344,6 +365,15 @@ static bool node_add_secret(void *ctx, const char *content, char *ret_id)
     struct node *n = ctx;
 
     return secret_store_add(&n->secrets, content, ret_id);
+}
+
+static void node_take_over(void *ctx)
+{
+    enum { ANSWER_MS = 200 }; /* for the answer to the request to leave */
+    struct node *n = ctx;
+
+    log_warning(n->log, "taking over at an operator's request, without the majority");
+    n->takeover_ms = n->clock.now_ms(n->clock.ctx) + ANSWER_MS;
 }
 
 static void node_judged(void *ctx, const struct judge_input *in, const struct judgement *j, const uint64_t *tests)
@@ -767,6 +797,7 @@ static int node_open(struct node *n, char *errmsg)
                                    .config = c,
                                    .log = n->log,
                                    .reload = node_reload,
+                                   .take_over = node_take_over,
                                    .add_secret = node_add_secret,
                                    .judged = node_judged,
                                    .ctx = n};
@@ -885,23 +916,15 @@ static void node_start_handles(struct node *n)
         uv_signal_start(&n->signals[i], node_signal_cb, signums[i]);
 }
 
-int node_run(struct config *config, const char *config_path, char *const *environ_vars,
-             struct guard *guard, struct log *log)
+/* From opening the Raft directory to closing it. */
+static void node_serve(struct node *n)
 {
-    struct node *n = calloc(1, sizeof(*n));
+    const struct config *config = n->config;
+    struct log *log = n->log;
     char errmsg[ERRMSG_LEN] = "";
+    uint32_t random;
     int rv;
 
-    if (n == NULL || uv_loop_init(&n->loop) != 0) {
-        log_critical(log, "out of memory");
-        free(n);
-        return 1;
-    }
-    n->config = config;
-    n->config_path = config_path;
-    n->environ_vars = environ_vars;
-    n->guard = guard;
-    n->log = log;
     rv = node_open(n, errmsg);
     if (rv != 0) {
         log_critical(log, "%s", errmsg[0] != 0 ? errmsg : err_text(rv));
@@ -928,7 +951,8 @@ int node_run(struct config *config, const char *config_path, char *const *enviro
             n->net = NULL;
         }
     }
-    systemd_notify("STOPPING=1");
+    if (!n->reopens)
+        systemd_notify("STOPPING=1");
     poolers_free(n->poolers);
     jobs_free(n->jobs);
     agent_free(n->agent);
@@ -944,10 +968,37 @@ int node_run(struct config *config, const char *config_path, char *const *enviro
     json_decref(n->damage.record);
     secret_store_close(&n->secrets);
     rotation_driver_close(&n->rotation);
+    n->clock.random(n->clock.ctx, &random, sizeof(random));
+    if (n->reopens && n->takeover_ms != 0 && recovery_take_over(&n->fs, n->timeline, random, errmsg) != 0)
+        log_error(log, "the takeover failed: %s", errmsg);
     ports_fs_close(&n->fs);
     ports_work_free(&n->work);
     trace_free(n->trace);
     uv_loop_close(&n->loop);
+}
+
+int node_run(struct config *config, const char *config_path, char *const *environ_vars,
+             struct guard *guard, struct log *log)
+{
+    struct node *n = malloc(sizeof(*n));
+    int rv;
+
+    do {
+        if (n != NULL)
+            memset(n, 0, sizeof(*n));
+        if (n == NULL || uv_loop_init(&n->loop) != 0) {
+            log_critical(log, "out of memory");
+            free(n);
+            return 1;
+        }
+        n->config = config;
+        n->config_path = config_path;
+        n->environ_vars = environ_vars;
+        n->guard = guard;
+        n->log = log;
+        node_serve(n);
+        config = n->config; /* a reload replaces it */
+    } while (n->reopens);
     rv = n->exit_code;
     config_free(n->config);
     if (n->keep_guard)

@@ -231,9 +231,10 @@ static void dcs_take_generation(struct dcs *d)
         return;
     }
     d->identity.generation = d->state.cluster.generation;
-    d->identity.superseded = 0;
-    log_warning(d->log, "the cluster was recovered: run 'pgquorum raft reseed' on each former member so that it can "
-                        "rejoin");
+    d->identity.superseded = d->identity.recalled = 0;
+    if (d->state.members_nr <= 1)
+        log_warning(d->log, "the cluster was recovered: run 'pgquorum raft reseed' on each former member so that it can "
+                            "rejoin");
     dcs_write_identity(d);
 }
 
@@ -284,7 +285,9 @@ static void dcs_report_superseded(struct dcs *d)
 {
     assert(d->identity.superseded != 0 && !d->identity_writing);
     snprintf(d->waiting, sizeof(d->waiting), "%s",
-             d->superseded == SUPERSEDED_YIELDED ? dcs_yielded_text : dcs_superseded_text);
+             d->superseded == SUPERSEDED_YIELDED ? dcs_yielded_text
+             : dcs_recalled(d)                   ? hello_verdict_text(HELLO_REFUSED_RECALLED)
+                                                 : dcs_superseded_text);
     log_critical(d->log, "this node stops participating in Raft: %s", d->waiting);
     d->hooks.changed(d->hooks.ctx, DCS_QUORUM | DCS_LEASE | DCS_PEERS);
 }
@@ -760,6 +763,19 @@ bool dcs_ready(const struct dcs *d)
 bool dcs_superseded(const struct dcs *d)
 {
     return d->superseded != 0;
+}
+
+bool dcs_recalled(const struct dcs *d)
+{
+    return d->identity.recalled > d->identity.generation && !d->identity_writing;
+}
+
+void dcs_data_checked(struct dcs *d)
+{
+    if (d->identity.recalled != d->identity.generation)
+        return;
+    d->identity.recalled = 0;
+    dcs_write_identity(d);
 }
 
 bool dcs_removed(const struct dcs *d)

@@ -26,6 +26,14 @@ enum hello_verdict dcs_judge(void *ctx, uint64_t id, const char *name, uint64_t 
     return members_judge(&d->members, id, incarnation, turn, fresh);
 }
 
+bool dcs_recalls(void *ctx, uint64_t id, uint64_t incarnation)
+{
+    const struct dcs *d = ctx;
+    const struct state_member *m = state_find_member_id(&d->state, id);
+
+    return d->superseded == 0 && m != NULL && m->incarnation == incarnation;
+}
+
 void dcs_refused(void *ctx, const struct peer_info *by, enum hello_verdict v)
 {
     struct dcs *d = ctx;
@@ -45,6 +53,11 @@ void dcs_refused(void *ctx, const struct peer_info *by, enum hello_verdict v)
          (by->generation == d->identity.generation && d->engine != NULL)) && /* else a recovery may not be read yet */
         memcmp(by->cluster_id, d->identity.cluster_id, sizeof(by->cluster_id)) == 0)
         d->superseded = by->generation > d->identity.generation ? by->generation : by->generation + 1;
+    if (v == HELLO_REFUSED_RECALLED && d->engine != NULL && d->superseded != SUPERSEDED_YIELDED &&
+        by->generation > d->identity.generation && by->generation > d->identity.recalled) {
+        d->superseded = d->identity.superseded = d->identity.recalled = by->generation;
+        dcs_write_identity(d); /* dcs_run() does nothing once another node has passed on the news */
+    }
     members_refused(&d->members, by, v);
     snprintf(text, sizeof(text), "node %s refuses the connection: %s", by->address,
              by->refusal[0] != 0 ? by->refusal : hello_verdict_text(v));

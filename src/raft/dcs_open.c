@@ -60,6 +60,16 @@ static void dcs_new_identity(struct dcs *d)
     d->identity_dirty = true;
 }
 
+/* R6. With an empty log and the new generation, this node is like one that was just admitted. */
+static void dcs_follow_takeover(struct dcs *d)
+{
+    assert(storage_loaded(d->storage)->empty);
+    d->identity.generation = d->identity.recalled;
+    d->identity.superseded = d->identity.founders_nr = 0;
+    d->identity_dirty = true;
+    log_info(d->log, "rejoining the cluster after a takeover");
+}
+
 /* Identity is not the address. A member that was started at another one tells the others, and the membership
  * follows; what has not formed yet is known by its address alone. */
 static void dcs_note_address(struct dcs *d)
@@ -161,6 +171,7 @@ int dcs_open(const struct dcs_config *cfg, const struct dcs_hooks *hooks, struct
     struct peers_hooks peers_hooks = {.frame = dcs_frame,
                                       .changed = dcs_peers_changed,
                                       .judge = dcs_judge,
+                                      .recalls = dcs_recalls,
                                       .refused = dcs_refused,
                                       .greeted = dcs_greeted};
     struct peers_config peers_cfg = {.clock = cfg->clock, .net = cfg->net, .log = cfg->log};
@@ -201,6 +212,8 @@ int dcs_open(const struct dcs_config *cfg, const struct dcs_hooks *hooks, struct
         goto err_free;
     if (d->identity.incarnation == 0)
         dcs_new_identity(d);
+    if (dcs_recalled(d))
+        dcs_follow_takeover(d);
     dcs_note_address(d);
     d->fresh = !d->identity.joined;
     d->has_password = cfg->has_password;

@@ -134,6 +134,7 @@ void dcs_write_identity(struct dcs *d);
 
 enum hello_verdict dcs_judge(void *ctx, uint64_t id, const char *name, uint64_t incarnation, uint64_t turn,
                             bool fresh, const char *cert_name);
+bool dcs_recalls(void *ctx, uint64_t id, uint64_t incarnation);
 void dcs_refused(void *ctx, const struct peer_info *by, enum hello_verdict v);
 void dcs_peers_changed(void *ctx);
 void dcs_counted(struct dcs *d);

@@ -39,6 +39,8 @@ struct node_seen {
     struct sim_pos rival; /* its WAL when the lock became free, if it could have taken that; else branch 0 */
     bool wiped; /* and no voter again yet */
     bool outside; /* the cluster was recovered without it */
+    bool recalled;     /* ... by a takeover, and its data has not followed the new primary since */
+    uint64_t apart_ms; /* when it was last out of contact with the member that took over */
 };
 
 struct sim_check {
@@ -78,6 +80,7 @@ struct sim_check {
     uint64_t freed_ms;
     uint64_t troubled_ms[SIM_NODES_MAX][SIM_NODES_MAX]; /* until when a fault lasts between two nodes, or on one */
     uint64_t recovered_ms, generation; /* the newest recovery, 0 never */
+    const struct sim_node *taker;      /* if that was a takeover */
 };
 
 static uint64_t *list_at(struct list *l, uint64_t at)
@@ -179,7 +182,7 @@ static void check_one_writer(struct sim *s)
     for (unsigned i = 0; i < s->nodes_nr; i++) {
         struct sim_node *n = &s->nodes[i];
 
-        if (!sim_pg_accepts(&n->pg) || !acts(n) || sim_check_unfenced(n))
+        if (!sim_pg_accepts(&n->pg) || !acts(n) || sim_check_unfenced(n) || sim_check_old_side(n))
             continue;
         if (open != NULL)
             sim_fail(s, "S1: %s and %s are both open", open->name, n->name);
@@ -286,7 +289,7 @@ static void check_routing(struct sim *s)
         const struct sim_node *n = &s->nodes[i];
 
         if (!s->check->nodes[i].leads || !acts(n) || s->world.now_ms < n->agent_frozen_until_ms ||
-            !agent_is_leader(n->agent)) /* its lease may have ended since */
+            sim_check_old_side(n) || !agent_is_leader(n->agent)) /* its lease may have ended since */
             continue;
         if (leader != NULL)
             sim_fail(s, "S22: %s and %s both answer as the primary", leader->name, n->name);
@@ -311,6 +314,37 @@ static void check_outside(struct sim *s, const struct sim_node *n)
         sim_fail(s, "R2: %s is open, and the cluster was recovered without it", n->name);
 }
 
+bool sim_check_old_side(const struct sim_node *n)
+{
+    return n->sim->check->taker != NULL && n->sim->check->nodes[n->index].outside;
+}
+
+/* S85: the old side stops at the first contact. A node dials at least so often. */
+static void check_old_side(struct sim *s, const struct sim_node *n, bool open)
+{
+    enum { CONTACT_MS = 8000 };
+    struct node_seen *seen = &s->check->nodes[n->index];
+    const struct sim_node *taker = s->check->taker;
+
+    if (!n->agent_up || !taker->agent_up || !sim_reachable(s, n->index, taker->index) ||
+        !sim_reachable(s, taker->index, n->index))
+        seen->apart_ms = s->world.now_ms;
+    if (open && s->world.now_ms > seen->apart_ms + CONTACT_MS)
+        sim_fail(s, "S85: %s is open, although it is in contact with %s, which has taken over", n->name, taker->name);
+}
+
+/* S86 */
+static void check_commits_kept(struct sim_node *n, const struct pg_order *order)
+{
+    struct sim *s = n->sim;
+    const struct sim_node *from = sim_node_named(s, order->upstream.name);
+    struct sim_pos own = sim_pg_pos(&n->pg);
+
+    if (s->check->nodes[n->index].recalled && from != NULL && (order->kind == PG_ORDER_REWIND || order->kind == PG_ORDER_CLONE) &&
+        own.lsn >= sim_wal_common(&s->wals, own, sim_pg_pos(&from->pg)).lsn + SIM_PG_RECORD)
+        sim_fail(s, "S86: %s discards commits that %s lacks since the takeover", n->name, from->name);
+}
+
 void sim_check_step(struct sim *s)
 {
     struct sim_check *c = s->check;
@@ -324,8 +358,12 @@ void sim_check_step(struct sim *s)
         struct sim_node *n = &s->nodes[i];
         bool open = n->up && sim_pg_accepts(&n->pg);
 
+        if (c->nodes[i].recalled && !c->nodes[i].outside && sim_primary(s) != NULL && sim_follows(n, sim_primary(s)))
+            c->nodes[i].recalled = false;
         /* An operator who overrides the election or the mode answers for an unfenced primary, and ends it. */
-        if (sim_check_unfenced(n) && (s->clients.forgiven || !c->sync.active))
+        if (sim_check_old_side(n))
+            check_old_side(s, n, open);
+        else if (sim_check_unfenced(n) && (s->clients.forgiven || !c->sync.active))
             sim_kill_postgres(n);
         else if (sim_check_unfenced(n))
             s->stats.situations[SIM_UNFENCED_REPLACED] += c->lock.epoch > n->pg.epoch && (s->moments & 1u << SIM_GRANTED) != 0;
@@ -936,6 +974,7 @@ void sim_check_order(struct sim_node *n, const struct pg_order *order)
 
     if (s->check->nodes[n->index].outside)
         return; /* judged when it opens */
+    check_commits_kept(n, order);
     if (opens && order->epoch < s->check->lock.epoch)
         sim_fail(s, "S9: %s opens PostgreSQL in epoch %" PRIu64 ", which is over: %" PRIu64 " was granted",
                  n->name, order->epoch, s->check->lock.epoch);
@@ -1072,6 +1111,27 @@ void sim_check_recovered(struct sim_node *survivor, const struct state *state)
     c->failsafe = (struct state_failsafe){0};
     c->recovered_ms = survivor->sim->world.now_ms;
     c->generation = state->cluster.generation;
+    c->taker = NULL;
+}
+
+void sim_check_taken_over(struct sim_node *survivor, const struct state *state)
+{
+    struct sim *s = survivor->sim;
+
+    sim_check_recovered(survivor, state);
+    s->check->taker = survivor;
+    for (unsigned i = 0; i < s->nodes_nr; i++) {
+        struct node_seen *seen = &s->check->nodes[i];
+
+        seen->recalled = i != survivor->index;
+        seen->apart_ms = s->world.now_ms;
+        seen->applied = 0; /* its log is set aside */
+    }
+}
+
+void sim_check_given_up(struct sim_node *n)
+{
+    n->sim->check->nodes[n->index].recalled = false;
 }
 
 bool sim_check_outside(const struct sim_node *n)

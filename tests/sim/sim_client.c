@@ -101,7 +101,8 @@ void sim_clients_opened(struct sim_pg *pg)
     struct sim_client_of *of = &c->of[pg->node->index];
 
     sim_restore_opened(pg->node);
-    lose(pg);
+    if (!sim_check_old_side(pg->node))
+        lose(pg);
     /* The former primary may open once more before the order is carried out. */
     if (pg->node->sim->world.now_ms > c->forgiven_ms + ORDERED_MS && !sim_check_ordered(pg->node->sim))
         c->forgiven = false;
@@ -124,6 +125,8 @@ void sim_clients_acknowledged(struct sim_pg *pg)
                           .lsn = pg->ack_lsn < of->heard_lsn ? pg->ack_lsn : of->heard_lsn};
 
     of->waiting_since_ms = 0;
+    if (sim_check_old_side(pg->node)) /* S86 judges these commits */
+        return;
     /* The operator has discarded what this primary acknowledges until it stops. An undo must return it (S46). */
     if (sim_restore_discarded(pg->node) && pg->epoch == s->restore.former_epoch) {
         if (sim_wal_has(&s->wals, end, s->restore.former))

@@ -200,6 +200,26 @@ bool sim_recover(struct sim_node *n)
     return whole;
 }
 
+void sim_take_over(struct sim_node *n)
+{
+    char errmsg[ERRMSG_LEN] = "";
+    struct recovery r;
+    int rv;
+
+    sim_kill_agent(n);
+    rv = recovery_take_over(&n->fs_port, n->pg.data.control_timeline,
+                            (uint32_t)sim_draw(n->sim, SIM_STREAM_FAULT, UINT32_MAX), errmsg);
+    assert(rv == 0);
+    rv = recovery_open(&n->fs_port, NULL, &r, errmsg);
+    assert(rv == 0);
+    sim_note(n->sim, n, "ORDER takeover");
+    sim_check_taken_over(n, &r.replay.state);
+    sim_clients_recovered(n->sim);
+    recovery_close(&r);
+    fake_fs_release(n->fs);
+    sim_start_agent(n);
+}
+
 /* What its file asks for is recorded, is so, and nothing else is on its way. */
 static bool has_its_place(struct sim *s, const struct sim_node *n)
 {

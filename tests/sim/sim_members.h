@@ -31,6 +31,8 @@ bool sim_replace(struct sim *s, const char *old_name, const char *new_name);
 /* `pgquorum recover` on a node without power: all others are gone for good, and are to be switched off. False: its
  * Raft directory holds no cluster. */
 bool sim_recover(struct sim_node *n);
+/* What its running agent does when `pgquorum takeover` has chosen it. */
+void sim_take_over(struct sim_node *n);
 /* An operator's round: whoever was removed gets an empty Raft directory, to join again. */
 void sim_mind_members(struct sim *s);
 

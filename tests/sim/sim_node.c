@@ -345,6 +345,7 @@ static const char *order_name(enum pg_order_kind kind)
         [PG_ORDER_LEND] = "lend",
         [PG_ORDER_RECLAIM] = "reclaim",
         [PG_ORDER_SALVAGE] = "salvage",
+        [PG_ORDER_FIND_COMMITS] = "find_commits",
     };
 
     return (size_t)kind < sizeof(names) / sizeof(names[0]) && names[kind] != NULL ? names[kind] : "an order";
@@ -838,6 +839,10 @@ void sim_node_step(struct sim_node *n)
         return;
     n->touched = n->net->called = false;
     run_agent(n);
+    if (n->agent_up && dcs_recalled(n->dcs) && !n->stopping && !sim_pg_accepts(&n->pg)) { /* as node.c does */
+        sim_kill_agent(n);
+        sim_start_agent(n);
+    }
 }
 
 uint64_t sim_node_due(const struct sim_node *n)

@@ -997,6 +997,8 @@ static void step_divergence(struct sim_pg *pg)
     pg->result.wal_awaited = pg->result.wal_gone && pg->facts.run == PG_RUN_UP && !pg_on(pg, SIM_PG_REPLAY_STALLS);
     pg->result.replay_pending = pg->facts.run == PG_RUN_UP && pg_on(pg, SIM_PG_REPLAY_STALLS) && d->replay_lsn < d->wal.lsn;
     pg->result.timeline = theirs;
+    pg->result.own_timeline = local.timeline;
+    pg->result.fork_lsn = d->wal.branch != from->data.wal.branch ? sim_wal_common(pg->wals, from->data.wal, d->wal).lsn : 0;
     pg->result.lsn = local.lsn;
     order_done(pg);
 }
@@ -1021,6 +1023,13 @@ static void step_salvage(struct sim_pg *pg)
         pg->salvaged_epoch = pg->order.epoch;
         order_done(pg);
     }
+}
+
+/* Any record may be a commit. */
+static void step_find_commits(struct sim_pg *pg)
+{
+    pg->result.finding = pg->data.wal.lsn >= pg->order.lsn + SIM_PG_RECORD ? PG_FOUND_MORE : PG_FOUND_LOSSLESS;
+    order_done(pg);
 }
 
 static void step_detach(struct sim_pg *pg)
@@ -1158,6 +1167,9 @@ static void order_step(struct sim_pg *pg)
         break;
     case PG_ORDER_LEND:
         step_lend(pg);
+        break;
+    case PG_ORDER_FIND_COMMITS:
+        step_find_commits(pg);
         break;
     case PG_ORDER_SALVAGE:
         step_salvage(pg);

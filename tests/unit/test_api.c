@@ -1706,6 +1706,44 @@ static void test_reinitialize_force(void **state)
     rig_close(&rig);
 }
 
+static int ask_takeover(struct rig *rig, const char *member, uint64_t generation)
+{
+    char body[128];
+    struct reply r;
+    int code;
+
+    snprintf(body, sizeof(body), "{\"member\": \"%s\", \"generation\": %llu}", member, (unsigned long long)generation);
+    rig_ask(rig, "POST", "/takeover", NULL, body, &r);
+    code = r.code;
+    reply_close(&r);
+    return code;
+}
+
+/* S87 */
+static void test_takeover_is_agreed_for_one_member(void **state)
+{
+    struct rig rig;
+    uint64_t generation;
+
+    (void)state;
+    rig_open(&rig);
+    rig_become_replica(&rig);
+    rig_start(&rig);
+    agent_dcs(&rig.agent)->has_engine = true;
+    generation = dcs_identity(agent_dcs(&rig.agent))->generation;
+    for (unsigned i = 0; i < rig.agent.state.members_nr; i++)
+        strcpy(rig.agent.state.members[i].version, PGQUORUM_VERSION);
+    assert_int_equal(ask_takeover(&rig, "west1", generation), 409); /* it has a majority */
+    rig.agent.quorum = false;
+    assert_int_equal(ask_takeover(&rig, "west1", generation + 1), 409);
+    assert_int_equal(ask_takeover(&rig, "west1", generation), 202);
+    assert_int_equal(ask_takeover(&rig, "west2", generation), 409);
+    assert_int_equal(ask_takeover(&rig, "west1", generation), 202);
+    strcpy(rig.agent.state.members[0].version, "0.3.0");
+    assert_int_equal(ask_takeover(&rig, "west1", generation), 409);
+    rig_close(&rig);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1737,6 +1775,7 @@ int main(void)
         cmocka_unit_test(test_voters),
         cmocka_unit_test(test_restart),
         cmocka_unit_test(test_reinitialize_force),
+        cmocka_unit_test(test_takeover_is_agreed_for_one_member),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

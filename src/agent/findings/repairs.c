@@ -35,6 +35,8 @@ void judge_repairs(struct judgement *j, const struct judge_input *in, const stru
         FINDING_ADD(j, ahead_of_primary, m->shown.name, m->shown.name, m->shown.name);
     if (strcmp(m->shown.status->reason_code, reason_name(REASON_old_data_kept)) == 0)
         FINDING_ADD(j, old_data_kept, m->shown.name, m->shown.name, m->shown.name);
+    if (strcmp(m->shown.status->reason_code, reason_name(REASON_commits_kept)) == 0)
+        FINDING_ADD(j, commits_kept, m->shown.name, m->shown.name, m->shown.status->reason, m->shown.name);
     if (!m->shown.leader)
         return;
     EACH_MEMBER(in, owner)

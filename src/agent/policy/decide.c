@@ -213,7 +213,8 @@ static bool decide_safety(const struct ha_view *v, struct ha_plan *plan)
 
     if (!ha_view_writable(v))
         return false;
-    if (v->raft.superseded) { /* also in pause: another one may be primary by an operator's word */
+    /* Also in pause: another one may be primary by an operator's word. */
+    if (v->raft.superseded || (v->raft.recalled && !ha_view_holds(v))) {
         plan->role = HA_FENCE;
         say(plan, REASON_superseded, v->raft.waiting);
         return true;
@@ -337,6 +338,7 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
         decide_without_lock(v, plan);
     }
     decide_salvage(v, plan);
+    decide_takeover(v, plan);
     decide_hang(v, plan);
     decide_restore_set(v, plan);
     await_late_fencing(v, plan);

@@ -54,6 +54,7 @@ uint64_t own_wal_readable_lsn(const struct ha_view *v);
 
 /* Overrides a plan that could destroy commits which the primary should have. */
 void decide_salvage(const struct ha_view *v, struct ha_plan *plan);
+void decide_takeover(const struct ha_view *v, struct ha_plan *plan);
 
 /* ---- fork_gate.c ---- */
 

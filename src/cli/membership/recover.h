@@ -5,7 +5,7 @@
 #include "local.h"
 #include "pgquorum/recovery.h"
 
-/* What `recover` and `raft restore` know before they change anything. */
+/* What `recover`, `takeover` and `raft restore` know before they change anything. */
 
 struct other { /* a member besides this node */
     char name[NAME_LEN], base[URL_LEN];
@@ -21,12 +21,16 @@ struct other { /* a member besides this node */
     uint32_t timeline;
     uint64_t lsn;
     bool exact; /* its data ends there: it runs, or was stopped in order */
+    bool may_lead, follows; /* it has data and no tag nofailover; it runs and no tag keeps it from streaming */
+    uint64_t contact_s;     /* its last with a majority, 0 unknown */
+    char last_commit[NAME_LEN]; /* the time of the last one that it has replayed */
 };
 
 struct recover {
     struct cli *cli;
     struct recovery recovery; /* the Raft directory, locked */
     bool restoring;           /* it is empty, and what follows comes from a backup */
+    bool taking_over;         /* `self` is not this node: it is among the others, and its agent runs */
     struct identity from;     /* of the node that knew it */
     struct replay *replay;    /* what is known of the cluster */
     struct cluster_ids ids;   /* of that cluster */
@@ -44,5 +48,10 @@ void others_list(struct recover *r);
 void others_find(struct recover *r);
 /* Ask all of them at once who they are and what data they have. Blocks for at most 5 s. */
 void others_ask(struct recover *r);
+
+/* The steps that `takeover` shares with `recover`. Errors are printed; the results are exit codes. */
+void recover_say_others(const struct recover *r);
+int recover_check_others(const struct recover *r);
+int recover_confirm(struct recover *r);
 
 #endif

@@ -49,6 +49,8 @@ static void take_position(struct other *other, const json_t *status)
     const json_t *xlog = json_object_get(status, "xlog"), *own = json_object_get(status, "pgquorum"), *from = status;
 
     other->lsn = member_count(xlog, member_count(xlog, "location") != 0 ? "location" : "received_location");
+    if (other->lsn < member_count(xlog, "replayed_location")) /* from its own pg_wal, or the archive */
+        other->lsn = member_count(xlog, "replayed_location");
     other->exact = other->lsn != 0;
     if (other->lsn == 0) { /* its PostgreSQL does not run */
         from = json_object_get(own, "data");
@@ -56,6 +58,11 @@ static void take_position(struct other *other, const json_t *status)
         other->exact = member_flag(from, "exact");
     }
     other->timeline = (uint32_t)member_count(from, "timeline");
+    from = json_object_get(status, "tags");
+    other->may_lead = other->lsn != 0 && !member_flag(from, "nofailover");
+    other->follows = xlog != NULL && !member_flag(from, "nostream");
+    other->contact_s = member_count(status, "dcs_last_seen");
+    snprintf(other->last_commit, sizeof(other->last_commit), "%s", member_text(xlog, "replayed_timestamp"));
     other->floor = (uint32_t)member_count(own, "timeline_floor");
     other->system_id = strtoull(member_text(status, "database_system_identifier"), NULL, 10);
     from = json_object_get(own, "superseded");

@@ -26,9 +26,28 @@ static void say_position(const struct cli *cli, const char *before, uint32_t tim
             (uint32_t)(lsn >> 32), (uint32_t)lsn, after);
 }
 
+static const char crashed[] = " at least (PostgreSQL was not shut down cleanly)";
+
+void recover_say_others(const struct recover *r)
+{
+    const struct cli *cli = r->cli;
+
+    for (unsigned i = 0; i < r->others_nr; i++) {
+        const struct other *other = &r->others[i];
+        char before[NAME_LEN + 32];
+
+        snprintf(before, sizeof(before), "  %s%s: %s", other->name, other->voter ? "" : " (no vote)",
+                 other->answers ? "answers; " : "MISSING");
+        if (other->answers && other->lsn != 0)
+            say_position(cli, before, other->timeline, other->lsn, other->exact ? "" : crashed);
+        else
+            cli_say(cli, "%s%s", before, other->answers ? "no PostgreSQL data that it can read" : "");
+    }
+    fputc('\n', cli->io.out);
+}
+
 static void say_facts(const struct recover *r)
 {
-    static const char crashed[] = " at least (PostgreSQL was not shut down cleanly)";
     const struct state *state = &r->replay->state;
     const struct cli *cli = r->cli;
 
@@ -50,18 +69,7 @@ static void say_facts(const struct recover *r)
                      r->exact ? "" : crashed);
     else
         cli_say(cli, "  this node: no PostgreSQL data that can be read");
-    for (unsigned i = 0; i < r->others_nr; i++) {
-        const struct other *other = &r->others[i];
-        char before[NAME_LEN + 32];
-
-        snprintf(before, sizeof(before), "  %s%s: %s", other->name, other->voter ? "" : " (no vote)",
-                 other->answers ? "answers; " : "MISSING");
-        if (other->answers && other->lsn != 0)
-            say_position(cli, before, other->timeline, other->lsn, other->exact ? "" : crashed);
-        else
-            cli_say(cli, "%s%s", before, other->answers ? "no PostgreSQL data that it can read" : "");
-    }
-    fputc('\n', cli->io.out);
+    recover_say_others(r);
 }
 
 /* ---- reasons not to ---- */
@@ -98,7 +106,7 @@ static bool is_ahead(const struct recover *r, const struct other *other)
     return other->timeline > r->self.timeline || (other->timeline == r->self.timeline && other->lsn > r->lsn);
 }
 
-static int check_others(const struct recover *r)
+int recover_check_others(const struct recover *r)
 {
     const struct cli *cli = r->cli;
     unsigned there = r->votes;
@@ -118,10 +126,11 @@ static int check_others(const struct recover *r)
         there += other->answers && other->voter;
     }
     if (!r->restoring && r->recovery.identity.superseded == 0 && there > r->voters_nr / 2)
-        return cli_error(cli, "%u of %u voters answer%s: that is a majority. Start pgquorum here instead", there,
-                         r->voters_nr, r->votes ? ", including this node" : "");
+        return cli_error(cli, "%u of %u voters answer%s: that is a majority. %s", there, r->voters_nr,
+                         r->votes ? ", including this node" : "",
+                         r->taking_over ? "Let them reach each other instead" : "Start pgquorum here instead");
     for (unsigned i = 0; i < r->others_nr; i++) {
-        if (r->others[i].answers && is_ahead(r, &r->others[i]))
+        if (r->others[i].answers && !r->taking_over && is_ahead(r, &r->others[i]))
             return cli_error(cli, "%s has newer data than this node%s: run '%s recover' there. If its data is not to "
                                   "be used, stop pgquorum on it and name it as lost", r->others[i].name,
                              r->exact ? "" : " can prove of its own after a crash", cli->program);
@@ -224,11 +233,12 @@ static int ask_word(const struct recover *r)
     char names[MEMBERS_MAX * (NAME_LEN + 1)], phrase[sizeof(names) + 16];
 
     missing_names(r, names, sizeof(names));
-    cli_say(r->cli,
-            "%s continues alone with its own data. Data that only the others had is lost.\nMake sure that the missing "
-            "members are powered off, or cut off from clients: a primary that still runs\nthere would accept writes "
-            "until it learns of the recovery. All others are refused until\n'%s raft reseed' was run on each.\n",
-            r->self.name, r->cli->program);
+    if (!r->taking_over)
+        cli_say(r->cli,
+                "%s continues alone with its own data. Data that only the others had is lost.\nMake sure that the missing "
+                "members are powered off, or cut off from clients: a primary that still runs\nthere would accept writes "
+                "until it learns of the recovery. All others are refused until\n'%s raft reseed' was run on each.\n",
+                r->self.name, r->cli->program);
     if (r->restoring)
         snprintf(phrase, sizeof(phrase), "restore %s", r->cli->config->scope);
     else if (r->others_nr == 0)
@@ -238,7 +248,7 @@ static int ask_word(const struct recover *r)
     return ask_phrase(r->cli, phrase);
 }
 
-static int get_word(struct recover *r)
+int recover_confirm(struct recover *r)
 {
     if (r->restoring)
         return cli_flag(r->cli, "force") ? 0 : ask_word(r);
@@ -343,9 +353,9 @@ static int recover_opened(struct recover *r)
     if (container_file(r->cli) != NULL)
         disregard_emptied(r);
     say_facts(r);
-    rv = check_others(r);
+    rv = recover_check_others(r);
     if (rv == 0)
-        rv = get_word(r);
+        rv = recover_confirm(r);
     return rv == 0 ? recover_confirmed(r) : rv;
 }
 

@@ -170,6 +170,7 @@ int http_new(const struct http_config *cfg, struct http **ret, char *errmsg)
     h->local = cfg->local;
     h->pg = cfg->pg;
     h->reload = cfg->reload;
+    h->take_over = cfg->take_over;
     h->add_secret = cfg->add_secret;
     h->judged = cfg->judged;
     h->relay = cfg->relay;

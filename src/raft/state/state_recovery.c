@@ -6,7 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { RECOVERIES_SKIPPED = 1000 };
+enum { RECOVERIES_SKIPPED = 1000,
+       TIMELINES_OF_OLD_SITE = 10 }; /* it takes the next one at each restart or failover until it hears of a takeover */
 
 uint64_t recovery_generation(uint64_t old, uint32_t random)
 {
@@ -44,6 +45,21 @@ static void keep_member(struct state *s, const struct recovery_self *self)
     kept.incarnation = self->incarnation;
     memcpy(kept.raft_addr, self->raft_addr, sizeof kept.raft_addr);
     s->members[0] = kept;
+}
+
+/* The others return with an empty log, and so without a turn. The request overrides what an election would wait for, and
+ * a pause. */
+static void hand_over_to(struct state *s, const struct recovery_self *self)
+{
+    for (struct state_member *m = s->members; m < s->members + s->members_nr; m++) {
+        if (m->node_id != self->node_id)
+            m->turn = 0;
+    }
+    s->request.id = state_next_request_id(s, 0);
+    s->request.kind = REQUEST_FAILOVER;
+    memcpy(s->request.candidate, self->name, sizeof(s->request.candidate));
+    strcpy(s->request.author, "takeover");
+    s->lock.timeline_top += TIMELINES_OF_OLD_SITE;
 }
 
 /* The survivor may have been on its way out, by an order that nobody is left to finish. */
@@ -99,9 +115,10 @@ void state_recover(struct state *s, const struct recovery_self *self, uint64_t g
         s->lock.phase = LOCK_SEALED; /* also one that was unenforced: the operator answers for it */
     if (s->lock.epoch != 0)
         s->lock.epoch += self->epochs_passed;
-    if (s->cluster.known && !cluster_id_is_unique(s->cluster.cluster_id))
+    if (!self->takeover && s->cluster.known && !cluster_id_is_unique(s->cluster.cluster_id))
         state_keep_founder(s, self->incarnation);
-    keep_member(s, self);
+    if (!self->takeover)
+        keep_member(s, self);
     forget_removal(s, self);
     forget_positions(s, self->timeline);
     leave_out_timelines(s, (uint32_t)generation);
@@ -117,6 +134,8 @@ void state_recover(struct state *s, const struct recovery_self *self, uint64_t g
     }
     if (s->request.id != 0)
         state_end_request(s, "the cluster was recovered");
+    if (self->takeover)
+        hand_over_to(s, self);
     free(s->failsafe.names);
     s->failsafe = (struct state_failsafe){.version = s->index};
 }

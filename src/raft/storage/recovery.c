@@ -108,7 +108,7 @@ static int failed(const struct recovery *r, int rv, char *errmsg)
 
 int recovery_go_on(struct recovery *r, const struct recovery_self *self, uint32_t random, char *errmsg)
 {
-    struct engine_configuration alone = {.n = 1, .servers = {{.id = self->node_id, .role = ENGINE_VOTER}}};
+    struct engine_configuration next = {.n = 1, .servers = {{.id = self->node_id, .role = ENGINE_VOTER}}};
     uint64_t term = (r->term > r->replay.last_term ? r->term : r->replay.last_term) + 1;
     uint64_t generation = r->replay.state.cluster.generation;
     int rv;
@@ -116,12 +116,39 @@ int recovery_go_on(struct recovery *r, const struct recovery_self *self, uint32_
     assert(self->node_id != 0);
     if (generation < r->identity.generation)
         generation = r->identity.generation;
-    memcpy(alone.servers[0].address, self->raft_addr, sizeof alone.servers[0].address);
+    memcpy(next.servers[0].address, self->raft_addr, sizeof next.servers[0].address);
+    for (unsigned i = 0; self->takeover && i < r->replay.configuration.n; i++) {
+        if (r->replay.configuration.servers[i].id == self->node_id || next.n == MEMBERS_MAX)
+            continue;
+        next.servers[next.n] = r->replay.configuration.servers[i];
+        next.servers[next.n++].role = ENGINE_STANDBY;
+    }
     state_recover(&r->replay.state, self, recovery_generation(generation, random));
     rv = write_term(r, term);
     if (rv == 0)
-        rv = write_snapshot(r, term, &alone);
+        rv = write_snapshot(r, term, &next);
     return rv != 0 ? failed(r, rv, errmsg) : 0;
+}
+
+int recovery_take_over(const struct port_fs *fs, uint32_t timeline, uint32_t random, char *errmsg)
+{
+    enum { EPOCHS_OF_OLD_SITE = 1000 };
+    struct recovery_self self = {.timeline = timeline, .epochs_passed = EPOCHS_OF_OLD_SITE, .takeover = true};
+    struct recovery r;
+    int rv = recovery_open(fs, NULL, &r, errmsg);
+
+    if (rv != 0)
+        return rv;
+    memcpy(self.name, r.identity.name, sizeof self.name);
+    memcpy(self.raft_addr, r.identity.self_addr, sizeof self.raft_addr);
+    self.node_id = r.identity.id;
+    self.incarnation = r.identity.incarnation;
+    if (r.identity.superseded != 0 || r.replay.configuration.n == 0)
+        rv = errmsg_fail(ERR_REFUSED, errmsg, "another member has taken over meanwhile");
+    else
+        rv = recovery_go_on(&r, &self, random, errmsg);
+    recovery_close(&r);
+    return rv;
 }
 
 /* The identity comes last: a log without one is refused, an identity without its log would look like a new

@@ -737,6 +737,18 @@ static int open_permit(struct storage *s, bool joined, char *errmsg)
     return rv == 0 ? 0 : wrapped(s, errmsg, rv);
 }
 
+/* The new generation is another Raft group, in which this node has never voted. It gets the state as a new member does. */
+static int set_log_aside(struct storage *s, char *errmsg)
+{
+    int rv = s->fs->rename(s->fs->ctx, "snapshot", "snapshot.before-takeover");
+
+    if (rv == 0 || rv == -ENOENT)
+        rv = s->fs->rename(s->fs->ctx, "log", "log.before-takeover");
+    if (rv == 0 || rv == -ENOENT)
+        rv = s->fs->sync_dir(s->fs->ctx);
+    return rv == 0 ? 0 : wrapped(s, errmsg, fs_failed(errmsg, "rename", "log", rv));
+}
+
 static int open_snapshot(struct storage *s, char *errmsg)
 {
     uint8_t *bytes;
@@ -898,6 +910,7 @@ static int open_files(struct storage *s, struct identity *ret_identity, char *er
 {
     static const char *const temporaries[] = {"log.tmp", "snapshot.tmp", "identity.tmp"};
     int rv = open_lock(s, errmsg);
+    bool recalled;
 
     if (rv != 0)
         return rv;
@@ -906,10 +919,13 @@ static int open_files(struct storage *s, struct identity *ret_identity, char *er
     rv = open_identity(s, ret_identity, errmsg);
     if (rv == 0)
         rv = open_permit(s, ret_identity->joined, errmsg);
+    recalled = ret_identity->recalled > ret_identity->generation;
+    if (rv == 0 && recalled)
+        rv = set_log_aside(s, errmsg);
     if (rv == 0)
         rv = open_snapshot(s, errmsg);
-    if (rv == 0)
-        rv = open_log(s, ret_identity->incarnation, errmsg);
+    if (rv == 0) /* a new log gets its owner when the identity is written */
+        rv = open_log(s, recalled ? 0 : ret_identity->incarnation, errmsg);
     return rv != 0 ? rv : open_allocate(s, errmsg);
 }
 

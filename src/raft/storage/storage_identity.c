@@ -34,6 +34,8 @@ void identity_encode(const struct identity *id, struct buf *out)
                    id->founders[i].incarnation);
     if (id->superseded != 0)
         buf_printf(out, "superseded = %" PRIu64 "\n", id->superseded);
+    if (id->recalled != 0)
+        buf_printf(out, "recalled = %" PRIu64 "\n", id->recalled);
     if (!out->failed)
         buf_printf(out, "crc32c = %08" PRIx32 "\n",
                    crc32c(0, out->bytes + start, out->len - start));
@@ -161,6 +163,8 @@ int identity_decode(const uint8_t *bytes, size_t len, struct identity *ret)
         line_founder(&l, &id.founders[id.founders_nr].id, &id.founders[id.founders_nr].incarnation);
     if (!l.failed && strncmp(l.at, "superseded", strlen("superseded")) == 0)
         id.superseded = line_u64(&l, "superseded");
+    if (!l.failed && strncmp(l.at, "recalled", strlen("recalled")) == 0)
+        id.recalled = line_u64(&l, "recalled");
     if (line_value(&l, "crc32c") == NULL || *l.at != 0)
         return ERR_CORRUPT;
     *ret = id;

@@ -141,7 +141,7 @@ int verdict_decode(const uint8_t bytes[VERDICT_SIZE], enum hello_verdict *ret)
 
 bool hello_verdict_routine(enum hello_verdict v, bool joined)
 {
-    return v == HELLO_REFUSED_UNSEEN || (v == HELLO_REFUSED_UNKNOWN && !joined);
+    return v == HELLO_REFUSED_UNSEEN || v == HELLO_REFUSED_RECALLED || (v == HELLO_REFUSED_UNKNOWN && !joined);
 }
 
 const char *hello_verdict_text(enum hello_verdict v)
@@ -156,6 +156,8 @@ const char *hello_verdict_text(enum hello_verdict v)
     case HELLO_REFUSED_GENERATION:
         return "the cluster was recovered without it, as a newer generation: to rejoin the node, stop pgquorum there, "
                "run 'pgquorum raft reseed' and start it";
+    case HELLO_REFUSED_RECALLED:
+        return "another member has taken over: the node rejoins automatically";
     case HELLO_REFUSED_LIST:
         return "the new nodes have different lists of nodes (raft.self_addr, raft.partner_addrs)";
     case HELLO_REFUSED_DUPLICATE:

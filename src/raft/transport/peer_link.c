@@ -184,6 +184,12 @@ static bool is_apart(const struct peers *p, const struct hello *h)
     return h->generation != p->own.generation && h->generation >> 32 == p->own.generation >> 32;
 }
 
+static bool is_recalled(const struct peers *p, const struct hello *h)
+{
+    return is_of_our_cluster(p, h) && h->generation < p->own.generation && p->hooks.recalls != NULL &&
+           p->hooks.recalls(p->hooks.ctx, h->id, h->incarnation);
+}
+
 static enum hello_verdict judge(struct peers *p, const struct link *l)
 {
     const struct hello *h = &l->hello;
@@ -195,6 +201,8 @@ static enum hello_verdict judge(struct peers *p, const struct link *l)
         return HELLO_REFUSED_UNKNOWN; /* ourselves, under another address */
     if (h->joined && p->own.joined && !is_of_our_cluster(p, h))
         return HELLO_REFUSED_CLUSTER;
+    if (is_recalled(p, h))
+        return HELLO_REFUSED_RECALLED;
     if (is_of_our_cluster(p, h) && is_apart(p, h))
         return HELLO_REFUSED_APART;
     if (is_of_our_cluster(p, h) && h->generation < p->own.generation)
@@ -495,7 +503,7 @@ static void link_got_verdict(struct link *l)
     if (verdict_decode(l->fixed, &v) != 0) {
         log_stranger(l, "malformed answer to the handshake");
         link_end(l, false, "malformed answer to the handshake");
-    } else if (v != HELLO_OK) {
+    } else if (v != HELLO_OK && !is_recalled(l->peers, &l->hello)) { /* closing now could lose our verdict */
         link_refused(l, v);
     } else if (l->state == LINK_VERDICT) {
         link_up(l);

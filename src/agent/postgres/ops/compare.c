@@ -73,6 +73,7 @@ static int judge(struct pg *pg, const char *history)
         pg->op.result.finding = history_compare(lines, n, compare->leader_timeline, &compare->local);
         pg->op.result.timeline = pg->compared.timeline = compare->leader_timeline;
         pg->op.result.lsn = compare->local.lsn;
+        pg->op.result.own_timeline = compare->local.timeline;
         pg->op.result.fork_lsn = history_fork(lines, n, compare->leader_timeline, &compare->local);
         pg->compared.host = compare->host;
     }

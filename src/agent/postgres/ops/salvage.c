@@ -146,6 +146,30 @@ void order_salvage(struct pg *pg)
     run_job(pg, exists_run, scan);
 }
 
+/* ---- FIND_COMMITS: the same search, without a copy ---- */
+
+static void commits_counted(struct pg *pg, int err)
+{
+    const struct wal_scan *s = &self(pg)->scan;
+
+    if (op_return_if_error(pg, err))
+        return;
+    pg->op.result.finding = s->commits.count > 0 || s->commits.more ? PG_FOUND_MORE
+                            : s->met                                ? PG_FOUND_LOSSLESS
+                                                                    : PG_FOUND_NOTHING;
+    commits_text(s, pg->op.result.commits);
+    op_end(pg, 0);
+}
+
+void order_find_commits(struct pg *pg)
+{
+    const struct pg_order *order = &pg->op.order;
+    struct wal_scan_request request = {.timeline = order->timeline, .start = order->lsn, .lsn = order->lsn};
+    struct salvaging *s = op_enter(pg, &sequence, op_end);
+
+    seq_wal_scan(pg, request, &s->scan, commits_counted);
+}
+
 /* ---- the copies that exist ---- */
 
 struct find_job {

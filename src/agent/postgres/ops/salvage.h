@@ -12,6 +12,7 @@ struct salvage_watch {
 };
 
 void order_salvage(struct pg *pg);
+void order_find_commits(struct pg *pg);
 /* From the kick: keeps facts.salvaged up to date. */
 void salvage_check(struct pg *pg);
 

@@ -1,0 +1,244 @@
+/* A takeover of a lost site, or of the lost primary of two hosts, and their return (S85, S86, L27). */
+
+#include "sim_check.h"
+#include "sim_members.h"
+#include "sim_sites.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+enum {
+    SEEDS = 3,
+    BOOT_MS = 30000,
+    SOON_MS = 20000,
+    LONG_MS = 120000,
+};
+
+/* In each, the first half of the nodes is the old side. */
+static const char *const layouts[] = {"..", "eeww", "eeewww"};
+
+static struct sim sim;
+static struct sim_node *taker;
+static unsigned old_nr;
+
+static void expect(uint64_t limit_ms, bool (*condition)(struct sim *s))
+{
+    bool holds = sim_until(&sim, limit_ms, condition);
+
+    assert_string_equal(sim.failure, "");
+    assert_true(holds);
+}
+
+static bool first_leads(struct sim *s)
+{
+    return sim_healthy(s) && sim_primary(s)->index < old_nr && sim_voters(s) == old_nr;
+}
+
+static void each_layout(void (*story)(void))
+{
+    for (uint64_t seed = 0; seed < SEEDS * sizeof(layouts) / sizeof(layouts[0]); seed++) {
+        const char *layout = layouts[seed / SEEDS];
+        struct sim_setup setup;
+
+        sim_setup_default(&setup);
+        setup.seed = seed + 1;
+        setup.ttl_ms = 3000;
+        setup.grown = true;
+        sim_setup_sites(&setup, layout, layout[0] == '.' ? SITES_LABELS : SITES_STANDBY);
+        sim_open(&sim, &setup);
+        sim.trace = getenv("SIM_TRACE") != NULL;
+        old_nr = setup.nodes / 2;
+        taker = &sim.nodes[old_nr];
+        expect(LONG_MS, sim_healthy);
+        assert_true(sim_configure(sim_primary(&sim), "{\"vote_follows_primary\": true, \"boot_timeout\": 30}"));
+        expect(LONG_MS, first_leads);
+        sim_run(&sim, 3000);
+        story();
+        assert_string_equal(sim.failure, "");
+        sim_close(&sim);
+    }
+}
+
+static void cut(bool blocked)
+{
+    for (unsigned i = 0; i < old_nr; i++) {
+        for (unsigned k = old_nr; k < sim.nodes_nr; k++) {
+            fake_block(&sim.world, i, k, blocked);
+            fake_block(&sim.world, k, i, blocked);
+        }
+    }
+}
+
+static bool survivors_follow(struct sim *s)
+{
+    for (struct sim_node *n = s->nodes + old_nr; n < s->nodes + s->nodes_nr; n++) {
+        if (n != taker && !sim_follows(n, taker))
+            return false;
+    }
+    return sim_pg_accepts(&taker->pg);
+}
+
+static void take_over(void)
+{
+    sim_run(&sim, 5000);
+    for (struct sim_node *n = taker + 1; n < sim.nodes + sim.nodes_nr; n++) {
+        if (sim_pg_pos(&n->pg).lsn > sim_pg_pos(&taker->pg).lsn)
+            taker = n;
+    }
+    sim_take_over(taker);
+    expect(SOON_MS, survivors_follow);
+}
+
+static bool keeps(const struct sim_node *n)
+{
+    return n->agent_up && agent_reason_code(n->agent) == REASON_commits_kept && !sim_pg_lives(&n->pg);
+}
+
+static bool all_keep_or_follow(struct sim *s)
+{
+    for (struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (n != taker && !keeps(n) && !sim_follows(n, taker))
+            return false;
+    }
+    return true;
+}
+
+static void give_up_and_rejoin(void)
+{
+    char errmsg[ERRMSG_LEN];
+
+    expect(LONG_MS, all_keep_or_follow);
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++) {
+        if (!keeps(n))
+            continue;
+        sim_check_given_up(n);
+        assert_int_equal(agent_reinitialize(n->agent, true, false, errmsg), 0);
+        sim_touch(n);
+    }
+    expect(LONG_MS, sim_healthy);
+    assert_ptr_equal(sim_primary(&sim), taker);
+}
+
+static bool old_side_open(struct sim *s)
+{
+    for (struct sim_node *n = s->nodes; n < s->nodes + old_nr; n++) {
+        if (sim_pg_accepts(&n->pg))
+            return true;
+    }
+    return false;
+}
+
+static void cut_off(void)
+{
+    cut(true);
+    take_over();
+    assert_true(old_side_open(&sim));
+    cut(false);
+    expect(LONG_MS, all_keep_or_follow);
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++) {
+        struct sim_pos before = sim_pg_pos(&n->pg);
+
+        assert_true(keeps(n));
+        sim_power_off(n);
+        sim_power_on(n);
+        sim_run(&sim, SOON_MS);
+        (void)sim_request(taker, REQUEST_FAILOVER, "", n->name); /* it fails, and gives nothing up */
+        sim_run(&sim, SOON_MS);
+        assert_string_equal(sim.failure, "");
+        assert_true(keeps(n));
+        assert_int_equal(sim_pg_pos(&n->pg).branch, before.branch);
+    }
+    give_up_and_rejoin();
+}
+
+static void test_cut_off_side_stops_and_keeps_its_commits(void **state)
+{
+    (void)state;
+    each_layout(cut_off);
+}
+
+/* The link needs longer than the hosts. */
+static void restarted(void)
+{
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++) {
+        sim_power_off(n);
+    }
+    take_over();
+    cut(true);
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++) {
+        sim_power_on(n);
+    }
+    assert_false(sim_until(&sim, BOOT_MS - 10000, old_side_open));
+    cut(false);
+    assert_false(sim_until(&sim, BOOT_MS, old_side_open));
+    give_up_and_rejoin();
+}
+
+static void test_restarted_side_asks_first(void **state)
+{
+    (void)state;
+    each_layout(restarted);
+}
+
+static void alone(void)
+{
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + sim.nodes_nr; n++)
+        sim_power_off(n);
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++) {
+        sim_power_on(n);
+    }
+    expect(BOOT_MS + SOON_MS, old_side_open);
+}
+
+static void test_restarted_side_opens_without_an_answer(void **state)
+{
+    (void)state;
+    each_layout(alone);
+}
+
+/* Each node loses power at some moment of its rejoining, or of taking over. */
+static void interrupted(void)
+{
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++) {
+        sim_power_off(n);
+    }
+    sim_run(&sim, 5000);
+    sim_take_over(taker);
+    for (unsigned i = 0; i < 4 * sim.nodes_nr; i++) {
+        struct sim_node *n = &sim.nodes[sim.nodes_nr - 1 - i % sim.nodes_nr];
+
+        sim_power_on(n);
+        sim_run(&sim, sim_draw(&sim, SIM_STREAM_FAULT, 1500));
+        if (n != taker || !sim_pg_accepts(&n->pg)) {
+            sim_power_off(n);
+            sim_power_on(n);
+        }
+    }
+    expect(LONG_MS, sim_writable);
+    taker = sim_primary(&sim);
+    old_nr = sim.nodes_nr;
+    give_up_and_rejoin();
+}
+
+static void test_power_cuts_during_a_takeover(void **state)
+{
+    (void)state;
+    each_layout(interrupted);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_cut_off_side_stops_and_keeps_its_commits),
+        cmocka_unit_test(test_restarted_side_asks_first),
+        cmocka_unit_test(test_restarted_side_opens_without_an_answer),
+        cmocka_unit_test(test_power_cuts_during_a_takeover),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

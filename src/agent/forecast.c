@@ -12,7 +12,7 @@ static unsigned lag_s(const struct agent *agent, const struct forecast *f, const
 {
     const struct ha_peer *p = &m->candidate;
 
-    if (p->lsn == 0 || !forecast_leader_ready(f))
+    if (p->lsn == 0 || !p->running || p->restoring || !forecast_leader_ready(f))
         return LAG_UNKNOWN;
     if (strcmp(m->shown.state, "streaming") == 0 && p->lag_reference_lsn != 0 && p->lsn >= p->lag_reference_lsn)
         return 0;

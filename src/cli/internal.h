@@ -122,6 +122,7 @@ bool cluster_paused(const struct cluster *c);
 /* A number of the dynamic configuration, `fallback` when it is not set. */
 int64_t cluster_setting(const struct cluster *c, const char *key, int64_t fallback);
 bool member_is_leader(const json_t *member);
+bool member_in_standby_site(const json_t *cluster, const json_t *member); /* `cluster` is the answer of /cluster */
 bool member_tag(const json_t *member, const char *tag);
 /* May be promoted: neither nofailover nor a witness. */
 bool member_may_lead(const json_t *member);

@@ -89,6 +89,9 @@ def test_a_cluster_without_sites_gets_a_standby_site(make_cluster, page):
     first.start()
     wait_for(lambda: sites(leader)["west"]["lag_seconds"] == 0, "the site to catch up")
 
+    power_cut(east)
+    wait_for(lambda: "    pgquorum takeover\n" in cluster.cli("explain", node=first).stdout, "the way out")
+
 
 def test_a_site_switchover_raises_no_finding(make_cluster):
     cluster = site_cluster(make_cluster, {"east": 2, "west": 2}, witness="", options=("--ttl", "10"))

@@ -74,6 +74,7 @@ static void test_layouts_that_lack_a_host(void **state)
     expect_none(t, "no_successor");
     expect_none(t, "not_eligible");
     place(t, "aaa", SITES_SYNCHRONOUS);
+    lasts(t, 10);
     expect(t, "site_alone", "", FINDING_RISK, "only the site a");
     expect_none(t, "sites_lapsed");
     t->p[2].site[0] = '\0';

@@ -75,7 +75,7 @@ void judge_sites(struct judgement *j, const struct judge_input *in)
     for (unsigned i = 0; i < n; i++)
         with_data += sites[i].databases > 0;
     if (mode != SITES_LABELS && with_data < 2)
-        FINDING_ADD(j, site_alone, NULL, site_mode_names[mode], v->cluster.home);
+        FINDING_ADD(j, site_alone, NULL, site_mode_names[mode], v->cluster.home)->grace_ms = LAYOUT_GRACE_MS;
     else if (mode == SITES_SYNCHRONOUS && !in->commits_wait && !sites_commits_survive(in->state, v->cluster.home))
         judge_lapse(j, in);
     for (const struct site_forecast *site = sites; site < sites + n && with_data > 1; site++) {

@@ -598,6 +598,13 @@ const char *cluster_unreachable_site(const struct cluster *c)
     return NULL;
 }
 
+bool member_in_standby_site(const json_t *cluster, const json_t *member)
+{
+    const json_t *site = json_find_named(json_object_get(cluster, "sites"), member_text(member, "site"));
+
+    return member_is(site, "role", "standby");
+}
+
 bool cluster_paused(const struct cluster *c)
 {
     return json_is_true(json_object_get(c->document, "pause"));

@@ -195,7 +195,8 @@ static unsigned other_standbys(const struct upgrade *u, const char *name)
 
     json_array_foreach(cluster_members(&u->cluster), i, member)
     {
-        n += can_follow(member) && !member_tag(member, "nosync") && !member_is(member, "name", name);
+        n += can_follow(member) && !member_tag(member, "nosync") && !member_is(member, "name", name) &&
+             !member_in_standby_site(u->cluster.document, member);
     }
     return n;
 }

@@ -38,21 +38,22 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
         const json_t *member = json_array_get(members, i);
         const char *name = member_text(member, "name");
         char key[sizeof("members/") + NAME_LEN];
-        const json_t *record, *site = json_find_named(json_object_get(cluster, "sites"), member_text(member, "site"));
+        const json_t *record;
+        bool remote = member_in_standby_site(cluster, member);
 
         snprintf(key, sizeof(key), "members/%s", name);
         record = json_object_get(state, key);
         if (strcmp(name, setup->name) == 0) {
             standing.own = member;
-            standing.in_standby_site = member_is(site, "role", "standby");
+            standing.in_standby_site = remote;
         }
-        standing.has_standby_site |= member_is(site, "role", "standby");
+        standing.has_standby_site |= remote;
         standing.voters_up += names_have(voters, name) && strcmp(member_text(member, "state"), "unreachable") != 0;
         standing.candidates += is_ready(member) && !member_is(record, "raft_role", "nonvoter") &&
                                !member_flag(member, "vote_withheld");
         if (member_is_leader(member)) {
             standing.standby_cluster = strcmp(member_text(member, "role"), "standby_leader") == 0;
-        } else if (strcmp(member_text(member, "state"), "streaming") == 0 && !member_is(site, "role", "standby")) {
+        } else if (strcmp(member_text(member, "state"), "streaming") == 0 && !remote) {
             standing.standbys++;
             standing.synchronous += is_synchronous(member);
         }

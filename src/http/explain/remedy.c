@@ -19,6 +19,7 @@ enum step { START,
             RELAX,
             FAILOVER,
             UNFENCED,
+            TAKEOVER,
             RECOVER };
 
 /* In the texts, @ stands for the member and # for the last holder of the lock. */
@@ -52,6 +53,8 @@ static const struct {
                               REASON_paused_lease_expired}},
     [UNFENCED] = {"failover_unfenced", "pgquorum failover --candidate @ --unfenced #",
                   .condition = "only after you have made sure that PostgreSQL on # is down"},
+    [TAKEOVER] = {"takeover", "pgquorum takeover", "only if the missing voters are off, or cut off from all clients",
+                  "the commits that only they have, until you read them there", .local = true},
     [RECOVER] = {"recover", "systemctl stop pgquorum && sudo -u postgres pgquorum recover; systemctl start pgquorum",
                  "only if the missing voters are lost for good and switched off", "the commits that only they had",
                  .local = true},
@@ -229,7 +232,8 @@ json_t *remedies_json(const struct forecast *f)
             return s.list;
         add(&s, START, f->missing);
         if (best_member(f, false) != NULL)
-            add(&s, RECOVER, best_member(f, false)->name);
+            add(&s, f->pair || (v->site[0] != 0 && v->dynconf->standby_cluster == NULL) ? TAKEOVER : RECOVER,
+                best_member(f, false)->name);
     } else if (v->raft.quorum && v->lock.phase == LOCK_FREE && v->cluster.initialized) {
         without_holder(&s);
     } else if (!v->raft.quorum || holder == NULL) {

@@ -36,7 +36,7 @@ static int order_leader(const struct cli *cli, const struct cluster *c, struct o
     name = member_text(leader, "name");
     standby = strcmp(member_text(leader, "role"), "standby_leader") == 0;
     snprintf(o->leader, sizeof(o->leader), "%s", given != NULL ? given : name);
-    if (given == NULL && !forced(cli) &&
+    if (given == NULL && !forced(cli) && !cli_flag(cli, "site") &&
         prompt_text(cli, standby ? "Standby Leader" : "Primary", name, o->leader,
                     sizeof(o->leader)) != 0)
         return 1;

@@ -126,12 +126,18 @@ class Reader:
         self.settle()
         self.lose("node1", "node3")
 
+    def lose_east(self):
+        """The standby site has every commit, so the old primary can rejoin by itself."""
+        position = wait_streaming(self.site.hosts).sql("select pg_current_wal_flush_lsn()")
+        wait_for(lambda: self.hosts["node4"].sql(f"select pg_last_wal_replay_lsn() >= $${position}$$") == "t", "node4")
+        self.lose("node1", "node2", "node3")
+
     def bring_back_east(self):
         boot(self.members)
         wait_streaming(self.site.hosts)
 
     def forget_sites(self):
-        self.settle().run("pgquorum edit-config --force -s site_mode=null")
+        self.members[0].run("pgquorum edit-config --force -s site_mode=null")
         for host in self.members:
             host.run("sed -i /^site:/d /etc/pgquorum/pgquorum.yml; systemctl reload pgquorum")
 
@@ -168,7 +174,7 @@ STEPS = {
     "node2 is back": lambda reader: boot([reader.hosts["node2"]]),
     "node1 is lost in pause": Reader.lose_in_pause,
     "node1 and node3 are lost": Reader.lose_majority,
-    "the site east is lost": lambda reader: reader.lose("node1", "node2", "node3"),
+    "the site east is lost": Reader.lose_east,
     "the site east is back": Reader.bring_back_east,
     "node2 and node3 are stopped": lambda reader: reader.stop("node2", "node3"),
     "node4 is reset": lambda reader: reader.hosts["node4"].run("pgquorum reset --dissolve --force"),

@@ -8,7 +8,10 @@
  *
  *   UNCHECKED -> COMPARED -+-> CLEARED    also from any phase by `reinit`, and once it leads
  *                          +-> KEPT       a new agent checks again */
-enum takeover_phase { TAKEOVER_UNCHECKED, TAKEOVER_COMPARED, TAKEOVER_KEPT, TAKEOVER_CLEARED };
+enum takeover_phase { TAKEOVER_UNCHECKED,
+                      TAKEOVER_COMPARED,
+                      TAKEOVER_KEPT,
+                      TAKEOVER_CLEARED };
 
 struct takeover {
     enum takeover_phase phase;

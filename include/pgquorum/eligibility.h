@@ -117,6 +117,8 @@ uint64_t candidate_lag(uint64_t leader_lsn, uint64_t lsn, uint64_t fork_lsn);
 
 /* Sets `away` and `standby_site`, from `site` and `in_sync`. */
 void candidate_place(const struct ha_view *v, struct ha_peer *p);
+/* Every commit is promised to be in two sites. No promise holds while the primary has no site. */
+bool ha_view_two_sites(const struct ha_view *v);
 
 /* ---- ranking.c ---- */
 

@@ -138,7 +138,7 @@ static bool synchronous_set_at_rest(const struct forecast *f, char ret[EXPLAIN_L
 static bool can_spare_any(const struct forecast *f, unsigned successors, char ret[EXPLAIN_LEN])
 {
     const struct dynconf *d = f->view.dynconf;
-    bool two_sites = f->view.cluster.site_mode == SITES_SYNCHRONOUS && f->view.cluster.home[0] != 0;
+    bool two_sites = ha_view_two_sites(&f->view);
     unsigned usable = 0;
 
     for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++)

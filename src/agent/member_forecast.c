@@ -37,10 +37,9 @@ bool forecast_successor(const struct forecast *f, struct ha_peer *ret)
 bool forecast_may_confirm(const struct forecast *f, const struct forecast_member *m)
 {
     const struct ha_peer *p = &m->candidate;
-    bool two_sites = f->view.cluster.site_mode == SITES_SYNCHRONOUS && f->view.cluster.home[0] != 0;
 
     return p->fresh && p->streaming && m->shown.status != NULL && !m->shown.status->nosync &&
-           (two_sites ? p->away : !p->standby_site);
+           (ha_view_two_sites(&f->view) ? p->away : !p->standby_site);
 }
 
 static unsigned at_most(unsigned n, unsigned have, unsigned needed)

@@ -18,6 +18,11 @@ void candidate_place(const struct ha_view *v, struct ha_peer *p)
     p->standby_site = p->away && v->cluster.site_mode == SITES_STANDBY && !moving && !p->in_sync;
 }
 
+bool ha_view_two_sites(const struct ha_view *v)
+{
+    return v->cluster.site_mode == SITES_SYNCHRONOUS && v->cluster.home[0] != 0;
+}
+
 bool ha_view_destined(const struct ha_view *v, const char *name, const char *site)
 {
     return site[0] != 0 && strcmp(site, v->cluster.destination) == 0 &&

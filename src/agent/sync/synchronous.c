@@ -201,7 +201,7 @@ static void note_loaded(struct agent *a, const struct ha_view *v, bool open)
  * about to open they also wait for a remote standby that is about to follow. */
 static void view_sites(const struct ha_view *v, bool open, struct sync_view *s)
 {
-    bool promised = v->cluster.site_mode == SITES_SYNCHRONOUS && v->cluster.home[0] != 0, follows = false;
+    bool promised = ha_view_two_sites(v), follows = false;
 
     s->site_mode = v->cluster.destination[0] != 0 ? SITES_SYNCHRONOUS : v->cluster.site_mode;
     for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {

@@ -70,7 +70,9 @@ static json_t *list_servers(const struct cli *cli, const struct cluster *c, cons
     json_auto_t *listed = json_object();
     bool by_vip = how->route == VIA_VIP;
 
-    for (size_t i = !by_vip; i <= json_array_size(cluster_members(c)) && (!by_vip || cluster_vip(c)[0] != '\0'); i++) {
+    if (by_vip && cluster_vip(c)[0] == '\0')
+        return servers;
+    for (size_t i = !by_vip; i <= json_array_size(cluster_members(c)); i++) {
         const json_t *member = i == 0 ? cluster_leader(c) : json_array_get(cluster_members(c), i - 1);
         const char *vip = by_vip ? site_vip(c, member_text(member, "site")) : "";
         const char *host = vip[0] != '\0' ? vip : member_text(member, "host");

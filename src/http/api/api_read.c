@@ -222,17 +222,20 @@ json_t *cluster_document(struct http *h)
     uint64_t leader_lsn = agent_leader_lsn(h->agent);
     struct votes votes = dcs_votes(agent_dcs(h->agent));
     json_t *cluster = json_object(), *rows = json_array();
-    struct forecast *forecast = forecast_new(h->agent);
+    bool has_sites = h->config->site != NULL;
+    struct forecast *forecast;
 
     assert(n <= MEMBERS_MAX);
     for (const struct agent_member *m = members; m < members + n; m++) {
         json_t *row = member_row(agent_state(h->agent), m, leader_lsn);
 
         json_add_true(row, "vote_withheld", m->record != NULL && votes_withheld(&votes, m->record->node_id));
+        has_sites = has_sites || json_object_get(row, "site") != NULL;
         json_array_append_new(rows, row);
     }
     json_add_text(cluster, "membership", agent_membership(h->agent));
     json_add(cluster, "members", rows);
+    forecast = has_sites ? forecast_new(h->agent) : NULL;
     json_add(cluster, "sites", sites_json(forecast));
     free(forecast);
     cluster_refusals(h, cluster);

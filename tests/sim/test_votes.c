@@ -372,7 +372,7 @@ static void test_both_hosts_vote_only_for_a_moment(void **state)
     assert_true(move_until_step(remote(), 1));
     since_ms = sim.world.now_ms;
     await(placed);
-    assert_in_range(sim.world.now_ms - since_ms, 1, 2 * sim.setup.heartbeat_ms);
+    assert_in_range(sim.world.now_ms - since_ms, 1, sim.setup.heartbeat_ms + 50);
     sim_close(&sim);
 }
 

@@ -20,6 +20,9 @@
  *                            <----------------------------------  log or snapshot
  *   ROLE(voter)              ---------------------------------->  gives it a vote when it has caught up
  *
+ * JOIN: u8 version; scope and namespace (u32 length and bytes each); u64 system identifier (0: no data).
+ * ADMITTED: u8 version, u8 admitted, u64 ID, u64 generation, 16 bytes of cluster ID, reason.
+ *
  * Failure modes: no member can be reached, or the cluster has no majority: asked again for ever, `words`
  * says why. The member dies before it answers: another is asked, and the record of the first ADMIT gives
  * the same id. The joiner dies before its identity is durable: it asks again with the same incarnation.

@@ -44,6 +44,8 @@ struct dynconf {
     uint32_t scrub_every_ms;        /* ours, 0 = never */
     uint64_t scrub_rate;            /* ours: bytes a second, 0 = unlimited */
     bool auto_heal;                 /* ours: a scrub replaces a damaged member's data */
+    bool warm_standbys;             /* ours: the likely successors keep the primary's blocks in their caches */
+    uint64_t warm_rate;             /* ours: bytes a second, 0 = unlimited */
     enum site_mode site_mode;       /* ours */
     bool vote_follows_primary;      /* ours: of two members, only the lock holder votes */
     struct {

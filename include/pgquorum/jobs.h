@@ -17,7 +17,7 @@ struct jobs_config {
     struct uv_loop_s *loop;
     struct agent *agent;
     struct pg *pg;              /* NULL on a witness */
-    struct local_status *local; /* the runner owns its `repository` */
+    struct local_status *local; /* the runner owns its `repository` and `warm` */
     struct log *log;
 };
 

@@ -57,6 +57,7 @@ struct local_status {
     struct watchdog_status watchdog;
     json_t *changes;                     /* of the primary, for GET /changes; borrowed */
     json_t *repository;                  /* its newest check (jobs.h), with the list of backups; NULL none */
+    json_t *warm;                        /* the report of its newest job "warm"; NULL none */
     int64_t expires_s[CERTIFICATE_USES]; /* Unix time, 0 none; the REST server knows its own */
     const char *names_flaw;              /* names.h; NULL none */
     bool reload_failed;                  /* the last reload changed nothing */

@@ -181,6 +181,13 @@ enum pg_summaries {
     " FROM (SELECT oid, datname FROM pg_database UNION ALL SELECT 0, NULL) AS d," \
     "  pg_stat_get_db_checksum_last_failure(d.oid) AS at WHERE at IS NOT NULL ORDER BY at DESC, datname LIMIT 1)"
 
+/* Of a primary: about how many times 4,096 blocks have entered its shared buffers. Those that replay has left there
+ * count as one such time, once the server is in use. */
+#define CACHE_INTAKE_QUERY                                                                                 \
+    "(SELECT div(sum(fetched - hit + inserted / 100), 4096) + (sum(hit) > 1e6)::int FROM pg_database,"     \
+    " LATERAL (SELECT pg_stat_get_db_blocks_fetched(oid), pg_stat_get_db_blocks_hit(oid),"                 \
+    "  pg_stat_get_db_tuples_inserted(oid)) AS d(fetched, hit, inserted) WHERE NOT pg_is_in_recovery())"
+
 struct pg_facts {
     struct pg_tls tls;
     enum pg_data data;
@@ -274,6 +281,7 @@ struct pg_facts {
     uint64_t login_settings;          /* changes with each reload, by anybody, and with the privileged roles */
     bool logs_connections;
     char checksum_failure[REASON_LEN]; /* CHECKSUM_FAILURE_QUERY, from PostgreSQL 15; "" none */
+    uint64_t cache_intake;             /* CACHE_INTAKE_QUERY, likewise */
     struct last_archived last_archived;
     struct archive_status archive;
     enum last_wal last_wal;

@@ -263,6 +263,7 @@ struct member_status {
     char damaged_source[NAME_LEN]; /* its base backup from this member has failed on a wrong checksum, ... */
     uint64_t damaged_source_ms;    /* ... at this time; else 0. The server does not count a file's only bad page */
     uint64_t agent_started_us;     /* wall clock; it tells one process from the next */
+    uint64_t cache_intake;         /* as in struct pg_facts */
     bool many_slots; /* the cluster may need more than SLOTS_MAX slots in a status, and this member accepts that */
 };
 

@@ -55,7 +55,7 @@ for feature, patterns in {
     "failover": "fail* switchover fencing freeze hang yield unfenced quorum synchronous pause promotion_obstacles "
     "orderly_stop *_ttl watchdog storage*",
     "replication": "*slot* consumers_* archive* *timeline* history_files damage* rejoin replicas auto_reinit salvage "
-    "recovery_past_fork standby_cluster legal_settings clone_retries data_directory used_data scrub",
+    "recovery_past_fork standby_cluster legal_settings clone_retries data_directory used_data scrub warm",
     "members": "init* join* *bootstrap member* replace recover *cluster* reset container* migration refusals",
     "operation": "*",
 }.items():
@@ -147,6 +147,7 @@ LAYERS = [
         "failover --only all --repeat 2 --idle-minutes 1 --json build/test-results/bench.json",
         "archive --repeat 5", "pgbouncer --calm-seconds 10")),
     Layer("bench-backup", RELEASE, ALONE, "models", BENCH, benchmarks("backup", "scrub")),
+    Layer("bench-warm", RELEASE, ALONE, "models", BENCH, benchmarks("warm")),
     Layer("bench-upgrade", RELEASE, ALONE, "models pg15 pg17", BENCH, benchmarks("upgrade --repeat 1")),
     Layer("bench-network", RELEASE, ALONE, "root models node-postgres --drivers", BENCH, benchmarks(
         "vip --repeat 2", "vip --ttl 0.5", "false-failovers --minutes 0.5", "clients --repeat 2")),

@@ -1,5 +1,6 @@
 #include "agent_private.h"
 #include "failsafe.h"
+#include "pgquorum/eligibility.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -9,6 +10,7 @@ enum {
     STRANDED_MS = 1000,
     TTL_SAY_MS = 600000,
     CHECKPOINT_EVERY_MS = 10000, /* requested again while the one after a promotion is missing */
+    LARGE_CHECKPOINT_WAL = 64 << 20,
 };
 
 static void agent_run_history(struct agent *a, const struct ha_view *v)
@@ -116,9 +118,22 @@ static void agent_run_fork_segment(const struct agent *a, const struct ha_view *
     }
 }
 
+/* PostgreSQL spreads that checkpoint. Written at once, a large one keeps commits from the disk for seconds. */
+static bool checkpoint_may_spread(const struct ha_view *v)
+{
+    for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
+        if (p->fresh && (p->obstacles & OBSTACLE_BIT(OBSTACLE_DIVERGED)) != 0)
+            return false;
+    }
+    return v->pg->control.valid && v->pg->flush_lsn > v->pg->control.redo_lsn + LARGE_CHECKPOINT_WAL;
+}
+
 void agent_want_checkpoint(struct agent *a, uint64_t now_ms)
 {
     a->primary.checkpoint_pending = true;
+    a->primary.checkpoint_ms = 0;
+    if (checkpoint_may_spread(&a->view))
+        return;
     a->primary.checkpoint_ms = now_ms;
     a->cfg.postgres.want_checkpoint(a->cfg.postgres.ctx);
 }

@@ -13,7 +13,7 @@ struct agent_primary {
 
 void agent_run_primary(struct agent *a, const struct ha_view *v);
 void agent_run_ttl(struct agent *a, const struct ha_view *v);
-/* Requests the checkpoint that follows a promotion. */
+/* Requests the checkpoint that follows a promotion, unless it is large and no rewind waits for it. */
 void agent_want_checkpoint(struct agent *a, uint64_t now_ms);
 
 #endif

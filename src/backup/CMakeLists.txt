@@ -14,5 +14,6 @@ add_library(backup STATIC
   restore_jobs.c
   scrub.c
   server.c
-  setup.c)
+  setup.c
+  warm.c)
 target_link_libraries(backup PUBLIC joinprotocol agent)

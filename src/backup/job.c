@@ -84,17 +84,24 @@ void job_progress(struct backup_job *job, const char *format, ...)
 
 PGconn *job_connect(struct backup_job *job)
 {
+    return job_connect_to(job, json_object_get(job->host, "login"), NULL);
+}
+
+PGconn *job_connect_to(struct backup_job *job, const json_t *login, const char *database)
+{
     const char *keys[PG_PARAMS_MAX + 2] = {"connect_timeout"}, *values[PG_PARAMS_MAX + 2] = {"10"}, *key;
     unsigned n = 1;
     json_t *value;
     PGconn *conn;
 
-    json_object_foreach(json_object_get(job->host, "login"), key, value)
+    json_object_foreach((json_t *)(uintptr_t)login, key, value)
     {
         keys[n] = key;
         values[n] = json_string_value(value);
         n += n < PG_PARAMS_MAX;
     }
+    keys[n] = "dbname"; /* libpq takes the last one that is not NULL */
+    values[n] = database;
     conn = PQconnectdbParams(keys, values, 0);
     if (PQstatus(conn) == CONNECTION_OK)
         return conn;

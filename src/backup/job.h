@@ -34,6 +34,8 @@ json_t *job_fail(struct backup_job *job, const char *format, ...) __attribute__(
 void job_progress(struct backup_job *job, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* To the member's own server. NULL with a message. */
 PGconn *job_connect(struct backup_job *job);
+/* The same with any login, and unless it is NULL, another database. */
+PGconn *job_connect_to(struct backup_job *job, const json_t *login, const char *database);
 /* The repository is a directory of this host. */
 bool job_has_repository(const struct backup_job *job);
 /* False, with a message, if a shared directory is not the one that setup has checked. */

@@ -239,6 +239,7 @@ static const struct field fields[] = {
     URGENT(damaged_source_ms, FIELD_U64),
     FIELD(agent_started_us, FIELD_U64),
     FIELD(reinits_spent, FIELD_BOOL),
+    FIELD(cache_intake, FIELD_U64),
     {.kind = FIELD_END},
 };
 

@@ -1,4 +1,4 @@
-"""The load under which a primary changes: pgbench with 8 clients, on a server with 1 GB of shared buffers."""
+"""The load under which a primary changes: pgbench with 8 clients, on a server whose tables are all in dirty buffers."""
 
 import contextlib
 import subprocess
@@ -7,7 +7,8 @@ import time
 from lab.plain_postgres import bin_dir
 from lab.processes import environment
 
-SHARED_BUFFERS = "1GB"
+SETTINGS = {"shared_buffers": "1280MB", "max_wal_size": "8GB", "checkpoint_timeout": "1h"}
+DIRTY = "update pgbench_accounts set abalance = abalance + 1 where aid % 61 = 0"  # a page has 61 rows
 WARM_UP_S = 5
 
 
@@ -22,6 +23,7 @@ def load(server, wanted):
     if not wanted:
         yield
         return
+    subprocess.run([f"{bin_dir()}/psql", "-qc", DIRTY, server.dsn()], env=environment(), check=True)
     command = [f"{bin_dir()}/pgbench", "--no-vacuum", "--client=8", "--time=3600", server.dsn()]
     with subprocess.Popen(command, env=environment(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as pgbench:
         try:

@@ -11,6 +11,7 @@ from lab.features.configuration import cli, configure, edit
 from lab.features.damaged_pages import CONTENTS, damage, fill, kept_data, scrub
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.procedures import everywhere, refusal, restart_agent
+from lab.features.warm import loaded
 from lab.processes import environment, wait_for
 from lab.story import quiesce, taken_over, under_load, unnoticed, with_long_lease
 
@@ -35,6 +36,7 @@ def test_operation(cluster):
         a_bad_local_file_is_not_loaded,
         a_standby_lacks_a_library,
         a_damaged_standby_is_healed,
+        the_standbys_stay_warm,
         callbacks_are_installed,
         a_switchover_is_scheduled,
         a_standby_is_restarted,
@@ -200,6 +202,14 @@ def a_damaged_standby_is_healed(cluster, leader, writers):
     said = scrub(cluster)
     assert f"Member {standby} has damaged pages: 1 in table public.cold in database postgres" in said, said
     assert standby.value(CONTENTS) == contents and not kept_data(standby).exists()
+
+
+def the_standbys_stay_warm(cluster, leader, writers):
+    leader.sql("create table hot (); insert into hot select from generate_series(1, 450000)")
+    blocks = leader.value("select pg_relation_size('hot') / 8192")
+    cluster.cli("reload", "--force")  # before PostgreSQL 15, the primary then reads its statistics
+    wait_for(lambda: all(loaded(node) >= blocks for node in cluster.standbys()), "the standbys to load the table")
+    leader.sql("drop table hot")
 
 
 def callbacks_are_installed(cluster, leader, writers):

@@ -655,6 +655,12 @@ static void test_switchover_slots(void **state)
     n2->slots_trailing = true;
     s.v.switchover.due_ms = NOW - 2000;
     assert_int_equal(decide(&s).role, HA_STOP);
+    /* Its replay gets ten. */
+    n2->lsn += 17 << 20;
+    assert_int_equal(decide(&s).code, REASON_request_awaits_replay);
+    s.v.switchover.due_ms = NOW - 10000;
+    assert_int_equal(decide(&s).role, HA_STOP);
+    n2->lsn -= 17 << 20;
     /* PostgreSQL has stopped; n2 has everything first. */
     n3->slots_missing = false;
     s.pg.run = PG_RUN_NONE;

@@ -1,5 +1,6 @@
 /* Runs the procedure's job and, once backups are set up, the periodic check of the repository, and its server on the
- * member that holds it. The check also writes pgBackRest's configuration, so it is repeated when its input changes. */
+ * member that holds it. The check also writes pgBackRest's configuration, so it is repeated when its input changes.
+ * A standby also runs the job that warms its caches. */
 
 #include "pgquorum/jobs.h"
 #include "pgquorum/scoped.h"
@@ -8,7 +9,9 @@
 #include "os/child.h"
 #include "pgquorum/backup.h"
 #include "pgquorum/json.h"
+#include "pgquorum/trials.h"
 #include "pgquorum/utf8.h"
+#include "pgquorum/warm.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -32,7 +35,9 @@ struct jobs {
     unsigned open_handles;
     uint64_t now_ms, compare_ms;
     uint64_t idle_version; /* of the procedures, when last none ran */
-    struct run job, check, server;
+    struct run job, check, server, warm;
+    struct warm_schedule schedule;
+    unsigned standbys; /* that may warm their caches, at the start of the round */
 };
 
 /* ---- what a job is told ---- */
@@ -51,12 +56,16 @@ static enum secrets secrets_of(const char *name)
     return NO_SECRETS;
 }
 
-static json_t *login_json(struct pg *pg)
+/* Of the superuser; `server` NULL: at the local one. */
+static json_t *login_json(struct pg *pg, const struct pg_upstream *server, const char *application)
 {
     struct sql_params params = {.n = 0};
     json_t *login = json_object();
 
-    settings_local_params(pg, &params, "pgquorum backup", NULL);
+    if (server == NULL)
+        settings_local_params(pg, &params, application, NULL);
+    else if (settings_server_params(pg, server, &pg->config->postgresql.superuser, 0, &params))
+        sql_param(&params, "application_name", application);
     for (unsigned i = 0; i < params.n; i++)
         json_add_text(login, params.keys[i], params.values[i]);
     return login;
@@ -109,8 +118,8 @@ static json_t *host_json(const struct jobs *j, const struct job_request *request
     if (pg != NULL)
         json_object_update_new(host, json_pack("{s:s, s:s, s:s*, s:i, s:o, s:O}", "data_dir", pg->data_dir,
                                                "config_dir", pg->config_dir, "bin_dir", pg_bin_dir(pg), "major",
-                                               (int)pg->major, "login", login_json(pg), "postgresql",
-                                               c->postgresql.settings));
+                                               (int)pg->major, "login", login_json(pg, NULL, "pgquorum backup"),
+                                               "postgresql", c->postgresql.settings));
     json_object_set(host, "dynamic", json_object_get(agent_dynconf(j->cfg.agent)->document, "postgresql"));
     json_add_text(host, "configured_bin_dir", c->postgresql.bin_dir);
     json_add_true(host, "standby_cluster", agent_dynconf(j->cfg.agent)->standby_cluster != NULL);
@@ -150,10 +159,28 @@ static void publish_check(struct jobs *j)
     json_decref(summary);
 }
 
+/* A cold standby is no fault, so an error is only logged, and only when it changes. */
+static void note_warm(struct jobs *j)
+{
+    json_t *given = json_given(j->warm.report, "result");
+    struct warm_result result = warm_result_of(given);
+    const char *error = member_text(j->warm.report, "error");
+
+    warm_ended(&j->schedule, given != NULL ? &result : NULL, j->standbys, j->now_ms);
+    if (j->warm.input == NULL)
+        return;
+    if (given == NULL && !member_is(j->cfg.local->warm, "error", error))
+        log_info(j->cfg.log, "warm_standbys: %s", error);
+    json_decref(j->cfg.local->warm);
+    j->cfg.local->warm = json_incref(j->warm.report);
+}
+
 static void reported(struct run *r)
 {
     if (r == &r->jobs->job)
         publish(r->jobs, r->report, agent_publish_job);
+    else if (r == &r->jobs->warm && r->child == NULL)
+        note_warm(r->jobs);
     else if (r == &r->jobs->check && r->input != NULL && (r->child == NULL || json_given(r->report, "error") != NULL))
         publish_check(r->jobs);
 }
@@ -189,7 +216,7 @@ static void ended(void *ctx, const struct child_result *result)
     json_object_del(r->report, "running");
     json_object_del(r->report, "progress");
     set_error(r, result->err != 0 ? result->errmsg : "the job has ended without a result");
-    if (r != &r->jobs->check && r->input != NULL && json_given(r->report, "error") != NULL)
+    if (r != &r->jobs->check && r != &r->jobs->warm && r->input != NULL && json_given(r->report, "error") != NULL)
         log_warning(r->jobs->cfg.log, "job %s: %s", member_text(r->report, "kind"), member_text(r->report, "error"));
     reported(r);
 }
@@ -300,6 +327,57 @@ static void run_repository(struct jobs *j)
     }
 }
 
+static uint64_t cache_intake(const struct member_status *primary)
+{
+    json_auto_t *tried = primary->server_version < 150000 ? trial_result(primary, TRIAL_server) : NULL;
+
+    return tried != NULL ? member_count(tried, "cache_intake") : primary->cache_intake;
+}
+
+/* Only a member that could take over does it. */
+static void begin_warm(struct jobs *j, const struct warm_source *source)
+{
+    struct forecast *f = forecast_new(j->cfg.agent);
+    const struct forecast_member *holder = f != NULL ? forecast_holder(f) : NULL;
+    struct ha_peer self;
+
+    if (holder != NULL)
+        candidate_self(&f->view, &self);
+    if (holder != NULL && eligible_for(&f->view, &self, LEAD_HANDOVER)) {
+        j->schedule.loaded = *source;
+        j->standbys = forecast_eligible(f) > 0 ? forecast_eligible(f) : 1;
+        start(&j->warm, &(struct job_request){.kind = "warm"},
+              json_pack("{s:o, s:o, s:I}", "login", login_json(j->cfg.pg, NULL, "pgquorum warm"), "primary",
+                        login_json(j->cfg.pg, &holder->candidate.address, "pgquorum warm"), "rate",
+                        (json_int_t)agent_dynconf(j->cfg.agent)->warm_rate));
+    }
+    free(f);
+}
+
+/* A round ends when the primary changes, and no handover waits for it. */
+static void run_warm(struct jobs *j)
+{
+    const struct dynconf *d = agent_dynconf(j->cfg.agent);
+    const struct state *s = agent_state(j->cfg.agent);
+    const struct member_status *self = agent_self(j->cfg.agent);
+    struct warm_source source = {.epoch = s->lock.epoch, .postmaster_us = self->postmaster_start_us};
+    struct agent_member members[MEMBERS_MAX];
+    bool wanted = d->warm_standbys && !d->pause && self->streaming && s->lock.phase == LOCK_HELD &&
+                  (s->request.id == 0 || s->request.scheduled_at_us != 0);
+
+    if (!wanted || source.epoch != j->schedule.loaded.epoch)
+        cancel(&j->warm);
+    end_if_silent(&j->warm, CHECK_SILENCE_MS, "PostgreSQL has not answered for two minutes");
+    if (!wanted || j->warm.child != NULL)
+        return;
+    for (unsigned i = agent_members(j->cfg.agent, members, MEMBERS_MAX); i-- > 0;) {
+        if (members[i].leader && !members[i].absent && members[i].status != NULL)
+            source.intake = cache_intake(members[i].status);
+    }
+    if (warm_due(&j->schedule, &source, j->now_ms))
+        begin_warm(j, &source);
+}
+
 void jobs_run(struct jobs *j, uint64_t now_ms)
 {
     j->now_ms = now_ms;
@@ -308,6 +386,7 @@ void jobs_run(struct jobs *j, uint64_t now_ms)
         return;
     j->compare_ms = now_ms + COMPARE_MS;
     run_repository(j);
+    run_warm(j);
 }
 
 struct jobs *jobs_new(const struct jobs_config *cfg)
@@ -315,7 +394,7 @@ struct jobs *jobs_new(const struct jobs_config *cfg)
     struct jobs *j = malloc(sizeof(*j));
 
     if (j != NULL)
-        *j = (struct jobs){.cfg = *cfg, .job.jobs = j, .check.jobs = j, .server.jobs = j};
+        *j = (struct jobs){.cfg = *cfg, .job.jobs = j, .check.jobs = j, .server.jobs = j, .warm.jobs = j};
     return j;
 }
 
@@ -334,11 +413,14 @@ void jobs_close(struct jobs *j)
     run_close(&j->job);
     run_close(&j->check);
     run_close(&j->server);
+    run_close(&j->warm);
 }
 
 void jobs_free(struct jobs *j)
 {
-    if (j != NULL)
-        json_decref(j->cfg.local->repository);
+    if (j == NULL)
+        return;
+    json_decref(j->cfg.local->repository);
+    json_decref(j->cfg.local->warm);
     free(j);
 }

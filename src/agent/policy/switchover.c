@@ -7,6 +7,7 @@
 
 enum { SWITCHOVER_WANTED_MS = 500 };  /* who would lose a slot, or has less priority, lets others come first */
 enum { SWITCHOVER_SLOTS_MS = 2000 };  /* for the candidate's copies of slots to catch up, while clients still write */
+enum { SWITCHOVER_REPLAY_MS = 10000, SWITCHOVER_REPLAY_BYTES = 16 << 20 }; /* likewise for its replay */
 enum { SWITCHOVER_REPORT_MS = 2000 }; /* for the candidate to report the last WAL, however long the stop took */
 
 static bool invariant(const struct switchover *s, const struct ha_view *v)
@@ -107,6 +108,12 @@ void decide_switchover(const struct ha_view *v, struct ha_plan *plan)
         plan->also |= HA_HURRY;
         wake_at(plan, since_ms + SWITCHOVER_SLOTS_MS);
         say(plan, REASON_request_awaits_slots, action, to->name);
+        return;
+    }
+    if (v->request.kind == REQUEST_SWITCHOVER && to->lsn > to->replayed_lsn + SWITCHOVER_REPLAY_BYTES &&
+        v->now_ms < since_ms + SWITCHOVER_REPLAY_MS) {
+        wake_at(plan, since_ms + SWITCHOVER_REPLAY_MS);
+        say(plan, REASON_request_awaits_replay, action, to->name);
         return;
     }
     plan->role = HA_STOP;

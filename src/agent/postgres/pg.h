@@ -82,7 +82,7 @@ enum pg_event {
  *                            senders senders_nr slots slots_nr awaited_slots slot_wal_limit wal_logical tls
  *                            sender_timeout_ms upstream_silent
  *                            server_version postmaster_start_us epoch_loaded query_ms query_failing login_rejected
- *                            problem replay_delayed login_settings logs_connections checksum_failure
+ *                            problem replay_delayed login_settings logs_connections checksum_failure cache_intake
  * status/catch_up.c          maybe_short
  * status/sync_names.c        sync_names sync_names_loading sync_names_set
  * status/file_status.c       files_ms copies_timeline

@@ -269,6 +269,8 @@ static const struct config_key keys[] = {
     {"bootstrap.dcs.scrub_every", KEY_SCALAR, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.scrub_rate", KEY_SCALAR, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.auto_heal", KEY_BOOL, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.warm_standbys", KEY_BOOL, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.warm_rate", KEY_SCALAR, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.site_mode", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.vote_follows_primary", KEY_BOOL, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.returning_members", KEY_LIST, 0, NONE, 0, 0, 0, NULL, NULL},

@@ -67,6 +67,8 @@ static const struct field fields[] = {
     {"scrub_every", NULL, FIELD_MS, AT(scrub_every_ms), 0, 0, SECONDS_MAX},
     {"scrub_rate", NULL, FIELD_BYTES, AT(scrub_rate), 33554432, 0, INT64_MAX},
     {"auto_heal", NULL, FIELD_BOOL, AT(auto_heal), 0, 0, 1},
+    {"warm_standbys", NULL, FIELD_BOOL, AT(warm_standbys), 0, 0, 1},
+    {"warm_rate", NULL, FIELD_BYTES, AT(warm_rate), 134217728, 0, INT64_MAX},
     {"vote_follows_primary", NULL, FIELD_BOOL, AT(vote_follows_primary), 0, 0, 1},
     {"slots_strict", NULL, FIELD_BOOL, AT(slots_strict), 0, 0, 1},
 };
@@ -80,6 +82,7 @@ const struct dynconf_default dynconf_new_defaults[] = {
     {"member_slots_protect_disk", "true", "keep a standby that cannot stream from filling the other disks"},
     {"scrub_every", "604800", "look for damaged pages every week"},
     {"auto_heal", "true", "heal damaged pages from a clean member"},
+    {"warm_standbys", "true", "keep the caches of its standbys warm"},
     {NULL, NULL, NULL},
 };
 

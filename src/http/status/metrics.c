@@ -1,4 +1,5 @@
 #include "http/internal.h"
+#include "pgquorum/warm.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -220,6 +221,13 @@ static void metrics_backups(struct metrics *m, struct http *h)
     gauge(m, "pgquorum_backup_repository_free_bytes", "Free space of that file system.", member_count(own, "free"));
 }
 
+static void metrics_warm(struct metrics *m, struct warm_result last)
+{
+    gauge(m, "pgquorum_warm_buffer_blocks", "Blocks of the primary's cache that this node last loaded into shared buffers.",
+          last.buffers);
+    gauge(m, "pgquorum_warm_file_blocks", "Those that it loaded only into the kernel's cache.", last.files);
+}
+
 static void metrics_vip(struct metrics *m, const struct vip_status *vip)
 {
     gauge(m, "pgquorum_vip_held", "1 if the virtual IP is on this host, 0 otherwise.", vip->held);
@@ -282,6 +290,7 @@ static void metrics_ours(struct metrics *m, struct http *h)
     metrics_vip(m, &agent_self(h->agent)->vip);
     metrics_archive(m, &agent_facts(h->agent)->archive);
     metrics_backups(m, h);
+    metrics_warm(m, warm_result_of(json_object_get(local_status_now(h).warm, "result")));
     metric_slots(m, agent_facts(h->agent), "pgquorum_slot_active", "1 if the replication slot is in use, 0 otherwise.",
                  false);
     metric_slots(m, agent_facts(h->agent), "pgquorum_slot_retained_bytes", "WAL kept for the replication slot.", true);

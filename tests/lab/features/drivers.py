@@ -93,18 +93,20 @@ def printed(cluster, *options):
 
 
 class Client:
-    """`driver` is libpq, jdbc, debian or npm; the last two are node-postgres. `sysctl` are settings of its host."""
+    """`driver` is libpq, jdbc, debian or npm; the last two are node-postgres. `sysctl` are settings of its host.
+    `override` is appended to libpq's string."""
 
-    def __init__(self, driver, *options, modes=MODES, sysctl=()):
+    def __init__(self, driver, *options, modes=MODES, sysctl=(), override=""):
         self.driver, self.options, self.modes, self.sysctl = driver, options, modes, sysctl
+        self.override = override
         self.ledgers = {}  # by mode; the programs report only the first commit of each epoch
 
     def __repr__(self):
-        return " ".join((self.driver, *self.options, *self.sysctl))
+        return " ".join((self.driver, *self.options, *self.sysctl, self.override)).strip()
 
     def command(self, cluster):
         if self.driver == "libpq":
-            return [sys.executable, WRITERS / "writer.py", printed(cluster, "-f", "uri", *self.options)]
+            return [sys.executable, WRITERS / "writer.py", printed(cluster, "-f", "uri", *self.options) + self.override]
         if self.driver == "jdbc":
             if not Path(cluster.directory, "Writer.class").exists():
                 command("javac", "-J-XX:TieredStopAtLevel=1", "-cp", JDBC, "-d", cluster.directory,

@@ -11,11 +11,15 @@
 #include <signal.h>
 
 enum { CHECKPOINT_MS = 3600 * 1000,
+       SHORT_CHECKPOINT_MS = 300,
+       CHECKPOINTS_MAX = 3,
        MAY_STOP_EVERY_MS = 1 };
 
 struct stop {
     bool immediate;
     bool planned; /* of a primary that serves clients */
+    unsigned checkpoints;
+    uint64_t checkpoint_ms; /* when the last of them began */
 };
 OP_STATE(struct stop, NULL);
 
@@ -95,8 +99,16 @@ static void stop_archiver(struct pg *pg, int err)
         seq_archiver_stop(pg, stop_signal);
 }
 
+static void stop_checkpoint(struct pg *pg, int err);
+
 static void before_stop(struct pg *pg, int err)
 {
+    /* What clients have dirtied during a long checkpoint would be written while they wait. */
+    if (err == 0 && self(pg)->checkpoints > 0 && self(pg)->checkpoints < CHECKPOINTS_MAX &&
+        pg_now_ms(pg) > self(pg)->checkpoint_ms + SHORT_CHECKPOINT_MS) {
+        stop_checkpoint(pg, 0);
+        return;
+    }
     if (err == 0 && pg->op.res != NULL)
         consumers_found(pg, pg->op.res);
     if (err != 0 && pg->op.abort_err == 0)
@@ -121,6 +133,8 @@ static void stop_checkpoint(struct pg *pg, int err)
         return;
     }
     op_limit(pg, 0); /* clients go on writing meanwhile, and it makes the stop itself short */
+    self(pg)->checkpoints++;
+    self(pg)->checkpoint_ms = pg_now_ms(pg);
     op_sql_query(pg, "CHECKPOINT; " CONSUMERS_QUERY, CHECKPOINT_MS, before_stop);
 }
 

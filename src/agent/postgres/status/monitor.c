@@ -99,6 +99,7 @@ static void ask(struct pg *pg);
     " (SELECT sum(xmin::text::bigint) FROM pg_authid WHERE rolsuper OR rolreplication),"           \
     " current_setting('log_connections') NOT IN ('off', ''),"                                      \
     " CASE WHEN current_setting('server_version_num')::int >= 150000 THEN " CHECKSUM_FAILURE_QUERY " END," \
+    " CASE WHEN current_setting('server_version_num')::int >= 150000 THEN " CACHE_INTAKE_QUERY " END," \
     " current_setting('archive_command'),"                                                         \
     " current_setting('archive_library', true) <> '',"                                             \
     " CASE WHEN current_setting('summarize_wal', true) = 'on' THEN EXISTS"                         \
@@ -326,6 +327,7 @@ static void read_status(struct pg *pg)
     facts->logs_connections = monitor_bool(pg, COL_LOGS_CONNECTIONS);
     snprintf(facts->checksum_failure, sizeof(facts->checksum_failure), "%s", monitor_text(pg, COL_CHECKSUM_FAILURE));
     utf8_sanitize(facts->checksum_failure, strlen(facts->checksum_failure));
+    facts->cache_intake = monitor_number(pg, COL_CACHE_INTAKE);
     facts->wal_logical = monitor_bool(pg, COL_WAL_LEVEL);
     snprintf(facts->awaited_slots, sizeof(facts->awaited_slots), "%s", monitor_text(pg, COL_AWAITED));
     pg_notify(pg, PG_EVENT_STATUS_READ);

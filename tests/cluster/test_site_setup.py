@@ -41,6 +41,15 @@ def site_mode(cluster):
     return cluster.nodes[0].rest("/config")[1].get("site_mode")
 
 
+def wait_clean(node):
+    def clean():
+        if found := {key: what for key, what in in_api(node).items() if key[0] not in USUAL}:
+            raise ValueError(found)
+        return True
+
+    wait_for(clean, f"no finding on {node}")
+
+
 def findings_since(node, offset):
     return set(re.findall(r"finding (\w+) began", node.log()[offset:]))
 
@@ -69,7 +78,7 @@ def test_a_cluster_without_sites_gets_a_standby_site(make_cluster, page):
     cluster.settle()
     wait_losses(cluster, east="takeover_with_loss", west="writes_go_on")
     for node in cluster.nodes:
-        wait_for(lambda: {key[0] for key in in_api(node)} <= USUAL, f"no finding on {node}")
+        wait_clean(node)
     assert " Site west (standby), 0 s behind: if lost, writes go on\n" in cluster.cli("list").stdout
     assert " Site west (standby)" in cluster.cli("explain").stdout
     for verb in ("list", "explain"):
@@ -96,7 +105,7 @@ def test_a_cluster_without_sites_gets_a_standby_site(make_cluster, page):
 def test_a_site_switchover_raises_no_finding(make_cluster):
     cluster = site_cluster(make_cluster, {"east": 2, "west": 2}, witness="", options=("--ttl", "10"))
     for node in cluster.nodes:
-        wait_for(lambda: {key[0] for key in in_api(node)} <= USUAL, f"no finding on {node}")
+        wait_clean(node)
     offsets = {node: len(node.log()) for node in cluster.nodes}
     for site, other in (("west", "east"), ("east", "west")):
         cluster.cli("switchover", "--site", site, "--force")
@@ -105,7 +114,7 @@ def test_a_site_switchover_raises_no_finding(make_cluster):
     for node, offset in offsets.items():
         assert "(wrong)" not in node.log()[offset:]
         assert not {code for code in findings_since(node, offset) if code.startswith("site") or "voter" in code}
-        wait_for(lambda: {key[0] for key in in_api(node)} <= USUAL, f"no finding on {node}")
+        wait_clean(node)
 
 
 def test_the_forecast_for_two_and_two_comes_true(make_cluster):

@@ -1,4 +1,4 @@
-/* Loads the blocks that the primary has in its shared buffers into this standby's caches (docs/warm-standbys.md).
+/* Loads the blocks that the primary has in its shared buffers into this standby's caches (docs/replication.md#warm-standbys).
  *
  * No statement here plans a query on a user's table: the planner would run that table's index expressions as the
  * superuser. */

@@ -1,4 +1,4 @@
-"""docs/warm-standbys.md: the standbys load what the primary has in its shared buffers."""
+"""docs/replication.md#warm-standbys: the standbys load what the primary has in its shared buffers."""
 
 import shutil
 from contextlib import closing

@@ -76,6 +76,8 @@ static const struct {
     {"pgquorum_backup_repository_failing", "gauge", "0", "0"},
     {"pgquorum_backup_repository_size_bytes", "gauge", "0", "0"},
     {"pgquorum_backup_repository_free_bytes", "gauge", "0", "0"},
+    {"pgquorum_warm_buffer_blocks", "gauge", "0", "0"},
+    {"pgquorum_warm_file_blocks", "gauge", "0", "0"},
 };
 enum { METRICS_NR = sizeof metrics / sizeof metrics[0] };
 

@@ -51,12 +51,12 @@ def _unshare():
             Path("/proc/self", name).write_text(text)
 
 
-def _prepare():
+def _prepare(in_memory):
     _mount("none", "/", MS_REC | MS_PRIVATE)
     _mount("proc", "/proc", MS_NOSUID | MS_NODEV | MS_NOEXEC)
     _mount("tmpfs", "/dev/shm", MS_NOSUID | MS_NODEV)
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    if memory >= MEMORY_NEEDED and not os.environ.get("PGQUORUM_TEST_KEEP"):
+    if in_memory and memory >= MEMORY_NEEDED and not os.environ.get("PGQUORUM_TEST_KEEP"):
         os.makedirs(IN_MEMORY, exist_ok=True)
         _mount("tmpfs", IN_MEMORY, 0, MEMORY_OPTIONS)
         os.environ["PGQUORUM_TEST_DIRECTORY"] = IN_MEMORY
@@ -82,13 +82,13 @@ def _fork_and_supervise():
     os._exit(code if code >= 0 else 128 - code)
 
 
-def _child(function, file):
+def _child(function, in_memory, file):
     try:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # the supervisors stay while an interrupted test tears down
         _unshare()
         _libc("prctl", PR_SET_PDEATHSIG, signal.SIGKILL)
         _fork_and_supervise()
-        _prepare()
+        _prepare(in_memory)
         _fork_and_supervise()
         signal.signal(signal.SIGINT, signal.default_int_handler)
         file.write(pickle.dumps(function()))
@@ -99,12 +99,12 @@ def _child(function, file):
         os._exit(1)
 
 
-def isolated(function):
-    """Calls function() in new namespaces and returns its result."""
+def isolated(function, in_memory=False):
+    """Calls function() in new namespaces and returns its result. A benchmark needs its directories on a disk."""
     with tempfile.TemporaryFile(buffering=0) as file:
         child = os.fork()
         if child == 0:
-            _child(function, file)
+            _child(function, in_memory, file)
         try:
             code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
         except KeyboardInterrupt:
@@ -138,7 +138,8 @@ def _reports(item):
         return [config.hook.pytest_report_to_serializable(config=config, report=report) for report in reports]
 
     try:
-        return [config.hook.pytest_report_from_serializable(config=config, data=data) for data in isolated(run)]
+        found = isolated(run, in_memory=True)
+        return [config.hook.pytest_report_from_serializable(config=config, data=data) for data in found]
     except IsolationError as error:
         return [pytest.TestReport(item.nodeid, item.location, {}, "failed", str(error), "call")]
 

@@ -4,6 +4,8 @@ import os
 from contextlib import closing
 from pathlib import Path
 
+from lab.processes import run
+
 
 def make_hot(primary, *relations, dbname="postgres"):
     """Reads the relations into shared buffers."""
@@ -17,6 +19,7 @@ def make_hot(primary, *relations, dbname="postgres"):
 
 def evict(*directories):
     """Drops the files from the kernel's cache."""
+    assert "tmpfs" not in run(["stat", "--file-system", "--format=%T", *directories]).stdout, "it needs a disk"
     for path in (path for directory in directories for path in Path(directory).rglob("*") if path.is_file()):
         with open(path, "rb") as file:
             os.fdatasync(file.fileno())

@@ -67,7 +67,7 @@ void judge_sites(struct judgement *j, const struct judge_input *in)
     EACH_MEMBER(in, m)
     {
         if (mode != SITES_LABELS && judge_has_postgres(m) && m->candidate.site[0] == '\0')
-            FINDING_ADD(j, site_unset, m->shown.name, m->shown.name, site_mode_names[mode]);
+            FINDING_ADD(j, site_unset, m->shown.name, m->shown.name, site_mode_names[mode])->grace_ms = LAYOUT_GRACE_MS;
     }
     if (v->cluster.home[0] == '\0' || v->dynconf->standby_cluster != NULL || !in->leader_ready ||
         judge_leader_changing(in) || v->cluster.destination[0] != '\0')

@@ -35,6 +35,7 @@ struct change_input {
     uint64_t now_ms;
     const struct state_lock *lock;
     enum request_kind request;          /* one that is due */
+    uint64_t granted_request;           /* the last one, if it has ended with a grant; otherwise 0 */
     bool restore;                       /* a switch or undo awaits its grant */
     const struct member_status *holder; /* of the lock's last holder; NULL if never heard */
     uint64_t heard_ms;                  /* when that status arrived */
@@ -60,6 +61,7 @@ struct change_watch {
            WATCH_PROMOTE,
            WATCH_ROUTE } state;
     uint64_t since_ms;
+    uint64_t granted_request; /* while the primary served */
     struct primary_change change;
 };
 

@@ -83,6 +83,24 @@ static void test_switchover_and_route(void **state)
     assert_change(CAUSE_SWITCHOVER, (uint64_t[]){0, 50, 5, 60, 8});
 }
 
+/* A node that applies the log late sees the primary stop, and then the request, the release and the grant at once. */
+static void test_switchover_whose_request_was_never_seen(void **state)
+{
+    (void)state;
+    assert_false(step(500, LOCK_HELD, PG_STOPPING));
+    grant("b");
+    in.granted_request = 7;
+    assert_false(step(55, LOCK_HELD, PG_STARTING));
+    assert_true(step(60, LOCK_HELD, PG_RUNNING));
+    assert_int_equal(change.cause, CAUSE_SWITCHOVER);
+
+    assert_false(step(500, LOCK_HELD, PG_STOPPING));
+    grant("a");
+    assert_false(step(55, LOCK_HELD, PG_STARTING));
+    assert_true(step(60, LOCK_HELD, PG_RUNNING));
+    assert_int_equal(change.cause, CAUSE_STOP);
+}
+
 static void test_crash_with_a_failed_candidate_and_no_route(void **state)
 {
     (void)state;
@@ -119,6 +137,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_lost_host, setup),
         cmocka_unit_test_setup(test_switchover_and_route, setup),
+        cmocka_unit_test_setup(test_switchover_whose_request_was_never_seen, setup),
         cmocka_unit_test_setup(test_crash_with_a_failed_candidate_and_no_route, setup),
         cmocka_unit_test_setup(test_what_is_no_change, setup),
     };

@@ -78,7 +78,7 @@ static void test_layouts_that_lack_a_host(void **state)
     expect(t, "site_alone", "", FINDING_RISK, "only the site a");
     expect_none(t, "sites_lapsed");
     t->p[2].site[0] = '\0';
-    expect_none(t, "site_unset"); /* a host that joins has no record at first */
+    expect(t, "site_unset", "n2", FINDING_NOTE, "n2 has no site"); /* a host that joins has no record at first */
     lasts(t, 10);
     expect(t, "site_unset", "n2", FINDING_RISK, "n2 has no site");
 }

@@ -60,6 +60,7 @@ static void test_a_new_primary_is_left_alone_at_first(void **state)
     const struct warm_result result = {.list_ms = 100, .load_ms = 1000};
 
     (void)state;
+    assert_int_equal(rounds(WARM_SETTLE_MS, false, &result, 1), 0); /* a former primary has seen no epoch as a standby */
     assert_int_equal(rounds(DAY_MS, false, &result, 1), 1);
     source.epoch++;
     assert_int_equal(rounds(WARM_SETTLE_MS, false, &result, 1), 0);
@@ -85,7 +86,7 @@ static void test_a_changing_cache_costs_a_bounded_share(void **state)
 
 static void test_errors_and_a_missing_module_are_retried_rarely(void **state)
 {
-    assert_in_range(rounds(10000, false, NULL, 1), 2, 3);
+    assert_in_range(rounds(WARM_SETTLE_MS + 10000, false, NULL, 1), 2, 3);
     assert_in_range(rounds(DAY_MS, false, NULL, 1), 24, 36);
     setup(state);
     assert_int_equal(rounds(DAY_MS, true, &(struct warm_result){.no_module = true}, 1), 24);

@@ -11,7 +11,7 @@ static uint64_t lesser(uint64_t a, uint64_t b)
 
 bool warm_due(struct warm_schedule *s, const struct warm_source *now, uint64_t now_ms)
 {
-    if (s->epoch != 0 && s->epoch != now->epoch && s->next_ms < now_ms + WARM_SETTLE_MS)
+    if (s->epoch != now->epoch && s->next_ms < now_ms + WARM_SETTLE_MS)
         s->next_ms = now_ms + WARM_SETTLE_MS;
     s->epoch = now->epoch;
     return now->intake != 0 && now_ms >= s->next_ms &&

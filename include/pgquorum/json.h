@@ -20,4 +20,28 @@ json_t *json_from_text(const char *text);                              /* NULL i
 json_t *json_id(uint64_t id);                                          /* as text: readers round beyond 2^53 */
 json_t *json_time(uint64_t wall_us, char separator);                   /* 2026-01-31T10:00:00.000001+00:00 */
 
+/* Loops that declare their variables. The container is evaluated in each round. The outer `for` runs once, so `break`
+ * and `continue` work as in any loop. */
+#define EACH_ITEM_AT(array, i, item)                                   \
+    for (size_t(i) = 0, item##_once = 1; item##_once; item##_once = 0) \
+        for (json_t * (item); ((item) = json_array_get(array, i)) != NULL; (i)++)
+#define EACH_ITEM(array, item) EACH_ITEM_AT(array, item##_index, item)
+#define EACH_KEY(object, key) \
+    for (const char *(key) = json_next_key(object, NULL); (key) != NULL; (key) = json_next_key(object, key))
+#define EACH_PAIR(object, key, value)                                                                 \
+    for (json_t * (value) = json_null(); (value) != NULL; (value) = NULL)                             \
+        for (const char *(key) = json_next_key(object, NULL); ((value) = json_value_at(key)) != NULL; \
+             (key) = json_next_key(object, key))
+
+/* After NULL the first, and NULL after the last. `key` must come from this function. */
+static inline const char *json_next_key(const json_t *object, const char *key)
+{
+    json_t *iterated = (json_t *)(uintptr_t)object;
+
+    return json_object_iter_key(key == NULL ? json_object_iter(iterated)
+                                            : json_object_iter_next(iterated, json_object_key_to_iter(key)));
+}
+
+#define json_value_at(key) json_object_iter_value(json_object_key_to_iter(key))
+
 #endif

@@ -24,12 +24,11 @@ char *known_members_text(const struct state *s, const char *scope, const char *n
 unsigned known_members_read(const char *path, const char *scope, const char *namespace_, const char *name,
                             char ret[VOTERS_MAX][ADDR_LEN])
 {
-    json_t *all = json_load_file(path, 0, NULL), *address;
-    const char *other;
+    json_t *all = json_load_file(path, 0, NULL);
     unsigned n = 0;
 
     if (member_is(all, "scope", scope) && member_is(all, "namespace", namespace_)) {
-        json_object_foreach(json_object_get(all, "members"), other, address) {
+        EACH_PAIR(json_object_get(all, "members"), other, address) {
             size_t len = json_string_length(address);
 
             if (n < VOTERS_MAX && strcmp(other, name) != 0 && len > 0 && len < ADDR_LEN)

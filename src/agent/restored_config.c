@@ -36,11 +36,8 @@ static json_t *usable_document(const char *text, char *errmsg)
 static void name_changes(json_t *backup, const json_t *document, const char *prefix, struct buf *out)
 {
     char path[REASON_LEN];
-    const char *key;
-    json_t *value;
 
-    json_object_foreach(backup, key, value)
-    {
+    EACH_PAIR(backup, key, value) {
         const json_t *used = json_object_get(document, key);
 
         snprintf(path, sizeof(path), "%s%s.", prefix, key);

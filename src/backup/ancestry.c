@@ -70,13 +70,10 @@ static uint64_t last_restore(const struct ancestry *a, uint32_t *ret_replaces)
 /* Has the timeline a segment that begins at `lsn` or later? */
 static bool goes_on(const json_t *files, uint32_t timeline, uint64_t lsn, uint32_t segment_size)
 {
-    const char *name;
-    const json_t *value;
     uint64_t number;
     uint32_t id;
 
-    json_object_foreach((json_t *)files, name, value)
-    {
+    EACH_KEY(files, name) {
         if (segment_parse(name, segment_size, &id, &number) && id == timeline && number * segment_size >= lsn)
             return true;
     }
@@ -128,16 +125,13 @@ uint32_t timeline_head(const json_t *files, const json_t *backup, uint32_t segme
     uint32_t first = (uint32_t)member_count(backup, "timeline"), head = 0, replaced;
     struct ancestry *all = calloc(json_object_size(files) + 1, sizeof(*all));
     unsigned n = 0, heads = 0;
-    const json_t *value;
-    const char *name;
     uint64_t stop = 0;
     buf_auto list = {.max = ERRMSG_LEN};
 
     (void)lsn_parse(member_text(backup, "lsn_stop"), &stop);
     if (all != NULL)
         all[n++].timeline = first;
-    json_object_foreach((json_t *)files, name, value)
-    {
+    EACH_PAIR(files, name, value) {
         uint32_t id = json_is_string(value) ? (uint32_t)strtoul(name, NULL, 16) : 0;
 
         if (all == NULL || id <= first)

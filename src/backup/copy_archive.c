@@ -78,13 +78,10 @@ static bool mark_broken(struct archive *a)
     buf_auto text = {.max = LIST_MAX};
     char path[PG_PATH_LEN];
     bool broken = false;
-    json_t *backup;
-    size_t i;
 
     if (!list_tree(a->copy, "backup", "--filter=/backup[.]manifest$", &text))
         return false;
-    json_array_foreach(json_object_get(a->info, "backups"), i, backup)
-    {
+    EACH_ITEM(json_object_get(a->info, "backups"), backup) {
         broken = (broken && !same_text(member_text(backup, "type"), "full")) ||
                  strstr(buf_cstr(&text), path_join(path, member_text(backup, "label"), "backup.manifest")) == NULL;
         json_add_true(backup, "broken", broken);
@@ -202,11 +199,7 @@ static void add_history(struct archive *a, uint32_t id)
 /* Nothing can be restored along a timeline that is older than all backups. */
 static bool read_histories(struct archive *a, uint32_t oldest)
 {
-    const char *name;
-    json_t *value;
-
-    json_object_foreach(a->files, name, value)
-    {
+    EACH_KEY(a->files, name) {
         int fd = strchr(name, '.') != NULL && strtoul(name, NULL, 16) >= oldest ? fetch(a, name) : -1;
         FILE *file = fd >= 0 ? fdopen(fd, "r") : NULL;
         buf_auto text = {0};

@@ -93,12 +93,9 @@ static uint64_t newest_segment(const struct search *s)
 {
     uint64_t newest = 0, segment;
     char wanted[WAL_NAME_LEN];
-    const json_t *value;
     uint32_t timeline;
-    const char *name;
 
-    json_object_foreach(s->archive.files, name, value)
-    {
+    EACH_KEY(s->archive.files, name) {
         if (segment_parse(name, s->archive.segment_size, &timeline, &segment) && segment > newest &&
             archived(s, segment, wanted))
             newest = segment;

@@ -194,12 +194,9 @@ static bool add_secret(struct backup_job *job, const char *id, json_t *all)
 static bool add_peers(struct backup_job *job, struct pgbackrest_site *site)
 {
     const struct backup_settings *s = &job->settings;
-    json_t *host;
-    size_t i;
 
     site->hosts = json_object_get(job->arguments, "hosts");
-    json_array_foreach(site->hosts, i, host)
-    {
+    EACH_ITEM(site->hosts, host) {
         json_object_update_new(host, job_endpoint(job, member_text(host, "name")));
     }
     site->own = s->authority[0] != '\0' ? job_endpoint(job, job->name) : NULL;

@@ -310,17 +310,14 @@ static json_t *backup_json(const json_t *row)
 /* A stanza also lists the databases from before a major upgrade. The current one has the highest ID. */
 static json_t *choose_database(const struct pgbackrest *b, const json_t *stanza)
 {
-    json_t *database = NULL, *wanted = NULL, *row;
-    size_t i;
+    json_t *database = NULL, *wanted = NULL;
 
-    json_array_foreach(json_object_get(stanza, "backup"), i, row)
-    {
+    EACH_ITEM(json_object_get(stanza, "backup"), row) {
         if (b->label != NULL ? strcmp(b->label, member_text(row, "label")) == 0
                              : (uint64_t)json_integer_value(at(row, "timestamp", "stop")) <= b->until_s)
             wanted = at(row, "database", "id");
     }
-    json_array_foreach(json_object_get(stanza, "db"), i, row)
-    {
+    EACH_ITEM(json_object_get(stanza, "db"), row) {
         if (wanted != NULL ? json_equal(json_object_get(row, "id"), wanted)
                            : member_count(row, "id") > member_count(database, "id"))
             database = row;
@@ -330,21 +327,18 @@ static json_t *choose_database(const struct pgbackrest *b, const json_t *stanza)
 
 static json_t *stanza_json(const struct pgbackrest *b, const json_t *stanza)
 {
-    json_t *database = choose_database(b, stanza), *all = json_object_get(stanza, "backup"), *info, *row;
-    size_t i;
+    json_t *database = choose_database(b, stanza), *all = json_object_get(stanza, "backup"), *info;
 
     info = json_pack("{s:o, s:i, s:O*, s:[]}", "system_id", json_id(member_count(database, "system-id")), "major",
                      (int)strtol(member_text(database, "version"), NULL, 10), "id", json_object_get(database, "id"),
                      "backups");
-    json_array_foreach(json_object_get(stanza, "archive"), i, row)
-    {
+    EACH_ITEM(json_object_get(stanza, "archive"), row) {
         if (json_equal(at(row, "database", "id"), json_object_get(database, "id"))) {
             json_add_text(info, "wal_min", member_text(row, "min"));
             json_add_text(info, "wal_max", member_text(row, "max"));
         }
     }
-    json_array_foreach(all, i, row)
-    {
+    EACH_ITEM(all, row) {
         if (json_equal(at(row, "database", "id"), json_object_get(database, "id")))
             json_array_append_new(json_object_get(info, "backups"), backup_json(row));
         else

@@ -94,10 +94,9 @@ static json_t *window_of(struct backup_job *job, PGconn *conn, json_t *backups)
 /* The result is member_status.repository, with the newest backups. */
 json_t *job_check(struct backup_job *job)
 {
-    json_t *info, *backups, *result, *row;
+    json_t *info, *backups, *result;
     struct statvfs fs;
     PGconn *conn;
-    size_t i;
 
     proof_sweep(job);
     info = watched_info(job);
@@ -108,8 +107,7 @@ json_t *job_check(struct backup_job *job)
                        (json_int_t)json_array_size(backups), "backups", backups);
     json_object_set(result, "former", json_object_get(info, "former"));
     json_object_set(result, "oldest", json_object_get(json_array_get(backups, 0), "stop"));
-    json_array_foreach(backups, i, row)
-    {
+    EACH_ITEM(backups, row) {
         json_object_set(result, "ended", json_object_get(row, "stop"));
         json_object_set(result, "page_errors", json_object_get(row, "error"));
         json_object_set(result, "timeline", json_object_get(row, "timeline"));
@@ -139,15 +137,13 @@ static bool full_fits(struct backup_job *job)
 {
     uint64_t needed_mb = WAL_RESERVE_MB, free_mb;
     struct statvfs fs;
-    json_t *backups, *row;
-    size_t i;
+    json_t *backups;
 
     if (!job_has_repository(job) || statvfs(job->settings.path, &fs) != 0)
         return true;
     free_mb = (uint64_t)fs.f_bavail * fs.f_frsize >> 20;
     backups = json_object_get(pgbackrest_info(&job->repository), "backups");
-    json_array_foreach(backups, i, row)
-    {
+    EACH_ITEM(backups, row) {
         if (strcmp(member_text(row, "type"), "full") == 0)
             needed_mb = WAL_RESERVE_MB + (member_count(row, "stored") >> 20);
     }

@@ -175,8 +175,7 @@ static void append_logins(const struct backup_job *job, struct buf *out)
 {
     const json_t *roles = json_object_get(job->host, "roles");
 
-    for (size_t i = 0; i < json_array_size(roles); i++) {
-        const json_t *role = json_array_get(roles, i);
+    EACH_ITEM(roles, role) {
         struct config_role login = {.username = (char *)member_text(role, "username"),
                                     .password = (char *)json_string_value(json_object_get(role, "password"))};
         char other[NAME_LEN];

@@ -16,13 +16,8 @@
 
 static bool in_own_file(const struct backup_job *job, const char *name)
 {
-    const char *map, *key;
-    json_t *parameters, *value;
-
-    json_object_foreach(json_object_get(job->host, "postgresql"), map, parameters)
-    {
-        json_object_foreach(parameters, key, value)
-        {
+    EACH_PAIR(json_object_get(job->host, "postgresql"), map, parameters) {
+        EACH_PAIR(parameters, key, value) {
             if (starts_with(map, "parameters") && strcasecmp(key, name) == 0 && !json_is_null(value))
                 return true;
         }
@@ -155,13 +150,12 @@ json_t *job_inspect(struct backup_job *job)
  * needs its own. */
 static json_t *create_stanza(struct backup_job *job)
 {
-    const char *mark = member_text(job->arguments, "mark"), *member;
-    json_t *probes = json_object_get(job->arguments, "probes"), *probe, *info, *backups;
+    const char *mark = member_text(job->arguments, "mark");
+    json_t *probes = json_object_get(job->arguments, "probes"), *info, *backups;
     char path[PG_PATH_LEN], found[NAME_LEN];
 
     job_progress(job, "creating the stanza");
-    json_object_foreach(probes, member, probe)
-    {
+    EACH_PAIR(probes, member, probe) {
         if (!sees_mark(job, member, json_string_value(probe)))
             return NULL;
     }
@@ -189,13 +183,11 @@ static json_t *create_stanza(struct backup_job *job)
 /* The hosts' files stay for a repetition of this job, unless the procedure fails now. */
 json_t *job_create(struct backup_job *job)
 {
-    json_t *result = create_stanza(job), *probe;
+    json_t *result = create_stanza(job);
     bool refused = member_flag(result, "used") && member_flag(job->arguments, "must_be_unused");
     char path[PG_PATH_LEN];
-    const char *member;
 
-    json_object_foreach(json_object_get(job->arguments, "probes"), member, probe)
-    {
+    EACH_KEY(json_object_get(job->arguments, "probes"), member) {
         if (result == NULL || refused)
             (void)unlink(mark_path(&job->settings, member, path));
     }

@@ -1,6 +1,7 @@
 #include "log_line.h"
 
 #include "pgquorum/err.h"
+#include "pgquorum/json.h"
 #include "pgquorum/utf8.h"
 
 #include <assert.h>
@@ -171,10 +172,9 @@ static void member_print(struct line *line, const char *name, const char *value,
 static void line_json(struct line *line, const struct log_format *format, enum log_level level, const char *message)
 {
     static const char *const usual[] = {"asctime", "levelname", "message"};
-    const char *message_name = NULL, *key;
+    const char *message_name = NULL;
     size_t n = format->fields != NULL ? json_array_size(format->fields) : 3;
     bool first = true;
-    json_t *value;
 
     for (size_t i = 0; i < n; i++) {
         const json_t *field = format->fields != NULL ? json_array_get(format->fields, i) : NULL;
@@ -194,8 +194,7 @@ static void line_json(struct line *line, const struct log_format *format, enum l
         field_text(format, name, level, text);
         member_print(line, shown, text, &first);
     }
-    json_object_foreach(format->constants, key, value)
-    {
+    EACH_PAIR(format->constants, key, value) {
         char number[32] = "";
 
         if (json_is_integer(value))

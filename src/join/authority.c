@@ -220,13 +220,8 @@ static bool name_covers(const char *listed, const char *host)
 
 json_t *installed_for(const json_t *list, const char *member, const char *host)
 {
-    json_t *entry, *name;
-    size_t i, k;
-
-    json_array_foreach(list, i, entry)
-    {
-        json_array_foreach(json_object_get(entry, "names"), k, name)
-        {
+    EACH_ITEM(list, entry) {
+        EACH_ITEM(json_object_get(entry, "names"), name) {
             if (member_flag(entry, "shared") || name_covers(json_string_value(name), host) ||
                 name_covers(json_string_value(name), member))
                 return entry;

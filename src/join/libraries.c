@@ -1,5 +1,6 @@
 /* Whether PostgreSQL could load a library. No code of the library runs: the dynamic linker only lists what it needs. */
 #include "pgquorum/join_protocol.h"
+#include "pgquorum/json.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -73,11 +74,7 @@ static bool loads(const struct library_loader *loader, const char *name, char re
 
 bool libraries_load(const struct library_loader *loader, json_t *names, char ret[REASON_LEN])
 {
-    const char *name;
-    json_t *value;
-
-    json_object_foreach(names, name, value)
-    {
+    EACH_KEY(names, name) {
         if (!loads(loader, name, ret))
             return false;
     }

@@ -25,11 +25,7 @@ static bool is_command(const char *section, const char *key)
 /* Only a shell can tell what a first word with its syntax runs, and a relative path depends on the directory. */
 static void add_programs(json_t *programs, const char *section, json_t *settings)
 {
-    const char *key;
-    json_t *value;
-
-    json_object_foreach(settings, key, value)
-    {
+    EACH_PAIR(settings, key, value) {
         const char *word = json_is_string(value) ? json_string_value(value) : "";
         size_t len = word[0] == '"' || word[0] == '\'' ? strcspn(++word, "\"'") : strcspn(word, " \t\n");
 

@@ -31,14 +31,12 @@ static void describe(const json_t *event, bool whole, struct buf *out)
 /* It goes to a third party, so values from local files are hidden, as from a caller without credentials. */
 static json_t *message_new(const json_t *events, const char *scope, const char *name, uint64_t wall_us)
 {
-    json_t *list = json_deep_copy(events), *event;
+    json_t *list = json_deep_copy(events);
     buf_auto text = {.max = TEXT_MAX}, subject = {.max = TEXT_MAX};
-    size_t i;
 
     buf_printf(&subject, "pgquorum %s: ", scope);
     buf_printf(&text, "pgquorum %s, as seen by %s:", scope, name);
-    json_array_foreach(list, i, event)
-    {
+    EACH_ITEM(list, event) {
         buf_auto what = {.max = TEXT_MAX};
 
         conceal_text(member_text(event, "what"), &what);
@@ -49,7 +47,7 @@ static json_t *message_new(const json_t *events, const char *scope, const char *
     describe(json_array_get(list, 0), false, &subject);
     if (json_array_size(list) > 1)
         buf_printf(&subject, " (and %zu more)", json_array_size(list) - 1);
-    for (i = 0; i < subject.len; i++) /* it becomes a mail header */
+    for (size_t i = 0; i < subject.len; i++) /* it becomes a mail header */
         subject.bytes[i] = subject.bytes[i] < ' ' || subject.bytes[i] > '~' ? '?' : subject.bytes[i];
     return json_pack("{s:s, s:s, s:s, s:s, s:o, s:o}", "text", buf_cstr(&text), "subject", buf_cstr(&subject),
                      "cluster", scope, "node", name, "time", json_time(wall_us, 'T'), "events", list);

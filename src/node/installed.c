@@ -27,9 +27,8 @@ json_t *installed_plan(const struct secret_store *store, bool current, json_t **
     const struct config *config = agent_config(store->agent);
     const char *id = member_text(agent_dynconf(store->agent)->document, INSTALLED);
     json_auto_t *list = json_from_text(member_text(json_object_get(store->saved, id), "text"));
-    json_t *next = json_deep_copy(installed_state(config)), *own = NULL, *entry;
+    json_t *next = json_deep_copy(installed_state(config)), *own = NULL;
     char host[ADDR_LEN] = "";
-    size_t i;
 
     if (config->witness || (next == NULL && list == NULL))
         return next;
@@ -37,8 +36,7 @@ json_t *installed_plan(const struct secret_store *store, bool current, json_t **
     current = current && (list != NULL || id[0] == '\0');
     if (current && all_took(store->agent, "uses", id))
         json_object_del(next, "roots");
-    json_array_foreach(list, i, entry)
-    {
+    EACH_ITEM(list, entry) {
         if (current && member_count(entry, "expires") > (uint64_t)time(NULL))
             json_add_true(managed_group(next, "roots"), member_text(entry, "root"), true);
     }

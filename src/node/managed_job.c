@@ -267,15 +267,13 @@ static void keep_certificates(struct managed_job *m, json_t *managed)
 /* Each role that verifies the server trusts the installed roots beside its own file. The API never does. */
 static void keep_installed(struct managed_job *m, json_t *managed)
 {
-    json_t *roles = json_object_get(json_object_get(m->document, "postgresql"), "authentication"), *item;
+    json_t *roles = json_object_get(json_object_get(m->document, "postgresql"), "authentication");
     json_auto_t *values = json_object();
     buf_auto roots = {.max = FILE_LEN_MAX};
-    const char *name;
 
-    json_object_foreach(json_object_get(m->installed, "roots"), name, item)
+    EACH_KEY(json_object_get(m->installed, "roots"), name)
         buf_printf(&roots, "\n%s", name);
-    json_object_foreach(roles, name, item)
-    {
+    EACH_PAIR(roles, name, item) {
         char key[PG_PATH_LEN], file[PG_PATH_LEN];
         text_auto *own = NULL;
 
@@ -319,9 +317,8 @@ static void update(struct managed_job *m, json_t *managed)
 
 void managed_job_run(struct managed_job *m)
 {
-    json_t *managed = managed_read(m->state_dir), *id;
+    json_t *managed = managed_read(m->state_dir);
     char path[PG_PATH_LEN];
-    size_t i;
 
     if (managed == NULL) {
         m->job.err = file_failed(&m->job, "read " MANAGED_FILE " in", m->state_dir);
@@ -331,8 +328,7 @@ void managed_job_run(struct managed_job *m)
     m->reload = !json_equal(managed, m->loaded);
     if (!m->reload) /* else m->document is out of date */
         update(m, managed);
-    json_array_foreach(m->obsolete, i, id)
-    {
+    EACH_ITEM(m->obsolete, id) {
         snprintf(path, sizeof(path), "%s/" SECRETS_DIR "/%s", m->state_dir, json_string_value(id));
         (void)unlink(path);
     }

@@ -116,12 +116,10 @@ static bool in_use(const struct state *s, const char *id)
 
 bool secret_replaced_by_hand(const struct config *config, const char *part, const char *id)
 {
-    const json_t *own = json_object_get(config->managed, part), *value;
+    const json_t *own = json_object_get(config->managed, part);
     bool edited = false;
-    const char *key;
 
-    json_object_foreach(json_object_get(own, "values"), key, value)
-    {
+    EACH_PAIR(json_object_get(own, "values"), key, value) {
         edited = edited || (strstr(key, ".password") != NULL &&
                             !same_text(json_string_value(value), document_text(config->document, key)));
     }
@@ -170,8 +168,6 @@ void secret_store_run(struct secret_store *store, uint64_t now_ms)
     bool current = agent_quorum(store->agent) && dcs_caught_up(agent_dcs(store->agent));
     bool send = current && now_ms >= store->sent_ms + SEND_EVERY_MS;
     json_auto_t *standing = NULL;
-    json_t *secret;
-    const char *id;
 
     save_next(store, now_ms);
     if (now_ms < store->due_ms || json_object_size(store->saved) == 0)
@@ -181,8 +177,7 @@ void secret_store_run(struct secret_store *store, uint64_t now_ms)
     json_decref(store->held);
     store->held = json_object();
     standing = rotation_standing(&agent_state(store->agent)->procedures);
-    json_object_foreach(store->saved, id, secret)
-    {
+    EACH_PAIR(store->saved, id, secret) {
         if (!in_use(agent_state(store->agent), id) &&
             !member_is(json_object_get(standing, member_text(secret, "name")), "id", id))
             continue;

@@ -64,16 +64,14 @@ static bool check_libraries(struct report *r)
         "current_setting('session_preload_libraries'), ',') name WHERE name <> '' "
         "UNION SELECT format('DO %L', format('BEGIN IF %1$L NOT IN (SELECT name FROM pg_available_extensions) THEN "
         "RAISE ''the extension %% is not installed'', %1$L; END IF; END', extname)) FROM pg_extension";
-    json_t *statements = report_values_everywhere(r, sql), *unused;
-    const char *statement;
+    json_t *statements = report_values_everywhere(r, sql);
     bool ok = true;
     PGconn *conn;
 
     if (statements == NULL || !scratch_start(r))
         return false;
     conn = PQsetdbLogin(r->paths.work, SCRATCH_PORT, NULL, NULL, "template1", member_text(r->facts, "user"), NULL);
-    json_object_foreach(statements, statement, unused)
-    {
+    EACH_KEY(statements, statement) {
         const PGresult *res = PQexec(conn, statement);
         const char *error = PQresultErrorField(res, PG_DIAG_MESSAGE_PRIMARY);
 

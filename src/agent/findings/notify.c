@@ -46,11 +46,8 @@ void channel_reset(struct channel *c, enum channel_kind kind, const char *id, co
 static bool compare_with_others(struct channel *c, const struct notify_view *v)
 {
     bool first = v->alarms->informed;
-    const char *name;
-    json_t *report;
 
-    json_object_foreach(v->reports, name, report)
-    {
+    EACH_PAIR(v->reports, name, report) {
         const json_t *theirs = json_object_get(report, channel_names[c->kind]);
         bool ahead = member_flag(theirs, "raft_leader") != v->raft_leader ? !v->raft_leader : strcmp(name, v->name) < 0;
 
@@ -90,12 +87,12 @@ static void add_alarms(json_t *events, struct channel *c, const struct notify_vi
 {
     const struct judgement *j = v->judgement;
     char key[2 * NAME_LEN], code[NAME_LEN];
-    const char *known;
-    json_t *told = alone ? c->told_alone : c->told, *level, *event;
+    json_t *told = alone ? c->told_alone : c->told;
 
     for (unsigned i = 0; i < j->nr; i++) {
         const struct finding *f = &j->list[i];
         const struct alarm *a = alarms_find(v->alarms, f->code, f->member);
+        json_t *event;
 
         snprintf(key, sizeof(key), "%s %s", f->code, f->member);
         if (a == NULL || a->level <= member_count(told, key) || is_own_isolation(v, f->code, f->member) != alone)
@@ -104,15 +101,13 @@ static void add_alarms(json_t *events, struct channel *c, const struct notify_vi
         json_add_text(event, "level", finding_level_name(a->level));
         json_object_set_new(c->owed, key, event);
     }
-    json_object_foreach(c->owed, known, event)
-    {
+    EACH_PAIR(c->owed, known, event) {
         if (is_own_isolation(v, member_text(event, "code"), member_text(event, "member")) == alone)
             add_event(events, "began", json_incref(event));
     }
     if (v->alarms->informed_ms < ALARM_FORGOTTEN_MS) /* it may not have seen every finding yet */
         return;
-    json_object_foreach(told, known, level)
-    {
+    EACH_KEY(told, known) {
         size_t len = strcspn(known, " ");
         const char *member = known + len + (known[len] != 0);
 
@@ -125,11 +120,7 @@ static void add_alarms(json_t *events, struct channel *c, const struct notify_vi
 
 static void add_failovers(json_t *events, const struct channel *c, const json_t *changes)
 {
-    const json_t *change;
-    size_t i;
-
-    json_array_foreach(changes, i, change)
-    {
+    EACH_ITEM(changes, change) {
         const char *cause = member_text(change, "cause"), *to = member_text(change, "to");
         uint64_t epoch = member_count(change, "epoch");
 

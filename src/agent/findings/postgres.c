@@ -118,9 +118,7 @@ void judge_durability(struct judgement *j, const struct judge_input *in, const s
     int unlisted = (int)json_integer_value(json_object_get(report, "count")) - (int)json_array_size(list);
 
     (void)in;
-    for (size_t i = 0; i < json_array_size(list); i++) {
-        const json_t *row = json_array_get(list, i);
-
+    EACH_ITEM(list, row) {
         FINDING_ADD(j, subscription_unsafe, m->shown.name, member_text(row, "name"),
                     member_text(row, "synchronous_commit"), member_text(row, "database"), member_text(row, "name"));
     }
@@ -159,11 +157,9 @@ void judge_synchronous_wait(struct judgement *j, const struct judge_input *in, c
 void judge_disabled_subscriptions(struct judgement *j, const struct judge_input *in)
 {
     const struct ha_view *v = &in->forecast->view;
-    json_t *list = v->pg != NULL ? json_from_text(v->pg->disabled_subscriptions) : NULL, *row;
-    size_t i;
+    json_t *list = v->pg != NULL ? json_from_text(v->pg->disabled_subscriptions) : NULL;
 
-    json_array_foreach(list, i, row)
-    {
+    EACH_ITEM(list, row) {
         FINDING_ADD(j, subscription_disabled, v->name, member_text(row, "name"), member_text(row, "database"),
                     member_text(row, "name"));
     }

@@ -139,8 +139,7 @@ static bool judge_poolers_of(struct judgement *j, const struct forecast_member *
     const json_t *poolers = json_object_get(report, "poolers");
     bool local = false;
 
-    for (size_t i = 0; i < json_array_size(poolers); i++) {
-        const json_t *pooler = json_array_get(poolers, i);
+    EACH_ITEM(poolers, pooler) {
         int held = (int)json_integer_value(json_object_get(pooler, "held_databases"));
 
         if (held > 0 && strcmp(member_text(pooler, "state"), "active") == 0)

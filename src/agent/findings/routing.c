@@ -46,8 +46,7 @@ static void judge_member_poolers(struct judgement *j, const struct forecast_memb
     json_auto_t *report = json_from_text(m->shown.status->pgbouncer);
     const json_t *poolers = json_object_get(report, "poolers");
 
-    for (size_t i = 0; i < json_array_size(poolers); i++) {
-        const json_t *pooler = json_array_get(poolers, i);
+    EACH_ITEM(poolers, pooler) {
         const char *address = member_text(pooler, "address"), *state = member_text(pooler, "state");
 
         if (member_count(pooler, "inexact_rule") != 0)

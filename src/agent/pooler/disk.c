@@ -2,6 +2,7 @@
 
 #include "include_file.h"
 #include "os/fs.h"
+#include "pgquorum/json.h"
 #include "pgquorum/text.h"
 
 #include <errno.h>
@@ -42,11 +43,8 @@ static void write_own(struct disk_job *job, const char *path, const char *presen
 static void write_include(struct disk_job *job)
 {
     char path[PATH_MAX], *present, *trouble;
-    const char *name;
-    json_t *text;
 
-    json_object_foreach(job->beside, name, text)
-    {
+    EACH_PAIR(job->beside, name, text) {
         snprintf(path, sizeof(path), "%.*s/%s", (int)(strrchr(job->path, '/') - job->path), job->path, name);
         present = read_if_present(job, path);
         write_own(job, path, present, json_string_value(text), 0600);

@@ -40,10 +40,10 @@ static void add_database(struct buf *text, const struct include_file *file, cons
 bool include_file_set(struct include_file *file, const struct config *config, json_t *access, uint64_t loaded_us,
                       const char *host, int port)
 {
-    const char *name, *auth_user = access != NULL ? config->postgresql.superuser.username : NULL;
+    const char *auth_user = access != NULL ? config->postgresql.superuser.username : NULL;
     const char *rules = member_text(access, ACCESS_RULES), *settings = member_text(access, PGBOUNCER_SETTINGS_FILE);
     struct include_file next = {.access = access, .port = port};
-    json_t *databases = config->pgbouncer.databases, *options;
+    json_t *databases = config->pgbouncer.databases;
     char marker[2 * NAME_LEN];
     buf_auto text = {.max = TEXT_MAX};
 
@@ -62,7 +62,7 @@ bool include_file_set(struct include_file *file, const struct config *config, js
             buf_printf(&text, "[users]\n%s = max_user_connections=2\n[databases]\n", auth_user);
         add_database(&text, &next, NULL, "template1", "dbname=not_in_pgbouncer_databases");
     }
-    json_object_foreach(databases, name, options)
+    EACH_PAIR(databases, name, options)
         add_database(&text, &next, auth_user, name, json_string_value(options));
     next.version = crc32c(crc32c(crc32c(0, text.bytes, text.len), rules, strlen(rules)), settings, strlen(settings));
     next.version = crc32c(next.version, &loaded_us, access != NULL ? sizeof(loaded_us) : 0) | 1;

@@ -107,11 +107,7 @@ bool reports_ready(const struct reports *r, uint64_t request)
 /* NULL if the member does not list this remote pooler. */
 static const char *remote_state(const struct peer_report *peer, const char *address)
 {
-    const json_t *pooler;
-    size_t i;
-
-    json_array_foreach(json_object_get(peer->report, "poolers"), i, pooler)
-    {
+    EACH_ITEM(json_object_get(peer->report, "poolers"), pooler) {
         if (member_flag(pooler, "remote") && member_is(pooler, "address", address))
             return json_string_value(json_object_get(pooler, "state"));
     }

@@ -185,11 +185,9 @@ static void reach(struct procedure_call *c, const struct backup_settings *settin
 static void drop_archiving(json_t *patch, const char *key, json_t *parameters, bool replace)
 {
     json_auto_t *change = json_pack("{s:{s:{}}}", "postgresql", key);
-    json_t *dropped = json_object_get(json_object_get(change, "postgresql"), key), *value;
-    const char *name;
+    json_t *dropped = json_object_get(json_object_get(change, "postgresql"), key);
 
-    json_object_foreach(parameters, name, value)
-    {
+    EACH_KEY(parameters, name) {
         if (strcasecmp(name, "archive_mode") == 0 || strcasecmp(name, "archive_command") == 0 ||
             (replace && strcasecmp(name, "restore_command") == 0))
             json_object_set_new(dropped, name, json_null());
@@ -200,17 +198,14 @@ static void drop_archiving(json_t *patch, const char *key, json_t *parameters, b
 
 static void configure(struct procedure_call *c)
 {
-    json_t *section = json_deep_copy(c->given.setup.settings), *value;
+    json_t *section = json_deep_copy(c->given.setup.settings);
     json_auto_t *patch = json_pack("{s:o}", "backup", section), *merged = json_deep_copy(c->view->config);
-    const char *key;
 
-    json_object_foreach(json_object_get(c->view->config, "backup"), key, value)
-    {
+    EACH_KEY(json_object_get(c->view->config, "backup"), key) {
         if (json_object_get(section, key) == NULL)
             json_object_set_new(section, key, json_null());
     }
-    json_object_foreach(json_object_get(c->view->config, "postgresql"), key, value)
-    {
+    EACH_PAIR(json_object_get(c->view->config, "postgresql"), key, value) {
         if (starts_with(key, "parameters") || strcmp(key, "recovery_conf") == 0)
             drop_archiving(patch, key, value, c->given.setup.replace);
     }

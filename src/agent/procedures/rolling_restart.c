@@ -78,11 +78,8 @@ static bool lowers_limit(const struct member_status *s, bool only)
     json_auto_t *changes = json_from_text(s->pending_restart_reason);
     size_t lowered = 0, all = json_object_size(changes);
     int64_t before, after;
-    const char *name;
-    json_t *change;
 
-    json_object_foreach(changes, name, change)
-    {
+    EACH_PAIR(changes, name, change) {
         lowered += pgconf_control_limit(NULL, name) >= 0 &&
                    value_parse_int(json_object_get(change, "old_value"), NULL, &before) &&
                    value_parse_int(json_object_get(change, "new_value"), NULL, &after) && after < before;

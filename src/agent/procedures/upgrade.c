@@ -274,11 +274,8 @@ bool upgrade_say_results(struct procedure_call *c, json_t *const results[MEMBERS
 
     for (unsigned i = 0; i < v->members_nr + v->witnesses_nr; i++) {
         struct upgrade_result result = upgrade_result_of(results[i]);
-        const json_t *line;
-        size_t k;
 
-        json_array_foreach(result.lines, k, line)
-        {
+        EACH_ITEM(result.lines, line) {
             bool shared = i < v->members_nr, first = true;
 
             for (unsigned other = 0; other < v->members_nr; other++) {

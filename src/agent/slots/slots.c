@@ -169,13 +169,11 @@ static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned
 
 static void want_declared(struct agent *a, struct wants *wants)
 {
-    const char *name, *type;
+    const char *type;
     char self[NAME_LEN];
-    json_t *slot;
 
     slot_name(a->view.name, self);
-    json_object_foreach(a->dynconf.slots, name, slot)
-    {
+    EACH_PAIR(a->dynconf.slots, name, slot) {
         struct slot_want *want;
 
         type = json_string_value(json_object_get(slot, "type"));
@@ -633,11 +631,7 @@ static void tell_recorded(struct agent *a, const char *self)
 
 static bool logical_declared(const struct agent *a)
 {
-    const char *name;
-    json_t *slot;
-
-    json_object_foreach(a->dynconf.slots, name, slot)
-    {
+    EACH_PAIR(a->dynconf.slots, name, slot) {
         if (strcmp(json_string_value(json_object_get(slot, "type")), "logical") == 0)
             return a->dynconf.use_slots;
     }

@@ -1,3 +1,4 @@
+#include "pgquorum/json.h"
 #include "pgquorum/slots.h"
 
 #include "pgquorum/pgparse.h"
@@ -77,11 +78,7 @@ static bool field_equals(const json_t *matcher, const char *key, const char *val
 
 bool slot_ignored(const json_t *ignore, const struct pg_slot *slot)
 {
-    const json_t *matcher;
-    size_t i;
-
-    json_array_foreach(ignore, i, matcher)
-    {
+    EACH_ITEM(ignore, matcher) {
         if (json_object_size(matcher) > 0 && field_equals(matcher, "name", slot->name) &&
             field_equals(matcher, "type", slot->logical ? "logical" : "physical") &&
             field_equals(matcher, "database", slot->database) && field_equals(matcher, "plugin", slot->plugin))

@@ -3,6 +3,7 @@
 
 #include "base/config/config_keys.h"
 #include "os/fs.h"
+#include "pgquorum/json.h"
 #include "pgquorum/managed.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/scoped.h"
@@ -28,17 +29,14 @@ enum { SHORTEST_SECRET = 4,
 static void add_values(json_t *secrets, json_t *value)
 {
     json_auto_t *inner = json_is_string(value) ? json_loads(json_string_value(value), 0, NULL) : NULL;
-    const char *key;
-    json_t *item;
-    size_t i;
 
     if (inner != NULL)
         add_values(secrets, inner);
     if (json_string_length(value) >= SHORTEST_SECRET)
         json_array_append_new(secrets, json_copy(value));
-    json_object_foreach(value, key, item)
+    EACH_PAIR(value, key, item)
         add_values(secrets, item);
-    json_array_foreach(value, i, item)
+    EACH_ITEM(value, item)
         add_values(secrets, item);
 }
 
@@ -68,11 +66,9 @@ void support_stored_secrets(json_t *secrets, const char *state_dir)
 
 static size_t secret_at(const char *at, const json_t *secrets)
 {
-    const json_t *secret;
-    size_t i, longest = 0;
+    size_t longest = 0;
 
-    json_array_foreach(secrets, i, secret)
-    {
+    EACH_ITEM(secrets, secret) {
         size_t len = json_string_length(secret);
 
         if (len > longest && strncmp(at, json_string_value(secret), len) == 0)

@@ -91,13 +91,11 @@ static json_t *describe(const char *section, const char *name, const char *path,
 /* The recursion follows the table of keys, so it is three levels deep at most. */
 static void compare(const char *section, const json_t *before, const json_t *after, json_t *changes)
 {
-    json_t *names = json_object(), *either;
-    const char *name;
+    json_t *names = json_object();
 
     json_object_update(names, (json_t *)before);
     json_object_update(names, (json_t *)after);
-    json_object_foreach(names, name, either)
-    {
+    EACH_KEY(names, name) {
         const json_t *old_value = json_given(before, name), *value = json_given(after, name);
         const struct config_key *key;
         char path[PATH_LEN];

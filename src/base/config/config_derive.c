@@ -1,6 +1,7 @@
 /* Values that follow from other keys: default addresses and paths, PostgreSQL settings and tags. */
 #include "loading.h"
 #include "pgquorum/err.h"
+#include "pgquorum/json.h"
 
 #include <arpa/inet.h>
 #include <stdio.h>
@@ -200,15 +201,13 @@ static void derive_defaults(struct loading *l)
 /* The `postgresql` keys that may be dynamic as well, under their newest names. */
 static void collect_settings(struct loading *l)
 {
-    json_t *section = config_value(l, "postgresql"), *settings = json_object(), *value;
+    json_t *section = config_value(l, "postgresql"), *settings = json_object(), *methods;
     const struct config_key *key;
     char path[PATH_LEN];
-    const char *name;
 
     l->config->postgresql.settings = settings;
     l->out_of_memory |= settings == NULL;
-    json_object_foreach(section, name, value)
-    {
+    EACH_PAIR(section, name, value) {
         bool old_name = strcmp(name, "create_replica_method") == 0;
 
         snprintf(path, sizeof(path), "postgresql.%s", name);
@@ -219,9 +218,9 @@ static void collect_settings(struct loading *l)
         if (json_object_set_new(settings, old_name ? "create_replica_methods" : name, json_deep_copy(value)) != 0)
             l->out_of_memory = true;
     }
-    value = json_object_get(settings, "create_replica_methods");
-    if (json_is_string(value)) /* one name counts as a list of one */
-        l->out_of_memory |= json_object_set_new(settings, "create_replica_methods", json_pack("[O]", value)) != 0;
+    methods = json_object_get(settings, "create_replica_methods");
+    if (json_is_string(methods)) /* one name counts as a list of one */
+        l->out_of_memory |= json_object_set_new(settings, "create_replica_methods", json_pack("[O]", methods)) != 0;
 }
 
 /* Truth as Patroni sees it: numbers but 0, text but the empty one. */
@@ -260,13 +259,11 @@ static void publish_tags(struct loading *l, json_t *tags)
                                            {"noloadbalance", NULL},
                                            {"nosync", "sync_priority"},
                                            {"nostream", NULL}};
-    json_t *published = json_object(), *value;
-    const char *name;
+    json_t *published = json_object();
 
     l->config->tags.published = published;
     l->out_of_memory |= published == NULL;
-    json_object_foreach(tags, name, value)
-    {
+    EACH_PAIR(tags, name, value) {
         bool shown = !json_is_null(value);
 
         for (size_t i = 0; i < sizeof(quiet) / sizeof(quiet[0]); i++)

@@ -1,6 +1,7 @@
 /* Checks of the `pgbouncer` section. Database names and options are copied into PgBouncer's configuration. */
 
 #include "loading.h"
+#include "pgquorum/json.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -57,15 +58,11 @@ static const char *options_problem(const json_t *value)
 
 static void check_databases(struct loading *l, json_t *databases)
 {
-    const char *name;
-    json_t *options;
-
     if (json_object_size(databases) > DATABASES_MAX) {
         config_problem(l, "pgbouncer.databases", "too many; expected at most %d, or '*'", DATABASES_MAX);
         return;
     }
-    json_object_foreach(databases, name, options)
-    {
+    EACH_PAIR(databases, name, options) {
         if (!name_is_valid(name))
             config_problem(l, "pgbouncer.databases",
                            "'%.80s' is not allowed; expected '*', or up to 63 letters, digits and '_.-' other than "

@@ -6,6 +6,7 @@
 #include "pgquorum/config_opener.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
+#include "pgquorum/json.h"
 #include "pgquorum/scoped.h"
 #include "yaml_hint.h"
 #include "yaml_read.h"
@@ -33,11 +34,7 @@ static int unreadable(const char *path, int error, struct config_report *report)
 /* Note the file before every line:column. A later file takes the place of an earlier one. */
 static int note_places(const char *name, json_t *positions, json_t *places)
 {
-    const char *path;
-    json_t *position;
-
-    json_object_foreach(positions, path, position)
-    {
+    EACH_PAIR(positions, path, position) {
         if (json_object_set_new(places, path, json_sprintf("%s:%s", name, json_string_value(position))) != 0)
             return ERR_NOMEM;
     }

@@ -348,12 +348,8 @@ bool dynconf_expand_new_slots(const json_t *before, json_t *after)
 
 bool dynconf_new_slots_valid(const json_t *before, const json_t *after, char *errmsg)
 {
-    const char *name;
-    json_t *value;
-
     for (size_t i = 0; i < 3; i++) {
-        json_object_foreach(json_object_get(after, slots_keys[i]), name, value)
-        {
+        EACH_PAIR(json_object_get(after, slots_keys[i]), name, value) {
             json_auto_t *slot = slot_name_valid(name) ? slot_normal(value) : NULL;
 
             if (slot != NULL || slot_is_stored(before, slots_keys[i], name, value))

@@ -180,11 +180,9 @@ static bool apply(const struct config *c, const struct group *group, const char 
 
 json_t *managed_without_installed(const struct config *c)
 {
-    json_t *document = json_deep_copy(c->document), *value;
-    const char *key;
+    json_t *document = json_deep_copy(c->document);
 
-    json_object_foreach(json_object_get(json_object_get(c->managed, MANAGED_INSTALLED), "values"), key, value)
-    {
+    EACH_PAIR(json_object_get(json_object_get(c->managed, MANAGED_INSTALLED), "values"), key, value) {
         value = document_value(c->written, key);
         document_put(document, key, value != NULL ? json_deep_copy(value) : json_null());
     }

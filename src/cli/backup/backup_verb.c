@@ -55,13 +55,11 @@ static int worth(const json_t *list)
 static json_t *fetch_list(const struct cli *cli, const struct cluster *c)
 {
     int enough = cluster_leader(c) != NULL ? LIST_CHECKED : LIST_READ;
-    json_t *best = NULL, *member;
+    json_t *best = NULL;
     char base[URL_LEN];
-    size_t i;
 
     for (uint64_t end_ms = monotonic_ms() + CLI_CALL_MS; monotonic_ms() < end_ms; cli_sleep_ms(PROCEDURE_POLL_MS)) {
-        json_array_foreach(cluster_members(c), i, member)
-        {
+        EACH_ITEM(cluster_members(c), member) {
             bool asked = strcmp(member_text(member, "state"), "unreachable") != 0 && member_base(member, base);
             json_t *list = asked ? cli_get_json(cli, base, "/backups") : NULL;
             uint64_t version = member_count(list, "version"), newest = member_count(best, "version");
@@ -93,11 +91,9 @@ static void print_list(const struct cli *cli, const json_t *list)
         {"Page errors", false, NULL},
     };
     const json_t *proof = json_object_get(list, "proof");
-    json_t *rows = json_array(), *backup, *gap;
-    size_t i;
+    json_t *rows = json_array();
 
-    json_array_foreach(json_object_get(list, "backups"), i, backup)
-    {
+    EACH_ITEM(json_object_get(list, "backups"), backup) {
         json_array_append_new(rows, json_pack("[s, s, s, O?, o, o, s]", member_text(backup, "label"),
                                               member_text(backup, "type"), member_text(backup, "stop"),
                                               json_object_get(backup, "timeline"), megabytes(backup, "size"),
@@ -115,8 +111,7 @@ static void print_list(const struct cli *cli, const json_t *list)
                 member_text(list, "restorable_from"), member_text(list, "restorable_to"));
     else if (json_given(list, "unprotected") != NULL)
         cli_say(cli, "NOT restorable: %s.", member_text(list, "unprotected"));
-    json_array_foreach(json_object_get(list, "gaps"), i, gap)
-    {
+    EACH_ITEM(json_object_get(list, "gaps"), gap) {
         cli_say(cli, "NOT restorable from %s to %s: the WAL segment %s is missing.", member_text(gap, "from"),
                 json_given(gap, "to") != NULL ? member_text(gap, "to") : "the next backup",
                 member_text(gap, "segment"));

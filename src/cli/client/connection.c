@@ -16,8 +16,8 @@ static const char *site_vip(const struct cluster *c, const char *site)
 {
     const char *address = "";
 
-    for (size_t i = 0; i < json_array_size(cluster_members(c)); i++) {
-        const json_t *member = json_array_get(cluster_members(c), i), *vip = json_object_get(member, "vip");
+    EACH_ITEM(cluster_members(c), member) {
+        const json_t *vip = json_object_get(member, "vip");
 
         if (site != NULL && strcmp(member_text(member, "site"), site) != 0)
             continue;
@@ -101,8 +101,7 @@ static void write_escaped(struct buf *out, const char *before, const char *text,
 
 static void write_servers(struct buf *out, const json_t *servers)
 {
-    for (size_t i = 0; i < json_array_size(servers); i++) {
-        const json_t *server = json_array_get(servers, i);
+    EACH_ITEM_AT(servers, i, server) {
         const char *host = member_text(server, "host");
 
         buf_printf(out, strchr(host, ':') != NULL ? "%s[%s]:%d" : "%s%s:%d", i > 0 ? "," : "", host,

@@ -576,11 +576,7 @@ const json_t *cluster_member(const struct cluster *c, const char *name)
 
 const json_t *cluster_leader(const struct cluster *c)
 {
-    const json_t *member;
-    size_t i;
-
-    json_array_foreach(cluster_members(c), i, member)
-    {
+    EACH_ITEM(cluster_members(c), member) {
         if (member_is_leader(member))
             return member;
     }
@@ -709,8 +705,6 @@ static bool call_any(const struct cli *cli, const struct cluster *c, const json_
                      const char *path, const char *body, unsigned timeout_ms, struct http_call *ret)
 {
     char base[URL_LEN];
-    const json_t *member;
-    size_t i;
 
     buf_init(&ret->answer, 0);
     if (first != NULL && strcmp(member_text(first, "state"), "unreachable") == 0)
@@ -720,8 +714,7 @@ static bool call_any(const struct cli *cli, const struct cluster *c, const json_
         return ret->err == 0;
     if (call_try(cli, c->base, method, path, body, timeout_ms, ret))
         return ret->err == 0;
-    json_array_foreach(cluster_members(c), i, member)
-    {
+    EACH_ITEM(cluster_members(c), member) {
         if (member != first && member_base(member, base) && strcmp(base, c->base) != 0 &&
             call_try(cli, base, method, path, body, timeout_ms, ret))
             return ret->err == 0;

@@ -45,12 +45,10 @@ bool member_given(const struct cli *cli, const json_t *member, unsigned last)
 
 int members_select(const struct cli *cli, const struct cluster *c, const char *role, unsigned last, json_t **ret)
 {
-    json_t *selected = json_array(), *member;
-    size_t i;
+    json_t *selected = json_array();
 
     cluster_print(cli, c, FORMAT_PRETTY, false);
-    json_array_foreach(cluster_members(c), i, member)
-    {
+    EACH_ITEM(cluster_members(c), member) {
         if (member_has_role(member, role) && member_given(cli, member, last))
             json_array_append(selected, member);
     }
@@ -73,12 +71,10 @@ int members_find(struct cli *cli, const char *role, struct cluster *ret_cluster,
 
 void members_names(const json_t *members, char *ret, size_t len)
 {
-    const json_t *member;
-    size_t i, at = 0;
+    size_t at = 0;
 
     ret[0] = '\0';
-    json_array_foreach(members, i, member)
-    {
+    EACH_ITEM_AT(members, i, member) {
         if (at + NAME_LEN + 2 < len)
             at += (size_t)snprintf(ret + at, len - at, "%s%s", i > 0 ? ", " : "",
                                    member_text(member, "name"));

@@ -37,9 +37,8 @@ static void change_rules(const struct cli *cli, json_t *rules, const char *type,
 
 static int change(const struct cli *cli, const struct cluster *c, json_t *config)
 {
-    json_t *section = json_object_get(config, "postgresql"), *rules = json_object_get(section, "pg_hba"), *rule;
+    json_t *section = json_object_get(config, "postgresql"), *rules = json_object_get(section, "pg_hba");
     char network[NAME_LEN], f[HBA_FIELDS][HBA_FIELD_LEN];
-    size_t i;
 
     if (json_array_size(rules) == 0 || json_given(section, "pg_hba_primary") != NULL ||
         json_given(cli->config->postgresql.settings, "pg_hba") != NULL)
@@ -53,8 +52,7 @@ static int change(const struct cli *cli, const struct cluster *c, json_t *config
     if (cli->args.texts_nr > 0)
         return 0;
     cli_say(cli, "The rules for clients on the network; the first that matches decides:");
-    json_array_foreach(rules, i, rule)
-    {
+    EACH_ITEM(rules, rule) {
         hba_split(json_string_value(rule), f);
         if (starts_with(f[HBA_TYPE], "host") && !same_text(f[HBA_DATABASE], "replication") &&
             !same_text(f[HBA_USER], AGENT_SUPERUSER) && !same_text(f[HBA_ADDRESS], MEMBERS_WORD))

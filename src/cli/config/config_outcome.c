@@ -80,10 +80,8 @@ static void judge_document(struct config_outcome *outcome, const json_t *before,
 static const char *nearest_parameter(const json_t *contexts, const char *name)
 {
     struct nearest search = nearest_begin(name);
-    const char *known;
-    json_t *context;
 
-    json_object_foreach((json_t *)contexts, known, context)
+    EACH_KEY(contexts, known)
         nearest_offer(&search, known);
     return search.best;
 }
@@ -109,13 +107,10 @@ static json_t *advice(const json_t *change, const json_t *contexts)
 static bool unknown_to_extension(const json_t *contexts, const char *name)
 {
     size_t prefix = strcspn(name, ".") + 1;
-    const char *known;
-    json_t *context;
 
     if (strchr(name, '.') == NULL || json_object_get(contexts, name) != NULL)
         return false;
-    json_object_foreach((json_t *)contexts, known, context)
-    {
+    EACH_KEY(contexts, known) {
         if (strncmp(known, name, prefix) == 0)
             return true;
     }
@@ -146,11 +141,7 @@ static void take_report(json_t *change, const json_t *member, const json_t *repo
 
 static bool concerns_members(const struct config_outcome *outcome, bool unknown_too)
 {
-    const json_t *change;
-    size_t i;
-
-    json_array_foreach(outcome->changes, i, change)
-    {
+    EACH_ITEM(outcome->changes, change) {
         if (json_object_get(change, "name") != NULL || (unknown_too && member_flag(change, "unknown")))
             return true;
     }
@@ -198,13 +189,10 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
 {
     text_auto *body = json_dumps(after, JSON_COMPACT);
     json_auto_t *contexts = NULL;
-    json_t *member, *change;
-    size_t i, j;
 
     *outcome = (struct config_outcome){cli, cluster, .changes = config_changes(before, after), .notes = json_object()};
     judge_document(outcome, before, after);
-    json_array_foreach(cluster_members(cluster), i, member)
-    {
+    EACH_ITEM(cluster_members(cluster), member) {
         bool needed = !outcome->invalid && !cli_flag(cli, "no-check") &&
                       (cli_flag(cli, "dry-run") || concerns_members(outcome, contexts == NULL));
         json_auto_t *report = needed && can_be_asked(outcome, member) ? check_on(outcome, member, body) : NULL;
@@ -212,13 +200,12 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
         if (report == NULL)
             continue;
         outcome->asked = true;
-        json_array_foreach(outcome->changes, j, change)
+        EACH_ITEM(outcome->changes, change)
             take_report(change, member, report);
         if (contexts == NULL)
             contexts = json_incref(json_object_get(report, "contexts"));
     }
-    json_array_foreach(outcome->changes, i, change)
-    {
+    EACH_ITEM(outcome->changes, change) {
         if (member_flag(change, "unknown"))
             record(change, RESULT_UNKNOWN, NULL, advice(change, contexts));
         else if (json_object_get(change, "ignored") != NULL)
@@ -243,23 +230,18 @@ static json_t *loaded_on(struct config_outcome *outcome, const json_t *member, u
 
 void config_outcome_confirm(struct config_outcome *outcome, uint64_t version)
 {
-    json_t *member, *change;
-    size_t i, j;
-
     if (!concerns_members(outcome, false))
         return;
     outcome->asked = false;
-    json_array_foreach(outcome->changes, i, change)
-    {
+    EACH_ITEM(outcome->changes, change) {
         if (result_of(change) != RESULT_UNKNOWN && json_object_get(change, "name") != NULL)
             json_object_del(change, "result");
     }
-    json_array_foreach(cluster_members(outcome->cluster), i, member)
-    {
+    EACH_ITEM(cluster_members(outcome->cluster), member) {
         json_auto_t *report = can_be_asked(outcome, member) ? loaded_on(outcome, member, version) : NULL;
 
         outcome->asked = outcome->asked || report != NULL;
-        json_array_foreach(outcome->changes, j, change)
+        EACH_ITEM(outcome->changes, change)
             take_report(change, member, report);
     }
 }
@@ -268,11 +250,7 @@ void config_outcome_confirm(struct config_outcome *outcome, uint64_t version)
 
 static bool any_is(const struct config_outcome *outcome, enum result result)
 {
-    const json_t *change;
-    size_t i;
-
-    json_array_foreach(outcome->changes, i, change)
-    {
+    EACH_ITEM(outcome->changes, change) {
         if (result_of(change) == result)
             return true;
     }
@@ -300,12 +278,7 @@ static const char *label(const struct config_outcome *outcome, const json_t *cha
 
 void config_outcome_print(const struct config_outcome *outcome, bool stored, bool problems_only)
 {
-    const char *line;
-    json_t *change, *unused;
-    size_t i;
-
-    json_array_foreach(outcome->changes, i, change)
-    {
+    EACH_ITEM(outcome->changes, change) {
         const char *detail = member_text(change, "detail");
         char names[MEMBERS_MAX * (NAME_LEN + 2)] = "";
 
@@ -317,7 +290,7 @@ void config_outcome_print(const struct config_outcome *outcome, bool stored, boo
                 names[0] != '\0' ? " on " : "", names, result_of(change) != RESULT_APPLIED && detail[0] ? ": " : "",
                 result_of(change) != RESULT_APPLIED ? detail : "");
     }
-    json_object_foreach(outcome->notes, line, unused)
+    EACH_KEY(outcome->notes, line)
         cli_say(outcome->cli, "  %s", line);
     if (stored && any_is(outcome, RESULT_RESTART))
         cli_say(outcome->cli, "To restart the members: pgquorum restart --rolling --pending");

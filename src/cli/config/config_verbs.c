@@ -89,9 +89,7 @@ static int versions_print(const struct cli *cli, const struct cluster *c)
 {
     static const struct column columns[] = {{"Version", true, NULL}, {"Time", false, NULL}, {"Author", false, NULL}};
     json_auto_t *versions = NULL, *rows = json_array();
-    json_t *version;
     enum format format;
-    size_t i;
     int rv = format_get(cli, &format);
 
     if (rv != 0)
@@ -99,7 +97,7 @@ static int versions_print(const struct cli *cli, const struct cluster *c)
     versions = request_read(cli, c, "/config?versions=true", JSON_ARRAY, "the versions");
     if (versions == NULL)
         return 1;
-    json_array_foreach(versions, i, version)
+    EACH_ITEM(versions, version)
         json_array_append_new(rows, json_pack("[O,O,O]", json_object_get(version, "version"),
                                               json_object_get(version, "time"), json_object_get(version, "author")));
     table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);

@@ -130,19 +130,17 @@ static void check_command(struct findings *f, const char *section, const char *k
 static void check_commands(struct findings *f, const char *section, json_t *settings)
 {
     char path[CLI_TEXT_LEN];
-    const char *key;
-    json_t *value;
-    size_t i;
 
     snprintf(path, sizeof(path), "%s.callbacks", section);
-    json_object_foreach(json_object_get(settings, "callbacks"), key, value) check_command(f, path, key, value);
+    EACH_PAIR(json_object_get(settings, "callbacks"), key, value)
+        check_command(f, path, key, value);
     check_command(f, section, "pre_promote", json_object_get(settings, "pre_promote"));
     check_command(f, section, "before_stop", json_object_get(settings, "before_stop"));
-    json_array_foreach(json_object_get(settings, "create_replica_methods"), i, value)
-    {
-        if (!json_is_string(value))
+    EACH_ITEM(json_object_get(settings, "create_replica_methods"), value) {
+        const char *key = json_string_value(value);
+
+        if (key == NULL)
             continue;
-        key = json_string_value(value);
         snprintf(path, sizeof(path), "%s.%s", section, key);
         check_command(f, path, "command", json_object_get(json_object_get(settings, key), "command"));
     }

@@ -191,12 +191,10 @@ static int derive_secrets(struct container *c, json_t *description)
 static void describe_network(struct container *c, json_t *config)
 {
     struct setup *s = &c->setup;
-    json_t *partners = json_array(), *host;
+    json_t *partners = json_array();
     char address[ADDR_LEN];
-    const char *name;
 
-    json_object_foreach(c->members, name, host)
-    {
+    EACH_PAIR(c->members, name, host) {
         join_address(json_string_value(host), (unsigned)s->raft_port, address);
         if (strcmp(name, s->name) != 0)
             json_array_append_new(partners, json_string(address));
@@ -213,14 +211,12 @@ static void describe_network(struct container *c, json_t *config)
 /* For first-start.sh, since some extensions cannot be created without their parameters. It changes `settings`. */
 static void export_parameters(json_t *settings)
 {
-    json_t *parameters = section_at(settings, "bootstrap.dcs.postgresql.parameters"), *value;
+    json_t *parameters = section_at(settings, "bootstrap.dcs.postgresql.parameters");
     char text[PATH_MAX];
-    const char *name;
     buf_auto lines = {.max = 1 << 16};
 
     json_object_update(parameters, section_at(settings, "postgresql.parameters"));
-    json_object_foreach(parameters, name, value)
-    {
+    EACH_PAIR(parameters, name, value) {
         if (pgconf_scalar(value, text, sizeof(text)))
             buf_printf(&lines, "%s=%s\n", name, text);
     }

@@ -39,19 +39,16 @@ static const char *memory_file(const char *text, char ret[FD_PATH_LEN])
 static int open_client(struct container *c, char file[FD_PATH_LEN], struct buf *nodes)
 {
     json_auto_t *authority = container_authority(c), *document = NULL;
-    json_t *host;
     text_auto *text = NULL;
     char ca_file[FD_PATH_LEN], address[ADDR_LEN];
     struct cli *cli = c->setup.cli;
-    const char *name;
 
     document = json_pack("{s:s, s:{s:s, s:{s:s, s:o}}}", "scope", c->scope, "restapi", "cafile",
                          memory_file(member_text(authority, "ca_cert"), ca_file), "authentication", "username",
                          API_USER, "password", container_password(c, "api"));
     text = json_dumps(document, JSON_INDENT(1));
     cli->config_file = memory_file(text != NULL ? text : "", file);
-    json_object_foreach(c->members, name, host)
-    {
+    EACH_PAIR(c->members, name, host) {
         join_address(json_string_value(host), CLI_PORT, address);
         buf_printf(nodes, "https://%s,", address);
     }
@@ -83,12 +80,9 @@ static int request(struct scaling *s, const struct cluster *c, const char *metho
 /* IDs are never reused, so a declaration does not outlast the next removal. NULL if there are none. */
 static json_t *returning_ids(const struct scaling *s, const struct cluster *c)
 {
-    const json_t *record;
     json_t *ids = NULL;
-    size_t i;
 
-    json_array_foreach(json_object_get(c->state, "removed"), i, record)
-    {
+    EACH_ITEM(json_object_get(c->state, "removed"), record) {
         if (!is_listed(s, record) || cluster_member(c, member_text(record, "name")) != NULL)
             continue;
         ids = ids != NULL ? ids : json_array();
@@ -99,12 +93,11 @@ static json_t *returning_ids(const struct scaling *s, const struct cluster *c)
 
 static int remove_next(struct scaling *s, const struct cluster *c, const json_t *leaving)
 {
-    const json_t *leader = cluster_leader(c), *member, *successors[MEMBERS_MAX];
-    size_t i, staying = 0, running = 0, successors_nr = 0;
+    const json_t *leader = cluster_leader(c), *successors[MEMBERS_MAX];
+    size_t staying = 0, running = 0, successors_nr = 0;
     char path[sizeof("/members/") + NAME_LEN], names[CLI_TEXT_LEN];
 
-    json_array_foreach(cluster_members(c), i, member)
-    {
+    EACH_ITEM(cluster_members(c), member) {
         staying += is_listed(s, member);
         running += is_listed(s, member) && (member_is(member, "state", "streaming") || member == leader);
         if (is_listed(s, member) && member_is_ready(member) && successors_nr < MEMBERS_MAX)
@@ -130,11 +123,7 @@ static int remove_next(struct scaling *s, const struct cluster *c, const json_t 
 
 static int await_votes(struct scaling *s, const struct cluster *c)
 {
-    const json_t *voter;
-    size_t i;
-
-    json_array_foreach(json_object_get(c->document, "voters"), i, voter)
-    {
+    EACH_ITEM(json_object_get(c->document, "voters"), voter) {
         if (json_object_get(s->listed, json_string_value(voter)) != NULL)
             continue;
         snprintf(s->waiting, sizeof(s->waiting), "The vote of %s still counts. %s", json_string_value(voter),
@@ -161,13 +150,11 @@ static int await_may_stop(struct scaling *s, const struct cluster *c)
 
 static int step(struct scaling *s, const struct cluster *c)
 {
-    json_t *stored = json_given(json_object_get(c->state, "config"), RETURNING_KEY), *member;
+    json_t *stored = json_given(json_object_get(c->state, "config"), RETURNING_KEY);
     json_auto_t *ids = returning_ids(s, c), *leaving = json_array();
-    size_t i;
     int rv;
 
-    json_array_foreach(cluster_members(c), i, member)
-    {
+    EACH_ITEM(cluster_members(c), member) {
         if (!is_listed(s, member))
             json_array_append(leaving, member);
     }
@@ -225,13 +212,10 @@ static bool is_declared(struct cli *cli, uint64_t node_id)
 {
     json_auto_t *id = json_id(node_id);
     cluster_auto c = {0};
-    const json_t *entry;
-    size_t i;
 
     if (cluster_find(cli, NULL, &c) != 0 || !c.quorum)
         return false;
-    json_array_foreach(json_object_get(json_object_get(c.state, "config"), RETURNING_KEY), i, entry)
-    {
+    EACH_ITEM(json_object_get(json_object_get(c.state, "config"), RETURNING_KEY), entry) {
         if (json_equal(entry, id))
             return true;
     }

@@ -92,17 +92,14 @@ static int show(const struct cli *cli, const struct cluster *c, const json_t *fo
         {.title = "Member"}, {.title = "Server"}, {.title = "First name"}, {.title = "Issuer"}, {.title = "Expires"}};
     uint64_t until_ms = monotonic_ms() + WAIT_MS;
     json_auto_t *rows = json_array();
-    const json_t *member;
     const char *late;
-    size_t i;
 
     while ((late = observe(cli, c, former, list, rows)) != NULL && monotonic_ms() < until_ms) {
         json_array_clear(rows);
         cli_sleep_ms(POLL_MS);
     }
     table_print(cli->io.out, FORMAT_PRETTY, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
-    json_array_foreach(cluster_members(c), i, member)
-    {
+    EACH_ITEM(cluster_members(c), member) {
         if (list != NULL && member_count(member, "port") != 0 && entry_for(list, member) == NULL)
             cli_say(cli, "Warning: " CERTIFICATE_NEEDED, member_text(member, "name"), member_text(member, "host"));
     }

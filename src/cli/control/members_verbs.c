@@ -204,12 +204,9 @@ bool restart_flush(const struct cli *cli, const json_t *member)
 
 static int flush_restart(const struct cli *cli, const json_t *members)
 {
-    const json_t *member;
-    size_t i;
     int rv = 0;
 
-    json_array_foreach(members, i, member)
-    {
+    EACH_ITEM(members, member) {
         if (!restart_is_scheduled(member))
             cli_say(cli, "No scheduled restart for member %s", member_text(member, "name"));
         else if (restart_flush(cli, member))

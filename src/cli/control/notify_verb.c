@@ -28,12 +28,10 @@ static json_t *ask(const struct cli *cli, const char *method, const char *path, 
 static void show_failure(const struct cli *cli, json_t *reports, const char *channel)
 {
     const json_t *last = NULL;
-    const char *name, *member = "";
+    const char *member = "";
     json_auto_t *time = NULL;
-    json_t *report;
 
-    json_object_foreach(reports, name, report)
-    {
+    EACH_PAIR(reports, name, report) {
         if (member_count(json_object_get(report, channel), "error_us") > member_count(last, "error_us")) {
             last = json_object_get(report, channel);
             member = name;

@@ -36,11 +36,9 @@ void progress_show(const struct cli *cli, struct progress *shown, const json_t *
 static json_t *procedure_get(const struct cli *cli, const char *base, uint64_t id)
 {
     json_auto_t *document = cli_get_json(cli, base, "/procedures");
-    json_t *row, *found = NULL;
-    size_t i;
+    json_t *found = NULL;
 
-    json_array_foreach(json_object_get(document, "procedures"), i, row)
-    {
+    EACH_ITEM(json_object_get(document, "procedures"), row) {
         if (member_flag(document, "quorum") && (id == 0 || member_count(row, "id") == id) &&
             !member_is(found, "state", "running"))
             found = row;
@@ -168,14 +166,12 @@ int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind
 {
     call_auto call = {0};
     json_t *state = cluster_read(cli, c, "/state", &call) ? json_from_text(buf_cstr(&call.answer)) : NULL;
-    json_t *all = cli_get_json(cli, c->base, "/procedures"), *row;
+    json_t *all = cli_get_json(cli, c->base, "/procedures");
     bool known = json_is_object(state) && member_flag(all, "quorum");
-    size_t i;
 
     json_decref(c->state);
     c->state = state;
-    json_array_foreach(json_object_get(all, "procedures"), i, row)
-    {
+    EACH_ITEM(json_object_get(all, "procedures"), row) {
         if (!member_is(row, "kind", kind))
             continue;
         json_decref(*newest);

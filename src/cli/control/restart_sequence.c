@@ -179,20 +179,18 @@ static bool streams_again(const struct cli *cli, json_t *member)
 
 int restart_in_turn(const struct cli *cli, const json_t *members, const char *body)
 {
-    json_t *queue = json_array(), *member;
+    json_auto_t *queue = json_array();
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
     enum outcome outcome = RESTARTED;
-    size_t i;
     int rv = 0;
 
     for (int leaders = 0; leaders <= 1; leaders++) {
-        json_array_foreach(members, i, member)
-        {
+        EACH_ITEM(members, member) {
             if (member_is_leader(member) == (leaders == 1))
                 json_array_append(queue, member);
         }
     }
-    while (outcome != FAILED && (member = json_array_get(queue, 0)) != NULL) {
+    for (json_t *member; outcome != FAILED && (member = json_array_get(queue, 0)) != NULL;) {
         outcome = request_restart(cli, member, body);
         if (outcome == RESTARTED)
             cli_say(cli, "Success: restart on member %s", member_text(member, "name"));
@@ -206,7 +204,6 @@ int restart_in_turn(const struct cli *cli, const json_t *members, const char *bo
     members_names(queue, names, sizeof(names));
     if (json_array_size(queue) > 0)
         cli_say(cli, "Stopped at the first failure; not restarted: %s", names);
-    json_decref(queue);
     return rv;
 }
 

@@ -106,11 +106,8 @@ static void explain_caveat(const struct restore *r)
 bool keeper_is_lost(const struct cli *cli, const struct cluster *c)
 {
     json_auto_t *answer = cli_get_json(cli, c->base, "/findings");
-    const json_t *row;
-    size_t i;
 
-    json_array_foreach(json_object_get(answer, "findings"), i, row)
-    {
+    EACH_ITEM(json_object_get(answer, "findings"), row) {
         if (member_is(row, "code", "restore_keeper_lost") || member_is(row, "code", "upgrade_keeper_lost")) {
             cli_say(cli, "%s.", member_text(row, "what"));
             return true;
@@ -395,13 +392,10 @@ static unsigned count(const struct restore *r, bool (*counts)(const json_t *memb
  * since the copy is inspected there. */
 static const char *choose_worker(const struct restore *r, bool in_place)
 {
-    const json_t *member;
     const char *best = "";
     int best_score = -1;
-    size_t i;
 
-    json_array_foreach(cluster_members(&r->cluster), i, member)
-    {
+    EACH_ITEM(cluster_members(&r->cluster), member) {
         const char *own = r->cli->config->name;
         int score = 16 * answers(r, member_text(member, "name")) +
                     8 * (member_is(member, "name", last_holder(r)) != in_place) + 4 * member_is_ready(member) +

@@ -142,9 +142,7 @@ static int make_arguments(const struct cli *cli, const struct cluster *c, const 
 /* A removed host that still has the Raft secret can have joined again. */
 static int confirm(const struct cli *cli, const struct cluster *c, const bool parts[ROTATION_PARTS])
 {
-    const json_t *member;
     bool yes = false;
-    size_t i;
 
     if (cli_flag(cli, "done-by-hand"))
         return 0;
@@ -154,8 +152,7 @@ static int confirm(const struct cli *cli, const struct cluster *c, const bool pa
     if (cli_flag(cli, "force"))
         return 0;
     cli_say(cli, "These members get the new secrets. Remove first any that you do not know:");
-    json_array_foreach(cluster_members(c), i, member)
-    {
+    EACH_ITEM(cluster_members(c), member) {
         cli_say(cli, "  %-20s %s", member_text(member, "name"), member_text(member, "api_url"));
     }
     if (prompt_confirm(cli, &yes, "Rotate? Your own programs are locked out if they use an old secret, such as the "

@@ -48,12 +48,10 @@ static int order_leader(const struct cli *cli, const struct cluster *c, struct o
 /* "['a', 'b']"; returns how many there are. */
 static size_t candidates_text(const struct cluster *c, char *ret, size_t len)
 {
-    const json_t *member;
-    size_t i, n = 0, at = 0;
+    size_t n = 0, at = 0;
 
     at += (size_t)snprintf(ret, len, "Candidate [");
-    json_array_foreach(cluster_members(c), i, member)
-    {
+    EACH_ITEM(cluster_members(c), member) {
         if (!member_may_lead(member) || at + NAME_LEN + 8 > len)
             continue;
         at += (size_t)snprintf(ret + at, len - at, "%s'%s'", n > 0 ? ", " : "",
@@ -111,8 +109,7 @@ static bool warn_of_data_loss(const struct cli *cli, const struct cluster *c, co
 /* Without a named candidate, such a member is chosen only if no other is eligible. */
 static void warn_of_candidates(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
-    for (size_t i = 0; i < json_array_size(cluster_members(c)); i++) {
-        const json_t *member = json_array_get(cluster_members(c), i);
+    EACH_ITEM(cluster_members(c), member) {
         const char *name = member_text(member, "name"), *cause = member_text(member, "cannot_serve");
         bool any = o->candidate[0] == '\0';
 

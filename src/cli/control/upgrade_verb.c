@@ -189,12 +189,9 @@ static bool can_follow(const json_t *member)
 /* Counts the standbys that may lead, except this one, and that could confirm the new version's commits. */
 static unsigned other_standbys(const struct upgrade *u, const char *name)
 {
-    const json_t *member;
     unsigned n = 0;
-    size_t i;
 
-    json_array_foreach(cluster_members(&u->cluster), i, member)
-    {
+    EACH_ITEM(cluster_members(&u->cluster), member) {
         n += can_follow(member) && !member_tag(member, "nosync") && !member_is(member, "name", name) &&
              !member_in_standby_site(u->cluster.document, member);
     }
@@ -204,12 +201,9 @@ static unsigned other_standbys(const struct upgrade *u, const char *name)
 /* The last standby by name, unless only another choice leaves one for the new version. "" none. */
 static const char *choose_keeper(const struct upgrade *u)
 {
-    const json_t *member;
     const char *best = "";
-    size_t i;
 
-    json_array_foreach(cluster_members(&u->cluster), i, member)
-    {
+    EACH_ITEM(cluster_members(&u->cluster), member) {
         if (can_follow(member) && (best[0] == '\0' || other_standbys(u, member_text(member, "name")) > 0))
             best = member_text(member, "name");
     }

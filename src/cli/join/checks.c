@@ -109,15 +109,13 @@ static bool can_run(struct setup *setup, const char *program)
 
 static int check_programs(struct setup *setup, const json_t *member, const json_t *answer)
 {
-    json_t *programs = json_object_get(answer, "programs"), *program;
-    const char *key;
+    json_t *programs = json_object_get(answer, "programs");
 
     if (json_is_true(json_object_get(answer, "backups")) && !can_run(setup, "pgbackrest"))
         return setup_fail(setup, JOIN_CHECK_FAILED,
                           "this cluster takes backups, but pgBackRest is missing here. Install the package pgbackrest, "
                           "in the members' version, and repeat the command, or use --ignore-programs");
-    json_object_foreach(programs, key, program)
-    {
+    EACH_KEY(programs, key) {
         if (!can_run(setup, member_text(programs, key)))
             return setup_fail(setup, JOIN_CHECK_FAILED,
                               "this host gets a copy of the file of %s, in which %s runs %s. The user %s cannot run "

@@ -34,8 +34,7 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
     struct standing standing = {.voters = (unsigned)json_array_size(voters),
                                 .votes = names_have(voters, setup->name)};
 
-    for (size_t i = 0; i < json_array_size(members); i++) {
-        const json_t *member = json_array_get(members, i);
+    EACH_ITEM(members, member) {
         const char *name = member_text(member, "name");
         char key[sizeof("members/") + NAME_LEN];
         const json_t *record;

@@ -194,8 +194,7 @@ static int claim(struct joiner *joiner, bool repeated, json_t **ret_answer)
     const json_t *members = json_object_get(joiner->facts, "members");
     char errmsg[ERRMSG_LEN] = "no member is running";
 
-    for (size_t i = 0; i < json_array_size(members); i++) {
-        const json_t *member = json_array_get(members, i);
+    EACH_ITEM(members, member) {
         enum exchange_result result;
 
         if (!member_flag(member, "running") || (member_flag(member, "witness") && !joiner->setup.witness))

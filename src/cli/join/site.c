@@ -24,11 +24,7 @@ static int request_mode(struct joiner *joiner, const char *name)
 /* The members that have no site, or else those that a standby site would take a vote or the synchronous state from. */
 static const char *list_members(const struct joiner *joiner, bool without_site, struct buf *ret)
 {
-    const json_t *member;
-    size_t i;
-
-    json_array_foreach(json_object_get(joiner->facts, "members"), i, member)
-    {
+    EACH_ITEM(json_object_get(joiner->facts, "members"), member) {
         bool unset = member_is(member, "site", "") && !member_flag(member, "witness");
         bool loses = member_flag(member, "loses_to_standby_site") || /* a witness here was a third place until now */
                      (member_flag(member, "voter") && member_is(member, "site", joiner->setup.site));
@@ -94,11 +90,8 @@ static int choose_vip(struct joiner *joiner)
     struct setup *s = &joiner->setup;
     const char *vip = cli_text(s->cli, "vip");
     bool elsewhere = false, known = false;
-    const json_t *member;
-    size_t i;
 
-    json_array_foreach(json_object_get(joiner->facts, "members"), i, member)
-    {
+    EACH_ITEM(json_object_get(joiner->facts, "members"), member) {
         const char *address = json_string_value(json_object_get(member, "vip"));
         bool here = strcmp(member_text(member, "site"), s->site) == 0;
 

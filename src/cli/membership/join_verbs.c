@@ -28,11 +28,7 @@ static void follow_say(struct follower *f, const char *words)
 
 bool names_have(const json_t *names, const char *name)
 {
-    const json_t *entry;
-    size_t i;
-
-    json_array_foreach(names, i, entry)
-    {
+    EACH_ITEM(names, entry) {
         if (json_is_string(entry) && strcmp(json_string_value(entry), name) == 0)
             return true;
     }
@@ -45,13 +41,10 @@ bool names_have(const json_t *names, const char *name)
 const char *join_refusal(const json_t *raft)
 {
     const char *waiting = member_text(raft, "waiting"), *words = "";
-    const json_t *peer;
-    size_t i;
 
     if (json_is_true(json_object_get(raft, "admission_refused")))
         return waiting;
-    json_array_foreach(json_object_get(raft, "peers"), i, peer)
-    {
+    EACH_ITEM(json_object_get(raft, "peers"), peer) {
         if (json_is_true(json_object_get(peer, "connected")))
             return "";
         if (waiting[0] != '\0' && strstr(member_text(peer, "refused"), TEXT_SECRET_KEY) == NULL)

@@ -51,12 +51,10 @@ static void say_moved_members(const struct cli *cli, const char *base)
 {
     json_t *raft = cli_get_json(cli, base, "/raft");
     char addresses[CLI_TEXT_LEN] = "";
-    const json_t *server;
     bool found = false;
-    size_t i, at = 0;
+    size_t at = 0;
 
-    json_array_foreach(json_object_get(raft, "servers"), i, server)
-    {
+    EACH_ITEM(json_object_get(raft, "servers"), server) {
         const char *address = member_text(server, "address");
 
         if (strcmp(member_text(server, "name"), cli->config->name) == 0)

@@ -22,11 +22,8 @@ enum { LOOK_EVERY_MS = 500, LOOKS = 60 };
 static void known_address(const struct cli *cli, const char *base, char ret[ADDR_LEN])
 {
     json_t *raft = cli_get_json(cli, base, "/raft");
-    const json_t *server;
-    size_t i;
 
-    json_array_foreach(json_object_get(raft, "servers"), i, server)
-    {
+    EACH_ITEM(json_object_get(raft, "servers"), server) {
         if (strcmp(member_text(server, "id"), member_text(raft, "id")) == 0)
             snprintf(ret, ADDR_LEN, "%s", member_text(server, "address"));
     }

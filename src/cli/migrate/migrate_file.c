@@ -31,13 +31,10 @@ static json_t *raft_address(const struct migration *m, const json_t *member)
 {
     char host[ADDR_LEN], other_host[ADDR_LEN];
     int port = m->raft_port;
-    const json_t *other;
-    size_t i;
 
     if (!member_host(member, host))
         return NULL;
-    json_array_foreach(migration_members(m), i, other)
-    {
+    EACH_ITEM(migration_members(m), other) {
         port += sorts_before(other, member) && member_host(other, other_host) && strcmp(host, other_host) == 0;
     }
     return json_sprintf(strchr(host, ':') != NULL ? "[%s]:%d" : "%s:%d", host, port);
@@ -47,10 +44,9 @@ static json_t *raft_address(const struct migration *m, const json_t *member)
 static bool votes(const struct migration *m, const json_t *member)
 {
     unsigned before = 1;
-    const json_t *other;
-    size_t i;
 
-    json_array_foreach(migration_members(m), i, other) before += other != m->leader && sorts_before(other, member);
+    EACH_ITEM(migration_members(m), other)
+        before += other != m->leader && sorts_before(other, member);
     return member == m->leader || before < PROMOTED_VOTERS_MAX;
 }
 
@@ -58,11 +54,8 @@ static json_t *raft_section(struct migration *m)
 {
     const char *witness = cli_text(m->cli, "witness"), *data_dir = cli_text(m->cli, "raft-data-dir");
     json_t *partners = json_array(), *raft;
-    const json_t *member;
-    size_t i;
 
-    json_array_foreach(migration_members(m), i, member)
-    {
+    EACH_ITEM(migration_members(m), member) {
         json_auto_t *address = raft_address(m, member);
 
         if (address == NULL)

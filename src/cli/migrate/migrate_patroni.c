@@ -40,14 +40,10 @@ static bool check_identity(struct migration *m, const char *base)
 
 static bool read_members(struct migration *m, const char *base)
 {
-    const json_t *member;
-    size_t i;
-
     m->cluster = ask(m, base, "/cluster");
     if (m->cluster == NULL)
         return false;
-    json_array_foreach(migration_members(m), i, member)
-    {
+    EACH_ITEM(migration_members(m), member) {
         const char *name = member_text(member, "name");
 
         if (strcmp(name, m->cli->config->name) == 0)
@@ -126,10 +122,10 @@ static void check_saved_config(struct migration *m, const struct config *config)
 
 void migrate_check_patroni(struct migration *m, const struct config *config)
 {
-    size_t voters = config->raft.partner_addrs.n + config->raft.voter, i;
-    const json_t *member;
+    size_t voters = config->raft.partner_addrs.n + config->raft.voter;
 
-    json_array_foreach(migration_members(m), i, member) check_member(m, member);
+    EACH_ITEM(migration_members(m), member)
+        check_member(m, member);
     if (json_object_get(m->cluster, "scheduled_switchover") != NULL)
         finding_warning(&m->findings, "the scheduled switchover is not carried over");
     if (m->self == m->leader)

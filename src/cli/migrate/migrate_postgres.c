@@ -180,11 +180,8 @@ static bool same_value(const char *name, const json_t *a, const json_t *b)
 static void compare_parameters(struct migration *m, json_t *found, json_t *wanted, const json_t *defaults)
 {
     static const char advice[] = "put the value that you want into Patroni's configuration, reload it and use --force";
-    const char *name;
-    json_t *value;
 
-    json_object_foreach(wanted, name, value)
-    {
+    EACH_PAIR(wanted, name, value) {
         const json_t *old = json_object_get(found, name);
         bool same = old != NULL ? same_value(name, old, value) : json_equal(value, json_object_get(defaults, name));
 
@@ -192,8 +189,7 @@ static void compare_parameters(struct migration *m, json_t *found, json_t *wante
             finding_warning(&m->findings, "%s would change, because postgresql.conf has another value; %s", name,
                             advice);
     }
-    json_object_foreach(found, name, value)
-    {
+    EACH_PAIR(found, name, value) {
         if (json_object_get(wanted, name) == NULL && !is_managed(name, m) && json_string_length(value) > 0)
             finding_warning(&m->findings, "%s would be removed from postgresql.conf; %s", name, advice);
     }
@@ -205,11 +201,8 @@ static void check_parameters(struct migration *m, PGconn *conn, struct pgconf_in
                                      "SELECT lower(name), setting FROM pg_file_settings WHERE name IS NOT NULL AND"
                                      " sourcefile = current_setting('config_file') ORDER BY seqno");
     json_auto_t *wanted = pgconf_parameters(&in, NULL), *recovery = pgconf_recovery(&in), *defaults = NULL;
-    const char *name;
-    json_t *value;
 
-    json_object_foreach(recovery, name, value)
-    {
+    EACH_PAIR(recovery, name, value) {
         if (in.standby || json_object_get(found, name) != NULL) /* a primary does not use them */
             json_object_set(wanted, name, value);
     }
@@ -289,12 +282,10 @@ static void check_files(struct migration *m, const struct config *config, PGconn
 
 static void check_slots(struct migration *m, const struct config *config, PGconn *conn, bool standby)
 {
-    json_t *slots = query_pairs(m, conn, "SELECT slot_name, slot_type FROM pg_replication_slots"), *slot;
+    json_t *slots = query_pairs(m, conn, "SELECT slot_name, slot_type FROM pg_replication_slots");
     bool copies = standby && !config->tags.nofailover && m->dynconf.use_slots && PQserverVersion(conn) < PG_SYNCS_SLOTS;
-    const char *name;
 
-    json_object_foreach(m->dynconf.slots, name, slot)
-    {
+    EACH_PAIR(m->dynconf.slots, name, slot) {
         if (copies && slots != NULL && member_is(slot, "type", "logical") &&
             json_object_get(slots, name) == NULL)
             finding_warning(&m->findings,
@@ -331,8 +322,6 @@ void migrate_check_postgres(struct migration *m, const struct config *config)
 {
     PGconn *conn = connect_locally(config);
     char why[CLI_TEXT_LEN];
-    const json_t *member;
-    size_t i;
 
     if (PQstatus(conn) != CONNECTION_OK)
         finding_error(&m->findings, "postgresql.authentication.superuser cannot log in to the local server: %s",
@@ -342,5 +331,6 @@ void migrate_check_postgres(struct migration *m, const struct config *config)
     else
         check_server(m, config, conn);
     PQfinish(conn);
-    json_array_foreach(migration_members(m), i, member) check_logins(m, config, member);
+    EACH_ITEM(migration_members(m), member)
+        check_logins(m, config, member);
 }

@@ -149,11 +149,9 @@ static int add_tablespaces(struct planner *p)
 /* The outermost planned directory whose entries include `path`, or that is `path`; NULL if there is none. */
 static const json_t *container_of(const struct planner *p, const char *path)
 {
-    const json_t *directory, *found = NULL;
-    size_t i;
+    const json_t *found = NULL;
 
-    json_array_foreach(p->directories, i, directory)
-    {
+    EACH_ITEM(p->directories, directory) {
         const char *from = member_text(directory, "from");
 
         if (is_within(path, from) && (path[strlen(from)] == '\0' || reset_takes(directory, path + strlen(from) + 1)) &&
@@ -178,10 +176,8 @@ static json_t *path_afterwards(const struct planner *p, const char *real)
 static int settle_paths(struct planner *p)
 {
     char real[PATH_MAX], path[PATH_MAX];
-    json_t *link;
-    size_t i;
 
-    for (i = json_array_size(p->directories); i-- > 0;) {
+    for (size_t i = json_array_size(p->directories); i-- > 0;) {
         const json_t *directory = json_array_get(p->directories, i);
 
         if (container_of(p, member_text(directory, "from")) != directory)
@@ -193,8 +189,7 @@ static int settle_paths(struct planner *p)
                           p->s->file, member_text(container_of(p, real), "what"));
     if (realpath(p->s->data_dir, real) == NULL)
         json_array_clear(p->links);
-    json_array_foreach(p->links, i, link)
-    {
+    EACH_ITEM(p->links, link) {
         json_object_set_new(link, "path", path_afterwards(p, path_in(real, member_text(link, "path"), path)));
         json_object_set_new(link, "target", path_afterwards(p, member_text(link, "target")));
     }

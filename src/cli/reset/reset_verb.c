@@ -67,23 +67,18 @@ static json_t *show_moves(const struct setup *s, const json_t *plan, const char 
 {
     json_t *moves = json_array();
     char target[PATH_MAX];
-    const json_t *item;
-    size_t i;
 
     reset_config_target(s, plan, target);
     add_move(moves, "configuration", s->file, target);
-    json_array_foreach(json_object_get(plan, "directories"), i, item)
-    {
+    EACH_ITEM(json_object_get(plan, "directories"), item) {
         reset_target(plan, item, target);
         add_move(moves, member_text(item, "what"), member_text(item, "from"), target);
     }
-    json_array_foreach(json_object_get(plan, "renames"), i, item)
-    {
+    EACH_ITEM(json_object_get(plan, "renames"), item) {
         add_move(moves, "file", member_text(item, "from"), member_text(item, "to"));
     }
     setup_say(s, "%s", title);
-    json_array_foreach(moves, i, item)
-    {
+    EACH_ITEM(moves, item) {
         setup_say(s, "  %-15s %s -> %s", member_text(item, "what"), member_text(item, "from"), member_text(item, "to"));
     }
     return moves;
@@ -103,13 +98,10 @@ static void warn_of_backlog(struct setup *s, const char *raft_dir)
 
 static void report(struct setup *s, const json_t *plan)
 {
-    const json_t *directory;
     char target[PATH_MAX];
-    size_t i;
 
     json_object_set_new(s->result, "moved", show_moves(s, plan, "Moved aside; nothing was deleted:"));
-    json_array_foreach(json_object_get(plan, "directories"), i, directory)
-    {
+    EACH_ITEM(json_object_get(plan, "directories"), directory) {
         const char *from = member_text(directory, "from");
 
         reset_target(plan, directory, target);

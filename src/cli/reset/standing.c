@@ -36,11 +36,7 @@ static bool is_own_record(const struct inquiry *inquiry, const json_t *record)
 /* `recover` keeps no record of the lost members, but they know the survivor. */
 static bool shares_a_member(const struct inquiry *inquiry, const json_t *state)
 {
-    const json_t *record;
-    const char *key;
-
-    json_object_foreach(inquiry->known, key, record)
-    {
+    EACH_PAIR(inquiry->known, key, record) {
         if (strncmp(key, "members/", strlen("members/")) == 0 &&
             strcmp(member_text(record, "incarnation"), member_text(json_object_get(state, key), "incarnation")) == 0)
             return true;
@@ -54,17 +50,15 @@ static enum standing standing_in(struct inquiry *inquiry, const json_t *state)
     char key[sizeof("members/") + NAME_LEN];
     bool removed = inquiry->incarnation[0] != '\0' && shares_a_member(inquiry, state);
     const json_t *record;
-    size_t i;
 
     snprintf(key, sizeof(key), "members/%s", name);
     record = json_object_get(state, key);
     if (record != NULL && is_own_record(inquiry, record))
         return strcmp(member_text(state, "leader"), name) == 0 ? STANDING_LEADER : STANDING_MEMBER;
-    json_array_foreach(json_object_get(state, "removed"), i, record)
-    {
-        if (strcmp(member_text(record, "name"), name) != 0 || !is_own_record(inquiry, record))
+    EACH_ITEM(json_object_get(state, "removed"), former) {
+        if (strcmp(member_text(former, "name"), name) != 0 || !is_own_record(inquiry, former))
             continue;
-        snprintf(inquiry->node_id, sizeof(inquiry->node_id), "%s", member_text(record, "node_id"));
+        snprintf(inquiry->node_id, sizeof(inquiry->node_id), "%s", member_text(former, "node_id"));
         removed = true;
     }
     return removed ? STANDING_REMOVED : STANDING_UNKNOWN;
@@ -84,12 +78,10 @@ static bool answered_cb(void *ctx, struct http_call *call)
 static enum standing standing_of_removed(const struct inquiry *inquiry, const struct cli *cli)
 {
     json_auto_t *raft = cli_get_json(cli, inquiry->informant, "/raft");
-    const json_t *servers = json_object_get(raft, "servers"), *server;
+    const json_t *servers = json_object_get(raft, "servers");
     enum standing standing = servers != NULL ? STANDING_REMOVED : STANDING_UNKNOWN;
-    size_t i;
 
-    json_array_foreach(servers, i, server)
-    {
+    EACH_ITEM(servers, server) {
         if (strcmp(member_text(server, "id"), inquiry->node_id) == 0)
             standing = STANDING_LEAVING;
     }

@@ -129,17 +129,14 @@ static bool may_be_secret(const char *name)
 
 static void copy_parameters(struct adoption *a)
 {
-    json_t *local = section_at(a->local, "parameters"), *dynamic = section_at(a->dynamic, "parameters"), *value;
-    const char *name;
+    json_t *local = section_at(a->local, "parameters"), *dynamic = section_at(a->dynamic, "parameters");
 
-    json_object_foreach(a->settings, name, value)
-    {
+    EACH_PAIR(a->settings, name, value) {
         if (!generate_omits(name))
             json_object_set(generate_keeps_local(name) || may_be_secret(name) ? local : dynamic, name, value);
     }
     /* The agent passes these on the command line, which wins over ALTER SYSTEM. */
-    json_object_foreach(json_object_get(a->facts, "system"), name, value)
-    {
+    EACH_KEY(json_object_get(a->facts, "system"), name) {
         if (pgconf_is_controlled(name) && !generate_omits(name))
             json_object_set_new(dynamic, name, json_string(setting(a, name, "")));
     }
@@ -153,15 +150,13 @@ static void copy_parameters(struct adoption *a)
 
 static void enable_replication(struct adoption *a)
 {
-    json_t *dynamic = section_at(a->dynamic, "parameters"), *value;
+    json_t *dynamic = section_at(a->dynamic, "parameters");
     json_auto_t *refused = json_object();
     struct pgconf_in in = {
         .dynamic = a->dynamic, .major = a->s->major, .scope = "", .listen_addresses = "", .refused = refused};
     json_auto_t *used = pgconf_parameters(&in, NULL);
-    const char *name;
 
-    json_object_foreach(refused, name, value)
-    {
+    EACH_PAIR(refused, name, value) {
         setup_warn(a->s, "%s changes from '%s' to '%s': %s", name, member_text(dynamic, name), member_text(used, name),
                    json_string_value(value));
         json_object_del(dynamic, name);
@@ -239,8 +234,7 @@ static void describe_host(struct adoption *a)
 
 static void choose_tls(struct adoption *a)
 {
-    const char *cert = a->server.ssl_cert_file, *name;
-    json_t *role;
+    const char *cert = a->server.ssl_cert_file;
 
     if (gets_authority(a)) {
         defaults_add_tls(a->description);
@@ -250,8 +244,7 @@ static void choose_tls(struct adoption *a)
         setup_warn(a->s, "TLS stays off, because ALTER SYSTEM has set ssl or its files; replication is not encrypted");
         return;
     }
-    json_object_foreach(section_at(a->local, "authentication"), name, role)
-    {
+    EACH_PAIR(section_at(a->local, "authentication"), name, role) {
         json_object_set_new(role, "sslmode", json_string("require"));
     }
     if (cert[0] == '/')
@@ -279,11 +272,9 @@ static bool trusts_network(const char *rule)
 static void describe_access(struct adoption *a)
 {
     const char *type = a->server.ssl || !tls_is_pinned(a->s) ? "hostssl" : "host";
-    json_t *rules = defaults_own_rules(type, ADOPTED_REPLICATOR), *rule;
-    size_t i;
+    json_t *rules = defaults_own_rules(type, ADOPTED_REPLICATOR);
 
-    json_array_foreach(a->hba, i, rule)
-    {
+    EACH_ITEM(a->hba, rule) {
         if (trusts_network(json_string_value(rule)))
             setup_warn(a->s, "every member listens on the network, where this rule asks for no password: %s",
                        json_string_value(rule));

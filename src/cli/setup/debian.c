@@ -32,16 +32,13 @@ bool debian_find(const struct setup *s, int port, struct debian_cluster *ret)
     static const char *const argv[] = {"pg_lsclusters", "--json", NULL};
     json_auto_t *list = NULL;
     buf_auto output = {0};
-    const json_t *entry;
     const char *start;
-    size_t i;
 
     *ret = (struct debian_cluster){0};
     if (setup_run(s, &(struct setup_command){.argv = argv}, &output) &&
         (start = strstr(buf_cstr(&output), "[{")) != NULL)
         list = json_loads(start, JSON_DISABLE_EOF_CHECK, NULL); /* warnings may surround it */
-    json_array_foreach(list, i, entry)
-    {
+    EACH_ITEM(list, entry) {
         struct debian_cluster cluster = cluster_of(s, entry);
         bool has_port = cluster.port == port && (cluster.running || strcmp(cluster.start, "auto") == 0);
         bool own = same_directory(s->data_dir, cluster.data_dir);

@@ -205,12 +205,10 @@ json_t *defaults_description(struct setup *s, const char *replicator)
 
 void defaults_add_tls(json_t *description)
 {
-    json_t *role, *roles = section_at(description, "config.postgresql.authentication");
-    const char *name;
+    json_t *roles = section_at(description, "config.postgresql.authentication");
 
     json_object_set(description, "tls", json_object_get(description, "api"));
-    json_object_foreach(roles, name, role)
-    {
+    EACH_PAIR(roles, name, role) {
         /* Only members have a certificate of this authority, and `readdress` needs no new one. */
         json_object_set_new(role, "sslmode", json_string("verify-ca"));
     }

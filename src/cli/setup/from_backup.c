@@ -177,16 +177,14 @@ static void detach_from_archive(const struct recovery *r, json_t *config)
     static const char *const of_repository[] = {"repository", "secret", "cipher_secret", "authority"};
     static const char *const parameters[] = {"archive_command", "archive_library", "archive_cleanup_command",
                                              "archive_mode", "restore_command"};
-    json_t *postgresql = section_at(config, "postgresql"), *value;
-    const char *key;
+    json_t *postgresql = section_at(config, "postgresql");
 
     for (size_t i = 0; i < sizeof(of_repository) / sizeof(of_repository[0]); i++)
         json_object_del(json_object_get(config, "backup"), of_repository[i]);
     if (!cli_flag(r->s->cli, "original-gone"))
         json_object_del(config, "backup");
     json_object_del(postgresql, "create_replica_methods");
-    json_object_foreach(postgresql, key, value)
-    {
+    EACH_PAIR(postgresql, key, value) {
         for (size_t i = 0; i < sizeof(parameters) / sizeof(parameters[0]); i++)
             json_object_del(value, parameters[i]);
     }
@@ -216,14 +214,13 @@ static bool has_rule(const json_t *rules, const char *part)
 /* The rules for pgquorum's roles come first, as after --adopt, and those for the new network last. */
 static json_t *merge_rules(const struct recovery *r, json_t *former, const char *replicator)
 {
-    json_t *wanted = defaults_own_rules("hostssl", replicator), *rules = json_array(), *rule;
-    size_t own = json_array_size(wanted), i;
+    json_t *wanted = defaults_own_rules("hostssl", replicator), *rules = json_array();
+    size_t own = json_array_size(wanted);
 
     json_array_append_new(wanted, json_string("local all all peer"));
     json_array_append_new(wanted, json_sprintf("hostssl all all %s " INIT_METHOD, r->s->subnet));
     defaults_add_allowed(r->s, "hostssl", wanted);
-    json_array_foreach(wanted, i, rule)
-    {
+    EACH_ITEM_AT(wanted, i, rule) {
         if (i == own)
             json_array_extend(rules, former);
         if (!has_rule(former, json_string_value(rule)))

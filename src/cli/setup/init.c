@@ -117,11 +117,7 @@ static int check_repeated(struct setup *s, const char *adopted)
 
 static const json_t *running_leader(const json_t *cluster)
 {
-    const json_t *member;
-    size_t i;
-
-    json_array_foreach(json_object_get(cluster, "members"), i, member)
-    {
+    EACH_ITEM(json_object_get(cluster, "members"), member) {
         if (member_is_leader(member) && member_is(member, "state", "running"))
             return member;
     }

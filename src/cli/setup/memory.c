@@ -82,11 +82,8 @@ int memory_warn_of_change(struct setup *s, const json_t *parameters)
     json_auto_t *chosen = sizes_for(mb);
     buf_auto options = {.max = CLI_TEXT_LEN};
     bool differs = false;
-    const char *name;
-    json_t *size;
 
-    json_object_foreach(chosen, name, size)
-    {
+    EACH_PAIR(chosen, name, size) {
         differs = differs || !json_equal(size, json_object_get(parameters, name));
         buf_printf(&options, " -p %s=%s", name, json_string_value(size));
     }
@@ -97,12 +94,11 @@ int memory_warn_of_change(struct setup *s, const json_t *parameters)
 
 void memory_size(struct setup *s, uint64_t mb, json_t *parameters)
 {
-    json_t *chosen = sizes_for(mb), *size;
-    const char *name;
+    json_t *chosen = sizes_for(mb);
 
     setup_say(s, "Sized for %llu MB of memory; change that with --memory, or later with `pgquorum edit-config`:",
               (unsigned long long)mb);
-    json_object_foreach(chosen, name, size)
+    EACH_PAIR(chosen, name, size)
         setup_say(s, "    %s = %s", name, json_string_value(size));
     json_object_update(parameters, chosen);
     json_object_set_new(s->result, "memory", chosen);

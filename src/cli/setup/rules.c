@@ -56,13 +56,11 @@ static void resolve(const char *from, const char *token, size_t len, char ret[PA
 
 static bool append_names(struct reading *r, const char *path, struct buf *out)
 {
-    json_t *lines = json_array(), *line;
+    json_t *lines = json_array();
     bool ok = read_file(r, path, false, lines);
     const char *separator = "";
-    size_t i;
 
-    json_array_foreach(lines, i, line)
-    {
+    EACH_ITEM(lines, line) {
         for (const char *at = json_string_value(line); *(at += strspn(at, BLANKS ",")) != '\0'; at += token_len(at)) {
             buf_printf(out, "%s%.*s", separator, (int)token_len(at), at);
             separator = ",";

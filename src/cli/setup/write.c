@@ -281,9 +281,8 @@ static bool file_missing(const json_t *parameters, const char *name)
 static int write_postgres_tls(struct setup *s, json_t *authority, json_t *document)
 {
     static const char *const others[] = {"ssl_ca_file", "ssl_crl_file", "ssl_dh_params_file"};
-    json_t *section = json_object_get(document, "postgresql"), *role;
+    json_t *section = json_object_get(document, "postgresql");
     const json_t *parameters = json_object_get(section, "parameters");
-    const char *name;
     int rv;
 
     for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
@@ -297,8 +296,7 @@ static int write_postgres_tls(struct setup *s, json_t *authority, json_t *docume
     if (rv == 0 && authority == NULL)
         setup_warn(s, "%s does not exist here, so PostgreSQL gets a self-signed certificate; name your own in %s",
                    member_text(parameters, "ssl_cert_file"), s->file);
-    json_object_foreach(json_object_get(section, "authentication"), name, role)
-    {
+    EACH_PAIR(json_object_get(section, "authentication"), name, role) {
         if (authority != NULL)
             json_object_set_new(role, "sslrootcert", beside_file(s, CLUSTER_CA_CERT));
     }

@@ -35,11 +35,7 @@ static void write_part(struct bundle *b, const char *whose, const char *title, c
 
 static void write_logs(struct bundle *b, const char *whose, json_t *logs)
 {
-    const char *name;
-    json_t *text;
-
-    json_object_foreach(logs, name, text)
-    {
+    EACH_PAIR(logs, name, text) {
         const char *lines = json_string_length(text) > 0 ? json_string_value(text) : "(nothing was captured)";
 
         write_part(b, whose, name, lines, strncmp(name, "agent", strlen("agent")) != 0);

@@ -29,11 +29,8 @@ static void check_member(struct judgement *j, const json_t *member)
 static void check_successors(struct judgement *j, const json_t *rows)
 {
     unsigned standbys = 0, successors = 0;
-    const json_t *row;
-    size_t i;
 
-    json_array_foreach(rows, i, row)
-    {
+    EACH_ITEM(rows, row) {
         standbys += json_object_get(row, "may_take_over") != NULL && !member_is(row, "role", "witness");
         successors += member_flag(row, "may_take_over");
     }

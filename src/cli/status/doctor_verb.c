@@ -36,16 +36,12 @@ static bool has_passed(const struct judgement *j, const char *what)
 static void take_answer(struct judgement *j, const json_t *answer, const char *member)
 {
     unsigned known_nr = j->nr;
-    const json_t *entry;
-    size_t i;
 
-    json_array_foreach(json_object_get(answer, "findings"), i, entry)
-    {
+    EACH_ITEM(json_object_get(answer, "findings"), entry) {
         if (is_about(entry, member))
             finding_import(j, entry, known_nr);
     }
-    json_array_foreach(json_object_get(answer, "passed"), i, entry)
-    {
+    EACH_ITEM(json_object_get(answer, "passed"), entry) {
         if (is_about(entry, member) && !has_passed(j, member_text(entry, "what")))
             judgement_pass(j, NULL, "%s", member_text(entry, "what"));
     }
@@ -67,12 +63,9 @@ static void ask_members(struct doctor *d)
 {
     struct judgement *j = &d->judgement;
     char base[URL_LEN];
-    const json_t *member;
     bool taken;
-    size_t i;
 
-    json_array_foreach(cluster_members(d->cluster), i, member)
-    {
+    EACH_ITEM(cluster_members(d->cluster), member) {
         const char *name = member_text(member, "name");
         unsigned timeout_ms = strcmp(member_text(member, "state"), "unreachable") == 0 ? CLI_FIND_MS : CLI_PATIENT_MS;
         int status;

@@ -6,11 +6,8 @@
 static json_t *explain_rows(const json_t *answer)
 {
     json_t *rows = json_array();
-    const json_t *member;
-    size_t i;
 
-    json_array_foreach(json_object_get(answer, "members"), i, member)
-    {
+    EACH_ITEM(json_object_get(answer, "members"), member) {
         const json_t *may = json_object_get(member, "may_take_over");
         const json_t *site = json_find_named(json_object_get(answer, "sites"), member_text(member, "site"));
 
@@ -24,11 +21,7 @@ static json_t *explain_rows(const json_t *answer)
 
 static void remedies_print(const struct cli *cli, const json_t *remedies)
 {
-    const json_t *remedy;
-    size_t i;
-
-    json_array_foreach(remedies, i, remedy)
-    {
+    EACH_ITEM_AT(remedies, i, remedy) {
         const char *host = member_text(remedy, "run_on");
 
         cli_say(cli, "\n%s%s%s, %s:\n    %s\n  This loses %s.", i == 0 ? "To end the outage" : "Or",
@@ -40,9 +33,8 @@ static void remedies_print(const struct cli *cli, const json_t *remedies)
 /* For people: sentences instead of a wide table. */
 static void explain_print(const struct cli *cli, const struct cluster *c, const json_t *answer)
 {
-    const json_t *members = json_object_get(answer, "members"), *member;
+    const json_t *members = json_object_get(answer, "members");
     const json_t *voters = json_object_get(answer, "voters");
-    size_t i;
 
     cli_say(cli, "%s: %s", member_text(answer, "scope"), member_text(answer, "summary"));
     cli_say(cli, "%d of %d voters answer, %d are needed", (int)json_integer_value(json_object_get(voters, "reachable")),
@@ -51,8 +43,7 @@ static void explain_print(const struct cli *cli, const struct cluster *c, const 
     sites_print(answer, cli->io.out);
     refusals_print(c, cli->io.out);
     remedies_print(cli, json_object_get(answer, "remedies"));
-    json_array_foreach(members, i, member)
-    {
+    EACH_ITEM(members, member) {
         const json_t *may = json_object_get(member, "may_take_over");
         const char *reason = member_text(member, "reason");
 

@@ -24,8 +24,7 @@ static json_t *collect(const struct cli *cli, const struct cluster *c)
 {
     json_t *all = NULL;
 
-    for (size_t i = 0; i < json_array_size(cluster_members(c)); i++) {
-        const json_t *member = json_array_get(cluster_members(c), i);
+    EACH_ITEM(cluster_members(c), member) {
         bool reachable = !member_is(member, "state", "unreachable");
         json_auto_t *answer = reachable ? member_get_json(cli, member, "/changes") : NULL;
 
@@ -60,8 +59,8 @@ int history_phases(const struct cli *cli, const struct cluster *c, enum format f
         return 0;
     }
     rows = json_array();
-    for (size_t i = 0; i < json_array_size(all); i++) {
-        const json_t *change = json_array_get(all, i), *ms = json_object_get(change, "phases_ms");
+    EACH_ITEM(all, change) {
+        const json_t *ms = json_object_get(change, "phases_ms");
 
         json_array_append_new(rows, json_pack("[s,s,s,s,O?,O?,O?,O?,O?,O?]", member_text(change, "time"),
                                               member_text(change, "from"), member_text(change, "to"),

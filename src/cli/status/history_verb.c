@@ -6,11 +6,8 @@
 static json_t *history_rows(const json_t *history)
 {
     json_t *rows = json_array();
-    const json_t *line;
-    size_t i;
 
-    json_array_foreach(history, i, line)
-    {
+    EACH_ITEM(history, line) {
         json_t *row = json_array();
 
         for (size_t j = 0; j < 5; j++) {

@@ -38,8 +38,8 @@ static json_t *role_cell(const char *role)
 /* Ports matter when one is unusual or two members share a host. */
 static bool ports_shown(const json_t *members)
 {
-    for (size_t i = 0; i < json_array_size(members); i++) {
-        const json_t *one = json_array_get(members, i), *port = json_object_get(one, "port");
+    EACH_ITEM_AT(members, i, one) {
+        const json_t *port = json_object_get(one, "port");
         const char *host = member_text(one, "host");
 
         if (json_is_integer(port) && json_integer_value(port) != 5432)
@@ -106,12 +106,10 @@ static json_t *buf_cell(struct buf *text)
 static json_t *reason_cell(const json_t *member, enum format format)
 {
     const char *gap = "", *next_gap = format == FORMAT_TSV ? ", " : "\n"; /* a member is one line there */
-    json_t *reasons = json_object_get(member, "pending_restart_reason"), *change;
-    const char *name;
+    json_t *reasons = json_object_get(member, "pending_restart_reason");
     buf_auto text = {.max = CELL_MAX};
 
-    json_object_foreach(reasons, name, change)
-    {
+    EACH_PAIR(reasons, name, change) {
         const char *old_value = member_text(change, "old_value");
         const char *new_value = member_text(change, "new_value");
 
@@ -138,9 +136,8 @@ static json_t *scheduled_cell(const json_t *member)
 /* One tag a line, or on one line as {a: 1, b: x}. */
 static json_t *tags_cell(const json_t *member, enum format format)
 {
-    json_t *tags = json_object_get(member, "tags"), *value;
+    json_t *tags = json_object_get(member, "tags");
     buf_auto text = {.max = CELL_MAX};
-    const char *name;
 
     if (json_object_size(tags) == 0)
         return json_null();
@@ -150,8 +147,7 @@ static json_t *tags_cell(const json_t *member, enum format format)
         yaml_dump(tags, &text);
         return buf_cell(&text);
     }
-    json_object_foreach(tags, name, value)
-    {
+    EACH_PAIR(tags, name, value) {
         json_auto_t *pair = json_pack("{s:O}", name, value);
 
         buf_printf(&text, "%s", without_newlines(&text)[0] == '\0' ? "{" : ", ");
@@ -225,11 +221,7 @@ static void row_append(struct listing *l, const json_t *member, unsigned depth)
 /* The standbys that stream from the standby `parent`, or with NULL from the leader, each followed by its own. */
 static void branch_append(struct listing *l, const json_t *parent, unsigned depth)
 {
-    const json_t *member;
-    size_t i;
-
-    json_array_foreach(l->members, i, member)
-    {
+    EACH_ITEM(l->members, member) {
         const json_t *from = json_find_named(l->members, member_text(json_object_get(member, "tags"), "replicatefrom"));
 
         if (from == NULL && json_object_get(member, "site") != NULL) /* a standby site cascades without a tag */
@@ -247,25 +239,20 @@ static json_t *rows_build(const struct cluster *c, enum format format)
 {
     json_auto_t *sorted = json_array(), *done = json_object();
     struct listing l = {.cluster = c, .format = format, .members = sorted, .rows = json_array(), .done = done};
-    json_t *member;
-    size_t i;
 
-    json_array_foreach(cluster_members(c), i, member)
-    {
+    EACH_ITEM_AT(cluster_members(c), i, member) {
         size_t at = 0;
 
         while (at < i && strcmp(member_text(json_array_get(sorted, at), "name"), member_text(member, "name")) <= 0)
             at++;
         json_array_insert(sorted, at, member);
     }
-    json_array_foreach(sorted, i, member)
-    {
+    EACH_ITEM(sorted, member) {
         if (format != FORMAT_TOPOLOGY || member_is_leader(member))
             row_append(&l, member, 0);
     }
     branch_append(&l, NULL, 1);
-    json_array_foreach(sorted, i, member) /* those that name each other as upstream */
-    {
+    EACH_ITEM(sorted, member) { /* those that name each other as upstream */
         if (!member_flag(done, member_text(member, "name")))
             row_append(&l, member, 1);
     }
@@ -277,13 +264,13 @@ static size_t columns_drop(struct column *columns, size_t n, size_t first, json_
 {
     for (size_t j = n; j-- > first;) {
         bool empty = true;
-        json_t *row;
-        size_t i;
 
-        json_array_foreach(rows, i, row) empty = empty && json_is_null(json_array_get(row, j));
+        EACH_ITEM(rows, row)
+            empty = empty && json_is_null(json_array_get(row, j));
         if (!empty)
             continue;
-        json_array_foreach(rows, i, row) json_array_remove(row, j);
+        EACH_ITEM(rows, row)
+            json_array_remove(row, j);
         memmove(&columns[j], &columns[j + 1], (n - j - 1) * sizeof(*columns));
         n--;
     }
@@ -294,14 +281,13 @@ static size_t columns_drop(struct column *columns, size_t n, size_t first, json_
  * latter. */
 static void trust_print(const struct cluster *c, bool pretty, FILE *out)
 {
-    const json_t *voters = json_object_get(c->document, "voters"), *voter;
+    const json_t *voters = json_object_get(c->document, "voters");
     const char *from = strstr(c->base, "://");
-    size_t i;
 
     from = from != NULL ? from + 3 : c->base;
     if (pretty && json_array_size(voters) > 0) {
         fputs("voters:", out);
-        json_array_foreach(voters, i, voter)
+        EACH_ITEM_AT(voters, i, voter)
             fprintf(out, "%s %s", i > 0 ? "," : "", json_string_value(voter));
         fputs("\n", out);
     }
@@ -314,11 +300,9 @@ static void trust_print(const struct cluster *c, bool pretty, FILE *out)
 
 void refusals_print(const struct cluster *c, FILE *out)
 {
-    const json_t *caller = json_object_get(c->document, "refused_caller"), *member;
-    size_t i;
+    const json_t *caller = json_object_get(c->document, "refused_caller");
 
-    json_array_foreach(cluster_members(c), i, member)
-    {
+    EACH_ITEM(cluster_members(c), member) {
         if (member_text(member, "refused")[0] != '\0')
             fprintf(out, " No connection to %s: %s\n", member_text(member, "name"), member_text(member, "refused"));
     }
@@ -331,11 +315,7 @@ void refusals_print(const struct cluster *c, FILE *out)
 
 void sites_print(const json_t *document, FILE *out)
 {
-    const json_t *site;
-    size_t i;
-
-    json_array_foreach(json_object_get(document, "sites"), i, site)
-    {
+    EACH_ITEM(json_object_get(document, "sites"), site) {
         fprintf(out, " Site %s", member_text(site, "name"));
         if (json_given(site, "role") != NULL)
             fprintf(out, " (%s)", member_text(site, "role"));
@@ -375,11 +355,8 @@ static void footer_print(const struct cluster *c, FILE *out)
     const json_t *lock = json_object_get(c->state, "lock");
     json_int_t lock_ttl_ms = json_integer_value(json_object_get(lock, "ttl_ms"));
     uint32_t ttl_ms = configured_ttl_ms(c);
-    const json_t *member;
-    size_t i;
 
-    json_array_foreach(cluster_members(c), i, member)
-    {
+    EACH_ITEM(cluster_members(c), member) {
         if (member_text(member, "reason")[0] != '\0' &&
             json_object_get(member, "task_percent") == NULL) /* that says it all */
             fprintf(out, " %s: %s\n", member_text(member, "name"), member_text(member, "reason"));

@@ -97,15 +97,13 @@ static bool print_logs(const struct logs *l, char errmsg[ERRMSG_LEN])
     const struct cli *cli = l->cli;
     bool journal = print_journal(l);
     json_auto_t *texts = journal ? NULL : request_local(cli, "GET", "/logs", NULL, errmsg);
-    const char *name;
-    json_t *text;
 
     texts = texts != NULL ? texts : json_object();
     support_read_logs(texts, cli->config->log.dir, cli->config->postgresql.data_dir,
                       cli->config_owner != 0 ? cli->config_owner : geteuid());
     if (json_object_get(texts, "agent_file") != NULL)
         json_object_del(texts, "agent");
-    json_object_foreach(texts, name, text)
+    EACH_KEY(texts, name)
         print_new(l, name, member_text(texts, name));
     return journal || json_object_size(texts) > 0;
 }

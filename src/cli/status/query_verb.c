@@ -74,8 +74,7 @@ static PGconn *query_connect(const struct query *q)
 
     if (cluster_find(q->cli, q->cli->args.texts_nr > 0 ? q->cli->args.texts[0] : NULL, &c) != 0)
         return NULL;
-    for (size_t i = 0; i < json_array_size(cluster_members(&c)); i++) {
-        const json_t *member = json_array_get(cluster_members(&c), i);
+    EACH_ITEM(cluster_members(&c), member) {
         PGconn *conn = member_is_asked_for(q->cli, member, q->role) ? member_connect(q, member) : NULL;
 
         if (PQstatus(conn) == CONNECTION_OK && recovery_fits(q, conn))

@@ -14,13 +14,8 @@ enum { WAIT_MS = 500, WAIT_S = 60, TOLD_MS = 3000 };
 
 static void add_rows(json_t *rows, const json_t *slots)
 {
-    const char *name, *member;
-    json_t *slot, *on;
-
-    json_object_foreach((json_t *)(uintptr_t)slots, name, slot)
-    {
-        json_object_foreach(json_object_get(slot, "members"), member, on)
-        {
+    EACH_PAIR(slots, name, slot) {
+        EACH_PAIR(json_object_get(slot, "members"), member, on) {
             const json_t *confirmed = json_object_get(on, "confirmed_lsn");
             const json_t *position = confirmed != NULL ? confirmed : json_object_get(on, "restart_lsn");
             const json_t *retained = json_object_get(on, "retained_bytes"), *reason = json_object_get(on, "reason");
@@ -35,11 +30,7 @@ static void add_rows(json_t *rows, const json_t *slots)
 
 static void say_notes(const struct cli *cli, const json_t *slots)
 {
-    const char *name;
-    json_t *slot;
-
-    json_object_foreach((json_t *)(uintptr_t)slots, name, slot)
-    {
+    EACH_PAIR(slots, name, slot) {
         const json_t *gap = json_object_get(slot, "last_gap");
 
         if (json_is_true(json_object_get(slot, "over_keep_max")))
@@ -96,12 +87,9 @@ static int check_usage(const struct cli *cli, bool checks, bool waits)
 /* `changes`: the answer of GET /changes. The cause alone proves nothing: the primary may have failed during the switchover. */
 static bool is_lossless(const json_t *changes, const json_t *fork)
 {
-    const json_t *change;
     uint64_t released, at;
-    size_t i;
 
-    json_array_foreach(changes, i, change)
-    {
+    EACH_ITEM(changes, change) {
         if (json_equal(json_object_get(change, "from_timeline"), json_object_get(fork, "timeline")))
             return strcmp(member_text(change, "cause"), "switchover") == 0 && lsn_parse(member_text(fork, "lsn"), &at) &&
                    lsn_parse(member_text(change, "released_lsn"), &released) && released <= at;
@@ -124,15 +112,13 @@ static void remove_lossless_forks(const struct cli *cli, const struct cluster *c
  * timeline, so it may be one in WAL that a failover has discarded. */
 static const json_t *fork_passed(const struct cli *cli, const struct cluster *c, const json_t *answer)
 {
-    const json_t *slot = json_object_get(json_object_get(answer, "slots"), cli->args.texts[1]), *fork;
+    const json_t *slot = json_object_get(json_object_get(answer, "slots"), cli->args.texts[1]);
     const char *lsn = cli_text(cli, "lsn");
     uint64_t wanted, served, at;
-    size_t i;
 
     if (lsn == NULL || !lsn_parse(lsn, &wanted) || !lsn_parse(served_position(c, slot), &served))
         return NULL;
-    json_array_foreach(json_object_get(answer, "forks"), i, fork)
-    {
+    EACH_ITEM(json_object_get(answer, "forks"), fork) {
         if (lsn_parse(member_text(fork, "lsn"), &at) && served <= at && at < wanted)
             return fork;
     }
@@ -142,17 +128,15 @@ static const json_t *fork_passed(const struct cli *cli, const struct cluster *c,
 /* The newest fork in the slot's lifetime that the consumer may have passed on the old timeline; NULL none. */
 static const json_t *fork_unchecked(const struct cli *cli, const json_t *answer, const json_t *slot)
 {
-    const json_t *forks = json_object_get(answer, "forks"), *fork, *found = NULL;
+    const json_t *forks = json_object_get(answer, "forks"), *found = NULL;
     const char *lsn = cli_text(cli, "lsn");
     uint64_t wanted = UINT64_MAX, since = 0, at;
-    size_t i;
 
     if (lsn != NULL)
         (void)lsn_parse(lsn, &wanted);
     if (cli_text(cli, "generation") != NULL || json_object_get(slot, "last_gap") == NULL)
         (void)lsn_parse(member_text(slot, "since_lsn"), &since);
-    json_array_foreach(forks, i, fork)
-    {
+    EACH_ITEM(forks, fork) {
         if (lsn_parse(member_text(fork, "lsn"), &at) && since <= at && at < wanted)
             found = fork;
     }
@@ -245,9 +229,6 @@ static json_t *slots_get(const struct cli *cli, const struct cluster *c)
 /* What the slot waits for, "" nothing: it has a generation, and whoever takes over serves its consumer. */
 static void missing(const char *name, const json_t *slot, char ret[REASON_LEN])
 {
-    const char *member;
-    json_t *on;
-
     ret[0] = '\0';
     if (slot == NULL)
         snprintf(ret, REASON_LEN, "%s is not among the declared slots", name);
@@ -255,8 +236,7 @@ static void missing(const char *name, const json_t *slot, char ret[REASON_LEN])
         return;
     snprintf(ret, REASON_LEN, "%s would not survive a failover: no member can take over, or its declaration is not yet "
                               "known to all members", name);
-    json_object_foreach(json_object_get(slot, "members"), member, on)
-    {
+    EACH_PAIR(json_object_get(slot, "members"), member, on) {
         if (json_is_string(json_object_get(on, "reason")))
             snprintf(ret, REASON_LEN, "%s on %s: %s", name, member, member_text(on, "reason"));
     }
@@ -264,10 +244,9 @@ static void missing(const char *name, const json_t *slot, char ret[REASON_LEN])
 
 static int wait_ready(const struct cli *cli, const struct cluster *c)
 {
-    const char *only = cli->args.texts_nr > 1 ? cli->args.texts[1] : NULL, *name, *text = cli_text(cli, "timeout");
+    const char *only = cli->args.texts_nr > 1 ? cli->args.texts[1] : NULL, *text = cli_text(cli, "timeout");
     unsigned long left_ms = 1000 * (text != NULL ? strtoul(text, NULL, 10) : WAIT_S);
     char words[REASON_LEN];
-    json_t *slot;
 
     for (;;) {
         json_auto_t *answer = slots_get(cli, c);
@@ -278,8 +257,7 @@ static int wait_ready(const struct cli *cli, const struct cluster *c)
         words[0] = '\0';
         if (only != NULL)
             missing(only, json_object_get(slots, only), words);
-        json_object_foreach(slots, name, slot)
-        {
+        EACH_PAIR(slots, name, slot) {
             if (only == NULL && words[0] == '\0')
                 missing(name, slot, words);
         }

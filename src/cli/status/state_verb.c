@@ -78,9 +78,7 @@ static void version_print(const struct cli *cli, const json_t *member)
 
 int version_verb(struct cli *cli)
 {
-    const json_t *member;
     cluster_auto c = {0};
-    size_t i;
     int rv;
 
     /* Scripts look for a version that has what they need. */
@@ -92,8 +90,7 @@ int version_verb(struct cli *cli)
     if (rv != 0)
         return rv;
     cli_say(cli, "%s", "");
-    json_array_foreach(cluster_members(&c), i, member)
-    {
+    EACH_ITEM(cluster_members(&c), member) {
         if (member_given(cli, member, cli->args.texts_nr))
             version_print(cli, member);
     }

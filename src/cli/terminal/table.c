@@ -130,16 +130,14 @@ static void row_write(FILE *out, const struct column *columns, const size_t *wid
 
 static void pretty_write(FILE *out, const char *title, const struct column *columns, size_t n, const json_t *rows)
 {
-    size_t *widths = calloc(n, sizeof(*widths)), i;
+    size_t *widths = calloc(n, sizeof(*widths));
     bool ruled = false; /* between the rows, if a cell has several lines */
-    const json_t *row;
 
     if (widths == NULL)
         return;
     for (size_t j = 0; j < n; j++) {
         widths[j] = text_width(columns[j].title, strlen(columns[j].title));
-        json_array_foreach(rows, i, row)
-        {
+        EACH_ITEM(rows, row) {
             const json_t *cell = json_array_get(row, j);
 
             widths[j] = cell_width(cell) > widths[j] ? cell_width(cell) : widths[j];
@@ -152,8 +150,7 @@ static void pretty_write(FILE *out, const char *title, const struct column *colu
                    &(struct column){.right = columns[j].right});
     fputs("|\n", out);
     rule_write(out, "", widths, n);
-    json_array_foreach(rows, i, row)
-    {
+    EACH_ITEM_AT(rows, i, row) {
         if (ruled && i > 0)
             rule_write(out, "", widths, n);
         row_write(out, columns, widths, n, row);
@@ -178,11 +175,8 @@ void table_tsv(FILE *out, const char *delimiter, const struct column *columns, s
 static json_t *table_objects(const struct column *columns, size_t n, const json_t *rows)
 {
     json_t *objects = json_array();
-    const json_t *row;
-    size_t i;
 
-    json_array_foreach(rows, i, row)
-    {
+    EACH_ITEM(rows, row) {
         json_t *object = json_object();
 
         for (size_t j = 0; j < n; j++) {

@@ -95,10 +95,8 @@ static bool ttl_refused(const struct http *h, const json_t *before, const struct
 static bool notify_refused(const json_t *before, json_t *section, char errmsg[ERRMSG_LEN])
 {
     bool refused = section != NULL && !json_is_object(section);
-    const char *channel;
-    json_t *id;
 
-    json_object_foreach(section, channel, id)
+    EACH_PAIR(section, channel, id)
         refused |= !json_is_string(id) || strspn(json_string_value(id), "0123456789abcdef") != SECRET_ID_LEN - 1;
     if (!refused || json_equal(section, json_object_get(before, "notify")))
         return false;

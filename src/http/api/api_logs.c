@@ -38,13 +38,10 @@ static const char *directory(const struct logs_op *l, const char *name)
 static void read_logs(uv_work_t *work)
 {
     struct logs_op *l = work->data;
-    const char *name;
-    json_t *text;
 
     support_stored_secrets(l->secrets, directory(l, "raft"));
     support_read_logs(l->logs, directory(l, "log"), directory(l, "data"), geteuid());
-    json_object_foreach(l->logs, name, text)
-    {
+    EACH_PAIR(l->logs, name, text) {
         json_t *redacted = support_redact(json_string_value(text), l->secrets, starts_with(name, "postgresql"));
 
         json_object_set_new(l->logs, name, redacted != NULL ? redacted : json_null());

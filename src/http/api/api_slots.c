@@ -203,14 +203,12 @@ void api_slots(struct http_request *r)
     struct http *h = r->http;
     struct agent_member members[MEMBERS_MAX];
     unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
-    json_t *document = json_object(), *slots = json_object(), *declared;
-    const char *name;
+    json_t *document = json_object(), *slots = json_object();
     struct ha_view view;
     bool all = true;
 
     agent_view(h->agent, &view);
-    json_object_foreach(agent_dynconf(h->agent)->slots, name, declared)
-    {
+    EACH_PAIR(agent_dynconf(h->agent)->slots, name, declared) {
         bool safe;
 
         json_add(slots, name, slot_row(h, name, declared, members, n, &view, &safe));
@@ -258,16 +256,13 @@ void slots_metrics(struct http *h, const char *labels, struct buf *out)
     };
     const struct state *s = agent_state(h->agent);
     int len = (int)strlen(labels) - 1; /* without the brace */
-    const char *name;
-    json_t *declared;
 
     for (size_t i = 0; i < sizeof metrics / sizeof metrics[0]; i++) {
         metric_head(out, metrics[i].name, metrics[i].type, metrics[i].help);
         for (unsigned k = 0; k < s->slots_nr; k++)
             buf_printf(out, "%s%.*s,slot=\"%s\"} %llu\n", metrics[i].name, len, labels, s->slots[k].name,
                        metric_value(h, s->slots[k].name, i));
-        json_object_foreach(agent_dynconf(h->agent)->slots, name, declared)
-        {
+        EACH_KEY(agent_dynconf(h->agent)->slots, name) {
             if (generation_of(s, name) != NULL)
                 continue;
             if (owner_of(h, name) != NULL)

@@ -191,8 +191,6 @@ void api_restart(struct http_request *r)
 {
     json_auto_t *body = json_body(r, true);
     struct restart_order order = {0};
-    json_t *value;
-    const char *key;
 
     if (body == NULL)
         return;
@@ -200,8 +198,7 @@ void api_restart(struct http_request *r)
         reply_text(r, 500, "Can't schedule restart in the paused state");
         return;
     }
-    json_object_foreach(body, key, value)
-    {
+    EACH_PAIR(body, key, value) {
         if (!filter_read(r, key, value, &order))
             return;
     }

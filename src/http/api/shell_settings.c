@@ -69,11 +69,7 @@ static bool differs(const json_t *before, const json_t *after)
 /* Names of parameters do not depend on case: one that `to` has in any spelling and `from` has not, or not so. */
 static bool parameter_new(const json_t *from, const json_t *to, const char *name)
 {
-    const char *key;
-    json_t *value;
-
-    json_object_foreach((json_t *)(uintptr_t)to, key, value)
-    {
+    EACH_PAIR(to, key, value) {
         if (strcasecmp(key, name) == 0 && differs(json_object_get(from, key), value))
             return true;
     }
@@ -108,11 +104,8 @@ static bool source_differs(const json_t *before, const json_t *after, char *ret,
 static bool methods_differ(const json_t *before, const json_t *after, char *ret, size_t len)
 {
     const json_t *from = json_object_get(before, "postgresql"), *to = json_object_get(after, "postgresql");
-    const char *key;
-    json_t *value;
 
-    json_object_foreach((json_t *)(uintptr_t)to, key, value)
-    {
+    EACH_PAIR(to, key, value) {
         if (json_object_get(value, "command") != NULL && differs(json_object_get(from, key), value))
             return found(ret, len, "postgresql.%.100s.command", key);
     }
@@ -123,12 +116,9 @@ static bool methods_differ(const json_t *before, const json_t *after, char *ret,
 static bool plugins_differ(const json_t *before, const json_t *after, char *ret, size_t len)
 {
     static const char *const keys[] = {"slots", "permanent_slots", "permanent_replication_slots"};
-    const char *name;
-    json_t *slot;
 
     for (size_t i = 0; i < sizeof keys / sizeof keys[0]; i++) {
-        json_object_foreach(json_object_get(after, keys[i]), name, slot)
-        {
+        EACH_PAIR(json_object_get(after, keys[i]), name, slot) {
             const json_t *plugin = json_object_get(slot, "plugin");
 
             if (strchr(member_text(slot, "plugin"), '/') != NULL &&
@@ -147,11 +137,8 @@ bool parameter_named_twice(const json_t *document, char *ret, size_t len)
 {
     for (size_t i = 0; i < sizeof maps / sizeof maps[0]; i++) {
         json_auto_t *seen = json_object();
-        const char *key;
-        json_t *value;
 
-        json_object_foreach((json_t *)(uintptr_t)at_path(document, maps[i]), key, value)
-        {
+        EACH_KEY(at_path(document, maps[i]), key) {
             char name[128];
             size_t n = strlen(key);
 

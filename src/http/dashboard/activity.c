@@ -46,15 +46,15 @@ static void note_states(struct http *h, const struct agent_member *members, unsi
 static void note_findings(struct http *h, const struct judgement *j)
 {
     struct activity *a = &h->activity;
-    json_t *wrong, *finding;
+    json_t *wrong;
     char key[2 * NAME_LEN];
-    const char *known;
 
     if (a->wrong == NULL && !agent_quorum(h->agent))
         return; /* every agent starts without a majority */
     wrong = json_object();
     for (unsigned i = 0; i < j->nr && j->list[i].level == FINDING_WRONG; i++) {
-        finding = finding_json(&j->list[i]);
+        json_t *finding = finding_json(&j->list[i]);
+
         snprintf(key, sizeof(key), "%s %s", j->list[i].code, j->list[i].member);
         if (json_object_get(a->wrong, key) == NULL)
             append(h, &a->events, json_pack("{s:O}", "began", finding), EVENTS_MAX);
@@ -62,8 +62,7 @@ static void note_findings(struct http *h, const struct judgement *j)
     }
     if (!agent_quorum(h->agent))
         json_object_update_missing(wrong, a->wrong);
-    json_object_foreach(a->wrong, known, finding)
-    {
+    EACH_PAIR(a->wrong, known, finding) {
         if (json_object_get(wrong, known) == NULL)
             append(h, &a->events, json_pack("{s:O}", "resolved", finding), EVENTS_MAX);
     }

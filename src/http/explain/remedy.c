@@ -251,12 +251,11 @@ json_t *remedies_json(const struct forecast *f)
 const char *remedies_text(const struct forecast *f, char ret[EXPLAIN_LEN])
 {
     const size_t room = FINDING_TEXT_LEN - sizeof("see pgquorum explain");
-    json_t *list = remedies_json(f), *row;
-    size_t i, at = 0;
+    json_t *list = remedies_json(f);
+    size_t at = 0;
 
     ret[0] = '\0';
-    json_array_foreach(list, i, row)
-    {
+    EACH_ITEM(list, row) {
         const char *command = "", *condition = "", *loses = "", *host = NULL;
         int len;
 

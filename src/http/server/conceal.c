@@ -103,15 +103,12 @@ void conceal_text(const char *text, struct buf *out)
 /* PostgreSQL shows a number in its own unit, so it cannot be compared with the configured one. */
 static json_t *conceal_pending(json_t *pending, const json_t *parameters)
 {
-    json_t *copy = json_deep_copy(pending), *change, *value;
-    const char *name, *key;
+    json_t *copy = json_deep_copy(pending);
 
-    json_object_foreach(copy, name, change)
-    {
+    EACH_PAIR(copy, name, change) {
         const json_t *dynamic = json_object_get(parameters, name);
 
-        json_object_foreach(change, key, value)
-        {
+        EACH_PAIR(change, key, value) {
             const char *text = json_is_string(value) ? json_string_value(value) : "";
             bool plain = strlen(text + strspn(text, "-0123456789.")) <= strlen("off");
 
@@ -125,10 +122,8 @@ static json_t *conceal_pending(json_t *pending, const json_t *parameters)
 
 static json_t *conceal_value(const char *key, json_t *value, const json_t *parameters)
 {
-    json_t *copy, *item;
-    const char *name;
+    json_t *copy;
     buf_auto text = {.max = HTTP_OUT_MAX};
-    size_t i;
 
     if (text_listed(public_fields, key))
         return json_incref(value);
@@ -136,9 +131,9 @@ static json_t *conceal_value(const char *key, json_t *value, const json_t *param
         return conceal_pending(value, parameters);
     copy = json_is_object(value) ? json_object() : json_is_array(value) ? json_array()
                                                                         : NULL;
-    json_object_foreach(value, name, item)
+    EACH_PAIR(value, name, item)
         json_object_set_new(copy, name, conceal_value(name, item, parameters));
-    json_array_foreach(value, i, item)
+    EACH_ITEM(value, item)
         json_array_append_new(copy, conceal_value(key, item, parameters));
     if (json_is_object(value) || json_is_array(value))
         return copy;

@@ -119,11 +119,7 @@ static bool header_safe(const char *text)
 
 static void headers_extra(struct http *h, json_t *extra)
 {
-    const char *key;
-    json_t *value;
-
-    json_object_foreach(extra, key, value)
-    {
+    EACH_PAIR(extra, key, value) {
         char text[512];
 
         json_scalar_text(value, text, sizeof text);

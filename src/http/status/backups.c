@@ -12,11 +12,9 @@ static json_t *time_of(uint64_t seconds)
 /* A copy of the rows, with two fields as text. */
 static json_t *with_times(const json_t *given, const char *first, const char *second)
 {
-    json_t *rows = json_deep_copy(given), *row;
-    size_t i;
+    json_t *rows = json_deep_copy(given);
 
-    json_array_foreach(rows, i, row)
-    {
+    EACH_ITEM(rows, row) {
         json_add(row, first, time_of(member_count(row, first)));
         json_add(row, second, time_of(member_count(row, second)));
     }

@@ -71,9 +71,7 @@ static void takeover_metrics(const struct http *h, const json_t *changes, const 
         const char *to, *recorded, *time, *newest = NULL;
         struct tm tm = {0};
 
-        for (size_t i = 0; i < json_array_size(changes); i++) {
-            json_t *change = json_array_get(changes, i);
-
+        EACH_ITEM(changes, change) {
             if (json_unpack(change, "{s:s, s:s, s:s}", "to", &to, "cause", &recorded, "time", &time) == 0 &&
                 strcmp(to, h->config->name) == 0 && strcmp(recorded, change_cause_name(cause)) == 0)
                 newest = time;

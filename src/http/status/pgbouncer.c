@@ -34,12 +34,8 @@ static bool is_paused(const json_t *pooler)
 static void gauge_each(struct buf *out, const char *labels, const char *name, const char *help, const json_t *poolers,
                        bool (*value)(const json_t *pooler))
 {
-    const json_t *pooler;
-    size_t i;
-
     metric_head(out, name, "gauge", help);
-    json_array_foreach(poolers, i, pooler)
-    {
+    EACH_ITEM(poolers, pooler) {
         /* An address has no control characters, so JSON's quoting is also Prometheus's. */
         text_auto *address = json_dumps(json_object_get(pooler, "address"), JSON_ENCODE_ANY);
 

@@ -2,6 +2,7 @@
 
 #include "agent/postgres/conf/conf_judge.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/json.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
@@ -63,11 +64,9 @@ void conf_check_plan(struct pg *pg, const struct pgconf_in *in, json_t *paramete
                      struct files *files)
 {
     uint64_t hash = input_hash(pg, in, parameters, recovery);
-    const char *name;
-    json_t *refusal;
 
     if (hash != 0 && hash == pg->conf_check.hash) {
-        json_object_foreach(pg->conf_check.refused, name, refusal)
+        EACH_KEY(pg->conf_check.refused, name)
             json_object_del(in->held, name);
         conf_judge_apply(pg->conf_check.refused, parameters, recovery);
         (void)pgconf_raise_limits(in, parameters);
@@ -114,13 +113,10 @@ bool conf_check_written(struct pg *pg, const struct files *files)
 {
     struct conf_check *check = &pg->conf_check;
     const struct conf_judge *judge = files->judge;
-    const char *name;
-    json_t *refusal;
 
     if (judge == NULL || files->job.err != 0)
         return false;
-    json_object_foreach(judge->refused, name, refusal)
-    {
+    EACH_PAIR(judge->refused, name, refusal) {
         if (!json_equal(refusal, json_object_get(check->refused, name)))
             log_warning(pg->cfg.log, "PostgreSQL refuses %s as configured, so the change is not applied: %s", name,
                         json_string_value(json_object_get(refusal, "error")));
@@ -140,10 +136,9 @@ void conf_check_again(struct pg *pg)
 
 json_t *conf_check_errors(const struct pg *pg)
 {
-    json_t *errors = json_object(), *refusal;
-    const char *name;
+    json_t *errors = json_object();
 
-    json_object_foreach(pg->conf_check.refused, name, refusal)
+    EACH_PAIR(pg->conf_check.refused, name, refusal)
         json_object_set(errors, name, json_object_get(refusal, "error"));
     json_object_update_missing(errors, pg->in_effect.errors);
     return errors;
@@ -152,12 +147,10 @@ json_t *conf_check_errors(const struct pg *pg)
 void conf_check_publish(struct pg *pg)
 {
     json_auto_t *errors = conf_check_errors(pg);
-    json_t *error;
-    const char *name, *first = NULL;
+    const char *first = NULL;
     buf_auto text = {.max = 1 << 20};
 
-    json_object_foreach(errors, name, error)
-    {
+    EACH_PAIR(errors, name, error) {
         buf_printf(&text, "%s%s", first != NULL ? ", " : "", name);
         first = first != NULL ? first : json_string_value(error);
     }

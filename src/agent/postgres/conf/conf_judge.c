@@ -6,6 +6,7 @@
 #include "agent/postgres/conf/conf_messages.h"
 #include "agent/postgres/conf/conf_trial.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/json.h"
 #include "pgquorum/member_rules.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
@@ -23,8 +24,6 @@ struct conf_judge *conf_judge_new(const struct pg *pg, const struct pgconf_in *i
 {
     struct conf_judge *judge = calloc(1, sizeof(*judge));
     json_auto_t *parameters = pgconf_parameters(in, NULL);
-    json_t *error;
-    const char *name;
 
     if (judge == NULL)
         return NULL;
@@ -38,7 +37,7 @@ struct conf_judge *conf_judge_new(const struct pg *pg, const struct pgconf_in *i
     judge->running = pg->facts.run == PG_RUN_UP;
     judge->bootstrap = pg->op.running && pg->op.order.kind == PG_ORDER_INITDB;
     judge->refused = json_object();
-    json_object_foreach(in->refused, name, error)
+    EACH_PAIR(in->refused, name, error)
         json_object_set_new(judge->refused, name, json_pack("{s:s}", "error", json_string_value(error)));
     return judge;
 }
@@ -54,11 +53,7 @@ void conf_judge_free(struct conf_judge *judge)
 
 void conf_judge_apply(const json_t *refused, json_t *parameters, json_t *recovery)
 {
-    const char *name;
-    json_t *refusal;
-
-    json_object_foreach((json_t *)refused, name, refusal)
-    {
+    EACH_PAIR(refused, name, refusal) {
         json_t *target = recovery != NULL && pgconf_is_recovery(name) ? recovery : parameters;
         json_t *kept = json_object_get(refusal, "kept");
 
@@ -96,11 +91,8 @@ static bool is_tried(const char *name)
 static json_int_t values_fingerprint(const json_t *values, bool (*counts)(const char *name))
 {
     uint32_t crc = 0;
-    const char *name;
-    json_t *value;
 
-    json_object_foreach((json_t *)values, name, value)
-    {
+    EACH_PAIR(values, name, value) {
         if (counts(name)) /* in any order */
             crc += crc32c(crc32c(1, name, strlen(name)), json_string_value(value), json_string_length(value));
     }
@@ -187,13 +179,10 @@ static void refuse(struct round *round, const char *name, const char *error)
 static bool find_by_trying(struct round *round, char *ret_name, size_t len, char ret_error[REASON_LEN])
 {
     json_auto_t *none = json_object();
-    const char *name;
-    json_t *value;
 
     if (try_values(round, none) != PROGRAM_OK)
         return false;
-    json_object_foreach(round->values, name, value)
-    {
+    EACH_PAIR(round->values, name, value) {
         json_auto_t *alone = json_pack("{s:O}", name, value);
 
         if (is_changed(round, name) && try_values(round, alone) == PROGRAM_FAILED) {
@@ -237,12 +226,10 @@ static bool refuse_bad_values(struct round *round)
 static json_t *changed_groups(const struct round *round, const struct conf_trial *trial)
 {
     bool own_tls = was_in_effect(round->judge, "ssl", values_fingerprint(round->previous, is_tls), false);
-    json_t *groups = json_object(), *names = json_copy(round->values), *value;
-    const char *name;
+    json_t *groups = json_object(), *names = json_copy(round->values);
 
     json_object_update(names, round->previous);
-    json_object_foreach(names, name, value)
-    {
+    EACH_KEY(names, name) {
         const char *group = is_tls(name) ? "ssl" : name;
         /* In the real file, the agent wraps and suspends restore_command. */
         bool judged = trial->names[0] == NULL ? is_tried(name)
@@ -261,11 +248,7 @@ static json_t *changed_groups(const struct round *round, const struct conf_trial
 
 static void copy_group(json_t *to, const json_t *from, json_t *group)
 {
-    const char *name;
-    json_t *value;
-
-    json_object_foreach(group, name, value)
-    {
+    EACH_KEY(group, name) {
         if (json_object_set(to, name, json_object_get(from, name)) != 0)
             json_object_del(to, name);
     }
@@ -290,13 +273,14 @@ static bool run_trial(struct round *round, const struct conf_trial *trial, const
 static void refuse_failing_groups(struct round *round, const struct conf_trial *trial, json_t *groups)
 {
     char before[REASON_LEN], error[REASON_LEN];
-    json_t *accepted = json_copy(round->values), *group, *value;
-    const char *key, *name;
+    json_auto_t *accepted = json_copy(round->values);
+    const char *key;
+    json_t *group;
     bool known;
     void *next;
 
-    json_object_foreach(groups, key, group)
-        copy_group(accepted, round->previous, group);
+    EACH_PAIR(groups, name, members)
+        copy_group(accepted, round->previous, members);
     known = run_trial(round, trial, accepted, before);
     for (int pass = 0; pass < 2; pass++) {
         json_object_foreach_safe(groups, next, key, group)
@@ -311,20 +295,18 @@ static void refuse_failing_groups(struct round *round, const struct conf_trial *
             copy_group(accepted, round->previous, group);
             if (!known || pass == 0)
                 continue;
-            json_object_foreach(group, name, value)
+            EACH_KEY(group, name)
                 refuse(round, name, error);
             json_object_del(groups, key);
         }
     }
-    json_decref(accepted);
 }
 
 /* When the time is up, untried changes wait for the next round. */
 static void judge_by_trial(struct round *round, const struct conf_trial *trial)
 {
-    json_t *groups = changed_groups(round, trial), *group;
+    json_t *groups = changed_groups(round, trial);
     char error[REASON_LEN];
-    const char *key;
 
     if (json_object_size(groups) > 0 && run_trial(round, trial, round->values, error)) {
         if (error[0] == '\0')
@@ -333,8 +315,7 @@ static void judge_by_trial(struct round *round, const struct conf_trial *trial)
             refuse_failing_groups(round, trial, groups);
     }
     conf_judge_apply(round->judge->refused, round->values, NULL);
-    json_object_foreach(server_program_time_is_up(&round->judge->program) ? groups : NULL, key, group)
-    {
+    EACH_PAIR(server_program_time_is_up(&round->judge->program) ? groups : NULL, key, group) {
         round->judge->postponed = true;
         copy_group(round->values, round->previous, group);
     }
@@ -345,13 +326,11 @@ int conf_judge_parameters(struct conf_judge *judge, struct job *job, const char 
                           struct buf *out)
 {
     struct round round = {.judge = judge, .job = job, .values = conf_values(text), .previous = values_on_disk(path)};
-    json_t *generated = json_copy(round.values), *refusal;
-    const char *name;
+    json_t *generated = json_copy(round.values);
 
     snprintf(round.path, sizeof(round.path), "%s%s", path, judge->suffix);
     buf_init(&round.log, LOG_MAX);
-    json_object_foreach(judge->refused, name, refusal)
-    {
+    EACH_PAIR(judge->refused, name, refusal) {
         if (json_object_get(refusal, "kept") == NULL && json_object_get(round.previous, name) != NULL)
             json_object_set(refusal, "kept", json_object_get(round.previous, name));
     }

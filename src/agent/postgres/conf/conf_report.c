@@ -1,4 +1,5 @@
 #include "pgquorum/conf_report.h"
+#include "pgquorum/json.h"
 #include "agent/postgres/conf/conf_judge.h"
 #include "agent/postgres/pg.h"
 #include "pgquorum/scoped.h"
@@ -24,20 +25,17 @@ static json_t *overridden_settings(const struct pg *pg, bool sync_mode)
 {
     static const char *const managed[] = {"listen_addresses", "port", "cluster_name", "primary_conninfo",
                                           "primary_slot_name", "recovery_target_timeline"};
-    json_t *local = pg->config->postgresql.settings, *overridden = json_object(), *value;
-    const char *name;
+    json_t *local = pg->config->postgresql.settings, *overridden = json_object();
 
-    json_object_foreach(local, name, value)
-    {
+    EACH_PAIR(local, name, value) {
         if (strncmp(name, "parameters", 10) != 0 && strcmp(name, "use_slots") != 0 && !json_is_null(value))
             override(overridden, name, "the local file");
     }
-    json_object_foreach(json_object_get(local, "parameters"), name, value)
-    {
+    EACH_PAIR(json_object_get(local, "parameters"), name, value) {
         if (!pgconf_is_controlled(name) && !json_is_null(value))
             override(overridden, name, "the local file");
     }
-    json_object_foreach(pg->in_effect.alter_system, name, value)
+    EACH_KEY(pg->in_effect.alter_system, name)
         override(overridden, name, "ALTER SYSTEM");
     for (size_t i = 0; i < sizeof(managed) / sizeof(managed[0]); i++)
         override(overridden, managed[i], "pgquorum");
@@ -73,19 +71,15 @@ struct check_job {
 static void check_run(struct job *job)
 {
     struct check_job *check = (struct check_job *)(void *)job;
-    const char *key;
     buf_auto accepted = {.max = TEXT_MAX};
-    json_t *value;
 
     check->judge->candidate = true;
     check->judge->hba_changes = json_object_get(check->access, "pg_hba") != NULL;
-    json_object_foreach(check->confs, key, value)
-    {
+    EACH_KEY(check->confs, key) {
         if (job->err == 0)
             (void)conf_judge_parameters(check->judge, job, check->judge->conf, key, &accepted);
     }
-    json_object_foreach(check->access, key, value)
-    {
+    EACH_PAIR(check->access, key, value) {
         char path[PG_PATH_LEN + 32];
 
         snprintf(path, sizeof(path), "%s/%s.conf", check->judge->config_dir,
@@ -107,11 +101,9 @@ static void check_close(struct job *job)
 static void check_done(struct pg *pg, struct job *job)
 {
     struct check_job *check = (struct check_job *)(void *)job;
-    const char *name;
-    json_t *refusal;
 
     pg->conf_check.candidate = false;
-    json_object_foreach(check->judge->refused, name, refusal)
+    EACH_PAIR(check->judge->refused, name, refusal)
         json_object_set(json_object_get(check->report, "refused"), name, json_object_get(refusal, "error"));
     check->cb(check->ctx, job->err == 0 ? json_incref(check->report) : NULL);
 }
@@ -127,11 +119,7 @@ static void add_conf(struct check_job *check, const struct pgconf_in *in)
 
 static void add_access(struct check_job *check, const struct pg *pg, json_t *section)
 {
-    const char *key;
-    json_t *list;
-
-    json_object_foreach(section, key, list)
-    {
+    EACH_PAIR(section, key, list) {
         buf_auto text = {.max = TEXT_MAX};
 
         if ((strncmp(key, "pg_hba", 6) != 0 && strncmp(key, "pg_ident", 8) != 0) || json_array_size(list) == 0 ||

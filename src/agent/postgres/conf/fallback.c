@@ -6,6 +6,7 @@
 #include "agent/postgres/conf/fallback_plan.h"
 #include "agent/postgres/io/server_program.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/json.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 #include "pgquorum/utf8.h"
@@ -31,16 +32,13 @@ static void wanted_run(struct job *job)
 {
     struct wanted_job *ask = (struct wanted_job *)(void *)job;
     json_auto_t *record = ask->settings == NULL ? json_load_file(ask->record, 0, NULL) : NULL;
-    json_t *recorded;
-    const char *name;
     buf_auto value = {.max = 1 << 16};
 
     if (record != NULL && json_integer_value(json_object_get(record, "major")) == ask->major &&
         json_integer_value(json_object_get(record, "system_id")) == ask->system_id)
         ask->settings = json_incref(json_object_get(record, "settings"));
     ask->wanted = json_object();
-    json_object_foreach(ask->settings, name, recorded)
-    {
+    EACH_KEY(ask->settings, name) {
         enum program_result result;
 
         if (!fallback_may_restore(name))
@@ -98,14 +96,11 @@ static void choose_values(struct pg *pg, int err)
 {
     const struct wanted_job *ask = (const struct wanted_job *)(void *)pg->op.done_job;
     struct fallback *fallback = &pg->fallback;
-    const char *name;
-    json_t *wanted;
 
     if (op_return_if_error(pg, err))
         return;
     fallback->values = json_object();
-    json_object_foreach(ask->wanted, name, wanted)
-    {
+    EACH_PAIR(ask->wanted, name, wanted) {
         json_t *recorded = json_object_get(ask->settings, name);
 
         json_object_set_new(fallback->values, name,
@@ -136,11 +131,9 @@ bool fallback_retry(struct pg *pg, int err, void (*retry)(struct pg *pg, int err
 /* "name,name:cause". `pg_ctl restart` passes the arguments through a shell, so the cause is percent-encoded. */
 static void append_marker(const struct fallback *fallback, struct buf *out)
 {
-    const char *name, *separator = "";
-    json_t *value;
+    const char *separator = "";
 
-    json_object_foreach(fallback->values, name, value)
-    {
+    EACH_KEY(fallback->values, name) {
         buf_printf(out, "%s%s", separator, name);
         separator = ",";
     }
@@ -156,13 +149,10 @@ static void append_marker(const struct fallback *fallback, struct buf *out)
 unsigned fallback_arguments(struct pg *pg, struct buf *out)
 {
     const struct fallback *fallback = &pg->fallback;
-    const char *name;
-    json_t *value;
 
     if (fallback->attempt != ATTEMPT_PREVIOUS)
         return 0;
-    json_object_foreach(fallback->values, name, value)
-    {
+    EACH_PAIR(fallback->values, name, value) {
         buf_printf(out, "--%s=%s", name, json_string_value(value));
         buf_append(out, "", 1);
     }
@@ -189,12 +179,10 @@ void fallback_started(struct pg *pg)
 
 static void publish(struct pg *pg)
 {
-    const char *name, *separator = "; previous value kept for ";
+    const char *separator = "; previous value kept for ";
     buf_auto text = {.max = 1 << 16};
-    json_t *pending;
 
-    json_object_foreach(pg->fallback.restored, name, pending)
-    {
+    EACH_PAIR(pg->fallback.restored, name, pending) {
         if (json_is_null(pending))
             continue;
         buf_printf(&text, "%s%s%s", text.len == 0 ? pg->fallback.cause : "", separator, name);
@@ -244,13 +232,10 @@ void fallback_found(struct pg *pg, const char *marker)
 static void compared(struct pg *pg, struct job *job)
 {
     const struct wanted_job *ask = (const struct wanted_job *)(void *)job;
-    const char *name;
-    json_t *wanted;
 
     if (pg->closing)
         return;
-    json_object_foreach(ask->postmaster == pg->process.pid ? ask->wanted : NULL, name, wanted)
-    {
+    EACH_PAIR(ask->postmaster == pg->process.pid ? ask->wanted : NULL, name, wanted) {
         const json_t *recorded = json_object_get(ask->settings, name);
         const char *value = json_string_value(wanted);
         json_t *pending = json_null();
@@ -266,10 +251,9 @@ static void compared(struct pg *pg, struct job *job)
 
 void fallback_compare(struct pg *pg, void (*after)(struct pg *pg))
 {
-    json_t *settings = pg->fallback.restored != NULL ? json_object() : NULL, *pending;
-    const char *name;
+    json_t *settings = pg->fallback.restored != NULL ? json_object() : NULL;
 
-    json_object_foreach(pg->fallback.restored, name, pending)
+    EACH_KEY(pg->fallback.restored, name)
         json_object_set_new(settings, name, json_deep_copy(json_object_get(pg->in_effect.settings, name)));
     pg->fallback.after = after;
     if (settings == NULL || job_submit(pg, wanted_new(pg, settings), compared) != 0)
@@ -278,11 +262,7 @@ void fallback_compare(struct pg *pg, void (*after)(struct pg *pg))
 
 void fallback_pending(const struct pg *pg, json_t *reasons)
 {
-    const char *name;
-    json_t *pending;
-
-    json_object_foreach(pg->fallback.restored, name, pending)
-    {
+    EACH_PAIR(pg->fallback.restored, name, pending) {
         if (json_is_null(pending))
             json_object_del(reasons, name);
         else if (json_is_object(pending) && json_object_get(reasons, name) == NULL)

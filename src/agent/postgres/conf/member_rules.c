@@ -65,20 +65,16 @@ static const char *find_word(const char *rule)
 json_t *member_rules_expand(const json_t *rules, const json_t *hosts)
 {
     json_auto_t *expanded = json_array();
-    json_t *rule, *host;
-    size_t i, k;
     int rv = 0;
 
-    json_array_foreach(rules, i, rule)
-    {
+    EACH_ITEM(rules, rule) {
         const char *text = json_string_value(rule), *word = text != NULL ? find_word(text) : NULL;
 
         if (word == NULL) {
             rv |= json_array_append(expanded, rule);
             continue;
         }
-        json_array_foreach(hosts, k, host)
-        {
+        EACH_ITEM(hosts, host) {
             rv |= json_array_append_new(expanded, json_sprintf("%.*s%s%s", (int)(word - text), text,
                                                                json_string_value(host), word + strlen(MEMBERS_WORD)));
         }

@@ -151,11 +151,7 @@ static bool controlled_text(const struct controlled *parameter, const json_t *va
 
 static const json_t *get_any_case(const json_t *object, const char *name)
 {
-    const char *key;
-    json_t *value;
-
-    json_object_foreach((json_t *)object, key, value)
-    {
+    EACH_PAIR(object, key, value) {
         if (strcasecmp(key, name) == 0)
             return value;
     }
@@ -347,12 +343,9 @@ static bool parameters_have_recovery(const struct pgconf_in *in)
 {
     const json_t *sections[] = {json_object_get(in->dynamic, "parameters"),
                                 json_object_get(in->local, "parameters")};
-    const char *key;
-    json_t *value;
 
     for (size_t i = 0; i < 2; i++) {
-        json_object_foreach((json_t *)sections[i], key, value)
-        {
+        EACH_KEY(sections[i], key) {
             if (recovery_user(key))
                 return true;
         }
@@ -370,15 +363,14 @@ json_t *pgconf_recovery(const struct pgconf_in *in)
                                 json_object_get(in->dynamic, "parameters"),
                                 json_object_get(in->local, "parameters")};
     json_auto_t *out = json_object();
-    const char *key;
     json_t *value;
     int rv = 0;
 
     if (in->standby_cluster == NULL && (value = json_object_get(in->archiving, "restore_command")) != NULL)
         rv |= put_recovery_value(in, out, "restore_command", value);
     for (size_t i = parameters_have_recovery(in) ? 1 : 0; i < 3; i++) {
-        json_object_foreach((json_t *)sections[i], key, value) rv |=
-            put_recovery_value(in, out, key, value);
+        EACH_PAIR(sections[i], key, given)
+            rv |= put_recovery_value(in, out, key, given);
     }
     for (size_t i = 0; i < (in->remote ? 3 : 2); i++) {
         value = json_object_get(in->standby_cluster, remote[i]);
@@ -423,12 +415,9 @@ static bool name_is_plain(const char *name)
 static int put_free(const struct pgconf_in *in, json_t *out, const json_t *parameters, struct buf *warnings)
 {
     char text[VALUE_LEN];
-    const char *key;
-    json_t *value;
     int rv = 0;
 
-    json_object_foreach((json_t *)parameters, key, value)
-    {
+    EACH_PAIR(parameters, key, value) {
         if (controlled_find(key) != NULL || pgconf_is_recovery(key))
             continue;
         if (strcasecmp(key, "pgquorum.epoch") == 0)
@@ -465,11 +454,8 @@ static int put_role(const struct pgconf_in *in, json_t *out, struct buf *warning
     snprintf(name, sizeof(name), "parameters_%s", pgconf_role(in));
     for (size_t i = 0; i < 2; i++) {
         const json_t *parameters = json_object_get(sections[i], name);
-        const char *key;
-        json_t *value;
 
-        json_object_foreach((json_t *)parameters, key, value)
-        {
+        EACH_KEY(parameters, key) {
             if (controlled_find(key) != NULL)
                 warn(warnings, key, "", "must be the same in every role, ignored for one");
         }
@@ -488,11 +474,8 @@ static void warn_local(const struct pgconf_in *in, const json_t *used, struct bu
 {
     const json_t *parameters = json_object_get(in->local, "parameters");
     char text[VALUE_LEN];
-    const char *key;
-    json_t *value;
 
-    json_object_foreach((json_t *)parameters, key, value)
-    {
+    EACH_PAIR(parameters, key, value) {
         const struct controlled *parameter = controlled_find(key);
 
         if (parameter == NULL || !controlled_known(parameter, in->major) ||
@@ -577,14 +560,13 @@ static void append_sorted(struct buf *out, const json_t *object)
 {
     size_t n = json_object_size(object), i = 0;
     const char **names = calloc(n + 1, sizeof(*names));
-    const char *key;
-    json_t *value;
 
     if (names == NULL) {
         out->failed = true;
         return;
     }
-    json_object_foreach((json_t *)object, key, value) names[i++] = key;
+    EACH_KEY(object, key)
+        names[i++] = key;
     qsort(names, n, sizeof(*names), compare_names);
     for (i = 0; i < n; i++)
         append_line(out, names[i], " = ", json_string_value(json_object_get(object, names[i])));
@@ -644,11 +626,7 @@ void pgconf_lines(const json_t *list, struct buf *out)
 
 void pgconf_plain_lines(const json_t *list, struct buf *out)
 {
-    size_t i;
-    json_t *line;
-
-    json_array_foreach(list, i, line)
-    {
+    EACH_ITEM(list, line) {
         if (json_is_string(line))
             buf_printf(out, "%s\n", json_string_value(line));
     }
@@ -737,26 +715,20 @@ void pgconf_options(const json_t *options, const char *const *forbidden, struct 
                     unsigned *n, struct buf *refused)
 {
     char text[VALUE_LEN];
-    const char *key;
-    json_t *item, *value;
-    size_t i;
 
     if (json_is_object(options)) {
-        json_object_foreach((json_t *)options, key, value)
-        {
+        EACH_PAIR(options, key, value) {
             if (pgconf_scalar(value, text, sizeof(text)) && text[0] != '\0')
                 option(key, text, forbidden, out, n, refused);
         }
         return;
     }
-    json_array_foreach(options, i, item)
-    {
+    EACH_ITEM(options, item) {
         if (json_is_string(item))
             option(json_string_value(item), NULL, forbidden, out, n, refused);
         if (!json_is_object(item) || json_object_size(item) != 1)
             continue;
-        json_object_foreach(item, key, value)
-        {
+        EACH_PAIR(item, key, value) {
             if (pgconf_scalar(value, text, sizeof(text)))
                 option(key, text, forbidden, out, n, refused);
         }

@@ -3,6 +3,7 @@
 #include "agent/postgres/pg.h"
 #include "os/clock.h"
 #include "os/program.h"
+#include "pgquorum/json.h"
 #include "pgquorum/scoped.h"
 
 #include <assert.h>
@@ -181,9 +182,7 @@ enum program_result server_program_try_start(const struct server_program *progra
     char directory[] = TRIAL_DIRECTORY;
     enum program_result result = PROGRAM_UNKNOWN;
     buf_auto options = {.max = 1 << 16};
-    const char *name;
     size_t n = 0;
-    json_t *value;
 
     assert(argv[0] != NULL);
     if (server_program_time_is_up(program) || mkdtemp(directory) == NULL)
@@ -195,7 +194,7 @@ enum program_result server_program_try_start(const struct server_program *progra
     if (program->major >= 15)
         argv[n++] = "-Cshared_memory_size";
     buf_printf(&options, "-D%s%c--data_directory=%s%c--config-file=%s%c", directory, 0, directory, 0, conf, 0);
-    json_object_foreach((json_t *)overrides, name, value)
+    EACH_PAIR(overrides, name, value)
         buf_printf(&options, "--%s=%s%c", name, json_string_value(value), 0);
     for (size_t at = 0; !options.failed && at < options.len; at += strlen(argv[n++]) + 1) {
         assert(n + 1 < TRIAL_ARGV_MAX);

@@ -2,6 +2,7 @@
  * create_replica_methods. Every key of the section but our own becomes an argument --key=value. */
 
 #include "method.h"
+#include "pgquorum/json.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/text.h"
 #include "agent/postgres/conf/connections.h"
@@ -21,11 +22,7 @@ void method_add(struct method *m, const char *key, const char *value)
 
 void method_add_section(struct method *m, const json_t *section, const char *const *own)
 {
-    const char *key;
-    json_t *value;
-
-    json_object_foreach((json_t *)section, key, value)
-    {
+    EACH_PAIR(section, key, value) {
         char text[PG_PATH_LEN];
 
         if (text_listed(own, key))

@@ -13,6 +13,7 @@
 #include "agent/postgres/ops/post_bootstrap.h"
 #include "agent/postgres/pg.h"
 #include "os/session.h"
+#include "pgquorum/json.h"
 #include "pgquorum/scoped.h"
 
 #include <stdio.h>
@@ -28,12 +29,10 @@ static const char *const own_keys[] = {"command", "no_params", "recovery_conf", 
 /* The settings of recovery_conf as they go to postgresql.conf; new reference. */
 static json_t *recovery_settings(struct pg *pg, const json_t *section)
 {
-    json_t *out = json_object(), *value;
+    json_t *out = json_object();
     char text[PG_PATH_LEN];
-    const char *key;
 
-    json_object_foreach(json_object_get(section, "recovery_conf"), key, value)
-    {
+    EACH_PAIR(json_object_get(section, "recovery_conf"), key, value) {
         if (strcasecmp(key, "standby_mode") == 0)
             continue; /* the recovery ends where the WAL does, or at its target */
         if (!pgconf_is_recovery(key) || !pgconf_scalar(value, text, sizeof(text)))

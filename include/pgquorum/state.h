@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_STATE_H
 #define PGQUORUM_STATE_H
 
+#include "pgquorum/array.h"
 #include "pgquorum/command.h"
 #include <jansson.h>
 

@@ -7,6 +7,7 @@
 #include "fencing/fence.h"
 #include "leader_lock.h"
 #include "observe.h"
+#include "pgquorum/array.h"
 #include "pgquorum/guard.h"
 #include "primary_tasks.h"
 #include "procedures/runner.h"

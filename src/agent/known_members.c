@@ -9,9 +9,7 @@ char *known_members_text(const struct state *s, const char *scope, const char *n
     json_t *members = json_object(), *all;
     char *text;
 
-    for (unsigned i = 0; i < s->members_nr; i++) {
-        const struct state_member *m = &s->members[i];
-
+    EACH_OF(s->members, s->members_nr, m) {
         if (m->role == MEMBER_VOTER || m->role == MEMBER_WITNESS)
             json_object_set_new(members, m->name, json_string(m->raft_addr));
     }

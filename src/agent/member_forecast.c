@@ -6,11 +6,9 @@
 
 const struct forecast_member *forecast_holder(const struct forecast *f)
 {
-    for (unsigned i = 0; f->view.lock.phase == LOCK_HELD && i < f->members_nr; i++) {
-        if (strcmp(f->members[i].shown.name, f->view.lock.holder) == 0)
-            return &f->members[i];
-    }
-    return NULL;
+    if (f->view.lock.phase != LOCK_HELD)
+        return NULL;
+    return FIRST_OF(f->members, f->members_nr, m, strcmp(m->shown.name, f->view.lock.holder) == 0);
 }
 
 unsigned forecast_eligible(const struct forecast *f)

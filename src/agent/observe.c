@@ -34,11 +34,7 @@ void agent_note_operator(struct agent *a)
 
 bool agent_fresh_at_free(const struct agent *a, uint64_t node_id)
 {
-    for (unsigned i = 0; i < a->memory.fresh_at_free_nr; i++) {
-        if (a->memory.fresh_at_free[i] == node_id)
-            return true;
-    }
-    return false;
+    return ids_contain(a->memory.fresh_at_free, a->memory.fresh_at_free_nr, node_id);
 }
 
 /* When the lock became free, and who was there then. */

@@ -121,10 +121,8 @@ static void agent_run_fork_segment(const struct agent *a, const struct ha_view *
 /* PostgreSQL spreads that checkpoint. Written at once, a large one keeps commits from the disk for seconds. */
 static bool checkpoint_may_spread(const struct ha_view *v)
 {
-    for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
-        if (p->fresh && (p->obstacles & OBSTACLE_BIT(OBSTACLE_DIVERGED)) != 0)
-            return false;
-    }
+    if (ANY_OF(v->peers, v->peers_nr, p, p->fresh && (p->obstacles & OBSTACLE_BIT(OBSTACLE_DIVERGED)) != 0))
+        return false;
     return v->pg->control.valid && v->pg->flush_lsn > v->pg->control.redo_lsn + LARGE_CHECKPOINT_WAL;
 }
 

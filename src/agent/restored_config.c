@@ -13,10 +13,8 @@
 bool agent_awaits_restored_config(const struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    bool stored = starts_with(s->config.author, TEXT_AUTHOR_RESTORE);
-
-    for (unsigned i = 0; i < s->config_old_nr; i++)
-        stored = stored || starts_with(s->config_old[i].author, TEXT_AUTHOR_RESTORE);
+    bool stored = starts_with(s->config.author, TEXT_AUTHOR_RESTORE) ||
+                  ANY_OF(s->config_old, s->config_old_nr, old, starts_with(old->author, TEXT_AUTHOR_RESTORE));
     return s->cluster.system_id == 0 && !stored && config_bootstrap_method(a->config) != NULL;
 }
 

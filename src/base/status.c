@@ -4,6 +4,7 @@
  *
  * Versions mix, because fields are only ever added at the end: what a newer node says beyond our list
  * is not read, and what an older one does not say yet keeps its initial value. */
+#include "pgquorum/array.h"
 #include "pgquorum/status.h"
 
 #include "pgquorum/err.h"
@@ -279,11 +280,7 @@ const char *slot_wal_text(enum slot_wal wal)
 
 const struct slot_status *member_status_slot(const struct member_status *s, const char *name)
 {
-    for (unsigned i = 0; i < s->slots_nr; i++) {
-        if (strcmp(s->slots[i].name, name) == 0)
-            return &s->slots[i];
-    }
-    return NULL;
+    return FIND_NAMED(s->slots, s->slots_nr, name);
 }
 
 bool member_status_has_secret(const struct member_status *s, const char *id)
@@ -500,9 +497,5 @@ static bool field_differs(const struct field *field, const struct member_status 
 
 bool member_status_differs(const struct member_status *x, const struct member_status *y)
 {
-    for (const struct field *field = fields; field < fields + FIELDS_NR; field++) {
-        if (field->mark != PERIODIC && field_differs(field, x, y))
-            return true;
-    }
-    return false;
+    return ANY_OF(fields, FIELDS_NR, field, field->mark != PERIODIC && field_differs(field, x, y));
 }

@@ -1,3 +1,4 @@
+#include "pgquorum/array.h"
 #include "pgquorum/uv_ports.h"
 
 #include "pgquorum/err.h"
@@ -265,20 +266,13 @@ struct ports_work {
 
 static struct runner *free_runner(struct ports_work *w)
 {
-    for (unsigned i = 0; i < PORTS_WORK_RUNNING; i++) {
-        if (w->runners[i].work == NULL)
-            return &w->runners[i];
-    }
-    return NULL;
+    return FIND_BY(w->runners, PORTS_WORK_RUNNING, work, NULL);
 }
 
 static bool lane_busy(const struct ports_work *w, unsigned lane)
 {
-    for (unsigned i = 0; lane != 0 && i < PORTS_WORK_RUNNING; i++) {
-        if (w->runners[i].work != NULL && w->runners[i].work->lane == lane)
-            return true;
-    }
-    return false;
+    return lane != 0 && ANY_OF(w->runners, PORTS_WORK_RUNNING, runner,
+                               runner->work != NULL && runner->work->lane == lane);
 }
 
 /* The first waiting item whose lane is free, taken out of the list. */
@@ -373,11 +367,7 @@ bool ports_work_idle(const struct port_work *port)
 
     if (w->first != NULL || w->calling > 0)
         return false;
-    for (unsigned i = 0; i < PORTS_WORK_RUNNING; i++) {
-        if (w->runners[i].work != NULL)
-            return false;
-    }
-    return true;
+    return !ANY_OF(w->runners, PORTS_WORK_RUNNING, runner, runner->work != NULL);
 }
 
 void ports_work_free(struct port_work *port)

@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_CLI_INTERNAL_H
 #define PGQUORUM_CLI_INTERNAL_H
 
+#include "pgquorum/array.h"
 #include "pgquorum/cli.h"
 #include "pgquorum/config.h"
 #include "pgquorum/http_client.h"

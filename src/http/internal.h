@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_HTTP_INTERNAL_H
 #define PGQUORUM_HTTP_INTERNAL_H
 
+#include "pgquorum/array.h"
 #include "pgquorum/buf.h"
 #include "pgquorum/err.h"
 #include "pgquorum/forecast.h"

@@ -70,12 +70,8 @@ static const struct route *router_find(const struct http_request *r)
     const char *name = r->path + strspn(r->path, "/");
     size_t len = strcspn(name, "/");
 
-    for (size_t i = 0; i < sizeof routes / sizeof routes[0]; i++) {
-        if (routes[i].method == r->method && strlen(routes[i].name) == len &&
-            strncmp(routes[i].name, name, len) == 0)
-            return &routes[i];
-    }
-    return NULL;
+    return FIRST_OF(routes, LENGTH_OF(routes), entry,
+                    entry->method == r->method && strlen(entry->name) == len && strncmp(entry->name, name, len) == 0);
 }
 
 static bool only_reads(const struct http_request *r)

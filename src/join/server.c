@@ -72,11 +72,7 @@ static uint64_t now_ms(const struct join_server *server)
 
 static bool probing(const struct session *session)
 {
-    for (int i = 0; i < JOIN_PORTS; i++) {
-        if (session->probes[i].running)
-            return true;
-    }
-    return false;
+    return ANY_OF(session->probes, JOIN_PORTS, probe, probe->running);
 }
 
 static void cancel_probes(struct session *session)

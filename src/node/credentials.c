@@ -83,11 +83,7 @@ static unsigned select_peers(const struct credentials_check *check, const struct
     unsigned selected = 0;
 
     for (unsigned i = 0; i < all; i++) {
-        bool wanted = ret[i].info->connected;
-
-        for (unsigned k = 0; k < check->failed_nr; k++)
-            wanted = wanted || check->failed_ids[k] == ret[i].info->id;
-        if (wanted)
+        if (ret[i].info->connected || ids_contain(check->failed_ids, check->failed_nr, ret[i].info->id))
             ret[selected++] = ret[i];
     }
     return selected;

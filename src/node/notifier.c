@@ -12,8 +12,7 @@ static void log_findings(const struct notifier *n, const struct judgement *j)
 {
     struct log *log = n->secrets->log;
 
-    for (unsigned i = 0; i < n->alarms.nr; i++) {
-        const struct alarm *a = &n->alarms.list[i];
+    EACH_OF(n->alarms.list, n->alarms.nr, a) {
         const struct finding *f = judgement_find(j, a->code, a->member);
         const char *on = a->member[0] != 0 ? " on " : "";
 

@@ -107,11 +107,9 @@ static bool names(const char *json, const char *id)
 
 static bool in_use(const struct state *s, const char *id)
 {
-    for (const struct state_procedure *p = s->procedures.list; p < s->procedures.list + s->procedures.nr; p++) {
-        if (p->state <= PROCEDURE_PARKED && (names(p->arguments, id) || names(p->data, id)))
-            return true;
-    }
-    return names(s->config.json, id);
+    return names(s->config.json, id) ||
+           ANY_OF(s->procedures.list, s->procedures.nr, p,
+                  p->state <= PROCEDURE_PARKED && (names(p->arguments, id) || names(p->data, id)));
 }
 
 bool secret_replaced_by_hand(const struct config *config, const char *part, const char *id)

@@ -389,10 +389,8 @@ static bool may_begin(const struct trial_lane *lane)
     const struct trial_lane *lanes = lane->trials->lanes, *session = &lanes[TRIAL_session];
     bool waits = lane != session && is_local(lane);
 
-    for (const struct trial_lane *other = lanes; other < lanes + TRIALS && waits; other++) {
-        if (other->running != NULL && is_local(other))
-            return false;
-    }
+    if (waits && ANY_OF(lanes, TRIALS, other, other->running != NULL && is_local(other)))
+        return false;
     return lane->running == NULL && agent_self(lane->trials->agent)->task[0] == 0 &&
            (!waits || session_state(session) == SESSION_WORKS);
 }

@@ -21,9 +21,7 @@ static const char *format_lacking(const struct dcs *d, uint32_t format)
 {
     const struct engine_configuration *c = engine_latest_configuration(d->engine);
 
-    for (unsigned i = 0; i < d->state.members_nr; i++) {
-        const struct state_member *m = &d->state.members[i];
-
+    EACH_OF(d->state.members, d->state.members_nr, m) {
         /* A node that was just admitted has no role yet, and may have inherited the record of its predecessor. */
         if (m->format_max < format || m->role == MEMBER_ROLE_UNSET || peer_lacks(d, m->node_id, format))
             return m->name;

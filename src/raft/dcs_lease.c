@@ -19,15 +19,6 @@ uint64_t dcs_renewal_due_ms(const struct dcs *d, bool awake)
     return awake ? due_ms - PEERS_EARLY_MS : due_ms + PEERS_LATE_MS;
 }
 
-static bool is_among(const uint64_t *ids, unsigned ids_nr, uint64_t id)
-{
-    for (unsigned i = 0; i < ids_nr; i++) {
-        if (ids[i] == id)
-            return true;
-    }
-    return false;
-}
-
 /* A renewal brings this node's status: when everybody gets renewals it need not go on its own. */
 static void dcs_note_told(struct dcs *d, const uint64_t *to, unsigned to_nr, uint64_t now_ms)
 {
@@ -35,7 +26,7 @@ static void dcs_note_told(struct dcs *d, const uint64_t *to, unsigned to_nr, uin
     unsigned n = peers_list(d->peers, &list);
 
     for (unsigned i = 0; i < n; i++) {
-        if (list[i].connected && !is_among(to, to_nr, list[i].id))
+        if (list[i].connected && !ids_contain(to, to_nr, list[i].id))
             return;
     }
     d->status_sent_ms = now_ms;
@@ -66,7 +57,7 @@ void dcs_run_holder(struct dcs *d, uint64_t now_ms)
     memcpy(to, voters, sizeof(voters));
     to_nr = voters_nr;
     for (unsigned i = 0; i < record->ids_nr; i++) {
-        if (!is_among(voters, voters_nr, record->ids[i]))
+        if (!ids_contain(voters, voters_nr, record->ids[i]))
             to[to_nr++] = record->ids[i];
     }
     for (unsigned i = 0; i < to_nr; i++) {

@@ -62,12 +62,8 @@ void members_kick(struct dcs_members *m)
 
 bool members_founder(const struct dcs_members *m)
 {
-    for (unsigned i = 0; i < m->identity->founders_nr; i++) {
-        if (m->identity->founders[i].id == m->identity->id &&
-            m->identity->founders[i].incarnation == m->identity->incarnation)
-            return true;
-    }
-    return false;
+    return ANY_OF(m->identity->founders, m->identity->founders_nr, founder,
+                  founder->id == m->identity->id && founder->incarnation == m->identity->incarnation);
 }
 
 /* ---- whom a member lets in ---- */

@@ -62,11 +62,7 @@ static void forward_end(struct forward_item *item, int err, uint64_t index, cons
 
 static struct forward_item *forward_find(struct forward *f, uint64_t sequence)
 {
-    for (unsigned i = 0; i < FORWARD_MAX; i++) {
-        if (f->items[i].used && f->items[i].sequence == sequence)
-            return &f->items[i];
-    }
-    return NULL;
+    return FIRST_OF(f->items, FORWARD_MAX, item, item->used && item->sequence == sequence);
 }
 
 void forward_applied(struct forward *f, uint64_t sequence, const struct state_result *result)

@@ -6,6 +6,7 @@
 #include "agent/postgres/conf/conf_messages.h"
 #include "agent/postgres/io/layout.h"
 #include "agent/postgres/io/server_program.h"
+#include "pgquorum/array.h"
 #include "pgquorum/kept_files.h"
 #include "pgquorum/text.h"
 #include "tree.h"
@@ -37,10 +38,8 @@ static bool is_configuration(const char *name, const struct stat *st)
     static const char *const others[] = {"*.signal", "pgsql_tmp*", "*.log", "log", KEPT_COPY_FILE,
                                          "start.conf", "pg_ctl.conf", "environment", "pgdata"};
 
-    for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
-        if (fnmatch(others[i], name, 0) == 0)
-            return false;
-    }
+    if (ANY_OF(others, LENGTH_OF(others), other, fnmatch(*other, name, 0) == 0))
+        return false;
     return tree_is_carried(name) && (st->st_size < FILE_LEN_MAX || fnmatch("*.conf", name, 0) == 0);
 }
 

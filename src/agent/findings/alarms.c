@@ -100,11 +100,7 @@ bool alarms_member_unknown(const struct judgement *j, const char *member)
 
 const struct alarm *alarms_find(const struct alarms *all, const char *code, const char *member)
 {
-    for (unsigned i = 0; i < all->nr; i++) {
-        if (strcmp(all->list[i].code, code) == 0 && strcmp(all->list[i].member, member) == 0)
-            return &all->list[i];
-    }
-    return NULL;
+    return FIRST_OF(all->list, all->nr, item, strcmp(item->code, code) == 0 && strcmp(item->member, member) == 0);
 }
 
 static void add_new(struct alarms *all, const struct finding *f)

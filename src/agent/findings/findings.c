@@ -1,5 +1,6 @@
 /* The table of findings, and a list of them. */
 
+#include "pgquorum/array.h"
 #include "pgquorum/findings.h"
 
 #include "pgquorum/json.h"
@@ -130,11 +131,8 @@ void judgement_pass(struct judgement *j, const char *member, const char *format,
 
 const struct finding *judgement_find(const struct judgement *j, const char *code, const char *member)
 {
-    for (unsigned i = 0; i < j->nr; i++) {
-        if (strcmp(j->list[i].code, code) == 0 && (member == NULL || strcmp(j->list[i].member, member) == 0))
-            return &j->list[i];
-    }
-    return NULL;
+    return FIRST_OF(j->list, j->nr, item,
+                    strcmp(item->code, code) == 0 && (member == NULL || strcmp(item->member, member) == 0));
 }
 
 void judgement_sort(struct judgement *j)

@@ -67,11 +67,8 @@ static void run_rules(struct judgement *j, const struct judge_input *in)
 
 static struct judge_seen *recall(struct judge_memory *memory, const struct finding *f)
 {
-    for (struct judge_seen *seen = memory->seen; seen < memory->seen + memory->nr; seen++) {
-        if (strcmp(seen->code, f->code) == 0 && strcmp(seen->member, f->member) == 0)
-            return seen;
-    }
-    return NULL;
+    return FIRST_OF(memory->seen, memory->nr, seen,
+                    strcmp(seen->code, f->code) == 0 && strcmp(seen->member, f->member) == 0);
 }
 
 /* The longest grace counts, so that the last step of an operation does not end it. A finding that does not fit into

@@ -89,8 +89,7 @@ static void add_alarms(json_t *events, struct channel *c, const struct notify_vi
     char key[2 * NAME_LEN], code[NAME_LEN];
     json_t *told = alone ? c->told_alone : c->told;
 
-    for (unsigned i = 0; i < j->nr; i++) {
-        const struct finding *f = &j->list[i];
+    EACH_OF(j->list, j->nr, f) {
         const struct alarm *a = alarms_find(v->alarms, f->code, f->member);
         json_t *event;
 

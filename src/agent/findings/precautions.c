@@ -24,11 +24,7 @@ static const struct member_status *running_status(const struct judge_input *in, 
 
 static bool shares_earlier(const struct volume *volumes, unsigned kind)
 {
-    for (unsigned i = 0; i < kind; i++) {
-        if (volumes[i].size != 0 && volumes[i].device == volumes[kind].device)
-            return true;
-    }
-    return false;
+    return ANY_OF(volumes, kind, entry, entry->size != 0 && entry->device == volumes[kind].device);
 }
 
 static void judge_volume(struct judgement *j, const char *name, const struct member_status *s, enum volume_kind kind)

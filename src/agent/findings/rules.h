@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_FINDINGS_RULES_H
 #define PGQUORUM_FINDINGS_RULES_H
 
+#include "pgquorum/array.h"
 #include "pgquorum/json.h"
 #include "pgquorum/judge.h"
 

@@ -11,9 +11,7 @@ void judge_slots(struct judgement *j, const struct judge_input *in)
     const struct ha_view *v = &in->forecast->view;
     const struct state *state = in->state;
 
-    for (unsigned i = 0; i < state->slots_nr; i++) {
-        const struct state_slot *slot = &state->slots[i];
-
+    EACH_OF(state->slots, state->slots_nr, slot) {
         if (slot->previous != 0 && v->wall_us < slot->wall_us + GAP_SHOWN_US)
             FINDING_ADD(j, slot_gap, NULL, slot->name);
     }

@@ -78,11 +78,7 @@ void reports_close(struct reports *r)
 
 const struct peer_report *reports_find(const struct reports *r, const char *name)
 {
-    for (unsigned i = 0; i < r->nr; i++) {
-        if (strcmp(r->peers[i].status->name, name) == 0)
-            return &r->peers[i];
-    }
-    return NULL;
+    return FIRST_OF(r->peers, r->nr, peer, strcmp(peer->status->name, name) == 0);
 }
 
 static uint64_t report_id(const struct peer_report *peer, const char *key)
@@ -97,11 +93,7 @@ uint64_t reports_request(const struct reports *r, const char *holder)
 
 bool reports_ready(const struct reports *r, uint64_t request)
 {
-    for (unsigned i = 0; i < r->nr; i++) {
-        if (r->peers[i].report != NULL && report_id(&r->peers[i], "ready") != request)
-            return false;
-    }
-    return true;
+    return !ANY_OF(r->peers, r->nr, peer, peer->report != NULL && report_id(peer, "ready") != request);
 }
 
 /* NULL if the member does not list this remote pooler. */

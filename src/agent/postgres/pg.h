@@ -41,6 +41,7 @@
 #include "agent/postgres/wal/tail.h"
 #include "agent/postgres/wal/wal_retry.h"
 #include "pgquorum/adopted.h"
+#include "pgquorum/array.h"
 #include "pgquorum/guard.h"
 #include "pgquorum/ports.h"
 #include "pgquorum/trace.h"

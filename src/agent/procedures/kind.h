@@ -2,6 +2,7 @@
 #ifndef PGQUORUM_PROCEDURES_KIND_H
 #define PGQUORUM_PROCEDURES_KIND_H
 
+#include "pgquorum/array.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/json.h"
 #include "pgquorum/matched_texts.h"

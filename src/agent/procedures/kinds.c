@@ -46,11 +46,7 @@ static const char *const requests[UNKNOWN_REQUEST] = {
 
 const struct kind *kind_find(const char *name)
 {
-    for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
-        if (strcmp(kinds[i].name, name) == 0)
-            return &kinds[i];
-    }
-    return NULL;
+    return FIND_NAMED(kinds, LENGTH_OF(kinds), name);
 }
 
 enum step_id procedure_at(const struct state_procedure *p)

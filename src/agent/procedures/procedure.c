@@ -138,11 +138,7 @@ bool procedure_ready(struct procedure_call *c, const struct procedure_member *m,
 
 bool procedure_settled(struct procedure_call *c)
 {
-    for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
-        if (m->status != NULL && !has_record(c, m))
-            return false;
-    }
-    return true;
+    return !ANY_OF(c->view->members, c->view->members_nr, m, m->status != NULL && !has_record(c, m));
 }
 
 /* Until all have the record, the leader's error may be that of an earlier procedure. */
@@ -163,11 +159,7 @@ void procedure_hand_over(struct procedure_call *c, const char *candidate, const 
 
 const struct procedure_member *procedure_find(const struct procedure_view *v, const char *name)
 {
-    for (const struct procedure_member *m = v->members; m < v->members + v->members_nr + v->witnesses_nr; m++) {
-        if (same_text(m->name, name))
-            return m;
-    }
-    return NULL;
+    return FIRST_OF(v->members, v->members_nr + v->witnesses_nr, m, same_text(m->name, name));
 }
 
 const struct procedure_member *procedure_primary(const struct procedure_view *v)

@@ -130,11 +130,7 @@ static bool keeps_up(const struct procedure_member *m)
 static const struct procedure_member *find_standby(const struct procedure_call *c,
                                                    bool (*fits)(const struct procedure_member *m))
 {
-    for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
-        if (may_be_standby(c, m) && fits(m))
-            return m;
-    }
-    return NULL;
+    return FIRST_OF(c->view->members, c->view->members_nr, m, may_be_standby(c, m) && fits(m));
 }
 
 static uint64_t max_pause_s(const struct procedure_call *c)
@@ -203,10 +199,8 @@ static bool names_need_keeper(const struct procedure_call *c)
     struct sync_rule rule;
 
     sync_rule_parse(member_text(parameters, "synchronous_standby_names"), &rule);
-    for (unsigned i = 0; i < rule.names_nr; i++) {
-        if (strcasecmp(rule.names[i], keeper(c)) == 0 && rule.names_nr == rule.n)
-            return true;
-    }
+    if (ANY_OF(rule.names, rule.names_nr, name, strcasecmp(*name, keeper(c)) == 0 && rule.names_nr == rule.n))
+        return true;
     return !c->given.upgrade.standby;
 }
 

@@ -33,9 +33,7 @@ static struct slot_want *add(struct agent *a, struct wants *wants, const char *n
     struct slot_want *want = &wants->slots[wants->nr];
     char version[24];
 
-    for (unsigned i = 0; i < wants->nr; i++) {
-        if (strcmp(wants->slots[i].name, name) != 0)
-            continue;
+    if (FIND_NAMED(wants->slots, wants->nr, name) != NULL) {
         snprintf(version, sizeof(version), "%" PRIu64, a->settings.version); /* not the name: several would alternate */
         if (log_changed(&a->slots.clash, a->view.now_ms, 0, version))
             log_error(a->cfg.log, "two replication slots would be named %s: rename the member or the slot", name);
@@ -62,15 +60,6 @@ static bool expired(const struct agent *a, const struct dcs_peer *peer, uint64_t
     return a->view.now_ms > seen_ms + member_slots_ttl_ms(a);
 }
 
-static const struct dcs_peer *peer_find(const struct dcs_peer *peers, unsigned n, uint64_t id)
-{
-    for (unsigned i = 0; i < n; i++) {
-        if (peers[i].info->id == id)
-            return &peers[i];
-    }
-    return NULL;
-}
-
 /* Whether the lock holder's WAL reaches this member through another standby. After a change of leader, a member still
  * reports streaming from the former one for a while. That is not a cascade: the member is about to need its slot. */
 static bool cascades(const struct ha_view *v, const struct ha_peer *p, const struct member_status *st)
@@ -92,11 +81,7 @@ static bool streams_elsewhere(const struct agent *a, const struct ha_peer *p, co
 
 static bool has_slot(const struct agent *a, const char *name)
 {
-    for (unsigned i = 0; i < a->view.pg->slots_nr; i++) {
-        if (strcmp(a->view.pg->slots[i].name, name) == 0)
-            return true;
-    }
-    return false;
+    return FIND_NAMED(a->view.pg->slots, a->view.pg->slots_nr, name) != NULL;
 }
 
 /* A member that has just been taken in says what it is when it has the replicated state: it may be a witness. Until
@@ -135,9 +120,8 @@ static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned
     const struct state *s = dcs_state(a->cfg.dcs);
     char name[NAME_LEN];
 
-    for (unsigned i = 0; i < s->members_nr; i++) {
-        const struct state_member *m = &s->members[i];
-        const struct dcs_peer *peer = peer_find(peers, peers_nr, m->node_id);
+    EACH_OF(s->members, s->members_nr, m) {
+        const struct dcs_peer *peer = FIRST_OF(peers, peers_nr, each, each->info->id == m->node_id);
         const struct member_status *st = peer != NULL ? peer->status : NULL;
         const struct ha_peer *p = ha_view_peer(&a->view, m->name);
         bool keeper = keeps_old_version(&s->transition, m->name), kept;
@@ -266,19 +250,15 @@ static void propose_generation(struct agent *a)
 
 static bool generation_logged(const struct agent_slots *slots, const struct state_slot *slot)
 {
-    for (unsigned i = 0; i < slots->logged_nr; i++) {
-        if (slots->logged[i].generation == slot->generation && strcmp(slots->logged[i].name, slot->name) == 0)
-            return true;
-    }
-    return false;
+    return ANY_OF(slots->logged, slots->logged_nr, entry,
+                  entry->generation == slot->generation && strcmp(entry->name, slot->name) == 0);
 }
 
 void agent_say_generations(struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
 
-    for (unsigned i = 0; i < s->slots_nr; i++) {
-        const struct state_slot *slot = &s->slots[i];
+    EACH_OF(s->slots, s->slots_nr, slot) {
         char from[LSN_LEN], to[LSN_LEN];
 
         if (generation_logged(&a->slots, slot) || !a->view.raft.ready || slot->lsn == 0)
@@ -301,22 +281,13 @@ void agent_say_generations(struct agent *a)
     a->slots.logged_nr = s->slots_nr;
 }
 
-static const struct slot_position *recorded_position(const struct state_status *status, const char *name)
-{
-    for (unsigned i = 0; i < status->slots_nr; i++) {
-        if (strcmp(status->slots[i].name, name) == 0)
-            return &status->slots[i];
-    }
-    return NULL;
-}
-
 /* Something a later holder should know: a slot came or went, or one has moved far. */
 static bool positions_matter(const struct state_status *status, const struct slot_position *slots, unsigned n)
 {
     if (status->slots_nr != n)
         return true;
     for (unsigned i = 1; i < n; i++) { /* the first is ourselves */
-        const struct slot_position *old = recorded_position(status, slots[i].name);
+        const struct slot_position *old = FIND_NAMED(status->slots, status->slots_nr, slots[i].name);
 
         if (old == NULL || old->generation != slots[i].generation || slots[i].lsn < old->lsn ||
             slots[i].lsn - old->lsn >= STATUS_WAL_BYTES)
@@ -340,11 +311,7 @@ static bool member_is_away(const struct agent *a, const char *slot)
 
 static bool recorded_as_awaited(const struct awaited_plan *awaited, const char *slot)
 {
-    for (unsigned i = 0; i < awaited->record_nr; i++) {
-        if (strcmp(awaited->record[i], slot) == 0)
-            return true;
-    }
-    return false;
+    return names_contain(awaited->record, awaited->record_nr, slot);
 }
 
 static uint64_t generation_of(const struct agent *a, const struct slot_status *slot, const struct awaited_plan *awaited)
@@ -564,11 +531,9 @@ static bool has_superseded_copy(const struct agent *a)
     const struct pg_facts *pg = a->view.pg;
 
     for (unsigned i = 0; i < s->slots_nr && a->dynconf.use_slots; i++) {
-        for (unsigned k = 0; k < pg->slots_nr; k++) {
-            if (slot_superseded(&pg->slots[k], &s->slots[i]) &&
-                json_object_get(a->dynconf.slots, s->slots[i].name) != NULL)
-                return true;
-        }
+        if (ANY_OF(pg->slots, pg->slots_nr, slot, slot_superseded(slot, &s->slots[i])) &&
+            json_object_get(a->dynconf.slots, s->slots[i].name) != NULL)
+            return true;
     }
     return false;
 }
@@ -653,11 +618,9 @@ static bool has_synced_copy(const struct agent *a)
 {
     const struct pg_facts *pg = a->view.pg;
 
-    for (unsigned i = 0; i < pg->slots_nr && pg->run == PG_RUN_UP && pg->recovery; i++) {
-        if (pg->slots[i].synced && !pg->slots[i].temporary && !slot_ignored(a->dynconf.ignore_slots, &pg->slots[i]))
-            return true;
-    }
-    return false;
+    return pg->run == PG_RUN_UP && pg->recovery &&
+           ANY_OF(pg->slots, pg->slots_nr, slot,
+                  slot->synced && !slot->temporary && !slot_ignored(a->dynconf.ignore_slots, slot));
 }
 
 /* Copies come from the primary: an upstream standby may have none. */
@@ -759,8 +722,7 @@ static void await(struct agent *a, const struct wants *wants, const char *self)
                                 .now_ms = a->view.now_ms};
 
     if (a->view.pg->server_version >= PG_SYNCS_SLOTS) {
-        for (unsigned i = 0; i < wants->nr; i++)
-            view.managed = view.managed || (wants->slots[i].declared && wants->slots[i].logical);
+        view.managed = ANY_OF(wants->slots, wants->nr, want, want->declared && want->logical);
         slots_await(&view, &a->slots.awaited, &awaited);
     }
     tell(a, awaited.wait, awaited.wait_nr);

@@ -55,11 +55,7 @@ static void note_loaded(const struct awaited_view *v, struct awaited_memory *mem
 
 static bool wanted(const struct awaited_view *v, const char *slot)
 {
-    for (unsigned i = 0; i < v->wanted_nr; i++) {
-        if (v->wanted[i].awaited && strcmp(v->wanted[i].name, slot) == 0)
-            return true;
-    }
-    return false;
+    return ANY_OF(v->wanted, v->wanted_nr, want, want->awaited && strcmp(want->name, slot) == 0);
 }
 
 /* Its slot was in use within AWAITED_MS, as far as this was looked at. */
@@ -107,11 +103,7 @@ static void judge(const struct awaited_view *v, struct awaited_memory *memory, c
 
 static bool has_slot(const struct pg_facts *pg, const char *name)
 {
-    for (unsigned i = 0; i < pg->slots_nr; i++) {
-        if (!pg->slots[i].logical && strcmp(pg->slots[i].name, name) == 0)
-            return true;
-    }
-    return false;
+    return ANY_OF(pg->slots, pg->slots_nr, slot, !slot->logical && strcmp(slot->name, name) == 0);
 }
 
 void slots_await(const struct awaited_view *v, struct awaited_memory *memory, struct awaited_plan *ret)

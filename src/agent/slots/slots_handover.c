@@ -12,11 +12,7 @@ static bool is_served(const struct slot_status *slot)
 
 static bool has_logical_slot(const struct slots_plan *plan)
 {
-    for (unsigned i = 0; i < plan->slots_nr; i++) {
-        if (is_served(&plan->slots[i]))
-            return true;
-    }
-    return false;
+    return ANY_OF(plan->slots, plan->slots_nr, slot, is_served(slot));
 }
 
 static void note_positions(struct agent *a)
@@ -68,9 +64,5 @@ bool agent_slots_trailing(const struct agent *a, const struct member_status *st)
         return false;
     if (handover->request_id != request_id || !handover->known)
         return true;
-    for (const struct slot_position *goal = handover->positions; goal < handover->positions + handover->nr; goal++) {
-        if (copy_trails(member_status_slot(st, goal->name), goal))
-            return true;
-    }
-    return false;
+    return ANY_OF(handover->positions, handover->nr, goal, copy_trails(member_status_slot(st, goal->name), goal));
 }

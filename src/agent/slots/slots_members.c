@@ -33,11 +33,7 @@ static bool streams_through_self(const struct ha_view *v, const struct ha_peer *
 
 bool slots_relays_feedback(const struct ha_view *v)
 {
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        if (!v->peers[i].nofailover && streams_through_self(v, &v->peers[i]))
-            return true;
-    }
-    return false;
+    return ANY_OF(v->peers, v->peers_nr, peer, !peer->nofailover && streams_through_self(v, peer));
 }
 
 bool slots_behind_nostream(const struct ha_view *v)

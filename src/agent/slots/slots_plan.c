@@ -44,29 +44,12 @@ static bool precedes(uint32_t x, uint32_t y)
 
 static const struct pg_slot *find(const struct pg_facts *pg, const char *name)
 {
-    for (unsigned i = 0; i < pg->slots_nr; i++) {
-        if (strcmp(pg->slots[i].name, name) == 0)
-            return &pg->slots[i];
-    }
-    return NULL;
-}
-
-static const struct slot_want *find_want(const struct slots_view *v, const char *name)
-{
-    for (unsigned i = 0; i < v->wanted_nr; i++) {
-        if (strcmp(v->wanted[i].name, name) == 0)
-            return &v->wanted[i];
-    }
-    return NULL;
+    return FIND_NAMED(pg->slots, pg->slots_nr, name);
 }
 
 static const struct state_slot *find_recorded(const struct slots_view *v, const char *name)
 {
-    for (unsigned i = 0; i < v->recorded_nr; i++) {
-        if (strcmp(v->recorded[i].name, name) == 0)
-            return &v->recorded[i];
-    }
-    return NULL;
+    return FIND_NAMED(v->recorded, v->recorded_nr, name);
 }
 
 static bool field_equals(const json_t *matcher, const char *key, const char *value)
@@ -770,11 +753,7 @@ static enum slot_condition follow_failover_slot(struct planner *p, const struct 
 /* The user relies on PostgreSQL's synchronization for a slot of `ignore_slots`. */
 static bool user_needs_sync(const struct planner *p)
 {
-    for (unsigned i = 0; i < p->v->pg->slots_nr; i++) {
-        if (p->v->pg->slots[i].synced && slot_ignored(p->v->ignore, &p->v->pg->slots[i]))
-            return true;
-    }
-    return false;
+    return ANY_OF(p->v->pg->slots, p->v->pg->slots_nr, slot, slot->synced && slot_ignored(p->v->ignore, slot));
 }
 
 /* Clause 11: a copy is judged by its position, whoever advances it. PostgreSQL's worker exits at the first slot that it
@@ -851,7 +830,7 @@ static void forget(struct planner *p)
 {
     for (unsigned i = 0; i < p->v->recorded_nr && !p->plan->record; i++) {
         const struct state_slot *slot = &p->v->recorded[i];
-        const struct slot_want *want = find_want(p->v, slot->name);
+        const struct slot_want *want = FIND_NAMED(p->v->wanted, p->v->wanted_nr, slot->name);
 
         if (want != NULL ? !want->permanent /* a member's slot has no generation */
                          : find(p->v->pg, slot->name) != NULL || json_object_get(p->v->elsewhere, slot->name) != NULL)
@@ -971,8 +950,7 @@ void slots_plan(const struct slots_view *v, struct slots_memory *memory, struct 
 
     assert(v->holder != v->pg->recovery);
     begin(&p);
-    for (unsigned i = 0; i < v->wanted_nr; i++) {
-        const struct slot_want *want = &v->wanted[i];
+    EACH_OF(v->wanted, v->wanted_nr, want) {
         const struct pg_slot *slot = find(v->pg, want->name);
         enum slot_condition condition;
         struct pg_slot unmarked;
@@ -991,10 +969,8 @@ void slots_plan(const struct slots_view *v, struct slots_memory *memory, struct 
         if (v->holder && want->logical)
             ret->read_ms = v->pg->query_ms;
     }
-    for (unsigned i = 0; i < v->pg->slots_nr; i++) {
-        const struct pg_slot *slot = &v->pg->slots[i];
-
-        if (find_want(v, slot->name) != NULL || strcmp(slot->name, SLOT_BARRIER) == 0)
+    EACH_OF(v->pg->slots, v->pg->slots_nr, slot) {
+        if (FIND_NAMED(v->wanted, v->wanted_nr, slot->name) != NULL || strcmp(slot->name, SLOT_BARRIER) == 0)
             continue;
         p.entry = ENTRY_USUAL;
         unwanted(&p, slot);

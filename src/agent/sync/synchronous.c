@@ -54,11 +54,7 @@ static int state_rank(const char *sync_state)
 
 static const struct ha_peer *peer_of(const struct ha_view *v, const char *application_name)
 {
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        if (strcasecmp(v->peers[i].name, application_name) == 0)
-            return &v->peers[i];
-    }
-    return NULL;
+    return FIRST_OF(v->peers, v->peers_nr, peer, strcasecmp(peer->name, application_name) == 0);
 }
 
 /* Log index at which this member (NULL: any member) last returned with an empty Raft directory; 0 never. */
@@ -83,8 +79,7 @@ bool agent_sync_restorable(const struct agent *a)
 
 static void view_peers(const struct agent *a, const struct ha_view *v, struct sync_view *s)
 {
-    for (unsigned i = 0; i < v->pg->senders_nr; i++) {
-        const struct pg_sender *sender = &v->pg->senders[i];
+    EACH_OF(v->pg->senders, v->pg->senders_nr, sender) {
         const struct ha_peer *peer = peer_of(v, sender->application_name);
         struct sync_peer *p = s->peers;
         struct sync_peer next;
@@ -158,8 +153,7 @@ static void view_expected(struct agent *a, const struct ha_view *v, struct sync_
 /* Known members count as unreported only in a new cluster: later, silence means that their agent or host is lost. */
 static void view_confirming(struct agent *a, const struct ha_view *v, struct sync_view *s)
 {
-    for (unsigned i = 0; i < v->pg->senders_nr; i++) {
-        const struct pg_sender *sender = &v->pg->senders[i];
+    EACH_OF(v->pg->senders, v->pg->senders_nr, sender) {
         const struct ha_peer *peer = peer_of(v, sender->application_name);
 
         if (strcmp(sender->state, "streaming") != 0 || state_rank(sender->sync_state) <= state_rank("potential"))

@@ -2,6 +2,7 @@
  * works. */
 #include "config_keys.h"
 
+#include "pgquorum/array.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
 #include "pgquorum/nearest.h"
@@ -313,10 +314,7 @@ static const char *table_path(const char *path)
 const struct config_key *config_key_find(const char *path)
 {
     path = table_path(path);
-    for (size_t i = 0; i < KEYS_NR; i++)
-        if (strcmp(keys[i].path, path) == 0)
-            return &keys[i];
-    return NULL;
+    return FIRST_OF(keys, KEYS_NR, key, strcmp(key->path, path) == 0);
 }
 
 /* Length of the section part, with the dot. */

@@ -1,6 +1,7 @@
 /* Checks of the `vip` section. */
 
 #include "loading.h"
+#include "pgquorum/array.h"
 
 #include <arpa/inet.h>
 #include <stdio.h>
@@ -40,10 +41,8 @@ static const char *key_naming_vip(const struct config *config)
         if (names_vip(vip, own[i][1], false))
             return own[i][0];
     }
-    for (size_t i = 0; i < config->raft.partner_addrs.n; i++) {
-        if (names_vip(vip, config->raft.partner_addrs.items[i], false))
-            return "raft.partner_addrs";
-    }
+    if (ANY_OF(config->raft.partner_addrs.items, config->raft.partner_addrs.n, item, names_vip(vip, *item, false)))
+        return "raft.partner_addrs";
     return names_vip(vip, config->postgresql.listen, false) ? "postgresql.listen" : NULL;
 }
 

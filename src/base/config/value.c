@@ -1,5 +1,6 @@
 /* Values as PostgreSQL and Patroni write them: integers with an optional unit, booleans in words.
  */
+#include "pgquorum/array.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/text.h"
 
@@ -135,10 +136,7 @@ done:
 
 static const struct unit *find_unit(const char *name, size_t len)
 {
-    for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++)
-        if (strlen(units[i].name) == len && memcmp(units[i].name, name, len) == 0)
-            return &units[i];
-    return NULL;
+    return FIRST_OF(units, LENGTH_OF(units), entry, strlen(entry->name) == len && memcmp(entry->name, name, len) == 0);
 }
 
 /* "8kB" -> 8 and kB; "s" -> 1 and s. */

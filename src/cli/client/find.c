@@ -51,11 +51,8 @@ static void node_add(struct search *s, const char *base)
 {
     struct node *node = &s->nodes[s->nodes_nr];
 
-    if (s->nodes_nr == NODES_MAX)
+    if (s->nodes_nr == NODES_MAX || ANY_OF(s->nodes, s->nodes_nr, known, strcasecmp(known->base, base) == 0))
         return;
-    for (size_t i = 0; i < s->nodes_nr; i++)
-        if (strcasecmp(s->nodes[i].base, base) == 0)
-            return;
     snprintf(node->base, sizeof(node->base), "%s", base);
     snprintf(node->cluster_url, sizeof(node->cluster_url), "%s/cluster", base);
     snprintf(node->state_url, sizeof(node->state_url), "%s/state", base);

@@ -121,11 +121,9 @@ bool foreign_to(const struct cli *cli, const char *base, const struct cluster_id
 
 static struct address *address_find(const struct cli *cli, const char *base)
 {
-    for (size_t i = 0; cli->foreign != NULL && i < cli->foreign->nr; i++) {
-        if (strcasecmp(cli->foreign->addresses[i].base, base) == 0)
-            return &cli->foreign->addresses[i];
-    }
-    return NULL;
+    struct foreign *f = cli->foreign;
+
+    return f != NULL ? FIRST_OF(f->addresses, f->nr, address, strcasecmp(address->base, base) == 0) : NULL;
 }
 
 /* A search has fewer addresses than the table, so one of an earlier search can always give way. */

@@ -14,15 +14,9 @@ bool is_sample(const char *secret)
     static const char *const words[] = {"zalando", "patroni", "rep-pass", "rewind_password",
                                         "password", "postgres", "replicator", "secretpassword"};
 
-    for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++) {
-        if (strncasecmp(secret, prefixes[i], strlen(prefixes[i])) == 0)
-            return true;
-    }
-    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
-        if (strcasecmp(secret, words[i]) == 0)
-            return true;
-    }
-    return false;
+    if (ANY_OF(prefixes, LENGTH_OF(prefixes), prefix, strncasecmp(secret, *prefix, strlen(*prefix)) == 0))
+        return true;
+    return ANY_OF(words, LENGTH_OF(words), word, strcasecmp(secret, *word) == 0);
 }
 
 void weak_secrets(const struct config *config, void (*report)(void *ctx, const char *text), void *ctx)

@@ -506,12 +506,10 @@ int restore_verb(struct cli *cli)
     };
     const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : "";
     bool target = cli_text(cli, "to") != NULL || cli_text(cli, "to-point") != NULL;
-    const struct action *action = NULL;
+    const struct action *action = FIND_NAMED(actions, LENGTH_OF(actions), name);
     struct restore r = {.cli = cli};
     int rv;
 
-    for (size_t i = 0; i < sizeof(actions) / sizeof(actions[0]); i++)
-        action = strcmp(actions[i].name, name) == 0 ? &actions[i] : action;
     if (action == NULL || target != (action->run == start) || (cli->args.texts_nr > 1 && action->run != run_client))
         return cli_usage_error(cli, "Expected --to TARGET, status, psql, dump, switch, cancel, undo or finish.");
     if ((rv = cluster_find(cli, NULL, &r.cluster)) != 0)

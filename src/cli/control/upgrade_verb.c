@@ -315,12 +315,10 @@ int upgrade_verb(struct cli *cli)
         int (*run)(struct upgrade *u);
     } actions[] = {{"", start}, {"status", status}, {"finish", finish}, {"rollback", rollback}, {"cancel", cancel}};
     const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : "";
-    const struct action *action = NULL;
+    const struct action *action = FIND_NAMED(actions, LENGTH_OF(actions), name);
     struct upgrade u = {.cli = cli};
     int rv;
 
-    for (size_t i = 0; i < sizeof(actions) / sizeof(actions[0]); i++)
-        action = strcmp(actions[i].name, name) == 0 ? &actions[i] : action;
     if (action == NULL || cli->args.texts_nr > 1 || (cli_text(cli, "to") != NULL) != (action->run == start) ||
         (cli_flag(cli, "check") && action->run != start))
         return cli_usage_error(cli, "Expected --to MAJOR, status, finish, rollback or cancel.");

@@ -142,9 +142,6 @@ bool local_is_partner(const struct cli *cli, const char *address)
     const struct config_list *partners = &cli->config->raft.partner_addrs;
     char canonical[ADDR_LEN];
 
-    for (size_t i = 0; i < partners->n; i++) {
-        if (peers_canonical_address(partners->items[i], canonical) == 0 && strcmp(canonical, address) == 0)
-            return true;
-    }
-    return false;
+    return ANY_OF(partners->items, partners->n, item,
+                  peers_canonical_address(*item, canonical) == 0 && strcmp(canonical, address) == 0);
 }

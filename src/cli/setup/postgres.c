@@ -26,10 +26,8 @@ static unsigned major_of(const struct setup *s, const char *bin_dir)
 
     if (strlen(bin_dir) >= SETUP_PATH_LEN)
         return 0;
-    for (size_t i = 0; i < sizeof(needed_programs) / sizeof(needed_programs[0]); i++) {
-        if (!config_program_exists(bin_dir, needed_programs[i]))
-            return 0;
-    }
+    if (ANY_OF(needed_programs, LENGTH_OF(needed_programs), program, !config_program_exists(bin_dir, *program)))
+        return 0;
     snprintf(path, sizeof(path), "%s/postgres", bin_dir);
     if (!setup_run(s, &(struct setup_command){.argv = argv, .as_account = true}, &output))
         return 0;

@@ -113,9 +113,7 @@ static void print_line(const struct cli *cli, const char *level, const char *col
 
 static void print_pretty(const struct cli *cli, const struct judgement *j)
 {
-    for (unsigned i = 0; i < j->nr; i++) {
-        const struct finding *f = &j->list[i];
-
+    EACH_OF(j->list, j->nr, f) {
         print_line(cli, finding_level_name(f->level), colours[f->level], f->what);
         cli_say(cli, "       -> %s\n          %s: %s", f->advice, f->code, f->runbook);
     }
@@ -129,9 +127,7 @@ static void print_table(const struct cli *cli, const struct judgement *j, enum f
                                             {"Code", false, NULL},  {"Member", false, NULL},  {"Runbook", false, NULL}};
     json_auto_t *rows = json_array();
 
-    for (unsigned i = 0; i < j->nr; i++) {
-        const struct finding *f = &j->list[i];
-
+    EACH_OF(j->list, j->nr, f) {
         json_array_append_new(rows, json_pack("[s,s,s,s,s?,s]", finding_level_name(f->level), f->what, f->advice, f->code,
                                               f->member[0] != '\0' ? f->member : NULL, f->runbook));
     }

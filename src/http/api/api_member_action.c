@@ -11,11 +11,7 @@ static const struct action {
 
 static const struct action *find_action(const char *path)
 {
-    for (size_t i = 0; path != NULL && i < sizeof(actions) / sizeof(actions[0]); i++) {
-        if (strcmp(path, actions[i].path) == 0)
-            return &actions[i];
-    }
-    return NULL;
+    return path != NULL ? FIRST_OF(actions, LENGTH_OF(actions), entry, strcmp(path, entry->path) == 0) : NULL;
 }
 
 void api_member_action(struct http_request *r)

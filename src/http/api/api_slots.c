@@ -81,11 +81,7 @@ static const struct state_member *owner_of(const struct http *h, const char *nam
 
 static const struct state_slot *generation_of(const struct state *s, const char *name)
 {
-    for (unsigned i = 0; i < s->slots_nr; i++) {
-        if (strcmp(s->slots[i].name, name) == 0)
-            return &s->slots[i];
-    }
-    return NULL;
+    return FIND_NAMED(s->slots, s->slots_nr, name);
 }
 
 static void add_generation(json_t *row, const struct state_slot *recorded)

@@ -75,11 +75,9 @@ static void leader_lost(const struct forecast *f, const struct forecast_member *
 /* In failsafe mode the holder needs no majority while every member of the record answers. */
 static bool failsafe_covers(const struct forecast *f, const struct forecast_member *lost)
 {
-    for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
-        if (!m->candidate.witness && !m->candidate.barred && (m == lost || !m->candidate.fresh))
-            return false;
-    }
-    return f->failsafe && f->view.lock.phase == LOCK_HELD;
+    return f->failsafe && f->view.lock.phase == LOCK_HELD &&
+           !ANY_OF(f->members, f->members_nr, m,
+                   !m->candidate.witness && !m->candidate.barred && (m == lost || !m->candidate.fresh));
 }
 
 void explain_loss(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])

@@ -178,10 +178,8 @@ bool remedy_commits_wait(const struct forecast *f)
 {
     if (f->view.raft.quorum && forecast_leader_ready(f) && forecast_holder(f)->shown.status->commits_await[0] != 0)
         return true;
-    for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
-        if (forecast_may_confirm(f, m))
-            return false;
-    }
+    if (ANY_OF(f->members, f->members_nr, m, forecast_may_confirm(f, m)))
+        return false;
     return f->view.raft.quorum && f->view.sync.active && f->view.dynconf->sync_strict && forecast_leader_ready(f);
 }
 
@@ -207,11 +205,7 @@ static void without_holder(const struct search *s)
 /* Such a member runs, so it needs no start, and `recover` would make a second cluster beside it. */
 static bool any_refusal(const struct forecast *f)
 {
-    for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
-        if (m->shown.refusal != NULL)
-            return true;
-    }
-    return false;
+    return ANY_OF(f->members, f->members_nr, m, m->shown.refusal != NULL);
 }
 
 json_t *remedies_json(const struct forecast *f)

@@ -243,11 +243,7 @@ static bool url_host(const char *url, char *ret, size_t len)
 
 static bool host_has(const struct host *host, const uint8_t address[16])
 {
-    for (unsigned i = 0; i < host->addresses_nr; i++) {
-        if (memcmp(host->addresses[i], address, 16) == 0)
-            return true;
-    }
-    return false;
+    return ANY_OF(host->addresses, host->addresses_nr, entry, memcmp(*entry, address, 16) == 0);
 }
 
 /* ---- configuration ---- */
@@ -337,10 +333,8 @@ static bool allowlisted(struct access *a, const uint8_t address[16], bool member
     member = member && restapi->allowlist_include_members;
     if (!a->listed && !member)
         return true;
-    for (unsigned i = 0; i < a->nets_nr; i++) {
-        if (access_in_net(&a->nets[i], address))
-            return true;
-    }
+    if (ANY_OF(a->nets, a->nets_nr, entry, access_in_net(entry, address)))
+        return true;
     for (struct host *host = a->hosts; host != NULL; host = host->next) {
         if (host->member && !member)
             continue;

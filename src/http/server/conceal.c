@@ -12,8 +12,6 @@
 #include <ctype.h>
 #include <string.h>
 
-#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
-
 static const char *const quotes[] = {"\"", "'", "»", "«", "“", "„", "‘", "「"}; /* of PostgreSQL's translations too */
 static const char *const closing[] = {"\"", "'", "»", "«", "”", "“", "’", "」"};
 /* What is quoted after these is a key, or a name that the API shows anyway. */
@@ -43,8 +41,8 @@ static const char *quotation_end(const char *at)
     const char *end = NULL;
     unsigned doubles = *at == '"';
 
-    for (at += begins_with_any(at, quotes, COUNT(quotes)); *at != '\0'; at++) {
-        size_t len = begins_with_any(at, closing, COUNT(closing));
+    for (at += begins_with_any(at, quotes, LENGTH_OF(quotes)); *at != '\0'; at++) {
+        size_t len = begins_with_any(at, closing, LENGTH_OF(closing));
 
         doubles += *at == '"';
         if (len > 0)
@@ -71,7 +69,7 @@ static const char *value_end(const char *text, const char *at)
         return at + strlen(at);
     if (at > text && isalnum((unsigned char)at[-1]))
         return at;
-    if (begins_with_any(at, quotes, COUNT(quotes)) > 0)
+    if (begins_with_any(at, quotes, LENGTH_OF(quotes)) > 0)
         return quotation_end(at);
     if (*at == '/' && word > 1 && (at == text || at[-1] == ' '))
         return at + word - (strchr(":;,", at[word - 1]) != NULL);
@@ -88,7 +86,7 @@ void conceal_text(const char *text, struct buf *out)
         const char *close = *at == '"' || *at == '\'' ? strchr(at + 1, *at) : NULL;
         bool shown = close != NULL && quotes_command(at, close);
 
-        for (size_t i = 0; close != NULL && i < COUNT(public_after); i++)
+        for (size_t i = 0; close != NULL && i < LENGTH_OF(public_after); i++)
             shown = shown || follows(text, at, public_after[i]);
         end = shown ? close + 1 : value_end(text, at);
         if (!shown && end > at) {

@@ -38,8 +38,7 @@ static json_t *document_senders(const struct pg_facts *facts)
     if (facts->senders_nr == 0)
         return NULL;
     list = json_array();
-    for (unsigned i = 0; i < facts->senders_nr; i++) {
-        const struct pg_sender *s = &facts->senders[i];
+    EACH_OF(facts->senders, facts->senders_nr, s) {
         json_t *row = json_object();
 
         json_add(row, "usename", json_string(s->usename));

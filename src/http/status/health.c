@@ -212,11 +212,7 @@ bool health_standby_listed(struct http *h)
 
     if (!sync->active || d->sync_mode == SYNC_OFF || d->standby_cluster != NULL)
         return false;
-    for (unsigned i = 0; i < sync->standbys_nr; i++) {
-        if (strcasecmp(sync->standbys[i], h->config->name) == 0)
-            return true;
-    }
-    return false;
+    return ANY_OF(sync->standbys, sync->standbys_nr, standby, strcasecmp(*standby, h->config->name) == 0);
 }
 
 /* The lock is ours, but the database is not there yet, or post_bootstrap has not made its roles: Patroni takes the lock

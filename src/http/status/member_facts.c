@@ -23,9 +23,7 @@ static json_t *slots_json(const struct member_status *s)
 {
     json_t *slots = json_array();
 
-    for (unsigned i = 0; i < s->slots_nr; i++) {
-        const struct slot_status *slot = &s->slots[i];
-
+    EACH_OF(s->slots, s->slots_nr, slot) {
         if (slot->restart_lsn != 0 || slot->wal == SLOT_WAL_LOST)
             json_array_append_new(slots, json_pack("{s:s, s:s, s:b, s:I, s:s*}", "name", slot->name, "type",
                                                    slot->logical ? "logical" : "physical", "active", slot->active,

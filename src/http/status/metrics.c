@@ -183,8 +183,7 @@ static void metric_slots(struct metrics *m, const struct pg_facts *facts, const 
     uint64_t end = facts->recovery ? facts->replayed_lsn : facts->flush_lsn;
 
     metric_head(&m->out, name, "gauge", help);
-    for (unsigned i = 0; i < facts->slots_nr; i++) {
-        const struct pg_slot *slot = &facts->slots[i];
+    EACH_OF(facts->slots, facts->slots_nr, slot) {
         uint64_t value = !retained                                              ? slot->active
                          : slot->restart_lsn != 0 && end > slot->restart_lsn ? end - slot->restart_lsn
                                                                                 : 0;

@@ -59,15 +59,6 @@ int formation_init(struct formation *f, const char *namespace_, const char *scop
     return 0;
 }
 
-static const struct peer_info *formation_peer(const struct peer_info *peers, unsigned n, uint64_t id)
-{
-    for (unsigned i = 0; i < n; i++) {
-        if (peers[i].id == id)
-            return &peers[i];
-    }
-    return NULL;
-}
-
 /* With a list of one no other node has to agree, so the node needs more: no sign of other nodes, or the operator's choice. */
 static bool formation_allowed(const struct formation *f, const struct founding *founding, char waiting[REASON_LEN])
 {
@@ -117,7 +108,7 @@ bool formation_ready(const struct formation *f, const struct founding *founding,
     id->founders_nr = 0;
     at = (size_t)snprintf(waiting, REASON_LEN, "waiting to connect to all initial members:");
     for (unsigned i = 0; i < f->n; i++) {
-        const struct peer_info *peer = formation_peer(peers, peers_nr, f->nodes[i].id);
+        const struct peer_info *peer = FIND_BY(peers, peers_nr, id, f->nodes[i].id);
         uint64_t incarnation = 0;
 
         if (f->nodes[i].id == f->self_id) {

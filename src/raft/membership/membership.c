@@ -43,11 +43,7 @@ __attribute__((format(printf, 3, 4))) static bool say(struct membership_plan *pl
 
 static const struct membership_peer *find_peer(const struct membership_view *v, uint64_t id)
 {
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        if (v->peers[i].id == id)
-            return &v->peers[i];
-    }
-    return NULL;
+    return FIND_BY(v->peers, v->peers_nr, id, id);
 }
 
 bool membership_reaches(const struct membership_view *v, uint64_t id)
@@ -175,11 +171,7 @@ static struct engine_server *next_server(const struct membership_view *v, struct
     plan->next = *v->latest;
     plan->next.index = 0;
     plan->id = id;
-    for (unsigned i = 0; i < plan->next.n; i++) {
-        if (plan->next.servers[i].id == id)
-            return &plan->next.servers[i];
-    }
-    return NULL;
+    return FIND_BY(plan->next.servers, plan->next.n, id, id);
 }
 
 static bool drop(const struct membership_view *v, const struct engine_server *server,
@@ -334,8 +326,7 @@ static bool try_wish(const struct membership_view *v, enum wish wish, struct mem
 
 bool membership_wishes(const struct state *s, const struct votes *votes, const struct engine_configuration *c)
 {
-    for (unsigned i = 0; i < s->members_nr; i++) {
-        const struct state_member *m = &s->members[i];
+    EACH_OF(s->members, s->members_nr, m) {
         const struct engine_server *server = engine_configuration_find(c, m->node_id);
 
         if (m->node_id == 0)
@@ -345,10 +336,8 @@ bool membership_wishes(const struct state *s, const struct votes *votes, const s
             (m->role == MEMBER_NONVOTER && server->role == ENGINE_VOTER))
             return true;
     }
-    for (unsigned i = 0; i < c->n; i++) {
-        if (to_go(s, &c->servers[i]))
-            return true;
-    }
+    if (ANY_OF(c->servers, c->n, entry, to_go(s, entry)))
+        return true;
     return votes_moving(votes, c);
 }
 

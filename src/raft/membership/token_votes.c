@@ -8,8 +8,7 @@
 
 static bool another_is_ready(const struct membership_view *view, uint64_t except_id)
 {
-    for (unsigned i = 0; i < view->peers_nr; i++) {
-        const struct membership_peer *peer = &view->peers[i];
+    EACH_OF(view->peers, view->peers_nr, peer) {
         const struct state_member *member = state_find_member_id(view->state, peer->id);
 
         if (peer->id != except_id && membership_due_vote(&view->votes, member) && peer->reachable && peer->caught_up &&

@@ -74,18 +74,10 @@ struct votes votes_place(const struct state *s, const struct dynconf *d)
 
 bool votes_withheld(const struct votes *v, uint64_t id)
 {
-    for (unsigned i = 0; i < v->withheld_nr; i++) {
-        if (v->withheld[i] == id)
-            return true;
-    }
-    return false;
+    return ids_contain(v->withheld, v->withheld_nr, id);
 }
 
 bool votes_moving(const struct votes *v, const struct engine_configuration *c)
 {
-    for (unsigned i = 0; i < v->withheld_nr; i++) {
-        if (engine_configuration_votes(c, v->withheld[i]))
-            return true;
-    }
-    return false;
+    return ANY_OF(v->withheld, v->withheld_nr, item, engine_configuration_votes(c, *item));
 }

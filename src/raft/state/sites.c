@@ -17,10 +17,8 @@ const char *sites_home(const struct state *s)
 /* A member that was just admitted has no version yet. That must not suspend a promise. */
 bool sites_usable(const struct state *s, const struct dynconf *d)
 {
-    for (const struct state_member *m = s->members; m < s->members + s->members_nr; m++) {
-        if (m->version[0] != '\0' && strverscmp(m->version, "0.4.0") < 0)
-            return false;
-    }
+    if (ANY_OF(s->members, s->members_nr, m, m->version[0] != '\0' && strverscmp(m->version, "0.4.0") < 0))
+        return false;
     return d->standby_cluster == NULL;
 }
 

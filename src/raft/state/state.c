@@ -88,20 +88,12 @@ static const struct {
 
 static struct state_proposer *proposer_find(const struct state *s, uint64_t proposer)
 {
-    for (unsigned i = 0; proposer != 0 && i < s->proposers_nr; i++) {
-        if (s->proposers[i].proposer == proposer)
-            return &s->proposers[i];
-    }
-    return NULL;
+    return proposer != 0 ? FIND_BY(s->proposers, s->proposers_nr, proposer, proposer) : NULL;
 }
 
 static const struct state_outcome *outcome_find(const struct state_proposer *p, uint64_t sequence)
 {
-    for (unsigned i = 0; p != NULL && i < p->outcomes_nr; i++) {
-        if (p->outcomes[i].sequence == sequence)
-            return &p->outcomes[i];
-    }
-    return NULL;
+    return p != NULL ? FIND_BY(p->outcomes, p->outcomes_nr, sequence, sequence) : NULL;
 }
 
 /* A new proposer's place: a further one, or that of the one unused for longest. Its outcomes begin
@@ -293,11 +285,7 @@ uint64_t state_newest_sequence(const struct state *s, uint64_t proposer)
 
 bool state_failsafe_has(const struct state *s, uint64_t node_id)
 {
-    for (unsigned i = 0; i < s->failsafe.ids_nr; i++) {
-        if (s->failsafe.ids[i] == node_id)
-            return true;
-    }
-    return false;
+    return ids_contain(s->failsafe.ids, s->failsafe.ids_nr, node_id);
 }
 
 bool state_unfenced(const struct state *s)
@@ -321,11 +309,7 @@ bool state_sync_has(const struct state *s, const char *name)
         return false;
     if (strcmp(s->sync.primary, name) == 0)
         return true;
-    for (unsigned i = 0; i < s->sync.standbys_nr; i++) {
-        if (strcmp(s->sync.standbys[i], name) == 0)
-            return true;
-    }
-    return false;
+    return names_contain(s->sync.standbys, s->sync.standbys_nr, name);
 }
 
 const char *lock_phase_name(enum lock_phase phase)

@@ -84,9 +84,7 @@ static json_t *history_json(const struct state *s)
 {
     json_t *lines = json_array();
 
-    for (unsigned i = 0; i < s->history_nr; i++) {
-        const struct state_history *h = &s->history[i];
-
+    EACH_OF(s->history, s->history_nr, h) {
         json_array_append_new(lines, json_pack("[o, o, o, o, o]", number_json(h->timeline), number_json(h->lsn),
                                                text_json(h->reason), text_json(h->time), text_json(h->holder)));
     }
@@ -251,8 +249,7 @@ static json_t *slots_json(const struct state *s)
 {
     json_t *all = s->slots_nr > 0 ? json_object() : NULL;
 
-    for (unsigned i = 0; i < s->slots_nr; i++) {
-        const struct state_slot *slot = &s->slots[i];
+    EACH_OF(s->slots, s->slots_nr, slot) {
         json_t *object = json_object();
 
         put_number(object, "generation", slot->generation);

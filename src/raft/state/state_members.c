@@ -42,28 +42,18 @@ struct state_member *state_member_to_change(struct state *s, const char *name)
 
 bool state_all_run(const struct state *s, const char *release)
 {
-    for (unsigned i = 0; i < s->members_nr; i++) {
-        if (strverscmp(s->members[i].version, release) < 0)
-            return false;
-    }
-    return true;
+    return !ANY_OF(s->members, s->members_nr, member, strverscmp(member->version, release) < 0);
 }
 
 const struct state_member *state_find_member_id(const struct state *s, uint64_t node_id)
 {
-    for (unsigned i = 0; i < s->members_nr; i++) {
-        if (s->members[i].node_id == node_id)
-            return &s->members[i];
-    }
-    return NULL;
+    return FIND_BY(s->members, s->members_nr, node_id, node_id);
 }
 
 const struct state_removed *state_find_removed(const struct state *s, uint64_t node_id,
                                                uint64_t incarnation)
 {
-    for (unsigned i = 0; i < s->removed_nr; i++) {
-        const struct state_removed *r = &s->removed[i];
-
+    EACH_OF(s->removed, s->removed_nr, r) {
         if ((node_id != 0 && r->node_id == node_id) ||
             (incarnation != 0 && r->incarnation == incarnation))
             return r;
@@ -277,11 +267,7 @@ unsigned state_rule_role(struct state *s, struct command *c, struct state_result
 
 const struct state_member *state_find_member_address(const struct state *s, const char *address)
 {
-    for (unsigned i = 0; i < s->members_nr; i++) {
-        if (strcmp(s->members[i].raft_addr, address) == 0)
-            return &s->members[i];
-    }
-    return NULL;
+    return FIRST_OF(s->members, s->members_nr, member, strcmp(member->raft_addr, address) == 0);
 }
 
 /* Whose place the new node takes at once: it was ordered to, and it has the address, so the old machine is gone. */

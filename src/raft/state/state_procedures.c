@@ -14,11 +14,7 @@ static bool ended(const struct state_procedure *p)
 
 const struct state_procedure *state_running_procedure(const struct state_procedures *all)
 {
-    for (const struct state_procedure *p = all->list; p < all->list + all->nr; p++) {
-        if (p->state == PROCEDURE_RUNNING)
-            return p;
-    }
-    return NULL;
+    return FIND_BY(all->list, all->nr, state, PROCEDURE_RUNNING);
 }
 
 void state_procedure_close(struct state_procedure *p)

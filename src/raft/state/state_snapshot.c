@@ -357,11 +357,7 @@ static bool slots_valid(const struct state *s)
 
 static bool proposer_once(const struct state *s, unsigned at)
 {
-    for (unsigned i = 0; i < at; i++) {
-        if (s->proposers[i].proposer == s->proposers[at].proposer)
-            return false;
-    }
-    return true;
+    return !ANY_OF(s->proposers, at, proposer, proposer->proposer == s->proposers[at].proposer);
 }
 
 static bool proposers_valid(const struct state *s)

@@ -11,11 +11,7 @@
 
 const struct token_record *state_find_token(const struct state *state, uint64_t id)
 {
-    for (unsigned i = 0; i < state->tokens.records_nr; i++) {
-        if (state->tokens.records[i].id == id)
-            return &state->tokens.records[i];
-    }
-    return NULL;
+    return FIND_BY(state->tokens.records, state->tokens.records_nr, id, id);
 }
 
 static struct token_record *token_to_change(struct state *state, uint64_t id)
@@ -43,11 +39,7 @@ const char *token_condition(const struct token_record *token, uint64_t wall_us)
 
 static const struct token_joiner *find_joiner(const struct state *state, const char *name)
 {
-    for (unsigned i = 0; i < state->tokens.joiners_nr; i++) {
-        if (strcmp(state->tokens.joiners[i].name, name) == 0)
-            return &state->tokens.joiners[i];
-    }
-    return NULL;
+    return FIND_NAMED(state->tokens.joiners, state->tokens.joiners_nr, name);
 }
 
 bool state_joined_by_token(const struct state *state, const char *name)

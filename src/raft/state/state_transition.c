@@ -8,11 +8,7 @@
 
 bool transition_bars(const struct state_transition *t, const char *name)
 {
-    for (unsigned i = 0; i < t->barred_nr; i++) {
-        if (strcmp(t->barred[i], name) == 0)
-            return true;
-    }
-    return false;
+    return names_contain(t->barred, t->barred_nr, name);
 }
 
 bool transition_sets_aside(const struct state_transition *t, const char *name)

@@ -5,11 +5,7 @@
 
 const struct timeline_origin *timeline_origin_find(const struct timeline_origin *list, unsigned n, uint32_t id)
 {
-    for (unsigned i = 0; i < n; i++) {
-        if (list[i].id == id)
-            return &list[i];
-    }
-    return NULL;
+    return FIND_BY(list, n, id, id);
 }
 
 /* The note of the running grant. An ID that was returned unused and granted again starts a new one. */

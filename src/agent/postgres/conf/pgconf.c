@@ -1,3 +1,4 @@
+#include "pgquorum/array.h"
 #include "pgquorum/pgconf.h"
 
 #include "pgquorum/backup.h"
@@ -95,11 +96,7 @@ enum { CONTROLLED_NR = sizeof(controlled) / sizeof(controlled[0]) };
 
 static const struct controlled *controlled_find(const char *name)
 {
-    for (size_t i = 0; i < CONTROLLED_NR; i++) {
-        if (strcasecmp(controlled[i].name, name) == 0)
-            return &controlled[i];
-    }
-    return NULL;
+    return FIRST_OF(controlled, CONTROLLED_NR, entry, strcasecmp(entry->name, name) == 0);
 }
 
 bool pgconf_is_controlled(const char *name)
@@ -214,8 +211,7 @@ static int put_controlled(const struct pgconf_in *in, json_t *out, struct buf *w
     rv |= put(out, "listen_addresses", in->listen_addresses);
     rv |= put(out, "port", text);
     rv |= put(out, "cluster_name", in->scope);
-    for (size_t i = 0; i < CONTROLLED_NR; i++) {
-        const struct controlled *parameter = &controlled[i];
+    EACH_OF(controlled, CONTROLLED_NR, parameter) {
         const json_t *value;
         json_auto_t *made = NULL;
 
@@ -308,11 +304,7 @@ static const char *const recovery_names[] = {
 
 bool pgconf_is_recovery(const char *name)
 {
-    for (size_t i = 0; i < sizeof(recovery_names) / sizeof(recovery_names[0]); i++) {
-        if (strcasecmp(recovery_names[i], name) == 0)
-            return true;
-    }
-    return false;
+    return ANY_OF(recovery_names, LENGTH_OF(recovery_names), entry, strcasecmp(*entry, name) == 0);
 }
 
 /* Recovery settings the user may give for a running standby; the others belong to the agent. */

@@ -316,9 +316,7 @@ void slots_hurry(struct pg *pg)
 
     if (!facts->recovery || pg_now_ms(pg) < pg->slots.hurried_ms + HURRY_MS)
         return;
-    for (unsigned i = 0; i < facts->slots_nr; i++) {
-        const struct pg_slot *slot = &facts->slots[i];
-
+    EACH_OF(facts->slots, facts->slots_nr, slot) {
         if (!slot->synced || !slot->temporary || slot->active_pid <= 1)
             continue;
         wake_worker(pg, slot->active_pid);

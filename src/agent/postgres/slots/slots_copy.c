@@ -284,8 +284,7 @@ static void keep_run(struct job *job)
     enum { LEN_12 = 176, CONFIRMED_AT_12 = 104, CONFIRMED_AT = 112 }; /* version 13 has put a field before it */
     struct copies *copies = (struct copies *)(void *)job;
 
-    for (unsigned i = 0; i < copies->nr; i++) {
-        const struct copy *copy = &copies->copies[i];
+    EACH_OF(copies->copies, copies->nr, copy) {
         uint64_t page = (copy->confirmed_lsn - 1) / copies->block_size * copies->block_size, restart_lsn, saved_lsn;
         char slot_dir[PG_PATH_LEN + 96], path[PG_PATH_LEN + 64], name[WAL_NAME_LEN];
         uint8_t state[STATE_MAX];
@@ -320,8 +319,7 @@ void seq_keep_positions(struct pg *pg, op_next after)
     copies->segment_size = pg->control.control.wal_segment_size;
     copies->block_size = pg->control.wal_block_size;
     copies->timeline = facts->timeline;
-    for (unsigned i = 0; i < facts->slots_nr; i++) {
-        const struct pg_slot *slot = &facts->slots[i];
+    EACH_OF(facts->slots, facts->slots_nr, slot) {
         struct copy *copy = &copies->copies[copies->nr];
 
         if (!slot->logical || slot->temporary || slot->generation == 0 || slot->confirmed_lsn == 0)
@@ -452,9 +450,7 @@ static void got_states(struct pg *pg, int err)
         return;
     }
     read_states(copies, pg->op.res);
-    for (unsigned i = 0; i < copies->nr; i++) {
-        const struct copy *copy = &copies->copies[i];
-
+    EACH_OF(copies->copies, copies->nr, copy) {
         if (!copy->logical)
             continue;
         buf_printf(&query, "%sencode(pg_read_binary_file('pg_logical/snapshots/%" PRIX32 "-%" PRIX32 ".snap', 0, %d, true), 'hex')",
@@ -566,20 +562,14 @@ void seq_copy_slots(struct pg *pg, op_next after)
 
 static bool doubted(const struct pg *pg, const char *name)
 {
-    for (unsigned i = 0; i < pg->slots.doubted_nr; i++) {
-        if (strcmp(pg->slots.doubted[i], name) == 0)
-            return true;
-    }
-    return false;
+    return names_contain(pg->slots.doubted, pg->slots.doubted_nr, name);
 }
 
 bool slots_unready(const struct pg *pg, struct buf *query)
 {
     const char *separator = "SELECT ";
 
-    for (unsigned i = 0; i < pg->facts.slots_nr; i++) {
-        const struct pg_slot *slot = &pg->facts.slots[i];
-
+    EACH_OF(pg->facts.slots, pg->facts.slots_nr, slot) {
         if (!slot->logical || slot->temporary || slot->synced || (slot->generation != 0 && !doubted(pg, slot->name)))
             continue;
         for (unsigned k = 0; k < pg->slots.wanted_nr; k++) {

@@ -25,10 +25,8 @@ json_t *rows_parse(const char *text)
 
 static enum relevance sender_relevance(const struct pg *pg, const json_t *row)
 {
-    for (unsigned i = 0; i < pg->members_nr; i++) {
-        if (strcasecmp(pg->members[i], member_text(row, "name")) == 0)
-            return RELEVANCE_NEEDED;
-    }
+    if (ANY_OF(pg->members, pg->members_nr, member, strcasecmp(*member, member_text(row, "name")) == 0))
+        return RELEVANCE_NEEDED;
     return json_integer_value(json_object_get(row, "prio")) > 0 ? RELEVANCE_LIKELY : RELEVANCE_NONE;
 }
 
@@ -39,10 +37,8 @@ static enum relevance slot_relevance(const struct pg *pg, const json_t *row)
 
     if (member_text(row, "generation")[0] != '\0')
         return RELEVANCE_NEEDED;
-    for (unsigned i = 0; i < pg->slots.wanted_nr; i++) {
-        if (strcmp(pg->slots.wanted[i].name, name) == 0)
-            return RELEVANCE_NEEDED;
-    }
+    if (ANY_OF(pg->slots.wanted, pg->slots.wanted_nr, want, strcmp(want->name, name) == 0))
+        return RELEVANCE_NEEDED;
     for (unsigned i = 0; i < pg->members_nr; i++) {
         slot_name(pg->members[i], member_slot);
         if (strcmp(member_slot, name) == 0)

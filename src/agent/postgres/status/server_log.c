@@ -4,6 +4,7 @@
  * in the child whose exit the postmaster reports, so a line with one of these PIDs wins. If
  * log_line_prefix has no PID, the last line that is not a known routine message is taken. */
 
+#include "pgquorum/array.h"
 #include "pgquorum/server_log.h"
 
 #include "pgquorum/text.h"
@@ -118,8 +119,7 @@ static const char *parse_line(const char *line, char ret[REASON_LEN])
 
         if (at == NULL || (first != NULL && first < at))
             continue;
-        for (size_t f = 0; f < sizeof(formats) / sizeof(formats[0]); f++) {
-            const struct format *format = &formats[f];
+        EACH_OF(formats, LENGTH_OF(formats), format) {
             const char *rest = at + strlen(severities[s]);
             const char *message = strstr(rest, format->before_message);
 

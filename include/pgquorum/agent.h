@@ -103,6 +103,11 @@ struct agent_member {          /* record overlaid with the newest status (decisi
 };
 /* All known members, sorted by name. */
 unsigned agent_members(const struct agent *a, struct agent_member *ret, unsigned max);
+/* `m` is valid only inside the loop. */
+#define EACH_AGENT_MEMBER(a, m)                                                                       \
+    for (struct agent_member m##_all[MEMBERS_MAX], *(m) = m##_all,                                    \
+                                                   *m##_end = (m) + agent_members(a, m, MEMBERS_MAX); \
+         (m) < m##_end; (m)++)
 /* What the Raft leader does about the membership, or why it waits; "" when there is nothing to do. Borrowed until the
  * next turn of the loop. */
 const char *agent_membership(const struct agent *a);

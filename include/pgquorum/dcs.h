@@ -112,6 +112,9 @@ bool dcs_has_data(const struct dcs *d, uint64_t id);
 /* By its newest status: has that other node no space left in its Raft directory? */
 bool dcs_is_full(const struct dcs *d, uint64_t id);
 unsigned dcs_peers(const struct dcs *d, struct dcs_peer *ret, unsigned max);
+#define EACH_PEER(d, p)                                                                                       \
+    for (struct dcs_peer p##_all[MEMBERS_MAX], *(p) = p##_all, *p##_end = (p) + dcs_peers(d, p, MEMBERS_MAX); \
+         (p) < p##_end; (p)++)
 const struct peer_info *dcs_stranger(const struct dcs *d); /* peers_stranger() */
 
 /* Propose from any node: applied here or forwarded to the Raft leader, retried with the same

@@ -327,14 +327,11 @@ void agent_run_rest(struct agent *a)
 {
     const struct ha_view *v = &a->view;
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
-    struct dcs_peer list[MEMBERS_MAX];
-    unsigned n;
 
     if (!v->raft.ready || v->lock.phase != LOCK_HELD || v->lock.ours || holder == NULL || holder->running)
         return;
-    n = dcs_peers(a->cfg.dcs, list, MEMBERS_MAX);
-    for (unsigned i = 0; i < n; i++) {
-        const struct member_status *s = list[i].status;
+    EACH_PEER(a->cfg.dcs, peer) {
+        const struct member_status *s = peer->status;
 
         if (s != NULL && s->rest.len > 0 && s->epoch == v->lock.epoch && strcmp(s->name, v->lock.holder) == 0)
             a->cfg.postgres.add_wal(a->cfg.postgres.ctx, &s->rest);

@@ -34,11 +34,8 @@ static void gather_members(const struct agent *agent, struct forecast *f)
 
 static bool connected(const struct dcs *dcs, uint64_t id)
 {
-    struct dcs_peer peers[MEMBERS_MAX];
-    unsigned peers_nr = dcs_peers(dcs, peers, MEMBERS_MAX);
-
-    for (unsigned i = 0; i < peers_nr; i++) {
-        if (peers[i].info->id == id && peers[i].info->connected)
+    EACH_PEER(dcs, peer) {
+        if (peer->info->id == id && peer->info->connected)
             return true;
     }
     return id == dcs_identity(dcs)->id;

@@ -185,12 +185,9 @@ static void gather_relays(const struct agent *a, struct ha_view *v)
 
 static void gather_peers(const struct agent *a, struct ha_view *v)
 {
-    struct dcs_peer list[MEMBERS_MAX];
-    unsigned n = dcs_peers(a->cfg.dcs, list, MEMBERS_MAX);
-
     v->peers_nr = 0;
-    for (unsigned i = 0; i < n; i++)
-        gather_peer(a, v, &list[i], &v->peers[v->peers_nr++]);
+    EACH_PEER(a->cfg.dcs, peer)
+        gather_peer(a, v, peer, &v->peers[v->peers_nr++]);
     gather_replaced(dcs_state(a->cfg.dcs), v);
     gather_relays(a, v);
 }

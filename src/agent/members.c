@@ -101,13 +101,11 @@ unsigned agent_members(const struct agent *a, struct agent_member *ret, unsigned
 const char *agent_membership(const struct agent *a)
 {
     uint64_t now_ms = a->cfg.clock->now_ms(a->cfg.clock->ctx);
-    struct dcs_peer peers[MEMBERS_MAX];
-    unsigned peers_nr = dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX);
 
-    for (unsigned i = 0; i < peers_nr; i++) {
-        if (peers[i].status != NULL && peers[i].status->membership[0] != 0 && peers[i].info->connected &&
-            now_ms - peers[i].status_ms <= UNREACHABLE_MS)
-            return peers[i].status->membership;
+    EACH_PEER(a->cfg.dcs, peer) {
+        if (peer->status != NULL && peer->status->membership[0] != 0 && peer->info->connected &&
+            now_ms - peer->status_ms <= UNREACHABLE_MS)
+            return peer->status->membership;
     }
     return a->status.membership;
 }

@@ -108,12 +108,10 @@ static void agent_run_stranded(struct agent *a, const struct ha_view *v)
 static void agent_run_fork_segment(const struct agent *a, const struct ha_view *v)
 {
     const struct pg_history_line *lines;
-    struct dcs_peer peers[MEMBERS_MAX];
     unsigned n = a->cfg.postgres.history(a->cfg.postgres.ctx, &lines);
-    unsigned peers_nr = n > 0 ? dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX) : 0;
 
-    for (unsigned i = 0; i < peers_nr; i++) {
-        if (peers[i].status != NULL && peers[i].status->archive.kept_files > 0)
+    EACH_PEER(a->cfg.dcs, peer) {
+        if (n > 0 && peer->status != NULL && peer->status->archive.kept_files > 0)
             a->cfg.postgres.want_wal(a->cfg.postgres.ctx, lines[n - 1].lsn + v->pg->control.wal_segment_size);
     }
 }

@@ -11,12 +11,9 @@
 
 static bool is_running(struct agent *agent, const struct state_member *member)
 {
-    struct dcs_peer peers[MEMBERS_MAX];
-    unsigned peers_nr = dcs_peers(agent_dcs(agent), peers, MEMBERS_MAX);
-
-    for (unsigned i = 0; i < peers_nr; i++) {
-        if (peers[i].info->id == member->node_id)
-            return peers[i].info->connected;
+    EACH_PEER(agent_dcs(agent), peer) {
+        if (peer->info->id == member->node_id)
+            return peer->info->connected;
     }
     return member->node_id == dcs_identity(agent_dcs(agent))->id;
 }

@@ -66,10 +66,9 @@ static uint64_t backup_with_errors(const struct state_procedures *all, const cha
 
 static uint64_t clone_with_errors(struct agent *a)
 {
-    struct agent_member members[MEMBERS_MAX];
     uint64_t sum = 0;
 
-    for (const struct agent_member *m = members, *end = m + agent_members(a, members, MEMBERS_MAX); m < end; m++) {
+    EACH_AGENT_MEMBER(a, m) {
         if (m->status != NULL && !m->absent && same_text(m->status->damaged_source, agent_self(a)->name))
             sum += m->status->damaged_source_ms;
     }

@@ -9,11 +9,9 @@
 /* Whether every database member has taken this step. One that is down holds nobody up, unless it is the leader. */
 static bool all_took(const struct agent *agent, const char *step, const char *id)
 {
-    struct agent_member members[MEMBERS_MAX];
     bool all = member_is(installed_state(agent_config(agent)), step, id);
 
-    for (unsigned i = agent_members(agent, members, MEMBERS_MAX); i-- > 0;) {
-        const struct agent_member *m = &members[i];
+    EACH_AGENT_MEMBER(agent, m) {
         json_auto_t *report = !m->absent ? json_from_text(m->status->rotation) : NULL;
 
         if (!m->self && m->host[0] != '\0' && (!m->absent || m->leader))

@@ -132,12 +132,10 @@ static void opened(void *ctx, int err, const PGresult *res)
 /* Before a standby switches to the new role, the leader's pg_hba.conf must admit it from this host. */
 static bool find_leader(const struct role_check *check, struct pg_upstream *ret)
 {
-    struct agent_member members[MEMBERS_MAX];
-
-    for (unsigned i = agent_members(check->agent, members, MEMBERS_MAX); i-- > 0;) {
-        if (members[i].leader && !members[i].self) {
-            memcpy(ret->host, members[i].host, sizeof(ret->host));
-            ret->port = members[i].port;
+    EACH_AGENT_MEMBER(check->agent, m) {
+        if (m->leader && !m->self) {
+            memcpy(ret->host, m->host, sizeof(ret->host));
+            ret->port = m->port;
         }
     }
     return ret->host[0] != '\0' && stage_in(check->stages, PART_DATABASE) == STAGE_ACCEPT &&

@@ -163,15 +163,12 @@ static uint64_t trust_checksum(const json_t *authority)
 
 static void serve_witnesses(struct rotation_driver *k, uint64_t now_ms)
 {
-    struct agent_member members[MEMBERS_MAX];
-
     if (k->authority == NULL || !k->settled || now_ms < k->issued_ms + ISSUE_EVERY_MS ||
         strcmp(agent_state(k->store->agent)->lock.holder, agent_config(k->store->agent)->name) != 0 ||
         !agent_quorum(k->store->agent))
         return;
     k->issued_ms = now_ms;
-    for (unsigned i = agent_members(k->store->agent, members, MEMBERS_MAX); i-- > 0;) {
-        const struct agent_member *m = &members[i];
+    EACH_AGENT_MEMBER(k->store->agent, m) {
         json_auto_t *own = !m->absent && m->record->role == MEMBER_WITNESS ? json_from_text(m->status->rotation) : NULL;
         json_auto_t *delivery = NULL;
 

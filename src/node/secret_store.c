@@ -144,13 +144,11 @@ static bool send_to_all(struct secret_store *store, const char *id, bool now)
 {
     const struct state_procedure *rotation = rotation_running(agent_state(store->agent));
     const json_t *secret = json_object_get(store->saved, id);
-    struct agent_member members[MEMBERS_MAX];
-    unsigned n = agent_members(store->agent, members, MEMBERS_MAX);
     bool lacking = false;
 
     if (secret_replaced_by_hand(agent_config(store->agent), member_text(secret, "name"), id))
         return false; /* a member that has joined since would switch to it */
-    for (const struct agent_member *m = members; m < members + n; m++) {
+    EACH_AGENT_MEMBER(store->agent, m) {
         if (m->self || m->absent || member_status_has_secret(m->status, id) || !may_have(m->record, secret))
             continue;
         lacking = true;

@@ -107,15 +107,12 @@ static bool follow_primary(struct poolers *p, const struct reports *reports)
 {
     const struct state_lock *lock = &agent_state(p->agent)->lock;
     const struct member_status *holder = live_status(p, reports, lock->holder);
-    struct agent_member members[MEMBERS_MAX];
-    unsigned n;
 
     if (lock->phase != LOCK_HELD || !serves(holder, lock))
         return false;
-    n = agent_members(p->agent, members, MEMBERS_MAX);
-    for (unsigned i = 0; i < n; i++) {
-        if (members[i].leader && members[i].status != NULL)
-            point_at(p, reports, &members[i]);
+    EACH_AGENT_MEMBER(p->agent, m) {
+        if (m->leader && m->status != NULL)
+            point_at(p, reports, m);
     }
     return !awaits_vip(p, &holder->vip);
 }

@@ -58,14 +58,11 @@ bool report_all_active(const char *text)
 
 void reports_read(struct reports *r, const struct dcs *dcs, uint64_t now_ms)
 {
-    struct dcs_peer peers[MEMBERS_MAX];
-    unsigned n = dcs_peers(dcs, peers, MEMBERS_MAX);
-
     r->nr = 0;
-    for (unsigned i = 0; i < n; i++) {
-        const struct member_status *s = peers[i].status;
+    EACH_PEER(dcs, peer) {
+        const struct member_status *s = peer->status;
 
-        if (s != NULL && peers[i].info->connected && now_ms <= peers[i].status_ms + LIVE_MS)
+        if (s != NULL && peer->info->connected && now_ms <= peer->status_ms + LIVE_MS)
             r->peers[r->nr++] = (struct peer_report){s, s->pgbouncer ? json_loads(s->pgbouncer, 0, NULL) : NULL};
     }
 }

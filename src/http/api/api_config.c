@@ -51,12 +51,9 @@ static void config_answer(struct config_op *c, uint64_t version)
 
 static const char *member_requiring_watchdog(const struct http *h)
 {
-    struct agent_member members[MEMBERS_MAX];
-    unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
-
-    for (unsigned i = 0; i < n; i++) {
-        if (members[i].status != NULL && members[i].status->watchdog_required)
-            return members[i].status->name;
+    EACH_AGENT_MEMBER(h->agent, m) {
+        if (m->status != NULL && m->status->watchdog_required)
+            return m->status->name;
     }
     return NULL;
 }

@@ -4,11 +4,9 @@
 
 void api_notify(struct http_request *r)
 {
-    struct agent_member members[MEMBERS_MAX];
-    unsigned n = agent_members(r->http->agent, members, MEMBERS_MAX);
     json_t *reports = json_object();
 
-    for (const struct agent_member *m = members; m < members + n; m++)
+    EACH_AGENT_MEMBER(r->http->agent, m)
         json_add(reports, m->name, m->status != NULL ? json_from_text(m->status->notify) : NULL);
     reply_json(r, 200, NULL, reports);
 }

@@ -11,12 +11,11 @@ static json_t *procedure_json(struct http *h, const struct state_procedure *p)
 {
     static const char *const states[] = {"running", "parked", "succeeded", "failed", "canceled"};
     const struct member_status *status = NULL;
-    struct agent_member members[MEMBERS_MAX];
     json_t *row = json_pack("{s:I, s:s}", "id", (json_int_t)p->id, "state", states[p->state]);
     json_auto_t *data = json_from_text(p->data);
 
-    for (unsigned i = agent_members(h->agent, members, MEMBERS_MAX); i-- > 0;)
-        status = strcmp(members[i].name, p->member) == 0 ? members[i].status : status;
+    EACH_AGENT_MEMBER(h->agent, m)
+        status = strcmp(m->name, p->member) == 0 ? m->status : status;
     json_add_text(row, "kind", p->kind);
     json_add(row, "arguments", json_from_text(p->arguments));
     if (strcmp(p->kind, PROCEDURE_RESTORE) == 0 || strcmp(p->kind, PROCEDURE_UPGRADE) == 0)

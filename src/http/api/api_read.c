@@ -383,17 +383,14 @@ void api_failsafe(struct http_request *r)
 /* `key`: one member's, or "" with `value` all keys by name. */
 static void state_members(struct http *h, const char *key, json_t *value)
 {
-    struct agent_member members[MEMBERS_MAX];
-    unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
-
-    for (unsigned i = 0; i < n; i++) {
+    EACH_AGENT_MEMBER(h->agent, m) {
         char name[sizeof "members/" + NAME_LEN];
 
-        snprintf(name, sizeof name, "members/%.*s", NAME_LEN - 1, members[i].name);
+        snprintf(name, sizeof name, "members/%.*s", NAME_LEN - 1, m->name);
         if (key[0] == 0)
-            document_member_key(json_object_get(value, name), &members[i]);
+            document_member_key(json_object_get(value, name), m);
         else if (strcmp(key, name) == 0)
-            document_member_key(value, &members[i]);
+            document_member_key(value, m);
     }
 }
 
@@ -467,13 +464,11 @@ static void raft_engine(json_t *raft, struct http *h, const struct engine *e)
 
 static json_t *raft_peers(struct http *h)
 {
-    struct dcs_peer peers[MEMBERS_MAX];
-    unsigned n = dcs_peers(agent_dcs(h->agent), peers, MEMBERS_MAX);
     uint64_t now_ms = http_now(h);
     json_t *list = json_array();
 
-    for (unsigned i = 0; i < n; i++) {
-        const struct peer_info *info = peers[i].info;
+    EACH_PEER(agent_dcs(h->agent), peer) {
+        const struct peer_info *info = peer->info;
         json_t *row = json_object();
 
         json_add(row, "id", json_id(info->id));

@@ -237,11 +237,10 @@ static void metrics_vip(struct metrics *m, const struct vip_status *vip)
 
 static unsigned peers_connected(struct dcs *dcs)
 {
-    struct dcs_peer peers[MEMBERS_MAX];
-    unsigned n = dcs_peers(dcs, peers, MEMBERS_MAX), connected = 0;
+    unsigned connected = 0;
 
-    for (unsigned i = 0; i < n; i++)
-        connected += peers[i].info->connected;
+    EACH_PEER(dcs, peer)
+        connected += peer->info->connected;
     return connected;
 }
 

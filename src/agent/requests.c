@@ -99,31 +99,20 @@ int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errm
 {
     const struct state *s = dcs_state(a->cfg.dcs);
 
-    if (a->config->witness) {
-        errmsg_set(errmsg, "I am a witness: there is no PostgreSQL here to reinitialize");
-        return ERR_INVALID;
-    }
-    if (s->lock.phase == LOCK_FREE) {
-        errmsg_set(errmsg, "Cluster has no leader, can not reinitialize");
-        return ERR_INVALID;
-    }
-    if (strcmp(s->lock.holder, a->config->name) == 0) {
-        errmsg_set(errmsg, "I am the leader, can not reinitialize");
-        return ERR_INVALID;
-    }
-    if (transition_sets_aside(&s->transition, a->config->name) || strcmp(s->transition.heir, a->config->name) == 0) {
-        errmsg_set(errmsg, "a restore or upgrade needs the data directory of this member; end that first");
-        return ERR_INVALID;
-    }
-    if (a->view.pg != NULL && a->view.pg->data == PG_DATA_UNREADABLE && !a->view.pg->replaceable) {
-        errmsg_set(errmsg, "a base backup would fail too: %s", a->view.pg->data_errmsg);
-        return ERR_INVALID;
-    }
+    if (a->config->witness)
+        return errmsg_fail(ERR_INVALID, errmsg, "I am a witness: there is no PostgreSQL here to reinitialize");
+    if (s->lock.phase == LOCK_FREE)
+        return errmsg_fail(ERR_INVALID, errmsg, "Cluster has no leader, can not reinitialize");
+    if (strcmp(s->lock.holder, a->config->name) == 0)
+        return errmsg_fail(ERR_INVALID, errmsg, "I am the leader, can not reinitialize");
+    if (transition_sets_aside(&s->transition, a->config->name) || strcmp(s->transition.heir, a->config->name) == 0)
+        return errmsg_fail(ERR_INVALID, errmsg,
+                           "a restore or upgrade needs the data directory of this member; end that first");
+    if (a->view.pg != NULL && a->view.pg->data == PG_DATA_UNREADABLE && !a->view.pg->replaceable)
+        return errmsg_fail(ERR_INVALID, errmsg, "a base backup would fail too: %s", a->view.pg->data_errmsg);
     if (a->view.pg != NULL && a->view.pg->order != PG_ORDER_NONE) {
-        if (!force) {
-            errmsg_set(errmsg, "%s already in progress", a->status.task);
-            return ERR_BUSY;
-        }
+        if (!force)
+            return errmsg_fail(ERR_BUSY, errmsg, "%s already in progress", a->status.task);
         a->cfg.postgres.cancel(a->cfg.postgres.ctx);
     }
     a->requests.reinit_asked = true;

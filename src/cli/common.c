@@ -24,7 +24,7 @@ int cli_error(const struct cli *cli, const char *fmt, ...)
     return 1;
 }
 
-void cli_say(const struct cli *cli, const char *fmt, ...)
+int cli_say(const struct cli *cli, const char *fmt, ...)
 {
     va_list args;
 
@@ -32,6 +32,7 @@ void cli_say(const struct cli *cli, const char *fmt, ...)
     vfprintf(cli->io.out, fmt, args);
     va_end(args);
     fputc('\n', cli->io.out);
+    return 0;
 }
 
 const char *cli_environ(const struct cli *cli, const char *name)

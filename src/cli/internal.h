@@ -67,7 +67,7 @@ int cli_usage_error(const struct cli *cli, const char *fmt, ...)
 
 int cli_error(const struct cli *cli, const char *fmt, ...)
     __attribute__((format(printf, 2, 3))); /* "Error: ..." on err, returns 1 */
-void cli_say(const struct cli *cli, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+int cli_say(const struct cli *cli, const char *fmt, ...) __attribute__((format(printf, 2, 3))); /* returns 0 */
 const char *cli_environ(const struct cli *cli, const char *name);
 #define CLI_NODE_FILE "/etc/pgquorum/pgquorum.yml"
 bool cli_has_no_cluster(const struct cli *cli); /* nothing names a node */

@@ -732,10 +732,8 @@ static int node_open_join(struct node *n, char *errmsg)
                                      .work = &n->work, .agent = n->agent, .log = n->log};
 
     n->join = join_server_new(&cfg);
-    if (n->join == NULL) {
-        errmsg_set(errmsg, "out of memory");
-        return ERR_NOMEM;
-    }
+    if (n->join == NULL)
+        return errmsg_fail(ERR_NOMEM, errmsg, "out of memory");
     join_server_set_offer(n->join, join_offer_load(n->config));
     return 0;
 }
@@ -808,10 +806,8 @@ static int node_open(struct node *n, char *errmsg)
     if (n->trace == NULL)
         return ERR_IO;
     rv = ports_work_new(&n->loop, &n->work);
-    if (rv != 0) {
-        errmsg_set(errmsg, "out of memory");
-        return rv;
-    }
+    if (rv != 0)
+        return errmsg_fail(rv, errmsg, "out of memory");
     rv = ports_fs_open(c->raft.data_dir, &n->fs, errmsg);
     if (rv != 0)
         return rv;
@@ -843,10 +839,8 @@ static int node_open(struct node *n, char *errmsg)
     n->watchdog = watchdog_new(&c->watchdog, &n->clock, n->log, n->trace, NULL);
     n->vip = vip_new(&(struct vip_config){
         .loop = &n->loop, .guard = n->guard, .log = n->log, .changed = node_pg_changed, .ctx = n});
-    if (n->watchdog == NULL || n->vip == NULL) {
-        errmsg_set(errmsg, "out of memory");
-        return ERR_NOMEM;
-    }
+    if (n->watchdog == NULL || n->vip == NULL)
+        return errmsg_fail(ERR_NOMEM, errmsg, "out of memory");
     agent_cfg.watchdog = (struct port_watchdog){.ctx = n->watchdog,
                                                 .feed = node_watchdog_feed,
                                                 .stop = node_watchdog_stop,
@@ -859,10 +853,8 @@ static int node_open(struct node *n, char *errmsg)
     else
         pg_port(n->pg, &agent_cfg.postgres);
     rv = agent_new(&agent_cfg, &n->agent);
-    if (rv != 0) {
-        errmsg_set(errmsg, "agent: %s", err_text(rv));
-        return rv;
-    }
+    if (rv != 0)
+        return errmsg_fail(rv, errmsg, "agent: %s", err_text(rv));
     n->secrets = (struct secret_store){.port = &n->work, .agent = n->agent, .log = n->log};
     secret_store_open(&n->secrets, c->raft.data_dir);
     n->notifier = (struct notifier){.loop = &n->loop, .clock = &n->clock, .secrets = &n->secrets};
@@ -881,10 +873,8 @@ static int node_open(struct node *n, char *errmsg)
         .config = c, .loop = &n->loop, .clock = &n->clock, .work = &n->work, .log = n->log, .agent = n->agent});
     n->jobs = jobs_new(
         &(struct jobs_config){.loop = &n->loop, .agent = n->agent, .pg = n->pg, .local = &n->local, .log = n->log});
-    if (n->poolers == NULL || n->jobs == NULL) {
-        errmsg_set(errmsg, "out of memory");
-        return ERR_NOMEM;
-    }
+    if (n->poolers == NULL || n->jobs == NULL)
+        return errmsg_fail(ERR_NOMEM, errmsg, "out of memory");
     http_cfg.agent = n->agent;
     http_cfg.pg = n->pg;
     if (!n->config->witness)

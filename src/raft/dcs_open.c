@@ -14,13 +14,11 @@ static int dcs_check_identity(struct dcs *d, const char *scope, const char *name
 
     if (id->incarnation == 0 || (strcmp(id->scope, scope) == 0 && strcmp(id->name, name) == 0))
         return 0;
-    if (id->joined || !storage_loaded(d->storage)->empty) {
-        errmsg_set(errmsg,
-                   "raft.data_dir belongs to node '%s' of cluster '%s', not to '%s' of '%s': use another "
-                   "directory, or give the node its old name and scope back",
-                   id->name, id->scope, name, scope);
-        return ERR_INVALID;
-    }
+    if (id->joined || !storage_loaded(d->storage)->empty)
+        return errmsg_fail(ERR_INVALID, errmsg,
+                           "raft.data_dir belongs to node '%s' of cluster '%s', not to '%s' of '%s': use another "
+                           "directory, or give the node its old name and scope back",
+                           id->name, id->scope, name, scope);
     /* A copied configuration was corrected before this node had a place anywhere: another node starts. */
     memset(&d->identity, 0, sizeof(d->identity));
     return 0;
@@ -42,11 +40,10 @@ static int dcs_open_storage(struct dcs *d, const struct dcs_config *cfg, char *e
     rv = dcs_check_identity(d, cfg->scope, cfg->name, errmsg);
     if (rv != 0)
         return rv;
-    if (d->identity.incarnation == 0 && !loaded->empty) {
-        errmsg_set(errmsg, "raft.data_dir holds a Raft log but no identity file: it is damaged. Run 'pgquorum raft "
+    if (d->identity.incarnation == 0 && !loaded->empty)
+        return errmsg_fail(ERR_CORRUPT, errmsg,
+                           "raft.data_dir holds a Raft log but no identity file: it is damaged. Run 'pgquorum raft "
                            "reseed' here, then start pgquorum: it rejoins the cluster");
-        return ERR_CORRUPT;
-    }
     return 0;
 }
 
@@ -102,10 +99,9 @@ int dcs_readdress(struct dcs *d, const char *self_addr, const char *const *partn
     if (rv != 0)
         return rv;
     if (d->engine == NULL && (f.self_id != d->formation.self_id ||
-                              memcmp(f.list_digest, d->formation.list_digest, sizeof(f.list_digest)) != 0)) {
-        errmsg_set(errmsg, "this node is not a member yet: restart pgquorum to apply the new addresses");
-        return ERR_INVALID;
-    }
+                              memcmp(f.list_digest, d->formation.list_digest, sizeof(f.list_digest)) != 0))
+        return errmsg_fail(ERR_INVALID, errmsg,
+                           "this node is not a member yet: restart pgquorum to apply the new addresses");
     if (d->engine == NULL)
         return 0;
     d->formation = f;
@@ -182,10 +178,8 @@ int dcs_open(const struct dcs_config *cfg, const struct dcs_hooks *hooks, struct
     int rv;
 
     assert(PORT_FILLED(cfg->clock) && PORT_FILLED(cfg->fs) && PORT_FILLED(cfg->work) && PORT_FILLED(cfg->net));
-    if (d == NULL) {
-        errmsg_set(errmsg, "out of memory");
-        return ERR_NOMEM;
-    }
+    if (d == NULL)
+        return errmsg_fail(ERR_NOMEM, errmsg, "out of memory");
     d->clock = cfg->clock;
     d->started_ms = dcs_now(d);
     d->hooks = *hooks;

@@ -361,10 +361,8 @@ static int edit_store(const struct cli *cli, const char *etag, const json_t *con
 
     if (!cli_flag(cli, "force")) {
         config_outcome_print(outcome, false, true);
-        if (reads_input(cli)) {
-            cli_say(cli, "Use --force option to apply changes");
-            return 0;
-        }
+        if (reads_input(cli))
+            return cli_say(cli, "Use --force option to apply changes");
         if (prompt_confirm(cli, &sure, "Apply these changes?") != 0)
             return 1;
         if (!sure)

@@ -111,10 +111,8 @@ static int reinit_member(const struct cli *cli, const json_t *member)
                  force ? "true" : "false", cli_flag(cli, "from-leader") ? "true" : "false");
         status = member_call(cli, member, "POST", "/reinitialize", body, CLI_CALL_MS, text,
                              sizeof(text));
-        if (status == 200) {
-            cli_say(cli, "Success: reinitialize for member %s", name);
-            return 0;
-        }
+        if (status == 200)
+            return cli_say(cli, "Success: reinitialize for member %s", name);
         cli_say(cli, "Failed: reinitialize for member %s, status code=%d, (%s)", name, status,
                 text);
         if (force || !text_ends(text, "already in progress"))
@@ -222,10 +220,8 @@ static int flush_switchover(const struct cli *cli, const struct cluster *c)
     const json_t *leader = cluster_leader(c);
     call_auto call = {0};
 
-    if (json_object_get(c->document, "scheduled_switchover") == NULL) {
-        cli_say(cli, "No pending scheduled switchover");
-        return 0;
-    }
+    if (json_object_get(c->document, "scheduled_switchover") == NULL)
+        return cli_say(cli, "No pending scheduled switchover");
     if (!cluster_call(cli, c, leader, "DELETE", "/switchover", NULL, CLI_CALL_MS, &call))
         return cli_error(cli, "Could not find any accessible member of cluster %s: %s", c->name, call.errmsg);
     if (call.status == 200)

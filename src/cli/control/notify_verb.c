@@ -79,8 +79,7 @@ static int test(const struct cli *cli, const char *channel)
             continue;
         if (member_flag(report, "test_failed"))
             return cli_error(cli, "%s: it is set up, but the test failed: %s", channel, member_text(report, "error"));
-        cli_say(cli, "%s: the test was delivered by %s", channel, cli->config->name);
-        return 0;
+        return cli_say(cli, "%s: the test was delivered by %s", channel, cli->config->name);
     }
     return cli_error(cli, "%s: the test has not ended; see `pgquorum notify` later", channel);
 }

@@ -88,8 +88,7 @@ static int restart_schedule(const struct cli *cli, const json_t *member, const c
         (void)restart_flush(cli, member);
     if (!restart_request(cli, member, body, 202, text))
         return 1;
-    cli_say(cli, "Success: restart scheduled on member %s", member_text(member, "name"));
-    return 0;
+    return cli_say(cli, "Success: restart scheduled on member %s", member_text(member, "name"));
 }
 
 /* With --any one of them, and with --pending (at once) those where one is pending. */
@@ -120,10 +119,8 @@ static int restart_members(const struct cli *cli, const struct cluster *c, json_
     if (rv != 0)
         return rv;
     restart_narrow(cli, members, scheduled);
-    if (json_array_size(members) == 0) {
-        cli_say(cli, "No restart is pending on any of these members");
-        return 0;
-    }
+    if (json_array_size(members) == 0)
+        return cli_say(cli, "No restart is pending on any of these members");
     if ((rv = restart_confirm(cli, members, scheduled)) != 0 ||
         (rv = restart_version(cli, version, sizeof(version))) != 0)
         return rv;

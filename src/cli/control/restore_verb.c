@@ -217,8 +217,7 @@ static int undo(struct restore *r)
             copy_time_text(data(r).switched_us, time));
     if (request(r, UNDO_REQUEST, "Return to the former data?") != 0)
         return 1;
-    cli_say(r->cli, "The cluster has its former data again. The other members follow by themselves.");
-    return 0;
+    return cli_say(r->cli, "The cluster has its former data again. The other members follow by themselves.");
 }
 
 static int finish(struct restore *r)
@@ -234,8 +233,7 @@ static int finish(struct restore *r)
         cli_say(r->cli, "It REMOVES the former data directory of %s, which lies beside the present one.", worker(r));
     if (request(r, FINISH_REQUEST, keeper[0] != '\0' || beside ? "Finish?" : NULL) != 0)
         return 1;
-    cli_say(r->cli, "The restore is finished.");
-    return 0;
+    return cli_say(r->cli, "The restore is finished.");
 }
 
 static int cancel(struct restore *r)

@@ -279,8 +279,7 @@ static int convert(struct upgrade *u)
         return cli_error(u->cli, "the cluster stays on PostgreSQL %u; nothing was lost", old_major(u));
     if (is_open(u))
         return status(u);
-    cli_say(u->cli, "The upgrade to PostgreSQL %u is finished.", new_major(u));
-    return 0;
+    return cli_say(u->cli, "The upgrade to PostgreSQL %u is finished.", new_major(u));
 }
 
 /* An upgrade that was checked but never confirmed gives way. */

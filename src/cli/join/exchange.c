@@ -45,14 +45,10 @@ static enum exchange_result interpret(int rv, json_t **answer, char errmsg[ERRMS
 {
     enum exchange_result result;
 
-    if (rv == ERR_AUTH) {
-        errmsg_set(errmsg, "it does not know this token");
-        return EXCHANGE_UNKNOWN_TOKEN;
-    }
-    if (rv != 0) {
-        errmsg_set(errmsg, "no answer of a pgquorum member: %s", err_text(rv));
-        return EXCHANGE_FAILED;
-    }
+    if (rv == ERR_AUTH)
+        return errmsg_fail(EXCHANGE_UNKNOWN_TOKEN, errmsg, "it does not know this token");
+    if (rv != 0)
+        return errmsg_fail(EXCHANGE_FAILED, errmsg, "no answer of a pgquorum member: %s", err_text(rv));
     if (json_object_get(*answer, "error") == NULL)
         return EXCHANGE_ANSWERED;
     errmsg_set(errmsg, "%s", member_text(*answer, "error"));

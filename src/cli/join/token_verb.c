@@ -43,8 +43,7 @@ static int create(struct cli *cli, enum format format)
     fprintf(cli->io.err, "Token %s admits %" PRId64 " %s host%s until %s. Run `sudo pgquorum join TOKEN` there with:\n",
             member_text(token, "id"), uses, member_text(token, "role"), uses == 1 ? "" : "s",
             member_text(token, "expires"));
-    cli_say(cli, "%s", member_text(token, "token"));
-    return 0;
+    return cli_say(cli, "%s", member_text(token, "token"));
 }
 
 static int list(struct cli *cli, enum format format)

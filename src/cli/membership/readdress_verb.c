@@ -42,11 +42,10 @@ static int readdress_running(const struct cli *cli, pid_t agent, const char *add
     for (int i = 0; i < LOOKS; i++) {
         cli_sleep_ms(LOOK_EVERY_MS); /* it reads the file first */
         known_address(cli, base, known);
-        if (strcmp(known, address) == 0) {
-            cli_say(cli, "The cluster knows %s at %s. Update the other members' files later "
-                         "(raft.partner_addrs, then reload).", name, address);
-            return 0;
-        }
+        if (strcmp(known, address) == 0)
+            return cli_say(cli, "The cluster knows %s at %s. Update the other members' files later "
+                                "(raft.partner_addrs, then reload).",
+                           name, address);
     }
     if (known[0] == '\0')
         return cli_error(cli, "pgquorum does not answer at %s: see its log", base);

@@ -138,8 +138,7 @@ static int conclude(const struct restart *r, const struct report *now)
         return 0;
     if (strcmp(before->server_started, now->server_started) != 0)
         return cli_error(r->cli, "PostgreSQL was restarted meanwhile; the agent's log says why");
-    cli_say(r->cli, "PostgreSQL kept running.");
-    return 0;
+    return cli_say(r->cli, "PostgreSQL kept running.");
 }
 
 static int wait_for_successor(const struct restart *r)

@@ -137,8 +137,7 @@ static bool add_rule(struct reading *r, const char *path, const char *rule, bool
     }
     if (json_array_append_new(lines, json_string(rule)) == 0)
         return true;
-    errmsg_set(r->errmsg, "%s has a rule that is not UTF-8", path);
-    return false;
+    return errmsg_fail(false, r->errmsg, "%s has a rule that is not UTF-8", path);
 }
 
 /* Takes one line from *at, together with those that continue it. */
@@ -183,10 +182,8 @@ static bool read_file(struct reading *r, const char *path, bool directives, json
     buf_auto text = {0};
     bool ok = false;
 
-    if (r->depth > DEPTH_MAX || ++r->files > FILES_MAX) {
-        errmsg_set(r->errmsg, "%s: too many included files, or they include each other", path);
-        return false;
-    }
+    if (r->depth > DEPTH_MAX || ++r->files > FILES_MAX)
+        return errmsg_fail(false, r->errmsg, "%s: too many included files, or they include each other", path);
     r->depth++;
     if (!file_load_as_account(r->s, path, &text))
         errmsg_set(r->errmsg, "cannot read %s: %s", path, strerror(errno));
@@ -206,6 +203,5 @@ json_t *rules_read(const struct setup *s, const char *path, char *errmsg)
 
     if (account_enter(s, &scope))
         return read_file(&r, path, true, lines) ? json_incref(lines) : NULL;
-    errmsg_set(errmsg, "cannot read %s: %s", path, strerror(errno));
-    return NULL;
+    return errmsg_fail(NULL, errmsg, "cannot read %s: %s", path, strerror(errno));
 }

@@ -83,15 +83,12 @@ int health_verb(struct cli *cli)
     rv = cli_open(cli);
     if (rv != 0)
         return rv;
-    if (strcmp(check->name, "alive") == 0 && container_held(cli, false)) {
-        cli_say(cli, "yes: a command has stopped the agent until it ends");
-        return 0;
-    }
+    if (strcmp(check->name, "alive") == 0 && container_held(cli, false))
+        return cli_say(cli, "yes: a command has stopped the agent until it ends");
     ask(cli, check->path, (unsigned)seconds * 1000, &call);
     if (call.err != 0 || call.status != 200) {
         say_no(cli, check, &call);
         return 1;
     }
-    cli_say(cli, "yes: %s", check->yes);
-    return 0;
+    return cli_say(cli, "yes: %s", check->yes);
 }

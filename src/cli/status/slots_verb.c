@@ -261,10 +261,8 @@ static int wait_ready(const struct cli *cli, const struct cluster *c)
             if (only == NULL && words[0] == '\0')
                 missing(name, slot, words);
         }
-        if (words[0] == '\0') {
-            cli_say(cli, "%s would survive a failover now", only != NULL ? only : "every declared slot");
-            return 0;
-        }
+        if (words[0] == '\0')
+            return cli_say(cli, "%s would survive a failover now", only != NULL ? only : "every declared slot");
         if (left_ms < WAIT_MS)
             return cli_error(cli, "%s", words);
         left_ms -= WAIT_MS;

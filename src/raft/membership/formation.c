@@ -14,21 +14,16 @@ static int formation_add(struct formation *f, const char *scope, const char *add
     uint64_t id;
     unsigned at;
 
-    if (f->n == VOTERS_MAX) {
-        errmsg_set(errmsg, "raft: more than %d addresses", VOTERS_MAX);
-        return ERR_INVALID;
-    }
-    if (peers_canonical_address(address, canonical) != 0) {
-        errmsg_set(errmsg, "raft: \"%s\" is not host:port; example: 10.0.0.11:7008", address);
-        return ERR_INVALID;
-    }
+    if (f->n == VOTERS_MAX)
+        return errmsg_fail(ERR_INVALID, errmsg, "raft: more than %d addresses", VOTERS_MAX);
+    if (peers_canonical_address(address, canonical) != 0)
+        return errmsg_fail(ERR_INVALID, errmsg, "raft: \"%s\" is not host:port; example: 10.0.0.11:7008", address);
     id = peers_first_id(scope, canonical);
     for (at = 0; at < f->n && f->nodes[at].id < id; at++)
         ;
-    if (at < f->n && f->nodes[at].id == id) {
-        errmsg_set(errmsg, "raft: address %s appears twice in self_addr and partner_addrs", canonical);
-        return ERR_INVALID;
-    }
+    if (at < f->n && f->nodes[at].id == id)
+        return errmsg_fail(ERR_INVALID, errmsg,
+                           "raft: address %s appears twice in self_addr and partner_addrs", canonical);
     memmove(&f->nodes[at + 1], &f->nodes[at], (f->n - at) * sizeof(f->nodes[0]));
     f->nodes[at].id = id;
     memcpy(f->nodes[at].address, canonical, sizeof(canonical));

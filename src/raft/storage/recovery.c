@@ -98,12 +98,9 @@ static int failed(const struct recovery *r, int rv, char *errmsg)
 {
     const char *words = storage_errmsg(r->storage);
 
-    if (rv == ERR_STOPPED && !storage_has_space(r->storage)) { /* a node would wait for it */
-        errmsg_set(errmsg, "no space left on the disk of the Raft directory: free some");
-        return ERR_NOSPACE;
-    }
-    errmsg_set(errmsg, "%s", words[0] != 0 ? words : err_text(rv));
-    return rv;
+    if (rv == ERR_STOPPED && !storage_has_space(r->storage)) /* a node would wait for it */
+        return errmsg_fail(ERR_NOSPACE, errmsg, "no space left on the disk of the Raft directory: free some");
+    return errmsg_fail(rv, errmsg, "%s", words[0] != 0 ? words : err_text(rv));
 }
 
 int recovery_go_on(struct recovery *r, const struct recovery_self *self, uint32_t random, char *errmsg)

@@ -113,14 +113,10 @@ static int replay_watch(struct pg *pg)
         advance_note_recovery(pg);
         op_limit(pg, pg_ctl_timeout_ms(pg));
     }
-    if (pg->process.pid == 0) {
-        errmsg_set(pg->op.result.errmsg, "PostgreSQL ended during its promotion");
-        return -ERR_CHILD;
-    }
-    if (pg->facts.run == PG_RUN_STARTING) { /* a backend crashed, and the server has forgotten the request */
-        errmsg_set(pg->op.result.errmsg, "PostgreSQL restarted itself during its promotion");
-        return -ERR_CHILD;
-    }
+    if (pg->process.pid == 0)
+        return errmsg_fail(-ERR_CHILD, pg->op.result.errmsg, "PostgreSQL ended during its promotion");
+    if (pg->facts.run == PG_RUN_STARTING) /* a backend crashed, and the server has forgotten the request */
+        return errmsg_fail(-ERR_CHILD, pg->op.result.errmsg, "PostgreSQL restarted itself during its promotion");
     return 0;
 }
 

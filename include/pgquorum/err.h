@@ -1,7 +1,9 @@
 #ifndef PGQUORUM_ERR_H
 #define PGQUORUM_ERR_H
 
+#include <stdarg.h>
 #include <stdbool.h>
+#include <stdio.h>
 
 /* Error codes of every module. A function that can fail returns 0 or one of these; the words that
  * tell the operator what to do go into an errmsg buffer of the object or the caller. */
@@ -52,5 +54,14 @@ bool errno_is_shortage(int number);
 void errmsg_set(char *errmsg, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* Sets the message, and has the value `result`: return errmsg_fail(ERR_IO, errmsg, "cannot read %s", path); */
 #define errmsg_fail(result, errmsg, ...) (errmsg_set(errmsg, __VA_ARGS__), (result))
+
+/* In a function whose last named parameter is `format`: snprintf() of it and the arguments that follow. */
+#define FORMAT_ARGUMENTS(ret, size, format)      \
+    do {                                         \
+        va_list arguments;                       \
+        va_start(arguments, format);             \
+        vsnprintf(ret, size, format, arguments); \
+        va_end(arguments);                       \
+    } while (0)
 
 #endif

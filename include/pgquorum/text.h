@@ -2,6 +2,7 @@
 #define PGQUORUM_TEXT_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <string.h>
 
 static inline bool starts_with(const char *text, const char *prefix)
@@ -48,5 +49,13 @@ static inline int hex_digit(char c)
         return c - 'A' + 10;
     return 16;
 }
+
+/* These three cut the text to `size`. */
+void text_append(char *text, size_t size, const char *format, ...) __attribute__((format(printf, 3, 4)));
+void text_append_item(char *list, size_t size, const char *separator, const char *item); /* none before the first */
+const char *text_lower(char *ret, size_t size, const char *text);                        /* returns `ret` */
+
+void text_hex(char *ret, const void *bytes, size_t len); /* writes 2 * len + 1 bytes */
+void text_replace(char **at, char *text);                /* frees the old text, and takes the new one */
 
 #endif

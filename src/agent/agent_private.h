@@ -9,6 +9,7 @@
 #include "observe.h"
 #include "pgquorum/array.h"
 #include "pgquorum/guard.h"
+#include "pgquorum/text.h"
 #include "primary_tasks.h"
 #include "procedures/runner.h"
 #include "proposals.h"

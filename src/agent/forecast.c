@@ -1,6 +1,7 @@
 /* Uses only the agent's accessors, so that the simulator can check a forecast against events. */
 
 #include "pgquorum/forecast.h"
+#include "pgquorum/text.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -44,14 +45,12 @@ static bool connected(const struct dcs *dcs, uint64_t id)
 static void add_voter(struct agent *agent, struct forecast *f, uint64_t id, const char *address)
 {
     const struct state_member *record = state_find_member_id(dcs_known_state(agent_dcs(agent)), id);
-    size_t at = strlen(f->missing);
     bool reachable = connected(agent_dcs(agent), id);
 
     f->voters++;
     f->voters_reachable += reachable;
     if (!reachable)
-        snprintf(f->missing + at, sizeof(f->missing) - at, "%s%s", at > 0 ? ", " : "",
-                 record != NULL ? record->name : address);
+        text_append_item(f->missing, sizeof(f->missing), ", ", record != NULL ? record->name : address);
     for (struct forecast_member *m = f->members; record != NULL && m < f->members + f->members_nr; m++) {
         if (m->shown.record == record) {
             m->voter = true;

@@ -336,16 +336,11 @@ static void gather_postgres(const struct agent *a, struct ha_view *v)
 /* Who is not reached, and what is known of the reason. */
 static void gather_waiting(const struct agent *a, struct ha_view *v)
 {
-    struct dcs_peer list[MEMBERS_MAX];
-    unsigned n = dcs_peers(a->cfg.dcs, list, MEMBERS_MAX);
-    size_t at = (size_t)snprintf(v->raft.waiting, sizeof(v->raft.waiting), "waiting for a majority of the voters");
-
-    for (unsigned i = 0; i < n && at < sizeof(v->raft.waiting); i++) {
-        const struct peer_info *p = list[i].info;
-
-        if (!p->connected)
-            at += (size_t)snprintf(v->raft.waiting + at, sizeof(v->raft.waiting) - at, "; %s: %s", p->address,
-                                   p->refusal[0] != 0 ? p->refusal : "not reached yet");
+    snprintf(v->raft.waiting, sizeof(v->raft.waiting), "waiting for a majority of the voters");
+    EACH_PEER(a->cfg.dcs, peer) {
+        if (!peer->info->connected)
+            text_append(v->raft.waiting, sizeof(v->raft.waiting), "; %s: %s", peer->info->address,
+                        peer->info->refusal[0] != 0 ? peer->info->refusal : "not reached yet");
     }
 }
 

@@ -4,7 +4,6 @@
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/trials.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
@@ -14,11 +13,7 @@ enum { SCHEDULED_SOON_US = 60000000,
 
 __attribute__((format(printf, 2, 3))) static bool refuse(char ret[EXPLAIN_LEN], const char *fmt, ...)
 {
-    va_list args;
-
-    va_start(args, fmt);
-    vsnprintf(ret, EXPLAIN_LEN, fmt, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(ret, EXPLAIN_LEN, fmt);
     return false;
 }
 

@@ -126,10 +126,9 @@ static void status_links(struct agent *a, struct member_status *s)
     s->unlinked[0] = 0;
     for (unsigned i = 0; i < n; i++) {
         const struct state_member *record = state_find_member_id(dcs_state(a->cfg.dcs), peers[i].info->id);
-        size_t at = strlen(s->unlinked);
 
         if (record != NULL && !peers[i].info->connected)
-            snprintf(s->unlinked + at, sizeof(s->unlinked) - at, "%s%s", at > 0 ? ", " : "", record->name);
+            text_append_item(s->unlinked, sizeof(s->unlinked), ", ", record->name);
     }
 }
 

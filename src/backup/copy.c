@@ -10,7 +10,6 @@
 #include <inttypes.h>
 #include <libgen.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
@@ -25,11 +24,8 @@ enum { HEARTBEAT_S = 30,
 bool copy_fail(struct copy *c, const char *format, ...)
 {
     char text[ERRMSG_LEN]; /* an argument may be the earlier message */
-    va_list args;
 
-    va_start(args, format);
-    vsnprintf(text, sizeof(text), format, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(text, sizeof(text), format);
     memcpy(c->repository->errmsg, text, sizeof(text));
     return false;
 }
@@ -37,11 +33,8 @@ bool copy_fail(struct copy *c, const char *format, ...)
 void copy_say(struct copy *c, const char *format, ...)
 {
     char text[REASON_LEN];
-    va_list args;
 
-    va_start(args, format);
-    vsnprintf(text, sizeof(text), format, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(text, sizeof(text), format);
     if (c->progress != NULL)
         c->progress(c->ctx, text);
 }

@@ -12,7 +12,6 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
@@ -55,11 +54,8 @@ static json_t *mended(char *text)
 json_t *job_fail(struct backup_job *job, const char *format, ...)
 {
     char text[ERRMSG_LEN]; /* an argument may be the earlier message */
-    va_list args;
 
-    va_start(args, format);
-    vsnprintf(text, sizeof(text), format, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(text, sizeof(text), format);
     memcpy(job->repository.errmsg, text, sizeof(text));
     return NULL;
 }
@@ -69,12 +65,9 @@ void job_progress(struct backup_job *job, const char *format, ...)
     static char said[REASON_LEN];
     static uint64_t said_ms;
     char text[REASON_LEN];
-    va_list args;
 
     (void)job;
-    va_start(args, format);
-    vsnprintf(text, sizeof(text), format, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(text, sizeof(text), format);
     if (strcmp(text, said) == 0 && monotonic_ms() < said_ms + REPEAT_MS)
         return;
     memcpy(said, text, sizeof(said));

@@ -5,6 +5,7 @@ add_library(core STATIC
   fields.c
   json.c
   json_struct.c
+  text.c
   utf8.c
   nearest.c
   timestamp.c

@@ -1,7 +1,6 @@
 #include "pgquorum/err.h"
 
 #include <errno.h>
-#include <stdarg.h>
 #include <stdio.h>
 
 const char *err_text(int code)
@@ -26,11 +25,7 @@ bool errno_is_shortage(int number)
 
 void errmsg_set(char *errmsg, const char *fmt, ...)
 {
-    va_list args;
-
     if (errmsg == NULL)
         return;
-    va_start(args, fmt);
-    vsnprintf(errmsg, ERRMSG_LEN, fmt, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(errmsg, ERRMSG_LEN, fmt);
 }

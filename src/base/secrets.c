@@ -1,6 +1,7 @@
 #include "pgquorum/secrets.h"
 
 #include "pgquorum/json.h"
+#include "pgquorum/text.h"
 
 #include <limits.h>
 #include <openssl/evp.h>
@@ -10,12 +11,6 @@
 
 enum { ID_BYTES = SECRET_ID_LEN / 2 };
 
-static void to_hex(const unsigned char bytes[ID_BYTES], char ret[SECRET_ID_LEN])
-{
-    for (size_t i = 0; i < ID_BYTES; i++)
-        snprintf(ret + 2 * i, 3, "%02x", bytes[i]);
-}
-
 char *secret_wrap(const char *name, const char *text, const char *witness)
 {
     unsigned char random[ID_BYTES];
@@ -24,7 +19,7 @@ char *secret_wrap(const char *name, const char *text, const char *witness)
 
     if (RAND_bytes(random, sizeof(random)) != 1)
         return NULL;
-    to_hex(random, salt);
+    text_hex(salt, random, ID_BYTES);
     secret = json_pack("{s:s, s:s, s:s, s:s}", "name", name, "text", text, "witness", witness, "salt", salt);
     return json_dumps(secret, JSON_COMPACT);
 }
@@ -35,7 +30,7 @@ json_t *secret_unwrap(const char *content, char ret_id[SECRET_ID_LEN])
 
     if (content == NULL || EVP_Digest(content, strlen(content), digest, NULL, EVP_sha256(), NULL) != 1)
         return NULL;
-    to_hex(digest, ret_id);
+    text_hex(ret_id, digest, ID_BYTES);
     return json_loads(content, 0, NULL);
 }
 

@@ -239,7 +239,7 @@ static void exchange_end(struct exchange *x, int err)
 
 /* ---- the answer ---- */
 
-static int text_append(char *text, size_t size, const char *at, size_t len)
+static int add_bytes(char *text, size_t size, const char *at, size_t len)
 {
     size_t have = strlen(text);
 
@@ -251,14 +251,14 @@ static int field_cb(llhttp_t *parser, const char *at, size_t len)
 {
     struct exchange *x = parser->data;
 
-    return text_append(x->field, sizeof(x->field), at, len);
+    return add_bytes(x->field, sizeof(x->field), at, len);
 }
 
 static int value_cb(llhttp_t *parser, const char *at, size_t len)
 {
     struct exchange *x = parser->data;
 
-    return text_append(x->value, sizeof(x->value), at, len);
+    return add_bytes(x->value, sizeof(x->value), at, len);
 }
 
 static int header_complete_cb(llhttp_t *parser)

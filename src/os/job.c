@@ -3,7 +3,6 @@
 #include "job.h"
 
 #include <assert.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
@@ -28,11 +27,7 @@ void job_free(struct job *job)
 
 int job_error(struct job *job, int err, const char *fmt, ...)
 {
-    va_list args;
-
-    va_start(args, fmt);
-    vsnprintf(job->errmsg, sizeof(job->errmsg), fmt, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(job->errmsg, sizeof(job->errmsg), fmt);
     return job->err = err;
 }
 

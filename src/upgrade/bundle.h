@@ -50,6 +50,4 @@ typedef size_t bundle_source(void *ctx, void *bytes, size_t max);
 int bundle_read(struct job *job, const struct upgrade_paths *paths, bool build, bundle_source *source, void *ctx,
                 struct bundle_summary *ret);
 
-void bundle_digest_text(const uint8_t digest[DIGEST_BYTES], char ret[DIGEST_LEN]);
-
 #endif

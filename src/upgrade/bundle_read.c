@@ -2,6 +2,7 @@
  * unused pages differ between healthy members. */
 
 #include "bundle.h"
+#include "pgquorum/text.h"
 
 #include "tree.h"
 
@@ -38,12 +39,6 @@ int bundle_check_stop(struct job *job, const struct pg_control *control, bool pr
     else
         return 0;
     return job->err = ERR_REJECTED;
-}
-
-void bundle_digest_text(const uint8_t digest[DIGEST_BYTES], char ret[DIGEST_LEN])
-{
-    for (size_t i = 0; i < DIGEST_BYTES; i++)
-        snprintf(ret + 2 * i, 3, "%02x", digest[i]);
 }
 
 static int damaged(struct unpacker *u, const char *how)
@@ -125,7 +120,7 @@ static int finish(struct unpacker *u, const struct record *r, struct bundle_summ
     if (take(u, sizeof(digest)) == 0 && memcmp(digest, u->chunk, sizeof(digest)) != 0)
         damaged(u, "its digest is wrong");
     ret->system_id = r->size;
-    bundle_digest_text(digest, ret->digest);
+    text_hex(ret->digest, digest, DIGEST_BYTES);
     return u->job->err;
 }
 

@@ -197,7 +197,7 @@ int bundle_write(struct job *job, const struct upgrade_paths *paths, struct buf 
         flush(&w, 1) == 0) {
         EVP_DigestFinal_ex(w.digest, digest, NULL);
         sink(ctx, digest, sizeof(digest));
-        bundle_digest_text(digest, summary->digest);
+        text_hex(summary->digest, digest, DIGEST_BYTES);
     }
     EVP_MD_CTX_free(w.digest);
     buf_close(&w.out);

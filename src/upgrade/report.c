@@ -4,7 +4,6 @@
 #include "pgquorum/utf8.h"
 
 #include <ctype.h>
-#include <stdarg.h>
 #include <stdlib.h>
 
 enum { LINES_LEN = 2500, /* a member's status carries them */
@@ -47,11 +46,8 @@ void report_line(struct report *r, const char *level, const char *format, ...)
 {
     char text[2 * COMPLAINT_LEN];
     bool full = r->bytes > LINES_LEN, first;
-    va_list args;
 
-    va_start(args, format);
-    vsnprintf(text, sizeof(text), format, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(text, sizeof(text), format);
     utf8_sanitize(text, strlen(text));
     first = strcmp(level, "refused") == 0 && r->found.refused == NULL;
     if (first)

@@ -2,6 +2,7 @@
 
 #include "rules.h"
 
+#include "pgquorum/text.h"
 #include "pgquorum/trials.h"
 #include "pgquorum/wall_clock.h"
 
@@ -31,11 +32,9 @@ static void compare_traits(struct judgement *j, const struct agent_member *m, co
     enum finding_level level = FINDING_NOTE;
 
     for (enum trait trait = 0; trait < TRAITS; trait++) {
-        size_t at = strlen(all);
-
         if (!trait_differs(trait, &m->status->traits, &leader->status->traits, leader->name, one))
             continue;
-        snprintf(all + at, sizeof(all) - at, "%s%s", at > 0 ? "; " : "", one);
+        text_append_item(all, sizeof(all), "; ", one);
         level = trait_harm(trait) == HARM_FORMAT ? FINDING_RISK : level;
     }
     if (all[0] != '\0')

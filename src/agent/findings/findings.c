@@ -1,6 +1,7 @@
 /* The table of findings, and a list of them. */
 
 #include "pgquorum/array.h"
+#include "pgquorum/err.h"
 #include "pgquorum/findings.h"
 
 #include "pgquorum/json.h"
@@ -119,11 +120,8 @@ json_t *finding_json(const struct finding *f)
 void judgement_pass(struct judgement *j, const char *member, const char *format, ...)
 {
     char text[FINDING_TEXT_LEN];
-    va_list args;
 
-    va_start(args, format);
-    vsnprintf(text, sizeof(text), format, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(text, sizeof(text), format);
     if (j->passed == NULL)
         j->passed = json_array();
     json_array_append_new(j->passed, json_pack("{s:s?, s:s}", "member", member, "what", text));

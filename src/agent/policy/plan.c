@@ -1,7 +1,6 @@
 #include "plan.h"
 
 #include <assert.h>
-#include <stdarg.h>
 #include <stdio.h>
 
 static const struct {
@@ -25,12 +24,8 @@ const char *reason_format(enum reason code)
 
 void say_format(struct ha_plan *plan, enum reason code, const char *fmt, ...)
 {
-    va_list args;
-
     plan->code = code;
-    va_start(args, fmt);
-    vsnprintf(plan->reason, sizeof(plan->reason), fmt, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(plan->reason, sizeof(plan->reason), fmt);
 }
 
 void wake_at(struct ha_plan *plan, uint64_t at_ms)

@@ -44,6 +44,7 @@
 #include "pgquorum/array.h"
 #include "pgquorum/guard.h"
 #include "pgquorum/ports.h"
+#include "pgquorum/text.h"
 #include "pgquorum/trace.h"
 
 #include <stdlib.h>

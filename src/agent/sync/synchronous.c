@@ -393,10 +393,8 @@ void agent_sync_status(const struct agent *a, struct member_status *s)
                       !is_stalled(a, peer_of(v, sender->application_name));
     sync_rule_parse(v->pg->sync_names, &rule);
     for (unsigned i = 0; confirming < rule.n && i < rule.names_nr; i++) {
-        size_t at = strlen(s->commits_await);
-
         if (is_stalled(a, peer_of(v, rule.names[i])))
-            snprintf(s->commits_await + at, sizeof(s->commits_await) - at, "%s%s", at > 0 ? ", " : "", rule.names[i]);
+            text_append_item(s->commits_await, sizeof(s->commits_await), ", ", rule.names[i]);
     }
 }
 

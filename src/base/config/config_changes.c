@@ -53,11 +53,8 @@ const char *config_changes_key(const char *name)
 static json_t *lower_case(const char *text)
 {
     char lower[PATH_LEN];
-    size_t len = 0;
 
-    for (; text[len] != '\0' && len < sizeof(lower) - 1; len++)
-        lower[len] = (char)tolower((unsigned char)text[len]);
-    return json_stringn(lower, len);
+    return json_string(text_lower(lower, sizeof(lower), text));
 }
 
 static bool holds_parameters(const char *path)

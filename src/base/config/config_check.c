@@ -3,6 +3,7 @@
 #include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -168,8 +169,7 @@ static void check_raft(struct loading *l)
     for (size_t i = 0; (key = config_key_at(i)) != NULL; i++) {
         if ((key->flags & KEY_TIMING) == 0 || config_value(l, key->path) == NULL)
             continue;
-        snprintf(timings + strlen(timings), sizeof(timings) - strlen(timings), "%s%s",
-                 first == NULL ? "" : ", ", key->path);
+        text_append_item(timings, sizeof(timings), ", ", key->path);
         first = first == NULL ? key->path : first;
     }
     if (first != NULL)

@@ -29,10 +29,9 @@ static bool list_changed(const struct config *running, const struct config *next
     ret[0] = 0;
     for (size_t i = 0; config_key_at(i) != NULL; i++) {
         const struct config_key *key = config_key_at(i);
-        size_t len = strlen(ret);
 
         if ((key->flags & flag) != 0 && differs(key, running, next))
-            snprintf(ret + len, REASON_LEN - len, "%s%s", len > 0 ? ", " : "", key->path);
+            text_append_item(ret, REASON_LEN, ", ", key->path);
     }
     return ret[0] != 0;
 }

@@ -71,13 +71,10 @@ int members_find(struct cli *cli, const char *role, struct cluster *ret_cluster,
 
 void members_names(const json_t *members, char *ret, size_t len)
 {
-    size_t at = 0;
-
     ret[0] = '\0';
-    EACH_ITEM_AT(members, i, member) {
-        if (at + NAME_LEN + 2 < len)
-            at += (size_t)snprintf(ret + at, len - at, "%s%s", i > 0 ? ", " : "",
-                                   member_text(member, "name"));
+    EACH_ITEM(members, member) {
+        if (strlen(ret) + NAME_LEN + 2 < len)
+            text_append_item(ret, len, ", ", member_text(member, "name"));
     }
 }
 

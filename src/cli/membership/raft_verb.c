@@ -5,6 +5,7 @@
 #include "os/fs.h"
 #include "pgquorum/nearest.h"
 #include "pgquorum/recovery.h"
+#include "pgquorum/text.h"
 #include "pgquorum/uv_ports.h"
 
 #include <errno.h>
@@ -31,16 +32,13 @@ static void known_nodes(const struct cli *cli, const struct port_fs *fs, char *r
 {
     struct storage_look look;
     struct replay replay;
-    size_t at = 0;
 
     ret[0] = '\0';
     storage_look(fs, &look);
     (void)replay_run(&look.loaded, NULL, NULL, &replay, NULL);
-    for (unsigned i = 0; i < replay.state.members_nr && at < len; i++) {
-        const struct state_member *m = &replay.state.members[i];
-
+    EACH_OF(replay.state.members, replay.state.members_nr, m) {
         if (strcmp(m->name, cli->config->name) != 0 && m->api_url[0] != '\0')
-            at += (size_t)snprintf(ret + at, len - at, "%s%s", at > 0 ? "," : "", m->api_url);
+            text_append_item(ret, len, ",", m->api_url);
     }
     replay_close(&replay);
     storage_look_close(&look);
@@ -52,7 +50,6 @@ static void say_moved_members(const struct cli *cli, const char *base)
     json_t *raft = cli_get_json(cli, base, "/raft");
     char addresses[CLI_TEXT_LEN] = "";
     bool found = false;
-    size_t at = 0;
 
     EACH_ITEM(json_object_get(raft, "servers"), server) {
         const char *address = member_text(server, "address");
@@ -60,12 +57,11 @@ static void say_moved_members(const struct cli *cli, const char *base)
         if (strcmp(member_text(server, "name"), cli->config->name) == 0)
             continue;
         found = found || local_is_partner(cli, address);
-        if (at < sizeof(addresses))
-            at += (size_t)snprintf(addresses + at, sizeof(addresses) - at, "%s%s", at > 0 ? ", " : "", address);
+        text_append_item(addresses, sizeof(addresses), ", ", address);
     }
     if (raft == NULL)
         cli_say(cli, "Before the start: check that raft.partner_addrs names a member; %s does not answer /raft.", base);
-    else if (!found && at > 0)
+    else if (!found && addresses[0] != '\0')
         cli_say(cli, "Before the start: raft.partner_addrs no longer names any member. The members are at %s.", addresses);
     json_decref(raft);
 }

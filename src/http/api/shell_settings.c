@@ -1,4 +1,5 @@
 #include "http/internal.h"
+#include "pgquorum/text.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -144,8 +145,7 @@ bool parameter_named_twice(const json_t *document, char *ret, size_t len)
 
             if (n >= sizeof name) /* no parameter */
                 continue;
-            for (size_t at = 0; at <= n; at++)
-                name[at] = (char)tolower((unsigned char)key[at]);
+            text_lower(name, sizeof name, key);
             if (json_object_get(seen, name) != NULL)
                 return found(ret, len, "%s.%s", maps[i], name);
             json_object_set_new(seen, name, json_true());

@@ -1,4 +1,5 @@
 #include "http/internal.h"
+#include "pgquorum/text.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -11,7 +12,6 @@ enum obstacle explain_obstacle(const struct forecast *f, const struct forecast_m
 {
     enum obstacle obstacle = eligibility_describe(&f->view, &m->candidate, LEAD_ELECTION, ret);
     const struct member_status *s = m->shown.status;
-    size_t at = strlen(ret);
     bool needs_query = obstacle == OBSTACLE_STALE_POSITION || obstacle == OBSTACLE_UNVERIFIED_SLOT;
     const char *detail = s == NULL                          ? ""
                          : obstacle == OBSTACLE_NOT_RUNNING ? pg_state_text(s->state)
@@ -20,7 +20,7 @@ enum obstacle explain_obstacle(const struct forecast *f, const struct forecast_m
                                                             : "";
 
     if (detail[0] != 0)
-        snprintf(ret + at, EXPLAIN_LEN - at, " (%s)", detail);
+        text_append(ret, EXPLAIN_LEN, " (%s)", detail);
     return obstacle;
 }
 
@@ -30,14 +30,13 @@ static void add_subscriptions(const struct member_status *s, char ret[EXPLAIN_LE
     json_auto_t *report = s != NULL ? json_from_text(s->subscriptions) : NULL;
     const char *name = json_string_value(json_object_get(json_array_get(json_object_get(report, "list"), 0), "name"));
     json_int_t more = json_integer_value(json_object_get(report, "count")) - 1;
-    size_t at = strlen(ret);
     char others[48] = "";
 
     if (more > 0)
         snprintf(others, sizeof(others), " and %" JSON_INTEGER_FORMAT " more", more);
     if (name != NULL)
-        snprintf(ret + at, EXPLAIN_LEN - at,
-                 "; subscription %s%s can lose rows for good without synchronous_commit = on (pgquorum doctor)", name, others);
+        text_append(ret, EXPLAIN_LEN,
+                    "; subscription %s%s can lose rows for good without synchronous_commit = on (pgquorum doctor)", name, others);
 }
 
 static void leader_lost(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
@@ -65,11 +64,8 @@ static void leader_lost(const struct forecast *f, const struct forecast_member *
                                 "received by then is lost (now %" PRIu64 " bytes)",
                  next.name, f->ttl_ms / 1000 + 1, candidate_lag(f->leader_lsn, next.lsn, next.fork_lsn));
     add_subscriptions(lost->shown.status, ret);
-    if (next.slots_missing) {
-        size_t at = strlen(ret);
-
-        snprintf(ret + at, EXPLAIN_LEN - at, "; a replication slot is lost (pgquorum slots)");
-    }
+    if (next.slots_missing)
+        text_append(ret, EXPLAIN_LEN, "; a replication slot is lost (pgquorum slots)");
 }
 
 /* In failsafe mode the holder needs no majority while every member of the record answers. */

@@ -1,7 +1,6 @@
 #include "http/internal.h"
 
 #include <assert.h>
-#include <stdarg.h>
 #include <stdlib.h>
 
 enum { WRITE_MS = 5000 };
@@ -141,11 +140,8 @@ void op_reply(struct http_op *op, int code, const char *fmt, ...)
 {
     struct http_request *r = op->request;
     char text[1024];
-    va_list args;
 
-    va_start(args, fmt);
-    vsnprintf(text, sizeof text, fmt, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(text, sizeof text, fmt);
     pending_end(op);
     reply_text(r, code, text);
 }

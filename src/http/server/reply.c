@@ -1,7 +1,6 @@
 #include "http/internal.h"
 #include "pgquorum/scoped.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -69,11 +68,8 @@ void reply_text(struct http_request *r, int code, const char *text)
 void reply_textf(struct http_request *r, int code, const char *fmt, ...)
 {
     char text[1024];
-    va_list args;
 
-    va_start(args, fmt);
-    vsnprintf(text, sizeof text, fmt, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(text, sizeof text, fmt);
     reply_text(r, code, text);
 }
 

@@ -2,7 +2,6 @@
 #include "pgquorum/scoped.h"
 
 #include <assert.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,14 +21,10 @@
 
 void engine_fail(struct engine *e, int err, const char *fmt, ...)
 {
-    va_list args;
-
     if (e->phase == ENGINE_STOPPED)
         return;
     assert(err != 0);
-    va_start(args, fmt);
-    vsnprintf(e->errmsg, sizeof e->errmsg, fmt, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(e->errmsg, sizeof e->errmsg, fmt);
     e->phase = ENGINE_STOPPED;
     e->failed = err;
     e->leader_term = 0;

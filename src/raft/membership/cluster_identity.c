@@ -1,4 +1,5 @@
 #include "pgquorum/cluster_identity.h"
+#include "pgquorum/text.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -53,7 +54,6 @@ bool cluster_identity_text(const struct identity *node, const struct state *stat
         /* A recovery by an earlier release may have dropped the records of all initial members. */
         put_number(bytes, founder != 0 ? founder : state->cluster.system_id, RANDOM_LEN);
     }
-    for (size_t i = 0; i < sizeof(bytes); i++)
-        snprintf(ret + 2 * i, 3, "%02x", bytes[i]);
+    text_hex(ret, bytes, sizeof(bytes));
     return true;
 }

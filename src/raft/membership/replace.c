@@ -2,7 +2,6 @@
 
 #include "raft/engine/engine_configuration.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -12,11 +11,7 @@
 
 __attribute__((format(printf, 2, 3))) static bool wait_for(char ret_words[REASON_LEN], const char *fmt, ...)
 {
-    va_list args;
-
-    va_start(args, fmt);
-    vsnprintf(ret_words, REASON_LEN, fmt, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(ret_words, REASON_LEN, fmt);
     return false;
 }
 

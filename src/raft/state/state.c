@@ -5,7 +5,6 @@
 
 #include <assert.h>
 #include <endian.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -32,12 +31,8 @@ static uint64_t fnv_u64(uint64_t hash, uint64_t v)
 
 unsigned state_reject(struct state_result *ret, const char *fmt, ...)
 {
-    va_list args;
-
     ret->err = ERR_REJECTED;
-    va_start(args, fmt);
-    vsnprintf(ret->reason, sizeof ret->reason, fmt, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(ret->reason, sizeof ret->reason, fmt);
     return 0;
 }
 

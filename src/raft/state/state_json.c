@@ -1,6 +1,7 @@
 #include "pgquorum/json.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/state.h"
+#include "pgquorum/text.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -199,8 +200,7 @@ static json_t *cluster_json(const struct state *s)
     char id[2 * sizeof s->cluster.cluster_id + 1];
     json_t *object = json_object();
 
-    for (size_t i = 0; i < sizeof s->cluster.cluster_id; i++)
-        snprintf(id + 2 * i, 3, "%02x", s->cluster.cluster_id[i]);
+    text_hex(id, s->cluster.cluster_id, sizeof s->cluster.cluster_id);
     put_text(object, "id", id);
     put_number(object, "generation", s->cluster.generation);
     put_number(object, "format", s->cluster.format);

@@ -4,7 +4,6 @@
 
 #include <assert.h>
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -210,12 +209,9 @@ unsigned state_rule_config(struct state *s, struct command *c, struct state_resu
 void state_end_request(struct state *s, const char *fmt, ...)
 {
     struct state_request ended = {.last_id = s->request.id};
-    va_list args;
 
     assert(s->request.id != 0);
-    va_start(args, fmt);
-    vsnprintf(ended.last_reason, sizeof ended.last_reason, fmt, args);
-    va_end(args);
+    FORMAT_ARGUMENTS(ended.last_reason, sizeof ended.last_reason, fmt);
     s->request = ended;
 }
 

@@ -62,10 +62,7 @@ static bool message_of(const char *line, const char *severity, char ret[LINE_LEN
 
 static void append(char ret[REASON_LEN], const char *separator, const char *text)
 {
-    size_t len = strlen(ret);
-
-    if (snprintf(ret + len, REASON_LEN - len, "%s%s", separator, text) < 0) /* a long text is cut */
-        ret[len] = 0;
+    text_append(ret, REASON_LEN, "%s%s", separator, text); /* a long text is cut */
     utf8_sanitize(ret, strlen(ret));
 }
 

@@ -13,12 +13,8 @@ enum { TEXT_MAX = 4 << 20 };
 static void override(json_t *overridden, const char *name, const char *by)
 {
     char lower[128];
-    size_t len = 0;
 
-    for (; name[len] != '\0' && len < sizeof(lower) - 1; len++)
-        lower[len] = (char)tolower((unsigned char)name[len]);
-    lower[len] = '\0';
-    json_object_set_new(overridden, lower, json_string(by));
+    json_object_set_new(overridden, text_lower(lower, sizeof(lower), name), json_string(by));
 }
 
 static json_t *overridden_settings(const struct pg *pg, bool sync_mode)

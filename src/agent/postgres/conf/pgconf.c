@@ -5,6 +5,7 @@
 #include "pgquorum/dynconf.h"
 #include "pgquorum/json.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <ctype.h>
@@ -179,12 +180,8 @@ static json_t *wal_keep_other(const json_t *parameters, const char *name)
 static int put(json_t *object, const char *name, const char *value)
 {
     char key[128];
-    size_t i = 0;
 
-    for (; name[i] != '\0' && i < sizeof(key) - 1; i++)
-        key[i] = (char)tolower((unsigned char)name[i]);
-    key[i] = '\0';
-    return json_object_set_new(object, key, json_string(value));
+    return json_object_set_new(object, text_lower(key, sizeof(key), name), json_string(value));
 }
 
 static void refuse_controlled(const struct pgconf_in *in, const struct controlled *parameter)

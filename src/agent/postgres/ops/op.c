@@ -3,7 +3,6 @@
 #include "pgquorum/scoped.h"
 
 #include <assert.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -113,11 +112,8 @@ void op_delivered(struct pg *pg)
 void op_fail(struct pg *pg, int err, const char *fmt, ...)
 {
     char words[ERRMSG_LEN];
-    va_list ap;
 
-    va_start(ap, fmt);
-    vsnprintf(words, sizeof(words), fmt, ap);
-    va_end(ap);
+    FORMAT_ARGUMENTS(words, sizeof(words), fmt);
     keep_words(&pg->op, words);
     op_end(pg, err);
 }

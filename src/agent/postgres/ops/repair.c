@@ -35,9 +35,7 @@ struct repair {
 
 static void note(struct repair *repair, const char *action, const char *path)
 {
-    size_t len = strlen(repair->report);
-
-    snprintf(repair->report + len, sizeof(repair->report) - len, "%s %s\n", action, path);
+    text_append(repair->report, sizeof(repair->report), "%s %s\n", action, path);
 }
 
 /* Every PostgreSQL process works in its data directory, from before it creates any lock file. */

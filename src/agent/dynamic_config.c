@@ -202,8 +202,7 @@ void agent_want_files(struct agent *a)
                 v->pg->data == PG_DATA_USED && v->pg->system_id == v->cluster.system_id;
 
     if (ours && s->index != a->settings.known_index && agent_now(a) >= a->settings.known_ms) {
-        free(a->settings.known_members);
-        a->settings.known_members = known_members_text(s, a->config->scope, a->config->namespace_);
+        text_replace(&a->settings.known_members, known_members_text(s, a->config->scope, a->config->namespace_));
         a->settings.known_index = s->index;
         a->settings.known_ms = agent_now(a) + KNOWN_EVERY_MS;
     }

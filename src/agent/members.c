@@ -313,8 +313,7 @@ static void publish_object(struct agent *a, char **field, const json_t *object)
     char *text = json_object_size(object) > 0 ? json_dumps(object, JSON_COMPACT) : NULL;
     bool changed = strcmp(*field != NULL ? *field : "", text != NULL ? text : "") != 0;
 
-    free(*field);
-    *field = text;
+    text_replace(field, text);
     if (changed && a->status.name[0] != 0) {
         dcs_publish(a->cfg.dcs, &a->status, true);
         agent_touch(a);
@@ -355,8 +354,7 @@ void agent_publish_findings(struct agent *a, char *text)
 {
     bool changed = text != NULL || a->status.findings != NULL;
 
-    free(a->status.findings);
-    a->status.findings = text;
+    text_replace(&a->status.findings, text);
     if (changed && a->status.name[0] != 0) /* before the first decision there is no status */
         dcs_publish(a->cfg.dcs, &a->status, false);
 }

@@ -165,8 +165,7 @@ static void status_pending_restart(const struct pg_facts *pg, struct member_stat
     if (update)
         json_add(reason, "server_version", json_pack("{s:s, s:s}", "old_value", running, "new_value", installed));
     s->pending_restart = pg->pending_restart || update;
-    free(s->pending_restart_reason);
-    s->pending_restart_reason = json_dumps(reason, JSON_COMPACT | JSON_SORT_KEYS);
+    text_replace(&s->pending_restart_reason, json_dumps(reason, JSON_COMPACT | JSON_SORT_KEYS));
 }
 
 /* Returns what agent_tell_slots() does. */
@@ -266,8 +265,7 @@ void agent_publish_tail(struct agent *a, const struct wal_rest *tail)
 
 void agent_publish_schedule(struct agent *a, char *shown)
 {
-    free(a->status.scheduled_restart);
-    a->status.scheduled_restart = shown;
+    text_replace(&a->status.scheduled_restart, shown);
     dcs_publish(a->cfg.dcs, &a->status, true);
 }
 

@@ -63,8 +63,7 @@ static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored
     if (overrides && document != NULL)
         (void)dynconf_merge(document, stored);
     text = json_dumps(document, JSON_COMPACT);
-    json_decref(document);
-    document = text != NULL ? usable_document(text, errmsg) : NULL;
+    json_replace(&document, text != NULL ? usable_document(text, errmsg) : NULL);
     if (document == NULL) /* the two contradict each other */
         document = json_deep_copy(stored);
     name_changes(backup, document, "", &changes);

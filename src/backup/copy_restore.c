@@ -164,8 +164,7 @@ bool copy_restore(struct copy *c, const json_t *plan)
         !drop_recovery_settings(c, "postgresql.auto.conf") ||
         (c->fresh && !drop_recovery_settings(c, "postgresql.base.conf")))
         return false;
-    json_decref(c->config);
-    c->config = json_load_file(path_join(path, c->data_dir, KEPT_CONFIG_FILE), 0, NULL);
+    json_replace(&c->config, json_load_file(path_join(path, c->data_dir, KEPT_CONFIG_FILE), 0, NULL));
     (void)unlink(path);
     (void)unlink(path_join(path, c->data_dir, KEPT_MEMBERS_FILE));
     return copy_mark(c, plan, 0);

@@ -35,6 +35,15 @@ json_t *json_given(const json_t *object, const char *key)
     return json_is_null(value) ? NULL : value;
 }
 
+bool json_has_text(const json_t *array, const char *text)
+{
+    EACH_ITEM(array, item) {
+        if (json_is_string(item) && strcmp(json_string_value(item), text) == 0)
+            return true;
+    }
+    return false;
+}
+
 json_t *json_find_named(const json_t *array, const char *name)
 {
     for (size_t i = 0; i < json_array_size(array); i++) {
@@ -65,6 +74,12 @@ void json_add_true(json_t *object, const char *key, bool flag)
 {
     if (flag)
         json_add(object, key, json_true());
+}
+
+void json_replace(json_t **at, json_t *value)
+{
+    json_decref(*at);
+    *at = value;
 }
 
 json_t *json_from_text(const char *text)

@@ -225,8 +225,7 @@ static void begin_claim(struct session *session)
     rv = dcs_propose(agent_dcs(session->server->cfg.agent), &command, CLAIM_MS, claimed, session);
     if (rv == 0)
         return;
-    json_decref(session->description);
-    session->description = NULL;
+    json_replace(&session->description, NULL);
     refuse(session, false, err_text(rv));
 }
 
@@ -438,8 +437,7 @@ struct join_server *join_server_new(const struct join_server_config *config)
 
 void join_server_set_offer(struct join_server *server, json_t *offer)
 {
-    json_decref(server->offer);
-    server->offer = offer;
+    json_replace(&server->offer, offer);
 }
 
 void join_server_close(struct join_server *server)

@@ -108,8 +108,7 @@ static void advance(struct damage_store *s, uint64_t wall_us)
     next = damage_record_json(damage_advance(damage_record_of(s->record), &news));
     if (next == NULL || json_equal(next, s->record))
         return;
-    json_decref(s->record);
-    s->record = json_incref(next);
+    json_replace(&s->record, json_incref(next));
     s->unsaved = true;
     publish(s);
 }

@@ -306,8 +306,7 @@ static void update(struct managed_job *m, json_t *managed)
     if (m->authority != NULL && m->delivery != NULL)
         set_authority(managed, member_text(m->delivery, "ca_cert"), document_text(m->delivery, "accepted"), NULL);
     store_managed(m, managed);
-    json_decref(m->authority);
-    m->authority = read_authority(m, managed);
+    json_replace(&m->authority, read_authority(m, managed));
     if (m->authority != NULL)
         keep_certificates(m, managed);
     if (m->installed != NULL)

@@ -662,8 +662,7 @@ static void node_reload_done(struct work *work)
     /* What was refused, or what it has replaced. */
     tls_context_free(n->reloaded_tls);
     n->reloaded_tls = NULL;
-    json_decref(n->reloaded_offer);
-    n->reloaded_offer = NULL;
+    json_replace(&n->reloaded_offer, NULL);
     config_free(n->reloaded);
     n->reloaded = NULL;
     config_report_close(&n->report);

@@ -56,8 +56,7 @@ static void read_section(struct notifier *n)
     if (stored->version == n->config_version || (config = json_from_text(stored->json)) == NULL)
         return;
     n->config_version = stored->version;
-    json_decref(n->section);
-    n->section = json_incref(json_object_get(config, "notify"));
+    json_replace(&n->section, json_incref(json_object_get(config, "notify")));
 }
 
 static void run_channel(struct notifier *n, enum channel_kind kind, const struct notify_view *v, uint64_t test)

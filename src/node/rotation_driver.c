@@ -102,8 +102,7 @@ static void job_done(struct work *work)
     k->settled = m->job.err == 0 && !m->reload && k->job_ms != 0;
     k->unfit = m->unfit;
     k->foreign = m->foreign;
-    json_decref(k->authority);
-    k->authority = json_incref(m->authority);
+    json_replace(&k->authority, json_incref(m->authority));
     if (m->job.err != 0) {
         log_error(k->store->log, "cannot update the managed secrets, trying again: %s", m->job.errmsg);
         k->job_ms = uv_now(k->roles.loop) + JOB_AGAIN_MS;

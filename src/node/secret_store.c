@@ -73,8 +73,7 @@ static void saved(struct work *work)
 {
     struct secret_store *store = (struct secret_store *)work;
 
-    free(store->writing);
-    store->writing = NULL;
+    text_replace(&store->writing, NULL);
     if (store->job.err != 0) {
         log_error(store->log, "cannot store a secret, trying again: %s", store->job.errmsg);
         return;
@@ -170,8 +169,7 @@ void secret_store_run(struct secret_store *store, uint64_t now_ms)
         return;
     store->due_ms = UINT64_MAX;
     store->sent_ms = send ? now_ms : store->sent_ms;
-    json_decref(store->held);
-    store->held = json_object();
+    json_replace(&store->held, json_object());
     standing = rotation_standing(&agent_state(store->agent)->procedures);
     EACH_PAIR(store->saved, id, secret) {
         if (!in_use(agent_state(store->agent), id) &&

@@ -142,8 +142,7 @@ void self_check_run(struct self_check *c, struct trials *trials, uint64_t now_ms
     input = gather(trials);
     if ((now_ms < c->expires_ms && json_equal(input, c->input)) || (i = job_new(sizeof(*i), inspect)) == NULL)
         return;
-    json_decref(c->input);
-    c->input = json_incref(input);
+    json_replace(&c->input, json_incref(input));
     c->expires_ms = now_ms + EVERY_MS;
     c->running = true;
     i->check = c;

@@ -66,8 +66,7 @@ static uint64_t interval_ms(const struct trial_lane *lane)
 
 static void disconnect(struct trial_lane *lane)
 {
-    sql_free(lane->sql);
-    lane->sql = NULL;
+    sql_drop(&lane->sql);
     lane->running = NULL;
 }
 
@@ -142,8 +141,7 @@ static void answered(void *ctx, int err, const PGresult *res)
         end_attempt(lane, no_spare ? OUTCOME_NO_SPARE : OUTCOME_FAILURE, error);
         return;
     }
-    json_decref(lane->running->result);
-    lane->running->result = NULL;
+    json_replace(&lane->running->result, NULL);
     if (PQntuples(res) > 0 && PQftype(res, 0) == JSON_OID) {
         utf8_sanitize(PQgetvalue(res, 0, 0), (size_t)PQgetlength(res, 0, 0));
         lane->running->result = json_from_text(PQgetvalue(res, 0, 0));

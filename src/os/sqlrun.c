@@ -137,6 +137,12 @@ void sql_free(struct sql *sql)
     free(sql);
 }
 
+void sql_drop(struct sql **sql)
+{
+    sql_free(*sql);
+    *sql = NULL;
+}
+
 /* The one way out of a step. The callback may free the connection. */
 static void step_end(struct sql *sql, int err)
 {

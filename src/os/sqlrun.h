@@ -46,5 +46,6 @@ const char *sql_errmsg(const struct sql *sql);
 PGconn *sql_conn(struct sql *sql);
 /* No callback comes any more; NULL is accepted. */
 void sql_free(struct sql *sql);
+void sql_drop(struct sql **sql); /* sql_free(), and sets it to NULL */
 
 #endif

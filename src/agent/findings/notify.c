@@ -219,8 +219,7 @@ void channel_done(struct channel *c, uint64_t now_ms, uint64_t wall_us, const ch
             record_told(c, json_array_get(c->sending, i));
     }
     c->failing = error != NULL;
-    json_decref(c->sending);
-    c->sending = NULL;
+    json_replace(&c->sending, NULL);
 }
 
 json_t *channel_report(const struct channel *c, const struct notify_view *v)

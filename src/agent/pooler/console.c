@@ -39,15 +39,9 @@ bool console_set_login(struct console *c, const struct config_pgbouncer *config)
     return true;
 }
 
-static void disconnect(struct console *c)
-{
-    sql_free(c->sql);
-    c->sql = NULL;
-}
-
 void console_close(struct console *c)
 {
-    disconnect(c);
+    sql_drop(&c->sql);
     login_close(&c->login);
 }
 
@@ -59,7 +53,7 @@ static void abort_connection(struct console *c)
 
     if (fd >= 0)
         (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof(at_once));
-    disconnect(c);
+    sql_drop(&c->sql);
 }
 
 static void answered(void *ctx, int err, const PGresult *rows)
@@ -78,7 +72,7 @@ static void lost(void *ctx)
 {
     struct console *c = ctx;
 
-    disconnect(c);
+    sql_drop(&c->sql);
     c->disconnected(c->ctx);
 }
 
@@ -125,7 +119,7 @@ static int open_connection(struct console *c)
     if (c->sql != NULL && sql_open(c->sql, &params, CONSOLE_TIMEOUT_MS, opened, c) == 0)
         return 0;
     errmsg_set(c->errmsg, "out of memory");
-    disconnect(c);
+    sql_drop(&c->sql);
     return ERR_NOMEM;
 }
 
@@ -139,7 +133,7 @@ int console_send(struct console *c, const char *command, uint64_t timeout_ms)
 void console_release(struct console *c)
 {
     if (c->sql != NULL && sql_server_version(c->sql) >= WAITS_FOR_CLIENTS_VERSION)
-        disconnect(c);
+        sql_drop(&c->sql);
 }
 
 bool console_has_show_state(const struct console *c)

@@ -57,8 +57,7 @@ static void write_include(struct disk_job *job)
         include_file_replace_wildcard(job->text, present);
     write_own(job, job->path, present, job->text, 0644);
     free(present);
-    free(job->text);
-    job->text = trouble;
+    text_replace(&job->text, trouble);
 }
 
 static void run(struct work *work)

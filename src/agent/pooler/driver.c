@@ -1,5 +1,6 @@
 #include "driver.h"
 
+#include "pgquorum/json.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
@@ -39,12 +40,6 @@ static void finish(struct driver *d, enum pooler_outcome outcome)
     d->context->dirty = true;
 }
 
-static void replace(json_t **at, json_t *value)
-{
-    json_decref(*at);
-    *at = value;
-}
-
 /* ---- files ---- */
 
 /* A record holds the databases to resume as a JSON array, or `true` for the whole pooler. */
@@ -53,7 +48,7 @@ static enum pooler_record parse_record(struct driver *d, const char *text)
     if (text == NULL)
         return RECORD_NONE;
     log_info(d->context->log, "PgBouncer at %s was left paused and will be resumed", d->address);
-    replace(&d->to_resume, json_loads(text, 0, NULL));
+    json_replace(&d->to_resume, json_loads(text, 0, NULL));
     return json_is_array(d->to_resume) ? RECORD_KILL : RECORD_PAUSE;
 }
 
@@ -270,7 +265,7 @@ static void got_databases(struct driver *d, const PGresult *rows)
 {
     bool has_servers = false; /* a paused pooler closes its server connections */
 
-    replace(&d->databases, json_object());
+    json_replace(&d->databases, json_object());
     d->held_databases = 0;
     for (int row = 0; row < PQntuples(rows); row++) {
         bool is_paused = has_value(rows, row, "paused", "1");
@@ -385,8 +380,8 @@ static bool is_stale(const struct driver *d, const PGresult *rows, int row)
 
 static void got_servers(struct driver *d, const PGresult *rows)
 {
-    replace(&d->to_kill, json_array());
-    replace(&d->to_resume, json_array());
+    json_replace(&d->to_kill, json_array());
+    json_replace(&d->to_resume, json_array());
     for (int row = 0; row < PQntuples(rows); row++) {
         const char *name = console_value(rows, row, "database");
         const json_t *held = json_object_get(d->databases, name);

@@ -1,5 +1,6 @@
 /* Gathers the inputs of the move and of each pooler, runs them, and publishes the result. */
 
+#include "pgquorum/json.h"
 #include "pgquorum/poolers.h"
 
 #include "access.h"
@@ -66,8 +67,7 @@ static bool want_files(struct poolers *p, const char *host, int port)
     bool managed = c->config->pgbouncer.manage_access, set;
     json_auto_t *hosts = managed ? member_rules_hosts(agent_state(p->agent)) : NULL, *access = NULL;
 
-    json_decref(p->dynamic);
-    p->dynamic = json_incref(agent_dynconf(p->agent)->postgresql);
+    json_replace(&p->dynamic, json_incref(agent_dynconf(p->agent)->postgresql));
     c->inexact_rule = 0;
     if (managed)
         access = access_files(c->config, p->dynamic, hosts, p->cut_off.phase == CUT_OFF_CLOSED, &c->inexact_rule);

@@ -127,14 +127,13 @@ static void port_refresh(void *ctx)
     file_status_refresh(ctx);
 }
 
-static int json_replace(json_t **target, const json_t *value)
+static int replace_by_copy(json_t **target, const json_t *value)
 {
     json_t *copy = value != NULL ? json_deep_copy(value) : NULL;
 
     if (value != NULL && copy == NULL)
         return ERR_NOMEM;
-    json_decref(*target);
-    *target = copy;
+    json_replace(target, copy);
     return 0;
 }
 
@@ -142,13 +141,12 @@ static void port_want_settings(void *ctx, const struct dynconf *dynconf)
 {
     struct pg *pg = ctx;
 
-    if (json_replace(&pg->dynamic, dynconf->postgresql) != 0 ||
-        json_replace(&pg->standby_cluster, dynconf->standby_cluster) != 0) {
+    if (replace_by_copy(&pg->dynamic, dynconf->postgresql) != 0 ||
+        replace_by_copy(&pg->standby_cluster, dynconf->standby_cluster) != 0) {
         log_error(pg->cfg.log, "out of memory: new settings are not applied");
         return;
     }
-    json_decref(pg->archiving);
-    pg->archiving = pg_archiving(pg, dynconf->document);
+    json_replace(&pg->archiving, pg_archiving(pg, dynconf->document));
     pg->dynconf_known = !dynconf->provisional;
     pg->use_slots = dynconf->use_slots;
     pg->paused = dynconf->pause;
@@ -221,8 +219,7 @@ static void port_want_sync_names(void *ctx, const char *value)
         log_error(pg->cfg.log, "out of memory: synchronous_standby_names stays as it is");
         return;
     }
-    free(pg->sync_names);
-    pg->sync_names = copy;
+    text_replace(&pg->sync_names, copy);
     pg->sync_known = true;
     settings_apply(pg);
 }

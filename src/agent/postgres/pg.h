@@ -43,6 +43,7 @@
 #include "pgquorum/adopted.h"
 #include "pgquorum/array.h"
 #include "pgquorum/guard.h"
+#include "pgquorum/json.h"
 #include "pgquorum/ports.h"
 #include "pgquorum/text.h"
 #include "pgquorum/trace.h"

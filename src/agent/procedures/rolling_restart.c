@@ -31,18 +31,9 @@ const char *rolling_restart_refusal(const struct state *s, json_t *arguments)
     return NULL;
 }
 
-static bool listed(const json_t *names, const char *name)
-{
-    for (size_t i = 0; i < json_array_size(names); i++) {
-        if (same_text(json_string_value(json_array_get(names, i)), name))
-            return true;
-    }
-    return false;
-}
-
 static bool selected(const struct procedure_call *c, const struct procedure_member *m)
 {
-    return !m->set_aside && (c->given.restart.members == NULL || listed(c->given.restart.members, m->name));
+    return !m->set_aside && (c->given.restart.members == NULL || json_has_text(c->given.restart.members, m->name));
 }
 
 static const struct procedure_member *serving_leader(const struct procedure_call *c)
@@ -92,7 +83,7 @@ static bool due(const struct procedure_call *c, const struct procedure_member *m
     int older_than = (int)c->given.restart.older_than;
     bool pending = c->given.restart.pending;
 
-    if (!selected(c, m) || listed(c->restart.done, m->name))
+    if (!selected(c, m) || json_has_text(c->restart.done, m->name))
         return false;
     if (c->restart.lowered)
         return lowers_limit(m->status, false);
@@ -138,7 +129,7 @@ static void give_turn(struct procedure_call *c, const struct procedure_member *m
     bool in_place = c->restart.in_place, switchover = m->leader && !in_place;
     const char *restart = m->leader ? "restarting the leader" : "restarting standby";
 
-    if (m->leader && !listed(c->restart.leader, m->name)) {
+    if (m->leader && !json_has_text(c->restart.leader, m->name)) {
         procedure_say(c, "Failed: member %s has become the leader", m->name);
         procedure_end(c, PROCEDURE_FAILED, m->name);
         return;

@@ -383,8 +383,7 @@ void agent_sync_status(const struct agent *a, struct member_status *s)
         if (is_stalled(a, peer) && (stalled != NULL || (stalled = json_object()) != NULL))
             json_object_set_new(stalled, peer->name, json_true());
     }
-    free(s->stalled);
-    s->stalled = stalled != NULL ? json_dumps(stalled, JSON_COMPACT) : NULL;
+    text_replace(&s->stalled, stalled != NULL ? json_dumps(stalled, JSON_COMPACT) : NULL);
     s->commits_await[0] = 0;
     if (stalled == NULL || !pg_is_open(v->pg))
         return;

@@ -2,6 +2,7 @@
 #include "loading.h"
 #include "pgquorum/err.h"
 #include "pgquorum/json.h"
+#include "pgquorum/text.h"
 
 #include <arpa/inet.h>
 #include <stdio.h>
@@ -128,8 +129,7 @@ static int bracket_listen(struct loading *l)
     }
     if (asprintf(&bracketed, "%.*s[%s]:%ld", (int)(last - p->listen), p->listen, host, port) < 0)
         return ERR_NOMEM;
-    free(p->listen);
-    p->listen = bracketed;
+    text_replace(&p->listen, bracketed);
     return 0;
 }
 
@@ -140,8 +140,7 @@ static void copy_role(struct loading *l, struct config_role *to, const struct co
 
     _Static_assert(sizeof(struct config_role) % sizeof(char *) == 0, "texts only");
     for (size_t i = 0; i < sizeof(*to) / sizeof(char *); i++) {
-        free(target[i]);
-        target[i] = source[i] != NULL ? checked(l, strdup(source[i])) : NULL;
+        text_replace(&target[i], source[i] != NULL ? checked(l, strdup(source[i])) : NULL);
     }
 }
 
@@ -167,8 +166,7 @@ static void complete_config_dir(struct loading *l, struct config_postgresql *pos
     if (current != NULL && asprintf(&absolute, "%s/%s", current, postgresql->config_dir) < 0) {
         l->out_of_memory = true;
     } else if (current != NULL) {
-        free(postgresql->config_dir);
-        postgresql->config_dir = absolute;
+        text_replace(&postgresql->config_dir, absolute);
     }
     free(current);
     normalize_directory(postgresql->config_dir);

@@ -6,6 +6,7 @@
 #include "pgquorum/dynconf.h"
 #include "pgquorum/err.h"
 #include "pgquorum/nearest.h"
+#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -562,8 +563,7 @@ static int store_text(char **at, const char *text, size_t len)
 
     if (copy == NULL)
         return ERR_NOMEM;
-    free(*at);
-    *at = copy;
+    text_replace(at, copy);
     return 0;
 }
 

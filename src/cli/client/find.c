@@ -325,8 +325,7 @@ static void search_ask(const struct cli *cli, struct search *s, unsigned timeout
 static void search_close(struct search *s)
 {
     for (size_t i = 0; i < s->nodes_nr; i++) {
-        json_decref(s->documents[i]);
-        s->documents[i] = NULL;
+        json_replace(&s->documents[i], NULL);
         s->nodes[i].asked = false;
     }
     for (size_t i = 0; i < 2 * s->nodes_nr; i++) {

@@ -223,8 +223,7 @@ static int options_apply(struct edit *e)
 
     e->config = restore != NULL ? config_earlier(cli, &e->cluster, restore) : json_deep_copy(e->old);
     if (e->config != NULL && replace != NULL) {
-        json_decref(e->config);
-        e->config = document_read(cli, replace, &text);
+        json_replace(&e->config, document_read(cli, replace, &text));
     }
     if (e->config == NULL || (apply != NULL && (patch = document_read(cli, apply, &text)) == NULL))
         return 1;

@@ -215,11 +215,7 @@ static bool is_declared(struct cli *cli, uint64_t node_id)
 
     if (cluster_find(cli, NULL, &c) != 0 || !c.quorum)
         return false;
-    EACH_ITEM(json_object_get(json_object_get(c.state, "config"), RETURNING_KEY), entry) {
-        if (json_equal(entry, id))
-            return true;
-    }
-    return false;
+    return json_has_text(json_object_get(json_object_get(c.state, "config"), RETURNING_KEY), json_string_value(id));
 }
 
 bool container_may_return(struct cli *cli)

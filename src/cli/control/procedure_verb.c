@@ -169,13 +169,11 @@ int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind
     json_t *all = cli_get_json(cli, c->base, "/procedures");
     bool known = json_is_object(state) && member_flag(all, "quorum");
 
-    json_decref(c->state);
-    c->state = state;
+    json_replace(&c->state, state);
     EACH_ITEM(json_object_get(all, "procedures"), row) {
         if (!member_is(row, "kind", kind))
             continue;
-        json_decref(*newest);
-        *newest = json_incref(row);
+        json_replace(newest, json_incref(row));
     }
     json_decref(all);
     return known ? 0 : cli_error(cli, "no member with a majority answers; see `pgquorum explain`");

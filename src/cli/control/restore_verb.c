@@ -170,13 +170,7 @@ static int request(struct restore *r, enum procedure_request what, const char *q
 
 static bool is_barred(const struct restore *r, const char *member)
 {
-    const json_t *barred = json_object_get(json_object_get(r->cluster.state, "transition"), "barred");
-
-    for (size_t i = 0; i < json_array_size(barred); i++) {
-        if (strcmp(json_string_value(json_array_get(barred, i)), member) == 0)
-            return true;
-    }
-    return false;
+    return json_has_text(json_object_get(json_object_get(r->cluster.state, "transition"), "barred"), member);
 }
 
 static void explain_switch(const struct restore *r)

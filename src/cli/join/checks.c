@@ -273,8 +273,7 @@ static int check_with_member(struct checks *checks, const json_t *member)
     if (rv == 0 && json_object_get(answer, "platform") != NULL)
         rv = compare_platform(checks, member, json_object_get(answer, "platform"));
     if (total_bytes(answer) > total_bytes(checks->largest)) {
-        json_decref(checks->largest);
-        checks->largest = json_incref(answer);
+        json_replace(&checks->largest, json_incref(answer));
     }
     if (json_is_true(json_object_get(answer, "authority")))
         checks->certificates |= FILES_AUTHORITY | FILES_POSTGRES;

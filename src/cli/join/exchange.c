@@ -53,8 +53,7 @@ static enum exchange_result interpret(int rv, json_t **answer, char errmsg[ERRMS
         return EXCHANGE_ANSWERED;
     errmsg_set(errmsg, "%s", member_text(*answer, "error"));
     result = json_is_true(json_object_get(*answer, "final")) ? EXCHANGE_REFUSED : EXCHANGE_FAILED;
-    json_decref(*answer);
-    *answer = NULL;
+    json_replace(answer, NULL);
     return result;
 }
 

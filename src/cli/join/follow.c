@@ -32,7 +32,7 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
 {
     const json_t *members = json_object_get(cluster, "members"), *voters = json_object_get(cluster, "voters");
     struct standing standing = {.voters = (unsigned)json_array_size(voters),
-                                .votes = names_have(voters, setup->name)};
+                                .votes = json_has_text(voters, setup->name)};
 
     EACH_ITEM(members, member) {
         const char *name = member_text(member, "name");
@@ -47,7 +47,7 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
             standing.in_standby_site = remote;
         }
         standing.has_standby_site |= remote;
-        standing.voters_up += names_have(voters, name) && strcmp(member_text(member, "state"), "unreachable") != 0;
+        standing.voters_up += json_has_text(voters, name) && strcmp(member_text(member, "state"), "unreachable") != 0;
         standing.candidates += is_ready(member) && !member_is(record, "raft_role", "nonvoter") &&
                                !member_flag(member, "vote_withheld");
         if (member_is_leader(member)) {

@@ -21,7 +21,6 @@ struct joiner {
 };
 
 /* ../join_verbs.c */
-bool names_have(const json_t *names, const char *name);
 /* From the answer of /raft: why the members do not let this node in, or "". */
 const char *join_refusal(const json_t *raft);
 

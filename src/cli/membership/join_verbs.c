@@ -26,15 +26,6 @@ static void follow_say(struct follower *f, const char *words)
     fflush(f->cli->io.out);
 }
 
-bool names_have(const json_t *names, const char *name)
-{
-    EACH_ITEM(names, entry) {
-        if (json_is_string(entry) && strcmp(json_string_value(entry), name) == 0)
-            return true;
-    }
-    return false;
-}
-
 /* ---- join ---- */
 
 /* Why this node is not let in, or nobody talks to this member any more; "" neither. */
@@ -75,7 +66,7 @@ static int join_look(struct follower *f, const char *base)
         follow_say(f, waiting);
     else if (json_find_named(json_object_get(raft, "servers"), config->name) != NULL &&
              (cluster = cli_get_json(f->cli, base, "/cluster")) != NULL) {
-        if (names_have(json_object_get(cluster, "voters"), config->name))
+        if (json_has_text(json_object_get(cluster, "voters"), config->name))
             rv = 0;
         else if (member_flag(json_find_named(json_object_get(cluster, "members"), config->name), "vote_withheld") ||
                  (!config->raft.voter && member_text(cluster, "membership")[0] == '\0'))
@@ -85,7 +76,7 @@ static int join_look(struct follower *f, const char *base)
     }
     if (rv == 0)
         cli_say(f->cli, "%s is a member of the cluster %s, %s", config->name, config->scope,
-                names_have(json_object_get(cluster, "voters"), config->name) ? "with a vote" : "without a vote");
+                json_has_text(json_object_get(cluster, "voters"), config->name) ? "with a vote" : "without a vote");
     json_decref(cluster);
     json_decref(raft);
     return rv;

@@ -1,5 +1,6 @@
 #include "cli/client/foreign.h"
 #include "cli/client/superuser.h"
+#include "pgquorum/text.h"
 
 #include <errno.h>
 #include <libpq-fe.h>
@@ -25,8 +26,7 @@ static char *sql_read(const struct cli *cli, const char *path)
 
     if (file == NULL || (getdelim(&text, &size, '\0', file) < 0 && ferror(file))) {
         (void)cli_error(cli, "%s: %s", path, strerror(errno));
-        free(text);
-        text = NULL;
+        text_replace(&text, NULL);
     }
     if (file != NULL && file != cli->io.in)
         fclose(file);

@@ -192,8 +192,7 @@ static void config_try(struct config_op *c)
         op_reply_error(&c->op, 503, NULL);
         return;
     }
-    json_decref(c->next);
-    c->next = json_deep_copy(c->patch ? before : c->given);
+    json_replace(&c->next, json_deep_copy(c->patch ? before : c->given));
     if (c->next == NULL) {
         op_reply_error(&c->op, 500, err_text(ERR_NOMEM));
         return;

@@ -38,8 +38,7 @@ static void note_states(struct http *h, const struct agent_member *members, unsi
                    EVENTS_MAX);
         json_add(states, m->name, json_string(m->state));
     }
-    json_decref(a->states);
-    a->states = states;
+    json_replace(&a->states, states);
 }
 
 /* Without a majority little can be judged, so the absence of a finding then resolves nothing. */
@@ -66,8 +65,7 @@ static void note_findings(struct http *h, const struct judgement *j)
         if (json_object_get(wrong, known) == NULL)
             append(h, &a->events, json_pack("{s:O}", "resolved", finding), EVENTS_MAX);
     }
-    json_decref(a->wrong);
-    a->wrong = wrong;
+    json_replace(&a->wrong, wrong);
 }
 
 static json_t *sample_of(const struct http *h, const struct agent_member *members, unsigned n)

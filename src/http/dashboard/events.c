@@ -1,4 +1,5 @@
 #include "http/internal.h"
+#include "pgquorum/text.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -57,8 +58,7 @@ static void events_step(struct http_op *op, bool expired)
         buf_printf(out, "event: cluster\ndata: ");
         buf_append(out, text, strlen(text));
         buf_append(out, "\n\n", 2);
-        free(e->sent);
-        e->sent = text;
+        text_replace(&e->sent, text);
     } else {
         free(text);
         if (now_ms < e->sent_ms + EVENTS_ALIVE_MS)

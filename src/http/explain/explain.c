@@ -36,7 +36,8 @@ static void add_subscriptions(const struct member_status *s, char ret[EXPLAIN_LE
         snprintf(others, sizeof(others), " and %" JSON_INTEGER_FORMAT " more", more);
     if (name != NULL)
         text_append(ret, EXPLAIN_LEN,
-                    "; subscription %s%s can lose rows for good without synchronous_commit = on (pgquorum doctor)", name, others);
+                    "; subscription %s%s can lose rows for good without synchronous_commit = on (pgquorum doctor)",
+                    name, others);
 }
 
 static void leader_lost(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])

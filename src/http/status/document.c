@@ -1,6 +1,7 @@
 #include "http/internal.h"
 
 #include "pgquorum/pgparse.h"
+#include "pgquorum/text.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -323,8 +324,7 @@ const char *document_status(struct http *h, bool concealed, size_t *ret_len)
         json_decref(doc);
         if (text == NULL)
             return NULL;
-        free(d->text);
-        d->text = text;
+        text_replace(&d->text, text);
         d->len = strlen(text);
         memcpy(d->key, key, sizeof key);
     }

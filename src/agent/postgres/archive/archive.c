@@ -28,8 +28,7 @@ void archive_set_command(struct pg *pg, const char *command)
         return;
     if (archive->command != NULL)
         history_archive_moved(pg);
-    free(archive->command);
-    archive->command = strdup(command);
+    text_replace(&archive->command, strdup(command));
 }
 
 void archive_set_mode(struct pg *pg, const char *mode)

@@ -326,8 +326,7 @@ void history_archive_set_restore(struct pg *pg)
         pg->facts.recovery && command == setting && restore_command_needs_filter(pg, command);
     if (strcmp(h->restore_command != NULL ? h->restore_command : "", command) == 0)
         return;
-    free(h->restore_command);
-    h->restore_command = command[0] != '\0' ? strdup(command) : NULL;
+    text_replace(&h->restore_command, command[0] != '\0' ? strdup(command) : NULL);
     retry_now(h);
 }
 
@@ -337,6 +336,5 @@ void history_archive_close(struct pg *pg)
 
     if (h->child != NULL)
         child_cancel(h->child);
-    free(h->restore_command);
-    h->restore_command = NULL;
+    text_replace(&h->restore_command, NULL);
 }

@@ -122,8 +122,7 @@ bool conf_check_written(struct pg *pg, const struct files *files)
                         json_string_value(json_object_get(refusal, "error")));
     }
     check->hash = judge->complete && !judge->postponed ? judge->hash : 0;
-    json_decref(check->refused);
-    check->refused = json_incref(judge->refused);
+    json_replace(&check->refused, json_incref(judge->refused));
     conf_check_publish(pg);
     return check->hash != 0 && json_object_size(check->refused) > 0;
 }

@@ -321,6 +321,5 @@ bool local_query_run(struct pg *pg, struct local_query *query, const char *appli
 
 void local_query_close(struct local_query *query)
 {
-    sql_free(query->sql);
-    query->sql = NULL;
+    sql_drop(&query->sql);
 }

@@ -46,8 +46,7 @@ static void wanted_run(struct job *job)
         result = server_program_show(&ask->program, ask->conf, name, &value);
         /* Only an extension's parameter can be unset; otherwise the files do not load. */
         if (result == PROGRAM_UNKNOWN || (result == PROGRAM_FAILED && strchr(name, '.') == NULL)) {
-            json_decref(ask->wanted);
-            ask->wanted = NULL;
+            json_replace(&ask->wanted, NULL);
             break;
         }
         json_object_set_new(ask->wanted, name, result == PROGRAM_OK ? json_string(buf_cstr(&value)) : json_null());
@@ -83,8 +82,7 @@ void fallback_reset(struct pg *pg)
 {
     pg->fallback.attempt = ATTEMPT_FIRST;
     pg->fallback.error[0] = '\0';
-    json_decref(pg->fallback.values);
-    pg->fallback.values = NULL;
+    json_replace(&pg->fallback.values, NULL);
 }
 
 void fallback_start_failed(struct pg *pg, const char *error)
@@ -214,8 +212,7 @@ void fallback_found(struct pg *pg, const char *marker)
     const char *cause = strchr(marker, ':');
 
     if (cause == NULL) {
-        json_decref(fallback->restored);
-        fallback->restored = NULL;
+        json_replace(&fallback->restored, NULL);
     } else if (fallback->restored == NULL) {
         fallback->restored = json_object();
         decode_cause(cause + 1, fallback->cause);
@@ -273,6 +270,5 @@ void fallback_pending(const struct pg *pg, json_t *reasons)
 void fallback_close(struct pg *pg)
 {
     fallback_reset(pg);
-    json_decref(pg->fallback.restored);
-    pg->fallback.restored = NULL;
+    json_replace(&pg->fallback.restored, NULL);
 }

@@ -70,8 +70,7 @@ static void record_save(struct pg *pg)
 
 static void replace(json_t **target, const PGresult *res, int column)
 {
-    json_decref(*target);
-    *target = res != NULL ? json_loads(PQgetvalue(res, 0, column), 0, NULL) : NULL;
+    json_replace(target, res != NULL ? json_loads(PQgetvalue(res, 0, column), 0, NULL) : NULL);
 }
 
 static void errors_cb(void *ctx, int err, const PGresult *res)

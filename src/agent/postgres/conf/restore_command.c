@@ -40,8 +40,7 @@ static const char *fit_for_12(struct pg *pg, const char *filtered, struct files 
         buf_clear(&text);
         archive_command_expand(filtered, "@path@", "@name@", "@restart@", &text);
         files_add(files, FILE_WRITE, path_join(path, pg->data_dir, COMMAND_FILE), NULL, buf_cstr(&text), 0600, false);
-        free(pg->restore_command.in_file);
-        pg->restore_command.in_file = strdup(restore_filter_strip(filtered));
+        text_replace(&pg->restore_command.in_file, strdup(restore_filter_strip(filtered)));
         filtered = from_file;
     }
     return text.failed ? NULL : filtered;
@@ -135,8 +134,7 @@ static bool take(struct pg *pg, const struct job *job)
     if ((!r->answered && !pg->facts.timelines.unfiltered) ||
         strcmp(command != NULL ? command : "", c->included != NULL ? c->included : "") == 0)
         return false;
-    free(c->included);
-    c->included = command != NULL ? strdup(command) : NULL;
+    text_replace(&c->included, command != NULL ? strdup(command) : NULL);
     return true;
 }
 
@@ -190,8 +188,7 @@ void restore_command_loaded(struct pg *pg)
     struct restore_command *c = &pg->restore_command;
 
     if (!pg->facts.recovery) { /* a primary reads the included files itself, and so does its rewind */
-        free(c->included);
-        c->included = NULL;
+        text_replace(&c->included, NULL);
         c->known = false;
         return;
     }

@@ -54,8 +54,7 @@ void pg_members_changed(struct pg *pg, const struct state *state)
     monitor_refresh(pg); /* slots are planned after a status query, and a new member needs its slot before it streams */
     if (hosts == NULL || pg->closing || json_equal(hosts, pg->settings.member_hosts))
         return;
-    json_decref(pg->settings.member_hosts);
-    pg->settings.member_hosts = json_incref(hosts);
+    json_replace(&pg->settings.member_hosts, json_incref(hosts));
     settings_apply(pg);
 }
 
@@ -124,8 +123,7 @@ static void hold(struct settings *settings, json_t *held)
 {
     if (json_object_size(held) + json_object_size(settings->held) > 0 && !json_equal(held, settings->held))
         settings->pending_changed = true;
-    json_decref(settings->held);
-    settings->held = held;
+    json_replace(&settings->held, held);
 }
 
 static json_t *add_files(struct pg *pg, bool standby, struct files *files)
@@ -287,8 +285,7 @@ static void pending_cb(void *ctx, int err, const PGresult *res)
     } else if (!pg->closing) { /* asked again, for a standby may be waiting for its restart */
         uv_timer_start(&pg->settings.timer, pending_timer_cb, PENDING_AGAIN_MS, 0);
     }
-    sql_free(pg->settings.sql);
-    pg->settings.sql = NULL;
+    sql_drop(&pg->settings.sql);
 }
 
 static void pending_query(struct pg *pg)
@@ -331,8 +328,7 @@ static void pending_timer_cb(uv_timer_t *timer)
     settings_local_params(pg, &params, "pgquorum settings", "-c statement_timeout=2000");
     if (pg->settings.sql != NULL &&
         sql_open(pg->settings.sql, &params, PENDING_QUERY_MS, pending_open_cb, pg) != 0) {
-        sql_free(pg->settings.sql);
-        pg->settings.sql = NULL;
+        sql_drop(&pg->settings.sql);
     }
 }
 
@@ -445,8 +441,7 @@ void settings_server_started(struct pg *pg)
 void settings_server_gone(struct pg *pg)
 {
     pg->facts.pending_restart = false;
-    free(pg->facts.pending_restart_reason);
-    pg->facts.pending_restart_reason = NULL;
+    text_replace(&pg->facts.pending_restart_reason, NULL);
 }
 
 void settings_server_up(struct pg *pg)
@@ -462,9 +457,7 @@ void settings_server_up(struct pg *pg)
 
 void settings_close(struct pg *pg)
 {
-    sql_free(pg->settings.sql);
-    pg->settings.sql = NULL;
+    sql_drop(&pg->settings.sql);
     json_decref(pg->settings.held);
-    json_decref(pg->settings.member_hosts);
-    pg->settings.member_hosts = NULL;
+    json_replace(&pg->settings.member_hosts, NULL);
 }

@@ -50,8 +50,7 @@ void kept_file_want(void *ctx, enum pg_file which, const char *text)
     struct files *files;
 
     if (text == NULL || file->text == NULL || strcmp(text, file->text) != 0) {
-        free(file->text);
-        file->text = text != NULL ? strdup(text) : NULL;
+        text_replace(&file->text, text != NULL ? strdup(text) : NULL);
         file->due = file->text != NULL;
         file->retry_ms = 0;
     }
@@ -90,7 +89,6 @@ char *kept_config_read(const char *data_dir, char words[REASON_LEN])
 void kept_files_close(struct pg *pg)
 {
     for (int i = 0; i < PG_FILES; i++) {
-        free(pg->kept_files[i].text);
-        pg->kept_files[i].text = NULL;
+        text_replace(&pg->kept_files[i].text, NULL);
     }
 }

@@ -346,8 +346,7 @@ void data_set_reinits(struct pg *pg, const struct reinit_record *reinits)
 
 void data_take_dynamic_json(struct pg *pg, char **text, const char errmsg[REASON_LEN])
 {
-    free(pg->facts.dynamic_json);
-    pg->facts.dynamic_json = *text;
+    text_replace(&pg->facts.dynamic_json, *text);
     *text = NULL;
     memcpy(pg->facts.dynamic_errmsg, errmsg, REASON_LEN);
 }

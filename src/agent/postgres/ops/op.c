@@ -413,8 +413,7 @@ void op_sql_query(struct pg *pg, const char *text, uint64_t timeout_ms, op_next 
 
 void op_sql_close(struct pg *pg)
 {
-    sql_free(pg->op.sql);
-    pg->op.sql = NULL;
+    sql_drop(&pg->op.sql);
 }
 
 void op_wait(struct pg *pg, uint64_t ms, op_next next)

@@ -107,8 +107,7 @@ static void copied(struct pg *pg, int err)
     pg->settings.restoring = recovery_settings(pg, section);
     pg->settings.keep_auto = keep;
     json_decref(settings_files(pg, false, files));
-    json_decref(pg->settings.restoring);
-    pg->settings.restoring = NULL;
+    json_replace(&pg->settings.restoring, NULL);
     pg->settings.keep_auto = false;
     if (json_is_object(json_object_get(section, "recovery_conf")))
         files_add(files, FILE_ENSURE, recovery, NULL, NULL, 0600, false);
@@ -151,8 +150,7 @@ static void config_run(struct job *job)
     config->text = kept_config_read(config->data_dir, config->errmsg);
     if (config->text == NULL || !of_another_cluster(config))
         return;
-    free(config->text);
-    config->text = NULL;
+    text_replace(&config->text, NULL);
     snprintf(path, sizeof(path), "%s/%s", config->data_dir, pg_file_names[PG_FILE_CONFIG]);
     snprintf(aside, sizeof(aside), "%s.origin", path);
     snprintf(config->errmsg, sizeof(config->errmsg), "it is of another scope, and is kept as %s.origin",

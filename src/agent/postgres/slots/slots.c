@@ -50,8 +50,7 @@ static void finish(struct slots_lane *lane)
 {
     struct pg *pg = lane->pg;
 
-    sql_free(lane->sql);
-    lane->sql = NULL;
+    sql_drop(&lane->sql);
     lane->running = false;
     lane->done_ms = pg_now_ms(pg);
     if (!pg->closing)
@@ -328,7 +327,6 @@ void slots_hurry(struct pg *pg)
 void slots_close(struct pg *pg)
 {
     for (unsigned i = 0; i < SLOTS_LANES; i++) {
-        sql_free(pg->slots.lanes[i].sql);
-        pg->slots.lanes[i].sql = NULL;
+        sql_drop(&pg->slots.lanes[i].sql);
     }
 }

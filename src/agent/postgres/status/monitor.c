@@ -414,8 +414,7 @@ static void ask_later(struct pg *pg)
 
 static void drop(struct pg *pg)
 {
-    sql_free(pg->monitor.sql);
-    pg->monitor.sql = NULL;
+    sql_drop(&pg->monitor.sql);
     pg->monitor.prepared = NULL;
 }
 

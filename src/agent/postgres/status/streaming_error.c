@@ -25,8 +25,7 @@ static void login_done(void *ctx, int err, const PGresult *res)
     (void)res;
     if (!watch->from_log)
         server_log_mask(err != 0 ? sql_errmsg(watch->sql) : "", pg->facts.streaming_error);
-    sql_free(watch->sql);
-    watch->sql = NULL;
+    sql_drop(&watch->sql);
     pg_changed(pg);
 }
 

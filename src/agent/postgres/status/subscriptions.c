@@ -48,8 +48,7 @@ static void set_fact(struct pg *pg, char *text)
     if (text != NULL && pg->sync_mode && (before == NULL || strcmp(text, before) != 0))
         log_warning(pg->cfg.log, "a subscription commits without waiting for a standby, so a failover can lose its "
                                  "rows in spite of synchronous_mode: `pgquorum doctor` names it and the remedy");
-    free(pg->facts.subscriptions);
-    pg->facts.subscriptions = text;
+    text_replace(&pg->facts.subscriptions, text);
 }
 
 static char *copy_value(const PGresult *res, int column)
@@ -63,8 +62,7 @@ static char *copy_value(const PGresult *res, int column)
 
 static void set_disabled(struct pg *pg, char *text)
 {
-    free(pg->facts.disabled_subscriptions);
-    pg->facts.disabled_subscriptions = text;
+    text_replace(&pg->facts.disabled_subscriptions, text);
 }
 
 static void answered(void *ctx, int err, const PGresult *res)

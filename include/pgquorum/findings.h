@@ -52,6 +52,7 @@ struct judgement {
 };
 
 void judgement_close(struct judgement *j);
+#define judgement_auto __attribute__((cleanup(judgement_close))) struct judgement /* start it as {0} (scoped.h) */
 
 /* FINDING_ADD(j, code, member, arguments of the two texts...). `member` may be NULL. Returns the new finding, valid
  * until the next one, so that a rule can set grace_ms or lower the level. */

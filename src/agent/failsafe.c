@@ -35,11 +35,9 @@ static bool failsafe_complete(const struct state *s)
 
 static char *failsafe_names(const struct state *s)
 {
-    json_t *names = state_failsafe_members(s);
-    char *text = json_dumps(names, JSON_COMPACT);
+    json_auto_t *names = state_failsafe_members(s);
 
-    json_decref(names);
-    return text;
+    return json_dumps(names, JSON_COMPACT);
 }
 
 static void failsafe_proposed(struct agent *a, int err, uint64_t index)

@@ -6,23 +6,21 @@
 
 char *known_members_text(const struct state *s, const char *scope, const char *namespace_)
 {
-    json_t *members = json_object(), *all;
-    char *text;
+    json_t *members = json_object();
+    json_auto_t *all = NULL;
 
     EACH_OF(s->members, s->members_nr, m) {
         if (m->role == MEMBER_VOTER || m->role == MEMBER_WITNESS)
             json_object_set_new(members, m->name, json_string(m->raft_addr));
     }
     all = json_pack("{s:s, s:s, s:o}", "scope", scope, "namespace", namespace_, "members", members);
-    text = json_dumps(all, JSON_INDENT(1));
-    json_decref(all);
-    return text;
+    return json_dumps(all, JSON_INDENT(1));
 }
 
 unsigned known_members_read(const char *path, const char *scope, const char *namespace_, const char *name,
                             char ret[VOTERS_MAX][ADDR_LEN])
 {
-    json_t *all = json_load_file(path, 0, NULL);
+    json_auto_t *all = json_load_file(path, 0, NULL);
     unsigned n = 0;
 
     if (member_is(all, "scope", scope) && member_is(all, "namespace", namespace_)) {
@@ -33,6 +31,5 @@ unsigned known_members_read(const char *path, const char *scope, const char *nam
                 memcpy(ret[n++], json_string_value(address), len + 1);
         }
     }
-    json_decref(all);
     return n;
 }

@@ -229,10 +229,10 @@ static bool read_sizes(struct archive *a)
 json_t *copy_info(struct copy *c)
 {
     const char *errmsg = c->repository->errmsg;
-    json_t *info = pgbackrest_info(c->repository);
+    json_auto_t *info = pgbackrest_info(c->repository);
 
     if (json_array_size(json_object_get(info, "backups")) > 0)
-        return info;
+        return json_incref(info);
     if (info != NULL)
         copy_fail(c, "the repository has no backup in the stanza %s%s", c->repository->stanza,
                   json_given(info, "former") != NULL ? FORMER_BACKUPS : "");
@@ -240,7 +240,6 @@ json_t *copy_info(struct copy *c)
         copy_fail(c, "the repository's passphrase is wrong or missing, or backup.info is damaged");
     else
         copy_fail(c, "cannot read the stanza %s of the repository: %s", c->repository->stanza, errmsg);
-    json_decref(info);
     return NULL;
 }
 

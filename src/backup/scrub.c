@@ -187,12 +187,11 @@ static void reread(struct scrub *s)
 
     poll(NULL, 0, POLL_MS);
     for (const struct page *p = s->suspects; p < s->suspects + s->suspects_nr; p++) {
-        int fd = open_uncached(p->file);
+        fd_auto fd = open_uncached(p->file);
         ssize_t got = fd >= 0 ? pread(fd, s->buffer, (size_t)size, (off_t)p->block * size) : -(errno != ENOENT);
 
         if (got < 0 || (got == size && !intact(s, p->file, s->buffer, p->block)))
             s->suspects[kept++] = *p;
-        close(fd);
     }
     s->suspects_nr = kept;
 }

@@ -116,11 +116,9 @@ void fields_encode(const struct field *fields, const void *object, struct buf *o
 
 static bool is_object(const char *text)
 {
-    json_t *object = json_loads(text, 0, NULL);
-    bool valid = json_is_object(object);
+    json_auto_t *object = json_loads(text, 0, NULL);
 
-    json_decref(object);
-    return valid;
+    return json_is_object(object);
 }
 
 static int decode_owned_text(const struct field *f, struct reader *r, void *at)

@@ -1,3 +1,4 @@
+#include "pgquorum/file_head.h"
 #include "pgquorum/hand_over.h"
 
 #include <stdbool.h>
@@ -47,7 +48,7 @@ static bool is_our_user(int fd)
 void hand_over(int fd)
 {
     struct sockaddr_un address = address_of(getpid());
-    int job = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    fd_auto job = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     struct parcel parcel;
     struct cmsghdr *header = parcel_init(&parcel);
 
@@ -57,7 +58,6 @@ void hand_over(int fd)
     memcpy(CMSG_DATA(header), &fd, sizeof(fd));
     if (connect(job, (struct sockaddr *)&address, sizeof(address)) == 0 && is_our_user(job))
         (void)sendmsg(job, &parcel.message, MSG_NOSIGNAL);
-    close(job);
 }
 
 int hand_over_listen(void)
@@ -76,7 +76,7 @@ int hand_over_accept(int listener)
     int fd = -1;
 
     while (fd < 0) {
-        int agent = accept4(listener, NULL, NULL, SOCK_CLOEXEC);
+        fd_auto agent = accept4(listener, NULL, NULL, SOCK_CLOEXEC);
         struct parcel parcel;
         const struct cmsghdr *header = parcel_init(&parcel);
 
@@ -85,7 +85,6 @@ int hand_over_accept(int listener)
         if (is_our_user(agent) && recvmsg(agent, &parcel.message, MSG_CMSG_CLOEXEC) == 1 &&
             header->cmsg_type == SCM_RIGHTS)
             memcpy(&fd, CMSG_DATA(header), sizeof(fd));
-        close(agent);
     }
     return fd;
 }

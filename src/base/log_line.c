@@ -2,6 +2,7 @@
 
 #include "pgquorum/err.h"
 #include "pgquorum/json.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
 #include <assert.h>
@@ -245,11 +246,10 @@ static json_t *fields_named(const char *format)
 int log_format_set(struct log_format *ret, const struct log_config *cfg)
 {
     struct log_format new = {.json = cfg->json, .journal = ret->journal};
-    char *constants = json_dumps(cfg->static_fields, 0);
+    text_auto *constants = json_dumps(cfg->static_fields, 0);
     bool fits = constants == NULL || strlen(constants) <= CONSTANTS_MAX;
     bool whole = copy_text(json_string_value(cfg->format), &new.plain) && copy_text(cfg->dateformat, &new.date);
 
-    free(constants);
     if (!whole) {
         log_format_close(&new);
         return ERR_NOMEM;

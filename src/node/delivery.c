@@ -176,13 +176,12 @@ static int start_command(struct delivery *d, const char *command, const json_t *
         .argv = argv, .extra = extra, .input = body, .inherit = true, .timeout_ms = DEADLINE_MS};
     buf_auto words = {.max = TEXT_MAX};
     unsigned n;
-    int rv;
+    int rv = words_split(command, &words, &n);
 
-    if ((rv = words_split(command, &words, &n)) == 0) {
-        (void)argv_append(argv, 0, &words, n);
-        rv = child_start(d->loop, &d->open_handles, &options, ended, d, &d->child, errmsg);
-    }
-    return rv;
+    if (rv != 0)
+        return rv;
+    (void)argv_append(argv, 0, &words, n);
+    return child_start(d->loop, &d->open_handles, &options, ended, d, &d->child, errmsg);
 }
 
 /* -q keeps curl from reading ~/.curlrc. */

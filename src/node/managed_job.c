@@ -316,7 +316,7 @@ static void update(struct managed_job *m, json_t *managed)
 
 void managed_job_run(struct managed_job *m)
 {
-    json_t *managed = managed_read(m->state_dir);
+    json_auto_t *managed = managed_read(m->state_dir);
     char path[PG_PATH_LEN];
 
     if (managed == NULL) {
@@ -331,7 +331,6 @@ void managed_job_run(struct managed_job *m)
         snprintf(path, sizeof(path), "%s/" SECRETS_DIR "/%s", m->state_dir, json_string_value(id));
         (void)unlink(path);
     }
-    json_decref(managed);
 }
 
 void managed_job_close(struct managed_job *m)

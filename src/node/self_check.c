@@ -6,6 +6,7 @@
 #include "os/program.h"
 #include "pgquorum/join_protocol.h"
 #include "pgquorum/json.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
 #include <stdlib.h>
@@ -44,7 +45,7 @@ static bool run(const void *ctx, const char *const *argv, struct buf *output)
 /* A program of another major version is not an update of this server. */
 static void add_installed(json_t *facts)
 {
-    struct buf output;
+    buf_auto output = {0};
     bool ok = run(NULL, (const char *[]){member_text(facts, "program"), "-V", NULL}, &output);
     const char *at = ok ? strchr(buf_cstr(&output), ')') : NULL; /* "postgres (PostgreSQL) 15.20 ..." */
     char *end = NULL, text[TRAIT_LEN];
@@ -53,7 +54,6 @@ static void add_installed(json_t *facts)
     if (major > 0 && *end == '.' && major == strtol(member_text(facts, "running"), NULL, 10))
         json_add_text(facts, "installed",
                       trait_version((int)(major * 10000 + strtol(end + 1, NULL, 10) % 10000), text));
-    buf_close(&output);
 }
 
 static void inspect(struct job *job)

@@ -1,6 +1,7 @@
 #include "fs.h"
 
 #include "group_access.h"
+#include "pgquorum/scoped.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -154,13 +155,12 @@ int write_atomically(struct job *job, const char *path, const char *text, int mo
 
 void real_path(const char *path, char ret[PG_PATH_LEN])
 {
-    char *real = realpath(path, NULL);
+    text_auto *real = realpath(path, NULL);
 
     if (real != NULL && strlen(real) < PG_PATH_LEN)
         memcpy(ret, real, strlen(real) + 1);
     else if (ret != path)
         memcpy(ret, path, strlen(path) + 1);
-    free(real);
 }
 
 char *path_join(char ret[PG_PATH_LEN], const char *directory, const char *name)

@@ -2,6 +2,7 @@
 
 #include "clock.h"
 #include "pgquorum/file_head.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -140,12 +141,11 @@ static int run_trial(const struct program *p, struct buf *output)
 static void read_lines(const struct program *p, int fd)
 {
     FILE *stream = fdopen(fd, "r");
-    char *line = NULL;
+    text_auto *line = NULL;
     size_t size = 0;
 
     for (ssize_t len; stream != NULL && (len = getline(&line, &size, stream)) > 0;)
         p->line(p->ctx, line, (size_t)len);
-    free(line);
     (void)(stream != NULL ? fclose(stream) : close(fd));
 }
 

@@ -1,4 +1,5 @@
 #include "dcs_private.h"
+#include "pgquorum/scoped.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -118,7 +119,7 @@ static void dcs_take_renew(struct dcs *d, uint64_t from, struct reader *r)
     struct lease_facts facts = dcs_lease_facts(d);
     struct lease_renew renew;
     struct lease_promise promise;
-    struct buf out;
+    buf_auto out = {.max = 256};
 
     if (lease_renew_decode(r, &renew) != 0 || peer == NULL || d->engine == NULL)
         return;
@@ -127,11 +128,9 @@ static void dcs_take_renew(struct dcs *d, uint64_t from, struct reader *r)
     /* The sender is who its authenticated connection says, whatever the message claims. */
     renew.incarnation = peer->incarnation;
     lease_voter_renew(&d->voter_lease, &d->state, &facts, &renew, dcs_now(d), &promise);
-    buf_init(&out, 256);
     lease_promise_encode(&promise, &out);
     if (!out.failed)
         (void)peers_send(d->peers, from, FRAME_PROMISE, CLASS_URGENT, out.bytes, out.len);
-    buf_close(&out);
 }
 
 static void dcs_answer(struct dcs *d, uint8_t what, uint64_t epoch, bool *ret_expired,
@@ -151,13 +150,12 @@ static void dcs_take_ask(struct dcs *d, uint64_t from, struct reader *r)
 {
     uint8_t what = reader_u8(r);
     uint64_t epoch = reader_u64(r), round = reader_u64(r), running_ms;
-    struct buf out;
+    buf_auto out = {.max = 64};
     bool expired;
 
     if (!reader_done(r) || d->engine == NULL || !dcs_lease_facts(d).voter)
         return;
     dcs_answer(d, what, epoch, &expired, &running_ms);
-    buf_init(&out, 64);
     buf_u8(&out, what);
     buf_u64(&out, epoch);
     buf_u64(&out, round);
@@ -165,7 +163,6 @@ static void dcs_take_ask(struct dcs *d, uint64_t from, struct reader *r)
     buf_u64(&out, running_ms);
     if (!out.failed)
         (void)peers_send(d->peers, from, FRAME_ANSWER, CLASS_URGENT, out.bytes, out.len);
-    buf_close(&out);
 }
 
 /* Outcomes are seen in the applied log, not at the Raft leader that took the proposal. */
@@ -180,7 +177,7 @@ static void dcs_take_propose(struct dcs *d, uint64_t from, struct reader *r)
 {
     uint64_t sequence = reader_u64(r);
     struct command c;
-    struct buf out;
+    buf_auto out = {.max = 64};
     int rv = ERR_NOTLEADER;
 
     /* What cannot be decoded must not be committed: every node would stop at it. */
@@ -191,12 +188,10 @@ static void dcs_take_propose(struct dcs *d, uint64_t from, struct reader *r)
         rv = dcs_append(d, r->at, r->left, dcs_ignored);
     if (rv == 0)
         return; /* the proposer sees the outcome in its own log */
-    buf_init(&out, 64);
     buf_u64(&out, sequence);
     buf_u32(&out, (uint32_t)rv);
     if (!out.failed)
         (void)peers_send(d->peers, from, FRAME_OUTCOME, CLASS_NORMAL, out.bytes, out.len);
-    buf_close(&out);
 }
 
 int dcs_relay(struct dcs *d, uint64_t to, const void *bytes, size_t len)

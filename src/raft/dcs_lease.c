@@ -1,4 +1,5 @@
 #include "dcs_private.h"
+#include "pgquorum/scoped.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -78,9 +79,8 @@ void dcs_run_holder(struct dcs *d, uint64_t now_ms)
 /* The Raft leader answers for itself inside lease_taker_run. */
 static void dcs_send_ask(struct dcs *d, uint8_t what, const uint64_t *voters, unsigned voters_nr)
 {
-    struct buf out;
+    buf_auto out = {.max = 64};
 
-    buf_init(&out, 64);
     buf_u8(&out, what);
     buf_u64(&out, d->taker.epoch);
     buf_u64(&out, d->taker.ask_round);
@@ -88,7 +88,6 @@ static void dcs_send_ask(struct dcs *d, uint8_t what, const uint64_t *voters, un
         if (voters[i] != d->identity.id)
             (void)peers_send(d->peers, voters[i], FRAME_ASK, CLASS_URGENT, out.bytes, out.len);
     }
-    buf_close(&out);
 }
 
 static void dcs_taker_proposed(void *ctx, int err, uint64_t index)
@@ -102,15 +101,10 @@ static void dcs_taker_proposed(void *ctx, int err, uint64_t index)
 
 int dcs_propose_as_leader(struct dcs *d, const struct command *c, engine_cb cb)
 {
-    struct buf out;
-    int rv = ERR_NOMEM;
+    buf_auto out = {.max = COMMAND_LEN_MAX};
 
-    buf_init(&out, COMMAND_LEN_MAX);
     command_encode(c, &out);
-    if (!out.failed)
-        rv = dcs_append(d, out.bytes, out.len, cb);
-    buf_close(&out);
-    return rv;
+    return out.failed ? ERR_NOMEM : dcs_append(d, out.bytes, out.len, cb);
 }
 
 /* Until when a new Raft leader does not take the lock away; 0: no such moment. At most half a ttl: an

@@ -157,13 +157,12 @@ void judge_synchronous_wait(struct judgement *j, const struct judge_input *in, c
 void judge_disabled_subscriptions(struct judgement *j, const struct judge_input *in)
 {
     const struct ha_view *v = &in->forecast->view;
-    json_t *list = v->pg != NULL ? json_from_text(v->pg->disabled_subscriptions) : NULL;
+    json_auto_t *list = v->pg != NULL ? json_from_text(v->pg->disabled_subscriptions) : NULL;
 
     EACH_ITEM(list, row) {
         FINDING_ADD(j, subscription_disabled, v->name, member_text(row, "name"), member_text(row, "database"),
                     member_text(row, "name"));
     }
-    json_decref(list);
 }
 
 void judge_timeline_facts(struct judgement *j, const char *name, const struct timeline_facts *facts, bool with_skipped)

@@ -7,6 +7,7 @@
 #include "cut_off.h"
 #include "move.h"
 #include "pgquorum/member_rules.h"
+#include "pgquorum/scoped.h"
 #include "report.h"
 
 #include <stdlib.h>
@@ -261,11 +262,10 @@ static bool in_use(const struct poolers *p)
 static void publish(struct poolers *p)
 {
     uint64_t ready = p->move.phase != MOVE_NONE && drivers_ready(p) ? p->move.request : 0;
-    char *text = in_use(p) ? report_text(move_published(&p->move), ready, p->drivers, p->drivers_nr) : NULL;
+    text_auto *text = in_use(p) ? report_text(move_published(&p->move), ready, p->drivers, p->drivers_nr) : NULL;
 
     if (text != NULL || !in_use(p))
         agent_publish_pgbouncer(p->agent, text);
-    free(text);
 }
 
 static void run(struct poolers *p, uint64_t stop_asked)

@@ -88,7 +88,7 @@ static json_t *describe(const char *section, const char *name, const char *path,
 /* The recursion follows the table of keys, so it is three levels deep at most. */
 static void compare(const char *section, const json_t *before, const json_t *after, json_t *changes)
 {
-    json_t *names = json_object();
+    json_auto_t *names = json_object();
 
     json_object_update(names, (json_t *)before);
     json_object_update(names, (json_t *)after);
@@ -107,7 +107,6 @@ static void compare(const char *section, const json_t *before, const json_t *aft
         else
             json_array_append_new(changes, describe(section, name, path, value));
     }
-    json_decref(names);
 }
 
 json_t *config_changes(const json_t *before, const json_t *after)

@@ -3,6 +3,7 @@
 #include "loading.h"
 #include "pgquorum/err.h"
 #include "pgquorum/json.h"
+#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -196,9 +197,9 @@ int config_apply_managed(struct loading *l)
     struct config *c = l->config;
     const json_t *document = l->source.document;
     const char *given = document_text(document, "raft.data_dir");
-    char *state_dir = given != NULL ? strdup(given)
-                                    : config_default_raft_dir(document_text(document, "scope"),
-                                                              document_text(document, "name"));
+    text_auto *state_dir = given != NULL ? strdup(given)
+                                         : config_default_raft_dir(document_text(document, "scope"),
+                                                                   document_text(document, "name"));
 
     c->written = json_deep_copy(document);
     c->foreign = json_object();
@@ -211,6 +212,5 @@ int config_apply_managed(struct loading *l)
         if (!apply(c, group, state_dir, l->source.document))
             refuse_withdrawn(l, group, json_object_get(c->managed, group->name));
     }
-    free(state_dir);
     return c->written != NULL && c->foreign != NULL ? 0 : ERR_NOMEM;
 }

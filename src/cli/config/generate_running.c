@@ -150,20 +150,19 @@ static PGconn *running_connect(const struct cli *cli)
 int generate_config_verb(struct cli *cli)
 {
     PGconn *conn = running_connect(cli);
-    json_t *document, *dynamic, *local;
+    json_auto_t *local = json_object();
+    json_t *document, *dynamic;
     char name[NAME_LEN];
 
     if (conn == NULL)
         return 1;
     dynamic = generate_parameters();
-    local = json_object();
     parameters_read(conn, dynamic, local);
     document = generate_base(dynamic);
     setting_get(conn, "cluster_name", name, sizeof(name));
     if (name[0] != '\0')
         json_object_set_new(document, "scope", json_string(name));
     json_object_set_new(document, "postgresql", running_postgresql(conn, local));
-    json_decref(local);
     PQfinish(conn);
     return generate_write(cli, document);
 }

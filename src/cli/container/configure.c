@@ -108,7 +108,7 @@ static bool role_password_given(const struct cli *cli, const char *tail, const c
 static int check_secret(struct container *c)
 {
     struct setup *s = &c->setup;
-    json_t *fingerprint = container_password(c, "fingerprint");
+    json_auto_t *fingerprint = container_password(c, "fingerprint");
     char path[PG_PATH_LEN], before[CLI_TEXT_LEN];
 
     path_join(path, s->directory, FINGERPRINT);
@@ -116,8 +116,7 @@ static int check_secret(struct container *c)
         same_text(before, json_string_value(fingerprint)) ||
         (role_password_given(s->cli, "SUPERUSER_PASSWORD", "SUPERUSER_PASSWORD_FILE") &&
          role_password_given(s->cli, "REPLICATION_PASSWORD", "REPLICATION_PASSWORD_FILE")))
-        return store(s, FINGERPRINT, fingerprint, path);
-    json_decref(fingerprint);
+        return store(s, FINGERPRINT, json_incref(fingerprint), path);
     return setup_fail(s, SETUP_FAILED, "PGQUORUM_SECRET or PGQUORUM_SCOPE is not the one with which this volume's "
                                        "database was created; put the former value back. To replace the "
                                        "secret, see docs/security.md#in-containers");

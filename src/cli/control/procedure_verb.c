@@ -166,16 +166,14 @@ int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind
 {
     call_auto call = {0};
     json_t *state = cluster_read(cli, c, "/state", &call) ? json_from_text(buf_cstr(&call.answer)) : NULL;
-    json_t *all = cli_get_json(cli, c->base, "/procedures");
+    json_auto_t *all = cli_get_json(cli, c->base, "/procedures");
     bool known = json_is_object(state) && member_flag(all, "quorum");
 
     json_replace(&c->state, state);
     EACH_ITEM(json_object_get(all, "procedures"), row) {
-        if (!member_is(row, "kind", kind))
-            continue;
-        json_replace(newest, json_incref(row));
+        if (member_is(row, "kind", kind))
+            json_replace(newest, json_incref(row));
     }
-    json_decref(all);
     return known ? 0 : cli_error(cli, "no member with a majority answers; see `pgquorum explain`");
 }
 

@@ -91,7 +91,7 @@ static int order_candidate(const struct cli *cli, const struct cluster *c, struc
 /* Warns unless the cluster confirms that the candidate has every acknowledged commit. Returns whether it warned. */
 static bool warn_of_data_loss(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
-    struct cluster explained = {.document = cli_get_json(cli, c->base, "/explain")};
+    cluster_auto explained = {.document = cli_get_json(cli, c->base, "/explain")};
     const json_t *row = cluster_member(&explained, o->candidate);
     json_int_t lag = json_integer_value(json_object_get(cluster_member(c, o->candidate), "lag"));
     bool risk = !json_is_true(json_object_get(row, "has_all_commits"));
@@ -102,7 +102,6 @@ static bool warn_of_data_loss(const struct cli *cli, const struct cluster *c, co
         cli_say(cli, "It is %lld bytes behind the leader's last known position.", (long long)lag);
     if (risk && member_text(row, "obstacle")[0] != '\0')
         cli_say(cli, "It would not be promoted automatically: %s.", member_text(row, "obstacle"));
-    cluster_close(&explained);
     return risk;
 }
 
@@ -265,7 +264,7 @@ static int order_run(struct cli *cli, bool failover)
 {
     const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL;
     struct order order = {.failover = failover, .action = failover ? "failover" : "switchover"};
-    struct cluster c;
+    cluster_auto c = {0};
     int rv = cluster_find(cli, name, &c);
 
     if (rv != 0)
@@ -280,11 +279,9 @@ static int order_run(struct cli *cli, bool failover)
     cluster_close(&c);
     if (rv == 0)
         rv = cluster_find(cli, name, &c);
-    if (rv != 0)
-        return rv;
-    cluster_print(cli, &c, FORMAT_PRETTY, false);
-    cluster_close(&c);
-    return 0;
+    if (rv == 0)
+        cluster_print(cli, &c, FORMAT_PRETTY, false);
+    return rv;
 }
 
 int switchover_verb(struct cli *cli)

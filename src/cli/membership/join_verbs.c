@@ -50,7 +50,7 @@ const char *join_refusal(const json_t *raft)
 static int join_look(struct follower *f, const char *base)
 {
     const struct config *config = f->cli->config;
-    json_t *raft = cli_get_json(f->cli, base, "/raft"), *cluster = NULL;
+    json_auto_t *raft = cli_get_json(f->cli, base, "/raft"), *cluster = NULL;
     const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft);
     int rv = -1;
 
@@ -77,8 +77,6 @@ static int join_look(struct follower *f, const char *base)
     if (rv == 0)
         cli_say(f->cli, "%s is a member of the cluster %s, %s", config->name, config->scope,
                 json_has_text(json_object_get(cluster, "voters"), config->name) ? "with a vote" : "without a vote");
-    json_decref(cluster);
-    json_decref(raft);
     return rv;
 }
 
@@ -126,17 +124,17 @@ static int replace_call(const struct cli *cli, const struct cluster *c, const ch
 static int replace_follow(struct cli *cli, const char *scope, const char *old_name)
 {
     struct follower f = {.cli = cli};
-    struct cluster c;
     bool under_way = true, member = true;
 
     while (under_way) {
+        cluster_auto c = {0};
+
         cli_sleep_ms(FOLLOW_MS);
         if (cluster_find(cli, scope, &c) != 0)
             continue; /* it goes on without us, and we look again */
         under_way = !c.quorum || c.base[0] == '\0' || json_object_get(c.document, "replacing") != NULL;
         member = cluster_member(&c, old_name) != NULL;
         follow_say(&f, member_text(c.document, "membership"));
-        cluster_close(&c);
     }
     return member ? cli_error(cli, "%s is still a member: the replacement was canceled", old_name) : 0;
 }
@@ -170,7 +168,7 @@ static int replace_start(struct cli *cli, const struct cluster *c, const char *o
 int replace_verb(struct cli *cli)
 {
     unsigned n = cli->args.texts_nr, names = cli_flag(cli, "cancel") ? 0 : 2;
-    struct cluster c;
+    cluster_auto c = {0};
     int rv;
 
     if (n < names || n > names + 1)
@@ -179,8 +177,6 @@ int replace_verb(struct cli *cli)
     if (rv != 0)
         return rv;
     cluster_print(cli, &c, FORMAT_PRETTY, false);
-    rv = names == 0 ? replace_call(cli, &c, "DELETE", NULL)
-                    : replace_start(cli, &c, cli->args.texts[n - 2], cli->args.texts[n - 1]);
-    cluster_close(&c);
-    return rv;
+    return names == 0 ? replace_call(cli, &c, "DELETE", NULL)
+                      : replace_start(cli, &c, cli->args.texts[n - 2], cli->args.texts[n - 1]);
 }

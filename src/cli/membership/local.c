@@ -5,6 +5,7 @@
 #include "os/program.h"
 #include "pgquorum/programs.h"
 #include "pgquorum/peer.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/uv_ports.h"
 
 #include <errno.h>
@@ -88,16 +89,11 @@ pid_t local_agent_pid(const struct cli *cli)
 {
     struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     char path[PATH_MAX];
-    bool locked;
-    int fd;
+    fd_auto fd = -1;
 
     snprintf(path, sizeof(path), "%s/lock", cli->config->raft.data_dir);
     fd = open(path, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
-    if (fd < 0)
-        return 0;
-    locked = fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
-    close(fd);
-    return locked ? lock.l_pid : 0;
+    return fd >= 0 && fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK ? lock.l_pid : 0;
 }
 
 int local_read(const struct cli *cli, const char *path, struct buf *ret)
@@ -123,18 +119,14 @@ bool local_control(const struct cli *cli, struct controldata *ret)
     char *const environ_vars[] = {path, language, NULL};
     const char *const argv[] = {program, postgresql->data_dir, NULL};
     const struct program control = {.argv = argv, .environment = environ_vars, .capture = CAPTURE_STDOUT};
-    struct buf out;
-    bool ok;
+    buf_auto out = {.max = 65536};
 
     if (postgresql->data_dir == NULL)
         return false;
     (void)programs_of_node(cli->config, bin_dir);
     snprintf(program, sizeof(program), "%s%s%s", bin_dir, bin_dir[0] != '\0' ? "/" : "",
              name != NULL ? name : "pg_controldata");
-    buf_init(&out, 65536);
-    ok = program_run(&control, &out) == 0 && !out.failed && controldata_parse(buf_cstr(&out), ret, NULL) == 0;
-    buf_close(&out);
-    return ok;
+    return program_run(&control, &out) == 0 && !out.failed && controldata_parse(buf_cstr(&out), ret, NULL) == 0;
 }
 
 bool local_is_partner(const struct cli *cli, const char *address)

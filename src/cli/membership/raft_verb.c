@@ -5,6 +5,7 @@
 #include "os/fs.h"
 #include "pgquorum/nearest.h"
 #include "pgquorum/recovery.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 #include "pgquorum/uv_ports.h"
 
@@ -47,7 +48,7 @@ static void known_nodes(const struct cli *cli, const struct port_fs *fs, char *r
 /* The node will look for the cluster where its file says, and nowhere else. */
 static void say_moved_members(const struct cli *cli, const char *base)
 {
-    json_t *raft = cli_get_json(cli, base, "/raft");
+    json_auto_t *raft = cli_get_json(cli, base, "/raft");
     char addresses[CLI_TEXT_LEN] = "";
     bool found = false;
 
@@ -62,19 +63,17 @@ static void say_moved_members(const struct cli *cli, const char *base)
     if (raft == NULL)
         cli_say(cli, "Before the start: check that raft.partner_addrs names a member; %s does not answer /raft.", base);
     else if (!found && addresses[0] != '\0')
-        cli_say(cli, "Before the start: raft.partner_addrs no longer names any member. The members are at %s.", addresses);
-    json_decref(raft);
+        cli_say(cli, "Before the start: raft.partner_addrs no longer names any member. The members are at %s.",
+                addresses);
 }
 
 /* The others by themselves: this node is stopped, perhaps since a moment ago, when it was still one of the majority. */
 static bool others_have_majority(const struct cli *cli, const struct cluster *c)
 {
-    struct http_call call = {0};
-    bool confirmed = c->quorum && cli_call(cli, c->base, "GET", "/cluster?consistent=true", NULL, CLI_PATIENT_MS, &call) &&
-                     call.status == 200;
+    call_auto call = {0};
 
-    http_call_close(&call);
-    return confirmed;
+    return c->quorum && cli_call(cli, c->base, "GET", "/cluster?consistent=true", NULL, CLI_PATIENT_MS, &call) &&
+           call.status == 200;
 }
 
 static bool has_other_primary(const struct cli *cli, const struct cluster *c)
@@ -109,7 +108,7 @@ static int reseed_allowed(struct cli *cli, const struct port_fs *fs)
 {
     char nodes[MEMBERS_MAX * URL_LEN];
     const char *given = cli->nodes;
-    struct cluster c;
+    cluster_auto c = {0};
     bool quorum, settled, automatic = cli_flag(cli, "automatic");
     int rv = automatic ? automatic_allowed(cli, fs) : 0;
 
@@ -125,16 +124,13 @@ static int reseed_allowed(struct cli *cli, const struct port_fs *fs)
         return cli_error(cli, "nothing was changed: this directory may be the last that knows the cluster. Name a node "
                               "that runs with -d host:port. If the majority is permanently lost: '%s recover' on one "
                               "survivor. To proceed anyway: --force", cli->program);
-    if (c.base[0] == '\0') {
-        cluster_close(&c);
+    if (c.base[0] == '\0')
         return cli_error(cli, "nothing was changed: the nodes that answer are of another cluster, and this directory may be the "
                               "last that knows its own. Name a node that runs with -d host:port. To proceed anyway: --force");
-    }
     quorum = others_have_majority(cli, &c);
     settled = has_other_primary(cli, &c) && !cluster_paused(&c);
     if (quorum)
         say_moved_members(cli, c.base);
-    cluster_close(&c);
     if (quorum && automatic && !settled)
         return cli_error(cli, "nothing was changed: the cluster is paused, or no other member is a running primary");
     if (!quorum)
@@ -262,7 +258,7 @@ static int backup(struct cli *cli, const char *path)
     char errmsg[ERRMSG_LEN] = "";
     struct account_scope scope;
     struct port_fs fs;
-    struct buf bytes;
+    buf_auto bytes = {.max = SIZE_MAX / 2};
     int rv, err;
 
     (void)local_enter(cli, &scope); /* local_raft_open reports a failure */
@@ -271,7 +267,6 @@ static int backup(struct cli *cli, const char *path)
         account_leave(&scope);
         return rv;
     }
-    buf_init(&bytes, SIZE_MAX / 2);
     err = look_again(&fs, &bytes, errmsg);
     account_leave(&scope);
     if (err != 0)
@@ -283,7 +278,6 @@ static int backup(struct cli *cli, const char *path)
     account_leave(&scope);
     if (rv == 0)
         cli_say(cli, "Wrote %s, %zu bytes. It holds the dynamic configuration: keep it like a password.", path, bytes.len);
-    buf_close(&bytes);
     ports_fs_close(&fs);
     return rv;
 }

@@ -21,13 +21,12 @@ enum { LOOK_EVERY_MS = 500, LOOKS = 60 };
 /* Where the membership has this node, "" unknown. */
 static void known_address(const struct cli *cli, const char *base, char ret[ADDR_LEN])
 {
-    json_t *raft = cli_get_json(cli, base, "/raft");
+    json_auto_t *raft = cli_get_json(cli, base, "/raft");
 
     EACH_ITEM(json_object_get(raft, "servers"), server) {
         if (strcmp(member_text(server, "id"), member_text(raft, "id")) == 0)
             snprintf(ret, ADDR_LEN, "%s", member_text(server, "address"));
     }
-    json_decref(raft);
 }
 
 static int readdress_running(const struct cli *cli, pid_t agent, const char *address)

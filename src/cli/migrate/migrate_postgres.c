@@ -282,7 +282,7 @@ static void check_files(struct migration *m, const struct config *config, PGconn
 
 static void check_slots(struct migration *m, const struct config *config, PGconn *conn, bool standby)
 {
-    json_t *slots = query_pairs(m, conn, "SELECT slot_name, slot_type FROM pg_replication_slots");
+    json_auto_t *slots = query_pairs(m, conn, "SELECT slot_name, slot_type FROM pg_replication_slots");
     bool copies = standby && !config->tags.nofailover && m->dynconf.use_slots && PQserverVersion(conn) < PG_SYNCS_SLOTS;
 
     EACH_PAIR(m->dynconf.slots, name, slot) {
@@ -293,7 +293,6 @@ static void check_slots(struct migration *m, const struct config *config, PGconn
                             "until Patroni has copied the slot",
                             name);
     }
-    json_decref(slots);
 }
 
 static void check_server(struct migration *m, const struct config *config, PGconn *conn)

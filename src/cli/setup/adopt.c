@@ -272,7 +272,7 @@ static bool trusts_network(const char *rule)
 static void describe_access(struct adoption *a)
 {
     const char *type = a->server.ssl || !tls_is_pinned(a->s) ? "hostssl" : "host";
-    json_t *rules = defaults_own_rules(type, ADOPTED_REPLICATOR);
+    json_auto_t *rules = defaults_own_rules(type, ADOPTED_REPLICATOR);
 
     EACH_ITEM(a->hba, rule) {
         if (trusts_network(json_string_value(rule)))
@@ -283,7 +283,6 @@ static void describe_access(struct adoption *a)
     defaults_add_allowed(a->s, type, rules);
     store_rules(a, "pg_hba", rules);
     store_rules(a, "pg_ident", a->ident);
-    json_decref(rules);
 }
 
 static int describe(struct adoption *a)

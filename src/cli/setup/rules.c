@@ -56,7 +56,7 @@ static void resolve(const char *from, const char *token, size_t len, char ret[PA
 
 static bool append_names(struct reading *r, const char *path, struct buf *out)
 {
-    json_t *lines = json_array();
+    json_auto_t *lines = json_array();
     bool ok = read_file(r, path, false, lines);
     const char *separator = "";
 
@@ -66,7 +66,6 @@ static bool append_names(struct reading *r, const char *path, struct buf *out)
             separator = ",";
         }
     }
-    json_decref(lines);
     if (ok && separator[0] == '\0')
         errmsg_set(r->errmsg, "%s lists no names, so the rule that uses it cannot be copied", path);
     return ok && separator[0] != '\0';

@@ -49,7 +49,7 @@ static bool judge_now(struct http *h, bool regular, struct judgement *ret, char 
 void api_findings(struct http_request *r)
 {
     char summary[EXPLAIN_LEN];
-    struct judgement j;
+    judgement_auto j = {0};
     json_t *document = NULL;
 
     if (judge_now(r->http, false, &j, summary)) {
@@ -62,17 +62,15 @@ void api_findings(struct http_request *r)
                              r->http->config->name, "findings", list, "passed",
                              j.passed != NULL ? json_incref(j.passed) : json_array());
     }
-    judgement_close(&j);
     reply_json(r, 200, NULL, document);
 }
 
 void api_verdict(struct http_request *r)
 {
     char summary[EXPLAIN_LEN] = "out of memory";
-    struct judgement j;
+    judgement_auto j = {0};
     bool well = judge_now(r->http, false, &j, summary) && judgement_level(&j) < FINDING_WRONG;
 
-    judgement_close(&j);
     if (r->method == HTTP_METHOD_HEAD)
         reply_status(r, well ? 200 : 503);
     else
@@ -82,7 +80,7 @@ void api_verdict(struct http_request *r)
 void http_watch(struct http *h)
 {
     char summary[EXPLAIN_LEN];
-    struct judgement j;
+    judgement_auto j = {0};
 
     if (http_now(h) < h->watch_due_ms)
         return;
@@ -91,7 +89,6 @@ void http_watch(struct http *h)
         agent_publish_findings(h->agent, judge_own_text(&j));
         activity_note(h, &j);
     }
-    judgement_close(&j);
 }
 
 /* Prometheus refuses two samples with the same labels. */
@@ -110,7 +107,7 @@ void findings_metrics(struct http *h, const char *labels, struct buf *out)
     static const char *const metric[] = {
         "pgquorum_finding", "1 for each finding that this node shows, with the labels code, level and member."};
     char summary[EXPLAIN_LEN], code[2 * NAME_LEN], member[2 * NAME_LEN];
-    struct judgement j;
+    judgement_auto j = {0};
 
     if (!judge_now(h, false, &j, summary))
         out->failed = true;
@@ -122,5 +119,4 @@ void findings_metrics(struct http *h, const char *labels, struct buf *out)
             buf_printf(out, "%s%.*s,code=\"%s\",level=\"%s\",member=\"%s\"} 1\n", metric[0], (int)strlen(labels) - 1,
                        labels, code, finding_level_name(j.list[i].level), member);
     }
-    judgement_close(&j);
 }

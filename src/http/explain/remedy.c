@@ -245,7 +245,7 @@ json_t *remedies_json(const struct forecast *f)
 const char *remedies_text(const struct forecast *f, char ret[EXPLAIN_LEN])
 {
     const size_t room = FINDING_TEXT_LEN - sizeof("see pgquorum explain");
-    json_t *list = remedies_json(f);
+    json_auto_t *list = remedies_json(f);
     size_t at = 0;
 
     ret[0] = '\0';
@@ -261,6 +261,5 @@ const char *remedies_text(const struct forecast *f, char ret[EXPLAIN_LEN])
         at += at + (size_t)len < room ? (size_t)len : 0;
         ret[at] = '\0';
     }
-    json_decref(list);
     return ret;
 }

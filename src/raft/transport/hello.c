@@ -3,6 +3,7 @@
 #include "pgquorum/address.h"
 #include "pgquorum/buf.h"
 #include "pgquorum/err.h"
+#include "pgquorum/scoped.h"
 
 #include <arpa/inet.h>
 #include <assert.h>
@@ -234,15 +235,13 @@ int peers_canonical_address(const char *address, char ret[ADDR_LEN])
 static uint64_t digest_of(const char *scope, const char *address)
 {
     uint8_t digest[EVP_MAX_MD_SIZE];
-    struct buf text;
+    buf_auto text = {.max = 4096};
     uint64_t id = 0;
 
-    buf_init(&text, 4096);
     buf_str(&text, scope);
     buf_str(&text, address);
     assert(!text.failed);
     sha256(text.bytes, text.len, digest);
-    buf_close(&text);
     for (unsigned i = 0; i < 8; i++)
         id = id << 8 | digest[i];
     return (id & (UINT64_MAX >> 1)) | PEER_FIRST_LIST;
@@ -270,7 +269,7 @@ void peers_cluster_id(const char *namespace_, const char *scope, const char *con
 {
     char sorted[MEMBERS_MAX][ADDR_LEN];
     uint8_t digest[EVP_MAX_MD_SIZE];
-    struct buf text;
+    buf_auto text = {.max = (size_t)2 * MEMBERS_MAX * ADDR_LEN};
 
     assert(n <= MEMBERS_MAX);
     for (unsigned i = 0; i < n; i++) {
@@ -278,7 +277,6 @@ void peers_cluster_id(const char *namespace_, const char *scope, const char *con
             snprintf(sorted[i], ADDR_LEN, "%s", addrs[i]);
     }
     qsort(sorted, n, ADDR_LEN, compare_address);
-    buf_init(&text, (size_t)2 * MEMBERS_MAX * ADDR_LEN);
     buf_str(&text, namespace_);
     buf_str(&text, scope);
     buf_u32(&text, n);
@@ -286,6 +284,5 @@ void peers_cluster_id(const char *namespace_, const char *scope, const char *con
         buf_str(&text, sorted[i]);
     assert(!text.failed);
     sha256(text.bytes, text.len, digest);
-    buf_close(&text);
     memcpy(ret, digest, 16);
 }

@@ -226,7 +226,8 @@ static bool refuse_bad_values(struct round *round)
 static json_t *changed_groups(const struct round *round, const struct conf_trial *trial)
 {
     bool own_tls = was_in_effect(round->judge, "ssl", values_fingerprint(round->previous, is_tls), false);
-    json_t *groups = json_object(), *names = json_copy(round->values);
+    json_t *groups = json_object();
+    json_auto_t *names = json_copy(round->values);
 
     json_object_update(names, round->previous);
     EACH_KEY(names, name) {
@@ -242,7 +243,6 @@ static json_t *changed_groups(const struct round *round, const struct conf_trial
             json_object_set_new(groups, group, json_object());
         json_object_set_new(json_object_get(groups, group), name, json_true());
     }
-    json_decref(names);
     return groups;
 }
 
@@ -305,7 +305,7 @@ static void refuse_failing_groups(struct round *round, const struct conf_trial *
 /* When the time is up, untried changes wait for the next round. */
 static void judge_by_trial(struct round *round, const struct conf_trial *trial)
 {
-    json_t *groups = changed_groups(round, trial);
+    json_auto_t *groups = changed_groups(round, trial);
     char error[REASON_LEN];
 
     if (json_object_size(groups) > 0 && run_trial(round, trial, round->values, error)) {
@@ -319,7 +319,6 @@ static void judge_by_trial(struct round *round, const struct conf_trial *trial)
         round->judge->postponed = true;
         copy_group(round->values, round->previous, group);
     }
-    json_decref(groups);
 }
 
 int conf_judge_parameters(struct conf_judge *judge, struct job *job, const char *path, const char *text,

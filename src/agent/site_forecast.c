@@ -4,7 +4,6 @@
 
 #include <string.h>
 
-#define EACH(f, m) for (const struct forecast_member *(m) = (f)->members; (m) < (f)->members + (f)->members_nr; (m)++)
 #define TEXTS(code, text) {#code, text},
 
 const struct site_loss_text site_losses[] = {{NULL, NULL}, SITE_LOSSES(TEXTS)};
@@ -26,8 +25,7 @@ static enum site_loss predict(const struct forecast *f, const struct site_foreca
     unsigned voters = 0, databases = 0, confirming = 0;
     struct ha_peer next;
 
-    EACH(f, m)
-    {
+    EACH_OF(f->members, f->members_nr, m) {
         if (strcmp(m->candidate.site, site->name) == 0 || !m->candidate.fresh)
             continue;
         voters += m->connected_voter;
@@ -62,8 +60,7 @@ unsigned forecast_sites(const struct forecast *f, struct site_forecast ret[MEMBE
     const char *home = f->view.cluster.home;
     unsigned n = 0;
 
-    EACH(f, m)
-    {
+    EACH_OF(f->members, f->members_nr, m) {
         const char *name = m->candidate.site;
         struct site_forecast *site = ret;
 

@@ -189,9 +189,8 @@ static bool add_peers(struct backup_job *job, struct pgbackrest_site *site)
     const struct backup_settings *s = &job->settings;
 
     site->hosts = json_object_get(job->arguments, "hosts");
-    EACH_ITEM(site->hosts, host) {
+    EACH_ITEM(site->hosts, host)
         json_object_update_new(host, job_endpoint(job, member_text(host, "name")));
-    }
     site->own = s->authority[0] != '\0' ? job_endpoint(job, job->name) : NULL;
     if (s->type == REPOSITORY_MEMBER && !job_has_repository(job) &&
         (site->holder = job_endpoint(job, s->place)) == NULL)

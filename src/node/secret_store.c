@@ -116,10 +116,9 @@ bool secret_replaced_by_hand(const struct config *config, const char *part, cons
     const json_t *own = json_object_get(config->managed, part);
     bool edited = false;
 
-    EACH_PAIR(json_object_get(own, "values"), key, value) {
+    EACH_PAIR(json_object_get(own, "values"), key, value)
         edited = edited || (strstr(key, ".password") != NULL &&
                             !same_text(json_string_value(value), document_text(config->document, key)));
-    }
     return edited && member_is(own, "id", id) && member_count(own, "stage") == STAGE_USE;
 }
 

@@ -1,3 +1,4 @@
+#include "pgquorum/array.h"
 #include "session.h"
 
 #include <assert.h>
@@ -44,15 +45,12 @@ static const struct pin {
     {"event_triggers", "off", SESSION_SUPERUSER, 17},
 };
 
-#define EACH_PIN(p) for (const struct pin *(p) = pinned; (p) < pinned + sizeof(pinned) / sizeof(pinned[0]); (p)++)
-
 void session_options(enum session_kind kind, unsigned major, const char *overrides,
                      char ret[SESSION_OPTIONS_LEN])
 {
     size_t len = 0;
 
-    EACH_PIN(p)
-    {
+    EACH_OF(pinned, LENGTH_OF(pinned), p) {
         int word = (int)strcspn(p->value, " ");
 
         if (kind < p->kind || major < p->since)
@@ -77,8 +75,7 @@ void session_export(enum session_kind kind, unsigned major, const char *override
 /* SET cannot change post_auth_delay, and the server's command line chooses exit_on_error. */
 static void append_settings(unsigned major, struct buf *out)
 {
-    EACH_PIN(p)
-    {
+    EACH_OF(pinned, LENGTH_OF(pinned), p) {
         if (major >= p->since && strcmp(p->name, "post_auth_delay") != 0 && strcmp(p->name, "exit_on_error") != 0)
             buf_printf(out, "SET %s = '%s'; ", p->name, p->value);
     }

@@ -118,10 +118,9 @@ void judge_durability(struct judgement *j, const struct judge_input *in, const s
     int unlisted = (int)json_integer_value(json_object_get(report, "count")) - (int)json_array_size(list);
 
     (void)in;
-    EACH_ITEM(list, row) {
+    EACH_ITEM(list, row)
         FINDING_ADD(j, subscription_unsafe, m->shown.name, member_text(row, "name"),
                     member_text(row, "synchronous_commit"), member_text(row, "database"), member_text(row, "name"));
-    }
     if (unlisted > 0)
         FINDING_ADD(j, more_subscriptions_unsafe, m->shown.name, unlisted);
     if (s->local_commits[0] != 0)
@@ -159,10 +158,9 @@ void judge_disabled_subscriptions(struct judgement *j, const struct judge_input 
     const struct ha_view *v = &in->forecast->view;
     json_auto_t *list = v->pg != NULL ? json_from_text(v->pg->disabled_subscriptions) : NULL;
 
-    EACH_ITEM(list, row) {
+    EACH_ITEM(list, row)
         FINDING_ADD(j, subscription_disabled, v->name, member_text(row, "name"), member_text(row, "database"),
                     member_text(row, "name"));
-    }
 }
 
 void judge_timeline_facts(struct judgement *j, const char *name, const struct timeline_facts *facts, bool with_skipped)

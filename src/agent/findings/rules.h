@@ -26,9 +26,7 @@ enum {
 #undef OWN
 #undef MEMBER
 
-#define EACH_MEMBER(in, m)                                            \
-    for (const struct forecast_member *(m) = (in)->forecast->members; \
-         (m) < (in)->forecast->members + (in)->forecast->members_nr; (m)++)
+#define EACH_MEMBER(in, m) EACH_OF((in)->forecast->members, (in)->forecast->members_nr, m)
 
 /* This node has a majority and has read the Raft log, so the replicated state is current. */
 bool judge_informed(const struct judge_input *in);

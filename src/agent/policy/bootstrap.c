@@ -43,9 +43,7 @@ static void formation_empty(const struct ha_view *v, struct ha_plan *plan)
     unsigned before = 0;
     uint64_t turn_ms;
 
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        const struct ha_peer *p = &v->peers[i];
-
+    EACH_OF(v->peers, v->peers_nr, p) {
         if (!p->data_empty && !v->config.initial_primary) {
             say(plan, REASON_waiting_for_adoption, p->name[0] != 0 ? p->name : DETAIL_another_node);
             return;

@@ -97,9 +97,7 @@ static bool crashed_rest(const struct ha_view *v, struct ha_plan *plan)
 
     if (v->crash.phase != CRASH_SENDING_TAIL)
         return false;
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        const struct ha_peer *p = &v->peers[i];
-
+    EACH_OF(v->peers, v->peers_nr, p) {
         if (may_take_over(v, p) && p->after_crash && p->timeline == v->crash.tail_timeline &&
             p->replayed_lsn >= v->crash.tail_lsn && !(home_first && p->away) && (to == NULL || ranking_before(p, to)))
             to = p;
@@ -122,9 +120,7 @@ static const struct ha_peer *best_answer(const struct ha_view *v, uint64_t *ret_
     const struct ha_peer *best = NULL;
     bool answers_missing = false;
 
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        const struct ha_peer *p = &v->peers[i];
-
+    EACH_OF(v->peers, v->peers_nr, p) {
         if (!may_take_over(v, p))
             continue;
         if (!p->after_crash)

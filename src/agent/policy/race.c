@@ -28,9 +28,7 @@ const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only
 {
     const struct ha_peer *best = NULL;
 
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        const struct ha_peer *p = &v->peers[i];
-
+    EACH_OF(v->peers, v->peers_nr, p) {
         if (only[0] != 0 && strcmp(p->name, only) != 0)
             continue;
         if (eligible_for(v, p, begin_purpose(v)) && (best == NULL || ranking_before_planned(p, best)))
@@ -42,8 +40,7 @@ const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only
 void decide_no_candidate(const struct ha_view *v, struct ha_plan *plan, const char *action)
 {
     say(plan, REASON_request_no_candidate, action, action);
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        const struct ha_peer *p = &v->peers[i];
+    EACH_OF(v->peers, v->peers_nr, p) {
         size_t at = strlen(plan->reason);
         char text[REASON_LEN];
 
@@ -59,11 +56,8 @@ bool decide_failover_possible(const struct ha_view *v)
 {
     if (v->dynconf->pause)
         return false;
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        if (eligible_for(v, &v->peers[i], LEAD_STEP_DOWN) || eligible_without_copies(v, &v->peers[i], LEAD_STEP_DOWN))
-            return true;
-    }
-    return false;
+    return ANY_OF(v->peers, v->peers_nr, peer,
+                  eligible_for(v, peer, LEAD_STEP_DOWN) || eligible_without_copies(v, peer, LEAD_STEP_DOWN));
 }
 
 /* ---- the race for a free lock ---- */
@@ -171,9 +165,7 @@ static bool race_won(const struct ha_view *v, struct ha_plan *plan)
         }
     }
 
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        const struct ha_peer *p = &v->peers[i];
-
+    EACH_OF(v->peers, v->peers_nr, p) {
         if (p->fresh && p->final && p->primary && p->running)
             return WAIT(plan, REASON_election_primary_alive, p->name);
         if (!v->sync.active && p->fresh && (p->obstacles & OBSTACLE_BIT(OBSTACLE_DETACHING)) != 0 &&

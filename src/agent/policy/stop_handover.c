@@ -39,8 +39,7 @@ static struct successors find_successors(const struct stop_handover *h, const st
 {
     struct successors s = {0};
 
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        const struct ha_peer *p = &v->peers[i];
+    EACH_OF(v->peers, v->peers_nr, p) {
         bool has_commits = h->lsn != 0 && p->timeline == h->timeline && p->lsn >= h->lsn;
         bool complete = has_commits && p->lsn > h->checkpoint_lsn;
 

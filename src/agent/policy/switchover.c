@@ -5,10 +5,11 @@
 #include <assert.h>
 #include <string.h>
 
-enum { SWITCHOVER_WANTED_MS = 500 };  /* who would lose a slot, or has less priority, lets others come first */
-enum { SWITCHOVER_SLOTS_MS = 2000 };  /* for the candidate's copies of slots to catch up, while clients still write */
-enum { SWITCHOVER_REPLAY_MS = 10000, SWITCHOVER_REPLAY_BYTES = 16 << 20 }; /* likewise for its replay */
-enum { SWITCHOVER_REPORT_MS = 2000 }; /* for the candidate to report the last WAL, however long the stop took */
+enum { SWITCHOVER_WANTED_MS = 500 }; /* who would lose a slot, or has less priority, lets others come first */
+enum { SWITCHOVER_SLOTS_MS = 2000 }; /* for the candidate's copies of slots to catch up, while clients still write */
+enum { SWITCHOVER_REPLAY_MS = 10000,
+       SWITCHOVER_REPLAY_BYTES = 16 << 20 }; /* likewise for its replay */
+enum { SWITCHOVER_REPORT_MS = 2000 };        /* for the candidate to report the last WAL, however long the stop took */
 
 static bool invariant(const struct switchover *s, const struct ha_view *v)
 {
@@ -153,9 +154,7 @@ bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
     plan->also |= HA_HURRY;
     if (v->hang.killed && decide_crash_handover(v, plan))
         return true;
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        const struct ha_peer *p = &v->peers[i];
-
+    EACH_OF(v->peers, v->peers_nr, p) {
         if ((!any && strcmp(p->name, v->request.candidate) != 0) ||
             !eligible_for(v, p, v->request.kind == REQUEST_FAILOVER ? LEAD_FAILOVER : LEAD_HANDOVER))
             continue;

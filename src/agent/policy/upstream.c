@@ -90,11 +90,7 @@ bool ha_members_unread(const struct ha_view *v)
 
 const struct ha_peer *ha_clone_awaited(const struct ha_view *v)
 {
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        if (!v->peers[i].fresh && v->now_ms < v->raft.ready_since_ms + HEARD_MS)
-            return &v->peers[i];
-    }
-    return NULL;
+    return FIRST_OF(v->peers, v->peers_nr, peer, !peer->fresh && v->now_ms < v->raft.ready_since_ms + HEARD_MS);
 }
 
 static bool across_link(const struct ha_view *v, const struct ha_peer *p)

@@ -6,11 +6,7 @@
 
 const struct ha_peer *ha_view_peer(const struct ha_view *v, const char *name)
 {
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        if (strcmp(v->peers[i].name, name) == 0)
-            return &v->peers[i];
-    }
-    return NULL;
+    return FIND_NAMED(v->peers, v->peers_nr, name);
 }
 
 const struct ha_peer *ha_view_stranded(const struct ha_view *v, uint64_t *ret_lsn)

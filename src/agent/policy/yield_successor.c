@@ -24,11 +24,7 @@ static bool in_set(const struct ha_view *v, const struct ha_peer *p, enum sync_s
     if (set == SET_CAUGHT_UP)
         return a->end_lsn != 0 && eligible_for(v, p, LEAD_YIELD) && p->timeline == a->timeline &&
                p->lsn >= a->end_lsn;
-    for (unsigned i = 0; i < v->yield.earlier.nr; i++) {
-        if (v->yield.earlier.ids[i] == p->id)
-            return true;
-    }
-    return false;
+    return ids_contain(v->yield.earlier.ids, v->yield.earlier.nr, p->id);
 }
 
 static unsigned quorum_of(const struct ha_view *v, enum sync_source set)
@@ -53,9 +49,7 @@ static const struct ha_peer *best_in(const struct ha_view *v, enum sync_source s
     const struct ha_peer *best = NULL;
     unsigned voters = 0;
 
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        const struct ha_peer *p = &v->peers[i];
-
+    EACH_OF(v->peers, v->peers_nr, p) {
         if (!in_set(v, p, set) || !eligible_for(v, p, LEAD_YIELD))
             continue;
         voters += p->received_lsn != 0;

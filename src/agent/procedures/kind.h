@@ -67,9 +67,7 @@ struct kind {
     void (*give_up)(struct procedure_call *c, const char *member);
 };
 
-#define EACH_MEMBER(c, m)                                         \
-    for (const struct procedure_member *(m) = (c)->view->members; \
-         (m) < (c)->view->members + (c)->view->members_nr; (m)++)
+#define EACH_MEMBER(c, m) EACH_OF((c)->view->members, (c)->view->members_nr, m)
 
 /* If it does not hold, nothing that this call has decided is done, and the kind gives up. */
 #define INVARIANT(c, condition) procedure_require(c, condition, #condition)

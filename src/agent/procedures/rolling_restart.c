@@ -70,11 +70,10 @@ static bool lowers_limit(const struct member_status *s, bool only)
     size_t lowered = 0, all = json_object_size(changes);
     int64_t before, after;
 
-    EACH_PAIR(changes, name, change) {
+    EACH_PAIR(changes, name, change)
         lowered += pgconf_control_limit(NULL, name) >= 0 &&
                    value_parse_int(json_object_get(change, "old_value"), NULL, &before) &&
                    value_parse_int(json_object_get(change, "new_value"), NULL, &after) && after < before;
-    }
     return only ? lowered == all : lowered > 0;
 }
 

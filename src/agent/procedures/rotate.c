@@ -6,9 +6,7 @@
 #include "pgquorum/secrets.h"
 
 /* The witnesses have secrets too. */
-#define EACH_NODE(c, m)                                           \
-    for (const struct procedure_member *(m) = (c)->view->members; \
-         (m) < (c)->view->members + (c)->view->members_nr + (c)->view->witnesses_nr; (m)++)
+#define EACH_NODE(c, m) EACH_OF((c)->view->members, (c)->view->members_nr + (c)->view->witnesses_nr, m)
 
 enum { BACKUP_SERVER_MS = 2000 }; /* for the member that holds the repository to end the server of the old authority */
 

@@ -17,11 +17,7 @@
 /* PostgreSQL compares names without case. */
 static bool has(char names[][NAME_LEN], unsigned n, const char *name)
 {
-    for (unsigned i = 0; i < n; i++) {
-        if (strcasecmp(names[i], name) == 0)
-            return true;
-    }
-    return false;
+    return ANY_OF(names, n, entry, strcasecmp(*entry, name) == 0);
 }
 
 static bool rule_has(const struct sync_rule *rule, const char *name)

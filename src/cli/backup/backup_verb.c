@@ -93,13 +93,12 @@ static void print_list(const struct cli *cli, const json_t *list)
     const json_t *proof = json_object_get(list, "proof");
     json_t *rows = json_array();
 
-    EACH_ITEM(json_object_get(list, "backups"), backup) {
+    EACH_ITEM(json_object_get(list, "backups"), backup)
         json_array_append_new(rows, json_pack("[s, s, s, O?, o, o, s]", member_text(backup, "label"),
                                               member_text(backup, "type"), member_text(backup, "stop"),
                                               json_object_get(backup, "timeline"), megabytes(backup, "size"),
                                               megabytes(backup, "stored"),
                                               json_is_true(json_object_get(backup, "error")) ? "yes" : ""));
-    }
     table_print(cli->io.out, FORMAT_PRETTY, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
     if (member_count(list, "count") > json_array_size(rows))
         cli_say(cli, "These are the newest of %u backups.", (unsigned)member_count(list, "count"));
@@ -111,11 +110,10 @@ static void print_list(const struct cli *cli, const json_t *list)
                 member_text(list, "restorable_from"), member_text(list, "restorable_to"));
     else if (json_given(list, "unprotected") != NULL)
         cli_say(cli, "NOT restorable: %s.", member_text(list, "unprotected"));
-    EACH_ITEM(json_object_get(list, "gaps"), gap) {
+    EACH_ITEM(json_object_get(list, "gaps"), gap)
         cli_say(cli, "NOT restorable from %s to %s: the WAL segment %s is missing.", member_text(gap, "from"),
                 json_given(gap, "to") != NULL ? member_text(gap, "to") : "the next backup",
                 member_text(gap, "segment"));
-    }
     if (json_given(list, "former") != NULL)
         cli_say(cli, "Backups from before an upgrade or its rollback: %u. Only `pgquorum init --from-backup --to TIME` "
                      "restores them, onto new hosts.",

@@ -152,9 +152,8 @@ static int confirm(const struct cli *cli, const struct cluster *c, const bool pa
     if (cli_flag(cli, "force"))
         return 0;
     cli_say(cli, "These members get the new secrets. Remove first any that you do not know:");
-    EACH_ITEM(cluster_members(c), member) {
+    EACH_ITEM(cluster_members(c), member)
         cli_say(cli, "  %-20s %s", member_text(member, "name"), member_text(member, "api_url"));
-    }
     if (prompt_confirm(cli, &yes, "Rotate? Your own programs are locked out if they use an old secret, such as the "
                                   "API password or the replication role") != 0)
         return 1;

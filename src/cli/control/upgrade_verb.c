@@ -191,10 +191,9 @@ static unsigned other_standbys(const struct upgrade *u, const char *name)
 {
     unsigned n = 0;
 
-    EACH_ITEM(cluster_members(&u->cluster), member) {
+    EACH_ITEM(cluster_members(&u->cluster), member)
         n += can_follow(member) && !member_tag(member, "nosync") && !member_is(member, "name", name) &&
              !member_in_standby_site(u->cluster.document, member);
-    }
     return n;
 }
 

@@ -34,9 +34,8 @@ static json_t *raft_address(const struct migration *m, const json_t *member)
 
     if (!member_host(member, host))
         return NULL;
-    EACH_ITEM(migration_members(m), other) {
+    EACH_ITEM(migration_members(m), other)
         port += sorts_before(other, member) && member_host(other, other_host) && strcmp(host, other_host) == 0;
-    }
     return json_sprintf(strchr(host, ':') != NULL ? "[%s]:%d" : "%s:%d", host, port);
 }
 

@@ -74,13 +74,11 @@ static json_t *show_moves(const struct setup *s, const json_t *plan, const char 
         reset_target(plan, item, target);
         add_move(moves, member_text(item, "what"), member_text(item, "from"), target);
     }
-    EACH_ITEM(json_object_get(plan, "renames"), item) {
+    EACH_ITEM(json_object_get(plan, "renames"), item)
         add_move(moves, "file", member_text(item, "from"), member_text(item, "to"));
-    }
     setup_say(s, "%s", title);
-    EACH_ITEM(moves, item) {
+    EACH_ITEM(moves, item)
         setup_say(s, "  %-15s %s -> %s", member_text(item, "what"), member_text(item, "from"), member_text(item, "to"));
-    }
     return moves;
 }
 

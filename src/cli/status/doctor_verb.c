@@ -127,10 +127,9 @@ static void print_table(const struct cli *cli, const struct judgement *j, enum f
                                             {"Code", false, NULL},  {"Member", false, NULL},  {"Runbook", false, NULL}};
     json_auto_t *rows = json_array();
 
-    EACH_OF(j->list, j->nr, f) {
+    EACH_OF(j->list, j->nr, f)
         json_array_append_new(rows, json_pack("[s,s,s,s,s?,s]", finding_level_name(f->level), f->what, f->advice, f->code,
                                               f->member[0] != '\0' ? f->member : NULL, f->runbook));
-    }
     for (size_t i = 0; i < json_array_size(j->passed); i++)
         json_array_append_new(rows, json_pack("[s,s,n,n,n,n]", "ok", member_text(json_array_get(j->passed, i), "what")));
     table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);

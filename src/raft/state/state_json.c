@@ -85,10 +85,9 @@ static json_t *history_json(const struct state *s)
 {
     json_t *lines = json_array();
 
-    EACH_OF(s->history, s->history_nr, h) {
+    EACH_OF(s->history, s->history_nr, h)
         json_array_append_new(lines, json_pack("[o, o, o, o, o]", number_json(h->timeline), number_json(h->lsn),
                                                text_json(h->reason), text_json(h->time), text_json(h->holder)));
-    }
     return lines;
 }
 

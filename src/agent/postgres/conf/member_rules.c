@@ -74,10 +74,9 @@ json_t *member_rules_expand(const json_t *rules, const json_t *hosts)
             rv |= json_array_append(expanded, rule);
             continue;
         }
-        EACH_ITEM(hosts, host) {
+        EACH_ITEM(hosts, host)
             rv |= json_array_append_new(expanded, json_sprintf("%.*s%s%s", (int)(word - text), text,
                                                                json_string_value(host), word + strlen(MEMBERS_WORD)));
-        }
     }
     return rv == 0 ? json_incref(expanded) : NULL;
 }

@@ -8,6 +8,7 @@
 #include "leader_lock.h"
 #include "observe.h"
 #include "pgquorum/array.h"
+#include "pgquorum/json.h"
 #include "pgquorum/guard.h"
 #include "pgquorum/text.h"
 #include "primary_tasks.h"

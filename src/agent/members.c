@@ -263,12 +263,9 @@ int64_t agent_dcs_last_seen(const struct agent *a)
 
 static void publish_report(struct agent *a, char **field, const char *report)
 {
-    char *shown = *field;
-
-    if (strcmp(shown != NULL ? shown : "", report != NULL ? report : "") == 0)
+    if (strcmp(*field != NULL ? *field : "", report != NULL ? report : "") == 0)
         return;
-    *field = report != NULL ? strdup(report) : NULL;
-    free(shown);
+    text_replace(field, report != NULL ? strdup(report) : NULL);
     dcs_publish(a->cfg.dcs, &a->status, true);
     a->cfg.notify(a->cfg.ctx);
 }

@@ -150,7 +150,6 @@ json_t *member_get_json(const struct cli *cli, const json_t *member, const char 
 
 /* -r of the verb, default `fallback`. 0 or the exit code. */
 int role_get(const struct cli *cli, const char *fallback, const char **ret);
-bool member_has_role(const json_t *member, const char *role);
 /* Its PostgreSQL is that of --member, or without that option has the role. */
 bool member_is_asked_for(const struct cli *cli, const json_t *member, const char *role);
 /* It is among the names args.texts[1 .. last), or there are none. */

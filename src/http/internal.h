@@ -318,7 +318,6 @@ int health_code(const struct health_facts *f, const char *path, const char *quer
 int health_readiness(const struct health_facts *f, const char *query);
 /* Why the member is not ready, or NULL. Unlike health_readiness(), a leader needs its PostgreSQL, and a witness can pass. */
 const char *health_unready(const struct health_facts *f, const char *query);
-int health_liveness(struct http *h);
 bool health_view(struct http *h); /* the view of the replicated state is valid */
 /* Facts shared with the status document. */
 bool health_query_ok(const struct pg_facts *facts);

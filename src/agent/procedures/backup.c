@@ -34,7 +34,7 @@ static bool clock_doubted(const struct procedure_member *m)
 
 static bool usable(const struct procedure_member *m)
 {
-    return m->status != NULL && m->status->state == PG_RUNNING && m->status->role == ROLE_REPLICA &&
+    return member_runs(m) && m->status->role == ROLE_REPLICA &&
            m->status->streaming && m->status->task[0] == '\0' && !m->barred && !clock_doubted(m) &&
            m->status->damage.state == DAMAGE_NONE;
 }

@@ -36,7 +36,7 @@ static bool has_standbys(const struct procedure_view *v)
 
 static bool can_prove(const struct procedure_view *v, const struct procedure_member *m)
 {
-    return m->status != NULL && m->status->state == PG_RUNNING && (!m->leader || !has_standbys(v));
+    return member_runs(m) && (!m->leader || !has_standbys(v));
 }
 
 static void choose_member(struct procedure_call *c)

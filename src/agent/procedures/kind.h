@@ -69,6 +69,11 @@ struct kind {
 
 #define EACH_MEMBER(c, m) EACH_OF((c)->view->members, (c)->view->members_nr, m)
 
+static inline bool member_runs(const struct procedure_member *m)
+{
+    return m->status != NULL && m->status->state == PG_RUNNING;
+}
+
 /* If it does not hold, nothing that this call has decided is done, and the kind gives up. */
 #define INVARIANT(c, condition) procedure_require(c, condition, #condition)
 

@@ -40,7 +40,7 @@ static const struct procedure_member *serving_leader(const struct procedure_call
 {
     EACH_MEMBER(c, m)
     {
-        if (m->leader && m->status != NULL && m->status->state == PG_RUNNING && m->status->role != ROLE_REPLICA)
+        if (m->leader && member_runs(m) && m->status->role != ROLE_REPLICA)
             return m;
     }
     return NULL;

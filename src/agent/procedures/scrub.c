@@ -28,11 +28,6 @@ const char *scrub_refusal(const struct state *s, json_t *arguments)
 
 /* ---- what is known ---- */
 
-static bool runs(const struct procedure_member *m)
-{
-    return m->status != NULL && m->status->state == PG_RUNNING;
-}
-
 static bool confirmed(const struct procedure_member *m)
 {
     return m->status != NULL &&
@@ -47,7 +42,7 @@ static const json_t *outcome(const struct procedure_call *c, const struct proced
 
 static bool just_clean(const struct procedure_call *c, const struct procedure_member *m)
 {
-    return m != NULL && json_is_object(outcome(c, m)) && runs(m) && m->status->damage.state == DAMAGE_NONE;
+    return m != NULL && json_is_object(outcome(c, m)) && member_runs(m) && m->status->damage.state == DAMAGE_NONE;
 }
 
 static bool just_damaged(const struct procedure_call *c, const struct procedure_member *m)
@@ -60,7 +55,7 @@ static bool follows(const struct procedure_member *m, const struct procedure_mem
 {
     uint32_t apart = OBSTACLE_BIT(OBSTACLE_DIVERGED) | OBSTACLE_BIT(OBSTACLE_UNCOMPARED);
 
-    return runs(m) && m->status->role == ROLE_REPLICA && m->status->timeline == primary->status->timeline &&
+    return member_runs(m) && m->status->role == ROLE_REPLICA && m->status->timeline == primary->status->timeline &&
            (m->status->obstacles & apart) == 0 && m->status->known_lsn == 0 &&
            (m->status->streaming || member_status_lsn(m->status) <= primary->status->flush_lsn);
 }
@@ -70,7 +65,8 @@ static bool commits_would_wait(const struct procedure_call *c, const struct proc
 {
     EACH_MEMBER(c, m)
     {
-        if (m != without && runs(m) && m->status->streaming && !m->status->nosync && m->status->sync_priority > 0)
+        if (m != without && member_runs(m) && m->status->streaming && !m->status->nosync &&
+            m->status->sync_priority > 0)
             return primary->status->own_sync_names; /* which may name any number of standbys */
     }
     return primary->status->own_sync_names ||
@@ -126,7 +122,7 @@ static bool member_due(const struct procedure_view *v, const struct procedure_me
     const struct state_procedure *last = procedure_newest(v->procedures, PROCEDURE_SCRUB, false);
     uint64_t every_us = v->dynconf->scrub_every_ms * UINT64_C(1000), last_us;
 
-    if (!runs(m) || m->barred || m->status->damage.scrubbed_us == 0 ||
+    if (!member_runs(m) || m->barred || m->status->damage.scrubbed_us == 0 ||
         !same_text(m->status->traits.of[TRAIT_CHECKSUMS], "on"))
         return false;
     last_us = m->status->damage.scrubbed_us;
@@ -203,7 +199,7 @@ static void choose(struct procedure_call *c)
     EACH_MEMBER(c, m)
     {
         heals = heals || (just_damaged(c, m) && barred(c->view) == NULL);
-        away = json_is_object(outcome(c, m)) && !(runs(m) && (m->leader || m->status->streaming)) ? m : away;
+        away = json_is_object(outcome(c, m)) && !(member_runs(m) && (m->leader || m->status->streaming)) ? m : away;
         if (just_damaged(c, m) && obstacle(c, m) == NULL && (next == NULL || m->leader))
             next = m;
     }
@@ -252,7 +248,7 @@ static void read_member(struct procedure_call *c)
     struct scrub_result found;
     struct job_report report;
 
-    if (!runs(m)) {
+    if (!member_runs(m)) {
         c->failing = m->status == NULL || m->status->task[0] == '\0';
         procedure_wait(c, m, m->status == NULL ? "it does not answer" : "its PostgreSQL does not run");
         return;
@@ -325,7 +321,7 @@ static void catch_up(struct procedure_call *c)
 {
     const struct member_status *s = c->turn.status;
 
-    if (runs(&c->turn) && (s->streaming || c->turn.leader)) {
+    if (member_runs(&c->turn) && (s->streaming || c->turn.leader)) {
         json_object_del(c->scrub.read, c->turn.name);
         procedure_go(c, FIRST_STEP, c->turn.name);
         return;

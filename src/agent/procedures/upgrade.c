@@ -90,15 +90,10 @@ static const char *keeper(const struct procedure_call *c)
     return c->given.upgrade.keeper;
 }
 
-static bool runs(const struct procedure_member *m)
-{
-    return m->status != NULL && m->status->state == PG_RUNNING;
-}
-
 /* Why it would not reach the primary's last checkpoint in time; NULL if it would. */
 static const char *standby_obstacle(const struct procedure_member *m)
 {
-    if (m == NULL || !runs(m) || m->status->role != ROLE_REPLICA || !m->status->streaming)
+    if (m == NULL || !member_runs(m) || m->status->role != ROLE_REPLICA || !m->status->streaming)
         return "does not stream";
     if (m->status->replay_delayed)
         return "is delayed by recovery_min_apply_delay";
@@ -183,7 +178,7 @@ static void clean(struct procedure_call *c)
         return;
     }
     for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
-        if (runs(m) && !same_text(m->name, c->turn.name))
+        if (member_runs(m) && !same_text(m->name, c->turn.name))
             (void)procedure_job(c, m, "upgrade_discard", NULL);
     }
     if (c->lack == NULL)
@@ -252,10 +247,8 @@ static void start(struct procedure_call *c)
 
 static bool has_line(const json_t *result, const json_t *line)
 {
-    const json_t *lines = upgrade_result_of(result).lines;
-
-    for (size_t i = 0; i < json_array_size(lines); i++) {
-        if (json_equal(json_array_get(lines, i), line))
+    EACH_ITEM(upgrade_result_of(result).lines, other) {
+        if (json_equal(other, line))
             return true;
     }
     return false;
@@ -328,7 +321,7 @@ static void check(struct procedure_call *c)
         const struct procedure_member *m = &v->members[i];
         struct job_report report;
 
-        if (i < v->members_nr ? !runs(m) : m->status == NULL)
+        if (i < v->members_nr ? !member_runs(m) : m->status == NULL)
             continue;
         report = upgrade_job(c, m, "upgrade_check", (struct upgrade_job){0});
         results[i] = report.result;

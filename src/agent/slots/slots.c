@@ -153,14 +153,12 @@ static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned
 
 static void want_declared(struct agent *a, struct wants *wants)
 {
-    const char *type;
     char self[NAME_LEN];
 
     slot_name(a->view.name, self);
     EACH_PAIR(a->dynconf.slots, name, slot) {
         struct slot_want *want;
 
-        type = json_string_value(json_object_get(slot, "type"));
         if (strcmp(name, self) == 0 || permanent(a, name))
             continue;
         want = add(a, wants, name);
@@ -168,7 +166,7 @@ static void want_declared(struct agent *a, struct wants *wants)
             continue;
         want->declared = true;
         dynconf_slot_budget(slot, &want->keep_max, &want->keep_drop);
-        want->logical = type != NULL && strcmp(type, "logical") == 0;
+        want->logical = member_is(slot, "type", "logical");
         if (!want->logical)
             continue;
         snprintf(want->database, sizeof(want->database), "%s", json_string_value(json_object_get(slot, "database")));
@@ -597,7 +595,7 @@ static void tell_recorded(struct agent *a, const char *self)
 static bool logical_declared(const struct agent *a)
 {
     EACH_PAIR(a->dynconf.slots, name, slot) {
-        if (strcmp(json_string_value(json_object_get(slot, "type")), "logical") == 0)
+        if (member_is(slot, "type", "logical"))
             return a->dynconf.use_slots;
     }
     return false;

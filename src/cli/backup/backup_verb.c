@@ -61,12 +61,11 @@ static json_t *fetch_list(const struct cli *cli, const struct cluster *c)
     for (uint64_t end_ms = monotonic_ms() + CLI_CALL_MS; monotonic_ms() < end_ms; cli_sleep_ms(PROCEDURE_POLL_MS)) {
         EACH_ITEM(cluster_members(c), member) {
             bool asked = strcmp(member_text(member, "state"), "unreachable") != 0 && member_base(member, base);
-            json_t *list = asked ? cli_get_json(cli, base, "/backups") : NULL;
+            json_auto_t *list = asked ? cli_get_json(cli, base, "/backups") : NULL;
             uint64_t version = member_count(list, "version"), newest = member_count(best, "version");
-            bool better = best == NULL || (version != newest ? version > newest : worth(list) > worth(best));
 
-            json_decref(better ? best : list);
-            best = better ? list : best;
+            if (best == NULL || (version != newest ? version > newest : worth(list) > worth(best)))
+                json_replace(&best, json_incref(list));
         }
         if (worth(best) >= enough || (worth(best) == LIST_FAILED && member_flag(best, "current")))
             break;
@@ -91,7 +90,7 @@ static void print_list(const struct cli *cli, const json_t *list)
         {"Page errors", false, NULL},
     };
     const json_t *proof = json_object_get(list, "proof");
-    json_t *rows = json_array();
+    json_auto_t *rows = json_array();
 
     EACH_ITEM(json_object_get(list, "backups"), backup)
         json_array_append_new(rows, json_pack("[s, s, s, O?, o, o, s]", member_text(backup, "label"),
@@ -123,7 +122,6 @@ static void print_list(const struct cli *cli, const json_t *list)
                 json_number_value(json_object_get(proof, "seconds")));
     else
         cli_say(cli, "No backup has been proven yet; see `pgquorum backup verify`.");
-    json_decref(rows);
 }
 
 static int backup_list(const struct cli *cli, const struct cluster *c)
@@ -150,12 +148,11 @@ int backup_verb(struct cli *cli)
         const char *name;
         int (*run)(const struct cli *cli, const struct cluster *c);
     } actions[] = {{"setup", backup_setup}, {"now", backup_now}, {"list", backup_list}, {"verify", backup_verify}};
-    const struct action *action = NULL;
+    const char *name = cli->args.texts_nr == 1 ? cli->args.texts[0] : "";
+    const struct action *action = FIND_NAMED(actions, LENGTH_OF(actions), name);
     cluster_auto c = {0};
     int rv;
 
-    for (size_t i = 0; cli->args.texts_nr == 1 && i < sizeof(actions) / sizeof(actions[0]); i++)
-        action = strcmp(actions[i].name, cli->args.texts[0]) == 0 ? &actions[i] : action;
     if (action == NULL)
         return cli_usage_error(cli, "Expected setup, now, list or verify.");
     if (cli_text(cli, "format") != NULL && !wants_json(cli) && strcmp(cli_text(cli, "format"), "pretty") != 0)

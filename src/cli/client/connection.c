@@ -41,11 +41,8 @@ bool cluster_uses_tls(const struct cli *cli, const struct cluster *c)
     const json_t *rules = json_object_get(json_object_get(json_object_get(c->state, "config"), "postgresql"), "pg_hba");
     bool tls = mode != NULL && (same_text(mode, "require") || starts_with(mode, "verify"));
 
-    for (size_t i = 0; i < json_array_size(rules); i++) {
-        const char *rule = json_string_value(json_array_get(rules, i));
-
-        tls = tls || (rule != NULL && starts_with(rule, "hostssl replication "));
-    }
+    EACH_ITEM(rules, rule)
+        tls = tls || (json_is_string(rule) && starts_with(json_string_value(rule), "hostssl replication "));
     return tls;
 }
 

@@ -581,11 +581,9 @@ const json_t *cluster_leader(const struct cluster *c)
 
 const char *cluster_unreachable_site(const struct cluster *c)
 {
-    const json_t *sites = json_object_get(c->document, "sites");
-
-    for (size_t i = 0; i < json_array_size(sites); i++) {
-        if (!member_flag(json_array_get(sites, i), "reachable"))
-            return member_text(json_array_get(sites, i), "name");
+    EACH_ITEM(json_object_get(c->document, "sites"), site) {
+        if (!member_flag(site, "reachable"))
+            return member_text(site, "name");
     }
     return NULL;
 }

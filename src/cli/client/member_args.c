@@ -9,12 +9,11 @@
 static void suggest(const struct cluster *c, const char *cluster, const char *word, char ret[CLI_TEXT_LEN])
 {
     struct nearest search = nearest_begin(word);
-    const json_t *members = cluster_members(c);
 
     if (cluster != NULL)
         nearest_offer(&search, cluster);
-    for (size_t i = 0; i < json_array_size(members); i++)
-        nearest_offer(&search, member_text(json_array_get(members, i), "name"));
+    EACH_ITEM(cluster_members(c), member)
+        nearest_offer(&search, member_text(member, "name"));
     ret[0] = '\0';
     if (search.best != NULL)
         snprintf(ret, CLI_TEXT_LEN, "; did you mean %s?", search.best);

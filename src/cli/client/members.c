@@ -19,7 +19,7 @@ int role_get(const struct cli *cli, const char *fallback, const char **ret)
                            role);
 }
 
-bool member_has_role(const json_t *member, const char *role)
+static bool member_has_role(const json_t *member, const char *role)
 {
     bool leader = member_is_leader(member);
     bool standby_leader = strcmp(member_text(member, "role"), "standby_leader") == 0;

@@ -94,18 +94,16 @@ static int restart_schedule(const struct cli *cli, const json_t *member, const c
 /* With --any one of them, and with --pending (at once) those where one is pending. */
 static void restart_narrow(const struct cli *cli, json_t *members, const char *scheduled)
 {
-    size_t i = 0, keep;
+    size_t keep;
 
-    while (cli_flag(cli, "pending") && scheduled[0] == '\0' && i < json_array_size(members)) {
-        if (member_flag(json_array_get(members, i), "pending_restart"))
-            i++;
-        else
+    for (size_t i = json_array_size(members); cli_flag(cli, "pending") && scheduled[0] == '\0' && i-- > 0;) {
+        if (!member_flag(json_array_get(members, i), "pending_restart"))
             json_array_remove(members, i);
     }
     if (!cli_flag(cli, "any") || json_array_size(members) == 0)
         return;
     keep = (size_t)(cli_wall_us(cli) % json_array_size(members)); /* any one will do */
-    for (i = json_array_size(members); i-- > 0;)
+    for (size_t i = json_array_size(members); i-- > 0;)
         if (i != keep)
             json_array_remove(members, i);
 }

@@ -117,7 +117,7 @@ static void command_words(const struct command *c, char *ret, size_t len)
     }
 }
 
-static void say_entry(const struct cli *cli, const struct storage_entry *e, const struct state_result *result)
+static void say_entry(void *cli, const struct storage_entry *e, const struct state_result *result)
 {
     static const char *const types[] = {[ENTRY_BARRIER] = "barrier", [ENTRY_CHANGE] = "membership"};
     char words[ADDR_LEN + 2 * NAME_LEN] = "";
@@ -140,11 +140,6 @@ static void say_entry(const struct cli *cli, const struct storage_entry *e, cons
     command_close(&c);
 }
 
-static void entry_cb(void *ctx, const struct storage_entry *e, const struct state_result *result)
-{
-    say_entry(ctx, e, result);
-}
-
 static void say_log(struct cli *cli, const struct storage_look *look)
 {
     const struct storage_loaded *l = &look->loaded;
@@ -162,7 +157,7 @@ static void say_log(struct cli *cli, const struct storage_look *look)
     cli_say(cli, "entries (index, term):");
     for (size_t i = 0; i < l->entries_nr && l->entries[i].index <= l->snapshot.index; i++)
         say_entry(cli, &l->entries[i], NULL);
-    rv = replay_run(l, entry_cb, cli, &replay, errmsg);
+    rv = replay_run(l, say_entry, cli, &replay, errmsg);
     if (rv == 0) {
         say_membership(cli, &replay.configuration, &replay.state);
         if (replay.state.lock.epoch != 0)

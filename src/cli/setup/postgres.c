@@ -65,7 +65,6 @@ static void search(struct setup *s, unsigned wanted, struct buf *seen)
 static int find_programs(struct setup *s, unsigned wanted)
 {
     buf_auto seen = {.max = 1 << 16};
-    int rv = 0;
 
     if (s->bin_dir[0] != '\0') {
         s->major = major_of(s, s->bin_dir);
@@ -78,16 +77,16 @@ static int find_programs(struct setup *s, unsigned wanted)
         return 0;
     }
     search(s, wanted, &seen);
-    if (s->major == 0 && wanted == 0)
-        rv = setup_fail(s, SETUP_FAILED,
-                        "the PostgreSQL server is not installed; install it (apt install postgresql), or name its "
-                        "programs with --bin-dir");
-    else if (s->major == 0)
-        rv = setup_fail(s, SETUP_FAILED,
-                        "PostgreSQL %u is needed, but this host has %s; install it (apt install postgresql-%u), or "
-                        "name its programs with --bin-dir",
-                        wanted, seen.len > 0 ? buf_cstr(&seen) : "none", wanted);
-    return rv;
+    if (s->major != 0)
+        return 0;
+    if (wanted == 0)
+        return setup_fail(s, SETUP_FAILED,
+                          "the PostgreSQL server is not installed; install it (apt install postgresql), or name its "
+                          "programs with --bin-dir");
+    return setup_fail(s, SETUP_FAILED,
+                      "PostgreSQL %u is needed, but this host has %s; install it (apt install postgresql-%u), or "
+                      "name its programs with --bin-dir",
+                      wanted, seen.len > 0 ? buf_cstr(&seen) : "none", wanted);
 }
 
 int setup_find_postgres(struct setup *s, unsigned major)

@@ -214,7 +214,5 @@ int setup_wait(struct setup *s, setup_check check, void *ctx)
     account_auto scope = {0};
     int rv = account_require(s, &scope);
 
-    if (rv != 0)
-        return rv;
-    return poll_until_done(s, check, ctx);
+    return rv != 0 ? rv : poll_until_done(s, check, ctx);
 }

@@ -25,8 +25,8 @@ static bool is_about(const json_t *entry, const char *member)
 
 static bool has_passed(const struct judgement *j, const char *what)
 {
-    for (size_t i = 0; i < json_array_size(j->passed); i++) {
-        if (strcmp(member_text(json_array_get(j->passed, i), "what"), what) == 0)
+    EACH_ITEM(j->passed, entry) {
+        if (member_is(entry, "what", what))
             return true;
     }
     return false;

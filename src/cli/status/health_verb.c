@@ -64,15 +64,14 @@ static void say_no(const struct cli *cli, const struct check *check, struct http
 
 int health_verb(struct cli *cli)
 {
-    const struct check *check = checks, *end = checks + sizeof(checks) / sizeof(checks[0]);
+    const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : "ready";
+    const struct check *check = FIND_NAMED(checks, LENGTH_OF(checks), name);
     const char *timeout = cli_text(cli, "timeout"), *file = cli_node_file(cli);
     int64_t seconds = TIMEOUT_S;
     call_auto call = {0};
     int rv;
 
-    while (cli->args.texts_nr > 0 && check < end && strcmp(check->name, cli->args.texts[0]) != 0)
-        check++;
-    if (check == end || cli->args.texts_nr > 1)
+    if (check == NULL || cli->args.texts_nr > 1)
         return cli_usage_error(cli, "name one check: alive, ready, settled, primary or may-stop");
     if (cli->nodes != NULL)
         return cli_usage_error(cli, "health asks only this host's agent; for another node, use GET %s", check->path);

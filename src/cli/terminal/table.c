@@ -9,7 +9,7 @@
 
 int format_get(const struct cli *cli, enum format *ret)
 {
-    static const struct {
+    static const struct named {
         const char *name;
         enum format format;
     } formats[] = {{"pretty", FORMAT_PRETTY},
@@ -18,16 +18,11 @@ int format_get(const struct cli *cli, enum format *ret)
                    {"yaml", FORMAT_YAML},
                    {"yml", FORMAT_YAML}};
     const char *name = cli_text(cli, "format");
+    const struct named *found = FIND_NAMED(formats, LENGTH_OF(formats), name != NULL ? name : "pretty");
 
-    *ret = FORMAT_PRETTY;
-    if (name == NULL)
+    *ret = found != NULL ? found->format : FORMAT_PRETTY;
+    if (found != NULL)
         return 0;
-    for (size_t i = 0; i < sizeof(formats) / sizeof(formats[0]); i++) {
-        if (strcmp(name, formats[i].name) == 0) {
-            *ret = formats[i].format;
-            return 0;
-        }
-    }
     return cli_usage_error(cli,
                            "Invalid value for '--format' / '-f': '%s' is not one of 'pretty', "
                            "'tsv', 'json', 'yaml', 'yml'.",

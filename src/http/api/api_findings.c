@@ -94,12 +94,8 @@ void http_watch(struct http *h)
 /* Prometheus refuses two samples with the same labels. */
 static bool repeats(const struct judgement *j, const struct finding *f)
 {
-    for (const struct finding *earlier = j->list; earlier < f; earlier++) {
-        if (earlier->level == f->level && strcmp(earlier->code, f->code) == 0 &&
-            strcmp(earlier->member, f->member) == 0)
-            return true;
-    }
-    return false;
+    return ANY_OF(j->list, f - j->list, e,
+                  e->level == f->level && strcmp(e->code, f->code) == 0 && strcmp(e->member, f->member) == 0);
 }
 
 void findings_metrics(struct http *h, const char *labels, struct buf *out)

@@ -5,19 +5,14 @@
 #include <string.h>
 
 static const struct action {
-    const char *path;
+    const char *name; /* with the slash before it */
     void (*handle)(struct http_request *r);
 } actions[] = {{"/restart", api_restart}, {"/reload", api_reload}, {"/reinitialize", api_reinitialize}};
-
-static const struct action *find_action(const char *path)
-{
-    return path != NULL ? FIRST_OF(actions, LENGTH_OF(actions), entry, strcmp(path, entry->path) == 0) : NULL;
-}
 
 void api_member_action(struct http_request *r)
 {
     const char *from = strchr(r->path + strspn(r->path, "/"), '/'), *to = strrchr(r->path, '/');
-    const struct action *action = from != NULL && to > from ? find_action(to) : NULL;
+    const struct action *action = from != NULL && to > from ? FIND_NAMED(actions, LENGTH_OF(actions), to) : NULL;
     const struct state_member *member;
     char name[NAME_LEN + 1]; /* a name that was cut matches no member */
 
@@ -35,5 +30,5 @@ void api_member_action(struct http_request *r)
         reply_textf(r, 403, "Access is denied: forwarding needs restapi.authentication. Send the request to %s itself",
                     member->name);
     else
-        relay_send(r, member, action->path);
+        relay_send(r, member, action->name);
 }

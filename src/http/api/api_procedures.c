@@ -131,12 +131,9 @@ static const struct state_procedure *named(const struct http_request *r)
     const struct state_procedures *all = &agent_state(r->http->agent)->procedures;
     char *end;
     uint64_t id = strtoull(strrchr(r->path, '/') + 1, &end, 10);
+    const struct state_procedure *p = *end == '\0' ? FIND_BY(all->list, all->nr, id, id) : NULL;
 
-    for (const struct state_procedure *p = all->list; p < all->list + all->nr && *end == '\0'; p++) {
-        if (p->id == id && (p->state == PROCEDURE_RUNNING || p->state == PROCEDURE_PARKED))
-            return p;
-    }
-    return NULL;
+    return p != NULL && (p->state == PROCEDURE_RUNNING || p->state == PROCEDURE_PARKED) ? p : NULL;
 }
 
 /* A parked procedure runs again, with an empty log. */

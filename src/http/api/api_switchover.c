@@ -90,36 +90,24 @@ static const char *impossible(struct http *h, const struct order *o, const struc
 static bool check_possible(struct http_request *r, const struct order *o)
 {
     struct forecast *f = forecast_new(r->http->agent);
-    const char *text;
+    const char *text = f != NULL ? impossible(r->http, o, f) : NULL;
+    bool possible = f != NULL && text == NULL;
 
-    if (f == NULL) {
+    if (f == NULL)
         reply_error(r, 500, err_text(ERR_NOMEM));
-        return false;
-    }
-    text = impossible(r->http, o, f);
-    free(f);
-    if (text == NULL)
-        return true;
-    if (strncmp(text, "%s", 2) == 0)
+    else if (text != NULL && starts_with(text, "%s"))
         reply_textf(r, 412, "%s%s", o->action, text + 2);
-    else
+    else if (text != NULL)
         reply_text(r, 412, text);
-    return false;
+    free(f);
+    return possible;
 }
 
 /* ---- the request's body (6.1) ---- */
 
 static bool get_name(const json_t *body, const char *key, char ret[NAME_LEN])
 {
-    const char *text = json_string_value(json_object_get(body, key));
-
-    ret[0] = 0;
-    if (text == NULL)
-        return true;
-    if (strlen(text) >= NAME_LEN)
-        return false;
-    memcpy(ret, text, strlen(text) + 1);
-    return true;
+    return snprintf(ret, NAME_LEN, "%s", member_text(body, key)) < NAME_LEN;
 }
 
 /* Rows 1 to 8; true, or the request was answered. */

@@ -81,7 +81,6 @@ struct connection {
 
 static void connection_close(struct connection *c);
 static void connection_flush(struct connection *c);
-static void connection_parse(struct connection *c, const char *bytes, size_t len);
 static void connection_continue(struct connection *c);
 
 static struct connection *connection_of(struct http_request *r)
@@ -728,10 +727,9 @@ void connection_resume_all(struct http *h)
 
 uint64_t connection_expire_all(struct http *h, uint64_t now_ms)
 {
-    struct connection *c, *next;
     uint64_t due = UINT64_MAX;
 
-    for (c = h->connections; c != NULL; c = next) {
+    for (struct connection *c = h->connections, *next; c != NULL; c = next) {
         uint64_t end = c->write_pending ? c->write_deadline_ms : c->deadline_ms;
 
         next = c->next;

@@ -100,9 +100,7 @@ uint64_t op_write_ms(const struct http *h)
 
 void op_step_all(struct http *h)
 {
-    struct http_op *op, *next;
-
-    for (op = h->ops; op != NULL; op = next) {
+    for (struct http_op *op = h->ops, *next; op != NULL; op = next) {
         next = op->next;
         if (!op->ended && op->step != NULL)
             op->step(op, false);
@@ -111,10 +109,9 @@ void op_step_all(struct http *h)
 
 uint64_t op_expire_all(struct http *h, uint64_t now_ms)
 {
-    struct http_op *op, *next;
     uint64_t due = UINT64_MAX;
 
-    for (op = h->ops; op != NULL; op = next) {
+    for (struct http_op *op = h->ops, *next; op != NULL; op = next) {
         next = op->next;
         if (op->ended)
             continue;

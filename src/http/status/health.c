@@ -279,7 +279,7 @@ void health_facts(struct http *h, struct health_facts *ret)
         ret->leader_lsn = facts->latest_end_lsn;
 }
 
-int health_liveness(struct http *h)
+static int health_liveness(struct http *h)
 {
     const struct member_status *self = agent_self(h->agent);
     const struct dynconf *d = agent_dynconf(h->agent);

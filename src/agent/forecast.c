@@ -3,7 +3,6 @@
 #include "pgquorum/forecast.h"
 #include "pgquorum/text.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>

@@ -2,14 +2,12 @@
 #include "agent_private.h"
 #include "pgquorum/authority.h"
 #include "pgquorum/eligibility.h"
-#include "pgquorum/json.h"
 #include "pgquorum/managed.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/procedure.h"
 #include "pgquorum/rotation.h"
 #include "pgquorum/sites.h"
-#include "pgquorum/text.h"
 #include "pgquorum/upstream.h"
 
 #include <limits.h>

@@ -2,7 +2,6 @@
 #include "gather.h"
 #include "pgquorum/eligibility.h"
 #include "pgquorum/jobs.h"
-#include "pgquorum/json.h"
 #include "pgquorum/utf8.h"
 
 #include <stdio.h>

@@ -1,6 +1,5 @@
 #include "agent_private.h"
 #include "pgquorum/eligibility.h"
-#include "pgquorum/json.h"
 #include "pgquorum/sites.h"
 #include "pgquorum/utf8.h"
 

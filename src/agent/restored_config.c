@@ -4,7 +4,6 @@
 #include "agent_private.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <stdio.h>
 #include <stdlib.h>

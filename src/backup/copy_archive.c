@@ -3,7 +3,6 @@
 #include "copy_private.h"
 
 #include "agent/postgres/wal/history_files.h"
-#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
 #include <fcntl.h>

@@ -11,7 +11,6 @@
 #include "agent/postgres/wal/history_files.h"
 #include "agent/postgres/wal/wal_end.h"
 #include "agent/postgres/wal/wal_format.h"
-#include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
 #include <inttypes.h>

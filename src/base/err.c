@@ -1,7 +1,6 @@
 #include "pgquorum/err.h"
 
 #include <errno.h>
-#include <stdio.h>
 
 const char *err_text(int code)
 {

@@ -7,6 +7,8 @@
 #include "pgquorum/http_client.h"
 #include "pgquorum/json.h"
 #include "pgquorum/limits.h"
+#include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 #include <jansson.h>
 #include <stdbool.h>
 #include <time.h>

@@ -20,7 +20,6 @@
 #include <string.h>
 #include <strings.h>
 #include <sys/socket.h>
-#include <time.h>
 #include <unistd.h>
 
 /* RESOLVE -> CONNECT -> [HANDSHAKE] -> SEND -> RECEIVE -> END, each request for itself; any step

@@ -9,6 +9,8 @@
 #include "pgquorum/json.h"
 #include "pgquorum/judge.h"
 #include "pgquorum/notify.h"
+#include "pgquorum/scoped.h"
+#include "pgquorum/text.h"
 
 #include <llhttp.h>
 #include <netinet/in.h>

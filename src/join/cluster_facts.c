@@ -7,7 +7,6 @@
 #include "pgquorum/votes.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 static bool is_running(struct agent *agent, const struct state_member *member)
 {

@@ -2,7 +2,6 @@
 
 #include "http/internal.h"
 #include "pgquorum/pgparse.h"
-#include "pgquorum/scoped.h"
 
 #include <stdlib.h>
 #include <time.h>

@@ -29,8 +29,6 @@
 #include "self_check.h"
 #include "trials.h"
 
-#include <assert.h>
-#include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <openssl/crypto.h>
@@ -38,7 +36,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 #include <uv.h>
 
 enum { SIGNALS = 3, TURNS_MAX = 16, HANDLES = SIGNALS + 3 };

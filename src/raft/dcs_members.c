@@ -4,7 +4,6 @@
 #include "pgquorum/scoped.h"
 #include "raft/engine/engine_configuration.h"
 
-#include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

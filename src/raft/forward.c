@@ -1,6 +1,5 @@
 #include "forward.h"
 
-#include <assert.h>
 #include <stdio.h>
 #include <string.h>
 

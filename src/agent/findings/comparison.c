@@ -6,7 +6,6 @@
 #include "pgquorum/trials.h"
 #include "pgquorum/wall_clock.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 enum { CLOCK_TOLERANCE_S = 10 };

@@ -4,7 +4,6 @@
 #include "background.h"
 #include "agent/postgres/io/upgrade_files.h"
 #include "agent/postgres/pg.h"
-#include "pgquorum/scoped.h"
 
 #include <errno.h>
 #include <inttypes.h>

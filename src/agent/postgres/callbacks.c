@@ -4,7 +4,6 @@
 
 #include "callbacks.h"
 #include "agent/postgres/pg.h"
-#include "pgquorum/scoped.h"
 
 #include <string.h>
 

@@ -8,8 +8,6 @@
 #include "agent/postgres/ops/dispatch.h"
 #include "agent/postgres/status/start_log.h"
 #include "agent/postgres/status/sync_names.h"
-#include "pgquorum/json.h"
-#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <stdio.h>

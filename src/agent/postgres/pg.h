@@ -45,6 +45,7 @@
 #include "pgquorum/guard.h"
 #include "pgquorum/json.h"
 #include "pgquorum/ports.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 #include "pgquorum/trace.h"
 

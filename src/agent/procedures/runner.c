@@ -4,7 +4,6 @@
 #include "pgquorum/eligibility.h"
 #include "pgquorum/forecast.h"
 #include "pgquorum/jobs.h"
-#include "pgquorum/json.h"
 
 #include <stdio.h>
 #include <stdlib.h>

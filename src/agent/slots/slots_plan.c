@@ -6,7 +6,6 @@
 #include <assert.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 
 enum {
     MEMBER_KEEP = 64 << 20, /* bytes of WAL that a standby keeps for the others while nobody says what they need */

@@ -4,7 +4,6 @@
 #include "pgquorum/json.h"
 #include "pgquorum/text.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 

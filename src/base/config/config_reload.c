@@ -3,7 +3,6 @@
 #include "pgquorum/text.h"
 
 #include <assert.h>
-#include <stdio.h>
 #include <string.h>
 
 static size_t value_size(const struct config_key *key)

@@ -4,7 +4,6 @@
 
 #include "os/clock.h"
 #include "pgquorum/dynconf.h"
-#include "pgquorum/text.h"
 
 #include <string.h>
 #include <strings.h>

@@ -5,8 +5,6 @@
 #include "os/fs.h"
 #include "os/program.h"
 #include "pgquorum/dynconf.h"
-#include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <errno.h>
 #include <stdlib.h>

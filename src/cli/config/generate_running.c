@@ -10,7 +10,6 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 /* generate-config: the configuration that takes over a running PostgreSQL as it is. */
 

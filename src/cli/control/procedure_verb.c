@@ -3,7 +3,6 @@
 #include "cli/internal.h"
 #include "os/clock.h"
 #include "pgquorum/procedure.h"
-#include "pgquorum/scoped.h"
 
 #include <inttypes.h>
 #include <string.h>

@@ -1,7 +1,6 @@
 /* The restart subcommand: its options and questions, and the choice of members. */
 
 #include "cli/internal.h"
-#include "pgquorum/scoped.h"
 #include "restart_sequence.h"
 
 #include <string.h>

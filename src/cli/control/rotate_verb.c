@@ -8,7 +8,6 @@
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/managed.h"
 #include "pgquorum/rotation.h"
-#include "pgquorum/scoped.h"
 
 #include <libpq-fe.h>
 #include <time.h>

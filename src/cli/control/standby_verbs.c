@@ -2,7 +2,6 @@
 #include "cli/migrate/migrate.h"
 #include "pgquorum/dynconf.h"
 #include "pgquorum/pgparse.h"
-#include "pgquorum/scoped.h"
 
 #include <libpq-fe.h>
 #include <stdlib.h>

@@ -1,9 +1,7 @@
 #include "cli/internal.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/procedure.h"
-#include "pgquorum/scoped.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 /* switchover and failover: the dialogue, then one request. */

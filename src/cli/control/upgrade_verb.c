@@ -6,7 +6,6 @@
 #include "pgquorum/procedure.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 struct upgrade {
     struct cli *cli;

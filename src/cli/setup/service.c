@@ -4,7 +4,6 @@
 #include "private.h"
 
 #include <limits.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 

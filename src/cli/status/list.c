@@ -1,7 +1,5 @@
 #include "cli/internal.h"
 #include "pgquorum/dynconf.h"
-#include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <ctype.h>
 #include <stdlib.h>

@@ -3,7 +3,6 @@
 
 #include "pgquorum/pgparse.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 

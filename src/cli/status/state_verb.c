@@ -2,7 +2,6 @@
 #include "cli/internal.h"
 
 #include <ctype.h>
-#include <stdlib.h>
 #include <string.h>
 
 /* state [KEY]: the replicated state, or one key of it, as JSON; version. */

@@ -1,5 +1,4 @@
 #include "cli/internal.h"
-#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <stdlib.h>

@@ -3,7 +3,6 @@
 
 #include "backup/copy.h"
 #include "cli/internal.h"
-#include "pgquorum/scoped.h"
 #include "pgquorum/timestamp.h"
 
 #include <string.h>

@@ -1,7 +1,6 @@
 #include "http/internal.h"
 #include "pgquorum/backup.h"
 #include "pgquorum/member_rules.h"
-#include "pgquorum/scoped.h"
 
 #include <string.h>
 

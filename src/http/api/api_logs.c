@@ -3,7 +3,6 @@
 #include "http/internal.h"
 #include "pgquorum/log_recent.h"
 #include "pgquorum/support.h"
-#include "pgquorum/text.h"
 
 #include <unistd.h>
 

@@ -1,7 +1,6 @@
 /* POST /secrets {"name", "text", "witness"} hands a secret to this agent (secrets.h). */
 
 #include "http/internal.h"
-#include "pgquorum/scoped.h"
 #include "pgquorum/secrets.h"
 
 #include <string.h>

@@ -2,7 +2,6 @@
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/sync.h"
 
-#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 

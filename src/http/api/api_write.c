@@ -1,6 +1,5 @@
 #include "http/internal.h"
 #include "pgquorum/matched_texts.h"
-#include "pgquorum/scoped.h"
 
 #include <stdlib.h>
 #include <string.h>

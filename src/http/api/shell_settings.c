@@ -1,7 +1,5 @@
 #include "http/internal.h"
-#include "pgquorum/text.h"
 
-#include <ctype.h>
 #include <string.h>
 #include <strings.h>
 

@@ -1,5 +1,4 @@
 #include "http/internal.h"
-#include "pgquorum/text.h"
 
 #include <stdlib.h>
 #include <string.h>

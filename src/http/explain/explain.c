@@ -1,9 +1,7 @@
 #include "http/internal.h"
-#include "pgquorum/text.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
 /* GET /explain: why there is a leader or none, who may take over and who may not, what the loss of each member
  * would mean now. It puts a forecast into words and has no eligibility rules of its own. */

@@ -2,7 +2,6 @@
  * where only a repair helps, such as freeing a disk. Pure. */
 
 #include "http/internal.h"
-#include "pgquorum/scoped.h"
 
 #include <ctype.h>
 #include <string.h>

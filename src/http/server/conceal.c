@@ -6,8 +6,6 @@
 
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/pgconf.h"
-#include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <ctype.h>
 #include <string.h>

@@ -1,5 +1,4 @@
 #include "http/internal.h"
-#include "pgquorum/scoped.h"
 
 #include <stdio.h>
 #include <string.h>

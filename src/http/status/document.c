@@ -1,7 +1,6 @@
 #include "http/internal.h"
 
 #include "pgquorum/pgparse.h"
-#include "pgquorum/text.h"
 
 #include <stdlib.h>
 #include <string.h>

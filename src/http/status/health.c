@@ -1,6 +1,5 @@
 #include "http/internal.h"
 
-#include <assert.h>
 #include <string.h>
 #include <strings.h>
 

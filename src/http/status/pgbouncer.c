@@ -1,7 +1,6 @@
 /* The poolers of a member, in the API's documents and as metrics. */
 
 #include "http/internal.h"
-#include "pgquorum/scoped.h"
 
 #include <string.h>
 

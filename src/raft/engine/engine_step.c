@@ -2,7 +2,6 @@
 #include "pgquorum/scoped.h"
 
 #include <assert.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

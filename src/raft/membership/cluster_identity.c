@@ -1,7 +1,6 @@
 #include "pgquorum/cluster_identity.h"
 #include "pgquorum/text.h"
 
-#include <stdio.h>
 #include <string.h>
 
 enum {

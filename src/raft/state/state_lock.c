@@ -1,7 +1,5 @@
 #include "state_private.h"
 
-#include "pgquorum/err.h"
-
 #include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,10 +1,7 @@
 #include "peer_private.h"
 
-#include "pgquorum/err.h"
-
 #include <assert.h>
 #include <stdio.h>
-#include <string.h>
 
 /* Where members may answer besides the addresses of the set: what the configuration file says. When a rack has
  * moved, nobody is where the membership knows him; two who meet through a seed know each other by their ids,

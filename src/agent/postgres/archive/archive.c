@@ -4,8 +4,6 @@
 #include "archive.h"
 #include "agent/postgres/pg.h"
 #include "pgquorum/backup.h"
-#include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -9,7 +9,6 @@
 #include "history_archive.h"
 
 #include "agent/postgres/pg.h"
-#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <stdio.h>

@@ -5,7 +5,6 @@
 
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
-#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <inttypes.h>

@@ -2,8 +2,6 @@
 
 #include "agent/postgres/conf/conf_judge.h"
 #include "agent/postgres/pg.h"
-#include "pgquorum/json.h"
-#include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
 #include <stdio.h>

@@ -6,10 +6,7 @@
 #include "agent/postgres/conf/conf_messages.h"
 #include "agent/postgres/conf/conf_trial.h"
 #include "agent/postgres/pg.h"
-#include "pgquorum/json.h"
 #include "pgquorum/member_rules.h"
-#include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,10 +1,7 @@
 #include "pgquorum/conf_report.h"
-#include "pgquorum/json.h"
 #include "agent/postgres/conf/conf_judge.h"
 #include "agent/postgres/pg.h"
-#include "pgquorum/scoped.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 

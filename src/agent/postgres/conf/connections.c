@@ -4,7 +4,6 @@
 
 #include "agent/postgres/pg.h"
 #include "os/libpq_environment.h"
-#include "pgquorum/scoped.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -6,9 +6,6 @@
 #include "agent/postgres/conf/fallback_plan.h"
 #include "agent/postgres/io/server_program.h"
 #include "agent/postgres/pg.h"
-#include "pgquorum/json.h"
-#include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 #include "pgquorum/utf8.h"
 
 #include <ctype.h>

@@ -2,7 +2,6 @@
 
 #include "agent/postgres/conf/conf_judge.h"
 #include "agent/postgres/pg.h"
-#include "pgquorum/scoped.h"
 
 #include <stdio.h>
 #include <unistd.h>

@@ -5,7 +5,6 @@
 
 #include "agent/postgres/io/server_program.h"
 #include "agent/postgres/pg.h"
-#include "pgquorum/scoped.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -9,8 +9,6 @@
 #include "agent/postgres/pg.h"
 #include "os/init.h"
 #include "pgquorum/member_rules.h"
-#include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <signal.h>
 #include <stdio.h>

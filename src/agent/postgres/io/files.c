@@ -8,8 +8,6 @@
 #include "agent/postgres/pg.h"
 #include "os/group_access.h"
 #include "pgquorum/kept_files.h"
-#include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <assert.h>
 #include <errno.h>

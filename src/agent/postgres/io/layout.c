@@ -2,8 +2,6 @@
 
 #include "agent/postgres/pg.h"
 #include "pgquorum/kept_files.h"
-#include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <errno.h>
 #include <limits.h>

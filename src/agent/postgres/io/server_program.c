@@ -3,8 +3,6 @@
 #include "agent/postgres/pg.h"
 #include "os/clock.h"
 #include "os/program.h"
-#include "pgquorum/json.h"
-#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <stdio.h>

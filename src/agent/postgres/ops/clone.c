@@ -16,7 +16,6 @@
 #include "agent/postgres/ops/tablespaces.h"
 #include "agent/postgres/pg.h"
 #include "dispatch.h"
-#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <inttypes.h>

@@ -9,7 +9,6 @@
 #include "agent/postgres/ops/restore.h"
 #include "agent/postgres/pg.h"
 #include "os/session.h"
-#include "pgquorum/scoped.h"
 
 #include <limits.h>
 #include <stdio.h>

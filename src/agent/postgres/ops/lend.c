@@ -12,7 +12,6 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/history_files.h"
 #include "pgquorum/kept_files.h"
-#include "pgquorum/scoped.h"
 
 #include <fcntl.h>
 #include <stdio.h>

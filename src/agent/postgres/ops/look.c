@@ -7,7 +7,6 @@
 #include "agent/postgres/ops/claim.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
-#include "pgquorum/json.h"
 
 #include <errno.h>
 #include <inttypes.h>

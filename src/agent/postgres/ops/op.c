@@ -1,6 +1,5 @@
 #include "op.h"
 #include "agent/postgres/pg.h"
-#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <stdio.h>

@@ -4,8 +4,6 @@
 
 #include "agent/postgres/pg.h"
 #include "os/libpq_environment.h"
-#include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <string.h>
 

@@ -13,8 +13,6 @@
 #include "agent/postgres/ops/post_bootstrap.h"
 #include "agent/postgres/pg.h"
 #include "os/session.h"
-#include "pgquorum/json.h"
-#include "pgquorum/scoped.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -14,7 +14,6 @@
 #include "agent/postgres/ops/stop.h"
 #include "agent/postgres/pg.h"
 #include "dispatch.h"
-#include "pgquorum/scoped.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -7,7 +7,6 @@
 #include "rewind_check.h"
 
 #include "agent/postgres/pg.h"
-#include "pgquorum/text.h"
 
 #include <errno.h>
 #include <fts.h>

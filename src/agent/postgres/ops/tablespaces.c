@@ -3,8 +3,6 @@
 #include "agent/postgres/ops/claim.h"
 #include "agent/postgres/pg.h"
 #include "pgquorum/pgconf.h"
-#include "pgquorum/scoped.h"
-#include "pgquorum/text.h"
 
 #include <dirent.h>
 #include <errno.h>

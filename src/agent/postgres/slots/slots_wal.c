@@ -7,7 +7,6 @@
 #include "agent/postgres/wal/segment.h"
 #include "os/fs.h"
 #include "os/group_access.h"
-#include "pgquorum/scoped.h"
 
 #include <dirent.h>
 #include <errno.h>

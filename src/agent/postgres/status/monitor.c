@@ -10,7 +10,6 @@
 #include "monitor.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/rows.h"
-#include "pgquorum/json.h"
 #include "pgquorum/utf8.h"
 #include "pgquorum/view.h"
 

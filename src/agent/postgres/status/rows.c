@@ -1,8 +1,6 @@
 #include "rows.h"
 
 #include "agent/postgres/pg.h"
-#include "pgquorum/json.h"
-#include "pgquorum/scoped.h"
 #include "pgquorum/utf8.h"
 
 #include <string.h>

@@ -8,7 +8,6 @@
 #include "pgquorum/utf8.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { EVERY_MS = 5000,

@@ -12,7 +12,6 @@
 
 #include "agent/postgres/pg.h"
 #include "os/group_access.h"
-#include "pgquorum/scoped.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -9,7 +9,6 @@
 #include "agent/postgres/io/server_program.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/summarizer_path.h"
-#include "pgquorum/scoped.h"
 
 #include <dirent.h>
 #include <fcntl.h>

@@ -8,7 +8,6 @@
 #include "timelines.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/segment.h"
-#include "pgquorum/scoped.h"
 
 #include <assert.h>
 #include <dirent.h>

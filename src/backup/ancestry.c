@@ -1,6 +1,7 @@
 #include "ancestry.h"
 
 #include "agent/postgres/wal/segment.h"
+#include "pgquorum/array.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/scoped.h"
 
@@ -83,11 +84,9 @@ static bool goes_on(const json_t *files, uint32_t timeline, uint64_t lsn, uint32
 /* As after an undo. The last segment of that timeline is then whole only under the new name. */
 static bool continues(const struct ancestry *a, uint32_t timeline, const json_t *files, uint32_t segment_size)
 {
-    for (const struct pg_history_line *line = a->lines; line < a->lines + a->n; line++) {
-        if (line->timeline == timeline)
-            return !goes_on(files, timeline, line->lsn - line->lsn % segment_size, segment_size);
-    }
-    return false;
+    const struct pg_history_line *line = FIND_BY(a->lines, a->n, timeline, timeline);
+
+    return line != NULL && !goes_on(files, timeline, line->lsn - line->lsn % segment_size, segment_size);
 }
 
 uint32_t timeline_at_time(const json_t *files, uint32_t head, uint64_t time_us, uint32_t segment_size)

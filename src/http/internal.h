@@ -412,6 +412,7 @@ void api_patroni(struct http_request *r);
 void api_liveness(struct http_request *r);
 void api_readiness(struct http_request *r);
 void api_may_stop(struct http_request *r);
+void api_read(struct http_request *r, void (*answer)(struct http_request *r));
 void api_cluster(struct http_request *r);
 json_t *cluster_document(struct http *h); /* NULL: out of memory */
 json_t *member_replay_lag(const struct http *h, const struct agent_member *m); /* as in /cluster; NULL unknown */

@@ -7,62 +7,65 @@ struct route {
     enum http_method method;
     const char *name; /* first path segment */
     void (*handle)(struct http_request *r);
-    bool by_anyone; /* access checks: not for members only (POST /failsafe) */
+    /* BY_ANYONE: the access checks are not for members only. CONSISTENT: it takes ?consistent. */
+    enum { PLAIN,
+           BY_ANYONE,
+           CONSISTENT } kind;
 };
 
 static const struct route routes[] = {
-    {HTTP_METHOD_GET, "patroni", api_patroni, false},
-    {HTTP_METHOD_GET, "liveness", api_liveness, false},
-    {HTTP_METHOD_GET, "readiness", api_readiness, false},
-    {HTTP_METHOD_GET, "may-stop", api_may_stop, false},
-    {HTTP_METHOD_GET, "cluster", api_cluster, false},
-    {HTTP_METHOD_GET, "history", api_history, false},
-    {HTTP_METHOD_GET, "changes", api_changes, false},
-    {HTTP_METHOD_GET, "config", api_config, false},
-    {HTTP_METHOD_GET, "config-status", api_config_status, false},
-    {HTTP_METHOD_POST, "check-config", api_check_config, false},
-    {HTTP_METHOD_GET, "metrics", api_metrics, false},
-    {HTTP_METHOD_GET, "failsafe", api_failsafe, false},
-    {HTTP_METHOD_GET, "state", api_state, false},
-    {HTTP_METHOD_GET, "raft", api_raft, false},
-    {HTTP_METHOD_GET, "slots", api_slots, false},
-    {HTTP_METHOD_GET, "findings", api_findings, false},
-    {HTTP_METHOD_GET, "verdict", api_verdict, false},
-    {HTTP_METHOD_HEAD, "verdict", api_verdict, false},
-    {HTTP_METHOD_GET, "logs", api_logs, false},
-    {HTTP_METHOD_GET, "explain", api_explain, false},
-    {HTTP_METHOD_GET, "events", api_events, false},
-    {HTTP_METHOD_GET, "activity", api_activity, false},
-    {HTTP_METHOD_GET, "dashboard", api_dashboard, false},
-    {HTTP_METHOD_GET, "docs", api_docs, false},
-    {HTTP_METHOD_PATCH, "config", api_patch_config, false},
-    {HTTP_METHOD_PUT, "config", api_put_config, false},
-    {HTTP_METHOD_DELETE, "config", api_delete_config, false},
-    {HTTP_METHOD_DELETE, "members", api_delete_member, false},
-    {HTTP_METHOD_POST, "members", api_member_action, false},
-    {HTTP_METHOD_POST, "replace", api_replace, false},
-    {HTTP_METHOD_DELETE, "replace", api_delete_replace, false},
-    {HTTP_METHOD_GET, "tokens", api_tokens, false},
-    {HTTP_METHOD_POST, "tokens", api_create_token, false},
-    {HTTP_METHOD_DELETE, "tokens", api_delete_token, false},
-    {HTTP_METHOD_POST, "secrets", api_add_secret, false},
-    {HTTP_METHOD_GET, "notify", api_notify, false},
-    {HTTP_METHOD_POST, "notify", api_test_notify, false},
-    {HTTP_METHOD_POST, "switchover", api_switchover, false},
-    {HTTP_METHOD_POST, "failover", api_failover, false},
-    {HTTP_METHOD_POST, "takeover", api_takeover, false},
-    {HTTP_METHOD_DELETE, "switchover", api_delete_switchover, false},
-    {HTTP_METHOD_POST, "restart", api_restart, false},
-    {HTTP_METHOD_DELETE, "restart", api_delete_restart, false},
-    {HTTP_METHOD_GET, "backups", api_backups, false},
-    {HTTP_METHOD_GET, "procedures", api_procedures, false},
-    {HTTP_METHOD_POST, "procedures", api_start_procedure, false},
-    {HTTP_METHOD_PATCH, "procedures", api_steer_procedure, false},
-    {HTTP_METHOD_DELETE, "procedures", api_cancel_procedure, false},
-    {HTTP_METHOD_POST, "reload", api_reload, false},
-    {HTTP_METHOD_POST, "reinitialize", api_reinitialize, false},
-    {HTTP_METHOD_POST, "failsafe", api_post_failsafe, true},
-    {HTTP_METHOD_POST, "sigterm", api_sigterm, false},
+    {HTTP_METHOD_GET, "patroni", api_patroni, PLAIN},
+    {HTTP_METHOD_GET, "liveness", api_liveness, PLAIN},
+    {HTTP_METHOD_GET, "readiness", api_readiness, PLAIN},
+    {HTTP_METHOD_GET, "may-stop", api_may_stop, PLAIN},
+    {HTTP_METHOD_GET, "cluster", api_cluster, CONSISTENT},
+    {HTTP_METHOD_GET, "history", api_history, CONSISTENT},
+    {HTTP_METHOD_GET, "changes", api_changes, PLAIN},
+    {HTTP_METHOD_GET, "config", api_config, CONSISTENT},
+    {HTTP_METHOD_GET, "config-status", api_config_status, PLAIN},
+    {HTTP_METHOD_POST, "check-config", api_check_config, PLAIN},
+    {HTTP_METHOD_GET, "metrics", api_metrics, PLAIN},
+    {HTTP_METHOD_GET, "failsafe", api_failsafe, PLAIN},
+    {HTTP_METHOD_GET, "state", api_state, CONSISTENT},
+    {HTTP_METHOD_GET, "raft", api_raft, PLAIN},
+    {HTTP_METHOD_GET, "slots", api_slots, PLAIN},
+    {HTTP_METHOD_GET, "findings", api_findings, PLAIN},
+    {HTTP_METHOD_GET, "verdict", api_verdict, PLAIN},
+    {HTTP_METHOD_HEAD, "verdict", api_verdict, PLAIN},
+    {HTTP_METHOD_GET, "logs", api_logs, PLAIN},
+    {HTTP_METHOD_GET, "explain", api_explain, PLAIN},
+    {HTTP_METHOD_GET, "events", api_events, PLAIN},
+    {HTTP_METHOD_GET, "activity", api_activity, PLAIN},
+    {HTTP_METHOD_GET, "dashboard", api_dashboard, PLAIN},
+    {HTTP_METHOD_GET, "docs", api_docs, PLAIN},
+    {HTTP_METHOD_PATCH, "config", api_patch_config, PLAIN},
+    {HTTP_METHOD_PUT, "config", api_put_config, PLAIN},
+    {HTTP_METHOD_DELETE, "config", api_delete_config, PLAIN},
+    {HTTP_METHOD_DELETE, "members", api_delete_member, PLAIN},
+    {HTTP_METHOD_POST, "members", api_member_action, PLAIN},
+    {HTTP_METHOD_POST, "replace", api_replace, PLAIN},
+    {HTTP_METHOD_DELETE, "replace", api_delete_replace, PLAIN},
+    {HTTP_METHOD_GET, "tokens", api_tokens, PLAIN},
+    {HTTP_METHOD_POST, "tokens", api_create_token, PLAIN},
+    {HTTP_METHOD_DELETE, "tokens", api_delete_token, PLAIN},
+    {HTTP_METHOD_POST, "secrets", api_add_secret, PLAIN},
+    {HTTP_METHOD_GET, "notify", api_notify, PLAIN},
+    {HTTP_METHOD_POST, "notify", api_test_notify, PLAIN},
+    {HTTP_METHOD_POST, "switchover", api_switchover, PLAIN},
+    {HTTP_METHOD_POST, "failover", api_failover, PLAIN},
+    {HTTP_METHOD_POST, "takeover", api_takeover, PLAIN},
+    {HTTP_METHOD_DELETE, "switchover", api_delete_switchover, PLAIN},
+    {HTTP_METHOD_POST, "restart", api_restart, PLAIN},
+    {HTTP_METHOD_DELETE, "restart", api_delete_restart, PLAIN},
+    {HTTP_METHOD_GET, "backups", api_backups, PLAIN},
+    {HTTP_METHOD_GET, "procedures", api_procedures, PLAIN},
+    {HTTP_METHOD_POST, "procedures", api_start_procedure, PLAIN},
+    {HTTP_METHOD_PATCH, "procedures", api_steer_procedure, PLAIN},
+    {HTTP_METHOD_DELETE, "procedures", api_cancel_procedure, PLAIN},
+    {HTTP_METHOD_POST, "reload", api_reload, PLAIN},
+    {HTTP_METHOD_POST, "reinitialize", api_reinitialize, PLAIN},
+    {HTTP_METHOD_POST, "failsafe", api_post_failsafe, BY_ANYONE},
+    {HTTP_METHOD_POST, "sigterm", api_sigterm, PLAIN},
 };
 
 static const struct route *router_find(const struct http_request *r)
@@ -87,8 +90,9 @@ enum body_use router_body_use(const struct http_request *r)
         return BODY_NEEDED;
     if (only_reads(r))
         return BODY_IGNORED;
-    return route != NULL && access_judge(r->http->access, r, !route->by_anyone) == ACCESS_GRANTED ? BODY_NEEDED
-                                                                                                  : BODY_REFUSED;
+    if (route == NULL || access_judge(r->http->access, r, route->kind != BY_ANYONE) != ACCESS_GRANTED)
+        return BODY_REFUSED;
+    return BODY_NEEDED;
 }
 
 void router_dispatch(struct http_request *r)
@@ -100,10 +104,12 @@ void router_dispatch(struct http_request *r)
         return;
     route = router_find(r);
     if (only_reads(r)) {
-        if (route != NULL)
-            route->handle(r);
-        else
+        if (route == NULL)
             api_health(r);
+        else if (route->kind == CONSISTENT)
+            api_read(r, route->handle);
+        else
+            route->handle(r);
         return;
     }
     if (route == NULL) {
@@ -111,9 +117,9 @@ void router_dispatch(struct http_request *r)
         reply_error(r, 501, text);
         return;
     }
-    if (!access_check(r->http->access, r, !route->by_anyone))
+    if (!access_check(r->http->access, r, route->kind != BY_ANYONE))
         return;
-    if (!route->by_anyone) { /* the others are nodes among themselves */
+    if (route->kind != BY_ANYONE) { /* the others are nodes among themselves */
         api_author(r, text, sizeof text);
         log_info(r->http->log, "API: %s %.200s by %s", r->method_name, r->path, text);
     }

@@ -389,7 +389,6 @@ static void dcs_run_peers_set(struct dcs *d)
     }
 }
 
-
 static bool dcs_owes_cluster(const struct dcs *d)
 {
     return d->engine != NULL && engine_state(d->engine) == ENGINE_LEADER &&
@@ -843,11 +842,9 @@ const char *dcs_membership(const struct dcs *d)
 
 static const struct member_status *status_of(const struct dcs *d, uint64_t id)
 {
-    for (unsigned i = 0; i < d->known_nr; i++) {
-        if (d->known[i].id == id)
-            return d->known[i].has_status ? &d->known[i].status : NULL;
-    }
-    return NULL;
+    const struct dcs_known *known = FIND_BY(d->known, d->known_nr, id, id);
+
+    return known != NULL && known->has_status ? &known->status : NULL;
 }
 
 static bool status_has_data(const struct member_status *s)
@@ -913,7 +910,6 @@ int dcs_barrier(struct dcs *d, uint64_t timeout_ms, dcs_cb cb, void *ctx)
 
     return dcs_propose(d, &c, timeout_ms, cb, ctx);
 }
-
 
 /* ---- own status and record ---- */
 

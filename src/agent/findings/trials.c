@@ -63,11 +63,9 @@ static const char *describe(const struct trial_row *row, const char *target, cha
 /* An error about a member that is down now is no news. */
 static bool older_member_refused(const struct forecast *f, const struct member_status *s)
 {
-    for (unsigned i = 0; i < f->members_nr && s->trials == NULL && s->login_error[0] != 0; i++) {
-        if (strcmp(f->members[i].shown.name, s->login_member) == 0)
-            return trial_reaches(s, &f->members[i].shown);
-    }
-    return false;
+    const struct forecast_member *m = FIRST_OF(f->members, f->members_nr, e, same_text(e->shown.name, s->login_member));
+
+    return s->trials == NULL && s->login_error[0] != 0 && m != NULL && trial_reaches(s, &m->shown);
 }
 
 bool trials_allow_stop(const struct forecast *f, const struct forecast_member *m, char *ret, size_t size)

@@ -273,12 +273,9 @@ static void plan(struct procedure_call *c)
 
 static bool has_other_standby(const struct procedure_call *c)
 {
-    for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
-        if (!same_text(m->name, worker(c)) && !m->barred && m->status != NULL && m->status->streaming &&
-            !m->status->nosync)
-            return true;
-    }
-    return false;
+    return ANY_OF(c->view->members, c->view->members_nr, m,
+                  !same_text(m->name, worker(c)) && !m->barred && m->status != NULL && m->status->streaming &&
+                      !m->status->nosync);
 }
 
 /* The primary replaces the worker in the synchronous set as usual, so no commit loses a copy that it relies on. */

@@ -528,12 +528,10 @@ static bool has_superseded_copy(const struct agent *a)
     const struct state *s = dcs_state(a->cfg.dcs);
     const struct pg_facts *pg = a->view.pg;
 
-    for (unsigned i = 0; i < s->slots_nr && a->dynconf.use_slots; i++) {
-        if (ANY_OF(pg->slots, pg->slots_nr, slot, slot_superseded(slot, &s->slots[i])) &&
-            json_object_get(a->dynconf.slots, s->slots[i].name) != NULL)
-            return true;
-    }
-    return false;
+    return a->dynconf.use_slots &&
+           ANY_OF(s->slots, s->slots_nr, recorded,
+                  ANY_OF(pg->slots, pg->slots_nr, slot, slot_superseded(slot, recorded)) &&
+                      json_object_get(a->dynconf.slots, recorded->name) != NULL);
 }
 
 /* Told to PostgreSQL's port: the declared slots, since a standby takes its copies over before it starts; and whom
@@ -886,11 +884,7 @@ static unsigned slots_to_tell(const struct agent *a)
     struct dcs_peer peers[MEMBERS_MAX];
     unsigned n = a->slots.plan.slots_nr, peers_nr = n > SLOTS_MAX ? dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX) : 0;
 
-    for (unsigned i = 0; i < peers_nr; i++) {
-        if (peers[i].status != NULL && !peers[i].status->many_slots)
-            return SLOTS_MAX;
-    }
-    return n;
+    return ANY_OF(peers, peers_nr, peer, peer->status != NULL && !peer->status->many_slots) ? SLOTS_MAX : n;
 }
 
 bool agent_tell_slots(const struct agent *a, struct member_status *to)

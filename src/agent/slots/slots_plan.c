@@ -80,20 +80,16 @@ bool slot_superseded(const struct pg_slot *slot, const struct state_slot *record
 
 bool slots_promised(const struct state_status *recorded, const char *slot)
 {
-    for (unsigned i = 0; recorded != NULL && i < recorded->slots_nr; i++) {
-        if (strcmp(recorded->slots[i].name, slot) == 0)
-            return recorded->slots[i].generation != 0;
-    }
-    return false;
+    const struct slot_position *at = recorded != NULL ? FIND_NAMED(recorded->slots, recorded->slots_nr, slot) : NULL;
+
+    return at != NULL && at->generation != 0;
 }
 
 bool slots_given_up(const struct state_status *recorded, const char *slot)
 {
-    for (unsigned i = 0; i < recorded->slots_nr; i++) {
-        if (strcmp(recorded->slots[i].name, slot) == 0)
-            return recorded->slots[i].generation == 0 && recorded->slots[i].lsn == 0;
-    }
-    return false;
+    const struct slot_position *at = FIND_NAMED(recorded->slots, recorded->slots_nr, slot);
+
+    return at != NULL && at->generation == 0 && at->lsn == 0;
 }
 
 static uint64_t position(const struct pg_slot *slot)
@@ -936,11 +932,9 @@ bool slots_restart_due(const struct slots_plan *plan, uint64_t now_ms, uint64_t 
 /* Everybody shall know within a second what a consumer has confirmed. */
 uint64_t slots_look_ms(const struct pg_facts *facts, uint64_t loop_wait_ms)
 {
-    for (unsigned i = 0; i < facts->slots_nr && !facts->recovery; i++) {
-        if (facts->slots[i].logical && loop_wait_ms > CONFIRMED_MS)
-            return CONFIRMED_MS;
-    }
-    return loop_wait_ms;
+    bool decodes = !facts->recovery && ANY_OF(facts->slots, facts->slots_nr, slot, slot->logical);
+
+    return decodes && loop_wait_ms > CONFIRMED_MS ? CONFIRMED_MS : loop_wait_ms;
 }
 
 void slots_plan(const struct slots_view *v, struct slots_memory *memory, struct slots_plan *ret)

@@ -8,11 +8,9 @@ enum { LATE_MS = 1000 }; /* a status query that is later than this may follow a 
 
 struct arrival arrival_of(const struct arrivals *all, uint64_t id)
 {
-    for (unsigned i = 0; i < all->nr; i++) {
-        if (all->list[i].id == id)
-            return all->list[i];
-    }
-    return (struct arrival){.id = id};
+    const struct arrival *known = FIND_BY(all->list, all->nr, id, id);
+
+    return known != NULL ? *known : (struct arrival){.id = id};
 }
 
 /* Of two connections, the one with less WAL has been left behind. */

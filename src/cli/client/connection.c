@@ -48,12 +48,10 @@ bool cluster_uses_tls(const struct cli *cli, const struct cluster *c)
 
 int pooler_port(const json_t *member)
 {
-    const json_t *poolers = json_object_get(member, "pgbouncer");
+    EACH_ITEM(json_object_get(member, "pgbouncer"), pooler) {
+        const char *colon = strrchr(member_text(pooler, "address"), ':');
 
-    for (size_t i = 0; i < json_array_size(poolers); i++) {
-        const char *colon = strrchr(member_text(json_array_get(poolers, i), "address"), ':');
-
-        if (colon != NULL && !member_flag(json_array_get(poolers, i), "remote"))
+        if (colon != NULL && !member_flag(pooler, "remote"))
             return (int)strtol(colon + 1, NULL, 10);
     }
     return 0;

@@ -14,9 +14,8 @@ bool is_sample(const char *secret)
     static const char *const words[] = {"zalando", "patroni", "rep-pass", "rewind_password",
                                         "password", "postgres", "replicator", "secretpassword"};
 
-    if (ANY_OF(prefixes, LENGTH_OF(prefixes), prefix, strncasecmp(secret, *prefix, strlen(*prefix)) == 0))
-        return true;
-    return ANY_OF(words, LENGTH_OF(words), word, strcasecmp(secret, *word) == 0);
+    return ANY_OF(prefixes, LENGTH_OF(prefixes), prefix, strncasecmp(secret, *prefix, strlen(*prefix)) == 0) ||
+           ANY_OF(words, LENGTH_OF(words), word, strcasecmp(secret, *word) == 0);
 }
 
 void weak_secrets(const struct config *config, void (*report)(void *ctx, const char *text), void *ctx)

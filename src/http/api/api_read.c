@@ -49,7 +49,7 @@ static bool barriers_full(const struct http *h)
 }
 
 /* Answer now, or after a barrier when the client asks for it. */
-static void answer_read(struct http_request *r, void (*answer)(struct http_request *r))
+void api_read(struct http_request *r, void (*answer)(struct http_request *r))
 {
     struct http *h = r->http;
     struct barrier_op *b;
@@ -254,14 +254,9 @@ json_t *cluster_document(struct http *h)
     return cluster;
 }
 
-static void answer_cluster(struct http_request *r)
-{
-    reply_json(r, 200, NULL, cluster_document(r->http));
-}
-
 void api_cluster(struct http_request *r)
 {
-    answer_read(r, answer_cluster);
+    reply_json(r, 200, NULL, cluster_document(r->http));
 }
 
 /* ---- /history ---- */
@@ -283,7 +278,7 @@ static json_t *history_row(const struct state_history *line)
     return row;
 }
 
-static void answer_history(struct http_request *r)
+void api_history(struct http_request *r)
 {
     unsigned max = agent_dynconf(r->http->agent)->max_timelines_history;
     const struct state *s = agent_state(r->http->agent);
@@ -294,11 +289,6 @@ static void answer_history(struct http_request *r)
         json_array_append_new(rows, history_row(&s->history[i]));
     age_headers(r->http, headers);
     reply_json(r, 200, headers, rows);
-}
-
-void api_history(struct http_request *r)
-{
-    answer_read(r, answer_history);
 }
 
 /* ---- /config ---- */
@@ -333,7 +323,7 @@ static const struct state_config *config_find(const struct state *s, const char 
     return wanted != 0 && s->config.version == wanted ? &s->config : NULL;
 }
 
-static void answer_config(struct http_request *r)
+void api_config(struct http_request *r)
 {
     const struct state *s = agent_state(r->http->agent);
     const struct state_config *config = &s->config;
@@ -363,11 +353,6 @@ static void answer_config(struct http_request *r)
     reply_json_verbatim(r, 200, extra, document);
 }
 
-void api_config(struct http_request *r)
-{
-    answer_read(r, answer_config);
-}
-
 /* ---- /failsafe, /state ---- */
 
 void api_failsafe(struct http_request *r)
@@ -394,7 +379,7 @@ static void state_members(struct http *h, const char *key, json_t *value)
     }
 }
 
-static void answer_state(struct http_request *r)
+void api_state(struct http_request *r)
 {
     char key[NAME_LEN + 16] = "", headers[160];
     json_t *value;
@@ -410,11 +395,6 @@ static void answer_state(struct http_request *r)
         json_add(value, "voters", members_voters(r->http));
     age_headers(r->http, headers);
     (strcmp(key, "config") == 0 ? reply_json_verbatim : reply_json)(r, 200, headers, value);
-}
-
-void api_state(struct http_request *r)
-{
-    answer_read(r, answer_state);
 }
 
 /* ---- /raft ---- */

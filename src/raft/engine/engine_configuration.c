@@ -1,4 +1,5 @@
 #include "engine_configuration.h"
+#include "pgquorum/array.h"
 
 #include <string.h>
 
@@ -80,11 +81,7 @@ unsigned engine_configuration_voters(const struct engine_configuration *c)
 const struct engine_server *engine_configuration_find(const struct engine_configuration *c,
                                                       uint64_t id)
 {
-    for (unsigned i = 0; i < c->n; i++) {
-        if (c->servers[i].id == id)
-            return &c->servers[i];
-    }
-    return NULL;
+    return FIND_BY(c->servers, c->n, id, id);
 }
 
 bool engine_configuration_votes(const struct engine_configuration *c, uint64_t id)

@@ -336,9 +336,7 @@ bool membership_wishes(const struct state *s, const struct votes *votes, const s
             (m->role == MEMBER_NONVOTER && server->role == ENGINE_VOTER))
             return true;
     }
-    if (ANY_OF(c->servers, c->n, entry, to_go(s, entry)))
-        return true;
-    return votes_moving(votes, c);
+    return ANY_OF(c->servers, c->n, server, to_go(s, server)) || votes_moving(votes, c);
 }
 
 static bool may_change(const struct membership_view *v, struct membership_plan *plan)

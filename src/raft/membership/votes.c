@@ -14,10 +14,8 @@ static bool is_in(const struct state_member *m, const char *site)
 /* A member's site is not known before its record has a version. */
 static bool is_third_place(const struct state *s, const struct state_member *m)
 {
-    for (unsigned i = 0; m->site[0] != 0 && i < s->members_nr; i++) {
-        if (is_in(&s->members[i], m->site) && s->members[i].role != MEMBER_WITNESS)
-            return false;
-    }
+    if (m->site[0] != 0 && ANY_OF(s->members, s->members_nr, e, is_in(e, m->site) && e->role != MEMBER_WITNESS))
+        return false;
     return m->role == MEMBER_WITNESS && m->version[0] != 0;
 }
 

@@ -17,9 +17,8 @@ const char *sites_home(const struct state *s)
 /* A member that was just admitted has no version yet. That must not suspend a promise. */
 bool sites_usable(const struct state *s, const struct dynconf *d)
 {
-    if (ANY_OF(s->members, s->members_nr, m, m->version[0] != '\0' && strverscmp(m->version, "0.4.0") < 0))
-        return false;
-    return d->standby_cluster == NULL;
+    return d->standby_cluster == NULL &&
+           !ANY_OF(s->members, s->members_nr, m, m->version[0] != '\0' && strverscmp(m->version, "0.4.0") < 0);
 }
 
 enum site_mode sites_mode(const struct state *s, const struct dynconf *d)

@@ -302,9 +302,7 @@ bool state_sync_has(const struct state *s, const char *name)
 {
     if (!s->sync.active)
         return false;
-    if (strcmp(s->sync.primary, name) == 0)
-        return true;
-    return names_contain(s->sync.standbys, s->sync.standbys_nr, name);
+    return strcmp(s->sync.primary, name) == 0 || names_contain(s->sync.standbys, s->sync.standbys_nr, name);
 }
 
 const char *lock_phase_name(enum lock_phase phase)

@@ -129,13 +129,8 @@ static bool is_only_route(const struct pg *pg)
 {
     if (!pg->archive.library || pg->op.order.kind != PG_ORDER_STOP || !pg->op.order.checkpoint || pg->members_nr == 0)
         return false;
-    for (unsigned i = 0; i < pg->facts.senders_nr; i++) {
-        for (unsigned k = 0; k < pg->members_nr; k++) {
-            if (strcmp(pg->facts.senders[i].application_name, pg->members[k]) == 0)
-                return false;
-        }
-    }
-    return true;
+    return !ANY_OF(pg->facts.senders, pg->facts.senders_nr, sender,
+                   names_contain(pg->members, pg->members_nr, sender->application_name));
 }
 
 static void stop_timer_cb(uv_timer_t *timer)

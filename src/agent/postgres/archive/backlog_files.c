@@ -11,6 +11,7 @@
 #include "agent/postgres/wal/wal_end.h"
 #include "os/fs.h"
 #include "os/group_access.h"
+#include "pgquorum/array.h"
 #include "pgquorum/scoped.h"
 
 #include <assert.h>
@@ -369,11 +370,7 @@ static bool is_kept(const struct collection *k, const char *name)
 {
     char path[FILE_PATH_LEN];
 
-    for (int place = 0; place < PLACES; place++) {
-        if (k->places.dirs[place][0] != '\0' && access(file_path(path, k->places.dirs[place], name), F_OK) == 0)
-            return true;
-    }
-    return false;
+    return ANY_OF(k->places.dirs, PLACES, dir, (*dir)[0] != '\0' && access(file_path(path, *dir, name), F_OK) == 0);
 }
 
 static bool mark_done(const char *wal, const char *name)

@@ -1,5 +1,6 @@
-#include "pgquorum/file_head.h"
 #include "pgquorum/hand_over.h"
+
+#include "pgquorum/file_head.h"
 
 #include <stdbool.h>
 #include <stdio.h>

@@ -1,5 +1,6 @@
-#include "pgquorum/array.h"
 #include "session.h"
+
+#include "pgquorum/array.h"
 
 #include <assert.h>
 #include <stdio.h>

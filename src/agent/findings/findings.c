@@ -1,9 +1,9 @@
 /* The table of findings, and a list of them. */
 
-#include "pgquorum/array.h"
-#include "pgquorum/err.h"
 #include "pgquorum/findings.h"
 
+#include "pgquorum/array.h"
+#include "pgquorum/err.h"
 #include "pgquorum/json.h"
 #include "pgquorum/utf8.h"
 

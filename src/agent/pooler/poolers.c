@@ -1,11 +1,11 @@
 /* Gathers the inputs of the move and of each pooler, runs them, and publishes the result. */
 
-#include "pgquorum/json.h"
 #include "pgquorum/poolers.h"
 
 #include "access.h"
 #include "cut_off.h"
 #include "move.h"
+#include "pgquorum/json.h"
 #include "pgquorum/member_rules.h"
 #include "pgquorum/scoped.h"
 #include "report.h"

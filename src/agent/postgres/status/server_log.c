@@ -4,9 +4,9 @@
  * in the child whose exit the postmaster reports, so a line with one of these PIDs wins. If
  * log_line_prefix has no PID, the last line that is not a known routine message is taken. */
 
-#include "pgquorum/array.h"
 #include "pgquorum/server_log.h"
 
+#include "pgquorum/array.h"
 #include "pgquorum/text.h"
 #include "pgquorum/utf8.h"
 

@@ -83,6 +83,7 @@ static void fill(struct member_status *s)
     s->traits = (struct traits){{"x86_64", "2.36", "72", "on", "17.6", "17.5"}};
     strcpy(s->cannot_serve, "it lacks a library");
     s->wall_us = 25;
+    s->cache_intake = 26;
     s->settings_loading = true;
     strcpy(s->procedure_error, "it has failed");
     s->job = strdup("{\"kind\":\"backup\"}");

@@ -113,7 +113,7 @@ void agent_load_dynconf(struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
     char errmsg[ERRMSG_LEN];
-    text_auto *text = NULL;
+    char *text = NULL;
 
     if (s->config.version == a->settings.version)
         return;
@@ -132,6 +132,7 @@ void agent_load_dynconf(struct agent *a)
         a->settings.usable_version = a->settings.version;
     else
         log_error(a->cfg.log, "the dynamic configuration is not usable; the previous one remains: %s", errmsg);
+    free(text);
 }
 
 /* A file of `init` or `join` that names other voters has been in a cluster before, and this data lacks that cluster's

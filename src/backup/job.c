@@ -205,7 +205,8 @@ bool job_configure(struct backup_job *job)
     json_t *secret = json_object();
     struct pgbackrest_site site = {
         .settings = s, .directory = job->directory, .data_dir = job->data_dir, .secret = secret};
-    fd_auto fd = -1;
+    int fd;
+    bool ok;
 
     job_fail(job, "backups are not set up");
     if (backup_settings_parse(candidate != NULL ? candidate : json_object_get(job->host, "settings"), &job->settings,
@@ -215,7 +216,9 @@ bool job_configure(struct backup_job *job)
         return false;
     site.peer_file = candidate != NULL ? "candidate.conf" : BACKUP_CONFIG;
     site.file = json_given(job->arguments, "hosts") != NULL ? "backup.conf" : site.peer_file;
-    return add_peers(job, &site) && pgbackrest_configure(&job->repository, &site);
+    ok = add_peers(job, &site) && pgbackrest_configure(&job->repository, &site);
+    close(fd);
+    return ok;
 }
 
 int job_main(const char *name)

@@ -82,12 +82,13 @@ static bool proof_remove(struct proof *p)
 void proof_sweep(struct backup_job *job)
 {
     struct proof p;
-    fd_auto lock = -1;
+    int lock;
 
     proof_init(job, &p);
     if (job->data_dir[0] == '\0' || access(p.root, F_OK) != 0 || (lock = proof_lock(job, LOCK_TRIES)) < 0)
         return;
     (void)proof_remove(&p);
+    close(lock);
 }
 
 /* It reads only databases that have the extension amcheck: a copy in recovery cannot install it. */

@@ -315,9 +315,11 @@ static int compare_peers(const void *x, const void *y)
 /* Standbys that one fault cuts off reach the limit a moment apart, so the other one must be far from it. */
 static bool another_confirms(const struct sync_view *v, const struct sync_peer *stalled)
 {
-    return ANY_OF(v->peers, v->peers_nr, p,
-                  p->usable && !p->suspect && p->unconfirmed_ms < STALLED_AFTER_MS / 2 &&
-                      p->flush_lsn > stalled->flush_lsn);
+    for (const struct sync_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
+        if (p->usable && !p->suspect && p->unconfirmed_ms < STALLED_AFTER_MS / 2 && p->flush_lsn > stalled->flush_lsn)
+            return true;
+    }
+    return false;
 }
 
 /* S71, L21. A suspect standby never enters the set. Without another one it stays for wal_sender_timeout, which PostgreSQL

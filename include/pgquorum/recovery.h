@@ -20,8 +20,10 @@ struct recovery_self { /* the member with whom the cluster goes on */
 };
 
 /* Greater than the old one. The number of recoveries stands in the upper half; the lower half is random, so
- * that two survivors that were both told to go on do not take each other for the same cluster. */
-uint64_t recovery_generation(uint64_t old, uint32_t random);
+ * that two survivors that were both told to go on do not take each other for the same cluster. Its greatest
+ * values are those of a takeover. */
+uint64_t recovery_generation(uint64_t old, uint32_t random, bool takeover);
+bool recovery_was_takeover(uint64_t generation);
 /* What to give it as the old one after a restore: later recoveries than the backup knows must not be ahead of this one. */
 uint64_t recovery_skip(uint64_t old);
 unsigned recovery_count(uint64_t generation); /* recoveries and restores behind it */

@@ -40,7 +40,7 @@ struct identity { /* file `identity`: who this node is; written once, then only 
     uint64_t incarnation; /* random, made with the directory */
     uint64_t generation;
     uint64_t superseded;  /* a greater one, of those who have recovered the cluster without this node; 0 none */
-    /* The generation of a takeover that has kept this node as a member. If that is greater than `generation`, storage_open
+    /* The generation of a takeover that this node has rejoined. If that is greater than `generation`, storage_open
      * sets the log aside. It is 0 again once the node's data is known to have no commit that the new primary lacks. */
     uint64_t recalled;
     unsigned founders_nr; /* incarnations seen at formation */

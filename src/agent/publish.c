@@ -210,7 +210,8 @@ static bool agent_make_status(struct agent *a)
     s->watchdog_failed = v->local.watchdog_failed;
     s->many_slots = json_object_size(a->dynconf.slots) + MEMBERS_MAX > SLOTS_MAX;
     s->watchdog_required = !v->config.witness && config_watchdog_required(&a->config->watchdog);
-    s->own_sync_names = s->role == ROLE_PRIMARY && a->dynconf.sync_mode == SYNC_OFF && pg->sync_names_set;
+    s->own_sync_names = s->role == ROLE_PRIMARY && a->dynconf.sync_mode == SYNC_OFF && pg->sync_names_set &&
+                        a->view.cluster.destination[0] == 0;
     agent_sync_status(a, s);
     status_links(a, s);
     status_candidate(v, s);

@@ -1,5 +1,6 @@
 #include "dcs_members.h"
 
+#include "pgquorum/recovery.h"
 #include "pgquorum/rotation.h"
 #include "pgquorum/scoped.h"
 #include "raft/engine/engine_configuration.h"
@@ -293,6 +294,8 @@ bool members_take_admitted(struct dcs_members *m, uint64_t from, struct reader *
     }
     m->identity->id = id;
     m->identity->generation = generation;
+    /* S86. A new Raft directory says nothing about the data beside it, which may be the old side's. */
+    m->identity->recalled = recovery_was_takeover(generation) ? generation : 0;
     memcpy(m->identity->cluster_id, cluster_id, sizeof(m->identity->cluster_id));
     m->identity->founders_nr = 0;
     m->identity->joined = true;

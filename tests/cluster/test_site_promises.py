@@ -1,8 +1,9 @@
 """The two promises of `site_mode`, and `switchover --site`, on clusters made by `init --site` and `join --site`."""
 
-from lab.features.findings import in_api
+from lab.features.configuration import configure
+from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.member_slots import slots
-from lab.features.procedures import application, assert_rows, procedures
+from lab.features.procedures import application, assert_rows, ended, procedures, terminal
 from lab.features.sites import hosts_in, join_site, site_cluster
 from lab.processes import wait_for
 
@@ -113,3 +114,23 @@ def test_a_standby_site_and_the_way_there_and_back(make_cluster):
         assert_nothing_wrong(primary)
         writers.wait_writes(3)
     assert_rows(cluster.databases(), writers)
+
+
+def test_an_asynchronous_cluster_moves_synchronously(make_cluster):
+    cluster = site_cluster(make_cluster, {"east": 1, "west": 1}, mode="standby")
+    east1, west1 = cluster.nodes
+    configure(cluster, "-s", "synchronous_mode=off", "-p", "synchronous_standby_names=west1")
+    seen_everywhere(east1, "own_synchronous_names", "risk", east1)
+    refused = cluster.cli("switchover", "--force", "--site", "west", check=False)
+    assert refused.returncode == 1 and "set by hand" in refused.stdout
+    configure(cluster, "-p", "synchronous_standby_names=null")
+    gone_everywhere(east1, "own_synchronous_names")
+
+    with cluster.held_at("site_switchover.after_synchronize") as point:
+        with terminal(east1, "switchover", "--force", "--site", "west"):
+            point.reached()
+        assert senders(east1) == {"west1": "quorum"}
+        assert_nothing_wrong(east1)
+    assert ended(west1, 2)[-1]["state"] == "succeeded"
+    wait_for(lambda: west1.value("show synchronous_standby_names") == "", "asynchronous replication")
+    assert cluster.settle() is west1

@@ -1,8 +1,19 @@
 """`pgquorum takeover`, and the return of the lost host or site."""
 
+import functools
+import os
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from lab import isolation
+from lab.backends.vip import IPV4, CabledHost, VipCluster
 from lab.cluster import Cluster
+from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
-from lab.features.sites import site_cluster
+from lab.features.procedures import procedures, terminal
+from lab.features.restore import prepare, with_an_accident
+from lab.features.sites import join_site, site_cluster
 from lab.host import Host, init_cluster, voters
 from lab.processes import wait_for
 
@@ -127,3 +138,141 @@ def test_primary_without_its_majority(make_cluster):
     wait_for(lambda: len(voters(east1)) == 4, "all to vote again")
     cluster.wait_caught_up()
     assert rows(east2) == rows(west1) == [1, 2]
+
+
+def reason(node: Host) -> str:
+    return node.rest("/patroni")[1]["pgquorum"]["reason_code"]
+
+
+def give_up(keeper: Host, primary: Host) -> None:
+    cluster = primary.cluster
+    cluster.cli("reinit", "--force", keeper.name, node=primary)
+    assert cluster.settle() is primary
+    cluster.wait_caught_up()
+
+
+def test_a_late_contact_and_a_reseed(make_cluster):
+    cluster = init_cluster(make_cluster, size=2, options=["--ttl", "3"])
+    first, second = cluster.nodes
+    configure(cluster, "-s", "boot_timeout=1")
+    fill(cluster)
+    lose(second, first)
+    take_over(second, first)
+    second.sql("insert into t values (2)")
+    second.stop()
+
+    first.start()
+    wait_for(lambda: first.status("/primary") == 200, "the old primary to give up waiting")
+    first.sql("insert into t values (3)")
+    first.sql("insert into t values (4)")
+    second.start()
+    seen_everywhere(second, "commits_kept", "wrong", first, "commits")
+    assert first.postmaster() is None
+
+    first.stop()
+    cluster.cli("raft", "reseed", node=first)
+    first.start()
+    wait_for(lambda: reason(first) == "commits_kept" or first.status("/replica") == 200, "the member to rejoin")
+    assert reason(first) == "commits_kept" and first.postmaster() is None
+    give_up(first, second)
+    assert rows(first) == [1, 2]
+
+
+def test_both_sides_take_over(make_cluster):
+    cluster = init_cluster(make_cluster, size=2, witness=True, options=["--ttl", "3"])
+    first, second, witness = cluster.nodes
+    configure(cluster, "-s", "boot_timeout=1")
+    wait_for(lambda: len(voters(first)) == len(voters(second)) == 3, "all to vote")
+    fill(cluster)
+    lose(second, first, witness)
+    take_over(second, first, witness)
+    second.sql("insert into t values (2)")
+    second.kill_all()
+    start_without_majority(first)
+    take_over(first, second, witness)
+    first.sql("insert into t values (3)")
+
+    second.start()
+    keeper = wait_for(lambda: next((n for n in (first, second) if reason(n) == "commits_kept"), None), "one to yield")
+    primary = cluster.wait_primary()
+    seen_everywhere(primary, "commits_kept", "wrong", keeper, "1 commit after")
+    assert keeper is not primary and keeper.postmaster() is None
+    witness.start()
+    give_up(keeper, primary)
+    assert rows(keeper) == [1, 3 if primary is first else 2]
+
+
+def test_stopped_survivors_rank_by_their_wal(make_cluster):
+    cluster = site_cluster(make_cluster, {"east": 1, "west": 2}, mode="standby", options=["--ttl", "3"])
+    east1, west1, west2 = cluster.nodes
+    fill(cluster)
+    east1.sql("checkpoint")
+    cluster.wait_caught_up()
+    west1.stop()  # only its pg_control has that checkpoint
+    east1.sql("insert into t values (2)")
+    wait_for(lambda: rows(west2) == [1, 2], "the row on west2")
+    west2.kill_all()
+    east1.kill_all()
+    start_without_majority(west1)
+    start_without_majority(west2)
+    assert "west2 is the primary" in take_over(west1, east1).stdout
+    wait_for(lambda: rows(west1) == [1, 2], "the row on west1")
+
+
+def test_refused_during_a_restore(make_cluster):
+    cluster, target = with_an_accident(make_cluster)
+    primary, worker = cluster.primary(), prepare(cluster, target, "--in-place")
+    (survivor,) = (node for node in cluster.nodes if node not in (primary, worker))
+    cluster.wait_applied()
+    lose(survivor, primary, worker)
+    result = cluster.cli("takeover", node=survivor, check=False, input="")
+    assert result.returncode == 1 and "use `recover`" in result.stderr and "type:" not in result.stdout, result
+
+
+def test_strict_mode_and_a_rolling_restart(make_cluster):
+    cluster = init_cluster(make_cluster, size=2, options=["--ttl", "3", "--strict"])
+    first, second = cluster.nodes
+    fill(cluster)
+    with second.held_at("restart.before_stop") as point, terminal(first, "restart", "--rolling", "--force"):
+        point.reached()
+        lose(second, first)
+    said = take_over(second, first).stdout
+    assert "n2 is the primary" in said and "commits wait" in said
+    assert procedures(second)[-1]["state"] == "canceled"
+
+    with ThreadPoolExecutor() as pool:
+        commit = pool.submit(second.sql, "insert into t values (2)")
+        wait_for(lambda: second.value("select count(*) from pg_stat_activity where wait_event = 'SyncRep'"), "a wait")
+        first.start()
+        commit.result()
+    assert cluster.settle() is second
+    cluster.wait_caught_up()
+    assert rows(first) == [1, 2]
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
+def test_the_link_is_lost_in_a_site_switchover(make_cluster):
+    cluster = init_cluster(functools.partial(make_cluster, VipCluster), size=1, host_type=CabledHost,
+                           options=["--ttl", "3", "--site", "east", "--vip", IPV4])
+    (east,) = cluster.nodes
+    west_vip = "192.0.2.200/24"
+    west = join_site(cluster, "west1", "west", "--vip", west_vip, host_type=CabledHost)
+    cluster.settle()
+    fill(cluster)
+    with cluster.held_at("site_switchover.after_synchronize") as point:
+        with terminal(east, "switchover", "--site", "west", "--force"):
+            point.reached()
+        cluster.isolate(east)
+        wait_for(lambda: not west.rest("/cluster")[1]["quorum"], "west to miss the majority")
+        east.sql("insert into t values (2)")
+        said = west.run_setup([west.binary, "-c", west.config_path, "takeover", f"--lost={east.name}"])
+        assert "west1 is the primary" in said.stdout, said
+    assert procedures(west)[-1]["state"] == "canceled"
+    wait_for(lambda: west.machine.has(west_vip), "the address of west")
+    assert cluster.holders() == [east]
+
+    cluster.network.heal(east)
+    seen_everywhere(west, "commits_kept", "wrong", east, "1 commit after")
+    assert cluster.holders() == []
+    give_up(east, west)
+    assert rows(east) == [1]

@@ -492,6 +492,53 @@ static void test_fault_at_each_step(void **unused)
     }
 }
 
+static bool moved(struct sim *s)
+{
+    return sim_primary(s) != NULL && (s->setup.west >> sim_primary(s)->index & 1);
+}
+
+/* S83. The link is lost before the votes have followed, so the former site elects a primary. */
+static void test_asynchronous_move_loses_the_link(void **unused)
+{
+    (void)unused;
+    for (unsigned seed = 0; seed < effort(12); seed++) {
+        struct sim_node *primary =
+            start(1200 + seed, seed % 2 ? "eeeww" : "eeww-", SITES_STANDBY, SYNC_OFF, seed % 3 == 0);
+
+        begin_move(primary);
+        await(END_MS, moved);
+        run(seed * seed * 5);
+        sim_cut_link(&sim, sim.setup.west, ~sim.setup.west, 60000);
+        await(END_MS, has_ended);
+        run(FAILOVER_MS);
+        heal();
+        assert_int_equal(sim.clients.losses, 0);
+        assert_false(state()->sync.active);
+        finish();
+    }
+}
+
+/* The synchronous set that the move needs must never leave such a cluster without a successor. */
+static void test_asynchronous_move_loses_the_primary(void **unused)
+{
+    (void)unused;
+    for (unsigned seed = 0; seed < effort(16); seed++) {
+        struct sim_node *primary = start(1300 + seed, "eeww-", SITES_STANDBY, SYNC_OFF, false);
+
+        awaited_step = "synchronize";
+        begin_move(primary);
+        await(END_MS, is_at_step);
+        run(seed * seed * 3);
+        sim_power_off(primary);
+        await_successor(primary);
+        await(END_MS, has_ended);
+        run(FAILOVER_MS);
+        assert_true(commits_flow());
+        assert_false(state()->sync.active);
+        finish();
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -507,6 +554,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_there_and_back),
         cmocka_unit_test(test_refused),
         cmocka_unit_test(test_fault_at_each_step),
+        cmocka_unit_test(test_asynchronous_move_loses_the_link),
+        cmocka_unit_test(test_asynchronous_move_loses_the_primary),
     };
 
     if (argc > 1)

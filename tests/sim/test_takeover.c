@@ -133,6 +133,15 @@ static bool old_side_open(struct sim *s)
     return false;
 }
 
+static void expect_old_side_to_keep(void)
+{
+    expect(LONG_MS, all_keep_or_follow);
+    sim_run(&sim, SOON_MS);
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++)
+        assert_true(keeps(n));
+    give_up_and_rejoin();
+}
+
 static void cut_off(void)
 {
     cut(true);
@@ -160,6 +169,31 @@ static void test_cut_off_side_stops_and_keeps_its_commits(void **state)
 {
     (void)state;
     each_layout(cut_off);
+}
+
+/* As `raft reseed` does: on every other seed before the member has heard of the takeover. */
+static void reseeded(void)
+{
+    cut(true);
+    take_over();
+    if (sim.setup.seed % 2 == 0) {
+        cut(false);
+        expect(LONG_MS, all_keep_or_follow);
+    }
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++)
+        sim_new_disk(n, false);
+    cut(false);
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++) {
+        sim_tell_addresses(n);
+        sim_power_on(n);
+    }
+    expect_old_side_to_keep();
+}
+
+static void test_reseeded_member_keeps_its_commits(void **state)
+{
+    (void)state;
+    each_layout(reseeded);
 }
 
 /* The link needs longer than the hosts. */
@@ -201,6 +235,26 @@ static void test_restarted_side_opens_without_an_answer(void **state)
     each_layout(alone);
 }
 
+static void late_contact(void)
+{
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++)
+        sim_power_off(n);
+    take_over();
+    cut(true);
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++)
+        sim_power_on(n);
+    expect(BOOT_MS + SOON_MS, old_side_open);
+    sim_run(&sim, SOON_MS);
+    cut(false);
+    expect_old_side_to_keep();
+}
+
+static void test_commits_without_an_answer_are_kept(void **state)
+{
+    (void)state;
+    each_layout(late_contact);
+}
+
 /* Each node loses power at some moment of its rejoining, or of taking over. */
 static void interrupted(void)
 {
@@ -231,14 +285,18 @@ static void test_power_cuts_during_a_takeover(void **state)
     each_layout(interrupted);
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_cut_off_side_stops_and_keeps_its_commits),
+        cmocka_unit_test(test_reseeded_member_keeps_its_commits),
         cmocka_unit_test(test_restarted_side_asks_first),
         cmocka_unit_test(test_restarted_side_opens_without_an_answer),
+        cmocka_unit_test(test_commits_without_an_answer_are_kept),
         cmocka_unit_test(test_power_cuts_during_a_takeover),
     };
 
+    if (argc > 1)
+        cmocka_set_test_filter(argv[1]);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

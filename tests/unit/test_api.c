@@ -880,6 +880,27 @@ static void test_status_without_server(void **state)
     rig_close(&rig);
 }
 
+/* `takeover` goes by the end of the WAL, and `recover` by pg_control. */
+static void test_status_of_stopped_data(void **state)
+{
+    struct rig rig;
+    json_t *doc, *data;
+
+    (void)state;
+    rig_open(&rig);
+    rig_start(&rig);
+    rig.agent.facts.run = PG_RUN_NONE;
+    rig.agent.facts.control = (struct pg_control){.valid = true, .timeline = 1, .checkpoint_lsn = 100};
+    json_decref(ask_json(&rig, "/patroni"));
+    rig.agent.facts.wal_end_lsn = 200;
+    doc = ask_json(&rig, "/patroni");
+    data = json_object_get(json_object_get(doc, "pgquorum"), "data");
+    assert_int_equal(json_integer_value(json_object_get(data, "location")), 100);
+    assert_int_equal(json_integer_value(json_object_get(json_object_get(data, "wal_end"), "location")), 200);
+    json_decref(doc);
+    rig_close(&rig);
+}
+
 /* The document is made once and again when a fact changes, notified or not. */
 static void test_status_cached(void **state)
 {
@@ -1751,6 +1772,7 @@ int main(void)
         cmocka_unit_test(test_status_primary),
         cmocka_unit_test(test_status_replica),
         cmocka_unit_test(test_status_without_server),
+        cmocka_unit_test(test_status_of_stopped_data),
         cmocka_unit_test(test_status_cached),
         cmocka_unit_test(test_cluster),
         cmocka_unit_test(test_cluster_measurements),

@@ -115,7 +115,7 @@ static void test_state(void **state)
     state_of_history(&s);
     top = s.lock.timeline_top;
     s.removed[s.removed_nr++] = (struct state_removed){.node_id = survivor.node_id, .incarnation = survivor.incarnation};
-    state_recover(&s, &survivor, recovery_generation(s.cluster.generation, 5));
+    state_recover(&s, &survivor, recovery_generation(s.cluster.generation, 5, false));
     assert_null(state_find_removed(&s, survivor.node_id, survivor.incarnation)); /* it was to go, and is the last one */
     assert_int_equal(s.index, LAST + 1);
     assert_int_equal(recovery_count(s.cluster.generation), 1);
@@ -144,14 +144,14 @@ static void test_holder_survives(void **state)
     memcpy(self.name, "n2", 3);
     self.node_id = 2;
     self.incarnation = 102;
-    state_recover(&s, &self, recovery_generation(1, 5));
+    state_recover(&s, &self, recovery_generation(1, 5, false));
     assert_int_equal(s.lock.phase, LOCK_HELD);
     assert_true(s.lock.unenforced);
     state_close(&s);
     /* a new Raft directory of that name is not that holder */
     state_of_history(&s);
     self.incarnation = 9;
-    state_recover(&s, &self, recovery_generation(1, 5));
+    state_recover(&s, &self, recovery_generation(1, 5, false));
     assert_int_equal(s.lock.phase, LOCK_SEALED);
     state_close(&s);
 }
@@ -159,13 +159,38 @@ static void test_holder_survives(void **state)
 /* Two survivors that both go on are not one cluster: one of the two numbers is greater. */
 static void test_generations(void **state)
 {
-    uint64_t one = recovery_generation(1, 5), other = recovery_generation(1, 6);
+    uint64_t one = recovery_generation(1, 5, false), other = recovery_generation(1, 6, false);
 
     (void)state;
     assert_true(one > 1);
     assert_true(other != one);
-    assert_true(recovery_generation(one, 0) > other);
+    assert_true(recovery_generation(one, 0, false) > other);
     assert_int_equal(recovery_count(1), 0);
+    assert_false(recovery_was_takeover(1));
+    assert_false(recovery_was_takeover(recovery_generation(1, UINT32_MAX, false)));
+    assert_true(recovery_was_takeover(recovery_generation(1, 0, true)));
+    assert_int_equal(recovery_count(recovery_generation(1, UINT32_MAX, true)), 1);
+}
+
+/* S8. One ID with one fork would pass for one history. */
+static void test_two_takeovers_have_other_timelines(void **state)
+{
+    uint32_t tops[2];
+
+    (void)state;
+    for (unsigned i = 0; i < 2; i++) {
+        struct recovery_self self = {.takeover = true};
+        struct state s;
+
+        state_of_history(&s);
+        memcpy(self.name, s.members[i].name, sizeof(self.name));
+        self.node_id = s.members[i].node_id;
+        self.incarnation = s.members[i].incarnation;
+        state_recover(&s, &self, recovery_generation(1, 5 + 100 * i, true));
+        tops[i] = s.lock.timeline_top;
+        state_close(&s);
+    }
+    assert_int_equal(tops[1] - tops[0], 10);
 }
 
 /* ---- on a disk ---- */
@@ -464,6 +489,7 @@ int main(void)
         cmocka_unit_test(test_state),
         cmocka_unit_test(test_holder_survives),
         cmocka_unit_test(test_generations),
+        cmocka_unit_test(test_two_takeovers_have_other_timelines),
         cmocka_unit_test(test_power_cuts),
         cmocka_unit_test(test_full_disk),
         cmocka_unit_test(test_what_is_reseeded_automatically),

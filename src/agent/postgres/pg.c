@@ -71,6 +71,7 @@ static void kick_cb(uv_timer_t *timer)
     streaming_error_check(pg);
     leftovers_check(pg);
     salvage_check(pg);
+    file_status_check_stopped(pg);
     if (changed)
         op_check_until(pg);
     failure_update(pg);
@@ -81,6 +82,7 @@ static void kick_cb(uv_timer_t *timer)
 
         op_delivered(pg); /* no earlier: a stop without its position would pass for one that was forced */
         pg->hooks.done(pg->hooks.ctx, &result);
+        file_status_check_stopped(pg);
         settings_apply(pg);
     }
 }
@@ -286,7 +288,7 @@ static void each_timer(struct pg *pg, void (*apply)(struct pg *pg, uv_timer_t *t
     uv_timer_t *timers[] = {
         &pg->op.timer, &pg->op.deadline, &pg->monitor.timer, &pg->settings.timer, &pg->process.again,
         &pg->probe.timer, &pg->control_watch.timer, &pg->consumers.timer, &pg->startup.timer, &pg->archiver.timer,
-        &pg->file_status.timer, &pg->advance.timer, &pg->liveness.timer};
+        &pg->file_status.timer, &pg->advance.timer, &pg->liveness.timer, &pg->file_status.stopped_timer};
 
     for (size_t i = 0; i < sizeof(timers) / sizeof(timers[0]); i++)
         apply(pg, timers[i]);

@@ -3,7 +3,8 @@
  *   "" ──► synchronize ──► switch ──► votes ──► succeeded
  *
  * The first step only checks. During the others, the members of all sites may lead and commits wait for two sites
- * (gather.c), so a lost host or link leads to an ordinary failover. Nothing is stored, so an end needs no clean-up. */
+ * (synchronous.c), also with synchronous_mode off, so a lost host or link leads to a failover without loss. Nothing is
+ * stored, so an end needs no clean-up. */
 
 #include "kind.h"
 #include "pgquorum/sites.h"
@@ -63,8 +64,8 @@ static bool has_candidate(const struct procedure_call *c, const struct procedure
     EACH_MEMBER(c, m)
     {
         if (in_site(c, m->name) && (named[0] == '\0' || same_text(m->name, named)) &&
-            m->status != NULL && m->may_lead && m->status->streaming && !lacks_link(primary, m->name) &&
-            !(m->status->nosync && c->view->state->sync.active))
+            m->status != NULL && m->may_lead && m->status->streaming && !m->status->nosync &&
+            !lacks_link(primary, m->name))
             return true;
     }
     return false;
@@ -78,9 +79,11 @@ static bool fail(struct procedure_call *c, const char *why)
 
 static void prepare(struct procedure_call *c, const struct procedure_member *primary)
 {
-    static const char lack[] = "the site is unreachable, or no standby there streams and may become the primary";
+    bool own_names = primary->status->own_sync_names; /* the next step would replace them */
+    const char *lack = own_names ? "synchronous_standby_names is set by hand; use synchronous_mode instead"
+                                 : "the site is unreachable, or no standby there streams and may become the primary";
 
-    c->failing = !has_candidate(c, primary);
+    c->failing = own_names || !has_candidate(c, primary);
     if (c->failing && c->at == FIRST_STEP && c->waited_ms > RECONNECT_MS) {
         fail(c, lack);
     } else if (c->failing) {
@@ -88,7 +91,7 @@ static void prepare(struct procedure_call *c, const struct procedure_member *pri
     } else if (c->at == FIRST_STEP) {
         procedure_say(c, "Waiting for a standby in site %s to catch up", c->given.site.site);
         procedure_go(c, SITE_SYNCHRONIZE, primary->name);
-    } else if (c->view->site_successor == NULL) {
+    } else if (c->view->site_successor == NULL || !c->view->state->sync.active) {
         procedure_wait(c, NULL, "no standby in the site can take over yet; see `pgquorum explain`");
     } else if (procedure_settled(c)) {
         procedure_say(c, "Switching over to %s", c->view->site_successor);

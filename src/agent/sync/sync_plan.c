@@ -588,7 +588,7 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
     struct state_sync base, next;
     struct sync_rule loaded, wish;
     char text[SYNC_NAMES_LEN];
-    bool settled;
+    bool settled, deferred = v->temporary && !v->record->active;
 
     memset(ret, 0, sizeof(*ret));
     if (v->out) {
@@ -600,7 +600,7 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
         return;
     }
     base_of(v, &base);
-    if (!v->record->active || strcmp(v->record->primary, v->name) != 0) {
+    if (!deferred && (!v->record->active || strcmp(v->record->primary, v->name) != 0)) {
         publish(ret, &base);
         say(ret, "Enabled synchronous replication");
         return;
@@ -619,7 +619,8 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
         return;
     }
     next_record(v, &base, &loaded, &wish, settled, &next);
-    if (!v->fenced || !same_record(&next, &base))
+    /* An asynchronous cluster must stay able to fail over, so its first record already has a successor. */
+    if (deferred ? next.standbys_nr > next.quorum : !v->fenced || !same_record(&next, &base))
         publish(ret, &next);
     else if (!settled || (v->wanted == NULL && !ret->inherited))
         set_names(ret, text);

@@ -190,13 +190,18 @@ static void note_loaded(struct agent *a, const struct ha_view *v, bool open)
                 sync->loaded_lsn);
 }
 
-/* During a switchover to a site commits wait for two sites, but never for a site that is lost. In a primary that is
- * about to open they also wait for a remote standby that is about to follow. */
+/* S83. During a switchover to a site commits wait for two sites, in any mode, but never for a site that is lost. In a
+ * primary that is about to open they also wait for a remote standby that is about to follow. */
 static void view_sites(const struct ha_view *v, bool open, struct sync_view *s)
 {
     bool promised = ha_view_two_sites(v), follows = false;
 
     s->site_mode = v->cluster.destination[0] != 0 ? SITES_SYNCHRONOUS : v->cluster.site_mode;
+    s->temporary = v->cluster.destination[0] != 0 && s->mode == SYNC_OFF;
+    if (s->temporary) {
+        s->mode = SYNC_QUORUM;
+        s->strict = false;
+    }
     for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
         if (!sites_differ(p->site, v->cluster.home))
             continue;

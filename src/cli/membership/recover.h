@@ -20,7 +20,7 @@ struct other { /* a member besides this node */
     uint64_t system_id;
     uint32_t timeline;
     uint64_t lsn;
-    bool exact; /* its data ends there: it runs, or was stopped in order */
+    bool exact; /* its data ends there: it runs, was stopped in order, or (`takeover`) its WAL was read */
     bool may_lead, follows; /* it has data and no tag nofailover; it runs and no tag keeps it from streaming */
     uint64_t contact_s;     /* its last with a majority, 0 unknown */
     char last_commit[NAME_LEN]; /* the time of the last one that it has replayed */

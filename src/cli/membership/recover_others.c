@@ -44,7 +44,8 @@ void others_list(struct recover *r)
     }
 }
 
-static void take_position(struct other *other, const json_t *status)
+/* `recover` has only pg_control for its own data, and compares like with like. */
+static void take_position(const struct recover *r, struct other *other, const json_t *status)
 {
     const json_t *xlog = json_object_get(status, "xlog"), *own = json_object_get(status, "pgquorum"), *from = status;
 
@@ -53,9 +54,11 @@ static void take_position(struct other *other, const json_t *status)
         other->lsn = member_count(xlog, "replayed_location");
     other->exact = other->lsn != 0;
     if (other->lsn == 0) { /* its PostgreSQL does not run */
-        from = json_object_get(own, "data");
+        const json_t *data = json_object_get(own, "data"), *end = json_object_get(data, "wal_end");
+
+        from = r->taking_over && member_count(end, "location") != 0 ? end : data;
         other->lsn = member_count(from, "location");
-        other->exact = member_flag(from, "exact");
+        other->exact = r->taking_over ? from == end : member_flag(from, "exact");
     }
     other->timeline = (uint32_t)member_count(from, "timeline");
     from = json_object_get(status, "tags");
@@ -156,7 +159,7 @@ static void take_answers(struct recover *r, struct other *other, struct http_cal
     if (other->answers && !(is_pgquorum(cluster) && is_pgquorum(status)))
         errmsg_set(other->doubt, "it did not answer %s", paths[is_pgquorum(cluster)]);
     if (other->answers)
-        take_position(other, status);
+        take_position(r, other, status);
 }
 
 void others_ask(struct recover *r)

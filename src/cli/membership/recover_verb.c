@@ -39,7 +39,7 @@ void recover_say_others(const struct recover *r)
         snprintf(before, sizeof(before), "  %s%s: %s", other->name, other->voter ? "" : " (no vote)",
                  other->answers ? "answers; " : "MISSING");
         if (other->answers && other->lsn != 0)
-            say_position(cli, before, other->timeline, other->lsn, other->exact ? "" : crashed);
+            say_position(cli, before, other->timeline, other->lsn, other->exact ? "" : r->taking_over ? " at least" : crashed);
         else
             cli_say(cli, "%s%s", before, other->answers ? "no PostgreSQL data that it can read" : "");
     }

@@ -13,7 +13,8 @@
 
 enum { POLL_MS = 200,
        WAIT_MS = 120000,
-       AGREE_MS = 30000 };
+       AGREE_MS = 30000,
+       READ_MS = 60000 };
 
 /* Among equals the last primary stays. */
 static bool has_more_wal(const struct recover *r, const struct other *a, const struct other *b)
@@ -32,6 +33,27 @@ static const struct other *most_wal(const struct recover *r)
             best = other;
     }
     return best;
+}
+
+static bool is_reading_wal(const struct recover *r)
+{
+    bool reading = false;
+
+    for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
+        if (other->quorum)
+            return false;
+        reading = reading || (other->answers && other->may_lead && !other->exact);
+    }
+    return reading;
+}
+
+/* The agent of a stopped server needs some seconds to find the end of its WAL. */
+static void ask_positions(struct recover *r)
+{
+    uint64_t deadline_ms = monotonic_ms() + READ_MS;
+
+    for (others_ask(r); is_reading_wal(r) && monotonic_ms() < deadline_ms; others_ask(r))
+        cli_sleep_ms(POLL_MS);
 }
 
 /* A primary that has lost its majority may take over itself. In a pause, PostgreSQL outlives its agent. */
@@ -76,9 +98,10 @@ static int ask_to_agree(const struct recover *r, const struct other *other, cons
 }
 
 /* S87: the chosen member last, and while the others' agreement lasts. */
-static int request(const struct recover *r, const struct other *best)
+static int request(const struct recover *r, const struct other *best, bool dry_run)
 {
-    json_auto_t *body = json_pack("{s:s, s:I}", "member", best->name, "generation", (json_int_t)r->from.generation);
+    json_auto_t *body = json_pack("{s:s, s:I, s:b}", "member", best->name, "generation", (json_int_t)r->from.generation,
+                                  "dry_run", dry_run);
     text_auto *text = json_dumps(body, JSON_COMPACT);
     uint64_t deadline_ms = monotonic_ms() + AGREE_MS;
 
@@ -142,7 +165,7 @@ static int take_over(struct recover *r)
 
     others_list(r);
     others_find(r);
-    others_ask(r);
+    ask_positions(r);
     for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
         if (other->quorum && recovery_count(r->replay->state.cluster.generation) > 0) /* the command is repeated */
             return follow(r, other);
@@ -156,7 +179,7 @@ static int take_over(struct recover *r)
     chosen = *best;
     r->self.timeline = best->timeline;
     r->system_id = best->system_id;
-    if (check_old_primary(r) != 0 || recover_check_others(r) != 0)
+    if (check_old_primary(r) != 0 || recover_check_others(r) != 0 || request(r, best, true) != 0)
         return 1;
     say_loss(r, best);
     if (recover_confirm(r) != 0)
@@ -164,7 +187,7 @@ static int take_over(struct recover *r)
     others_ask(r); /* the question may have been open for long, and a standby may still have been receiving WAL */
     if ((best = most_wal(r)) == NULL || strcmp(best->name, chosen.name) != 0 || best->lsn != chosen.lsn)
         return cli_error(r->cli, "WAL positions have changed, so the old primary may still run: nothing was changed");
-    if (check_old_primary(r) != 0 || recover_check_others(r) != 0 || request(r, best) != 0)
+    if (check_old_primary(r) != 0 || recover_check_others(r) != 0 || request(r, best, false) != 0)
         return 1;
     return follow(r, best);
 }

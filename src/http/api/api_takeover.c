@@ -1,4 +1,5 @@
 /* POST /takeover {"member", "generation"}: `pgquorum takeover` sends this to every survivor, and last to the member.
+ * With "dry_run" it only learns of a refusal.
  *
  * S87. A node that has agreed to one member refuses any other for a while. Each of two commands asks the other's
  * choice before its own, so at most one of them gets through. */
@@ -35,13 +36,17 @@ void api_takeover(struct http_request *r)
     json_auto_t *body = json_body(r, false);
     const char *member, *why;
     json_int_t generation;
+    int dry_run = false;
 
     if (body == NULL)
         return;
-    if (json_unpack(body, "{s:s, s:I !}", "member", &member, "generation", &generation) != 0) {
+    if (json_unpack(body, "{s:s, s:I, s?b !}", "member", &member, "generation", &generation,
+                    "dry_run", &dry_run) != 0) {
         reply_text(r, 400, "expected {\"member\": ..., \"generation\": ...}");
     } else if ((why = refusal(h, member, (uint64_t)generation)) != NULL) {
         reply_text(r, 409, why);
+    } else if (dry_run) {
+        reply_text(r, 202, "it would agree");
     } else {
         snprintf(h->takeover.member, sizeof(h->takeover.member), "%s", member);
         h->takeover.until_ms = http_now(h) + AGREED_MS;

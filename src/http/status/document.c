@@ -159,7 +159,9 @@ static json_t *document_data(const struct pg_facts *facts)
     if (facts->run == PG_RUN_UP || !facts->control.valid)
         return NULL;
     control_position(&facts->control, &timeline, &lsn, &exact);
-    return json_pack("{s:I, s:I, s:b}", "timeline", (json_int_t)timeline, "location", (json_int_t)lsn, "exact", (int)exact);
+    return json_pack("{s:I, s:I, s:b, s:{s:I, s:I}}", "timeline", (json_int_t)timeline, "location", (json_int_t)lsn, "exact",
+                     (int)exact, "wal_end", "timeline", (json_int_t)facts->wal_end_timeline, "location",
+                     (json_int_t)facts->wal_end_lsn);
 }
 
 void document_cluster_identity(struct http *h, json_t *object)
@@ -278,7 +280,7 @@ static void document_key(struct http *h, uint64_t key[20])
     hash = text_hash(hash, self->task);
     hash = text_hash(hash, agent_reason(h->agent)) * 31 + agent_reason_code(h->agent);
     hash = text_hash(hash, facts->failure);
-    hash = hash * 31 + self->task_bytes;
+    hash = (hash * 31 + self->task_bytes) * 31 + facts->wal_end_lsn;
     hash = hash * 31 + (facts->control.valid ? facts->control.checkpoint_lsn + facts->control.min_recovery_lsn : 0);
     memcpy(key,
            (uint64_t[20]){

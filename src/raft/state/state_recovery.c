@@ -9,9 +9,16 @@
 enum { RECOVERIES_SKIPPED = 1000,
        TIMELINES_OF_OLD_SITE = 10 }; /* it takes the next one at each restart or failover until it hears of a takeover */
 
-uint64_t recovery_generation(uint64_t old, uint32_t random)
+#define TAKEOVER_BITS UINT32_C(0xFF000000)
+
+uint64_t recovery_generation(uint64_t old, uint32_t random, bool takeover)
 {
-    return ((old >> 32) + 1) << 32 | random;
+    return ((old >> 32) + 1) << 32 | (takeover ? random | TAKEOVER_BITS : random % TAKEOVER_BITS);
+}
+
+bool recovery_was_takeover(uint64_t generation)
+{
+    return (generation & TAKEOVER_BITS) == TAKEOVER_BITS;
 }
 
 uint64_t recovery_skip(uint64_t old)
@@ -48,12 +55,14 @@ static void keep_member(struct state *s, const struct recovery_self *self)
 }
 
 /* The others return with an empty log, and so without a turn. The request overrides what an election would wait for, and
- * a pause. */
+ * a pause. Each member has its own range of timeline IDs, in case the other side takes over too (S8). */
 static void hand_over_to(struct state *s, const struct recovery_self *self)
 {
     for (struct state_member *m = s->members; m < s->members + s->members_nr; m++) {
         if (m->node_id != self->node_id)
             m->turn = 0;
+        else
+            s->lock.timeline_top += TIMELINES_OF_OLD_SITE * (uint32_t)(m - s->members);
     }
     s->request.id = state_next_request_id(s, 0);
     s->request.kind = REQUEST_FAILOVER;
@@ -121,7 +130,7 @@ void state_recover(struct state *s, const struct recovery_self *self, uint64_t g
         keep_member(s, self);
     forget_removal(s, self);
     forget_positions(s, self->timeline);
-    leave_out_timelines(s, (uint32_t)generation);
+    leave_out_timelines(s, self->takeover ? 0 : (uint32_t)generation);
     s->sync = (struct state_sync){.version = s->index};
     s->sync_before_epoch = 0;
     s->replace = (struct state_replace){.version = s->index};

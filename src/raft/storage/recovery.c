@@ -120,7 +120,7 @@ int recovery_go_on(struct recovery *r, const struct recovery_self *self, uint32_
         next.servers[next.n] = r->replay.configuration.servers[i];
         next.servers[next.n++].role = ENGINE_STANDBY;
     }
-    state_recover(&r->replay.state, self, recovery_generation(generation, random));
+    state_recover(&r->replay.state, self, recovery_generation(generation, random, self->takeover));
     rv = write_term(r, term);
     if (rv == 0)
         rv = write_snapshot(r, term, &next);

@@ -109,7 +109,7 @@ bool storage_only_log_corrupt(const struct storage_look *look, const char *scope
     const struct identity *id = &look->identity;
     bool own = strcmp(id->scope, scope) == 0 && strcmp(id->name, name) == 0 && strcmp(id->self_addr, address) == 0;
 
-    return look->log_corrupt && look->damages_nr == 1 && id->superseded == 0 && id->recalled == 0 && id->joined && own;
+    return look->log_corrupt && look->damages_nr == 1 && id->superseded == 0 && id->joined && own;
 }
 
 void storage_look_close(struct storage_look *look)

@@ -2,7 +2,9 @@
  *
  * A standby may be complete and yet give no answer: it has no free connection, or cannot enable hot standby because a
  * transaction with more than 64 subtransactions was open at its checkpoint. It takes part in an election with this
- * position, and a signal promotes it. Nothing is written to its WAL before that. */
+ * position, and a signal promotes it. Nothing is written to its WAL before that.
+ *
+ * The same reading finds the position of a server that stays stopped. */
 
 #include "file_status.h"
 
@@ -18,6 +20,7 @@ enum {
     POLL_MS = 500,
     FAST_POLL_MS = 50,
     CONTROL_MS = 5000,
+    STOPPED_MS = 2000, /* in a failover or restart, the next operation comes sooner */
     SCAN_BYTES = 256 << 20,
 };
 
@@ -268,6 +271,58 @@ void file_status_server_started(struct pg *pg)
     pg->facts.files_ms = pg->file_status.local_end_lsn = 0;
     pg->file_status.end = (struct wal_position){0};
     file_status_query_ended(pg);
+}
+
+/* ---- a server that stays stopped: pg_control can be minutes behind the WAL, by which `takeover` chooses ---- */
+
+static void stopped_run(struct job *job)
+{
+    struct inspect_job *step = (struct inspect_job *)(void *)job;
+    char dir[PG_PATH_LEN];
+
+    step->standby = wal_end_find(path_join(dir, step->data_dir, "pg_wal"), step->control.control.wal_segment_size,
+                                 step->control.wal_block_size, SCAN_BYTES, &step->end);
+}
+
+/* If a file cannot be read, the position before it is the best that is known. */
+static void stopped_done(struct pg *pg, struct job *job)
+{
+    struct inspect_job step = *(struct inspect_job *)(void *)job;
+    bool wanted_still = !pg->closing && pg->file_status.stopped_lsn != 0;
+
+    step.job = (struct job){.run = stopped_run};
+    pg->file_status.stopped_busy =
+        wanted_still && step.standby == WAL_END_MORE && job_submit(pg, JOB_COPY(step), stopped_done) == 0;
+    if (wanted_still && step.standby != WAL_END_MORE) {
+        pg->facts.wal_end_timeline = step.end.timeline;
+        pg->facts.wal_end_lsn = step.end.lsn;
+    }
+    file_status_check_stopped(pg);
+}
+
+static void stopped_timer_cb(uv_timer_t *timer)
+{
+    struct pg *pg = timer->data;
+    struct inspect_job step = {.job.run = stopped_run, .control = pg->control, .end = control_end(&pg->facts.control)};
+
+    memcpy(step.data_dir, pg->data_dir, sizeof(step.data_dir));
+    pg->file_status.stopped_lsn = step.end.lsn;
+    pg->file_status.stopped_busy = job_submit(pg, JOB_COPY(step), stopped_done) == 0;
+}
+
+void file_status_check_stopped(struct pg *pg)
+{
+    struct file_status *status = &pg->file_status;
+    struct pg_facts *facts = &pg->facts;
+    bool idle = !pg->closing && facts->run == PG_RUN_NONE && facts->data == PG_DATA_USED && facts->control.valid &&
+                (facts->order == PG_ORDER_NONE || facts->order == PG_ORDER_LOOK);
+
+    if (!idle || status->stopped_lsn != control_end(&facts->control).lsn)
+        facts->wal_end_lsn = status->stopped_lsn = 0;
+    if (!idle)
+        uv_timer_stop(&status->stopped_timer);
+    else if (facts->wal_end_lsn == 0 && !status->stopped_busy && !uv_is_active((uv_handle_t *)&status->stopped_timer))
+        uv_timer_start(&status->stopped_timer, stopped_timer_cb, STOPPED_MS, 0);
 }
 
 void file_status_close(struct pg *pg)

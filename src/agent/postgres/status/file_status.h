@@ -9,7 +9,7 @@
 struct pg;
 
 struct file_status {
-    uv_timer_t timer;
+    uv_timer_t timer, stopped_timer;
     bool failing; /* the status query, when it last ended */
     bool closed;  /* a consistent standby that refuses connections: a refusal is no sign of a restart */
     bool busy, again;
@@ -18,6 +18,8 @@ struct file_status {
     uint64_t began_ms;       /* ... and when it began */
     uint64_t local_end_lsn;  /* stands in for pg_last_wal_receive_lsn() while that is NULL; 0 unknown */
     struct wal_position end; /* read so far while this server runs */
+    uint64_t stopped_lsn;    /* by pg_control, when the reading of a stopped server began; 0: not yet, or outdated */
+    bool stopped_busy;
 };
 
 void file_status_server_started(struct pg *pg);
@@ -25,6 +27,7 @@ void file_status_server_started(struct pg *pg);
 void file_status_query_ended(struct pg *pg);
 /* Inspect as soon as possible, if the status query fails. */
 void file_status_refresh(struct pg *pg);
+void file_status_check_stopped(struct pg *pg); /* after each change of the facts */
 void file_status_close(struct pg *pg);
 
 #endif

@@ -129,8 +129,7 @@ static void draw_roles(struct sim_setup *setup, uint64_t *state)
         *setup = with;
 }
 
-/* Every database is in one of two sites, and a witness in a third place. Where the votes follow the primary, nobody can
- * tell beforehand which nodes are a minority. */
+/* Every database is in one of two sites, and a witness in a third place. */
 static void draw_sites(struct sim_setup *setup, uint64_t *state)
 {
     for (unsigned i = 0; i < setup->nodes; i++) {
@@ -139,11 +138,6 @@ static void draw_sites(struct sim_setup *setup, uint64_t *state)
     }
     setup->site_ms = setup->ttl_ms < 2000 ? 1 : PICK(state, 1, 5, 25);
     setup->site_mode = setup->sync_mode != SYNC_OFF && draw(state, 4) != 0 ? SITES_SYNCHRONOUS : SITES_STANDBY;
-    if (setup->site_mode == SITES_STANDBY) {
-        setup->end = SIM_END_HEAL;
-        setup->end_mask = 0;
-        setup->weights[SIM_FAMILY_MEMBERS] = 0;
-    }
 }
 
 void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
@@ -189,6 +183,13 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
     setup->grown = setup->grown && sim_setup_flaw(setup) == NULL;
     if (seed % 16 == 2)
         draw_sites(setup, &state);
+    setup->vote_follows = setup->nodes == 2 && seed % 2 == 1;
+    if (setup->vote_follows || setup->site_mode == SITES_STANDBY) {
+        /* Where the votes follow the primary, nobody can tell beforehand which nodes are a minority. */
+        setup->end = SIM_END_HEAL;
+        setup->end_mask = 0;
+        setup->weights[SIM_FAMILY_MEMBERS] = 0;
+    }
 }
 
 /* ---- as text ---- */
@@ -221,6 +222,7 @@ static const struct {
     {"north", FORM_NUMBER, offsetof(struct sim_setup, north)},
     {"site_ms", FORM_NUMBER, offsetof(struct sim_setup, site_ms)},
     {"site_mode", FORM_NUMBER, offsetof(struct sim_setup, site_mode)},
+    {"vote_follows", FORM_BOOL, offsetof(struct sim_setup, vote_follows)},
     {"grown", FORM_BOOL, offsetof(struct sim_setup, grown)},
     {"failsafe", FORM_BOOL, offsetof(struct sim_setup, failsafe)},
     {"crash_handover", FORM_BOOL, offsetof(struct sim_setup, crash_handover)},

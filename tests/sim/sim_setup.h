@@ -52,6 +52,7 @@ struct sim_setup {
     unsigned east, west, north;                    /* bit per node: the sites (sim_sites.h) */
     unsigned site_ms;                              /* more latency between two places, each way */
     unsigned site_mode;                            /* enum site_mode */
+    bool vote_follows;                             /* vote_follows_primary */
     bool grown; /* by `init` on the first node and `join` on the others, whose files are never edited */
     bool failsafe;
     bool crash_handover;

@@ -140,6 +140,12 @@ def inside(pid, *kinds):
     return ["nsenter", f"--target={pid}", *(f"--{kind}" for kind in kinds)]
 
 
+def enter_network(pid):
+    """Moves the calling thread into the network namespace of that process."""
+    with open(f"/proc/{pid}/ns/net", "rb") as namespace:
+        assert ctypes.CDLL(None).setns(namespace.fileno(), 0) == 0
+
+
 def as_owner(*capabilities):
     """A command's first words: it runs as the owner of the data, with those capabilities."""
     granted = ",+".join(["-all", *capabilities])
@@ -192,7 +198,10 @@ table bridge lab {
         command("nft", "-f", "-", input=self.RULES)
 
     def connect(self, pid, address):
-        """Give the host of which `pid` is a process its link. The old one went with the old namespace."""
+        """Give the host of which `pid` is a process its link."""
+        # Unclosed sockets keep the namespace from before a reboot alive, and it would reset the new one's connections.
+        if address in self.port_of:
+            subprocess.run(["ip", "link", "del", self.port_of[address]], stderr=subprocess.DEVNULL, check=False)
         port = self.port_of[address] = f"port{pid}"
         # The same hardware address after each boot, as with a real card: nobody's table of neighbours grows stale.
         hardware = "02:00:00:00:00:%02x" % int(address.rsplit(".", 1)[1])

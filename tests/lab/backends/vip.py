@@ -2,7 +2,6 @@
 caller must be in a network namespace of its own (isolation.py)."""
 
 import contextlib
-import ctypes
 import ipaddress
 import os
 import socket
@@ -11,7 +10,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from lab.backends.namespaces import Network, as_owner, command, has_address, inside
+from lab.backends.namespaces import Network, as_owner, command, enter_network, has_address, inside
 from lab.cluster import Cluster, Node
 from lab.host import Host
 from lab.processes import run, wait_for
@@ -47,8 +46,7 @@ class Machine:
 
     def _netlink_socket(self):
         """Moves the calling thread into the namespace."""
-        with open(f"/proc/{self.keeper.pid}/ns/net", "rb") as namespace:
-            assert ctypes.CDLL(None).setns(namespace.fileno(), 0) == 0
+        enter_network(self.keeper.pid)
         return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
 
     @contextlib.contextmanager

@@ -22,14 +22,27 @@ class Mishap(Fault):
 
 class Isolated(Mishap):
     def begin(self):
-        self.node = self.someone()
-        self.lab.network.cut(self, [(a.address, b.address) for a, b in both_ways([self.node], self.lab.hosts)])
-        self.node.isolated = True
-        return f"{self.node}"
+        self.hosts = self.choose()
+        others = [host for host in self.lab.hosts if host not in self.hosts]
+        self.lab.network.cut(self, [(a.address, b.address) for a, b in both_ways(self.hosts, others)])
+        for host in self.hosts:
+            host.isolated += 1
+        return ", ".join(map(str, self.hosts))
+
+    def choose(self):
+        return [self.someone()]
 
     def heal(self):
         self.lab.network.heal(self)
-        self.node.isolated = False
+        for host in self.hosts:
+            host.isolated -= 1
+
+
+class LostLink(Isolated):
+    """The owner is on the primary's side."""
+
+    def choose(self):
+        return self.lab.remote(self.primary())
 
 
 class WrongClock(Mishap):

@@ -13,7 +13,7 @@ POLL = 3  # seconds
 PATIENCE = {"wrong": 20, "risk": 3}  # seconds for which a finding stands before the owner acts on it
 TRIES = 2  # of each command for one finding
 # These need a decision of the owner's, or a host that is no member.
-NOT_FOR_HEALTH = {"run", "witness", "init", "join", "reset", "notify", "list", "history"}
+NOT_FOR_HEALTH = {"run", "witness", "init", "join", "reset", "notify", "list", "history", "takeover"}
 
 
 def complaints(owner, findings):
@@ -32,10 +32,10 @@ def complaints(owner, findings):
         yield f"no write is acknowledged: {application.history[-2].error}"
         return
     standbys = [node for node in lab.nodes if node is not application.host]
-    yield from (f"{node} does not stream" for node in standbys if node.name not in application.streaming)
+    yield from (f"{node} does not stream" for node in standbys if not owner.streams(node))
     if not lab.witnesses_well():
         yield "a witness is not ready"
-    if len(lab.hosts) > 2 and (answer := owner.host().ask("health", "may-stop")).returncode:
+    if len(lab.may_vote(application.host)) > 2 and (answer := owner.host().ask("health", "may-stop")).returncode:
         yield f"may-stop says no: {answer.stdout}{answer.stderr}".strip()
     if owner.place and "Restorable from" not in (answer := owner.host().ask("backup", "list")).stdout:
         yield f"nothing is restorable: {answer.stdout[-200:]}{answer.stderr}".strip()

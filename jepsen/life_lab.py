@@ -21,7 +21,10 @@ from lab.sql import query
 from lab.writer import CREATE
 from production_credentials import cheap_verifier
 
-SHAPES = {"three hosts": (3, 0), "two hosts and a witness": (2, 1), "five hosts": (5, 0)}
+SITES = ("east", "west")
+# Database hosts, witnesses, and the database hosts' site.
+SHAPES = {"three hosts": (3, 0, ""), "two hosts and a witness": (2, 1, ""), "five hosts": (5, 0, ""),
+          "two hosts": (2, 0, ""), "three hosts in a site": (3, 0, SITES[0])}
 TABLE = "ledger"
 LEFT = -1  # in place of an exit code: the owner has pressed Ctrl-C
 
@@ -93,7 +96,8 @@ class Place:
 class LifeHost(InitHost):
     disk_sizes = {"data": 4 << 30, "raft": 512 << 20}  # the plan of a restore fetches WAL into the Raft directory
     clock_offset = 0
-    isolated = False
+    isolated = 0  # by so many faults
+    site = ""
 
     def __init__(self, lab, name, address):
         super().__init__(lab, name, address)
@@ -149,6 +153,7 @@ class LifeHost(InitHost):
         """Boots, runs `init` or `join`, starts the agent and repeats the command. Returns its error, or None."""
         self.kill_all()
         self.start(agent=False)
+        words += ("--site", self.site) if self.site else ()
         result = self.setup(*words, "--address", self.address)
         if result["code"] == 0:
             self.allow_agent()
@@ -178,9 +183,12 @@ class LifeLab(Lab):
 
     def __init__(self, shape, bin_dir, ttl):
         self.places = []
-        databases, witnesses = SHAPES[shape]
+        databases, witnesses, site = SHAPES[shape]
         super().__init__(size=databases + witnesses, witness=witnesses, clocks=True, ttl=ttl)
         self.made, self.bin_dir = list(self.hosts), bin_dir
+        for node in self.nodes:
+            node.site = site
+        self.site_mode = None  # that the owner wants of a second site
         self.make_directory(os.path.join(self.directory, "mounts"))
 
     def secret_file(self, text):
@@ -205,7 +213,8 @@ class LifeLab(Lab):
         token = member.ask("token", "create", "--format=json", *["--witness"] * (host.verb == "witness"))
         if token.returncode:
             return token.stderr or "no token"
-        return host.enter("join", json.loads(token.stdout)["token"], timeout=timeout)
+        mode = ["--site-mode", self.site_mode] if host.site and self.site_mode else []
+        return host.enter("join", json.loads(token.stdout)["token"], *mode, timeout=timeout)
 
     def new_host(self, kind="n"):
         number = len(self.made) + 1
@@ -216,6 +225,17 @@ class LifeLab(Lab):
         self.hosts = hosts
         self.nodes = [host for host in hosts if host.verb == "run"]
         self.witnesses = [host for host in hosts if host.verb == "witness"]
+
+    def sites(self):
+        return sorted({node.site for node in self.nodes} - {""})
+
+    def remote(self, primary):
+        """The database hosts in the other site. Of two hosts, each is a side of its own."""
+        others = [node for node in self.nodes if node is not primary]
+        return [node for node in others if node.site != primary.site or len(self.hosts) == 2]
+
+    def may_vote(self, primary):
+        return [host for host in self.hosts if self.site_mode != "standby" or host.site in ("", primary.site)]
 
     def reachable(self, hosts=None):
         return [host for host in self.hosts if host.running() and not host.isolated and host in (hosts or self.hosts)]

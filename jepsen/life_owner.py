@@ -3,7 +3,7 @@
 import re
 import threading
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 import psycopg2
@@ -15,6 +15,7 @@ from life_lab import TABLE
 ALSO_READ = (f", (select array_agg(id) from {TABLE}), current_setting('server_version_num')::int / 10000, "
              "host(inet_server_addr()), "
              "array(select application_name from pg_stat_replication where state = 'streaming')")
+STREAMS = "select 1 from pg_stat_replication where state = 'streaming' and application_name = %s"
 SILENCE = 40  # seconds without output, after which the owner leaves a command
 SILENCE_IN_FAULT = 15
 
@@ -104,6 +105,7 @@ class Owner:
         self.interruption = None  # of the next command: after so many lines of its output, this function
         self.output, self.lines = "", 0  # of the last command
         self.rolled_back_from = frozenset()  # the rows when a rollback was confirmed
+        self.on_other_side = frozenset()  # the rows that had crossed the link before a takeover
         self.procedures, self.place, self.paused = [], None, False
 
     # ---- what the product shows ----
@@ -134,6 +136,19 @@ class Owner:
             if not self.running() and streaming + taken >= len(self.lab.nodes) - 1:
                 return
             time.sleep(1)
+
+    def streams(self, node):
+        """From the primary, or from a member of its own site that does."""
+        direct = self.application.streaming
+        relays = [other for other in self.lab.reachable(self.lab.nodes)
+                  if node.site and other.site == node.site and other.name in direct]
+        with suppress(psycopg2.Error):
+            return node.name in direct or any(relay.sql(STREAMS, node.name) for relay in relays)
+        return False
+
+    def primary_votes_alone(self):
+        """Then no other host can replace a primary that loses power."""
+        return len(self.lab.get("/cluster").get("voters", [])) < 2
 
     def running(self):
         return any(row["state"] == "running" for row in self.procedures)
@@ -194,6 +209,8 @@ class Owner:
                 target = Target.exactly(lineage.of_version[min(self.versions)])
             elif command == "upgrade cancel" and self.step("upgrade") == "rolled back":
                 target = Target.exactly(lineage.replaced.get("upgrade rollback") or self.rolled_back_from)
+            elif command.startswith("takeover"):
+                target = Target(self.on_other_side)
             if command == "upgrade rollback":
                 self.rolled_back_from = lineage.rows
             return target and lineage.permit(command, target)

@@ -93,7 +93,7 @@ class Life:
         """One cluster, up to its last round or its first violation."""
         self.number += 1
         rng = random.Random(f"life {self.options.seed} {self.number}")
-        shape, major = rng.choices(list(SHAPES), (2, 2, 1))[0], min(self.versions)
+        shape, major = rng.choices(list(SHAPES), (2, 2, 1, 1, 2))[0], min(self.versions)
         self.name = f"cluster {self.number} ({shape})"
         self.say(f"{self.name}, PostgreSQL {major}")
         self.sequence, self.draw.last, self.draw.last_command = [], None, None

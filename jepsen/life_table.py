@@ -2,14 +2,18 @@
 
 import re
 import time
+from contextlib import suppress
 from typing import Any, Callable, NamedTuple
 
 import fault_disk
 import fault_hosts
 import life_faults
 import life_truth
+import psycopg2
 from life import Target, printed_commands
 from life_faults import set_up_backups
+from life_lab import SITES
+from life_owner import Violation
 
 COMMAND, FAULT, TEST = "command", "fault", "test"
 
@@ -61,6 +65,17 @@ def has_room(owner):
 def may_lose_host(owner):
     """No commit may be only on the disks that go."""
     return len(owner.lab.hosts) > 2 and owner.application.primary() and not owner.leaving and not owner.chores
+
+
+def two_sites(owner):
+    return len(owner.lab.sites()) == 2
+
+
+def may_take_over(owner):
+    """Only the primary's side votes."""
+    lab, primary = owner.lab, owner.application.primary()
+    calm = primary and not (owner.faults or owner.chores or owner.leaving or owner.paused)
+    return calm and (len(lab.hosts) == 2 or lab.site_mode == "standby") and lab.remote(primary)
 
 
 # ---- commands ----
@@ -162,9 +177,51 @@ def join_new(verb):
     def act(owner):
         host = owner.lab.new_host()
         host.verb = verb
+        host.site = owner.random.choice(owner.lab.sites() or [""]) if verb == "run" else ""
         return join(owner, host)
 
     return act
+
+
+def join_site(owner):
+    lab, host = owner.lab, owner.lab.new_host()
+    (host.site,) = set(SITES) - set(lab.sites())
+    lab.site_mode = lab.site_mode or owner.random.choice(["standby", "standby", "synchronous"])
+    return join(owner, host)
+
+
+def switch_site(owner):
+    (site,) = set(SITES) - {owner.application.host.site}
+    return owner.run("switchover", "--force", "--site", site)
+
+
+def take_over(owner):
+    """The primary's side loses power, half of the time after commits that have not crossed the link. It returns after
+    the takeover. Only doctor's advice makes the owner give those commits up."""
+    lab, link = owner.lab, life_faults.LostLink(owner)
+    survivors, rows = lab.remote(owner.application.host), owner.lineage.rows
+    owner.application.resumes(2)
+    crossed = False
+    with suppress(psycopg2.Error):
+        crossed = any(rows <= set(node.ids()) for node in survivors)
+    if not crossed:
+        return False
+    owner.on_other_side, lost = rows, [host for host in lab.hosts if host not in survivors]
+    link.begin()
+    if owner.random.random() < 0.5:
+        owner.application.resumes(15)
+    for host in lost:
+        host.cut_power()
+    link.heal()
+    owner.say(f"  {lost} lose power")
+    time.sleep(2 * lab.ttl)  # until the survivors miss the majority
+    succeeded = owner.run("takeover", *(f"--lost={host}" for host in lost))
+    if succeeded and not owner.application.resumes(life_truth.MINUTE):
+        raise Violation("way-forward", "takeover has succeeded, but no write is acknowledged")
+    for host in lost:
+        host.start()
+    owner.last_fault = time.monotonic()
+    return succeeded
 
 
 def remove(owner):
@@ -185,7 +242,9 @@ def remove(owner):
 def reinstall(owner):
     """The primary only if the cluster says that it can spare any member."""
     host = owner.random.choice(owner.lab.hosts)
-    if not owner.application.resumes(2) or host is owner.application.host and not owner.run("health", "may-stop"):
+    if not owner.application.resumes(2):
+        return False
+    if host is owner.application.host and (owner.primary_votes_alone() or not owner.run("health", "may-stop")):
         return False
     owner.say(f"  {host} is erased")
     host.erase()
@@ -214,6 +273,8 @@ def general(fault):
 
 TABLE = [
     Row("switchover", COMMAND, 2, always, lambda o: o.run("switchover", "--force", "--candidate", standby(o)), True),
+    Row("switchover --site", COMMAND, 5, two_sites, switch_site, True),
+    Row("takeover", COMMAND, 5, may_take_over, take_over),
     Row("pause", COMMAND, 0.7, lambda o: not o.paused, cli("pause", "--wait")),
     Row("resume", COMMAND, 8, lambda o: o.paused, cli("resume", "--wait")),
     Row("restart", COMMAND, 0.5, always, lambda o: o.run("restart", o.random.choice(o.lab.nodes), "--force")),
@@ -256,6 +317,7 @@ TABLE = [
 
     Row("join", COMMAND, 1, has_room, join_new("run")),
     Row("join witness", COMMAND, 0.5, lambda o: has_room(o) and not o.lab.witnesses, join_new("witness")),
+    Row("join site", COMMAND, 16, lambda o: has_room(o) and len(o.lab.sites()) == 1, join_site),
     Row("join again", COMMAND, 2, lambda o: has_room(o) and o.removed, lambda o: join(o, o.removed.pop())),
     Row("remove", COMMAND, 1, may_lose_host, remove),
     Row("reinstall", COMMAND, 1.5, lambda o: may_lose_host(o) and not o.faults and not o.running(), reinstall),
@@ -265,6 +327,7 @@ TABLE = [
     Row("kill agent", FAULT, 0.7, always, general(fault_hosts.KillAgent), True),
     Row("kill postmaster", FAULT, 0.7, always, general(fault_hosts.KillPostmaster), True),
     Row("isolate", FAULT, 1, always, life_faults.Isolated, True),
+    Row("lost link", FAULT, 3, two_sites, life_faults.LostLink, True),
     Row("disk full", FAULT, 0.5, always, general(fault_disk.DiskFull), True),
     Row("damaged page", FAULT, 1.5, life_faults.DamagedPage.possible, life_faults.DamagedPage),
     Row("wrong clock", FAULT, 1, always, life_faults.WrongClock),

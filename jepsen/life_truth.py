@@ -46,7 +46,7 @@ def host_symptoms(owner, host, place):
         if os.statvfs(host.inside(host.disks[name])).f_bavail < 16:
             yield Symptom(f"the {name} disk of {host} is full", "disk", host.name)
     primary = owner.application.primary()
-    if primary and host is not primary and host.verb == "run" and host.name not in owner.application.streaming:
+    if primary and host is not primary and host.verb == "run" and not owner.streams(host):
         yield Symptom(f"{host} does not stream", ".", host.name)
 
 
@@ -126,11 +126,14 @@ def give_time_to_notice(owner):
 
 
 def may_stop(owner):
-    """If a member says yes, any one host loses power, and writes must resume without it. Returns that fault."""
+    """If a member says yes, any one host loses power, and writes must resume without it. Returns that fault. A primary
+    that votes alone may only stop in order, so it keeps its power."""
     give_time_to_notice(owner)
     if not owner.run("health", "may-stop", host=owner.random.choice(owner.lab.reachable() or [None])):
         return None
     fault = PowerCut(owner.lab, owner.random, 0)
+    if owner.primary_votes_alone():
+        fault.someone = lambda: owner.random.choice([host for host in owner.lab.hosts if host is not fault.primary()])
     owner.say(f"  {fault.begin()} loses power")
     if not owner.application.resumes(MINUTE):
         raise Violation("may-stop", f"may-stop said yes, but {MINUTE:.0f} s after the loss of {fault.node} no write "

@@ -241,13 +241,15 @@ class Lab(Cluster):
 
     prefix = namespaces.Network.PREFIX
     node_type = Host
+    network_type = namespaces.Network
+    overrides = ()  # the takeovers that may have cost commits
     operator = None  # takes the documented manual steps
     https = api_login = None  # if the REST API needs them: an SSL context, and `restapi.authentication`
 
     def __init__(self, clocks=False, witness=False, **options):
         """With `clocks` each host's wall clock can be set. With `witness` the last host has no PostgreSQL, only a vote."""
         self.clocks = clocks
-        self.network = namespaces.Network(self.prefix)
+        self.network = self.network_type(self.prefix)
         self.thaws = []  # of frozen processes
         super().__init__(**options)
         self.hosts = list(self.nodes)

@@ -13,6 +13,7 @@ import fault_network
 import fault_orders
 import fault_raft
 import fault_replay
+import fault_sites
 import fault_unfenced
 import fault_wal
 from history import NEMESIS, OK, Op
@@ -58,6 +59,7 @@ INIT_FAULTS = {
     "unfenced": fault_unfenced.Unfenced,
     "kill-unsent": fault_hosts.KillUnsent,
 }
+SITE_FAULTS = fault_sites.FAULTS
 DRILLS = {  # never drawn: they need a healthy cluster
     "failover-drill": fault_drill.FailoverDrill,
     **fault_backup.CHANGES,
@@ -66,6 +68,7 @@ DRILLS = {  # never drawn: they need a healthy cluster
     "emptied-founder-first": fault_emptied.EmptiedFounderFirst,
     "reinstalled": fault_emptied.Reinstalled,
     **fault_wal.DAMAGES,
+    **fault_sites.DRILLS,
 }
 
 
@@ -138,7 +141,7 @@ class Nemesis:
         # No fault of a kind at the same time as another of it.
         if any(op.f == step.name for _, _, op in self.active):
             return
-        fault = (FAULTS | PRODUCTION_FAULTS | INIT_FAULTS | DRILLS)[step.name](self.lab, random.Random(step.seed), step.lasts)
+        fault = (FAULTS | PRODUCTION_FAULTS | INIT_FAULTS | SITE_FAULTS | DRILLS)[step.name](self.lab, random.Random(step.seed), step.lasts)
         op = Op(NEMESIS, step.name, begun=time.monotonic())
         self.ops.append(op)
         self.faults.append(fault)

@@ -4,6 +4,8 @@ import math
 from argparse import Namespace
 from typing import Any, Callable, NamedTuple
 
+import init_plan
+import site_plan
 import workloads
 from backup_lab import BackupLab
 from backup_restore import Restore
@@ -11,13 +13,13 @@ from backup_tools import PgBackRest, PlainCommand
 from hosts import Lab
 from init_database import Database
 from init_lab import InitLab
-from init_plan import make_rounds
 from life_run import Life
-from nemesis import FAULTS, INIT_FAULTS, PRODUCTION_FAULTS
+from nemesis import FAULTS, INIT_FAULTS, PRODUCTION_FAULTS, SITE_FAULTS
 from production_lab import ProductionLab
 from production_load import ARCHIVE, Archive, Connections, Readers
 from production_subscriber import Subscriber
 from production_writes import Migrations, Prepared, Savepoints
+from site_lab import SiteLab
 from virtual_ip import Holders, VipLab
 
 
@@ -33,6 +35,7 @@ class Profile(NamedTuple):
     counts_changes: bool = False  # the plan is --changes changes of primary, not --time seconds of drawn faults
     guilty: tuple[str, ...] = ("one-primary", "set", "append", "claims")  # must find something with --guilty
     make_rounds: Callable[[Namespace], Any] | None = None  # replaces the drawn plan, round_seconds and drills
+    scenarios: tuple[str, ...] = ()  # with which make_rounds opens a round
     drive: Callable[[Any], None] | None = None  # replaces all of a run between its options and its report
 
 
@@ -94,7 +97,20 @@ PROFILES = {
         sessions=2,
         poll=0.2,
         round_seconds=math.inf,
-        make_rounds=make_rounds,
+        make_rounds=init_plan.make_rounds,
+        scenarios=tuple(init_plan.SCENARIOS),
+    ),
+    "sites": Profile(
+        lambda options, **cluster: SiteLab(options.site_mode, **cluster),
+        # No config: a takeover may also cost the last entries of the Raft log.
+        {name: workload for name, workload in workloads.ALL.items() if name not in ("slot", "config")},
+        [*SITE_FAULTS] * 3 + "primary-isolated one-way kill-agent kill-postmaster power-cut switchover".split(),
+        interval=0.1,
+        sessions=2,
+        poll=0.2,
+        round_seconds=math.inf,
+        make_rounds=site_plan.make_rounds,
+        scenarios=tuple(site_plan.SCENARIOS),
     ),
     "life": Profile(
         plain_lab, {}, [], interval=0.5, sessions=1, poll=0.2, round_seconds=math.inf, drive=lambda run: Life(run).go()

@@ -150,11 +150,16 @@ class Workload:
 
     def epochs(self):
         """The history in parts within which everything is promised: whole, or with asynchronous replication, where a
-        failover may take the last writes with it, each epoch by itself. What nobody knows the end of is in each."""
-        if self.synchronous:
+        failover may take the last writes with it, each epoch by itself. A takeover also ends a part. What nobody knows
+        the end of is in each."""
+        if self.synchronous and not self.lab.overrides:
             return [self.ops]
-        parts = sorted({op.epoch for op in self.acknowledged()})
-        return [[op for op in self.ops if op.outcome != OK or op.epoch == epoch] for epoch in parts]
+
+        def part(op):
+            return sum(op.epoch > takeover.epoch for takeover in self.lab.overrides) if self.synchronous else op.epoch
+
+        parts = sorted(set(map(part, self.acknowledged())))
+        return [[op for op in self.ops if op.outcome != OK or part(op) == number] for number in parts]
 
 
 def evidence(cursor, op):
@@ -203,11 +208,12 @@ class Writers(Workload):
             self.final_reads.append(op)
 
     def problems(self):
-        found = checkers.epoch_violations(self.ops, () if self.synchronous else self.lab.thaws)
+        found = checkers.epoch_violations(self.ops, self.lab.overrides if self.synchronous else self.lab.thaws)
+        kept = [takeover for takeover in self.lab.overrides if takeover.kept]
         for name, present in self.present.items():
             found += [f"{name}: {problem}" for problem in self.ops.invented(present)]
             if self.synchronous:
-                found += [f"{name}: {problem}" for problem in self.ops.lost(present)]
+                found += [f"{name}: {problem}" for problem in self.ops.lost(present, kept)]
             else:
                 found += [f"{name}: {problem}" for problem in self.windows(present)[1]]
         if len({frozenset(present) for present in self.present.values()}) > 1:
@@ -215,6 +221,9 @@ class Writers(Workload):
         return found
 
     def remarks(self):
+        if self.lab.overrides and self.present:
+            lost = checkers.lost(self.ops, next(iter(self.present.values())))
+            return [f"acknowledged commits that each takeover cost: {[sum(map(t.excuses, lost)) for t in self.lab.overrides]}"]
         if self.synchronous or not self.present:
             return []
         windows = self.windows(next(iter(self.present.values())))[0]
@@ -546,7 +555,7 @@ class Claims(Workload):
             op.result = [op.server, op.epoch]
 
     def problems(self):
-        return checkers.epoch_violations(self.ops)
+        return checkers.epoch_violations(self.ops, self.lab.overrides)
 
 
 ALL = {workload.name: workload for workload in (Writers, Transactions, Registers, Numbers, Bank, Configuration, Claims, Slot)}

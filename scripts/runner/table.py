@@ -112,6 +112,10 @@ LAYERS = [
     Layer("fuzz", FULL, ALONE, "fuzz", C_TESTS, counted(f"tests/fuzz/run 10 2 | {FUZZ_COUNTS}")),
 
     Layer("jepsen-long", RELEASE, FRONT, "root models released 0.2.0", JEPSEN, counted("jepsen/suite ci")),
+    *(Layer(f"jepsen-{mode}", RELEASE, FRONT, "root models", JEPSEN, counted(f"jepsen/suite sites-{mode}"))
+      for mode in ("standby", "synchronous")),
+    Layer("jepsen-life-sites", RELEASE, FRONT, "root models pg13", JEPSEN,  # these begin with a site, and two hosts
+          each(*(f"jepsen/run --profile life --seed {seed} --time 300 --ttl 5" for seed in (2, 3)))),
     Layer("sanitize", RELEASE, FRONT, "models sanitize", CLUSTER,
           pytest(CORE, "-n $((CORES + 1))", "PGQUORUM_BINARY=$PWD/build-sanitize/src/pgquorum "
                  "PGQUORUM_TEST_PATIENCE=${PGQUORUM_TEST_PATIENCE:-4}")),
@@ -150,7 +154,7 @@ LAYERS = [
     Layer("bench-warm", RELEASE, ALONE, "models", BENCH, benchmarks("warm")),
     Layer("bench-upgrade", RELEASE, ALONE, "models pg15 pg17", BENCH, benchmarks("upgrade --repeat 1")),
     Layer("bench-network", RELEASE, ALONE, "root models node-postgres --drivers", BENCH, benchmarks(
-        "vip --repeat 2", "vip --ttl 0.5", "false-failovers --minutes 0.5", "clients --repeat 2")),
+        "vip --repeat 2", "vip --ttl 0.5", "false-failovers --minutes 0.5", "clients --repeat 2", "sites")),
     Layer("bench-hosts", RELEASE, ALONE, f"root models {HOSTS} --deploy kubernetes", BENCH, benchmarks(
         "setup --repeat 1", "reboot --repeat 1", "members --repeat 1", "chart --repeat 2")),
     # It tests the last commit, not the working tree.

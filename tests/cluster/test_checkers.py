@@ -101,6 +101,16 @@ def test_blow_excuses_only_the_last_instant():
     assert checkers.lost_writes(GOOD + [op(7, 1.15, 1.199, epoch=2, server=1)], [1, 2, 5, 6], blow) != []
 
 
+def test_takeover_excuses_only_the_old_site_until_it_has_stopped():
+    takeover = [checkers.Takeover(epoch=1, since=1.3, until=2.0)]
+    meanwhile = op(7, 1.4, 1.5, epoch=1, server=1)
+    assert checkers.epoch_violations(GOOD + [meanwhile], takeover) == []
+    assert checkers.lost_writes(GOOD + [meanwhile], [1, 2, 5, 6], takeover) == []
+    for begun, epoch in ((1.21, 1), (2.1, 1), (1.4, 2)):
+        other = op(7, begun, begun + 0.05, epoch=epoch, server=epoch)
+        assert checkers.lost_writes(GOOD + [other], [1, 2, 5, 6], takeover) != []
+
+
 def test_write_after_the_lease_is_found():
     assert checkers.acknowledged_after(GOOD, 2, 1.05) != []
     assert checkers.acknowledged_after(GOOD, 2, 1.2) == []

@@ -87,6 +87,20 @@ class Blow:
         return op.server == self.server and op.ended is not None and op.ended >= self.moment - self.window
 
 
+@dataclass
+class Takeover:
+    """The operator has made a standby site take over from the primary of `epoch`. That site had every commit from
+    before `since`, and by `until` the old site had stopped. Between them the old site's commits may be lost."""
+
+    epoch: int
+    since: float
+    until: float
+    kept: bool = False  # a member of the old site has reported commits that the new primary lacks
+
+    def excuses(self, op: Op) -> bool:
+        return op.epoch == self.epoch and op.ended is not None and op.ended >= self.since and op.begun <= self.until
+
+
 def excused(op: Op, thaws: Sequence[Thaw]) -> bool:
     return any(thaw.excuses(op) for thaw in thaws)
 

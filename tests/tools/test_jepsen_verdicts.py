@@ -15,7 +15,7 @@ JUDGE = """
 import runpy, sys, types
 script = runpy.run_path(sys.argv.pop(1))
 run = script["Run"](script["arguments"]())
-lab = types.SimpleNamespace(multi_dsn=lambda **_: "")
+lab = types.SimpleNamespace(multi_dsn=lambda **_: "", overrides=())
 run.workloads = [run.profile.workloads["slot"](lab, True, {"set": types.SimpleNamespace(ops=[])})]
 for run.finished in (set(), {"slot"}):
     run.judge(lab)

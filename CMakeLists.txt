@@ -35,6 +35,13 @@ if(PGQUORUM_COVERAGE)
   add_compile_options(--coverage -O0)
   add_link_options(--coverage)
 endif()
+# No build path gets into assertions, debug information or the build ID. The last map that fits is used.
+if(NOT PGQUORUM_SANITIZE AND NOT PGQUORUM_COVERAGE)
+  add_compile_options(-ffile-prefix-map=${PROJECT_SOURCE_DIR}=. -ffile-prefix-map=${PROJECT_BINARY_DIR}=./build)
+  if(CMAKE_SYSROOT)
+    add_compile_options(-ffile-prefix-map=${CMAKE_SYSROOT}=)
+  endif()
+endif()
 
 include(cmake/dependencies.cmake)
 

@@ -2,6 +2,10 @@
 %global _build_id_links none
 %global __os_install_post %{nil}
 %global _binary_payload w6.xzdio
+# The same source gives the same package on every host and day.
+%global _buildhost reproducible
+%global use_source_date_epoch_as_buildtime 1
+%global clamp_mtime_to_source_date_epoch 1
 
 Name: pgquorum
 Version: @version@

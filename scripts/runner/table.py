@@ -68,6 +68,7 @@ ON_EVERY_VERSION = pytest_files("scenarios", "crashes lost_hosts replication")
 BY_VERSION = pytest_files("cluster", "slot_copies slot_positions")  # with branches for PostgreSQL 17 and newer
 PACKAGE_FILES = pytest_files("packages", "files host quick_start")
 PACKAGE_DATA = pytest_files("packages", "backups major_upgrade")
+PACKAGE_RELEASE = pytest_files("packages", "release")
 EXAMPLES = pytest_files("packages", "examples everyday")
 
 WORKERS = "-n $((CORES + 2))"  # they wait for much of their time
@@ -126,6 +127,8 @@ LAYERS = [
           pytest(pytest_files("cluster", "findings"), "-k healthy")),
     Layer("lint-deepest", RELEASE, BACK, "models", "*.c *.h *.def .clang-tidy .lint-exempt scripts/lint",
           counted("scripts/lint")),
+    Layer("workflows", RELEASE, BACK, "actionlint", ".github/",
+          each("$TOOL_ACTIONLINT/bin/actionlint .github/workflows/*.yml")),
     Layer("model-large", RELEASE, BACK, "models", C_TESTS, ctest("build", "-L '^model-large$'")),
     Layer("simulation-long", RELEASE, BACK, "", f"{C_TESTS} scripts/sim",
           counted("SIM_LONG=yes scripts/sim --seeds 1-7000 --complete")),
@@ -144,7 +147,8 @@ LAYERS = [
     Layer("packages-data", RELEASE, ALONE, HOSTS, PACKAGES, pytest(PACKAGE_DATA)),
     Layer("packages-examples", RELEASE, ALONE, HOSTS, f"{PACKAGES} {MANUAL}", pytest(EXAMPLES)),
     Layer("packages-operation", RELEASE, ALONE, HOSTS, f"{PACKAGES} {MANUAL}",
-          pytest(pytest_files("packages", without=PACKAGE_FILES + PACKAGE_DATA + EXAMPLES))),
+          pytest(pytest_files("packages", without=PACKAGE_FILES + PACKAGE_DATA + PACKAGE_RELEASE + EXAMPLES))),
+    Layer("packages-release", RELEASE, ALONE, "root --release --deploy", "*", pytest(PACKAGE_RELEASE)),
     *(Layer(f"deploy-{path.removeprefix('tests/deploy/test_').removesuffix('.py')}", RELEASE, ALONE,
             f"{HOSTS} --deploy kubernetes", DEPLOY, pytest((path,))) for path in pytest_files("deploy")),
     Layer("bench-failover", RELEASE, ALONE, "models", BENCH, benchmarks(

@@ -22,6 +22,7 @@ class Tool:
 TOOLS = {
     **{f"pg{major}": Tool(f"postgresql={major}", "PGQUORUM_TEST_VERSIONS", "{cache}") for major in range(12, 19)},
     "minio": Tool("minio-server", "PGQUORUM_TEST_MINIO", "{cache}/minio/bin/minio"),
+    "actionlint": Tool("actionlint", "PGQUORUM_TEST_ACTIONLINT", "{cache}/actionlint"),
     "node-postgres": Tool("", "PGQUORUM_TEST_NODE_MODULES", "{cache}/node-postgres"),
     "kubernetes": Tool(
         "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 kubernetes-helm coredns etcd",

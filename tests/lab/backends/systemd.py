@@ -35,8 +35,8 @@ def output(*command, **options):
 
 @functools.cache
 def image(release):
-    if release == "upgrade":
-        return output(ROOT / "scripts/dev/debian-upgrade-root")
+    if release in ("upgrade", "dnf"):
+        return output(ROOT / f"scripts/dev/debian-{release}-root")
     if release in ("ansible", "base"):
         return output(ROOT / "scripts/dev/debian-deploy-root", release)
     return output(ROOT / "scripts/dev/debian-root", release)

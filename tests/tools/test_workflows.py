@@ -1,0 +1,19 @@
+"""GitHub's workflows leave all work to the project's scripts, which run anywhere. The layer `workflows` lints them."""
+
+import os
+import re
+from pathlib import Path
+
+import yaml
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def test_each_command_is_one_script_of_the_project():
+    workflows = [yaml.safe_load(path.read_text()) for path in ROOT.glob(".github/workflows/*")]
+    jobs = [job for workflow in workflows for job in workflow["jobs"].values()]
+    commands = [step["run"] for job in jobs for step in job.get("steps", []) if "run" in step]
+    assert commands
+    for command in commands:
+        assert re.fullmatch(r"scripts/[^\n;&|]+", command) and os.access(ROOT / command.split()[0], os.X_OK), command
+        assert "${{" not in command, "pass it in a variable: the shell would run what the expression contains"

@@ -17,25 +17,34 @@
 #include <string.h>
 
 enum { BLOCK_BYTES = 8192 }; /* only where the kernel does not count reads */
-enum column { DATABASE, TABLESPACE, FILENODE, FORK, WORDS, BITS };
+enum column { DATABASE,
+              TABLESPACE,
+              FILENODE,
+              FORK,
+              WORDS,
+              BITS };
 
-#define QUIET "SET log_statement = none; SET log_min_duration_statement = -1; SET log_min_error_statement = panic;"
+/* Options of the login, because log_statement judges a whole query before a SET in it runs. Each list calls a new
+ * function, and would take a new entry of pg_stat_statements. */
+#define QUIET                                                                                         \
+    "-c log_statement=none -c log_duration=off -c log_min_duration_statement=-1 -c log_temp_files=-1" \
+    " -c log_min_error_statement=panic -c pg_stat_statements.track=none"
 
 /* The function exists only in this transaction, which is never committed. A row has up to 512 neighbouring blocks of
  * one relation, as bitmaps of 64. The most used come first, up to the given number of blocks and 200,000 bitmaps. */
-#define LIST                                                                                                          \
-    QUIET "SET statement_timeout = '1min'; SET idle_in_transaction_session_timeout = '10s';"                          \
-          "SET tcp_user_timeout = '10s'; SET session_replication_role = replica; BEGIN;"                              \
-          "CREATE FUNCTION pg_temp.buffers(OUT int, OUT node oid, OUT space oid, OUT db oid, OUT fork int2,"          \
-          " OUT block int8, OUT bool, OUT uses int2, OUT int) RETURNS SETOF record"                                   \
-          " AS '$libdir/pg_buffercache', 'pg_buffercache_pages' LANGUAGE c;"                                          \
-          "WITH words AS (SELECT db, space, node, fork, block / 64 AS word, bit_or(1::int8 << (block & 63)::int) bits," \
-          "  count(*), avg(uses::real) uses FROM (SELECT (b).* FROM (SELECT pg_temp.buffers() b OFFSET 0) s) s"       \
-          "  WHERE fork IN (0, 2) GROUP BY 1, 2, 3, 4, 5 ORDER BY 8 DESC LIMIT 200000)"                               \
-          " SELECT datname, space, node, CASE fork WHEN 0 THEN 'main' ELSE 'vm' END, array_agg(word), array_agg(bits)" \
-          " FROM (SELECT *, sum(count) OVER (ORDER BY uses DESC ROWS UNBOUNDED PRECEDING) FROM words) w"              \
-          " JOIN pg_database d ON d.oid = db WHERE sum <= %s AND datallowconn AND NOT datistemplate"                  \
-          " AND datconnlimit <> -2 GROUP BY 1, 2, 3, 4, word / 8 ORDER BY 1, 2, 3, 4, word / 8"
+#define LIST                                                                                                      \
+    "SET statement_timeout = '1min'; SET idle_in_transaction_session_timeout = '10s';"                            \
+    "SET tcp_user_timeout = '10s'; SET session_replication_role = replica; BEGIN;"                                \
+    "CREATE FUNCTION pg_temp.buffers(OUT int, OUT node oid, OUT space oid, OUT db oid, OUT fork int2,"            \
+    " OUT block int8, OUT bool, OUT uses int2, OUT int) RETURNS SETOF record"                                     \
+    " AS '$libdir/pg_buffercache', 'pg_buffercache_pages' LANGUAGE c;"                                            \
+    "WITH words AS (SELECT db, space, node, fork, block / 64 AS word, bit_or(1::int8 << (block & 63)::int) bits," \
+    "  count(*), avg(uses::real) uses FROM (SELECT (b).* FROM (SELECT pg_temp.buffers() b OFFSET 0) s) s"         \
+    "  WHERE fork IN (0, 2) GROUP BY 1, 2, 3, 4, 5 ORDER BY 8 DESC LIMIT 200000)"                                 \
+    " SELECT datname, space, node, CASE fork WHEN 0 THEN 'main' ELSE 'vm' END, array_agg(word), array_agg(bits)"  \
+    " FROM (SELECT *, sum(count) OVER (ORDER BY uses DESC ROWS UNBOUNDED PRECEDING) FROM words) w"                \
+    " JOIN pg_database d ON d.oid = db WHERE sum <= %s AND datallowconn AND NOT datistemplate"                    \
+    " AND datconnlimit <> -2 GROUP BY 1, 2, 3, 4, word / 8 ORDER BY 1, 2, 3, 4, word / 8"
 
 /* Superusers and monitoring do not count as readers, and neither does a client that is only looking for the primary. */
 static const char survey[] =
@@ -45,14 +54,14 @@ static const char survey[] =
 
 /* One row of LIST. It counts the blocks that go into shared buffers, and the others, which go into the kernel's cache.
  * A relation that is gone or shorter by now has fewer. */
-#define LOAD(fits, load)                                                                                              \
-    "WITH r AS MATERIALIZED (SELECT oid::regclass, oid::regclass::text AS name, $6 AND " fits " AS fits,"             \
-    "  pg_relation_filepath(oid) || CASE $3 WHEN 'vm' THEN '_vm' ELSE '' END AS path, pg_relation_size(oid, $3) size," \
-    "  current_setting('block_size')::int8 page, pg_size_bytes(current_setting('segment_size')) segment"              \
-    "  FROM pg_class WHERE oid = pg_filenode_relation($1, $2) AND relpersistence = 'p')"                              \
-    " SELECT count(" load ") FILTER (WHERE fits), count(pg_read_binary_file("                                         \
+#define LOAD(fits, load)                                                                                                     \
+    "WITH r AS MATERIALIZED (SELECT oid::regclass, oid::regclass::text AS name, $6 AND " fits " AS fits,"                    \
+    "  pg_relation_filepath(oid) || CASE $3 WHEN 'vm' THEN '_vm' ELSE '' END AS path, pg_relation_size(oid, $3) size,"       \
+    "  current_setting('block_size')::int8 page, pg_size_bytes(current_setting('segment_size')) segment"                     \
+    "  FROM pg_class WHERE oid = pg_filenode_relation($1, $2) AND relpersistence = 'p')"                                     \
+    " SELECT count(" load ") FILTER (WHERE fits), count(pg_read_binary_file("                                                \
     "  path || coalesce('.' || nullif(n * page / segment, 0), ''), n * page % segment, page, true)) FILTER (WHERE NOT fits)" \
-    " FROM r, (SELECT word * 64 + i AS n FROM unnest($4::int8[], $5::int8[]) AS u(word, bits), generate_series(0, 63) i" \
+    " FROM r, (SELECT word * 64 + i AS n FROM unnest($4::int8[], $5::int8[]) AS u(word, bits), generate_series(0, 63) i"     \
     "  WHERE bits >> i & 1 = 1 ORDER BY 1) blocks WHERE n * page < size"
 
 /* currtid2() reads one block of a table. Only pg_prewarm can do that for an index, and only in pg_catalog can no user
@@ -62,9 +71,9 @@ static const char load_all[] = LOAD("true", "pg_prewarm(oid, 'buffer', $3, n, n)
 
 struct warm {
     struct backup_job *job;
-    PGconn *conn;   /* to one database of this standby; NULL if it has refused */
-    uint64_t rate;  /* bytes a second, 0 = unlimited */
-    uint64_t read;  /* bytes that this session has read from the disk */
+    PGconn *conn;  /* to one database of this standby; NULL if it has refused */
+    uint64_t rate; /* bytes a second, 0 = unlimited */
+    uint64_t read; /* bytes that this session has read from the disk */
     uint64_t slept_ms;
     struct warm_result result;
 };
@@ -78,15 +87,25 @@ static bool has_row(PGconn *conn, const char *query)
     return found;
 }
 
-/* A database may have been dropped since the list was made, or not have been replayed yet. */
+static const json_t *quiet_login(struct backup_job *job, const char *key)
+{
+    json_t *login = json_object_get(job->host, key);
+
+    json_object_set_new(login, "options", json_sprintf("%s " QUIET, member_text(login, "options")));
+    return login;
+}
+
+/* A database may have been dropped since the list was made, or not have been replayed yet. From PostgreSQL 18, other
+ * processes would read for pg_prewarm, unseen by pace(), unless maintenance_io_concurrency is 0. */
 static void enter(struct warm *w, const char *database)
 {
     PQfinish(w->conn);
     w->conn = job_connect_to(w->job, w->job->login, database);
     w->read = 0;
-    if (has_row(w->conn, QUIET "SET lock_timeout = '100ms'; SET statement_timeout = '10s';"
-                               "SET plan_cache_mode = force_generic_plan; SELECT FROM pg_extension"
-                               " WHERE extname = 'pg_prewarm' AND extnamespace = 'pg_catalog'::regnamespace"))
+    if (has_row(w->conn, "SET lock_timeout = '100ms'; SET statement_timeout = '10s';"
+                         "SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'maintenance_io_concurrency';"
+                         "SET plan_cache_mode = force_generic_plan; SELECT FROM pg_extension"
+                         " WHERE extname = 'pg_prewarm' AND extnamespace = 'pg_catalog'::regnamespace"))
         PQclear(PQprepare(w->conn, "", load_all, 0, NULL));
     else
         PQclear(PQprepare(w->conn, "", load_tables, 0, NULL));
@@ -138,8 +157,10 @@ static bool same(const PGresult *list, int row, enum column column)
 
 json_t *job_warm(struct backup_job *job)
 {
-    struct warm w = {.job = job, .conn = job_connect(job), .rate = member_count(job->host, "rate")};
-    PGconn *primary = w.conn != NULL ? job_connect_to(job, json_object_get(job->host, "primary"), NULL) : NULL;
+    struct warm w = {.job = job,
+                     .conn = job_connect_to(job, quiet_login(job, "login"), NULL),
+                     .rate = member_count(job->host, "rate")};
+    PGconn *primary = w.conn != NULL ? job_connect_to(job, quiet_login(job, "primary"), NULL) : NULL;
     PGresult *own = PQexec(w.conn, survey), *list;
     uint64_t began_ms = monotonic_ms();
     buf_auto query = {.max = 1 << 12};

@@ -5,7 +5,7 @@ from contextlib import closing
 from pathlib import Path
 
 from lab.features.configuration import configure
-from lab.features.warm import loaded, make_hot
+from lab.features.warm import evict, loaded, make_hot
 from lab.host import init_cluster
 from lab.plain_postgres import bin_dir
 from lab.processes import run, wait_for
@@ -120,6 +120,33 @@ def test_what_the_standby_lacks_is_no_error(make_cluster):
     wait_for(lambda: loaded(standby), "the end of the round")
     assert blocks(standby, '"Hot one"') < blocks(primary, '"Hot one"')
     assert_no_complaint(cluster)
+
+
+def test_a_round_is_not_in_the_logs_or_the_statistics_of_statements(make_cluster):
+    cluster, primary, standby = application(make_cluster)
+    configure(cluster, "-p", "log_statement=all", "-p", "log_duration=on", "-p", "log_line_prefix='%a '",
+              "-p", "shared_preload_libraries=pg_stat_statements")
+    cluster.cli("restart", primary.name, "--force")
+    cluster.settle().sql("create extension pg_stat_statements")
+    configure(cluster, "-s", "warm_standbys=true")
+    wait_for(lambda: loaded(standby), "a round")
+    assert [node for node in (primary, standby) if "pgquorum warm LOG:" in node.whole_log()] == []
+    assert primary.sql("select query from pg_stat_statements where query ~ 'pg_temp.buffers'") == []
+
+
+def test_a_new_rate_applies_to_the_round_that_runs(make_cluster, monkeypatch):
+    """Only reads from a disk count. On PostgreSQL 18, pg_prewarm could leave them to other processes."""
+    monkeypatch.delenv("PGQUORUM_TEST_DIRECTORY", raising=False)
+    cluster, primary, standby = application(make_cluster)
+    sql(primary, "create extension pg_prewarm schema pg_catalog")
+    make_cold(cluster, standby)
+    evict(Path(standby.data, sql(standby, "select pg_relation_filepath(%s)", '"Hot one"')[0][0]).parent)
+    configure(cluster, "-s", "warm_standbys=true", "-s", "warm_rate=1")
+    asleep = "select count(*) from pg_stat_activity where application_name = 'pgquorum warm' and now() - state_change > '2s'"
+    wait_for(lambda: standby.value(asleep), "a round that waits")
+    assert buffered(standby, '"Hot one"') < blocks(standby, '"Hot one"')
+    configure(cluster, "-s", "warm_rate=1GB")
+    wait_buffered(standby, '"Hot one"')
 
 
 def test_no_function_of_a_user_runs(make_cluster):

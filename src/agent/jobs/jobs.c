@@ -354,7 +354,7 @@ static void begin_warm(struct jobs *j, const struct warm_source *source)
     free(f);
 }
 
-/* A round ends when the primary changes, and no handover waits for it. */
+/* A round ends when the primary or the rate changes, and no handover waits for it. */
 static void run_warm(struct jobs *j)
 {
     const struct dynconf *d = agent_dynconf(j->cfg.agent);
@@ -365,7 +365,7 @@ static void run_warm(struct jobs *j)
     bool wanted = d->warm_standbys && !d->pause && self->streaming && s->lock.phase == LOCK_HELD &&
                   (s->request.id == 0 || s->request.scheduled_at_us != 0);
 
-    if (!wanted || source.epoch != j->schedule.loaded.epoch)
+    if (!wanted || source.epoch != j->schedule.loaded.epoch || member_count(j->warm.input, "rate") != d->warm_rate)
         cancel(&j->warm);
     end_if_silent(&j->warm, CHECK_SILENCE_MS, "PostgreSQL has not answered for two minutes");
     if (!wanted || j->warm.child != NULL)

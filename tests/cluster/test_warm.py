@@ -169,7 +169,9 @@ def test_it_is_off_without_the_module(make_cluster):
     run(["mount", "--bind", copy, extensions], as_root=True)
     try:
         next_xid = primary.value(NEXT_XID)
-        configure(cluster, "-s", "warm_standbys=true", "-p", "log_disconnections=on", "-p", "log_line_prefix='%a '")
+        configure(cluster, "-p", "log_disconnections=on", "-p", "log_line_prefix='%a '")
+        wait_for(lambda: primary.value("show log_disconnections") == "on", "the reload")  # the standby asks only once
+        configure(cluster, "-s", "warm_standbys=true")
         wait_for(lambda: "pgquorum warm LOG:  disconnection" in primary.whole_log(), "the standby to ask")
         assert (buffered(standby, '"Hot one"'), primary.value(NEXT_XID)) == (0, next_xid)
         assert_no_complaint(cluster)

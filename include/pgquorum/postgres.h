@@ -389,6 +389,7 @@ struct pg_order {
                          configuration allowed it and the facts were checked */
     bool keep_old;    /* CLONE: it fails rather than delete the old data before the copy is whole */
     bool heals;       /* CLONE: the old data stays at damaged_data_path(), also afterwards */
+    bool whole_wal;   /* CHECK_DIVERGENCE: on the last timeline of the WAL here, also if that is not replayed */
     bool again;       /* START_*: it has failed before, and was told */
     bool from_leader; /* CLONE: by pg_basebackup, whatever methods are configured */
     uint64_t system_id; /* CLONE: that the copy must have, 0 any. LEND, RECLAIM: the cluster's */

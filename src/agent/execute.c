@@ -167,6 +167,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         break;
     case HA_CHECK_DIVERGENCE:
         order.kind = PG_ORDER_CHECK_DIVERGENCE;
+        order.whole_wal = v->raft.recalled;
         agent_order(a, &order);
         break;
     case HA_CHECK_LOSSLESS: {

@@ -178,6 +178,25 @@ def test_a_late_contact_and_a_reseed(make_cluster):
     assert rows(first) == [1, 2]
 
 
+def test_a_former_standby_has_commits_on_a_timeline_that_pg_control_lacks(make_cluster):
+    cluster = site_cluster(make_cluster, {"east": 3, "west": 1}, options=["--ttl", "10"])
+    east1, east2, east3, west1 = cluster.nodes
+    fill(cluster)
+    cluster.switchover(east2)
+    cluster.wait_caught_up()
+    west1.stop()
+    east2.sql("insert into t values (2)")
+    wait_for(lambda: rows(east3) == [1, 2], "the row on east3")
+    assert east3.value("select min_recovery_end_timeline from pg_control_recovery()") == 1
+    for host in (east3, east1, east2):
+        host.kill_all()
+    start_without_majority(west1)
+    take_over(west1, east1, east2, east3)
+    east3.start()
+    wait_for(lambda: reason(east3) == "commits_kept" or "starting as a secondary" in east3.log(), "the comparison")
+    assert reason(east3) == "commits_kept" and east3.postmaster() is None
+
+
 def test_both_sides_take_over(make_cluster):
     cluster = init_cluster(make_cluster, size=2, witness=True, options=["--ttl", "3"])
     first, second, witness = cluster.nodes

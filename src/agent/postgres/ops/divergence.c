@@ -16,6 +16,7 @@ struct divergence {
     struct history_position local;
     struct wal_scan scan;
     unsigned logins_failed, scans_failed;
+    bool unreplayed; /* local.timeline is that of WAL which replay has not reached */
 };
 
 OP_STATE(struct divergence, NULL);
@@ -42,6 +43,7 @@ static void divergence_forked(struct pg *pg, int err)
     if (err == 0 && history->n > 0) {
         local->parent = history->lines[history->n - 1].timeline;
         local->fork = history->lines[history->n - 1].lsn;
+        local->lsn = self(pg)->unreplayed ? local->fork : local->lsn;
     }
     compare_with_upstream(pg, local);
 }
@@ -56,6 +58,53 @@ static void divergence_history(struct pg *pg, int err)
     op_job(pg, history != NULL ? &history->job : NULL, divergence_forked);
 }
 
+struct end_job {
+    struct job job;
+    char dir[PG_PATH_LEN];
+    uint32_t segment_size, block_size;
+    struct wal_position end;
+};
+
+/* If a file cannot be read, the position before it is the best that is known. */
+static void end_run(struct job *job)
+{
+    struct end_job *find = (struct end_job *)(void *)job;
+
+    (void)wal_end_find(find->dir, find->segment_size, find->block_size, UINT64_MAX, &find->end);
+}
+
+static void divergence_newest(struct pg *pg, int err)
+{
+    const struct end_job *find = (const struct end_job *)(void *)pg->op.done_job;
+
+    if (op_return_if_error(pg, err))
+        return;
+    if (find->end.timeline > self(pg)->local.timeline) {
+        self(pg)->local = (struct history_position){.timeline = find->end.timeline, .lsn = find->end.lsn};
+        self(pg)->unreplayed = true;
+    }
+    divergence_history(pg, 0);
+}
+
+/* S86. A standby's WAL can go on in later timelines than pg_control or its replay show. The search for commits must
+ * read the last of them, so the position moves to its beginning. */
+static void divergence_prepared(struct pg *pg, int err)
+{
+    struct end_job *find;
+
+    if (err != 0 || !pg->op.order.whole_wal || self(pg)->local.primary) {
+        divergence_history(pg, err);
+        return;
+    }
+    if ((find = job_new(sizeof(*find), end_run)) != NULL) {
+        pg_data_path(pg, "pg_wal", find->dir);
+        find->segment_size = pg->control.control.wal_segment_size;
+        find->block_size = pg->control.wal_block_size;
+        find->end = (struct wal_position){.timeline = self(pg)->local.timeline, .lsn = self(pg)->local.lsn};
+    }
+    op_job(pg, find != NULL ? &find->job : NULL, divergence_newest);
+}
+
 /* Our position is known. What a promotion reserved here that did not take place must not keep this
  * server from following: it may be the number of the primary. */
 static void divergence_compare(struct pg *pg)
@@ -64,7 +113,7 @@ static void divergence_compare(struct pg *pg)
 
     assert(self(pg)->local.timeline != 0);
     history_files_prepare(pg); /* the empty job waits for it */
-    op_files(pg, files, divergence_history);
+    op_files(pg, files, divergence_prepared);
 }
 
 /* The shutdown checkpoint's end: equal to the switch point when the standby had all of it. */

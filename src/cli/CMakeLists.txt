@@ -38,6 +38,7 @@ add_library(cli STATIC
   container/configure.c
   container/container_verb.c
   container/hold.c
+  container/mounts.c
   container/scale.c
   container/variables.c
   control/certificate_files.c

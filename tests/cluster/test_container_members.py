@@ -24,6 +24,45 @@ def agent_of(node):
     return next(int(words[4]) for words in holders if words[5].endswith(f":{lock}"))
 
 
+def test_what_was_mounted_for_the_postgres_image(make_cluster):
+    cluster = make_cluster(kind=Containers, size=1)
+    (node,) = cluster.nodes
+    home, other = "/var/lib/postgresql", Path(node.directory, "other")
+    other.mkdir()
+    other.chmod(0o770)
+
+    def refused(words, **variables):
+        node.environ, before = variables, sorted([*node.volume.rglob("*"), *other.rglob("*")])
+        node.start()
+        assert node.wait_exit() in (1, 2) and words in node.log(), node.log()
+        assert sorted([*node.volume.rglob("*"), *other.rglob("*")]) == before
+
+    refused("/srv/data would not be used", PGDATA="/srv/data")
+    refused(f"{home}/data would not be used", OTHER_MOUNT=f"{home}/data")
+    refused(f"{home} would not be used", OTHER_MOUNT=home)
+    for top, folder, variables in ((other, "", {"OTHER_MOUNT": f"{home}/data", "PGQUORUM_VOLUME": f"{home}/data"}),
+                                   (other, "18/docker", {"OTHER_MOUNT": home, "PGQUORUM_VOLUME": "/var/lib/pgquorum"}),
+                                   (node.volume, "pgdata", {})):
+        (top / folder).mkdir(parents=True, exist_ok=True)
+        (top / folder / "PG_VERSION").write_text("15\n")
+        refused("shows that a database is mounted", **variables)
+        (top / folder / "PG_VERSION").unlink()
+
+    node.environ = {"OTHER_MOUNT": f"{home}/data", "PGDATA": f"{home}/data", "PGQUORUM_VOLUME": f"{home}/data"}
+    node.start()
+    wait_for(node.healthy, "the primary in the named volume")
+    assert node.stop() == 0 and (other / "data/PG_VERSION").exists() and not Path(node.data).exists()
+
+    node.environ = {}
+    node.start()
+    wait_for(node.healthy, "a primary in the usual volume")
+    assert node.stop() == 0
+    node.environ = {"OTHER_MOUNT": f"{home}/data", "PGDATA": f"{home}/data"}
+    node.start()
+    wait_for(node.healthy, "the existing member")
+    assert f"{home}/data is not used: this member's data is in /var/lib/pgquorum" in node.log()
+
+
 @pytest.mark.skipif(not NSS_WRAPPER, reason="libnss-wrapper is not installed")
 def test_bad_variables_and_a_user_without_a_name(make_cluster):
     cluster = make_cluster(kind=Containers, size=1, POSTGRES_USER="owner")

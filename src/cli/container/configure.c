@@ -242,8 +242,8 @@ int container_configure(struct container *c)
     uint64_t memory_mb = 0;
     int rv;
 
-    if ((rv = describe_host(c)) != 0 || (rv = prepare_volume(s)) != 0 || (rv = check_secret(c)) != 0 ||
-        (rv = memory_available(s, &memory_mb)) != 0)
+    if ((rv = describe_host(c)) != 0 || (rv = container_check_mounts(s)) != 0 || (rv = prepare_volume(s)) != 0 ||
+        (rv = check_secret(c)) != 0 || (rv = memory_available(s, &memory_mb)) != 0)
         return rv;
     description = defaults_new_cluster(s, memory_mb);
     if (description == NULL)

@@ -23,6 +23,8 @@ struct container {
 
 /* ---- variables.c ---- */
 
+/* NULL if it is unset or empty. */
+const char *container_environ(const struct cli *cli, const char *name);
 /* PGQUORUM_TAIL or PATRONI_TAIL, which also override the configuration file. */
 const char *container_setting(const struct cli *cli, const char *tail, const char *fallback);
 const char *container_volume(const struct cli *cli);
@@ -41,6 +43,11 @@ json_t *container_authority(const struct container *c);
 
 /* Writes the configuration file, c->setup.file, and sets the variables that the agent's programs need. */
 int container_configure(struct container *c);
+
+/* ---- mounts.c ---- */
+
+/* Refuses a new member that would ignore PGDATA, a volume of the `postgres` image, or a mounted database. */
+int container_check_mounts(struct setup *s);
 
 /* ---- hold.c ---- */
 

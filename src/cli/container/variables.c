@@ -35,6 +35,11 @@ static const char *given(const struct cli *cli, const char *prefix, const char *
     return value != NULL && value[0] != '\0' ? value : NULL;
 }
 
+const char *container_environ(const struct cli *cli, const char *name)
+{
+    return given(cli, name, "");
+}
+
 const char *container_setting(const struct cli *cli, const char *tail, const char *fallback)
 {
     const char *ours = given(cli, "PGQUORUM_", tail), *patronis = given(cli, "PATRONI_", tail);

@@ -28,7 +28,7 @@ needs_namespaces = pytest.mark.skipif(
     os.geteuid() != 0 or isolation.obstacle() is not None, reason="containers need root, and namespaces"
 )
 
-# Arguments: name, the cluster's directory, the command.
+# Arguments: name, the cluster's directory, the command. The member's directory `other` is mounted at OTHER_MOUNT.
 PREPARE = f"""
 name=$1 shared=$2
 shift 2
@@ -39,6 +39,7 @@ mount -t tmpfs -o mode=755 none /var/lib
 mkdir /var/lib/pgquorum {SHARED}
 mount --bind "$shared/$name/volume" /var/lib/pgquorum
 mount --bind "$shared" {SHARED}
+[ -z "$OTHER_MOUNT" ] || mount --bind --mkdir "$shared/$name/other" "$OTHER_MOUNT"
 for directory in /run /dev/shm; do mount -t tmpfs none $directory; done
 mkdir -m 1777 /run/postgresql
 [ ! -d /etc/postgresql ] || mount -t tmpfs none /etc/postgresql

@@ -1,4 +1,4 @@
-/* When a standby loads the primary's blocks into its caches, by the job "warm" (docs/replication.md#warm-standbys). Pure. */
+/* When a standby runs the job "warm" (docs/replication.md#warm-standbys). Pure. */
 #ifndef PGQUORUM_WARM_H
 #define PGQUORUM_WARM_H
 

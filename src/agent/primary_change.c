@@ -37,7 +37,8 @@ static void end_phase(struct change_watch *w, enum change_phase phase, uint64_t 
 static void watch_primary(struct change_watch *w, const struct change_input *in)
 {
     assert(in->holder != NULL);
-    *w = (struct change_watch){.state = WATCH_SERVING, .since_ms = in->heard_ms, .granted_request = in->granted_request};
+    *w = (struct change_watch){.state = WATCH_SERVING, .since_ms = in->heard_ms};
+    w->granted_request = in->granted_request;
     memcpy(w->change.from, in->lock->holder, NAME_LEN);
     w->change.from_timeline = in->holder->timeline;
     w->change.epoch = in->lock->epoch;
@@ -74,7 +75,8 @@ static void await_primary(struct change_watch *w, const struct change_input *in)
     bool same_epoch = in->lock->epoch == w->change.epoch, held = in->lock->phase == LOCK_HELD;
 
     /* The primary has reported its stop, and this node applies the request only together with the grant. */
-    if (w->state == WATCH_FENCE && !same_epoch && w->change.cause == CAUSE_STOP && in->granted_request > w->granted_request)
+    if (w->state == WATCH_FENCE && !same_epoch && w->change.cause == CAUSE_STOP &&
+        in->granted_request > w->granted_request)
         w->change.cause = CAUSE_SWITCHOVER;
     if (w->state == WATCH_SERVING)
         begin_fence(w, in);

@@ -1,4 +1,4 @@
-/* Loads the blocks that the primary has in its shared buffers into this standby's caches (docs/replication.md#warm-standbys).
+/* Loads the blocks of the primary's shared buffers into this standby's caches (docs/replication.md#warm-standbys).
  *
  * No statement here plans a query on a user's table: the planner would run that table's index expressions as the
  * superuser. */
@@ -54,15 +54,17 @@ static const char survey[] =
 
 /* One row of LIST. It counts the blocks that go into shared buffers, and the others, which go into the kernel's cache.
  * A relation that is gone or shorter by now has fewer. */
-#define LOAD(fits, load)                                                                                                     \
-    "WITH r AS MATERIALIZED (SELECT oid::regclass, oid::regclass::text AS name, $6 AND " fits " AS fits,"                    \
-    "  pg_relation_filepath(oid) || CASE $3 WHEN 'vm' THEN '_vm' ELSE '' END AS path, pg_relation_size(oid, $3) size,"       \
-    "  current_setting('block_size')::int8 page, pg_size_bytes(current_setting('segment_size')) segment"                     \
-    "  FROM pg_class WHERE oid = pg_filenode_relation($1, $2) AND relpersistence = 'p')"                                     \
-    " SELECT count(" load ") FILTER (WHERE fits), count(pg_read_binary_file("                                                \
-    "  path || coalesce('.' || nullif(n * page / segment, 0), ''), n * page % segment, page, true)) FILTER (WHERE NOT fits)" \
-    " FROM r, (SELECT word * 64 + i AS n FROM unnest($4::int8[], $5::int8[]) AS u(word, bits), generate_series(0, 63) i"     \
-    "  WHERE bits >> i & 1 = 1 ORDER BY 1) blocks WHERE n * page < size"
+#define LOAD(fits, load)                                                                                  \
+    "WITH r AS MATERIALIZED (SELECT oid::regclass, oid::regclass::text AS name, $6 AND " fits " AS fits," \
+    "  pg_relation_filepath(oid) || CASE $3 WHEN 'vm' THEN '_vm' ELSE '' END AS path,"                    \
+    "  pg_relation_size(oid, $3) size,"                                                                   \
+    "  current_setting('block_size')::int8 page, pg_size_bytes(current_setting('segment_size')) segment"  \
+    "  FROM pg_class WHERE oid = pg_filenode_relation($1, $2) AND relpersistence = 'p')"                  \
+    " SELECT count(" load ") FILTER (WHERE fits), count(pg_read_binary_file("                             \
+    "  path || coalesce('.' || nullif(n * page / segment, 0), ''), n * page % segment, page, true))"      \
+    " FILTER (WHERE NOT fits)"                                                                            \
+    " FROM r, (SELECT word * 64 + i AS n FROM unnest($4::int8[], $5::int8[]) AS u(word, bits),"           \
+    "  generate_series(0, 63) i WHERE bits >> i & 1 = 1 ORDER BY 1) blocks WHERE n * page < size"
 
 /* currtid2() reads one block of a table. Only pg_prewarm can do that for an index, and only in pg_catalog can no user
  * put another function in its place. */
@@ -103,7 +105,8 @@ static void enter(struct warm *w, const char *database)
     w->conn = job_connect_to(w->job, w->job->login, database);
     w->read = 0;
     if (has_row(w->conn, "SET lock_timeout = '100ms'; SET statement_timeout = '10s';"
-                         "SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'maintenance_io_concurrency';"
+                         "SELECT set_config(name, '0', false) FROM pg_settings"
+                         " WHERE name = 'maintenance_io_concurrency';"
                          "SET plan_cache_mode = force_generic_plan; SELECT FROM pg_extension"
                          " WHERE extname = 'pg_prewarm' AND extnamespace = 'pg_catalog'::regnamespace"))
         PQclear(PQprepare(w->conn, "", load_all, 0, NULL));

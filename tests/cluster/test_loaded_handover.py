@@ -34,7 +34,8 @@ def test_a_large_checkpoint_after_a_promotion_is_spread_until_a_rewind_needs_it(
     cluster.wait_caught_up()
     same_data, before = second.watch_data(), hurried_checkpoints(first)
     with receivers_frozen([first]):
-        second.sql("set synchronous_commit = local; insert into pages select repeat('y', 1000) from generate_series(1, 20000)")
+        second.sql("set synchronous_commit = local;"
+                   "insert into pages select repeat('y', 1000) from generate_series(1, 20000)")
         second.kill_all()
     assert cluster.wait_primary(other_than=second) is first
     first.sql("insert into pages values ('after')")
@@ -60,7 +61,8 @@ def test_clients_write_while_the_candidate_replays(make_cluster):
     cluster, first, second = two_hosts(make_cluster)
     second.sql("select pg_wal_replay_pause()")
     write(first, 20)
-    wait_for(lambda: (row := cluster.members(first)[second.name])["replay_lag"] - row["receive_lag"] > 16 << 20, "the lag")
+    wait_for(lambda: (row := cluster.members(first)[second.name])["replay_lag"] - row["receive_lag"] > 16 << 20,
+             "the lag")
     with terminal(first, "switchover", "--force") as command:
         says(first, f"waiting for {second} to replay")
         write(first, 1)

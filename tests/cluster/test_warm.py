@@ -142,7 +142,8 @@ def test_a_new_rate_applies_to_the_round_that_runs(make_cluster, monkeypatch):
     make_cold(cluster, standby)
     evict(Path(standby.data, sql(standby, "select pg_relation_filepath(%s)", '"Hot one"')[0][0]).parent)
     configure(cluster, "-s", "warm_standbys=true", "-s", "warm_rate=1")
-    asleep = "select count(*) from pg_stat_activity where application_name = 'pgquorum warm' and now() - state_change > '2s'"
+    asleep = ("select count(*) from pg_stat_activity where application_name = 'pgquorum warm'"
+              " and now() - state_change > '2s'")
     wait_for(lambda: standby.value(asleep), "a round that waits")
     assert buffered(standby, '"Hot one"') < blocks(standby, '"Hot one"')
     configure(cluster, "-s", "warm_rate=1GB")
@@ -155,7 +156,8 @@ def test_no_function_of_a_user_runs(make_cluster):
     define = "create or replace function f(int) returns int immutable language plpgsql as $$ begin {}; end $$"
     sql(primary, define.format("return 1") + '; create index on "Hot one" ((n + f(1))) where n < 10')
     sql(primary, define.format("raise 'f has run'"))
-    sql(primary, "create function pg_prewarm(regclass, text, text, int8, int8) returns int8 language sql as 'select 1 / 0::int8'")
+    sql(primary, "create function pg_prewarm(regclass, text, text, int8, int8) returns int8"
+                 " language sql as 'select 1 / 0::int8'")
     make_cold(cluster, standby)
     configure(cluster, "-s", "warm_standbys=true")
     wait_buffered(standby, '"Hot one"')
@@ -165,7 +167,8 @@ def test_it_is_off_without_the_module(make_cluster):
     extensions = Path(run([f"{bin_dir()}/pg_config", "--sharedir"]).stdout.strip(), "extension")
     cluster, primary, standby = application(make_cluster)
     make_cold(cluster, standby)
-    copy = shutil.copytree(extensions, Path(cluster.directory, "extension"), ignore=shutil.ignore_patterns("pg_buffercache*"))
+    copy = shutil.copytree(extensions, Path(cluster.directory, "extension"),
+                           ignore=shutil.ignore_patterns("pg_buffercache*"))
     run(["mount", "--bind", copy, extensions], as_root=True)
     try:
         next_xid = primary.value(NEXT_XID)

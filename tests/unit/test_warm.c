@@ -8,7 +8,8 @@
 
 #include <cmocka.h>
 
-enum { STEP_MS = 500, DAY_MS = 24 * 3600 * 1000 };
+enum { STEP_MS = 500,
+       DAY_MS = 24 * 3600 * 1000 };
 
 static struct warm_schedule schedule;
 static struct warm_source source;
@@ -60,7 +61,7 @@ static void test_a_new_primary_is_left_alone_at_first(void **state)
     const struct warm_result result = {.list_ms = 100, .load_ms = 1000};
 
     (void)state;
-    assert_int_equal(rounds(WARM_SETTLE_MS, false, &result, 1), 0); /* a former primary has seen no epoch as a standby */
+    assert_int_equal(rounds(WARM_SETTLE_MS, false, &result, 1), 0); /* as a former primary: no epoch yet */
     assert_int_equal(rounds(DAY_MS, false, &result, 1), 1);
     source.epoch++;
     assert_int_equal(rounds(WARM_SETTLE_MS, false, &result, 1), 0);

@@ -2,7 +2,8 @@
 
 #include <assert.h>
 
-enum { RETRY_MS = 2000, DOUBLINGS_MAX = 11 };
+enum { RETRY_MS = 2000,
+       DOUBLINGS_MAX = 11 };
 
 static uint64_t lesser(uint64_t a, uint64_t b)
 {

@@ -1,5 +1,5 @@
-/* What was mounted for the `postgres` image. A new member that ignored it would keep its data in a volume that goes with
- * the container, or create an empty database beside the owner's. */
+/* What was mounted for the `postgres` image. A new member that ignored it would keep its data in a volume that goes
+ * with the container, or create an empty database beside the owner's. */
 
 #include "container.h"
 

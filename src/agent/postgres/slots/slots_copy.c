@@ -290,7 +290,7 @@ static void keep_run(struct job *job)
 
         wal_name(copies->timeline, page / copies->segment_size, copies->segment_size, name);
         snprintf(path, sizeof(path), "%s/pg_wal/%s", copies->data_dir, name);
-        snprintf(slot_dir, sizeof(slot_dir), "%s/pg_replslot/%s", copies->data_dir, copy->name);
+        snprintf(slot_dir, sizeof(slot_dir), "%s/pg_replslot/%.*s", copies->data_dir, NAME_LEN, copy->name);
         if (noted_generation(slot_dir) != copy->generation || !wal_page_written(path, page, copies->segment_size) ||
             !state_load(slot_dir, state, &len))
             continue;

@@ -257,6 +257,24 @@ static void test_commits_behind_a_gap(void **state)
     assert_int_equal(beyond(fork, 0), PG_FOUND_MORE);
 }
 
+static void test_a_copy_of_an_earlier_commit_is_not_counted(void **state)
+{
+    enum { COMMIT = 0x100 };
+    uint64_t copied = append(56, 0), fork = append(56, COMMIT);
+    struct wal_scan scan;
+
+    (void)state;
+    memcpy(wal.bytes + fork + 64, wal.bytes + copied, 56);
+    save(1);
+    scan = scan_files(fork, fork);
+    assert_true(scan.commits.count == 0 && !scan.commits.more);
+    append(56, 0);
+    append(56, COMMIT);
+    wal.bytes[fork + HEADER] ^= 1; /* a real commit behind one damaged record */
+    save(1);
+    assert_int_equal(scan_files(fork, fork).commits.count, 1);
+}
+
 static void test_leftover_is_no_record(void **state)
 {
     uint64_t end = append(100, 0);
@@ -283,6 +301,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_nothing_beyond, setup, teardown),
         cmocka_unit_test_setup_teardown(test_damage_is_not_the_end, setup, teardown),
         cmocka_unit_test_setup_teardown(test_commits_behind_a_gap, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_copy_of_an_earlier_commit_is_not_counted, setup, teardown),
         cmocka_unit_test_setup_teardown(test_leftover_is_no_record, setup, teardown),
     };
 

@@ -49,11 +49,13 @@ static bool visit(void *ctx, const struct wal_record *record)
     struct wal_scan *scan = ctx;
     uint64_t wanted = boundary(scan, scan->request.lsn);
     bool gap = scan->last.end != 0 && record->link != scan->last.lsn;
+    /* A record's CRC does not cover its address. One that follows the record at `wanted` cannot link to before it. */
+    bool leftover = record->lsn > wanted && record->link < scan->request.lsn && record->link != scan->last.lsn;
 
     if (gap)
         scan->gap_end = record->lsn;
     scan->met = scan->met || record->lsn == wanted || boundary(scan, record->end) == wanted;
-    if (record->end > scan->request.lsn) {
+    if (record->end > scan->request.lsn && !leftover) {
         scan->commits.more = scan->commits.more || gap || !scan->met;
         count_commit(&scan->commits, record);
     }

@@ -7,6 +7,7 @@
 
 #include "os/clock.h"
 #include "os/procfs.h"
+#include "pgquorum/array.h"
 #include "pgquorum/file_head.h"
 #include "pgquorum/json.h"
 #include "pgquorum/scoped.h"
@@ -139,7 +140,7 @@ static bool load(struct warm *w, const PGresult *list, int row)
                             PQgetvalue(list, row, FORK), PQgetvalue(list, row, WORDS), PQgetvalue(list, row, BITS),
                             w->result.serves_reads ? "false" : "true"};
     uint64_t began_ms = monotonic_ms();
-    PGresult *res = PQexecPrepared(w->conn, "", sizeof(values) / sizeof(values[0]), values, NULL, NULL, 0);
+    PGresult *res = PQexecPrepared(w->conn, "", LENGTH_OF(values), values, NULL, NULL, 0);
     bool ok = PQntuples(res) == 1;
     uint64_t buffers = ok ? strtoull(PQgetvalue(res, 0, 0), NULL, 10) : 0;
     uint64_t files = ok ? strtoull(PQgetvalue(res, 0, 1), NULL, 10) : 0;

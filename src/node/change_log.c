@@ -126,7 +126,7 @@ void change_log_run(struct change_log *c, struct agent *a)
 
     if (s->request.id != 0 && s->request.scheduled_at_us <= c->clock->wall_us(c->clock->ctx))
         in.request = s->request.kind;
-    if (strncmp(s->request.last_reason, REQUEST_GRANTED, strlen(REQUEST_GRANTED)) == 0)
+    if (starts_with(s->request.last_reason, REQUEST_GRANTED))
         in.granted_request = s->request.last_id;
     in.restore = s->transition.heir[0] != '\0';
     find_holder(a, &in);

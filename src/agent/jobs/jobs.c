@@ -148,8 +148,7 @@ static void publish_check(struct jobs *j)
         log_warning(j->cfg.log, "backups: %s", error);
     /* After an error, the backups that were last seen stay. */
     if (result != NULL || j->cfg.local->repository == NULL) {
-        json_decref(j->cfg.local->repository);
-        j->cfg.local->repository = result != NULL ? json_incref(result) : json_object();
+        json_replace(&j->cfg.local->repository, result != NULL ? json_incref(result) : json_object());
     }
     json_add_text(j->cfg.local->repository, "error", error);
     json_object_set(j->cfg.local->repository, "version", json_object_get(j->check.report, "version"));
@@ -171,8 +170,7 @@ static void note_warm(struct jobs *j)
         return;
     if (given == NULL && !member_is(j->cfg.local->warm, "error", error))
         log_info(j->cfg.log, "warm_standbys: %s", error);
-    json_decref(j->cfg.local->warm);
-    j->cfg.local->warm = json_incref(j->warm.report);
+    json_replace(&j->cfg.local->warm, json_incref(j->warm.report));
 }
 
 static void reported(struct run *r)
@@ -321,8 +319,7 @@ static void run_repository(struct jobs *j)
         end_if_silent(&j->check, CHECK_SILENCE_MS, "the repository has not answered for two minutes");
     } else {
         cancel(&j->check);
-        json_decref(j->cfg.local->repository);
-        j->cfg.local->repository = NULL;
+        json_replace(&j->cfg.local->repository, NULL);
         agent_publish_repository(j->cfg.agent, NULL);
     }
 }

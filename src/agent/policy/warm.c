@@ -1,14 +1,10 @@
 #include "pgquorum/warm.h"
 
 #include <assert.h>
+#include <sys/param.h>
 
 enum { RETRY_MS = 2000,
        DOUBLINGS_MAX = 11 };
-
-static uint64_t lesser(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
 
 bool warm_due(struct warm_schedule *s, const struct warm_source *now, uint64_t now_ms)
 {
@@ -22,7 +18,7 @@ bool warm_due(struct warm_schedule *s, const struct warm_source *now, uint64_t n
 
 void warm_ended(struct warm_schedule *s, const struct warm_result *result, unsigned standbys, uint64_t now_ms)
 {
-    uint64_t pause_ms = (uint64_t)RETRY_MS << lesser(s->failures, DOUBLINGS_MAX);
+    uint64_t pause_ms = (uint64_t)RETRY_MS << MIN(s->failures, DOUBLINGS_MAX);
 
     assert(standbys > 0);
     s->failures = result != NULL ? 0 : s->failures + 1;
@@ -30,13 +26,13 @@ void warm_ended(struct warm_schedule *s, const struct warm_result *result, unsig
         s->loaded = (struct warm_source){0};
     } else {
         uint64_t cost_ms = result->list_ms * standbys * WARM_PRIMARY_SHARE + result->load_ms * WARM_OWN_SHARE;
-        uint64_t saved_ms = s->credit_ms + now_ms - lesser(now_ms, s->credit_at_ms);
+        uint64_t saved_ms = s->credit_ms + now_ms - MIN(now_ms, s->credit_at_ms);
 
         if (s->credit_at_ms == 0 || saved_ms > WARM_CREDIT_MS)
             saved_ms = WARM_CREDIT_MS;
-        pause_ms = result->no_module ? WARM_PAUSE_MAX_MS : cost_ms - lesser(cost_ms, saved_ms);
-        s->credit_ms = saved_ms - lesser(cost_ms, saved_ms);
-        s->credit_at_ms = now_ms + lesser(pause_ms, WARM_PAUSE_MAX_MS);
+        pause_ms = result->no_module ? WARM_PAUSE_MAX_MS : cost_ms - MIN(cost_ms, saved_ms);
+        s->credit_ms = saved_ms - MIN(cost_ms, saved_ms);
+        s->credit_at_ms = now_ms + MIN(pause_ms, WARM_PAUSE_MAX_MS);
     }
-    s->next_ms = now_ms + lesser(pause_ms + WARM_PAUSE_MIN_MS, WARM_PAUSE_MAX_MS);
+    s->next_ms = now_ms + MIN(pause_ms + WARM_PAUSE_MIN_MS, WARM_PAUSE_MAX_MS);
 }

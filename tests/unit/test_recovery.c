@@ -167,6 +167,7 @@ static void test_generations(void **state)
     assert_true(recovery_generation(one, 0, false) > other);
     assert_int_equal(recovery_count(1), 0);
     assert_false(recovery_was_takeover(1));
+    assert_false(recovery_was_takeover(UINT64_C(0x1FFE00000))); /* as earlier releases have drawn */
     assert_false(recovery_was_takeover(recovery_generation(1, UINT32_MAX, false)));
     assert_true(recovery_was_takeover(recovery_generation(1, 0, true)));
     assert_int_equal(recovery_count(recovery_generation(1, UINT32_MAX, true)), 1);

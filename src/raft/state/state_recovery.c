@@ -9,7 +9,8 @@
 enum { RECOVERIES_SKIPPED = 1000,
        TIMELINES_OF_OLD_SITE = 10 }; /* it takes the next one at each restart or failover until it hears of a takeover */
 
-#define TAKEOVER_BITS UINT32_C(0xFF000000)
+/* Releases up to 0.3.0 drew all 32 bits. Taking their recovery for a takeover only makes a new member keep its data. */
+#define TAKEOVER_BITS UINT32_C(0xFFF00000)
 
 uint64_t recovery_generation(uint64_t old, uint32_t random, bool takeover)
 {

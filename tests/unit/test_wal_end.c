@@ -145,17 +145,30 @@ static void test_record_of_a_recycled_segment(void **state)
     assert_int_equal(wal_end_find(".", SEGMENT, BLOCK, UINT64_MAX, &position), WAL_END_UNKNOWN);
 }
 
+/* PostgreSQL 19 has given the flag the bit that said before 19 that full-page images may be removed. */
 static void test_abandoned_record(void **state)
 {
+    static const struct {
+        uint16_t magic, flags;
+        bool overwrites;
+    } pages[] = {{0xD118, 8, true}, {0xD118, 8 | 4, true}, {0xD118, 4, false}, {0xD122, 4, true}, {0xD122, 8, false}};
+
     (void)state;
-    append(100, 0);
-    append(BLOCK, 0);
-    wal.previous = START + 40;
-    wal.end = START + BLOCK;
-    begin_page(8);
-    append(500, 0);
-    save(1);
-    assert_end(START, 1, wal.end);
+    for (size_t i = 0; i < sizeof(pages) / sizeof(pages[0]); i++) {
+        uint64_t good;
+
+        wal.magic = pages[i].magic;
+        wal.end = START;
+        wal.previous = START - 64;
+        good = append(100, 0);
+        append(BLOCK, 0);
+        wal.previous = START + 40;
+        wal.end = START + BLOCK;
+        begin_page(pages[i].flags);
+        append(500, 0);
+        save(1);
+        assert_end(START, 1, pages[i].overwrites ? wal.end : good);
+    }
 }
 
 static void test_timeline_switch(void **state)

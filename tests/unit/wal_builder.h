@@ -23,6 +23,7 @@ static struct {
     char dir[32];
     uint8_t bytes[SEGMENTS * SEGMENT]; /* by LSN */
     uint64_t end, previous;
+    uint16_t magic;
 } wal;
 
 static void begin_page(uint16_t flags)
@@ -33,6 +34,7 @@ static void begin_page(uint16_t flags)
         flags |= 2;
         memcpy(wal.bytes + wal.end + 32, (uint32_t[]){SEGMENT, BLOCK}, 2 * sizeof(uint32_t));
     }
+    memcpy(wal.bytes + wal.end, &wal.magic, sizeof(wal.magic));
     memcpy(wal.bytes + wal.end + 2, &flags, sizeof(flags));
     memcpy(wal.bytes + wal.end + 8, &wal.end, sizeof(wal.end));
     wal.end += wal.end % SEGMENT == 0 ? 40 : 24;

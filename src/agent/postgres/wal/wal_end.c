@@ -1,8 +1,8 @@
 /* Finds where the WAL in pg_wal ends: the position that a promotion would replay to.
  *
  * A record counts when its pages have the right addresses, it links to the record before it, and its CRC is right. The
- * page and record headers (xlog_internal.h, xlogrecord.h) are the same in PostgreSQL 12 to 18. pg_waldump is not used
- * because it does not follow a timeline switch. */
+ * page and record headers (xlog_internal.h, xlogrecord.h) are the same in PostgreSQL 12 to 19, but for one flag.
+ * pg_waldump is not used because it does not follow a timeline switch. */
 
 #include "wal_end.h"
 
@@ -21,10 +21,9 @@
 enum {
     BLOCK_MIN = 1 << 10,
     BLOCK_MAX = 64 << 10,
-    PAGE_CONTINUES = 0x0001,  /* XLP_FIRST_IS_CONTRECORD */
-    PAGE_LONG = 0x0002,       /* XLP_LONG_HEADER */
-    PAGE_OVERWRITES = 0x0008, /* XLP_FIRST_IS_OVERWRITE_CONTRECORD */
-    PAGE_FLAGS = 0x000F,
+    PAGE_CONTINUES = 0x0001, /* XLP_FIRST_IS_CONTRECORD */
+    PAGE_LONG = 0x0002,      /* XLP_LONG_HEADER */
+    MAGIC_OF_18 = 0xD118,
     RMGR_INFO_MASK = 0xF0,
     RECORD_LEN_MAX = 1 << 30,
     NEAR_BYTES = 1 << 20,   /* behind the last record, each page is tried so far; then ever fewer */
@@ -124,6 +123,12 @@ static bool open_segment(struct wal_reader *r, uint64_t number, unsigned newest)
     return false;
 }
 
+/* XLP_FIRST_IS_OVERWRITE_CONTRECORD, which is the highest flag. */
+static unsigned overwrite_flag(const struct page_header *h)
+{
+    return h->magic > MAGIC_OF_18 ? 0x0004 : 0x0008;
+}
+
 /* No CRC covers a page header, and recovery stops at one that is wrong. */
 static bool header_valid(const struct wal_reader *r)
 {
@@ -132,7 +137,7 @@ static bool header_valid(const struct wal_reader *r)
     uint32_t sizes[2];
 
     memcpy(sizes, r->page + LONG_HEADER - sizeof(sizes), sizeof(sizes));
-    if ((h->flags & ~PAGE_FLAGS) != 0 || ((h->flags & PAGE_LONG) != 0) != first ||
+    if (h->flags >= 2 * overwrite_flag(h) || ((h->flags & PAGE_LONG) != 0) != first ||
         (first && (sizes[0] != r->segment_size || sizes[1] != r->block_size)) ||
         (r->source == NULL && h->timeline > r->file_timeline))
         return false;
@@ -206,7 +211,7 @@ static uint64_t read_record(struct wal_reader *r, uint64_t lsn, unsigned newest)
             return 0;
         }
         if (lsn % r->block_size == 0) {
-            if (r->header.flags & PAGE_OVERWRITES) /* crash recovery abandoned an incomplete record */
+            if (r->header.flags & overwrite_flag(&r->header)) /* crash recovery abandoned an incomplete record */
                 done = crc = 0;
             if (((r->header.flags & PAGE_CONTINUES) != 0) != (done != 0) ||
                 (done != 0 && r->header.continued_len != record.len - done)) {

@@ -1,4 +1,4 @@
-/* Constants of the WAL, the same in PostgreSQL 12 to 18: rmgrlist.h, pg_control.h, xact.h, xlog_internal.h. */
+/* Constants of the WAL, the same in PostgreSQL 12 to 19: rmgrlist.h, pg_control.h, xact.h, xlog_internal.h. */
 
 #ifndef PGQUORUM_WAL_FORMAT_H
 #define PGQUORUM_WAL_FORMAT_H

@@ -93,6 +93,10 @@ struct slot_want {
     bool keep_drop;    /* ... before it is made anew; else that is only told */
 };
 
+enum { PG_OLDEST_MAJOR = 12,
+       PG_NEWEST_MAJOR = 19,
+       PG_DECODES_ON_DEMAND = 19 }; /* from this version, wal_level = replica allows logical slots */
+#define PG_UNKNOWN_MAJOR "this pgquorum does not know PostgreSQL %u, and may misread its WAL; install a newer pgquorum"
 enum { PG_SYNCS_SLOTS = 170000 }; /* first server_version that synchronises failover slots itself */
 enum { SLOT_WAL_FETCH = 128 << 20 }; /* bytes of older WAL that a standby fetches for copies of slots */
 
@@ -251,7 +255,7 @@ struct pg_facts {
     bool detached; /* no WAL receiver runs or can start, and the positions were read since (PG_ORDER_DETACH) */
     bool maybe_short; /* a standby that has not caught up since it crashed or the agent started: it may have had more WAL */
     int server_version;
-    bool wal_logical; /* wal_level is logical */
+    bool wal_logical; /* wal_level allows logical slots */
     uint64_t postmaster_start_us;
     unsigned reloads; /* of its configuration, by us */
     bool pending_restart;

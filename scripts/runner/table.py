@@ -42,7 +42,7 @@ BENCH = f"{DEPLOY} tests/bench/"
 MANUAL = "docs/ *.md"
 
 # Needs
-VERSIONS = "pg12 pg13 pg15 pg17 pg18"
+VERSIONS = "pg12 pg13 pg15 pg17 pg18 pg19"
 NODES = f"models released 0.2.0 oldest minio node-postgres --browser --drivers {VERSIONS}"
 HOSTS = "program --packages minio"
 
@@ -66,6 +66,8 @@ HARNESS = pytest_files("check") + pytest_files("tools")
 CORE = pytest_files("cluster", "bootstrap failover interfaces refusals storage switchover")
 ON_EVERY_VERSION = pytest_files("scenarios", "crashes lost_hosts replication")
 BY_VERSION = pytest_files("cluster", "slot_copies slot_positions")  # with branches for PostgreSQL 17 and newer
+HISTORY = pytest_files("cluster", "history_files")
+MAJOR_UPGRADE = pytest_files("scenarios", "upgrade_major")
 PACKAGE_FILES = pytest_files("packages", "files host quick_start")
 PACKAGE_DATA = pytest_files("packages", "backups major_upgrade")
 PACKAGE_RELEASE = pytest_files("packages", "release")
@@ -74,6 +76,7 @@ EXAMPLES = pytest_files("packages", "examples everyday")
 WORKERS = "-n $((CORES + 2))"  # they wait for much of their time
 SHORT = "PGQUORUM_TEST_SHORT=1"
 ON_12, ON_18 = (f"PGQUORUM_TEST_BIN_DIR=$TOOL_PG{major}/bin" for major in (12, 18))
+ON_19 = "PGQUORUM_TEST_BIN_DIR=$TOOL_PG19/bin PGQUORUM_TEST_PATH=$TOOL_PG19/pgbackrest"
 FRESH_SEEDS = "first=${SIM_FIRST_FRESH:-$((100000 + SRANDOM % 1000000000))}; echo SIM_FIRST_FRESH=$first"
 FUZZ_COUNTS = """awk '$2 { print "FAILED: build-fuzz/" $1 ".log"; f++ }
     END { print NR - f " passed, " f + 0 " failed, " }'"""
@@ -95,8 +98,10 @@ LAYERS = [
             pytest(tests, f"{WORKERS} -m 'not gate'", "PGQUORUM_HEALTHY_SECONDS=60"))
       for feature, tests in FEATURES.items()),
     Layer("postgresql-12", FULL, FRONT, "models pg12", SCENARIOS, pytest(ON_EVERY_VERSION, WORKERS, ON_12)),
-    Layer("postgresql-18", FULL, FRONT, "models pg18", f"{SCENARIOS} {CLUSTER}",
-          pytest(ON_EVERY_VERSION + BY_VERSION, WORKERS, ON_18)),
+    Layer("postgresql-18", FULL, FRONT, "models pg18 pg19", f"{SCENARIOS} {CLUSTER}",
+          pytest(ON_EVERY_VERSION + BY_VERSION + MAJOR_UPGRADE, WORKERS, ON_18)),
+    Layer("postgresql-19", FULL, FRONT, "models released pg19", f"{SCENARIOS} {CLUSTER}",
+          pytest(pytest_files("scenarios", without=MAJOR_UPGRADE) + BY_VERSION + HISTORY, WORKERS, ON_19)),
     Layer("acceptance", FULL, FRONT, "models", f"{LAB} tests/acceptance/",
           pytest(pytest_files("acceptance"), "-n $CORES --dist loadfile")),
     Layer("acceptance-18", FULL, FRONT, "models pg18", f"{LAB} tests/acceptance/",

@@ -21,6 +21,7 @@ class Tool:
 
 TOOLS = {
     **{f"pg{major}": Tool(f"postgresql={major}", "PGQUORUM_TEST_VERSIONS", "{cache}") for major in range(12, 19)},
+    "pg19": Tool("", "PGQUORUM_TEST_VERSIONS", "{cache}"),
     "minio": Tool("minio-server", "PGQUORUM_TEST_MINIO", "{cache}/minio/bin/minio"),
     "actionlint": Tool("actionlint", "PGQUORUM_TEST_ACTIONLINT", "{cache}/actionlint"),
     "node-postgres": Tool("", "PGQUORUM_TEST_NODE_MODULES", "{cache}/node-postgres"),

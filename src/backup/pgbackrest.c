@@ -273,7 +273,7 @@ bool pgbackrest_run(struct pgbackrest *b, const char *const *arguments, struct b
 /* 2.52 and 2.53 know only the first betas of PostgreSQL 17. */
 unsigned pgbackrest_version(struct pgbackrest *b, unsigned major)
 {
-    unsigned needed = major >= 18 ? 25500 : (major == 17 ? 25301 : (major == 16 ? 24600 : 24500));
+    unsigned needed = major >= 19 ? 25900 : major == 18 ? 25500 : major == 17 ? 25301 : major == 16 ? 24600 : 24500;
     unsigned first = 0, second = 0, third = 0;
     buf_auto text = {.max = 4096};
 

@@ -4,12 +4,9 @@
 #include "pgquorum/pgparse.h"
 #include "pgquorum/timeline.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { NEWEST_KNOWN_MAJOR = 18 }; /* later versions pad the LSN with zeroes */
 
 /* Archives hold this text from release 0.1.0, and may refuse any other under the same name. */
 const char history_placeholder[] =
@@ -90,14 +87,14 @@ bool history_text_origin(const char *text, struct timeline_origin *ret)
     return last.line != NULL;
 }
 
-static void append_entry(struct buf *out, uint32_t timeline, uint64_t lsn, const char *reason)
+static void append_entry(struct buf *out, uint32_t timeline, uint64_t lsn, bool padded, const char *reason)
 {
-    buf_printf(out, "%" PRIu32 "\t%" PRIX32 "/%" PRIX32 "\t%s", timeline, (uint32_t)(lsn >> 32), (uint32_t)lsn, reason);
+    buf_printf(out, "%u\t%X/%0*X\t%s", timeline, (uint32_t)(lsn >> 32), padded ? 8 : 1, (uint32_t)lsn, reason);
 }
 
 bool history_text_build(const struct timeline_origin *origin, const char *parent_text, unsigned major, struct buf *out)
 {
-    if (origin->parent == 0 || major == 0 || major > NEWEST_KNOWN_MAJOR)
+    if (origin->parent == 0 || major == 0 || major > PG_NEWEST_MAJOR)
         return false;
     if (origin->parent > 1) {
         struct history_entry last = last_entry(parent_text != NULL ? parent_text : "");
@@ -107,7 +104,7 @@ bool history_text_build(const struct timeline_origin *origin, const char *parent
             return false;
         buf_printf(out, "%s\n", parent_text);
     }
-    append_entry(out, origin->parent, origin->lsn, HISTORY_PROMOTION_REASON "\n");
+    append_entry(out, origin->parent, origin->lsn, major >= 19, HISTORY_PROMOTION_REASON "\n");
     return !out->failed;
 }
 
@@ -120,7 +117,7 @@ void history_text_clamp(const char *text, uint64_t lsn, struct buf *out)
         if (entry.lsn <= lsn)
             continue;
         buf_append(out, copied, (size_t)(entry.line - copied));
-        append_entry(out, entry.timeline, lsn, clamped_reason);
+        append_entry(out, entry.timeline, lsn, false, clamped_reason);
         copied = entry.line + entry.len;
     }
     buf_printf(out, "%s", copied);

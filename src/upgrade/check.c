@@ -219,6 +219,8 @@ static bool check_versions(struct report *r)
         return report_refuse(r, "a standby cluster cannot be upgraded; upgrade its source, and then create it again");
     if (r->to <= r->job->major)
         return report_refuse(r, "PostgreSQL %u runs here; --to must name a later major version", r->job->major);
+    if (r->to > PG_NEWEST_MAJOR)
+        report_line(r, "risk", PG_UNKNOWN_MAJOR, r->to);
     return r->to >= OLDEST_TARGET || report_refuse(r, "the new version must be PostgreSQL %d or later", OLDEST_TARGET);
 }
 

@@ -83,6 +83,16 @@ static void check_obstacles(struct report *r)
                     report_list(names));
 }
 
+static void check_locks(struct report *r)
+{
+    const json_t *parameters = json_object_get(json_object_get(r->job->host, "dynamic"), "parameters");
+
+    if (r->job->major < 19 && r->to >= 19 && json_given(parameters, "max_locks_per_transaction") != NULL)
+        report_line(r, "risk", "from PostgreSQL 19, the same number of locks needs twice the setting; afterwards run "
+                               "`pgquorum edit-config -p max_locks_per_transaction=%ld`",
+                    2 * strtol(member_text(r->facts, "max_locks_per_transaction"), NULL, 10));
+}
+
 /* The job "upgrade_analyze" marks the indexes. */
 static void check_icu(struct report *r)
 {
@@ -210,6 +220,7 @@ json_t *job_upgrade_rehearse(struct backup_job *job)
     check_replication(&r);
     check_losses(&r);
     check_obstacles(&r);
+    check_locks(&r);
     check_icu(&r);
     r.found.libraries = report_values_everywhere(&r, LIBRARIES);
     if (scratch_create(&r, false) && run_check(&r) && scratch_start(&r)) {

@@ -44,6 +44,8 @@ static bool write_parameters(struct report *r)
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         json_add_text(values, names[i], member_text(r->facts, names[i]));
+    if (r->to >= 19 && strtol(member_text(values, "max_locks_per_transaction"), NULL, 10) < 128)
+        json_object_del(values, "max_locks_per_transaction");
     if (r->to >= 18)
         json_add_text(values, "max_active_replication_origins", member_text(r->facts, "max_replication_slots"));
     pgconf_text(&(struct pgconf_in){.config_dir = r->paths.other}, values, NULL, &text);

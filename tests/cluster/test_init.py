@@ -88,6 +88,16 @@ def test_refusals_change_nothing(host):
     assert FILE.read_text() == "scope: mine\n"
 
 
+def test_an_unknown_major_version_is_named(host):
+    programs = Path(host.directory, "bin")
+    programs.mkdir(mode=0o755)
+    for name in ("postgres", "initdb", "pg_controldata", "pg_basebackup", "pg_rewind"):
+        (programs / name).write_text("#!/bin/sh\necho 'postgres (PostgreSQL) 99.0'\n")
+        (programs / name).chmod(0o755)
+    result = host.command("init", "--bin-dir", programs, "--data-dir", "/etc", code=1)
+    assert "does not know PostgreSQL 99" in str(result["warnings"])
+
+
 def test_repeated_after_a_kill_at_each_file(host):
     """The command is killed at its first rename, then at its second, and so on until one run gets through."""
     options = ("--name", "db 1", "--scope", "no", "--port", 5500, "--allow", "10.1.0.0/16", "--vip", "10.7.0.100/24",

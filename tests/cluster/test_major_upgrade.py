@@ -32,7 +32,7 @@ def declare_slot(cluster):
     return slot(cluster.settle())["generation"]
 
 
-@pytest.mark.parametrize("old, new", [(17, 18), (13, 18)])
+@pytest.mark.parametrize("old, new", [(17, 18), (13, 18), (18, 19)])
 def test_a_logical_slot_and_other_versions(make_cluster, old, new):
     cluster = old_cluster(make_cluster, old)
     expected, generation = fill(cluster), declare_slot(cluster)

@@ -248,6 +248,30 @@ def test_consumers_wait_for_standbys(make_cluster):
     wait_for(lambda: recorded() == awaited() == {first.name, second.name}, f"{first} to be awaited again")
 
 
+@pytest.mark.postgresql("logical_on_demand")
+def test_logical_slot_with_wal_level_replica(make_cluster):
+    cluster = make_cluster(dcs={"slots": LOGICAL["slots"]}).start()
+    cluster.wait_healthy()
+    with cluster.writers(each=False) as writers:
+        generation = wait_copied(cluster)
+        consumer = Consumer(cluster.multi_dsn(), "cdc", writers.table)
+        since = writers.wait_writes().id
+        consumer.start()
+        try:
+            for blow in (switchover, postmaster_killed, node_lost):
+                blow(cluster, cluster.wait_primary())
+                writers.wait_writes()
+                primary = cluster.wait_healthy()
+                assert wait_ready(cluster) == generation
+            writers.pause()
+            consumer.wait_for([row[0] for row in primary.sql(f"select id from {writers.table} where id > {since}")])
+        finally:
+            consumer.stop()
+    names = ("wal_level", "effective_wal_level", "max_locks_per_transaction")
+    assert {tuple(node.value(f"show {name}") for name in names) for node in cluster.nodes} == {
+        ("replica", "logical", "128")}
+
+
 def test_consumer_without_offsets(make_cluster):
     """Clauses 1 to 4: a consumer that keeps no position misses nothing through failovers of every kind, whether it
     is reading, paused or down meanwhile. What every copy knew as confirmed does not come again. The slot stays the

@@ -111,6 +111,7 @@ def test_versions_programs_and_archives(make_member):
     assert "must name a later" in member.lines("check", "refused", to=13)
     assert "15 or later" in member.lines("check", "refused", to=14)
     assert "apt install postgresql-99" in member.lines("check", "refused", to=99, bin_dir="")
+    assert "does not know PostgreSQL 99" in str(member.job("check", to=99)["lines"])
     assert f"not in {programs_of(13)}" in member.lines("check", "refused", bin_dir=programs_of(13))
     member.host = {"standby_cluster": True}
     assert "standby cluster" in member.lines("check", "refused")
@@ -127,9 +128,16 @@ def test_versions_programs_and_archives(make_member):
     wait_for(lambda: "archive command failed" in Path(member.directory, "log").read_text(), "a failure")
     wait_for(lambda: "archiving fails" in member.job("rehearse").get("refused", ""), "the refusal")
     archive_by("pgbackrest --stanza=main archive-push %p")
-    member.new = 18
-    too_old = tuple(map(int, run(["pgbackrest", "version"]).stdout.split()[1].split("."))) < (2, 55)
-    assert ("needs 2.55" in member.job("check").get("refused", "")) == too_old
+    installed = tuple(map(int, run(["pgbackrest", "version"]).stdout.split()[1].split(".")))
+    for member.new, needed in ((18, 55), (19, 59)):
+        assert (f"needs 2.{needed}" in member.job("check").get("refused", "")) == (installed < (2, needed))
+
+
+def test_locks_are_counted_differently_from_19(make_member):
+    member = make_member(18, 19)
+    assert "max_locks_per_transaction" not in member.lines("rehearse", "risk")
+    member.host = {"dynamic": {"parameters": {"max_locks_per_transaction": 64}}}
+    assert "-p max_locks_per_transaction=128" in member.lines("rehearse", "risk")
 
 
 def test_missing_extension_and_libraries(make_member):

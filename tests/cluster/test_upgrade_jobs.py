@@ -34,7 +34,7 @@ def assert_sound(host):
     assert host.sql("CREATE EXTENSION pg_visibility", maps) == [0]
 
 
-@pytest.mark.parametrize("old, new", [(15, 17), (17, 18), (13, 18)])
+@pytest.mark.parametrize("old, new", [(15, 17), (17, 18), (13, 18), (13, 19)])
 def test_standby_and_keeper_build_from_their_own_files(make_site, old, new):
     site = make_site(old, new, "--waldir={}/wal", "--allow-group-access")
     primary, standby, keeper = site.primary, site.standby("standby", "--waldir={}/wal"), site.standby("keeper")

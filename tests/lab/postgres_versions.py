@@ -8,12 +8,13 @@ from lab import plain_postgres
 
 # The versions that have a feature. A test runs on the usual version if that is among them, and otherwise on the first.
 FEATURES = {
-    "archive_library": (15, 16, 17, 18),
-    "faked_wal_writer": (17, 16, 18),  # earlier ones fork it in a signal handler, where libfaketime is off
-    "failover_slots": (17, 18),
+    "archive_library": (15, 16, 17, 18, 19),
+    "faked_wal_writer": (17, 16, 18, 19),  # earlier ones fork it in a signal handler, where libfaketime is off
+    "failover_slots": (17, 18, 19),
+    "logical_on_demand": (19,),
     "no_failover_slots": (15, 12, 13, 14, 16),
-    "oauth": (18,),
-    "summarize_wal": (17, 18),
+    "oauth": (18, 19),
+    "summarize_wal": (17, 18, 19),
     "upgrade_to_17": (15, 12, 13, 14, 16),
 }
 
@@ -24,7 +25,7 @@ def programs_of(major):
     for place in places:
         if os.path.exists(f"{place}/postgres"):
             return place
-    pytest.skip(f"PostgreSQL {major} is not in {' or '.join(places)}; scripts/test installs it with micromamba")
+    pytest.skip(f"PostgreSQL {major} is not in {' or '.join(places)}; scripts/test installs it")
 
 
 @pytest.fixture(autouse=True)

@@ -68,6 +68,8 @@ def own_shared_memory():
 def environment(**more):
     """A small environment that does not depend on who runs the tests."""
     env = {"PATH": "/usr/local/bin:/usr/bin:/bin", "LANG": "C.UTF-8", "TZ": "UTC"}
+    if programs := os.environ.get("PGQUORUM_TEST_PATH"):
+        env["PATH"] = f"{programs}:{env['PATH']}"
     for name in ("ASAN_OPTIONS", "UBSAN_OPTIONS", "LSAN_OPTIONS"):
         if name in os.environ:
             env[name] = os.environ[name]

@@ -1,4 +1,4 @@
-"""docs/major-upgrade.md: an owner tries PostgreSQL 18, goes back, and then upgrades for good."""
+"""docs/major-upgrade.md: an owner tries a new major version, goes back, and then upgrades for good."""
 
 import pytest
 
@@ -11,7 +11,7 @@ from lab.plain_postgres import major
 from lab.processes import wait_for
 from lab.story import step
 
-NEW = 18
+NEW = 18 if major() < 18 else 19
 
 
 def test_major_upgrade(make_cluster):

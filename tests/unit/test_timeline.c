@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "pgquorum/err.h"
+#include "pgquorum/postgres.h"
 #include "pgquorum/state.h"
 #include "pgquorum/timeline.h"
 
@@ -54,7 +55,10 @@ static void test_build_and_clamp(void **unused)
     assert_true(history_text_origin(FILE_5, &origin));
     assert_false(history_text_build(&origin, NULL, 15, &text));
     assert_false(history_text_build(&origin, history_placeholder, 15, &text));
-    assert_false(history_text_build(&origin, FILE_4, 19, &text));
+    assert_false(history_text_build(&origin, FILE_4, PG_NEWEST_MAJOR + 1, &text));
+    assert_true(history_text_build(&origin, FILE_4, 19, &text));
+    assert_string_equal(buf_cstr(&text), FILE_4 "\n4\t1/000000A0\tno recovery target specified\n");
+    buf_clear(&text);
     assert_false(history_text_build(&(struct timeline_origin){5, 4, 0x4000000}, FILE_4, 15, &text));
     assert_true(history_text_build(&origin, FILE_4, 15, &text));
     assert_string_equal(buf_cstr(&text), FILE_5);

@@ -78,8 +78,9 @@ void judge_writes(struct judgement *j, const struct judge_input *in, const struc
     (void)in;
     judge_age(j, s, result, "xid", "transaction IDs", member_count(result, "freeze_max_age"));
     judge_age(j, s, result, "multixact", "multixact IDs", member_count(result, "multixact_freeze_max_age"));
-    /* PostgreSQL vacuums ever harder from one half to three quarters of this space. */
-    judge_age(j, s, result, "members", "multixact member space", (uint64_t)WRAP_AGE * 2 / 3);
+    /* PostgreSQL vacuums ever harder from one half to three quarters of this space. From 19 it has no limit. */
+    if (s->server_version < 190000)
+        judge_age(j, s, result, "members", "multixact member space", (uint64_t)WRAP_AGE * 2 / 3);
     if (json_is_object(read_only))
         FINDING_ADD(j, read_only, s->name, s->name, member_text(read_only, "for"), member_text(read_only, "undo"))
             ->level = json_is_true(json_object_get(read_only, "all")) ? FINDING_WRONG : FINDING_NOTE;

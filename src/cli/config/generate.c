@@ -60,7 +60,7 @@ json_t *generate_parameters(void)
 {
     return json_pack("{s:s, s:b, s:i, s:i, s:i, s:i, s:b, s:i, s:i, s:b, s:s}", "wal_level", "replica", "hot_standby", 1,
                      "max_connections", 100, "max_wal_senders", 10, "max_prepared_transactions", 0,
-                     "max_locks_per_transaction", 64, "track_commit_timestamp", 0, "max_replication_slots", 10,
+                     "max_locks_per_transaction", 128, "track_commit_timestamp", 0, "max_replication_slots", 10,
                      "max_worker_processes", 8, "wal_log_hints", 1, "wal_keep_size", "128MB");
 }
 

@@ -13,8 +13,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { OLDEST_VERSION = 120000 };
-
 /* ---- connections ---- */
 
 /* PgBouncer refuses `replication` and `options`. */
@@ -325,8 +323,8 @@ void migrate_check_postgres(struct migration *m, const struct config *config)
     if (PQstatus(conn) != CONNECTION_OK)
         finding_error(&m->findings, "postgresql.authentication.superuser cannot log in to the local server: %s",
                       failure(conn, why));
-    else if (PQserverVersion(conn) < OLDEST_VERSION)
-        finding_error(&m->findings, "pgquorum needs PostgreSQL %d or newer", OLDEST_VERSION / 10000);
+    else if (PQserverVersion(conn) < PG_OLDEST_MAJOR * 10000)
+        finding_error(&m->findings, "pgquorum needs PostgreSQL %d or newer", PG_OLDEST_MAJOR);
     else
         check_server(m, config, conn);
     PQfinish(conn);

@@ -1,3 +1,4 @@
+#include "pgquorum/postgres.h"
 #include "pgquorum/scoped.h"
 #include "private.h"
 
@@ -7,8 +8,6 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { OLDEST_MAJOR = 12 };
 
 /* Debian and Ubuntu, the PGDG packages for Red Hat, SUSE, a build from source, and the distribution's own. */
 static const char *const usual_places[] = {"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/lib/postgresql*/bin",
@@ -99,9 +98,11 @@ int setup_find_postgres(struct setup *s, unsigned major)
     rv = find_programs(s, major);
     if (rv != 0)
         return rv;
-    if (s->major < OLDEST_MAJOR)
+    if (s->major < PG_OLDEST_MAJOR)
         return setup_fail(s, SETUP_FAILED, "%s has PostgreSQL %u; pgquorum needs %d or newer", s->bin_dir, s->major,
-                          OLDEST_MAJOR);
+                          PG_OLDEST_MAJOR);
+    if (s->major > PG_NEWEST_MAJOR)
+        setup_warn(s, PG_UNKNOWN_MAJOR, s->major);
     if (s->data_dir[0] == '\0' &&
         snprintf(s->data_dir, sizeof(s->data_dir), "%s/%u/pgquorum", s->home, s->major) >= SETUP_PATH_LEN)
         return setup_fail(s, SETUP_USAGE, "the home directory of %s is too long; use --data-dir", s->user);

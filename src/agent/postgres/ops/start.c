@@ -74,7 +74,8 @@ static void keep_wal_level(struct pg *pg, const struct logical_job *logical, jso
 {
     const char *level = json_string_value(json_object_get(parameters, "wal_level"));
 
-    if (logical->found[0] == '\0' || level == NULL || strcasecmp(level, "logical") == 0)
+    if (logical->found[0] == '\0' || level == NULL || strcasecmp(level, "logical") == 0 ||
+        pg->major >= PG_DECODES_ON_DEMAND)
         return;
     log_warning(pg->cfg.log, "starting with wal_level = logical, not %s: the replication slot %s needs it; drop the slot"
                              " and restart", level, logical->found);

@@ -513,11 +513,11 @@ static struct copies *copies_new(const struct pg *pg, void (*run)(struct job *jo
 static void ask_primary(struct pg *pg, int err)
 {
     const char *level = json_string_value(parameter(pg, "wal_level"));
-    bool wanted = pg->slots.wanted_nr > 0 && level != NULL && strcasecmp(level, "logical") == 0;
+    bool decodes = pg->major >= PG_DECODES_ON_DEMAND || (level != NULL && strcasecmp(level, "logical") == 0);
     const struct pg_upstream *primary = &pg->slots.route.primary;
     struct sql_params params = {.n = 0};
 
-    self(pg)->copies = err == 0 && wanted ? copies_new(pg, install_run) : NULL;
+    self(pg)->copies = err == 0 && decodes && pg->slots.wanted_nr > 0 ? copies_new(pg, install_run) : NULL;
     if (self(pg)->copies == NULL) {
         op_return(pg, pg->op.abort_err);
         return;

@@ -327,7 +327,7 @@ static void read_status(struct pg *pg)
     snprintf(facts->checksum_failure, sizeof(facts->checksum_failure), "%s", monitor_text(pg, COL_CHECKSUM_FAILURE));
     utf8_sanitize(facts->checksum_failure, strlen(facts->checksum_failure));
     facts->cache_intake = monitor_number(pg, COL_CACHE_INTAKE);
-    facts->wal_logical = monitor_bool(pg, COL_WAL_LEVEL);
+    facts->wal_logical = monitor_bool(pg, COL_WAL_LEVEL) || pg->major >= PG_DECODES_ON_DEMAND;
     snprintf(facts->awaited_slots, sizeof(facts->awaited_slots), "%s", monitor_text(pg, COL_AWAITED));
     pg_notify(pg, PG_EVENT_STATUS_READ);
     facts->query_ms = pg_now_ms(pg);

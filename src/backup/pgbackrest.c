@@ -3,6 +3,7 @@
 #include "os/clock.h"
 #include "os/program.h"
 #include "pgquorum/json.h"
+#include "pgquorum/postgres.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
@@ -12,6 +13,7 @@
 #include <libpq-fe.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -273,7 +275,8 @@ bool pgbackrest_run(struct pgbackrest *b, const char *const *arguments, struct b
 /* 2.52 and 2.53 know only the first betas of PostgreSQL 17. */
 unsigned pgbackrest_version(struct pgbackrest *b, unsigned major)
 {
-    unsigned needed = major >= 19 ? 25900 : major == 18 ? 25500 : major == 17 ? 25301 : major == 16 ? 24600 : 24500;
+    static const unsigned oldest[PG_NEWEST_MAJOR + 1] = {[16] = 24600, [17] = 25301, [18] = 25500, [19] = 25900};
+    unsigned needed = MAX(24500, oldest[MIN(major, PG_NEWEST_MAJOR)]);
     unsigned first = 0, second = 0, third = 0;
     buf_auto text = {.max = 4096};
 

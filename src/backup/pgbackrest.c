@@ -267,6 +267,9 @@ bool pgbackrest_run(struct pgbackrest *b, const char *const *arguments, struct b
         argv[n++] = stanza;
     if (output == NULL && b->progress != NULL)
         argv[n++] = "--log-level-console=detail";
+    /* From 2.60, one damaged page would end a restore halfway, and keep all later backups from expiring. */
+    if ((same_text(arguments[0], "restore") || same_text(arguments[0], "expire")) && pgbackrest_version(b, 0) >= 26000)
+        argv[n++] = "--no-checksum-page-error";
     for (const char *const *argument = arguments; *argument != NULL && n < ARGUMENTS_MAX - 1; argument++)
         argv[n++] = *argument;
     return run(b, argv, arguments[0], output);
@@ -280,12 +283,14 @@ unsigned pgbackrest_version(struct pgbackrest *b, unsigned major)
     unsigned first = 0, second = 0, third = 0;
     buf_auto text = {.max = 4096};
 
-    if (run(b, (const char *[]){"pgbackrest", "version", NULL}, "version", &text)) {
-        (void)sscanf(buf_cstr(&text), "pgBackRest %u.%u.%u", &first, &second, &third);
-        errmsg_set(b->errmsg, "pgBackRest %u.%u is too old: PostgreSQL %u needs 2.%u.%u or later here", first, second,
-                   major, needed / 100 % 100, needed % 100);
-    }
-    return first * 10000 + second * 100 + third >= needed ? first * 10000 + second * 100 + third : 0;
+    if (!run(b, (const char *[]){"pgbackrest", "version", NULL}, "version", &text))
+        return 0;
+    (void)sscanf(buf_cstr(&text), "pgBackRest %u.%u.%u", &first, &second, &third);
+    if (first * 10000 + second * 100 + third >= needed)
+        return first * 10000 + second * 100 + third;
+    errmsg_set(b->errmsg, "pgBackRest %u.%u is too old: PostgreSQL %u needs 2.%u.%u or later here", first, second, major,
+               needed / 100 % 100, needed % 100);
+    return 0;
 }
 
 /* ---- info ---- */

@@ -10,7 +10,7 @@ from lab.features.backups import archive, backup, backup_json, failed_proof, new
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.procedures import application, assert_rows, fail_over
-from lab.processes import preload, wait_for
+from lab.processes import environment, preload, wait_for
 from lab.story import step
 
 LATER = """#include <time.h>
@@ -94,7 +94,8 @@ def test_backup_and_proof(cluster):
         with step("fifteen days later, a backup on the new timeline expires the first two"):
             script = new_directory(cluster, "bin") / "pgbackrest"
             library = preload(cluster.directory, "later", LATER)["LD_PRELOAD"]
-            script.write_text(f'#!/bin/sh\nLD_PRELOAD={library} exec {shutil.which("pgbackrest")} "$@"\n')
+            real = shutil.which("pgbackrest", path=environment()["PATH"])
+            script.write_text(f'#!/bin/sh\nLD_PRELOAD={library} exec {real} "$@"\n')
             script.chmod(0o755)
             for node in cluster.standbys():
                 node.kill_agent()

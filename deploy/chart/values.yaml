@@ -1,5 +1,10 @@
-# The image that you have built from deploy/Containerfile (docs/deploy.md).
-image: localhost/pgquorum:latest
+# values.schema.json refuses unknown keys. `helm get values` shows those of a release; pass them corrected with -f.
+
+# The image that you have built from deploy/Containerfile (docs/deploy.md); default localhost/pgquorum:latest.
+# Either a string, or a map with any of these keys. With a registry or repository, the default tag is the chart's
+# appVersion. A map replaces a release's string as a whole, also with --reuse-values.
+#   image: {registry: example.com, repository: pgquorum, tag: "0.4.0", digest: "sha256:...", pullPolicy: Always}
+image:
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
@@ -11,11 +16,28 @@ replicas: 3
 user: app
 database: app
 major: ""
-# First-start scripts by file name, such as {"1.sql": "create table ..."}
+# First-start scripts by file name. They run as the superuser, so begin with SET ROLE for the application's tables:
+# {"1.sql": "set role app_owner; create table ..."}
 initScripts: {}
 
-# A Secret with the keys `cluster` (at least 32 random characters) and `password`. Without it, one is generated.
+# A Secret with the keys `cluster` (at least 32 random characters) and `password` (the superuser's).
+# Without it, one is generated.
 existingSecret: ""
+
+# The application's role, which owns `database` and is no superuser. The first start creates it, before `initScripts`.
+# The Secret RELEASE-owner has the keys uri, host, port, dbname, username and password.
+# To change the password, run ALTER ROLE and change that key; the next `helm upgrade` rewrites the URI.
+# `helm rollback` restores the Secret of that revision, but not the role's password.
+# An existing cluster gets no owner. There, `pgquorum database create NAME` adds a database with one.
+owner:
+  enabled: true
+  # Default app_owner
+  name: ""
+  # Default a generated one. With `existingSecret` above, none is generated: there is an owner only if you set this
+  # or the next value.
+  password: ""
+  # Your own Secret with the key `password`, in place of RELEASE-owner. The chart then writes no URI.
+  existingSecret: ""
 
 # Merged over every member's configuration file, such as {postgresql: {parameters: {work_mem: 16MB}}}.
 # A change replaces the pods one by one.
@@ -31,8 +53,10 @@ storage:
 
 # shared_buffers and its relatives follow from the memory limit at the first start.
 # Set no CPU limit: it can get a busy primary fenced.
+# An empty memory request is the same as the limit. It is 1Gi without a limit, and in a release that was installed
+# before 0.4.0. A tool that only renders the chart cannot recognize such a release, so set the request there.
 resources:
-  requests: {cpu: 250m, memory: 1Gi}
+  requests: {cpu: 250m, memory: ""}
   limits: {memory: 1Gi}
 sidecarResources:
   requests: {cpu: 10m, memory: 16Mi}
@@ -44,6 +68,9 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
+podLabels: {}
+# Labels for the chart's objects and the members' pods
+commonLabels: {}
 podSecurityContext:
   runAsUser: 999
   runAsGroup: 999
@@ -57,6 +84,16 @@ service:
   type: ClusterIP
   annotations: {}
 clusterDomain: cluster.local
+
+# Restricts connections to the members, if the cluster's network plugin enforces it. The members and the chart's hooks
+# are always admitted, and outgoing connections are not restricted. The lists have the form of a NetworkPolicy's `from`.
+networkPolicy:
+  enabled: false
+  # Port 5432, besides this namespace's pods with the label `pgquorum/client: RELEASE`. Clients of a LoadBalancer or
+  # NodePort need an ipBlock. Example: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}}]
+  clients: []
+  # Port 8008: the metrics, the dashboard and the REST API. The default admits the pods of all namespaces, [] none.
+  metrics: [{namespaceSelector: {}}]
 
 backup:
   # The options of `pgquorum backup setup`, such as {repository: "s3://bucket/path", s3-endpoint: HOST, keep: 14d}.

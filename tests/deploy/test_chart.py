@@ -1,16 +1,171 @@
-"""deploy/chart on one real Kubernetes node."""
+"""deploy/chart as Helm renders it, and on one real Kubernetes node."""
 
 import json
+import shutil
 
 import pytest
+import yaml
+from psycopg2.extensions import parse_dsn
 
-from lab.backends.kubernetes import PROGRAMS
+from lab.backends.kubernetes import CHART, PROGRAMS
 from lab.features.appliance import start_bucket
-from lab.features.chart import release
+from lab.features.chart import decoded, release, released_chart, render, template
 from lab.features.s3 import KEY, SECRET
 from lab.processes import wait_for
 
 pytestmark = pytest.mark.needs(*PROGRAMS)
+
+DIGEST = "sha256:" + "0123abcd" * 8
+ODD_OWNER, ODD_DATABASE = """-O'w "n" $(id) `id` :é@%41\\""", """d'b "x" $(HOME) ?#&+é%41"""
+ODD_PASSWORD = """ p'a"s\\s $(id) `id` :/@?#%41+é """
+WHO = """select current_user, current_database(), rolsuper or rolcreaterole or rolcreatedb or rolreplication
+    or rolbypassrls, datdba = r.oid from pg_roles r, pg_database where rolname = user and datname = current_catalog"""
+# Every value of 0.3.0, none with its default
+RELEASED_VALUES = {
+    "image": "example.com:5000/pg:1", "imagePullPolicy": "Always", "imagePullSecrets": [{"name": "pull"}],
+    "replicas": 5, "user": "admin", "database": "shop", "major": 15, "initScripts": {"1.sql": "select"},
+    "existingSecret": "mine", "settings": {"tags": {"a": "$b"}}, "extraEnv": [{"name": "A", "value": "b"}],
+    "storage": {"size": "1Gi", "class": "fast"}, "resources": {"requests": {"memory": "2Gi"}, "limits": None},
+    "sidecarResources": {"limits": {"memory": "64Mi"}}, "antiAffinity": "preferred", "topologyKey": "zone",
+    "nodeSelector": {"a": "b"}, "tolerations": [{"operator": "Exists"}], "priorityClassName": "high",
+    "podAnnotations": {"a": "b"}, "podSecurityContext": {"runAsUser": None, "supplementalGroups": [5]},
+    "extraVolumes": [{"name": "owner", "emptyDir": {}}], "extraVolumeMounts": [{"name": "owner", "mountPath": "/a"}],
+    "service": {"type": "LoadBalancer", "annotations": {"a": "b"}}, "clusterDomain": "example.com",
+    "backup": {"options": {"repository": "/a", "keep": 3}, "existingSecret": "keys"},
+    "metrics": {"annotations": False, "podMonitor": True, "labels": {"app.kubernetes.io/component": "metrics"}}}
+
+
+def nested(path, value):
+    key, _, rest = path.partition(".")
+    return {key: nested(rest, value) if rest else value}
+
+
+def containers(objects):
+    return [container for each in objects.values() if each["kind"] in ("StatefulSet", "Job")
+            for container in each["spec"]["template"]["spec"]["containers"]]
+
+
+def refusal(values):
+    result = template(values)
+    assert result.returncode != 0
+    return result.stderr
+
+
+@pytest.mark.parametrize("given, expected", [
+    ({}, "localhost/pgquorum:latest"),
+    ("example.com/pg:1", "example.com/pg:1"),
+    ({"repository": "example.com:5000/pg"}, "example.com:5000/pg:VERSION"),
+    ({"registry": "example.com"}, "example.com/pgquorum:VERSION"),
+    ({"registry": "example.com", "repository": "a/pg", "tag": "1.10"}, "example.com/a/pg:1.10"),
+    ({"tag": 20260101}, "localhost/pgquorum:20260101"),
+    ({"repository": "pg", "digest": DIGEST}, f"pg@{DIGEST}"),
+    ({"repository": "pg", "tag": "1", "digest": DIGEST}, f"pg:1@{DIGEST}")])
+def test_values_image(given, expected):
+    version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
+    found = containers(render({"image": given, "backup": {"options": {"repository": "/a"}}}))
+    assert [each["image"] for each in found] == [expected.replace("VERSION", version)] * 5
+
+
+def test_values_pull_policy():
+    assert {each["imagePullPolicy"] for each in containers(render({"image": {"pullPolicy": "Never"}}))} == {"Never"}
+
+
+@pytest.mark.parametrize("path, value, message", [
+    ("replicaCount", 5, "use replicas"),
+    ("persistence.size", "1Gi", "use storage.size"),
+    ("storage.storageClass", "fast", "use storage.class"),
+    ("image.pullSecrets", ["a"], "use imagePullSecrets"),
+    ("metrics.enabled", False, "use metrics.annotations"),
+    ("auth.password", "a", "use owner"),
+    *((path, "1", path.split(".")[-1]) for path in (
+        "replica", "storage.sise", "image.tags", "owner.pasword", "service.tpye", "backup.option", "metrics.label",
+        "resources.limit", "resources.limits.memroy", "networkPolicy.enable")),
+    ("image.tag", 1.10, "/image/tag"),
+    ("image.repository", "pg:1", "/image/repository"),
+    ("podLabels", {"pgquorum/role": "primary"}, "pgquorum/role"),
+    ("networkPolicy.clients", [{"podSelector": {"app": "shop"}}], "/networkPolicy/clients"),
+    ("owner.password", "a\nb", "/owner/password"),
+    *(("owner.name", name, "choose another") for name in ("app", "replicator", "pg_a", "é" * 32))])
+def test_values_refused(path, value, message):
+    assert message in refusal(nested(path, value))
+
+
+def test_values_only_admitted_for_a_message_are_refused():
+    def paths(schema):
+        for key, each in schema.get("properties", {}).items():
+            yield from [key] if each.get("$ref", "").endswith("/refused") else (f"{key}.{p}" for p in paths(each))
+
+    found = list(paths(json.loads((CHART / "values.schema.json").read_text())))
+    assert found and all(f"has no value {path};" in refusal(nested(path, 0)) for path in found)
+
+
+def test_values_of_the_release_keep_their_meaning(tmp_path):
+    released = released_chart(tmp_path)
+    assert RELEASED_VALUES.keys() == yaml.safe_load((released / "values.yaml").read_text()).keys()
+    before, after = render(RELEASED_VALUES, released), render(RELEASED_VALUES)
+    for name, each in before.items():
+        pairs = [(each["metadata"], after[name]["metadata"])]
+        if each["kind"] == "StatefulSet":
+            pairs.append((each["spec"]["template"]["metadata"], after[name]["spec"]["template"]["metadata"]))
+        for old, new in pairs:
+            assert old.pop("labels").items() <= new.pop("labels").items()
+    del after["ConfigMap/db"]["metadata"]["annotations"]["pgquorum/defaults"]
+    assert after == before
+
+
+def test_values_in_a_subchart(tmp_path):
+    shutil.copytree(CHART, tmp_path / "charts/pgquorum")
+    (tmp_path / "Chart.yaml").write_text(json.dumps({
+        "apiVersion": "v2", "name": "shop", "version": "1.0.0",
+        "dependencies": [{"name": "pgquorum", "version": "*", "alias": "db", "condition": "db.enabled"}]}))
+    for given in ("pg:1", {"repository": "pg", "tag": "1"}):
+        objects = render({"global": {"a": "b"}, "db": {"enabled": True, "image": given}}, tmp_path)
+        assert {each["image"] for each in containers(objects)} == {"pg:1"}
+
+
+def test_values_labels():
+    objects = render({"commonLabels": {"team": "a"}, "podLabels": {"tier": "b"}, "metrics": {"podMonitor": True},
+                      "networkPolicy": {"enabled": True}})
+    standard = {f"app.kubernetes.io/{key}" for key in ("name", "instance", "component", "managed-by")} | {"team"}
+    for each in objects.values():
+        assert each["metadata"]["labels"].keys() == standard | {"app.kubernetes.io/version", "helm.sh/chart"}
+    assert objects["StatefulSet/db"]["spec"]["template"]["metadata"]["labels"].keys() == standard | {"tier"}
+
+
+@pytest.mark.parametrize("resources, expected", [
+    ({}, "1Gi"), ({"limits": {"memory": "8Gi"}}, "8Gi"), ({"limits": {"memory": "512Mi"}}, "512Mi"),
+    ({"limits": None}, "1Gi"), ({"limits": {"memory": "8Gi"}, "requests": {"memory": "2Gi"}}, "2Gi"),
+    ({"requests": {"memory": None}}, None)])
+def test_values_memory_request(resources, expected):
+    (found,) = [each for each in containers(render({"resources": resources})) if each["name"] == "postgres"]
+    assert found["resources"]["requests"].get("memory") == expected
+
+
+def test_values_owner_without_a_cluster():
+    """With existingSecret, nothing is random."""
+    for owner in ({}, {"existingSecret": "app"}):
+        assert not [name for name in render({"existingSecret": "mine", "owner": owner}) if name.startswith("Secret/")]
+    values = {"existingSecret": "mine", "database": ODD_DATABASE,
+              "owner": {"name": ODD_OWNER, "password": ODD_PASSWORD}}
+    assert render(values) == render(values)
+    assert parse_dsn(decoded(render(values)["Secret/db-owner"])["uri"]) == {
+        "user": ODD_OWNER, "password": ODD_PASSWORD, "dbname": ODD_DATABASE, "host": "db-primary.default.svc",
+        "port": "5432", "sslmode": "require"}
+    for obstacle in ({"existingSecret": "mine"}, {"database": "postgres"},
+                     {"extraEnv": [{"name": "PGQUORUM_INITDB_DIR", "value": "/a"}]},
+                     {"settings": {"bootstrap": {"dcs": {"standby_cluster": {"host": "a"}}}}}):
+        assert "Secret/db-owner" not in render(obstacle)
+        assert "would have no effect" in refusal({**obstacle, "owner": {"name": "shop"}})
+    assert "Secret/db-owner" not in render({"owner": {"enabled": False}})
+
+
+def test_values_network_policy():
+    def rules(**values):
+        return render({"networkPolicy": {"enabled": True, **values}})["NetworkPolicy/db"]["spec"]["ingress"]
+
+    assert "NetworkPolicy/db" not in render({})
+    assert rules()[-1] == {"ports": [{"port": 8008}], "from": [{"namespaceSelector": {}}]}
+    assert rules(metrics=[]) == rules()[:-1] and all(rule["from"] for rule in rules())
 
 
 def uids(r):
@@ -20,7 +175,9 @@ def uids(r):
 def test_faults_and_updates(image):
     with release(image) as r:
         node = r.node
-        r.install(initScripts={"1.sql": "create table first as select '$(HOME)' as word"})
+        shop = {"podSelector": {"matchLabels": {"app": "shop"}}}
+        r.install(initScripts={"1.sql": "create table first as select '$(HOME)' as word"},
+                  networkPolicy={"enabled": True, "clients": [shop], "metrics": []})
         with r.application() as app:
             primary, secrets = r.wait_settled(), r.secrets()
             assert app.sql("select * from first") == [("$(HOME)",)]
@@ -60,6 +217,13 @@ def test_faults_and_updates(image):
             before = uids(r)
             assert r.upgrade("--timeout=20s", "--set=podAnnotations.a=b", check=False).returncode != 0
             assert "Waiting until any one member may stop" in node.kubectl("logs", "job/db-pre-upgrade")
+            for name, labels in {"shop": "app=shop", "client": "pgquorum/client=db", "other": "app=other"}.items():
+                pod = {**node.get("job", "db-pre-upgrade")["spec"]["template"]["spec"], "schedulerName": "none"}
+                node.create("Pod", name, spec=pod)
+                node.kubectl("label", "pod", name, labels)
+            (hook,) = set(r.pods("")) - {*before, "shop", "client", "other"}
+            assert [r.admitted(port) - set(before) for port in (5432, 8008)] == [{"shop", "client"}, {hook}]
+            assert r.admitted(7008) == r.admitted(8432) == set(before) <= r.admitted(5432) & r.admitted(8008)
             node.kubectl("delete", "job", "db-pre-upgrade")
             assert uids(r) == before
             node.kubectl("delete", "pod", "db-0", "db-1")
@@ -70,11 +234,105 @@ def test_faults_and_updates(image):
             node.kubectl("delete", "pod", "db-2")
             r.wait_settled()
 
-        node.run("helm", "uninstall", "db", "--wait")
-        wait_for(lambda: not r.pods(), "the pods to end", 180)
+        r.uninstall()
         assert "install with replicas=3" in node.helm("install", {**r.values, "replicas": 1}, check=False).stderr
         r.install()
         r.wait_settled()
+        app.address = r.application().address
+        app.check_rows()
+
+
+def test_owner(image):
+    with release(image) as r:
+        node = r.node
+
+        def check_login(uri):
+            wait_for(lambda: node.kubectl("exec", "db-0", "--", "pg_isready", "--host=db-primary.default.svc",
+                                          check=False).returncode == 0, "the primary's Service", 300)
+            assert r.psql(uri, WHO) == f"{ODD_OWNER}|{ODD_DATABASE}|f|t"
+
+        role = '"' + ODD_OWNER.replace('"', '""') + '"'
+        r.install(replicas=1, database=ODD_DATABASE, owner={"name": ODD_OWNER},
+                  initScripts={"0.sql": f"set role {role}; create table first ()"},
+                  resources={"requests": {"cpu": "100m"}, "limits": {"memory": "768Mi"}})
+        secret = r.secrets("db-owner")
+        assert secret["password"] not in r.secrets().values()
+        check_login(secret["uri"])
+        r.psql(secret["uri"], "alter table first add word text; insert into first values ('kept'); create table b ()")
+
+        before = uids(r)
+        r.upgrade()
+        node.helm("upgrade", {}, "--reuse-values")
+        assert r.secrets("db-owner") == secret and uids(r) == before
+        assert r.pods()["db-0"]["spec"]["containers"][0]["resources"]["requests"]["memory"] == "768Mi"
+        for values in ({"database": "other"}, {"owner": {}}, {"owner": {"name": ODD_OWNER, "password": "other"}}):
+            assert "counts only at the first start" in r.refusal(**values)
+
+        r.uninstall()
+        r.install()
+        assert r.secrets("db-owner") == secret
+        check_login(secret["uri"])
+        assert r.psql(secret["uri"], "table first") == "kept"
+
+        r.psql(secret["uri"], f"alter role current_user password $x${ODD_PASSWORD}$x$")
+        node.kubectl("patch", "secret", "db-owner", "--patch", json.dumps({"stringData": {"password": ODD_PASSWORD}}))
+        r.upgrade()
+        uri = r.secrets("db-owner")["uri"]
+        check_login(uri)
+        node.kubectl("delete", "secret", "db-owner")
+        assert "the Secret db-owner is missing" in r.refusal()
+
+        # A new database, with Secrets that the chart did not make
+        r.uninstall()
+        node.kubectl("delete", "pvc", "data-db-0")
+        node.create("Secret", "mine", stringData={"cluster": "0123456789abcdef" * 3, "password": "superuser's"})
+        node.create("Secret", "app", stringData={"password": ODD_PASSWORD})
+        r.install(existingSecret="mine", owner={"name": ODD_OWNER, "existingSecret": "app"})
+        check_login(uri)
+        assert ODD_PASSWORD.strip() not in node.kubectl("logs", "db-0", "--all-containers")
+
+
+def test_upgrade_from_the_release(image):
+    with release(image) as r:
+        node, released = r.node, released_chart(r.node.directory)
+        r.values.update(image="localhost/pgquorum:latest",
+                        resources={"requests": {"cpu": "100m"}, "limits": {"memory": "2Gi"}})
+        node.helm("install", r.values, chart=released)
+
+        def facts():
+            secrets = node.get("secrets", "--selector=app.kubernetes.io/instance=db")["items"]
+            return node.get("statefulset", "db")["spec"], [decoded(each) for each in secrets]
+
+        with r.application() as app:
+            r.wait_settled()
+            first, pods = facts(), uids(r)
+            node.helm("upgrade", {}, "--reuse-values")
+            assert facts() == first and "helm.sh/chart" in node.get("secret", "db")["metadata"]["labels"]
+            r.upgrade()
+            assert facts() == first and uids(r) == pods
+            assert "pgquorum database create" in r.refusal(owner={"name": "shop"})
+            assert "The database shop is ready" in r.cli("database", "create", "shop")
+            assert app.sql("show is_superuser") == [("on",)]
+
+            # New values, without the defaults of their neighbors
+            node.run("helm", "rollback", "db", "1")
+            node.helm("upgrade", {"image": {"repository": "localhost/pgquorum", "tag": "latest"},
+                                  "networkPolicy": {"enabled": True}, "podLabels": {"a": "b"}}, "--reuse-values")
+            r.wait_settled()
+            app.check()
+            assert r.pods("a=b").keys() == pods.keys() and not set(pods.values()) & set(uids(r).values())
+            assert node.get("networkpolicy", "db")["spec"]["ingress"][-1]["from"] == [{"namespaceSelector": {}}]
+
+            # A value that the released chart ignored
+            node.helm("upgrade", {**r.values, "replicaCount": 5}, "--no-hooks", chart=released)
+            assert "remove it" in node.helm("upgrade", {}, "--reuse-values", check=False).stderr
+            r.wait_settled()
+            r.upgrade()
+
+        r.uninstall()
+        r.install()
+        r.wait_settled()
+        assert facts() == first
         app.address = r.application().address
         app.check_rows()
 

@@ -8,13 +8,21 @@
 {{- end }}
 {{- end }}
 {{- end }}
+{{- $state := include "pgquorum.state" . | fromJson }}
 # Running pods see a change of these files, so scaling restarts no member.
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "pgquorum.metadata" (list . "") | nindent 2 }}
-  annotations: {helm.sh/resource-policy: keep}
+  annotations:
+    helm.sh/resource-policy: keep
+    {{- if not $state.legacy }}
+    pgquorum/defaults: "0.4.0" # the last version of the chart that changed a default
+    {{- end }}
 data:
   members: {{ include "pgquorum.members" . | quote }}
+  {{- with $state.created }}
+  owner: {{ toJson . }}
+  {{- end }}
   backup-options: |
     {{- range $name, $value := .Values.backup.options }}
     {{- if not (kindIs "bool" $value) }}
@@ -27,7 +35,9 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "pgquorum.metadata" (list . "-scripts") | nindent 2 }}
-data: {{ toJson .Values.initScripts }}
+{{- /* The dash sorts the owner's script before the others. */}}
+{{- $own := ternary dict (dict "-owner.sh" (.Files.Get "files/owner.sh")) (empty $state.owner) }}
+data: {{ merge $own (.Values.initScripts | default dict) | toJson }}
 {{- if not .Values.existingSecret }}
 {{- $before := (lookup "v1" "Secret" .Release.Namespace .Release.Name).data | default dict }}
 {{- if and .Release.IsUpgrade (not $before.cluster) (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name) }}

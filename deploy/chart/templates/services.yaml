@@ -28,8 +28,7 @@ spec:
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
-metadata: {{- include "pgquorum.metadata" (list . "") | nindent 2 }}
-    {{- with .Values.metrics.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+metadata: {{- include "pgquorum.metadata" (list . "" .Values.metrics.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels: {{- include "pgquorum.selector" . | nindent 6 }}

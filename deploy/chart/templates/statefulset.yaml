@@ -1,5 +1,6 @@
 {{- $name := .Release.Name }}
 {{- $backup := .Values.backup }}
+{{- $state := include "pgquorum.state" . | fromJson }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "pgquorum.metadata" (list . "") | nindent 2 }}
@@ -12,7 +13,12 @@ spec:
     matchLabels: {{- include "pgquorum.selector" . | nindent 6 }}
   template:
     metadata:
+      {{- /* A changed label replaces the pods, so none names a version, and legacy releases get no new one. */}}
+      {{- $constant := ternary dict (include "pgquorum.constantLabels" . | fromYaml) $state.legacy }}
       labels: {{- include "pgquorum.selector" . | nindent 8 }}
+        {{- with merge dict (.Values.podLabels | default dict) (.Values.commonLabels | default dict) $constant }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations:
         kubectl.kubernetes.io/default-container: postgres
         {{- if .Values.metrics.annotations }}
@@ -37,7 +43,7 @@ spec:
       containers:
         - name: postgres
           {{- include "pgquorum.container" . | nindent 10 }}
-          resources: {{ toJson .Values.resources }}
+          resources: {{ include "pgquorum.resources" (list . $state) }}
           env:
             {{- include "pgquorum.identity" . | nindent 12 }}
             - {name: PGQUORUM_SECRET_FILE, value: /etc/chart-secret/cluster}
@@ -71,6 +77,9 @@ spec:
             - {name: data, mountPath: /var/lib/pgquorum}
             - {name: chart, mountPath: /etc/chart}
             - {name: secret, mountPath: /etc/chart-secret}
+            {{- if $state.owner }}
+            - {name: chart-owner, mountPath: /etc/chart-owner}
+            {{- end }}
             - {name: scripts, mountPath: /docker-entrypoint-initdb.d}
             - {name: run, mountPath: /run/postgresql}
             - {name: tmp, mountPath: /tmp}
@@ -102,6 +111,13 @@ spec:
         - {name: chart, configMap: {name: {{ $name | quote }}}}
         - {name: scripts, configMap: {name: {{ $name }}-scripts}}
         - {name: secret, secret: {secretName: {{ include "pgquorum.secret" . | quote }}}}
+        {{- if $state.owner }}
+        - name: chart-owner
+          secret:
+            secretName: {{ include "pgquorum.ownerSecret" . | quote }}
+            items: [{key: password, path: password}]
+            optional: true # only the first start needs it
+        {{- end }}
         - {name: run, emptyDir: {medium: Memory}}
         - {name: shm, emptyDir: {medium: Memory}}
         - {name: tmp, emptyDir: {}}

@@ -1,4 +1,5 @@
-"""One real Kubernetes node on an Engine. It enforces RBAC and the pod security standard `restricted`."""
+"""One real Kubernetes node on an Engine. It enforces RBAC and the pod security standard `restricted`, but no
+NetworkPolicy."""
 
 import json
 import shutil
@@ -14,6 +15,7 @@ SERVICES, PODS, DNS = "10.96.0.0/16", "10.88.0.0/16", "10.88.0.1"
 HOME = "/etc/kubernetes"
 CONFIG, CERT, KEY = f"{HOME}/config", f"{HOME}/server.crt", f"{HOME}/server.key"
 PAUSE = "localhost/pause:latest"
+CHART = ROOT / "deploy/chart"
 
 CONTAINERD = f"""
 version = 2
@@ -122,6 +124,5 @@ class Kubernetes(Engine):
         document = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, **fields}
         self.kubectl("create", "--filename=-", input=json.dumps(document))
 
-    def helm(self, command, values, *words, **options):
-        return self.run("helm", command, "db", ROOT / "deploy/chart", "--values=-", *words, input=json.dumps(values),
-                        **options)
+    def helm(self, command, values, *words, chart=CHART, **options):
+        return self.run("helm", command, "db", chart, "--values=-", *words, input=json.dumps(values), **options)

@@ -3,13 +3,42 @@
 import base64
 import contextlib
 import json
+import shutil
 import socket
 
-from lab.backends.kubernetes import Kubernetes
+import yaml
+
+from lab.backends.kubernetes import CHART, Kubernetes
+from lab.backends.systemd import ROOT
 from lab.features.application import Application
-from lab.processes import wait_for
+from lab.processes import run, wait_for
 
 PODS = "/api/v1/namespaces/default/pods"
+RELEASED = "3b46ea49"
+
+
+def released_chart(directory):
+    archive = directory / "released.tar"
+    run(["git", "-c", f"safe.directory={ROOT}", "-C", ROOT, "archive", "-o", archive, RELEASED, "deploy/chart"],
+        as_root=True)
+    run(["tar", "-C", directory, "-xf", archive], as_root=True)
+    return directory / "deploy/chart"
+
+
+def template(values, chart=CHART):
+    command = [shutil.which("helm"), "template", "db", chart, "--values=-"]
+    return run(command, check=False, as_root=True, input=json.dumps(values))
+
+
+def render(values, chart=CHART):
+    """The objects by KIND/NAME, as a tool without access to a cluster gets them."""
+    result = template(values, chart)
+    assert (result.returncode, result.stderr) == (0, "")
+    return {f"{each['kind']}/{each['metadata']['name']}": each for each in yaml.safe_load_all(result.stdout) if each}
+
+
+def decoded(secret):
+    return {key: base64.b64decode(text).decode() for key, text in secret["data"].items()}
 
 
 class Release:
@@ -26,8 +55,33 @@ class Release:
         self.values.update(values)
         return self.node.helm("upgrade", self.values, *words, check=check)
 
-    def secrets(self):
-        return {key: base64.b64decode(text).decode() for key, text in self.node.get("secret", "db")["data"].items()}
+    def uninstall(self):
+        self.node.run("helm", "uninstall", "db", "--wait")
+        wait_for(lambda: not self.pods(), "the pods to end", 180)
+
+    def refusal(self, **values):
+        result = self.node.helm("upgrade", {**self.values, **values}, check=False)
+        assert result.returncode != 0
+        return result.stderr
+
+    def secrets(self, name="db"):
+        return decoded(self.node.get("secret", name))
+
+    def psql(self, uri, statement):
+        return self.node.kubectl("exec", "db-0", "--", "psql", "-At", "-c", statement, uri)
+
+    def admitted(self, port):
+        """The pods that the NetworkPolicy's rules for that port select, as the API server matches them."""
+        names = set()
+        for rule in self.node.get("networkpolicy", "db")["spec"]["ingress"]:
+            if "ports" in rule and port not in [each["port"] for each in rule["ports"]]:
+                continue
+            for selector in (peer["podSelector"] for peer in rule["from"]):
+                terms = [f"{key}={value}" for key, value in selector.get("matchLabels", {}).items()]
+                terms += [f"{term['key']} {term['operator'].lower()} ({','.join(term['values'])})"
+                          for term in selector.get("matchExpressions", [])]
+                names |= set(self.pods(",".join(terms)))
+        return names
 
     def application(self, service="db-primary", **options):
         address = self.node.get("service", service)["spec"]["clusterIP"]

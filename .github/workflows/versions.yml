@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        layer: [postgresql-12, postgresql-18, postgresql-19, acceptance-18]
+        layer: [postgresql-12, postgresql-13, postgresql-14, postgresql-16, postgresql-18, postgresql-19, acceptance-18]
     uses: ./.github/workflows/test.yml
     with:
       debian: bookworm

@@ -75,8 +75,8 @@ EXAMPLES = pytest_files("packages", "examples everyday")
 
 WORKERS = "-n $((CORES + 2))"  # they wait for much of their time
 SHORT = "PGQUORUM_TEST_SHORT=1"
-ON_12, ON_18 = (f"PGQUORUM_TEST_BIN_DIR=$TOOL_PG{major}/bin" for major in (12, 18))
-ON_19 = "PGQUORUM_TEST_BIN_DIR=$TOOL_PG19/bin PGQUORUM_TEST_PATH=$TOOL_PG19/pgbackrest"
+ON = {major: f"PGQUORUM_TEST_BIN_DIR=$TOOL_PG{major}/bin" for major in range(12, 20)}
+ON[19] += " PGQUORUM_TEST_PATH=$TOOL_PG19/pgbackrest"
 FRESH_SEEDS = "first=${SIM_FIRST_FRESH:-$((100000 + SRANDOM % 1000000000))}; echo SIM_FIRST_FRESH=$first"
 FUZZ_COUNTS = """awk '$2 { print "FAILED: build-fuzz/" $1 ".log"; f++ }
     END { print NR - f " passed, " f + 0 " failed, " }'"""
@@ -97,15 +97,15 @@ LAYERS = [
     *(Layer(f"cluster-{feature}", FULL, FRONT, NODES, CLUSTER,
             pytest(tests, f"{WORKERS} -m 'not gate'", "PGQUORUM_HEALTHY_SECONDS=60"))
       for feature, tests in FEATURES.items()),
-    Layer("postgresql-12", FULL, FRONT, "models pg12", SCENARIOS, pytest(ON_EVERY_VERSION, WORKERS, ON_12)),
+    Layer("postgresql-12", FULL, FRONT, "models pg12", SCENARIOS, pytest(ON_EVERY_VERSION, WORKERS, ON[12])),
     Layer("postgresql-18", FULL, FRONT, "models pg18 pg19", f"{SCENARIOS} {CLUSTER}",
-          pytest(ON_EVERY_VERSION + BY_VERSION + MAJOR_UPGRADE, WORKERS, ON_18)),
+          pytest(ON_EVERY_VERSION + BY_VERSION + MAJOR_UPGRADE, WORKERS, ON[18])),
     Layer("postgresql-19", FULL, FRONT, "models released pg19", f"{SCENARIOS} {CLUSTER}",
-          pytest(pytest_files("scenarios", without=MAJOR_UPGRADE) + BY_VERSION + HISTORY, WORKERS, ON_19)),
+          pytest(pytest_files("scenarios", without=MAJOR_UPGRADE) + BY_VERSION + HISTORY, WORKERS, ON[19])),
     Layer("acceptance", FULL, FRONT, "models", f"{LAB} tests/acceptance/",
           pytest(pytest_files("acceptance"), "-n $CORES --dist loadfile")),
     Layer("acceptance-18", FULL, FRONT, "models pg18", f"{LAB} tests/acceptance/",
-          pytest(pytest_files("acceptance", "05_*"), "", ON_18)),
+          pytest(pytest_files("acceptance", "05_*"), "", ON[18])),
     Layer("jepsen-life", FULL, FRONT, "root models pg13", JEPSEN,
           counted("jepsen/run --profile life --seed 1 --time 180 --ttl 5")),
     Layer("unit-long", FULL, FRONT, "gcc", UNIT, ctest("build", "-LE '^model(-large)?$'")),
@@ -117,6 +117,8 @@ LAYERS = [
     Layer("simulation-more", FULL, BACK, "models", C_TESTS, counted("build/tests/sim/sim --seeds 101-1000")),
     Layer("fuzz", FULL, ALONE, "fuzz", C_TESTS, counted(f"tests/fuzz/run 10 2 | {FUZZ_COUNTS}")),
 
+    *(Layer(f"postgresql-{major}", RELEASE, FRONT, f"models pg{major}", SCENARIOS,  # the gate has 15 and 17
+            pytest(ON_EVERY_VERSION, WORKERS, ON[major])) for major in (13, 14, 16)),
     Layer("jepsen-long", RELEASE, FRONT, "root models released 0.2.0", JEPSEN, counted("jepsen/suite ci")),
     *(Layer(f"jepsen-{mode}", RELEASE, FRONT, "root models", JEPSEN, counted(f"jepsen/suite sites-{mode}"))
       for mode in ("standby", "synchronous")),

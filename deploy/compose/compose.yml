@@ -1,5 +1,6 @@
 # Three members on one host, and HAProxy before them (docs/deploy.md): the primary is at 127.0.0.1:5432, the
-# standbys at 127.0.0.1:5433. Set no CPU limit: it can get a busy primary fenced.
+# standbys at 127.0.0.1:5433, and the dashboard at http://127.0.0.1:8008/dashboard. Clients need TLS.
+# Set no CPU limit: it can get a busy primary fenced.
 x-member: &member
   image: ${PGQUORUM_IMAGE:-localhost/pgquorum}
   command: [pgquorum-with-secrets, pgquorum, container]
@@ -20,22 +21,25 @@ x-member: &member
     PGQUORUM_SECRET_FILE: /var/lib/pgquorum-secrets/cluster
     PGQUORUM_TLS_NAMES: localhost,db
     POSTGRES_PASSWORD_FILE: /var/lib/pgquorum-secrets/password
+    # These count at the first start only. Write no empty default, ":-": podman-compose 1.0 takes it for the value.
     POSTGRES_USER: ${POSTGRES_USER:-app}
+    POSTGRES_PASSWORD: ${POSTGRES_PASSWORD} # by default a generated one; the file above has it in either case
+    POSTGRES_DB: ${POSTGRES_DB} # by default the user's name
     PG_MAJOR: # from your environment; by default the newest
 
 services:
   pg1:
     <<: *member
     hostname: pg1
-    volumes: ["pg1:/var/lib/pgquorum", "secrets:/var/lib/pgquorum-secrets"]
+    volumes: ["pg1:/var/lib/pgquorum", "pg1-backups:/var/lib/pgbackrest", "secrets:/var/lib/pgquorum-secrets"]
   pg2:
     <<: *member
     hostname: pg2
-    volumes: ["pg2:/var/lib/pgquorum", "secrets:/var/lib/pgquorum-secrets"]
+    volumes: ["pg2:/var/lib/pgquorum", "pg2-backups:/var/lib/pgbackrest", "secrets:/var/lib/pgquorum-secrets"]
   pg3:
     <<: *member
     hostname: pg3
-    volumes: ["pg3:/var/lib/pgquorum", "secrets:/var/lib/pgquorum-secrets"]
+    volumes: ["pg3:/var/lib/pgquorum", "pg3-backups:/var/lib/pgbackrest", "secrets:/var/lib/pgquorum-secrets"]
   db:
     image: ${PGQUORUM_IMAGE:-localhost/pgquorum}
     command: [haproxy, -W, -f, /etc/haproxy/haproxy.cfg]
@@ -51,9 +55,13 @@ services:
     ports:
       - ${PGQUORUM_LISTEN:-127.0.0.1}:5432:5432
       - ${PGQUORUM_LISTEN:-127.0.0.1}:5433:5433
+      - ${PGQUORUM_DASHBOARD:-127.0.0.1:8008}:8008
 
 volumes:
   pg1:
   pg2:
   pg3:
+  pg1-backups: # for `pgquorum backup setup --repository member:pg1`
+  pg2-backups:
+  pg3-backups:
   secrets:

@@ -1,30 +1,42 @@
 """The image and deploy/compose, with Podman."""
 
+import base64
 import contextlib
+import http.client
 import json
+import shutil
+import ssl
 
+import psycopg2
 import pytest
+import yaml
 
 from lab.backends.engine import IMAGE, Engine
 from lab.backends.systemd import ROOT, SUBNET
+from lab.features import releases
 from lab.features.application import Application
 from lab.features.examples import examples
 from lab.processes import wait_for
+from lab.sql import query
 
 pytestmark = pytest.mark.needs("podman", "podman-compose", "dnsmasq", "catatonit")
 NAMES = ("pg1", "pg2", "pg3")
+CONFIG = "/var/lib/pgquorum/config"
 SECRET = "0123456789abcdef0123456789abcdef"
 
 
 class Project:
     def __init__(self, machine):
-        self.machine = machine
+        self.machine, self.files = machine, ROOT / "deploy/compose"
 
     def podman(self, *words, **options):
         return self.machine.run("podman", *words, **options)
 
     def compose(self, *words):
-        return self.machine.run("podman-compose", "-f", ROOT / "deploy/compose/compose.yml", *words)
+        return self.machine.run("podman-compose", "-f", self.files / "compose.yml", *words)
+
+    def psql(self, statement, *options):
+        return self.compose("exec", "-T", "pg1", "psql", *options, "-Atc", statement)
 
     def container(self, name):
         return f"compose_{name}_1"
@@ -53,11 +65,11 @@ class Project:
         rows = json.loads(self.execute("pg1", "pgquorum", "list", "-f", "json"))
         return next(row["Member"] for row in rows if row["Role"] == "Leader")
 
-    def application(self, port=5432):
+    def application(self, port=5432, **login):
         file = "/var/lib/pgquorum-secrets/password"
         password = wait_for(lambda: self.answer("pg1", "cat", file), "the password").strip()
         assert password in self.compose("exec", "pg1", "cat", file)
-        return Application(lambda: "127.0.0.1", password, port=port)
+        return Application(lambda: "127.0.0.1", password, port=port, **login)
 
 
 @contextlib.contextmanager
@@ -76,12 +88,92 @@ def project(image, **variables):
             raise
 
 
+def api(method, path, body=None, tls=None, **headers):
+    """Through the published port. Returns the status and the text."""
+    connection = (http.client.HTTPSConnection("localhost", 8008, timeout=30, context=tls) if tls
+                  else http.client.HTTPConnection("127.0.0.1", 8008, timeout=30))
+    with contextlib.closing(connection):
+        connection.request(method, path, body, headers)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+
+def test_variables_psql_and_dashboard(image):
+    password, database = "it's a \"pass\" $word \\ #1", "the shop's"
+    with project(image, POSTGRES_PASSWORD=password, POSTGRES_DB=database) as p:
+        p.compose("up", "-d")
+        p.wait_settled()
+        assert p.execute("pg1", "cat", "/var/lib/pgquorum-secrets/password") == password
+        with Application(lambda: "127.0.0.1", password, dbname=database) as app:
+            with pytest.raises(psycopg2.OperationalError, match="no encryption"):
+                query(app.dsn(), "select 1", sslmode="disable")
+            assert f"app|{database}" in p.psql("select user, current_database() where user = 'app'")
+            app.sql("create database app")
+            wait_for(lambda: "in app" in p.psql("select 'in ' || current_database()", "-U", "app"), "the user's own")
+
+            wait_for(lambda: "<html" in api("GET", "/dashboard")[1], "the dashboard")
+            tls = ssl.create_default_context(cadata=p.execute("pg1", "cat", f"{CONFIG}/postgresql-ca.crt"))
+            login = yaml.safe_load(p.execute("pg1", "cat", f"{CONFIG}/pgquorum.yml"))["restapi"]["authentication"]
+            basic = "Basic " + base64.b64encode("{username}:{password}".format(**login).encode()).decode()
+            button = ("PATCH", "/config", '{"pause": true}', tls)
+            assert api(*button, Origin="https://localhost:8008")[0] == 401
+            assert api(*button, Origin="https://localhost:8008", Authorization=basic)[0] == 200
+            assert json.loads(api("GET", "/config")[1])["pause"]
+            p.execute("pg1", "pgquorum", "resume", "--wait")
+        assert p.podman("port", p.container("db"), "8008/tcp") == "127.0.0.1:8008"
+
+        p.podman("stop", p.container("pg1"), p.container("pg2"))
+        wait_for(lambda: json.loads(api("GET", "/patroni")[1])["patroni"]["name"] == "pg3", "the last member's API")
+        assert api("GET", "/dashboard")[0] == 200
+
+
+def test_update_of_a_released_project(image):
+    """The last release's files and program. It has ignored these two variables, so its password stays."""
+    program = releases.build(releases.LAST)
+    (source,) = ROOT.glob("build-released/*/deploy")
+    with project(image, PGQUORUM_IMAGE="localhost/released", POSTGRES_PASSWORD="ignored", POSTGRES_DB="shop") as p:
+        p.podman("create", "--name=released", IMAGE)
+        p.podman("cp", program, "released:/usr/bin/pgquorum")
+        p.podman("cp", source / "image/pgquorum-with-secrets", "released:/usr/local/bin/")
+        p.podman("commit", "--format=docker", "released", "localhost/released")
+        p.files = shutil.copytree(source / "compose", p.machine.directory / "compose")
+        p.compose("up", "-d")
+        with p.application() as app:
+            p.wait_settled()
+            assert releases.LAST in p.execute("pg1", "pgquorum", "--version")
+            shutil.copytree(ROOT / "deploy/compose", p.files, dirs_exist_ok=True)
+
+            # An image that does not start costs one member.
+            others = [p.inspect(name)["Id"] for name in ("pg2", "pg3", "db")]
+            p.podman("commit", "--format=docker", '--change=ENTRYPOINT ["false"]', "released", "localhost/broken")
+            p.machine.variables["PGQUORUM_IMAGE"] = "localhost/broken"
+            result = p.machine.run("env", "PGQUORUM_UPDATE_TIMEOUT=20", p.files / "update", check=False)
+            assert result.returncode == 1 and "up -d --force-recreate pg1" in result.stderr
+            assert p.inspect("pg1")["ImageName"] == "localhost/broken:latest"
+            assert [p.inspect(name)["Id"] for name in ("pg2", "pg3", "db")] == others
+            app.check()
+
+            del p.machine.variables["PGQUORUM_IMAGE"]
+            p.compose("up", "-d", "--force-recreate", "pg1")
+            p.machine.run(p.files / "update")
+            app.check()
+            assert [p.inspect(name)["ImageName"] for name in (*NAMES, "db")] == [IMAGE] * 4
+            assert p.application().dsn() == app.dsn()
+            with pytest.raises(psycopg2.OperationalError, match="password authentication failed"):
+                query(app.dsn(), "select 1", password="ignored")
+            assert "POSTGRES_PASSWORD counts only" in p.podman("logs", p.container("pg1"), check=False).stderr
+            assert "app|app" in p.psql("select user, current_database()", "-d", "app")
+            wait_for(lambda: api("GET", "/dashboard")[0] == 200, "the dashboard")
+
+
 def test_faults(image):
-    with project(image) as p:
+    with project(image, POSTGRES_PASSWORD="", POSTGRES_DB="") as p:
         p.compose("up", "-d")
         with p.application() as app:
             primary = p.wait_settled()
             assert app.sql("select ssl from pg_stat_ssl where pid = pg_backend_pid()") == [(True,)]
+            assert len(app.parameters["password"]) == 48
+            assert "app|app" in p.psql("select user, current_database()")
             assert app.sql("show shared_buffers") == [("256MB",)]
             assert wait_for(lambda: p.application(5433).sql("select pg_is_in_recovery()"), "a standby") == [(True,)]
             for name in (*NAMES, "db"):
@@ -119,6 +211,10 @@ def test_faults(image):
             p.wait_settled()
 
 
+def backup_labels(p):
+    return set(p.execute("pg3", "find", "/var/lib/pgbackrest/backup", "-maxdepth", "2", "-name", "2*F").split())
+
+
 def test_backup_upgrade_and_restore(image):
     with project(image, PG_MAJOR="15") as p:
         p.compose("up", "-d")
@@ -126,16 +222,18 @@ def test_backup_upgrade_and_restore(image):
         with p.application() as app:
             assert app.sql(version) == [(15,)]
             p.wait_settled()
-            p.execute("pg1", "pgquorum", "backup", "setup", "--repository", "member:pg3/var/lib/pgquorum/backups")
+            p.execute("pg1", "pgquorum", "backup", "setup", "--repository", "member:pg3")
             p.wait_settled()
             p.execute("pg1", "pgquorum", "upgrade", "--to", "17", "--force")
             app.check()
             p.execute("pg1", "pgquorum", "upgrade", "finish", "--force")
+            labels = backup_labels(p)
             p.compose("down")
             p.compose("up", "-d")
             app.check()
             assert app.sql(version) == [(17,)]
             p.wait_settled()
+            assert labels and labels <= backup_labels(p)
             p.execute("pg1", "pgquorum", "backup", "now")
         app.sql("select pg_create_restore_point('before')")
         app.sql("drop table writes")
@@ -179,3 +277,5 @@ def test_any_user_id(image):
         with Application(lambda: address, "secret"):
             p.podman("healthcheck", "run", p.container("pg1"))
             assert p.execute("pg1", "psql", "-U", "app", "-Atc", "select current_database()") == "app"
+            assert p.execute("pg1", "psql", "-Atc", "select user, current_database()") == "app|app"
+            assert p.execute("pg1", "pg_isready", "-U", "app").startswith("/var/run/postgresql:5432 - accepting")

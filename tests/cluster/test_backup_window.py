@@ -140,6 +140,7 @@ def test_a_repository_that_0_3_0_left_without_history_is_completed(make_cluster,
     assert "no history of timeline" in failed_proof(cluster)
     for node in cluster.nodes:
         releases.use(node, cluster.binary)
+    wait_for(lambda: backup(cluster, "verify", check=False).returncode == 0, "a proof that replaces the failed one")
     assert_restorable(make_cluster, cluster, *repository.options)
 
 

@@ -1,6 +1,7 @@
 """Copies of logical slots are judged by their position, and keep up with the consumer."""
 
 import os
+import re
 import signal
 
 import pytest
@@ -69,7 +70,8 @@ def test_positions_are_published_while_the_primary_prepares_to_stop(make_cluster
         wait_for(lambda: primary.rest("/patroni")[1]["state"] == "stopping", "the checkpoint before the stop")
         consume(primary, 1)
         position = confirmed(primary)
-        wait_for(lambda: told(standby)["members"][primary.name]["confirmed_lsn"] == position, "the position", 15)
+        unpadded = re.sub("/0+", "/", position)
+        wait_for(lambda: told(standby)["members"][primary.name]["confirmed_lsn"] == unpadded, "the position", 15)
         wait_for(lambda: confirmed(standby) == position, "the copy to follow the consumer", 15)
     assert cluster.wait_primary(other_than=primary) is standby
 

@@ -21,3 +21,12 @@
       run_once: true
       register: pgquorum_restart
       changed_when: "'Step 1' in pgquorum_restart.stdout"
+      when: not ansible_check_mode
+
+    - name: Report that members would be restarted
+      ansible.builtin.command: pgquorum list --extended --format json
+      run_once: true
+      register: pgquorum_list
+      changed_when: (pgquorum_list.stdout | from_json | map(attribute='Pending restart', default='')) is any
+      check_mode: false
+      when: ansible_check_mode

@@ -8,19 +8,25 @@ import shutil
 import subprocess
 import time
 
+import psycopg2
 import pytest
 
-from lab.backends.systemd import ROOT, SUBNET, Host, Site, boot, wait_streaming
+from lab.backends.systemd import ROOT, SUBNET, Host, Site, boot, output, wait_streaming
+from lab.features import releases
 from lab.features.appliance import start_bucket
 from lab.features.application import Application
 from lab.features.reboot import is_off, switch_on
 from lab.features.s3 import KEY, SECRET
 from lab.processes import PATIENCE, wait_for
+from lab.sql import query
 
 pytestmark = pytest.mark.needs("ansible-playbook")
 VIP, OTHER_VIP = f"{SUBNET}.100", f"{SUBNET}.101"
 PASSPHRASE = "a passphrase with 'quotes' and $signs"
 FILE = "/etc/pgquorum/pgquorum.yml"
+STATE = """find /etc /var/cache/*.deb /var/lib/dpkg/status /var/lib/apt/lists -type f -printf '%p %T@\\n' | sort
+    systemctl show -P MainPID pgquorum pgbouncer
+    pgquorum show-config --versions 2>/dev/null || true"""
 
 
 class Controller:
@@ -32,6 +38,7 @@ class Controller:
                           "pgquorum_host_options": ["--memory", "512MB"],
                           "ansible_python_interpreter": "/usr/bin/python3"}
         self.witnesses, self.rebooted, self.playbook = [], [], "playbook.yml"
+        self.files = ROOT / "deploy/ansible"
 
     def start(self, arguments, log):
         shutil.rmtree(self.directory, ignore_errors=True)
@@ -45,7 +52,7 @@ class Controller:
                        "ANSIBLE_SSH_EXECUTABLE": ROOT / "tests/deploy/ssh", "ANSIBLE_SSH_ARGS": "",
                        "ANSIBLE_PIPELINING": "true", "ANSIBLE_SSH_TRANSFER_METHOD": "piped",
                        "ANSIBLE_LOCAL_TEMP": self.directory / "tmp", "ANSIBLE_INTERNAL_POLL_INTERVAL": "0.02"}
-        command = ["ansible-playbook", "-vvv", "--diff", "-i", inventory, ROOT / "deploy/ansible" / self.playbook]
+        command = ["ansible-playbook", "-vvv", "--diff", "-i", inventory, self.files / self.playbook]
         return subprocess.Popen([*command, *arguments], env=environment, stdin=subprocess.DEVNULL, stdout=log,
                                 stderr=log)
 
@@ -82,6 +89,20 @@ class Controller:
         assert [secret for secret in secrets for text in (said, *seen) if secret in text] == []
         return sum(map(int, re.findall(r" changed=(\d+) ", report)))
 
+    def check(self):
+        """Returns the number of changes that --check reports. It must make none."""
+        before = [host.text(STATE) for host in self.site.running()]
+        changes = self.play("--check")
+        assert [host.text(STATE) for host in self.site.running()] == before
+        return changes
+
+    def change(self, **variables):
+        """--check announces a change, a run makes it, and then --check finds none."""
+        self.variables.update(variables)
+        assert self.check() > 0
+        assert self.play() > 0
+        assert self.check() == 0
+
     def reinstall(self, old):
         old.power_off()
         shutil.rmtree(old.directory)
@@ -99,8 +120,19 @@ def controller(deb):
         yield Controller(site, deb)
 
 
-def password(host):
-    return host.text("cat /etc/pgquorum/database-app.password")
+def password(host, role="app"):
+    return host.path(f"/etc/pgquorum/database-{role}.password").read_text().strip()
+
+
+@pytest.fixture
+def released_deb(deb, tmp_path):
+    """The program of the last release, in this tree's package."""
+    output("dpkg-deb", "--raw-extract", deb, tmp_path / "root")
+    output("strip", "-o", tmp_path / "root/usr/bin/pgquorum", releases.build(releases.LAST))
+    control = tmp_path / "root/DEBIAN/control"
+    control.write_text(re.sub(r"(?m)^Version: .*", f"Version: {releases.LAST}", control.read_text()))
+    output("dpkg-deb", "-Znone", "--build", tmp_path / "root", tmp_path / "released.deb")
+    return tmp_path / "released.deb"
 
 
 def test_life_of_a_cluster(controller):
@@ -120,7 +152,15 @@ def test_life_of_a_cluster(controller):
     assert controller.play("--limit", "host1,host3", fails="host2, host3 did not answer") == 0
     hosts[2].run("rm -r /var/lib/postgresql")
 
+    # A bare host may lack Python's module for apt, or the package lists.
+    hosts[0].run("mv /usr/lib/python3/dist-packages/apt /root/")
+    hosts[1].run("rm /var/lib/apt/lists/*Packages*")
+    assert controller.check() > 0
+    hosts[0].run("mv /root/apt /usr/lib/python3/dist-packages/")
+    hosts[1].run("apt-get -q update")
+
     assert controller.play() > 0
+    assert controller.check() == 0
     wait_streaming(hosts)
     backups = json.loads(hosts[0].text("pgquorum backup list --format json"))
     assert backups["encrypted"] and backups["backups"]
@@ -137,14 +177,71 @@ def test_life_of_a_cluster(controller):
         first = controller.reinstall(hosts[0])
         app.check()
         assert controller.play("--limit", "host1", fails="did not answer") == 0
-        backup["keep"] = "20d"
-        assert controller.play() > 0
+        controller.change()
         wait_streaming(hosts)
+        backup["keep"] = "20d"
+        controller.change()
         assert "keep: 20d" in first.text("pgquorum show-config")
         wait_for(lambda: first.succeeds("pgquorum switchover --force --candidate host1"), "a switchover")
         app.check()
         assert VIP in first.text("ip address")
         first.run("pgquorum backup now")
+
+
+def test_additions_to_a_released_cluster(controller, deb, released_deb):
+    hosts = controller.site.hosts
+    controller.variables.update(pgquorum_package=str(released_deb), pgquorum_init_options=["--allow", "10.80.0.0/24"])
+    (controller.files,) = ROOT.glob("build-released/*/deploy/ansible")
+    controller.play()
+    controller.files = ROOT / "deploy/ansible"
+    primary = wait_streaming(hosts)
+    networks = ["10.78.0", "10.79.0", "10.80.0"]
+    for network in networks:
+        output("ip", "address", "add", f"{network}.254/24", "dev", "lab")
+        primary.run(f"ip address add {network}.1/24 dev eth0")
+
+    with Application(lambda: ",".join(host.address for host in hosts), password(hosts[0]),
+                     target_session_attrs="read-write") as app:
+        def log_in(network):
+            return query(app.dsn(), "select host(inet_client_addr())", host=f"{network}.1",
+                         target_session_attrs="any") == [(f"{network}.254",)]
+
+        def run_as(role, *statements):
+            return query(app.dsn(), *statements, user=role, dbname=name, password=password(hosts[0], role))
+
+        assert controller.play() == 0
+        controller.variables["pgquorum_networks"] = ["10.80.0.0/24"]
+        controller.play(fails="need pgquorum 0.4.0")
+        controller.change(pgquorum_package=str(deb))
+
+        for network in networks[:2]:
+            with pytest.raises(psycopg2.OperationalError, match="no pg_hba.conf entry"):
+                log_in(network)
+        controller.change(pgquorum_networks=["10.78.0.7/24", "fd00:0::1"],
+                          pgquorum_init_options=["--allow=10.79.0.0/24"])
+        for network in networks:
+            wait_for(lambda: log_in(network), f"a login from {network}")
+
+        name, owner, reader = "-host=x 'ü\"; $HOME", "the owner's", "--reader"
+        controller.change(pgquorum_databases=[{"name": name, "owner": owner}])
+        run_as(owner, "create table t as select 1")
+        controller.change(pgquorum_databases=[{"name": name, "owner": owner, "read_only_user": reader}])
+        assert run_as(reader, "table t") == [(1,)]
+
+        controller.variables["pgquorum_databases"] = [{"name": name, "owner": "app"}]
+        controller.play("--check", fails="not to app")
+        controller.variables.update(pgquorum_databases=[], pgquorum_networks=["10.1.0.0/33"])
+        controller.play("--check", fails="expected a network")
+
+        controller.variables.update(pgquorum_networks=[], pgquorum_init_options=[], pgquorum_database="")
+        assert controller.play() == 0
+        assert all(map(log_in, networks)) and run_as(reader, "table t") == [(1,)]
+
+        controller.change(pgquorum_pgbouncer=True)
+        for host in hosts[1:]:
+            host.run("systemctl stop pgquorum")
+        wait_for(lambda: not hosts[0].succeeds("pgquorum health ready"), "the last member to lose its majority")
+        controller.change()
 
 
 def test_patching(controller):
@@ -155,9 +252,12 @@ def test_patching(controller):
     with Application(lambda: ",".join(host.address for host in controller.site.running()), password(primary),
                      target_session_attrs="read-write"):
         primary.run("pgquorum edit-config --force -p max_connections=123")
+        wait_for(lambda: all(row.get("Pending restart") for row in primary.members().values()), "pending restarts")
         for host in hosts[:2]:
             host.run("touch /run/reboot-required")
+        assert controller.check() == 3 and not controller.rebooted  # two reboots, and the restarts
         controller.play()
+        assert controller.check() == 0
     assert controller.rebooted == hosts[:2]
     assert [host.sql("show max_connections") for host in hosts] == ["123"] * 3
 
@@ -179,10 +279,11 @@ def test_a_witness_a_failed_init_and_later_changes(controller):
 
     controller.variables["pgquorum_vip"] = "no address"
     controller.play(fails="vip.address")
-    controller.variables["pgquorum_vip"] = f"{OTHER_VIP}/24"
-    controller.play()
-    with Application(lambda: OTHER_VIP, password(databases[0])):
-        assert controller.play("--check") == 0
+    controller.change(pgquorum_vip=f"{OTHER_VIP}/24")
+    with Application(lambda: OTHER_VIP, password(databases[0])) as app:
+        controller.change(pgquorum_database="second")
+        assert query(app.dsn(), "select user", user="second", dbname="second",
+                     password=password(databases[0], "second")) == [("second",)]
 
         # Someone creates a second cluster on an emptied host.
         databases[1].run("systemctl stop pgquorum;"

@@ -9,9 +9,14 @@ pgquorum_postgresql_package: postgresql
 pgquorum_witness: false
 pgquorum_host_options: []  # for `init` and `join`, such as [--address, 10.0.0.1, --memory, 8GB]
 
-# Read when the cluster is created.
+# Read when the cluster is created; --allow and --database also later.
+pgquorum_init_options: []  # such as [--scope, shop, --strict]
+
+# Every run adds what the cluster lacks of these. What you take out of them is not removed or dropped.
+# A new role's password is in /etc/pgquorum/database-ROLE.password on the first database host of the run.
 pgquorum_database: ""  # also the name of its owner
-pgquorum_init_options: []  # such as [--scope, shop, --strict, --allow, 10.1.0.0/16]
+pgquorum_databases: []  # more of them, such as [{name: shop}, {name: crm, owner: sales, read_only_user: reports}]
+pgquorum_networks: []  # from which clients may log in besides the members' subnet, such as [10.1.0.0/16]
 
 # These can be added or changed later. An empty value leaves the cluster as it is.
 pgquorum_vip: ""  # such as 10.0.0.100/24

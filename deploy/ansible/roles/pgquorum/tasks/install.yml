@@ -6,11 +6,15 @@
     mode: "0644"
   when: not pgquorum_witness | bool
 
+# With --check, this fails on a bare host that lacks python3-apt or the package lists. A real run gets both.
 - name: Install PostgreSQL and pgBackRest
   ansible.builtin.apt:
     name: "{{ ['pgbackrest'] + ([] if pgquorum_witness | bool else [pgquorum_postgresql_package]) }}"
     install_recommends: false
     cache_valid_time: 86400
+  register: pgquorum_apt
+  changed_when: pgquorum_apt is changed or (ansible_check_mode and pgquorum_apt is failed)
+  failed_when: pgquorum_apt is failed and not ansible_check_mode
 
 - name: Copy the package
   ansible.builtin.copy:
@@ -25,4 +29,4 @@
     deb: /var/cache/pgquorum.deb
     install_recommends: false
   throttle: 1
-  when: not (ansible_check_mode and pgquorum_copy is changed)
+  when: not (ansible_check_mode and (pgquorum_copy is changed or pgquorum_apt is changed))

@@ -31,6 +31,8 @@
     pgquorum_founder: >-
       {{ ((answers | selectattr(1, 'eq', 'unfinished') | list) + (answers | selectattr(1, 'eq', 'new') | list))[:1]
          | map('first') | list }}
+    pgquorum_has_database: >-
+      {{ not pgquorum_witness | bool and (pgquorum_state.stdout == 'member' or not ansible_check_mode) }}
     pgquorum_silent: >-
       {{ answers | rejectattr(1, 'in', ['member', 'unfinished', 'new', 'witness']) | map('first') | list }}
   vars:
@@ -49,21 +51,28 @@
 - name: Install
   ansible.builtin.import_tasks: install.yml
 
-- name: Set up the cluster
-  when: not ansible_check_mode
-  block:
-    - name: Create or join
-      ansible.builtin.import_tasks: member.yml
+- name: Create or join
+  ansible.builtin.import_tasks: member.yml
 
+# With --check, a host that would first be set up or started cannot be asked. That change is reported already.
+- name: Configure the members
+  when: pgquorum_ready is not skipped or not ansible_check_mode
+  block:
     - name: Virtual IP
       ansible.builtin.import_tasks: vip.yml
       when: pgquorum_vip | length > 0 and not pgquorum_witness | bool
 
-    - name: Set up PgBouncer
-      ansible.builtin.command: pgquorum pgbouncer setup --format json
-      register: pgquorum_pooler
-      changed_when: pgquorum_pooler.rc == 0 and (pgquorum_pooler.stdout | from_json).changed
+    - name: PgBouncer
+      ansible.builtin.import_tasks: pgbouncer.yml
       when: pgquorum_pgbouncer | bool and not pgquorum_witness | bool
+
+    - name: Networks and databases
+      ansible.builtin.import_tasks: clients.yml
+      when: inventory_hostname == candidates | first | default('')
+      vars:
+        candidates: >-
+          {{ groups[pgquorum_group] | select('in', ansible_play_hosts) | map('extract', hostvars)
+             | selectattr('pgquorum_has_database') | map(attribute='inventory_hostname') | list }}
 
     - name: Backups
       ansible.builtin.import_tasks: backup.yml

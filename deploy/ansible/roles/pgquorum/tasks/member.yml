@@ -1,3 +1,11 @@
+- name: Report that this host would create or join the cluster
+  ansible.builtin.debug:
+    msg: >-
+      This host would {{ 'create' if pgquorum_members | length == 0 and inventory_hostname in pgquorum_founder
+                         else 'join' }} the cluster.
+  changed_when: true
+  when: ansible_check_mode and inventory_hostname not in pgquorum_members
+
 # `init` prints a join token, and `join` reads one, so their results stay out of the log.
 - name: Create the cluster
   ansible.builtin.command:
@@ -9,7 +17,7 @@
   register: pgquorum_init
   failed_when: false
   no_log: true
-  when: pgquorum_members | length == 0 and inventory_hostname in pgquorum_founder
+  when: pgquorum_members | length == 0 and inventory_hostname in pgquorum_founder and not ansible_check_mode
 
 - name: Report why init failed
   ansible.builtin.fail:
@@ -21,8 +29,10 @@
     name: pgquorum
     enabled: true
     state: started
+  register: pgquorum_start
   when: inventory_hostname in pgquorum_members
 
+# With --check, a stopped agent stays stopped, and the others may not become ready without it.
 - name: Wait until the members are ready
   ansible.builtin.shell: pgquorum health ready >&2 && pgquorum state initialize
   register: pgquorum_ready
@@ -30,14 +40,19 @@
   retries: 60
   delay: 2
   changed_when: false
-  when: inventory_hostname in pgquorum_members or pgquorum_init is not skipped
+  check_mode: false
+  when:
+    - inventory_hostname in pgquorum_members or pgquorum_init is not skipped
+    - >-
+      not ansible_check_mode
+      or ansible_play_hosts | map('extract', hostvars, 'pgquorum_start') | select('changed') | list | length == 0
 
 - name: Refuse members of different clusters
   ansible.builtin.fail:
     msg: These hosts belong to different clusters. See runbooks/emptied-host.md in the manual.
   when: >-
     ansible_play_hosts | intersect(pgquorum_members) | map('extract', hostvars, ['pgquorum_ready', 'stdout'])
-    | unique | list | length > 1
+    | select('defined') | unique | list | length > 1
 
 - name: Choose the member that admits the others
   ansible.builtin.set_fact:
@@ -50,7 +65,7 @@
   when: pgquorum_source | length == 0
 
 - name: Join
-  when: inventory_hostname not in pgquorum_members and pgquorum_init is skipped
+  when: inventory_hostname not in pgquorum_members and pgquorum_init is skipped and not ansible_check_mode
   block:
     - name: Create a join token
       ansible.builtin.command: pgquorum token create {{ '--witness' if pgquorum_witness | bool else '' }}

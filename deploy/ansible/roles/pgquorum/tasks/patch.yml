@@ -29,6 +29,7 @@
       ansible.builtin.command: pgquorum health may-stop
       register: pgquorum_answer
       until: "pgquorum_answer.rc == 0 or pgquorum_answer.stdout.startswith('no: this cluster cannot spare')"
+      when: not ansible_check_mode
       retries: 900
       delay: 2
       changed_when: false

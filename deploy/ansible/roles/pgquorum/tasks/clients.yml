@@ -1,0 +1,14 @@
+- name: Add networks and databases
+  pgquorum_clients:
+    networks: "{{ pgquorum_networks }}"
+    databases: "{{ pgquorum_databases }}"
+    init_options: "{{ ['--database', pgquorum_database or ''] + pgquorum_init_options }}"
+  register: pgquorum_clients
+
+- name: Refuse a package that cannot add them
+  ansible.builtin.fail:
+    msg: pgquorum_networks and pgquorum_databases need pgquorum 0.4.0 or later. Name a newer pgquorum_package.
+  when:
+    - not pgquorum_clients.supported
+    - pgquorum_networks | length + pgquorum_databases | length > 0
+    - not (ansible_check_mode and pgquorum_copy is changed)

@@ -55,7 +55,7 @@ def refusal(values):
     ({}, "localhost/pgquorum:latest"),
     ("example.com/pg:1", "example.com/pg:1"),
     ({"repository": "example.com:5000/pg"}, "example.com:5000/pg:VERSION"),
-    ({"registry": "example.com"}, "example.com/pgquorum:VERSION"),
+    ({"registry": "example.com/"}, "example.com/pgquorum:VERSION"),
     ({"registry": "example.com", "repository": "a/pg", "tag": "1.10"}, "example.com/a/pg:1.10"),
     ({"tag": 20260101}, "localhost/pgquorum:20260101"),
     ({"repository": "pg", "digest": DIGEST}, f"pg@{DIGEST}"),
@@ -80,6 +80,9 @@ def test_values_pull_policy():
     *((path, "1", path.split(".")[-1]) for path in (
         "replica", "storage.sise", "image.tags", "owner.pasword", "service.tpye", "backup.option", "metrics.label",
         "resources.limit", "resources.limits.memroy", "networkPolicy.enable")),
+    ("storage.size", 20, "/storage/size"),
+    ("storage.size", "10GB", "/storage/size"),
+    ("major", "abc", "/major"),
     ("image.tag", 1.10, "/image/tag"),
     ("image.repository", "pg:1", "/image/repository"),
     ("podLabels", {"pgquorum/role": "primary"}, "pgquorum/role"),
@@ -121,6 +124,14 @@ def test_values_in_a_subchart(tmp_path):
     for given in ("pg:1", {"repository": "pg", "tag": "1"}):
         objects = render({"global": {"a": "b"}, "db": {"enabled": True, "image": given}}, tmp_path)
         assert {each["image"] for each in containers(objects)} == {"pg:1"}
+
+
+def test_values_replace_the_charts_own_keys():
+    said = template({"podSecurityContext": {"runAsNonRoot": False}, "podAnnotations": {"prometheus.io/port": "1"}})
+    assert said.stdout.count("prometheus.io/port") == 1
+    assert said.stdout.count("runAsNonRoot") == said.stdout.count("fsGroupChangePolicy")
+    pod = render({"podSecurityContext": {"runAsNonRoot": False}})["StatefulSet/db"]["spec"]["template"]["spec"]
+    assert pod["securityContext"]["runAsNonRoot"] is False
 
 
 def test_values_labels():

@@ -50,11 +50,10 @@ enableServiceLinks: false
 imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
-securityContext:
-  runAsNonRoot: true
-  seccompProfile: {type: RuntimeDefault}
-  fsGroupChangePolicy: OnRootMismatch
-  {{- with .Values.podSecurityContext }}{{ toYaml . | nindent 2 }}{{ end }}
+{{- $security := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault")
+    "fsGroupChangePolicy" "OnRootMismatch" }}
+{{- range $key, $value := .Values.podSecurityContext }}{{ $_ := set $security $key $value }}{{ end }}
+securityContext: {{ toJson $security }}
 {{- end }}
 
 {{- define "pgquorum.image" -}}
@@ -62,7 +61,8 @@ securityContext:
 {{- if kindIs "string" $image }}
 {{- $image }}
 {{- else }}
-{{- $name := list $image.registry ($image.repository | default "pgquorum") | compact | join "/" }}
+{{- $name := list ($image.registry | default "" | trimSuffix "/")
+    ($image.repository | default "pgquorum") | compact | join "/" }}
 {{- $pushed := not (empty (or $image.registry $image.repository)) }}
 {{- $tag := ternary (int64 $image.tag | toString) $image.tag (kindIs "float64" $image.tag) }}
 {{- if not (or $tag $image.digest) }}{{ $tag = ternary .Chart.AppVersion "latest" $pushed }}{{ end }}

@@ -19,13 +19,11 @@ spec:
         {{- with merge dict (.Values.podLabels | default dict) (.Values.commonLabels | default dict) $constant }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      annotations:
-        kubectl.kubernetes.io/default-container: postgres
-        {{- if .Values.metrics.annotations }}
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "8008"
-        {{- end }}
-        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- $annotations := dict "kubectl.kubernetes.io/default-container" "postgres" }}
+      {{- if .Values.metrics.annotations }}
+      {{- $annotations = merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "8008") }}
+      {{- end }}
+      annotations: {{ toJson (mergeOverwrite $annotations (.Values.podAnnotations | default dict)) }}
     spec:
       {{- include "pgquorum.pod" . | nindent 6 }}
       serviceAccountName: {{ $name | quote }}

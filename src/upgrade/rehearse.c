@@ -85,9 +85,7 @@ static void check_obstacles(struct report *r)
 
 static void check_locks(struct report *r)
 {
-    const json_t *parameters = json_object_get(json_object_get(r->job->host, "dynamic"), "parameters");
-
-    if (r->job->major < 19 && r->to >= 19 && json_given(parameters, "max_locks_per_transaction") != NULL)
+    if (r->job->major < 19 && r->to >= 19 && report_is_configured(r, "max_locks_per_transaction"))
         report_line(r, "risk", "from PostgreSQL 19, the same number of locks needs twice the setting; afterwards run "
                                "`pgquorum edit-config -p max_locks_per_transaction=%ld`",
                     2 * strtol(member_text(r->facts, "max_locks_per_transaction"), NULL, 10));

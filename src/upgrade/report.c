@@ -121,6 +121,11 @@ json_t *report_values_everywhere(struct report *r, const char *sql)
     return values;
 }
 
+bool report_is_configured(const struct report *r, const char *name)
+{
+    return json_given(json_object_get(json_object_get(r->job->host, "dynamic"), "parameters"), name) != NULL;
+}
+
 /* The columns of pg_database and the parameters depend on the version. */
 bool report_connect(struct report *r)
 {

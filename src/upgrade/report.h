@@ -32,6 +32,7 @@ const char *upgrade_old_bin_dir(const struct backup_job *job); /* job->bin_dir, 
 void report_init(struct report *r, struct backup_job *job);
 void report_line(struct report *r, const char *level, const char *format, ...) __attribute__((format(printf, 3, 4)));
 #define report_refuse(r, ...) (report_line(r, "refused", __VA_ARGS__), false)
+bool report_is_configured(const struct report *r, const char *name); /* the dynamic configuration has that parameter */
 bool report_connect(struct report *r);
 /* The distinct values of the first column, as keys of a new object. */
 json_t *report_values(struct report *r, const char *sql);

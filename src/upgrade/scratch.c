@@ -44,7 +44,7 @@ static bool write_parameters(struct report *r)
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         json_add_text(values, names[i], member_text(r->facts, names[i]));
-    if (r->to >= 19 && strtol(member_text(values, "max_locks_per_transaction"), NULL, 10) < 128)
+    if (r->to >= 19 && !report_is_configured(r, "max_locks_per_transaction")) /* its default has doubled */
         json_object_del(values, "max_locks_per_transaction");
     if (r->to >= 18)
         json_add_text(values, "max_active_replication_origins", member_text(r->facts, "max_replication_slots"));

@@ -272,6 +272,34 @@ def test_logical_slot_with_wal_level_replica(make_cluster):
         ("replica", "logical", "128")}
 
 
+@pytest.mark.postgresql("logical_on_demand")
+def test_declared_after_decoding_was_switched_off(make_cluster):
+    """A standby that replays that WAL record once more, after a restart, invalidates its copy."""
+    cluster = make_cluster(size=2).start()
+    primary = cluster.wait_healthy()
+    primary.sql("create table t (i int primary key)")
+    primary.sql("repack (concurrently) t")
+    wait_for(lambda: primary.value("show effective_wal_level") == "replica", "the end of decoding")
+    cluster.patch({"slots": LOGICAL["slots"]})
+    generation = wait_for(lambda: ready(cluster), "the copy")
+    cluster.cli("restart", "--rolling", "--force")
+    assert cluster.wait_healthy() is not primary and wait_for(lambda: ready(cluster), "the copy") == generation
+
+
+@pytest.mark.postgresql("logical_on_demand")
+def test_a_former_primary_keeps_no_slot_for_conflict_detection(make_cluster):
+    """SQL cannot drop it, and its xmin would hold back VACUUM on the new primary."""
+    cluster = make_cluster(size=2).start()
+    old, name = cluster.wait_healthy(), "pg_conflict_detection"
+    old.sql("create subscription s connection 'host=127.0.0.1 port=1' publication p"
+            " with (connect = false, retain_dead_tuples = true, slot_name = none)")
+    wait_for(lambda: name in slots(old), "the slot")
+    new = cluster.switchover()
+    cluster.wait_healthy()
+    wait_for(lambda: name in slots(new), "the new primary's slot")
+    assert name not in slots(old) and name not in cluster.cli("slots").stdout
+
+
 def test_consumer_without_offsets(make_cluster):
     """Clauses 1 to 4: a consumer that keeps no position misses nothing through failovers of every kind, whether it
     is reading, paused or down meanwhile. What every copy knew as confirmed does not come again. The slot stays the

@@ -108,6 +108,7 @@ static void write_files(struct pg *pg, op_next next)
     const struct logical_job *logical = (const struct logical_job *)(void *)pg->op.done_job;
     struct start *start = self(pg);
     struct files *files = files_new();
+    char slot[PG_PATH_LEN], dropped[PG_PATH_LEN];
     json_t *parameters;
 
     snprintf(pg->real_dir, sizeof(pg->real_dir), "%s", logical->real_dir); /* it may have been made since the last look */
@@ -125,6 +126,9 @@ static void write_files(struct pg *pg, op_next next)
             archive_end(pg, files);
         files_add_in(files, pg, FILE_REMOVE, "recovery.signal");
         if (start->standby) {
+            /* Its xmin would hold back the primary's VACUUM for good. PostgreSQL removes the renamed directory. */
+            files_add(files, FILE_RENAME, path_join(slot, logical->dir, PG_CONFLICT_SLOT),
+                      path_join(dropped, logical->dir, PG_CONFLICT_SLOT ".tmp"), NULL, 0, false);
             timelines_drop_torn(files, pg);
             catch_up_prepare(pg);
         }

@@ -115,9 +115,14 @@ static void noted(struct pg *pg, struct job *job)
 static void write_note(struct slots_lane *lane, const struct slot_step *step)
 {
     struct pg *pg = lane->pg;
+    const struct pg_slot *slot = FIND_NAMED(pg->facts.slots, pg->facts.slots_nr, step->name);
     struct files *files = files_new();
     char path[PG_PATH_LEN], text[40];
 
+    /* The WAL before a new logical slot may switch decoding off. A standby that replays it again loses its copy. */
+    if (pg->major >= PG_DECODES_ON_DEMAND && !pg->facts.recovery && step->timeline != 0 &&
+        (slot == NULL || slot->generation == 0))
+        checkpoint_want(pg);
     if (files == NULL) {
         failed(lane, "out of memory");
         return;

@@ -53,6 +53,7 @@ json_t *copy_info(struct copy *c);
  *   head           the cluster's timeline
  *   top_timeline   the highest ID in the archive
  *   bytes          size of the backup
+ *   page_errors    the backup has damaged pages
  *   planned_us     tells plans apart */
 json_t *copy_plan(struct copy *c, const struct copy_target *target);
 /* What copy_plan() can reach, judged by the names of the files. `archived` is the primary's last archived file. A new

@@ -353,6 +353,7 @@ json_t *copy_plan(struct copy *c, const struct copy_target *target)
                          "head", (json_int_t)s.target.timeline, "top_timeline", (json_int_t)s.archive.top_timeline,
                          "bytes", json_object_get(backup, "size"), "planned_us",
                          (json_int_t)now.tv_sec * SECOND_US + now.tv_usec);
+        json_add_true(plan, "page_errors", member_flag(backup, "error"));
     }
     free(s.path.lines);
     archived_close(&s.archive);

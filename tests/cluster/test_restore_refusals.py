@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from lab import isolation
+from lab.features import damaged_pages
 from lab.features.backups import UNSCHEDULED, archive, backed_up_cluster, backup, backup_json, new_directory
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.restore import assert_everywhere, beside, insert, prepare, record, refused, restore, rows
@@ -227,3 +228,15 @@ def test_the_repositorys_member_and_a_lost_primary_are_named(make_cluster):
     assert needs in said and place in said
     assert Path(f"{worker.data}.restore-{record(cluster)['id']}", "standby.signal").exists()
     assert rows(worker) == [1, 2]
+
+
+def test_a_backup_with_a_damaged_page_is_restored_with_a_warning(make_cluster):
+    cluster = backed_up_cluster(make_cluster)
+    cluster.cli("edit-config", "--force", "-s", "auto_heal=false", "-s", "scrub_every=0")
+    damaged_pages.fill(cluster)
+    for node in cluster.nodes:
+        damaged_pages.damage(node)
+    backup(cluster, "now")
+    target = insert(cluster, 1)
+    insert(cluster, 2)
+    assert "has pages with a wrong checksum" in restore(cluster, "--to", target, "--force").stdout

@@ -232,6 +232,8 @@ static void begin(struct procedure_call *c, enum transition_action action)
 {
     procedure_say(c, "Restoring backup %s on member %s", member_text(c->restore.plan, "backup"),
                   worker(c));
+    if (member_flag(c->restore.plan, "page_errors"))
+        procedure_say(c, "Warning: that backup has pages with a wrong checksum; --backup chooses another");
     change(c, action);
     procedure_go(c, RESTORE_COPY, worker(c));
 }

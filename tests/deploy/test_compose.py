@@ -108,6 +108,8 @@ def test_variables_psql_and_dashboard(image):
             with pytest.raises(psycopg2.OperationalError, match="no encryption"):
                 query(app.dsn(), "select 1", sslmode="disable")
             assert f"app|{database}" in p.psql("select user, current_database() where user = 'app'")
+            assert f"app|{database}" in p.psql("select user, current_database()", "-v", "user=bob")
+            assert "app|postgres" in p.psql("select user, current_database()", "-d", "postgresql:///postgres")
             app.sql("create database app")
             wait_for(lambda: "in app" in p.psql("select 'in ' || current_database()", "-U", "app"), "the user's own")
 
@@ -142,6 +144,10 @@ def test_update_of_a_released_project(image):
             p.wait_settled()
             assert releases.LAST in p.execute("pg1", "pgquorum", "--version")
             shutil.copytree(ROOT / "deploy/compose", p.files, dirs_exist_ok=True)
+
+            first = p.inspect("pg1")["Id"]
+            result = p.machine.run("env", "PGQUORUM_IMAGE=localhost/typo", p.files / "update", check=False)
+            assert "'localhost/typo' is missing" in result.stderr and p.inspect("pg1")["Id"] == first
 
             # An image that does not start costs one member.
             others = [p.inspect(name)["Id"] for name in ("pg2", "pg3", "db")]

@@ -288,8 +288,8 @@ unsigned pgbackrest_version(struct pgbackrest *b, unsigned major)
     (void)sscanf(buf_cstr(&text), "pgBackRest %u.%u.%u", &first, &second, &third);
     if (first * 10000 + second * 100 + third >= needed)
         return first * 10000 + second * 100 + third;
-    errmsg_set(b->errmsg, "pgBackRest %u.%u is too old: PostgreSQL %u needs 2.%u.%u or later here", first, second, major,
-               needed / 100 % 100, needed % 100);
+    errmsg_set(b->errmsg, "pgBackRest %u.%u is too old: PostgreSQL %u needs 2.%u.%u or later here", first, second,
+               major, needed / 100 % 100, needed % 100);
     return 0;
 }
 

@@ -230,10 +230,13 @@ def test_additions_to_a_released_cluster(controller, deb, released_deb):
 
         controller.variables["pgquorum_databases"] = [{"name": name, "owner": "app"}]
         controller.play("--check", fails="not to app")
+        controller.variables["pgquorum_databases"] = [name]
+        controller.play("--check", fails="must be a list such as")
         controller.variables.update(pgquorum_databases=[], pgquorum_networks=["10.1.0.0/33"])
         controller.play("--check", fails="expected a network")
 
-        controller.variables.update(pgquorum_networks=[], pgquorum_init_options=[], pgquorum_database="")
+        controller.variables.update(pgquorum_networks=None, pgquorum_databases=None, pgquorum_init_options=[],
+                                    pgquorum_database="")
         assert controller.play() == 0
         assert all(map(log_in, networks)) and run_as(reader, "table t") == [(1,)]
 

@@ -6,6 +6,12 @@
     fail_msg: Set pgquorum_package, and put all hosts of the cluster into the group {{ pgquorum_group }}.
     quiet: true
 
+- name: Check the databases
+  ansible.builtin.assert:
+    that: pgquorum_databases | default([], true) | reject('mapping') | list | length == 0
+    fail_msg: "pgquorum_databases must be a list such as [{name: shop}]."
+    quiet: true
+
 # The marker file exists from before `init` until it has succeeded, so that the next run completes an interrupted one.
 - name: Find out whether this host is a member
   ansible.builtin.command:
@@ -66,13 +72,16 @@
       ansible.builtin.import_tasks: pgbouncer.yml
       when: pgquorum_pgbouncer | bool and not pgquorum_witness | bool
 
-    - name: Networks and databases
-      ansible.builtin.import_tasks: clients.yml
-      when: inventory_hostname == candidates | first | default('')
-      vars:
-        candidates: >-
+    # Only once: after a failure of that host, the choice would fall on the next one.
+    - name: Choose the host that adds networks and databases
+      ansible.builtin.set_fact:
+        pgquorum_candidates: >-
           {{ groups[pgquorum_group] | select('in', ansible_play_hosts) | map('extract', hostvars)
              | selectattr('pgquorum_has_database') | map(attribute='inventory_hostname') | list }}
+
+    - name: Networks and databases
+      ansible.builtin.import_tasks: clients.yml
+      when: inventory_hostname == pgquorum_candidates | first | default('')
 
     - name: Backups
       ansible.builtin.import_tasks: backup.yml

@@ -1,5 +1,6 @@
 """The agent works under unusual but legal PostgreSQL settings."""
 
+import contextlib
 import signal
 import subprocess
 import time
@@ -215,8 +216,9 @@ def test_stuck_wal_write_is_a_storage_fault(make_cluster):
 
     def frozen_in_wal_io():
         processes.freeze(lambda: [pid])
-        if node.value("select wait_event ilike 'walsync' from pg_stat_activity where pid = %s", pid):
-            return True
+        with contextlib.suppress(psycopg2.OperationalError):  # it may hold a lock that a new session needs
+            if node.value("select wait_event ilike 'walsync' from pg_stat_activity where pid = %s", pid):
+                return True
         processes.thaw([pid])
 
     wait_for(frozen_in_wal_io, "a backend that syncs WAL")

@@ -229,6 +229,10 @@ def test_power_cut_while_healing(make_cluster, point, victims):
         for node in nodes:
             node.start()
         wait_for(lambda: procedures(cluster.nodes[2])[-1]["state"] != "running", "the end of the scrub", 300)
+        if (point, victims) == ("scrub.after_hand_over", "primary") and cluster.settle() is damaged:
+            # It was a standby in time to take over again, and one scrub hands over only once.
+            assert "no clean member has taken over" in procedures(cluster.nodes[2])[-1]["log"][-1]
+            scrub(cluster, node=cluster.nodes[2])
         assert procedures(cluster.nodes[2])[-1]["state"] == "succeeded", procedures(cluster.nodes[2])[-1]["log"]
         cluster.settle()
         writers.wait_writes(3)

@@ -15,10 +15,10 @@ enum { FORMAT_1_LAST_TYPE = 29,
        FORMAT_2_LAST_TYPE = 34,
        FORMAT_3_LAST_TYPE = 37 };
 
-#define RECORD(id, state, kind, step)                                               \
-    {                                                                               \
-        id, state, kind, "root", step, "n1", "cancel", 300, "{\"a\":1}", "{}", "[]" \
-    }
+/* The versions of the formatter disagree about such a macro. */
+/* clang-format off */
+#define RECORD(id, state, kind, step) {id, state, kind, "root", step, "n1", "cancel", 300, "{\"a\":1}", "{}", "[]"}
+/* clang-format on */
 
 /* A log. Where `snapshot` is set, it is the state after that entry. */
 static const struct entry {

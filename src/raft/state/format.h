@@ -3,10 +3,10 @@
 
 #include "pgquorum/fields.h"
 
-#define END               \
-    {                     \
-        .kind = FIELD_END \
-    }
+/* The versions of the formatter disagree about such a macro. */
+/* clang-format off */
+#define END {.kind = FIELD_END}
+/* clang-format on */
 
 /* Of a struct slot_position, and of a name in a list: the same in commands and in a snapshot. */
 extern const struct field slot_position_fields[], listed_name_fields[];

@@ -90,7 +90,7 @@ def test_a_witness_and_the_first_host(two):
 
 def test_a_member_that_was_lost_in_a_recovery(two):
     first, second = two
-    for host in two:
+    for host in (second, first):  # or n2 would take over, with the vote
         host.stop()
     first.cluster.cli("recover", "--lost", "n1", node=second)
     second.start()

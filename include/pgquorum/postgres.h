@@ -95,8 +95,9 @@ struct slot_want {
 
 enum { PG_OLDEST_MAJOR = 12,
        PG_NEWEST_MAJOR = 19,
+       PG_RESERVES_SLOT = 19,       /* from this version, PG_CONFLICT_SLOT is PostgreSQL's own */
        PG_DECODES_ON_DEMAND = 19 }; /* from this version, wal_level = replica allows logical slots */
-#define PG_CONFLICT_SLOT "pg_conflict_detection" /* from 19; only the primary's own launcher can create or drop it */
+#define PG_CONFLICT_SLOT "pg_conflict_detection" /* only the primary's own launcher can create or drop it */
 #define PG_UNKNOWN_MAJOR "this pgquorum does not know PostgreSQL %u, and may misread its WAL; install a newer pgquorum"
 enum { PG_SYNCS_SLOTS = 170000 }; /* first server_version that synchronises failover slots itself */
 enum { SLOT_WAL_FETCH = 128 << 20 }; /* bytes of older WAL that a standby fetches for copies of slots */

@@ -300,6 +300,20 @@ def test_a_former_primary_keeps_no_slot_for_conflict_detection(make_cluster):
     assert name not in slots(old) and name not in cluster.cli("slots").stdout
 
 
+@pytest.mark.postgresql("no_conflict_slot")
+def test_the_name_of_that_slot_is_free_before_19(make_cluster):
+    name = "pg_conflict_detection"
+    cluster = make_cluster(size=2, dcs={"ignore_slots": [{"name": name}]}).start()
+    cluster.wait_healthy()
+    (standby,) = cluster.standbys()
+    standby.sql(f"select pg_create_physical_replication_slot('{name}')")
+    cluster.cli("restart", cluster.scope, standby.name, "--force")
+    cluster.wait_healthy()
+    assert name in slots(standby)
+    cluster.cli("edit-config", "--force", "-s", "ignore_slots=null")
+    wait_for(lambda: name not in slots(standby), "the end of the foreign slot")
+
+
 def test_consumer_without_offsets(make_cluster):
     """Clauses 1 to 4: a consumer that keeps no position misses nothing through failovers of every kind, whether it
     is reading, paused or down meanwhile. What every copy knew as confirmed does not come again. The slot stays the

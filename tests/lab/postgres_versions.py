@@ -12,6 +12,7 @@ FEATURES = {
     "faked_wal_writer": (17, 16, 18, 19),  # earlier ones fork it in a signal handler, where libfaketime is off
     "failover_slots": (17, 18, 19),
     "logical_on_demand": (19,),
+    "no_conflict_slot": (15, 12, 13, 14, 16, 17, 18),
     "no_failover_slots": (15, 12, 13, 14, 16),
     "oauth": (18, 19),
     "summarize_wal": (17, 18, 19),

@@ -211,6 +211,11 @@ static inline uint64_t pg_now_ms(const struct pg *pg)
     return pg->cfg.clock->now_ms(pg->cfg.clock->ctx);
 }
 
+static inline bool pg_allows_logical_slots(const struct pg *pg, const char *wal_level)
+{
+    return pg->major >= PG_DECODES_ON_DEMAND || (wal_level != NULL && strcasecmp(wal_level, "logical") == 0);
+}
+
 static inline void pg_kick(struct pg *pg)
 {
     if (!uv_is_closing((uv_handle_t *)&pg->kick))

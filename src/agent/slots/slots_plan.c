@@ -964,7 +964,7 @@ void slots_plan(const struct slots_view *v, struct slots_memory *memory, struct 
     }
     EACH_OF(v->pg->slots, v->pg->slots_nr, slot) {
         if (FIND_NAMED(v->wanted, v->wanted_nr, slot->name) != NULL || strcmp(slot->name, SLOT_BARRIER) == 0 ||
-            strcmp(slot->name, PG_CONFLICT_SLOT) == 0)
+            (v->pg->server_version >= PG_RESERVES_SLOT * 10000 && strcmp(slot->name, PG_CONFLICT_SLOT) == 0))
             continue;
         p.entry = ENTRY_USUAL;
         unwanted(&p, slot);

@@ -74,8 +74,7 @@ static void keep_wal_level(struct pg *pg, const struct logical_job *logical, jso
 {
     const char *level = json_string_value(json_object_get(parameters, "wal_level"));
 
-    if (logical->found[0] == '\0' || level == NULL || strcasecmp(level, "logical") == 0 ||
-        pg->major >= PG_DECODES_ON_DEMAND)
+    if (logical->found[0] == '\0' || level == NULL || pg_allows_logical_slots(pg, level))
         return;
     log_warning(pg->cfg.log, "starting with wal_level = logical, not %s: the replication slot %s needs it; drop the slot"
                              " and restart", level, logical->found);
@@ -127,8 +126,9 @@ static void write_files(struct pg *pg, op_next next)
         files_add_in(files, pg, FILE_REMOVE, "recovery.signal");
         if (start->standby) {
             /* Its xmin would hold back the primary's VACUUM for good. PostgreSQL removes the renamed directory. */
-            files_add(files, FILE_RENAME, path_join(slot, logical->dir, PG_CONFLICT_SLOT),
-                      path_join(dropped, logical->dir, PG_CONFLICT_SLOT ".tmp"), NULL, 0, false);
+            if (pg->major >= PG_RESERVES_SLOT)
+                files_add(files, FILE_RENAME, path_join(slot, logical->dir, PG_CONFLICT_SLOT),
+                          path_join(dropped, logical->dir, PG_CONFLICT_SLOT ".tmp"), NULL, 0, false);
             timelines_drop_torn(files, pg);
             catch_up_prepare(pg);
         }

@@ -512,8 +512,7 @@ static struct copies *copies_new(const struct pg *pg, void (*run)(struct job *jo
 
 static void ask_primary(struct pg *pg, int err)
 {
-    const char *level = json_string_value(parameter(pg, "wal_level"));
-    bool decodes = pg->major >= PG_DECODES_ON_DEMAND || (level != NULL && strcasecmp(level, "logical") == 0);
+    bool decodes = pg_allows_logical_slots(pg, json_string_value(parameter(pg, "wal_level")));
     const struct pg_upstream *primary = &pg->slots.route.primary;
     struct sql_params params = {.n = 0};
 

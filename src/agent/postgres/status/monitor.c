@@ -91,7 +91,7 @@ static void ask(struct pg *pg);
     " CASE WHEN current_setting('ssl') = 'on'"                                                     \
     "  THEN (extract(epoch FROM pg_conf_load_time()) * 1000000)::bigint END,"                      \
     " current_setting('ssl_cert_file'), current_setting('ssl_ca_file'),"                           \
-    " current_setting('wal_level') = 'logical',"                                                   \
+    " current_setting('wal_level'),"                                                               \
     " (SELECT redo_lsn FROM pg_control_checkpoint()),"                                             \
     " current_setting('synchronized_standby_slots', true),"                                        \
     " current_setting('max_slot_wal_keep_size', true),"                                            \
@@ -327,7 +327,7 @@ static void read_status(struct pg *pg)
     snprintf(facts->checksum_failure, sizeof(facts->checksum_failure), "%s", monitor_text(pg, COL_CHECKSUM_FAILURE));
     utf8_sanitize(facts->checksum_failure, strlen(facts->checksum_failure));
     facts->cache_intake = monitor_number(pg, COL_CACHE_INTAKE);
-    facts->wal_logical = monitor_bool(pg, COL_WAL_LEVEL) || pg->major >= PG_DECODES_ON_DEMAND;
+    facts->wal_logical = pg_allows_logical_slots(pg, monitor_text(pg, COL_WAL_LEVEL));
     snprintf(facts->awaited_slots, sizeof(facts->awaited_slots), "%s", monitor_text(pg, COL_AWAITED));
     pg_notify(pg, PG_EVENT_STATUS_READ);
     facts->query_ms = pg_now_ms(pg);

@@ -11,6 +11,7 @@ uint64_t member_count(const json_t *object, const char *key);   /* 0 unless it i
 bool member_flag(const json_t *object, const char *key);        /* false unless it is true */
 bool member_is(const json_t *object, const char *key, const char *text);
 json_t *json_given(const json_t *object, const char *key); /* NULL also for null */
+const json_t *json_given_any_case(const json_t *object, const char *name);
 bool json_has_text(const json_t *array, const char *text);
 json_t *json_find_named(const json_t *array, const char *name); /* the first object with this "name"; NULL none */
 

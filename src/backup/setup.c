@@ -17,10 +17,8 @@
 static bool in_own_file(const struct backup_job *job, const char *name)
 {
     EACH_PAIR(json_object_get(job->host, "postgresql"), map, parameters) {
-        EACH_PAIR(parameters, key, value) {
-            if (starts_with(map, "parameters") && strcasecmp(key, name) == 0 && !json_is_null(value))
-                return true;
-        }
+        if (starts_with(map, "parameters") && json_given_any_case(parameters, name) != NULL)
+            return true;
     }
     return false;
 }

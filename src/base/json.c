@@ -35,6 +35,15 @@ json_t *json_given(const json_t *object, const char *key)
     return json_is_null(value) ? NULL : value;
 }
 
+const json_t *json_given_any_case(const json_t *object, const char *name)
+{
+    EACH_PAIR(object, key, value) {
+        if (strcasecmp(key, name) == 0 && !json_is_null(value))
+            return value;
+    }
+    return NULL;
+}
+
 bool json_has_text(const json_t *array, const char *text)
 {
     EACH_ITEM(array, item) {

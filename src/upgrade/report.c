@@ -123,7 +123,7 @@ json_t *report_values_everywhere(struct report *r, const char *sql)
 
 bool report_is_configured(const struct report *r, const char *name)
 {
-    return json_given(json_object_get(json_object_get(r->job->host, "dynamic"), "parameters"), name) != NULL;
+    return json_given_any_case(json_object_get(json_object_get(r->job->host, "dynamic"), "parameters"), name) != NULL;
 }
 
 /* The columns of pg_database and the parameters depend on the version. */

@@ -136,8 +136,9 @@ def test_versions_programs_and_archives(make_member):
 def test_locks_are_counted_differently_from_19(make_member):
     member = make_member(18, 19)
     assert "max_locks_per_transaction" not in member.lines("rehearse", "risk")
-    member.host = {"dynamic": {"parameters": {"max_locks_per_transaction": 64}}}
-    assert "-p max_locks_per_transaction=128" in member.lines("rehearse", "risk")
+    for name in ("max_locks_per_transaction", "MAX_LOCKS_PER_TRANSACTION"):
+        member.host = {"dynamic": {"parameters": {name: 64}}}
+        assert "-p max_locks_per_transaction=128" in member.lines("rehearse", "risk")
 
 
 def test_missing_extension_and_libraries(make_member):

@@ -148,15 +148,6 @@ static bool controlled_text(const struct controlled *parameter, const json_t *va
     return true;
 }
 
-static const json_t *get_any_case(const json_t *object, const char *name)
-{
-    EACH_PAIR(object, key, value) {
-        if (strcasecmp(key, name) == 0)
-            return value;
-    }
-    return NULL;
-}
-
 static void warn(struct buf *warnings, const char *name, const char *value, const char *why)
 {
     if (warnings != NULL)
@@ -166,8 +157,8 @@ static void warn(struct buf *warnings, const char *name, const char *value, cons
 /* wal_keep_segments and wal_keep_size speak of the same thing: take either, in 16 MB segments. A new reference. */
 static json_t *wal_keep_other(const json_t *parameters, const char *name)
 {
-    const json_t *segments = get_any_case(parameters, "wal_keep_segments");
-    const json_t *size = get_any_case(parameters, "wal_keep_size");
+    const json_t *segments = json_given_any_case(parameters, "wal_keep_segments");
+    const json_t *size = json_given_any_case(parameters, "wal_keep_size");
     int64_t n;
 
     if (strcmp(name, "wal_keep_size") == 0 && segments != NULL && value_parse_int(segments, NULL, &n) && n > 0 &&
@@ -215,7 +206,7 @@ static int put_controlled(const struct pgconf_in *in, json_t *out, struct buf *w
 
         if (parameter->check == CHECK_NONE || !controlled_known(parameter, in->major))
             continue;
-        value = get_any_case(parameters, parameter->name);
+        value = json_given_any_case(parameters, parameter->name);
         if (value == NULL)
             value = made = wal_keep_other(parameters, parameter->name);
         snprintf(text, sizeof(text), "%s", parameter->def);

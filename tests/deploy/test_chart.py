@@ -102,8 +102,8 @@ def test_values_only_admitted_for_a_message_are_refused():
     assert found and all(f"has no value {path};" in refusal(nested(path, 0)) for path in found)
 
 
-def test_values_of_the_release_keep_their_meaning(tmp_path):
-    released = released_chart(tmp_path)
+def test_values_of_the_release_keep_their_meaning():
+    released = released_chart()
     assert RELEASED_VALUES.keys() == yaml.safe_load((released / "values.yaml").read_text()).keys()
     before, after = render(RELEASED_VALUES, released), render(RELEASED_VALUES)
     for name, each in before.items():
@@ -305,7 +305,7 @@ def test_owner(image):
 
 def test_upgrade_from_the_release(image):
     with release(image) as r:
-        node, released = r.node, released_chart(r.node.directory)
+        node, released = r.node, released_chart()
         r.values.update(image="localhost/pgquorum:latest",
                         resources={"requests": {"cpu": "100m"}, "limits": {"memory": "2Gi"}})
         node.helm("install", r.values, chart=released)

@@ -14,15 +14,11 @@ from lab.features.application import Application
 from lab.processes import run, wait_for
 
 PODS = "/api/v1/namespaces/default/pods"
-RELEASED = "3b46ea49"
 
 
-def released_chart(directory):
-    archive = directory / "released.tar"
-    run(["git", "-c", f"safe.directory={ROOT}", "-C", ROOT, "archive", "-o", archive, RELEASED, "deploy/chart"],
-        as_root=True)
-    run(["tar", "-C", directory, "-xf", archive], as_root=True)
-    return directory / "deploy/chart"
+def released_chart():
+    (chart,) = ROOT.glob("build-released/*/deploy/chart")
+    return chart
 
 
 def template(values, chart=CHART):

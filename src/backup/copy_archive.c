@@ -91,9 +91,10 @@ static bool mark_broken(struct archive *a)
 uint32_t copy_top_timeline(struct copy *c)
 {
     struct archive a = {.copy = c, .top_timeline = 1};
-    json_auto_t *info = pgbackrest_info(c->repository); /* it has a deadline, and the list has none */
-    bool ok = c->repository->code != -1 && list(&a);
+    bool ok;
 
+    json_decref(pgbackrest_info(c->repository)); /* it has a deadline, and the list has none */
+    ok = c->repository->code != -1 && list(&a);
     json_decref(a.files);
     return ok ? a.top_timeline : 0;
 }

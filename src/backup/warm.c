@@ -154,7 +154,7 @@ static bool load(struct warm *w, const PGresult *list, int row)
     return ok;
 }
 
-static bool same(const PGresult *list, int row, enum column column)
+static bool same(const PGresult *list, int row, int column)
 {
     return row > 0 && strcmp(PQgetvalue(list, row, column), PQgetvalue(list, row - 1, column)) == 0;
 }

@@ -22,7 +22,9 @@ static const struct {
 
 const char *trait_version(int version, char ret[TRAIT_LEN])
 {
-    snprintf(ret, TRAIT_LEN, version > 0 ? "%d.%d" : "", version / 10000, version % 10000);
+    ret[0] = '\0';
+    if (version > 0)
+        snprintf(ret, TRAIT_LEN, "%d.%d", version / 10000, version % 10000);
     return ret;
 }
 

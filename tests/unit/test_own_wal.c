@@ -63,6 +63,16 @@ static void test_standby_ahead_of_its_primary_leaves_it(void **state)
     assert_int_equal(after_seconds(1).role, HA_START_STANDBY);
 }
 
+static void test_wal_switch_is_replayed_before_it_is_flushed(void **state)
+{
+    (void)state;
+    s.pg.latest_end_lsn = 600;
+    s.pg.replayed_lsn = s.pg.control.wal_segment_size = 1 << 20;
+    assert_string_equal(after_seconds(60).upstream.name, "n2");
+    s.pg.replayed_lsn += 8;
+    assert_int_equal(after_seconds(5).code, REASON_ahead_of_primary);
+}
+
 /* Until its first start it has a primary's pg_control, and no standby.signal. */
 static void test_base_backup_is_no_former_primary(void **state)
 {
@@ -83,6 +93,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_standby_ahead_of_its_primary_leaves_it, setup),
+        cmocka_unit_test_setup(test_wal_switch_is_replayed_before_it_is_flushed, setup),
         cmocka_unit_test_setup(test_base_backup_is_no_former_primary, setup),
     };
 

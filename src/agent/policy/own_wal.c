@@ -66,7 +66,7 @@ static void begin_again(struct own_wal *w, const struct ha_view *v)
 }
 
 /* PostgreSQL can recover by itself, unchecked. A standby then streams other WAL into the segment that it has
- * replayed. */
+ * replayed. A segment's end proves nothing: replay of a WAL switch gets there before the primary's flush does. */
 static void observe_ahead(struct own_wal *w, const struct ha_view *v)
 {
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
@@ -74,7 +74,8 @@ static void observe_ahead(struct own_wal *w, const struct ha_view *v)
     bool ahead = runs_as_standby(pg) && !pg->query_failing && pg->receiver_streaming && pg->latest_end_lsn != 0 &&
                  pg->latest_end_lsn < pg->replayed_lsn && pg->replayed_lsn == w->replayed_lsn && holder != NULL &&
                  holder->fresh && holder->primary && holder->timeline == pg->timeline && holder->lsn != 0 &&
-                 holder->lsn < pg->replayed_lsn && v->config.replicatefrom[0] == 0;
+                 holder->lsn < pg->replayed_lsn && v->config.replicatefrom[0] == 0 &&
+                 (pg->control.wal_segment_size == 0 || pg->replayed_lsn % pg->control.wal_segment_size != 0);
 
     if (!ahead || w->ahead_ms == 0)
         w->ahead_ms = ahead ? v->now_ms : 0;

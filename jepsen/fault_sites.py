@@ -207,7 +207,7 @@ class WrongTakeoverDrill(TakeoverDrill):
 FAULTS = {"link-cut": LinkCut, "site-lost": SiteLost, "site-switchover": SiteSwitchover}
 DRILLS = {
     "home-off": HomeOff,
-    "switchover-drill": SwitchoverDrill,
+    "site-switchover-drill": SwitchoverDrill,
     "away-lost-drill": AwayLostDrill,
     "home-lost-drill": HomeLostDrill,
     "takeover-drill": TakeoverDrill,

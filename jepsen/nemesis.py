@@ -62,14 +62,13 @@ INIT_FAULTS = {
 SITE_FAULTS = fault_sites.FAULTS
 DRILLS = {  # never drawn: they need a healthy cluster
     "failover-drill": fault_drill.FailoverDrill,
-    **fault_backup.CHANGES,
     "emptied": fault_emptied.Emptied,
     "emptied-founder": fault_emptied.EmptiedFounder,
     "emptied-founder-first": fault_emptied.EmptiedFounderFirst,
     "reinstalled": fault_emptied.Reinstalled,
-    **fault_wal.DAMAGES,
-    **fault_sites.DRILLS,
 }
+EVERY_FAULT = dict(**FAULTS, **PRODUCTION_FAULTS, **INIT_FAULTS, **SITE_FAULTS, **DRILLS, **fault_backup.CHANGES,
+                   **fault_wal.DAMAGES, **fault_sites.DRILLS)  # unlike `|`, this refuses a name that two of them have
 
 
 @dataclass(frozen=True)
@@ -141,7 +140,7 @@ class Nemesis:
         # No fault of a kind at the same time as another of it.
         if any(op.f == step.name for _, _, op in self.active):
             return
-        fault = (FAULTS | PRODUCTION_FAULTS | INIT_FAULTS | SITE_FAULTS | DRILLS)[step.name](self.lab, random.Random(step.seed), step.lasts)
+        fault = EVERY_FAULT[step.name](self.lab, random.Random(step.seed), step.lasts)
         op = Op(NEMESIS, step.name, begun=time.monotonic())
         self.ops.append(op)
         self.faults.append(fault)

@@ -21,7 +21,7 @@ def struck_switchover(rng, ttl):
 SCENARIOS = {
     "away-lost": drill("away-lost-drill"),
     "home-lost": drill("home-lost-drill"),
-    "switchover": drill("switchover-drill"),
+    "switchover": drill("site-switchover-drill"),
     "struck-switchover": struck_switchover,
     # The link returns while only the lost site has the last commits.
     "link-then-home": lambda _rng, ttl: [(4 * ttl, "link-cut", 5 * ttl), (5 * ttl, "home-off", 5 * ttl)],

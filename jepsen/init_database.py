@@ -17,8 +17,12 @@ class Database(Workload):
     enough = 20
 
     def prepare(self):
+        primary = self.lab.wait_primary()
+        self.identifier = primary.system_id()
+        primary.sql("checkpoint")
         self.lab.wait_caught_up()
-        self.identifier = self.lab.wait_primary().system_id()
+        for node in self.lab.nodes:  # after a crash, a standby can open as early as at its last restartpoint
+            node.sql("checkpoint")
 
     def start(self, watch, seed):
         for node in self.lab.nodes:

@@ -13,7 +13,7 @@ from lab.features.blows import power_cut
 from lab.features.configuration import configure
 from lab.features.damaged_wal import DAMAGE, ROWS, block_replay, commit_rows, damage
 from lab.features.findings import seen_everywhere
-from lab.processes import freeze, thaw, thawing, wait_for
+from lab.processes import freeze, thawing, wait_for
 
 
 def end_report(standby):
@@ -158,29 +158,27 @@ def test_standby_passes_a_wal_switch_before_its_primary(cluster):
     """Replay of that record moves to the next segment, while the primary still fills the rest of this one."""
     primary, *standbys = cluster.nodes
     configure(cluster, "-s", "loop_wait=1")
+    cluster.cli("pause", "--wait", node=primary)  # or the stall could end in a switchover
 
-    def ahead():
-        flushed = primary.value("select pg_current_wal_flush_lsn()")
-        return all(node.value("select pg_last_wal_replay_lsn() > %s", flushed) for node in standbys)
+    def ahead_after(seconds):
+        time.sleep(seconds)
+        return all(node.value("select pg_last_wal_replay_lsn() > pg_last_wal_receive_lsn()") for node in standbys)
 
-    def stopped_halfway():
-        primary.sql("select pg_logical_emit_message(true, 'something', 'to switch from')")
+    def stall_a_switch():
+        cursor.execute("select pg_logical_emit_message(true, 'something', 'to switch from')")
         switch = pool.submit(cursor.execute, "select pg_switch_wal()")
         while not switch.done():
-            freeze(lambda: backend)
-            time.sleep(0.3)  # for the WAL writer
-            if ahead():
-                return True
-            thaw(backend)
+            with thawing(freeze(lambda: backend)):
+                if ahead_after(0.3) and ahead_after(8):  # a standby that is really ahead says so after 3 s
+                    return True
             time.sleep(0.002)
         return False
 
     with closing(primary.connect()) as connection, ThreadPoolExecutor() as pool:
         cursor, backend = connection.cursor(), [connection.get_backend_pid()]
-        with thawing(backend):
-            wait_for(stopped_halfway, "a switch that is flushed in part", 120)
-            time.sleep(8)  # a standby believes that it is ahead after 3 s
-            assert ahead()
+        wait_for(stall_a_switch, "a switch that is flushed in part", 120)
+    cluster.cli("resume", "--wait", node=primary)
+    cluster.settle()
     assert not any("has lost WAL" in node.log() for node in standbys)
     commit_rows(primary)
     assert_all_have_the_rows(cluster)

@@ -400,7 +400,7 @@ static void test_quorum(void **unused)
     expect_set(&s, "ANY 2 (n2,n4)");
     s.v.peers[0].usable = false; /* with one of them gone it is needed */
     s.v.wanted = s.v.loaded;
-    expect_publish(&s, "n4", 1);
+    expect_set(&s, "ANY 2 (n3,n4)"); /* n4 keeps the vote of n2 meanwhile */
 }
 
 /* At no step of its return does the record need more votes than its standbys can give. */
@@ -424,7 +424,26 @@ static void test_returning_standby_leaves_a_successor(void **unused)
     /* It may lack what n2 has acknowledged since, so it cannot succeed alone. */
     scene_loaded(&s, "ANY 1 (n2)");
     s.v.peers[0].usable = false;
-    expect_publish(&s, "n3", 1);
+    expect_set(&s, "ANY 1 (n3)");
+    scene_loaded(&s, "ANY 1 (n3)");
+    expect_keep(&s);
+}
+
+static void test_leaving_standby_leaves_a_successor(void **unused)
+{
+    struct scene s;
+
+    (void)unused;
+    scene_init(&s, SYNC_QUORUM);
+    scene_peer(&s, "n2", "quorum")->usable = false;
+    scene_peer(&s, "n3", "quorum")->flush_lsn = 1;
+    scene_loaded(&s, "ANY 1 (n2,n3)");
+    scene_listed(&s, "n2", "n3", 1);
+    expect_set(&s, "ANY 1 (n3)");
+    scene_loaded(&s, "ANY 1 (n3)");
+    expect_keep(&s); /* n3 may lack what n2 alone has confirmed, so it needs that vote */
+    s.v.peers[1].flush_lsn = 2000;
+    expect_publish(&s, "n3", 0);
 }
 
 static void test_unknown_outcome(void **unused)
@@ -1287,6 +1306,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_candidates),
         cmocka_unit_test(test_quorum),
         cmocka_unit_test(test_returning_standby_leaves_a_successor),
+        cmocka_unit_test(test_leaving_standby_leaves_a_successor),
         cmocka_unit_test(test_unknown_outcome),
         cmocka_unit_test(test_off),
         cmocka_unit_test(test_new_holder),

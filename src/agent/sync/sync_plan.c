@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/param.h>
 
 #define say(step, ...) snprintf((step)->reason, REASON_LEN, __VA_ARGS__)
 
@@ -508,9 +509,7 @@ static void step_off(const struct sync_view *v, struct sync_step *step)
 static unsigned least_quorum_for_both(const struct state_sync *record, const struct sync_rule *a,
                                       const struct sync_rule *b)
 {
-    unsigned for_a = least_quorum(record, a), for_b = least_quorum(record, b);
-
-    return for_a > for_b ? for_a : for_b;
+    return MAX(least_quorum(record, a), least_quorum(record, b));
 }
 
 /* The widest record that is safe now and, when PostgreSQL's value is about to change, also then. */
@@ -545,9 +544,7 @@ static void next_record(const struct sync_view *v, const struct state_sync *base
             floor++;
         }
     }
-    ret->quorum = least_quorum_for_both(ret, loaded, wish);
-    if (ret->quorum < floor)
-        ret->quorum = floor;
+    ret->quorum = MAX(floor, least_quorum_for_both(ret, loaded, wish));
     assert(sync_agree(ret, loaded));
     assert(sync_agree(ret, wish));
 }
@@ -619,6 +616,9 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
         return;
     }
     next_record(v, &base, &loaded, &wish, settled, &next);
+    if (next.standbys_nr <= next.quorum && base.standbys_nr > base.quorum && sync_agree(&base, &loaded) &&
+        sync_agree(&base, &wish))
+        next = base; /* a standby that leaves stays listed while the others need its vote */
     /* An asynchronous cluster must stay able to fail over, so its first record already has a successor. */
     if (deferred ? next.standbys_nr > next.quorum : !v->fenced || !same_record(&next, &base))
         publish(ret, &next);

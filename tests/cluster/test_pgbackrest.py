@@ -77,6 +77,7 @@ def test_bootstrap_from_a_point_in_time(make_cluster):
     second.sql("select pg_sleep(1)")  # pgBackRest compares the target with the end of a backup in whole seconds
     target = second.value("select now()::text")
     add(second, "unwanted")
+    second.sql("checkpoint")  # pgBackRest refuses until pg_control has the new timeline
     tool(second, "--type=incr", "backup")
     tool(second, "check")
     for node in old.nodes:

@@ -155,6 +155,7 @@ def test_refused_hosts(make_cluster, page):
     undo()
     cluster.settle()
 
+    cluster.cli("edit-config", "--force", "-s", "vote_follows_primary=false", node=leader)  # or no majority is lost
     cluster.cli("remove", first.name, "--force", node=leader)
     assert_refused(first, leader, "stranger_refused", "was removed", page)
     first.kill_all()

@@ -12,6 +12,7 @@ void agent_note(struct agent *a, struct ha_event e)
     switchover_advance(&m->switchover, &a->view, &e);
     crash_handover_advance(&m->crash, &a->view, &e);
     rejoin_advance(&m->rejoin, &a->view, &e);
+    a->view.rejoin.check_epoch = m->rejoin.check_epoch; /* a comparison can end before the next view is gathered */
     fork_gate_advance(&m->fork_gate, &a->view, &e);
     own_wal_advance(&m->own_wal, &a->view, &e);
     salvage_advance(&m->salvage, &a->view, &e);

@@ -444,6 +444,13 @@ static void test_leaving_standby_leaves_a_successor(void **unused)
     expect_keep(&s); /* n3 may lack what n2 alone has confirmed, so it needs that vote */
     s.v.peers[1].flush_lsn = 2000;
     expect_publish(&s, "n3", 0);
+
+    scene_init(&s, SYNC_QUORUM); /* the same step, when a new agent finds it half done */
+    scene_listed(&s, "n2", "n3", 1);
+    s.v.loaded = "ANY 1 (n3)";
+    s.v.wanted = NULL;
+    s.v.settling = true;
+    expect_keep(&s);
 }
 
 static void test_unknown_outcome(void **unused)

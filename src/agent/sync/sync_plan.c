@@ -190,6 +190,11 @@ void sync_rule_parse(const char *text, struct sync_rule *ret)
 
 /* ---- quorums ---- */
 
+static bool has_successor(const struct state_sync *record)
+{
+    return record->standbys_nr > record->quorum;
+}
+
 /* Least `quorum` with which these standbys agree with the rule. With as many as there are standbys none
  * of them can be promoted without the primary's word, which agrees with every rule. */
 static unsigned least_quorum(const struct state_sync *record, const struct sync_rule *rule)
@@ -242,7 +247,7 @@ static void rule_of_record(const struct sync_view *v, const struct state_sync *r
     memset(ret, 0, sizeof(*ret));
     memcpy(ret->names, record->standbys, sizeof(ret->names));
     ret->names_nr = record->standbys_nr;
-    ret->n = record->standbys_nr > record->quorum ? record->standbys_nr - record->quorum : 0;
+    ret->n = has_successor(record) ? record->standbys_nr - record->quorum : 0;
     if (v->strict && ret->names_nr == 0)
         add(ret->names, &ret->names_nr, SYNC_PLACEHOLDER);
     if (v->strict && ret->n == 0)
@@ -290,8 +295,7 @@ bool sync_remove_admitted(const struct state *s, uint64_t index, struct state_sy
         if (sync_admission(s, record->standbys[i]) <= index)
             memmove(record->standbys[record->standbys_nr++], record->standbys[i], NAME_LEN);
     }
-    if (record->quorum > record->standbys_nr) /* either way no standby is promoted without the primary */
-        record->quorum = record->standbys_nr;
+    record->quorum = MIN(record->quorum, record->standbys_nr); /* either way none is promoted without the primary */
     return primary || record->standbys_nr < before;
 }
 
@@ -341,10 +345,8 @@ static unsigned candidates(const struct sync_view *v, const struct sync_peer *re
         if (counts(v, &v->peers[i]) && (v->site_mode != SITES_STANDBY || !rule_has(&v->remote, v->peers[i].name)))
             ret[n++] = &v->peers[i];
     }
-    for (unsigned i = 0; i < n; i++) {
-        if (ret[i]->lsn > best)
-            best = ret[i]->lsn;
-    }
+    for (unsigned i = 0; i < n; i++)
+        best = MAX(best, ret[i]->lsn);
     if (n == 1)
         best = v->flush_lsn;
     for (unsigned i = 0; i < n; i++) {
@@ -545,6 +547,8 @@ static void next_record(const struct sync_view *v, const struct state_sync *base
         }
     }
     ret->quorum = MAX(floor, least_quorum_for_both(ret, loaded, wish));
+    if (!has_successor(ret) && has_successor(base) && base->quorum >= least_quorum_for_both(base, loaded, wish))
+        *ret = *base; /* a standby that leaves stays listed while the others need its vote */
     assert(sync_agree(ret, loaded));
     assert(sync_agree(ret, wish));
 }
@@ -616,11 +620,8 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
         return;
     }
     next_record(v, &base, &loaded, &wish, settled, &next);
-    if (next.standbys_nr <= next.quorum && base.standbys_nr > base.quorum && sync_agree(&base, &loaded) &&
-        sync_agree(&base, &wish))
-        next = base; /* a standby that leaves stays listed while the others need its vote */
     /* An asynchronous cluster must stay able to fail over, so its first record already has a successor. */
-    if (deferred ? next.standbys_nr > next.quorum : !v->fenced || !same_record(&next, &base))
+    if (deferred ? has_successor(&next) : !v->fenced || !same_record(&next, &base))
         publish(ret, &next);
     else if (!settled || (v->wanted == NULL && !ret->inherited))
         set_names(ret, text);

@@ -18,12 +18,12 @@
 #include <string.h>
 
 enum { BLOCK_BYTES = 8192 }; /* only where the kernel does not count reads */
-enum column { DATABASE,
-              TABLESPACE,
-              FILENODE,
-              FORK,
-              WORDS,
-              BITS };
+enum { DATABASE,
+       TABLESPACE,
+       FILENODE,
+       FORK,
+       WORDS,
+       BITS };
 
 /* Options of the login, because log_statement judges a whole query before a SET in it runs. Each list calls a new
  * function, and would take a new entry of pg_stat_statements. */

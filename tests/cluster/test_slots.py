@@ -301,7 +301,7 @@ def test_a_former_primary_keeps_no_slot_for_conflict_detection(make_cluster):
 
 
 @pytest.mark.postgresql("no_conflict_slot")
-def test_the_name_of_that_slot_is_free_before_19(make_cluster):
+def test_pg_conflict_detection_is_an_ordinary_slot_before_19(make_cluster):
     name = "pg_conflict_detection"
     cluster = make_cluster(size=2, dcs={"ignore_slots": [{"name": name}]}).start()
     cluster.wait_healthy()

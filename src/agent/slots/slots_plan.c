@@ -1,11 +1,11 @@
 #include "pgquorum/json.h"
-#include "pgquorum/slots.h"
-
 #include "pgquorum/pgparse.h"
+#include "pgquorum/slots.h"
 
 #include <assert.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum {
     MEMBER_KEEP = 64 << 20, /* bytes of WAL that a standby keeps for the others while nobody says what they need */
@@ -477,8 +477,7 @@ static enum slot_condition follow_physical(struct planner *p, const struct slot_
         target = pg->replayed_lsn;
     else /* the primary's own, or nothing is known */
         target = want->declared || pg->replayed_lsn < MEMBER_KEEP ? 0 : pg->replayed_lsn - MEMBER_KEEP;
-    if (target > pg->replayed_lsn)
-        target = pg->replayed_lsn;
+    target = MIN(target, pg->replayed_lsn);
     if (target > slot->restart_lsn && (want->declared || primary_idle(p) || target - slot->restart_lsn >= MEMBER_STEP))
         advance(p, slot, target);
     if (!want->declared) {
@@ -530,9 +529,10 @@ static bool missed_a_primary(const struct planner *p, const struct pg_slot *slot
             (p->v->primary == NULL && passed(slot, theirs)));
 }
 
+/* An absent slot with a catalog_xmin is one that a former primary is dropping. */
 static bool keeps(const struct slot_status *physical, const struct pg_slot *slot)
 {
-    return physical != NULL && physical->catalog_xmin != 0 && slot->catalog_xmin != 0 &&
+    return physical != NULL && physical->condition != SLOT_ABSENT && physical->catalog_xmin != 0 && slot->catalog_xmin != 0 &&
            !precedes(slot->catalog_xmin, physical->catalog_xmin);
 }
 
@@ -582,8 +582,7 @@ static bool can_be_copied(const struct planner *p, const struct slot_status *the
 static void want_restart(struct planner *p, const struct slot_status *theirs)
 {
     p->plan->restart = true;
-    if (theirs->generation > p->plan->restart_generation)
-        p->plan->restart_generation = theirs->generation;
+    p->plan->restart_generation = MAX(p->plan->restart_generation, theirs->generation);
 }
 
 static enum slot_condition copy(struct planner *p, const struct slot_status *theirs)
@@ -894,11 +893,9 @@ static void begin(struct planner *p)
 void slots_unseen(const struct slots_view *v, struct slots_memory *memory)
 {
     bool rows_may_be_gone = v->dropped || (memory->epoch == 0 && v->newcomer);
-    uint32_t below = v->pg->timeline + rows_may_be_gone;
 
     memory->standby = true;
-    if (memory->unverified_below < below)
-        memory->unverified_below = below;
+    memory->unverified_below = MAX(memory->unverified_below, v->pg->timeline + rows_may_be_gone);
     memory->suspect = v->pg->copies_timeline < memory->unverified_below;
 }
 

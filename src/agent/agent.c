@@ -56,8 +56,8 @@ void agent_run(struct agent *a)
     agent_observe(a, &a->view);
     if (a->view.pg->run != PG_RUN_NONE || a->view.last.start_failed_ms != 0)
         a->requests.start_asked = a->view.asked.start = false;
-    if (a->view.lock.ours)
-        agent_end_reinitialize(a); /* it was about a standby */
+    if (!a->view.asked.reinit)
+        agent_end_reinitialize(a); /* it was about a standby, or about the time before a major upgrade (S50) */
     if (transition_sets_aside(&a->view.transition, a->view.name)) {
         agent_end_reinitialize(a);
         agent_end_restart(a, ERR_CANCELED, "a restore or upgrade needs the data directory");

@@ -105,7 +105,8 @@ int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errm
         return errmsg_fail(ERR_INVALID, errmsg, "Cluster has no leader, can not reinitialize");
     if (strcmp(s->lock.holder, a->config->name) == 0)
         return errmsg_fail(ERR_INVALID, errmsg, "I am the leader, can not reinitialize");
-    if (transition_sets_aside(&s->transition, a->config->name) || strcmp(s->transition.heir, a->config->name) == 0)
+    if (transition_sets_aside(&s->transition, a->config->name) || strcmp(s->transition.heir, a->config->name) == 0 ||
+        state_converting(s))
         return errmsg_fail(ERR_INVALID, errmsg,
                            "a restore or upgrade needs the data directory of this member; end that first");
     if (a->view.pg != NULL && a->view.pg->data == PG_DATA_UNREADABLE && !a->view.pg->replaceable)
@@ -117,6 +118,7 @@ int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errm
     }
     a->requests.reinit_asked = true;
     a->requests.reinit_from_leader = from_leader;
+    a->requests.reinit_system_id = s->cluster.system_id;
     agent_note_operator(a);
     agent_touch(a);
     return 0;

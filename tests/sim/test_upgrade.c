@@ -232,6 +232,8 @@ static void test_the_pause_has_a_limit(void **state)
     sim.upgrade.slow_ms = 3600000;
     await(converting);
     assert_false(sim_writable(&sim));
+    assert_int_equal(agent_reinitialize(next_database(story.keeper)->agent, true, false, (char[ERRMSG_LEN]){0}),
+                     ERR_INVALID);
     sim_run(&sim, (MAX_PAUSE_S + 10) * 1000);
     assert_ptr_equal(sim_primary(&sim), story.primary);
     assert_true(sim_writable(&sim));

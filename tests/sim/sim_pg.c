@@ -1103,8 +1103,9 @@ void sim_pg_heal(struct sim_pg *pg)
     pg->hung_storage = false;
     if (pg->server == SIM_SERVER_STOPPING && pg_postmaster_frozen(pg)) /* the signal arrives */
         pg->server_due_ms = pg_now(pg);
-    pg->frozen_postmaster_ms = pg_postmaster_frozen(pg) ? pg_now(pg) : 0; /* S37 needs the time of the thaw */
-    pg->frozen_all_ms = 0;
+    /* S37 needs the time of the thaw, also of an earlier one. */
+    pg->frozen_postmaster_ms = pg->frozen_postmaster_ms < pg_now(pg) ? pg->frozen_postmaster_ms : pg_now(pg);
+    pg->frozen_all_ms = pg->frozen_all_ms < pg_now(pg) ? pg->frozen_all_ms : pg_now(pg);
     slower_ends(pg, &pg->server_due_ms);
     slower_ends(pg, &pg->promote_due_ms);
     pg->slowed_ms = 0;

@@ -1,13 +1,9 @@
 #include "pgquorum/nearest.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 enum { WORD_LEN_MAX = 63 };
-
-static unsigned least(unsigned a, unsigned b)
-{
-    return a < b ? a : b;
-}
 
 unsigned nearest_distance(const char *a, const char *b, unsigned limit)
 {
@@ -24,12 +20,12 @@ unsigned nearest_distance(const char *a, const char *b, unsigned limit)
 
         row[0] = i;
         for (unsigned j = 1; j <= b_len; j++) {
-            row[j] = least(above[j - 1] + (a[i - 1] == b[j - 1] ? 0 : 1), least(above[j], row[j - 1]) + 1);
+            row[j] = MIN(above[j - 1] + (a[i - 1] == b[j - 1] ? 0 : 1), MIN(above[j], row[j - 1]) + 1);
             if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1])
-                row[j] = least(row[j], two_above[j - 2] + 1);
+                row[j] = MIN(row[j], two_above[j - 2] + 1);
         }
     }
-    return least(rows[a_len % 3][b_len], limit + 1);
+    return MIN(rows[a_len % 3][b_len], limit + 1);
 }
 
 struct nearest nearest_begin(const char *word)

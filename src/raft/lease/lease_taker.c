@@ -1,6 +1,7 @@
 #include "pgquorum/lease.h"
 
 #include <assert.h>
+#include <sys/param.h>
 
 /* The Raft leader takes the lock away (design section 4).
  *
@@ -38,11 +39,6 @@ static enum taker_todo idle(struct lease_taker *t, uint64_t due_ms)
     return TAKER_NOTHING;
 }
 
-static uint64_t later(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 /* No RENEW of this epoch for ttl, counted from applying the grant or from our own start if later.
  * The start is that of the process, and what was heard before the election counts as well: primary
  * and Raft leader may die together. */
@@ -52,9 +48,9 @@ static uint64_t suspect_at_ms(const struct lease_taker *t, const struct lease_vo
     uint64_t since_ms = t->started_ms;
 
     if (t->granted_epoch == s->lock.epoch)
-        since_ms = later(since_ms, t->granted_ms);
+        since_ms = MAX(since_ms, t->granted_ms);
     if (self->heard_epoch == s->lock.epoch)
-        since_ms = later(since_ms, self->heard_ms);
+        since_ms = MAX(since_ms, self->heard_ms);
     return since_ms + s->lock.ttl_ms;
 }
 
@@ -138,7 +134,7 @@ static uint64_t ask_again_ms(const struct lease_taker *t)
             t->answers[i].running_ms < in_ms)
             in_ms = t->answers[i].running_ms;
     }
-    return t->asked_ms + later(in_ms, ASK_SOONEST_MS);
+    return t->asked_ms + MAX(in_ms, ASK_SOONEST_MS);
 }
 
 static bool is_voter(const uint64_t *voters, unsigned voters_nr, uint64_t id)

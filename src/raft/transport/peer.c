@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 uint64_t peers_now_ms(const struct peers *p)
 {
@@ -164,11 +165,6 @@ static unsigned peer_dials(const struct peers *p, const struct peer *peer)
     return n;
 }
 
-static uint64_t min_ms(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 static bool we_dial(const struct peers *p, const struct peer *peer)
 {
     if (!peer->listed || p->infos[peer->index].address[0] == 0)
@@ -205,9 +201,7 @@ static uint64_t dial_due_ms(const struct peers *p, const struct peer *peer)
         return stranger_due_ms(p, peer);
     if (peer->current != NULL) {
         silent = peer->current->deaf ? 0 : peer->current->heard_ms + SILENT_DIAL_MS;
-        if (silent < p->grace_ms)
-            silent = p->grace_ms;
-        return silent > peer->dialled_ms + REDIAL_MS ? silent : peer->dialled_ms + REDIAL_MS;
+        return MAX(MAX(silent, p->grace_ms), peer->dialled_ms + REDIAL_MS);
     }
     if (peer_dials(p, peer) > 0 && wait < REDIAL_MS)
         wait = REDIAL_MS;
@@ -230,9 +224,7 @@ static void dial(struct peers *p, struct peer *peer)
         link_drop(oldest);
     peer->dialled_ms = peers_now_ms(p);
     if (peer->current == NULL) {
-        peer->backoff_ms = peer->backoff_ms == 0 ? BACKOFF_MIN_MS : peer->backoff_ms * 2;
-        if (peer->backoff_ms > BACKOFF_MAX_MS)
-            peer->backoff_ms = BACKOFF_MAX_MS;
+        peer->backoff_ms = peer->backoff_ms == 0 ? BACKOFF_MIN_MS : MIN(peer->backoff_ms * 2, BACKOFF_MAX_MS);
         if (peer->backoff_ms > REDIAL_MS && peer->stalled_ms != 0 &&
             peer->dialled_ms < peer->stalled_ms + STALLED_MS)
             peer->backoff_ms = REDIAL_MS;
@@ -270,16 +262,16 @@ static uint64_t find_due_ms(const struct peers *p)
     uint64_t due = UINT64_MAX;
 
     for (const struct link *l = p->links; l != NULL; l = l->next)
-        due = min_ms(due, link_due_ms(l));
-    due = min_ms(due, peers_seeds_due_ms(p));
+        due = MIN(due, link_due_ms(l));
+    due = MIN(due, peers_seeds_due_ms(p));
     for (unsigned i = 0; i < p->n; i++) {
         const struct peer *peer = p->peers[i];
 
-        due = min_ms(due, dial_due_ms(p, peer));
+        due = MIN(due, dial_due_ms(p, peer));
         if (peer->current == NULL)
             continue;
-        due = min_ms(due, peer_ping_due_ms(p, peer) + PEERS_LATE_MS);
-        due = min_ms(due, silence_due_ms(p, peer));
+        due = MIN(due, peer_ping_due_ms(p, peer) + PEERS_LATE_MS);
+        due = MIN(due, silence_due_ms(p, peer));
         if (peer->more)
             due = 0;
     }

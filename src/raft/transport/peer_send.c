@@ -5,6 +5,7 @@
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 void peer_clear_queues(struct peer *peer)
 {
@@ -90,11 +91,6 @@ static bool is_deaf(const struct peers *p, const struct link *l)
            peers_now_ms(p) >= p->grace_ms;
 }
 
-static uint64_t min_ms(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 uint64_t peer_ping_due_ms(const struct peers *p, const struct peer *peer)
 {
     const struct link *l = peer->current;
@@ -108,7 +104,7 @@ uint64_t peer_ping_due_ms(const struct peers *p, const struct peer *peer)
         deaf_ms = p->grace_ms;
     if (deaf_ms < l->ping_ms + PING_MS)
         deaf_ms = l->ping_ms + PING_MS; /* while deaf, whatever else is sent */
-    return min_ms(peer->sent_ms + PING_MS, deaf_ms);
+    return MIN(peer->sent_ms + PING_MS, deaf_ms);
 }
 
 void peer_ping(struct peers *p, struct peer *peer)

@@ -325,8 +325,8 @@ static unsigned member_remove(struct state *s, const char *name, struct state_re
         return state_reject(ret, "%s; switch over first", state_lock_words(&s->lock).text);
     /* It could confirm writes that no other node has, and never be promoted. */
     if (state_sync_has(s, name))
-        return state_reject(ret, "%s is in the synchronous set of %s: stop it, or give it the tag nosync, first; when "
-                                 "it is gone for good, switch synchronous_mode_strict off meanwhile",
+        return state_reject(ret, "%s is in the synchronous set of %s: stop it, or give it the tag nosync, and let the "
+                                 "others catch up; when it is gone for good, switch synchronous_mode_strict off meanwhile",
                             name, s->sync.primary);
     removed_add(s, &s->members[at], ret->index, false);
     state_forget_joiner(s, name);

@@ -430,6 +430,7 @@ struct pg_result {
     bool wal_gone; /* CHECK_DIVERGENCE of a running standby, PG_FOUND_SAME: the upstream has removed WAL
                       behind `lsn`, so that it cannot be streamed any more */
     bool wal_awaited; /* ... and replay waits for nothing else */
+    bool ahead;       /* CHECK_DIVERGENCE of a running standby, PG_FOUND_SAME: the upstream's WAL ends before `lsn` */
     bool replay_pending; /* CHECK_DIVERGENCE of a running standby on an older timeline: it has more WAL to replay */
     bool delayed;     /* ... and recovery_min_apply_delay is set */
     uint64_t unreadable_lsn; /* CHECK_DIVERGENCE, PG_FOUND_SAME: the standby does not open, and needs the WAL from here

@@ -154,6 +154,29 @@ def test_unchecked_recovery_in_pause(cluster, more_rows):
     cluster.settle()
 
 
+@pytest.mark.parametrize("then", [
+    "select",
+    "select pg_logical_emit_message(false, '', ''), pg_switch_wal(); create table more ()",
+    "select pg_logical_emit_message(false, '', repeat('x', 17 << 20)); create table more ()",
+], ids=["stays_behind", "switches_too", "writes_across"])
+def test_unchecked_recovery_ends_in_an_earlier_segment(cluster, then):
+    """The standby asks for the next segment, which the primary refuses or has filled with another history."""
+    primary, standby, _ = cluster.nodes
+    cluster.cli("pause", node=primary)
+    wait_for(lambda: primary.value("show restart_after_crash") == "on", "the setting")
+    place = commit_rows(primary)
+    primary.sql("select pg_switch_wal()")
+    cluster.wait_caught_up()
+    damage(primary, place)
+    with thawing(standby.freeze_agent()):
+        os.kill(*primary.backends("walwriter"), signal.SIGKILL)
+        wait_for(lambda: primary.value("select count(*) from t") == 0, "the recovery")
+        primary.sql(f"set synchronous_commit = local; {then}")
+    cluster.cli("resume", node=primary)
+    seen_everywhere(primary, "ahead_of_primary", "wrong", standby)
+    assert standby.value("select count(*) from t") == ROWS
+
+
 def test_standby_passes_a_wal_switch_before_its_primary(cluster):
     """Replay of that record moves to the next segment, while the primary still fills the rest of this one."""
     primary, *standbys = cluster.nodes

@@ -73,6 +73,20 @@ static void test_wal_switch_is_replayed_before_it_is_flushed(void **state)
     assert_int_equal(after_seconds(5).code, REASON_ahead_of_primary);
 }
 
+static void test_comparison_finds_the_primary_behind(void **state)
+{
+    struct pg_result result = {.finding = PG_FOUND_SAME};
+    struct ha_event compared = {.kind = EVENT_SUCCEEDED, .operation = PG_ORDER_CHECK_DIVERGENCE, .result = &result};
+
+    (void)state;
+    after_seconds(1);
+    step(compared);
+    assert_string_equal(after_seconds(1).upstream.name, "n2");
+    result.ahead = true;
+    step(compared);
+    assert_int_equal(after_seconds(1).code, REASON_ahead_of_primary);
+}
+
 /* Until its first start it has a primary's pg_control, and no standby.signal. */
 static void test_base_backup_is_no_former_primary(void **state)
 {
@@ -94,6 +108,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_standby_ahead_of_its_primary_leaves_it, setup),
         cmocka_unit_test_setup(test_wal_switch_is_replayed_before_it_is_flushed, setup),
+        cmocka_unit_test_setup(test_comparison_finds_the_primary_behind, setup),
         cmocka_unit_test_setup(test_base_backup_is_no_former_primary, setup),
     };
 

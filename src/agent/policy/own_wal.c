@@ -118,6 +118,8 @@ void own_wal_advance(struct own_wal *w, const struct ha_view *v, const struct ha
         observe(w, v);
     } else if (e->kind == EVENT_SUCCEEDED && event_replaces_wal(e)) {
         *w = (struct own_wal){.copied = true, .damaged_us = w->damaged_us};
+    } else if (event_is(e, EVENT_SUCCEEDED, PG_ORDER_CHECK_DIVERGENCE)) { /* S64, where it cannot stream */
+        w->contradicted = w->contradicted || (e->result->ahead && v->dynconf->standby_cluster == NULL);
     } else if (event_is(e, EVENT_BEGUN, PG_ORDER_CHECK_WAL)) {
         w->phase = w->phase == OWN_WAL_DAMAGED ? OWN_WAL_DAMAGED : OWN_WAL_UNREAD;
         w->asked_lsn = e->order->lsn_end;

@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <sys/param.h>
 
 enum { STEP_BYTES = 64 << 20 }; /* the port's other jobs run between two steps */
 
@@ -40,22 +41,23 @@ static bool visit(void *ctx, const struct wal_record *record)
     return search->found.end == 0;
 }
 
-/* The first valid record from `start` on that ends after the last readable one. */
-static struct wal_record record_beyond(const struct check_job *check, uint64_t start)
+/* The first valid record from there on that ends after the last readable one. */
+static struct wal_record record_beyond(const struct check_job *check, struct wal_cursor *from)
 {
     struct record_search search = {.lsn = check->at.lsn};
 
-    (void)wal_search(&check->files, STEP_BYTES, &(struct wal_cursor){.lsn = start}, visit, &search);
+    (void)wal_search(&check->files, STEP_BYTES, from, visit, &search);
     return search.found;
 }
 
-/* A valid record lies across the end of the one that was replayed last: streaming has brought another history. */
+/* Streaming has brought another history: a valid record lies across the end of the one that was replayed last, or the
+ * next segment does not continue it. */
 static bool written_anew(const struct check_job *check)
 {
-    uint64_t segment = check->files.segment_size;
-    struct wal_record record = record_beyond(check, (check->at.lsn - 1) / segment * segment);
+    struct wal_cursor cursor = {.lsn = (check->at.lsn - 1) / check->files.segment_size * check->files.segment_size};
+    struct wal_record record = record_beyond(check, &cursor);
 
-    return record.end != 0 && record.lsn < check->at.lsn;
+    return cursor.foreign || (record.end != 0 && record.lsn < check->at.lsn);
 }
 
 /* Then the files were not read at all. */
@@ -74,12 +76,15 @@ static void check_run(struct job *job)
     uint64_t left = until_lsn > check->at.lsn ? until_lsn - check->at.lsn : 0;
 
     check->files.dir = check->dir;
+    if (left > 0 && check->running && check->at.lsn % files->segment_size == 0 && written_anew(check)) {
+        check->finding = PG_FOUND_TWIN; /* read by itself, that segment would seem whole */
+        return;
+    }
     if (left > 0 && wal_end_find(files->dir, files->segment_size, files->block_size,
                                  left < STEP_BYTES ? left : STEP_BYTES, &check->at) == WAL_END_MORE)
         return;
-    later_lsn = check->complete ? record_beyond(check, check->at.lsn).end : 0;
-    if (later_lsn > check->goal_lsn)
-        check->goal_lsn = later_lsn;
+    later_lsn = check->complete ? record_beyond(check, &(struct wal_cursor){.lsn = check->at.lsn}).end : 0;
+    check->goal_lsn = MAX(check->goal_lsn, later_lsn);
     if (check->at.lsn >= check->goal_lsn ||
         (later_lsn == 0 &&
          wal_record_spans(files->dir, files->segment_size, files->block_size, check->at, check->goal_lsn)))

@@ -194,12 +194,13 @@ static void check_replay(struct pg *pg, int err)
 
 static void segment_checked(struct pg *pg, int err)
 {
-    pg->op.result.wal_gone = has_row(pg, err, 1) && column(pg, 0)[0] == 't';
+    pg->op.result.wal_gone = has_row(pg, err, 2) && column(pg, 0)[0] == 't';
+    pg->op.result.ahead = has_row(pg, err, 2) && column(pg, 1)[0] == 't';
     finish(pg, pg->op.abort_err);
 }
 
 /* Until the primary is a whole segment ahead, a missing segment may not have been created yet. A truncated one
- * cannot be sent either. */
+ * cannot be sent either. Unlike the flush position, the insert position is never behind a standby's in a WAL switch. */
 static void check_next_segment(struct pg *pg)
 {
     char query[640], lsn[LSN_LEN];
@@ -209,7 +210,7 @@ static void check_next_segment(struct pg *pg)
              "SELECT coalesce((SELECT bool_or((pg_stat_file('pg_wal/' || f, true)).size < s.size) FROM"
              " pg_ls_dir('pg_wal', false, false) f WHERE length(f) = 24"
              " AND substr(f, 9) = substr(pg_walfile_name(lsn), 9)),"
-             " pg_wal_lsn_diff(pg_current_wal_lsn(), lsn) >= size)"
+             " pg_wal_lsn_diff(pg_current_wal_lsn(), lsn) >= size), lsn - pg_current_wal_insert_lsn() > 1"
              " FROM (SELECT '%s'::pg_lsn, setting::bigint FROM pg_settings"
              " WHERE name = 'wal_segment_size') AS s(lsn, size)",
              lsn);

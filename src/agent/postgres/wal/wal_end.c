@@ -512,6 +512,9 @@ enum wal_end_result wal_search(const struct wal_files *files, uint64_t max_bytes
         }
         cursor->garbled = cursor->garbled || (linked && r.garbled);
         r.previous = 0;
+        if (linked && lsn % r.segment_size == 0 && load_page(&r, lsn, r.lines_nr))
+            cursor->foreign |= r.header.flags & PAGE_CONTINUES ? r.header.continued_len > 0 : next_record(&r, lsn) > 0;
+        r.previous = 0;
         lsn = load_page(&r, lsn, r.lines_nr) ? lsn + 8 : next_written_page(&r, lsn);
     }
     cursor->lsn = lsn;

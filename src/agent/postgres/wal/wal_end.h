@@ -60,6 +60,7 @@ struct wal_cursor {
     uint64_t previous; /* 0 at first */
     bool exact;        /* a record is known to begin at lsn, so its predecessor need not be there */
     bool garbled;      /* what follows the last valid record is neither unwritten nor just a record's beginning */
+    bool foreign;      /* a segment begins with the rest or the successor of another record than the one before it */
 };
 /* Visits the valid records from the cursor on, until `visit` returns false. Unlike recovery, it goes on behind a
  * damaged record, unwritten pages and missing files. */

@@ -151,7 +151,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.may_replace = plan->may_replace;
         order.keep_old = plan->keep_old;
         order.heals = v->asked.heal && plan->automatic && v->pg->data == PG_DATA_USED;
-        order.from_leader = v->asked.from_leader || order.heals;
+        order.from_leader = plan->from_leader || order.heals;
         if (v->transition.upgrade.major > v->transition.upgrade.other_major) /* not rolled back */
             memcpy(order.bin_dir, v->transition.upgrade.bin_dir, URL_LEN);
         order.system_id = v->cluster.system_id;

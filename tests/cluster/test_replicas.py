@@ -4,9 +4,13 @@
 import os
 import shutil
 
+import pytest
+
 from lab import processes
+from lab.features.configuration import configure
 from lab.features.replicas import NO_VOTE, archiving, arrives, follows
 from lab.features.scripts import script
+from lab.features.synchronous import wait_standbys
 from lab.plain_postgres import bin_dir
 from lab.processes import run_user, wait_for
 
@@ -159,6 +163,25 @@ def test_rewind_without_the_former_archive(make_cluster):
     cluster.wait_healthy()
     assert leader.value("select to_regclass('diverged') is null")
     assert f"running pg_rewind from {other}" in leader.log()
+
+
+@pytest.mark.parametrize("released", [True, False])
+def test_synchronous_standby_is_not_restored_from_an_older_backup(cluster, released):
+    """In strict mode the last synchronous standby stays listed, and would be promoted with whatever it has."""
+    primary, standby, other = cluster.nodes
+    backup, used = (os.path.join(cluster.directory, name) for name in ("backup", "used"))
+    login = primary.settings()["postgresql"]["authentication"]["replication"]
+    source = f"host={primary.address} port={primary.pg_port} user={login['username']} password='{login['password']}'"
+    processes.run([f"{bin_dir()}/pg_basebackup", "-cfast", "-D", backup, "-d", source])
+    command = script(cluster, "restore", f"touch {used}\ncp -a {backup}/. {standby.data}\n")
+    standby.edit({"postgresql": {"create_replica_methods": ["old"], "old": {"command": command}}})
+    configure(cluster, "-s", "synchronous_mode_strict=true", "-s", "loop_wait=2")
+    if not released:
+        other.edit({"tags": {"nosync": True}})
+        wait_standbys(cluster, 1)
+    cluster.cli("reinit", standby.name, "--force", "--wait", node=primary)
+    arrives(primary, standby, "after the copy")
+    assert os.path.exists(used) == released
 
 
 def test_methods_in_order(make_cluster):

@@ -236,13 +236,15 @@ static void test_listed_node_is_copied_from_the_leader(void **state)
     (void)state;
     setup(&s);
     s.v.peers[1].clonefrom = true;
+    s.pg.data = PG_DATA_EMPTY;
+    s.pg.run = PG_RUN_NONE;
+    assert_true(decide(&s).role == HA_CLONE && !decide(&s).from_leader);
     s.v.sync.active = s.v.sync.member = true;
     assert_string_equal(copied(&s), "n2");
+    assert_true(decide(&s).from_leader); /* and by no other method */
     s.v.lock.phase = LOCK_FREE;
     s.v.lock.leaderless_ms = s.v.lock.free_since_ms = NOW - 60000;
     s.v.config.has_backup = true;
-    s.pg.data = PG_DATA_EMPTY;
-    s.pg.run = PG_RUN_NONE;
     assert_int_equal(decide(&s).role, HA_KEEP);
     s.v.sync.member = false;
     assert_int_equal(decide(&s).role, HA_CLONE);

@@ -95,6 +95,8 @@ void decide_clone(const struct ha_view *v, struct ha_plan *plan, const struct ha
     }
     follow_peer(plan, HA_CLONE, from);
     plan->upstream.remote = leader == &v->remote;
+    /* S13. Another method may restore an older backup, with which a listed standby would vote or be promoted. */
+    plan->from_leader = v->asked.from_leader || (ha_must_prove_writes(v) && !plan->upstream.remote);
     plan->may_replace = may_replace;
     plan->keep_old = !may_delete_first(v);
     say(plan, REASON_cloning, from == leader ? "leader" : "replica", from->name);

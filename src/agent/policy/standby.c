@@ -113,7 +113,9 @@ void decide_as_standby(const struct ha_view *v, struct ha_plan *plan)
         !holder->running)
         plan->also |= HA_HURRY;
     if (v->asked.reinit) {
-        if (pg->run != PG_RUN_NONE) {
+        if (standby_asks_release(v, plan)) {
+            /* said */
+        } else if (pg->run != PG_RUN_NONE) {
             plan->role = HA_STOP_IMMEDIATE;
             say(plan, REASON_reinit_stopping);
         } else {

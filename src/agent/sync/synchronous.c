@@ -290,7 +290,7 @@ static bool in_change(const struct sync_view *s, const struct ha_view *v)
 static void gather_asked(struct agent *a, struct ha_view *v)
 {
     const struct state_sync *record = &dcs_state(a->cfg.dcs)->sync;
-    bool ends = (v->asked.stop || v->asked.restart) && !v->lock.ours;
+    bool ends = (v->asked.stop || v->asked.restart || v->asked.reinit) && !v->lock.ours;
 
     if (!ends)
         a->sync.asked_ms = 0;

@@ -145,6 +145,8 @@ static bool whole(struct sim *s)
             return false;
         if (n->config.witness)
             continue;
+        if (n->pg.facts.maybe_short) /* an election would wait for boot_timeout (S63) */
+            return false;
         if (!state_failsafe_allows(dcs_state(n->dcs), dcs_identity(n->dcs)->id) ||
             n->pg.facts.timeline != sim_wal_timeline(&s->wals, sim_pg_pos(&sim_primary(s)->pg)))
             return false;

@@ -81,7 +81,7 @@ static bool sources_changed(struct damage_store *s, uint64_t wall_us)
     const struct member_status *self = agent_self(s->agent);
     const char *texts[] = {self->job, self->trials, agent_facts(s->agent)->checksum_failure};
     const uint64_t numbers[] = {wall_us / REFRESH_US, s->backup, clone_with_errors(s->agent), self->state,
-                                self->data_empty, (uint64_t)self->server_version};
+                                agent_facts(s->agent)->order, self->data_empty, (uint64_t)self->server_version};
     uint32_t before = s->sources;
 
     s->sources = crc32c(0, numbers, sizeof(numbers));
@@ -101,7 +101,7 @@ static void advance(struct damage_store *s, uint64_t wall_us)
                                      .failure = server != NULL ? member_text(server, "checksum_failure") : failure,
                                      .backup = s->backup,
                                      .clone = clone_with_errors(s->agent),
-                                     .replacing = self->state == PG_CREATING_REPLICA && self->data_empty,
+                                     .replacing = agent_facts(s->agent)->order == PG_ORDER_CLONE && self->data_empty,
                                      .scrubbing = scrub && member_flag(job, "running"),
                                      .scrub = scrub_result_of(scrub ? json_object_get(job, "result") : NULL)};
 

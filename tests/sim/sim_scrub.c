@@ -64,7 +64,7 @@ void sim_scrub_step(struct sim_node *n)
         return;
     d->news.wall_us = wall_us(n);
     d->news.failure = "";
-    d->news.replacing = self->state == PG_CREATING_REPLICA && self->data_empty;
+    d->news.replacing = agent_facts(n->agent)->order == PG_ORDER_CLONE && self->data_empty;
     d->news.scrubbing = n->job.due_ms != 0 && !n->job.canceled && same_text(n->job.kind, "scrub");
     d->record = damage_advance(before, &d->news);
     if (d->news.clone != before.clone)

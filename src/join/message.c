@@ -96,7 +96,7 @@ int join_request_decode(const void *bytes, size_t len, struct join_request *ret)
     reader_str(&reader, request.host, sizeof(request.host));
     for (int i = 0; i < JOIN_PORTS; i++)
         request.ports[i] = reader_u16(&reader);
-    request.site_mode = reader.left > 0 ? reader_u8(&reader) : 0;
+    request.site_mode = reader.left > 0 && reader.at[0] != 0 ? reader_u8(&reader) : 0; /* 0 is left out */
     if (!reader_done(&reader) || !request_valid(&request))
         return ERR_MALFORMED;
     *ret = request;

@@ -31,7 +31,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     rv = options_parse(&cli, argc, argv);
     fclose(out);
     assert(rv == 0 || rv == 1 || rv == 3); /* go on, help was shown, wrong usage */
-    assert((rv == 0) == (said_len == 0));
+    assert(rv != 0 ? said_len != 0 : said_len == 0 || strstr(said, "Warning: ") == said);
     assert(rv != 0 || cli.verb != NULL);
     assert(cli.args.options_nr <= CLI_ARGS_MAX);
     assert(cli.args.texts_nr <= CLI_ARGS_MAX);

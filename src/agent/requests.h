@@ -14,7 +14,7 @@ struct agent_requests {
     bool scheduled_had_turn;        /* a procedure was started for it */
     bool reinit_asked, reinit_from_leader;
     uint64_t reinit_system_id; /* the cluster's, when it was asked */
-    bool start_asked; /* as in ha_asked */
+    bool start_asked;          /* as in ha_asked */
     bool stopping;
     uint64_t stop_asked_ms;
 };

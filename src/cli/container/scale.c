@@ -96,6 +96,7 @@ static int remove_next(struct scaling *s, const struct cluster *c, const json_t 
     const json_t *leader = cluster_leader(c), *successors[MEMBERS_MAX];
     size_t staying = 0, running = 0, successors_nr = 0;
     char path[sizeof("/members/") + NAME_LEN], names[CLI_TEXT_LEN];
+    bool leaves;
 
     EACH_ITEM(cluster_members(c), member) {
         staying += is_listed(s, member);
@@ -111,9 +112,10 @@ static int remove_next(struct scaling *s, const struct cluster *c, const json_t 
     if (!s->confirmed)
         return cli_error(s->cli, "no member was removed");
     snprintf(s->waiting, sizeof(s->waiting), "Waiting for a leader, and for most of the members that stay to stream.");
-    if (leader == NULL || 2 * running <= staying || (!is_listed(s, leader) && successors_nr == 0))
+    leaves = leader != NULL && !is_listed(s, leader);
+    if (leader == NULL || 2 * running <= staying || (leaves && successors_nr == 0))
         return UNFINISHED;
-    if (!is_listed(s, leader))
+    if (leaves)
         return request(s, c, "POST", "/switchover",
                        json_pack("{s:s, s:s}", "leader", member_text(leader, "name"), "candidate",
                                  member_text(successors[s->switchovers++ % successors_nr], "name")));

@@ -39,7 +39,5 @@
 /* Stored: begin the reason of a history record (salvage.h). The second is followed by an LSN and a semicolon. */
 #define TEXT_ELECTED_WITH_ALL "elected with all WAL of the former primary; "
 #define TEXT_ELECTED_WITH "elected with WAL up to "
-/* Stored: begins the note of kept files whose absence on the source may have a good reason (backup/keep_files.c). */
-#define TEXT_PERHAPS_LOST "perhaps "
 
 #endif

@@ -12,7 +12,7 @@
 #include "agent/postgres/io/kept_data.h"
 #include "pgquorum/array.h"
 #include "pgquorum/json.h"
-#include "pgquorum/matched_texts.h"
+#include "pgquorum/loss_note.h"
 #include "pgquorum/text.h"
 #include "pgquorum/utf8.h"
 
@@ -36,21 +36,35 @@ static char *printable(char *text)
     return text;
 }
 
-static bool surely_lost(const struct lost_files *lost, const struct lost_file *file)
+/* Only the source's WAL proves a truncation. A table can lose its end and be vacuumed afterwards, so without that WAL
+ * the file is kept whatever the statistics say. They only decide whether it is worth an alarm. */
+static enum loss judge_loss(const struct lost_files *lost, const struct lost_file *file)
 {
-    return file->relation != NULL && (!lost->wal_gone || (file->absent && file->segment == 0));
+    if (file->relation == NULL)
+        return LOSS_POSSIBLE;
+    if (!lost->wal_gone || (file->absent && file->segment == 0) || !file->truncation_fits)
+        return LOSS_CERTAIN;
+    return file->vacuumed_since ? LOSS_UNLIKELY : LOSS_POSSIBLE;
 }
 
 static void describe(const struct lost_files *lost, char ret[REASON_LEN])
 {
-    const struct lost_file *sure = FIRST_OF(lost->list, lost->nr, file, surely_lost(lost, file));
-    const struct lost_file *example = sure != NULL ? sure : lost->list;
+    const char *source = member_text(lost->job->host, "source"), *example;
+    const struct lost_file *worst = lost->list;
+    enum loss loss;
 
-    snprintf(ret, REASON_LEN, "%s%s has lost pages of %zu file(s), such as %.140s",
-             sure != NULL ? "" : TEXT_PERHAPS_LOST, member_text(lost->job->host, "source"), lost->nr,
-             example->relation != NULL ? example->relation : example->path);
-    if (sure == NULL && example->relation != NULL)
-        text_append(ret, REASON_LEN, "; more likely, VACUUM has shortened them");
+    EACH_OF(lost->list, lost->nr, file) {
+        if (judge_loss(lost, file) > judge_loss(lost, worst))
+            worst = file;
+    }
+    loss = judge_loss(lost, worst);
+    example = worst->relation != NULL ? worst->relation : worst->path;
+    if (loss == LOSS_UNLIKELY)
+        snprintf(ret, REASON_LEN, TEXT_LOSS_UNLIKELY "has shortened %zu file(s) on %s, such as %.140s", lost->nr,
+                 source, example);
+    else
+        snprintf(ret, REASON_LEN, "%s%s has lost pages of %zu file(s), such as %.140s",
+                 loss == LOSS_POSSIBLE ? TEXT_LOSS_POSSIBLE : "", source, lost->nr, example);
     printable(ret);
 }
 
@@ -152,7 +166,7 @@ json_t *job_keep_files(struct backup_job *job)
     snprintf(refusal, sizeof(refusal), "cannot keep %" PRIu64 " MB beside the data directory (%s), and %s",
              (bytes >> 20) + 1, strerror(error), note);
     refusal[REASON_LEN - 1] = '\0';
-    return json_pack("{s:s, s:b}", "no_room", printable(refusal), "certain", !starts_with(note, TEXT_PERHAPS_LOST));
+    return json_pack("{s:s, s:b}", "no_room", printable(refusal), "certain", loss_of_note(note) == LOSS_CERTAIN);
 }
 
 /* ---- after the base backup ---- */
@@ -186,7 +200,7 @@ bool keep_zeroed_files(struct backup_job *job, const struct suspects *zeroes, co
 
     directory_path(job, lsn, directory);
     suspects_describe(&(struct catalog){job, job->login, conn, NULL}, zeroes,
-                      TEXT_PERHAPS_LOST "the source of its base backup has lost pages, which are zeroes in ", note);
+                      TEXT_LOSS_POSSIBLE "the source of its base backup has lost pages, which are zeroes in ", note);
     EACH_SUSPECT(zeroes, s) {
         int error = ENAMETOOLONG;
 

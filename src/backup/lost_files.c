@@ -123,6 +123,7 @@ static bool list_own_files(struct lost_files *lost)
         if (entry->fts_info != FTS_F || entry->fts_statp->st_size == 0 || !parse_path(entry, lost->job->major, &file))
             continue;
         file.size = (uint64_t)entry->fts_statp->st_size;
+        file.written = entry->fts_statp->st_mtime;
         file.path = strdup(entry->fts_path);
         buf_append(&list, &file, sizeof(file));
     }
@@ -293,16 +294,25 @@ static void compare_pages(struct lost_files *lost, uint64_t common_lsn)
 
 /* ---- 3. catalog ---- */
 
+enum {
+    COLUMN_RELATION,
+    COLUMN_TRUNCATABLE, /* VACUUM shortens only tables, and leaves a count of their rows */
+    COLUMN_PAGES,
+    COLUMN_VACUUMED,
+};
+
 /* A row for each file, with its relation or NULL. An index that is still being built has pages that no WAL covers yet.
  * Nothing here waits for a lock on a user's table. NULL if the database cannot be asked. */
 static PGresult *name_relations(struct lost_files *lost, const char *database, const struct lost_file *files, size_t nr)
 {
     static const char query[] =
-        "SELECT (SELECT format('%s in database %I', c.oid::regclass, current_database()) FROM pg_class c"
-        "  WHERE c.oid = pg_filenode_relation(space, nullif(node, 0)) AND c.relpersistence = 'p'"
-        "  AND NOT EXISTS (SELECT FROM pg_index WHERE indexrelid = c.oid AND NOT indisvalid))"
+        "SELECT c.oid::regclass || format(' in database %I', current_database()),"
+        "  c.relkind IN ('r', 't', 'm') AND c.reltuples >= 0, c.relpages, extract(epoch FROM"
+        "  greatest(pg_stat_get_last_vacuum_time(c.oid), pg_stat_get_last_autovacuum_time(c.oid)))::bigint"
         " FROM unnest(string_to_array($1, ',')::oid[], string_to_array($2, ',')::oid[])"
-        " WITH ORDINALITY f(space, node, n) ORDER BY n";
+        " WITH ORDINALITY f(space, node, n)"
+        " LEFT JOIN pg_class c ON c.oid = pg_filenode_relation(space, nullif(node, 0)) AND c.relpersistence = 'p'"
+        "  AND NOT EXISTS (SELECT FROM pg_index WHERE indexrelid = c.oid AND NOT indisvalid) ORDER BY n";
     buf_auto spaces = {.max = LIST_BYTES_MAX}, nodes = {.max = LIST_BYTES_MAX};
     PGconn *conn = same_text(database, PQdb(lost->source)) ? lost->source : connect_to(lost, database, NO_TIMEOUT);
     PGresult *res = NULL;
@@ -316,6 +326,14 @@ static PGresult *name_relations(struct lost_files *lost, const char *database, c
     if (conn != lost->source)
         PQfinish(conn);
     return res;
+}
+
+static void take_relation(const struct lost_files *lost, struct lost_file *file, const PGresult *res, int row)
+{
+    file->relation = strdup(PQgetvalue(res, row, COLUMN_RELATION));
+    file->truncation_fits = same_text(result_text(res, row, COLUMN_TRUNCATABLE), "t") &&
+                            result_number(res, row, COLUMN_PAGES) <= first_lacking_block(lost, file);
+    file->vacuumed_since = (time_t)result_number(res, row, COLUMN_VACUUMED) >= file->written;
 }
 
 /* The files are of one database. An interrupted DROP DATABASE leaves its row, with a connection limit of -2. */
@@ -338,10 +356,10 @@ static bool ask_database(struct lost_files *lost, struct lost_file *files, size_
     for (size_t i = 0; i < nr; i++) {
         if (relations == NULL)
             files[i].explained = !exists || !files[i].shared;
-        else if (PQgetisnull(relations, (int)i, 0))
+        else if (PQgetisnull(relations, (int)i, COLUMN_RELATION))
             files[i].explained = true;
         else
-            files[i].relation = strdup(PQgetvalue(relations, (int)i, 0));
+            take_relation(lost, &files[i], relations, (int)i);
     }
     PQclear(relations);
     PQclear(database);

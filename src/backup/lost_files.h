@@ -6,6 +6,8 @@
 #include "job.h"
 #include "pgquorum/pgparse.h"
 
+#include <time.h>
+
 struct relation_id { /* as in WAL records */
     uint32_t tablespace, database, node;
 };
@@ -21,6 +23,7 @@ struct lost_file {
     struct relation_id id; /* node 0: a file that its database needs, and that belongs to no relation */
     uint32_t segment;
     char *path; /* relative to the data directory */
+    time_t written;
     uint64_t size;
     uint64_t source_size; /* or less: up to the first page that was found to be bad there */
     bool absent;          /* on the source */
@@ -29,6 +32,8 @@ struct lost_file {
     uint8_t *blocks;      /* an enum block_change for each; NULL: none was changed */
     bool explained;       /* the source is right not to have it */
     const char *relation; /* in words; NULL if the source's catalog cannot be asked */
+    bool truncation_fits; /* it is of a table whose size in the catalog could be the one that VACUUM has left */
+    bool vacuumed_since;  /* the source's statistics show a VACUUM after `written` */
 };
 
 struct lost_files {
@@ -55,6 +60,8 @@ bool lost_files_find(struct lost_files *lost);
 
 /* Orders two structs that begin with a relation_id, by database first. */
 int relation_id_compare(const void *a, const void *b);
+/* The number, in the whole relation, of the file's first block that the source lacks. */
+uint64_t first_lacking_block(const struct lost_files *lost, const struct lost_file *file);
 /* Sets `blocks`, or `no_memory`. */
 void lost_files_read_own_wal(struct lost_files *lost);
 /* Sets `explained` where the source's WAL, up to `end_lsn`, has truncated the relation. False with a message. */

@@ -62,8 +62,7 @@ static struct lost_file *next_file(const struct lost_files *lost, const struct r
     return file;
 }
 
-/* The number, in the whole relation, of the file's first block that the source lacks. */
-static uint64_t first_lacking_block(const struct lost_files *lost, const struct lost_file *file)
+uint64_t first_lacking_block(const struct lost_files *lost, const struct lost_file *file)
 {
     return (uint64_t)file->segment * lost->control.segment_blocks + file->source_size / lost->control.block_size;
 }

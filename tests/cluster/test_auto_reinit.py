@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 
+from lab.features.divergence import remove_wal
 from lab.features.findings import seen_everywhere
 from lab.features.member_slots import findings
 from lab.features.scripts import own_binaries
@@ -63,22 +64,11 @@ def test_shared_tablespace_directory_is_kept(make_cluster):
     assert not os.listdir(space)
 
 
-def remove_wal(cluster, absent, members):
-    """Stops a standby, and has these members remove the WAL that it needs next."""
+def leave_behind(cluster, absent, members):
     primary = cluster.wait_primary()
     cluster.wait_caught_up()
     absent.stop()
-    segment = primary.value("select pg_walfile_name(pg_current_wal_insert_lsn())")
-
-    def removed():
-        primary.sql("select pg_logical_emit_message(false, '', ''), pg_switch_wal()")
-        for node in members:
-            node.sql("select pg_replication_slot_advance(slot_name, %s) from pg_replication_slots where not active",
-                     primary.value("select pg_current_wal_lsn()"))
-            node.sql("checkpoint")
-        return not any(os.path.exists(os.path.join(node.data, "pg_wal", segment)) for node in members)
-
-    wait_for(removed, "the removal of WAL")
+    remove_wal(primary, members)
 
 
 def test_wal_comes_from_another_standby(make_cluster):
@@ -88,7 +78,7 @@ def test_wal_comes_from_another_standby(make_cluster):
     other.sql("alter system set wal_keep_size = '1GB'")
     other.sql("select pg_reload_conf()")
     same_data = absent.watch_data()
-    remove_wal(cluster, absent, [primary])
+    leave_behind(cluster, absent, [primary])
     absent.start()
     wait_for(lambda: f"trying to stream it from {other}" in absent.log(), "the other source")
     cluster.wait_healthy()
@@ -102,7 +92,7 @@ def test_wal_is_gone_everywhere(make_cluster):
     primary = cluster.start().wait_healthy()
     absent, other = cluster.standbys()
     same_data = absent.watch_data()
-    remove_wal(cluster, absent, [primary, other])
+    leave_behind(cluster, absent, [primary, other])
     absent.extra = {"postgresql": {"recovery_conf": {"recovery_min_apply_delay": "1s"}}}
     absent.write_config()
     absent.start()
@@ -129,7 +119,7 @@ def test_only_standby_keeps_its_old_data(make_cluster, obstacle):
     primary = cluster.start().wait_healthy()
     standby, other = cluster.standbys()
     same_data = standby.watch_data()
-    remove_wal(cluster, standby, [primary])
+    leave_behind(cluster, standby, [primary])
     other.extra = {"tags": {"nostream": True}}
     other.write_config()
     other.rest("/reload", "POST")

@@ -9,7 +9,7 @@ import pytest
 
 from lab.features.configuration import configure
 from lab.features.damaged_pages import CONTENTS, PAGE, codes, damage, fill, kept_data, scrub, standbys
-from lab.features.divergence import diverge
+from lab.features.divergence import diverge, remove_wal
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import old_cluster
 from lab.host import init_cluster
@@ -126,6 +126,26 @@ def test_files_that_the_source_has_lost_are_kept(pair, how):
     gone_everywhere(new, "files_kept")
 
 
+@pytest.mark.parametrize("lost, level", [(False, "note"), (True, "wrong")])
+def test_a_shorter_table_whose_wal_is_gone(pair, lost, level):
+    configure(pair, "-p", "wal_keep_size=16MB")
+    primary, (standby,) = pair.primary(), standbys(pair)
+    queue, orders = create(primary, "queue"), create(primary, "orders")
+    primary.sql("checkpoint")
+    pair.wait_caught_up()
+    standby.stop()
+    for statement in ("delete from queue", "vacuum queue, orders", "checkpoint"):
+        query(primary.dsn(), statement)
+    assert primary.value("select pg_relation_size('queue')") == 0
+    if lost:
+        os.truncate(Path(primary.data, orders), 2 * PAGE)
+    remove_wal(primary, [primary])
+    standby.start()
+    pair.settle()
+    seen_everywhere(primary, "files_kept", level, standby, "public.orders" if lost else "VACUUM")
+    assert kept_files(standby) == dict.fromkeys([queue, orders] if lost else [queue], ROWS)
+
+
 @pytest.mark.parametrize("way_out", ["room", "reinit"])
 def test_lost_files_without_room(make_cluster, way_out):
     """The other standby streams, and lacks the file too."""
@@ -181,7 +201,8 @@ def test_old_data_stays_until_the_new_copy_is_clean(pair):
     seen_everywhere(new, "pages_damaged", "wrong", old)
     seen_everywhere(new, "old_copy_kept", "note", old)
     assert str(kept_data(old)) in advice_in_status(pair)
-    pair.cli("reinit", old.name, "--force", "--wait")
+    pair.cli("scrub", "--fast", check=False, limit=400)
+    assert "may delete the last good copy" in pair.cli("reinit", old.name, "--force", "--wait").stderr
     assert (kept_data(old) / file).read_bytes() == good
     new.sql("drop table cold")
     pair.settle()

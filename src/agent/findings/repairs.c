@@ -2,7 +2,7 @@
 
 #include "rules.h"
 
-#include "pgquorum/matched_texts.h"
+#include "pgquorum/loss_note.h"
 #include "pgquorum/pgparse.h"
 #include "pgquorum/text.h"
 
@@ -10,6 +10,8 @@
 #include <string.h>
 
 static const uint64_t repair_shown_us = UINT64_C(86400000000);
+static const enum finding_level loss_levels[] = {
+    [LOSS_UNLIKELY] = FINDING_NOTE, [LOSS_POSSIBLE] = FINDING_RISK, [LOSS_CERTAIN] = FINDING_WRONG};
 
 /* The slots of a member without data are given up routinely, and nothing is lost by that. */
 static void judge_given_up(struct judgement *j, const struct forecast_member *m, const struct forecast_member *owner)
@@ -79,8 +81,7 @@ void judge_own_kept_data(struct judgement *j, const struct judge_input *in)
     if (files->dir[0] != '\0') {
         struct finding *f = FINDING_ADD(j, files_kept, name, name, files->note, kept_text(files, name, text));
 
-        if (starts_with(files->note, TEXT_PERHAPS_LOST))
-            f->level = FINDING_RISK;
+        f->level = loss_levels[loss_of_note(files->note)];
     }
     if (pg_keeps_old_data(pg))
         FINDING_ADD(j, old_copy_kept, name, name, kept_text(&pg->kept[KEPT_OLD_DATA], name, text));

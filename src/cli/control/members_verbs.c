@@ -1,5 +1,7 @@
 #include "restart_sequence.h"
 
+#include "pgquorum/text.h"
+
 #include <string.h>
 
 /* reload, reinit, flush: one request per member, one after the other. Exit 1 when one of
@@ -142,6 +144,20 @@ static int reinit_ask(const struct cli *cli, json_t *members)
     return cli_error(cli, "%s is not a member of cluster", name);
 }
 
+/* The data that `reinit` deletes may be the only copy of what the primary has lost. */
+static void reinit_warn(const struct cli *cli, const json_t *primary)
+{
+    static const char *const codes[] = {"pages_missing", "pages_damaged", "tablespace_missing", NULL};
+    json_auto_t *answer = primary != NULL ? member_get_json(cli, primary, "/findings") : NULL;
+
+    EACH_ITEM(json_object_get(answer, "findings"), finding) {
+        if (member_is(finding, "member", member_text(primary, "name")) &&
+            text_listed(codes, member_text(finding, "code")))
+            fprintf(cli->io.err, "Warning: %s. That is the primary, so reinit may delete the last good copy of these rows. "
+                              "See `pgquorum doctor`.\n", member_text(finding, "what"));
+    }
+}
+
 static int reinit_members(const struct cli *cli, json_t *members)
 {
     int rv = cli->args.texts_nr > 1 ? 0 : reinit_ask(cli, members);
@@ -179,6 +195,7 @@ int reinit_verb(struct cli *cli)
 
     if ((rv = members_find(cli, "replica", &c, &members)) != 0 || (rv = witnesses_leave(cli, members)) != 0)
         return rv;
+    reinit_warn(cli, cluster_leader(&c));
     return reinit_members(cli, members);
 }
 

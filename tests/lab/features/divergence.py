@@ -1,6 +1,8 @@
 """Makes a primary diverge from its successor."""
 
-from lab.processes import freeze
+import os
+
+from lab.processes import freeze, wait_for
 
 
 def diverge(cluster, *statements):
@@ -17,3 +19,18 @@ def diverge(cluster, *statements):
     session.close()
     old.kill_all()
     return old, cluster.wait_primary(other_than=old)
+
+
+def remove_wal(primary, members):
+    """Has these members remove the WAL up to the primary's present segment, which a stopped standby still needs."""
+    segment = primary.value("select pg_walfile_name(pg_current_wal_insert_lsn())")
+
+    def removed():
+        primary.sql("select pg_logical_emit_message(false, '', ''), pg_switch_wal()")
+        for node in members:
+            node.sql("select pg_replication_slot_advance(slot_name, %s) from pg_replication_slots where not active",
+                     primary.value("select pg_current_wal_lsn()"))
+            node.sql("checkpoint")
+        return not any(os.path.exists(os.path.join(node.data, "pg_wal", segment)) for node in members)
+
+    wait_for(removed, "the removal of WAL")

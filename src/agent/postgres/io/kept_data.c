@@ -1,7 +1,7 @@
 #include "kept_data.h"
 
 #include "pgquorum/array.h"
-#include "pgquorum/matched_texts.h"
+#include "pgquorum/loss_note.h"
 #include "pgquorum/text.h"
 
 #include <fts.h>
@@ -69,8 +69,7 @@ static void consider(const char *directory, struct kept_data *shown)
 
     if (!file_head(path_join(path, directory, KEPT_NOTE_FILE), found.note, sizeof(found.note)))
         snprintf(found.note, sizeof(found.note), "%s", no_note);
-    if (shown->dir[0] != '\0' &&
-        (!starts_with(shown->note, TEXT_PERHAPS_LOST) || starts_with(found.note, TEXT_PERHAPS_LOST)))
+    if (shown->dir[0] != '\0' && loss_of_note(found.note) <= loss_of_note(shown->note))
         return;
     snprintf(found.dir, sizeof(found.dir), "%s", directory);
     found.bytes = kept_tree_bytes(directory, true);

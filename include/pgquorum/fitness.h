@@ -19,6 +19,7 @@ enum unfit {
     UNFIT_SESSIONS = 1 << 8, /* it refuses every new session */
 
     UNFIT_PAGES = UNFIT_SUSPECTED | UNFIT_DAMAGED | UNFIT_INCOMPLETE,
+    UNFIT_DATA = UNFIT_PAGES | UNFIT_TABLESPACE | UNFIT_DATABASE, /* a copy of the member would have these too */
 };
 
 /* The faults that the member is known to have; 0 none. */
@@ -33,5 +34,7 @@ struct ha_view;
 /* The best standby that is proven free of `cause`, is fitter than the lock holder, and could take over in a switchover
  * now (S100). The name is borrowed from the view; NULL none. */
 const char *fitter_successor(const struct ha_view *v, enum unfit cause);
+/* Adds the tablespaces without which this member must stay down, because another one may have them (S101). */
+void required_tablespaces(const struct ha_view *v, struct tablespace_set *ret);
 
 #endif

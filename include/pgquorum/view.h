@@ -60,7 +60,7 @@ struct ha_peer { /* another member, known by its record or its status */
     int priority;
     bool slots_missing; /* a declared replication slot would be lost if it took over (docs/slots.md, 7) */
     unsigned unfit, possible_faults; /* fitness.h */
-    bool bad_pages;     /* it is known to have damaged pages, or to lack some */
+    const struct tablespace_set *tablespaces; /* in which it may have permanent relations; NULL not heard yet */
     bool commits_alone; /* when last heard, it acknowledged some commits without waiting for a standby */
     unsigned slots_unready; /* declared ones that it does not show as ready */
     bool slots_trailing;    /* a switchover is due, and a copy there has not reached what its consumer had confirmed by then */

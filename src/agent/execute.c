@@ -1,13 +1,13 @@
 #include "agent_private.h"
 #include "pgquorum/eligibility.h"
+#include "pgquorum/fitness.h"
 #include "pgquorum/recovery.h"
 
 #include <assert.h>
 #include <inttypes.h>
 #include <string.h>
 
-enum { LOOK_EVERY_MS = 5000 };           /* a data directory that could not be used is inspected again */
-enum { TABLESPACES_REPORTED_MS = 4000 }; /* for a member to look at its tablespaces, and to send its next status */
+enum { LOOK_EVERY_MS = 5000 }; /* a data directory that could not be used is inspected again */
 
 static int agent_order(struct agent *a, const struct pg_order *order)
 {
@@ -89,33 +89,13 @@ static uint64_t agent_fork_lsn(const struct agent *a, const struct ha_view *v)
     return candidate_fork_lsn(dcs_state(a->cfg.dcs), ha_view_timeline(v));
 }
 
-/* A member that is unreachable still has what it last reported. Until each has reported, any tablespace may count.
- * Releases before 0.5.0 never report theirs. */
-static void require_tablespaces(const struct agent *a, const struct ha_view *v, struct tablespace_set *ret)
-{
-    uint64_t ready_ms = v->now_ms - v->raft.ready_since_ms;
-
-    EACH_PEER(a->cfg.dcs, peer) {
-        const struct state_member *record = state_find_member_id(dcs_state(a->cfg.dcs), peer->info->id);
-
-        if (record == NULL || record->role == MEMBER_WITNESS)
-            continue;
-        if (ready_ms < TABLESPACES_REPORTED_MS ||
-            (peer->status == NULL && ready_ms < v->dynconf->boot_timeout_ms) ||
-            (peer->status != NULL && strverscmp(record->version, "0.5.0") < 0))
-            tablespace_set_fill(ret);
-        else if (peer->status != NULL)
-            tablespace_set_merge(ret, &peer->status->tablespaces);
-    }
-}
-
 static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
 {
     bool again = a->memory.outcomes.start_failed_ms != 0;
     struct pg_order order = {.upstream = plan->upstream, .epoch = v->lock.epoch, .again = again};
 
     if (plan->role != HA_KEEP && plan->role != HA_FOLLOW)
-        require_tablespaces(a, v, &order.tablespaces);
+        required_tablespaces(v, &order.tablespaces);
     switch (plan->role) {
     case HA_KEEP:
         break;

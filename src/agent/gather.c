@@ -58,6 +58,18 @@ static bool fraction_defeats_watchdog(const struct agent *a)
     return agent_configured_ttl_ms(a) % 1000 != 0 && a->dynconf.ttl_ms < WATCHDOG_TTL_MIN_MS;
 }
 
+/* A member that is unreachable still has what it last reported. Releases before 0.5.0 never report theirs. */
+static const struct tablespace_set *peer_tablespaces(const struct state_member *record, const struct member_status *st)
+{
+    static const struct tablespace_set none = {""}, every = {TABLESPACE_EVERY};
+
+    if (record == NULL)
+        return &none;
+    if (st == NULL)
+        return NULL;
+    return strverscmp(record->version, "0.5.0") < 0 ? &every : &st->tablespaces;
+}
+
 static void gather_peer(const struct agent *a, const struct ha_view *v, const struct dcs_peer *from,
                         struct ha_peer *p)
 {
@@ -82,6 +94,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->barred = !state_failsafe_allows(s, from->info->id);
     p->restoring = transition_bars(&s->transition, p->name);
     p->fresh_at_free = agent_fresh_at_free(a, from->info->id);
+    p->tablespaces = peer_tablespaces(record, st);
     candidate_place(v, p);
     if (st == NULL)
         return;
@@ -99,7 +112,6 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->slots_unready = agent_slots_unready(a, st);
     p->unfit = member_unfitness(st);
     p->possible_faults = member_possible_faults(st, agent_facts(a)->control.wal_segment_size);
-    p->bad_pages = st->damage.state != DAMAGE_NONE || member_status_completeness(st) == DATA_INCOMPLETE;
     p->commits_alone = st->local_commits[0] != 0 || st->subscriptions != NULL;
     p->slots_trailing = agent_slots_trailing(a, st);
     p->silent_ms = from->status_ms + sync_silence_ms(a->dynconf.ttl_ms);

@@ -2,6 +2,8 @@
 
 #include "scene.h"
 
+#include "pgquorum/fitness.h"
+
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -177,9 +179,9 @@ static void test_only_standby_keeps_its_old_data(void **state)
 static void test_damaged_source_replaces_no_data(void **state)
 {
     (void)state;
-    primary->bad_pages = true;
+    primary->unfit = UNFIT_DAMAGED;
     assert_string_equal(confirm(true, false).upstream.name, "n3");
-    other->bad_pages = true;
+    other->unfit = UNFIT_DAMAGED;
     assert_int_equal(after(0).code, REASON_source_damaged);
     interrupt_rewind();
     assert_int_equal(after(0).code, REASON_source_damaged);

@@ -1,6 +1,7 @@
 #include "scene.h"
 
 #include "pgquorum/eligibility.h"
+#include "pgquorum/fitness.h"
 #include "pgquorum/upstream.h"
 
 #include <setjmp.h>
@@ -196,22 +197,57 @@ static void test_damaged_member_is_no_source(void **state)
 
     (void)state;
     setup(&s);
-    s.v.peers[1].clonefrom = s.v.peers[1].bad_pages = true;
+    s.v.peers[1].clonefrom = true;
+    s.v.peers[1].unfit = UNFIT_DAMAGED;
     assert_string_equal(copied(&s), "n2");
-    s.v.peers[0].bad_pages = true;
+    s.v.peers[0].unfit = UNFIT_TABLESPACE;
+    assert_string_equal(copied(&s), "n4");
+    s.v.peers[0].unfit = UNFIT_LIBRARY;
+    assert_string_equal(copied(&s), "n2");
+    s.v.peers[0].unfit = UNFIT_DAMAGED;
     assert_string_equal(copied(&s), "n4");
     s.v.last.clone_failed_ms = NOW;
     s.v.last.clone_failures = 1;
     assert_string_equal(copied(&s), "n4");
-    s.v.peers[1].bad_pages = false; /* the attempts take turns */
+    s.v.peers[1].unfit = 0; /* the attempts take turns */
     assert_string_equal(copied(&s), "n4");
     s.v.last.clone_failures = 2;
     assert_string_equal(copied(&s), "n3");
     s.v.asked.from_leader = true;
     assert_string_equal(copied(&s), "n2");
     s.v.asked.from_leader = false;
-    s.v.peers[1].bad_pages = s.v.peers[2].bad_pages = true;
+    s.v.peers[1].unfit = s.v.peers[2].unfit = UNFIT_DAMAGED;
     assert_string_equal(copied(&s), "n2");
+}
+
+static bool is_required(const struct scene *s, const char *oid)
+{
+    struct tablespace_set set = {""};
+
+    required_tablespaces(&s->v, &set);
+    return tablespace_set_has(&set, oid);
+}
+
+/* S101 */
+static void test_required_tablespaces(void **state)
+{
+    const struct tablespace_set one = {"16384"}, none = {""};
+    struct scene s;
+
+    (void)state;
+    setup(&s);
+    s.dynconf.boot_timeout_ms = 20000;
+    s.v.peers[0].tablespaces = &one;
+    s.v.peers[1].tablespaces = &none;
+    s.v.peers[2].witness = true;
+    s.v.raft.ready_since_ms = s.v.now_ms;
+    assert_true(is_required(&s, "16390"));
+    s.v.now_ms += 10000;
+    assert_true(is_required(&s, "16384") && !is_required(&s, "16390"));
+    s.v.peers[1].tablespaces = NULL;
+    assert_true(is_required(&s, "16390"));
+    s.v.now_ms += 10000;
+    assert_true(is_required(&s, "16384") && !is_required(&s, "16390"));
 }
 
 /* Only the primary's copy has all that this node has confirmed, so it first leaves the set, if it can be replaced there. */
@@ -221,7 +257,8 @@ static void test_listed_node_beside_a_damaged_leader(void **state)
 
     (void)state;
     setup(&s);
-    s.v.sync.active = s.v.sync.member = s.v.peers[0].bad_pages = true;
+    s.v.sync.active = s.v.sync.member = true;
+    s.v.peers[0].unfit = UNFIT_DAMAGED;
     s.v.peers[1].sync_usable = s.v.peers[2].sync_usable = false;
     assert_string_equal(copied(&s), "n2");
     s.v.peers[2].sync_usable = true;
@@ -436,6 +473,7 @@ int main(void)
         cmocka_unit_test(test_clone_source_in_own_site),
         cmocka_unit_test(test_relay),
         cmocka_unit_test(test_damaged_member_is_no_source),
+        cmocka_unit_test(test_required_tablespaces),
         cmocka_unit_test(test_listed_node_beside_a_damaged_leader),
         cmocka_unit_test(test_listed_node_is_copied_from_the_leader),
         cmocka_unit_test(test_restore_without_leader),

@@ -1,5 +1,6 @@
 #include "pgquorum/fitness.h"
 
+#include "pgquorum/array.h"
 #include "pgquorum/eligibility.h"
 #include "pgquorum/view.h"
 
@@ -7,6 +8,7 @@
 #include <sys/param.h>
 
 enum { PRIORITIES_PER_GRADE = 1 << 20 };
+enum { TABLESPACES_REPORTED_MS = 4000 }; /* for a member to look at its tablespaces, and to send its next status */
 
 static unsigned page_faults(const struct member_status *s)
 {
@@ -81,4 +83,21 @@ const char *fitter_successor(const struct ha_view *v, enum unfit cause)
         }
     }
     return name;
+}
+
+/* Until each member has reported, any tablespace may count. */
+void required_tablespaces(const struct ha_view *v, struct tablespace_set *ret)
+{
+    uint64_t ready_ms = v->now_ms - v->raft.ready_since_ms;
+
+    EACH_OF(v->peers, v->peers_nr, p) {
+        bool awaited = p->tablespaces == NULL && ready_ms < v->dynconf->boot_timeout_ms;
+
+        if (p->witness)
+            continue;
+        if (awaited || ready_ms < TABLESPACES_REPORTED_MS)
+            tablespace_set_fill(ret);
+        else if (p->tablespaces != NULL)
+            tablespace_set_merge(ret, p->tablespaces);
+    }
 }

@@ -20,7 +20,7 @@ static bool clean_standby_streams(const struct ha_view *v)
         bool streams = p != holder && p->fresh && p->streaming && !p->restoring && p->timeline == holder->timeline &&
                        p->lsn > v->reinit.lsn;
 
-        if (streams && !p->bad_pages && (p->unfit & (UNFIT_TABLESPACE | UNFIT_DATABASE)) == 0)
+        if (streams && (p->unfit & UNFIT_DATA) == 0)
             return true;
     }
     return false;
@@ -47,8 +47,9 @@ struct replace_verdict replace_gate(const struct ha_view *v, const struct ha_pee
     if (ha_view_outdated(v)) /* the operator's restore has given up this data, and the source rightly lacks some */
         return verdict;
 
-    /* Neither pg_rewind nor a base backup notices every bad page of its source. */
-    verdict.refused = has_data && source != NULL && source->bad_pages;
+    /* Neither pg_rewind nor a base backup notices every bad page of its source. A missing tablespace or database needs
+     * no refusal, since its files are kept. */
+    verdict.refused = has_data && source != NULL && (source->unfit & UNFIT_PAGES) != 0;
     verdict.keep.until_clean = true;
     if (v->pg->data == PG_DATA_USED && source != NULL) /* an interrupted rewind has kept them before it began */
         verdict.keep.files = spare ? KEEP_FILES_IF_ROOM : KEEP_FILES_OR_FAIL;

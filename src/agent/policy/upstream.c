@@ -1,5 +1,6 @@
 #include "pgquorum/upstream.h"
 #include "decide_private.h"
+#include "pgquorum/fitness.h"
 #include "pgquorum/sites.h"
 
 #include <string.h>
@@ -98,12 +99,17 @@ static bool across_link(const struct ha_view *v, const struct ha_peer *p)
     return v->cluster.site_mode != SITES_LABELS && sites_differ(v->site, p->site);
 }
 
+static bool has_bad_data(const struct ha_peer *p)
+{
+    return (p->unfit & UNFIT_DATA) != 0;
+}
+
 /* A member that does not stream and is far behind may be unable to catch up, and so would its copy. */
 static bool may_be_copied(const struct ha_view *v, const struct ha_peer *p, const struct ha_peer *holder)
 {
     bool wanted = across_link(v, holder) ? strcmp(p->site, v->site) == 0 : p->clonefrom && !across_link(v, p);
 
-    return (wanted || holder->bad_pages) && p != holder && serves(v, p) && !p->primary && !p->bad_pages &&
+    return (wanted || has_bad_data(holder)) && p != holder && serves(v, p) && !p->primary && !has_bad_data(p) &&
            p->timeline == holder->timeline && (p->streaming || holder->lsn <= p->lsn + CLONE_LAG_BYTES);
 }
 
@@ -112,14 +118,14 @@ const struct ha_peer *ha_clone_source(const struct ha_view *v, const struct ha_p
     unsigned found = 0, wanted;
     bool in_sync = false;
 
-    if ((v->last.clone_failed_ms != 0 && !holder->bad_pages) || v->asked.from_leader || v->asked.heal)
+    if ((v->last.clone_failed_ms != 0 && !has_bad_data(holder)) || v->asked.from_leader || v->asked.heal)
         return holder;
     for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
         found += may_be_copied(v, p, holder);
         in_sync = in_sync || (may_be_copied(v, p, holder) && p->sync_usable);
     }
     if (ha_must_prove_writes(v)) /* with another synchronous standby, the holder soon releases this one */
-        return holder->bad_pages && in_sync ? NULL : holder;
+        return has_bad_data(holder) && in_sync ? NULL : holder;
     wanted = found != 0 ? (unsigned)((v->node_id + v->last.clone_failures) % found) : 0; /* varies by node and try */
     for (unsigned i = 0; i < v->peers_nr; i++) {
         if (may_be_copied(v, &v->peers[i], holder) && wanted-- == 0)

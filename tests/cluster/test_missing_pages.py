@@ -8,11 +8,14 @@ import pytest
 
 from lab.features.backups import backed_up_cluster, backup, backup_json
 from lab.features.chains import listed, spoiled_cluster
+from lab.features.configuration import configure
 from lab.features.damaged_pages import (CONTENTS, PAGE, assert_clean, codes, compare_files, damage, file_of, fill,
                                         scrub, shorten, standbys, zero)
 from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.major_upgrade import old_cluster
 from lab.host import init_cluster
 from lab.processes import wait_for
+from lab.sql import query
 
 
 def test_missing_and_short_files_are_found_without_a_scrub(make_cluster):
@@ -187,3 +190,27 @@ def test_the_proof_finds_an_outdated_page_and_a_missing_file(make_cluster):
     aside.rename(absent)
     said = failed_proof(cluster)
     assert "lacks data" in said and "table public.cold" in said and "table public.absent" in said, said
+
+
+def test_a_standby_that_replays_the_move_of_a_database_twice(make_cluster):
+    """PostgreSQL then empties the new directory, and copies the old one, which is gone."""
+    cluster = old_cluster(make_cluster, 18)
+    primary, (crashed, intact) = cluster.primary(), standbys(cluster)
+    configure(cluster, "-p", "allow_in_place_tablespaces=on")
+    wait_for(lambda: all(n.value("show allow_in_place_tablespaces") == "on" for n in cluster.nodes), "reloads")
+    primary.sql("create tablespace second location ''")
+    primary.sql("create database app")
+    query(primary.dsn(dbname="app"), "create table orders as select generate_series(1, 100)")
+    query(primary.dsn(), "checkpoint")
+    cluster.wait_caught_up()
+    query(crashed.dsn(), "checkpoint")
+    query(primary.dsn(), "alter database app set tablespace second")
+    cluster.new_table()
+    cluster.wait_caught_up()
+    crashed.kill_all()
+    crashed.start()
+    seen_everywhere(intact, "pages_missing", "wrong", crashed, "in database app")
+    cluster.settle()
+    cluster.wait_caught_up()
+    primary.kill_all()
+    assert query(cluster.wait_primary(other_than=primary).dsn(dbname="app"), "select count(*) from orders") == [(100,)]

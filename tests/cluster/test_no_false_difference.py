@@ -19,10 +19,13 @@ from lab.features.damaged_pages import compare_files, fill, scrub, shorten, stan
 from lab.features.findings import seen_everywhere
 from lab.plain_postgres import major
 from lab.processes import wait_for
+from lab.sql import query
 
 SECONDS = float(os.environ.get("PGQUORUM_CHURN_SECONDS", "0"))
 ROWS = "select g, md5(g::text), point(g, g), array[g % 50] from generate_series(1, {n}) g"
 INDEXES = ["btree (id)", "hash (id)", "gist (p)", "spgist (p)", "gin (a)", "brin (id)"]
+MOVE = "alter database {t} set tablespace {space}"
+UNDISTURBED = threading.Lock()
 # Each runs in one session, on a table {t} that exists.
 WORK = [
     ["insert into {t} " + ROWS],
@@ -49,9 +52,22 @@ WORK = [
     ["create database {t} {strategy}"],
     ["drop database if exists {t}"],
     ["alter table {t} set tablespace {space}"],
-    ["alter database {t} set tablespace {space}"],
+    [MOVE],
     ["checkpoint"],
 ]
+
+
+def move_database(cluster, session, statement):
+    """As docs/scrub.md advises. A standby that replays a move twice truly loses the database (test_missing_pages)."""
+    if not UNDISTURBED.acquire(blocking=False):
+        return
+    try:
+        session.cursor().execute(statement)
+        cluster.wait_caught_up()
+        for node in standbys(cluster):
+            query(node.dsn(), "checkpoint")
+    finally:
+        UNDISTURBED.release()
 
 
 def work(cluster, chance, stop, counts):
@@ -64,7 +80,10 @@ def work(cluster, chance, stop, counts):
                       "index": chance.choice(INDEXES), "space": chance.choice(["second", "pg_default"]),
                       "strategy": "strategy file_copy" if session.server_version >= 150000 else ""}
             for statement in statements:
-                session.cursor().execute(statement.format(**values))
+                if statement == MOVE:
+                    move_database(cluster, session, statement.format(**values))
+                else:
+                    session.cursor().execute(statement.format(**values))
             counts["work"] += 1
 
 
@@ -155,8 +174,9 @@ def test_no_false_difference(cluster):
     fill(cluster)
     with churn(cluster, seed, counts):
         while counts["events"] < len(EVENTS) or time.monotonic() < end:
-            EVENTS[counts["events"] % len(EVENTS)](cluster, cluster.settle(), chance.choice(standbys(cluster)))
-            cluster.settle()
+            with UNDISTURBED:
+                EVENTS[counts["events"] % len(EVENTS)](cluster, cluster.settle(), chance.choice(standbys(cluster)))
+                cluster.settle()
             compare_for(cluster, 14)
             said = scrub(cluster)
             counts.update(events=1, clean=said.count(" is clean"), uncompared=said.count("could not be compared"))

@@ -153,7 +153,9 @@ groups:
       description: "`pgquorum slots` says which. The consumer must start over with a snapshot."
       runbook: docs/runbooks/slot-gap.md
   - alert: PgquorumCertificateExpiresSoon
-    expr: pgquorum_certificate_expiry_timestamp_seconds - time() < 21 * 86400 >= 3 * 86400
+    expr: >-
+      pgquorum_certificate_expiry_timestamp_seconds - time() < 21 * 86400 >= 3 * 86400
+      unless pgquorum_certificate_warning_timestamp_seconds > time()
     labels: {severity: warning}
     annotations:
       summary: "The certificate in {{ $labels.setting }} of {{ $labels.name }} expires within 21 days"

@@ -1,5 +1,6 @@
 add_library(program OBJECT
   main.c
+  node/binding_check.c
   node/certificates.c
   node/change_log.c
   node/credentials.c

@@ -2,6 +2,7 @@
 #define PGQUORUM_LOCAL_STATUS_H
 
 #include "pgquorum/limits.h"
+#include "pgquorum/tls.h"
 #include <jansson.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -54,15 +55,15 @@ struct watchdog_status {
 };
 
 struct local_status {
+    struct tls_expiry expiry[CERTIFICATE_USES]; /* the REST server knows its own */
     struct watchdog_status watchdog;
-    json_t *changes;                     /* of the primary, for GET /changes; borrowed */
-    json_t *repository;                  /* its newest check (jobs.h), with the list of backups; NULL none */
-    json_t *warm;                        /* the report of its newest job "warm"; NULL none */
-    int64_t expires_s[CERTIFICATE_USES]; /* Unix time, 0 none; the REST server knows its own */
-    const char *names_flaw;              /* names.h; NULL none */
-    bool reload_failed;                  /* the last reload changed nothing */
-    char restart_keys[REASON_LEN];       /* changed in the file, but waiting for a restart of the agent */
-    char peer_problem[REASON_LEN];       /* why a new connection to a member fails with the reloaded credentials */
+    json_t *changes;               /* of the primary, for GET /changes; borrowed */
+    json_t *repository;            /* its newest check (jobs.h), with the list of backups; NULL none */
+    json_t *warm;                  /* the report of its newest job "warm"; NULL none */
+    const char *names_flaw;        /* names.h; NULL none */
+    bool reload_failed;            /* the last reload changed nothing */
+    char restart_keys[REASON_LEN]; /* changed in the file, but waiting for a restart of the agent */
+    char peer_problem[REASON_LEN]; /* why a new connection to a member fails with the reloaded credentials */
 };
 
 #endif

@@ -46,8 +46,14 @@ int tls_client_new(const struct tls_files *files, bool insecure, struct tls_cont
                    char *errmsg);
 void tls_context_free(struct tls_context *context); /* NULL is accepted */
 
+/* Unix times, each the earliest among a file's certificates; 0: none could be read. */
+struct tls_expiry {
+    int64_t end_s;
+    int64_t warn_s; /* from then on its renewal is late */
+};
+
 struct tls_file_facts {
-    int64_t expires_s; /* Unix time at which the first of its certificates expires; 0: none could be read */
+    struct tls_expiry expiry;
     uint32_t checksum; /* of its certificates */
 };
 struct tls_file_facts tls_file_read(const char *path); /* blocking */

@@ -42,6 +42,7 @@ add_library(base STATIC
   config/config_source.c
   config/config_secrets.c
   config/managed.c
+  config/member_login.c
   config/names.c
   config/programs.c
   config/cluster_description.c

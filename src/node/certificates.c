@@ -4,6 +4,7 @@
 
 #include <openssl/crypto.h>
 #include <stdio.h>
+#include <string.h>
 
 enum { READ_EVERY_MS = 60000 };
 
@@ -11,8 +12,10 @@ static void read_files(struct work *work)
 {
     struct certificates *c = (struct certificates *)work;
 
-    for (unsigned use = 0; use < CERTIFICATE_USES; use++)
-        c->expires_s[use] = c->wanted[use] && c->paths[use][0] != 0 ? tls_file_read(c->paths[use]).expires_s : 0;
+    for (unsigned use = 0; use < CERTIFICATE_USES; use++) {
+        if (c->wanted[use] && c->paths[use][0] != 0)
+            c->expiry[use] = tls_file_read(c->paths[use]).expiry;
+    }
     OPENSSL_thread_stop();
 }
 
@@ -53,7 +56,7 @@ static void want_clients(struct certificates *c, const struct config *config)
 static void begin_reading(struct certificates *c)
 {
     for (unsigned use = 0; use < CERTIFICATE_USES; use++) {
-        c->expires_s[use] = 0;
+        c->expiry[use] = (struct tls_expiry){0};
         c->reading = c->reading || (c->wanted[use] && c->paths[use][0] != 0);
     }
     c->read = !c->reading;
@@ -67,8 +70,8 @@ static bool publish(struct certificates *c, struct local_status *status)
     bool changed = false;
 
     for (unsigned use = 0; use < CERTIFICATE_USES; use++) {
-        if (c->wanted[use] && status->expires_s[use] != c->expires_s[use]) {
-            status->expires_s[use] = c->expires_s[use];
+        if (c->wanted[use] && memcmp(&status->expiry[use], &c->expiry[use], sizeof(c->expiry[use])) != 0) {
+            status->expiry[use] = c->expiry[use];
             changed = true;
         }
         c->wanted[use] = false;

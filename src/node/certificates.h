@@ -21,10 +21,10 @@ struct certificates {
     uint64_t server_loaded_us; /* pg_tls.loaded_us when the server's files were read */
     bool wanted[CERTIFICATE_USES];
     char paths[CERTIFICATE_USES][CERTIFICATE_PATH_LEN]; /* "" none */
-    int64_t expires_s[CERTIFICATE_USES];
+    struct tls_expiry expiry[CERTIFICATE_USES];
 };
 
-/* Call in every turn of the loop; server is NULL on a witness. True if status->expires_s has changed. */
+/* Call in every turn of the loop; server is NULL on a witness. True if status->expiry has changed. */
 bool certificates_run(struct certificates *c, const struct config *config, const struct pg_tls *server,
                       uint64_t now_ms, struct local_status *status);
 

@@ -3,6 +3,7 @@
 #include "os/fs.h"
 #include "pgquorum/authority.h"
 #include "pgquorum/cluster_description.h"
+#include "pgquorum/installed_chain.h"
 #include "pgquorum/rotation.h"
 #include "pgquorum/scoped.h"
 #include "secret_store.h"
@@ -264,29 +265,73 @@ static void keep_certificates(struct managed_job *m, json_t *managed)
                      "postgresql.parameters.ssl_key_file");
 }
 
+/* The chains under `root`; NULL if some are unknown. An authority can issue its root again with the same key, and
+ * OpenSSL then uses whichever of the two it finds first, so each must accept the chains of both. */
+static json_t *chains_under(const json_t *roots, const char *root)
+{
+    json_auto_t *all = json_object();
+
+    EACH_PAIR(roots, other, chains) {
+        if (root_is_among(root, other) && json_object_update(all, chains) != 0)
+            return NULL;
+    }
+    return json_incref(all);
+}
+
+/* Writes the role's own authorities and the installed roots. One that the operator has put into the own file is meant
+ * for other servers too, so it is not limited. */
+static void store_roots(struct managed_job *m, const char *file, const char *own_path)
+{
+    const json_t *roots = json_object_get(m->installed, "roots");
+    text_auto *own_text = file_read(own_path, NULL);
+    const char *own = own_text != NULL ? own_text : "";
+    buf_auto added = {.max = FILE_LEN_MAX};
+
+    EACH_KEY(roots, root) {
+        json_auto_t *chains = chains_under(roots, root), *limited = NULL;
+
+        if (!member_flag(m->installed, "has_remote") && !root_is_among(root, own))
+            limited = root_limited_to(root, chains);
+        json_add_true(m->installed, "any_name", limited == NULL);
+        buf_printf(&added, "\n%s", limited != NULL ? json_string_value(limited) : root);
+    }
+    store(m, file, own, buf_cstr(&added));
+}
+
+/* The file in use is replaced only by a certificate with which a handshake has just worked (S117). */
+static void try_installed(struct managed_job *m)
+{
+    const char *error = chain_handshake_error(json_string_value(m->pem));
+
+    json_object_del(m->installed, "refuses");
+    json_add_text(m->installed, "refuses", error);
+    if (!member_is(m->installed, "uses", member_text(m->installed, "trusts")))
+        return;
+    if (error != NULL)
+        json_object_set_new(m->installed, "presents", json_false());
+    if (member_flag(m->installed, "presents"))
+        store(m, INSTALLED_PEM, json_string_value(m->pem), "");
+}
+
 /* Each role that verifies the server trusts the installed roots beside its own file. The API never does. */
 static void keep_installed(struct managed_job *m, json_t *managed)
 {
     json_t *roles = json_object_get(json_object_get(m->document, "postgresql"), "authentication");
     json_auto_t *values = json_object();
-    buf_auto roots = {.max = FILE_LEN_MAX};
 
-    EACH_KEY(json_object_get(m->installed, "roots"), name)
-        buf_printf(&roots, "\n%s", name);
+    json_object_del(m->installed, "any_name");
     EACH_PAIR(roles, name, item) {
         char key[PG_PATH_LEN], file[PG_PATH_LEN];
-        text_auto *own = NULL;
 
-        if (roots.len == 0 || json_given(item, "sslrootcert") == NULL)
+        if (json_object_get(m->installed, "roots") == NULL || json_given(item, "sslrootcert") == NULL)
             continue;
-        own = file_read(member_text(item, "sslrootcert"), NULL);
         snprintf(key, sizeof(key), "postgresql.authentication.%s.sslrootcert", name);
         snprintf(file, sizeof(file), "./%s-roots.crt", name);
-        store(m, file + strlen("./"), own != NULL ? own : "", buf_cstr(&roots));
+        store_roots(m, file + strlen("./"), member_text(item, "sslrootcert"));
         json_add_text(values, key, file);
     }
     if (m->pem != NULL)
-        store(m, INSTALLED_PEM, json_string_value(m->pem), "");
+        try_installed(m);
     if (member_flag(m->installed, "presents")) {
         json_add_text(values, "postgresql.parameters.ssl_cert_file", "./" INSTALLED_PEM);
         json_add_text(values, "postgresql.parameters.ssl_key_file", "./" INSTALLED_PEM);

@@ -309,6 +309,7 @@ static void node_close(struct node *n, int code)
     n->http = NULL;
     join_server_close(n->join);
     role_check_reset(&n->rotation.roles);
+    binding_check_reset(&n->rotation.binding);
     trials_close(&n->trials);
     if (n->pg != NULL)
         pg_close(n->pg, node_pg_closed, n);
@@ -540,8 +541,8 @@ static void node_reload_run(struct work *work)
 
 static void node_note_tls(struct node *n)
 {
-    n->local.expires_s[CERTIFICATE_RAFT] = tls_context_facts(n->tls).certificate.expires_s;
-    n->local.expires_s[CERTIFICATE_RAFT_CA] = tls_context_facts(n->tls).ca.expires_s;
+    n->local.expiry[CERTIFICATE_RAFT] = tls_context_facts(n->tls).certificate.expiry;
+    n->local.expiry[CERTIFICATE_RAFT_CA] = tls_context_facts(n->tls).ca.expiry;
 }
 
 void node_log_config(const struct config *config, struct log_config *ret)
@@ -860,6 +861,7 @@ static int node_open(struct node *n, char *errmsg)
     n->rotation = (struct rotation_driver){.store = &n->secrets,
                                            .reload = node_reload,
                                            .ctx = n,
+                                           .binding = {.loop = &n->loop, .pg = n->pg, .agent = n->agent},
                                            .roles = {.loop = &n->loop, .pg = n->pg, .agent = n->agent, .log = n->log}};
     n->trials = (struct trials){.loop = &n->loop, .pg = n->pg, .agent = n->agent, .log = n->log};
     n->damage = (struct damage_store){.loop = &n->loop, .agent = n->agent, .log = n->log};

@@ -119,7 +119,7 @@ static void run_job(struct rotation_driver *k, bool current, bool rotating, uint
 {
     const struct config *config = agent_config(k->store->agent);
     json_auto_t *stages = wanted_stages(k, true), *pem = NULL;
-    json_auto_t *installed = installed_plan(k->store, current, &pem);
+    json_auto_t *installed = installed_plan(k->store, &k->binding, current, &pem);
     bool staged = json_object_size(stages) > 0 || (installed && !json_equal(installed, installed_state(config)));
 
     if (k->working || (now_ms < k->job_ms && !(k->settled && staged)))
@@ -293,8 +293,7 @@ static void publish(struct rotation_driver *k, const struct state_procedure *p, 
         json_add(report, "names", own_names(config));
         json_add_true(report, "unfit", k->unfit);
     }
-    json_add(report, INSTALLED, json_copy(installed_state(config)));
-    json_object_del(json_object_get(report, INSTALLED), "roots");
+    json_add(report, INSTALLED, installed_report(k->store->agent));
     agent_publish_rotation(k->store->agent, report);
 }
 
@@ -326,6 +325,10 @@ void rotation_driver_run(struct rotation_driver *k, uint64_t now_ms)
         return;
     }
     k->idle_ms = now_ms + IDLE_MS;
+    if (json_given(agent_dynconf(k->store->agent)->document, INSTALLED) == NULL)
+        binding_check_reset(&k->binding);
+    else if (current)
+        binding_check_run(&k->binding);
     run_job(k, current, p != NULL, now_ms);
     serve_witnesses(k, now_ms);
     publish(k, p, now_ms);

@@ -5,6 +5,7 @@
 #ifndef PGQUORUM_ROTATION_DRIVER_H
 #define PGQUORUM_ROTATION_DRIVER_H
 
+#include "binding_check.h"
 #include "managed_job.h"
 #include "role_check.h"
 #include "secret_store.h"
@@ -15,6 +16,7 @@ struct rotation_driver {
     void (*reload)(void *ctx);
     void *ctx;
     struct role_check roles; /* its pg is NULL on a witness */
+    struct binding_check binding;
 
     struct managed_job job;
     bool working;
@@ -38,7 +40,7 @@ void rotation_driver_run(struct rotation_driver *k, uint64_t now_ms);
 void rotation_driver_reloaded(struct rotation_driver *k);
 /* The text of CONFIDED_CERTIFICATE. */
 void rotation_driver_deliver(struct rotation_driver *k, uint64_t from, const char *text);
-/* Once the loop has ended; role_check_reset() comes before that. */
+/* Once the loop has ended; role_check_reset() and binding_check_reset() come before that. */
 void rotation_driver_close(struct rotation_driver *k);
 
 #endif

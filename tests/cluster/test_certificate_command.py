@@ -7,39 +7,15 @@ import signal
 import ssl
 from pathlib import Path
 
+from lab.features.certificates import SHARED, Company, reconnect
 from lab.features.configuration import send
 from lab.features.drivers import LoopbackPooledHost
 from lab.features.findings import in_api
 from lab.features.rotation import presented
 from lab.host import Host, init_cluster, token
-from lab.processes import run, wait_for
+from lab.processes import environment, run, wait_for
 from lab.sql import query
 from lab.writer import Writers
-
-SHARED = "db.example.com"
-
-
-class Company:
-    """A root and an intermediate authority."""
-
-    def __init__(self, cluster, name, key="rsa:2048"):
-        self.directory = Path(cluster.directory, name)
-        cluster.make_directory(self.directory)
-        self.root, self.root_key = self.create("root", f"{name} root", "-newkey", key)
-        self.chain, self.key = self.create("chain", name, "-newkey", key, "-CA", self.root, "-CAkey", self.root_key)
-
-    def create(self, file, subject, *options, clock=None):
-        files = [self.directory / f"{file}.{suffix}" for suffix in ("crt", "key")]
-        run([*(["faketime", "-f", clock] if clock else []), "openssl", "req", "-x509", "-days", 90, "-nodes",
-             "-subj", f"/CN={subject}", "-out", files[0], "-keyout", files[1], *options])
-        return files
-
-    def issue(self, name, *options, clock=None):
-        """All files, in no useful order."""
-        certificate, key = self.create(name, name, "-newkey", "rsa:2048", "-CA", self.chain, "-CAkey", self.key,
-                                       "-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName=DNS:{name}",
-                                       *options, clock=clock)
-        return [self.root, key, self.chain, certificate]
 
 
 def ours(node):
@@ -50,15 +26,8 @@ def codes(node):
     return {(code, member) for code, _, member in in_api(node) if code.startswith("certificate")}
 
 
-def reconnect(cluster):
-    """Replication needs a new handshake."""
-    leader = cluster.settle()
-    streaming = "from pg_stat_replication where state = 'streaming'"  # not the agents' trial logins
-    ended = {pid for pid, _ in leader.sql(f"select pid, pg_terminate_backend(pid) {streaming}")}
-    standbys = len(cluster.databases()) - 1
-    assert len(ended) == standbys
-    wait_for(lambda: len({pid for pid, in leader.sql(f"select pid {streaming}")} - ended) == standbys,
-             "new connections of the standbys")
+def curve(name):
+    return ["-newkey", "ec", "-pkeyopt", f"ec_paramgen_curve:{name}"]
 
 
 def keys_kept(node):
@@ -142,6 +111,7 @@ def test_each_host_its_own_and_expiry(make_cluster):
         "not yet valid": company.issue("n1.early", clock="+1d"),
         "purpose": company.issue("n1.client", "-addext", "extendedKeyUsage=clientAuth"),
         "too weak": company.issue("n1.weak", "-newkey", "rsa:1024"),
+        "nothing was changed: a TLS handshake fails": company.issue("n1.curve", *curve("secp256k1")),
         "no digest": Company(cluster, "edwards", "ed25519").issue("n1"),
         "give that with --name": company.issue("n10.example.com"),
         "the name of --name": ["--name", SHARED, *good],
@@ -176,6 +146,58 @@ def test_each_host_its_own_and_expiry(make_cluster):
     wait_for(lambda: ("certificate_expired", "n1") in codes(second) and presented(first, first.pg_port, ours(first)),
              "the cluster's own certificate")
     reconnect(cluster)
+
+
+def test_a_certificate_that_a_member_cannot_serve(make_cluster):
+    cluster = init_cluster(make_cluster, size=2)
+    (first, second), good, bad = cluster.nodes, Company(cluster, "good"), Company(cluster, "bad")
+    install = ("certificate", "install", "--name", SHARED)
+    policy = Path(cluster.directory, "openssl.cnf")
+    policy.write_text("openssl_conf = init\n[init]\nssl_conf = ssl\n[ssl]\nsystem_default = policy\n[policy]\n"
+                      "SignatureAlgorithms = ECDSA+SHA256:RSA-PSS+SHA256:RSA+SHA256\n")
+    second.stop()
+    second.environ["OPENSSL_CONF"] = str(policy)
+    second.start()
+    cluster.settle()
+    cluster.cli(*install, *good.issue(SHARED))
+
+    def refused(files, words):
+        result = cluster.cli(*install, *files, check=False)
+        assert result.returncode == 1 and "keeps its former" in result.stderr and words in result.stderr, result
+        assert all(presented(node, node.pg_port, good.root, SHARED) for node in cluster.nodes)
+        wait_for(lambda: not codes(first), "the end of the findings")
+        reconnect(cluster)
+
+    def written():
+        return [Path(node.raft, "secrets", "installed.pem").stat().st_mtime_ns for node in cluster.nodes]
+
+    before = written()
+    refused(bad.issue(SHARED, "-newkey", "ed25519"), "n2 cannot make a TLS handshake with the installed")
+    assert written() == before, "no member has switched"
+
+    cluster.cli("edit-config", "--force", "-p", "ssl_max_protocol_version=TLSv1.2", "-p", "ssl_ciphers=aRSA+HIGH")
+    refused(bad.issue(SHARED, *curve("prime256v1")), "PostgreSQL on n")
+
+
+def test_a_cross_signed_chain_of_45_days(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+    node, old, new = cluster.nodes[0], Company(cluster, "old"), Company(cluster, "new")
+    cross, _ = new.create("cross", "new root", "-key", new.root_key, "-CA", old.root, "-CAkey", old.root_key)
+    system = new.directory / "system.crt"
+    system.write_text(old.root.read_text() + new.root.read_text())
+
+    def install(age):
+        _, *files = new.issue(SHARED, "-days", 45, clock=f"-{age}d")
+        cluster.cli("certificate", "install", "--name", SHARED, cross, *files,
+                    env=environment(SSL_CERT_FILE=str(system)))
+        end = ssl.cert_time_to_seconds(presented(node, node.pg_port, new.root, SHARED)["notAfter"])
+        wait_for(lambda: node.rest("/patroni")[1]["pgquorum"]["certificate_expiry"]["ssl_cert_file"] == end, "its date")
+
+    install(age=35)
+    assert presented(node, node.pg_port, old.root, SHARED)
+    wait_for(lambda: codes(node) == {("certificate_expires", "n1")}, "the warning of a late renewal")
+    install(age=31)
+    wait_for(lambda: not codes(node), "no warning a day after the usual time to renew")
 
 
 def test_a_cluster_without_tls(make_cluster):

@@ -9,6 +9,7 @@ from lab import plain_postgres
 # The versions that have a feature. A test runs on the usual version if that is among them, and otherwise on the first.
 FEATURES = {
     "archive_library": (15, 16, 17, 18, 19),
+    "channel_binding": (15, 13, 14, 16, 17, 18, 19),
     "faked_wal_writer": (17, 16, 18, 19),  # earlier ones fork it in a signal handler, where libfaketime is off
     "failover_slots": (17, 18, 19),
     "logical_on_demand": (19,),

@@ -75,6 +75,9 @@ tests:
   - {series: 'pgquorum_certificate_expiry_timestamp_seconds{name="a",setting="raft.cafile"}', values: '1900800x9'}
   - {series: 'pgquorum_certificate_expiry_timestamp_seconds{name="a",setting="raft.certfile"}', values: '1728000x9'}
   - {series: 'pgquorum_certificate_expiry_timestamp_seconds{name="a",setting="ssl_cert_file"}', values: '172800x9'}
+  # One of 45 days on the day of its renewal
+  - {series: 'pgquorum_certificate_expiry_timestamp_seconds{name="b",setting="ssl_cert_file"}', values: '1296000x9'}
+  - {series: 'pgquorum_certificate_warning_timestamp_seconds{name="b",setting="ssl_cert_file"}', values: '324000x9'}
   - {series: 'pgquorum_raft_credentials_failing{name="a"}', values: '0 1x9'}
   - {series: 'pgquorum_reload_failed{name="a"}', values: '0 1x9'}
   alert_rule_test:

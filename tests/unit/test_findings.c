@@ -332,8 +332,9 @@ static void own_findings_reach_the_others(void **state)
 
     t->scene.dynconf.pause = true;
     assert_null(judge_own_text(judged(t)));
-    t->local.expires_s[CERTIFICATE_RAFT] = JUDGE_WALL_S;
-    t->local.expires_s[CERTIFICATE_API] = JUDGE_WALL_S + 86400;
+    t->local.expiry[CERTIFICATE_RAFT].end_s = JUDGE_WALL_S;
+    t->local.expiry[CERTIFICATE_API] = (struct tls_expiry){.end_s = JUDGE_WALL_S + 86400, .warn_s = JUDGE_WALL_S};
+    t->local.expiry[CERTIFICATE_CTL] = (struct tls_expiry){.end_s = JUDGE_WALL_S + 86400, .warn_s = JUDGE_WALL_S + 60};
     text = judge_own_text(judged(t));
     t->local = (struct local_status){0};
     t->scene.dynconf.pause = false;

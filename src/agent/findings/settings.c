@@ -7,10 +7,7 @@
 
 #include <stdio.h>
 
-enum {
-    SLOW_TTL_MS = 10000,
-    EXPIRES_SOON_S = 21 * 24 * 3600,
-};
+enum { SLOW_TTL_MS = 10000 };
 
 void judge_settings(struct judgement *j, const struct judge_input *in)
 {
@@ -95,6 +92,18 @@ void judge_records(struct judgement *j, const struct judge_input *in)
     }
 }
 
+/* A check of the name is all that a client gets from sslmode=verify-full, so with that it is only a note. */
+static void judge_unbound(struct judgement *j, const char *name, const json_t *installed)
+{
+    bool any_name = member_flag(installed, "any_name");
+    struct finding *f = FINDING_ADD(j, no_channel_binding, name, name, member_text(installed, "unbound"),
+                                    any_name ? "any name" : "your names");
+
+    f->grace_ms = GRACE_MOMENT_MS;
+    if (!any_name)
+        f->level = FINDING_NOTE;
+}
+
 void judge_certificate(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
 {
     const char *id = member_text(in->forecast->view.dynconf->document, INSTALLED), *name = m->shown.name;
@@ -103,11 +112,17 @@ void judge_certificate(struct judgement *j, const struct judge_input *in, const 
     int64_t end_s = (int64_t)member_count(own, "expires");
     char date[32];
 
-    if (id[0] != '\0' && !member_is(own, "uses", id))
+    if (id[0] == '\0')
+        return;
+    if (json_given(own, "unbound") != NULL)
+        judge_unbound(j, name, own);
+    if (member_is(own, "trusts", id) && json_given(own, "refuses") != NULL)
+        FINDING_ADD(j, certificate_unusable, name, name, member_text(own, "refuses"));
+    else if (!member_is(own, "uses", id))
         FINDING_ADD(j, certificate_missing, name, name, "it has not loaded them")->grace_ms = GRACE_OPERATION_MS;
-    else if (id[0] != '\0' && end_s == 0)
+    else if (end_s == 0)
         FINDING_ADD(j, certificate_missing, name, name, "none has its name or address");
-    else if (id[0] != '\0' && !member_flag(own, "presents"))
+    else if (!member_flag(own, "presents"))
         FINDING_ADD(j, certificate_expired, name, name, "`pgquorum certificate`", judge_date(end_s, date));
 }
 
@@ -119,11 +134,11 @@ void judge_own_file(struct judgement *j, const struct judge_input *in)
     char date[32];
 
     for (enum certificate_use use = 0; use < CERTIFICATE_USES; use++) {
-        int64_t end_s = local->expires_s[use];
+        int64_t end_s = local->expiry[use].end_s;
 
         if (end_s != 0 && end_s <= now_s)
             FINDING_ADD(j, certificate_expired, name, name, certificate_settings[use], judge_date(end_s, date));
-        else if (end_s != 0 && end_s < now_s + EXPIRES_SOON_S)
+        else if (end_s != 0 && local->expiry[use].warn_s <= now_s)
             FINDING_ADD(j, certificate_expires, name, name, certificate_settings[use], judge_date(end_s, date));
     }
     if (local->peer_problem[0] != 0)

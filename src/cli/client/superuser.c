@@ -34,7 +34,7 @@ int superuser_export(const struct cli *cli, const json_t *member)
     const struct config *config = cli->config;
     const char *given = getenv("PGOPTIONS");
     PQconninfoOption *login;
-    PGresult *role;
+    PGresult *role = NULL;
     PGconn *conn;
     int rv;
 
@@ -45,7 +45,8 @@ int superuser_export(const struct cli *cli, const json_t *member)
         return rv;
     conn = connect_as(config, &config->postgresql.superuser, member_text(member, "host"),
                       (int)member_count(member, "port"));
-    role = PQexecParams(conn, role_sql, 1, NULL, &given, NULL, NULL, 0);
+    if (PQstatus(conn) == CONNECTION_OK) /* a query would replace the login's error */
+        role = PQexecParams(conn, role_sql, 1, NULL, &given, NULL, NULL, 0);
     login = PQntuples(role) == 1 ? PQconninfo(conn) : NULL;
     if (login == NULL)
         rv = cli_error(cli, "cannot log in to %s: %s", member_text(member, "name"), PQerrorMessage(conn));

@@ -1,6 +1,7 @@
 #include "certificate_files.h"
 
 #include "os/fs.h"
+#include "pgquorum/installed_chain.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/secrets.h"
 
@@ -16,17 +17,6 @@ json_t *certificates_installed(const struct cli *cli, const json_t *state)
     text_auto *text = secret_read(cli->config->raft.data_dir, member_text(json_object_get(state, "config"), INSTALLED));
 
     return json_from_text(text);
-}
-
-/* Frees the BIO. */
-static json_t *take_text(BIO *bio)
-{
-    char *bytes;
-    long len = BIO_get_mem_data(bio, &bytes);
-    json_t *text = json_stringn(bytes, (size_t)len);
-
-    BIO_free(bio);
-    return text;
 }
 
 json_t *certificate_describe(X509 *cert)
@@ -50,12 +40,54 @@ json_t *certificate_describe(X509 *cert)
     (void)PEM_write_bio_X509(pem, cert);
     (void)X509_NAME_print_ex(issuer, X509_get_issuer_name(cert), 0, XN_FLAG_RFC2253);
     (void)ASN1_TIME_to_tm(X509_get0_notAfter(cert), &end);
-    return json_pack("{s:o, s:o, s:o, s:I}", "pem", take_text(pem), "names", names, "issuer", take_text(issuer),
+    return json_pack("{s:o, s:o, s:o, s:I}", "pem", bio_take_text(pem), "names", names, "issuer", bio_take_text(issuer),
                      "expires", (json_int_t)timegm(&end));
 }
 
-/* The chain expires with the first of its certificates. Servers leave out the root, which clients must have. */
-static json_t *describe_chain(STACK_OF(X509) * chain, EVP_PKEY *key)
+static bool has_issued_one_of(X509 *issuer, STACK_OF(X509) * served)
+{
+    bool issued = false;
+
+    for (int i = 0; i < sk_X509_num(served); i++) {
+        if (X509_cmp(issuer, sk_X509_value(served, i)) == 0)
+            return false;
+        issued |= X509_check_issued(issuer, sk_X509_value(served, i)) == X509_V_OK;
+    }
+    return issued;
+}
+
+/* A given certificate that continues the served ones; NULL none. An expired one only makes older clients fail. */
+static X509 *next_link(STACK_OF(X509) * served, STACK_OF(X509) * given)
+{
+    for (int i = 0; i < sk_X509_num(given); i++) {
+        X509 *cert = sk_X509_value(given, i);
+
+        if (X509_self_signed(cert, 0) != 1 && X509_cmp_current_time(X509_get0_notAfter(cert)) > 0 &&
+            has_issued_one_of(cert, served))
+            return cert;
+    }
+    return NULL;
+}
+
+/* Servers leave out the root, which clients must have. The verified chain ends at the first root that this host knows.
+ * A client may know only an older one, to which a given cross-signature leads. */
+static void write_served(BIO *pem, STACK_OF(X509) * verified, STACK_OF(X509) * given)
+{
+    STACK_OF(X509) *served = sk_X509_dup(verified);
+    X509 *link;
+
+    if (sk_X509_num(served) > 1)
+        (void)sk_X509_pop(served);
+    do {
+        link = next_link(served, given);
+    } while (link != NULL && sk_X509_push(served, link) > 0);
+    for (int i = 0; i < sk_X509_num(served); i++)
+        (void)PEM_write_bio_X509(pem, sk_X509_value(served, i));
+    sk_X509_free(served);
+}
+
+/* The verified chain expires with the first of its certificates. */
+static json_t *describe_chain(STACK_OF(X509) * chain, STACK_OF(X509) * given, EVP_PKEY *key)
 {
     json_t *entry = certificate_describe(sk_X509_value(chain, 0));
     BIO *pem = BIO_new(BIO_s_mem());
@@ -63,14 +95,13 @@ static json_t *describe_chain(STACK_OF(X509) * chain, EVP_PKEY *key)
     for (int i = 0; i < sk_X509_num(chain); i++) {
         json_auto_t *link = certificate_describe(sk_X509_value(chain, i));
 
-        if (i == 0 || i < sk_X509_num(chain) - 1)
-            (void)BIO_puts(pem, member_text(link, "pem"));
         if (member_count(link, "expires") < member_count(entry, "expires"))
             json_object_set(entry, "expires", json_object_get(link, "expires"));
         json_object_set(entry, "root", json_object_get(link, "pem"));
     }
+    write_served(pem, chain, given);
     (void)PEM_write_bio_PrivateKey(pem, key, NULL, NULL, 0, NULL, NULL);
-    json_object_set_new(entry, "pem", take_text(pem));
+    json_object_set_new(entry, "pem", bio_take_text(pem));
     return entry;
 }
 
@@ -98,7 +129,7 @@ static const char *add_checked(const char *name, X509 *cert, EVP_PKEY *key, STAC
     else if (name != NULL && X509_check_ip_asc(cert, name, 0) != 1 &&
              X509_check_host(cert, name, 0, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, NULL) != 1)
         flaw = "the name of --name is not among its subject alternative names";
-    else if (json_array_append_new(list, describe_chain(X509_STORE_CTX_get0_chain(check), key)) == 0)
+    else if (json_array_append_new(list, describe_chain(X509_STORE_CTX_get0_chain(check), given, key)) == 0)
         json_add_true(json_array_get(list, json_array_size(list) - 1), "shared", name != NULL);
     X509_STORE_CTX_free(check);
     X509_STORE_free(roots);
@@ -118,13 +149,10 @@ static EVP_PKEY *find_key(const char *pem, X509 *cert)
 
 static int add_all(const struct cli *cli, const char *pem, json_t *list)
 {
-    STACK_OF(X509) *given = sk_X509_new_null();
-    BIO *bio = BIO_new_mem_buf(pem, -1);
+    chain_auto *given = chain_read(pem);
     char subject[ADDR_LEN];
     int rv = 0;
 
-    for (X509 *cert; (cert = PEM_read_bio_X509(bio, NULL, NULL, (char[]){""})) != NULL;)
-        (void)sk_X509_push(given, cert);
     for (int i = 0; i < sk_X509_num(given) && rv == 0; i++) {
         X509 *cert = sk_X509_value(given, i);
         EVP_PKEY *key = find_key(pem, cert);
@@ -137,8 +165,6 @@ static int add_all(const struct cli *cli, const char *pem, json_t *list)
                            X509_NAME_oneline(X509_get_subject_name(cert), subject, sizeof(subject)), flaw);
         EVP_PKEY_free(key);
     }
-    sk_X509_pop_free(given, X509_free);
-    BIO_free(bio);
     return rv != 0 || json_array_size(list) > 0 ? rv : cli_error(cli, "expected a certificate and its key");
 }
 

@@ -7,23 +7,27 @@
 #include "os/clock.h"
 #include "os/fs.h"
 #include "os/tcp.h"
+#include "pgquorum/installed_chain.h"
 #include "pgquorum/join_protocol.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/secrets.h"
 #include "pgquorum/text.h"
 
 #include <fcntl.h>
+#include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #define NOT_SHOWN "it is stored, but %s does not show it; see `pgquorum doctor`, and whether the setting ssl is on"
+#define OTHER_KEY "Use another kind of key, such as RSA or ECDSA P-256"
 enum { ANSWER_S = 3,
        POLL_MS = 500,
        WAIT_MS = 60000 };
 
-/* certificate_describe() of what the member presents at this port; NULL if it does not answer with TLS. */
-static json_t *presented(const json_t *member, int port)
+/* certificate_describe() of what the member presents at this port; NULL if it does not answer with TLS.
+ * *ret_broken: the server itself has ended the handshake, as it does if it cannot use its key. */
+static json_t *presented(const json_t *member, int port, bool *ret_broken)
 {
     static const unsigned char ssl_request[] = {0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f};
     char address[ADDR_LEN], errmsg[ERRMSG_LEN], answer = 0;
@@ -41,6 +45,8 @@ static json_t *presented(const json_t *member, int port)
         found = certificate_describe(SSL_get0_peer_certificate(ssl));
         (void)SSL_shutdown(ssl);
     }
+    *ret_broken = ERR_GET_REASON(ERR_peek_last_error()) == SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE;
+    ERR_clear_error();
     SSL_free(ssl);
     SSL_CTX_free(context);
     return found;
@@ -58,52 +64,95 @@ static bool is_presented(const json_t *entry, const json_t *found)
     return found != NULL && starts_with(member_text(entry, "pem"), member_text(found, "pem"));
 }
 
-/* Appends a row for each server. Returns a member whose running server has yet to change to `list`, NULL none. */
-static const char *observe(const struct cli *cli, const struct cluster *c, const json_t *former, const json_t *list,
-                           json_t *rows)
+/* A change from the list `former` to `list`, and how far the servers have come. NULL is the empty list. */
+struct change {
+    const struct cli *cli;
+    const struct cluster *cluster;
+    const json_t *former, *list;
+    json_t *rows;             /* one for each server */
+    const char *late;         /* a member whose running server has yet to change; NULL none */
+    char failure[ERRMSG_LEN]; /* of a handshake; "" none */
+};
+
+static void observe_server(struct change *change, const json_t *member, bool pooler)
 {
-    const char *late = NULL;
+    const char *name = member_text(member, "name"), *server = pooler ? "PgBouncer" : "PostgreSQL";
+    int port = pooler ? pooler_port(member) : (int)member_count(member, "port");
+    const json_t *wanted = entry_for(change->list, member);
+    json_auto_t *found = NULL;
+    bool broken, follows, changed;
 
-    for (size_t i = 0; i < 2 * json_array_size(cluster_members(c)); i++) {
-        const json_t *member = json_array_get(cluster_members(c), i / 2), *wanted = entry_for(list, member);
-        bool pooler = i % 2 == 1;
-        bool runs = member_is(member, "state", "running") || member_is(member, "state", "streaming");
-        int port = pooler ? pooler_port(member) : (int)member_count(member, "port");
-        json_auto_t *found = port != 0 ? presented(member, port) : NULL;
-
-        if (port == 0)
-            continue;
-        if ((pooler ? found != NULL && cli->config->pgbouncer.manage_access : runs) &&
-            (wanted != NULL ? !is_presented(wanted, found) : is_presented(entry_for(former, member), found)))
-            late = member_text(member, "name");
-        json_array_append_new(rows, json_pack("[s, s, O?, s, o?]", member_text(member, "name"),
-                                              pooler ? "PgBouncer" : "PostgreSQL",
-                                              json_array_get(json_object_get(found, "names"), 0),
-                                              found != NULL ? member_text(found, "issuer") : "(no answer with TLS)",
-                                              found ? json_time(member_count(found, "expires") * 1000000, ' ') : NULL));
-    }
-    return late;
+    if (port == 0)
+        return;
+    found = presented(member, port, &broken);
+    if (broken)
+        errmsg_set(change->failure, "%s on %s cannot make a TLS handshake; see its log", server, name);
+    if (pooler)
+        follows = found != NULL && change->cli->config->pgbouncer.manage_access;
+    else
+        follows = member_is(member, "state", "running") || member_is(member, "state", "streaming");
+    if (wanted != NULL)
+        changed = is_presented(wanted, found);
+    else
+        changed = entry_for(change->former, member) == NULL ||
+                  (!broken && !is_presented(entry_for(change->former, member), found));
+    if (follows && !changed)
+        change->late = name;
+    json_array_append_new(change->rows,
+                          json_pack("[s, s, O?, s, o?]", name, server,
+                                    json_array_get(json_object_get(found, "names"), 0),
+                                    found != NULL ? member_text(found, "issuer") : "(no answer with TLS)",
+                                    found != NULL ? json_time(member_count(found, "expires") * 1000000, ' ') : NULL));
 }
 
-/* With `former` and `list` NULL it does not wait. */
-static int show(const struct cli *cli, const struct cluster *c, const json_t *former, const json_t *list)
+/* Each member tries its certificate before any switches. Its servers can still fail, by TLS settings of their own. */
+static void observe(struct change *change)
+{
+    json_auto_t *report = cli_get_json(change->cli, change->cluster->base, "/findings");
+
+    json_array_clear(change->rows);
+    change->late = NULL;
+    change->failure[0] = '\0';
+    EACH_ITEM(cluster_members(change->cluster), member) {
+        observe_server(change, member, false);
+        observe_server(change, member, true);
+    }
+    EACH_ITEM(json_object_get(report, "findings"), finding) {
+        if (member_is(finding, "code", "certificate_unusable"))
+            errmsg_set(change->failure, "%s", member_text(finding, "what"));
+    }
+}
+
+/* Returns false if a handshake begins to fail. A failure from before may be what the change is to repair. */
+static bool await_servers(struct change *change)
+{
+    uint64_t until_ms = monotonic_ms() + WAIT_MS;
+
+    do {
+        bool worked = change->failure[0] == '\0';
+
+        cli_sleep_ms(POLL_MS);
+        observe(change);
+        if (worked && change->failure[0] != '\0')
+            return false;
+    } while (change->late != NULL && monotonic_ms() < until_ms);
+    return true;
+}
+
+static int show(const struct change *change)
 {
     static const struct column columns[] = {
         {.title = "Member"}, {.title = "Server"}, {.title = "First name"}, {.title = "Issuer"}, {.title = "Expires"}};
-    uint64_t until_ms = monotonic_ms() + WAIT_MS;
-    json_auto_t *rows = json_array();
-    const char *late;
+    const struct cli *cli = change->cli;
 
-    while ((late = observe(cli, c, former, list, rows)) != NULL && monotonic_ms() < until_ms) {
-        json_array_clear(rows);
-        cli_sleep_ms(POLL_MS);
-    }
-    table_print(cli->io.out, FORMAT_PRETTY, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
-    EACH_ITEM(cluster_members(c), member) {
-        if (list != NULL && member_count(member, "port") != 0 && entry_for(list, member) == NULL)
+    table_print(cli->io.out, FORMAT_PRETTY, NULL, columns, sizeof(columns) / sizeof(columns[0]), change->rows);
+    EACH_ITEM(cluster_members(change->cluster), member) {
+        if (change->list != NULL && member_count(member, "port") != 0 && entry_for(change->list, member) == NULL)
             cli_say(cli, "Warning: " CERTIFICATE_NEEDED, member_text(member, "name"), member_text(member, "host"));
     }
-    return late == NULL ? 0 : cli_error(cli, NOT_SHOWN, late);
+    if (change->failure[0] != '\0')
+        cli_say(cli, "Warning: %s", change->failure);
+    return change->late == NULL ? 0 : cli_error(cli, NOT_SHOWN, change->late);
 }
 
 static bool is_used(const struct cluster *c, const json_t *list, const json_t *entry)
@@ -123,8 +172,13 @@ static int make_list(const struct cli *cli, const struct cluster *c, json_t *for
     for (size_t i = 0; i < json_array_size(list) && rv == 0; i++) {
         json_auto_t *alone = json_pack("[O]", json_array_get(list, i));
         text_auto *names = json_dumps(json_object_get(json_array_get(list, i), "names"), 0);
+        const char *error = chain_handshake_error(member_text(json_array_get(list, i), "pem"));
 
-        if (!is_used(c, alone, json_array_get(list, i)))
+        if (error != NULL)
+            rv = cli_error(cli,
+                           "nothing was changed: a TLS handshake fails with the certificate for %s: %s. " OTHER_KEY,
+                           names, error);
+        else if (!is_used(c, alone, json_array_get(list, i)))
             rv = cli_error(cli, "nothing was changed: no member's name or address is among the subject alternative "
                                 "names %s. If clients reach every member by one of them, give that with --name",
                            names);
@@ -171,23 +225,53 @@ static int store(const struct cli *cli, const json_t *list)
     return answer != NULL ? 0 : cli_error(cli, "%s", errmsg);
 }
 
+static int undo(const struct change *failed)
+{
+    struct change back = *failed;
+
+    back.former = failed->list;
+    back.list = failed->former;
+    if (store(back.cli, back.list) != 0 || !await_servers(&back) || show(&back) != 0)
+        return cli_error(back.cli, "%s. Install another certificate, or run `pgquorum certificate remove`",
+                         failed->failure);
+    return cli_error(back.cli, "the cluster keeps its former certificates: %s. " OTHER_KEY, failed->failure);
+}
+
+static int make_change(struct change *change)
+{
+    bool differs = !json_equal(change->list, change->former);
+
+    if (differs && store(change->cli, change->list) != 0)
+        return 1;
+    if (!await_servers(change) && differs)
+        return undo(change);
+    return show(change);
+}
+
 int certificate_verb(struct cli *cli)
 {
     unsigned nr = cli->args.texts_nr;
     bool install = nr > 1 && same_text(cli->args.texts[0], "install");
-    json_auto_t *list = install ? json_array() : NULL, *former = NULL;
+    json_auto_t *list = install ? json_array() : NULL, *former = NULL, *rows = json_array();
     cluster_auto c = {0};
+    struct change change = {.cli = cli, .cluster = &c, .rows = rows};
     int rv;
 
     if (!install && (cli_flag(cli, "name") || nr > 1 || (nr == 1 && !same_text(cli->args.texts[0], "remove"))))
         return cli_usage_error(cli, "Expected install with a certificate and its key, remove, or nothing.");
-    if ((rv = cluster_find(cli, NULL, &c)) != 0 || nr == 0)
-        return rv != 0 ? rv : show(cli, &c, NULL, NULL);
+    if ((rv = cluster_find(cli, NULL, &c)) != 0)
+        return rv;
+    observe(&change);
+    if (nr == 0)
+        return show(&change);
     if (refusal(cli, &c) != NULL)
         return cli_error(cli, "nothing was changed: %s", refusal(cli, &c));
     former = certificates_installed(cli, c.state);
-    if ((rv = cluster_need_quorum(cli, &c)) != 0 || (install && (rv = make_list(cli, &c, former, list)) != 0) ||
-        (!json_equal(list, former) && (rv = store(cli, list)) != 0) || (rv = show(cli, &c, former, list)) != 0)
+    if ((rv = cluster_need_quorum(cli, &c)) != 0 || (install && (rv = make_list(cli, &c, former, list)) != 0))
+        return rv;
+    change.former = former;
+    change.list = list;
+    if ((rv = make_change(&change)) != 0)
         return rv;
     cli_say(cli, "A member that is down follows when it returns. Clients and standby clusters that verify the server "
                  "must trust the root of these issuers.");

@@ -30,11 +30,14 @@ static struct site site_read(const struct cli *cli, const json_t *where)
     const json_t *given = json_given(where, "port");
     json_auto_t *number = json_sprintf("%d", given != NULL ? (int)json_integer_value(given) : 5432);
     const char *ports = json_string_value(json_is_string(given) ? given : number);
+    const struct config_role *role = &cli->config->postgresql.replication;
+    bool is_member = json_given(where, "name") != NULL;
     char host[ADDR_LEN], port[PORT_LEN];
     struct site best = {0}, site;
 
     for (unsigned i = 0; !best.primary && conninfo_host(member_text(where, "host"), ports, i, host, port); i++) {
-        PGconn *conn = connect_as(cli->config, &cli->config->postgresql.replication, host, atoi(port));
+        PGconn *conn = is_member ? connect_as(cli->config, role, host, atoi(port))
+                                 : connect_to_remote(cli->config, role, host, atoi(port));
         PGresult *mode, *id;
 
         fputs(PQerrorMessage(conn), cli->io.err);

@@ -39,8 +39,11 @@ bool migrate_write(struct migration *m, const char *passfile);
 
 /* ---- migrate_postgres.c ---- */
 
-/* A connection with one of the agent's roles; the caller checks its status. */
+/* A connection to a member with one of the agent's roles; the caller checks its status. */
 struct pg_conn *connect_as(const struct config *config, const struct config_role *role, const char *host, int port);
+/* The same to a server of another cluster. */
+struct pg_conn *connect_to_remote(const struct config *config, const struct config_role *role, const char *host,
+                                  int port);
 /* Likewise, through the PgBouncer of the configuration. */
 struct pg_conn *connect_to_pooler(const struct config *config, const struct config_role *role, const char *host);
 /* The password file that the local standby's WAL receiver uses; "" if there is none or it is unknown. */

@@ -4,6 +4,7 @@
 
 #include "os/session.h"
 #include "pgquorum/adopted.h"
+#include "pgquorum/member_login.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/postgres.h"
 #include "pgquorum/scoped.h"
@@ -15,10 +16,18 @@
 
 /* ---- connections ---- */
 
+enum server_kind {
+    SERVER_MEMBER,
+    SERVER_POOLER,
+    SERVER_REMOTE,
+};
+
 /* PgBouncer refuses `replication` and `options`. */
 static PGconn *log_in(const struct config *config, const struct config_role *role, const char *host, int port,
-                      bool pooled)
+                      enum server_kind kind)
 {
+    bool pooled = kind == SERVER_POOLER;
+    bool must_prove = kind == SERVER_MEMBER && host[0] != '/' && host[0] != '\0'; /* a Unix socket has no TLS */
     bool replicates = role == &config->postgresql.replication;
     char port_text[PORT_LEN], options[SESSION_OPTIONS_LEN];
     const char *const pairs[][2] = {
@@ -36,7 +45,7 @@ static PGconn *log_in(const struct config *config, const struct config_role *rol
         {"sslcrl", role->sslcrl},
         {"sslcrldir", role->sslcrldir},
         {"gssencmode", role->gssencmode},
-        {"channel_binding", role->channel_binding},
+        {"channel_binding", must_prove ? member_channel_binding(config, role) : role->channel_binding},
         {"krbsrvname", config->postgresql.krbsrvname},
         {"application_name", "pgquorum check"},
         {"connect_timeout", "5"},
@@ -57,12 +66,17 @@ static PGconn *log_in(const struct config *config, const struct config_role *rol
 
 PGconn *connect_as(const struct config *config, const struct config_role *role, const char *host, int port)
 {
-    return log_in(config, role, host, port, false);
+    return log_in(config, role, host, port, SERVER_MEMBER);
+}
+
+PGconn *connect_to_remote(const struct config *config, const struct config_role *role, const char *host, int port)
+{
+    return log_in(config, role, host, port, SERVER_REMOTE);
 }
 
 PGconn *connect_to_pooler(const struct config *config, const struct config_role *role, const char *host)
 {
-    return log_in(config, role, host, config->pgbouncer.port, true);
+    return log_in(config, role, host, config->pgbouncer.port, SERVER_POOLER);
 }
 
 /* By the same route as the agent. */

@@ -13,8 +13,8 @@ struct local_status local_status_now(const struct http *h)
 {
     struct local_status status = h->local != NULL ? *h->local : (struct local_status){0};
 
-    status.expires_s[CERTIFICATE_API] = tls_context_facts(h->tls).certificate.expires_s;
-    status.expires_s[CERTIFICATE_API_CA] = tls_context_facts(h->tls).ca.expires_s;
+    status.expiry[CERTIFICATE_API] = tls_context_facts(h->tls).certificate.expiry;
+    status.expiry[CERTIFICATE_API_CA] = tls_context_facts(h->tls).ca.expiry;
     return status;
 }
 
@@ -36,8 +36,8 @@ void local_status_document(const struct http *h, json_t *ours)
     json_auto_t *expiry = json_object();
 
     for (unsigned use = 0; use < CERTIFICATE_USES; use++) {
-        if (status.expires_s[use] != 0)
-            json_add(expiry, certificate_settings[use], json_integer(status.expires_s[use]));
+        if (status.expiry[use].end_s != 0)
+            json_add(expiry, certificate_settings[use], json_integer(status.expiry[use].end_s));
     }
     if (json_object_size(expiry) > 0)
         json_add(ours, "certificate_expiry", json_incref(expiry));
@@ -82,17 +82,26 @@ static void takeover_metrics(const struct http *h, const json_t *changes, const 
     }
 }
 
+static void certificate_sample(struct buf *out, const char *name, const char *labels, unsigned use, int64_t time_s)
+{
+    if (time_s != 0) {
+        buf_printf(out, "%s%.*s,setting=\"%s\"} %" PRId64 "\n", name, (int)strlen(labels) - 1, labels,
+                   certificate_settings[use], time_s);
+    }
+}
+
 void local_status_metrics(const struct http *h, const char *labels, struct buf *out)
 {
-    const char *name = "pgquorum_certificate_expiry_timestamp_seconds";
+    const char *expiry = "pgquorum_certificate_expiry_timestamp_seconds";
+    const char *warning = "pgquorum_certificate_warning_timestamp_seconds";
     struct local_status status = local_status_now(h);
 
-    metric_head(out, name, "gauge", "When the first certificate of a file in use expires.");
-    for (unsigned use = 0; use < CERTIFICATE_USES; use++) {
-        if (status.expires_s[use] != 0)
-            buf_printf(out, "%s%.*s,setting=\"%s\"} %" PRId64 "\n", name, (int)strlen(labels) - 1, labels,
-                       certificate_settings[use], status.expires_s[use]);
-    }
+    metric_head(out, expiry, "gauge", "When the first certificate of a file in use expires.");
+    for (unsigned use = 0; use < CERTIFICATE_USES; use++)
+        certificate_sample(out, expiry, labels, use, status.expiry[use].end_s);
+    metric_head(out, warning, "gauge", "From when on the renewal of a certificate in that file is late.");
+    for (unsigned use = 0; use < CERTIFICATE_USES; use++)
+        certificate_sample(out, warning, labels, use, status.expiry[use].warn_s);
     flag(out, labels, "pgquorum_reload_failed", "1 if the last reload of the local file was refused, 0 otherwise.",
          status.reload_failed);
     flag(out, labels, "pgquorum_raft_credentials_failing",

@@ -1,8 +1,11 @@
-"""A certificate authority for tests."""
+"""Certificate authorities for tests."""
 
 import os
+from pathlib import Path
 
-from lab.processes import run
+from lab.processes import run, wait_for
+
+SHARED = "db.example.com"
 
 
 class Authority:
@@ -29,3 +32,37 @@ class Authority:
     def section(self, name):
         """`raft` of a node's configuration, with a certificate for this name."""
         return {"password": None, **self.issue(name)}
+
+
+class Company:
+    """A root and an intermediate authority."""
+
+    def __init__(self, cluster, name, key="rsa:2048"):
+        self.directory = Path(cluster.directory, name)
+        cluster.make_directory(self.directory)
+        self.root, self.root_key = self.create("root", f"{name} root", "-newkey", key)
+        self.chain, self.key = self.create("chain", name, "-newkey", key, "-CA", self.root, "-CAkey", self.root_key)
+
+    def create(self, file, subject, *options, clock=None):
+        files = [self.directory / f"{file}.{suffix}" for suffix in ("crt", "key")]
+        run([*(["faketime", "-f", clock] if clock else []), "openssl", "req", "-x509", "-days", 90, "-nodes",
+             "-subj", f"/CN={subject}", "-out", files[0], "-keyout", files[1], *options])
+        return files
+
+    def issue(self, name, *options, clock=None):
+        """All files, in no useful order."""
+        certificate, key = self.create(name, name, "-newkey", "rsa:2048", "-CA", self.chain, "-CAkey", self.key,
+                                       "-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName=DNS:{name}",
+                                       *options, clock=clock)
+        return [self.root, key, self.chain, certificate]
+
+
+def reconnect(cluster):
+    """Replication needs a new handshake."""
+    leader = cluster.settle()
+    streaming = "from pg_stat_replication where state = 'streaming'"  # not the agents' trial logins
+    ended = {pid for pid, _ in leader.sql(f"select pid, pg_terminate_backend(pid) {streaming}")}
+    standbys = len(cluster.databases()) - 1
+    assert len(ended) == standbys
+    wait_for(lambda: len({pid for pid, in leader.sql(f"select pid {streaming}")} - ended) == standbys,
+             "new connections of the standbys")

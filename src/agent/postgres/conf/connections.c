@@ -4,6 +4,7 @@
 
 #include "agent/postgres/pg.h"
 #include "os/libpq_environment.h"
+#include "pgquorum/member_login.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -26,10 +27,20 @@ static const char *database(const struct pg *pg)
     return name != NULL ? name : "postgres";
 }
 
-/* Every connection of the agent gets its login and its pinned settings here. */
-static void session_params(const struct pg *pg, unsigned major, const struct config_role *role, enum session_kind kind,
-                           const char *overrides, struct sql_params *params)
+/* `server` NULL is the local one. Like the remote primary of a standby cluster, it need not prove to be a member. */
+static const char *channel_binding(const struct pg *pg, const struct config_role *role,
+                                   const struct pg_upstream *server)
 {
+    return server == NULL || server->remote ? role->channel_binding : member_channel_binding(pg->config, role);
+}
+
+/* Every connection of the agent gets its login and its pinned settings here. */
+static void session_params(const struct pg *pg, const struct pg_upstream *server, const struct config_role *role,
+                           enum session_kind kind, const char *overrides, struct sql_params *params)
+{
+    /* After the rollback of a major upgrade, the upstream is older than the data here. */
+    unsigned major = server != NULL && server->major != 0 ? server->major : pg->major;
+
     session_options(kind, major, overrides, params->options);
     sql_param(params, "options", params->options);
     sql_param(params, "client_encoding", SESSION_ENCODING);
@@ -45,7 +56,7 @@ static void session_params(const struct pg *pg, unsigned major, const struct con
     sql_param(params, "sslcrldir", role->sslcrldir);
     /* without it libpq may ask Kerberos first, which blocks */
     sql_param(params, "gssencmode", role->gssencmode != NULL ? role->gssencmode : "disable");
-    sql_param(params, "channel_binding", role->channel_binding);
+    sql_param(params, "channel_binding", channel_binding(pg, role, server));
     sql_param(params, "krbsrvname", pg->config->postgresql.krbsrvname);
     if (pg->libpq_version >= 170000) /* an older one refuses to connect */
         sql_param(params, "sslnegotiation", role->sslnegotiation);
@@ -58,7 +69,7 @@ void settings_local_params(struct pg *pg, struct sql_params *params, const char 
         sql_param(params, "host", pg->local_host);
     sql_param(params, "port", pg->port_text);
     sql_param(params, "dbname", database(pg));
-    session_params(pg, pg->major, &pg->config->postgresql.superuser, SESSION_SUPERUSER, options, params);
+    session_params(pg, NULL, &pg->config->postgresql.superuser, SESSION_SUPERUSER, options, params);
     sql_param(params, "application_name", application_name);
 }
 
@@ -68,7 +79,7 @@ void settings_local_replication_params(struct pg *pg, struct sql_params *params)
         sql_param(params, "host", pg->replication_host);
     sql_param(params, "port", pg->port_text);
     sql_param(params, "replication", "true");
-    session_params(pg, pg->major, &pg->config->postgresql.replication, SESSION_REPLICATION, NULL, params);
+    session_params(pg, NULL, &pg->config->postgresql.replication, SESSION_REPLICATION, NULL, params);
     sql_param(params, "application_name", "pgquorum check");
 }
 
@@ -97,9 +108,7 @@ bool settings_server_params(struct pg *pg, const struct pg_upstream *up, const s
     sql_param(params, "dbname", database(pg));
     if (role == &pg->config->postgresql.replication)
         sql_param(params, "replication", "true");
-    /* After the rollback of a major upgrade, the upstream is older than the data here. */
-    session_params(pg, up->major != 0 ? up->major : pg->major, role,
-                   role == &pg->config->postgresql.replication ? SESSION_REPLICATION : SESSION_SQL,
+    session_params(pg, up, role, role == &pg->config->postgresql.replication ? SESSION_REPLICATION : SESSION_SQL,
                    "-c statement_timeout=5000 -c default_transaction_read_only=off", params);
     sql_param(params, "application_name", "pgquorum check");
     return true;
@@ -164,13 +173,15 @@ static void put_ssl(const struct pg *pg, const struct config_role *role, bool fo
         conninfo_append(out, "sslcrldir", role->sslcrldir);
 }
 
-static void put_method(const struct pg *pg, const struct config_role *role, struct buf *out)
+static void put_method(const struct pg *pg, const struct config_role *role, const struct pg_upstream *server,
+                       struct buf *out)
 {
+    const char *binding = channel_binding(pg, role, server);
+
     conninfo_append(out, "krbsrvname", pg->config->postgresql.krbsrvname);
     conninfo_append(out, "gssencmode", role->gssencmode != NULL ? role->gssencmode : "prefer");
-    if (pg->major >= 13)
-        conninfo_append(out, "channel_binding",
-                        role->channel_binding != NULL ? role->channel_binding : "prefer");
+    if (pg->major >= CHANNEL_BINDING_MAJOR)
+        conninfo_append(out, "channel_binding", binding != NULL ? binding : "prefer");
     if (pg->major >= 17)
         conninfo_append(out, "sslnegotiation", role->sslnegotiation);
 }
@@ -197,7 +208,7 @@ void settings_conninfo(struct pg *pg, const struct config_role *role, const stru
     if (with_name)
         conninfo_append(out, "application_name", pg->config->name);
     put_limits(out);
-    put_method(pg, role, out);
+    put_method(pg, role, up, out);
     put_pinned(out, "target_session_attrs", strchr(up->host, ',') != NULL ? "read-write" : NULL);
     put_pinned(out, "hostaddr", NULL);
     put_pinned(out, "password", NULL);
@@ -227,7 +238,7 @@ void settings_local_conninfo(struct pg *pg, struct buf *out)
     put_pinned(out, "hostaddr", NULL);
     put_pinned(out, "password", NULL);
     put_ssl(pg, role, true, out);
-    put_method(pg, role, out);
+    put_method(pg, role, NULL, out);
 }
 
 static void pgpass_line(struct buf *out, const char *host, const char *port,

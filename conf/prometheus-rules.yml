@@ -149,7 +149,7 @@ groups:
     expr: max by (scope, slot) (increase(pgquorum_slot_gaps_total[10m])) > 0
     labels: {severity: critical}
     annotations:
-      summary: "Slot {{ $labels.slot }} of {{ $labels.scope }} was recreated: its consumer has missed changes"
+      summary: "Slot {{ $labels.slot }} of {{ $labels.scope }} has a new generation: its consumer must start over"
       description: "`pgquorum slots` says which. The consumer must start over with a snapshot."
       runbook: docs/runbooks/slot-gap.md
   - alert: PgquorumCertificateExpiresSoon

@@ -97,6 +97,8 @@ bool eligibility_ranks_before(const struct ha_view *v, const struct ha_peer *a, 
 bool eligibility_successor(const struct ha_view *v, enum lead_purpose purpose, struct ha_peer *ret);
 /* Whether the candidate is proven to have every commit that was acknowledged to a client. */
 bool eligibility_has_all_commits(const struct ha_view *v, const struct ha_peer *candidate);
+/* Whether the last holder has released the free lock at a position that the member has reached. */
+bool eligibility_has_released_wal(const struct ha_view *v, const struct ha_peer *p);
 /* The position against which the lag of a yielding holder's successor is measured. */
 uint64_t yield_reference_lsn(const struct ha_view *v);
 

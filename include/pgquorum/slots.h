@@ -16,6 +16,12 @@ enum { SLOT_STEPS_MAX = SERVER_SLOTS_MAX }; /* all are known at once: some may f
 /* A physical slot that never advances. While synchronized_standby_slots names it, consumers receive nothing. */
 #define SLOT_BARRIER "pgquorum_superseded_copy"
 
+/* What a new primary knows of the one before it. */
+struct slots_promotion {
+    uint64_t lsn;                       /* its own position when it got the lock; 0: it has all WAL of that primary */
+    const struct member_status *former; /* that primary's last status, NULL none */
+};
+
 struct slots_view {
     const struct pg_facts *pg; /* of a running server that has answered */
     bool holder;               /* it is the primary, with the lease */
@@ -24,7 +30,7 @@ struct slots_view {
     uint32_t timeline_top;     /* the newest that a promotion was given */
     const char *self;          /* name of this member's own slot on the others */
     bool logical;              /* wal_level allows logical slots */
-    bool behind;               /* a standby: consumers may have seen more than it has (slots_behind) */
+    bool behind;               /* consumers may have seen more than this member has (slots_behind) */
     bool newcomer;             /* a standby: it was no member when its agent started, so nothing may have been kept for it */
     bool dropped;              /* a standby: its slot on the primary is gone, and `primary` is from before that */
     bool nostream;             /* a standby: its feedback cannot reach the primary, so it gets no logical copies */
@@ -47,6 +53,7 @@ struct slots_view {
     const struct state_slot *recorded;   /* generations in the replicated state */
     unsigned recorded_nr;
     uint64_t next_generation;  /* greater than all in use */
+    struct slots_promotion promotion; /* the holder */
 };
 
 /* A standby's copy of a logical slot, compared over time with the positions that the primary publishes. Its clock is
@@ -130,6 +137,7 @@ struct slots_plan {
     uint64_t given_up_bytes; /* ... and the WAL that it kept */
     char undeclared[REASON_LEN]; /* the holder: slots that are not declared and that nobody reads from, "a,b" */
     bool uncovered;    /* a standby: its feedback shall name no rows until the primary has let go of all for it */
+    bool renewing;     /* the holder: a slot is getting a new generation, for which the replicated status is the evidence */
     bool record;       /* the holder: `slot` is a generation that the replicated state does not know */
     struct state_slot slot;
 };
@@ -157,8 +165,8 @@ uint64_t slots_look_ms(const struct pg_facts *facts, uint64_t loop_wait_ms);
 
 /* Clause 5, on the holder with PostgreSQL 17 or newer: the members that consumers of logical slots do not get ahead
  * of. A member stands in the replicated state (SLOT_AWAITED) only while PostgreSQL waits for it, and as it has all
- * that a consumer can have seen: it enters the record after PostgreSQL's list, and leaves it before. Who is not
- * heard of for AWAITED_MS leaves. */
+ * that a consumer can have seen: it enters the record after PostgreSQL's list, and leaves it before. A member leaves
+ * when its slot has been unused for AWAITED_MS, or when WAL no longer arrives there (arrival.h). */
 enum { AWAITED_MS = 10000 };
 struct awaited_view {
     const struct pg_facts *pg;       /* of the running primary */

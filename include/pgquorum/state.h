@@ -63,17 +63,21 @@ struct state_status {
 };
 
 /* The newest generation of a declared replication slot. A consumer that finds another one than it knew
- * has missed what lies between lost_lsn and lsn. */
+ * has missed what lies between lost_lsn and lsn. If the two are equal, the slot itself was kept, but its consumer may
+ * have read WAL that is gone. */
 struct state_slot {
     char name[NAME_LEN];
     uint64_t generation;
-    uint64_t lsn;      /* where it begins; 0: a transition has ended the former one, and none has begun */
+    uint64_t lsn;      /* where it begins; 0: a transition or a recovery has ended the former one, and none has begun */
     uint64_t previous; /* the generation that it replaced, 0: it is the first */
     uint64_t lost_lsn; /* last known position of that one's consumer, 0 unknown */
     uint32_t gaps;     /* generations replaced so far */
     uint64_t wall_us;
     char reason[REASON_LEN];
 };
+
+/* S90. A takeover or recovery has ended this generation, and the next primary has yet to record another. */
+bool state_slot_recovered(const struct state_slot *slot);
 
 struct state_sync {
     uint64_t version; /* log index of the newest change, kept while not active; 0: never written */

@@ -210,7 +210,7 @@ tests:
     exp_alerts:
     - exp_labels: {scope: c, slot: cdc, severity: critical}
       exp_annotations:
-        summary: "Slot cdc of c was recreated: its consumer has missed changes"
+        summary: "Slot cdc of c has a new generation: its consumer must start over"
         description: "`pgquorum slots` says which. The consumer must start over with a snapshot."
         runbook: docs/runbooks/slot-gap.md
 - name: a PgBouncer stays paused

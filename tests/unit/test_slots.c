@@ -1,5 +1,6 @@
 /* The policy for replication slots, clause by clause (docs/slots.md). */
 
+#include "pgquorum/recovery.h"
 #include "pgquorum/slots.h"
 
 #include <setjmp.h>
@@ -876,6 +877,75 @@ static void test_restart_due(void **state)
 
 /* ---- 5: consumers do not get ahead of who is relied upon ---- */
 
+/* S90: the slots stay, and the state machine counts a gap for each. */
+static void test_a_recovery_starts_new_generations(void **state)
+{
+    struct rig *r = rig(true);
+    struct pg_slot *cdc = have_all(r);
+    struct state *s = calloc(1, sizeof(*s));
+
+    (void)state;
+    assert_non_null(s);
+    r->recorded[0].lsn = r->recorded[1].lsn = 100 * MB;
+    s->slots = r->recorded;
+    s->slots_nr = 2;
+    state_recover(s, &(struct recovery_self){.name = "n1"}, 2);
+    cdc->active = true;
+    plan(r);
+    assert_int_equal(r->plan.steps_nr, 2);
+    assert_int_equal(find_step(r, SLOT_NOTE, "wal")->generation, 99);
+    assert_int_equal(condition(r, "cdc"), SLOT_BEHIND);
+    cdc->generation = find_step(r, SLOT_NOTE, "cdc")->generation;
+    plan(r);
+    assert_true(r->plan.record);
+    assert_int_equal(r->plan.slot.generation, 99);
+    assert_int_equal(r->plan.slot.lost_lsn, r->plan.slot.lsn);
+    assert_non_null(strstr(r->plan.slot.reason, "takeover"));
+    free(s);
+    free(r);
+}
+
+static bool renews(struct rig *r)
+{
+    const struct slot_step *note;
+
+    plan(r);
+    note = find_step(r, SLOT_NOTE, "cdc");
+    assert_null(find_step(r, SLOT_NOTE, "wal"));
+    assert_int_equal(r->plan.renewing, note != NULL && note->generation > GENERATION);
+    return r->plan.renewing;
+}
+
+/* S91 */
+static void test_a_promotion_behind_the_consumer(void **state)
+{
+    struct state_status status = {.slots_nr = 2, .slots = {{.name = "n2"}, {.name = "cdc", .lsn = 800 * MB}}};
+    struct rig *r = rig(true);
+    struct pg_slot *cdc = have_all(r);
+
+    (void)state;
+    r->pg.timeline = 2;
+    r->view.status = &status;
+    r->view.promotion = (struct slots_promotion){.lsn = 800 * MB, .former = &r->primary};
+    assert_false(renews(r));
+    r->theirs[2].confirmed_lsn++;
+    assert_true(renews(r));
+    r->view.promotion.former = NULL;
+    status.slots[1].lsn++;
+    assert_true(renews(r));
+    status.slots[1].lsn--;
+    r->view.behind = true;
+    assert_true(renews(r));
+    cdc->timeline = 2;
+    assert_false(renews(r));
+    cdc->synced = true; /* PostgreSQL's own copy, still without a marker */
+    cdc->generation = cdc->timeline = 0;
+    assert_true(renews(r));
+    r->view.promotion.lsn = 0; /* a switchover */
+    assert_false(renews(r));
+    free(r);
+}
+
 struct awaiting {
     struct pg_facts pg;
     struct slot_want wanted[2];
@@ -1674,6 +1744,8 @@ int main(void)
         cmocka_unit_test(test_former_primary_ahead),
         cmocka_unit_test(test_budget),
         cmocka_unit_test(test_restart_due),
+        cmocka_unit_test(test_a_recovery_starts_new_generations),
+        cmocka_unit_test(test_a_promotion_behind_the_consumer),
         cmocka_unit_test(test_awaited),
         cmocka_unit_test(test_awaited_walk),
     };

@@ -263,7 +263,7 @@ static struct votes count_votes(const struct ha_view *v, const struct ha_peer *c
     return votes;
 }
 
-static bool has_released_wal(const struct ha_view *v, const struct ha_peer *p)
+bool eligibility_has_released_wal(const struct ha_view *v, const struct ha_peer *p)
 {
     return v->lock.phase == LOCK_FREE && v->lock.released && v->lock.release_lsn != 0 &&
            p->lsn >= v->lock.release_lsn && p->timeline == v->lock.release_timeline;
@@ -273,7 +273,7 @@ static bool has_votes(const struct ha_view *v, const struct ha_peer *p)
 {
     struct votes votes;
 
-    if (!v->sync.active || v->sync.quorum == 0 || has_released_wal(v, p))
+    if (!v->sync.active || v->sync.quorum == 0 || eligibility_has_released_wal(v, p))
         return true;
     votes = count_votes(v, p);
     /* In a forecast, streaming standbys overtake each other all the time. A voter that is ahead
@@ -304,7 +304,7 @@ static bool position_may_be_short(const struct ha_view *v, const struct ha_peer 
 {
     struct ha_peer successor;
 
-    if (v->lock.phase != LOCK_FREE || v->dynconf->standby_cluster != NULL || has_released_wal(v, candidate))
+    if (v->lock.phase != LOCK_FREE || v->dynconf->standby_cluster != NULL || eligibility_has_released_wal(v, candidate))
         return false;
     if (v->sync.active)
         return !count_votes(v, candidate).certain;
@@ -338,7 +338,7 @@ static const char *unheard_member(const struct ha_view *v, const struct ha_peer 
 
 bool eligibility_has_all_commits(const struct ha_view *v, const struct ha_peer *candidate)
 {
-    if (has_released_wal(v, candidate))
+    if (eligibility_has_released_wal(v, candidate))
         return true;
     if (!v->sync.active || !candidate->in_sync || candidate->damaged || unheard_member(v, candidate) != NULL)
         return false;

@@ -1,5 +1,6 @@
 #include "agent/agent_private.h"
 
+#include "pgquorum/eligibility.h"
 #include "pgquorum/pgparse.h"
 #include "pgquorum/slots_members.h"
 #include "pgquorum/upstream.h"
@@ -138,7 +139,8 @@ static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned
         want = name[0] != 0 ? add(a, wants, name) : NULL;
         if (want == NULL)
             continue;
-        want->awaited = st != NULL && !st->nofailover && !unused && !keeper && !(p != NULL && p->standby_site);
+        want->awaited = st != NULL && !st->nofailover && !unused && !keeper && !(p != NULL && p->standby_site) &&
+                        !arrival_of(&a->sync.arrivals, m->node_id).suspect; /* a dead host closes no connection */
         want->permanent = kept;
         want->unused = unused;
         want->needs_backup = needs_no_wal(&s->transition, m->name, st);
@@ -266,6 +268,10 @@ void agent_say_generations(struct agent *a)
         if (slot->previous == 0)
             log_info(a->cfg.log, "replication slot %s: generation %" PRIu64 " begins at %s", slot->name,
                      slot->generation, to);
+        else if (slot->lost_lsn == slot->lsn)
+            log_warning(a->cfg.log,
+                        "replication slot %s has a new generation at %s (%" PRIu64 " after %" PRIu64 "): %s",
+                        slot->name, to, slot->generation, slot->previous, slot->reason);
         else
             log_warning(a->cfg.log,
                         "replication slot %s was recreated at %s (generation %" PRIu64 " after %" PRIu64
@@ -722,7 +728,8 @@ static void await(struct agent *a, const struct wants *wants, const char *self)
         slots_await(&view, &a->slots.awaited, &awaited);
     }
     tell(a, awaited.wait, awaited.wait_nr);
-    agent_run_status(a, &awaited, view.managed);
+    if (!a->slots.plan.renewing)
+        agent_run_status(a, &awaited, view.managed);
 }
 
 static void change(struct agent *a, const struct slot_step *steps, unsigned n)
@@ -766,6 +773,37 @@ static void view_losses(struct agent *a, const char *self, const char *holder, s
     view->dropped = own_slot_dropped(a, self) && strcmp(self, holder) != 0;
 }
 
+/* The replicated status is from the member with this slot, which has therefore been the primary. */
+static bool status_is_from(const struct state *s, const char *slot)
+{
+    return s->status.slots_nr > 0 && strcmp(s->status.slots[0].name, slot) == 0;
+}
+
+/* The next grant erases the facts of a release. A candidate releases the lock with its position too, and that says
+ * nothing about consumers. */
+static void observe_release(struct agent *a, const char *holder)
+{
+    const struct ha_view *v = &a->view;
+    struct ha_peer self;
+
+    if (v->lock.phase == LOCK_HELD && !v->lock.ours) {
+        a->slots.has_all_wal = false;
+    } else if (v->lock.phase == LOCK_FREE && status_is_from(dcs_state(a->cfg.dcs), holder)) {
+        candidate_self(v, &self);
+        a->slots.has_all_wal = eligibility_has_released_wal(v, &self);
+    }
+}
+
+static struct slots_promotion view_promotion(const struct agent *a, const char *self)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+
+    if (a->slots.has_all_wal || status_is_from(s, self))
+        return (struct slots_promotion){0};
+    return (struct slots_promotion){.lsn = s->lock.grant_lsn,
+                                    .former = a->slots.heard_epoch + 1 == s->lock.epoch ? &a->slots.primary : NULL};
+}
+
 bool agent_run_slots(struct agent *a)
 {
     const struct ha_view *v = &a->view;
@@ -803,6 +841,7 @@ bool agent_run_slots(struct agent *a)
     if (v->raft.ready)
         tell_route(a);
     slot_name(s->lock.holder, last);
+    observe_release(a, last);
     if (v->raft.ready && v->pg->run == PG_RUN_UP && v->pg->recovery && v->pg->files_ms > v->pg->query_ms) {
         view_losses(a, self, last, &view);
         slots_unseen(&view, &a->slots.memory);
@@ -830,6 +869,7 @@ bool agent_run_slots(struct agent *a)
     view.nostream = slots_behind_nostream(v);
     view.behind = slots_behind(&s->status, self, last);
     view_losses(a, self, last, &view);
+    view.promotion = view_promotion(a, self);
     view.wanted = wants.slots;
     view.wanted_nr = wants.nr;
     if (!holder && v->lock.epoch != 0 && a->slots.heard_epoch == v->lock.epoch)

@@ -295,6 +295,43 @@ static bool give_up(struct planner *p, const struct slot_want *want, const struc
 
 /* ---- the holder ---- */
 
+/* The reasons for a new generation of a slot that is kept. */
+static const char after_recovery[] = "a takeover or recovery may have undone changes that its consumer has read";
+static const char after_failover[] = "a failover may have undone changes that its consumer has read";
+
+/* S91. The consumer has not waited for this member, or has confirmed more WAL than it had at its promotion. */
+static bool promoted_behind_consumer(const struct slots_view *v, const struct pg_slot *slot)
+{
+    const struct slots_promotion *promotion = &v->promotion;
+    const struct slot_position *recorded;
+    const struct slot_status *heard;
+
+    /* The marker names this timeline once the slot has been judged here. */
+    if (!slot->logical || slot->timeline >= v->pg->timeline || promotion->lsn == 0)
+        return false;
+    recorded = FIND_NAMED(v->status->slots, v->status->slots_nr, slot->name);
+    heard = promotion->former != NULL ? member_status_slot(promotion->former, slot->name) : NULL;
+    return v->behind || (recorded != NULL && recorded->lsn > promotion->lsn) ||
+           (heard != NULL && heard->confirmed_lsn > promotion->lsn);
+}
+
+/* Clause 5: a consumer that may have read undone changes learns of that by a new generation. The slot stays, so that one
+ * that was not ahead can go on. True if the slot gets one. */
+static bool renew(struct planner *p, const struct pg_slot *slot, const struct state_slot *recorded)
+{
+    bool recovered = state_slot_recovered(recorded);
+    uint64_t generation;
+
+    assert(slot->generation <= recorded->generation);
+    if (!recovered && !promoted_behind_consumer(p->v, slot))
+        return false;
+    generation = next_generation(p, remember(p->memory, slot->name));
+    note(p, slot, MAX(generation, recorded->generation + 1));
+    note_reason(p, slot->name, recovered ? after_recovery : after_failover);
+    p->plan->renewing = true;
+    return true;
+}
+
 /* Clause 3: the generation in the slot's directory is younger than the recorded one. */
 static void record(struct planner *p, const struct slot_want *want, const struct state_slot *recorded,
                    const struct pg_slot *slot)
@@ -310,7 +347,9 @@ static void record(struct planner *p, const struct slot_want *want, const struct
     memcpy(to->name, want->name, sizeof(to->name));
     to->generation = slot->generation;
     to->lsn = position(slot);
-    if (known != NULL && known->lsn != 0)
+    if (reason == after_recovery || reason == after_failover)
+        to->lost_lsn = to->lsn;
+    else if (known != NULL && known->lsn != 0)
         to->lost_lsn = known->lsn;
     else if (recorded != NULL) /* it went before it was looked at again: where it began is known */
         to->lost_lsn = recorded->lsn;
@@ -403,6 +442,8 @@ static enum slot_condition hold(struct planner *p, const struct slot_want *want,
     if (over_budget(p, want, slot))
         return SLOT_LOST;
     if (slot->generation == 0 && slot->synced && recorded != NULL) { /* PostgreSQL vouches for it */
+        if (renew(p, slot, recorded))
+            return SLOT_BEHIND;
         note(p, slot, recorded->generation);
         return SLOT_READY;
     }
@@ -424,6 +465,8 @@ static enum slot_condition hold(struct planner *p, const struct slot_want *want,
         note(p, slot, next_generation(p, known));
         return SLOT_ABSENT;
     }
+    if (recorded != NULL && slot->generation <= recorded->generation && renew(p, slot, recorded))
+        return SLOT_BEHIND;
     if (recorded != NULL && slot->generation < recorded->generation) {
         note(p, slot, recorded->generation); /* physical: an old position only keeps more WAL */
     } else if (recorded == NULL || slot->generation > recorded->generation) {
@@ -868,6 +911,7 @@ static void begin(struct planner *p)
     p->plan->restart_generation = p->plan->over_bytes = p->plan->read_ms = 0;
     p->plan->replayed_lsn =
         p->v->primary != NULL && on_primarys_timeline(p) && !outdated(p, p->v->primary) ? p->v->pg->replayed_lsn : 0;
+    p->plan->renewing = false;
     p->plan->alarm = SLOTS_QUIET;
     p->plan->over[0] = p->plan->undeclared[0] = p->plan->given_up[0] = '\0';
     p->first = memory->epoch == 0;

@@ -11,18 +11,24 @@
 
 enum { WAIT_MS = 500, WAIT_S = 60, TOLD_MS = 3000 };
 
+static const char *condition_text(const json_t *on)
+{
+    if (json_object_get(on, "reason") != NULL)
+        return member_text(on, "reason");
+    return member_flag(on, "standby_site") ? "ready for a switchover only (standby site)" : member_text(on, "condition");
+}
+
 static void add_rows(json_t *rows, const json_t *slots)
 {
     EACH_PAIR(slots, name, slot) {
         EACH_PAIR(json_object_get(slot, "members"), member, on) {
             const json_t *confirmed = json_object_get(on, "confirmed_lsn");
             const json_t *position = confirmed != NULL ? confirmed : json_object_get(on, "restart_lsn");
-            const json_t *retained = json_object_get(on, "retained_bytes"), *reason = json_object_get(on, "reason");
+            const json_t *retained = json_object_get(on, "retained_bytes");
 
             json_array_append_new(
                 rows, json_pack("[s, s, s, O?, O?, O?, s]", name, member_text(slot, "type"), member, position,
-                                json_object_get(on, "generation"), retained,
-                                reason != NULL ? json_string_value(reason) : member_text(on, "condition")));
+                                json_object_get(on, "generation"), retained, condition_text(on)));
         }
     }
 }
@@ -42,11 +48,23 @@ static void say_notes(const struct cli *cli, const json_t *slots)
             cli_say(cli, "%s will be lost at the next checkpoint: start its consumer now, or raise max_slot_wal_keep_size.", name);
         if (member_is(slot, "wal_status", "lost"))
             cli_say(cli, "%s is lost: PostgreSQL has removed WAL that it needs. It will be recreated.", name);
-        if (gap != NULL)
+        if (gap != NULL && member_is(gap, "from", member_text(gap, "to")))
+            cli_say(cli, "%s has a new generation since %s: %s.", name, member_text(slot, "since"), member_text(gap, "reason"));
+        else if (gap != NULL)
             cli_say(cli, "%s was recreated at %s, %s: %s. What was not read between %s and %s is not delivered.", name,
                     member_text(slot, "since"), member_text(gap, "to"), member_text(gap, "reason"),
                     member_text(gap, "from"), member_text(gap, "to"));
     }
+}
+
+/* What "safe to fail over" leaves out. */
+static void say_takeover(const struct cli *cli, const json_t *answer)
+{
+    const char *loss = member_text(answer, "needs_takeover");
+
+    if (loss[0] != '\0' && json_object_size(json_object_get(answer, "slots")) > 0)
+        cli_say(cli, "NOT safe if the primary's %s is lost: that needs `takeover`, which can undo changes that consumers "
+                     "have read.", loss);
 }
 
 /* The leader's position of the slot, "" unknown. */
@@ -168,8 +186,10 @@ static int check(const struct cli *cli, const struct cluster *c, const json_t *a
         return cli_error(cli, "%s is not among the declared slots: it does not survive a failover", name);
     now = json_integer_value(json_object_get(slot, "generation"));
     if (generation != NULL && strtoll(generation, NULL, 10) != now)
-        return cli_error(cli, "%s is of generation %" JSON_INTEGER_FORMAT ", not %s: it was recreated, and changes are "
-                              "missing. Start over with a snapshot", name, now, generation);
+        return cli_error(cli, "%s is of generation %" JSON_INTEGER_FORMAT ", not %s: changes may be missing or "
+                              "undone. Start over with a snapshot", name, now, generation);
+    if (generation != NULL && member_flag(slot, "generation_ended"))
+        return cli_error(cli, "a takeover or recovery has ended generation %s of %s. Start over with a snapshot", generation, name);
     position = served_position(c, slot);
     if (!lsn_parse(position, &served))
         return cli_error(cli, "%s has no position: there is no primary that serves it", name);
@@ -216,6 +236,7 @@ static int slots_print(const struct cli *cli, const json_t *answer, enum format 
     say_notes(cli, slots);
     if (json_object_size(slots) > 0)
         cli_say(cli, "Safe to fail over now: %s", json_is_true(json_object_get(answer, "safe_to_fail_over")) ? "yes" : "no");
+    say_takeover(cli, answer);
     return 0;
 }
 
@@ -236,7 +257,7 @@ static void missing(const char *name, const json_t *slot, char ret[REASON_LEN])
     snprintf(ret, REASON_LEN, "%s would not survive a failover: no member can take over, or its declaration is not yet "
                               "known to all members", name);
     EACH_PAIR(json_object_get(slot, "members"), member, on) {
-        if (json_is_string(json_object_get(on, "reason")))
+        if (json_is_string(json_object_get(on, "reason")) && !member_flag(on, "standby_site"))
             snprintf(ret, REASON_LEN, "%s on %s: %s", name, member, member_text(on, "reason"));
     }
 }
@@ -260,8 +281,11 @@ static int wait_ready(const struct cli *cli, const struct cluster *c)
             if (only == NULL && words[0] == '\0')
                 missing(name, slot, words);
         }
-        if (words[0] == '\0')
-            return cli_say(cli, "%s would survive a failover now", only != NULL ? only : "every declared slot");
+        if (words[0] == '\0') {
+            cli_say(cli, "%s would survive a failover now", only != NULL ? only : "every declared slot");
+            say_takeover(cli, answer);
+            return 0;
+        }
         if (left_ms < WAIT_MS)
             return cli_error(cli, "%s", words);
         left_ms -= WAIT_MS;

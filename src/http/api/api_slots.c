@@ -30,6 +30,14 @@ static bool strictly_excluded(const struct ha_view *view, const struct agent_mem
     return view->dynconf->slots_strict && candidate.slots_missing;
 }
 
+static bool in_standby_site(const struct ha_view *view, const struct agent_member *m)
+{
+    struct ha_peer candidate;
+
+    candidate_named(view, m->name, &candidate);
+    return candidate.standby_site && !candidate.witness;
+}
+
 /* A logical slot cannot have the name of a member's own one: what is there serves no consumer. */
 static bool name_in_use(const char *name, const json_t *declared, const struct agent_member *members, unsigned n)
 {
@@ -90,6 +98,7 @@ static void add_generation(json_t *row, const struct state_slot *recorded)
     json_add(row, "since", json_time(recorded->wall_us, 'T'));
     json_add(row, "since_lsn", json_lsn(recorded->lsn));
     json_add(row, "gaps", json_integer(recorded->gaps));
+    json_add_true(row, "generation_ended", state_slot_recovered(recorded));
     if (recorded->previous == 0)
         return;
     json_add(row, "last_gap",
@@ -145,6 +154,7 @@ static json_t *slot_row(struct http *h, const char *name, const json_t *declared
             continue;
         }
         json_add(on, members[i].name, slot_on_member(&members[i], slot, missing, &ready));
+        json_add_true(json_object_get(on, members[i].name), "standby_site", in_standby_site(view, &members[i]));
         if (owner != NULL)
             json_object_del(json_object_get(on, members[i].name), "generation");
         else
@@ -212,6 +222,10 @@ void api_slots(struct http_request *r)
     }
     json_add(document, "scope", json_string(h->config->scope));
     json_add(document, "safe_to_fail_over", json_boolean(all));
+    if (ANY_OF(members, n, m, in_standby_site(&view, m)))
+        json_add_text(document, "needs_takeover", "site");
+    else if (dcs_votes(agent_dcs(h->agent)).pair)
+        json_add_text(document, "needs_takeover", "host");
     json_add(document, "slots", slots);
     json_add(document, "forks", forks_json(agent_state(h->agent)));
     for (unsigned i = 0; i < n; i++) {
@@ -243,8 +257,8 @@ void slots_metrics(struct http *h, const char *labels, struct buf *out)
         const char *name, *type, *help;
     } metrics[] = {
         {"pgquorum_slot_ready", "gauge", "1 if this member could serve the slot's consumer after a failover."},
-        {"pgquorum_slot_generation", "gauge", "Changes when the slot was recreated: its consumer has missed changes."},
-        {"pgquorum_slot_gaps_total", "counter", "How often the slot was recreated."},
+        {"pgquorum_slot_generation", "gauge", "Changes when the slot's consumer may have missed changes, or read undone ones."},
+        {"pgquorum_slot_gaps_total", "counter", "How often the slot has got a new generation."},
         {"pgquorum_slot_over_keep_max", "gauge", "1 if the slot keeps more WAL on this member than its keep_max."},
         {"pgquorum_slot_wal_alarm", "gauge",
          "The slot's wal_status on this member: 0 reserved, 1 extended, 2 unreserved (about to be lost), 3 lost."},

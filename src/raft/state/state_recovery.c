@@ -142,6 +142,7 @@ void state_recover(struct state *s, const struct recovery_self *self, uint64_t g
         keep_member(s, self);
     forget_removal(s, self);
     forget_positions(s, self->timeline);
+    state_slots_recover(s);
     leave_out_timelines(s, self->takeover ? 0 : (uint32_t)generation);
     s->sync = (struct state_sync){.version = s->index};
     s->sync_before_epoch = 0;

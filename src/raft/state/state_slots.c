@@ -18,6 +18,24 @@ static unsigned slot_place(const struct state *s, const char *name)
     return at;
 }
 
+/* Stored, and recognized by later releases: do not reword it. */
+static const char recovered[] = "the cluster was recovered";
+
+/* Without `previous`, the next generation's record counts the gap, so that the alarm begins when there is a primary. */
+void state_slots_recover(struct state *s)
+{
+    for (struct state_slot *slot = s->slots; slot < s->slots + s->slots_nr; slot++) {
+        slot->lsn = 0;
+        slot->previous = 0;
+        memcpy(slot->reason, recovered, sizeof(recovered));
+    }
+}
+
+bool state_slot_recovered(const struct state_slot *slot)
+{
+    return slot->lsn == 0 && strcmp(slot->reason, recovered) == 0;
+}
+
 int state_slots_reserve(struct state *s)
 {
     struct state_slot *slots;

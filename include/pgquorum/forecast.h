@@ -16,6 +16,11 @@ struct forecast_member {
     struct ha_peer candidate;
     bool voter, connected_voter;
     unsigned lag_s; /* the age of the oldest WAL that it has not received, or LAG_UNKNOWN */
+    /* By the whole Raft log on this node's disk. After a start without a majority, the view knows none of it. */
+    struct {
+        bool away, in_sync; /* as in ha_peer */
+        bool foreign_data;  /* its system identifier is not the cluster's */
+    } last_known;
 };
 
 struct forecast {
@@ -26,8 +31,10 @@ struct forecast {
     const struct state_procedure *reboot; /* the open turn to reboot; NULL none */
     unsigned sync_standbys;
     unsigned voters, voters_reachable, voters_needed;
-    char missing[REASON_LEN]; /* the unreachable voters */
-    char waiting[REASON_LEN]; /* before the cluster is formed: for whom; otherwise "" */
+    char missing[REASON_LEN];    /* the unreachable voters */
+    char waiting[REASON_LEN];    /* before the cluster is formed: for whom; otherwise "" */
+    char last_primary[NAME_LEN]; /* these two by that whole log too */
+    const char *needs_recover;   /* takeover_unavailable() */
     uint32_t ttl_ms;
     uint64_t leader_lsn;
     unsigned members_nr;
@@ -65,7 +72,7 @@ enum stop_verdict forecast_stop(const struct forecast *f, char ret[EXPLAIN_LEN])
     X(failover, "another site takes over automatically, and no acknowledged commit is lost")                           \
     X(failover_with_loss, "another site takes over automatically, and commits that it has not received are lost")      \
     X(manual_failover, "writes stop until `pgquorum failover --candidate NAME`, which can lose the last commits")      \
-    X(takeover, "writes stop until `pgquorum takeover` in another site, which has every acknowledged commit")          \
+    X(takeover, "writes stop until `pgquorum takeover` in another site, which is synchronous at present")              \
     X(takeover_with_loss, "writes stop until `pgquorum takeover` in another site, which can lose the last commits")    \
     X(writes_stop, "writes stop until it is back")
 #define SITE_LOSS(code, text) SITE_LOSS_##code,

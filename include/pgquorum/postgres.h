@@ -225,6 +225,7 @@ struct pg_facts {
     struct pg_control control; /* read when stopped, after stops and before starts */
     uint64_t wal_end_lsn;      /* of a server that stays stopped; 0 not read yet */
     uint32_t wal_end_timeline;
+    uint64_t wal_end_commit_us; /* the last commit before that end; 0: none was found */
     bool standby_signal;       /* stopped: would start as a standby */
     bool recovery_signal;      /* when it was last looked at: restored by hand, and its recovery has not ended */
     enum pg_run run;

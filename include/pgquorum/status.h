@@ -283,6 +283,8 @@ struct member_status {
     bool many_slots; /* the cluster may need more than SLOTS_MAX slots in a status, and this member accepts that */
     struct lacks lacks;                /* since 0.5.0 */
     struct tablespace_set tablespaces; /* those in which it has permanent relations */
+    uint64_t wal_end_lsn;              /* these two as in struct pg_facts */
+    uint32_t wal_end_timeline;
 };
 
 void member_status_init(struct member_status *s);

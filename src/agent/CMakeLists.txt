@@ -25,6 +25,7 @@ target_sources(core PRIVATE
   findings/writes.c
   member_forecast.c
   site_forecast.c
+  takeover_forecast.c
   wal_age.c
   policy/view.c
   policy/wall_clock.c

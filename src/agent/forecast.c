@@ -1,6 +1,10 @@
 /* Uses only the agent's accessors, so that the simulator can check a forecast against events. */
 
 #include "pgquorum/forecast.h"
+#include "pgquorum/scoped.h"
+#include "pgquorum/sites.h"
+#include "pgquorum/sync.h"
+#include "pgquorum/takeover_forecast.h"
 #include "pgquorum/text.h"
 
 #include <stdlib.h>
@@ -71,6 +75,31 @@ static void gather_voters(struct agent *agent, struct forecast *f)
     f->voters_needed = f->voters / 2 + 1;
 }
 
+static void gather_last_known(struct agent *agent, struct forecast *f)
+{
+    const struct state *s = dcs_known_state(agent_dcs(agent));
+    const struct dynconf *d = agent_dynconf(agent);
+    buf_auto warnings = {.max = EXPLAIN_LEN};
+    struct dynconf stored = {0};
+    char errmsg[ERRMSG_LEN];
+    bool has_sites;
+
+    if (s->config.version > agent_state(agent)->config.version &&
+        dynconf_parse(s->config.json, strlen(s->config.json), &stored, &warnings, errmsg) == 0)
+        d = &stored;
+    has_sites = sites_mode(s, d) != SITES_LABELS;
+    f->needs_recover = takeover_unavailable(s, d);
+    dynconf_close(&stored);
+    memcpy(f->last_primary, s->lock.holder, NAME_LEN);
+    for (struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
+        uint64_t system_id = m->shown.status != NULL ? m->shown.status->system_id : 0;
+
+        m->last_known.away = has_sites && sites_differ(site_of(s, m->shown.name), sites_home(s));
+        m->last_known.in_sync = sync_trusts(s, m->shown.name);
+        m->last_known.foreign_data = s->cluster.system_id != 0 && system_id != s->cluster.system_id;
+    }
+}
+
 struct forecast *forecast_new(struct agent *agent)
 {
     const struct state *s = agent_state(agent);
@@ -93,5 +122,6 @@ struct forecast *forecast_new(struct agent *agent)
     dcs_waiting(agent_dcs(agent), f->waiting, sizeof(f->waiting));
     gather_members(agent, f);
     gather_voters(agent, f);
+    gather_last_known(agent, f);
     return f;
 }

@@ -114,6 +114,8 @@ static void status_measurements(const struct ha_view *v, struct member_status *s
     s->login_settings = pg->login_settings;
     s->keeps_old_data = pg_keeps_old_data(pg);
     s->cache_intake = pg->cache_intake;
+    s->wal_end_lsn = pg->wal_end_lsn;
+    s->wal_end_timeline = pg->wal_end_lsn != 0 ? pg->wal_end_timeline : 0;
 }
 
 static void status_links(struct agent *a, struct member_status *s)

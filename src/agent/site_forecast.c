@@ -1,6 +1,7 @@
 /* What the loss of each site would mean. Pure: it asks the election's own rules, in a view without that site. */
 
 #include "pgquorum/forecast.h"
+#include "pgquorum/takeover_forecast.h"
 
 #include <string.h>
 
@@ -22,17 +23,17 @@ static enum site_loss predict(const struct forecast *f, const struct site_foreca
 {
     const struct dynconf *d = f->view.dynconf;
     bool two_sites = f->view.cluster.site_mode == SITES_SYNCHRONOUS, elected, lossless;
-    unsigned voters = 0, databases = 0, confirming = 0;
+    unsigned voters = 0, confirming = 0;
+    struct takeover_candidate survivor;
     struct ha_peer next;
 
     EACH_OF(f->members, f->members_nr, m) {
         if (strcmp(m->candidate.site, site->name) == 0 || !m->candidate.fresh)
             continue;
         voters += m->connected_voter;
-        databases += !m->candidate.witness;
         confirming += forecast_may_confirm(f, m);
     }
-    if (site->home ? databases == 0 : voters < f->voters_needed)
+    if (site->home ? !forecast_takeover(f, site->name, &survivor) : voters < f->voters_needed)
         return SITE_LOSS_writes_stop;
     if (!site->home && confirming == 0 && d->sync_mode != SYNC_OFF && d->sync_strict)
         return SITE_LOSS_commits_wait;

@@ -249,6 +249,8 @@ static const struct field fields[] = {
     URGENT(lacks.database, FIELD_BOOL),
     FIELD(tablespaces.oids, FIELD_UTF8),
     FIELD(keeps_old_data, FIELD_BOOL),
+    FIELD(wal_end_lsn, FIELD_U64),
+    FIELD(wal_end_timeline, FIELD_U32),
     {.kind = FIELD_END},
 };
 

@@ -342,6 +342,11 @@ static const struct cli_option promote_options[] = {
     OPTIONS_END,
 };
 
+static const struct cli_option takeover_options[] = {
+    {0, "lost", "NAME", "A member that is permanently lost; skips the confirmation" REPEATS},
+    {0, "candidate", "NAME", "The member to promote, even if another has more WAL"},
+    OPTIONS_END,
+};
 static const struct cli_option recover_options[] = {
     {0, "lost", "NAME", "A member that is permanently lost; skips the confirmation" REPEATS},
     OPTIONS_END,
@@ -450,7 +455,7 @@ static const struct cli_verb verbs[] = {
     {REPAIR, "readdress", "Apply the addresses in this node's configuration file, without a restart", "[OPTIONS]",
      "readdress", readdress_verb, group_options},
     {REPAIR, "takeover", "Promote a survivor after the primary and its majority are lost", "[OPTIONS]",
-     "takeover --lost node1", takeover_verb, recover_options},
+     "takeover --lost node1", takeover_verb, takeover_options},
     {REPAIR, "recover", "Continue with this node alone after the majority is permanently lost", "[OPTIONS]",
      "recover --lost node1 --lost node3", recover_verb, recover_options},
     {RARE, "topology", "Print the members of a cluster as a tree", "[OPTIONS] [CLUSTER_NAMES]...", "topology",

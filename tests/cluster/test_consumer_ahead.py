@@ -17,7 +17,7 @@ def test_failover_and_takeover(make_cluster):
     consumer = Consumer(cluster.multi_dsn(), "cdc", "events")
     consumer.start()
     try:
-        # The connections stay open, as after the standbys' power cut. From PostgreSQL 17 on that holds the consumer back.
+        # The connections stay open, as after a power cut. From PostgreSQL 17 on that holds the consumer back.
         cluster.wait_caught_up()
         senders = old.sql("select pid from pg_stat_replication where application_name in %s",
                           tuple(node.name for node in standbys))
@@ -58,9 +58,9 @@ def test_standby_site(make_cluster):
     cluster = site_cluster(make_cluster, {"east": 2, "west": 1}, mode="standby", options=["--ttl", "20"])
     east1, _, west1 = cluster.nodes
     cluster.cli("edit-config", "--force", "-p", "wal_level=logical")
-    cluster.cli("restart", "--force", cluster.nodes[0].settings()["scope"])
+    cluster.cli("restart", "--force", east1.settings()["scope"])
     cluster.settle()
-    cluster.patch({"slots": LOGICAL["slots"]})
+    cluster.cli("edit-config", "--force", "-s", "slots.cdc={type: logical, database: postgres, plugin: test_decoding}")
 
     def copied():
         east1.sql("checkpoint")

@@ -94,7 +94,7 @@ def test_lost_majority(shared):
     primary.kill_all()
     other.kill_all()
     phrase = " ".join(name for name in voters if name != survivor.name) + " lost\n"
-    carry_out(survivor, printed(survivor, "recover")[0], answers=phrase)
+    carry_out(survivor, printed(survivor, "pgquorum takeover")[0], answers=phrase)
     assert writes_again(shared) is survivor
 
 

@@ -126,9 +126,8 @@ def test_primary_without_its_majority(make_cluster):
     fill(cluster)
     lose(east2, west1, witness)
     wait_for(lambda: east1.value("select pg_is_in_recovery()"), "the primary to be read-only")
-    assert "the last primary, east1, answers" in refusal(east2, west1, witness)
     assert "east2 is not lost" in refusal(east1, east2, west1, witness)
-    assert "east1 is the primary" in take_over(east1, west1, witness).stdout
+    assert "east1 is the primary" in take_over(east2, west1, witness).stdout
     assert "yield" not in east1.log()
     east1.sql("insert into t values (2)")
 

@@ -880,7 +880,7 @@ static void test_status_without_server(void **state)
     rig_close(&rig);
 }
 
-/* `takeover` goes by the end of the WAL, and `recover` by pg_control. */
+/* `takeover` and `recover` go by pg_control until the end of the WAL is known. */
 static void test_status_of_stopped_data(void **state)
 {
     struct rig rig;

@@ -1,6 +1,8 @@
 /* Whether a member may stop, and which commands end an outage, from literal facts. */
 
 #include "http_rig.h"
+#include "pgquorum/fitness.h"
+#include "pgquorum/takeover_forecast.h"
 #include "scene.h"
 
 #include <setjmp.h>
@@ -202,14 +204,66 @@ static void test_remedies(void **state)
            "pgquorum failover --candidate n1 (any commits that n1 has not received); ");
     REMEDY((p[0].fresh = false, f.view.lock.unenforced = true), START("n0") FAILOVER("n1", " --unfenced n0"));
     REMEDY(s[0].state = PG_START_FAILED, FAILOVER("n1", ""));
-    REMEDY((p[0].fresh = p[1].fresh = f.view.raft.quorum = false, f.voters_reachable = 1, strcpy(f.missing, "n0, n1")),
-           START("n0, n1") "n2: systemctl stop pgquorum && sudo -u postgres pgquorum recover; "
-                           "systemctl start pgquorum (the commits that only they had); ");
     REMEDY((scene.dynconf.sync_strict = true, p[1].fresh = p[2].streaming = false,
             strcpy(s[2].reason_code, "rewind_interrupted")),
            START("n1") "pgquorum reinit n2 (the data directory of n2); "
                        "pgquorum edit-config -s synchronous_mode_strict=false "
                        "(later commits, if n0 is lost before a standby has them); ");
+}
+
+static void majority_lost(void)
+{
+    p[0].fresh = f.view.raft.quorum = false;
+    f.voters_reachable = 1;
+    strcpy(f.missing, "n0");
+}
+
+static void stopped_at(unsigned i, uint64_t lsn)
+{
+    s[i].wal_end_lsn = lsn;
+    s[i].wal_end_timeline = p[i].timeline;
+    p[i].running = false;
+    p[i].lsn = p[i].timeline = 0;
+}
+
+#define LACKS(name) "all commits that " name " lacks; a missing member may have been the primary without its knowledge"
+#define TAKEOVER(change, name) \
+    REMEDY((majority_lost(), change), START("n0") name ": pgquorum takeover (" LACKS(name) "); ")
+
+/* S92 */
+static void test_takeover_ranks_as_an_election(void **state)
+{
+    (void)state;
+    TAKEOVER(0, "n1");
+    TAKEOVER(p[2].priority = 2, "n2");
+    TAKEOVER(f.members[2].last_known.in_sync = true, "n2");
+    TAKEOVER(strcpy(f.last_primary, "n2"), "n2");
+    TAKEOVER((strcpy(f.last_primary, "n1"), p[1].unfit = UNFIT_DAMAGED), "n2");
+    TAKEOVER(f.members[1].last_known.away = f.members[1].last_known.in_sync = true, "n2");
+    TAKEOVER((f.members[2].last_known.away = true, p[2].lsn++), "n2");
+    TAKEOVER((f.members[1].last_known.in_sync = true, stopped_at(2, p[1].lsn + 1)), "n2");
+    TAKEOVER((p[1].nofailover = true, p[1].lsn++), "n2");
+    REMEDY((majority_lost(), f.needs_recover = "during a restore"),
+           START("n0") "n1: " RECOVER_COMMAND " (the commits that only they had); ");
+}
+
+/* S93 */
+static void test_takeover_needs_usable_data(void **state)
+{
+    char text[EXPLAIN_LEN];
+
+    (void)state;
+    TAKEOVER(f.members[1].last_known.foreign_data = true, "n2");
+    REMEDY((majority_lost(), p[1].obstacles = p[2].obstacles = OBSTACLE_BIT(OBSTACLE_WRONG_DATA)), START("n0"));
+    healthy();
+    f.pair = true;
+    f.voters = f.voters_reachable = f.voters_needed = 1;
+    p[1].obstacles = OBSTACLE_BIT(OBSTACLE_WRONG_DATA);
+    explain_loss(forecast(), &f.members[0], text);
+    assert_non_null(strstr(text, "`pgquorum takeover` on n2"));
+    p[2].fresh = false;
+    explain_loss(forecast(), &f.members[0], text);
+    assert_non_null(strstr(text, "no standby could take over"));
 }
 
 /* A member that refuses this node, or is refused by it, runs. Neither a start nor `recover` helps. */
@@ -252,6 +306,8 @@ int main(void)
         cmocka_unit_test(test_may_stop_needs_a_settled_set),
         cmocka_unit_test(test_no_remedy_without_an_outage),
         cmocka_unit_test(test_remedies),
+        cmocka_unit_test(test_takeover_ranks_as_an_election),
+        cmocka_unit_test(test_takeover_needs_usable_data),
         cmocka_unit_test(test_no_remedy_for_a_refusal),
         cmocka_unit_test(test_a_standby_may_stream_without_its_agent),
         cmocka_unit_test(test_names_stay_one_word_in_a_shell),

@@ -42,6 +42,9 @@ static void test_the_votes_and_the_synchronous_set_decide(void **state)
     assert_int_equal(loss(t, "b"), SITE_LOSS_writes_go_on);
     t->f.view.sync.quorum = 0;
     assert_int_equal(loss(t, "a"), SITE_LOSS_takeover);
+    t->p[2].obstacles = OBSTACLE_BIT(OBSTACLE_WRONG_DATA); /* S93 */
+    assert_int_equal(loss(t, "a"), SITE_LOSS_writes_stop);
+    t->p[2].obstacles = 0;
     place(t, "abb", SITES_LABELS);
     assert_int_equal(loss(t, "a"), SITE_LOSS_failover);
     assert_int_equal(loss(t, "b"), SITE_LOSS_writes_stop);

@@ -87,6 +87,8 @@ static void fill(struct member_status *s)
     s->wall_us = 25;
     s->cache_intake = 26;
     s->keeps_old_data = true;
+    s->wal_end_lsn = 27;
+    s->wal_end_timeline = 2;
     s->settings_loading = true;
     strcpy(s->procedure_error, "it has failed");
     s->job = strdup("{\"kind\":\"backup\"}");

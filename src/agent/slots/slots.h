@@ -17,7 +17,7 @@ struct agent_slots {
     struct slots_memory memory;
     struct member_status primary; /* last status of the holder of heard_epoch: still true when its server has died */
     uint64_t heard_ms, heard_epoch;
-    bool has_all_wal;               /* the last primary has released the lock, and this member had its WAL up to there */
+    bool has_all_wal;               /* of the last primary, when that released the lock */
     struct slots_plan plan;         /* the newest one ... */
     uint64_t planned_ms;            /* ... is of the answer that the server gave then */
     uint64_t since_ms, since_epoch; /* members are missed from then on */

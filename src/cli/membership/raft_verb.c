@@ -2,6 +2,7 @@
 
 #include "cli/container/container.h"
 #include "cli/setup/account.h"
+#include "os/clock.h"
 #include "os/fs.h"
 #include "pgquorum/nearest.h"
 #include "pgquorum/recovery.h"
@@ -67,13 +68,23 @@ static void say_moved_members(const struct cli *cli, const char *base)
                 addresses);
 }
 
-/* The others by themselves: this node is stopped, perhaps since a moment ago, when it was still one of the majority. */
+/* The others by themselves. This node may have been their Raft leader until a moment ago, so they get time to elect
+ * another. */
 static bool others_have_majority(const struct cli *cli, const struct cluster *c)
 {
-    call_auto call = {0};
+    enum { ELECTION_MS = 10000,
+           POLL_MS = 250 };
+    uint64_t deadline_ms = monotonic_ms() + ELECTION_MS;
 
-    return c->quorum && cli_call(cli, c->base, "GET", "/cluster?consistent=true", NULL, CLI_PATIENT_MS, &call) &&
-           call.status == 200;
+    for (;;) {
+        call_auto call = {0};
+
+        if (cli_call(cli, c->base, "GET", "/cluster?consistent=true", NULL, CLI_PATIENT_MS, &call) && call.status == 200)
+            return true;
+        if (monotonic_ms() >= deadline_ms)
+            return false;
+        cli_sleep_ms(POLL_MS);
+    }
 }
 
 static bool has_other_primary(const struct cli *cli, const struct cluster *c)
@@ -122,20 +133,20 @@ static int reseed_allowed(struct cli *cli, const struct port_fs *fs)
     cli->nodes = given;
     if (rv != 0) /* it has said whom it asked */
         return cli_error(cli, "nothing was changed: this directory may be the last that knows the cluster. Name a node "
-                              "that runs with -d host:port. If the majority is permanently lost: '%s recover' on one "
+                              "that runs with -d host:port. If the majority is permanently lost: '%s takeover' on one "
                               "survivor. To proceed anyway: --force", cli->program);
     if (c.base[0] == '\0')
         return cli_error(cli, "nothing was changed: the nodes that answer are of another cluster, and this directory may be the "
                               "last that knows its own. Name a node that runs with -d host:port. To proceed anyway: --force");
     quorum = others_have_majority(cli, &c);
-    settled = has_other_primary(cli, &c) && !cluster_paused(&c);
+    settled = c.quorum && has_other_primary(cli, &c) && !cluster_paused(&c);
     if (quorum)
         say_moved_members(cli, c.base);
     if (quorum && automatic && !settled)
         return cli_error(cli, "nothing was changed: the cluster is paused, or no other member is a running primary");
     if (!quorum)
         return cli_error(cli, "nothing was changed: the nodes that answer have no majority, and this directory may be "
-                              "needed for one. If the majority is permanently lost: '%s recover' on one survivor. To "
+                              "needed for one. If the majority is permanently lost: '%s takeover' on one survivor. To "
                               "proceed anyway: --force", cli->program);
     return 0;
 }

@@ -1,13 +1,17 @@
 #include "recover.h"
 
 #include "cli/client/foreign.h"
+#include "os/clock.h"
+#include "pgquorum/sites.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 /* Who belongs to the cluster, and who of them is there. */
 
-enum { ASK_MS = 5000 };
+enum { ASK_MS = 5000,
+       POLL_MS = 200,
+       READ_MS = 60000 };
 
 /* One that was about to be taken in under a new id has its record there, and the same address. */
 static const struct state_member *member_of(const struct state *state, const struct engine_server *server)
@@ -44,28 +48,65 @@ void others_list(struct recover *r)
     }
 }
 
-/* `recover` has only pg_control for its own data, and compares like with like. */
-static void take_position(const struct recover *r, struct other *other, const json_t *status)
+/* For a member that has not reported the end of its WAL: it is still reading, has other data, or is older than 0.5.0. */
+static void take_position(struct other *other, const json_t *status)
 {
-    const json_t *xlog = json_object_get(status, "xlog"), *own = json_object_get(status, "pgquorum"), *from = status;
+    const json_t *xlog = json_object_get(status, "xlog"), *from = status;
+    struct ha_peer *p = &other->candidate.peer;
 
-    other->lsn = member_count(xlog, member_count(xlog, "location") != 0 ? "location" : "received_location");
-    if (other->lsn < member_count(xlog, "replayed_location")) /* from its own pg_wal, or the archive */
-        other->lsn = member_count(xlog, "replayed_location");
-    other->exact = other->lsn != 0;
-    if (other->lsn == 0) { /* its PostgreSQL does not run */
-        const json_t *data = json_object_get(own, "data"), *end = json_object_get(data, "wal_end");
+    p->lsn = member_count(xlog, member_count(xlog, "location") != 0 ? "location" : "received_location");
+    if (p->lsn < member_count(xlog, "replayed_location")) /* from its own pg_wal, or the archive */
+        p->lsn = member_count(xlog, "replayed_location");
+    other->exact = p->lsn != 0;
+    if (p->lsn == 0) { /* its PostgreSQL does not run */
+        const json_t *data = json_object_get(json_object_get(status, "pgquorum"), "data");
+        const json_t *end = json_object_get(data, "wal_end");
 
-        from = r->taking_over && member_count(end, "location") != 0 ? end : data;
-        other->lsn = member_count(from, "location");
-        other->exact = r->taking_over ? from == end : member_flag(from, "exact");
+        other->exact = member_count(end, "location") != 0;
+        from = other->exact ? end : data;
+        p->lsn = member_count(from, "location");
     }
-    other->timeline = (uint32_t)member_count(from, "timeline");
-    from = json_object_get(status, "tags");
-    other->may_lead = other->lsn != 0 && !member_flag(from, "nofailover");
-    other->follows = xlog != NULL && !member_flag(from, "nostream");
+    p->timeline = (uint32_t)member_count(from, "timeline");
+}
+
+/* A member that is older than 0.5.0, or blank, does not describe itself. */
+static void guess_candidate(const struct recover *r, struct other *other, const json_t *status)
+{
+    const struct state *state = &r->replay->state;
+    struct takeover_candidate *c = &other->candidate;
+
+    memcpy(c->peer.name, other->name, NAME_LEN);
+    c->peer.away = sites_differ(site_of(state, other->name), sites_home(state));
+    c->has_data = c->peer.lsn != 0;
+    c->last_primary = strcmp(other->name, state->lock.holder) == 0;
+    if (member_flag(json_object_get(status, "tags"), "nofailover"))
+        snprintf(c->obstacle, sizeof(c->obstacle), "%s", obstacle_text(OBSTACLE_NOFAILOVER));
+    snprintf(other->last_commit, NAME_LEN, "%s", member_text(json_object_get(status, "xlog"), "replayed_timestamp"));
+}
+
+static void take_candidate(const struct recover *r, struct other *other, const json_t *status, const json_t *takeover)
+{
+    const json_t *self = json_object_get(takeover, "self");
+
+    snprintf(other->last_commit, NAME_LEN, "%s", member_text(takeover, "last_commit"));
+    snprintf(other->last_primary, NAME_LEN, "%s", member_text(takeover, "last_primary"));
+    snprintf(other->needs_recover, NAME_LEN, "%s", member_text(takeover, "needs_recover"));
+    other->inspecting = member_flag(takeover, "inspecting");
+    takeover_candidate_parse(self, &other->candidate);
+    other->exact = other->candidate.peer.lsn != 0;
+    if (!other->exact)
+        take_position(other, status);
+    if (self == NULL)
+        guess_candidate(r, other, status);
+}
+
+static void take_status(struct other *other, const json_t *status)
+{
+    const json_t *xlog = json_object_get(status, "xlog"), *own = json_object_get(status, "pgquorum"), *from;
+
+    other->writable = member_is(status, "role", "primary");
+    other->follows = xlog != NULL && !member_flag(json_object_get(status, "tags"), "nostream");
     other->contact_s = member_count(status, "dcs_last_seen");
-    snprintf(other->last_commit, sizeof(other->last_commit), "%s", member_text(xlog, "replayed_timestamp"));
     other->floor = (uint32_t)member_count(own, "timeline_floor");
     other->system_id = strtoull(member_text(status, "database_system_identifier"), NULL, 10);
     from = json_object_get(own, "superseded");
@@ -133,12 +174,13 @@ void others_find(struct recover *r)
     }
 }
 
-/* /cluster tells of a majority, /patroni of its data. */
-static const char *const paths[] = {"/cluster", "/patroni"};
+/* /cluster tells of a majority, /patroni of its data, and /explain of its rank. */
+static const char *const paths[] = {"/cluster", "/patroni", "/explain"};
+enum { PATHS = sizeof(paths) / sizeof(paths[0]) };
 
-static void take_answers(struct recover *r, struct other *other, struct http_call calls[2])
+static void take_answers(struct recover *r, struct other *other, struct http_call calls[PATHS])
 {
-    json_auto_t *cluster = answer_of(&calls[0]), *status = answer_of(&calls[1]);
+    json_auto_t *cluster = answer_of(&calls[0]), *status = answer_of(&calls[1]), *explained = answer_of(&calls[2]);
     const char *scope = json_string_value(json_object_get(cluster, "scope"));
     int err = calls[0].err;
 
@@ -158,23 +200,55 @@ static void take_answers(struct recover *r, struct other *other, struct http_cal
     /* Half an answer would read as "no majority" or as "no data". */
     if (other->answers && !(is_pgquorum(cluster) && is_pgquorum(status)))
         errmsg_set(other->doubt, "it did not answer %s", paths[is_pgquorum(cluster)]);
-    if (other->answers)
-        take_position(r, other, status);
+    else if (other->answers && !is_pgquorum(explained))
+        errmsg_set(other->doubt, "it did not answer %s", paths[2]);
+    if (other->answers && is_pgquorum(status)) {
+        take_status(other, status);
+        take_candidate(r, other, status, json_object_get(explained, "takeover"));
+    }
 }
 
 void others_ask(struct recover *r)
 {
-    struct http_call calls[2 * MEMBERS_MAX];
-    char urls[2 * MEMBERS_MAX][URL_LEN + 16];
+    struct http_call calls[PATHS * MEMBERS_MAX];
+    char urls[PATHS * MEMBERS_MAX][URL_LEN + 16];
 
-    for (unsigned i = 0; i < 2 * r->others_nr; i++) {
-        snprintf(urls[i], sizeof(urls[i]), "%s%s", r->others[i / 2].base, paths[i % 2]);
+    for (unsigned i = 0; i < PATHS * r->others_nr; i++) {
+        snprintf(urls[i], sizeof(urls[i]), "%s%s", r->others[i / PATHS].base, paths[i % PATHS]);
         calls[i] = (struct http_call){.url = urls[i]};
     }
-    http_client_run(r->cli->http, calls, 2 * r->others_nr, ASK_MS, NULL, NULL);
-    for (unsigned i = 0; i < r->others_nr; i++) {
-        take_answers(r, &r->others[i], &calls[2 * i]);
-        http_call_close(&calls[2 * i]);
-        http_call_close(&calls[2 * i + 1]);
+    http_client_run(r->cli->http, calls, PATHS * r->others_nr, ASK_MS, NULL, NULL);
+    for (unsigned i = 0; i < r->others_nr; i++)
+        take_answers(r, &r->others[i], &calls[PATHS * i]);
+    for (unsigned i = 0; i < PATHS * r->others_nr; i++)
+        http_call_close(&calls[i]);
+}
+
+static bool is_reading_wal(const struct recover *r)
+{
+    if (ANY_OF(r->others, r->others_nr, other, other->quorum))
+        return false;
+    return ANY_OF(r->others, r->others_nr, other,
+                  other->answers && (other->inspecting || (other->candidate.has_data && !other->exact)));
+}
+
+void others_ask_positions(struct recover *r)
+{
+    uint64_t deadline_ms = monotonic_ms() + READ_MS;
+
+    others_ask(r);
+    while (is_reading_wal(r) && monotonic_ms() < deadline_ms) {
+        cli_sleep_ms(POLL_MS);
+        others_ask(r);
+    }
+}
+
+void others_disregard_emptied(struct recover *r)
+{
+    for (struct other *other = r->others; other < r->others + r->others_nr; other++) {
+        other->emptied = other->answers && other->blank && other->candidate.peer.lsn == 0 && other->system_id == 0 &&
+                         other->doubt[0] == '\0';
+        if (other->emptied)
+            other->answers = other->blank = false;
     }
 }

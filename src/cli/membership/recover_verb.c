@@ -1,7 +1,10 @@
 #include "recover.h"
 
+#include "agent/postgres/wal/wal_end.h"
 #include "cli/container/container.h"
+#include "os/fs.h"
 #include "pgquorum/peer.h"
+#include "pgquorum/scoped.h"
 #include "pgquorum/uv_ports.h"
 
 #include <inttypes.h>
@@ -26,24 +29,44 @@ static void say_position(const struct cli *cli, const char *before, uint32_t tim
             (uint32_t)(lsn >> 32), (uint32_t)lsn, after);
 }
 
-static const char crashed[] = " at least (PostgreSQL was not shut down cleanly)";
+static void say_other(const struct cli *cli, const struct other *other)
+{
+    const struct takeover_candidate *c = &other->candidate;
+
+    fprintf(cli->io.out, "  %s%s: ", other->name, other->voter ? "" : " (no vote)");
+    if (other->emptied) {
+        cli_say(cli, "EMPTY: it answers, but has no data and no Raft log. If a disk is not mounted there, mount it instead");
+    } else if (!other->answers) {
+        cli_say(cli, "MISSING");
+    } else if (c->peer.lsn == 0) {
+        cli_say(cli, "answers; no PostgreSQL data that it can read");
+    } else {
+        say_position(cli, "answers; ", c->peer.timeline, c->peer.lsn, other->exact ? "" : " at least");
+        if (c->obstacle[0] != '\0')
+            cli_say(cli, "    It may not become the primary: %s", c->obstacle);
+        else if (c->peer.unfit != 0)
+            cli_say(cli, "    It has a fault: run '%s doctor' there", cli->program);
+    }
+}
 
 void recover_say_others(const struct recover *r)
 {
-    const struct cli *cli = r->cli;
+    EACH_OF(r->others, r->others_nr, other)
+        say_other(r->cli, other);
+    fputc('\n', r->cli->io.out);
+}
 
-    for (unsigned i = 0; i < r->others_nr; i++) {
-        const struct other *other = &r->others[i];
-        char before[NAME_LEN + 32];
+void recover_say_slots(const struct recover *r)
+{
+    const struct state *state = &r->replay->state;
+    buf_auto names = {.max = (size_t)SLOTS_MAX * (NAME_LEN + 2)};
 
-        snprintf(before, sizeof(before), "  %s%s: %s", other->name, other->voter ? "" : " (no vote)",
-                 other->answers ? "answers; " : "MISSING");
-        if (other->answers && other->lsn != 0)
-            say_position(cli, before, other->timeline, other->lsn, other->exact ? "" : r->taking_over ? " at least" : crashed);
-        else
-            cli_say(cli, "%s%s", before, other->answers ? "no PostgreSQL data that it can read" : "");
-    }
-    fputc('\n', cli->io.out);
+    EACH_OF(state->slots, state->slots_nr, slot)
+        buf_printf(&names, "%s%s", names.len > 0 ? ", " : "", slot->name);
+    if (names.len > 0)
+        cli_say(r->cli, "These replication slots get a new generation: %s\n"
+                        "Their consumers may have read commits that will be missing. Stop them now, and resynchronize "
+                        "them afterwards.\n", buf_cstr(&names));
 }
 
 static void say_facts(const struct recover *r)
@@ -65,8 +88,7 @@ static void say_facts(const struct recover *r)
         cli_say(cli, "  a restore or upgrade had not ended: if it went on without this node, this data is outdated");
     fputc('\n', cli->io.out);
     if (r->self.timeline != 0)
-        say_position(cli, "  this node: ", r->self.timeline, r->lsn,
-                     r->exact ? "" : crashed);
+        say_position(cli, "  this node: ", r->position.timeline, r->position.lsn, r->exact ? "" : " at least");
     else
         cli_say(cli, "  this node: no PostgreSQL data that can be read");
     recover_say_others(r);
@@ -101,9 +123,8 @@ static bool may_roll_back(const struct recover *r)
 static bool is_ahead(const struct recover *r, const struct other *other)
 {
     if (is_superseded(r, other->system_id) != is_superseded(r, r->system_id))
-        return !is_superseded(r, other->system_id) && other->lsn != 0;
-    /* After a crash this node may have more than it can tell: then the operator says whose data counts. */
-    return other->timeline > r->self.timeline || (other->timeline == r->self.timeline && other->lsn > r->lsn);
+        return !is_superseded(r, other->system_id) && other->candidate.peer.lsn != 0;
+    return ranking_compare_wal(&other->candidate.peer, &r->position) > 0;
 }
 
 int recover_check_others(const struct recover *r)
@@ -133,7 +154,7 @@ int recover_check_others(const struct recover *r)
         if (r->others[i].answers && !r->taking_over && is_ahead(r, &r->others[i]))
             return cli_error(cli, "%s has newer data than this node%s: run '%s recover' there. If its data is not to "
                                   "be used, stop pgquorum on it and name it as lost", r->others[i].name,
-                             r->exact ? "" : " can prove of its own after a crash", cli->program);
+                             r->exact ? "" : " can read of its own", cli->program);
     }
     for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
         if (other->floor > r->replay->state.transition.floor && r->self.timeline != 0 &&
@@ -257,6 +278,20 @@ int recover_confirm(struct recover *r)
 
 /* ---- the verb ---- */
 
+/* As the agent of a stopped server does, so that the positions can be compared. */
+static void read_position(struct recover *r, const struct controldata *data)
+{
+    struct wal_position end = {0};
+    char dir[PG_PATH_LEN];
+
+    control_position(&data->control, &end.timeline, &end.lsn, &r->exact);
+    r->self.timeline = end.timeline;
+    path_join(dir, r->cli->config->postgresql.data_dir, "pg_wal");
+    r->exact = wal_end_find(dir, data->control.wal_segment_size, data->wal_block_size, UINT64_MAX, &end) == WAL_END_FOUND;
+    r->position.timeline = end.timeline;
+    r->position.lsn = end.lsn;
+}
+
 static int look_at_self(struct recover *r)
 {
     const struct config *config = r->cli->config;
@@ -273,7 +308,7 @@ static int look_at_self(struct recover *r)
     r->self.epochs_passed = r->restoring ? EPOCHS_PASSED : 0;
     if (!local_control(r->cli, &data))
         return 0;
-    control_position(&data.control, &r->self.timeline, &r->lsn, &r->exact);
+    read_position(r, &data);
     r->system_id = data.control.system_id;
     if (r->restoring && state->cluster.system_id != 0 && r->system_id != state->cluster.system_id &&
         !transition_supersedes(&state->transition, r->system_id))
@@ -330,15 +365,6 @@ static int recover_confirmed(struct recover *r)
     return 0;
 }
 
-/* One member of a StatefulSet cannot be stopped, and one with an empty volume has neither a vote nor data. */
-static void disregard_emptied(struct recover *r)
-{
-    for (struct other *other = r->others; other < r->others + r->others_nr; other++) {
-        if (other->blank && other->lsn == 0 && other->system_id == 0 && other->doubt[0] == '\0')
-            other->answers = other->blank = false;
-    }
-}
-
 static int recover_opened(struct recover *r)
 {
     int rv = check_self(r);
@@ -349,13 +375,14 @@ static int recover_opened(struct recover *r)
         return rv;
     others_list(r);
     others_find(r);
-    others_ask(r);
-    if (container_file(r->cli) != NULL)
-        disregard_emptied(r);
+    others_ask_positions(r);
+    if (container_file(r->cli) != NULL) /* one member of a StatefulSet cannot be stopped */
+        others_disregard_emptied(r);
     say_facts(r);
-    rv = recover_check_others(r);
-    if (rv == 0)
-        rv = recover_confirm(r);
+    if ((rv = recover_check_others(r)) != 0)
+        return rv;
+    recover_say_slots(r);
+    rv = recover_confirm(r);
     return rv == 0 ? recover_confirmed(r) : rv;
 }
 

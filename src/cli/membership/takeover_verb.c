@@ -13,78 +13,115 @@
 
 enum { POLL_MS = 200,
        WAIT_MS = 120000,
-       AGREE_MS = 30000,
-       READ_MS = 60000 };
+       AGREE_MS = 30000 };
 
-/* Among equals the last primary stays. */
-static bool has_more_wal(const struct recover *r, const struct other *a, const struct other *b)
+static void ask_survivors(struct recover *r)
 {
-    if (a->timeline != b->timeline)
-        return a->timeline > b->timeline;
-    return a->lsn != b->lsn ? a->lsn > b->lsn : strcmp(a->name, r->replay->state.lock.holder) == 0;
+    others_ask_positions(r);
+    others_disregard_emptied(r);
 }
 
-static const struct other *most_wal(const struct recover *r)
+/* NULL if no member with data answers. It may have an obstacle. */
+static const struct other *best_survivor(const struct recover *r)
 {
     const struct other *best = NULL;
 
-    for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
-        if (other->answers && other->may_lead && (best == NULL || has_more_wal(r, other, best)))
+    EACH_OF(r->others, r->others_nr, other) {
+        if (other->answers && other->candidate.has_data &&
+            (best == NULL || takeover_ranks_before(&other->candidate, &best->candidate)))
             best = other;
     }
     return best;
 }
 
-static bool is_reading_wal(const struct recover *r)
+static const struct other *survivor_named(const struct recover *r, const char *name)
 {
-    bool reading = false;
-
-    for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
-        if (other->quorum)
-            return false;
-        reading = reading || (other->answers && other->may_lead && !other->exact);
-    }
-    return reading;
+    return FIRST_OF(r->others, r->others_nr, other, other->answers && strcmp(other->name, name) == 0);
 }
 
-/* The agent of a stopped server needs some seconds to find the end of its WAL. */
-static void ask_positions(struct recover *r)
+/* NULL after the error was printed. */
+static const struct other *choose(const struct recover *r)
 {
-    uint64_t deadline_ms = monotonic_ms() + READ_MS;
+    const char *name = cli_text(r->cli, "candidate");
+    const struct other *best = name != NULL ? survivor_named(r, name) : best_survivor(r);
+    const struct other *objector =
+        FIRST_OF(r->others, r->others_nr, other, other->answers && other->needs_recover[0] != '\0');
 
-    for (others_ask(r); is_reading_wal(r) && monotonic_ms() < deadline_ms; others_ask(r))
-        cli_sleep_ms(POLL_MS);
+    if (best == NULL && name != NULL)
+        cli_error(r->cli, "the candidate %s is not among the members that answer", name);
+    else if (objector != NULL)
+        cli_error(r->cli, "%s, use `recover` instead. As root on %s:\n  " RECOVER_COMMAND, objector->needs_recover,
+                  best != NULL ? best->name : "the survivor with the newest data");
+    else if (best == NULL)
+        cli_error(r->cli, "no member answers that has usable data: start pgquorum on one, or restore from a backup");
+    else if (!takeover_eligible(&best->candidate))
+        cli_error(r->cli, "%s may not become the primary: %s", best->name,
+                  best->candidate.has_data ? best->candidate.obstacle : "it has no usable data");
+    else
+        return best;
+    return NULL;
 }
 
-/* A primary that has lost its majority may take over itself. In a pause, PostgreSQL outlives its agent. */
-static int check_old_primary(const struct recover *r)
+/* In a pause, PostgreSQL outlives its agent. */
+static int check_stopped(const struct recover *r, const char *last_primary)
 {
-    const struct state_member *old = state_find_member(&r->replay->state, r->replay->state.lock.holder);
+    const struct state_member *old = state_find_member(&r->replay->state, last_primary);
     char url[URL_LEN + 32];
 
-    if (old == NULL || strcmp(old->name, r->from.name) == 0)
+    if (old == NULL || old->conn_url[0] == '\0' || survivor_named(r, old->name) != NULL)
         return 0;
-    for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
-        if (other->answers && strcmp(other->name, old->name) == 0)
-            return cli_error(r->cli, "the last primary, %s, answers. If it has no majority, run this there", old->name);
-    }
     snprintf(url, sizeof(url), "%s?connect_timeout=3", old->conn_url);
-    if (old->conn_url[0] != '\0' && PQping(url) <= PQPING_REJECT)
+    if (PQping(url) <= PQPING_REJECT)
         return cli_error(r->cli, "PostgreSQL of the last primary, %s, answers: stop it first", old->name);
     return 0;
 }
 
-static void say_loss(const struct recover *r, const struct other *best)
+/* A primary that has lost its majority may take over itself. The chosen member may know a later primary. */
+static int check_old_primary(const struct recover *r, const struct other *best)
 {
-    char contact[TIMESTAMP_LEN] = "unknown";
+    const char *holder = r->replay->state.lock.holder;
+
+    EACH_OF(r->others, r->others_nr, other) {
+        if (other->answers && other->writable && other != best)
+            return cli_error(r->cli, "%s still runs as a primary: stop its PostgreSQL first", other->name);
+    }
+    if (strcmp(best->last_primary, holder) != 0 && check_stopped(r, best->last_primary) != 0)
+        return 1;
+    return check_stopped(r, holder);
+}
+
+/* The member knows nothing of the time since its last contact, so none of this proves that it has every commit. */
+static void say_age(const struct cli *cli, const struct other *best)
+{
+    char contact[TIMESTAMP_LEN] = "none since its agent started";
 
     if (best->contact_s != 0)
         timestamp_text(best->contact_s * 1000000, 0, ' ', contact);
-    cli_say(r->cli, "%s becomes the primary.\n  Its last contact with the majority: %s\n  Its last replayed commit: %s",
-            best->name, contact, best->last_commit[0] != '\0' ? best->last_commit : "unknown");
-    cli_say(r->cli, "Later commits will be missing; a member that has them keeps them, and stays stopped.\n"
+    cli_say(cli, "  Its last known commit: %s",
+            best->last_commit[0] != '\0' ? best->last_commit : "unknown, so its data may be of any age");
+    cli_say(cli, "  Its last contact with the majority: %s", contact);
+    if (best->candidate.last_primary)
+        cli_say(cli, "  The last primary that it knows: itself. A missing member may have succeeded it since.");
+    else if (best->last_primary[0] != '\0')
+        cli_say(cli, "  The last primary that it knows: %s. %s", best->last_primary,
+                best->candidate.peer.in_sync ? "It was synchronous then, but may have been left behind since."
+                                             : "It was NOT synchronous then.");
+}
+
+static void say_loss(const struct recover *r, const struct other *best)
+{
+    cli_say(r->cli, "%s becomes the primary.", best->name);
+    say_age(r->cli, best);
+    EACH_OF(r->others, r->others_nr, other) {
+        if (other->answers && other->candidate.has_data &&
+            ranking_compare_wal(&other->candidate.peer, &best->candidate.peer) > 0)
+            cli_say(r->cli, "  It has LESS WAL than %s.", other->name);
+    }
+    cli_say(r->cli, "If you can start the missing members, do that instead: they may have later commits.\n"
+                    "The new primary will lack those; a member that returns with them keeps a copy for you.\n"
                     "A primary that is only cut off GOES ON TAKING WRITES until it hears of this. Make sure that\n"
                     "the missing members are powered off, or cut off from clients.\n");
+    recover_say_slots(r);
 }
 
 static int ask_to_agree(const struct recover *r, const struct other *other, const char *body)
@@ -133,6 +170,19 @@ static const char *awaited(const struct recover *r, const struct cluster *c, con
     return NULL;
 }
 
+static int say_done(const struct cli *cli, const char *leader, const char *base)
+{
+    json_auto_t *config = cli_get_json(cli, base, "/config");
+    const char *wanted = cli_text(cli, "candidate");
+
+    if (wanted != NULL && strcmp(wanted, leader) != 0)
+        return cli_error(cli, "%s is the primary, not %s: use '%s switchover'", leader, wanted, cli->program);
+    cli_say(cli, "%s is the primary. Missing members rejoin when they return; see '%s doctor'.", leader, cli->program);
+    if (member_flag(config, "synchronous_mode_strict"))
+        cli_say(cli, "With synchronous_mode_strict, commits wait while the required standby is missing.");
+    return 0;
+}
+
 static int follow(const struct recover *r, const struct other *chosen)
 {
     uint64_t deadline_ms = monotonic_ms() + r->replay->state.lock.ttl_ms + WAIT_MS;
@@ -143,15 +193,8 @@ static int follow(const struct recover *r, const struct other *chosen)
         cluster_auto c = {.document = cli_get_json(r->cli, chosen->base, "/cluster")};
         const char *name = awaited(r, &c, chosen);
 
-        if (name == NULL) {
-            json_auto_t *config = cli_get_json(r->cli, chosen->base, "/config");
-
-            cli_say(r->cli, "%s is the primary. Missing members rejoin when they return; see '%s doctor'.",
-                    member_text(cluster_leader(&c), "name"), r->cli->program);
-            if (member_flag(config, "synchronous_mode_strict"))
-                cli_say(r->cli, "With synchronous_mode_strict, commits wait while the required standby is missing.");
-            return 0;
-        }
+        if (name == NULL)
+            return say_done(r->cli, member_text(cluster_leader(&c), "name"), chosen->base);
         if (monotonic_ms() >= deadline_ms)
             return cli_error(r->cli, "%s is not ready yet, but its agent goes on: %s", name,
                              member_text(cluster_member(&c, name), "reason"));
@@ -165,7 +208,7 @@ static int take_over(struct recover *r)
 
     others_list(r);
     others_find(r);
-    ask_positions(r);
+    ask_survivors(r);
     for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
         if (other->quorum && recovery_count(r->replay->state.cluster.generation) > 0) /* the command is repeated */
             return follow(r, other);
@@ -174,20 +217,22 @@ static int take_over(struct recover *r)
                              other->name, r->cli->program);
     }
     recover_say_others(r);
-    if ((best = most_wal(r)) == NULL)
-        return cli_error(r->cli, "no member answers that has data and may become the primary: start pgquorum on one");
+    if ((best = choose(r)) == NULL)
+        return 1;
     chosen = *best;
-    r->self.timeline = best->timeline;
+    r->self.timeline = best->candidate.peer.timeline;
     r->system_id = best->system_id;
-    if (check_old_primary(r) != 0 || recover_check_others(r) != 0 || request(r, best, true) != 0)
+    if (check_old_primary(r, best) != 0 || recover_check_others(r) != 0 || request(r, best, true) != 0)
         return 1;
     say_loss(r, best);
     if (recover_confirm(r) != 0)
         return 1;
-    others_ask(r); /* the question may have been open for long, and a standby may still have been receiving WAL */
-    if ((best = most_wal(r)) == NULL || strcmp(best->name, chosen.name) != 0 || best->lsn != chosen.lsn)
+    ask_survivors(r); /* the question may have been open for long, and a standby may still have been receiving WAL */
+    if ((best = choose(r)) == NULL)
+        return 1;
+    if (strcmp(best->name, chosen.name) != 0 || best->candidate.peer.lsn != chosen.candidate.peer.lsn)
         return cli_error(r->cli, "WAL positions have changed, so the old primary may still run: nothing was changed");
-    if (check_old_primary(r) != 0 || recover_check_others(r) != 0 || request(r, best, false) != 0)
+    if (check_old_primary(r, best) != 0 || recover_check_others(r) != 0 || request(r, best, false) != 0)
         return 1;
     return follow(r, best);
 }
@@ -208,7 +253,8 @@ int takeover_verb(struct cli *cli)
     if (local_replay(cli, &r->from, &replay) && replay.configuration.n > 0)
         rv = take_over(r);
     else
-        rv = cli_error(cli, "cannot read the cluster's state in raft.data_dir: run this with sudo, on a member");
+        rv = cli_error(cli, "cannot read the cluster's state in raft.data_dir: run this with sudo, on a member "
+                            "that still has that directory");
     replay_close(&replay);
     free(r);
     return rv;

@@ -437,6 +437,9 @@ void cluster_print(const struct cli *cli, const struct cluster *c, enum format f
     json_auto_t *rows = rows_build(c, format);
     char title[CLI_TEXT_LEN];
 
+    /* A member that has started without a majority knows the members, but has not applied its Raft log. */
+    if (system_id == NULL && !c->quorum && json_array_size(rows) > 0)
+        system_id = "no majority";
     snprintf(title, sizeof(title), " Cluster: %s (%s) ", c->name,
              system_id == NULL ? "uninitialized" : system_id[0] == '\0' ? "initializing" : system_id);
     n = columns_drop(shown, n, n - EXTRA_NR + optional, rows);

@@ -5,16 +5,38 @@
  * choice before its own, so at most one of them gets through. */
 
 #include "http/internal.h"
-#include "pgquorum/sites.h"
+#include "pgquorum/takeover_forecast.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 enum { AGREED_MS = 60000 }; /* longer than a command needs to ask all survivors */
 
-static const char *refusal(struct http *h, const char *member, uint64_t generation)
+/* `room` holds the text, unless that is a constant. */
+static const char *forecast_refusal(struct http *h, const char *member, char room[REASON_LEN])
+{
+    struct forecast *f = forecast_new(h->agent);
+    const struct forecast_member *self;
+    struct takeover_candidate c = {0};
+
+    if (f == NULL)
+        return err_text(ERR_NOMEM);
+    self = FIRST_OF(f->members, f->members_nr, m, m->shown.self);
+    if (self != NULL && strcmp(member, self->shown.name) == 0)
+        takeover_candidate_of(f, self, &c);
+    if (self == NULL && strcmp(member, h->config->name) == 0)
+        snprintf(room, REASON_LEN, "it has not finished joining: use `recover`");
+    else if (f->needs_recover != NULL)
+        snprintf(room, REASON_LEN, "%s, use `recover`", f->needs_recover);
+    else
+        memcpy(room, c.obstacle, REASON_LEN);
+    free(f);
+    return room[0] != '\0' ? room : NULL;
+}
+
+static const char *refusal(struct http *h, const char *member, uint64_t generation, char room[REASON_LEN])
 {
     const struct dcs *d = agent_dcs(h->agent);
-    const struct state *s = dcs_known_state(d);
 
     if (!dcs_ready(d) || generation != dcs_identity(d)->generation)
         return "it is not a member, or the cluster was taken over or recovered already";
@@ -22,12 +44,7 @@ static const char *refusal(struct http *h, const char *member, uint64_t generati
         return "it has a majority";
     if (http_now(h) < h->takeover.until_ms && strcmp(member, h->takeover.member) != 0)
         return "another takeover has just chosen another member. If that one does not lead in a minute, try again";
-    if (!sites_usable(s, agent_dynconf(h->agent)) || s->transition.phase != TRANSITION_NONE)
-        return "during a restore or upgrade, in a standby cluster, or with members before 0.4.0, use `recover`";
-    if (strcmp(member, h->config->name) == 0 &&
-        (h->config->tags.nofailover || agent_facts(h->agent)->data != PG_DATA_USED))
-        return "it has no usable data, or may not become the primary";
-    return NULL;
+    return forecast_refusal(h, member, room);
 }
 
 void api_takeover(struct http_request *r)
@@ -35,6 +52,7 @@ void api_takeover(struct http_request *r)
     struct http *h = r->http;
     json_auto_t *body = json_body(r, false);
     const char *member, *why;
+    char room[REASON_LEN];
     json_int_t generation;
     int dry_run = false;
 
@@ -43,7 +61,7 @@ void api_takeover(struct http_request *r)
     if (json_unpack(body, "{s:s, s:I, s?b !}", "member", &member, "generation", &generation,
                     "dry_run", &dry_run) != 0) {
         reply_text(r, 400, "expected {\"member\": ..., \"generation\": ...}");
-    } else if ((why = refusal(h, member, (uint64_t)generation)) != NULL) {
+    } else if ((why = refusal(h, member, (uint64_t)generation, room)) != NULL) {
         reply_text(r, 409, why);
     } else if (dry_run) {
         reply_text(r, 202, "it would agree");

@@ -1,4 +1,5 @@
 #include "http/internal.h"
+#include "pgquorum/takeover_forecast.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -75,6 +76,18 @@ static bool failsafe_covers(const struct forecast *f, const struct forecast_memb
                    !m->candidate.witness && !m->candidate.barred && (m == lost || !m->candidate.fresh));
 }
 
+static void only_voter_lost(const struct forecast *f, char ret[EXPLAIN_LEN])
+{
+    struct takeover_candidate next;
+
+    snprintf(ret, EXPLAIN_LEN, "it has the only vote: writes stop until it is back");
+    if (forecast_takeover(f, NULL, &next))
+        text_append(ret, EXPLAIN_LEN, ", or until you run `pgquorum %s` on %s",
+                    f->needs_recover != NULL ? "recover" : "takeover", next.peer.name);
+    else
+        text_append(ret, EXPLAIN_LEN, "; no standby could take over now");
+}
+
 void explain_loss(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
 {
     const struct ha_view *v = &f->view;
@@ -84,8 +97,7 @@ void explain_loss(const struct forecast *f, const struct forecast_member *lost, 
         snprintf(ret, EXPLAIN_LEN, "%s goes on in failsafe mode; no failover is possible until a majority of the voters is back",
                  v->lock.holder);
     } else if (left < f->voters_needed && f->pair && lost == forecast_holder(f)) {
-        snprintf(ret, EXPLAIN_LEN, "it has the only vote: writes stop until it is back, or until you run `pgquorum "
-                                   "takeover` on a standby");
+        only_voter_lost(f, ret);
     } else if (left < f->voters_needed) {
         snprintf(ret, EXPLAIN_LEN, "%u of %u voters would be left, %u are needed: no node could be the leader, writes "
                                 "stop until one is back",
@@ -207,6 +219,27 @@ static json_t *replication_json(const struct forecast *f)
                      f->view.sync.active ? (int)f->sync_standbys - (int)f->view.sync.quorum : 0);
 }
 
+static json_t *takeover_json(const struct forecast *f)
+{
+    const struct forecast_member *self = FIRST_OF(f->members, f->members_nr, m, m->shown.self);
+    const struct pg_facts *pg = f->view.pg;
+    uint64_t commit_us = pg->wal_end_lsn != 0 ? pg->wal_end_commit_us : pg->replayed_us;
+    json_t *object = json_object();
+    struct takeover_candidate c;
+
+    json_add(object, "candidate", forecast_takeover(f, NULL, &c) ? json_string(c.peer.name) : json_null());
+    json_add_text(object, "needs_recover", f->needs_recover);
+    json_add_text(object, "last_primary", f->last_primary);
+    json_add(object, "last_commit", commit_us != 0 ? json_time(commit_us, ' ') : NULL);
+    json_add_true(object, "inspecting",
+                  !f->view.config.witness && (pg->data == PG_DATA_UNKNOWN || pg->order == PG_ORDER_LOOK));
+    if (self != NULL) {
+        takeover_candidate_of(f, self, &c);
+        json_add(object, "self", takeover_candidate_json(&c));
+    }
+    return object;
+}
+
 void api_explain(struct http_request *r)
 {
     struct forecast *f = forecast_new(r->http->agent);
@@ -237,6 +270,7 @@ void api_explain(struct http_request *r)
     for (unsigned i = 0; i < f->members_nr; i++)
         json_array_append_new(rows, explain_row(f, &f->members[i]));
     json_add(answer, "members", rows);
+    json_add(answer, "takeover", takeover_json(f));
     json_add(answer, "sites", sites_json(f));
     json_add(answer, "timeline_gaps", timeline_gaps_json(f->view.name, &agent_facts(r->http->agent)->timelines));
     json_add(answer, "quorum", json_boolean(f->view.raft.quorum));

@@ -2,6 +2,7 @@
  * where only a repair helps, such as freeing a disk. Pure. */
 
 #include "http/internal.h"
+#include "pgquorum/takeover_forecast.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -52,9 +53,11 @@ static const struct {
                               REASON_paused_lease_expired}},
     [UNFENCED] = {"failover_unfenced", "pgquorum failover --candidate @ --unfenced #",
                   .condition = "only after you have made sure that PostgreSQL on # is down"},
-    [TAKEOVER] = {"takeover", "pgquorum takeover", "only if the missing voters are off, or cut off from all clients",
-                  "the commits that only they have, until you read them there", .local = true},
-    [RECOVER] = {"recover", "systemctl stop pgquorum && sudo -u postgres pgquorum recover; systemctl start pgquorum",
+    [TAKEOVER] = {"takeover", "pgquorum takeover",
+                  "only if the missing voters cannot be started, and are off or cut off from all clients",
+                  "all commits that @ lacks; a missing member may have been the primary without its knowledge",
+                  .local = true},
+    [RECOVER] = {"recover", RECOVER_COMMAND,
                  "only if the missing voters are lost for good and switched off", "the commits that only they had",
                  .local = true},
 };
@@ -148,29 +151,30 @@ static void add_for_members(const struct search *s, enum step step)
     }
 }
 
-/* The reachable member with the most WAL; of those that a manual failover accepts, or else of all that have data. */
-static const struct ha_peer *best_member(const struct forecast *f, bool for_failover)
+/* To the best member that a manual failover accepts. */
+static void add_failover(const struct search *s, bool unfenced)
 {
     const struct ha_peer *best = NULL;
 
-    for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
+    EACH_OF(s->f->members, s->f->members_nr, m) {
         const struct ha_peer *p = &m->candidate;
-        enum obstacle obstacle = eligibility(&f->view, p, LEAD_FAILOVER);
-        bool fits = for_failover ? obstacle == OBSTACLE_NONE || obstacle == OBSTACLE_FAILSAFE
-                                 : p->fresh && !p->witness && p->timeline != 0;
+        enum obstacle obstacle = eligibility(&s->f->view, p, LEAD_FAILOVER);
 
-        if (fits && (best == NULL || ranking_before(p, best)))
+        if ((obstacle == OBSTACLE_NONE || obstacle == OBSTACLE_FAILSAFE) && (best == NULL || ranking_before(p, best)))
             best = p;
     }
-    return best;
-}
-
-static void add_failover(const struct search *s, bool unfenced)
-{
-    const struct ha_peer *best = best_member(s->f, true);
-
     if (best != NULL)
         add(s, unfenced || best->barred ? UNFENCED : FAILOVER, best->name);
+}
+
+/* Also for a member with an obstacle, such as a tag: the command names that, and its data may be the last. */
+static void add_takeover(const struct search *s)
+{
+    struct takeover_candidate best;
+
+    (void)forecast_takeover(s->f, NULL, &best);
+    if (best.has_data)
+        add(s, s->f->needs_recover != NULL ? RECOVER : TAKEOVER, best.peer.name);
 }
 
 bool remedy_commits_wait(const struct forecast *f)
@@ -224,9 +228,8 @@ json_t *remedies_json(const struct forecast *f)
         if (any_refusal(f))
             return s.list;
         add(&s, START, f->missing);
-        if (best_member(f, false) != NULL)
-            add(&s, f->pair || (v->site[0] != 0 && v->dynconf->standby_cluster == NULL) ? TAKEOVER : RECOVER,
-                best_member(f, false)->name);
+        if (!v->raft.quorum) /* that follows the connections after a moment; until then the command refuses */
+            add_takeover(&s);
     } else if (v->raft.quorum && v->lock.phase == LOCK_FREE && v->cluster.initialized) {
         without_holder(&s);
     } else if (!v->raft.quorum || holder == NULL) {

@@ -10,6 +10,7 @@
 
 #include "agent/postgres/pg.h"
 #include "agent/postgres/slots/unverified.h"
+#include "agent/postgres/wal/wal_scan.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -35,6 +36,7 @@ struct inspect_job {
     struct procfs_sample receiver;
     struct slot_copies copies;
     uint32_t copies_timeline;
+    uint64_t commit_us; /* of a stopped server: its last one */
 };
 
 static void timer_cb(uv_timer_t *timer);
@@ -279,9 +281,14 @@ static void stopped_run(struct job *job)
 {
     struct inspect_job *step = (struct inspect_job *)(void *)job;
     char dir[PG_PATH_LEN];
+    struct wal_files files = {.dir = path_join(dir, step->data_dir, "pg_wal"),
+                              .segment_size = step->control.control.wal_segment_size,
+                              .block_size = step->control.wal_block_size};
 
-    step->standby = wal_end_find(path_join(dir, step->data_dir, "pg_wal"), step->control.control.wal_segment_size,
-                                 step->control.wal_block_size, SCAN_BYTES, &step->end);
+    step->standby = wal_end_find(dir, files.segment_size, files.block_size, SCAN_BYTES, &step->end);
+    files.timeline = step->end.timeline;
+    if (step->standby == WAL_END_FOUND)
+        step->commit_us = wal_last_commit_us(&files, step->end.lsn, SCAN_BYTES);
 }
 
 /* If a file cannot be read, the position before it is the best that is known. */
@@ -296,6 +303,7 @@ static void stopped_done(struct pg *pg, struct job *job)
     if (wanted_still && step.standby != WAL_END_MORE) {
         pg->facts.wal_end_timeline = step.end.timeline;
         pg->facts.wal_end_lsn = step.end.lsn;
+        pg->facts.wal_end_commit_us = step.commit_us;
     }
     file_status_check_stopped(pg);
 }

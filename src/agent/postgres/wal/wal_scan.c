@@ -4,6 +4,7 @@
 #include "agent/postgres/wal/segment.h"
 #include "agent/postgres/wal/wal_format.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -110,6 +111,41 @@ uint64_t wal_scan_start(const struct pg *pg, uint64_t lsn, uint64_t blocks)
     uint64_t block = pg->control.wal_block_size, segment = pg->control.control.wal_segment_size;
 
     return block != 0 && lsn > segment + blocks * block ? (lsn - blocks * block) / block * block : segment;
+}
+
+/* ---- the last commit ---- */
+
+struct commit_search {
+    uint64_t before_lsn;
+    struct commits commits;
+};
+
+static bool visit_before(void *ctx, const struct wal_record *record)
+{
+    struct commit_search *search = ctx;
+
+    if (record->lsn >= search->before_lsn)
+        return false;
+    count_commit(&search->commits, record);
+    return true;
+}
+
+/* WAL can be read only forwards, so this takes one segment after the other, the newest first. */
+uint64_t wal_last_commit_us(const struct wal_files *files, uint64_t end_lsn, uint64_t max_bytes)
+{
+    struct commit_search search = {.before_lsn = end_lsn};
+    uint64_t size = files->segment_size;
+
+    assert(size != 0);
+    while (search.commits.count == 0 && search.before_lsn > size && end_lsn - search.before_lsn < max_bytes) {
+        uint64_t start = (search.before_lsn - 1) / size * size;
+        struct wal_cursor cursor = {.lsn = start};
+
+        if (wal_search(files, search.before_lsn - start, &cursor, visit_before, &search) == WAL_END_UNKNOWN)
+            break;
+        search.before_lsn = start;
+    }
+    return search.commits.last_us;
 }
 
 /* ---- as a step of an operation ---- */

@@ -39,6 +39,9 @@ bool wal_scan_short_of(const struct wal_scan *scan, uint64_t flushed_lsn);
  * if the files prove neither. The WAL is known to have been flushed up to `flushed_lsn`. */
 enum pg_finding wal_scan_beyond(const struct wal_scan *scan, uint64_t lsn_end, uint64_t flushed_lsn);
 
+/* The time of the last commit that ends by `end_lsn`; 0 if there is none within `max_bytes` before it. Blocks. */
+uint64_t wal_last_commit_us(const struct wal_files *files, uint64_t end_lsn, uint64_t max_bytes);
+
 bool wal_is_switch(const struct wal_record *record);
 bool wal_is_shutdown(const struct wal_record *record);
 

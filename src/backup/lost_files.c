@@ -299,6 +299,7 @@ enum {
     COLUMN_TRUNCATABLE, /* VACUUM shortens only tables, and leaves a count of their rows */
     COLUMN_PAGES,
     COLUMN_VACUUMED,
+    COLUMN_ROWS_REMOVED,
 };
 
 /* A row for each file, with its relation or NULL. An index that is still being built has pages that no WAL covers yet.
@@ -308,7 +309,8 @@ static PGresult *name_relations(struct lost_files *lost, const char *database, c
     static const char query[] =
         "SELECT c.oid::regclass || format(' in database %I', current_database()),"
         "  c.relkind IN ('r', 't', 'm') AND c.reltuples >= 0, c.relpages, extract(epoch FROM"
-        "  greatest(pg_stat_get_last_vacuum_time(c.oid), pg_stat_get_last_autovacuum_time(c.oid)))::bigint"
+        "  greatest(pg_stat_get_last_vacuum_time(c.oid), pg_stat_get_last_autovacuum_time(c.oid)))::bigint,"
+        "  pg_stat_get_tuples_deleted(c.oid) + pg_stat_get_tuples_updated(c.oid)"
         " FROM unnest(string_to_array($1, ',')::oid[], string_to_array($2, ',')::oid[])"
         " WITH ORDINALITY f(space, node, n)"
         " LEFT JOIN pg_class c ON c.oid = pg_filenode_relation(space, nullif(node, 0)) AND c.relpersistence = 'p'"
@@ -333,7 +335,8 @@ static void take_relation(const struct lost_files *lost, struct lost_file *file,
     file->relation = strdup(PQgetvalue(res, row, COLUMN_RELATION));
     file->truncation_fits = same_text(result_text(res, row, COLUMN_TRUNCATABLE), "t") &&
                             result_number(res, row, COLUMN_PAGES) <= first_lacking_block(lost, file);
-    file->vacuumed_since = (time_t)result_number(res, row, COLUMN_VACUUMED) >= file->written;
+    file->vacuumed_since = (time_t)result_number(res, row, COLUMN_VACUUMED) >= file->written &&
+                           result_number(res, row, COLUMN_ROWS_REMOVED) > 0;
 }
 
 /* The files are of one database. An interrupted DROP DATABASE leaves its row, with a connection limit of -2. */

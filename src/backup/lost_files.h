@@ -33,7 +33,7 @@ struct lost_file {
     bool explained;       /* the source is right not to have it */
     const char *relation; /* in words; NULL if the source's catalog cannot be asked */
     bool truncation_fits; /* it is of a table whose size in the catalog could be the one that VACUUM has left */
-    bool vacuumed_since;  /* the source's statistics show a VACUUM after `written` */
+    bool vacuumed_since;  /* the source's statistics show removed rows, and a VACUUM after `written` */
 };
 
 struct lost_files {

@@ -126,7 +126,7 @@ def test_files_that_the_source_has_lost_are_kept(pair, how):
     gone_everywhere(new, "files_kept")
 
 
-@pytest.mark.parametrize("lost, level", [(False, "note"), (True, "wrong")])
+@pytest.mark.parametrize("lost, level", [(None, "note"), ("before_vacuum", "risk"), ("after_vacuum", "wrong")])
 def test_a_shorter_table_whose_wal_is_gone(pair, lost, level):
     configure(pair, "-p", "wal_keep_size=16MB")
     primary, (standby,) = pair.primary(), standbys(pair)
@@ -139,6 +139,8 @@ def test_a_shorter_table_whose_wal_is_gone(pair, lost, level):
     assert primary.value("select pg_relation_size('queue')") == 0
     if lost:
         os.truncate(Path(primary.data, orders), 2 * PAGE)
+    if lost == "before_vacuum":
+        query(primary.dsn(), "vacuum orders")
     remove_wal(primary, [primary])
     standby.start()
     pair.settle()

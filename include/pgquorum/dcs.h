@@ -116,6 +116,11 @@ unsigned dcs_peers(const struct dcs *d, struct dcs_peer *ret, unsigned max);
     for (struct dcs_peer p##_all[MEMBERS_MAX], *(p) = p##_all, *p##_end = (p) + dcs_peers(d, p, MEMBERS_MAX); \
          (p) < p##_end; (p)++)
 const struct peer_info *dcs_stranger(const struct dcs *d); /* peers_stranger() */
+bool dcs_sole_voter(const struct dcs *d);
+/* That node has shown committed entries which this one does not have, or not yet. */
+bool dcs_lacks_entries_of(const struct dcs *d, const struct peer_info *peer);
+/* The worst for this node. `gives_way` is set only while the other node keeps answering. */
+void dcs_worst_dispute(const struct dcs *d, struct dispute *ret);
 
 /* Propose from any node: applied here or forwarded to the Raft leader, retried with the same
  * (incarnation, sequence) until the deadline. cb exactly once, never from inside: 0 accepted at index;

@@ -44,6 +44,8 @@ enum obstacle {
     OBSTACLE_STALE_POSITION,
     OBSTACLE_UNVERIFIED_SLOT,
     OBSTACLE_DETACHING,
+    OBSTACLE_REFUSED,
+    OBSTACLE_GAVE_WAY,
     OBSTACLE_LOCAL_END,
 
     /* Derived from the member's status and the replicated state. */

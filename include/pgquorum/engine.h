@@ -78,7 +78,8 @@ uint64_t engine_due_ms(const struct engine *e);
 void engine_run(struct engine *e);
 /* A Raft message from the authenticated peer `from`; bytes are checked, garbage is ERR_MALFORMED.
  * ERR_BUSY before the first writes are durable (dropped; Raft repeats); ERR_REJECTED from a second leader
- * of our own term (a cloned directory or a duplicate id: say so loudly). */
+ * of our own term (a cloned directory or a duplicate id: say so loudly); ERR_CORRUPT from a leader that contradicts a
+ * committed entry (dropped; the engine goes on). */
 int engine_receive(struct engine *e, uint64_t from, const char *address, const void *bytes, size_t len);
 
 /* Propose a command as Raft leader. cb exactly once, never from inside: err 0 = applied at index (the

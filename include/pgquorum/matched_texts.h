@@ -12,6 +12,8 @@
 /* In a peer's `refused` of GET /raft. */
 #define TEXT_SECRET_KEY "raft.password" /* the shared secret is missing or differs */
 #define TEXT_CERTIFICATE "certificate"  /* in every message about a refused certificate */
+#define TEXT_TLS_ALERT "the other end refuses the connection"
+#define TEXT_TLS_FAILED "TLS handshake failed"
 #define TEXT_REFUSED_BY "refused by"    /* a hello was refused, and not as a normal step of a join */
 
 /* Stands for a value from a local file in an answer to a caller without credentials. */

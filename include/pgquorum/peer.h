@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_PEER_H
 #define PGQUORUM_PEER_H
 
+#include "pgquorum/dispute.h"
 #include "pgquorum/log.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/ports.h"
@@ -63,6 +64,7 @@ enum hello_verdict { /* on the wire: never renumber */
     HELLO_REFUSED_PASSED = 13,     /* one has run since this directory was last used */
     HELLO_REFUSED_APART = 14,      /* both clusters were recovered from the same one, without each other */
     HELLO_REFUSED_RECALLED = 15,   /* an older generation, of a node that is still a member after a takeover */
+    HELLO_REFUSED_DIVERGED = 16,   /* other committed entries; only to a node whose hello shows them */
 };
 /* The refusal is a normal step of a bootstrap or join. `joined`: the refused node has been a member. */
 bool hello_verdict_routine(enum hello_verdict v, bool joined);
@@ -91,14 +93,23 @@ struct peer_info { /* one known peer */
     uint64_t heard_ms;     /* last frame, 0 never */
     enum hello_verdict refused; /* last verdict received from or given to it, HELLO_OK none */
     char refusal[REASON_LEN];   /* why it is not connected: that verdict, or what the network said */
+    uint64_t connected_ms;         /* when it was last accepted, ... */
+    struct commit_point committed; /* ... what it showed then, ... */
+    uint64_t shown_index;          /* ... and how much this node did */
+    struct dispute dispute;
 };
+
+/* By the network port's reason for closing a connection. A closed port or a timeout is no such failure. */
+static inline bool peer_tls_failed(const char *reason)
+{
+    return strstr(reason, TEXT_SECRET_KEY) != NULL || strstr(reason, TEXT_CERTIFICATE) != NULL ||
+           strstr(reason, TEXT_TLS_ALERT) != NULL || strstr(reason, TEXT_TLS_FAILED) != NULL;
+}
 
 /* It answers, but one of the two nodes refuses the other's hello, secret or certificate. */
 static inline bool peer_is_refused(const struct peer_info *info)
 {
-    return !info->connected && (strstr(info->refusal, TEXT_REFUSED_BY) != NULL ||
-                                strstr(info->refusal, TEXT_SECRET_KEY) != NULL ||
-                                strstr(info->refusal, TEXT_CERTIFICATE) != NULL);
+    return !info->connected && (strstr(info->refusal, TEXT_REFUSED_BY) != NULL || peer_tls_failed(info->refusal));
 }
 
 enum peer_scope { SCOPE_UNSTATED, SCOPE_SAME, SCOPE_OTHER };
@@ -131,6 +142,10 @@ struct peers_hooks {
     void (*refused)(void *ctx, const struct peer_info *by, enum hello_verdict v);
     /* Before a hello is judged; may be NULL. It must not call a function of this header. */
     void (*greeted)(void *ctx, const struct peer_greeting *g);
+    /* Fills the zeroed claim of a hello that is about to be sent. This and the next may be NULL. */
+    void (*claim)(void *ctx, struct claim *ret);
+    /* Has a node of our cluster and generation committed other entries than we have? */
+    bool (*differs)(void *ctx, const struct commit_point *other);
 };
 
 struct peers_config {
@@ -173,6 +188,7 @@ void peers_judge_guests(struct peers *p);
 /* Whoever knows the Raft secret can call under any name. True if this node has made the current connection itself, to
  * that peer's address in the set; if not, it begins to replace the connection with such a one. */
 bool peers_call_back(struct peers *p, uint64_t id);
+void peers_disconnect(struct peers *p, uint64_t id, const char *reason); /* it is dialled again as usual */
 /* Ends the connections that were opened until since_ms. A member's gets 2 s to be replaced first, so that it sees no
  * gap. Repeat the call until it returns true: none is left. */
 bool peers_renew(struct peers *p, uint64_t since_ms);

@@ -227,6 +227,11 @@ uint64_t state_digest(const struct state *s);
  * sequence after a restart must be greater than every earlier one, or it is taken for a repetition. */
 uint64_t state_newest_sequence(const struct state *s, uint64_t proposer);
 
+/* The process that proposed the newest command, and that command's index; 0 none. */
+uint64_t state_last_proposal(const struct state *s, uint64_t *ret_index);
+/* This state has passed that index, and certainly without a command of that process there. */
+bool state_lacks_proposal(const struct state *s, uint64_t proposer, uint64_t index);
+
 /* Id for an order that is given now: greater than that of every order before it (others are rejected); the
  * random bits keep two orders apart that are given at once. */
 uint64_t state_next_request_id(const struct state *s, uint64_t random);

@@ -19,11 +19,8 @@ struct takeover {
     uint32_t timeline; /* ... which found the data on this timeline, ... */
     uint64_t fork_lsn; /* ... and the primary's WAL leaving it here */
     char commits[REASON_LEN];
-    bool met; /* R7: since the agent's start, something has shown that nobody has taken over */
 };
 
 void takeover_advance(struct takeover *t, const struct ha_view *v, const struct ha_event *e);
-/* R7. Another site, or the other of two hosts, may have taken over, and is still given time to say so. */
-bool takeover_unheard(const struct ha_view *v);
 
 #endif

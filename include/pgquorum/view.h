@@ -3,10 +3,12 @@
 
 #include "pgquorum/auto_reinit.h"
 #include "pgquorum/crash_handover.h"
+#include "pgquorum/dispute.h"
 #include "pgquorum/fork_gate.h"
 #include "pgquorum/guard.h"
 #include "pgquorum/guard_state.h"
 #include "pgquorum/hang.h"
+#include "pgquorum/other_side.h"
 #include "pgquorum/outcomes.h"
 #include "pgquorum/own_wal.h"
 #include "pgquorum/rejoin.h"
@@ -30,6 +32,8 @@ struct ha_peer { /* another member, known by its record or its status */
     bool standby_site;   /* ... namely that it neither leads nor confirms commits */
     struct pg_upstream address; /* how to reach its PostgreSQL; host "" unknown */
     bool fresh;        /* its newest status is at most 2 s old */
+    bool log_ahead;    /* dcs_lacks_entries_of(); known only until this node has started (other_side.h) */
+    enum standing standing; /* of this node against it */
     bool fresh_at_free;/* it was fresh when the lock became free */
     bool final;        /* it has answered with positions taken after the lock became free */
     bool after_crash;  /* its newest status arrived after our PostgreSQL crashed */
@@ -92,6 +96,8 @@ struct ha_raft {
     bool recalled;   /* it has rejoined after a takeover, and its data was not cleared since (takeover.h) */
     bool barred;     /* the failsafe record does not allow this node the lock */
     bool unmet;      /* since the start, members were neither heard nor found unreachable: they may know more */
+    bool sole_voter;
+    struct dispute dispute;   /* dcs_worst_dispute() */
     char waiting[REASON_LEN]; /* formation: for whom */
     unsigned founders_nr;     /* nodes of the first list, ourselves included; 0 unknown */
 };
@@ -216,6 +222,7 @@ struct ha_view {
 
     struct guard_state guard; /* the state machines */
     struct switchover switchover;
+    struct other_side other_side;
     struct hang hang;
     struct crash_handover crash;
     struct stop_handover handover;

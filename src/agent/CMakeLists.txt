@@ -58,6 +58,7 @@ target_sources(core PRIVATE
   policy/guard_state.c
   policy/outcomes.c
   policy/own_wal.c
+  policy/other_side.c
   policy/rejoin.c
   policy/replace_gate.c
   policy/salvage.c

@@ -95,6 +95,8 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->restoring = transition_bars(&s->transition, p->name);
     p->fresh_at_free = agent_fresh_at_free(a, from->info->id);
     p->tablespaces = peer_tablespaces(record, st);
+    p->standing = from->info->dispute.standing;
+    p->log_ahead = a->memory.other_side.phase != OTHER_SIDE_STARTED && dcs_lacks_entries_of(a->cfg.dcs, from->info);
     candidate_place(v, p);
     if (st == NULL)
         return;
@@ -384,6 +386,8 @@ void agent_gather(const struct agent *a, struct ha_view *v)
     v->raft.recalled = dcs_identity(d)->recalled != 0;
     v->raft.unmet = !dcs_met(d);
     v->raft.barred = !state_failsafe_allows(dcs_state(d), v->node_id);
+    v->raft.sole_voter = dcs_sole_voter(d);
+    dcs_worst_dispute(d, &v->raft.dispute);
     v->raft.has_space = dcs_has_space(d);
     v->raft.vote_leaves = a->requests.stopping && dcs_vote_leaves(d);
     dcs_waiting(d, v->raft.waiting, sizeof(v->raft.waiting));

@@ -79,11 +79,14 @@ unsigned agent_members(const struct agent *a, struct agent_member *ret, unsigned
         if (strcmp(m->name, a->config->name) == 0) {
             m->status = &a->status;
             m->age_ms = 0;
+            if (a->view.raft.dispute.standing == STANDING_SELF_STALE)
+                m->refusal = a->view.raft.dispute.text;
         }
         for (unsigned k = 0; k < peers_nr && m->status == NULL; k++) {
             if (peers[k].info->id != s->members[i].node_id)
                 continue;
-            m->refusal = peer_is_refused(peers[k].info) ? peers[k].info->refusal : NULL;
+            if (peer_is_refused(peers[k].info) && peers[k].info->dispute.standing != STANDING_SELF_STALE)
+                m->refusal = peers[k].info->refusal;
             if (peers[k].status == NULL)
                 continue;
             m->status = peers[k].status;

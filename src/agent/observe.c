@@ -10,6 +10,7 @@ void agent_note(struct agent *a, struct ha_event e)
     a->view.hang = m->hang; /* the others depend on it */
     guard_state_advance(&m->guard, &a->view, &e);
     switchover_advance(&m->switchover, &a->view, &e);
+    other_side_advance(&m->other_side, &a->view, &e);
     crash_handover_advance(&m->crash, &a->view, &e);
     rejoin_advance(&m->rejoin, &a->view, &e);
     a->view.rejoin.check_epoch = m->rejoin.check_epoch; /* a comparison can end before the next view is gathered */
@@ -143,13 +144,14 @@ void agent_observe(struct agent *a, struct ha_view *v)
     agent_note(a, (struct ha_event){.kind = EVENT_VIEW});
     v->guard = m->guard;
     v->switchover = m->switchover;
+    v->other_side = m->other_side;
+    v->raft.unmet = v->raft.unmet || other_side_unheard(&m->other_side);
     v->crash = m->crash;
     v->rejoin = m->rejoin;
     v->fork_gate = m->fork_gate;
     v->own_wal = m->own_wal;
     v->salvage = m->salvage;
     v->takeover = m->takeover;
-    v->raft.unmet = v->raft.unmet || takeover_unheard(v);
     v->reinit = m->reinit;
     v->last = m->outcomes;
     agent_observe_sync(a, v);

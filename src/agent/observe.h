@@ -10,6 +10,7 @@
 struct agent_memory {
     struct guard_state guard;
     struct switchover switchover;
+    struct other_side other_side;
     struct hang hang;
     struct crash_handover crash;
     struct stop_handover handover;

@@ -635,9 +635,9 @@ static int tls_fail(struct tls *tls)
     } else if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE) {
         errmsg_set(tls->errmsg, "the other end shows no certificate");
     } else if (alert) {
-        errmsg_set(tls->errmsg, "the other end refuses the connection: %s", text);
+        errmsg_set(tls->errmsg, TEXT_TLS_ALERT ": %s", text);
     } else {
-        rv = errmsg_fail(ERR_MALFORMED, tls->errmsg, "TLS handshake failed: %s", text);
+        rv = errmsg_fail(ERR_MALFORMED, tls->errmsg, TEXT_TLS_FAILED ": %s", text);
     }
     ERR_clear_error();
     return rv;

@@ -12,6 +12,7 @@ target_sources(core PRIVATE
   state/state_transition.c
   state/timeline_notes.c
   membership/cluster_identity.c
+  membership/committed.c
   membership/membership.c
   membership/replace.c
   membership/token_votes.c
@@ -41,6 +42,7 @@ add_library(raftdcs STATIC
   engine/engine.c
   engine/engine_step.c
   engine/engine_receive.c
+  transport/dispute.c
   transport/hello.c
   transport/frame.c
   transport/peer.c
@@ -52,6 +54,7 @@ add_library(raftdcs STATIC
   forward.c
   dcs_members.c
   dcs.c
+  dcs_disputes.c
   dcs_open.c
   dcs_frames.c
   dcs_format.c

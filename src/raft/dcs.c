@@ -107,6 +107,8 @@ static void dcs_engine_send(void *ctx, uint64_t id, const char *address, bool bu
     struct dcs *d = ctx;
 
     (void)address;
+    if (!dcs_may_send_raft(d, id))
+        return;
     /* One class for all but snapshots: order within it is what libraft relies on (C5). */
     (void)peers_send(d->peers, id, FRAME_RAFT, bulk ? CLASS_BULK : CLASS_URGENT, bytes, len);
 }
@@ -122,6 +124,7 @@ static int dcs_engine_apply(void *ctx, uint64_t index, uint64_t term, int type, 
 
     if (type != ENTRY_COMMAND) {
         state_skip(&d->state, index);
+        committed_applied(&d->committed, &d->state, engine_applied_configuration(d->engine));
         return 0;
     }
     state_apply(&d->state, index, bytes, len, &result);
@@ -134,6 +137,7 @@ static int dcs_engine_apply(void *ctx, uint64_t index, uint64_t term, int type, 
         dcs_fatal(d, result.err, text);
         return result.err;
     }
+    committed_applied(&d->committed, &d->state, engine_applied_configuration(d->engine));
     trace_position(d->trace, term, index, d->state.lock.epoch);
     if (index % 100 == 0 && trace_on(d->trace))
         trace_event(d->trace, "fsm.hash", "\"at\":%" PRIu64 ",\"hash\":\"%016" PRIx64 "\"", index,
@@ -176,6 +180,7 @@ static int dcs_engine_restore(void *ctx, uint64_t index, const void *bytes, size
 
     (void)index;
     if (rv == 0) {
+        committed_applied(&d->committed, &d->state, engine_applied_configuration(d->engine));
         lease_taker_applied(&d->taker, &d->state, dcs_now(d));
         members_kick(&d->members);
         timeline_notes_take(&d->timeline_notes, &d->state);
@@ -671,6 +676,7 @@ void dcs_run(struct dcs *d)
         return;
     peers_require_format(d->peers, d->state.cluster.format);
     dcs_run_peers_set(d);
+    dcs_run_comparisons(d, now_ms);
     dcs_run_roll_call(d, now_ms);
     dcs_run_quorum(d, now_ms);
     dcs_run_leader(d, now_ms);

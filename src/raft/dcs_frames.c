@@ -15,6 +15,7 @@ enum hello_verdict dcs_judge(void *ctx, uint64_t id, const char *name, uint64_t 
                             bool fresh, const char *cert_name)
 {
     struct dcs *d = ctx;
+    const struct state_member *known = state_find_member_id(dcs_known_state(d), id);
 
     if (cert_name[0] != 0 && strcmp(cert_name, name) != 0)
         return HELLO_REFUSED_NAME;
@@ -24,6 +25,9 @@ enum hello_verdict dcs_judge(void *ctx, uint64_t id, const char *name, uint64_t 
         return HELLO_REFUSED_GENERATION; /* the former majority must not meet here */
     if (d->engine == NULL) /* before the bootstrap the channel has compared the lists; a member has yet to read its log */
         return d->fresh ? HELLO_OK : HELLO_REFUSED_UNSEEN;
+    /* A turn is on its node's disk before it is in any log, so an entry that is not applied yet proves as much. */
+    if (known != NULL && known->incarnation == incarnation && state_turn_passed(known->turn, turn))
+        return HELLO_REFUSED_PASSED;
     return members_judge(&d->members, id, incarnation, turn, fresh);
 }
 
@@ -194,6 +198,22 @@ static void dcs_take_propose(struct dcs *d, uint64_t from, struct reader *r)
         (void)peers_send(d->peers, from, FRAME_OUTCOME, CLASS_NORMAL, out.bytes, out.len);
 }
 
+/* A new handshake finds out which of the two is stale. A release before 0.5.0 would only be admitted again. */
+static void dcs_take_raft(struct dcs *d, const struct peer_info *peer, const void *bytes, size_t len)
+{
+    const char *text = hello_verdict_text(HELLO_REFUSED_DIVERGED);
+    struct dcs_known *known;
+
+    if (engine_receive(d->engine, peer->id, peer->address, bytes, len) != ERR_CORRUPT)
+        return;
+    known = dcs_know(d, peer->id);
+    if (known != NULL && log_changed(&known->refused, dcs_now(d), 60000, text))
+        log_error(d->log, "ignoring the Raft leader %s: %s. One of the two hosts may have been reverted to a snapshot: "
+                          "see docs/recovery.md", peer->name, text);
+    if (peer->committed.index != 0)
+        peers_disconnect(d->peers, peer->id, text);
+}
+
 int dcs_relay(struct dcs *d, uint64_t to, const void *bytes, size_t len)
 {
     return peers_send(d->peers, to, FRAME_RELAY, CLASS_BULK, bytes, len);
@@ -222,7 +242,7 @@ void dcs_frame(void *ctx, uint64_t from, enum frame_kind kind, const void *bytes
     switch (kind) {
     case FRAME_RAFT:
         if (d->engine != NULL && peer != NULL)
-            (void)engine_receive(d->engine, from, peer->address, bytes, len);
+            dcs_take_raft(d, peer, bytes, len);
         break;
     case FRAME_RENEW:
         dcs_take_renew(d, from, &r);

@@ -139,18 +139,35 @@ static void dcs_init_members(struct dcs *d, const struct dcs_config *cfg)
     members_init(&d->members);
 }
 
-/* No entry is applied until a Raft leader is heard, so the log is read ahead to show the last known members.
+struct read_ahead {
+    struct committed *committed;
+    const struct replay *replay;
+};
+
+static void dcs_entry_read(void *ctx, const struct storage_entry *entry, const struct state_result *result)
+{
+    const struct read_ahead *ahead = ctx;
+
+    (void)entry;
+    (void)result;
+    committed_read(ahead->committed, &ahead->replay->state, &ahead->replay->configuration);
+}
+
+/* No entry is applied until a Raft leader is heard, so the log is read ahead: to show the last known members, and to
+ * keep a stale leader from overwriting it.
  *
  * Also, a cluster ID that is not unique does not keep out the nodes of another bootstrap. Their incarnations do, and the
  * first Raft leader to be heard could be one of those nodes. */
 static void dcs_read_ahead(struct dcs *d)
 {
     struct replay replay;
+    struct read_ahead ahead = {.committed = &d->committed, .replay = &replay};
 
+    d->committed.self = &d->identity;
     if (!d->identity.joined)
         return;
-    (void)replay_run(storage_loaded(d->storage), NULL, NULL, &replay, NULL); /* the engine reports a bad entry */
-    d->stored = replay.state;                                                /* takes over what the replay owns */
+    (void)replay_run(storage_loaded(d->storage), dcs_entry_read, &ahead, &replay, NULL); /* the engine reports errors */
+    d->stored = replay.state; /* takes over what the replay owns */
     if (cluster_id_is_unique(d->identity.cluster_id))
         return;
     members_store(&d->members, &d->stored, &replay.configuration);
@@ -169,7 +186,9 @@ int dcs_open(const struct dcs_config *cfg, const struct dcs_hooks *hooks, struct
                                       .judge = dcs_judge,
                                       .recalls = dcs_recalls,
                                       .refused = dcs_refused,
-                                      .greeted = dcs_greeted};
+                                      .greeted = dcs_greeted,
+                                      .claim = dcs_claim,
+                                      .differs = dcs_differs};
     struct peers_config peers_cfg = {.clock = cfg->clock, .net = cfg->net, .log = cfg->log};
     struct peer_info first[VOTERS_MAX];
     const char *seeds[VOTERS_MAX];

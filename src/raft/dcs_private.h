@@ -2,12 +2,13 @@
 #define PGQUORUM_RAFT_DCS_PRIVATE_H
 
 #include "dcs_members.h"
+#include "raft/membership/committed.h"
 #include "raft/membership/formation.h"
 #include "forward.h"
 #include "pgquorum/dcs.h"
 
 /* Shared by the files of the DCS: dcs.c (the running), dcs_open.c, dcs_frames.c (what the others send), dcs_lease.c,
- * dcs_strangers.c. */
+ * dcs_strangers.c, dcs_disputes.c. */
 
 enum {
     STATUS_BYTES_MAX = 131072,
@@ -48,6 +49,8 @@ struct dcs {
 
     struct state state;
     struct state stored; /* by the whole log as it was at the start, committed or not */
+    struct committed committed;
+    uint64_t compare_ms; /* dcs_run_comparisons() */
     struct timeline_notes timeline_notes;
     struct forward forward;
     struct lease_voter voter_lease;
@@ -147,6 +150,13 @@ extern const char dcs_yielded_text[];
 void dcs_greeted(void *ctx, const struct peer_greeting *g);
 /* May set d->superseded. */
 void dcs_run_strangers(struct dcs *d);
+
+/* ---- dcs_disputes.c ---- */
+
+void dcs_claim(void *ctx, struct claim *ret);
+bool dcs_differs(void *ctx, const struct commit_point *other);
+bool dcs_may_send_raft(const struct dcs *d, uint64_t id);
+void dcs_run_comparisons(struct dcs *d, uint64_t now_ms);
 
 /* ---- dcs_format.c ---- */
 

@@ -4,11 +4,14 @@
 
 #include "pgquorum/matched_texts.h"
 
-static struct finding *add_refusal(struct judgement *j, const char *name, const char *cause)
+static struct finding *add_refusal(struct judgement *j, const char *name, const char *cause, bool stale)
 {
     const char *advice = "the network is not the cause: follow the message, on that host";
 
-    if (strstr(cause, TEXT_SECRET_KEY) != NULL)
+    if (stale)
+        advice = "stop pgquorum on that host. If another member is the primary, run `pgquorum raft reseed` on the stopped "
+                 "host; if the others have no majority, run `pgquorum takeover` on one of them. Then start it again";
+    else if (strstr(cause, TEXT_SECRET_KEY) != NULL)
         advice = "give it the same raft.password and scope as the other members, and reload it";
     return FINDING_ADD(j, member_refused, name, name, cause, advice);
 }
@@ -22,10 +25,14 @@ static const char *own_refusal(const struct judge_input *in)
 
     if (f->view.raft.superseded)
         return f->waiting;
+    if (f->view.raft.dispute.standing == STANDING_SELF_STALE)
+        return f->view.raft.dispute.text;
+    if (f->view.other_side.phase == OTHER_SIDE_GAVE_WAY)
+        return f->view.other_side.cause;
     if (judge_informed(in))
         return NULL;
     for (unsigned i = 0; i < in->peers_nr; i++) {
-        if (peer_is_refused(in->peers[i].info)) {
+        if (peer_is_refused(in->peers[i].info) && in->peers[i].info->dispute.standing != STANDING_PEER_STALE) {
             cause = in->peers[i].info->refusal;
             refusing++;
         }
@@ -37,9 +44,15 @@ void judge_contact(struct judgement *j, const struct judge_input *in)
 {
     const struct forecast *f = in->forecast;
     const char *name = f->view.name, *refusal = own_refusal(in);
+    bool stale = f->view.raft.dispute.standing == STANDING_SELF_STALE;
 
+    if (f->view.other_side.phase == OTHER_SIDE_REFUSED) {
+        FINDING_ADD(j, start_refused, name, name, f->view.other_side.cause, name);
+        if (!stale)
+            return;
+    }
     if (refusal != NULL)
-        add_refusal(j, name, refusal);
+        add_refusal(j, name, refusal, stale);
     else if (f->waiting[0] != 0)
         FINDING_ADD(j, no_cluster, name, name, f->waiting)->grace_ms = GRACE_MOMENT_MS;
     else if (!f->view.raft.quorum)
@@ -52,7 +65,7 @@ void judge_contact(struct judgement *j, const struct judge_input *in)
 /* A node without a majority cannot tell whether a member is down or only out of its own reach. */
 void judge_absent_members(struct judgement *j, const struct judge_input *in)
 {
-    if (own_refusal(in) != NULL)
+    if (own_refusal(in) != NULL || other_side_objects(&in->forecast->view.other_side))
         return;
     EACH_MEMBER(in, m)
     {
@@ -63,7 +76,7 @@ void judge_absent_members(struct judgement *j, const struct judge_input *in)
         if (judge_present(m))
             continue;
         if (m->shown.refusal != NULL)
-            add_refusal(j, name, m->shown.refusal)->grace_ms = GRACE_MOMENT_MS;
+            add_refusal(j, name, m->shown.refusal, m->candidate.standing == STANDING_PEER_STALE)->grace_ms = GRACE_MOMENT_MS;
         else if (judge_informed(in))
             FINDING_ADD(j, member_unreachable, name, name, stopped ? ": its agent was stopped" : "")->grace_ms =
                 GRACE_MOMENT_MS;
@@ -109,6 +122,6 @@ void judge_own_stranger(struct judgement *j, const struct judge_input *in)
 {
     const struct peer_info *stranger = in->stranger;
 
-    if (stranger != NULL && judge_informed(in))
+    if (stranger != NULL && judge_informed(in) && stranger->dispute.standing != STANDING_SELF_STALE)
         FINDING_ADD(j, stranger_refused, stranger->name, stranger->name, stranger->address, stranger->refusal);
 }

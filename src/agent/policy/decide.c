@@ -219,6 +219,11 @@ static bool decide_safety(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_superseded, v->raft.waiting);
         return true;
     }
+    if (v->other_side.phase == OTHER_SIDE_GAVE_WAY) {
+        plan->role = HA_FENCE;
+        say(plan, REASON_superseded, v->other_side.cause);
+        return true;
+    }
     if (may_stay)
         return false;
     if (!v->lease.valid || v->now_ms >= v->lease.kill_ms) {
@@ -302,6 +307,8 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_waiting_for_cluster, v->raft.waiting[0] != 0 ? v->raft.waiting : DETAIL_other_nodes);
     } else if (v->config.witness) {
         say(plan, REASON_witness);
+    } else if (v->other_side.phase == OTHER_SIDE_GAVE_WAY) {
+        decide_giving_way(v, plan);
     } else if (v->cluster.initialized && v->pg->system_id != 0 && v->pg->system_id != v->cluster.system_id &&
                v->pg->data == PG_DATA_USED && !(v->asked.reinit && held_elsewhere) &&
                !transition_supersedes(&v->transition, v->pg->system_id)) {
@@ -341,6 +348,7 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
     decide_takeover(v, plan);
     decide_hang(v, plan);
     decide_restore_set(v, plan);
+    decide_other_side(v, plan);
     await_late_fencing(v, plan);
 
     /* Whatever is added above. */
@@ -353,5 +361,7 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
            (plan->role == HA_RECLAIM && v->transition.phase == TRANSITION_UNDONE) || v->asked.stop); /* S46 */
     assert(!v->lock.converting || (plan->role != HA_START_PRIMARY && plan->role != HA_PROMOTE)); /* S48 */
     assert(!v->config.contained || plan->role != HA_EXIT || v->pg->run == PG_RUN_NONE);        /* S60 */
+    assert(!other_side_objects(&v->other_side) || ha_view_writable(v) ||
+           (plan->role != HA_START_PRIMARY && plan->role != HA_PROMOTE)); /* S102 */
     assert(plan->code != REASON_none);
 }

@@ -56,6 +56,12 @@ uint64_t own_wal_readable_lsn(const struct ha_view *v);
 void decide_salvage(const struct ha_view *v, struct ha_plan *plan);
 void decide_takeover(const struct ha_view *v, struct ha_plan *plan);
 
+/* ---- other_side.c ---- */
+
+void decide_giving_way(const struct ha_view *v, struct ha_plan *plan);
+/* Overrides a plan to lead while the other side refuses this node, or has not been called yet. */
+void decide_other_side(const struct ha_view *v, struct ha_plan *plan);
+
 /* ---- fork_gate.c ---- */
 
 /* This standby must not stream from the holder. */

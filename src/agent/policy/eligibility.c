@@ -38,6 +38,8 @@ static const struct rule {
     {OBSTACLE_STANDBY_SITE, AUTOMATIC | YIELD | BEGIN_SWITCHOVER | SWITCHOVER | 1 << LEAD_EVER, "standby_site",
      "it is in a standby site; `pgquorum switchover --site` moves the primary there"},
     {OBSTACLE_DISCARDED, NOW, "discarded", "a restore has discarded its data"},
+    {OBSTACLE_GAVE_WAY, NOW, "gave_way", "its history has diverged from that of another member, which leads"},
+    {OBSTACLE_REFUSED, ACTING & ~FAILOVER, "refused", "another member refuses it, and may have newer data"},
     {OBSTACLE_WATCHDOG, NOW, "watchdog", "its guard or the required watchdog is not usable"},
     {OBSTACLE_REINIT, ACTING & ~FAILOVER, "reinit", "its data directory is being reinitialized"},
     {OBSTACLE_DIVERGED, ACTING & ~FAILOVER, "diverged",

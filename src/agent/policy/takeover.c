@@ -4,32 +4,10 @@
 #include <assert.h>
 #include <string.h>
 
-/* ---- a restarted member asks the other side first ---- */
-
-static bool is_other_side(const struct ha_view *v, const struct ha_peer *p)
-{
-    return !p->witness && ((v->dynconf->vote_follows_primary && v->peers_nr == 1) ||
-                           (v->cluster.site_mode != SITES_LABELS && strcmp(p->site, v->site) != 0));
-}
-
-bool takeover_unheard(const struct ha_view *v)
-{
-    bool has_other_side = false;
-
-    for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++)
-        has_other_side = has_other_side || is_other_side(v, p);
-    return has_other_side && !v->takeover.met && v->now_ms < v->raft.ready_since_ms + v->dynconf->boot_timeout_ms;
-}
-
-/* ---- the data of a member that has rejoined ---- */
-
 static void observe(struct takeover *t, const struct ha_view *v)
 {
     bool leads = ha_view_holds(v) && pg_is_open(v->pg);
 
-    t->met = t->met || leads || decide_failover_ordered(v);
-    for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++)
-        t->met = t->met || (p->fresh && (p->primary || is_other_side(v, p)));
     if (leads || v->asked.reinit || v->config.witness || v->pg->data == PG_DATA_EMPTY)
         t->phase = TAKEOVER_CLEARED;
 }

@@ -222,7 +222,7 @@ json_t *remedies_json(const struct forecast *f)
         add_for_members(&s, REINIT);
         add(&s, RELAX, "");
     }
-    if (f->waiting[0] != '\0' || forecast_leader_ready(f))
+    if (f->waiting[0] != '\0' || forecast_leader_ready(f) || other_side_objects(&v->other_side))
         return s.list;
     if (f->voters_reachable < f->voters_needed) {
         if (any_refusal(f))

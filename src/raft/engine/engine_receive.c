@@ -75,10 +75,6 @@ static void trim_compacted(struct engine *e, struct wire_message *m)
         return;
     skip = index - a->prev_log_index < m->entries_nr ? (unsigned)(index - a->prev_log_index)
                                                      : m->entries_nr;
-    if (a->prev_log_index + skip == index && m->entries[skip - 1].term != term) {
-        engine_step_failed(e, "entries below our snapshot", RAFT_SHUTDOWN);
-        return;
-    }
     m->entries_nr -= skip;
     memmove(m->entries, m->entries + skip, m->entries_nr * sizeof m->entries[0]);
     a->prev_log_index = index;
@@ -91,6 +87,27 @@ static bool from_second_leader(struct engine *e, uint64_t term)
 {
     return raft_state(&e->raft) == RAFT_LEADER && term == raft_current_term(&e->raft) &&
            !MUTANT(e, no_c7);
+}
+
+/* S103. The library would take the sender's term and then shut down, although the sender may be the stale one. */
+static bool contradicts_committed(const struct engine *e, uint64_t index, uint64_t term)
+{
+    const struct storage_entry *entry = entry_log_at(&e->log, index);
+
+    if (index != 0 && index == e->raft.trail.snapshot.index)
+        return term != e->raft.trail.snapshot.term;
+    return entry != NULL && index <= raft_commit_index(&e->raft) && term != entry->term;
+}
+
+static bool entries_contradict_committed(const struct engine *e, const struct wire_message *m)
+{
+    const struct raft_append_entries *a = &m->raft.append_entries;
+
+    for (unsigned i = 0; i < m->entries_nr; i++) {
+        if (contradicts_committed(e, a->prev_log_index + 1 + i, m->entries[i].term))
+            return true;
+    }
+    return contradicts_committed(e, a->prev_log_index, a->prev_log_term);
 }
 
 static int receive_entries(struct engine *e, struct wire_message *m)
@@ -106,9 +123,9 @@ static int receive_entries(struct engine *e, struct wire_message *m)
         e->stale_request = false;
         return 0;
     }
+    if (entries_contradict_committed(e, m))
+        return ERR_CORRUPT;
     trim_compacted(e, m);
-    if (e->phase != ENGINE_RUNNING)
-        return 0;
     /* C1: the library records every membership entry of a batch at the index of the batch's first
      * new entry: a membership entry always begins an event of its own. */
     do {
@@ -125,7 +142,6 @@ static int receive_snapshot(struct engine *e, const struct wire_message *m)
 {
     struct raft_message message = m->raft;
     struct raft_install_snapshot *s = &message.install_snapshot;
-    const struct storage_entry *entry = entry_log_at(&e->log, s->last_index);
     struct engine_configuration configuration = {0};
 
     if (from_second_leader(e, s->term))
@@ -133,11 +149,8 @@ static int receive_snapshot(struct engine *e, const struct wire_message *m)
     if (e->raft.snapshot.installing && !MUTANT(e, no_c6))
         return 0; /* C6: the library would ignore it and leak; the leader sends it again */
     e->stale_request = s->term < raft_current_term(&e->raft);
-    if (!e->stale_request && entry != NULL && entry->term != s->last_term &&
-        s->last_index <= raft_commit_index(&e->raft)) {
-        engine_step_failed(e, "snapshot", RAFT_SHUTDOWN);
-        return 0;
-    }
+    if (!e->stale_request && contradicts_committed(e, s->last_index, s->last_term))
+        return ERR_CORRUPT;
     if (engine_configuration_decode(m->configuration, m->configuration_len, &configuration) != 0)
         return ERR_MALFORMED;
     s->data.len = m->data_len;
@@ -345,7 +358,8 @@ int engine_receive(struct engine *e, uint64_t from, const char *address, const v
         engine_timeout(e);
     if (e->phase == ENGINE_RUNNING)
         rv = receive_decoded(e, &m);
-    note_leader(e, &m);
+    if (rv != ERR_CORRUPT)
+        note_leader(e, &m);
     engine_pump(e);
     return rv;
 }

@@ -278,6 +278,32 @@ uint64_t state_newest_sequence(const struct state *s, uint64_t proposer)
     return newest;
 }
 
+uint64_t state_last_proposal(const struct state *s, uint64_t *ret_index)
+{
+    uint64_t proposer = 0;
+
+    *ret_index = 0;
+    for (unsigned i = 0; i < s->proposers_nr; i++) {
+        if (s->proposers[i].used_index > *ret_index) {
+            *ret_index = s->proposers[i].used_index;
+            proposer = s->proposers[i].proposer;
+        }
+    }
+    return proposer;
+}
+
+bool state_lacks_proposal(const struct state *s, uint64_t proposer, uint64_t index)
+{
+    const struct state_proposer *p = proposer_find(s, proposer);
+
+    if (proposer == 0 || index > s->index)
+        return false;
+    if (p != NULL)
+        return p->used_index < index;
+    /* proposer_add() would have dropped an older one first. */
+    return s->proposers_nr < PROPOSERS_MAX || ANY_OF(s->proposers, s->proposers_nr, other, other->used_index < index);
+}
+
 bool state_failsafe_has(const struct state *s, uint64_t node_id)
 {
     return ids_contain(s->failsafe.ids, s->failsafe.ids_nr, node_id);

@@ -17,13 +17,46 @@
  *
  * hello: magic 8, version u32, flags u32, cluster id 16, generation u64, id u64, incarnation u64,
  * list digest 16, name NAME_LEN, address ADDR_LEN, life u64, turn u64, command format u32, scope digest u64,
- * zeroes up to HELLO_SIZE. Texts are padded with zeroes and end with one. verdict: magic 4, verdict u8, zeroes. All numbers little-endian. */
+ * the claim (seven u64 of its commit point, flags u8), zeroes up to HELLO_SIZE. Texts are padded with zeroes and end with
+ * one. verdict: magic 4, verdict u8, diverged u8, zeroes. All numbers little-endian. No release checks the zeroes. */
 
 static const char hello_magic[8] = {'p', 'g', 'q', 'u', 'o', 'r', 'u', 'm'};
 static const char verdict_magic[4] = {'p', 'g', 'q', 'v'};
 
 enum { FLAG_FRESH = 1, FLAG_JOINED = 2, FLAG_RELAYS = 4, FLAG_UNIQUE_IDS = 8, FLAG_ESTABLISHED = 16,
        FLAG_NEW_NONVOTER = 32 };
+enum { CLAIM_VOTES = 1, CLAIM_MAJORITY = 2, CLAIM_PRIMARY = 4 };
+enum { VERDICT_DIVERGED_AT = sizeof verdict_magic + 1 };
+
+static void put_claim(struct buf *out, const struct claim *c)
+{
+    buf_u64(out, c->committed.index);
+    buf_u64(out, c->committed.digest);
+    buf_u64(out, c->committed.proposer);
+    buf_u64(out, c->committed.proposed_index);
+    buf_u64(out, c->committed.configuration_index);
+    buf_u64(out, c->committed.voters);
+    buf_u64(out, c->committed.voters_index);
+    buf_u8(out, (uint8_t)((c->committed.votes ? CLAIM_VOTES : 0) | (c->majority ? CLAIM_MAJORITY : 0) |
+                          (c->primary ? CLAIM_PRIMARY : 0)));
+}
+
+static void get_claim(struct reader *r, struct claim *c)
+{
+    uint8_t flags;
+
+    c->committed.index = reader_u64(r);
+    c->committed.digest = reader_u64(r);
+    c->committed.proposer = reader_u64(r);
+    c->committed.proposed_index = reader_u64(r);
+    c->committed.configuration_index = reader_u64(r);
+    c->committed.voters = reader_u64(r);
+    c->committed.voters_index = reader_u64(r);
+    flags = reader_u8(r);
+    c->committed.votes = (flags & CLAIM_VOTES) != 0;
+    c->majority = (flags & CLAIM_MAJORITY) != 0;
+    c->primary = (flags & CLAIM_PRIMARY) != 0;
+}
 
 static void put_text(struct buf *out, const char *text, size_t size)
 {
@@ -56,6 +89,7 @@ void hello_encode(const struct hello *h, uint8_t ret[HELLO_SIZE])
     buf_u64(&out, h->turn);
     buf_u32(&out, h->format_max);
     buf_u64(&out, h->scope_digest);
+    put_claim(&out, &h->claim);
     memset(ret, 0, HELLO_SIZE);
     if (!out.failed) /* out of memory: zeroes, which the other end takes for garbage */
         memcpy(ret, out.bytes, out.len);
@@ -119,6 +153,7 @@ int hello_decode(const uint8_t bytes[HELLO_SIZE], struct hello *ret)
     h.turn = reader_u64(&r);
     h.format_max = reader_u32(&r);
     h.scope_digest = reader_u64(&r);
+    get_claim(&r, &h.claim);
     if (h.name[0] == 0 || h.incarnation == 0 || h.id >> 63 != 0)
         return ERR_MALFORMED;
     *ret = h;
@@ -138,6 +173,16 @@ int verdict_decode(const uint8_t bytes[VERDICT_SIZE], enum hello_verdict *ret)
         return ERR_MALFORMED;
     *ret = (enum hello_verdict)bytes[sizeof verdict_magic];
     return 0;
+}
+
+void verdict_mark_diverged(uint8_t bytes[VERDICT_SIZE])
+{
+    bytes[VERDICT_DIVERGED_AT] = 1;
+}
+
+bool verdict_says_diverged(const uint8_t bytes[VERDICT_SIZE])
+{
+    return bytes[VERDICT_DIVERGED_AT] == 1;
 }
 
 bool hello_verdict_routine(enum hello_verdict v, bool joined)
@@ -181,6 +226,8 @@ const char *hello_verdict_text(enum hello_verdict v)
     case HELLO_REFUSED_PASSED:
         return "it was restored from a snapshot, or another copy of its Raft directory was started: keep "
                "any other copy off; to rejoin this node, stop it, run 'pgquorum raft reseed', start it";
+    case HELLO_REFUSED_DIVERGED:
+        return "the two Raft logs have different committed entries";
     case HELLO_REFUSED_APART:
         return "the cluster was recovered separately on both nodes: these are two clusters now. Decide whose data stays; on "
                "the other one stop pgquorum, run 'pgquorum raft reseed', start it: its later writes are lost";

@@ -27,6 +27,7 @@ struct hello {
     uint64_t turn; /* of the Raft directory (storage_write_turn) */
     uint32_t format_max; /* newest command format that it knows; 0: 0.1.0, which knows format 1 */
     uint64_t scope_digest; /* 0: a release before 0.3.0 */
+    struct claim claim;    /* zeroes: a release before 0.5.0 */
 };
 
 uint64_t hello_scope_digest(const char *scope); /* never 0 */
@@ -37,5 +38,16 @@ bool hello_plausible(const uint8_t *bytes, size_t len);
 int hello_decode(const uint8_t bytes[HELLO_SIZE], struct hello *ret);
 void verdict_encode(enum hello_verdict v, uint8_t ret[VERDICT_SIZE]);
 int verdict_decode(const uint8_t bytes[VERDICT_SIZE], enum hello_verdict *ret);
+/* Beside any refusal, an encoded verdict can say that the two logs have diverged. */
+void verdict_mark_diverged(uint8_t bytes[VERDICT_SIZE]);
+bool verdict_says_diverged(const uint8_t bytes[VERDICT_SIZE]);
+
+struct handshake_side {
+    const struct hello *hello;
+    enum hello_verdict judged; /* by the other side */
+};
+
+/* What `self` concludes from a refused handshake, without the time and the text. Pure. */
+struct dispute dispute_settle(const struct handshake_side *self, const struct handshake_side *peer, bool diverged);
 
 #endif

@@ -565,6 +565,17 @@ bool peers_call_back(struct peers *p, uint64_t id)
     return peer->current->called_id == id;
 }
 
+void peers_disconnect(struct peers *p, uint64_t id, const char *reason)
+{
+    struct peer *peer = peers_find_peer(p, id);
+
+    if (peer == NULL || peer->current == NULL)
+        return;
+    peers_enter(p);
+    link_end(peer->current, false, reason);
+    peers_leave(p);
+}
+
 bool peers_renew(struct peers *p, uint64_t since_ms)
 {
     bool none = true;

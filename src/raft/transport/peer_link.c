@@ -74,6 +74,16 @@ static void peer_lost(struct peers *p, struct peer *peer, bool by_peer, const ch
     peers_changed(p);
 }
 
+/* Anybody could have answered, so this replaces no proof that the peer's side leads. */
+static void note_tls_failure(struct peers *p, struct peer_info *info, const char *reason)
+{
+    if (info->dispute.standing >= STANDING_REFUSED)
+        return;
+    info->dispute = (struct dispute){.standing = STANDING_REFUSED, .at_ms = peers_now_ms(p)};
+    snprintf(info->dispute.text, sizeof info->dispute.text, "cannot connect to %.64s: %s", info->address, reason);
+    peers_changed(p);
+}
+
 void link_end(struct link *l, bool by_peer, const char *reason)
 {
     struct peers *p = l->peers;
@@ -93,6 +103,8 @@ void link_end(struct link *l, bool by_peer, const char *reason)
     if (dial_failed && peer->current == NULL &&
         (peers_info(p, peer)->refused == HELLO_OK || peers_now_ms(p) >= peer->refused_ms + REFUSAL_KEPT_MS))
         snprintf(peers_info(p, peer)->refusal, REASON_LEN, "cannot connect: %s", reason);
+    if (dial_failed && peer->current == NULL && reason != NULL && peer_tls_failed(reason))
+        note_tls_failure(p, peers_info(p, peer), reason);
     peer_forget_guest(p, peer);
 }
 
@@ -114,6 +126,16 @@ static void link_send(struct link *l, const void *bytes, size_t len)
 
     assert(l->conn != NULL);
     net->send(net->ctx, l->conn, bytes, len); /* what fails here shows as closed or as silence */
+}
+
+static void link_make_hello(struct link *l, uint8_t ret[HELLO_SIZE])
+{
+    const struct peers *p = l->peers;
+
+    l->shown = p->own;
+    if (p->hooks.claim != NULL)
+        p->hooks.claim(p->hooks.ctx, &l->shown.claim);
+    hello_encode(&l->shown, ret);
 }
 
 /* ---- judging a hello ---- */
@@ -190,6 +212,20 @@ static bool is_recalled(const struct peers *p, const struct hello *h)
            p->hooks.recalls(p->hooks.ctx, h->id, h->incarnation);
 }
 
+static bool has_other_name(const struct link *l)
+{
+    return l->cert_name[0] != 0 && strcmp(l->cert_name, l->hello.name) != 0;
+}
+
+/* Both hellos show a log, and the two should be the same one. */
+static bool is_comparable(const struct link *l)
+{
+    const struct hello *h = &l->hello, *own = &l->shown;
+
+    return is_of_our_cluster(l->peers, h) && h->generation == own->generation && h->incarnation != own->incarnation &&
+           h->claim.committed.index != 0 && own->claim.committed.index != 0;
+}
+
 static enum hello_verdict judge(struct peers *p, const struct link *l)
 {
     const struct hello *h = &l->hello;
@@ -212,7 +248,7 @@ static enum hello_verdict judge(struct peers *p, const struct link *l)
     if (h->fresh && p->own.fresh && h->id != 0 && p->own.id != 0 &&
         memcmp(h->list_digest, p->own.list_digest, sizeof h->list_digest) != 0)
         return HELLO_REFUSED_LIST;
-    if (l->cert_name[0] != 0 && strcmp(l->cert_name, h->name) != 0)
+    if (has_other_name(l))
         return HELLO_REFUSED_NAME;
     if (p->hooks.judge != NULL)
         member = p->hooks.judge(p->hooks.ctx, h->id, h->name, h->incarnation, h->turn, h->fresh, l->cert_name);
@@ -256,17 +292,27 @@ const struct peer_info *peers_stranger(const struct peers *p)
     return p->stranger.heard_ms != 0 && peers_now_ms(p) < p->stranger.heard_ms + REFUSAL_KEPT_MS ? &p->stranger : NULL;
 }
 
+/* The peer that a refusal on this link is noted for. NULL: a stranger, or an impostor beside the real one. */
+static struct peer *link_refused_peer(const struct link *l)
+{
+    struct peer *peer = l->peer != NULL ? l->peer : peers_find_peer(l->peers, l->hello.id);
+
+    return peer != NULL && peer->current == NULL ? peer : NULL;
+}
+
 static void link_refuse(struct link *l, enum hello_verdict v)
 {
     struct peers *p = l->peers;
-    struct peer *peer = l->peer != NULL ? l->peer : peers_find_peer(p, l->hello.id);
+    struct peer *peer = link_refused_peer(l);
     bool routine = hello_verdict_routine(v, l->hello.joined);
     char text[REASON_LEN];
 
     l->state = LINK_REFUSING;
     l->since_ms = peers_now_ms(p);
+    if (l->diverged || (peer != NULL && peers_info(p, peer)->dispute.diverged))
+        return; /* link_diverged() reports it, once the other verdict shows which node is stale */
     snprintf(text, sizeof text, "%s%s", routine ? "" : TEXT_REFUSED_BY " this node: ", hello_verdict_text(v));
-    if (peer == NULL || peer->current != NULL) { /* e.g. an impostor beside the real one */
+    if (peer == NULL) {
         if (routine)
             return;
         note_stranger(l, v);
@@ -313,6 +359,60 @@ static void link_refused(struct link *l, enum hello_verdict v)
     if (p->hooks.refused != NULL)
         p->hooks.refused(p->hooks.ctx, &by, v);
     peer_forget_guest(p, peer);
+}
+
+/* ---- what follows from both verdicts ---- */
+
+static void describe_dispute(const struct link *l, enum hello_verdict theirs, struct dispute *d)
+{
+    bool peer_stale = d->standing == STANDING_PEER_STALE;
+    const char *cause = hello_verdict_text(peer_stale ? l->verdict : theirs);
+
+    if (d->diverged && d->standing == STANDING_DIVERGED)
+        cause = hello_verdict_text(HELLO_REFUSED_DIVERGED);
+    else if (d->diverged)
+        cause = "it is stale: it was restored from a snapshot, or its disk has lost part of the Raft log";
+    snprintf(d->text, sizeof d->text, TEXT_REFUSED_BY " %s: %s", peer_stale ? "this node" : l->hello.name, cause);
+}
+
+static struct dispute link_settle(struct link *l, enum hello_verdict theirs)
+{
+    struct peers *p = l->peers;
+    struct peer *peer = link_refused_peer(l);
+    struct dispute d = dispute_settle(&(struct handshake_side){&l->shown, theirs},
+                                      &(struct handshake_side){&l->hello, l->verdict}, l->diverged);
+    bool two_histories = d.diverged || d.standing == STANDING_DIVERGED, news = two_histories;
+
+    d.at_ms = peers_now_ms(p);
+    describe_dispute(l, theirs, &d);
+    if (peer != NULL && peer->listed) {
+        struct peer_info *info = peers_info(p, peer);
+
+        news = news || info->dispute.standing != d.standing;
+        info->dispute = d;
+        info->committed = (struct commit_point){0};
+    } else if (two_histories) {
+        note_stranger(l, l->verdict);
+        p->stranger.dispute = d;
+        memcpy(p->stranger.refusal, d.text, sizeof d.text);
+    }
+    if (news)
+        peers_changed(p);
+    return d;
+}
+
+/* A verdict by another history, such as "removed", means nothing here. The link stays until ours has left. */
+static void link_diverged(struct link *l, const struct dispute *d)
+{
+    struct peers *p = l->peers;
+    struct peer *peer = link_refused_peer(l);
+
+    l->state = LINK_REFUSING;
+    l->since_ms = peers_now_ms(p);
+    if (peer == NULL || !peer->listed)
+        log_stranger(l, d->text);
+    else if (note_refusal(p, peer, HELLO_REFUSED_DIVERGED, d->text))
+        log_error(p->log, "%s is %s", d->standing == STANDING_PEER_STALE ? l->hello.name : p->own.name, d->text);
 }
 
 /* ---- the protocol of a link ---- */
@@ -396,6 +496,10 @@ static void link_up(struct link *l)
     info->generation = l->hello.generation;
     info->heard_ms = now;
     info->connected = true;
+    info->connected_ms = now;
+    info->committed = l->hello.claim.committed;
+    info->shown_index = l->shown.claim.committed.index;
+    info->dispute = (struct dispute){0};
     info->refused = HELLO_OK;
     info->refusal[0] = 0;
     log_info(p->log, "peer %s (%s): %s", info->name, info->address,
@@ -472,6 +576,8 @@ static void link_got_hello(struct link *l)
         return;
     }
     l->heard_hello = true;
+    if (has_other_name(l)) /* S106: not every holder of a certificate may stop a primary */
+        l->hello.claim = (struct claim){0};
     link_report_greeting(l);
     if (!l->inbound && !link_find_member(l) &&
         (!is_of_our_cluster(p, &l->hello) || l->hello.generation == p->own.generation)) {
@@ -481,13 +587,19 @@ static void link_got_hello(struct link *l)
     v = judge(p, l);
     if (l->state == LINK_DEAD) /* the hook changed the set */
         return;
-    if (v == HELLO_OK && !link_identify(l))
-        v = HELLO_REFUSED_UNKNOWN;
     if (l->inbound) {
-        memcpy(bytes, p->own_bytes, HELLO_SIZE);
+        link_make_hello(l, bytes);
         len = HELLO_SIZE;
     }
+    l->diverged = is_comparable(l) && p->hooks.differs(p->hooks.ctx, &l->hello.claim.committed);
+    if (v == HELLO_OK && l->diverged)
+        v = HELLO_REFUSED_DIVERGED;
+    if (v == HELLO_OK && !link_identify(l))
+        v = HELLO_REFUSED_UNKNOWN;
+    l->verdict = v;
     verdict_encode(v, bytes + len);
+    if (l->diverged)
+        verdict_mark_diverged(bytes + len);
     link_send(l, bytes, len + VERDICT_SIZE);
     if (v == HELLO_OK)
         l->state = LINK_VERDICT;
@@ -497,17 +609,28 @@ static void link_got_hello(struct link *l)
 
 static void link_got_verdict(struct link *l)
 {
+    struct dispute dispute;
     enum hello_verdict v;
 
     l->fixed_len = 0;
     if (verdict_decode(l->fixed, &v) != 0) {
         log_stranger(l, "malformed answer to the handshake");
         link_end(l, false, "malformed answer to the handshake");
-    } else if (v != HELLO_OK && !is_recalled(l->peers, &l->hello)) { /* closing now could lose our verdict */
-        link_refused(l, v);
-    } else if (l->state == LINK_VERDICT) {
+        return;
+    }
+    l->heard_verdict = true;
+    if (v == HELLO_OK && l->state == LINK_VERDICT) {
         link_up(l);
-    } /* else we refuse: nothing more is read */
+        return;
+    }
+    l->diverged = l->diverged || (is_comparable(l) && verdict_says_diverged(l->fixed));
+    dispute = link_settle(l, v);
+    if (l->state == LINK_DEAD) /* a hook changed the set */
+        return;
+    if (l->diverged)
+        link_diverged(l, &dispute);
+    else if (v != HELLO_OK && !is_recalled(l->peers, &l->hello)) /* closing now could lose our verdict */
+        link_refused(l, v);
 }
 
 /* Collect the fixed-size part that is expected next; how many bytes it took. */
@@ -578,6 +701,7 @@ static void opened_cb(void *ctx, struct net_conn *conn, const char *cert_name)
 {
     struct link *l = ctx;
     struct peers *p = l->peers;
+    uint8_t hello[HELLO_SIZE];
 
     (void)conn;
     assert(l->state == LINK_DIALING);
@@ -585,7 +709,8 @@ static void opened_cb(void *ctx, struct net_conn *conn, const char *cert_name)
     snprintf(l->cert_name, sizeof l->cert_name, "%s", cert_name);
     l->state = LINK_HELLO;
     l->since_ms = peers_now_ms(p);
-    link_send(l, p->own_bytes, HELLO_SIZE);
+    link_make_hello(l, hello);
+    link_send(l, hello, HELLO_SIZE);
     peers_leave(p);
 }
 
@@ -678,6 +803,8 @@ uint64_t link_due_ms(const struct link *l)
     case LINK_VERDICT:
         return l->since_ms + HELLO_MS;
     case LINK_REFUSING:
+        if (!l->heard_verdict && l->hello.claim.committed.index != 0) /* it may prove this node stale */
+            return l->since_ms + HELLO_MS;
         return l->since_ms + (link_queued(l) == 0 ? REFUSED_MS : REFUSING_MS);
     default:
         return UINT64_MAX;

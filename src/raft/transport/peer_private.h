@@ -62,6 +62,10 @@ struct link {
     size_t fixed_len; /* of a hello or verdict that is arriving */
     uint8_t fixed[HELLO_SIZE];
     struct hello hello; /* theirs */
+    struct hello shown; /* ours, as it was sent */
+    enum hello_verdict verdict; /* ours */
+    bool heard_verdict;
+    bool diverged; /* by either verdict */
     char cert_name[NAME_LEN];
     struct frame_reader reader;
 };

@@ -1,0 +1,125 @@
+#include "pgquorum/other_side.h"
+#include "decide_private.h"
+
+#include <assert.h>
+#include <string.h>
+
+static bool in_other_site(const struct ha_view *v, const struct ha_peer *p)
+{
+    return !p->witness && v->cluster.site_mode != SITES_LABELS && strcmp(p->site, v->site) != 0;
+}
+
+/* This node's majority does not need that member, which may therefore have taken over unnoticed. */
+static bool could_have_taken_over(const struct ha_view *v, const struct ha_peer *p)
+{
+    return in_other_site(v, p) || (!p->witness && v->raft.sole_voter);
+}
+
+/* A neighbour cannot speak for another site: it may have been lost together with this node. */
+static bool is_other_side(const struct ha_view *v, const struct ha_peer *p)
+{
+    if (ANY_OF(v->peers, v->peers_nr, any, in_other_site(v, any)))
+        return in_other_site(v, p);
+    return could_have_taken_over(v, p);
+}
+
+/* S102. A refusal that proves nothing may be one host's wrong secret, so another member of that side outweighs it. */
+static bool is_refused(const struct other_side *o, const struct ha_view *v)
+{
+    if (v->raft.dispute.standing >= STANDING_DIVERGED)
+        return true;
+    return !o->accepted &&
+           ANY_OF(v->peers, v->peers_nr, p, p->standing == STANDING_REFUSED && could_have_taken_over(v, p));
+}
+
+static bool awaits_answer(const struct other_side *o, const struct ha_view *v)
+{
+    bool silent = false;
+
+    if (o->accepted || v->now_ms >= v->raft.ready_since_ms + v->dynconf->boot_timeout_ms)
+        return false;
+    EACH_OF(v->peers, v->peers_nr, p) {
+        if (p->standing != STANDING_PEER_STALE && is_other_side(v, p))
+            silent = silent || in_other_site(v, p) || v->dynconf->vote_follows_primary;
+    }
+    return silent;
+}
+
+static enum other_side_phase starting_phase(const struct other_side *o, const struct ha_view *v)
+{
+    if (is_refused(o, v))
+        return OTHER_SIDE_REFUSED;
+    if (ANY_OF(v->peers, v->peers_nr, p, p->log_ahead || (v->raft.unmet && could_have_taken_over(v, p))))
+        return OTHER_SIDE_CALLING;
+    return awaits_answer(o, v) ? OTHER_SIDE_WAITING : OTHER_SIDE_FREE;
+}
+
+static bool agrees(const struct ha_peer *p)
+{
+    return p->fresh && !p->log_ahead;
+}
+
+/* Also if the agent has only adopted a running primary. */
+static bool leads(const struct ha_view *v)
+{
+    bool serves = pg_is_open(v->pg) || (v->dynconf->standby_cluster != NULL && v->pg->run == PG_RUN_UP);
+
+    return ha_view_holds(v) && serves;
+}
+
+static bool sees_leader(const struct ha_view *v)
+{
+    return ANY_OF(v->peers, v->peers_nr, p, agrees(p) && (p->primary || p->standby_leader));
+}
+
+void other_side_advance(struct other_side *o, const struct ha_view *v, const struct ha_event *e)
+{
+    if (e->kind != EVENT_VIEW)
+        return;
+    if (v->raft.dispute.standing >= STANDING_REFUSED)
+        memcpy(o->cause, v->raft.dispute.text, sizeof(o->cause));
+    if (v->raft.dispute.gives_way) {
+        assert(v->raft.dispute.standing >= STANDING_DIVERGED); /* S106 */
+        o->phase = OTHER_SIDE_GAVE_WAY;
+        return;
+    }
+    if (!v->raft.ready || !v->cluster.initialized || o->phase == OTHER_SIDE_STARTED)
+        return;
+    if (ANY_OF(v->peers, v->peers_nr, p, agrees(p) && is_other_side(v, p)))
+        o->accepted = true;
+    if (decide_failover_ordered(v) || sees_leader(v))
+        o->phase = OTHER_SIDE_STARTED;
+    else if (o->phase != OTHER_SIDE_GAVE_WAY)
+        o->phase = leads(v) ? OTHER_SIDE_STARTED : starting_phase(o, v);
+}
+
+/* The data is not the cluster's, so it serves no reads either. decide_safety() has fenced a primary. */
+void decide_giving_way(const struct ha_view *v, struct ha_plan *plan)
+{
+    if (v->lock.ours)
+        decide_release(v, plan, "", 0);
+    if (v->pg->run != PG_RUN_NONE && v->pg->order == PG_ORDER_NONE)
+        plan->role = HA_STOP_IMMEDIATE;
+    say(plan, REASON_gave_way, v->other_side.cause);
+}
+
+/* An election heeds the other side through its obstacles. This covers the ways to lead without one, such as a lock that
+ * has outlasted the agent, or a start in a pause. */
+void decide_other_side(const struct ha_view *v, struct ha_plan *plan)
+{
+    bool opens = plan->role == HA_START_PRIMARY || plan->role == HA_PROMOTE;
+    bool would_lead = opens || (plan->also & HA_TAKE_LOCK) != 0;
+    bool refused = v->other_side.phase == OTHER_SIDE_REFUSED;
+
+    if (ha_view_writable(v) || (!refused && v->other_side.phase != OTHER_SIDE_CALLING))
+        return;
+    plan->also &= ~(unsigned)HA_TAKE_LOCK;
+    if (opens)
+        plan->role = HA_KEEP;
+    if (opens && refused)
+        decide_release(v, plan, "", 0);
+    if (refused && (would_lead || plan->code == REASON_not_eligible))
+        say(plan, REASON_start_refused, v->other_side.cause);
+    else if (would_lead)
+        say(plan, REASON_start_awaits_peers);
+}

@@ -1,0 +1,106 @@
+/* Compares the other nodes' committed entries with ours: in each handshake, and afterwards for as long as a connected
+ * node has shown entries that this one has yet to get (S103). */
+
+#include "dcs_private.h"
+
+#include "pgquorum/eligibility.h"
+#include "raft/engine/engine_configuration.h"
+
+enum {
+    COMPARE_EVERY_MS = 500,
+    CATCH_UP_MS = 2000,
+    GIVES_WAY_MS = 12000, /* a node that is still there has repeated its handshake by then, also at a seed */
+};
+
+bool dcs_sole_voter(const struct dcs *d)
+{
+    return d->engine != NULL && engine_configuration_sole_voter(engine_latest_configuration(d->engine), d->identity.id);
+}
+
+/* Until the engine starts, the hello may still have the generation from before a recovery. */
+static bool shows_log(const struct dcs *d)
+{
+    return d->superseded == 0 && d->stored.cluster.generation <= d->identity.generation;
+}
+
+void dcs_claim(void *ctx, struct claim *ret)
+{
+    const struct dcs *d = ctx;
+    bool gave_way = (d->own.obstacles & OBSTACLE_BIT(OBSTACLE_GAVE_WAY)) != 0;
+
+    if (!shows_log(d))
+        return;
+    ret->committed = d->committed.point;
+    ret->majority = (d->quorum || dcs_sole_voter(d)) && !gave_way;
+    ret->primary = d->own.role == ROLE_PRIMARY && d->own.state == PG_RUNNING;
+}
+
+bool dcs_differs(void *ctx, const struct commit_point *other)
+{
+    const struct dcs *d = ctx;
+
+    if (!shows_log(d))
+        return false;
+    if (dcs_sole_voter(d) && other->index > engine_last_index(d->engine))
+        return true; /* nothing is committed without a sole voter, so it has forgotten those entries */
+    return committed_differs(&d->committed, &d->state, other);
+}
+
+bool dcs_lacks_entries_of(const struct dcs *d, const struct peer_info *peer)
+{
+    return peer->committed.index > d->committed.point.index ||
+           committed_differs(&d->committed, &d->state, &peer->committed);
+}
+
+/* A Raft leader without a committed entry is deposed or stale. A stale one's term could unseat the real leader. */
+bool dcs_may_send_raft(const struct dcs *d, uint64_t id)
+{
+    const struct peer_info *peer = peers_find(d->peers, id);
+
+    if (peer == NULL || d->engine == NULL || engine_state(d->engine) != ENGINE_LEADER)
+        return true;
+    return peer->committed.index <= engine_last_index(d->engine) &&
+           !committed_differs(&d->committed, &d->state, &peer->committed);
+}
+
+/* Several reverted voters are merely behind when they connect, and diverge once they have elected a leader. Only a new
+ * handshake lets the node that is ahead see that. */
+void dcs_run_comparisons(struct dcs *d, uint64_t now_ms)
+{
+    const struct peer_info *list;
+    unsigned n = peers_list(d->peers, &list);
+
+    if (now_ms < d->compare_ms)
+        return;
+    d->compare_ms = now_ms + COMPARE_EVERY_MS;
+    while (n-- > 0) { /* a guest leaves the list with its connection */
+        const struct peer_info *peer = &list[n];
+        bool advanced = d->committed.point.index > peer->shown_index;
+
+        if (peer->connected && advanced && now_ms >= peer->connected_ms + CATCH_UP_MS && dcs_lacks_entries_of(d, peer))
+            peers_disconnect(d->peers, peer->id, "reconnecting to compare the Raft logs");
+    }
+}
+
+static void keep_worse(struct dispute *worst, const struct dispute *other, uint64_t now_ms)
+{
+    bool gives_way = other->gives_way && now_ms < other->at_ms + GIVES_WAY_MS;
+
+    if (worst->gives_way || (!gives_way && other->standing <= worst->standing))
+        return;
+    *worst = *other;
+    worst->gives_way = gives_way;
+}
+
+void dcs_worst_dispute(const struct dcs *d, struct dispute *ret)
+{
+    const struct peer_info *list, *stranger = peers_stranger(d->peers);
+    unsigned n = peers_list(d->peers, &list);
+    uint64_t now_ms = dcs_now(d);
+
+    *ret = (struct dispute){0};
+    for (unsigned i = 0; i < n; i++)
+        keep_worse(ret, &list[i].dispute, now_ms);
+    if (stranger != NULL)
+        keep_worse(ret, &stranger->dispute, now_ms);
+}

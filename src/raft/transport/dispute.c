@@ -1,0 +1,86 @@
+/* Which of two nodes is stale, and which of two primaries stops. Both nodes have the same two hellos and verdicts, so
+ * they reach the same result. */
+
+#include "hello.h"
+
+#include <assert.h>
+
+/* The node's Raft directory is an earlier one than the other node's log has recorded for it. */
+static bool is_outdated(const struct handshake_side *node)
+{
+    return node->judged == HELLO_REFUSED_PASSED || node->judged == HELLO_REFUSED_INCARNATION;
+}
+
+static bool is_left_behind(const struct handshake_side *node)
+{
+    return is_outdated(node) || node->judged == HELLO_REFUSED_REMOVED || node->judged == HELLO_REFUSED_GENERATION ||
+           node->judged == HELLO_REFUSED_RECALLED;
+}
+
+/* S104. Logs diverge only where voters have forgotten what they committed. If the votes have moved in one log, the
+ * former voters agreed to that, and the other log is what they wrote after forgetting it. */
+static bool has_forgotten(const struct handshake_side *node, const struct handshake_side *other)
+{
+    const struct commit_point *its = &node->hello->claim.committed, *others = &other->hello->claim.committed;
+
+    if (node->hello->generation != other->hello->generation)
+        return false;
+    if (is_outdated(node) != is_outdated(other))
+        return is_outdated(node);
+    if (its->voters != others->voters)
+        return its->voters_index < others->voters_index;
+    return its->votes && !others->votes;
+}
+
+/* Without a proof any order will do that never changes. A takeover, too, prefers the greater generation. */
+static bool loses_tie(const struct hello *node, const struct hello *other)
+{
+    if (node->generation != other->generation)
+        return node->generation < other->generation;
+    return node->incarnation < other->incarnation;
+}
+
+/* S105. A stale primary goes on beside members without a majority, because they could not replace it. */
+static bool gives_way(const struct handshake_side *node, const struct handshake_side *other)
+{
+    if (!other->hello->claim.majority || has_forgotten(other, node))
+        return false;
+    if (has_forgotten(node, other))
+        return true;
+    return other->hello->claim.primary && (!node->hello->claim.primary || loses_tie(node->hello, other->hello));
+}
+
+/* An emptied host knows nothing of this cluster, also if it has created one of its own and stopped serving. */
+static bool is_empty(const struct hello *h)
+{
+    bool always_alone = h->unique_ids && !h->established; /* a release before 0.3.0 has neither flag */
+
+    return h->fresh || (always_alone && !h->claim.primary);
+}
+
+static enum standing standing_in_one_history(const struct handshake_side *self, const struct handshake_side *peer)
+{
+    if (!self->hello->joined || is_empty(peer->hello))
+        return STANDING_NONE;
+    if (is_left_behind(peer) && (!is_left_behind(self) || peer->hello->generation < self->hello->generation))
+        return STANDING_PEER_STALE;
+    if (self->judged == HELLO_REFUSED_PASSED && !is_left_behind(peer))
+        return STANDING_SELF_STALE;
+    return self->judged == HELLO_OK || self->judged == HELLO_REFUSED_UNSEEN ? STANDING_NONE : STANDING_REFUSED;
+}
+
+struct dispute dispute_settle(const struct handshake_side *self, const struct handshake_side *peer, bool diverged)
+{
+    struct dispute d = {.standing = STANDING_DIVERGED, .diverged = diverged};
+    bool recovered_apart = self->judged == HELLO_REFUSED_APART && peer->judged == HELLO_REFUSED_APART;
+
+    if (!diverged && !recovered_apart)
+        return (struct dispute){.standing = standing_in_one_history(self, peer)};
+    if (has_forgotten(self, peer))
+        d.standing = STANDING_SELF_STALE;
+    else if (has_forgotten(peer, self))
+        d.standing = STANDING_PEER_STALE;
+    d.gives_way = gives_way(self, peer);
+    assert(!d.gives_way || !gives_way(peer, self));
+    return d;
+}

@@ -15,6 +15,7 @@ add_library(sim STATIC
   sim_procedure.c
   sim_reboot.c
   sim_restore.c
+  sim_revert.c
   sim_upgrade.c
   sim_run.c
   sim_scenario.c
@@ -61,11 +62,13 @@ foreach(topic arrival fork membership failsafe ttl histories formats format_swit
   sim_test(test_sim_${topic} test_${topic}.c)
 endforeach()
 sim_test(test_sim_reboot test_reboot.c)
+sim_test(test_sim_revert test_revert.c)
 sim_test(test_sim_sites test_sites.c)
 sim_test(test_sim_votes test_votes.c)
 sim_test(test_sim_many_members test_many_members.c)
 target_link_options(test_sim_many_members PRIVATE -Wl,--wrap=agent_run,--wrap=peers_send)
 target_link_options(test_sim_formats PRIVATE -Wl,--wrap=state_apply)
 explorations(test_sim test_sim_votes test_sim_procedure test_sim_restore test_sim_upgrade test_sim_membership test_sim_failsafe
-  test_sim_histories test_sim_formats test_sim_damage test_sim_ttl test_sim_sessions test_sim_sites test_sim_scrub)
+  test_sim_histories test_sim_formats test_sim_damage test_sim_ttl test_sim_sessions test_sim_sites test_sim_scrub
+  test_sim_revert)
 set_tests_properties(test_sim_many_members PROPERTIES LABELS exploration-long) # it compares averages of many runs

@@ -5,6 +5,7 @@
 #include "sim_pg.h"
 #include "sim_reboot.h"
 #include "sim_restore.h"
+#include "sim_revert.h"
 #include "sim_setup.h"
 #include "sim_stats.h"
 #include "sim_stop.h"
@@ -93,6 +94,7 @@ struct sim_node {
     struct sim_turn turn;
     struct sim_job job;
     struct sim_damage damage;
+    struct sim_revert revert;
     struct config config;
     struct port_clock clock;
     struct fake_fs *fs;

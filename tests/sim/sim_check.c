@@ -141,6 +141,11 @@ uint64_t sim_check_index(const struct sim *s)
     return s->check->index;
 }
 
+uint64_t sim_check_digest(const struct sim *s, uint64_t index)
+{
+    return *list_at(&s->check->digests, index);
+}
+
 bool sim_check_ordered(const struct sim *s)
 {
     return s->check->request_id != 0;
@@ -316,7 +321,7 @@ static void check_outside(struct sim *s, const struct sim_node *n)
 
 bool sim_check_old_side(const struct sim_node *n)
 {
-    return n->sim->check->taker != NULL && n->sim->check->nodes[n->index].outside;
+    return n->revert.stale || (n->sim->check->taker != NULL && n->sim->check->nodes[n->index].outside);
 }
 
 /* S85: the old side stops at the first contact. A node dials at least so often. */
@@ -361,7 +366,9 @@ void sim_check_step(struct sim *s)
         if (c->nodes[i].recalled && !c->nodes[i].outside && sim_primary(s) != NULL && sim_follows(n, sim_primary(s)))
             c->nodes[i].recalled = false;
         /* An operator who overrides the election or the mode answers for an unfenced primary, and ends it. */
-        if (sim_check_old_side(n))
+        if (n->revert.stale)
+            sim_revert_check(n);
+        else if (sim_check_old_side(n))
             check_old_side(s, n, open);
         else if (sim_check_unfenced(n) && (s->clients.forgiven || !c->sync.active))
             sim_kill_postgres(n);
@@ -937,10 +944,11 @@ static bool is_second_cluster(struct sim_node *n)
 void sim_check_node(struct sim_node *n)
 {
     n->sim->check->nodes[n->index].leads = agent_is_leader(n->agent);
-    if (is_second_cluster(n))
+    if (n->revert.stale || is_second_cluster(n))
         return;
     if (is_outside(n))
         return; /* its log is of another generation */
+    sim_revert_check_intact(n);
     note_rival(n);
     note_promise(n); /* also one that it gave just before its disk failed */
     if (dcs_ready(n->dcs)) {
@@ -972,7 +980,7 @@ void sim_check_order(struct sim_node *n, const struct pg_order *order)
     const struct state *state = dcs_state(n->dcs);
     bool opens = order->kind == PG_ORDER_PROMOTE || order->kind == PG_ORDER_START_PRIMARY;
 
-    if (s->check->nodes[n->index].outside)
+    if (s->check->nodes[n->index].outside || n->revert.stale)
         return; /* judged when it opens */
     check_commits_kept(n, order);
     if (opens && order->epoch < s->check->lock.epoch)

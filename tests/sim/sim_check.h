@@ -58,5 +58,7 @@ bool sim_check_sealed(const struct sim *s);
 bool sim_check_unfenced(const struct sim_node *n);
 bool sim_check_synchronous(const struct sim *s);
 bool sim_check_paused(const struct sim *s);
+/* Of the true state at that log index, with the lowest bit set; 0: no node was seen there. */
+uint64_t sim_check_digest(const struct sim *s, uint64_t index);
 
 #endif

@@ -762,6 +762,7 @@ void sim_node_close(struct sim_node *n)
     node_stop_agent(n);
     node_drop_works(n);
     fake_fs_free(n->fs);
+    sim_revert_close(n);
     free_config(&n->config);
 }
 

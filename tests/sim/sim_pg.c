@@ -205,7 +205,7 @@ static unsigned pg_fork(struct sim_pg *pg, uint32_t timeline)
     };
     unsigned same = sim_wal_find(pg->wals, branch.system_id, timeline);
 
-    if (same != 0)
+    if (same != 0 && !pg->node->revert.stale) /* it has forgotten which IDs are taken */
         sim_fail(s,
                  "S8: %s creates timeline %u, which %s has created before (forks at %" PRIu64
                  ", %" PRIu64 ")",

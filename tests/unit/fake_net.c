@@ -30,7 +30,7 @@ struct net_conn {
     size_t on_the_way;
 };
 
-enum event_kind { EVENT_SYN, EVENT_OPENED, EVENT_DELIVER, EVENT_FAIL, EVENT_DRAINED };
+enum event_kind { EVENT_SYN, EVENT_OPENED, EVENT_DELIVER, EVENT_FAIL, EVENT_WRONG_SECRET, EVENT_DRAINED };
 
 struct fake_event {
     uint64_t due_ms, order;
@@ -424,6 +424,10 @@ static void syn(struct net_conn *c)
         schedule(w, arrival_ms(w, c->remote, c->node), EVENT_FAIL, c);
         return;
     }
+    if (c->remote->secret != c->node->secret) {
+        schedule(w, arrival_ms(w, c->remote, c->node), EVENT_WRONG_SECRET, c);
+        return;
+    }
     server = conn_new(c->remote, c->node);
     server->other = c;
     server->opened = true;
@@ -503,6 +507,9 @@ static void happen(struct fake_world *w, const struct fake_event *e)
         break;
     case EVENT_FAIL:
         fail(c, c->opened, c->opened ? "connection reset" : "connection refused");
+        break;
+    case EVENT_WRONG_SECRET:
+        fail(c, false, "the peer refuses us: its shared secret (raft.password) differs");
         break;
     case EVENT_DRAINED:
         if (!c->closed && net_queued(NULL, c) == 0) {

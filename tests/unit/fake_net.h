@@ -28,6 +28,7 @@ struct fake_node {
     char address[ADDR_LEN];
     bool listening;
     char cert_name[NAME_LEN]; /* what the others see, "" none */
+    unsigned secret;          /* the TLS handshake fails between nodes with different ones */
     struct port_clock clock;
     struct port_net net;
     void (*accept_cb)(void *ctx, struct net_conn *conn, const char *cert_name);

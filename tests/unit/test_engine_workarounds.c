@@ -375,10 +375,12 @@ static void test_c3_contradiction(void **state)
     m = entries_message(4, 5, 1, 10);
     for (unsigned i = 0; i < 6; i++)
         add_command(&m, 2);
-    assert_int_equal(deliver(r, 0, 2, &m), 0);
+    assert_int_equal(deliver(r, 0, 2, &m), ERR_CORRUPT);
     rig_run(r, 10);
-    assert_int_equal(r->nodes[0].failed, ERR_CORRUPT);
-    assert_non_null(strstr(r->nodes[0].errmsg, "docs/recovery.md"));
+    /* S103: that leader may be the stale one, so this node goes on as it was */
+    assert_int_equal(r->nodes[0].failed, 0);
+    assert_int_equal(engine_term(r->nodes[0].engine), 1);
+    assert_int_equal(engine_last_index(r->nodes[0].engine), 10);
     rig_free(r);
 }
 

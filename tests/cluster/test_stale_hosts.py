@@ -1,0 +1,200 @@
+"""A host or site that is a majority by itself returns with an outdated disk (S102 to S107)."""
+
+import os
+
+import pytest
+
+from lab import isolation
+from lab.backends.vip import CabledHost, VipCluster
+from lab.cluster import Cluster
+from lab.features.configuration import configure
+from lab.features.findings import in_api, seen_everywhere
+from lab.features.releases import LAST, install, use
+from lab.features.sites import site_cluster
+from lab.features.snapshots import Snapshot
+from lab.host import Host, init_cluster, voters
+from lab.processes import wait_for
+
+
+def rows(node: Host) -> list[int]:
+    return [row[0] for row in node.sql("select n from t order by n")]
+
+
+def prepare(cluster: Cluster) -> list[Host]:
+    configure(cluster, "-s", "boot_timeout=1")
+    cluster.primary().sql("create table t as select 1 as n")
+    cluster.wait_caught_up()
+    return list(cluster.nodes)
+
+
+def wait_primary(node: Host) -> None:
+    wait_for(lambda: node.status("/primary") == 200, f"{node} to lead")
+
+
+def wait_reason(node: Host, code: str) -> None:
+    wait_for(lambda: node.rest("/patroni")[1]["pgquorum"]["reason_code"] == code, f"the reason {code} on {node}")
+
+
+def boot_without_leading(code: str, *nodes: Host) -> None:
+    for node in nodes:
+        node.start()
+    for node in nodes:
+        wait_for(lambda node=node: node.status("/primary") == 200 or
+                 node.rest("/patroni")[1]["pgquorum"]["reason_code"] == code, f"{node} to decide")
+        assert node.status("/primary") != 200
+
+
+def assert_named(stale: Host, *askers: Host) -> None:
+    for node in askers:
+        seen_everywhere(node, "member_refused", "wrong", stale, "restored from a snapshot")
+        assert {member for code, member, _ in in_api(node) if code == "member_refused"} == {stale.name}
+        listed = node.cluster.cli("list", node=node).stdout
+        assert [line.split()[1] for line in listed.splitlines() if "| refused " in line] == [stale.name], listed
+
+
+def reseed(*nodes: Host) -> None:
+    for node in nodes:
+        node.stop()
+    for node in nodes:
+        node.cluster.cli("raft", "reseed", node=node)
+    for node in nodes:
+        node.start()
+
+
+def take_over(node: Host, lost: Host) -> None:
+    wait_for(lambda: not node.rest("/cluster")[1]["quorum"], f"{node} to miss the majority")
+    node.cluster.cli("takeover", f"--lost={lost.name}", node=node)
+
+
+def test_the_former_primary_is_reverted(make_cluster):
+    cluster = init_cluster(make_cluster, size=2)
+    first, second = prepare(cluster)
+    snapshot = Snapshot(first)
+    cluster.switchover(second)
+    second.sql("insert into t values (2)")
+    postmaster = second.postmaster()
+
+    snapshot.revert()
+    for _ in range(3):
+        first.kill_all()
+        boot_without_leading("gave_way", first)
+    assert_named(first, first, second)
+    assert first.rest("/failover", "POST", {"candidate": first.name})[0] != 200
+    second.sql("insert into t values (3)")
+    assert second.postmaster() == postmaster
+
+    second.kill_all()
+    second.start()
+    wait_primary(second)
+
+    reseed(first)
+    assert cluster.settle() is second
+    cluster.wait_caught_up()
+    assert rows(first) == [1, 2, 3]
+
+
+def test_the_primary_is_reverted_beside_its_standby(make_cluster):
+    cluster = init_cluster(make_cluster, size=2)
+    first, second = prepare(cluster)
+    snapshot = Snapshot(first)
+    configure(cluster, "-s", "boot_timeout=2")
+    first.sql("insert into t values (2)")
+
+    snapshot.revert()
+    second.kill_all()  # it forgets its commit index
+    second.start()
+    wait_for(lambda: second.status("/raft") == 200, "the standby's agent")
+    boot_without_leading("start_refused", first)
+    assert_named(first, first, second)
+
+    first.stop()
+    take_over(second, first)
+    first.start()
+    assert cluster.settle() is second
+    cluster.wait_caught_up()
+    assert rows(first) == [1, 2]
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
+def test_two_primaries_meet(make_cluster):
+    cluster = init_cluster(lambda **more: make_cluster(VipCluster, **more), size=2, host_type=CabledHost)
+    first, second = prepare(cluster)
+    snapshot = Snapshot(first)
+    cluster.switchover(second)
+    second.sql("insert into t values (2)")
+    postmaster = second.postmaster()
+
+    snapshot.revert()
+    cluster.isolate(first)
+    first.start()
+    wait_primary(first)
+    first.sql("insert into t values (-2)")
+    assert first.timeline() == second.timeline()
+
+    cluster.network.heal(first)
+    wait_reason(first, "gave_way")
+    assert first.postmaster() is None
+    second.sql("insert into t values (3)")
+    assert second.postmaster() == postmaster
+
+    reseed(first)
+    assert cluster.settle() is second
+    cluster.wait_caught_up()
+    assert rows(first) == [1, 2, 3]
+
+
+def test_a_repaired_host_has_outdated_secrets(make_cluster):
+    cluster = init_cluster(make_cluster, size=2, options=["--ttl", "3"])
+    first, second = prepare(cluster)
+    first.kill_all()
+    take_over(second, first)
+    cluster.cli("remove", first.name, "--force", node=second)
+    cluster.cli("rotate", "--now", "--force", node=second)
+    postmaster = second.postmaster()
+
+    boot_without_leading("start_refused", first)
+    seen_everywhere(first, "start_refused", "wrong", first, "raft.password")
+
+    cluster.cli("failover", "--candidate", first.name, "--force", node=first)
+    wait_primary(first)
+    seen_everywhere(first, "member_refused", "wrong", second, "raft.password")
+    seen_everywhere(second, "outdated_caller", "wrong")
+    assert second.postmaster() == postmaster
+
+
+def test_a_whole_site_is_reverted(make_cluster):
+    cluster = site_cluster(make_cluster, {"east": 3, "west": 1}, mode="standby")
+    *east, west = prepare(cluster)
+    wait_for(lambda: len(voters(west)) == 3, "all of east to vote")
+    snapshots = [Snapshot(node) for node in east]
+    cluster.cli("switchover", "--site", "west", "--force")
+    wait_for(lambda: voters(west) == [west.name], "the vote to move")
+    west.sql("insert into t values (2)")
+
+    west.kill_all()  # so that east elects a leader of its own before it hears one
+    for snapshot in snapshots:
+        snapshot.revert()
+    for node in east:
+        node.start()
+    wait_for(lambda: any(node.status("/primary") == 200 for node in east), "east to give up waiting")
+    west.start()
+    for node in east:
+        wait_reason(node, "gave_way")
+    wait_primary(west)
+    assert rows(west) == [1, 2]
+
+
+def test_beside_the_last_release(make_cluster):
+    cluster = init_cluster(make_cluster, size=2, options=["--ttl", "30"])
+    first, second = prepare(cluster)
+    use(second, install(cluster, LAST))
+    cluster.settle()
+    snapshot = Snapshot(first)
+    cluster.switchover(second)
+    first.stop()
+    first.start()
+    cluster.settle()
+
+    snapshot.revert()
+    boot_without_leading("start_refused", first)
+    second.sql("insert into t values (2)")

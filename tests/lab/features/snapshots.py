@@ -1,0 +1,27 @@
+"""A snapshot of a host's disk, as a hypervisor takes it."""
+
+import shutil
+import tempfile
+from pathlib import Path
+
+from lab.cluster import Node
+from lab.processes import run, thawing
+
+
+class Snapshot:
+    """The host's data and Raft directories at one instant, whether or not it runs."""
+
+    def __init__(self, node: Node) -> None:
+        self.node = node
+        self.image = Path(tempfile.mkdtemp(prefix="snapshot-", dir=node.cluster.directory))
+        self.directories = {name: path for name, path in (("data", node.data), ("raft", node.raft)) if Path(path).exists()}
+        with thawing(node.freeze_all()):
+            for name, path in self.directories.items():
+                run(["cp", "-a", path, self.image / name])
+
+    def revert(self) -> None:
+        """Leaves the host switched off. It can be repeated."""
+        self.node.kill_all()
+        for name, path in self.directories.items():
+            shutil.rmtree(path)
+            run(["cp", "-a", self.image / name, path])

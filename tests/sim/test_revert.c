@@ -1,0 +1,434 @@
+/* Hosts return to an earlier state of their disks, once or twice, in every topology (S102 to S107). */
+
+#include "effort.h"
+#include "sim_check.h"
+#include "sim_members.h"
+#include "sim_sites.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+enum {
+    SEEDS = 4, /* at least two: the odd ones compact the logs */
+    BOOT_MS = 10000,
+    SOON_MS = 25000,
+    LONG_MS = 120000,
+};
+
+struct topology {
+    const char *layout;
+    enum site_mode mode;
+    unsigned side_nr; /* so many of the first nodes are a majority by themselves; 0: no side is */
+};
+
+static const struct topology topologies[] = {
+    {"..", SITES_LABELS, 1},
+    {"ew", SITES_STANDBY, 1},
+    {"eeww", SITES_STANDBY, 2},
+    {"eeewww", SITES_STANDBY, 3},
+    {"...", SITES_LABELS, 0},
+    {"..-", SITES_LABELS, 0},
+    {".....", SITES_LABELS, 0},
+    {"eeww-", SITES_SYNCHRONOUS, 0},
+};
+
+static struct sim sim;
+static const struct topology *topology;
+
+#define EACH_NODE(n) for (struct sim_node *n = sim.nodes; n < sim.nodes + sim.nodes_nr; n++)
+#define EACH_OF_SIDE(n) for (struct sim_node *n = sim.nodes; n < sim.nodes + topology->side_nr; n++)
+#define EXPECT(limit_ms, condition) require(sim_until(&sim, limit_ms, condition), #condition)
+
+static void require(bool holds, const char *what)
+{
+    if (sim.failure[0] != 0 || !holds)
+        fail_msg("%s, seed %u: %s", topology->layout, (unsigned)sim.setup.seed, sim.failure[0] != 0 ? sim.failure : what);
+}
+
+static void run(uint64_t ms)
+{
+    sim_run(&sim, ms);
+    require(true, "");
+}
+
+static uint64_t draw(uint64_t below)
+{
+    return sim_draw(&sim, SIM_STREAM_FAULT, below);
+}
+
+static struct sim_node *open_node(bool stale)
+{
+    EACH_NODE(n) {
+        if (n->revert.stale == stale && sim_pg_accepts(&n->pg))
+            return n;
+    }
+    return NULL;
+}
+
+static bool stale_leads(struct sim *s)
+{
+    (void)s;
+    return open_node(true) != NULL;
+}
+
+static bool intact_leads(struct sim *s)
+{
+    (void)s;
+    return open_node(false) != NULL;
+}
+
+static bool other_side_leads(struct sim *s)
+{
+    return sim_healthy(s) && sim_primary(s)->index >= topology->side_nr && !dcs_votes_moving(sim_primary(s)->dcs);
+}
+
+static void open_cluster(uint64_t seed)
+{
+    struct sim_setup setup;
+
+    sim_setup_default(&setup);
+    setup.seed = seed;
+    setup.ttl_ms = 3000;
+    setup.grown = setup.vote_follows = true;
+    setup.sync_mode = SYNC_QUORUM;
+    setup.snapshot_entries = seed % 2 == 1 ? 8 : 0;
+    sim_setup_sites(&setup, topology->layout, topology->mode);
+    sim_open(&sim, &setup);
+    sim.trace = getenv("SIM_TRACE") != NULL;
+    EXPECT(LONG_MS, sim_healthy);
+    assert_true(sim_configure(sim_primary(&sim), "{\"boot_timeout\": 10}"));
+    run(5000 + draw(3000));
+}
+
+static void each_topology(bool only_with_sides, void (*story)(void))
+{
+    for (topology = topologies; topology < topologies + sizeof(topologies) / sizeof(topologies[0]); topology++) {
+        for (uint64_t seed = 1; seed <= 1 + effort(SEEDS) && (topology->side_nr > 0 || !only_with_sides); seed++) {
+            open_cluster(seed);
+            story();
+            require(true, "");
+            sim_close(&sim);
+        }
+    }
+}
+
+/* Enough for a snapshot of the Raft log, where that is small. */
+static void commit_entries(struct sim_node *through, unsigned n)
+{
+    char patch[64];
+
+    for (unsigned i = 0; i < n; i++) {
+        snprintf(patch, sizeof(patch), "{\"maximum_lag_on_failover\": %u}", 1000000 + (unsigned)draw(1000000));
+        assert_true(sim_configure(through, patch));
+        run(200);
+    }
+}
+
+static void reboot(struct sim_node *n)
+{
+    sim_power_off(n);
+    sim_power_on(n);
+}
+
+static void reboot_intact(void)
+{
+    EACH_NODE(n) {
+        if (!n->revert.stale)
+            reboot(n);
+    }
+}
+
+static void cut(bool blocked)
+{
+    EACH_OF_SIDE(n) {
+        for (unsigned k = topology->side_nr; k < sim.nodes_nr; k++) {
+            fake_block(&sim.world, n->index, k, blocked);
+            fake_block(&sim.world, k, n->index, blocked);
+        }
+    }
+}
+
+static void snapshot_side(void)
+{
+    EACH_OF_SIDE(n)
+        sim_take_snapshot(n);
+    commit_entries(sim_primary(&sim), 20);
+}
+
+static void move_primary(void)
+{
+    assert_true(sim_request(sim_primary(&sim), REQUEST_FAILOVER, "", sim.nodes[topology->side_nr].name));
+    EXPECT(LONG_MS, other_side_leads);
+    run(10000);
+}
+
+static void revert_side(void)
+{
+    EACH_OF_SIDE(n)
+        sim_revert(n);
+    EACH_OF_SIDE(n)
+        sim_power_on(n);
+}
+
+/* As the findings advise. The model cannot tell two timelines with one ID apart, so a host that has led is emptied. */
+static void rejoin_stale(bool with_new_data)
+{
+    EACH_NODE(n) {
+        if (n->revert.stale)
+            sim_power_off(n);
+    }
+    run(SOON_MS);
+    if (sim_raft_leader(&sim) == NULL) {
+        sim_take_over(sim_candidate(&sim));
+    } else {
+        EACH_NODE(n) {
+            if (n->revert.stale)
+                sim_new_disk(n, with_new_data);
+            sim_tell_addresses(n);
+        }
+    }
+    EACH_NODE(n)
+        sim_power_on(n);
+    EXPECT(LONG_MS, sim_healthy);
+}
+
+static void expect_undisturbed(const struct sim_node *primary, uint64_t ms)
+{
+    uint64_t life = primary->pg.life, agent_life = primary->lives;
+
+    run(ms);
+    require(sim_pg_accepts(&primary->pg) && primary->pg.life == life && primary->lives == agent_life,
+            "the primary runs on");
+}
+
+static void any_host(void)
+{
+    struct sim_node *n = &sim.nodes[(sim.setup.seed - 1) % sim.nodes_nr];
+
+    sim_take_snapshot(n);
+    commit_entries(sim_primary(&sim), 1 + (unsigned)draw(20));
+    if (draw(2) == 0) {
+        sim_stop_agent(n, 1000);
+        run(SOON_MS);
+        EXPECT(LONG_MS, sim_healthy);
+    }
+    for (uint64_t reverts = 1 + draw(2); reverts > 0; reverts--) {
+        sim_revert(n);
+        for (uint64_t boots = 1 + draw(3); boots > 0; boots--) {
+            reboot(n);
+            run(draw(SOON_MS));
+        }
+        run(SOON_MS);
+    }
+    rejoin_stale(false);
+}
+
+static void test_any_host_is_reverted(void **state)
+{
+    (void)state;
+    each_topology(false, any_host);
+}
+
+static void beside_the_primary(void)
+{
+    snapshot_side();
+    move_primary();
+    for (unsigned reverts = 0; reverts < 2; reverts++) {
+        revert_side();
+        for (unsigned boots = 0; boots < 3; boots++) {
+            expect_undisturbed(open_node(false), SOON_MS);
+            EACH_OF_SIDE(n)
+                reboot(n);
+        }
+    }
+    reboot_intact();
+    EXPECT(SOON_MS, intact_leads); /* S107 */
+    rejoin_stale(false);
+}
+
+static void test_reverted_side_leaves_the_primary_alone(void **state)
+{
+    (void)state;
+    each_topology(true, beside_the_primary);
+}
+
+static void beside_standbys(void)
+{
+    snapshot_side();
+    revert_side();
+    if (topology->side_nr < 3) /* only a sole voter's entries are known to be committed after a restart */
+        reboot_intact();
+    run(SOON_MS);
+    rejoin_stale(false);
+}
+
+static void test_reverted_side_waits_beside_standbys(void **state)
+{
+    (void)state;
+    each_topology(true, beside_standbys);
+}
+
+/* Its log grows beyond the true one, and its agents start more often than they had. */
+static void lead_unheard(void)
+{
+    cut(true);
+    revert_side();
+    EXPECT(BOOT_MS + SOON_MS, stale_leads);
+    commit_entries(open_node(true), 90);
+    EACH_OF_SIDE(n)
+        reboot(n);
+    EXPECT(BOOT_MS + SOON_MS, stale_leads);
+}
+
+static void two_primaries(void)
+{
+    snapshot_side();
+    move_primary();
+    lead_unheard();
+    cut(false);
+    expect_undisturbed(open_node(false), SOON_MS);
+    EACH_OF_SIDE(n)
+        require(!sim_pg_lives(&n->pg) && n->pg.data.kind == PG_DATA_USED, "the stale side is stopped, with its data");
+    rejoin_stale(true);
+}
+
+static void test_stale_primary_gives_way(void **state)
+{
+    (void)state;
+    each_topology(true, two_primaries);
+}
+
+static void late_standbys(void)
+{
+    snapshot_side();
+    lead_unheard();
+    if (topology->side_nr < 3)
+        reboot_intact();
+    cut(false);
+    expect_undisturbed(open_node(true), SOON_MS);
+    require(sim_clients_missing(&sim, &sim.nodes[topology->side_nr].pg) < 10 * SIM_PG_RECORD, "the standby keeps its data");
+}
+
+static void test_longer_stale_log_is_refused(void **state)
+{
+    (void)state;
+    each_topology(true, late_standbys);
+}
+
+static void rotate_other_side(void)
+{
+    for (unsigned i = topology->side_nr; i < sim.nodes_nr; i++)
+        sim.nodes[i].net->secret++;
+}
+
+static void outdated_secret(void)
+{
+    snapshot_side();
+    move_primary();
+    rotate_other_side();
+    revert_side();
+    expect_undisturbed(open_node(false), SOON_MS); /* S106 */
+
+    sim.nodes[0].revert.overridden = true;
+    assert_true(sim_request(&sim.nodes[0], REQUEST_FAILOVER, "", sim.nodes[0].name));
+    EXPECT(SOON_MS, stale_leads);
+    expect_undisturbed(open_node(false), SOON_MS);
+}
+
+static void test_failed_handshake_only_delays_a_start(void **state)
+{
+    (void)state;
+    each_topology(true, outdated_secret);
+}
+
+static void adopted(void)
+{
+    struct sim_node *primary = sim_primary(&sim);
+
+    rotate_other_side();
+    sim_kill_agent(primary);
+    sim_start_agent(primary);
+    expect_undisturbed(primary, SOON_MS);
+
+    sim_kill_agent(primary); /* for longer than the lease: the guard stops PostgreSQL, so this is a start */
+    run(SOON_MS);
+    sim_start_agent(primary);
+    run(SOON_MS);
+    require(!sim_pg_accepts(&primary->pg), "S102: the former holder waits");
+}
+
+static void test_adopting_a_primary_is_no_start(void **state)
+{
+    (void)state;
+    each_topology(true, adopted);
+}
+
+static void emptied(void)
+{
+    for (unsigned i = topology->side_nr; i < sim.nodes_nr; i++)
+        sim_new_disk(&sim.nodes[i], true);
+    reboot_intact();
+    EXPECT(LONG_MS, sim_healthy);
+}
+
+static void test_empty_partner_is_no_refusal(void **state)
+{
+    (void)state;
+    each_topology(true, emptied);
+}
+
+/* The lost primary of a takeover stays a member, and a new host makes a pair again. */
+static void test_dead_member_leaves_the_wait_on(void **state)
+{
+    struct sim_node *primary, *standby;
+
+    (void)state;
+    topology = &topologies[0];
+    open_cluster(2);
+    primary = &sim.nodes[1];
+    sim_power_off(&sim.nodes[0]);
+    run(5000);
+    sim_take_over(primary);
+    EXPECT(SOON_MS, sim_writable);
+    standby = sim_add_node(&sim, true);
+    run(SOON_MS);
+    require(sim_follows(standby, primary) && sim_voters(&sim) == 1, "a pair");
+
+    sim_power_off(standby);
+    reboot(primary);
+    require(!sim_until(&sim, BOOT_MS - 1000, sim_writable), "it waits for boot_timeout");
+    EXPECT(SOON_MS, sim_writable);
+
+    standby->net->secret++;
+    sim_power_on(standby);
+    reboot(primary);
+    require(!sim_until(&sim, SOON_MS, sim_writable), "S102: it waits while it is refused");
+    standby->net->secret--;
+    EXPECT(SOON_MS, sim_writable);
+    sim_close(&sim);
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_any_host_is_reverted),
+        cmocka_unit_test(test_reverted_side_leaves_the_primary_alone),
+        cmocka_unit_test(test_reverted_side_waits_beside_standbys),
+        cmocka_unit_test(test_stale_primary_gives_way),
+        cmocka_unit_test(test_longer_stale_log_is_refused),
+        cmocka_unit_test(test_failed_handshake_only_delays_a_start),
+        cmocka_unit_test(test_adopting_a_primary_is_no_start),
+        cmocka_unit_test(test_empty_partner_is_no_refusal),
+        cmocka_unit_test(test_dead_member_leaves_the_wait_on),
+    };
+
+    if (argc > 1)
+        cmocka_set_test_filter(argv[1]);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -44,6 +44,7 @@ enum frame_kind { /* on the wire: never renumber */
     FRAME_JOIN = 10,     /* a node without an id asks a member to take it in */
     FRAME_ADMITTED = 11, /* its id, or why not */
     FRAME_RELAY = 12,    /* an API request or its answer; only to a peer whose hello says that it knows this kind */
+    FRAME_COMMITTED = 13, /* a newer claim than the hello had; likewise */
     FRAME_KINDS
 };
 enum frame_class { CLASS_URGENT = 0, CLASS_NORMAL = 1, CLASS_BULK = 2, CLASS_NR };
@@ -93,9 +94,7 @@ struct peer_info { /* one known peer */
     uint64_t heard_ms;     /* last frame, 0 never */
     enum hello_verdict refused; /* last verdict received from or given to it, HELLO_OK none */
     char refusal[REASON_LEN];   /* why it is not connected: that verdict, or what the network said */
-    uint64_t connected_ms;         /* when it was last accepted, ... */
-    struct commit_point committed; /* ... what it showed then, ... */
-    uint64_t shown_index;          /* ... and how much this node did */
+    struct commit_point committed; /* by its last hello, if that was accepted */
     struct dispute dispute;
 };
 
@@ -188,7 +187,8 @@ void peers_judge_guests(struct peers *p);
 /* Whoever knows the Raft secret can call under any name. True if this node has made the current connection itself, to
  * that peer's address in the set; if not, it begins to replace the connection with such a one. */
 bool peers_call_back(struct peers *p, uint64_t id);
-void peers_disconnect(struct peers *p, uint64_t id, const char *reason); /* it is dialled again as usual */
+/* Compares the logs on the connections that stand. Call it whenever the node runs; it needs no timer of its own. */
+void peers_compare(struct peers *p);
 /* Ends the connections that were opened until since_ms. A member's gets 2 s to be replaced first, so that it sees no
  * gap. Repeat the call until it returns true: none is left. */
 bool peers_renew(struct peers *p, uint64_t since_ms);

@@ -47,6 +47,7 @@ add_library(raftdcs STATIC
   transport/frame.c
   transport/peer.c
   transport/peer_addresses.c
+  transport/peer_committed.c
   transport/peer_link.c
   transport/peer_send.c
   transport/peer_seeds.c

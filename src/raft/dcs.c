@@ -676,7 +676,7 @@ void dcs_run(struct dcs *d)
         return;
     peers_require_format(d->peers, d->state.cluster.format);
     dcs_run_peers_set(d);
-    dcs_run_comparisons(d, now_ms);
+    peers_compare(d->peers);
     dcs_run_roll_call(d, now_ms);
     dcs_run_quorum(d, now_ms);
     dcs_run_leader(d, now_ms);

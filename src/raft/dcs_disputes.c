@@ -1,16 +1,11 @@
-/* Compares the other nodes' committed entries with ours: in each handshake, and afterwards for as long as a connected
- * node has shown entries that this one has yet to get (S103). */
+/* What this node shows the others of its Raft log, and how it judges theirs (S103). */
 
 #include "dcs_private.h"
 
 #include "pgquorum/eligibility.h"
 #include "raft/engine/engine_configuration.h"
 
-enum {
-    COMPARE_EVERY_MS = 500,
-    CATCH_UP_MS = 2000,
-    GIVES_WAY_MS = 12000, /* a node that is still there has repeated its handshake by then, also at a seed */
-};
+enum { GIVES_WAY_MS = 12000 }; /* a node that is still there has repeated its handshake by then, also at a seed */
 
 bool dcs_sole_voter(const struct dcs *d)
 {
@@ -61,25 +56,6 @@ bool dcs_may_send_raft(const struct dcs *d, uint64_t id)
         return true;
     return peer->committed.index <= engine_last_index(d->engine) &&
            !committed_differs(&d->committed, &d->state, &peer->committed);
-}
-
-/* Several reverted voters are merely behind when they connect, and diverge once they have elected a leader. Only a new
- * handshake lets the node that is ahead see that. */
-void dcs_run_comparisons(struct dcs *d, uint64_t now_ms)
-{
-    const struct peer_info *list;
-    unsigned n = peers_list(d->peers, &list);
-
-    if (now_ms < d->compare_ms)
-        return;
-    d->compare_ms = now_ms + COMPARE_EVERY_MS;
-    while (n-- > 0) { /* a guest leaves the list with its connection */
-        const struct peer_info *peer = &list[n];
-        bool advanced = d->committed.point.index > peer->shown_index;
-
-        if (peer->connected && advanced && now_ms >= peer->connected_ms + CATCH_UP_MS && dcs_lacks_entries_of(d, peer))
-            peers_disconnect(d->peers, peer->id, "reconnecting to compare the Raft logs");
-    }
 }
 
 static void keep_worse(struct dispute *worst, const struct dispute *other, uint64_t now_ms)

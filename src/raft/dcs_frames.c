@@ -198,7 +198,7 @@ static void dcs_take_propose(struct dcs *d, uint64_t from, struct reader *r)
         (void)peers_send(d->peers, from, FRAME_OUTCOME, CLASS_NORMAL, out.bytes, out.len);
 }
 
-/* A new handshake finds out which of the two is stale. A release before 0.5.0 would only be admitted again. */
+/* A release before 0.5.0 does not show its log, so only its messages can reveal that it has diverged. */
 static void dcs_take_raft(struct dcs *d, const struct peer_info *peer, const void *bytes, size_t len)
 {
     const char *text = hello_verdict_text(HELLO_REFUSED_DIVERGED);
@@ -210,8 +210,6 @@ static void dcs_take_raft(struct dcs *d, const struct peer_info *peer, const voi
     if (known != NULL && log_changed(&known->refused, dcs_now(d), 60000, text))
         log_error(d->log, "ignoring the Raft leader %s: %s. One of the two hosts may have been reverted to a snapshot: "
                           "see docs/recovery.md", peer->name, text);
-    if (peer->committed.index != 0)
-        peers_disconnect(d->peers, peer->id, text);
 }
 
 int dcs_relay(struct dcs *d, uint64_t to, const void *bytes, size_t len)
@@ -293,6 +291,7 @@ void dcs_frame(void *ctx, uint64_t from, enum frame_kind kind, const void *bytes
             d->hooks.relayed(d->hooks.ctx, from, bytes, len);
         break;
     case FRAME_PING:
+    case FRAME_COMMITTED:
     case FRAME_KINDS:
         break;
     }

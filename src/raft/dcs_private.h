@@ -50,7 +50,6 @@ struct dcs {
     struct state state;
     struct state stored; /* by the whole log as it was at the start, committed or not */
     struct committed committed;
-    uint64_t compare_ms; /* dcs_run_comparisons() */
     struct timeline_notes timeline_notes;
     struct forward forward;
     struct lease_voter voter_lease;
@@ -156,7 +155,6 @@ void dcs_run_strangers(struct dcs *d);
 void dcs_claim(void *ctx, struct claim *ret);
 bool dcs_differs(void *ctx, const struct commit_point *other);
 bool dcs_may_send_raft(const struct dcs *d, uint64_t id);
-void dcs_run_comparisons(struct dcs *d, uint64_t now_ms);
 
 /* ---- dcs_format.c ---- */
 

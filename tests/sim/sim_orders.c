@@ -27,7 +27,7 @@ static void configured(void *ctx, int err, uint64_t index, const char *reason)
     struct sim_node *n = ctx;
 
     order_done(n, err, index, reason);
-    if (err == 0)
+    if (err == 0 && !n->revert.stale)
         sim_check_configured(n->sim, index, n->configure_from);
     n->configuring = false;
 }

@@ -202,10 +202,11 @@ static unsigned pg_fork(struct sim_pg *pg, uint32_t timeline)
         .system_id = pg->data.system_id,
         .node = pg->node->index,
         .epoch = pg->epoch,
+        .stale = pg->node->revert.stale,
     };
     unsigned same = sim_wal_find(pg->wals, branch.system_id, timeline);
 
-    if (same != 0 && !pg->node->revert.stale) /* it has forgotten which IDs are taken */
+    if (same != 0 && !branch.stale)
         sim_fail(s,
                  "S8: %s creates timeline %u, which %s has created before (forks at %" PRIu64
                  ", %" PRIu64 ")",

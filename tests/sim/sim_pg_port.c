@@ -1548,6 +1548,8 @@ static void port_want_timelines(void *ctx, const struct timeline_wants *wants)
 {
     struct sim_pg *pg = ctx;
 
+    if (pg->node->revert.stale)
+        return;
     for (const struct timeline_origin *o = wants->origins; o < wants->origins + wants->origins_nr; o++) {
         unsigned found = sim_wal_find(pg->wals, pg->data.system_id, o->id);
         const struct sim_branch *branch = &pg->wals->branches[found];

@@ -94,7 +94,7 @@ unsigned sim_wal_branch_at(const struct sim_wals *w, struct sim_pos pos, uint64_
 unsigned sim_wal_find(const struct sim_wals *w, uint64_t system_id, uint32_t timeline)
 {
     for (unsigned i = w->nr; i > 0; i--) {
-        if (w->branches[i].timeline == timeline && w->branches[i].system_id == system_id)
+        if (w->branches[i].timeline == timeline && w->branches[i].system_id == system_id && !w->branches[i].stale)
             return i;
     }
     return 0;

@@ -176,6 +176,17 @@ static void revert_side(void)
         sim_power_on(n);
 }
 
+static struct sim_node *most_wal(void)
+{
+    struct sim_node *best = NULL;
+
+    EACH_NODE(n) {
+        if (n->up && (best == NULL || sim_pg_end(&n->pg) > sim_pg_end(&best->pg)))
+            best = n;
+    }
+    return best;
+}
+
 /* As the findings advise. The model cannot tell two timelines with one ID apart, so a host that has led is emptied. */
 static void rejoin_stale(bool with_new_data)
 {
@@ -185,7 +196,7 @@ static void rejoin_stale(bool with_new_data)
     }
     run(SOON_MS);
     if (sim_raft_leader(&sim) == NULL) {
-        sim_take_over(sim_candidate(&sim));
+        sim_take_over(most_wal());
     } else {
         EACH_NODE(n) {
             if (n->revert.stale)

@@ -5,3 +5,4 @@ unit_test(test_alloc raftdcs fake_fs_safe)
 target_link_options(test_alloc PRIVATE -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc)
 
 unit_test(test_judge raftdcs)
+unit_test(test_dispute raftdcs)

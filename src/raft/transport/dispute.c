@@ -40,10 +40,16 @@ static bool loses_tie(const struct hello *node, const struct hello *other)
     return node->incarnation < other->incarnation;
 }
 
+/* Where the voters are the same, the majority that a standby has heard a moment ago may be this very node. */
+static bool could_replace(const struct claim *other, const struct claim *node)
+{
+    return other->majority && (other->primary || other->committed.voters != node->committed.voters);
+}
+
 /* S105. A stale primary goes on beside members without a majority, because they could not replace it. */
 static bool gives_way(const struct handshake_side *node, const struct handshake_side *other)
 {
-    if (!other->hello->claim.majority || has_forgotten(other, node))
+    if (!could_replace(&other->hello->claim, &node->hello->claim) || has_forgotten(other, node))
         return false;
     if (has_forgotten(node, other))
         return true;

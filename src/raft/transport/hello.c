@@ -24,11 +24,11 @@ static const char hello_magic[8] = {'p', 'g', 'q', 'u', 'o', 'r', 'u', 'm'};
 static const char verdict_magic[4] = {'p', 'g', 'q', 'v'};
 
 enum { FLAG_FRESH = 1, FLAG_JOINED = 2, FLAG_RELAYS = 4, FLAG_UNIQUE_IDS = 8, FLAG_ESTABLISHED = 16,
-       FLAG_NEW_NONVOTER = 32 };
+       FLAG_NEW_NONVOTER = 32, FLAG_COMPARES = 64 };
 enum { CLAIM_VOTES = 1, CLAIM_MAJORITY = 2, CLAIM_PRIMARY = 4 };
 enum { VERDICT_DIVERGED_AT = sizeof verdict_magic + 1 };
 
-static void put_claim(struct buf *out, const struct claim *c)
+void claim_encode(const struct claim *c, struct buf *out)
 {
     buf_u64(out, c->committed.index);
     buf_u64(out, c->committed.digest);
@@ -41,7 +41,7 @@ static void put_claim(struct buf *out, const struct claim *c)
                           (c->primary ? CLAIM_PRIMARY : 0)));
 }
 
-static void get_claim(struct reader *r, struct claim *c)
+void claim_decode(struct reader *r, struct claim *c)
 {
     uint8_t flags;
 
@@ -77,7 +77,7 @@ void hello_encode(const struct hello *h, uint8_t ret[HELLO_SIZE])
     buf_u32(&out, h->version);
     buf_u32(&out, (h->fresh ? FLAG_FRESH : 0u) | (h->joined ? FLAG_JOINED : 0u) | (h->relays ? FLAG_RELAYS : 0u) |
                       (h->unique_ids ? FLAG_UNIQUE_IDS : 0u) | (h->established ? FLAG_ESTABLISHED : 0u) |
-                      (h->new_nonvoter ? FLAG_NEW_NONVOTER : 0u));
+                      (h->new_nonvoter ? FLAG_NEW_NONVOTER : 0u) | (h->compares ? FLAG_COMPARES : 0u));
     buf_append(&out, h->cluster_id, sizeof h->cluster_id);
     buf_u64(&out, h->generation);
     buf_u64(&out, h->id);
@@ -89,7 +89,7 @@ void hello_encode(const struct hello *h, uint8_t ret[HELLO_SIZE])
     buf_u64(&out, h->turn);
     buf_u32(&out, h->format_max);
     buf_u64(&out, h->scope_digest);
-    put_claim(&out, &h->claim);
+    claim_encode(&h->claim, &out);
     memset(ret, 0, HELLO_SIZE);
     if (!out.failed) /* out of memory: zeroes, which the other end takes for garbage */
         memcpy(ret, out.bytes, out.len);
@@ -135,6 +135,7 @@ int hello_decode(const uint8_t bytes[HELLO_SIZE], struct hello *ret)
     h.fresh = (flags & FLAG_FRESH) != 0;
     h.joined = (flags & FLAG_JOINED) != 0;
     h.relays = (flags & FLAG_RELAYS) != 0;
+    h.compares = (flags & FLAG_COMPARES) != 0;
     h.unique_ids = (flags & FLAG_UNIQUE_IDS) != 0;
     h.established = (flags & FLAG_ESTABLISHED) != 0;
     h.new_nonvoter = (flags & FLAG_NEW_NONVOTER) != 0;
@@ -153,7 +154,7 @@ int hello_decode(const uint8_t bytes[HELLO_SIZE], struct hello *ret)
     h.turn = reader_u64(&r);
     h.format_max = reader_u32(&r);
     h.scope_digest = reader_u64(&r);
-    get_claim(&r, &h.claim);
+    claim_decode(&r, &h.claim);
     if (h.name[0] == 0 || h.incarnation == 0 || h.id >> 63 != 0)
         return ERR_MALFORMED;
     *ret = h;

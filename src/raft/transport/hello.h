@@ -16,6 +16,7 @@ struct hello {
     bool fresh;  /* empty Raft directory */
     bool joined; /* cluster_id and generation are valid */
     bool relays; /* knows FRAME_RELAY; 0.1.0 ignores this flag, and closes the connection at such a frame */
+    bool compares; /* knows FRAME_COMMITTED; since 0.5.0 */
     bool unique_ids;   /* gives a new cluster a unique ID (cluster_identity.h); this and the next two: since 0.3.0 */
     bool established;  /* as in peer_greeting */
     bool new_nonvoter; /* as in peer_greeting */
@@ -31,6 +32,8 @@ struct hello {
 };
 
 uint64_t hello_scope_digest(const char *scope); /* never 0 */
+void claim_encode(const struct claim *c, struct buf *out);
+void claim_decode(struct reader *r, struct claim *c);
 void hello_encode(const struct hello *h, uint8_t ret[HELLO_SIZE]);
 /* May these first len bytes become a hello? */
 bool hello_plausible(const uint8_t *bytes, size_t len);

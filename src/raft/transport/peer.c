@@ -353,6 +353,7 @@ static void make_own_hello(struct peers *p)
                             .fresh = p->fresh,
                             .joined = id->joined,
                             .relays = true,
+                            .compares = true,
                             .unique_ids = true,
                             .established = p->established,
                             .new_nonvoter = p->new_nonvoter,
@@ -563,17 +564,6 @@ bool peers_call_back(struct peers *p, uint64_t id)
     if (peer->current->called_id != id)
         call_back(p, peer);
     return peer->current->called_id == id;
-}
-
-void peers_disconnect(struct peers *p, uint64_t id, const char *reason)
-{
-    struct peer *peer = peers_find_peer(p, id);
-
-    if (peer == NULL || peer->current == NULL)
-        return;
-    peers_enter(p);
-    link_end(peer->current, false, reason);
-    peers_leave(p);
 }
 
 bool peers_renew(struct peers *p, uint64_t since_ms)

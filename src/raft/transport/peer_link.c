@@ -217,8 +217,7 @@ static bool has_other_name(const struct link *l)
     return l->cert_name[0] != 0 && strcmp(l->cert_name, l->hello.name) != 0;
 }
 
-/* Both hellos show a log, and the two should be the same one. */
-static bool is_comparable(const struct link *l)
+bool link_is_comparable(const struct link *l)
 {
     const struct hello *h = &l->hello, *own = &l->shown;
 
@@ -496,9 +495,7 @@ static void link_up(struct link *l)
     info->generation = l->hello.generation;
     info->heard_ms = now;
     info->connected = true;
-    info->connected_ms = now;
     info->committed = l->hello.claim.committed;
-    info->shown_index = l->shown.claim.committed.index;
     info->dispute = (struct dispute){0};
     info->refused = HELLO_OK;
     info->refusal[0] = 0;
@@ -591,7 +588,7 @@ static void link_got_hello(struct link *l)
         link_make_hello(l, bytes);
         len = HELLO_SIZE;
     }
-    l->diverged = is_comparable(l) && p->hooks.differs(p->hooks.ctx, &l->hello.claim.committed);
+    l->diverged = link_is_comparable(l) && p->hooks.differs(p->hooks.ctx, &l->hello.claim.committed);
     if (v == HELLO_OK && l->diverged)
         v = HELLO_REFUSED_DIVERGED;
     if (v == HELLO_OK && !link_identify(l))
@@ -623,7 +620,7 @@ static void link_got_verdict(struct link *l)
         link_up(l);
         return;
     }
-    l->diverged = l->diverged || (is_comparable(l) && verdict_says_diverged(l->fixed));
+    l->diverged = l->diverged || (link_is_comparable(l) && verdict_says_diverged(l->fixed));
     dispute = link_settle(l, v);
     if (l->state == LINK_DEAD) /* a hook changed the set */
         return;
@@ -663,7 +660,9 @@ static bool frame_cb(void *ctx, enum frame_kind kind, const void *bytes, size_t 
         l->deaf = len > 0 && *(const uint8_t *)bytes != 0;
     if (kind == FRAME_PING && len > 1)
         link_take_addresses(l, (const uint8_t *)bytes + 1, len - 1);
-    if (kind != FRAME_PING && p->hooks.frame != NULL)
+    if (kind == FRAME_COMMITTED)
+        link_take_committed(l, bytes, len);
+    else if (kind != FRAME_PING && p->hooks.frame != NULL)
         p->hooks.frame(p->hooks.ctx, peers_info(p, l->peer)->id, kind, bytes, len);
     return l->state == LINK_UP;
 }

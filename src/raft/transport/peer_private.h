@@ -8,7 +8,7 @@
 
 /* The peer channel's inside: peer.c (the list, time, dialling), peer_link.c (one connection: hello,
  * verdict, frames, replacement), peer_send.c (queues, pings), peer_seeds.c and peer_addresses.c (members that have
- * moved).
+ * moved), peer_committed.c (logs that diverge on a connection).
  *
  * Hooks may call any function of peer.h but peers_free. So a link or a peer that ends is only
  * marked, and is freed when the outermost call returns (peers_leave). */
@@ -119,6 +119,7 @@ struct peers {
     uint64_t due_ms;
     uint64_t run_ms;   /* last peers_enter from outside */
     uint64_t grace_ms; /* until then nobody counts as silent: this process was stopped */
+    uint64_t compare_ms; /* peers_compare() does nothing before */
     struct rate_gate strangers;
     struct peer_info stranger; /* peers_stranger() */
     char seeds[VOTERS_MAX][ADDR_LEN];
@@ -156,6 +157,11 @@ void link_run(struct link *l, uint64_t now_ms);
 
 /* Dialled at a seed, and nobody has answered who is missed. */
 bool link_is_seed(const struct link *l);
+/* Both ends have shown a log, and the two should be the same one. */
+bool link_is_comparable(const struct link *l);
+
+/* peer_committed.c */
+void link_take_committed(struct link *l, const void *bytes, size_t len);
 
 /* peer_addresses.c */
 void peer_pass_addresses(struct peers *p, struct peer *to);

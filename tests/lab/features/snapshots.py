@@ -1,7 +1,6 @@
 """A snapshot of a host's disk, as a hypervisor takes it."""
 
 import shutil
-import tempfile
 from pathlib import Path
 
 from lab.cluster import Node
@@ -13,7 +12,7 @@ class Snapshot:
 
     def __init__(self, node: Node) -> None:
         self.node = node
-        self.image = Path(tempfile.mkdtemp(prefix="snapshot-", dir=node.cluster.directory))
+        self.image = Path(run(["mktemp", "-d", f"{node.cluster.directory}/snapshot-XXXX"]).stdout.strip())
         self.directories = {name: path for name, path in (("data", node.data), ("raft", node.raft)) if Path(path).exists()}
         with thawing(node.freeze_all()):
             for name, path in self.directories.items():

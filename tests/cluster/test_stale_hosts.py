@@ -47,7 +47,7 @@ def boot_without_leading(code: str, *nodes: Host) -> None:
 def assert_named(stale: Host, *askers: Host) -> None:
     for node in askers:
         seen_everywhere(node, "member_refused", "wrong", stale, "restored from a snapshot")
-        assert {member for code, member, _ in in_api(node) if code == "member_refused"} == {stale.name}
+        assert {member for code, _, member in in_api(node) if code == "member_refused"} == {stale.name}
         listed = node.cluster.cli("list", node=node).stdout
         assert [line.split()[1] for line in listed.splitlines() if "| refused " in line] == [stale.name], listed
 

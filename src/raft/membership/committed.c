@@ -1,8 +1,10 @@
 #include "committed.h"
 
+#include "pgquorum/sites.h"
 #include "raft/engine/engine_configuration.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 /* It does not depend on their order. IDs can be small numbers, so each is scrambled before they are added. */
 static uint64_t voters_digest(const struct engine_configuration *c)
@@ -18,6 +20,20 @@ static uint64_t voters_digest(const struct engine_configuration *c)
     return sum;
 }
 
+static void note_inheritance(struct commit_point *point, const struct state *s)
+{
+    const char *home = sites_home(s);
+
+    point->inherited_timeline = 0;
+    EACH_OF(s->members, s->members_nr, m) {
+        if (sites_differ(m->site, home))
+            point->inherited_timeline = MAX(point->inherited_timeline, m->led_timeline);
+    }
+    point->records_index = s->transition.upgrade.committed;
+    if (s->removed_nr > 0)
+        point->records_index = MAX(point->records_index, s->removed[s->removed_nr - 1].index);
+}
+
 static void advance(struct committed *log, struct commit_point *point, const struct state *s,
                     const struct engine_configuration *c)
 {
@@ -31,6 +47,7 @@ static void advance(struct committed *log, struct commit_point *point, const str
         point->voters_index = c->index;
     point->voters = voters;
     point->votes = engine_configuration_votes(c, log->self->id);
+    note_inheritance(point, s);
     log->digests[s->index % COMMITTED_DIGESTS].index = s->index;
     log->digests[s->index % COMMITTED_DIGESTS].digest = s->digest;
 }

@@ -27,9 +27,12 @@ static bool has_forgotten(const struct handshake_side *node, const struct handsh
         return false;
     if (is_outdated(node) != is_outdated(other))
         return is_outdated(node);
-    if (its->voters != others->voters)
-        return its->voters_index < others->voters_index;
-    return its->votes && !others->votes;
+    if (its->voters == others->voters)
+        return its->votes && !others->votes;
+    /* A stale site can move the votes among its own hosts, but it cannot succeed the other site. */
+    if (its->records_index == others->records_index && its->inherited_timeline != others->inherited_timeline)
+        return its->inherited_timeline < others->inherited_timeline;
+    return its->voters_index < others->voters_index;
 }
 
 /* Without a proof any order will do that never changes. A takeover, too, prefers the greater generation. */

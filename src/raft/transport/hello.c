@@ -17,7 +17,7 @@
  *
  * hello: magic 8, version u32, flags u32, cluster id 16, generation u64, id u64, incarnation u64,
  * list digest 16, name NAME_LEN, address ADDR_LEN, life u64, turn u64, command format u32, scope digest u64,
- * the claim (seven u64 of its commit point, flags u8), zeroes up to HELLO_SIZE. Texts are padded with zeroes and end with
+ * the claim (as in claim_encode), zeroes up to HELLO_SIZE. Texts are padded with zeroes and end with
  * one. verdict: magic 4, verdict u8, diverged u8, zeroes. All numbers little-endian. No release checks the zeroes. */
 
 static const char hello_magic[8] = {'p', 'g', 'q', 'u', 'o', 'r', 'u', 'm'};
@@ -37,6 +37,8 @@ void claim_encode(const struct claim *c, struct buf *out)
     buf_u64(out, c->committed.configuration_index);
     buf_u64(out, c->committed.voters);
     buf_u64(out, c->committed.voters_index);
+    buf_u32(out, c->committed.inherited_timeline);
+    buf_u64(out, c->committed.records_index);
     buf_u8(out, (uint8_t)((c->committed.votes ? CLAIM_VOTES : 0) | (c->majority ? CLAIM_MAJORITY : 0) |
                           (c->primary ? CLAIM_PRIMARY : 0)));
 }
@@ -52,6 +54,8 @@ void claim_decode(struct reader *r, struct claim *c)
     c->committed.configuration_index = reader_u64(r);
     c->committed.voters = reader_u64(r);
     c->committed.voters_index = reader_u64(r);
+    c->committed.inherited_timeline = reader_u32(r);
+    c->committed.records_index = reader_u64(r);
     flags = reader_u8(r);
     c->committed.votes = (flags & CLAIM_VOTES) != 0;
     c->majority = (flags & CLAIM_MAJORITY) != 0;

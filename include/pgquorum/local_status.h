@@ -57,6 +57,7 @@ struct watchdog_status {
 struct local_status {
     struct tls_expiry expiry[CERTIFICATE_USES]; /* the REST server knows its own */
     struct watchdog_status watchdog;
+    const char *outdated_caller; /* net_uv_outdated_caller(); may be NULL */
     json_t *changes;               /* of the primary, for GET /changes; borrowed */
     json_t *repository;            /* its newest check (jobs.h), with the list of backups; NULL none */
     json_t *warm;                  /* the report of its newest job "warm"; NULL none */

@@ -61,6 +61,9 @@ struct net_guests {
 };
 void net_uv_allow_guests(struct net_uv *net, const struct net_guests *guests);
 
+/* The host of an agent that keeps calling, and whose secret or certificate is not accepted; "" none. */
+const char *net_uv_outdated_caller(const struct net_uv *net);
+
 /* TCP port of the first listener. */
 int net_uv_port(const struct net_uv *net);
 

@@ -31,6 +31,8 @@ enum {
     FLIGHT_KEEP = 4 << 10,
     GATHER_MAX = 4 << 10, /* more is not kept back until the turn ends */
     STRANGER_LOG_MS = 10000,
+    CALLS_APART_MS = 15000, /* an agent dials a missing member more often */
+    CALLING_MS = 4000,
     AGAIN_MS = 100,
     KEEPALIVE_S = 5,
     NAMES_MAX = 2 * MEMBERS_MAX,
@@ -100,6 +102,8 @@ struct net_uv {
     unsigned resolved; /* rotates the first address tried of a name */
     struct known_name names[NAMES_MAX];
     uint64_t dropped;
+    char caller[ADDR_LEN]; /* net_uv_outdated_caller() */
+    uint64_t first_call_ms, last_call_ms;
     void (*accept_cb)(void *ctx, struct net_conn *conn, const char *cert_name);
     void *accept_ctx;
     struct net_guests guests;
@@ -463,11 +467,32 @@ static void alloc_cb(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
     *ret = uv_buf_init((char *)c->net->read_bytes, READ_LEN);
 }
 
+static void note_outdated_caller(const struct net_conn *c)
+{
+    struct net_uv *net = c->net;
+    uint64_t now_ms = net->clock.now_ms(net->clock.ctx), guest_id;
+
+    if (tls_is_guest(c->tls, &guest_id) || address_split(c->remote, net->caller, &(unsigned){0}) != 0)
+        return;
+    if (net->last_call_ms == 0 || now_ms > net->last_call_ms + CALLS_APART_MS)
+        net->first_call_ms = now_ms;
+    net->last_call_ms = now_ms;
+}
+
+const char *net_uv_outdated_caller(const struct net_uv *net)
+{
+    bool repeated = net->last_call_ms >= net->first_call_ms + CALLING_MS;
+
+    return repeated && net->clock.now_ms(net->clock.ctx) <= net->last_call_ms + CALLS_APART_MS ? net->caller : "";
+}
+
 static void conn_received_tls(struct net_conn *c, const void *bytes, size_t len)
 {
     size_t plain_len;
     int rv = tls_feed(c->tls, bytes, len);
 
+    if (rv == ERR_AUTH && c->inbound && c->state == CONN_HANDSHAKE)
+        note_outdated_caller(c);
     conn_gather(c);
     if (rv == 0 && c->state == CONN_HANDSHAKE && tls_established(c->tls))
         conn_open(c);

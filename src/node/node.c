@@ -215,6 +215,7 @@ static void node_run_local(struct node *n, uint64_t now_ms)
 
     node_extend_stop(n, now_ms);
     node_stop_if_removed(n);
+    n->local.outdated_caller = net_uv_outdated_caller(n->net);
     node_run_host(n, now_ms);
     secret_store_run(&n->secrets, now_ms);
     rotation_driver_run(&n->rotation, now_ms);

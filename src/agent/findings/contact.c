@@ -118,10 +118,27 @@ void judge_voters(struct judgement *j, const struct judge_input *in)
     }
 }
 
+/* The caller cannot say who it is. A member with a wrong secret has its own finding. Without a takeover or recovery, a
+ * removed host has no majority unless it was also reverted. */
+static void judge_outdated_caller(struct judgement *j, const struct judge_input *in)
+{
+    const char *host = in->local->outdated_caller;
+
+    if (host == NULL || host[0] == 0 || ANY_OF(in->peers, in->peers_nr, peer, peer_is_refused(peer->info)))
+        return;
+    if (in->state->cluster.generation > 1)
+        FINDING_ADD(j, outdated_caller, NULL, host);
+    else if (in->state->removed_nr > 0)
+        FINDING_ADD(j, outdated_caller, NULL, host)->level = FINDING_RISK;
+}
+
 void judge_own_stranger(struct judgement *j, const struct judge_input *in)
 {
     const struct peer_info *stranger = in->stranger;
 
-    if (stranger != NULL && judge_informed(in) && stranger->dispute.standing != STANDING_SELF_STALE)
+    if (!judge_informed(in))
+        return;
+    judge_outdated_caller(j, in);
+    if (stranger != NULL && stranger->dispute.standing != STANDING_SELF_STALE)
         FINDING_ADD(j, stranger_refused, stranger->name, stranger->name, stranger->address, stranger->refusal);
 }

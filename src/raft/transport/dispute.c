@@ -69,7 +69,7 @@ static bool is_empty(const struct hello *h)
 
 static enum standing standing_in_one_history(const struct handshake_side *self, const struct handshake_side *peer)
 {
-    if (!self->hello->joined || is_empty(peer->hello))
+    if (!self->hello->joined || is_empty(peer->hello) || peer->hello->incarnation == self->hello->incarnation)
         return STANDING_NONE;
     if (is_left_behind(peer) && (!is_left_behind(self) || peer->hello->generation < self->hello->generation))
         return STANDING_PEER_STALE;

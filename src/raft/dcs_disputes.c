@@ -2,7 +2,6 @@
 
 #include "dcs_private.h"
 
-#include "pgquorum/eligibility.h"
 #include "raft/engine/engine_configuration.h"
 
 enum { GIVES_WAY_MS = 12000 }; /* a node that is still there has repeated its handshake by then, also at a seed */
@@ -18,15 +17,22 @@ static bool shows_log(const struct dcs *d)
     return d->superseded == 0 && d->stored.cluster.generation <= d->identity.generation;
 }
 
+bool dcs_withdrawn(const struct dcs *d)
+{
+    struct dispute worst;
+
+    dcs_worst_dispute(d, &worst);
+    return worst.gives_way || (worst.diverged && worst.standing == STANDING_SELF_STALE && d->state.lock.phase != LOCK_HELD);
+}
+
 void dcs_claim(void *ctx, struct claim *ret)
 {
     const struct dcs *d = ctx;
-    bool gave_way = (d->own.obstacles & OBSTACLE_BIT(OBSTACLE_GAVE_WAY)) != 0;
 
     if (!shows_log(d))
         return;
     ret->committed = d->committed.point;
-    ret->majority = (d->quorum || dcs_sole_voter(d)) && !gave_way;
+    ret->majority = (d->quorum || dcs_sole_voter(d)) && !dcs_withdrawn(d);
     ret->primary = d->own.role == ROLE_PRIMARY && d->own.state == PG_RUNNING;
 }
 

@@ -416,6 +416,8 @@ void members_take_join(struct dcs_members *m, uint64_t from, struct reader *r)
     if (reason[0] == 0 && !formation_admits(m->declared, guest->name) && !state_find_member(m->state, guest->name))
         snprintf(reason, sizeof(reason), "the members' PGQUORUM_MEMBERS does not list %s; give them the new list",
                  guest->name);
+    if (dcs_withdrawn(m->dcs))
+        snprintf(reason, sizeof(reason), "the member that was asked is stale itself");
     if (rotation_running(m->state) != NULL) /* S40 */
         snprintf(reason, sizeof(reason), "the cluster is rotating its secrets");
     if (reason[0] != 0) {
@@ -561,6 +563,8 @@ static void members_drive(struct dcs_members *m, uint64_t now_ms)
         (!membership_wishes(m->state, &v.votes, latest) && m->state->replace.old_name[0] == 0))
         return;
     m->due_ms = now_ms + LOOK_MS;
+    if (dcs_withdrawn(m->dcs))
+        return;
     v.peers_nr = members_peers(m, peers);
     membership_next(&v, &plan);
     silent = plan.change ? members_silent(m, &plan.next, now_ms) : NULL;

@@ -71,6 +71,10 @@ struct dcs_members {
     bool passed;     /* another copy of this Raft directory has taken a later one */
 };
 
+/* S104. This node knows that its log is not the cluster's. It then admits nobody and changes no membership, which could
+ * make that log look like the newer one. */
+bool dcs_withdrawn(const struct dcs *d);
+
 /* The borrowed parts are set by the caller before. */
 void members_init(struct dcs_members *m);
 /* Something happened that may matter: records, membership, connections, leadership. */

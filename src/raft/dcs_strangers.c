@@ -68,5 +68,7 @@ void dcs_run_strangers(struct dcs *d)
 
 const struct peer_info *dcs_stranger(const struct dcs *d)
 {
-    return peers_stranger(d->peers);
+    const struct peer_info *stranger = peers_stranger(d->peers);
+
+    return stranger != NULL && stranger->dispute.standing != STANDING_SELF_STALE ? stranger : NULL;
 }

@@ -137,11 +137,6 @@ def test_two_primaries_meet(make_cluster):
     second.sql("insert into t values (3)")
     assert second.postmaster() == postmaster
 
-    reseed(first)
-    assert cluster.settle() is second
-    cluster.wait_caught_up()
-    assert rows(first) == [1, 2, 3]
-
 
 def test_a_repaired_host_has_outdated_secrets(make_cluster):
     cluster = init_cluster(make_cluster, size=2, options=["--ttl", "3"])

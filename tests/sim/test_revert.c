@@ -380,6 +380,48 @@ static void test_adopting_a_primary_is_no_start(void **state)
     each_topology(true, adopted);
 }
 
+static void test_witness_does_not_outweigh_a_refusal(void **state)
+{
+    static const struct topology one_room = {".-.", SITES_LABELS, 2};
+
+    (void)state;
+    topology = &one_room;
+    open_cluster(2);
+    EACH_OF_SIDE(n)
+        sim_power_off(n);
+    sim_take_over(&sim.nodes[2]);
+    EXPECT(SOON_MS, sim_writable);
+    rotate_other_side();
+    EACH_OF_SIDE(n)
+        sim_power_on(n);
+    expect_undisturbed(&sim.nodes[2], SOON_MS);
+    require(!sim_pg_accepts(&sim.nodes[0].pg), "S102: the former primary waits");
+    sim_close(&sim);
+}
+
+static void one_by_one(void)
+{
+    snapshot_side();
+    move_primary();
+    lead_unheard();
+    cut(false);
+    run(SOON_MS);
+    EACH_OF_SIDE(n) {
+        sim_new_disk(n, true);
+        sim_tell_addresses(n);
+        run(3000);
+        sim_power_on(n);
+        expect_undisturbed(open_node(false), SOON_MS);
+    }
+    EXPECT(LONG_MS, sim_healthy);
+}
+
+static void test_stale_side_admits_nobody(void **state)
+{
+    (void)state;
+    each_topology(true, one_by_one);
+}
+
 static void emptied(void)
 {
     for (unsigned i = topology->side_nr; i < sim.nodes_nr; i++)
@@ -435,6 +477,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_longer_stale_log_is_refused),
         cmocka_unit_test(test_failed_handshake_only_delays_a_start),
         cmocka_unit_test(test_adopting_a_primary_is_no_start),
+        cmocka_unit_test(test_witness_does_not_outweigh_a_refusal),
+        cmocka_unit_test(test_stale_side_admits_nobody),
         cmocka_unit_test(test_empty_partner_is_no_refusal),
         cmocka_unit_test(test_dead_member_leaves_the_wait_on),
     };

@@ -12,6 +12,7 @@ add_library(peer_rig STATIC fake_net.c ${CMAKE_SOURCE_DIR}/src/raft/transport/he
             ${CMAKE_SOURCE_DIR}/src/raft/transport/frame.c ${CMAKE_SOURCE_DIR}/src/raft/transport/peer.c
             ${CMAKE_SOURCE_DIR}/src/raft/transport/peer_link.c ${CMAKE_SOURCE_DIR}/src/raft/transport/peer_send.c
             ${CMAKE_SOURCE_DIR}/src/raft/transport/peer_addresses.c
+            ${CMAKE_SOURCE_DIR}/src/raft/transport/peer_committed.c ${CMAKE_SOURCE_DIR}/src/raft/transport/dispute.c
             ${CMAKE_SOURCE_DIR}/src/raft/transport/peer_seeds.c)
 target_link_libraries(peer_rig PUBLIC base)
 unit_test(test_peer peer_rig)

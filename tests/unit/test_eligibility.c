@@ -216,7 +216,8 @@ static void test_every_local_obstacle_counts(void **state)
         n2->obstacles = OBSTACLE_BIT(i);
         assert_int_equal(eligibility_describe(&s.v, n2, purpose, text), i);
         assert_string_not_equal(text, "");
-        assert_true(eligible_for(&s.v, n2, LEAD_REQUEST));
+        /* A pending request would make a stale node lead as soon as the true primary falls silent. */
+        assert_int_equal(eligible_for(&s.v, n2, LEAD_REQUEST), i != OBSTACLE_GAVE_WAY);
     }
 }
 

@@ -12,7 +12,8 @@ static struct finding *add_refusal(struct judgement *j, const char *name, const 
         advice = "stop pgquorum on that host. If another member is the primary, run `pgquorum raft reseed` on the stopped "
                  "host; if the others have no majority, run `pgquorum takeover` on one of them. Then start it again";
     else if (strstr(cause, TEXT_SECRET_KEY) != NULL)
-        advice = "give it the same raft.password and scope as the other members, and reload it";
+        advice = "run `pgquorum list` there: if it is a primary after a takeover, stop this side. Otherwise give it the "
+                 "same raft.password and scope as the other members, and reload it";
     return FINDING_ADD(j, member_refused, name, name, cause, advice);
 }
 
@@ -46,12 +47,9 @@ void judge_contact(struct judgement *j, const struct judge_input *in)
     const char *name = f->view.name, *refusal = own_refusal(in);
     bool stale = f->view.raft.dispute.standing == STANDING_SELF_STALE;
 
-    if (f->view.other_side.phase == OTHER_SIDE_REFUSED) {
+    if (f->view.other_side.phase == OTHER_SIDE_REFUSED && !stale)
         FINDING_ADD(j, start_refused, name, name, f->view.other_side.cause, name);
-        if (!stale)
-            return;
-    }
-    if (refusal != NULL)
+    else if (refusal != NULL)
         add_refusal(j, name, refusal, stale);
     else if (f->waiting[0] != 0)
         FINDING_ADD(j, no_cluster, name, name, f->waiting)->grace_ms = GRACE_MOMENT_MS;
@@ -139,6 +137,6 @@ void judge_own_stranger(struct judgement *j, const struct judge_input *in)
     if (!judge_informed(in))
         return;
     judge_outdated_caller(j, in);
-    if (stranger != NULL && stranger->dispute.standing != STANDING_SELF_STALE)
+    if (stranger != NULL)
         FINDING_ADD(j, stranger_refused, stranger->name, stranger->name, stranger->address, stranger->refusal);
 }

@@ -23,13 +23,28 @@ static bool is_other_side(const struct ha_view *v, const struct ha_peer *p)
     return could_have_taken_over(v, p);
 }
 
+static bool agrees(const struct ha_peer *p)
+{
+    return p->fresh && !p->log_ahead;
+}
+
+/* A witness may have been lost together with this node, and could not have taken over itself. */
+static bool only_witnesses_agree(const struct ha_view *v)
+{
+    return ANY_OF(v->peers, v->peers_nr, p, p->witness) && !ANY_OF(v->peers, v->peers_nr, p, !p->witness && agrees(p));
+}
+
+static bool refusal_counts(const struct ha_view *v, const struct ha_peer *p)
+{
+    return could_have_taken_over(v, p) || (!p->witness && only_witnesses_agree(v));
+}
+
 /* S102. A refusal that proves nothing may be one host's wrong secret, so another member of that side outweighs it. */
 static bool is_refused(const struct other_side *o, const struct ha_view *v)
 {
     if (v->raft.dispute.standing >= STANDING_DIVERGED)
         return true;
-    return !o->accepted &&
-           ANY_OF(v->peers, v->peers_nr, p, p->standing == STANDING_REFUSED && could_have_taken_over(v, p));
+    return !o->accepted && ANY_OF(v->peers, v->peers_nr, p, p->standing == STANDING_REFUSED && refusal_counts(v, p));
 }
 
 static bool awaits_answer(const struct other_side *o, const struct ha_view *v)
@@ -52,11 +67,6 @@ static enum other_side_phase starting_phase(const struct other_side *o, const st
     if (ANY_OF(v->peers, v->peers_nr, p, p->log_ahead || (v->raft.unmet && could_have_taken_over(v, p))))
         return OTHER_SIDE_CALLING;
     return awaits_answer(o, v) ? OTHER_SIDE_WAITING : OTHER_SIDE_FREE;
-}
-
-static bool agrees(const struct ha_peer *p)
-{
-    return p->fresh && !p->log_ahead;
 }
 
 /* Also if the agent has only adopted a running primary. */

@@ -5,4 +5,5 @@ target_sources(core PRIVATE
   history_marks.c
   history_text.c
   page.c
-  relation_path.c)
+  relation_path.c
+  sql_literal.c)

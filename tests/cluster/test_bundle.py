@@ -72,6 +72,21 @@ def test_bundle_has_the_logs_and_no_secret(make_cluster):
     assert Path(cluster.directory, "all.txt").read_text() == text
 
 
+def test_bundle_tells_secrets_from_names(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+    (node,), server = cluster.nodes, f"smtp://127.0.0.1:{free_ports(1)[0]}"
+    cluster.cli("notify", "command", "true")
+    cluster.cli("notify", "mail", "dba@example.com", "--server", server, "--user", "dba", input="of-mail", check=False)
+    forms = ("N'%s'", "U&'%s'", "text'%s'", "$ä$%s$ä$")
+    for value in ('"of-mail"', '"dba@example.com"', *(form % APPLICATION for form in forms)):
+        with contextlib.suppress(psycopg2.Error):
+            node.sql(f"SELECT {value} FROM missing")
+    wait_for(lambda: node.whole_log().count(APPLICATION) == len(forms), "the statements in the log")
+    text, _ = bundle(cluster, "names.txt")
+    assert APPLICATION not in text and "of-mail" not in text
+    assert '"quorum": true' in text and 'SELECT "dba@example.com" FROM' in text
+
+
 def test_members_are_lost_one_by_one(cluster):
     first, second, third = cluster.primary(), *cluster.standbys()
     wait_for(lambda: cli(cluster, "doctor", "--quiet") == (0, ""), "doctor --quiet to be silent")

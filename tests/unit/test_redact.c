@@ -1,6 +1,7 @@
 /* What `doctor --bundle` removes from logs, and what it keeps. */
 
 #include "pgquorum/log_recent.h"
+#include "pgquorum/sql_literal.h"
 #include "pgquorum/support.h"
 
 #include <setjmp.h>
@@ -54,6 +55,42 @@ static void test_secrets_go(void **state)
         expect_gone(in_sql[i], true);
 }
 
+static void test_each_form_of_a_literal_is_cut(void **state)
+{
+    static const struct {
+        const char *shown, *cut;
+    } cases[] = {
+        {"select ", "N'XYZ'"},
+        {"select ", "n'aXYZ"},
+        {"select ", "b'XYZ'"},
+        {"select ", "X'XYZ'"},
+        {"select ", "u&'XYZ'"},
+        {"select ", "E'\\'XYZ'"},
+        {"select date", "'XYZ'"},
+        {"select a like", "'s XYZ'"},
+        {"select $1, $2", "$$XYZ$$"},
+        {"select ", "$\u00e4_1$XYZ$\u00e4_1$"},
+        {"select\\n", "$$XYZ$$"},
+        {"\"select ", "N'XYZ'\""},
+        {"select 1 -- ", "'XYZ'"},
+        {"select ", "'[\n{\"a\": \"XYZ\"}]'"},
+    };
+    static const char without[] = "select a$b, \"N\", $1$2, 1e5 from x";
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        json_auto_t *sql = json_sprintf("%s%s", cases[i].shown, cases[i].cut);
+        json_auto_t *logged = json_sprintf(AT "LOG:  statement: %s", json_string_value(sql));
+        json_auto_t *continued = json_sprintf(AT "STATEMENT:  \n\tLOG: %s", json_string_value(sql));
+
+        assert_int_equal(sql_first_literal(json_string_value(sql)), strlen(cases[i].shown));
+        expect_gone(json_string_value(logged), true);
+        expect_gone(json_string_value(continued), true);
+    }
+    expect_gone(AT "LOG:  select n'aXYZ'", true);
+    assert_int_equal(sql_first_literal(without), strlen(without));
+}
+
 static void test_the_rest_stays(void **state)
 {
     static const char server[] =
@@ -88,6 +125,7 @@ static void test_memory_keeps_the_end(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_secrets_go), cmocka_unit_test(test_the_rest_stays),
+                                       cmocka_unit_test(test_each_form_of_a_literal_is_cut),
                                        cmocka_unit_test(test_memory_keeps_the_end)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -7,7 +7,9 @@
 #include "pgquorum/managed.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/sql_literal.h"
 #include "pgquorum/support.h"
+#include "pgquorum/text.h"
 #include "pgquorum/utf8.h"
 
 #include <ctype.h>
@@ -22,20 +24,35 @@ enum { SHORTEST_SECRET = 4,
 #define COMMAND "command(\":| was:)"
 #define URL "://[^ /]*@|https?://[^ /]+[/?][^ \"]{9}" /* with a login, or a path that is longer than /patroni */
 #define ANYWHERE ASSIGNMENT "|" OPTION "|" COMMAND "|" URL "|SCRAM-SHA-256\\$|BEGIN [a-z ]*KEY"
-/* An apostrophe within a word is no quotation mark. A misplaced password is repeated in the syntax error. */
-#define LITERAL "\\B'|\\be'|\\$[a-z0-9_]*\\$|at or near|password([^ ]| [^a]| a[^u]| ?$)|_command\""
+/* A misplaced password is repeated in the syntax error. */
+#define NEAR_SQL "at or near|password([^ ]| [^a]| a[^u]| ?$)|_command\""
+/* A message whose only apostrophe is within a word, before any colon or quotation mark that could introduce SQL. */
+#define PROSE "^[^'\"$]*(LOG|INFO|HINT|WARNING|ERROR|FATAL): [^:'\"$]*[a-z]'[a-z][^'$]*$"
 
-/* A stored secret's text may be a JSON document. */
-static void add_values(json_t *secrets, json_t *value)
+/* What is stored with a secret, but is none: addresses, host names and paths, which a reader of the logs needs. Any
+ * other field is hidden, so a new one is safe until it is listed. */
+static const char *const public_fields[] = {"shown", "to", "from", "ca_file", "names", "issuer", "root", "ca_cert", NULL};
+
+static void add_text(json_t *secrets, const char *text)
 {
-    json_auto_t *inner = json_is_string(value) ? json_loads(json_string_value(value), 0, NULL) : NULL;
+    if (text != NULL && strlen(text) >= SHORTEST_SECRET)
+        json_array_append_new(secrets, json_string(text));
+}
 
-    if (inner != NULL)
-        add_values(secrets, inner);
-    if (json_string_length(value) >= SHORTEST_SECRET)
-        json_array_append_new(secrets, json_copy(value));
-    EACH_PAIR(value, key, item)
-        add_values(secrets, item);
+static void add_values(json_t *secrets, const json_t *value)
+{
+    const char *colon = strchr(member_text(value, "login"), ':'); /* USER:PASSWORD */
+
+    add_text(secrets, json_string_value(value));
+    if (colon != NULL)
+        add_text(secrets, colon + 1);
+    EACH_PAIR(value, key, item) {
+        /* `pgquorum notify` prints a mail server, or a command without arguments, in full. */
+        bool shown = json_is_string(item) && strstr(member_text(value, "shown"), json_string_value(item)) != NULL;
+
+        if (!shown && !text_listed(public_fields, key))
+            add_values(secrets, item);
+    }
     EACH_ITEM(value, item)
         add_values(secrets, item);
 }
@@ -59,8 +76,9 @@ void support_stored_secrets(json_t *secrets, const char *state_dir)
 
     for (const char *name; (name = directory_next(dir)) != NULL;) {
         json_auto_t *secret = secret_load(state_dir, name);
+        json_auto_t *fields = json_loads(member_text(secret, "text"), 0, NULL);
 
-        add_values(secrets, json_object_get(secret, "text"));
+        add_values(secrets, fields != NULL ? fields : json_object_get(secret, "text"));
     }
 }
 
@@ -96,32 +114,51 @@ static const char *take_line(const char *at, const json_t *secrets, struct buf *
 /* PostgreSQL indents further lines by a tab, except in CSV. A message begins with its time or has a severity. */
 static bool continues(const char *line, bool sql)
 {
-    bool begins = strspn(line, "0123456789-") >= strlen("2000-01-01") || line[0] == '{' || strstr(line, ":  ") != NULL;
+    bool begins = strspn(line, "0123456789-") >= strlen("2000-01-01") || starts_with(line, "{\"timestamp\":") ||
+                  strstr(line, ":  ") != NULL;
     bool indented_in_journal = strstr(line, "]: \t") != NULL || strstr(line, "]:   ") != NULL;
 
     return line[0] == '\t' || indented_in_journal || (sql && !begins);
+}
+
+/* How much of the line may be shown. `prose` is NULL unless the line may have SQL. */
+static size_t shown_length(const char *line, const regex_t *pattern, const regex_t *prose)
+{
+    regmatch_t match = {.rm_so = 0}; /* if the search fails, nothing is shown */
+    size_t len = strlen(line);
+
+    if (prose != NULL && (continues(line, true) || regexec(prose, line, 0, NULL, 0) != 0))
+        len = sql_first_literal(line);
+    if (regexec(pattern, line, 1, &match, 0) != REG_NOMATCH && (size_t)match.rm_so < len)
+        len = (size_t)match.rm_so;
+    return len;
 }
 
 json_t *support_redact(const char *text, const json_t *secrets, bool sql)
 {
     bool cut = text[0] == '\t';
     buf_auto line = {.max = REDACTED_MAX}, out = {.max = REDACTED_MAX};
-    regex_t pattern;
-    regmatch_t match;
+    regex_t pattern, prose;
+    size_t shown;
 
-    if (regcomp(&pattern, sql ? ANYWHERE "|" LITERAL : ANYWHERE, REG_EXTENDED | REG_ICASE) != 0)
+    if (regcomp(&pattern, sql ? ANYWHERE "|" NEAR_SQL : ANYWHERE, REG_EXTENDED | REG_ICASE) != 0)
         return NULL;
+    if (regcomp(&prose, PROSE, REG_EXTENDED | REG_NOSUB) != 0) {
+        regfree(&pattern);
+        return NULL;
+    }
     while (*text != '\0' && out.len < REDACTED_MAX / 8) {
         text = take_line(text, secrets, &line);
         if (cut && continues(buf_cstr(&line), sql))
             continue;
-        match.rm_so = 0; /* if the search fails, nothing is shown */
-        cut = regexec(&pattern, buf_cstr(&line), 1, &match, 0) != REG_NOMATCH;
-        buf_append(&out, line.bytes, cut ? (size_t)match.rm_so : line.len);
+        shown = shown_length(buf_cstr(&line), &pattern, sql ? &prose : NULL);
+        cut = shown < line.len;
+        buf_append(&out, line.bytes, shown);
         buf_printf(&out, "%s\n", cut ? TEXT_CONCEALED : "");
     }
     buf_printf(&out, "%s", *text != '\0' ? "(the rest is left out)\n" : "");
     utf8_sanitize(out.bytes, out.len);
     regfree(&pattern);
+    regfree(&prose);
     return out.failed ? NULL : json_string(buf_cstr(&out));
 }

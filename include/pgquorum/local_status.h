@@ -57,14 +57,15 @@ struct watchdog_status {
 struct local_status {
     struct tls_expiry expiry[CERTIFICATE_USES]; /* the REST server knows its own */
     struct watchdog_status watchdog;
-    const char *outdated_caller; /* net_uv_outdated_caller(); may be NULL */
-    json_t *changes;               /* of the primary, for GET /changes; borrowed */
-    json_t *repository;            /* its newest check (jobs.h), with the list of backups; NULL none */
-    json_t *warm;                  /* the report of its newest job "warm"; NULL none */
-    const char *names_flaw;        /* names.h; NULL none */
-    bool reload_failed;            /* the last reload changed nothing */
-    char restart_keys[REASON_LEN]; /* changed in the file, but waiting for a restart of the agent */
-    char peer_problem[REASON_LEN]; /* why a new connection to a member fails with the reloaded credentials */
+    const char *outdated_caller;     /* net_uv_outdated_caller(); may be NULL */
+    json_t *changes;                 /* of the primary, for GET /changes; borrowed */
+    json_t *repository;              /* its newest check (jobs.h), with the list of backups; NULL none */
+    json_t *warm;                    /* the report of its newest job "warm"; NULL none */
+    const char *names_flaw;          /* names.h; NULL none */
+    char replaced_library[NAME_LEN]; /* an update has replaced it since the agent loaded it; "" none */
+    bool reload_failed;              /* the last reload changed nothing */
+    char restart_keys[REASON_LEN];   /* changed in the file, but waiting for a restart of the agent */
+    char peer_problem[REASON_LEN];   /* why a new connection to a member fails with the reloaded credentials */
 };
 
 #endif

@@ -38,8 +38,10 @@ struct lacks {
 struct self_report {
     struct traits traits;
     struct lacks lacks;
-    char cannot_serve[REASON_LEN]; /* a collation version unlike the catalog's, or a missing library; "" none */
-    bool sorts_by_glibc;           /* it uses a collation of glibc whose version the catalog does not record */
+    char cannot_serve[REASON_LEN];   /* a collation version unlike the catalog's, or a missing library; "" none */
+    bool sorts_by_glibc;             /* it uses a collation of glibc whose version the catalog does not record */
+    char replaced_library[NAME_LEN]; /* an update has replaced it since ... */
+    int postmaster;                  /* ... this process loaded it */
 };
 
 /* Formats a server_version_num as "17.5", and returns `ret`. */

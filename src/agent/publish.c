@@ -156,20 +156,25 @@ static void status_traits(const struct agent *a, struct member_status *s)
     }
 }
 
-/* An installed minor update counts as a changed parameter, until a server of another version runs. */
-static void status_pending_restart(const struct pg_facts *pg, struct member_status *s)
+/* An installed minor update counts as a changed parameter, until a server of another version runs. So does a replaced
+ * library, unless a library does not load: the server might then not start again. */
+static void status_pending_restart(const struct pg_facts *pg, const struct self_report *own, struct member_status *s)
 {
     const char *running = s->traits.of[TRAIT_RUNNING], *installed = s->traits.of[TRAIT_INSTALLED];
     json_auto_t *reason = json_from_text(pg->pending_restart_reason);
     char now[TRAIT_LEN];
     bool update = pg->run == PG_RUN_UP && installed[0] != 0 && strcmp(running, installed) != 0 &&
                   strcmp(running, trait_version(pg->server_version, now)) == 0;
+    bool library =
+        pg->run == PG_RUN_UP && own->replaced_library[0] != 0 && own->postmaster == pg->pid && !own->lacks.library;
 
-    if (update && reason == NULL)
+    if ((update || library) && reason == NULL)
         reason = json_object();
     if (update)
         json_add(reason, "server_version", json_pack("{s:s, s:s}", "old_value", running, "new_value", installed));
-    s->pending_restart = pg->pending_restart || update;
+    else if (library) /* a minor update replaces libraries too */
+        json_add(reason, "library", json_pack("{s:s, s:s}", "old_value", own->replaced_library, "new_value", "new"));
+    s->pending_restart = pg->pending_restart || update || library;
     text_replace(&s->pending_restart_reason, json_dumps(reason, JSON_COMPACT | JSON_SORT_KEYS));
 }
 
@@ -201,7 +206,7 @@ static bool agent_make_status(struct agent *a)
     s->damaged_source_ms = v->last.source_damaged ? v->last.clone_failed_ms : 0;
     snprintf(s->damaged_source, NAME_LEN, "%s", s->damaged_source_ms != 0 ? v->last.clone_source : "");
     status_traits(a, s);
-    status_pending_restart(pg, s);
+    status_pending_restart(pg, &a->shown.report, s);
     memcpy(s->local_commits, pg->local_commits, sizeof(s->local_commits));
     free(s->subscriptions);
     s->subscriptions = s->role == ROLE_PRIMARY && pg->subscriptions != NULL ? strdup(pg->subscriptions) : NULL;

@@ -220,7 +220,7 @@ static void node_run_local(struct node *n, uint64_t now_ms)
     secret_store_run(&n->secrets, now_ms);
     rotation_driver_run(&n->rotation, now_ms);
     trials_run(&n->trials, now_ms);
-    self_check_run(&n->self_check, &n->trials, now_ms);
+    self_check_run(&n->self_check, &n->trials, &n->local, now_ms);
     damage_store_run(&n->damage, n->jobs, now_ms, n->clock.wall_us(n->clock.ctx));
     if (certificates_run(&n->certificates, n->config, server, now_ms, &n->local))
         http_notify(n->http);

@@ -3,6 +3,7 @@
 #include "agent/postgres/configured.h"
 #include "os/child.h"
 #include "os/job.h"
+#include "os/procfs.h"
 #include "os/program.h"
 #include "pgquorum/join_protocol.h"
 #include "pgquorum/json.h"
@@ -15,6 +16,7 @@
 
 enum { TICK_MS = 500,
        EVERY_MS = 300000, /* each library costs a process */
+       SCAN_EVERY_MS = 10000,
        SILENCE_MS = 5000,
        OUTPUT_MAX = 1 << 16 };
 
@@ -27,7 +29,27 @@ struct inspection {
     bool lacks_library;
 };
 
+/* A search for replaced libraries. It is much cheaper than an inspection, and a witness needs it too. */
+struct library_scan {
+    struct job job;
+    struct self_check *check;
+    struct local_status *local;
+    uint64_t started_ms;
+    int postmaster; /* 0 none */
+    char of_postmaster[NAME_LEN], of_agent[NAME_LEN];
+};
+
 /* ---- in the thread pool ---- */
+
+static void scan_libraries(struct job *job)
+{
+    struct library_scan *scan = (struct library_scan *)job;
+
+    procfs_replaced_library(scan->postmaster, scan->of_postmaster, NAME_LEN);
+    procfs_replaced_library(getpid(), scan->of_agent, NAME_LEN);
+    utf8_sanitize(scan->of_postmaster, strlen(scan->of_postmaster));
+    utf8_sanitize(scan->of_agent, strlen(scan->of_agent));
+}
 
 static bool run(const void *ctx, const char *const *argv, struct buf *output)
 {
@@ -78,6 +100,31 @@ static void inspect(struct job *job)
 
 /* ---- on the loop ---- */
 
+static void libraries_scanned(struct job *job)
+{
+    const struct library_scan *scan = (struct library_scan *)job;
+
+    scan->check->scan_ms = scan->started_ms + SCAN_EVERY_MS;
+    scan->check->postmaster = scan->postmaster;
+    memcpy(scan->check->replaced_library, scan->of_postmaster, NAME_LEN);
+    memcpy(scan->local->replaced_library, scan->of_agent, NAME_LEN);
+    job_free(job);
+}
+
+static void start_scan(struct self_check *c, const struct trials *trials, struct local_status *local, uint64_t now_ms)
+{
+    struct library_scan *scan = job_new(sizeof(*scan), scan_libraries);
+
+    if (scan == NULL)
+        return;
+    c->scan_ms = UINT64_MAX;
+    scan->check = c;
+    scan->local = local;
+    scan->started_ms = now_ms;
+    scan->postmaster = trials->pg != NULL ? agent_facts(trials->agent)->pid : 0;
+    job_start(&scan->job, trials->loop, &c->open_handles, NULL, libraries_scanned);
+}
+
 /* Until the trials have answered, as while the server is down or cannot be queried, what was found before stands. */
 static void inspected(struct job *job)
 {
@@ -96,6 +143,8 @@ static void inspected(struct job *job)
     report->lacks.tablespace |= json_given(i->facts, "tablespace") != NULL;
     report->lacks.database |= json_given(i->facts, "database_refused") != NULL;
     report->sorts_by_glibc = json_given(i->facts, "sorts_by_glibc") != NULL || (report->sorts_by_glibc && !complete);
+    snprintf(report->replaced_library, NAME_LEN, "%s", complete ? member_text(i->facts, "replaced_library") : "");
+    report->postmaster = (int)member_count(i->facts, "postmaster");
     agent_publish_self_report(i->agent, report);
     i->check->running = false;
     json_decref(i->facts);
@@ -112,7 +161,7 @@ static bool program_replaced(int pid)
 }
 
 /* All that an inspection depends on, as far as the loop can see it. */
-static json_t *gather(const struct trials *trials)
+static json_t *gather(const struct self_check *c, const struct trials *trials)
 {
     static const enum trial sources[] = {TRIAL_server, TRIAL_collations, TRIAL_databases};
     const struct pg_facts *pg = agent_facts(trials->agent);
@@ -137,18 +186,24 @@ static json_t *gather(const struct trials *trials)
     json_add_text(input, "program", program);
     json_add_text(input, "bin_dir", pg_bin_dir(trials->pg));
     json_add_text(input, "running", trait_version(pg->server_version, version));
+    if (c->replaced_library[0] != '\0') { /* it is published with the result of loading the new one */
+        json_add_text(input, "replaced_library", c->replaced_library);
+        json_add(input, "postmaster", json_integer(c->postmaster));
+    }
     return input;
 }
 
-void self_check_run(struct self_check *c, struct trials *trials, uint64_t now_ms)
+void self_check_run(struct self_check *c, struct trials *trials, struct local_status *local, uint64_t now_ms)
 {
     json_auto_t *input = NULL;
     struct inspection *i;
 
+    if (now_ms >= c->scan_ms)
+        start_scan(c, trials, local, now_ms);
     if (trials->pg == NULL || c->running || now_ms < c->due_ms || agent_self(trials->agent)->state != PG_RUNNING)
         return;
     c->due_ms = now_ms + TICK_MS;
-    input = gather(trials);
+    input = gather(c, trials);
     if ((now_ms < c->expires_ms && json_equal(input, c->input)) || (i = job_new(sizeof(*i), inspect)) == NULL)
         return;
     json_replace(&c->input, json_incref(input));

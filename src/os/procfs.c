@@ -162,6 +162,28 @@ bool process_program(int pid, char *ret, size_t size)
     return true;
 }
 
+/* Shared memory and generated code also appear as deleted files, but are not named like a library. */
+void procfs_replaced_library(int pid, char *ret, size_t size)
+{
+    char path[64], line[PATH_MAX + 128];
+    FILE *maps;
+
+    ret[0] = '\0';
+    snprintf(path, sizeof(path), "/proc/%d/maps", pid);
+    maps = fopen(path, "re");
+    if (maps == NULL)
+        return;
+    while (ret[0] == '\0' && fgets(line, sizeof(line), maps) != NULL) {
+        const char *slash = strrchr(line, '/');
+        const char *deleted = slash != NULL ? strstr(slash, " (deleted)\n") : NULL;
+
+        if (deleted != NULL && strstr(line, " r-xp ") != NULL && strstr(slash, ".so") != NULL &&
+            strstr(line, " /memfd:") == NULL)
+            snprintf(ret, size, "%.*s", (int)(deleted - slash - 1), slash + 1);
+    }
+    (void)fclose(maps);
+}
+
 bool process_signal_child(int parent, int pid, int signo)
 {
     fd_auto pidfd = pid != 0 ? (int)syscall(SYS_pidfd_open, pid, 0) : -1;

@@ -45,6 +45,8 @@ uint64_t procfs_work_of(int postmaster, const char *const *kinds, unsigned kinds
 /* The postmaster's child of a kind: "startup", "checkpointer", "walreceiver". 0 none. */
 int procfs_auxiliary(int postmaster, const char *kind);
 bool procfs_has_walsender(int postmaster);
+/* The file name of a shared library that it has loaded, and that an update has replaced since; "" none. */
+void procfs_replaced_library(int pid, char *ret, size_t size);
 int procfs_first_child(int parent); /* 0 none */
 /* The process has received every SIGHUP sent so far and sleeps again, and not on a lock. */
 bool procfs_reloaded(int pid);

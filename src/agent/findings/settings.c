@@ -46,16 +46,18 @@ void judge_configuration(struct judgement *j, const struct judge_input *in, cons
     const struct member_status *s = m->shown.status;
     const char *name = m->shown.name;
     json_auto_t *pending = json_from_text(s->pending_restart_reason);
-    const json_t *update = json_object_get(pending, "server_version");
+    const json_t *update = json_object_get(pending, "server_version"), *library = json_object_get(pending, "library");
     char advice[REASON_LEN];
 
     if (update != NULL)
         FINDING_ADD(j, update_pending, name, name, member_text(update, "old_value"), member_text(update, "new_value"));
+    if (library != NULL)
+        FINDING_ADD(j, library_replaced, name, name, member_text(library, "old_value"));
     if (s->config_refused[0] != 0)
         FINDING_ADD(j, config_refused, name, name, s->config_refused, removal(in, s->config_refused, advice));
     if (s->config_fallback[0] != 0)
         FINDING_ADD(j, config_fallback, name, name, s->config_fallback);
-    else if (s->pending_restart && (update == NULL || json_object_size(pending) > 1))
+    else if (s->pending_restart && ((update == NULL && library == NULL) || json_object_size(pending) > 1))
         FINDING_ADD(j, pending_restart, name, name);
 }
 
@@ -149,4 +151,6 @@ void judge_own_file(struct judgement *j, const struct judge_input *in)
         FINDING_ADD(j, reload_failed, name, name);
     if (local->restart_keys[0] != 0)
         FINDING_ADD(j, agent_restart_needed, name, name, local->restart_keys);
+    if (local->replaced_library[0] != 0)
+        FINDING_ADD(j, agent_library_replaced, name, name, local->replaced_library);
 }

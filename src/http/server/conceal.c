@@ -103,12 +103,13 @@ static json_t *conceal_pending(json_t *pending, const json_t *parameters)
 
     EACH_PAIR(copy, name, change) {
         const json_t *dynamic = json_object_get(parameters, name);
+        bool update = strcmp(name, "server_version") == 0 || strcmp(name, "library") == 0;
 
         EACH_PAIR(change, key, value) {
             const char *text = json_is_string(value) ? json_string_value(value) : "";
             bool plain = strlen(text + strspn(text, "-0123456789.")) <= strlen("off");
 
-            if (!pgconf_is_controlled(name) && strcmp(name, "server_version") != 0 && strlen(text) > 1 &&
+            if (!pgconf_is_controlled(name) && !update && strlen(text) > 1 &&
                 !(dynamic != NULL && (plain || json_equal(value, dynamic))))
                 json_string_set(value, TEXT_CONCEALED);
         }

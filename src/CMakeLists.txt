@@ -9,6 +9,7 @@ add_library(program OBJECT
   node/host.c
   node/installed.c
   node/managed_job.c
+  node/message.c
   node/node.c
   node/notifier.c
   node/role_check.c

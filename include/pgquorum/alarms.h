@@ -10,6 +10,7 @@
 #include "pgquorum/judge.h"
 
 enum { ALARM_FORGOTTEN_MS = 30000 }; /* after the finding was last seen */
+enum { ALARM_SOON_MS = 30000 };
 
 enum alarm_change { ALARM_SAME,
                     ALARM_BEGAN,
@@ -30,8 +31,9 @@ struct alarms {
     struct alarm *list;
     unsigned nr;
     uint64_t now_ms;
-    bool informed;        /* this node can judge the cluster ... */
-    uint64_t informed_ms; /* ... and has been able to for so long */
+    bool informed;               /* this node can judge the cluster ... */
+    uint64_t informed_ms;        /* ... and has been able to for so long */
+    bool begins_soon, ends_soon; /* some alarm does within ALARM_SOON_MS, if the findings stay as they are */
 };
 
 /* Call about once a second. */

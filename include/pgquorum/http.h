@@ -13,6 +13,7 @@
 
 struct judge_input;
 struct judgement;
+struct notify_test;
 struct uv_loop_s;
 
 struct http_config {
@@ -27,8 +28,8 @@ struct http_config {
     void (*take_over)(void *ctx); /* POST /takeover has chosen this node; likewise */
     /* POST /secrets: takes the content of a secret's file (secrets.h), or refuses it. May be NULL. */
     bool (*add_secret)(void *ctx, const char *content, char *ret_id);
-    /* Gets each judgement of http_watch(), and for each channel the ID of a new POST /notify or 0. May be NULL. */
-    void (*judged)(void *ctx, const struct judge_input *in, const struct judgement *j, const uint64_t *tests);
+    /* Gets each judgement of http_watch(), and for each channel its new POST /notify, if any. May be NULL. */
+    void (*judged)(void *ctx, const struct judge_input *in, const struct judgement *j, const struct notify_test *tests);
     /* Send to another node, as dcs_relay(). NULL: nothing is relayed either way. */
     int (*relay)(void *ctx, uint64_t to, const void *bytes, size_t len);
     const char *socket_dir; /* for the Unix socket (api_socket.h), NULL none; borrowed during http_new */

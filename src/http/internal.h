@@ -508,7 +508,7 @@ struct http {
         uint64_t until_ms;
     } takeover; /* that this node has agreed to */
     bool (*add_secret)(void *ctx, const char *content, char *ret_id);
-    void (*judged)(void *ctx, const struct judge_input *in, const struct judgement *j, const uint64_t *tests);
+    void (*judged)(void *ctx, const struct judge_input *in, const struct judgement *j, const struct notify_test *tests);
     int (*relay)(void *ctx, uint64_t to, const void *bytes, size_t len);
     void *ctx;
 
@@ -542,7 +542,7 @@ struct http {
     struct activity activity;
     struct judge_memory judge_memory;
     uint64_t watch_due_ms;
-    uint64_t notify_tests[CHANNELS]; /* the ID of a POST /notify, until the next judgement; 0 none */
+    struct notify_test notify_tests[CHANNELS]; /* until the next judgement */
     struct document documents[2]; /* whole, and concealed */
     char bytes[HTTP_READ_SIZE]; /* every read ends before the next begins */
     char plain[HTTP_READ_SIZE]; /* decrypted, likewise */

@@ -1,9 +1,12 @@
 #include "delivery.h"
 
-#include "http/internal.h"
 #include "os/curl_config.h"
+#include "pgquorum/json.h"
 #include "pgquorum/pgparse.h"
+#include "pgquorum/scoped.h"
 
+#include <assert.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <time.h>
 
@@ -12,51 +15,10 @@ enum {
     TEXT_MAX = 60000, /* child_options.input */
 };
 
-/* ---- the message ---- */
-
-static void describe(const json_t *event, bool whole, struct buf *out)
-{
-    const char *kind = member_text(event, "event"), *member = member_text(event, "member");
-    bool began = strcmp(kind, "began") == 0, about_finding = began || strcmp(kind, "ended") == 0;
-
-    buf_printf(out, "%s", began ? member_text(event, "level") : kind);
-    if (about_finding)
-        buf_printf(out, ": %s%s%s", member_text(event, "code"), member[0] != 0 ? " on " : "", member);
-    if (json_given(event, "what") != NULL && (whole || !about_finding))
-        buf_printf(out, ": %s", member_text(event, "what"));
-    if (whole && json_given(event, "advice") != NULL)
-        buf_printf(out, "\n  What to do: %s (%s)", member_text(event, "advice"), member_text(event, "runbook"));
-}
-
-/* It goes to a third party, so values from local files are hidden, as from a caller without credentials. */
-static json_t *message_new(const json_t *events, const char *scope, const char *name, uint64_t wall_us)
-{
-    json_t *list = json_deep_copy(events);
-    buf_auto text = {.max = TEXT_MAX}, subject = {.max = TEXT_MAX};
-
-    buf_printf(&subject, "pgquorum %s: ", scope);
-    buf_printf(&text, "pgquorum %s, as seen by %s:", scope, name);
-    EACH_ITEM(list, event) {
-        buf_auto what = {.max = TEXT_MAX};
-
-        conceal_text(member_text(event, "what"), &what);
-        json_add_text(event, "what", buf_cstr(&what));
-        buf_printf(&text, "\n");
-        describe(event, true, &text);
-    }
-    describe(json_array_get(list, 0), false, &subject);
-    if (json_array_size(list) > 1)
-        buf_printf(&subject, " (and %zu more)", json_array_size(list) - 1);
-    for (size_t i = 0; i < subject.len; i++) /* it becomes a mail header */
-        subject.bytes[i] = subject.bytes[i] < ' ' || subject.bytes[i] > '~' ? '?' : subject.bytes[i];
-    return json_pack("{s:s, s:s, s:s, s:s, s:o, s:o}", "text", buf_cstr(&text), "subject", buf_cstr(&subject),
-                     "cluster", scope, "node", name, "time", json_time(wall_us, 'T'), "events", list);
-}
-
 /* ---- curl ---- */
 
 /* The standard input holds the options, so the text is a form. A password never travels without TLS. */
-static void mail_options(const json_t *secret, const json_t *message, struct buf *out)
+static void mail_options(const json_t *secret, unsigned receiver, const json_t *message, struct buf *out)
 {
     const json_t *to = json_object_get(secret, "to");
     time_t now = time(NULL);
@@ -72,7 +34,8 @@ static void mail_options(const json_t *secret, const json_t *message, struct buf
     for (size_t i = 0; i < json_array_size(to); i++) {
         const char *address = json_is_string(json_array_get(to, i)) ? json_string_value(json_array_get(to, i)) : "";
 
-        curl_option(out, "mail-rcpt", "", address);
+        if (i == receiver)
+            curl_option(out, "mail-rcpt", "", address);
         buf_printf(&text, "%s%s", i > 0 ? ", " : "", address);
     }
     curl_option(out, "header", "From: ", member_text(secret, "from"));
@@ -88,18 +51,18 @@ static void mail_options(const json_t *secret, const json_t *message, struct buf
     curl_option(out, "form", "", buf_cstr(&text));
 }
 
-static void curl_options(enum channel_kind kind, const json_t *secret, const json_t *message, const char *body,
+static void curl_options(const struct channel *c, const json_t *secret, const json_t *message, const char *body,
                          struct buf *out)
 {
     buf_printf(out, "silent\ngloboff\nconnect-timeout = 10\nmax-time = 25\noutput = /dev/null\n");
     curl_option(out, "write-out", "", "%{response_code}");
-    curl_option(out, "proto", "=", kind == CHANNEL_MAIL ? "smtp,smtps" : "http,https");
+    curl_option(out, "proto", "=", c->kind == CHANNEL_MAIL ? "smtp,smtps" : "http,https");
     curl_option(out, "url", "", member_text(secret, "url"));
     if (json_given(secret, "ca_file") != NULL)
         curl_option(out, "cacert", "", member_text(secret, "ca_file"));
-    if (kind == CHANNEL_MAIL) {
-        mail_options(secret, message, out);
-    } else if (kind == CHANNEL_URL) {
+    if (c->kind == CHANNEL_MAIL) {
+        mail_options(secret, c->receiver, message, out);
+    } else if (c->kind == CHANNEL_URL) {
         curl_option(out, "header", "", "Content-Type: application/json");
         curl_option(out, "header", "", "Expect:");
         curl_option(out, "data-raw", "", body);
@@ -107,7 +70,7 @@ static void curl_options(enum channel_kind kind, const json_t *secret, const jso
 }
 
 /* curl's own messages may quote the URL, so only its exit status and the server's code are used. */
-static const char *curl_error(const struct child_result *result, char ret[ERRMSG_LEN])
+static const char *curl_error(const struct child_result *result, long code, char ret[ERRMSG_LEN])
 {
     static const char *const causes[] = {
         [3] = "the URL is malformed",
@@ -121,10 +84,7 @@ static const char *curl_error(const struct child_result *result, char ret[ERRMSG
         [77] = "the CA certificates cannot be read",
     };
     const char *cause = (size_t)result->status < sizeof(causes) / sizeof(causes[0]) ? causes[result->status] : NULL;
-    long code = strtol(result->output, NULL, 10);
 
-    if (result->err == 0 && code / 100 == 2)
-        return NULL;
     if (result->err == ERR_TIMEOUT || cause != NULL)
         return cause != NULL ? cause : causes[28];
     if (code >= 300)
@@ -134,18 +94,30 @@ static const char *curl_error(const struct child_result *result, char ret[ERRMSG
     return ret;
 }
 
+/* HTTP's 408 and 429 ask for another attempt. */
+static bool is_refusal(enum channel_kind kind, long code)
+{
+    if (kind == CHANNEL_MAIL)
+        return code / 100 == 5;
+    return code / 100 == 4 && code != 408 && code != 429;
+}
+
 /* ---- the child process ---- */
 
 static void ended(void *ctx, const struct child_result *result)
 {
     struct delivery *d = ctx;
+    enum channel_kind kind = d->channel->kind;
+    long code = kind != CHANNEL_COMMAND ? strtol(result->output, NULL, 10) : 0;
     char errmsg[ERRMSG_LEN];
 
     d->child = NULL;
-    if (d->channel.kind == CHANNEL_COMMAND)
-        d->done(d, result->err != 0 ? result->errmsg : NULL);
+    if (result->err == 0 && (kind == CHANNEL_COMMAND || code / 100 == 2))
+        d->done(d, DELIVERY_ACCEPTED, NULL);
+    else if (kind == CHANNEL_COMMAND)
+        d->done(d, DELIVERY_FAILED, result->errmsg);
     else
-        d->done(d, curl_error(result, errmsg));
+        d->done(d, is_refusal(kind, code) ? DELIVERY_REFUSED : DELIVERY_FAILED, curl_error(result, code, errmsg));
 }
 
 /* As with a callback, there is no shell, and the output goes to the agent's standard error. */
@@ -174,7 +146,7 @@ static int start_curl(struct delivery *d, const json_t *secret, const json_t *me
     buf_auto input = {.max = TEXT_MAX};
     int rv = ERR_NOMEM;
 
-    curl_options(d->channel.kind, secret, message, body, &input);
+    curl_options(d->channel, secret, message, body, &input);
     options.input = buf_cstr(&input);
     if (!input.failed)
         rv = child_start(d->loop, &d->open_handles, &options, ended, d, &d->child, errmsg);
@@ -183,21 +155,29 @@ static int start_curl(struct delivery *d, const json_t *secret, const json_t *me
     return rv;
 }
 
-void delivery_start(struct delivery *d, const json_t *secret, const char *scope, const char *name, uint64_t wall_us)
+unsigned delivery_receivers(const json_t *secret)
 {
-    json_auto_t *message = message_new(d->channel.sending, scope, name, wall_us);
+    size_t recipients = json_array_size(json_object_get(secret, "to"));
+
+    return recipients > 0 ? (unsigned)recipients : 1;
+}
+
+void delivery_start(struct delivery *d, struct channel *c, const json_t *secret, const json_t *message)
+{
     char errmsg[ERRMSG_LEN] = "the message cannot be composed", *body = json_dumps(message, JSON_COMPACT);
     int rv = ERR_NOMEM;
 
+    assert(d->child == NULL);
+    d->channel = c;
     if (secret == NULL)
         errmsg_set(errmsg, "this member does not have the secret that the configuration names; set it up again");
-    else if (body != NULL && d->channel.kind == CHANNEL_COMMAND)
+    else if (body != NULL && c->kind == CHANNEL_COMMAND)
         rv = start_command(d, member_text(secret, "command"), message, body, errmsg);
     else if (body != NULL)
         rv = start_curl(d, secret, message, body, errmsg);
     free(body);
     if (rv != 0)
-        d->done(d, errmsg);
+        d->done(d, DELIVERY_FAILED, errmsg);
 }
 
 void delivery_stop(struct delivery *d)

@@ -8,15 +8,17 @@
 struct delivery {
     uv_loop_t *loop;
     unsigned open_handles;
-    struct child *child; /* NULL: none runs */
-    struct channel channel;
-    void (*done)(struct delivery *d, const char *error); /* NULL: delivered. The text quotes no secret. */
+    struct child *child;     /* NULL: none runs */
+    struct channel *channel; /* whose message it is */
+    /* As for channel_done(). The text quotes no secret. */
+    void (*done)(struct delivery *d, enum delivery_outcome outcome, const char *error);
     void *ctx;
 };
 
-/* Delivers channel.sending. `secret` is the channel's, as `pgquorum notify` makes it; NULL if it is missing. `done` may
- * be called before this returns. */
-void delivery_start(struct delivery *d, const json_t *secret, const char *scope, const char *name, uint64_t wall_us);
+/* `secret` is the channel's, as `pgquorum notify` makes it; NULL if it is missing. It has at least one receiver. */
+unsigned delivery_receivers(const json_t *secret);
+/* Delivers a message of message_new() to one of them. `done` may be called before this returns. */
+void delivery_start(struct delivery *d, struct channel *c, const json_t *secret, const json_t *message);
 /* Kills the program, if one runs. `done` is not called. */
 void delivery_stop(struct delivery *d);
 

@@ -379,7 +379,8 @@ static void node_take_over(void *ctx)
     n->takeover_ms = n->clock.now_ms(n->clock.ctx) + ANSWER_MS;
 }
 
-static void node_judged(void *ctx, const struct judge_input *in, const struct judgement *j, const uint64_t *tests)
+static void node_judged(void *ctx, const struct judge_input *in, const struct judgement *j,
+                        const struct notify_test *tests)
 {
     struct node *n = ctx;
 

@@ -1,5 +1,6 @@
 #include "notifier.h"
 
+#include "message.h"
 #include "pgquorum/engine.h"
 #include "pgquorum/json.h"
 
@@ -26,25 +27,80 @@ static void log_findings(const struct notifier *n, const struct judgement *j)
     }
 }
 
-static void delivered(struct delivery *d, const char *error)
+static void deliver_next(struct destination *to)
 {
-    const struct notifier *n = d->ctx;
-    struct channel *c = &d->channel;
+    const struct notifier *n = to->delivery.ctx;
 
+    for (unsigned i = 0; i < to->nr && to->delivery.child == NULL; i++) {
+        struct channel *c = &to->receivers[to->turn];
+
+        to->turn = (to->turn + 1) % to->nr;
+        if (c->sending != NULL) {
+            const struct config *config = agent_config(n->secrets->agent);
+            json_auto_t *message = message_new(c, config->scope, config->name, n->clock->wall_us(n->clock->ctx));
+
+            delivery_start(&to->delivery, c, to->secret, message);
+        }
+    }
+}
+
+static void delivered(struct delivery *d, enum delivery_outcome outcome, const char *error)
+{
+    struct destination *to = (struct destination *)d;
+    const struct notifier *n = d->ctx;
+    struct channel *c = d->channel;
+    char numbered[REASON_LEN];
+
+    if (error != NULL && to->nr > 1) { /* anybody may read the error, so it has no address */
+        snprintf(numbered, sizeof(numbered), "recipient %u of %u: %.200s", c->receiver + 1, to->nr, error);
+        error = numbered;
+    }
     if (error != NULL && (!c->failing || strcmp(error, c->error) != 0))
         log_warning(n->secrets->log, "notify %s: %s", channel_names[c->kind], error);
     else if (error == NULL && (c->failing || c->kind != CHANNEL_HEARTBEAT))
         log_info(n->secrets->log, "notify %s: delivered", channel_names[c->kind]);
-    channel_done(c, n->clock->now_ms(n->clock->ctx), n->clock->wall_us(n->clock->ctx), error);
+    channel_done(c, n->clock->now_ms(n->clock->ctx), n->clock->wall_us(n->clock->ctx), outcome, error);
+    deliver_next(to);
 }
 
 /* The name keeps the configuration from putting another secret to this use. */
-static json_t *secret_of(const struct notifier *n, const struct channel *c)
+static json_t *secret_of(const struct notifier *n, enum channel_kind kind, const char *id)
 {
-    const json_t *secret = json_object_get(n->secrets->saved, c->id);
+    const json_t *secret = json_object_get(n->secrets->saved, id);
 
-    secret = secret != NULL ? secret : json_object_get(n->secrets->unsaved, c->id);
-    return channel_named(member_text(secret, "name")) == c->kind ? json_from_text(member_text(secret, "text")) : NULL;
+    secret = secret != NULL ? secret : json_object_get(n->secrets->unsaved, id);
+    return channel_named(member_text(secret, "name")) == kind ? json_from_text(member_text(secret, "text")) : NULL;
+}
+
+static void destination_close(struct destination *to)
+{
+    delivery_stop(&to->delivery);
+    for (unsigned i = 0; i < to->nr; i++)
+        channel_reset(&to->receivers[i], CHANNELS, i, "", NULL);
+    free(to->receivers);
+    to->receivers = NULL;
+    to->nr = 0;
+    to->turn = 0;
+    json_replace(&to->secret, NULL);
+}
+
+/* `id` "" turns it off. */
+static void destination_open(struct notifier *n, struct destination *to, enum channel_kind kind, const char *id,
+                             const struct notify_view *v)
+{
+    destination_close(to);
+    if (id[0] == 0)
+        return;
+    to->delivery.loop = n->loop;
+    to->delivery.done = delivered;
+    to->delivery.ctx = n;
+    to->secret = secret_of(n, kind, id);
+    to->receivers = calloc(delivery_receivers(to->secret), sizeof(*to->receivers));
+    to->nr = to->receivers != NULL ? delivery_receivers(to->secret) : 0;
+    for (unsigned i = 0; i < to->nr; i++) {
+        channel_reset(&to->receivers[i], kind, i, id, v->changes);
+        to->receivers[i].next_ms = v->alarms->now_ms + SECRET_ARRIVES_MS;
+    }
 }
 
 /* A node that starts without a majority applies little of its Raft log, and must still know whom to tell. */
@@ -59,30 +115,54 @@ static void read_section(struct notifier *n)
     json_replace(&n->section, json_incref(json_object_get(config, "notify")));
 }
 
-static void run_channel(struct notifier *n, enum channel_kind kind, const struct notify_view *v, uint64_t test)
+static void run_configured(struct notifier *n, enum channel_kind kind, const struct notify_view *v, uint64_t test)
 {
     const char *id = member_text(n->section, channel_names[kind]);
-    struct delivery *d = &n->deliveries[kind];
-    struct channel *c = &d->channel;
+    struct destination *to = &n->configured[kind];
 
-    if (strncmp(id, c->id, sizeof(c->id) - 1) != 0) {
-        delivery_stop(d);
-        channel_reset(c, kind, id, v->changes);
-        d->loop = n->loop;
-        d->done = delivered;
-        d->ctx = n;
-        c->next_ms = v->alarms->now_ms + SECRET_ARRIVES_MS;
+    if (to->secret == NULL) /* only the secret tells how many receivers there are */
+        to->secret = secret_of(n, kind, id);
+    if (to->nr != delivery_receivers(to->secret) || strncmp(id, to->receivers->id, SECRET_ID_LEN - 1) != 0)
+        destination_open(n, to, kind, id, v);
+    for (unsigned i = 0; i < to->nr; i++) {
+        if (test != 0)
+            to->receivers[i].test = test;
+        (void)channel_advance(&to->receivers[i], v);
     }
-    c->test = test != 0 ? test : c->test;
-    if (channel_advance(c, v)) {
-        json_auto_t *secret = secret_of(n, c);
+    deliver_next(to);
+}
 
-        delivery_start(d, secret, agent_config(n->secrets->agent)->scope, v->name, n->clock->wall_us(n->clock->ctx));
+static void test_candidate(struct notifier *n, enum channel_kind kind, const struct notify_view *v,
+                           const struct notify_test *test)
+{
+    struct destination *to = &n->candidates[kind];
+
+    destination_open(n, to, kind, test->candidate, v);
+    for (unsigned i = 0; i < to->nr; i++) {
+        to->receivers[i].test = test->id;
+        channel_begin_test(&to->receivers[i]);
     }
+    deliver_next(to);
+}
+
+/* Returns its report, or NULL if it is off. */
+static json_t *run_channel(struct notifier *n, enum channel_kind kind, const struct notify_view *v,
+                           const struct notify_test *test)
+{
+    bool of_candidate = test->candidate[0] != 0;
+    json_t *report;
+
+    if (of_candidate)
+        test_candidate(n, kind, v, test);
+    run_configured(n, kind, v, of_candidate ? 0 : test->id);
+    report = channel_report(n->configured[kind].receivers, n->configured[kind].nr, v);
+    if (report != NULL)
+        json_add(report, "candidate", channel_report(n->candidates[kind].receivers, n->candidates[kind].nr, v));
+    return report;
 }
 
 void notifier_run(struct notifier *n, const struct judge_input *in, const struct judgement *j,
-                  const uint64_t *tests)
+                  const struct notify_test *tests)
 {
     struct agent *agent = n->secrets->agent;
     const struct engine *engine = dcs_engine(agent_dcs(agent));
@@ -103,18 +183,16 @@ void notifier_run(struct notifier *n, const struct judge_input *in, const struct
         if (!m->shown.self && !m->shown.absent && m->shown.status != NULL)
             json_add(reports, m->shown.name, json_from_text(m->shown.status->notify));
     }
-    for (enum channel_kind kind = 0; kind < CHANNELS; kind++) {
-        run_channel(n, kind, &v, tests[kind]);
-        json_add(report, channel_names[kind], channel_report(&n->deliveries[kind].channel, &v));
-    }
+    for (enum channel_kind kind = 0; kind < CHANNELS; kind++)
+        json_add(report, channel_names[kind], run_channel(n, kind, &v, &tests[kind]));
     agent_publish_notify(agent, report);
 }
 
 void notifier_close(struct notifier *n)
 {
     for (enum channel_kind kind = 0; kind < CHANNELS; kind++) {
-        delivery_stop(&n->deliveries[kind]);
-        channel_reset(&n->deliveries[kind].channel, kind, "", NULL);
+        destination_close(&n->configured[kind]);
+        destination_close(&n->candidates[kind]);
     }
     json_decref(n->section);
     free(n->alarms.list);

@@ -2,18 +2,22 @@
 
 #include "os/fs.h"
 #include "pgquorum/managed.h"
+#include "pgquorum/notify.h"
 #include "pgquorum/rotation.h"
 #include "pgquorum/scoped.h"
 #include "pgquorum/text.h"
 
+#include <assert.h>
 #include <dirent.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 enum { SEND_EVERY_MS = 300 };
 enum { WRITE_AGAIN_MS = 5000 };
+enum { FIRST_USE_MS = 600000 }; /* a secret arrives, and is tested, before the configuration names it */
 
 int secret_file_write(struct job *job, const char *state_dir, const char *name, const char *text)
 {
@@ -35,6 +39,7 @@ void secret_store_open(struct secret_store *store, const char *state_dir)
     store->state_dir = strdup(state_dir);
     store->saved = json_object();
     store->unsaved = json_object();
+    store->awaited = json_object();
     snprintf(path, sizeof(path), "%s/" SECRETS_DIR, state_dir);
     directory = opendir(path);
     while (directory != NULL && (entry = readdir(directory)) != NULL) /* a damaged file is received again */
@@ -45,6 +50,7 @@ void secret_store_close(struct secret_store *store)
 {
     json_decref(store->saved);
     json_decref(store->unsaved);
+    json_decref(store->awaited);
     json_decref(store->held);
     free(store->state_dir);
 }
@@ -58,6 +64,18 @@ bool secret_store_add(struct secret_store *store, const char *content, char ret_
     if (allowed && json_object_get(store->saved, ret_id) == NULL)
         json_object_set(store->unsaved, ret_id, secret);
     return allowed;
+}
+
+static bool names(const char *json, const char *id)
+{
+    return json != NULL && strstr(json, id) != NULL;
+}
+
+static bool in_use(const struct state *s, const char *id)
+{
+    return names(s->config.json, id) ||
+           ANY_OF(s->procedures.list, s->procedures.nr, p,
+                  p->state <= PROCEDURE_PARKED && (names(p->arguments, id) || names(p->data, id)));
 }
 
 /* ---- saving ---- */
@@ -76,40 +94,75 @@ static void saved(struct work *work)
     text_replace(&store->writing, NULL);
     if (store->job.err != 0) {
         log_error(store->log, "cannot store a secret, trying again: %s", store->job.errmsg);
-        return;
+    } else {
+        json_object_set(store->saved, store->writing_id, json_object_get(store->unsaved, store->writing_id));
+        json_object_del(store->unsaved, store->writing_id);
+        store->due_ms = store->retry_ms = 0;
     }
-    json_object_set(store->saved, store->writing_id, json_object_get(store->unsaved, store->writing_id));
-    json_object_del(store->unsaved, store->writing_id);
-    store->due_ms = store->retry_ms = 0;
+    store->writing_id[0] = 0;
 }
 
 static void save_next(struct secret_store *store, uint64_t now_ms)
 {
     void *first = json_object_iter(store->unsaved);
 
-    if (first == NULL || store->writing != NULL || now_ms < store->retry_ms)
+    if (first == NULL || store->writing_id[0] != 0 || now_ms < store->retry_ms)
         return;
     store->retry_ms = now_ms + WRITE_AGAIN_MS;
-    snprintf(store->writing_id, sizeof(store->writing_id), "%s", json_object_iter_key(first));
     store->writing = json_dumps(json_object_iter_value(first), JSON_COMPACT);
+    if (store->writing == NULL)
+        return;
+    snprintf(store->writing_id, sizeof(store->writing_id), "%s", json_object_iter_key(first));
+    /* A member that lags may send a deleted secret again. That one is not new. */
+    if (json_object_get(store->awaited, store->writing_id) == NULL)
+        json_add(store->awaited, store->writing_id, json_integer((json_int_t)now_ms + FIRST_USE_MS));
     store->work = (struct work){.run = save, .done = saved};
-    if (store->writing != NULL)
-        store->port->submit(store->port->ctx, &store->work);
+    store->port->submit(store->port->ctx, &store->work);
+}
+
+/* ---- deleting ---- */
+
+static void delete_file(struct work *work)
+{
+    struct secret_store *store = (struct secret_store *)work;
+    char path[PG_PATH_LEN];
+
+    snprintf(path, sizeof(path), "%s/" SECRETS_DIR "/%s", store->state_dir, store->writing_id);
+    store->job.err = unlink(path) == 0 || errno == ENOENT ? 0 : file_failed(&store->job, "delete", path);
+}
+
+static void deleted(struct work *work)
+{
+    struct secret_store *store = (struct secret_store *)work;
+
+    if (store->job.err != 0)
+        log_error(store->log, "a replaced secret stays until the agent restarts: %s", store->job.errmsg);
+    json_object_del(store->saved, store->writing_id);
+    store->writing_id[0] = 0;
+    store->due_ms = 0;
+}
+
+/* S119. A member that is still applying its log would take the present secret for an unused one. */
+static void delete_unused(struct secret_store *store, bool current, uint64_t now_ms)
+{
+    bool known = current && agent_state(store->agent)->config.json != NULL && store->held != NULL;
+
+    EACH_PAIR(store->saved, id, secret) {
+        if (!channel_secret_obsolete(id, secret, store->held))
+            continue;
+        if (store->due_ms > now_ms + WRITE_AGAIN_MS)
+            store->due_ms = now_ms + WRITE_AGAIN_MS;
+        if (known && store->writing_id[0] == 0 && now_ms >= member_count(store->awaited, id)) {
+            assert(!in_use(agent_state(store->agent), id));
+            snprintf(store->writing_id, sizeof(store->writing_id), "%s", id);
+            store->work = (struct work){.run = delete_file, .done = deleted};
+            store->port->submit(store->port->ctx, &store->work);
+            return;
+        }
+    }
 }
 
 /* ---- sending ---- */
-
-static bool names(const char *json, const char *id)
-{
-    return json != NULL && strstr(json, id) != NULL;
-}
-
-static bool in_use(const struct state *s, const char *id)
-{
-    return names(s->config.json, id) ||
-           ANY_OF(s->procedures.list, s->procedures.nr, p,
-                  p->state <= PROCEDURE_PARKED && (names(p->arguments, id) || names(p->data, id)));
-}
 
 bool secret_replaced_by_hand(const struct config *config, const char *part, const char *id)
 {
@@ -175,8 +228,10 @@ void secret_store_run(struct secret_store *store, uint64_t now_ms)
             !member_is(json_object_get(standing, member_text(secret, "name")), "id", id))
             continue;
         json_object_set_new(store->held, id, json_true());
+        json_add(store->awaited, id, json_integer(0));
         if (send_to_all(store, id, send))
             store->due_ms = now_ms + SEND_EVERY_MS;
     }
     agent_publish_secrets(store->agent, store->held);
+    delete_unused(store, current, now_ms);
 }

@@ -1,7 +1,8 @@
 /* This node's secrets (secrets.h), and their way to the other members.
  *
  * A secret is in use while the dynamic configuration or an unfinished procedure names its ID. Each member publishes
- * which of those it has on its disk, and sends them to the members that lack them. Nobody can ask for one. */
+ * which of those it has on its disk, and sends them to the members that lack them. Nobody can ask for one.
+ * A notification channel's secret is deleted once it is out of use. */
 #ifndef PGQUORUM_SECRET_STORE_H
 #define PGQUORUM_SECRET_STORE_H
 
@@ -20,10 +21,11 @@ struct secret_store {
     struct agent *agent;
     struct log *log;
     char *state_dir;
-    json_t *saved, *unsaved; /* ID -> secret */
-    char writing_id[SECRET_ID_LEN];
-    char *writing;   /* the content that the thread pool is writing, NULL none */
-    uint64_t due_ms; /* set to 0 when the members' statuses or the replicated state have changed */
+    json_t *saved, *unsaved;        /* ID -> secret */
+    json_t *awaited;                /* ID -> until when a new secret waits for its first use; 0 after that use */
+    char writing_id[SECRET_ID_LEN]; /* the file that the thread pool is writing or deleting, "" none */
+    char *writing;                  /* its content */
+    uint64_t due_ms;                /* set to 0 when the members' statuses or the replicated state have changed */
     uint64_t retry_ms, sent_ms;
     json_t *held; /* ID -> true, for the status */
 };

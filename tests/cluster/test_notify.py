@@ -48,13 +48,15 @@ def test_each_channel_is_set_up_tested_and_turned_off(make_cluster):
 
         mail = ["mail", "a@example.com", "b@example.com", "--server", server.url, "--user", "dba"]
         assert "certificate is not trusted" in notify(cluster, *mail, input=PASSWORD)[1]
+        assert notify(cluster, "off", "mail")[0] == 0
         mail += ["--ca-file", authority.certificate]
         tls, server.tls = server.tls, None
         assert "offers no TLS" in notify(cluster, *mail, input=PASSWORD + "\r\n")[1] and server.logins == []
         assert "FAILING on n1" in notify(cluster)[1]
         server.tls = tls
-        recipients, message = wait_for(lambda: server.mails[0], "the repeated test message")
-        assert (recipients, server.logins[0]) == (["a@example.com", "b@example.com"], ["dba", PASSWORD])
+        _, message = wait_for(lambda: server.mails[1], "the repeated test messages")
+        assert sorted(recipients for recipients, _ in server.mails) == [["a@example.com"], ["b@example.com"]]
+        assert (message["To"], server.logins[0]) == ("a@example.com, b@example.com", ["dba", PASSWORD])
         assert message["Subject"] == "pgquorum main: test: this is a test message" and message["Date"]
         assert message.get_body().get_content().splitlines() == receiver.messages[0]["text"].splitlines()
 
@@ -73,6 +75,78 @@ def test_each_channel_is_set_up_tested_and_turned_off(make_cluster):
         assert notify(cluster, "off", channel)[0] == 0
     seen_everywhere(node, "no_notifications", "note")
     wait_for(lambda: node.rest("/notify")[1] == {}, "the end of the reports on the channels")
+
+
+def test_a_refusal_holds_back_nothing(make_cluster):
+    cluster = init_cluster(make_cluster, size=2, witness=True)
+    left, full, dba = (f"{name}@example.com" for name in ("left", "full", "dba"))
+    with Receiver() as chat, MailServer(Authority(cluster, "mail").issue("server", "127.0.0.1")) as server:
+        chat.subscribe(cluster)
+        assert notify(cluster, "mail", left, full, dba, "--server", server.url)[0] == 0
+        old = cluster.settle()
+        chat.limit, server.codes = 130, {left: 550, full: 452}
+        old.stop()
+        new = cluster.wait_primary(other_than=old)
+        chat.wait("failover", "recent_failover", new.name)
+        assert chat.messages[-1]["text"] == chat.messages[-1]["subject"]
+        wait_for(lambda: "has taken over" in server.texts(dba), "the mail to the last recipient")
+        del server.codes[full]
+        wait_for(lambda: "has taken over" in server.texts(full), "the mail that had to wait", 90)
+        assert "a message was refused: the server answered with code 400" in notify(cluster, node=new)[1]
+        wait_for(lambda: "1 of 3: the server answered with code 550" in notify(cluster, node=new)[1], "the recipient")
+        assert "notify_failing" in {code for code, _, _ in in_api(new)}
+
+        server.codes = {}
+        for node in cluster.nodes:
+            assert node is old or notify(cluster, "test", node=node)[0] == 0
+        wait_for(lambda: "has taken over" in server.texts(left), "the mail that was set aside")
+        gone_everywhere(new, "notify_failing")
+
+
+def test_which_answers_are_refusals(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+
+    def refused(channel):
+        assert notify(cluster, "test")[0] == 1
+        return not cluster.nodes[0].rest("/notify")[1]["n1"][channel]["failing"]
+
+    with Receiver() as chat, MailServer(Authority(cluster, "mail").issue("server", "127.0.0.1")) as server:
+        chat.subscribe(cluster)
+        assert notify(cluster, "mail", "dba@example.com", "--server", server.url)[0] == 0
+        server.limit = 1
+        assert refused("mail")
+        server.codes = {"dba@example.com": 451}
+        assert not refused("mail")
+        for code in (404, 408, 429, 503):
+            chat.code = code
+            assert refused("url") == (code == 404)
+            chat.code = 200
+            assert "url: the test was delivered" in notify(cluster, "test")[1]
+
+
+def holders(cluster, text):
+    return {node for node in cluster.nodes for file in Path(node.raft).glob("secrets/*") if text in file.read_text()}
+
+
+def test_replacing_a_channel(make_cluster):
+    cluster = init_cluster(make_cluster, size=2, witness=True)
+    leader, _, witness = cluster.nodes
+    with Receiver() as old, Receiver() as new:
+        old.subscribe(cluster)
+        wait_for(lambda: holders(cluster, old.url) == set(cluster.nodes), "the secret on all members")
+        new.code = 404
+        status, text = notify(cluster, "url", input=new.url)
+        assert status == 1 and "the former set-up stays" in text and "404" in text
+        assert notify(cluster, "test")[0] == 0 and len(old.messages) == 2
+
+        witness.stop()
+        new.code = 200
+        assert notify(cluster, "url", input=new.url, node=leader)[0] == 0
+        wait_for(lambda: holders(cluster, old.url) == {witness}, "the running members to delete the former URL")
+        witness.start()
+        wait_for(lambda: holders(cluster, old.url) == set(), "the witness to delete it")
+        wait_for(lambda: holders(cluster, new.url) == set(cluster.nodes), "the new secret on all members")
+        assert notify(cluster, "test", node=witness)[0] == 0 and len(new.messages) == 2
 
 
 def test_a_lost_primary_and_an_outage_of_the_receiver(make_cluster):

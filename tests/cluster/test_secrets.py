@@ -36,5 +36,9 @@ def test_members_get_the_secrets_that_they_may_have(make_cluster):
     stored.write_text(stored.read_text().replace("opaque", "damage"))
     second.start()
     wait_for(lambda: "opaque text 0" in stored.read_text(), "a damaged file to be replaced")
+    first.stop()
+    first.start()
+    cluster.settle()
+    assert holds(first, unused), "S119: a secret of no notification channel was deleted"
     for node in cluster.nodes:
         assert b"opaque text" not in Path(node.raft, "log").read_bytes() and "opaque text" not in node.whole_log()

@@ -1,6 +1,7 @@
 /* Which findings raise an alarm, and which node sends what, on three nodes with a virtual clock. */
 
 #include "judge_scene.h"
+#include "node/message.h"
 #include "pgquorum/json.h"
 #include "pgquorum/notify.h"
 #include "pgquorum/procedure.h"
@@ -10,6 +11,7 @@ enum { NODES = 3 };
 struct node {
     char name[NAME_LEN];
     bool down, alone, refused; /* refused: its deliveries fail */
+    bool banned;               /* the receiver refuses them for good */
     struct alarms alarms;
     struct channel channel;
     json_t *changes, *report;
@@ -21,7 +23,10 @@ struct site {
     struct node nodes[NODES];
     unsigned raft_leader;
     enum channel_kind kind;
-    struct buf received; /* "NODE: EVENT CODE, EVENT CODE; " for each message */
+    const char *poison;              /* a message that contains this ... */
+    enum delivery_outcome poisoned;  /* ... ends so */
+    char text[MESSAGE_CHAT_MAX + 1]; /* of the last accepted message */
+    struct buf received;             /* "NODE: EVENT CODE, EVENT CODE; " for each message */
 };
 
 static void restart(struct site *s, struct node *n)
@@ -29,7 +34,7 @@ static void restart(struct site *s, struct node *n)
     free(n->alarms.list);
     n->alarms = (struct alarms){0};
     n->down = false;
-    channel_reset(&n->channel, s->kind, "id", n->changes);
+    channel_reset(&n->channel, s->kind, 0, "id", n->changes);
 }
 
 static void use(struct site *s, enum channel_kind kind)
@@ -62,7 +67,7 @@ static int teardown(void **state)
     struct site *s = *state;
 
     for (struct node *n = s->nodes; n < s->nodes + NODES; n++) {
-        channel_reset(&n->channel, s->kind, "", NULL);
+        channel_reset(&n->channel, s->kind, 0, "", NULL);
         json_decref(n->changes);
         json_decref(n->report);
         free(n->alarms.list);
@@ -73,19 +78,31 @@ static int teardown(void **state)
     return judge_teardown(state);
 }
 
+static enum delivery_outcome answer(const struct site *s, const struct node *n, const char *text)
+{
+    if (n->refused)
+        return DELIVERY_FAILED;
+    if (n->banned)
+        return DELIVERY_REFUSED;
+    return s->poison != NULL && strstr(text, s->poison) != NULL ? s->poisoned : DELIVERY_ACCEPTED;
+}
+
 static void deliver(struct site *s, struct node *n)
 {
-    const json_t *event;
-    size_t i;
+    json_auto_t *message = message_new(&n->channel, "main", n->name, 1);
+    const char *text = member_text(message, "text");
+    enum delivery_outcome outcome = answer(s, n, text);
 
+    assert_in_range(strlen(text), 1, 2000);
     n->attempts++;
-    if (!n->refused) {
+    if (outcome == DELIVERY_ACCEPTED) {
+        snprintf(s->text, sizeof(s->text), "%s", text);
         buf_printf(&s->received, "%s:", n->name);
-        json_array_foreach(n->channel.sending, i, event)
+        EACH_ITEM(json_object_get(message, "events"), event)
             buf_printf(&s->received, " %s %s", member_text(event, "event"), member_text(event, "code"));
         buf_printf(&s->received, "; ");
     }
-    channel_done(&n->channel, s->t->f.view.now_ms, 1, n->refused ? "refused" : NULL);
+    channel_done(&n->channel, s->t->f.view.now_ms, 1, outcome, outcome != DELIVERY_ACCEPTED ? "refused" : NULL);
 }
 
 static void turn(struct site *s, struct node *n)
@@ -109,7 +126,7 @@ static void turn(struct site *s, struct node *n)
     if (channel_advance(&n->channel, &v))
         deliver(s, n);
     json_decref(n->report);
-    n->report = json_pack("{s:o}", channel_names[s->kind], channel_report(&n->channel, &v));
+    n->report = json_pack("{s:o}", channel_names[s->kind], channel_report(&n->channel, 1, &v));
     judgement_close(&alone);
 }
 
@@ -127,6 +144,15 @@ static const char *run(struct site *s, unsigned seconds)
 }
 
 #define RECEIVES(s, seconds, expected) assert_string_equal(run(s, seconds), expected)
+
+static unsigned received(struct site *s, const char *text)
+{
+    unsigned count = 0;
+
+    for (const char *at = strstr(buf_cstr(&s->received), text); at != NULL; at = strstr(at + 1, text))
+        count++;
+    return count;
+}
 
 static void lose(struct site *s, const char *name)
 {
@@ -314,7 +340,10 @@ static void an_outage_of_the_receiver_delays_the_message(void **state)
         assert_in_range(s->nodes[i].attempts, 60, 65);
         s->nodes[i].refused = false;
     }
-    assert_string_equal(run(s, 600) + strlen("n0"), ": failover recent_failover began member_unreachable; ");
+    run(s, 600);
+    assert_int_equal(received(s, "failover recent_failover"), 1);
+    assert_int_equal(received(s, "began member_unreachable"), 1);
+    assert_int_equal(received(s, ";"), 2);
 }
 
 static void an_alarm_within_an_outage_is_sent_once_afterwards(void **state)
@@ -332,6 +361,136 @@ static void an_alarm_within_an_outage_is_sent_once_afterwards(void **state)
     s->nodes[1].refused = s->nodes[2].refused = false;
     s->raft_leader = 2;
     RECEIVES(s, 600, "");
+}
+
+static void fail_over(struct site *s, int epoch)
+{
+    for (unsigned i = 0; i < NODES; i++)
+        change_primary(&s->nodes[i], epoch, "crash");
+}
+
+static struct finding *fill_disk(struct site *s, unsigned member)
+{
+    char name[NAME_LEN];
+
+    snprintf(name, sizeof(name), "m%u", member);
+    return FINDING_ADD(&s->t->j, disk_full, name, name);
+}
+
+static void alarms_of_one_cause_share_a_message(void **state)
+{
+    struct site *s = *state;
+
+    for (unsigned i = 0; i < 6; i++) {
+        fill_disk(s, i);
+        RECEIVES(s, 4, "");
+    }
+    run(s, 15);
+    assert_true(received(s, "began") == 6 && received(s, ";") == 1);
+    for (; s->t->j.nr > 0; s->t->j.nr--)
+        RECEIVES(s, 4, "");
+    run(s, 30);
+    assert_true(received(s, "ended") == 6 && received(s, ";") == 1);
+
+    fill_disk(s, 0);
+    fail_over(s, 2);
+    RECEIVES(s, 1, "n1: failover recent_failover; ");
+    for (unsigned i = 1; i <= 5; i++) { /* ever more alarms delay the first by a bounded time */
+        fill_disk(s, i);
+        run(s, 9);
+    }
+    assert_int_equal(received(s, ";"), 1);
+}
+
+static void a_long_message_is_split(void **state)
+{
+    struct site *s = *state;
+
+    for (unsigned i = 0; i < 40; i++) {
+        struct finding *f = fill_disk(s, i);
+
+        memset(f->what, i % 4 == 0 ? '<' : 'x', sizeof(f->what) - 1);
+    }
+    run(s, 60);
+    assert_int_equal(received(s, "began"), 40);
+    fail_over(s, 2);
+    RECEIVES(s, 1, "n1: failover recent_failover; ");
+}
+
+static void a_name_does_not_become_markup(void **state)
+{
+    struct site *s = *state;
+
+    strcpy(fill_disk(s, 0)->what, "<!channel> @everyone\n``` [a](b) *c*");
+    run(s, 60);
+    assert_non_null(strstr(s->text, ":\n```\nwrong: disk_full on m0: \uff1c!channel> \uff20everyone ''' [a](b) *c*\n"));
+    assert_string_equal(strrchr(s->text, '\n'), "\n```");
+    lose(s, "n3");
+    run(s, 60);
+    assert_null(strchr(s->text, '`'));
+}
+
+static void a_refused_message_is_sent_as_subjects(void **state)
+{
+    struct site *s = *state;
+    struct node *n = &s->nodes[1];
+
+    s->poison = "What to do";
+    s->poisoned = DELIVERY_REFUSED;
+    lose(s, "n3");
+    fill_disk(s, 0);
+    RECEIVES(s, 600, "n1: began member_unreachable; n1: began disk_full; ");
+    assert_string_equal(s->text, "pgquorum main: wrong: disk_full on m0");
+    repair(s);
+    RECEIVES(s, 600, "n1: ended member_unreachable ended disk_full; ");
+    assert_string_equal(channel_problem(json_object_get(n->report, "url")), "a message was refused: refused");
+    n->channel.test = 1;
+    RECEIVES(s, 1, "n1: test ; ");
+    assert_string_equal(channel_problem(json_object_get(n->report, "url")), "");
+}
+
+static void expect_only_the_poison_missing(struct site *s, enum delivery_outcome outcome)
+{
+    s->poison = "disk_full";
+    s->poisoned = outcome;
+    fill_disk(s, 0);
+    lose(s, "n3");
+    run(s, 600);
+    assert_int_equal(received(s, "began member_unreachable"), 1);
+    fail_over(s, 2);
+    run(s, 60);
+    assert_int_equal(received(s, "failover recent_failover"), 1);
+}
+
+static void an_event_that_always_fails_holds_back_no_other(void **state)
+{
+    expect_only_the_poison_missing(*state, DELIVERY_FAILED);
+}
+
+static void an_event_that_is_always_refused_is_given_up(void **state)
+{
+    struct site *s = *state;
+
+    expect_only_the_poison_missing(s, DELIVERY_REFUSED);
+    s->nodes[1].attempts = 0;
+    RECEIVES(s, 8000, "");
+    assert_int_equal(s->nodes[1].attempts, 0);
+}
+
+static void a_receiver_that_refuses_everything_misses_nothing(void **state)
+{
+    struct site *s = *state;
+
+    s->nodes[1].banned = true;
+    fail_over(s, 2);
+    RECEIVES(s, 10, "n0: failover recent_failover; ");
+    s->nodes[0].banned = s->nodes[2].banned = true;
+    lose(s, "n3");
+    RECEIVES(s, 4000, "");
+    assert_int_equal(s->nodes[2].attempts, 3);
+    s->nodes[1].banned = false;
+    fail_over(s, 3);
+    RECEIVES(s, 10, "n1: failover recent_failover; n1: began member_unreachable; ");
 }
 
 static void the_rate_is_bounded_and_nothing_is_lost(void **state)
@@ -373,7 +532,7 @@ static void a_failed_test_is_repeated(void **state)
     n->refused = true;
     n->channel.test = 7;
     RECEIVES(s, 100, "");
-    assert_true(n->channel.tested == 7 && n->channel.test_failed && n->channel.failing);
+    assert_true(n->channel.tested == 7 && n->channel.test_outcome == DELIVERY_FAILED && n->channel.failing);
     n->refused = false;
     RECEIVES(s, 600, "n2: test ; ");
 }
@@ -407,6 +566,17 @@ static void failing_deliveries_are_a_finding(void **state)
     expect(t, "notify_failing", "", FINDING_RISK, "by heartbeat");
 }
 
+static void only_a_former_channel_loses_its_secret(void **state)
+{
+    json_auto_t *url = json_pack("{s:s}", "name", "url"), *backup = json_pack("{s:s}", "name", "backup");
+    json_auto_t *in_use = json_pack("{s:b}", "present", true);
+
+    (void)state;
+    assert_true(channel_secret_obsolete("former", url, in_use));
+    assert_false(channel_secret_obsolete("present", url, in_use));
+    assert_false(channel_secret_obsolete("former", backup, in_use));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
@@ -424,9 +594,17 @@ int main(int argc, char **argv)
         TEST(a_failed_delivery_passes_to_the_next_node),
         TEST(an_outage_of_the_receiver_delays_the_message),
         TEST(an_alarm_within_an_outage_is_sent_once_afterwards),
+        TEST(alarms_of_one_cause_share_a_message),
+        TEST(a_long_message_is_split),
+        TEST(a_name_does_not_become_markup),
+        TEST(a_refused_message_is_sent_as_subjects),
+        TEST(an_event_that_always_fails_holds_back_no_other),
+        TEST(an_event_that_is_always_refused_is_given_up),
+        TEST(a_receiver_that_refuses_everything_misses_nothing),
         TEST(the_rate_is_bounded_and_nothing_is_lost),
         TEST(the_heartbeat_needs_a_majority_and_nothing_wrong),
         TEST(a_failed_test_is_repeated),
+        TEST(only_a_former_channel_loses_its_secret),
         TEST(failing_deliveries_are_a_finding),
     };
 

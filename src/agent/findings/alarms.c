@@ -25,7 +25,7 @@ static const char *const accepted[] = {
 static const char *const unfinished[] = {
     "paused", "pending_restart", "agent_restart_needed", "versions_differ", "restore_unfinished", "upgrade_unfinished",
     "rollback_unfinished", "rotation_unfinished", "secrets_not_rotated", "pgbouncer_paused_by_operator",
-    "pgbouncer_database_held", "update_pending", "members_differ", NULL};
+    "pgbouncer_database_held", "update_pending", "library_replaced", "agent_library_replaced", "members_differ", NULL};
 /* What a pause or a procedure may cause for a while. */
 static const char *const interruptions[] = {
     "no_primary", "no_successor", "postgres_down", "archive_only", "streaming_fails", "query_failing", NULL};
@@ -65,15 +65,28 @@ static enum finding_level level_due(const struct alarm *a)
     return a->risk_ms >= (text_listed(unfinished, a->code) ? UNFINISHED_MS : RISK_MS) ? FINDING_RISK : FINDING_NOTE;
 }
 
+static void add_time(struct alarm *a, const struct judge_input *in, const struct finding *f, uint64_t step_ms)
+{
+    a->seen_ms += step_ms;
+    a->risk_ms += f->level >= FINDING_RISK ? step_ms : 0;
+    a->wrong_ms += f->level == FINDING_WRONG ? step_ms : 0;
+    a->unexplained_ms += f->level == FINDING_WRONG && !planned(in, f) ? step_ms : 0;
+}
+
+static bool raised_soon(const struct alarm *a, const struct judge_input *in, const struct finding *f)
+{
+    struct alarm later = *a;
+
+    add_time(&later, in, f, ALARM_SOON_MS);
+    return level_due(&later) > a->level;
+}
+
 static void note_seen(struct alarm *a, const struct judge_input *in, const struct finding *f, uint64_t step_ms)
 {
     bool transient = f->grace_ms != 0 || !judge_informed(in);
 
     a->absent_ms = 0;
-    a->seen_ms += step_ms;
-    a->risk_ms += f->level >= FINDING_RISK ? step_ms : 0;
-    a->wrong_ms += f->level == FINDING_WRONG ? step_ms : 0;
-    a->unexplained_ms += f->level == FINDING_WRONG && !planned(in, f) ? step_ms : 0;
+    add_time(a, in, f, step_ms);
     if (!a->begun && (f->level == FINDING_WRONG || !transient || a->seen_ms >= TRANSIENT_MS)) {
         a->begun = true;
         a->change = ALARM_BEGAN;
@@ -126,6 +139,8 @@ void alarms_advance(struct alarms *all, const struct judge_input *in, const stru
     all->now_ms = now_ms;
     all->informed = judge_informed(in);
     all->informed_ms = all->informed ? all->informed_ms + step_ms : 0;
+    all->begins_soon = false;
+    all->ends_soon = false;
     for (unsigned i = 0; i < j->nr; i++)
         add_new(all, &j->list[i]);
     for (unsigned i = 0; i < all->nr; i++) {
@@ -133,10 +148,13 @@ void alarms_advance(struct alarms *all, const struct judge_input *in, const stru
         const struct finding *f = judgement_find(j, a->code, a->member);
 
         a->change = ALARM_SAME;
-        if (f != NULL)
+        if (f != NULL) {
             note_seen(a, in, f, step_ms);
-        else if (all->informed && !alarms_member_unknown(j, a->member))
+            all->begins_soon |= raised_soon(a, in, f);
+        } else if (all->informed && !alarms_member_unknown(j, a->member)) {
             note_absent(a, step_ms);
+            all->ends_soon |= a->level > FINDING_NOTE && a->absent_ms < ALARM_FORGOTTEN_MS;
+        }
         if (a->absent_ms < ALARM_FORGOTTEN_MS)
             all->list[kept++] = *a;
     }

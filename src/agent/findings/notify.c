@@ -3,14 +3,17 @@
 #include "rules.h"
 
 #include <assert.h>
+#include <inttypes.h>
 #include <stdio.h>
 
 enum {
-    EVENTS_MAX = 8, /* in one message */
-    BURST = 10,     /* messages at once, and then one in each interval */
+    BURST = 10, /* messages at once, and then one in each interval */
     INTERVAL_MS = 120000,
     RETRY_FIRST_MS = 5000,
     RETRY_MAX_MS = 60000,
+    RETRY_REFUSED_MS = 3600000,
+    FAILURES_TOGETHER = 3, /* after so many, one of the events may be the cause, so they take turns */
+    EVENT_KEY_LEN = 3 * NAME_LEN,
     HEARTBEAT_MS = 60000,
     UNTOLD_MS = INTERVAL_MS + RETRY_MAX_MS, /* the sender may have missed a failover, while it was cut off */
 };
@@ -24,13 +27,19 @@ enum channel_kind channel_named(const char *name)
     return kind;
 }
 
-void channel_reset(struct channel *c, enum channel_kind kind, const char *id, const json_t *changes)
+bool channel_secret_obsolete(const char *id, const json_t *secret, const json_t *in_use)
+{
+    return channel_named(member_text(secret, "name")) != CHANNELS && json_object_get(in_use, id) == NULL;
+}
+
+void channel_reset(struct channel *c, enum channel_kind kind, unsigned receiver, const char *id, const json_t *changes)
 {
     json_decref(c->told);
     json_decref(c->told_alone);
     json_decref(c->owed);
     json_decref(c->sending);
-    *c = (struct channel){.kind = kind};
+    json_decref(c->attempts);
+    *c = (struct channel){.kind = kind, .receiver = receiver};
     if (id[0] == 0)
         return;
     snprintf(c->id, sizeof(c->id), "%s", id);
@@ -42,13 +51,27 @@ void channel_reset(struct channel *c, enum channel_kind kind, const char *id, co
 
 /* ---- who sends ---- */
 
+/* This receiver's part of another member's channel_report(). A report without a list applies to all receivers. */
+static json_t *report_of_receiver(const struct channel *c, json_t *report)
+{
+    const json_t *differences = json_object_get(report, "receivers");
+    json_t *own;
+
+    if (differences != NULL && c->receiver >= json_array_size(differences))
+        return NULL;
+    own = json_copy(report);
+    for (unsigned i = 0; i <= c->receiver; i++)
+        json_object_update(own, json_array_get(differences, i));
+    return own;
+}
+
 /* Adopts the newest record. Returns whether this node is the sender. */
 static bool compare_with_others(struct channel *c, const struct notify_view *v)
 {
     bool first = v->alarms->informed;
 
     EACH_PAIR(v->reports, name, report) {
-        const json_t *theirs = json_object_get(report, channel_names[c->kind]);
+        json_auto_t *theirs = report_of_receiver(c, json_object_get(report, channel_names[c->kind]));
         bool ahead = member_flag(theirs, "raft_leader") != v->raft_leader ? !v->raft_leader : strcmp(name, v->name) < 0;
 
         if (strcmp(member_text(theirs, "id"), c->id) != 0)
@@ -72,14 +95,12 @@ static bool compare_with_others(struct channel *c, const struct notify_view *v)
 static void add_event(json_t *events, const char *kind, json_t *event)
 {
     json_add_text(event, "event", kind);
-    if (json_array_size(events) < EVENTS_MAX)
-        json_array_append(events, event);
-    json_decref(event);
+    json_array_append_new(events, event);
 }
 
-static bool is_own_isolation(const struct notify_view *v, const char *code, const char *member)
+static bool is_own_isolation(const struct channel *c, const char *code, const char *member)
 {
-    return strcmp(member, v->name) == 0 &&
+    return strcmp(member, c->node) == 0 &&
            (strcmp(code, "no_majority") == 0 || strcmp(code, "no_cluster") == 0 || strcmp(code, "member_refused") == 0);
 }
 
@@ -94,14 +115,14 @@ static void add_alarms(json_t *events, struct channel *c, const struct notify_vi
         json_t *event;
 
         snprintf(key, sizeof(key), "%s %s", f->code, f->member);
-        if (a == NULL || a->level <= member_count(told, key) || is_own_isolation(v, f->code, f->member) != alone)
+        if (a == NULL || a->level <= member_count(told, key) || is_own_isolation(c, f->code, f->member) != alone)
             continue;
         event = finding_json(f);
         json_add_text(event, "level", finding_level_name(a->level));
         json_object_set_new(c->owed, key, event);
     }
     EACH_PAIR(c->owed, known, event) {
-        if (is_own_isolation(v, member_text(event, "code"), member_text(event, "member")) == alone)
+        if (is_own_isolation(c, member_text(event, "code"), member_text(event, "member")) == alone)
             add_event(events, "began", json_incref(event));
     }
     if (v->alarms->informed_ms < ALARM_FORGOTTEN_MS) /* it may not have seen every finding yet */
@@ -134,103 +155,339 @@ static void add_failovers(json_t *events, const struct channel *c, const json_t 
     }
 }
 
-/* Returns whether there is a message. */
-static bool find_news(json_t *events, struct channel *c, const struct notify_view *v, bool sender)
+/* All that this node should tell the receiver, the failovers first. */
+static void find_news(json_t *events, struct channel *c, const struct notify_view *v, bool sender)
 {
     uint64_t now_ms = v->alarms->now_ms;
 
-    if (c->kind == CHANNEL_HEARTBEAT) /* at first, the grace of a finding hides it */
-        return sender && v->alarms->informed_ms >= ALARM_FORGOTTEN_MS && judgement_level(v->judgement) < FINDING_WRONG;
+    if (v->alarms->informed) {
+        add_failovers(events, c, v->changes);
+        c->newest_epoch = member_count(json_array_get(events, json_array_size(events) - 1), "epoch");
+        if (json_array_size(events) == 0)
+            c->untold_ms = 0;
+        else if (c->untold_ms == 0)
+            c->untold_ms = now_ms;
+        if (!sender && now_ms < c->untold_ms + UNTOLD_MS)
+            json_array_clear(events);
+    }
     if (!v->removed)
         add_alarms(events, c, v, true);
-    c->sending_alone = json_array_size(events) > 0;
-    if (c->sending_alone || !v->alarms->informed)
-        return c->sending_alone;
-    add_failovers(events, c, v->changes);
-    if (json_array_size(events) == 0 || c->untold_ms == 0)
-        c->untold_ms = json_array_size(events) > 0 ? now_ms : 0;
     if (sender)
         add_alarms(events, c, v, false);
-    else if (now_ms < c->untold_ms + UNTOLD_MS)
-        json_array_clear(events);
-    return json_array_size(events) > 0;
 }
 
-/* A test is sent at once, and a failed test message is repeated like any other. */
-bool channel_advance(struct channel *c, const struct notify_view *v)
+/* ---- which events make the next message (S118) ----
+ *
+ *   whole --refused--> subject only --refused--> set aside --refused although another was accepted--> given up
+ *
+ * Only whole events share a message. An event is set aside, and not given up at once, because the receiver may be
+ * refusing everything, or everything from this host. Its entry in c->attempts has its "form", and from its last attempt
+ * "tried_ms" and the channel's count "accepted". */
+
+enum event_form { FORM_WHOLE,
+                  FORM_SUBJECT,
+                  FORM_SET_ASIDE };
+
+/* The record has only the newest failover. So the waiting ones share an entry, which keeps them in order. */
+static const char *event_key(const struct channel *c, const json_t *event, char ret[EVENT_KEY_LEN])
+{
+    if (member_is(event, "event", "failover"))
+        snprintf(ret, EVENT_KEY_LEN, "failover %" PRIu64, c->newest_epoch);
+    else
+        snprintf(ret, EVENT_KEY_LEN, "%s %s %s", member_text(event, "event"), member_text(event, "code"),
+                 member_text(event, "member"));
+    return ret;
+}
+
+static uint64_t last_attempt(const struct channel *c, const json_t *event, const char *field)
+{
+    char key[EVENT_KEY_LEN];
+
+    return member_count(json_object_get(c->attempts, event_key(c, event, key)), field);
+}
+
+static void forget_other_attempts(struct channel *c, const json_t *events)
+{
+    json_t *kept = json_object();
+    char key[EVENT_KEY_LEN];
+
+    EACH_ITEM(events, event) {
+        event_key(c, event, key);
+        json_add(kept, key, json_incref(json_object_get(c->attempts, key)));
+    }
+    json_replace(&c->attempts, kept);
+}
+
+static bool stays_aside(const struct channel *c, const json_t *event, uint64_t now_ms)
+{
+    return last_attempt(c, event, "form") == FORM_SET_ASIDE && last_attempt(c, event, "accepted") == c->accepted &&
+           now_ms < last_attempt(c, event, "tried_ms") + RETRY_REFUSED_MS;
+}
+
+/* One cause raises its alarms over several seconds, and they should make one message. A failover never waits. */
+static bool waits_for_more(struct channel *c, const struct alarms *alarms, const json_t *events)
+{
+    bool expected = alarms->ends_soon;
+
+    EACH_ITEM(events, event) {
+        if (member_is(event, "event", "failover"))
+            return false;
+        if (member_is(event, "event", "began"))
+            expected = alarms->begins_soon;
+    }
+    if (c->gather_ms == 0)
+        c->gather_ms = alarms->now_ms;
+    return expected && alarms->informed && alarms->now_ms < c->gather_ms + ALARM_SOON_MS;
+}
+
+/* Returns the events of the next message, or NULL. */
+static json_t *choose_events(struct channel *c, const struct alarms *alarms, const json_t *events)
+{
+    json_auto_t *whole = json_array();
+    json_t *next = NULL; /* the one that has not been tried for longest */
+
+    c->waiting = 0;
+    c->subject_only = false;
+    EACH_ITEM(events, event) {
+        if (stays_aside(c, event, alarms->now_ms))
+            continue;
+        c->waiting++;
+        if (last_attempt(c, event, "form") == FORM_WHOLE)
+            json_array_append(whole, event);
+        if (next == NULL || last_attempt(c, event, "tried_ms") < last_attempt(c, next, "tried_ms"))
+            next = event;
+    }
+    if (json_array_size(whole) == 0)
+        c->gather_ms = 0;
+    else if (c->failures < FAILURES_TOGETHER)
+        return waits_for_more(c, alarms, whole) ? NULL : json_incref(whole);
+    if (next == NULL)
+        return NULL;
+    c->subject_only = last_attempt(c, next, "form") != FORM_WHOLE;
+    return json_pack("[O]", next);
+}
+
+void channel_begin_test(struct channel *c)
+{
+    assert(c->sending == NULL && c->test != 0);
+    c->sending = json_array();
+    c->sending_test = c->test;
+    c->subject_only = false;
+    if (c->kind != CHANNEL_HEARTBEAT)
+        add_event(c->sending, "test", json_pack("{s:s}", "what", "this is a test message"));
+}
+
+static void stop_failing(struct channel *c)
+{
+    c->failing = false;
+    c->failures = 0;
+}
+
+static void advance_heartbeat(struct channel *c, const struct notify_view *v, bool sender)
+{
+    /* At first, the grace of a finding hides it. */
+    bool well = v->alarms->informed_ms >= ALARM_FORGOTTEN_MS && judgement_level(v->judgement) < FINDING_WRONG;
+
+    if (!sender || !well)
+        stop_failing(c);
+    else if (v->alarms->now_ms >= c->next_ms)
+        c->sending = json_array();
+}
+
+/* A failed test is repeated while there is nothing else to send. */
+static void advance_messages(struct channel *c, const struct notify_view *v, bool sender)
 {
     uint64_t now_ms = v->alarms->now_ms;
-    bool heartbeat = c->kind == CHANNEL_HEARTBEAT, new_test = c->test != c->tested;
-    bool testing = new_test || (c->test_failed && !heartbeat);
-    json_auto_t *events = NULL;
+    json_auto_t *events = json_array(), *chosen = NULL;
 
-    if (c->id[0] == 0 || c->sending != NULL || (events = json_array()) == NULL)
-        return false;
-    if (!find_news(events, c, v, compare_with_others(c, v)) && !testing) {
-        c->failing = false;
-        return false;
-    }
-    if (!new_test && (now_ms < c->next_ms || c->rate_ms > now_ms + (uint64_t)(BURST - 1) * INTERVAL_MS))
-        return false;
-    if (testing && !heartbeat)
-        json_array_append_new(events, json_pack("{s:s, s:s}", "event", "test", "what", "this is a test message"));
-    c->sending_test = testing ? c->test : 0;
-    c->sending = json_incref(events);
-    return true;
+    find_news(events, c, v, sender);
+    forget_other_attempts(c, events);
+    chosen = choose_events(c, v->alarms, events);
+    if (json_array_size(events) == 0 && c->test_outcome != DELIVERY_FAILED)
+        stop_failing(c);
+    if (now_ms < c->next_ms || c->rate_ms > now_ms + (uint64_t)(BURST - 1) * INTERVAL_MS)
+        return;
+    if (chosen != NULL)
+        c->sending = json_incref(chosen);
+    else if (c->test_outcome == DELIVERY_FAILED)
+        channel_begin_test(c);
 }
+
+bool channel_advance(struct channel *c, const struct notify_view *v)
+{
+    bool sender;
+
+    if (c->id[0] == 0 || c->sending != NULL)
+        return false;
+    snprintf(c->node, sizeof(c->node), "%s", v->name);
+    sender = compare_with_others(c, v);
+    c->sending_test = 0;
+    if (c->test != c->tested)
+        channel_begin_test(c);
+    else if (c->kind == CHANNEL_HEARTBEAT)
+        advance_heartbeat(c, v, sender);
+    else
+        advance_messages(c, v, sender);
+    return c->sending != NULL;
+}
+
+/* ---- the outcome ---- */
 
 static void record_told(struct channel *c, const json_t *event)
 {
-    json_t *told = c->sending_alone ? c->told_alone : c->told;
-    const char *kind = member_text(event, "event");
-    bool wrong = strcmp(member_text(event, "level"), finding_level_name(FINDING_WRONG)) == 0;
+    const char *code = member_text(event, "code"), *member = member_text(event, "member");
+    bool wrong = member_is(event, "level", finding_level_name(FINDING_WRONG)), shared = true;
     char key[2 * NAME_LEN];
 
-    snprintf(key, sizeof(key), "%s %s", member_text(event, "code"), member_text(event, "member"));
+    snprintf(key, sizeof(key), "%s %s", code, member);
     json_object_del(c->owed, key);
-    if (strcmp(kind, "began") == 0)
-        json_object_set_new(told, key, json_integer(wrong ? FINDING_WRONG : FINDING_RISK));
-    else if (strcmp(kind, "ended") == 0)
-        json_object_del(told, key);
-    else if (member_count(event, "epoch") > c->told_epoch)
+    if (member_is(event, "event", "began")) {
+        shared = !is_own_isolation(c, code, member);
+        json_object_set_new(shared ? c->told : c->told_alone, key, json_integer(wrong ? FINDING_WRONG : FINDING_RISK));
+    } else if (member_is(event, "event", "ended")) {
+        json_object_del(c->told_alone, key);
+        shared = json_object_del(c->told, key) == 0;
+    } else if (member_count(event, "epoch") > c->told_epoch) {
         c->told_epoch = member_count(event, "epoch");
-    c->version += !c->sending_alone && strcmp(kind, "test") != 0;
+    }
+    if (shared)
+        c->version++;
 }
 
-void channel_done(struct channel *c, uint64_t now_ms, uint64_t wall_us, const char *error)
+static void record_event(struct channel *c, const json_t *event, enum delivery_outcome outcome, uint64_t now_ms)
 {
-    assert(c->sending != NULL);
+    uint64_t form = last_attempt(c, event, "form");
+    bool given_up =
+        outcome == DELIVERY_REFUSED && form == FORM_SET_ASIDE && c->accepted > last_attempt(c, event, "accepted");
+    char key[EVENT_KEY_LEN];
+
+    if (outcome == DELIVERY_ACCEPTED || given_up) {
+        record_told(c, event);
+        return;
+    }
+    if (outcome == DELIVERY_REFUSED)
+        form = c->subject_only ? FORM_SET_ASIDE : FORM_SUBJECT;
+    json_add(c->attempts, event_key(c, event, key),
+             json_pack("{s:I, s:I, s:I}", "form", (json_int_t)form, "tried_ms", (json_int_t)now_ms, "accepted",
+                       (json_int_t)c->accepted));
+}
+
+static void note_accepted(struct channel *c, uint64_t now_ms)
+{
+    stop_failing(c);
+    c->accepted++;
+    c->next_ms = c->kind == CHANNEL_HEARTBEAT ? now_ms + HEARTBEAT_MS : 0;
+    if (c->sending_test != 0) {
+        c->refusal[0] = 0;
+    } else if (json_array_size(c->sending) == c->waiting) { /* the parts of a long message count as one */
+        c->rate_ms = (c->rate_ms > now_ms ? c->rate_ms : now_ms) + INTERVAL_MS;
+        c->gather_ms = 0;
+    }
+}
+
+static void note_failed(struct channel *c, uint64_t now_ms)
+{
+    c->retry_ms = c->failures == 0 ? RETRY_FIRST_MS : 2 * c->retry_ms;
+    c->retry_ms = c->retry_ms < RETRY_MAX_MS ? c->retry_ms : RETRY_MAX_MS;
+    c->next_ms = now_ms + c->retry_ms;
+    c->failures++;
+    c->failing = true;
+}
+
+/* The other members try only once the subject is refused too, or the receiver would get it from each. */
+static void note_refused(struct channel *c, const char *error)
+{
+    snprintf(c->refusal, sizeof(c->refusal), "a message was refused: %s", error);
+    c->failures = 0;
+    if (c->subject_only)
+        c->failing = true;
+}
+
+void channel_done(struct channel *c, uint64_t now_ms, uint64_t wall_us, enum delivery_outcome outcome,
+                  const char *error)
+{
+    assert(c->sending != NULL && (outcome == DELIVERY_ACCEPTED) == (error == NULL));
+    assert(!c->subject_only || json_array_size(c->sending) == 1); /* S118: a subject names one event */
     if (c->sending_test != 0) {
         c->tested = c->sending_test;
-        c->test_failed = error != NULL;
+        c->test_outcome = outcome;
+    } else {
+        EACH_ITEM(c->sending, event)
+            record_event(c, event, outcome, now_ms);
     }
     if (error != NULL) {
-        c->retry_ms = !c->failing ? RETRY_FIRST_MS : 2 * c->retry_ms;
-        c->retry_ms = c->retry_ms < RETRY_MAX_MS ? c->retry_ms : RETRY_MAX_MS;
-        c->next_ms = now_ms + c->retry_ms;
         c->error_us = wall_us;
         snprintf(c->error, sizeof(c->error), "%s", error);
-    } else if (c->kind == CHANNEL_HEARTBEAT) {
-        c->next_ms = now_ms + HEARTBEAT_MS;
-    } else {
-        c->next_ms = 0;
-        c->rate_ms = (c->rate_ms > now_ms ? c->rate_ms : now_ms) + (c->sending_test == 0 ? INTERVAL_MS : 0);
-        for (size_t i = 0; i < json_array_size(c->sending); i++)
-            record_told(c, json_array_get(c->sending, i));
     }
-    c->failing = error != NULL;
+    if (error == NULL)
+        note_accepted(c, now_ms);
+    else if (outcome == DELIVERY_FAILED || c->kind == CHANNEL_HEARTBEAT)
+        note_failed(c, now_ms);
+    else
+        note_refused(c, error);
     json_replace(&c->sending, NULL);
 }
 
-json_t *channel_report(const struct channel *c, const struct notify_view *v)
+/* ---- the report ---- */
+
+/* What compare_with_others() needs of each receiver. */
+static json_t *shared_record(const struct channel *c)
 {
-    if (c->id[0] == 0)
+    return json_pack("{s:o, s:I, s:I, s:b}", "told", json_copy(c->told), "told_epoch", (json_int_t)c->told_epoch,
+                     "version", (json_int_t)c->version, "failing", c->failing);
+}
+
+/* A status is limited in size, so each receiver lists only how it differs from the one before. */
+static json_t *differences_of(const struct channel *receivers, unsigned nr, json_t *report)
+{
+    json_auto_t *before = json_incref(report);
+    json_t *list = json_array();
+
+    EACH_OF(receivers, nr, c) {
+        json_t *record = shared_record(c), *difference = json_object();
+
+        EACH_PAIR(record, key, value) {
+            if (!json_equal(value, json_object_get(before, key)))
+                json_object_set(difference, key, value);
+        }
+        json_array_append_new(list, difference);
+        json_replace(&before, record);
+    }
+    return list;
+}
+
+/* The channel is failing if all its receivers are. "problem" also covers a single receiver, and a refusal. */
+json_t *channel_report(const struct channel *receivers, unsigned nr, const struct notify_view *v)
+{
+    const struct channel *last_error = receivers;
+    bool failing = true, test_failed = false;
+    uint64_t tested = UINT64_MAX;
+    json_t *report;
+
+    if (nr == 0)
         return NULL;
-    return json_pack("{s:s, s:b, s:b, s:o, s:I, s:I, s:I, s:b, s:b, s:s, s:I}", "id", c->id, "informed",
-                     v->alarms->informed, "raft_leader", v->raft_leader, "told", json_copy(c->told), "told_epoch",
-                     (json_int_t)c->told_epoch, "version", (json_int_t)c->version, "tested", (json_int_t)c->tested,
-                     "test_failed", c->test_failed, "failing", c->failing, "error", c->error, "error_us",
-                     (json_int_t)c->error_us);
+    report = shared_record(receivers);
+    EACH_OF(receivers, nr, c) {
+        failing &= c->failing;
+        test_failed |= c->test_outcome != DELIVERY_ACCEPTED;
+        if (c->tested < tested)
+            tested = c->tested;
+        if (c->error_us > last_error->error_us)
+            last_error = c;
+        json_add_text(report, "problem", c->failing ? c->error : c->refusal);
+    }
+    json_object_update_new(report, json_pack("{s:s, s:b, s:b, s:I, s:b, s:b, s:s, s:I}", "id", receivers->id,
+                                             "informed", v->alarms->informed, "raft_leader", v->raft_leader, "tested",
+                                             (json_int_t)tested, "test_failed", test_failed, "failing", failing,
+                                             "error", last_error->error, "error_us", (json_int_t)last_error->error_us));
+    if (receivers->kind == CHANNEL_MAIL)
+        json_add(report, "receivers", differences_of(receivers, nr, report));
+    return report;
+}
+
+const char *channel_problem(const json_t *report)
+{
+    return member_text(report, member_flag(report, "failing") ? "error" : "problem");
 }
 
 /* ---- findings ---- */
@@ -248,8 +505,8 @@ static void judge_channel(struct judgement *j, const struct judge_input *in, enu
 
         has_secret = has_secret || member_status_has_secret(m->shown.status, id);
         works = works || (channel != NULL && !member_flag(channel, "failing"));
-        if (f == NULL && member_flag(channel, "failing"))
-            f = FINDING_ADD(j, notify_failing, NULL, m->shown.name, channel_names[kind], member_text(channel, "error"));
+        if (f == NULL && channel_problem(channel)[0] != 0)
+            f = FINDING_ADD(j, notify_failing, NULL, m->shown.name, channel_names[kind], channel_problem(channel));
     }
     if (f == NULL && !has_secret)
         f = FINDING_ADD(j, notify_failing, NULL, "the cluster", channel_names[kind], "no member has its secret");

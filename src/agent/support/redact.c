@@ -31,7 +31,8 @@ enum { SHORTEST_SECRET = 4,
 
 /* What is stored with a secret, but is none: addresses, host names and paths, which a reader of the logs needs. Any
  * other field is hidden, so a new one is safe until it is listed. */
-static const char *const public_fields[] = {"shown", "to", "from", "ca_file", "names", "issuer", "root", "ca_cert", NULL};
+static const char *const public_fields[] = {
+    "shown", "to", "from", "ca_file", "names", "issuer", "root", "ca_cert", NULL};
 
 static void add_text(json_t *secrets, const char *text)
 {

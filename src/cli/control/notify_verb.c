@@ -9,7 +9,7 @@
 #include <stdlib.h>
 
 enum { POLL_MS = 200,
-       POLLS = 200 }; /* longer than a delivery may take */
+       POLLS = 600 }; /* as long as four deliveries may take: the recipients of mail take turns */
 
 /* Prints the error if it returns NULL. */
 static json_t *ask(const struct cli *cli, const char *method, const char *path, const json_t *body)
@@ -25,22 +25,36 @@ static json_t *ask(const struct cli *cli, const char *method, const char *path, 
 
 /* ---- showing and testing ---- */
 
-static void show_failure(const struct cli *cli, json_t *reports, const char *channel)
+static void show_failure(const struct cli *cli, const char *label, const char *member, const json_t *report,
+                         const char *error)
+{
+    json_auto_t *time = json_time(member_count(report, "error_us") / 1000000 * 1000000, ' ');
+
+    if (time != NULL)
+        cli_say(cli, "%-10s %s on %s at %s: %s", "", label, member, json_string_value(time), error);
+}
+
+/* Shows each member that has a problem, or else the last failure. */
+static void show_failures(const struct cli *cli, json_t *reports, const char *channel)
 {
     const json_t *last = NULL;
     const char *member = "";
-    json_auto_t *time = NULL;
+    bool shown = false;
 
-    EACH_PAIR(reports, name, report) {
-        if (member_count(json_object_get(report, channel), "error_us") > member_count(last, "error_us")) {
-            last = json_object_get(report, channel);
+    EACH_PAIR(reports, name, channels) {
+        const json_t *report = json_object_get(channels, channel);
+
+        if (channel_problem(report)[0] != 0) {
+            show_failure(cli, "FAILING", name, report, channel_problem(report));
+            shown = true;
+        }
+        if (member_count(report, "error_us") > member_count(last, "error_us")) {
+            last = report;
             member = name;
         }
     }
-    if (last != NULL && (time = json_time(member_count(last, "error_us") / 1000000 * 1000000, ' ')) != NULL)
-        cli_say(cli, "%-10s %s on %s at %s: %s", "",
-                member_flag(last, "failing") ? "FAILING" : "last failure", member,
-                json_string_value(time), member_text(last, "error"));
+    if (last != NULL && !shown)
+        show_failure(cli, "last failure", member, last, member_text(last, "error"));
 }
 
 static int show(const struct cli *cli, const json_t *section)
@@ -55,33 +69,42 @@ static int show(const struct cli *cli, const json_t *section)
         cli_say(cli, "%-10s %s", channel_names[kind],
                 id[0] == 0 ? "off" : secret != NULL ? member_text(secret, "shown")
                                                     : "on, but this member does not have its secret");
-        show_failure(cli, reports, channel_names[kind]);
+        show_failures(cli, reports, channel_names[kind]);
     }
     return reports == NULL;
 }
 
-/* The agent sends it, with its own user and restrictions. */
-static int test(const struct cli *cli, const char *channel)
+/* The agent sends it, with its own user and restrictions. `candidate` is the ID of a secret to try, or "" for the
+ * configured one. */
+static int test(const struct cli *cli, const char *channel, const char *candidate)
 {
+    const char *state = candidate[0] != 0 ? "the former set-up stays, because" : "it is set up, but";
     json_auto_t *started = NULL;
-    char path[NAME_LEN];
+    char path[URL_LEN];
 
-    snprintf(path, sizeof(path), "/notify?channel=%s", channel);
+    snprintf(path, sizeof(path), "/notify?channel=%s&candidate=%s", channel, candidate);
     if ((started = ask(cli, "POST", path, NULL)) == NULL)
         return 1;
+    if (strcmp(member_text(started, "candidate"), candidate) != 0)
+        return cli_error(cli, "%s: %s this host's agent is too old; run `pgquorum restart-agent`", channel, state);
     for (unsigned i = 0; i < POLLS; i++, cli_sleep_ms(POLL_MS)) {
         json_auto_t *reports = ask(cli, "GET", "/notify", NULL);
         const json_t *report = json_object_get(json_object_get(reports, cli->config->name), channel);
 
         if (reports == NULL)
             return 1;
+        if (candidate[0] != 0)
+            report = json_object_get(report, "candidate");
         if (member_count(report, "tested") < member_count(started, "test"))
             continue;
+        if (candidate[0] != 0 && !member_is(report, "id", candidate))
+            return cli_error(cli, "%s: another command is setting it up", channel);
         if (member_flag(report, "test_failed"))
-            return cli_error(cli, "%s: it is set up, but the test failed: %s", channel, member_text(report, "error"));
-        return cli_say(cli, "%s: the test was delivered by %s", channel, cli->config->name);
+            return cli_error(cli, "%s: %s the test failed: %s", channel, state, member_text(report, "error"));
+        cli_say(cli, "%s: the test was delivered by %s", channel, cli->config->name);
+        return 0;
     }
-    return cli_error(cli, "%s: the test has not ended; see `pgquorum notify` later", channel);
+    return cli_error(cli, "%s: %s the test has not ended; see `pgquorum notify` later", channel, state);
 }
 
 static int test_all(const struct cli *cli, const json_t *section)
@@ -92,7 +115,7 @@ static int test_all(const struct cli *cli, const json_t *section)
         return cli_error(cli, "no notification is set up; see `pgquorum notify --help`");
     for (enum channel_kind kind = 0; kind < CHANNELS; kind++) {
         if (json_given(section, channel_names[kind]) != NULL)
-            rv |= test(cli, channel_names[kind]);
+            rv |= test(cli, channel_names[kind], "");
     }
     return rv;
 }
@@ -194,9 +217,23 @@ static json_t *store(const struct cli *cli, enum channel_kind kind, const char *
     return ask(cli, "PATCH", "/config", patch);
 }
 
+/* A first set-up is stored even if its test fails, since the cause may pass. A replacement is tested first. */
+static int switch_to(const struct cli *cli, enum channel_kind kind, const char *id)
+{
+    json_auto_t *before = ask(cli, "GET", "/config", NULL), *after = NULL;
+    bool replaces = json_given(json_object_get(before, "notify"), channel_names[kind]) != NULL;
+
+    if (before == NULL || (replaces && test(cli, channel_names[kind], id) != 0))
+        return 1;
+    after = store(cli, kind, id);
+    if (after == NULL)
+        return 1;
+    return replaces ? 0 : test(cli, channel_names[kind], "");
+}
+
 static int set_up(const struct cli *cli, enum channel_kind kind)
 {
-    json_auto_t *secret = json_object(), *config = NULL;
+    json_auto_t *secret = json_object();
     const char *ca_file = cli_text(cli, "ca-file");
     char id[SECRET_ID_LEN], *text;
     int rv;
@@ -211,8 +248,7 @@ static int set_up(const struct cli *cli, enum channel_kind kind)
     text = json_dumps(secret, JSON_COMPACT);
     rv = cli_secret_add(cli, channel_names[kind], text, SECRET_EVERY_WITNESS, id);
     free(text);
-    config = rv == 0 ? store(cli, kind, id) : NULL;
-    return config != NULL ? test(cli, channel_names[kind]) : 1;
+    return rv != 0 ? rv : switch_to(cli, kind, id);
 }
 
 int notify_verb(struct cli *cli)

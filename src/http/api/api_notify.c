@@ -21,7 +21,11 @@ void api_test_notify(struct http_request *r)
     } else if (kind == CHANNELS) {
         reply_text(r, 400, "expected ?channel=url, mail, command or heartbeat");
     } else {
-        r->http->notify_tests[kind] = http_now(r->http);
-        reply_json(r, 200, NULL, json_pack("{s:I}", "test", (json_int_t)r->http->notify_tests[kind]));
+        struct notify_test *test = &r->http->notify_tests[kind];
+
+        test->id = http_now(r->http);
+        if (!query_get(r->query, "candidate", test->candidate, sizeof(test->candidate)))
+            test->candidate[0] = 0;
+        reply_json(r, 200, NULL, json_pack("{s:I, s:s}", "test", (json_int_t)test->id, "candidate", test->candidate));
     }
 }

@@ -32,6 +32,8 @@ class WebHandler(BaseHTTPRequestHandler):
     def do_POST(self):
         assert (self.path, self.headers["Content-Type"]) == (f"/{TOKEN}", "application/json")
         message, code = json.loads(self.rfile.read(int(self.headers["Content-Length"]))), self.server.code
+        if len(message["text"]) > self.server.limit:
+            code = 400
         if code == 200:
             self.server.messages.append(message)
         self.answer(code)
@@ -46,6 +48,8 @@ class WebHandler(BaseHTTPRequestHandler):
 
 class Receiver(Serving, ThreadingHTTPServer):
     """Keeps the messages that it answers with `code` 200, and counts the heartbeats."""
+
+    limit = 2000  # it refuses a longer text, as Discord does
 
     def __init__(self):
         super().__init__(("127.0.0.1", 0), WebHandler)
@@ -93,12 +97,18 @@ class MailHandler(socketserver.BaseRequestHandler):
         self.say("235 ok")
 
     def on_rcpt(self, line):
-        self.recipients.append(line.split("<")[1].rstrip(">"))
-        self.say("250 ok")
+        address = line.split("<")[1].rstrip(">")
+        code = self.server.codes.get(address, 250)
+        if code == 250:
+            self.recipients.append(address)
+        self.say(f"{code} for this recipient")
 
     def on_data(self, _):
         self.say("354 go ahead")
         text = b"".join(iter(self.stream.readline, b".\r\n"))
+        if len(text) > self.server.limit:
+            self.say("552 too long")
+            return
         self.server.mails.append((self.recipients, email.message_from_bytes(text, policy=email.policy.default)))
         self.say("250 ok")
 
@@ -107,9 +117,14 @@ class MailServer(Serving, socketserver.ThreadingTCPServer):
     """Offers STARTTLS while `tls` is set. `files` are those of Authority.issue()."""
 
     daemon_threads = True
+    limit = 100000  # bytes in a mail
 
     def __init__(self, files):
         super().__init__(("127.0.0.1", 0), MailHandler)
         self.url, self.logins, self.mails = f"smtp://127.0.0.1:{self.server_address[1]}", [], []
+        self.codes = {}  # the answer to a recipient, unless it is 250
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.tls.load_cert_chain(files["certfile"], files["keyfile"])
+
+    def texts(self, address):
+        return "".join(mail.get_body().get_content() for recipients, mail in list(self.mails) if address in recipients)

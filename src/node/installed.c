@@ -152,8 +152,12 @@ static json_t *unbound_sessions(const struct agent *agent)
     for (unsigned i = 0; i < LOGIN_ROLES; i++) {
         struct login_role login = login_role(config, i);
 
-        if (login.role->sslrootcert != NULL && !same_text(member_channel_binding(config, login.role), "require"))
+        if (login.role->sslrootcert == NULL)
+            continue;
+        if (!same_text(member_channel_binding(config, login.role), "require"))
             return json_sprintf("the %s role", login.name);
+        if (json_given(agent_dynconf(agent)->standby_cluster, "host") != NULL && login.role->channel_binding == NULL)
+            return json_sprintf("the %s role's login to the remote primary", login.name);
     }
     if (config->postgresql.replication.sslrootcert != NULL && major != 0 && major < CHANNEL_BINDING_MAJOR)
         return json_sprintf("PostgreSQL %u", major);

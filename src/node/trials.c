@@ -180,8 +180,7 @@ static bool pgbouncer_params(struct trials *t, const struct agent_member *self, 
         return false;
     replace_param(params, "options", ""); /* PgBouncer refuses them */
     replace_param(params, "client_encoding", "");
-    if (config->postgresql.superuser.channel_binding == NULL) /* PgBouncer offers none */
-        replace_param(params, "channel_binding", "");
+    replace_param(params, "channel_binding", ""); /* it offers none */
     if (json_object_size(listed) > 0 && json_object_get(listed, "*") == NULL)
         replace_param(params, "dbname", json_object_iter_key(json_object_iter(listed)));
     return true;

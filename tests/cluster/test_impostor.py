@@ -14,7 +14,8 @@ from lab.features.drivers import LoopbackPooledHost
 from lab.features.findings import in_api
 from lab.features.impostor import ADMIT, ASK_FOR_PASSWORD, Impostor
 from lab.host import Host, init_cluster
-from lab.processes import wait_for
+from lab.ports import free_ports
+from lab.processes import environment, wait_for
 from lab.sql import query
 
 DETOUR = "127.0.0.9"
@@ -146,3 +147,23 @@ def test_a_cluster_of_0_4_0_with_another_method(make_cluster):
                  "a lasting failure")
         assert impostor.callers and requires_binding(standby)
     cluster.settle()
+
+
+@pytest.mark.postgresql("channel_binding")
+def test_the_remote_primary_of_a_standby_cluster(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+    node, public, (port,) = cluster.nodes[0], Company(cluster, "public"), free_ports(1)
+    cluster.cli("certificate", "install", "--name", SHARED, *public.issue(SHARED))
+    cluster.cli("psql", "-h", node.value("show unix_socket_directories"), "-c", "select 1",
+                env=environment(PGCHANNELBINDING="prefer"))
+    cluster.cli("edit-config", "--force", "-s", "standby_cluster.host=127.0.0.1", "-s", f"standby_cluster.port={port}")
+    wait_for(lambda: "remote primary" in unbound(node)["n1", "risk"], "the finding")
+
+    required = {role: {"channel_binding": "require"} for role in ("superuser", "replication")}
+    node.edit({"postgresql": {"authentication": required}})
+    wait_for(lambda: not unbound(node), "the effect of the manual's advice")
+    with Impostor(public.issue("other.example.net")).receiving(f"tcp dport {port}") as impostor:
+        node.kill_agent()
+        node.start()
+        wait_for(lambda: node.status("/health") == 200, "a new session through the Unix socket")
+        wait_for(lambda: ("pgquorum check", "replicator") in impostor.callers, "the comparison of the timelines")

@@ -31,6 +31,7 @@ int superuser_export(const struct cli *cli, const json_t *member)
     static const char role_sql[] = "SELECT format('-c role=%s %s', regexp_replace(rolname, '[\\\\ ]', '\\\\\\&', 'g'),"
                                    " $1::text) FROM pg_roles WHERE oid = 10";
     static const char *const left_out[] = {"options", "application_name", NULL};
+    static const char *const callers_choice[] = {"dbname", "channel_binding", NULL};
     const struct config *config = cli->config;
     const char *given = getenv("PGOPTIONS");
     PQconninfoOption *login;
@@ -54,7 +55,7 @@ int superuser_export(const struct cli *cli, const json_t *member)
         setenv("PGOPTIONS", PQgetvalue(role, 0, 0), 1);
     for (const PQconninfoOption *o = login; o != NULL && o->keyword != NULL; o++) {
         if (o->envvar != NULL && o->val != NULL && !text_listed(left_out, o->keyword))
-            setenv(o->envvar, o->val, !same_text(o->keyword, "dbname"));
+            setenv(o->envvar, o->val, !text_listed(callers_choice, o->keyword));
     }
     PQconninfoFree(login);
     PQclear(role);

@@ -27,7 +27,8 @@ static PGconn *log_in(const struct config *config, const struct config_role *rol
                       enum server_kind kind)
 {
     bool pooled = kind == SERVER_POOLER;
-    bool must_prove = kind == SERVER_MEMBER && host[0] != '/' && host[0] != '\0'; /* a Unix socket has no TLS */
+    bool can_bind = !pooled && host[0] != '/' && host[0] != '\0'; /* a Unix socket has no TLS */
+    const char *binding = kind == SERVER_MEMBER ? member_channel_binding(config, role) : role->channel_binding;
     bool replicates = role == &config->postgresql.replication;
     char port_text[PORT_LEN], options[SESSION_OPTIONS_LEN];
     const char *const pairs[][2] = {
@@ -45,7 +46,7 @@ static PGconn *log_in(const struct config *config, const struct config_role *rol
         {"sslcrl", role->sslcrl},
         {"sslcrldir", role->sslcrldir},
         {"gssencmode", role->gssencmode},
-        {"channel_binding", must_prove ? member_channel_binding(config, role) : role->channel_binding},
+        {"channel_binding", can_bind ? binding : NULL},
         {"krbsrvname", config->postgresql.krbsrvname},
         {"application_name", "pgquorum check"},
         {"connect_timeout", "5"},

@@ -27,11 +27,16 @@ static const char *database(const struct pg *pg)
     return name != NULL ? name : "postgres";
 }
 
-/* `server` NULL is the local one. Like the remote primary of a standby cluster, it need not prove to be a member. */
+/* `server` NULL is the local one. Like the remote primary of a standby cluster, it need not prove to be a member.
+ * A Unix socket has no TLS to bind to, so the configured value does not apply there. */
 static const char *channel_binding(const struct pg *pg, const struct config_role *role,
                                    const struct pg_upstream *server)
 {
-    return server == NULL || server->remote ? role->channel_binding : member_channel_binding(pg->config, role);
+    const char *local_host = role == &pg->config->postgresql.replication ? pg->replication_host : pg->local_host;
+
+    if (server == NULL)
+        return local_host[0] == '/' || local_host[0] == '\0' ? NULL : role->channel_binding;
+    return server->remote ? role->channel_binding : member_channel_binding(pg->config, role);
 }
 
 /* Every connection of the agent gets its login and its pinned settings here. */

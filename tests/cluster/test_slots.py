@@ -25,7 +25,7 @@ def test_undeclared_slot_on_the_primary(shared):
     row = wait_for(lambda: primary.rest("/slots")[1]["undeclared"].get("gone"), "the slot in /slots")
     assert row["members"][primary.name]["condition"] == "not_declared"
     wait_for(lambda: "gone" in shared.cli("slots").stdout, "the slot in the table")
-    command = "SELECT pg_drop_replication_slot(s) FROM unnest('{gone}'::text[]) s"
+    command = "SELECT pg_catalog.pg_drop_replication_slot(s) FROM pg_catalog.unnest('{gone}'::pg_catalog.text[]) s"
     wait_for(lambda: command in primary.log(), "the command in the log")
     primary.sql(command)
     wait_for(lambda: "gone" not in primary.rest("/slots")[1]["undeclared"], "it to be gone")

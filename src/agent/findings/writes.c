@@ -22,9 +22,9 @@ enum holder { HOLDER_SESSION,
 static const struct {
     const char *what, *before, *after;
 } holders[HOLDERS] = {
-    {"the transaction of process", "end it: SELECT pg_terminate_backend(", ")"},
+    {"the transaction of process", "end it: SELECT pg_catalog.pg_terminate_backend(", ")"},
     {"a prepared transaction in database", "in that database, COMMIT PREPARED or ROLLBACK PREPARED ", ""},
-    {"the replication slot", "let its consumer catch up, or: SELECT pg_drop_replication_slot(", ")"},
+    {"the replication slot", "let its consumer catch up, or: SELECT pg_catalog.pg_drop_replication_slot(", ")"},
     {"the feedback of the standby", "end the oldest query or drop the oldest slot on ", ""},
 };
 

@@ -206,7 +206,7 @@ static bool may_begin(struct procedure_call *c, const struct procedure_member *m
     if (needs_server && m->status->replay_delayed)
         why = "recovery_min_apply_delay holds back its WAL replay; set that to 0 for the rotation";
     if (needs_server && m->status->replay_paused)
-        why = "its WAL replay is paused; run pg_wal_replay_resume() there";
+        why = "its WAL replay is paused; run pg_catalog.pg_wal_replay_resume() there";
     if (part == PART_DATABASE && m->status->role == ROLE_STANDBY_LEADER)
         why = "the roles of a standby cluster are those of its primary cluster";
     if (why[0] == '\0')

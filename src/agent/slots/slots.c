@@ -706,8 +706,8 @@ static void say_undeclared(struct agent *a)
         return;
     log_warning(a->cfg.log,
                 "replication slot %s has no consumer and keeps WAL until the disk is full. If it is not needed any "
-                "more: SELECT pg_drop_replication_slot(s) FROM unnest('{%s}'::text[]) s; else declare it in `slots`, "
-                "or name it in `ignore_slots`",
+                "more: SELECT pg_catalog.pg_drop_replication_slot(s) FROM pg_catalog.unnest('{%s}'::pg_catalog.text[]) "
+                "s; else declare it in `slots`, or name it in `ignore_slots`",
                 names, names);
 }
 

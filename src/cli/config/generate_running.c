@@ -137,6 +137,7 @@ static PGconn *running_connect(const struct cli *cli)
         PQfinish(conn);
         return NULL;
     }
+    PQclear(PQexec(conn, "SET search_path = pg_catalog")); /* the database's owner may have operators of their own */
     setting_get(conn, "is_superuser", superuser, sizeof(superuser));
     if (strcmp(superuser, "on") != 0) {
         (void)cli_error(cli, "%s is not a superuser: not all settings can be read", PQuser(conn));

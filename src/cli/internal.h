@@ -257,8 +257,10 @@ int switchover_verb(struct cli *cli);
 int failover_verb(struct cli *cli);
 int show_config_verb(struct cli *cli);
 int edit_config_verb(struct cli *cli);
-/* Lets `change` edit the dynamic configuration, and stores the result as `edit-config --force` does. */
-int config_change(struct cli *cli, int (*change)(const struct cli *cli, const struct cluster *c, json_t *config));
+/* Lets `change` edit the dynamic configuration, and stores the result as `edit-config --force` does, unless the verb has
+ * --dry-run. `change` returns 0 or the exit code. */
+typedef int (*config_changer)(const struct cli *cli, const struct cluster *c, json_t *config, void *ctx);
+int config_change(struct cli *cli, config_changer change, void *ctx);
 int allow_verb(struct cli *cli);
 int history_verb(struct cli *cli);
 int history_phases(const struct cli *cli, const struct cluster *c, enum format format);

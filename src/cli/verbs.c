@@ -287,10 +287,16 @@ static const struct cli_option logs_options[] = {
 static const struct cli_option database_options[] = {
     {0, "owner", "ROLE", "The owner of a new database; default a role with the database's name"},
     {0, "read-only-user", "ROLE", "Let this role read all tables, also those that the owner creates later"},
+    {0, "dry-run", NULL, "Report whether anything is missing, and create nothing"},
     {'f', "format", "FORMAT", "Output format: pretty or json"},
     OPTIONS_END,
 };
-static const struct cli_option allow_options[] = {{0, "remove", NULL, "Remove these networks' rules"}, OPTIONS_END};
+static const struct cli_option allow_options[] = {
+    {0, "remove", NULL, "Remove these networks' rules"},
+    {0, "dry-run", NULL, "Report what the change would do, and store nothing"},
+    {'f', "format", "FORMAT", "Output format: pretty or json"},
+    OPTIONS_END,
+};
 static const struct cli_option query_options[] = {
     {'c', "command", "SQL", "The statement to run"},
     {'f', "file", "FILE", "Read it from FILE, - for standard input"},

@@ -10,6 +10,7 @@ import pytest
 
 from lab.host import init_cluster
 from lab.processes import run, wait_for
+from lab.sql import query
 
 NETWORK = "10.1.0.0/16"
 RULE = f"hostssl all all {NETWORK} scram-sha-256"
@@ -42,16 +43,23 @@ def status_and_psql(primary, standby, witness):
 
 
 def allow(primary, standby, witness):
+    def result(*words):
+        return json.loads(standby.cluster.cli("allow", "--format=json", *words, node=standby).stdout)
+
     before = rules(primary)
+    assert result("--dry-run", "10.1.2.3/16") == {"changed": True, "dry_run": True, "networks": [NETWORK],
+                                                  "rules": [*result()["rules"], RULE]}
+    assert rules(primary) == before
     assert "applied: postgresql.pg_hba" in say(witness, "allow", "10.1.2.3/16")
     assert all(RULE in Path(node.data, "pg_hba.conf").read_text() for node in (primary, standby))
     assert "Not changed" in say(standby, "allow", NETWORK)
+    assert not result("--dry-run", NETWORK)["changed"] and result("--dry-run", "--remove", NETWORK)["changed"]
     listed = say(standby, "allow")
     assert RULE in listed and "replicat" not in listed and "{members}" not in listed
     for text in ("{members}", "samehost", "10.0.0.0/33", "10.0.0.0/", "10.0.0.0/8 trust", ""):
         assert "expected a network" in say(standby, "allow", "--remove", NETWORK, text, code=2)
     assert rules(primary) == [*before, RULE]
-    say(standby, "allow", "--remove", NETWORK)
+    assert result("--remove", NETWORK)["networks"] == [NETWORK]
     assert "Not changed" in say(standby, "allow", "--remove", NETWORK)
     assert rules(primary) == before and RULE not in Path(primary.data, "pg_hba.conf").read_text()
 
@@ -81,7 +89,22 @@ def database(primary, standby, witness):
         finally:
             connection.close()
 
+    def would_change(*more):
+        def state():
+            catalogs = query(primary.dsn(), "SELECT oid FROM pg_roles UNION SELECT oid FROM pg_database ORDER BY 1")
+            return catalogs, sorted(Path(standby.directory).rglob("*.password"))
+
+        before = state()
+        result = create(standby, "--dry-run", *more)
+        assert result["dry_run"] and state() == before
+        return result["changed"]
+
+    assert would_change("--read-only-user", reader)
     ask(create(standby), "CREATE SCHEMA old; CREATE TABLE old.t AS SELECT 1 AS n")
+    assert not would_change() and would_change("--read-only-user", reader)
+    primary.sql("CREATE ROLE auditor")
+    assert would_change("--read-only-user", "auditor") and create(standby, "--read-only-user", "auditor")["changed"]
+    assert not would_change("--read-only-user", "auditor")
     made = create(standby, "--read-only-user", reader)
     ask(made, "CREATE SCHEMA new; CREATE TABLE new.t AS SELECT 2 AS n")
     say(primary, "psql", "-d", name, "-c", "CREATE TABLE t AS SELECT 3 AS n")
@@ -167,4 +190,7 @@ def test_a_standby_cluster_gives_no_advice_that_fails(make_cluster):
     wait_for(lambda: node.status("/standby-leader") == 200, "the standby leader")
     assert "cluster that it follows" in say(node, "database", "create", "shop", code=1)
     assert not list(Path(node.directory).glob("*.password"))
+    remote.sql("CREATE DATABASE shop")
+    wait_for(lambda: node.sql("SELECT 1 FROM pg_database WHERE datname = 'shop'"), "the database to arrive")
+    assert "nothing is missing" in say(node, "database", "create", "shop", "--dry-run")
     assert "backup setup" not in say(node, "status")

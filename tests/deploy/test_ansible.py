@@ -17,6 +17,7 @@ from lab.features.appliance import start_bucket
 from lab.features.application import Application
 from lab.features.reboot import is_off, switch_on
 from lab.features.s3 import KEY, SECRET
+from lab.features.shadows import CALLERS, SHADOWS
 from lab.processes import PATIENCE, wait_for
 from lab.sql import query
 
@@ -211,7 +212,7 @@ def test_additions_to_a_released_cluster(controller, deb, released_deb):
 
         assert controller.play() == 0
         controller.variables["pgquorum_networks"] = ["10.80.0.0/24"]
-        controller.play(fails="need pgquorum 0.4.0")
+        controller.play(fails="need pgquorum 0.5.0")
         controller.change(pgquorum_package=str(deb))
 
         for network in networks[:2]:
@@ -224,9 +225,10 @@ def test_additions_to_a_released_cluster(controller, deb, released_deb):
 
         name, owner, reader = "-host=x 'ü\"; $HOME", "the owner's", "--reader"
         controller.change(pgquorum_databases=[{"name": name, "owner": owner}])
-        run_as(owner, "create table t as select 1")
+        run_as(owner, "create table t as select 1", SHADOWS)
         controller.change(pgquorum_databases=[{"name": name, "owner": owner, "read_only_user": reader}])
         assert run_as(reader, "table t") == [(1,)]
+        assert run_as(owner, CALLERS) == []
 
         controller.variables["pgquorum_databases"] = [{"name": name, "owner": "app"}]
         controller.play("--check", fails="not to app")

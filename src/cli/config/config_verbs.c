@@ -423,18 +423,19 @@ int edit_config_verb(struct cli *cli)
     return 0;
 }
 
-int config_change(struct cli *cli, int (*change)(const struct cli *cli, const struct cluster *c, json_t *config))
+int config_change(struct cli *cli, config_changer change, void *ctx)
 {
     static const struct cli_option force = {0, "force", NULL, ""};
     edit_auto e = {.cli = cli};
     int rv = edit_open(&e, false);
 
     e.config = json_deep_copy(e.old);
-    if (rv != 0 || (rv = change(cli, &e.cluster, e.config)) != 0 || json_equal(e.old, e.config) ||
+    if (rv != 0 || (rv = change(cli, &e.cluster, e.config, ctx)) != 0 || json_equal(e.old, e.config) ||
         (rv = cluster_need_quorum(cli, &e.cluster)) != 0)
         return rv;
     yaml_dump(e.config, &e.after);
     cli->terminal = false; /* no pager */
-    cli->args = (struct cli_args){.options = {{&force, NULL}}, .options_nr = 1};
+    if (!cli_flag(cli, "dry-run"))
+        cli->args = (struct cli_args){.options = {{&force, NULL}}, .options_nr = 1};
     return edit_finish(&e);
 }

@@ -297,7 +297,7 @@ static int add_paths(struct planner *p, bool adopted)
             (rv = add_link(p, "WAL directory", "pg_wal", "")) != 0 || (rv = add_tablespaces(p)) != 0)
             return rv;
         add_neighbours(p);
-        add_matching(p, s->directory, "database-", ".password"); /* the next `init --database` would reuse it */
+        add_matching(p, s->directory, "database-", ".password"); /* the next `init --database` would replace it */
     }
     return rv == 0 ? settle_paths(p) : rv;
 }

@@ -10,7 +10,6 @@
 #include "pgquorum/text.h"
 #include "pgquorum/utf8.h"
 
-#include <errno.h>
 #include <libpq-fe.h>
 
 bool role_reserved(const char *name)
@@ -55,6 +54,8 @@ static PGconn *connect_leader(struct setup *s, const struct cluster *c, const ch
 struct session {
     struct setup *setup;
     PGconn *conn;
+    bool dry_run;
+    bool read_only; /* the leader is that of a standby cluster */
     int rv;
 };
 
@@ -112,29 +113,46 @@ static bool has_rights(struct session *db, const char *role, const char *like)
     return found != NULL;
 }
 
-/* The file comes first and is never replaced, so an interrupted run loses no password. */
+/* Records that something is missing. Returns whether to create it: not after an error, and not in a dry run. */
+static bool may_create(struct session *db, const char *what, const char *name)
+{
+    struct setup *s = db->setup;
+
+    if (db->rv == 0 && db->read_only)
+        db->rv = setup_fail(s, SETUP_FAILED, "a standby cluster is read-only; run this on the cluster that it follows");
+    if (db->rv != 0)
+        return false;
+    s->changed = true;
+    if (db->dry_run)
+        setup_say(s, "Would create %s %s.", what, name);
+    return !db->dry_run;
+}
+
+/* A new role always gets a new password: the file may be that of a role which was dropped because its password had
+ * leaked. The file is written inside the transaction. So an interrupted run leaves no role without its password, and a
+ * concurrent run fails before it replaces the file. */
 static void create_role(struct session *db, const char *role)
 {
     struct setup *s = db->setup;
-    json_auto_t *secret = new_secret();
-    buf_auto stored = {0};
-    char path[PATH_MAX], *verifier;
-    int error;
+    json_auto_t *secret = NULL, *line = NULL;
+    char path[PATH_MAX], *verifier = NULL;
 
-    if (has_rights(db, role, role) || db->rv != 0)
+    if (has_rights(db, role, role) || !may_create(db, "the role", role))
         return;
-    error = file_load_as_account(s, password_path(s, role, path), &stored) ? 0 : errno;
-    if (error == ENOENT && secret != NULL) {
-        buf_printf(&stored, "%s\n", json_string_value(secret));
-        error = file_store(s, path, buf_cstr(&stored), 0600);
+    secret = new_secret();
+    if (secret != NULL) {
+        line = json_sprintf("%s\n", json_string_value(secret));
+        verifier = PQencryptPasswordConn(db->conn, json_string_value(secret), role, INIT_METHOD);
     }
-    stored.len = strcspn(buf_cstr(&stored), "\r\n");
-    verifier = PQencryptPasswordConn(db->conn, buf_cstr(&stored), role, INIT_METHOD);
-    if (error != 0 || stored.len == 0 || verifier == NULL)
-        db->rv = setup_fail(s, SETUP_FAILED, "cannot keep a password in %s: %s", path,
-                            error != 0 ? strerror(error) : "its first line is empty");
+    if (line == NULL || verifier == NULL)
+        db->rv = setup_fail(s, SETUP_FAILED, "cannot generate a password");
+    if (account_can(s, "-f", password_path(s, role, path)))
+        setup_warn(s, "the role %s is new, so it gets a new password, which replaces the one in %s", role, path);
+    json_decref(ask(db, "BEGIN", NULL, NULL));
     execute(db, "SELECT format('CREATE ROLE %I LOGIN PASSWORD %L', $1::text, $2::text)", role, verifier);
-    s->changed = s->changed || db->rv == 0;
+    if (db->rv == 0)
+        db->rv = write_outcome(s, path, file_store(s, path, json_string_value(line), 0600));
+    json_decref(ask(db, "COMMIT", NULL, NULL));
     PQfreemem(verifier);
 }
 
@@ -149,34 +167,58 @@ static const char reader_sql[] =
     "  unnest('{USAGE ON SCHEMAS, SELECT ON TABLES, SELECT ON SEQUENCES}'::text[]) what"
     "  WHERE oid = 10 OR rolname = $2) t(template, name)";
 
+/* In the session's database. reader_sql grants all rights together, so one of them stands for the others. */
+static bool is_reader(struct session *db, const char *reader, const char *owner)
+{
+    json_auto_t *found = ask(db, "SELECT 1 FROM pg_default_acl, aclexplode(defaclacl)"
+                                 " WHERE pg_get_userbyid(grantee) = $1 AND pg_get_userbyid(defaclrole) = $2"
+                                 " AND defaclnamespace = 0 AND defaclobjtype = 'r' AND privilege_type = 'SELECT'",
+                             reader, owner);
+
+    return found != NULL;
+}
+
+/* `database` is NULL in a dry run for a database that does not exist. An existing reader gets the grants again, for
+ * the tables that other roles have created since. */
+static void create_reader(struct session *db, const struct cluster *c, const char *database, const char *reader,
+                          const char *owner)
+{
+    bool grants = !db->dry_run && !db->read_only;
+
+    session_open(db, c, database);
+    create_role(db, reader);
+    if (database == NULL || !is_reader(db, reader, owner))
+        grants = may_create(db, "the privileges of", reader);
+    if (grants)
+        execute(db, reader_sql, reader, owner);
+}
+
 int application_create(struct setup *s, const char *name)
 {
     cluster_auto c = {.document = setup_get(s, "/cluster")};
     const char *owner = cli_text(s->cli, "owner"), *reader = cli_text(s->cli, "read-only-user"), *present;
-    struct session db = {.setup = s};
+    struct session db = {.setup = s,
+                         .dry_run = cli_flag(s->cli, "dry-run"),
+                         .read_only = member_is(cluster_leader(&c), "role", "standby_leader")};
     json_auto_t *found = NULL;
     char path[PATH_MAX];
 
-    if (member_is(cluster_leader(&c), "role", "standby_leader"))
-        return setup_fail(s, SETUP_FAILED, "a standby cluster is read-only; run this on the cluster that it follows");
     session_open(&db, &c, NULL);
     found = ask(&db, "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = $1", name, NULL);
     present = json_string_value(found);
     if (owner == NULL)
         owner = present != NULL && !same_text(s->command, "init") ? present : name;
     if (present != NULL && !same_text(present, owner) && (cli_flag(s->cli, "owner") || !has_rights(&db, owner, owner)))
-        db.rv = setup_fail(s, SETUP_FAILED, "the database %s has another owner, so it was left as it is", name);
+        db.rv = setup_fail(s, SETUP_FAILED, "the database %s has another owner, so it was left as it is: it belongs "
+                                            "to %s, not to %s",
+                           name, present, owner);
     else if (reader != NULL && (same_text(reader, owner) || has_rights(&db, reader, owner)))
         db.rv = setup_fail(s, SETUP_USAGE, "--read-only-user: %s is the owner, or has its rights", reader);
     create_role(&db, owner);
-    if (present == NULL)
+    if (present == NULL && may_create(&db, "the database", name))
         execute(&db, "SELECT format('CREATE DATABASE %I OWNER %I', $1::text, $2::text)", name, owner);
-    s->changed = s->changed || (present == NULL && db.rv == 0);
-    if (reader != NULL) {
-        session_open(&db, &c, name);
-        create_role(&db, reader);
-        execute(&db, reader_sql, reader, owner);
-    }
+    if (reader != NULL)
+        create_reader(&db, &c, present == NULL && db.dry_run ? NULL : name, reader, owner);
     json_object_set_new(s->result, "owner", json_string(owner));
     if (db.rv == 0 && account_can(s, "-f", password_path(s, owner, path)))
         json_object_set_new(s->result, "password_file", json_string(path));
@@ -262,6 +304,11 @@ static int create_database(struct setup *s)
     if ((rv = application_create(s, name)) != 0)
         return rv;
     s->running = true;
+    json_object_set_new(s->result, "dry_run", json_boolean(cli_flag(s->cli, "dry-run")));
+    if (cli_flag(s->cli, "dry-run")) {
+        setup_say(s, "Dry run: nothing %s.", s->changed ? "was created" : "is missing");
+        return 0;
+    }
     setup_say(s, "The database %s is ready.", name);
     show_role(s, name, member_text(s->result, "owner"), false);
     if (reader != NULL)

@@ -7,7 +7,7 @@
 
 - name: Refuse a package that cannot add them
   ansible.builtin.fail:
-    msg: pgquorum_networks and pgquorum_databases need pgquorum 0.4.0 or later. Name a newer pgquorum_package.
+    msg: pgquorum_networks and pgquorum_databases need pgquorum 0.5.0 or later. Name a newer pgquorum_package.
   when:
     - not pgquorum_clients.supported
     - (pgquorum_networks or pgquorum_databases or []) | length > 0

@@ -1,0 +1,84 @@
+"""An application's roles: the owner's code never runs as a superuser, and a dropped role's password stays invalid."""
+
+import json
+import re
+from pathlib import Path
+
+import psycopg2
+import pytest
+
+from lab.cluster import ROOT
+from lab.features.shadows import CALLERS, SHADOWS
+from lab.host import init_cluster
+from lab.processes import run
+from lab.sql import query
+
+UNQUALIFIED_CALL = re.compile(r"(?<![.\w])pg_\w+\(")
+
+
+def create(node):
+    words = ("database", "create", "shop", "--read-only-user", "reports", "--format=json")
+    return json.loads(node.cluster.cli(*words, node=node).stdout)
+
+
+def password(made, who=""):
+    return Path(made[f"{who}password_file"]).read_text().strip()
+
+
+def reindex_statement():
+    """From the table of findings, since only a major upgrade raises this one."""
+    row = Path(ROOT, "include/pgquorum/findings.def").read_text().split("FINDING(reindex_needed")[1].split("FINDING")[0]
+    return "".join(map(json.loads, re.findall(r'".*"', row))).split("in that database: ")[1]
+
+
+def test_no_superuser_calls_the_owners_functions(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+    (node,) = cluster.nodes
+    made = create(node)
+
+    def as_owner(*statements):
+        return query(made["uri"], *statements, password=password(made))
+
+    index_file = "select pg_relation_filenode('t_pkey')"
+    before = as_owner("create table t (id int primary key)", SHADOWS, index_file)
+    run([node.binary, "generate-config", "--dsn", node.dsn(dbname="shop")])
+    assert as_owner(CALLERS) == []
+
+    node.sql(f"alter database shop set pgquorum.reindex = '{{{before[0][0]}}}'")
+    cluster.cli("psql", "-d", "shop", "--set=ON_ERROR_STOP=1", node=node, input=reindex_statement())
+    assert as_owner(index_file) != before and as_owner(CALLERS) == []
+
+    for options in (["--dry-run"], [], ["--dry-run"]):
+        cluster.cli("database", "create", "shop", "--read-only-user", "second", *options, node=node)
+    assert as_owner(CALLERS) == []
+
+    # The control: `pgquorum psql` is an ordinary session.
+    cluster.cli("psql", "-d", "shop", "-c", "select pg_get_userbyid(10)", node=node)
+    assert as_owner(CALLERS) == [("postgres",)]
+
+
+def test_advice_names_the_schema_of_its_functions():
+    texts = [paragraph for page in Path(ROOT, "docs/runbooks").glob("*.md")
+             for paragraph in page.read_text().split("\n\n") if "SET search_path = pg_catalog" not in paragraph]
+    tables = [Path(ROOT, f"include/pgquorum/{name}.def") for name in ("findings", "reasons")]
+    for source in (*tables, *Path(ROOT, "src/agent/findings").glob("*.c")):
+        texts += re.findall(r'"[^"\n]*"', source.read_text())
+    assert any("pg_catalog.pg_terminate_backend(" in text for text in texts)
+    assert [text for text in texts if UNQUALIFIED_CALL.search(text)] == []
+
+
+def test_a_dropped_role_gets_a_new_password(make_cluster):
+    (node,) = init_cluster(make_cluster, size=1).nodes
+    made = create(node)
+    owners, leaked = password(made), password(made, "read_only_")
+    query(node.dsn(dbname="shop"), "drop owned by reports", "drop role reports")
+    made = create(node)
+    with pytest.raises(psycopg2.OperationalError, match="password authentication failed"):
+        query(made["read_only_uri"], "select", password=leaked)
+    assert query(made["read_only_uri"], "select user", password=password(made, "read_only_")) == [("reports",)]
+    assert password(made) == owners and "new password" in made["warnings"][0]
+
+    # No role is left whose password could not be stored.
+    Path(made["password_file"]).with_name("database-blocked.password").mkdir()
+    assert "cannot write" in node.cluster.cli("database", "create", "blocked", node=node, check=False).stderr
+    assert node.value("select to_regrole('blocked')") is None

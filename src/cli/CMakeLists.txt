@@ -40,6 +40,7 @@ add_library(cli STATIC
   container/hold.c
   container/mounts.c
   container/scale.c
+  container/secret.c
   container/variables.c
   control/certificate_files.c
   control/certificate_verb.c

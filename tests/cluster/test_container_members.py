@@ -40,8 +40,13 @@ def test_what_was_mounted_for_the_postgres_image(make_cluster):
     refused("/srv/data would not be used", PGDATA="/srv/data")
     refused(f"{home}/data would not be used", OTHER_MOUNT=f"{home}/data")
     refused(f"{home} would not be used", OTHER_MOUNT=home)
+    for mount in (f"{home}/18/docker", f"{home}/any path/at/all"):
+        refused(f"{mount} would not be used", OTHER_MOUNT=mount)
+    refused(f"{home}/data would not be used", OTHER_MOUNT=f"{home}/data", PGQUORUM_POSTGRESQL_DATA_DIR=f"{home}/data2")
+    refused(f"{home}/data would not be used", OTHER_MOUNT=f"{home}/data", PGQUORUM_VOLUME="/on/no/mount")
     for top, folder, variables in ((other, "", {"OTHER_MOUNT": f"{home}/data", "PGQUORUM_VOLUME": f"{home}/data"}),
                                    (other, "18/docker", {"OTHER_MOUNT": home, "PGQUORUM_VOLUME": "/var/lib/pgquorum"}),
+                                   (other, "", {"OTHER_MOUNT": f"{home}/18/docker"}),
                                    (node.volume, "pgdata", {})):
         (top / folder).mkdir(parents=True, exist_ok=True)
         (top / folder / "PG_VERSION").write_text("15\n")
@@ -53,7 +58,7 @@ def test_what_was_mounted_for_the_postgres_image(make_cluster):
     wait_for(node.healthy, "the primary in the named volume")
     assert node.stop() == 0 and (other / "data/PG_VERSION").exists() and not Path(node.data).exists()
 
-    node.environ = {}
+    node.environ = {"OTHER_MOUNT": f"{home}-backups"}
     node.start()
     wait_for(node.healthy, "a primary in the usual volume")
     assert node.stop() == 0
@@ -61,6 +66,11 @@ def test_what_was_mounted_for_the_postgres_image(make_cluster):
     node.start()
     wait_for(node.healthy, "the existing member")
     assert f"{home}/data is not used: this member's data is in /var/lib/pgquorum" in node.log()
+    assert node.stop() == 0
+    node.environ = {"OTHER_MOUNT": f"{home}/18/docker"}
+    node.start()
+    wait_for(node.healthy, "the existing member")
+    assert f"{home}/18/docker is not used" in node.log()
 
 
 @pytest.mark.skipif(not NSS_WRAPPER, reason="libnss-wrapper is not installed")

@@ -16,7 +16,6 @@
 #include <unistd.h>
 
 #define FIRST_START "first-start.sh"
-#define FINGERPRINT "secret-fingerprint"
 
 extern const unsigned char first_start[];
 extern const unsigned long first_start_len;
@@ -97,29 +96,6 @@ static int name_user(struct setup *s)
     setenv("NSS_WRAPPER_PASSWD", passwd, 1);
     setenv("NSS_WRAPPER_GROUP", group, 1);
     return 0;
-}
-
-static bool role_password_given(const struct cli *cli, const char *tail, const char *file_tail)
-{
-    return container_setting(cli, tail, container_setting(cli, file_tail, NULL)) != NULL;
-}
-
-/* With another secret the agent could not log in to its own database. */
-static int check_secret(struct container *c)
-{
-    struct setup *s = &c->setup;
-    json_auto_t *fingerprint = container_password(c, "fingerprint");
-    char path[PG_PATH_LEN], before[CLI_TEXT_LEN];
-
-    path_join(path, s->directory, FINGERPRINT);
-    if (data_major(s->data_dir) == 0 || !file_head(path, before, sizeof(before)) ||
-        same_text(before, json_string_value(fingerprint)) ||
-        (role_password_given(s->cli, "SUPERUSER_PASSWORD", "SUPERUSER_PASSWORD_FILE") &&
-         role_password_given(s->cli, "REPLICATION_PASSWORD", "REPLICATION_PASSWORD_FILE")))
-        return store(s, FINGERPRINT, json_incref(fingerprint), path);
-    return setup_fail(s, SETUP_FAILED, "PGQUORUM_SECRET or PGQUORUM_SCOPE is not the one with which this volume's "
-                                       "database was created; put the former value back. To replace the "
-                                       "secret, see docs/security.md#in-containers");
 }
 
 /* "--name=value" and "--name", in the form of bootstrap.initdb. */
@@ -243,7 +219,7 @@ int container_configure(struct container *c)
     int rv;
 
     if ((rv = describe_host(c)) != 0 || (rv = container_check_mounts(s)) != 0 || (rv = prepare_volume(s)) != 0 ||
-        (rv = check_secret(c)) != 0 || (rv = memory_available(s, &memory_mb)) != 0)
+        (rv = container_check_secret(c)) != 0 || (rv = memory_available(s, &memory_mb)) != 0)
         return rv;
     description = defaults_new_cluster(s, memory_mb);
     if (description == NULL)

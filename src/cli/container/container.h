@@ -49,6 +49,16 @@ int container_configure(struct container *c);
 /* Refuses a new member that would ignore PGDATA, a volume of the `postgres` image, or a mounted database. */
 int container_check_mounts(struct setup *s);
 
+/* ---- secret.c ---- */
+
+/* Refuses a secret that is neither that of the volume's database nor the one that `new-secret` has named. */
+int container_check_secret(struct container *c);
+/* pgquorum container new-secret */
+int container_new_secret(struct container *c);
+/* After `new-secret`: lets the agent log in without a password, and starts the process that ends this once the roles
+ * have their new passwords. Otherwise it does nothing. Call it in the agent's parent, after container_configure(). */
+int container_apply_new_secret(struct container *c);
+
 /* ---- hold.c ---- */
 
 /* For commands that need the agent stopped. In a container it stops an agent that has no majority, and keeps it from

@@ -66,7 +66,8 @@ static int run(struct container *c)
         return cli_error(cli, "an agent already runs on the volume %s", container_volume(cli));
     cli_close(cli);
     init_defer_signals();
-    if ((rv = container_configure(c)) != 0 || (rv = check_file(cli, c->setup.file)) != 0)
+    if ((rv = container_configure(c)) != 0 || (rv = check_file(cli, c->setup.file)) != 0 ||
+        (rv = container_apply_new_secret(c)) != 0)
         return rv;
     if (init_supervise(INIT_SUPERVISE, &code))
         return start_agent(cli, c->setup.file, code);
@@ -76,15 +77,20 @@ static int run(struct container *c)
 
 int container_verb(struct cli *cli)
 {
-    bool scale = cli->args.texts_nr == 1 && strcmp(cli->args.texts[0], "scale") == 0;
+    const char *word = cli->args.texts_nr == 1 ? cli->args.texts[0] : NULL;
+    int (*action)(struct container *) = run;
     struct container c;
     int rv;
 
-    if (!scale && cli->args.texts_nr + cli->args.options_nr > 0)
-        return cli_usage_error(cli, "Expected no arguments, or `scale` and its options.");
+    if (same_text(word, "scale"))
+        action = container_scale;
+    else if (same_text(word, "new-secret") && cli->args.options_nr == 0)
+        action = container_new_secret;
+    else if (cli->args.texts_nr + cli->args.options_nr > 0)
+        return cli_usage_error(cli, "Expected no arguments, `new-secret`, or `scale` and its options.");
     rv = container_open(&c, cli);
     if (rv == 0)
-        rv = scale ? container_scale(&c) : run(&c);
+        rv = action(&c);
     container_close(&c);
     return rv;
 }

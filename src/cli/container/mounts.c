@@ -8,6 +8,8 @@
 #include "pgquorum/text.h"
 
 #include <glob.h>
+#include <mntent.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define POSTGRES_HOME "/var/lib/postgresql"
@@ -29,22 +31,71 @@ static bool find_database(const char *top, char ret[PG_PATH_LEN])
     return ret[0] != '\0';
 }
 
+struct mounts {
+    bool data_is_mounted;       /* the data directory is not on the container's own root */
+    char unused[PG_PATH_LEN];   /* a writable mount in POSTGRES_HOME that does not hold the data directory; "" none */
+    char database[PG_PATH_LEN]; /* the file PG_VERSION of a database that is mounted in POSTGRES_HOME; "" none */
+};
+
+/* A mounted file, such as a key, is no volume. Neither is a mount that a later one has hidden. */
+static bool is_volume(const char *path)
+{
+    struct stat st;
+
+    return is_mount_point(path) && stat(path, &st) == 0 && S_ISDIR(st.st_mode);
+}
+
+static void read_mounts(const char *data_dir, struct mounts *ret)
+{
+    FILE *table = setmntent("/proc/self/mounts", "re");
+    const struct mntent *entry;
+
+    *ret = (struct mounts){0};
+    if (table == NULL)
+        return;
+    while ((entry = getmntent(table)) != NULL) {
+        const char *path = entry->mnt_dir;
+        bool holds_data = !same_text(path, "/") && path_is_within(data_dir, path);
+
+        ret->data_is_mounted |= holds_data;
+        if (!path_is_within(path, POSTGRES_HOME) || !is_volume(path))
+            continue;
+        if (ret->database[0] == '\0')
+            (void)find_database(path, ret->database);
+        if (!holds_data && hasmntopt(entry, MNTOPT_RO) == NULL)
+            snprintf(ret->unused, sizeof(ret->unused), "%s", path);
+    }
+    endmntent(table);
+}
+
+/* Where the owner seems to expect the data, though it is not there; NULL nowhere. With PGQUORUM_VOLUME the owner has
+ * chosen the place, and other mounts are suspect only if that place is on none. */
+static const char *ignored_place(const struct setup *s, const struct mounts *mounts)
+{
+    const char *pgdata = container_environ(s->cli, "PGDATA");
+    bool chosen = container_environ(s->cli, "PGQUORUM_VOLUME") != NULL;
+
+    if (!chosen && pgdata != NULL && !same_text(pgdata, s->data_dir))
+        return pgdata;
+    if (mounts->unused[0] == '\0' || (chosen && mounts->data_is_mounted))
+        return NULL;
+    return mounts->unused;
+}
+
 int container_check_mounts(struct setup *s)
 {
-    const char *pgdata = container_environ(s->cli, "PGDATA"), *volume = container_volume(s->cli), *ignored = pgdata;
-    const char *mount = is_mount_point(POSTGRES_HOME "/data") ? POSTGRES_HOME "/data"
-                        : is_mount_point(POSTGRES_HOME)       ? POSTGRES_HOME
-                                                              : NULL;
+    const char *pgdata = container_environ(s->cli, "PGDATA"), *volume = container_volume(s->cli), *ignored;
     bool member = data_major(s->data_dir) != 0 || access(s->raft_dir, F_OK) == 0;
-    char found[PG_PATH_LEN];
+    struct mounts mounts;
+    char *found = mounts.database;
 
-    if (!member && (find_database(volume, found) || find_database(pgdata, found) || find_database(mount, found)))
+    read_mounts(s->data_dir, &mounts);
+    if (!member && (found[0] != '\0' || find_database(volume, found) || find_database(pgdata, found)))
         return setup_fail(s, SETUP_FAILED, "%s shows that a database is mounted, so no empty one is created beside it. "
                                            "Unmount it, and move its contents with pg_dumpall",
                           found);
-    if (ignored == NULL || same_text(ignored, s->data_dir))
-        ignored = mount != NULL && !starts_with(s->data_dir, mount) ? mount : NULL;
-    if (ignored == NULL || container_environ(s->cli, "PGQUORUM_VOLUME") != NULL)
+    ignored = ignored_place(s, &mounts);
+    if (ignored == NULL)
         return 0;
     if (member) {
         setup_warn(s, "%s is not used: this member's data is in %s, so keep that volume", ignored, volume);

@@ -46,6 +46,8 @@ struct pg_conn *connect_to_remote(const struct config *config, const struct conf
                                   int port);
 /* Likewise, through the PgBouncer of the configuration. */
 struct pg_conn *connect_to_pooler(const struct config *config, const struct config_role *role, const char *host);
+/* Likewise, to this member's server by the same route as the agent. */
+struct pg_conn *connect_locally(const struct config *config, const struct config_role *role);
 /* The password file that the local standby's WAL receiver uses; "" if there is none or it is unknown. */
 void migrate_passfile(const struct config *config, char ret[CLI_TEXT_LEN]);
 /* The agent's logins, and what it would change in the local server. */

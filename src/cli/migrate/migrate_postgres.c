@@ -80,8 +80,7 @@ PGconn *connect_to_pooler(const struct config *config, const struct config_role 
     return log_in(config, role, host, config->pgbouncer.port, SERVER_POOLER);
 }
 
-/* By the same route as the agent. */
-static PGconn *connect_locally(const struct config *config)
+PGconn *connect_locally(const struct config *config, const struct config_role *role)
 {
     const struct config_postgresql *pg = &config->postgresql;
     char listen[ADDR_LEN], host[ADDR_LEN];
@@ -93,8 +92,8 @@ static PGconn *connect_locally(const struct config *config)
     conninfo_local_host(listen, host);
     adopted_read(pg->data_dir, "", &found);
     if (pg->use_unix_socket && found.socket_dir[0] != '\0')
-        return connect_as(config, &pg->superuser, found.socket_dir, port);
-    return connect_as(config, &pg->superuser, host, port);
+        return connect_as(config, role, found.socket_dir, port);
+    return connect_as(config, role, host, port);
 }
 
 static const char *failure(const PGconn *conn, char ret[CLI_TEXT_LEN])
@@ -332,7 +331,7 @@ static void check_server(struct migration *m, const struct config *config, PGcon
 
 void migrate_check_postgres(struct migration *m, const struct config *config)
 {
-    PGconn *conn = connect_locally(config);
+    PGconn *conn = connect_locally(config, &config->postgresql.superuser);
     char why[CLI_TEXT_LEN];
 
     if (PQstatus(conn) != CONNECTION_OK)

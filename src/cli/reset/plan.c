@@ -61,11 +61,6 @@ static bool exists(const char *path)
 }
 
 /* Both are real paths. */
-static bool is_within(const char *path, const char *directory)
-{
-    return starts_with(path, directory) && (path[strlen(directory)] == '/' || path[strlen(directory)] == '\0');
-}
-
 /* ---- directories ---- */
 
 static int inspect_entries(struct planner *p, const json_t *directory, bool *ret_any)
@@ -154,7 +149,7 @@ static const json_t *container_of(const struct planner *p, const char *path)
     EACH_ITEM(p->directories, directory) {
         const char *from = member_text(directory, "from");
 
-        if (is_within(path, from) && (path[strlen(from)] == '\0' || reset_takes(directory, path + strlen(from) + 1)) &&
+        if (path_is_within(path, from) && (path[strlen(from)] == '\0' || reset_takes(directory, path + strlen(from) + 1)) &&
             (found == NULL || strlen(from) < strlen(member_text(found, "from"))))
             found = directory;
     }

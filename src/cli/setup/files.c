@@ -198,6 +198,11 @@ bool same_directory(const char *a, const char *b)
     return realpath(a, real_a) != NULL && realpath(b, real_b) != NULL && strcmp(real_a, real_b) == 0;
 }
 
+bool path_is_within(const char *path, const char *directory)
+{
+    return starts_with(path, directory) && (path[strlen(directory)] == '/' || path[strlen(directory)] == '\0');
+}
+
 bool directory_holds_only(const char *path, const char *prefix)
 {
     dir_auto *directory = opendir(path);

@@ -85,6 +85,8 @@ const char *access_hint(const char *path);
 /* Creates it with its parents. With `private` it belongs to the agent's user alone. */
 int directory_make(struct setup *s, const char *path, bool private);
 bool same_directory(const char *a, const char *b);
+/* Whether the path is that directory or lies below it, by their names alone. */
+bool path_is_within(const char *path, const char *directory);
 /* Missing, or empty apart from files whose names begin with `prefix` (NULL: none). False also if it cannot be read. */
 bool directory_holds_only(const char *path, const char *prefix);
 

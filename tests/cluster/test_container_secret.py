@@ -1,0 +1,102 @@
+"""`pgquorum container new-secret`: a stopped cluster whose secret is lost."""
+
+from pathlib import Path
+
+import psycopg2
+import pytest
+import yaml
+
+from lab.backends.containers import Container, needs_namespaces, settled_three, wait_logged
+from lab.processes import wait_for
+
+pytestmark = needs_namespaces
+IN_EFFECT = "The new secret is in effect"
+
+
+def run_to_end(node, *words, code=0, **variables):
+    """A container of its own on the member's volume. Returns its output."""
+    node.words, node.environ = (*Container.words, *words), variables
+    node.start()
+    assert node.wait_exit() == code, node.log()
+    node.words, node.environ = Container.words, {}
+    return node.log()
+
+
+def replace_secret(cluster, secret):
+    Path(cluster.directory, "secret").write_text(secret)
+
+
+def agents_password(node):
+    config = yaml.safe_load((node.volume / "config/pgquorum.yml").read_text())
+    return config["postgresql"]["authentication"]["superuser"]["password"]
+
+
+def rules(node):
+    return Path(node.data, "pg_hba.conf").read_text()
+
+
+def wait_in_effect(cluster, nodes, usual_rules):
+    for node in nodes:
+        wait_logged(node, IN_EFFECT)
+        wait_for(lambda: rules(node) == usual_rules, f"the usual rules of {node}")
+    return cluster.wait_healthy(nodes)
+
+
+def test_a_lost_secret_loses_no_commit(make_cluster):
+    """All members have crashed, and two of them as primaries."""
+    cluster = settled_three(make_cluster)
+    cluster.patch({"synchronous_mode_strict": True})
+    former = cluster.settle()
+    others = cluster.standbys()
+    usual_rules, lost_password = rules(former), agents_password(former)
+    with cluster.writers(each=False) as writers:
+        writers.wait_writes()
+        former.kill_all()
+        cluster.wait_healthy(others)
+        writers.wait_writes()
+        for node in others:
+            node.kill_all()
+
+        assert "already has the secret" in run_to_end(former, "new-secret")
+        replace_secret(cluster, "a second secret, because the first one is lost")
+        assert "Correct PGQUORUM_SCOPE" in run_to_end(former, "new-secret", code=1, PGQUORUM_SCOPE="other")
+        assert "`pgquorum container new-secret`" in run_to_end(former, code=1)
+        for node in cluster.nodes:
+            assert f"{node.name} takes the new secret" in run_to_end(node, "new-secret")
+        mistyped = "a second secret, because the first one is lots"
+        assert "put the former value back" in run_to_end(former, code=1, PGQUORUM_SECRET=mistyped)
+
+        # The outdated primary starts first, and crashes again. It returns when the others have finished.
+        former.start()
+        wait_for(lambda: former.healthy("alive"), "its agent")
+        former.kill_all()
+        for node in others:
+            node.start()
+        wait_in_effect(cluster, others, usual_rules)
+        writers.wait_writes()
+        former.start()
+        wait_in_effect(cluster, cluster.nodes, usual_rules)
+        cluster.settle()
+        former.cli("switchover", "--force", "--candidate", former.name)
+        assert cluster.settle() is former
+        writers.wait_writes()
+    cluster.verify(writers)
+    for node in cluster.nodes:
+        with pytest.raises(psycopg2.OperationalError, match="password authentication failed"):
+            node.connect(user="pgquorum", password=lost_password)
+        assert "no password supplied" in node.execute("psql", "-wU", "pgquorum", "postgres", check=False).stderr
+        assert agents_password(node) not in node.whole_log() and "SCRAM-SHA-256$" not in node.whole_log()
+
+    # Once more after an orderly stop, and one volume is lost too.
+    for node in (*others, former):
+        assert node.stop() == 0
+    others[0].empty()
+    replace_secret(cluster, "a third secret, because the second one has leaked")
+    assert "holds no member" in run_to_end(others[0], "new-secret")
+    for node in (former, others[1]):
+        run_to_end(node, "new-secret")
+    cluster.start()
+    for node in (former, others[1]):
+        wait_logged(node, IN_EFFECT)
+    cluster.settle()
+    cluster.verify(writers)

@@ -23,6 +23,9 @@ initScripts: {}
 # A Secret with the keys `cluster` (at least 32 random characters) and `password` (the superuser's).
 # Without it, one is generated.
 existingSecret: ""
+# Lets the volumes of a former release start with another `cluster` (docs/deploy.md#a-lost-or-leaked-secret).
+# It counts only for `helm install`; the next `helm upgrade` ends it, and replaces the pods one by one.
+newSecret: false
 
 # The application's role, which owns `database` and is no superuser. The first start creates it, before `initScripts`.
 # The Secret RELEASE-owner has the keys uri, host, port, dbname, username and password.
@@ -97,7 +100,7 @@ networkPolicy:
 
 backup:
   # The options of `pgquorum backup setup`, such as {repository: "s3://bucket/path", s3-endpoint: HOST, keep: 14d}.
-  # `true` gives an option without a value.
+  # `true` gives an option without a value. A repository other than S3 needs a volume in `extraVolumeMounts`.
   options: {}
   # A Secret with the keys `s3-key` and `s3-secret`, and `passphrase` for an encrypted repository
   existingSecret: ""

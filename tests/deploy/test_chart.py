@@ -66,7 +66,7 @@ def refusal(values):
     ({"repository": "pg", "tag": "1", "digest": DIGEST}, f"pg:1@{DIGEST}")])
 def test_values_image(given, expected):
     version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
-    found = containers(render({"image": given, "backup": {"options": {"repository": "/a"}}}))
+    found = containers(render({"image": given, "backup": {"options": {"repository": "s3://a"}}}))
     assert [each["image"] for each in found] == [expected.replace("VERSION", version)] * 5
 
 
@@ -86,6 +86,9 @@ def test_values_pull_policy():
         "resources.limit", "resources.limits.memroy", "networkPolicy.enable")),
     ("storage.size", 20, "/storage/size"),
     ("storage.size", "10GB", "/storage/size"),
+    ("backup.options.repository", "member:db-2", "no writable volume is mounted at /var/lib/pgbackrest"),
+    ("backup.options.repository", "member:db-2/var/lib/pgquorum2", "no writable volume"),
+    ("backup.options.repository", "/tmp/backups", "no writable volume"),
     ("major", "abc", "/major"),
     ("image.tag", 1.10, "/image/tag"),
     ("image.repository", "pg:1", "/image/repository"),
@@ -95,6 +98,17 @@ def test_values_pull_policy():
     *(("owner.name", name, "choose another") for name in ("app", "replicator", "pg_a", "é" * 32))])
 def test_values_refused(path, value, message):
     assert message in refusal(nested(path, value))
+
+
+def test_values_volume_of_a_repository():
+    def values(repository, **mount):
+        return {"backup": {"options": {"repository": repository}}, "extraVolumeMounts": [{"name": "a", **mount}]}
+
+    assert "StatefulSet/db" in render(values("member:db-2", mountPath="/var/lib/pgbackrest/"))
+    assert "no writable volume" in refusal(values("member:db-2", mountPath="/var/lib/pgbackrest", readOnly=True))
+    objects = render(values("/var/lib/postgresql/backups/db", mountPath="/var/lib/postgresql/backups"))
+    (member,) = [each for each in containers(objects) if each["name"] == "postgres"]
+    assert {"name": "PGQUORUM_VOLUME", "value": "/var/lib/pgquorum"} in member["env"]
 
 
 def test_values_only_admitted_for_a_message_are_refused():
@@ -263,6 +277,33 @@ def test_faults_and_updates(image):
         r.wait_settled()
         app.address = r.application().address
         app.check_rows()
+
+
+def test_lost_secret(image):
+    """Backups go to a member, and continue with the new secret."""
+    with release(image) as r:
+        node = r.node
+        r.install(backup={"options": {"repository": "member:db-2/var/lib/pgquorum/backups"}})
+        with r.application() as app:
+            r.wait_settled()
+            wait_for(lambda: node.kubectl("exec", "db-0", "--", "cat", "/var/lib/pgquorum/backup-applied",
+                                          check=False).stdout, "the first backup", 400)
+        lost = r.secrets()["cluster"]
+        node.kubectl("delete", "secret", "db")
+        assert "uninstall the release and install with newSecret=true" in r.refusal(newSecret=True)
+        r.uninstall()
+        assert "the Secret db is missing" in node.helm("install", r.values, check=False).stderr
+        node.kubectl("delete", "configmap/db", "secret/db-owner")  # only the claims are left
+        assert "the Secret db is missing" in node.helm("install", r.values, check=False).stderr
+
+        r.install(newSecret=True)
+        r.wait_settled()
+        assert r.secrets()["cluster"] != lost
+        app.address = r.application().address
+        app.check_rows()
+        r.cli("backup", "now")
+        r.upgrade()
+        assert "initContainers" not in node.get("statefulset", "db")["spec"]["template"]["spec"]
 
 
 def test_owner(image):

@@ -217,6 +217,52 @@ def test_faults(image):
             p.wait_settled()
 
 
+def test_lost_secret_and_forgotten_variables(image):
+    (commands,) = [each.commands for each in examples("deploy.md") if "container new-secret" in each.commands]
+    with project(image, POSTGRES_USER="seller", POSTGRES_DB="the shop's") as p:
+        p.compose("up", "-d")
+        with p.application(user="seller", dbname="the shop's") as app:
+            p.wait_settled()
+            app.sql("create database later")
+            p.compose("down")
+            p.podman("volume", "rm", "compose_secrets")
+            del p.machine.variables["POSTGRES_USER"], p.machine.variables["POSTGRES_DB"]
+            p.compose("up", "-d")
+
+            def logs():
+                return [p.podman("logs", p.container(name), check=False).stderr for name in NAMES]
+
+            wait_for(lambda: all("`pgquorum container new-secret`" in log for log in logs()), "the refusals")
+            assert any("a new secret is generated" in log for log in logs())
+            p.machine.run("sh", "-ec", f'cd "$0"; {commands}', ROOT)
+            p.wait_settled()
+            app.check()
+        who = "select user, current_database()"
+        assert "seller|the shop's" in p.psql(who) and "seller|later" in p.psql(who, "-d", "later")
+        assert p.execute("pg1", "env", "POSTGRES_USER=seller", "psql", "-Atc", who) == "seller|the shop's"
+        assert "does not exist" in p.execute("pg1", "env", "PGDATABASE=typo", "psql", "-c", who, check=False).stderr
+
+        generated = p.application(user="seller", dbname="later")
+        p.podman("exec", "-i", p.container("pg1"), "pgquorum", "psql", "-c", "\\password",
+                 input=f"{generated.parameters['password']}\n" * 2)
+        assert generated.sql("select user") == [("seller",)]
+
+
+def test_a_misplaced_volume(image):
+    member = ("--hostname=pg1", "--memory=512m", "--env=PGQUORUM_MEMBERS=pg1", "--env=POSTGRES_PASSWORD=secret",
+              f"--env=PGQUORUM_SECRET={SECRET}", IMAGE)
+    with project(image) as p:
+        for more in ([], ["--env=PGQUORUM_VOLUME=/var/lib/postgresql"]):
+            result = p.podman("run", "--rm", "--volume=data:/var/lib/postgresql/18/docker", *more, *member, check=False)
+            assert result.returncode == 2 and "/var/lib/postgresql/18/docker would not be used" in result.stderr
+
+        # Neither a file nor a read-only directory was meant for the data.
+        key = p.machine.write(p.machine.directory / "keys/server.key", "")
+        p.podman("run", "-d", "--name", p.container("pg1"), f"--volume={key}:/var/lib/postgresql/server.key",
+                 f"--volume={key.parent}:/var/lib/postgresql/keys:ro", *member)
+        assert wait_for(lambda: p.answer("pg1", "psql", "-Atc", "select current_database()"), "psql") == "postgres\n"
+
+
 def backup_labels(p):
     return set(p.execute("pg3", "find", "/var/lib/pgbackrest/backup", "-maxdepth", "2", "-name", "2*F").split())
 

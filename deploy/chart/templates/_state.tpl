@@ -11,9 +11,14 @@ What the chart knows of the database, as JSON. To a tool that only renders the c
 {{- $namespace := .Release.Namespace }}
 {{- $config := lookup "v1" "ConfigMap" $namespace $name }}
 {{- $exists := not (empty (lookup "apps/v1" "StatefulSet" $namespace $name)) }}
-{{- if and (not $exists) (or $config (lookup "v1" "Secret" $namespace $name)) }}
+{{- if not $exists }}
+{{- /* A claim without the StatefulSet's label may have been prepared for a first installation. */}}
+{{- $kept := or $config (lookup "v1" "Secret" $namespace $name) }}
 {{- range until (int .Values.replicas) }}
-{{- if lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-%d" $name .) }}{{ $exists = true }}{{ end }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-%d" $name .) }}
+{{- if and $claim (or $kept (eq (dig "metadata" "labels" "app.kubernetes.io/name" "" $claim) "pgquorum")) }}
+{{- $exists = true }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- $created := ternary (dig "data" "owner" "" $config) "" $exists }}

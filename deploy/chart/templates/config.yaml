@@ -40,8 +40,10 @@ metadata: {{- include "pgquorum.metadata" (list . "-scripts") | nindent 2 }}
 data: {{ merge $own (.Values.initScripts | default dict) | toJson }}
 {{- if not .Values.existingSecret }}
 {{- $before := (lookup "v1" "Secret" .Release.Namespace .Release.Name).data | default dict }}
-{{- if and .Release.IsUpgrade (not $before.cluster) (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name) }}
-{{- fail (printf "the Secret %s is missing, and the members would refuse a new one; put it back, or set existingSecret" .Release.Name) }}
+{{- if and $state.exists (not $before.cluster) (not (and .Release.IsInstall .Values.newSecret)) }}
+{{- fail (print "the Secret " .Release.Name " is missing, and the members' volumes would refuse a new one; put it back, "
+    "or set existingSecret. If it is lost, " (ternary "uninstall the release and " "" .Release.IsUpgrade)
+    "install with newSecret=true; see docs/deploy.md#a-lost-or-leaked-secret") }}
 {{- end }}
 ---
 # The volumes are of no use without it, so `helm uninstall` leaves both.

@@ -25,3 +25,19 @@
     (ternary ". It has had no effect so far, so remove it to keep the release as it is" "" $.Release.IsUpgrade)) }}
 {{- end }}
 {{- end }}
+
+{{- /* A pod's root is read-only, so without a volume the setup of backups would fail, and only a sidecar would log it. */}}
+{{- $repository := ((.Values.backup).options).repository | default "" | toString }}
+{{- if regexMatch "^(/|member:)" $repository }}
+{{- $directory := regexFind "/.*" $repository | default "/var/lib/pgbackrest" | clean }}
+{{- $mounted := false }}
+{{- range append (.Values.extraVolumeMounts | default list) (dict "mountPath" "/var/lib/pgquorum") }}
+{{- if and (not .readOnly) (hasPrefix (print (clean .mountPath) "/") (print $directory "/")) }}
+{{- $mounted = true }}
+{{- end }}
+{{- end }}
+{{- if not $mounted }}
+{{- fail (print "backup.options.repository: no writable volume is mounted at " $directory ", so no backup would be "
+    "kept; add one with extraVolumes and extraVolumeMounts, or use s3://BUCKET") }}
+{{- end }}
+{{- end }}

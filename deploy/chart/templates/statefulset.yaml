@@ -38,6 +38,22 @@ spec:
           {{- else }}
           preferredDuringSchedulingIgnoredDuringExecution: [{weight: 100, podAffinityTerm: {{ toJson $term }}}]
           {{- end }}
+      {{- if and .Release.IsInstall .Values.newSecret }}
+      initContainers:
+        - name: new-secret
+          {{- include "pgquorum.container" . | nindent 10 }}
+          command: [pgquorum, container, new-secret]
+          resources: {{ toJson .Values.sidecarResources }}
+          env:
+            {{- include "pgquorum.identity" . | nindent 12 }}
+            - {name: PGQUORUM_SECRET_FILE, value: /etc/chart-secret/cluster}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/pgquorum}
+            - {name: chart, mountPath: /etc/chart}
+            - {name: secret, mountPath: /etc/chart-secret}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+      {{- end }}
       containers:
         - name: postgres
           {{- include "pgquorum.container" . | nindent 10 }}
@@ -56,6 +72,11 @@ spec:
             - {name: POSTGRES_USER, value: {{ .Values.user | replace "$" "$$" | quote }}}
             - {name: POSTGRES_DB, value: {{ .Values.database | replace "$" "$$" | quote }}}
             - {name: PG_MAJOR, value: {{ .Values.major | quote }}}
+            {{- /* Else a new member would take such a mount for a misplaced data volume. */}}
+            {{- if and (contains `"mountPath":"/var/lib/postgresql/` (toJson .Values.extraVolumeMounts))
+                (not (contains `"name":"PGQUORUM_VOLUME"` (toJson .Values.extraEnv))) }}
+            - {name: PGQUORUM_VOLUME, value: /var/lib/pgquorum}
+            {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: postgresql, containerPort: 5432}

@@ -45,7 +45,7 @@ def wait_in_effect(cluster, nodes, usual_rules):
 def test_a_lost_secret_loses_no_commit(make_cluster):
     """All members have crashed, and two of them as primaries."""
     cluster = settled_three(make_cluster)
-    cluster.patch({"synchronous_mode_strict": True})
+    cluster.nodes[0].cli("edit-config", "--force", "-s", "synchronous_mode_strict=true")
     former = cluster.settle()
     others = cluster.standbys()
     usual_rules, lost_password = rules(former), agents_password(former)

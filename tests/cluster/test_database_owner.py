@@ -28,7 +28,7 @@ def password(made, who=""):
 def reindex_statement():
     """From the table of findings, since only a major upgrade raises this one."""
     row = Path(ROOT, "include/pgquorum/findings.def").read_text().split("FINDING(reindex_needed")[1].split("FINDING")[0]
-    return "".join(map(json.loads, re.findall(r'".*"', row))).split("in that database: ")[1]
+    return "".join(map(json.loads, re.findall(r'"[^"]*"', row))).split("in that database: ")[1]
 
 
 def test_no_superuser_calls_the_owners_functions(make_cluster):

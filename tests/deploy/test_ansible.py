@@ -127,11 +127,11 @@ def password(host, role="app"):
 
 @pytest.fixture
 def released_deb(deb, tmp_path):
-    """The program of 0.3.0, which lacks what the additions need, in this tree's package."""
+    """The program of 0.4.0, which lacks what the additions need, in this tree's package."""
     output("dpkg-deb", "--raw-extract", deb, tmp_path / "root")
-    output("strip", "-o", tmp_path / "root/usr/bin/pgquorum", releases.build("0.3.0"))
+    output("strip", "-o", tmp_path / "root/usr/bin/pgquorum", releases.build("0.4.0"))
     control = tmp_path / "root/DEBIAN/control"
-    control.write_text(re.sub(r"(?m)^Version: .*", "Version: 0.3.0", control.read_text()))
+    control.write_text(re.sub(r"(?m)^Version: .*", "Version: 0.4.0", control.read_text()))
     output("dpkg-deb", "-Znone", "--build", tmp_path / "root", tmp_path / "released.deb")
     return tmp_path / "released.deb"
 
@@ -192,7 +192,7 @@ def test_life_of_a_cluster(controller):
 def test_additions_to_a_released_cluster(controller, deb, released_deb):
     hosts = controller.site.hosts
     controller.variables.update(pgquorum_package=str(released_deb), pgquorum_init_options=["--allow", "10.80.0.0/24"])
-    controller.files = releases.source("0.3.0") / "deploy/ansible"
+    controller.files = releases.source("0.4.0") / "deploy/ansible"
     controller.play()
     controller.files = ROOT / "deploy/ansible"
     primary = wait_streaming(hosts)

@@ -149,7 +149,8 @@ static const json_t *container_of(const struct planner *p, const char *path)
     EACH_ITEM(p->directories, directory) {
         const char *from = member_text(directory, "from");
 
-        if (path_is_within(path, from) && (path[strlen(from)] == '\0' || reset_takes(directory, path + strlen(from) + 1)) &&
+        if (path_is_within(path, from) &&
+            (path[strlen(from)] == '\0' || reset_takes(directory, path + strlen(from) + 1)) &&
             (found == NULL || strlen(from) < strlen(member_text(found, "from"))))
             found = directory;
     }

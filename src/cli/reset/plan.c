@@ -60,7 +60,6 @@ static bool exists(const char *path)
     return lstat(path, &st) == 0;
 }
 
-/* Both are real paths. */
 /* ---- directories ---- */
 
 static int inspect_entries(struct planner *p, const json_t *directory, bool *ret_any)

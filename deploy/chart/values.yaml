@@ -24,7 +24,7 @@ initScripts: {}
 # Without it, one is generated.
 existingSecret: ""
 # Lets the volumes of a former release start with another `cluster` (docs/deploy.md#a-lost-or-leaked-secret).
-# It counts only for `helm install`; the next `helm upgrade` ends it, and replaces the pods one by one.
+# It counts only for `helm install` and for tools that only render the chart. Set it back afterwards.
 newSecret: false
 
 # The application's role, which owns `database` and is no superuser. The first start creates it, before `initScripts`.

@@ -87,9 +87,12 @@ def test_a_lost_secret_loses_no_commit(make_cluster):
         assert "no password supplied" in node.execute("psql", "-wU", "pgquorum", "postgres", check=False).stderr
         assert agents_password(node) not in node.whole_log() and "SCRAM-SHA-256$" not in node.whole_log()
 
-    # Once more after an orderly stop, and one volume is lost too.
+    # Once more after an orderly stop, and one volume is lost too. The owner now edits pg_hba.conf.
+    former.cli("edit-config", "--force", "-s", "postgresql.pg_hba=null")
+    own_rule = "host all eve all reject\n"
     for node in (*others, former):
         assert node.stop() == 0
+        Path(node.data, "pg_hba.conf").write_text(rules(node) + own_rule)
     others[0].empty()
     replace_secret(cluster, "a third secret, because the second one has leaked")
     assert "holds no member" in run_to_end(others[0], "new-secret")
@@ -100,3 +103,4 @@ def test_a_lost_secret_loses_no_commit(make_cluster):
         wait_logged(node, IN_EFFECT)
     cluster.settle()
     cluster.verify(writers)
+    assert all(own_rule in rules(node) for node in cluster.nodes)

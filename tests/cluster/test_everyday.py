@@ -72,6 +72,11 @@ def allow(primary, standby, witness):
     say(primary, "allow", "--remove", NETWORK)
     assert rules(primary) == [*before, *own, single, last]
 
+    say(primary, "edit-config", "--force", "-s", f"postgresql.pg_hba_primary={json.dumps(before)}")
+    assert not result("--dry-run", "fd00::1")["changed"]
+    assert "Edit them where they are" in say(primary, "allow", "--dry-run", NETWORK, code=1)
+    say(primary, "edit-config", "--force", "-s", "postgresql.pg_hba_primary=null")
+
 
 def database(primary, standby, witness):
     name, reader = "sh'op %I \"é", "read$$er\\"

@@ -52,18 +52,21 @@ static bool is_for_clients(const char *rule)
 static int change(const struct cli *cli, const struct cluster *c, json_t *config, void *result)
 {
     json_t *section = json_object_get(config, "postgresql"), *rules = json_object_get(section, "pg_hba");
+    json_t *changed = json_object_get(result, "networks");
+    bool elsewhere = json_array_size(rules) == 0 || json_given(section, "pg_hba_primary") != NULL ||
+                     json_given(cli->config->postgresql.settings, "pg_hba") != NULL;
     char network[NAME_LEN];
 
-    if (json_array_size(rules) == 0 || json_given(section, "pg_hba_primary") != NULL ||
-        json_given(cli->config->postgresql.settings, "pg_hba") != NULL)
-        return cli_error(cli, "the access rules do not come from the cluster's postgresql.pg_hba alone. Edit them "
-                              "where they are: in pg_hba_primary, or in each host's configuration or pg_hba.conf");
     for (unsigned k = 0; k < cli->args.texts_nr; k++) {
         if (!network_parse(cli->args.texts[k], network))
             return cli_usage_error(cli, "expected a network such as 10.1.0.0/16, not '%s'", cli->args.texts[k]);
         if (change_rules(cli, rules, cluster_uses_tls(cli, c) ? "hostssl" : "host", network))
-            json_array_append_new(json_object_get(result, "networks"), json_string(network));
+            json_array_append_new(changed, json_string(network));
     }
+    /* A tool may go on asking about a network that it added before the owner moved the rules. */
+    if (elsewhere && (json_array_size(changed) > 0 || !cli_flag(cli, "dry-run")))
+        return cli_error(cli, "the access rules do not come from the cluster's postgresql.pg_hba alone. Edit them "
+                              "where they are: in pg_hba_primary, or in each host's configuration or pg_hba.conf");
     EACH_ITEM(rules, rule) {
         if (is_for_clients(json_string_value(rule)))
             json_array_append(json_object_get(result, "rules"), rule);

@@ -7,7 +7,7 @@
  *   1. The member starts with access rules that admit the agent on the Unix socket without a password, and nobody
  *      from another host. The cluster elects its primary as after any other stop.
  *   2. A process beside the agent sets the passwords if its member is the primary, or waits until they are replayed.
- *   3. That process puts the usual configuration back, and removes the file.
+ *   3. That process puts the usual configuration and rules back, and removes the file.
  *
  * After a crash the next start repeats these steps. */
 
@@ -29,6 +29,8 @@
 /* In the volume. Each holds a secret's fingerprint. */
 #define FINGERPRINT "config/secret-fingerprint"
 #define NEW_SECRET "config/new-secret"
+/* A copy of pg_hba.conf. Without a list in postgresql.pg_hba, the agent could not write the owner's rules again. */
+#define SAVED_RULES "config/new-secret-pg_hba.conf"
 
 enum { POLL_MS = 500,
        REPORT_EVERY = 60, /* polls */
@@ -150,6 +152,28 @@ static void admit_only_this_host(json_t *postgresql)
     json_object_set_new(postgresql, "use_unix_socket_repl", json_true());
 }
 
+/* Returns 0, also if there is nothing to copy, or an errno value. */
+static int copy_rules(const struct setup *s, const char *from, const char *to)
+{
+    buf_auto text = {0};
+
+    if (!file_load(s, from, &text))
+        return errno == ENOENT ? 0 : errno;
+    return file_store(s, to, buf_cstr(&text), 0600);
+}
+
+/* Only once: after an interrupted start, pg_hba.conf has the rules of step 1. */
+static int save_rules(struct container *c)
+{
+    struct setup *s = &c->setup;
+    char rules[PG_PATH_LEN], saved[PG_PATH_LEN];
+
+    if (!is_missing(c, SAVED_RULES))
+        return 0;
+    volume_path(c, SAVED_RULES, saved);
+    return write_outcome(s, saved, copy_rules(s, path_join(rules, s->data_dir, "pg_hba.conf"), saved));
+}
+
 /* Ends the session, and returns `succeeded`. After a failure `errmsg` has the session's error. */
 static bool finish_session(PGconn *conn, bool succeeded, char errmsg[ERRMSG_LEN])
 {
@@ -203,12 +227,16 @@ static bool try_passwords(const struct cli *cli, char errmsg[ERRMSG_LEN])
            can_log_in(&by_tcp, &by_tcp.postgresql.replication, errmsg);
 }
 
-static bool restore_configuration(const struct setup *s, const char *usual, char errmsg[ERRMSG_LEN])
+static bool restore_configuration(const struct container *c, const char *usual, char errmsg[ERRMSG_LEN])
 {
+    const struct setup *s = &c->setup;
+    char rules[PG_PATH_LEN], saved[PG_PATH_LEN];
     int error = file_store(s, s->file, usual, 0600);
 
+    if (error == 0)
+        error = copy_rules(s, volume_path(c, SAVED_RULES, saved), path_join(rules, s->data_dir, "pg_hba.conf"));
     if (error != 0)
-        errmsg_set(errmsg, "cannot write %s: %s", s->file, strerror(error));
+        errmsg_set(errmsg, "cannot put the configuration and pg_hba.conf back: %s", strerror(error));
     return error == 0;
 }
 
@@ -219,14 +247,15 @@ static void await_passwords(struct container *c, const char *usual, pid_t superv
     char path[PG_PATH_LEN], errmsg[ERRMSG_LEN];
     unsigned polls = 0;
 
-    while (!try_passwords(cli, errmsg) || !restore_configuration(&c->setup, usual, errmsg)) {
+    while (!try_passwords(cli, errmsg) || !restore_configuration(c, usual, errmsg)) {
         if (++polls % REPORT_EVERY == 0)
             setup_warn(&c->setup, "this member admits no clients until the primary has set the passwords of the new "
                                   "secret, and they have arrived here. The last attempt: %s",
                        errmsg);
         cli_sleep_ms(POLL_MS);
     }
-    (void)kill(supervisor, SIGHUP); /* it passes the signal on, and the agent reloads its file */
+    (void)kill(supervisor, SIGHUP); /* it passes the signal on, and the agent reloads its file and PostgreSQL */
+    (void)file_remove(&c->setup, volume_path(c, SAVED_RULES, path));
     (void)file_remove(&c->setup, volume_path(c, NEW_SECRET, path));
     fprintf(cli->io.err, "The new secret is in effect on this member.\n");
 }
@@ -241,7 +270,7 @@ int container_apply_new_secret(struct container *c)
 
     if (is_missing(c, NEW_SECRET))
         return 0;
-    if ((rv = read_configuration(c, &usual, &document)) != 0)
+    if ((rv = read_configuration(c, &usual, &document)) != 0 || (rv = save_rules(c)) != 0)
         return rv;
     admit_only_this_host(section_at(document, "postgresql"));
     yaml_dump(document, &interim);

@@ -46,7 +46,8 @@ json_t *cluster_facts(struct agent *agent)
 {
     const struct dynconf *d = agent_dynconf(agent);
     struct forecast *f = forecast_new(agent);
-    struct votes standby = votes_place(agent_state(agent), &(struct dynconf){.site_mode = SITES_STANDBY});
+    struct votes standby =
+        votes_place(agent_state(agent), &(struct dynconf){.site_mode = SITES_STANDBY}, &(struct absentees){0});
     json_t *rows = json_array();
     int version = 0;
 

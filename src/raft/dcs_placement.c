@@ -75,9 +75,25 @@ static void set_timers(struct dcs *d)
 
 /* ---- the votes (votes.h) ---- */
 
+static void find_absentees(const struct dcs *d, struct absentees *ret)
+{
+    const struct engine_configuration *c = engine_latest_configuration(d->engine);
+
+    EACH_OF(c->servers, c->n, server) {
+        const struct peer_info *peer = server->role != ENGINE_VOTER ? peers_find(d->peers, server->id) : NULL;
+
+        if (peer != NULL && !peer->connected)
+            ret->ids[ret->nr++] = server->id;
+    }
+}
+
 struct votes dcs_votes(const struct dcs *d)
 {
-    return votes_place(&d->state, &d->dynconf);
+    struct absentees absent = {0};
+
+    if (d->engine != NULL && d->dynconf.vote_follows_primary)
+        find_absentees(d, &absent);
+    return votes_place(&d->state, &d->dynconf, &absent);
 }
 
 bool dcs_votes_moving(const struct dcs *d)

@@ -473,6 +473,34 @@ static void test_from_two_hosts_to_three_and_back(void **state)
     sim_close(&sim);
 }
 
+static bool three_vote(struct sim *s)
+{
+    return sim_healthy(s) && sim_voters(s) == 3;
+}
+
+/* S114 */
+static void test_the_vote_follows_past_a_dead_member(void **state)
+{
+    struct sim_node *former, *dead, *added;
+
+    (void)state;
+    start(1, TWO_HOSTS);
+    former = sim_primary(&sim);
+    dead = &sim.nodes[1 - former->index];
+    sim_power_off(dead);
+    added = sim_add_node(&sim, true);
+    run(60000);
+    assert_true(order_move(added));
+    run(10000);
+    assert_int_equal(voters(), 1u << added->index);
+    sim_power_off(former);
+    expect_writes(added);
+    sim_power_on(former);
+    sim_power_on(dead);
+    await(three_vote);
+    sim_close(&sim);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -488,6 +516,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_random_faults),
         cmocka_unit_test(test_both_hosts_reboot_in_turn),
         cmocka_unit_test(test_the_vote_follows_in_pause),
+        cmocka_unit_test(test_the_vote_follows_past_a_dead_member),
         cmocka_unit_test(test_from_two_hosts_to_three_and_back),
     };
 

@@ -788,7 +788,7 @@ static void expect_voters(struct world *w, const struct dynconf *d, const char *
 {
     char voters[MEMBERS_MAX + 1] = "";
 
-    w->v.votes = votes_place(&w->s, d);
+    w->v.votes = votes_place(&w->s, d, &(struct absentees){0});
     for (struct membership_plan plan = ask(w); plan.change; plan = ask(w)) {
         check_change(w, &plan);
         take(w, &plan);

@@ -37,24 +37,28 @@ static void keep_at_home(const struct state *s, struct votes *v)
     }
 }
 
-/* S80. Two voters would both be needed. */
-static void keep_with_holder(const struct state *s, struct votes *v)
+/* S80, S114. Two voters would both be needed. An absent member cannot be the third, however long it stays a member. */
+static void keep_with_holder(const struct state *s, const struct absentees *absent, struct votes *v)
 {
     const struct state_member *holder = state_find_member(s, s->lock.holder), *other = NULL;
-    unsigned voters = 0;
+    unsigned others = 0, present = 0;
 
     for (const struct state_member *m = s->members; m < s->members + s->members_nr; m++) {
-        if (!membership_wants_vote(m) || votes_withheld(v, m->node_id))
+        bool is_present = !ids_contain(absent->ids, absent->nr, m->node_id);
+
+        if (m == holder || !membership_wants_vote(m) || votes_withheld(v, m->node_id))
             continue;
-        voters++;
-        other = m != holder ? m : other;
+        others++;
+        present += is_present;
+        if (is_present || other == NULL)
+            other = m;
     }
-    v->pair = voters == 2 && membership_wants_vote(holder) && state_all_run(s, "0.4.0");
+    v->pair = others > 0 && present <= 1 && membership_wants_vote(holder) && state_all_run(s, "0.4.0");
     if (v->pair && other != NULL)
         v->withheld[v->withheld_nr++] = other->node_id;
 }
 
-struct votes votes_place(const struct state *s, const struct dynconf *d)
+struct votes votes_place(const struct state *s, const struct dynconf *d, const struct absentees *absent)
 {
     struct votes v = {.follow = d->vote_follows_primary};
     bool by_site = sites_mode(s, d) == SITES_STANDBY;
@@ -62,7 +66,7 @@ struct votes votes_place(const struct state *s, const struct dynconf *d)
     if (by_site)
         keep_at_home(s, &v);
     if (v.follow)
-        keep_with_holder(s, &v);
+        keep_with_holder(s, absent, &v);
     /* After a recovery the last holder is in the site that was lost. */
     v.undecided = (by_site || v.pair) && s->lock.phase != LOCK_HELD;
     if (v.undecided)

@@ -170,15 +170,13 @@ class TakeoverDrill(Drill):
         said = self.wait_writer(self.away, event)
         old_writes = not self.power and writer_among(self.home)
         self.heal()
-        wait_for(lambda: all(map(self.has_yielded, self.home)), f"{self.home} to rejoin or keep their commits", LIMIT)
+        wait_for(lambda: all(map(self.has_yielded, self.home)), f"{self.home} to rejoin", LIMIT)
         override.until = min(override.until, time.monotonic())
-        keepers = [host for host in self.home if self.keeps_commits(host)]
+        keepers = [host for host in self.home if host.give_up_kept_commits()]
         assert keepers or not old_writes, f"{old_writes} has discarded commits that the new primary lacks"
         lab.discarded += [f"{host}: {line}" for host, at in logged.items()
                           for line in re.findall(DISCARDED, host.whole_log()[at:])[:1]]
         override.kept = bool(keepers)
-        for host in keepers:
-            lab.cli("reinit", "--force", host.name, node=self.away[0])
         lab.note("takeovers", True)
         if not self.power:
             lab.note("takeovers while the old site took writes", old_writes)
@@ -190,12 +188,8 @@ class TakeoverDrill(Drill):
         host.execute(self.lab.binary, "-c", host.config_path, "takeover", *(f"--lost={other}" for other in lost),
                      as_root=True, limit=2 * LIMIT)
 
-    @staticmethod
-    def keeps_commits(host):
-        return host.rest("/patroni")[1]["pgquorum"].get("reason_code") == "commits_kept"
-
     def has_yielded(self, host):
-        return self.keeps_commits(host) or host.timeline() == self.away[0].timeline()
+        return host.timeline() == self.away[0].timeline()
 
 
 class WrongTakeoverDrill(TakeoverDrill):

@@ -1,9 +1,11 @@
 """Hosts of their own: each with its own address, processes and disk, and an agent that is started again when it ends."""
 
 import base64
+import glob
 import http.client
 import os
 import re
+import shutil
 import signal
 import subprocess
 import tempfile
@@ -152,6 +154,13 @@ class Host(Node):
             for path in self.disks.values():
                 namespaces.cut_power_of_disk(self.inside(path))
             self.kill_all()
+
+    def give_up_kept_commits(self):
+        """Removes the copies that `commits_kept` names. Returns whether there was one."""
+        copies = glob.glob(f"{self.inside(self.data)}.salvage-*")
+        for copy in copies:
+            shutil.rmtree(copy)
+        return bool(copies)
 
     def inside(self, path):
         """A path of the running host as seen from here."""

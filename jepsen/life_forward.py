@@ -78,6 +78,9 @@ class Advice:
         now = time.monotonic()
         rows = {(row["Code"], row.get("Member")): row for row in findings if row["Level"] in PATIENCE}
         self.since = {key: self.since.get(key, now) for key in rows}
+        for host in self.owner.lab.nodes:
+            if ("commits_kept", host.name) in rows:  # the ledger judges whether their loss was allowed
+                host.give_up_kept_commits()
         due = [(self.tried[key, words], number, key, words) for number, (key, row) in enumerate(rows.items())
                if now - self.since[key] >= PATIENCE[row["Level"]] for words in self.commands(row)]
         tries, _, key, words = min(due, key=lambda choice: choice[:2], default=(TRIES, 0, None, None))

@@ -29,8 +29,7 @@ enum ha_role_action { /* at most one */
     HA_INSPECT,         /* read the signal files and pg_control again */
     HA_LEND,
     HA_RECLAIM,
-    HA_SALVAGE,         /* for view.local.promise */
-    HA_FIND_COMMITS,    /* beyond the fork in view.takeover */
+    HA_SALVAGE,         /* as salvage_order() says */
     HA_EXIT,            /* orderly stop is complete */
 };
 

@@ -41,5 +41,7 @@
 /* Stored: begin the reason of a history record (salvage.h). The second is followed by an LSN and a semicolon. */
 #define TEXT_ELECTED_WITH_ALL "elected with all WAL of the former primary; "
 #define TEXT_ELECTED_WITH "elected with WAL up to "
+/* Stored: in the note of a copy with commits, followed by provenance_doubt(). A copy for a promise has none. */
+#define TEXT_BEFORE_DOUBT "; "
 
 #endif

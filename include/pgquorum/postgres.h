@@ -198,7 +198,7 @@ enum pg_summaries {
 enum kept_kind {
     KEPT_OLD_DATA, /* from before an automatic base backup, until the new copy is clean */
     KEPT_FILES,    /* that the source of a rewind or base backup had lost */
-    KEPT_COMMITS,  /* a copy with commits that the primary should have (salvage.h) */
+    KEPT_COMMITS,  /* a copy with commits that the primary lacks (salvage.h) */
     KEPT_KINDS
 };
 enum { KEPT_DIR_LEN = 1024 };
@@ -208,6 +208,8 @@ struct kept_data {
     uint64_t bytes;
 };
 
+enum { PROVENANCE_LEN = NAME_LEN + 128 };
+
 struct pg_facts {
     struct pg_tls tls;
     enum pg_data data;
@@ -215,6 +217,7 @@ struct pg_facts {
     bool replaceable; /* of PG_DATA_UNREADABLE: the directory can be listed and the binaries run, so a clone would help */
     char *dynamic_json; /* patroni.dynamic.json as it was found by the last LOOK, NULL none; owned by the port */
     char dynamic_errmsg[REASON_LEN]; /* why there is none although there is a file, "" there is no file */
+    char provenance[PROVENANCE_LEN]; /* that file (provenance.h) as it was found by the last LOOK, "" none */
     bool half_rewound; /* PG_DATA_HALF by an interrupted rewind: it was a whole one before */
     bool lent;         /* PG_DATA_HALF by PG_ORDER_LEND: a job may write there */
     bool untouched;    /* PG_DATA_USED, and no restore has written to it since the newest was planned */
@@ -282,7 +285,8 @@ struct pg_facts {
     enum pg_summaries summaries;
     char sync_names[SYNC_NAMES_LEN]; /* synchronous_standby_names as all of the server uses it */
     bool sync_names_loading;         /* it is set, but empty above until the checkpointer is known to have read it */
-    bool sync_names_set;             /* it was not empty when last read, perhaps before a restart */
+    bool sync_names_set;             /* it was neither empty nor SYNC_BLOCK when last read, perhaps before a restart */
+    bool commits_blocked;            /* the last status query has shown a primary with SYNC_BLOCK */
     uint64_t sender_timeout_ms;      /* wal_sender_timeout, 0 off */
     unsigned senders_nr;
     struct pg_sender senders[MEMBERS_MAX];
@@ -387,8 +391,8 @@ enum pg_order_kind {
     PG_ORDER_RECLAIM,          /* take a transition's data: the new primary's, a standby's, or none */
     PG_ORDER_CHECK_WAL,        /* finding: LOSSLESS if the WAL can be read up to `lsn_end`, else DAMAGED;
                                   TWIN if the upstream has replaced WAL that was replayed */
-    PG_ORDER_SALVAGE,          /* keep a copy of the data if a commit of `timeline` ends after `lsn`, up to `lsn_end` */
-    PG_ORDER_FIND_COMMITS,     /* of `timeline` after `lsn`: MORE; LOSSLESS; NOTHING without WAL there */
+    PG_ORDER_SALVAGE,          /* keep a copy of the data if a commit of `timeline` ends after `lsn`, up to `lsn_end`;
+                                  finding: MORE if it has made one */
 };
 enum pg_finding {
     PG_FOUND_NOTHING,
@@ -432,13 +436,16 @@ struct pg_order {
     struct pg_keep keep; /* REWIND, CLONE */
     bool heals;       /* CLONE: the old data is KEPT_OLD_DATA at once, so that no later attempt deletes it for room */
     bool whole_wal;   /* CHECK_DIVERGENCE: on the last timeline of the WAL here, also if that is not replayed */
+    bool own_wal;     /* CHECK_DIVERGENCE: this server wrote the end of its WAL, so no other primary has that timeline */
+    bool diverged;    /* SALVAGE: there was WAL after `lsn`, which is 0 if the fork is unknown */
+    const char *doubt; /* SALVAGE: provenance_doubt(); NULL for a promise */
     bool again;       /* START_*: it has failed before, and was told */
     bool from_leader; /* CLONE: by pg_basebackup, whatever methods are configured */
     uint64_t system_id; /* CLONE: that the copy must have, 0 any. LEND, RECLAIM: the cluster's */
     char bin_dir[URL_LEN]; /* CLONE: where a major upgrade has found the programs of the source's version; "" unknown */
     bool upgrade;       /* LEND: to the conversion of a major upgrade */
     struct reinit_record reinits; /* CLONE, unless count is 0: stored before the data is changed */
-    uint64_t epoch;   /* PROMOTE, START_PRIMARY. SALVAGE: of the promise */
+    uint64_t epoch;   /* PROMOTE, START_PRIMARY. SALVAGE: the number in the name of the copy */
     /* REWIND, CLONE: the WAL after `lsn` is discarded; 0 none, or not known */
     uint64_t lsn;     /* CHECK_LOSSLESS: from this record boundary (standby's replayed LSN) ... */
     uint64_t lsn_end; /* ... is anything there that ends after this (standby's received LSN)?
@@ -464,7 +471,6 @@ struct pg_result {
     uint32_t timeline;
     uint64_t fork_lsn; /* CHECK_DIVERGENCE: where the upstream's WAL leaves ours, 0 unknown */
     uint32_t own_timeline; /* CHECK_DIVERGENCE: of `lsn` */
-    char commits[REASON_LEN]; /* FIND_COMMITS: how many, and of when */
     bool wal_gone; /* CHECK_DIVERGENCE of a running standby, PG_FOUND_SAME: the upstream has removed WAL
                       behind `lsn`, so that it cannot be streamed any more */
     bool wal_awaited; /* ... and replay waits for nothing else */
@@ -497,7 +503,8 @@ struct pg_history_line {
     char reason[REASON_LEN];
 };
 
-enum pg_file { PG_FILE_CONFIG, PG_FILE_MEMBERS, PG_FILES }; /* files of ours in the data directory (kept_file.c) */
+/* Files of ours in the data directory (kept_file.c). */
+enum pg_file { PG_FILE_CONFIG, PG_FILE_MEMBERS, PG_FILE_PROVENANCE, PG_FILES };
 extern const char *const pg_file_names[PG_FILES];
 
 struct port_postgres {

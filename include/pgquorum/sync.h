@@ -30,6 +30,9 @@
  * alone, unless no remote standby counts and none is required. */
 
 #define SYNC_PLACEHOLDER "__patroni_strict_sync_replica_placeholder__"
+/* S110. synchronous_standby_names of a standby. No replication client has this name, so the server acknowledges no commit
+ * if somebody else than its agent promotes it. */
+#define SYNC_BLOCK "pgquorum_has_not_promoted_this_server"
 
 struct sync_rule { /* a commit waits for n of the names; n 0: for nobody */
     unsigned n, names_nr;

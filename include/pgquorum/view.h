@@ -13,7 +13,6 @@
 #include "pgquorum/own_wal.h"
 #include "pgquorum/rejoin.h"
 #include "pgquorum/salvage.h"
-#include "pgquorum/takeover.h"
 #include "pgquorum/state.h"
 #include "pgquorum/stop_handover.h"
 #include "pgquorum/switchover.h"
@@ -93,7 +92,8 @@ struct ha_raft {
     bool vote_leaves;      /* dcs_vote_leaves(), while this agent stops */
     uint64_t no_quorum_ms; /* since when this node sees no quorum, 0 it does */
     bool superseded; /* the cluster was recovered without this node */
-    bool recalled;   /* it has rejoined after a takeover, and its data was not cleared since (takeover.h) */
+    bool recalled;   /* it has rejoined after a takeover, and its data was not cleared since (salvage.h) */
+    uint64_t generation;
     bool barred;     /* the failsafe record does not allow this node the lock */
     bool unmet;      /* since the start, members were neither heard nor found unreachable: they may know more */
     bool sole_voter;
@@ -230,7 +230,6 @@ struct ha_view {
     struct fork_gate fork_gate;
     struct own_wal own_wal;
     struct salvage salvage;
-    struct takeover takeover;
     struct auto_reinit reinit;
     struct yield yield;
 
@@ -278,6 +277,9 @@ const struct ha_peer *ha_view_stranded(const struct ha_view *v, uint64_t *ret_ls
 /* The lock is ours by the log as applied, and in the words of the guard's page we never gave it up: this life
  * may renew it. Whether the log is read and the lease runs is not part of it. */
 bool ha_view_holds(const struct ha_view *v);
+/* The lock is ours, and this node has opened PostgreSQL under it or can hope to. A holder that is read-only for lack of
+ * a majority cannot. */
+bool ha_view_may_open(const struct ha_view *v);
 /* PostgreSQL runs on when the agent stops: in pause. Where the log was not read again, the guard's page alone knows. */
 bool ha_view_leaves_postgres(const struct ha_view *v);
 

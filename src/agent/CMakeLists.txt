@@ -61,8 +61,8 @@ target_sources(core PRIVATE
   policy/other_side.c
   policy/rejoin.c
   policy/replace_gate.c
+  policy/provenance.c
   policy/salvage.c
-  policy/takeover.c
   policy/switchover.c
   policy/transition.c
   procedures/backup.c

@@ -76,7 +76,7 @@ void agent_run(struct agent *a)
     agent_run_restart(a, restart_decide(&a->view, &a->requests.scheduled, &a->status, slots_turn, &a->plan));
     agent_say(a, &a->plan);
     agent_run_origins(a);
-    if (a->view.takeover.phase == TAKEOVER_CLEARED)
+    if (a->view.raft.recalled && a->view.salvage.provenance.recall_ended)
         dcs_data_checked(a->cfg.dcs);
     agent_carry_out(a, &a->view, &a->plan);
     /* Only a primary is judged by its storage, and an idle standby writes nothing. */

@@ -200,6 +200,8 @@ void agent_want_files(struct agent *a)
     const struct ha_view *v = &a->view;
     bool ours = v->raft.ready && v->cluster.initialized && v->cluster.config_version != 0 &&
                 v->pg->data == PG_DATA_USED && v->pg->system_id == v->cluster.system_id;
+    bool superseded = v->raft.superseded && v->pg->data == PG_DATA_USED;
+    char provenance[PROVENANCE_LEN];
 
     if (ours && s->index != a->settings.known_index && agent_now(a) >= a->settings.known_ms) {
         text_replace(&a->settings.known_members, known_members_text(s, a->config->scope, a->config->namespace_));
@@ -208,4 +210,6 @@ void agent_want_files(struct agent *a)
     }
     a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_CONFIG, ours ? s->config.json : NULL);
     a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_MEMBERS, ours ? a->settings.known_members : NULL);
+    provenance_text(&a->memory.salvage.provenance, v->name, provenance);
+    a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_PROVENANCE, ours || superseded ? provenance : NULL);
 }

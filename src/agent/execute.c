@@ -173,7 +173,8 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         break;
     case HA_CHECK_DIVERGENCE:
         order.kind = PG_ORDER_CHECK_DIVERGENCE;
-        order.whole_wal = v->raft.recalled;
+        order.whole_wal = provenance_doubt(&v->salvage.provenance, v) != NULL;
+        order.own_wal = provenance_wrote_wal(&v->salvage.provenance, v);
         agent_order(a, &order);
         break;
     case HA_CHECK_LOSSLESS: {
@@ -217,17 +218,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         agent_order(a, &order);
         break;
     case HA_SALVAGE:
-        order.kind = PG_ORDER_SALVAGE;
-        order.epoch = v->local.promise.epoch;
-        order.timeline = v->local.promise.timeline;
-        order.lsn = v->local.promise.fork_lsn;
-        order.lsn_end = v->local.promise.lsn;
-        agent_order(a, &order);
-        break;
-    case HA_FIND_COMMITS:
-        order.kind = PG_ORDER_FIND_COMMITS;
-        order.timeline = v->takeover.timeline;
-        order.lsn = v->takeover.fork_lsn;
+        salvage_order(v, &order);
         agent_order(a, &order);
         break;
     case HA_EXIT:

@@ -384,6 +384,7 @@ void agent_gather(const struct agent *a, struct ha_view *v)
     v->raft.joined = a->joined_at_start;
     v->raft.superseded = dcs_superseded(d);
     v->raft.recalled = dcs_identity(d)->recalled != 0;
+    v->raft.generation = dcs_identity(d)->generation;
     v->raft.unmet = !dcs_met(d);
     v->raft.barred = !state_failsafe_allows(dcs_state(d), v->node_id);
     v->raft.sole_voter = dcs_sole_voter(d);

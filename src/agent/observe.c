@@ -17,7 +17,6 @@ void agent_note(struct agent *a, struct ha_event e)
     fork_gate_advance(&m->fork_gate, &a->view, &e);
     own_wal_advance(&m->own_wal, &a->view, &e);
     salvage_advance(&m->salvage, &a->view, &e);
-    takeover_advance(&m->takeover, &a->view, &e);
     auto_reinit_advance(&m->reinit, &a->view, &e);
     outcomes_advance(&m->outcomes, &a->view, &e);
     if (e.kind != EVENT_VIEW) /* agent_observe() passes the view once it is complete */
@@ -151,7 +150,6 @@ void agent_observe(struct agent *a, struct ha_view *v)
     v->fork_gate = m->fork_gate;
     v->own_wal = m->own_wal;
     v->salvage = m->salvage;
-    v->takeover = m->takeover;
     v->reinit = m->reinit;
     v->last = m->outcomes;
     agent_observe_sync(a, v);

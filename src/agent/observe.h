@@ -18,7 +18,6 @@ struct agent_memory {
     struct fork_gate fork_gate;
     struct own_wal own_wal;
     struct salvage salvage;
-    struct takeover takeover;
     struct auto_reinit reinit;
     struct yield yield;
     struct outcomes outcomes;

@@ -74,7 +74,6 @@ static const char *task_name(unsigned order)
         [PG_ORDER_CHECK_WAL] = "reading the WAL",
         [PG_ORDER_LEND] = "handing the data directory to a restore or upgrade",
         [PG_ORDER_SALVAGE] = "salvaging commits that the primary lacks, if any",
-        [PG_ORDER_FIND_COMMITS] = "looking for commits that the primary lacks",
         [PG_ORDER_RECLAIM] = "taking over the data directory from a restore or upgrade",
     };
 

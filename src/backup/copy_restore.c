@@ -164,6 +164,7 @@ bool copy_restore(struct copy *c, const json_t *plan)
     json_replace(&c->config, json_load_file(path_join(path, c->data_dir, KEPT_CONFIG_FILE), 0, NULL));
     (void)unlink(path);
     (void)unlink(path_join(path, c->data_dir, KEPT_MEMBERS_FILE));
+    (void)unlink(path_join(path, c->data_dir, KEPT_PROVENANCE_FILE));
     return copy_mark(c, plan, 0);
 }
 

@@ -4,14 +4,13 @@ import re
 import shutil
 from pathlib import Path
 
-import psycopg2
 import pytest
 
 from lab import processes
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.features.kept_commits import copies, read_copy, rescue
 from lab.host import Host, init_cluster, token
-from lab.plain_postgres import bin_dir
-from lab.processes import run, wait_for
+from lab.processes import wait_for
 
 TIMES = r"written from \d{4}-\d\d-\d\d [\d:]{8} to \d{4}-\d\d-\d\d [\d:]{8} UTC"
 
@@ -19,10 +18,6 @@ TIMES = r"written from \d{4}-\d\d-\d\d [\d:]{8} to \d{4}-\d\d-\d\d [\d:]{8} UTC"
 def insert(node, rows, prefix=""):
     for row in rows:
         node.sql(f"{prefix}insert into t values ({row})")
-
-
-def copies(node):
-    return list(Path(node.data).parent.glob("*.salvage-*"))
 
 
 def wait_confirming(primary):
@@ -55,21 +50,7 @@ def lose_wal(make_cluster, leave):
 
 
 def rows_in(copy, node):
-    """As in the runbook."""
-    Path(copy, "standby.signal").unlink()
-    Path(copy, "pg_hba.conf").write_text("local all all trust\n", encoding="ascii")
-    options = (
-        f"-p 5499 -c listen_addresses= -c data_directory={copy} -c hba_file={copy}/pg_hba.conf -c archive_mode=off"
-        f" -c synchronous_standby_names= -c max_logical_replication_workers=0 -c unix_socket_directories={copy}"
-    )
-    run([f"{bin_dir()}/pg_ctl", "start", "-D", copy, "-o", options, "-l", f"{copy}/log.txt"])
-    try:
-        user = node.superuser()["username"]
-        cursor = psycopg2.connect(host=str(copy), port=5499, user=user, dbname="postgres").cursor()
-        cursor.execute("select count(*) from t")
-        return cursor.fetchone()[0]
-    finally:
-        run([f"{bin_dir()}/pg_ctl", "stop", "-D", copy, "-m", "immediate"])
+    return read_copy(copy, node, "select count(*) from t")
 
 
 def test_commits_that_the_primary_lost_are_kept_until_a_person_removes_them(make_cluster):
@@ -142,3 +123,58 @@ def test_unacknowledged_commits_are_only_counted(make_cluster, how):
     assert re.search(TIMES, seen_everywhere(new, "commits_discarded", "note", old, f"{how} discarded 7 commits"))
     assert f"{how} discarded 7 commits" in old.log()
     assert not copies(old) and not any(level == "wrong" for _, level, _ in in_api(new))
+
+
+def take_over_without_a_row(make_cluster):
+    """Only the lost primary has the row 2. Replication is asynchronous, so the takeover is its only reason to keep it."""
+    cluster = init_cluster(make_cluster, size=2, options=["--ttl", "3"])
+    old, new = cluster.nodes
+    cluster.cli("edit-config", "--force", "--set", "synchronous_mode=off")
+    old.sql("create table t as select 1 as n")
+    cluster.wait_caught_up()
+    new.stop()
+    insert(old, [2])
+    old.kill_all()
+    new.start()
+    wait_for(lambda: new.rest("/patroni")[1]["pgquorum"].get("data"), "the standby to inspect its data")
+    cluster.cli("takeover", f"--lost={old.name}", node=new)
+    return cluster, old, new
+
+
+def test_data_that_is_mounted_late_after_a_takeover(make_cluster):
+    cluster, old, new = take_over_without_a_row(make_cluster)
+    volume = Path(old.data).rename(Path(old.directory, "volume"))
+    old.start()
+    cluster.settle()
+    old.stop()
+    shutil.rmtree(old.data)
+    volume.rename(old.data)
+    old.start()
+    wait_for(lambda: copies(old), "the copy")
+    cluster.settle()
+    cluster.cli("rotate", "--force", node=new)
+    seen_everywhere(new, "commits_kept", "wrong", old, "1 commit after")
+
+
+def test_no_room_after_a_takeover_and_then_a_recovery(make_cluster):
+    cluster, old, new = take_over_without_a_row(make_cluster)
+    ballast = Path(old.data, "ballast")
+    with ballast.open("wb") as file:
+        file.truncate(shutil.disk_usage(old.data).total)
+    old.start()
+    seen_everywhere(new, "commits_kept", "wrong", old, "1 commit after")
+    wait_for(lambda: old.rest("/patroni")[1]["pgquorum"]["reason_code"] == "commits_kept", "it to wait for room")
+    assert not old.postmaster() and not copies(old)
+    old.stop()
+    new.stop()
+    backup = Path(new.directory, "raft-backup")
+    cluster.cli("raft", "backup", backup, node=new)
+    shutil.rmtree(new.raft)
+    cluster.cli("raft", "restore", backup, node=new, input="restore main\n")
+    new.start()
+    cluster.wait_primary()
+    ballast.unlink()
+    cluster.cli("raft", "reseed", node=old)
+    old.edit({"raft": {"partner_addrs": [new.peer_address]}}, reload=False)
+    old.start()
+    assert rescue(old, new, "1 commit after") == [1, 2]

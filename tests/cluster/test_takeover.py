@@ -10,7 +10,8 @@ from lab import isolation
 from lab.backends.vip import IPV4, CabledHost, VipCluster
 from lab.cluster import Cluster
 from lab.features.configuration import configure
-from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.features.findings import in_api
+from lab.features.kept_commits import copies, rescue
 from lab.features.procedures import procedures, terminal
 from lab.features.restore import prepare, with_an_accident
 from lab.features.sites import join_site, site_cluster
@@ -75,15 +76,8 @@ def test_two_hosts(make_cluster):
     take_over(first, second)
     first.sql("insert into t values (4)")
     second.start()
-    seen_everywhere(first, "commits_kept", "wrong", second, "1 commit after")
-    second.stop()
-    second.start()
-    wait_for(lambda: second.rest("/patroni")[1]["pgquorum"]["reason_code"] == "commits_kept", "the same after a start")
-    assert second.postmaster() is None
-
-    cluster.cli("reinit", "--force", second.name, node=first)
+    assert rescue(second, first, "1 commit after") == [1, 2, 3]
     assert cluster.settle() is first
-    gone_everywhere(first, "commits_kept")
     cluster.wait_caught_up()
     assert rows(second) == [1, 2, 4]
 
@@ -139,18 +133,7 @@ def test_primary_without_its_majority(make_cluster):
     assert rows(east2) == rows(west1) == [1, 2]
 
 
-def reason(node: Host) -> str:
-    return node.rest("/patroni")[1]["pgquorum"]["reason_code"]
-
-
-def give_up(keeper: Host, primary: Host) -> None:
-    cluster = primary.cluster
-    cluster.cli("reinit", "--force", keeper.name, node=primary)
-    assert cluster.settle() is primary
-    cluster.wait_caught_up()
-
-
-def test_a_late_contact_and_a_reseed(make_cluster):
+def test_a_late_contact(make_cluster):
     cluster = init_cluster(make_cluster, size=2, options=["--ttl", "3"])
     first, second = cluster.nodes
     configure(cluster, "-s", "boot_timeout=1")
@@ -165,15 +148,8 @@ def test_a_late_contact_and_a_reseed(make_cluster):
     first.sql("insert into t values (3)")
     first.sql("insert into t values (4)")
     second.start()
-    seen_everywhere(second, "commits_kept", "wrong", first, "commits")
-    assert first.postmaster() is None
-
-    first.stop()
-    cluster.cli("raft", "reseed", node=first)
-    first.start()
-    wait_for(lambda: reason(first) == "commits_kept" or first.status("/replica") == 200, "the member to rejoin")
-    assert reason(first) == "commits_kept" and first.postmaster() is None
-    give_up(first, second)
+    assert rescue(first, second) == [1, 3, 4]
+    cluster.wait_caught_up()
     assert rows(first) == [1, 2]
 
 
@@ -192,8 +168,7 @@ def test_a_former_standby_has_commits_on_a_timeline_that_pg_control_lacks(make_c
     start_without_majority(west1)
     take_over(west1, east1, east2, east3)
     east3.start()
-    wait_for(lambda: reason(east3) == "commits_kept" or "starting as a secondary" in east3.log(), "the comparison")
-    assert reason(east3) == "commits_kept" and east3.postmaster() is None
+    assert rescue(east3, west1) == [1, 2]
 
 
 def test_both_sides_take_over(make_cluster):
@@ -211,12 +186,12 @@ def test_both_sides_take_over(make_cluster):
     first.sql("insert into t values (3)")
 
     second.start()
-    keeper = wait_for(lambda: next((n for n in (first, second) if reason(n) == "commits_kept"), None), "one to yield")
+    keeper = wait_for(lambda: next((n for n in (first, second) if copies(n)), None), "one to yield")
     primary = cluster.wait_primary()
-    seen_everywhere(primary, "commits_kept", "wrong", keeper, "1 commit after")
-    assert keeper is not primary and keeper.postmaster() is None
+    assert rescue(keeper, primary, "1 commit after") == [1, 2 if primary is first else 3]
     witness.start()
-    give_up(keeper, primary)
+    assert cluster.settle() is primary
+    cluster.wait_caught_up()
     assert rows(keeper) == [1, 3 if primary is first else 2]
 
 
@@ -290,7 +265,7 @@ def test_the_link_is_lost_in_a_site_switchover(make_cluster):
     assert cluster.holders() == [east]
 
     cluster.network.heal(east)
-    seen_everywhere(west, "commits_kept", "wrong", east, "1 commit after")
+    assert rescue(east, west, "1 commit after") == [1, 2]
     assert cluster.holders() == []
-    give_up(east, west)
+    cluster.wait_caught_up()
     assert rows(east) == [1]

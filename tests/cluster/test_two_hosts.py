@@ -79,3 +79,19 @@ def test_an_existing_cluster_asks_for_it_and_grows(make_cluster):
     wait_voters(cluster, cluster.switchover())
     cluster.cli("leave", "--force", node=second)
     assert voters(cluster.node("n3")) == ["n3"]
+
+
+def test_the_vote_follows_past_a_dead_member(make_cluster):
+    cluster = init_cluster(make_cluster, 2)
+    first, dead = cluster.nodes
+    dead.kill_all()
+    new = Host(cluster, "n3")
+    new.join(token(first, "create")["token"])
+    cluster.settle()
+    wait_for(lambda: "pgquorum remove n2" in cluster.cli("doctor", node=first, check=False).stdout, "the advice")
+    assert first.stop() == 0
+    assert voters(new) == ["n3"]
+    new.sql("create table alone ()")
+    first.start()
+    dead.start()
+    wait_voters(cluster, first, dead, new)

@@ -346,6 +346,7 @@ static void check_commits_kept(struct sim_node *n, const struct pg_order *order)
     struct sim_pos own = sim_pg_pos(&n->pg);
 
     if (s->check->nodes[n->index].recalled && from != NULL && (order->kind == PG_ORDER_REWIND || order->kind == PG_ORDER_CLONE) &&
+        !sim_wal_has(&s->wals, n->pg.salvaged, own) &&
         own.lsn >= sim_wal_common(&s->wals, own, sim_pg_pos(&from->pg)).lsn + SIM_PG_RECORD)
         sim_fail(s, "S86: %s discards commits that %s lacks since the takeover", n->name, from->name);
 }
@@ -1135,11 +1136,6 @@ void sim_check_taken_over(struct sim_node *survivor, const struct state *state)
         seen->apart_ms = s->world.now_ms;
         seen->applied = 0; /* its log is set aside */
     }
-}
-
-void sim_check_given_up(struct sim_node *n)
-{
-    n->sim->check->nodes[n->index].recalled = false;
 }
 
 bool sim_check_outside(const struct sim_node *n)

@@ -38,7 +38,6 @@ void sim_check_recovered(struct sim_node *survivor, const struct state *state);
 /* The same by a takeover. The others are the old side until they rejoin, and may be open until they have contact. */
 void sim_check_taken_over(struct sim_node *survivor, const struct state *state);
 bool sim_check_old_side(const struct sim_node *n);
-void sim_check_given_up(struct sim_node *n); /* the operator gives up the commits that it keeps */
 bool sim_check_outside(const struct sim_node *n);
 /* It is in the newest membership that anybody has applied; and a voter there. */
 bool sim_check_member(const struct sim_node *n);

@@ -345,7 +345,6 @@ static const char *order_name(enum pg_order_kind kind)
         [PG_ORDER_LEND] = "lend",
         [PG_ORDER_RECLAIM] = "reclaim",
         [PG_ORDER_SALVAGE] = "salvage",
-        [PG_ORDER_FIND_COMMITS] = "find_commits",
     };
 
     return (size_t)kind < sizeof(names) / sizeof(names[0]) && names[kind] != NULL ? names[kind] : "an order";

@@ -129,6 +129,7 @@ struct sim_data {
     uint64_t vacuumed_lsn, vacuum_at_lsn; /* catalog rows from before are gone, since that WAL was replayed */
     struct pg_upstream upstream;
     char sync_names[SYNC_NAMES_LEN];
+    char provenance[PROVENANCE_LEN];
 };
 
 /* A walsender, kept by the node it serves. */

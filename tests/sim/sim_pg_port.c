@@ -2,6 +2,7 @@
 
 #include "pgquorum/pgparse.h"
 #include "pgquorum/slots.h"
+#include "pgquorum/sync.h"
 #include "pgquorum/view.h"
 
 #include <assert.h>
@@ -172,6 +173,7 @@ static void fill(struct sim_pg *pg)
     if (pg->node->sim->restore.floor != 0 && !pg->recovery)
         snprintf(f->last_archived.name, sizeof(f->last_archived.name), "%08X0000000000000001", f->timeline);
     snprintf(f->sync_names, sizeof(f->sync_names), "%s", pg->loaded_sync);
+    f->commits_blocked = !f->recovery && strcmp(pg->loaded_sync, SYNC_BLOCK) == 0;
     fill_catch_up(pg);
     fill_senders(pg);
     fill_slots(pg);
@@ -485,6 +487,7 @@ static void step_look(struct sim_pg *pg)
         f->lent = pg->data.lent;
         f->untouched = pg->data.untouched && f->data == PG_DATA_USED;
         f->reinits = pg->reinits;
+        memcpy(f->provenance, pg->data.provenance, sizeof(f->provenance));
         f->standby_signal = pg->data.standby_signal;
         if (f->data == PG_DATA_EMPTY)
             memset(&f->control, 0, sizeof(f->control));
@@ -1016,12 +1019,19 @@ static void step_divergence(struct sim_pg *pg)
 }
 
 /* Any record may be a commit. */
-static void step_salvage(struct sim_pg *pg)
+static bool has_commits_to_keep(struct sim_pg *pg)
 {
     uint64_t end;
 
-    if (pg->salvaged_epoch == pg->order.epoch || !sim_wal_leaves(pg->wals, pg->data.wal, pg->order.timeline, &end) ||
-        earlier(end, pg->order.lsn_end) < pg->order.lsn + SIM_PG_RECORD) {
+    if (pg->order.doubt != NULL)
+        return pg->data.wal.lsn >= pg->order.lsn + SIM_PG_RECORD;
+    return pg->salvaged_epoch != pg->order.epoch && sim_wal_leaves(pg->wals, pg->data.wal, pg->order.timeline, &end) &&
+           earlier(end, pg->order.lsn_end) >= pg->order.lsn + SIM_PG_RECORD;
+}
+
+static void step_salvage(struct sim_pg *pg)
+{
+    if (!has_commits_to_keep(pg)) {
         order_done(pg);
     } else if (pg->seen_life != 0) {
         if (pg->facts.run != PG_RUN_STOPPING)
@@ -1030,18 +1040,13 @@ static void step_salvage(struct sim_pg *pg)
     } else if (pg_on(pg, SIM_PG_DATA_FULL)) {
         order_end(pg, ERR_IO, "no room for a copy");
     } else {
-        sim_clients_salvaged(pg);
+        if (pg->order.doubt == NULL)
+            sim_clients_salvaged(pg);
+        pg->result.finding = PG_FOUND_MORE;
         pg->salvaged = pg->data.wal;
         pg->salvaged_epoch = pg->order.epoch;
         order_done(pg);
     }
-}
-
-/* Any record may be a commit. */
-static void step_find_commits(struct sim_pg *pg)
-{
-    pg->result.finding = pg->data.wal.lsn >= pg->order.lsn + SIM_PG_RECORD ? PG_FOUND_MORE : PG_FOUND_LOSSLESS;
-    order_done(pg);
 }
 
 static void step_detach(struct sim_pg *pg)
@@ -1179,9 +1184,6 @@ static void order_step(struct sim_pg *pg)
         break;
     case PG_ORDER_LEND:
         step_lend(pg);
-        break;
-    case PG_ORDER_FIND_COMMITS:
-        step_find_commits(pg);
         break;
     case PG_ORDER_SALVAGE:
         step_salvage(pg);
@@ -1523,9 +1525,10 @@ static void port_want_members(void *ctx, const char *const *names, unsigned n)
 
 static void port_want_file(void *ctx, enum pg_file which, const char *text)
 {
-    (void)ctx;
-    (void)which;
-    (void)text;
+    struct sim_pg *pg = ctx;
+
+    if (which == PG_FILE_PROVENANCE && text != NULL && pg->data.kind == PG_DATA_USED)
+        snprintf(pg->data.provenance, sizeof(pg->data.provenance), "%s", text);
 }
 
 static void port_callback(void *ctx, const char *action, const char *role)

@@ -96,30 +96,11 @@ static void take_over(void)
 
 static bool keeps(const struct sim_node *n)
 {
-    return n->agent_up && agent_reason_code(n->agent) == REASON_commits_kept && !sim_pg_lives(&n->pg);
+    return n->pg.salvaged_epoch != 0;
 }
 
-static bool all_keep_or_follow(struct sim *s)
+static void expect_all_to_rejoin(void)
 {
-    for (struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
-        if (n != taker && !keeps(n) && !sim_follows(n, taker))
-            return false;
-    }
-    return true;
-}
-
-static void give_up_and_rejoin(void)
-{
-    char errmsg[ERRMSG_LEN];
-
-    expect(LONG_MS, all_keep_or_follow);
-    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++) {
-        if (!keeps(n))
-            continue;
-        sim_check_given_up(n);
-        assert_int_equal(agent_reinitialize(n->agent, true, false, errmsg), 0);
-        sim_touch(n);
-    }
     expect(LONG_MS, sim_healthy);
     assert_ptr_equal(sim_primary(&sim), taker);
 }
@@ -135,34 +116,41 @@ static bool old_side_open(struct sim *s)
 
 static void expect_old_side_to_keep(void)
 {
-    expect(LONG_MS, all_keep_or_follow);
-    sim_run(&sim, SOON_MS);
+    expect_all_to_rejoin();
     for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++)
         assert_true(keeps(n));
-    give_up_and_rejoin();
+}
+
+static bool first_waits_for_room(struct sim *s)
+{
+    return s->nodes->agent_up && agent_reason_code(s->nodes->agent) == REASON_salvage_failed &&
+           !sim_pg_lives(&s->nodes->pg);
+}
+
+static void return_without_room(void)
+{
+    sim_pg_fault(&sim.nodes->pg, SIM_PG_DATA_FULL, LONG_MS / 2);
+    cut(false);
+    expect(LONG_MS, first_waits_for_room);
 }
 
 static void cut_off(void)
 {
+    struct sim_node *first = sim.nodes;
+    struct sim_pos before;
+
     cut(true);
     take_over();
     assert_true(old_side_open(&sim));
-    cut(false);
-    expect(LONG_MS, all_keep_or_follow);
-    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++) {
-        struct sim_pos before = sim_pg_pos(&n->pg);
-
-        assert_true(keeps(n));
-        sim_power_off(n);
-        sim_power_on(n);
-        sim_run(&sim, SOON_MS);
-        (void)sim_request(taker, REQUEST_FAILOVER, "", n->name); /* it fails, and gives nothing up */
-        sim_run(&sim, SOON_MS);
-        assert_string_equal(sim.failure, "");
-        assert_true(keeps(n));
-        assert_int_equal(sim_pg_pos(&n->pg).branch, before.branch);
-    }
-    give_up_and_rejoin();
+    return_without_room();
+    before = sim_pg_pos(&first->pg);
+    sim_power_off(first);
+    sim_power_on(first);
+    expect(SOON_MS, first_waits_for_room);
+    (void)sim_request(taker, REQUEST_FAILOVER, "", first->name); /* it fails, and gives nothing up */
+    sim_run(&sim, SOON_MS);
+    assert_int_equal(sim_pg_pos(&first->pg).branch, before.branch);
+    expect_old_side_to_keep();
 }
 
 static void test_cut_off_side_stops_and_keeps_its_commits(void **state)
@@ -176,10 +164,8 @@ static void reseeded(void)
 {
     cut(true);
     take_over();
-    if (sim.setup.seed % 2 == 0) {
-        cut(false);
-        expect(LONG_MS, all_keep_or_follow);
-    }
+    if (sim.setup.seed % 2 == 0)
+        return_without_room();
     for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++)
         sim_new_disk(n, false);
     cut(false);
@@ -196,6 +182,32 @@ static void test_reseeded_member_keeps_its_commits(void **state)
     each_layout(reseeded);
 }
 
+/* The agent first starts beside an empty mount point, and takes a base backup into it. */
+static void unmounted(void)
+{
+    struct sim_node *first = sim.nodes;
+    struct sim_data volume;
+
+    cut(true);
+    take_over();
+    sim_power_off(first);
+    volume = first->pg.data;
+    first->pg.data = (struct sim_data){.kind = PG_DATA_EMPTY};
+    cut(false);
+    sim_power_on(first);
+    expect_all_to_rejoin();
+    sim_power_off(first);
+    first->pg.data = volume;
+    sim_power_on(first);
+    expect_old_side_to_keep();
+}
+
+static void test_data_that_is_mounted_late_keeps_its_commits(void **state)
+{
+    (void)state;
+    each_layout(unmounted);
+}
+
 /* The link needs longer than the hosts. */
 static void restarted(void)
 {
@@ -210,7 +222,7 @@ static void restarted(void)
     assert_false(sim_until(&sim, BOOT_MS - 10000, old_side_open));
     cut(false);
     assert_false(sim_until(&sim, BOOT_MS, old_side_open));
-    give_up_and_rejoin();
+    expect_all_to_rejoin();
 }
 
 static void test_restarted_side_asks_first(void **state)
@@ -275,8 +287,7 @@ static void interrupted(void)
     }
     expect(LONG_MS, sim_writable);
     taker = sim_primary(&sim);
-    old_nr = sim.nodes_nr;
-    give_up_and_rejoin();
+    expect_all_to_rejoin();
 }
 
 static void test_power_cuts_during_a_takeover(void **state)
@@ -290,6 +301,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_cut_off_side_stops_and_keeps_its_commits),
         cmocka_unit_test(test_reseeded_member_keeps_its_commits),
+        cmocka_unit_test(test_data_that_is_mounted_late_keeps_its_commits),
         cmocka_unit_test(test_restarted_side_asks_first),
         cmocka_unit_test(test_restarted_side_opens_without_an_answer),
         cmocka_unit_test(test_commits_without_an_answer_are_kept),

@@ -60,6 +60,30 @@ void judge_contact(struct judgement *j, const struct judge_input *in)
         FINDING_ADD(j, catching_up, name, name);
 }
 
+/* Two hosts go on as a pair beside a third member, which the owner has probably replaced. */
+static bool seems_replaced(const struct judge_input *in, const struct forecast_member *absent)
+{
+    unsigned present = 0;
+
+    EACH_MEMBER(in, m)
+    {
+        present += judge_present(m) && !m->candidate.away;
+    }
+    return in->forecast->pair && present >= 2 && !absent->candidate.away;
+}
+
+static void add_unreachable(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
+{
+    const struct member_status *s = m->shown.status;
+    const char *name = m->shown.name;
+    bool stopped = s != NULL && (s->obstacles & OBSTACLE_BIT(OBSTACLE_STOPPING)) != 0;
+    bool replaced = seems_replaced(in, m);
+    struct finding *f = FINDING_ADD(j, member_unreachable, name, name, stopped ? ": its agent was stopped" : "",
+                                    replaced ? "; if it is lost for good: pgquorum remove " : "", replaced ? name : "");
+
+    f->grace_ms = GRACE_MOMENT_MS;
+}
+
 /* A node without a majority cannot tell whether a member is down or only out of its own reach. */
 void judge_absent_members(struct judgement *j, const struct judge_input *in)
 {
@@ -69,15 +93,13 @@ void judge_absent_members(struct judgement *j, const struct judge_input *in)
     {
         const struct member_status *s = m->shown.status;
         const char *name = m->shown.name;
-        bool stopped = s != NULL && (s->obstacles & OBSTACLE_BIT(OBSTACLE_STOPPING)) != 0;
 
         if (judge_present(m))
             continue;
         if (m->shown.refusal != NULL)
             add_refusal(j, name, m->shown.refusal, m->candidate.standing == STANDING_PEER_STALE)->grace_ms = GRACE_MOMENT_MS;
         else if (judge_informed(in))
-            FINDING_ADD(j, member_unreachable, name, name, stopped ? ": its agent was stopped" : "")->grace_ms =
-                GRACE_MOMENT_MS;
+            add_unreachable(j, in, m);
         if (s != NULL && s->archive.pending_files + s->archive.kept_files > 0)
             FINDING_ADD(j, archive_gap, name, name, s->archive.pending_files + s->archive.kept_files);
     }

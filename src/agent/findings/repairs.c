@@ -40,8 +40,12 @@ void judge_repairs(struct judgement *j, const struct judge_input *in, const stru
         FINDING_ADD(j, ahead_of_primary, m->shown.name, m->shown.name, m->shown.name);
     if (strcmp(m->shown.status->reason_code, reason_name(REASON_old_data_kept)) == 0)
         FINDING_ADD(j, old_data_kept, m->shown.name, m->shown.name, m->shown.name);
-    if (strcmp(m->shown.status->reason_code, reason_name(REASON_commits_kept)) == 0)
-        FINDING_ADD(j, commits_kept, m->shown.name, m->shown.name, m->shown.status->reason, m->shown.name);
+    /* Later releases report this themselves. */
+    if (strcmp(m->shown.status->reason_code, reason_name(REASON_commits_kept)) == 0 && m->shown.record != NULL &&
+        strverscmp(m->shown.record->version, "0.5.0") < 0)
+        FINDING_ADD(j, commits_kept, m->shown.name, m->shown.name, m->shown.status->reason,
+                    "read them from a copy of its data directory; to give them up and rejoin: pgquorum reinit ",
+                    m->shown.name);
     if (strcmp(m->shown.status->reason_code, reason_name(REASON_source_damaged)) == 0)
         FINDING_ADD(j, rejoin_refused, m->shown.name, m->shown.name, m->shown.status->reason,
                     "it may have the only good copy of some rows, so repair the primary with them, and run "
@@ -76,7 +80,10 @@ void judge_own_kept_data(struct judgement *j, const struct judge_input *in)
     const char *name = in->forecast->view.name;
     char text[FINDING_TEXT_LEN];
 
-    if (commits->dir[0] != '\0')
+    if (commits->dir[0] != '\0' && strstr(commits->note, TEXT_BEFORE_DOUBT) != NULL)
+        FINDING_ADD(j, commits_kept, name, name, commits->note, "recover those that you need from ",
+                    kept_text(commits, name, text));
+    else if (commits->dir[0] != '\0')
         FINDING_ADD(j, commits_missing, name, name, commits->note, kept_text(commits, name, text));
     if (files->dir[0] != '\0') {
         struct finding *f = FINDING_ADD(j, files_kept, name, name, files->note, kept_text(files, name, text));
@@ -94,10 +101,17 @@ void judge_own_commits(struct judgement *j, const struct judge_input *in)
 {
     const struct ha_view *v = &in->forecast->view;
     const struct pg_facts *pg = v->pg;
+    const struct provenance *provenance = &v->salvage.provenance;
+    const char *progress = pg->failure[0] != 0 ? pg->failure : "it is copying";
 
-    if (pg->salvage_pending[0] != 0)
-        FINDING_ADD(j, commits_missing_no_copy, v->name, v->name, pg->salvage_pending,
-                    pg->failure[0] != 0 ? pg->failure : "it is copying");
+    if (strstr(pg->salvage_pending, TEXT_BEFORE_DOUBT) != NULL)
+        FINDING_ADD(j, commits_kept, v->name, v->name, pg->salvage_pending,
+                    "it stays stopped until it has a copy of its data, or `pgquorum reinit` gives them up: ", progress);
+    else if (pg->salvage_pending[0] != 0)
+        FINDING_ADD(j, commits_missing_no_copy, v->name, v->name, pg->salvage_pending, progress);
+    if (provenance->promoted ||
+        (provenance->promoted_ms != 0 && v->now_ms < provenance->promoted_ms + repair_shown_us / 1000))
+        FINDING_ADD(j, promoted_outside, v->name, v->name);
     if (pg->discarded_ms != 0 && v->now_ms < pg->discarded_ms + repair_shown_us / 1000)
         FINDING_ADD(j, commits_discarded, v->name, v->name, pg->discarded);
 }

@@ -345,7 +345,6 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
         decide_without_lock(v, plan);
     }
     decide_salvage(v, plan);
-    decide_takeover(v, plan);
     decide_hang(v, plan);
     decide_restore_set(v, plan);
     decide_other_side(v, plan);

@@ -50,11 +50,15 @@ bool decide_wal_repair(const struct ha_view *v, struct ha_plan *plan);
 uint64_t own_wal_known_lsn(const struct ha_view *v);
 /* The end of a record that a running standby has replayed or read. */
 uint64_t own_wal_readable_lsn(const struct ha_view *v);
+/* ---- provenance.c ---- */
+
+/* The cluster has gone on without this node's side. */
+bool decide_replaced(const struct ha_view *v);
+
 /* ---- salvage.c ---- */
 
-/* Overrides a plan that could destroy commits which the primary should have. */
+/* Overrides a plan that could destroy acknowledged commits which the primary lacks. */
 void decide_salvage(const struct ha_view *v, struct ha_plan *plan);
-void decide_takeover(const struct ha_view *v, struct ha_plan *plan);
 
 /* ---- other_side.c ---- */
 

@@ -1,5 +1,6 @@
 #include "pgquorum/salvage.h"
 #include "decide_private.h"
+#include "pgquorum/array.h"
 #include "pgquorum/matched_texts.h"
 #include "pgquorum/pgparse.h"
 
@@ -81,8 +82,31 @@ struct promise promise_next(const struct state *s, const char *name, uint32_t ti
 
 /* ---- a member with older data ---- */
 
+static void compared(struct salvage *s, const struct ha_view *v, const struct pg_result *result)
+{
+    if (s->comparing_epoch != v->lock.epoch || result->finding == PG_FOUND_NOTHING)
+        return;
+    s->fork = (struct salvage_fork){.epoch = s->comparing_epoch,
+                                    .timeline = result->own_timeline,
+                                    .lsn = result->fork_lsn,
+                                    .diverged = pg_found_diverged(result->finding)};
+    if (!s->fork.diverged && s->fork.lsn == 0)
+        provenance_clear(&s->provenance, v);
+}
+
+/* A copy that was made for a promise holds the commits in doubt too. */
+static void checked(struct salvage *s, const struct ha_view *v, const struct pg_result *result)
+{
+    if (s->begun_epoch != 0)
+        s->checked_epoch = s->begun_epoch;
+    if (s->begun_epoch == 0 || result->finding == PG_FOUND_MORE)
+        provenance_clear(&s->provenance, v);
+    s->failed_ms = s->failures = 0;
+}
+
 void salvage_advance(struct salvage *s, const struct ha_view *v, const struct ha_event *e)
 {
+    provenance_advance(&s->provenance, v, e);
     if (e->kind == EVENT_VIEW) {
         const struct ha_peer *holder = v->lock.fork_unrecorded ? ha_view_peer(v, v->lock.holder) : NULL;
 
@@ -90,23 +114,56 @@ void salvage_advance(struct salvage *s, const struct ha_view *v, const struct ha
             s->unrecorded_ms = 0;
         else if (s->unrecorded_ms == 0)
             s->unrecorded_ms = v->now_ms;
+    } else if (event_is(e, EVENT_BEGUN, PG_ORDER_CHECK_DIVERGENCE)) {
+        s->comparing_epoch = e->order->whole_wal ? v->lock.epoch : 0;
+    } else if (event_is(e, EVENT_SUCCEEDED, PG_ORDER_CHECK_DIVERGENCE)) {
+        compared(s, v, e->result);
     } else if (event_is(e, EVENT_BEGUN, PG_ORDER_SALVAGE)) {
-        assert(e->order->epoch > s->checked_epoch);
-        s->begun_epoch = e->order->epoch;
+        assert(e->order->doubt != NULL || e->order->epoch > s->checked_epoch);
+        s->begun_epoch = e->order->doubt == NULL ? e->order->epoch : 0;
     } else if (event_is(e, EVENT_SUCCEEDED, PG_ORDER_SALVAGE)) {
-        s->checked_epoch = s->begun_epoch;
-        s->failed_ms = s->failures = 0;
+        checked(s, v, e->result);
     } else if (event_is(e, EVENT_FAILED, PG_ORDER_SALVAGE)) {
         s->failed_ms = e->now_ms;
         s->failures++;
     }
+    if (provenance_doubt(&s->provenance, v) == NULL)
+        s->fork.epoch = 0;
+}
+
+void salvage_order(const struct ha_view *v, struct pg_order *order)
+{
+    const struct promise *promise = &v->local.promise;
+    const struct salvage_fork *fork = &v->salvage.fork;
+
+    order->kind = PG_ORDER_SALVAGE;
+    if (promise->epoch != 0) {
+        order->epoch = promise->epoch;
+        order->timeline = promise->timeline;
+        order->lsn = promise->fork_lsn;
+        order->lsn_end = promise->lsn;
+        return;
+    }
+    order->doubt = provenance_doubt(&v->salvage.provenance, v);
+    order->epoch = v->wall_us / 1000000; /* one epoch can see several such copies */
+    order->timeline = fork->timeline;
+    order->lsn = fork->lsn;
+    order->lsn_end = PROMISED_ALL;
+    order->diverged = fork->diverged;
+    assert(order->doubt != NULL && fork->epoch == v->lock.epoch);
+}
+
+/* ---- the plan ---- */
+
+static bool replaces_data(const struct ha_plan *plan)
+{
+    return plan->role == HA_REWIND || plan->role == HA_CLONE;
 }
 
 /* A standby that starts can follow the new timeline from the fork, and PostgreSQL then removes the WAL beyond it. */
 static bool changes_data(const struct ha_plan *plan)
 {
-    return plan->role == HA_START_STANDBY || plan->role == HA_RESTART || plan->role == HA_REWIND ||
-           plan->role == HA_CLONE;
+    return plan->role == HA_START_STANDBY || plan->role == HA_RESTART || replaces_data(plan);
 }
 
 /* So can one that runs, while its replay has not reached the fork. */
@@ -122,28 +179,98 @@ static bool has_idle_data(const struct ha_view *v)
     const struct pg_facts *pg = v->pg;
 
     return v->raft.ready && !v->lock.ours && !v->asked.stop && !ha_view_writable(v) && pg->order == PG_ORDER_NONE &&
-           pg->data == PG_DATA_USED && pg->system_id == v->cluster.system_id &&
-           !transition_sets_aside(&v->transition, v->name);
+           pg->data == PG_DATA_USED && !transition_sets_aside(&v->transition, v->name);
+}
+
+static const struct ha_peer *running_primary(const struct ha_view *v)
+{
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+    bool runs = v->lock.phase == LOCK_HELD && holder != NULL && holder->fresh && holder->primary && holder->running;
+
+    return runs && !decide_replaced(v) ? holder : NULL;
+}
+
+static bool is_recalled(const struct ha_view *v)
+{
+    return v->raft.recalled && !v->salvage.provenance.recall_ended;
+}
+
+/* S86, S112. Data on a timeline that the cluster has not chosen would outrank the members that have every commit, so
+ * it stays out of elections, unless the operator wants it to lead. Returns REASON_none for other data. */
+static enum reason awaits_primary(const struct ha_view *v)
+{
+    bool has_rivals = ANY_OF(v->peers, v->peers_nr, peer, !peer->witness);
+
+    if (decide_failover_ordered(v) && v->lock.phase == LOCK_FREE)
+        return REASON_none;
+    if (is_recalled(v))
+        return REASON_takeover_unchecked;
+    if (v->salvage.provenance.promoted && has_rivals && ha_view_timeline(v) > v->local.led_timeline)
+        return REASON_promoted_outside;
+    return REASON_none;
+}
+
+static void decide_copy(const struct ha_view *v, struct ha_plan *plan)
+{
+    const struct salvage *s = &v->salvage;
+    bool promised = v->local.promise.epoch != 0;
+
+    if (!ha_backs_off(v, s->failed_ms, s->failures)) {
+        plan->role = HA_SALVAGE;
+        say(plan, REASON_salvage_checking, promised ? v->local.promise.timeline : s->fork.timeline);
+    } else if (changes_data(plan) || v->pg->run == PG_RUN_NONE || !promised) {
+        plan->role = HA_KEEP;
+        if (promised || v->pg->salvage_pending[0] == '\0')
+            say(plan, REASON_salvage_failed, v->pg->failure);
+        else
+            say(plan, REASON_commits_kept, v->pg->salvage_pending);
+    }
+}
+
+static void decide_doubt(const struct ha_view *v, struct ha_plan *plan)
+{
+    const struct ha_peer *primary = running_primary(v);
+
+    if (primary == NULL) {
+        if (replaces_data(plan)) {
+            plan->role = HA_KEEP;
+            say(plan, REASON_rejoin_awaits_new_primary);
+        }
+    } else if (v->salvage.fork.epoch == v->lock.epoch) {
+        decide_copy(v, plan);
+    } else if (ha_recent(v, v->last.other_failed_ms)) {
+        plan->role = HA_KEEP;
+        say(plan, REASON_comparison_failed, primary->name);
+    } else {
+        follow_peer(plan, HA_CHECK_DIVERGENCE, primary);
+        say(plan, REASON_comparing_timelines, primary->name);
+    }
+    assert(!replaces_data(plan)); /* S86, S112, S113 */
 }
 
 void decide_salvage(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct salvage *s = &v->salvage;
+    bool own_primary = v->dynconf->standby_cluster == NULL;
+    enum reason wait = own_primary && running_primary(v) == NULL ? awaits_primary(v) : REASON_none;
 
-    if (!has_idle_data(v) || (plan->also & HA_FATAL))
+    if (!has_idle_data(v) || (plan->also & HA_FATAL) || plan->role == HA_DETACH)
         return;
-    if (v->local.promise.epoch == 0) {
-        if (changes_data(plan) && s->unrecorded_ms != 0 && v->now_ms < s->unrecorded_ms + RECORD_MS) {
-            plan->role = HA_KEEP;
-            wake_at(plan, s->unrecorded_ms + RECORD_MS);
-            say(plan, REASON_rejoin_awaits_history, v->lock.holder);
-        }
-    } else if (!ha_backs_off(v, s->failed_ms, s->failures) && (changes_data(plan) || follows(v, plan))) {
-        plan->role = HA_SALVAGE;
-        say(plan, REASON_salvage_checking, v->local.promise.timeline);
-    } else if (changes_data(plan) || (follows(v, plan) && v->pg->run == PG_RUN_NONE)) {
+    /* The data from before a major upgrade has been converted, but not what a takeover had left behind. */
+    if (!is_recalled(v) && (v->pg->system_id != v->cluster.system_id || !(changes_data(plan) || follows(v, plan))))
+        return;
+
+    if (wait != REASON_none) {
         plan->role = HA_KEEP;
-        say(plan, REASON_salvage_failed, v->pg->failure);
+        say_plain(plan, wait);
+    } else if (v->local.promise.epoch != 0) {
+        decide_copy(v, plan);
+    } else if (own_primary && provenance_doubt(&s->provenance, v) != NULL) {
+        decide_doubt(v, plan);
+    } else if (changes_data(plan) && s->unrecorded_ms != 0 && v->now_ms < s->unrecorded_ms + RECORD_MS) {
+        plan->role = HA_KEEP;
+        wake_at(plan, s->unrecorded_ms + RECORD_MS);
+        say(plan, REASON_rejoin_awaits_history, v->lock.holder);
     }
     assert(v->local.promise.epoch == 0 || !changes_data(plan)); /* S64 */
 }

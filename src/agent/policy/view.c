@@ -139,12 +139,19 @@ bool ha_view_writable(const struct ha_view *v)
 bool decide_left_alone(const struct ha_view *v)
 {
     if (guard_state_manual(&v->guard))
-        return true;
+        return !v->salvage.provenance.promoted;
     if (v->page.unenforced == 0)
         return false;
     if (!v->raft.ready || v->dynconf->pause)
         return true;
     return ha_view_holds(v) && v->page.unenforced == v->lock.epoch && v->lock.unenforced && (!v->lock.abandoned || v->raft.quorum);
+}
+
+bool ha_view_may_open(const struct ha_view *v)
+{
+    bool has_epoch = v->pg->run != PG_RUN_NONE && v->pg->epoch_loaded == v->lock.epoch;
+
+    return v->lock.ours && (v->raft.quorum || v->lease.valid || has_epoch);
 }
 
 uint64_t ha_look_ms(const struct pg_facts *facts, uint64_t loop_wait_ms)

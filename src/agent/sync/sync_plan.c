@@ -678,7 +678,8 @@ void sync_prepare(const struct sync_view *v, struct sync_step *ret)
         set_names(ret, text);
         return;
     }
-    ret->ready = !v->standby || strcmp(v->loaded, text) == 0;
+    /* The promotion waits for the new value together with its epoch, so lifting the block costs no wait of its own. */
+    ret->ready = !v->standby || strcmp(v->loaded, text) == 0 || strcmp(v->loaded, SYNC_BLOCK) == 0;
     if (!ret->ready)
         say(ret, "waiting for PostgreSQL to use synchronous_standby_names = '%.150s'", text);
 }

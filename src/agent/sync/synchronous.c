@@ -486,6 +486,22 @@ static void want_members(struct agent *a, const struct ha_view *v)
     a->cfg.postgres.want_members(a->cfg.postgres.ctx, names, v->peers_nr);
 }
 
+/* S110, S111. A stopped primary keeps its value, since an operator may start it by hand in pause. What a commit really
+ * waits for is set before PostgreSQL opens. */
+static void want_without_lock(struct agent *a, const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+
+    if (ha_view_writable(v) || pg->data == PG_DATA_UNKNOWN || pg->order == PG_ORDER_LOOK)
+        return;
+    if (a->dynconf.sync_mode == SYNC_OFF)
+        want(a, NULL);
+    else if (a->dynconf.standby_cluster != NULL)
+        want(a, "");
+    else if (pg->standby_signal || pg->order == PG_ORDER_START_STANDBY)
+        want(a, SYNC_BLOCK);
+}
+
 void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
 {
     const struct sync_step *step = &a->sync.step;
@@ -499,9 +515,8 @@ void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_pl
     }
     if (!v->raft.ready || v->asked.stop)
         return;
-    if (!v->lock.ours) { /* nobody waits for anybody on a standby; what counts is set before it opens */
-        if (!ha_view_writable(v) && v->pg->data != PG_DATA_UNKNOWN && v->pg->order != PG_ORDER_LOOK)
-            want(a, a->dynconf.sync_mode == SYNC_OFF ? NULL : "");
+    if (!ha_view_may_open(v)) {
+        want_without_lock(a, v);
         return;
     }
     if ((plan->also & (HA_RELEASE | HA_DROP)) || (!v->sync.open && !(plan->also & HA_PREPARE) && !obsolete))

@@ -1,10 +1,11 @@
-/* Carries out the plan of `reset`, by renaming only. */
+/* Carries out the plan of `reset`, which deletes no file. */
 
 #include "reset.h"
 
 #include "cli/setup/account.h"
 #include "os/fs.h"
 #include "pgquorum/cluster_description.h"
+#include "pgquorum/scoped.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -123,6 +124,18 @@ static int relink(const char *path, const char *target)
     return sync_parent_if_readable(path);
 }
 
+/* In place, so that it works on a full disk. The data may be damaged or gone, which must not prevent a reset. */
+static int comment_out(const char *path, const char *line)
+{
+    text_auto *text = file_read(path, NULL);
+    const char *found = text != NULL ? strstr(text, line) : NULL;
+    fd_auto fd = found != NULL ? open(path, O_WRONLY | O_CLOEXEC) : -1;
+
+    if (fd >= 0 && pwrite(fd, "#", 1, found - text) == 1)
+        (void)fsync(fd);
+    return 0;
+}
+
 /* ---- the steps ---- */
 
 static bool is_accounts(const struct setup *s, const char *path)
@@ -197,6 +210,8 @@ int reset_execute(struct setup *s, const json_t *plan)
     s->changed = true;
     reset_config_target(s, plan, target);
     rv = move_configuration(s, plan, target);
+    if (rv == 0)
+        rv = each_pair(s, json_object_get(plan, "lines"), "path", "line", comment_out);
     if (rv == 0)
         rv = each_pair(s, json_object_get(plan, "renames"), "from", "to", rename_once);
     for (size_t i = 0; rv == 0 && i < json_array_size(directories); i++)

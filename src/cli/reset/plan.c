@@ -11,6 +11,7 @@
 #include "pgquorum/cluster_description.h"
 #include "pgquorum/kept_files.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/sync.h"
 #include "pgquorum/text.h"
 
 #include <errno.h>
@@ -249,19 +250,39 @@ static void add_original(struct planner *p, const char *original, const char *ge
     json_array_append_new(p->renames, json_pack("{s:s, s:s}", "from", original, "to", generated));
 }
 
+static const char *config_directory(const struct setup *s)
+{
+    const char *configured = s->cli->config->postgresql.config_dir;
+
+    return configured != NULL && !debian_config_moved(configured, s->data_dir) ? configured : s->data_dir;
+}
+
+static const char *config_file(const struct setup *s, const char *ending, char ret[PATH_MAX])
+{
+    const char *base = s->cli->config->postgresql.config_base_name;
+
+    snprintf(ret, PATH_MAX, "%s/%s%s", config_directory(s), base != NULL ? base : "postgresql", ending);
+    return ret;
+}
+
+/* S111. No agent will ever promote this data, so its owner must be able to. */
+static void add_block(struct planner *p)
+{
+    char path[PATH_MAX];
+
+    json_object_set_new(p->plan, "lines",
+                        json_pack("[{s:s, s:s}]", "path", config_file(p->s, ".conf", path), "line",
+                                  "synchronous_standby_names = '" SYNC_BLOCK "'\n"));
+}
+
 /* Undoes adopt.c. */
 static void add_originals(struct planner *p)
 {
     static const char *const rules[] = {"pg_hba.conf", "pg_ident.conf"};
-    const struct config_postgresql *pg = &p->s->cli->config->postgresql;
-    bool apart = pg->config_dir != NULL && !debian_config_moved(pg->config_dir, p->s->data_dir);
-    const char *directory = apart ? pg->config_dir : p->s->data_dir;
-    const char *base = pg->config_base_name != NULL ? pg->config_base_name : "postgresql";
+    const char *directory = config_directory(p->s);
     char original[PATH_MAX], later[PATH_MAX], generated[PATH_MAX];
 
-    snprintf(original, sizeof(original), "%s/%s.base.conf", directory, base);
-    snprintf(generated, sizeof(generated), "%s/%s.conf", directory, base);
-    add_original(p, original, generated);
+    add_original(p, config_file(p->s, ".base.conf", original), config_file(p->s, ".conf", generated));
     for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]); i++) {
         snprintf(original, sizeof(original), "%s/%s" BACKUP_SUFFIX, directory, rules[i]);
         for (unsigned n = 2;; n++) { /* the latest adoption has the highest number */
@@ -273,6 +294,7 @@ static void add_originals(struct planner *p)
         add_original(p, original, path_in(directory, rules[i], generated));
     }
     add_aside(p, path_in(p->s->data_dir, KEPT_MEMBERS_FILE, generated));
+    add_aside(p, path_in(p->s->data_dir, KEPT_PROVENANCE_FILE, generated));
     add_aside(p, path_in(p->s->data_dir, KEPT_CONFIG_FILE, generated));
 }
 
@@ -285,6 +307,8 @@ static int add_paths(struct planner *p, bool adopted)
 
     if (s->cli->config->pgbouncer.manage_access)
         add_pooler_files(p, s->cli->config->pgbouncer.include_file);
+    if (!s->witness)
+        add_block(p);
     if (rv == 0 && adopted)
         add_originals(p);
     if (rv == 0 && !s->witness && !adopted) {

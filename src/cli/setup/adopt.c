@@ -7,6 +7,7 @@
 #include "pgquorum/dynconf.h"
 #include "pgquorum/pgconf.h"
 #include "pgquorum/scoped.h"
+#include "pgquorum/sync.h"
 #include "pgquorum/text.h"
 #include "rules.h"
 
@@ -168,13 +169,14 @@ static void enable_replication(struct adoption *a)
 static void keep_consumers(struct adoption *a)
 {
     const char *slots = member_text(a->facts, "slots");
+    const char *sync_names = setting(a, "synchronous_standby_names", "");
 
     if (slots[0] != '\0')
         setup_warn(a->s, "these replication slots are kept, but survive a failover only once you declare them: %s",
                    slots);
     else if (setting(a, "max_slot_wal_keep_size", NULL) == NULL)
         defaults_bound_slots(a->s, section_at(a->dynamic, "parameters"));
-    if (setting(a, "synchronous_standby_names", "")[0] != '\0') {
+    if (sync_names[0] != '\0' && strcmp(sync_names, SYNC_BLOCK) != 0) {
         json_object_del(section_at(a->description, "config.bootstrap.dcs"), "synchronous_mode");
         setup_warn(a->s, "synchronous_standby_names is kept, so synchronous_mode stays off. Once the standbys are "
                          "members, run: pgquorum edit-config -s synchronous_mode=quorum");

@@ -10,7 +10,7 @@
 #define SUFFIX_KEPT ".pgquorum-kept"       /* the old data until the new copy is clean; no base backup deletes it */
 #define SUFFIX_DAMAGED ".pgquorum-damaged" /* the same, from a healing by 0.4.0 */
 #define SUFFIX_FILES ".pgquorum-files-"    /* and a WAL position */
-#define SUFFIX_SALVAGE ".salvage-"         /* and an epoch */
+#define SUFFIX_SALVAGE ".salvage-"         /* and an epoch or a time */
 #define KEPT_NOTE_FILE "pgquorum.salvage"  /* in the last two: what they hold, in one line */
 
 /* Returns `ret`. */

@@ -71,6 +71,8 @@ static int judge(struct pg *pg, const char *history)
     err = history_parse_all(history, compare->leader_timeline, &lines, &n, pg->op.result.errmsg);
     if (err == 0) {
         pg->op.result.finding = history_compare(lines, n, compare->leader_timeline, &compare->local);
+        if (pg->op.order.own_wal && compare->local.timeline == compare->leader_timeline)
+            pg->op.result.finding = PG_FOUND_TWIN;
         pg->op.result.timeline = pg->compared.timeline = compare->leader_timeline;
         pg->op.result.lsn = compare->local.lsn;
         pg->op.result.own_timeline = compare->local.timeline;

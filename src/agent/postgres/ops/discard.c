@@ -19,7 +19,9 @@ void commits_text(const struct wal_scan *scan, char ret[REASON_LEN])
     char first[TIMESTAMP_LEN], last[TIMESTAMP_LEN], lsn[LSN_LEN];
 
     lsn_text(scan->request.lsn, lsn);
-    if (commits->count == 0)
+    if (scan->request.lsn == 0)
+        snprintf(ret, REASON_LEN, "an unknown number of commits");
+    else if (commits->count == 0)
         snprintf(ret, REASON_LEN, "an unknown number of commits after WAL position %s", lsn);
     else
         snprintf(ret, REASON_LEN, "%s%" PRIu64 " commit%s after WAL position %s, written from %.19s to %.19s UTC",

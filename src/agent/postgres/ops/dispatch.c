@@ -28,7 +28,6 @@ static const struct {
     [PG_ORDER_RECLAIM] = {order_reclaim, true},
     [PG_ORDER_CHECK_WAL] = {order_check_wal, true}, /* it takes less time than the recovery that waits for it */
     [PG_ORDER_SALVAGE] = {order_salvage, true},
-    [PG_ORDER_FIND_COMMITS] = {order_find_commits, true},
 };
 
 /* 0: no limit of its own. */

@@ -40,6 +40,7 @@ struct look {
     bool swept; /* processes of a server whose postmaster is dead were found, and killed */
     char *dynamic_json;
     char dynamic_words[REASON_LEN];
+    char provenance[PROVENANCE_LEN];
 };
 
 /* ---- in the pool ---- */
@@ -59,6 +60,7 @@ static bool marked(struct look *look, const char *marker)
 
 static void look_at_directory(struct look *look)
 {
+    char path[PG_PATH_LEN];
     bool stale;
     int empty = directory_empty(look->data_dir), error = errno;
 
@@ -97,6 +99,8 @@ static void look_at_directory(struct look *look)
         look->untouched = files_untouched(look->real_dir);
         look->recovery_signal = has_file(look->real_dir, "recovery.signal");
         look->dynamic_json = kept_config_read(look->real_dir, look->dynamic_words);
+        path_join(path, look->real_dir, pg_file_names[PG_FILE_PROVENANCE]);
+        (void)file_head(path, look->provenance, sizeof(look->provenance));
     }
 }
 
@@ -284,6 +288,7 @@ static void looked(struct pg *pg, int err)
     facts->half_rewound = look->half_rewound;
     facts->lent = look->lent && facts->data == PG_DATA_HALF;
     facts->untouched = look->untouched;
+    memcpy(facts->provenance, look->provenance, sizeof(facts->provenance));
     pg->upgrading = look->upgrading;
     if (look->upgraded)
         leftovers_found(pg);

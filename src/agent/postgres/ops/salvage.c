@@ -1,5 +1,5 @@
-/* SALVAGE: if the WAL here has a commit that the new primary should have had, stop the server and keep a copy of the
- * data directory (pgquorum/salvage.h). The copy is reported for as long as it is there. */
+/* SALVAGE: if the WAL here has a commit that the primary lacks and that must not be lost, stop the server and keep a
+ * copy of the data directory (pgquorum/salvage.h). The copy is reported for as long as it is there. */
 
 #include "salvage.h"
 
@@ -8,7 +8,9 @@
 #include "agent/postgres/ops/stop.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/wal_scan.h"
+#include "pgquorum/matched_texts.h"
 #include "pgquorum/salvage.h"
+#include "pgquorum/text.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -84,6 +86,7 @@ static void copied(struct pg *pg, int err)
         return;
     }
     log_warning(pg->cfg.log, "kept a copy of the data directory beside it; see `pgquorum doctor`");
+    pg->op.result.finding = PG_FOUND_MORE;
     op_end(pg, 0);
 }
 
@@ -96,10 +99,12 @@ static void stopped(struct pg *pg, int err)
 /* ---- is there such a commit? ---- */
 
 /* Where WAL after the fork is gone, a commit in it cannot be ruled out. */
-static bool contradicts(const struct pg_order *order, const struct commits *commits)
+static bool has_commits(const struct pg_order *order, const struct wal_scan *scan)
 {
-    return (commits->count > 0 && commits->first_lsn <= order->lsn_end) ||
-           (commits->more && order->lsn_end == PROMISED_ALL);
+    const struct commits *commits = &scan->commits;
+    bool wal_gone = commits->more || (order->diverged && !scan->met);
+
+    return (commits->count > 0 && commits->first_lsn <= order->lsn_end) || (wal_gone && order->lsn_end == PROMISED_ALL);
 }
 
 static void scanned(struct pg *pg, int err)
@@ -108,13 +113,15 @@ static void scanned(struct pg *pg, int err)
 
     if (op_return_if_error(pg, err))
         return;
-    if (!contradicts(&pg->op.order, &s->scan.commits)) {
+    if (!has_commits(&pg->op.order, &s->scan)) {
         op_end(pg, 0);
         return;
     }
     commits_text(&s->scan, s->copy.note);
+    if (pg->op.order.doubt != NULL)
+        text_append(s->copy.note, REASON_LEN, TEXT_BEFORE_DOUBT "%s", pg->op.order.doubt);
     if (pg->facts.salvage_pending[0] == '\0')
-        log_error(pg->cfg.log, "the primary lacks commits that it should have: this node has %s", s->copy.note);
+        log_error(pg->cfg.log, "the primary lacks commits that may have been acknowledged: this node has %s", s->copy.note);
     memcpy(pg->facts.salvage_pending, s->copy.note, REASON_LEN);
     trace_event(pg->cfg.trace, "data.salvage", "\"commits\":%" PRIu64, s->scan.commits.count);
     pg_changed(pg);
@@ -128,8 +135,12 @@ static void scan(struct pg *pg, int err)
 
     if (op_return_if_error(pg, err))
         return;
-    if (job_finished(pg))
+    if (job_finished(pg) && order->doubt != NULL)
+        op_fail(pg, ERR_EXISTS, "an earlier copy has the same name"); /* the clock was set back */
+    else if (self(pg)->copy.finished)
         op_end(pg, 0);
+    else if (order->lsn == 0)
+        scanned(pg, 0);
     else
         seq_wal_scan(pg, request, &self(pg)->scan, scanned);
 }
@@ -143,34 +154,11 @@ void order_salvage(struct pg *pg)
     run_job(pg, exists_run, scan);
 }
 
-/* ---- FIND_COMMITS: the same search, without a copy ---- */
-
-static void commits_counted(struct pg *pg, int err)
-{
-    const struct wal_scan *s = &self(pg)->scan;
-
-    if (op_return_if_error(pg, err))
-        return;
-    pg->op.result.finding = s->commits.count > 0 || s->commits.more ? PG_FOUND_MORE
-                            : s->met                                ? PG_FOUND_LOSSLESS
-                                                                    : PG_FOUND_NOTHING;
-    commits_text(s, pg->op.result.commits);
-    op_end(pg, 0);
-}
-
-void order_find_commits(struct pg *pg)
-{
-    const struct pg_order *order = &pg->op.order;
-    struct wal_scan_request request = {.timeline = order->timeline, .start = order->lsn, .lsn = order->lsn};
-    struct salvaging *s = op_enter(pg, &sequence, op_end);
-
-    seq_wal_scan(pg, request, &s->scan, commits_counted);
-}
-
 void salvage_check(struct pg *pg)
 {
     bool ended = pg->op.ended && pg->op.result.err == 0;
+    bool given_up = pg->facts.data == PG_DATA_EMPTY || pg->facts.data == PG_DATA_HALF;
 
-    if ((ended && pg->op.order.kind == PG_ORDER_SALVAGE) || pg->facts.data == PG_DATA_EMPTY)
+    if ((ended && pg->op.order.kind == PG_ORDER_SALVAGE) || given_up || pg_is_open(&pg->facts))
         pg->facts.salvage_pending[0] = '\0';
 }

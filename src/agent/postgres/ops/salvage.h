@@ -4,7 +4,6 @@
 struct pg;
 
 void order_salvage(struct pg *pg);
-void order_find_commits(struct pg *pg);
 /* From the kick: clears facts.salvage_pending. */
 void salvage_check(struct pg *pg);
 

@@ -3,6 +3,7 @@
 #include "sync_names.h"
 
 #include "agent/postgres/pg.h"
+#include "pgquorum/sync.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -21,10 +22,11 @@ void sync_names_read(struct pg *pg)
     struct monitor *monitor = &pg->monitor;
     const char *text = monitor_text(pg, COL_SYNC_NAMES);
     bool same = strcmp(monitor->sync_names, text) == 0, other;
+    bool blocked = strcmp(text, SYNC_BLOCK) == 0;
 
     if (!same)
         monitor->sync_changed_ms = pg_now_ms(pg);
-    if (!same && text[0] != '\0' && monitor->sync_names[0] != '\0')
+    if (!same && text[0] != '\0' && !blocked && monitor->sync_names[0] != '\0')
         sync_wake(pg);
     snprintf(monitor->sync_names, sizeof(monitor->sync_names), "%s", text);
     other = pg->sync_known && pg->sync_names != NULL && strcmp(pg->sync_names, monitor->sync_names) != 0;
@@ -32,13 +34,15 @@ void sync_names_read(struct pg *pg)
         (same && monitor_bool(pg, COL_CHECKPOINTER)) ||
         pg->background.checkpoint.succeeded_ms > monitor->sync_changed_ms)
         memcpy(pg->facts.sync_names, monitor->sync_names, sizeof(pg->facts.sync_names));
-    pg->facts.sync_names_set = monitor->sync_names[0] != '\0';
+    pg->facts.commits_blocked = blocked && !pg->facts.recovery;
+    pg->facts.sync_names_set = monitor->sync_names[0] != '\0' && !blocked;
     pg->facts.sync_names_loading = strcmp(pg->facts.sync_names, monitor->sync_names) != 0;
     if (pg->facts.sync_names_loading || other)
         monitor->sync_looks++;
     else
         monitor->sync_looks = 0;
-    if (!other && pg->sync_known && pg->sync_names != NULL && monitor->sync_looks % SYNC_CLEANUP == SYNC_CLEANUP - 1)
+    if (!other && !blocked && pg->sync_known && pg->sync_names != NULL &&
+        monitor->sync_looks % SYNC_CLEANUP == SYNC_CLEANUP - 1)
         startup_end_command(pg, "checkpointer");
     /* Before 14 the checkpointer shows no wait event during a spread checkpoint, and none at all with track_activities
      * off. A checkpoint that is requested after the change proves the reload too. */
@@ -58,6 +62,7 @@ void sync_names_reset(struct pg *pg)
 {
     pg->facts.sync_names[0] = '\0';
     pg->facts.sync_names_loading = false;
+    pg->facts.commits_blocked = false;
     pg->monitor.sync_names[0] = '\0';
     pg->monitor.sync_looks = 0;
 }

@@ -1,0 +1,149 @@
+#include "pgquorum/provenance.h"
+#include "decide_private.h"
+#include "pgquorum/array.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+/* ---- the file ---- */
+
+/* The member's name follows, to the end of the file. */
+#define FORMAT "generation %" PRIu64 "\ntimeline %" PRIu32 "\nstandby %d\npromoted %d\nalone %d\nmember "
+
+void provenance_text(const struct provenance *p, const char *name, char ret[PROVENANCE_LEN])
+{
+    snprintf(ret, PROVENANCE_LEN, FORMAT "%s", p->generation, p->timeline, p->standby, p->promoted, p->alone, name);
+}
+
+/* Data without the file may be from before any takeover. The file ends no doubt, since its last update may have failed. */
+static void load(struct provenance *p, const char *name, const char text[PROVENANCE_LEN])
+{
+    int standby = 0, promoted = 0, alone = 0, name_at = 0;
+    uint32_t timeline = 0;
+
+    memcpy(p->loaded, text, PROVENANCE_LEN);
+    if (sscanf(text, FORMAT "%n", &p->generation, &timeline, &standby, &promoted, &alone, &name_at) != 5)
+        p->generation = 0;
+    if (strcmp(text + name_at, name) != 0) { /* an operator has copied another member's directory */
+        p->timeline = 0;
+        p->standby = false;
+        return;
+    }
+    p->timeline = timeline;
+    p->standby = standby != 0;
+    p->promoted = p->promoted || promoted != 0;
+    p->alone = p->alone || alone != 0;
+}
+
+/* ---- what happens to the data ---- */
+
+static bool has_left_recovery(const struct pg_facts *pg)
+{
+    if (pg_role_known(pg))
+        return !pg->recovery;
+    return pg->order == PG_ORDER_NONE && !pg->standby_signal && pg->control.valid &&
+           (pg->control.state == PG_CONTROL_IN_PRODUCTION || pg->control.state == PG_CONTROL_SHUTDOWN);
+}
+
+/* S112. The block counts only if this agent has seen it in force. Whoever starts the server again may have lifted it. */
+static void observe_promotion(struct provenance *p, const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+
+    if (p->standby && has_left_recovery(pg)) {
+        p->blocked_pid = p->promoted ? 0 : pg->pid;
+        p->timeline = ha_view_timeline(v);
+        p->standby = false;
+        p->promoted = true;
+    }
+    if (pg->run != PG_RUN_NONE && (pg->pid != p->blocked_pid || !pg->commits_blocked))
+        p->blocked_pid = 0;
+    if (!v->raft.ready)
+        return;
+    if (ha_view_may_open(v) || transition_sets_aside(&v->transition, v->name))
+        p->standby = false;
+    else if (pg_role_known(pg) && pg->standby_signal && !ha_view_writable(v))
+        p->standby = true;
+}
+
+/* S113. The record loses its last standby before PostgreSQL stops waiting for it, and gains one only when that has all
+ * earlier commits. */
+static bool commits_alone(const struct ha_view *v)
+{
+    bool has_standby = ANY_OF(v->peers, v->peers_nr, peer, peer->in_sync);
+    bool waits_for_nobody = v->pg->query_ms != 0 && v->pg->sync_names[0] == '\0' && !v->pg->sync_names_loading;
+
+    return v->dynconf->sync_mode != SYNC_OFF && !v->dynconf->sync_strict && (!has_standby || waits_for_nobody);
+}
+
+bool decide_replaced(const struct ha_view *v)
+{
+    return v->raft.superseded || v->raft.dispute.gives_way;
+}
+
+static void observe(struct provenance *p, const struct ha_view *v)
+{
+    if (strcmp(p->loaded, v->pg->provenance) != 0)
+        load(p, v->name, v->pg->provenance);
+    if (v->pg->data == PG_DATA_USED)
+        observe_promotion(p, v);
+    if (decide_replaced(v)) {
+        p->generation = GENERATION_SUPERSEDED;
+        return;
+    }
+    if (!v->raft.ready)
+        return;
+
+    if (ha_view_holds(v) && pg_is_open(v->pg)) {
+        provenance_clear(p, v);
+        p->timeline = v->pg->timeline;
+        p->alone = commits_alone(v);
+    } else if (v->asked.reinit || v->config.witness) {
+        provenance_clear(p, v);
+    } else if (v->pg->data == PG_DATA_EMPTY) {
+        p->recall_ended = true; /* data that is mounted later has its own generation */
+    } else if (transition_discards(&v->transition, ha_view_timeline(v))) {
+        p->alone = false; /* the operator's restore has given these commits up */
+    }
+}
+
+void provenance_advance(struct provenance *p, const struct ha_view *v, const struct ha_event *e)
+{
+    if (e->kind == EVENT_VIEW) {
+        observe(p, v);
+    } else if (event_is(e, EVENT_BEGUN, PG_ORDER_REWIND)) {
+        p->standby = false; /* it may begin with a crash recovery as a primary */
+    } else if (e->kind == EVENT_SUCCEEDED && event_replaces_wal(e)) {
+        provenance_clear(p, v);
+        p->timeline = 0;
+        p->standby = false;
+    } else if (event_is(e, EVENT_SUCCEEDED, PG_ORDER_CHECK_DIVERGENCE) && p->promoted &&
+               pg_found_diverged(e->result->finding)) {
+        p->promoted_ms = e->now_ms;
+    }
+}
+
+void provenance_clear(struct provenance *p, const struct ha_view *v)
+{
+    p->generation = v->raft.generation;
+    p->promoted = false;
+    p->alone = false;
+    p->recall_ended = true;
+}
+
+const char *provenance_doubt(const struct provenance *p, const struct ha_view *v)
+{
+    if (p->promoted && p->blocked_pid == 0)
+        return "it was promoted outside pgquorum";
+    if (p->generation != v->raft.generation || (v->raft.recalled && !p->recall_ended))
+        return "another member has taken over without them";
+    if (p->alone)
+        return "it was the primary, and had no synchronous standby";
+    return NULL;
+}
+
+bool provenance_wrote_wal(const struct provenance *p, const struct ha_view *v)
+{
+    return p->timeline != 0 && p->timeline == ha_view_timeline(v) && v->dynconf->standby_cluster == NULL;
+}

@@ -1,0 +1,140 @@
+"""A standby that somebody else than its agent promotes."""
+
+import contextlib
+from pathlib import Path
+
+import psycopg2.extras
+
+from lab.features.findings import seen_everywhere
+from lab.features.kept_commits import copies, rescue
+from lab.host import init_cluster
+from lab.plain_postgres import bin_dir
+from lab.processes import run, thaw, wait_for
+
+BLOCK = "pgquorum_has_not_promoted_this_server"
+
+
+def rows(node):
+    return node.value("select array_agg(n order by n) from t")
+
+
+def start(make_cluster):
+    cluster = init_cluster(make_cluster, size=2, witness=True)
+    primary, standby, _ = cluster.nodes
+    primary.sql("create table t as select 1 as n")
+    cluster.wait_caught_up()
+    return cluster, primary, standby
+
+
+def pg_ctl(node, action):
+    run([f"{bin_dir()}/pg_ctl", action, "-D", node.data, "-l", f"{node.directory}/by-hand.log"])
+
+
+def promote_in_vain(node):
+    """Returns the session, whose commit waits."""
+    node.sql("select pg_promote()")
+    session = psycopg2.connect(node.dsn(), async_=True)
+    psycopg2.extras.wait_select(session)
+    session.cursor().execute("insert into t values (-1)")
+    wait_for(lambda: node.value("select count(*) from pg_stat_activity where wait_event = 'SyncRep'"), "a blocked commit")
+    return session
+
+
+def lift_block(node):
+    """As in the manual."""
+    node.sql("ALTER SYSTEM SET synchronous_standby_names = ''")
+    node.sql("SELECT pg_reload_conf()")
+
+
+def rejoins(node, primary):
+    wait_for(lambda: node.value("select count(*) from pg_stat_wal_receiver"), f"{node} to stream")
+    assert node.cluster.settle() is primary
+    primary.sql("checkpoint")
+    node.cluster.wait_caught_up()
+    assert rows(node) == rows(primary)
+    assert node.value("show synchronous_standby_names") == BLOCK
+
+
+def test_it_acknowledges_nothing_and_is_rewound(make_cluster):
+    cluster, primary, standby = start(make_cluster)
+    frozen = standby.freeze_agent()
+    with contextlib.closing(promote_in_vain(standby)):
+        thaw(frozen)
+        seen_everywhere(primary, "promoted_outside", "risk", standby)
+    rejoins(standby, primary)
+    assert not copies(standby)
+
+    # In pause, and without its agent, which therefore cannot rule out that the block was lifted.
+    cluster.cli("pause", "--wait")
+    standby.stop()
+    with contextlib.closing(promote_in_vain(standby)):
+        standby.start()
+        wait_for(lambda: not standby.postmaster(), "the agent to stop it")
+    cluster.cli("resume", node=primary)
+    rejoins(standby, primary)
+    seen_everywhere(primary, "promoted_outside", "risk", standby)
+    assert rescue(standby, primary) == [-1, 1]
+
+
+def test_what_it_wrote_without_the_block_is_kept(make_cluster):
+    cluster, primary, standby = start(make_cluster)
+    standby.stop()
+    pg_ctl(standby, "start")
+    pg_ctl(standby, "promote")
+    lift_block(standby)
+    standby.sql("insert into t values (2)")
+    standby.start()
+    assert rescue(standby, primary, "promoted outside") == [1, 2]
+    rejoins(standby, primary)
+
+    # Without a timeline of its own, and stopped before the agent returns.
+    standby.stop()
+    Path(standby.data, "standby.signal").unlink()
+    pg_ctl(standby, "start")
+    lift_block(standby)
+    standby.sql("insert into t values (3)")
+    pg_ctl(standby, "stop")
+    standby.start()
+    wait_for(lambda: copies(standby), "the copy")
+    cluster.cli("reinit", "--force", standby.name, node=primary)
+    assert rescue(standby, primary, "promoted outside") == [1, 3]
+    rejoins(standby, primary)
+
+
+def test_only_the_operator_makes_it_the_leader(make_cluster):
+    cluster, primary, standby = start(make_cluster)
+    standby.kill_agent()
+    primary.kill_all()
+    pg_ctl(standby, "promote")
+    lift_block(standby)
+    standby.sql("insert into t values (2)")
+    standby.start()
+    wait_for(lambda: standby.rest("/patroni")[1]["pgquorum"]["reason_code"] == "promoted_outside", "it to stay stopped")
+    cluster.cli("failover", "--force", "--candidate", standby.name, node=standby)
+    assert cluster.wait_primary() is standby
+    standby.sql("insert into t values (3)")
+    primary.start()
+    rejoins(primary, standby)
+    assert rows(primary) == [1, 2, 3]
+
+
+def test_the_block_ends_where_no_agent_would_lift_it(make_cluster):
+    cluster, primary, standby = start(make_cluster)
+    cluster.cli("pause", "--wait")
+    pg_ctl(primary, "stop")
+    wait_for(lambda: primary.rest("/state")[1]["lock"]["phase"] == "free", "the release of the lock")
+    pg_ctl(primary, "start")
+    wait_for(lambda: primary.status("/primary") == 200, "the former primary to lead again")
+    primary.sql("insert into t values (2)")
+    assert BLOCK not in Path(primary.directory, "by-hand.log").read_text()
+    cluster.cli("resume")
+
+    for mode, names in (("off", ""), ("on", BLOCK)):
+        cluster.cli("edit-config", "--force", "--set", f"synchronous_mode={mode}")
+        wait_for(lambda names=names: standby.value("show synchronous_standby_names") == names, f"mode {mode}")
+
+    for node in reversed(cluster.nodes):
+        node.stop()
+    cluster.cli("reset", "--force", "--ignore-cluster", node=standby)
+    (data,) = Path(standby.data).parent.glob(Path(standby.data).name + ".reset-*")
+    assert run([f"{bin_dir()}/postgres", "-D", data, "-C", "synchronous_standby_names"]).stdout == "\n"

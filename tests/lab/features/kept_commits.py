@@ -1,0 +1,43 @@
+"""The copies in which a member keeps commits that the primary lacks."""
+
+import shutil
+from pathlib import Path
+
+import psycopg2
+
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.plain_postgres import bin_dir
+from lab.processes import run, wait_for
+
+
+def copies(node):
+    return list(Path(node.data).parent.glob("*.salvage-*"))
+
+
+def read_copy(copy, node, statement):
+    """Starts it as the runbook says, and returns the first value of the result."""
+    Path(copy, "standby.signal").unlink(missing_ok=True)
+    Path(copy, "pg_hba.conf").write_text("local all all trust\n", encoding="ascii")
+    options = (
+        f"-p 5499 -c listen_addresses= -c data_directory={copy} -c hba_file={copy}/pg_hba.conf -c archive_mode=off"
+        f" -c synchronous_standby_names= -c max_logical_replication_workers=0 -c unix_socket_directories={copy}"
+    )
+    run([f"{bin_dir()}/pg_ctl", "start", "-D", copy, "-o", options, "-l", f"{copy}/log.txt"])
+    try:
+        user = node.superuser()["username"]
+        cursor = psycopg2.connect(host=str(copy), port=5499, user=user, dbname="postgres").cursor()
+        cursor.execute(statement)
+        return cursor.fetchone()[0]
+    finally:
+        run([f"{bin_dir()}/pg_ctl", "stop", "-D", copy, "-m", "immediate"])
+
+
+def rescue(node, primary, words=""):
+    """Waits until `node` has kept one copy and follows `primary`. Returns the copy's values of t.n, and removes it."""
+    seen_everywhere(primary, "commits_kept", "wrong", node, words)
+    wait_for(lambda: node.cluster.members(primary)[node.name]["state"] == "streaming", f"{node} to rejoin")
+    (copy,) = copies(node)
+    rows = read_copy(copy, node, "select array_agg(n order by n) from t")
+    shutil.rmtree(copy)
+    gone_everywhere(primary, "commits_kept")
+    return rows

@@ -1,0 +1,157 @@
+/* Standbys that are promoted from outside, and primaries that have committed alone (S110 to S113). */
+
+#include "pgquorum/sync.h"
+#include "sim_check.h"
+#include "sim_members.h"
+#include "sim_pg_private.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+enum { SOON_MS = 20000, LONG_MS = 120000 };
+
+static struct sim sim;
+static struct sim_node *primary, *standby, *third;
+
+static void await(bool (*condition)(struct sim *s))
+{
+    bool reached = sim_until(&sim, LONG_MS, condition);
+
+    assert_string_equal(sim.failure, "");
+    assert_true(reached);
+}
+
+static void run(uint64_t ms)
+{
+    sim_run(&sim, ms);
+    assert_string_equal(sim.failure, "");
+}
+
+static void start(unsigned witnesses)
+{
+    struct sim_setup setup;
+
+    sim_setup_default(&setup);
+    setup.ttl_ms = 3000;
+    setup.sync_mode = SYNC_QUORUM;
+    setup.witnesses = witnesses;
+    sim_open(&sim, &setup);
+    sim.trace = getenv("SIM_TRACE") != NULL;
+    await(sim_healthy);
+    run(SOON_MS);
+    primary = sim_primary(&sim);
+    standby = &sim.nodes[primary->index == 0];
+    third = &sim.nodes[3 - primary->index - standby->index];
+}
+
+static bool has_copy(const struct sim_node *n)
+{
+    return n->pg.salvaged_epoch != 0;
+}
+
+static void test_only_standbys_are_blocked(void **state)
+{
+    (void)state;
+    start(0);
+    assert_string_equal(standby->pg.loaded_sync, SYNC_BLOCK);
+    sim_power_off(primary);
+    run(SOON_MS);
+    sim_power_on(primary);
+    while (!sim_pg_lives(&primary->pg))
+        run(1);
+    assert_string_equal(primary->pg.data.sync_names, SYNC_BLOCK);
+    await(sim_healthy);
+    assert_false(has_copy(primary));
+
+    primary = sim_primary(&sim);
+    assert_true(sim_configure(primary, "{\"pause\": true}"));
+    run(SOON_MS);
+    pg_server_kill(&primary->pg, false);
+    run(SOON_MS);
+    assert_string_not_equal(primary->pg.sync_names, SYNC_BLOCK);
+    sim_close(&sim);
+}
+
+/* While no agent runs there, and out of reach of the simulated clients. */
+static struct sim_pos promote_and_write(struct sim_node *n)
+{
+    struct sim_data *d = &n->pg.data;
+    struct sim_branch branch = {.timeline = pg_timeline(&n->pg) + 1, .system_id = d->system_id, .node = n->index};
+
+    sim_power_off(n);
+    branch.parent = d->wal.branch;
+    branch.start = d->wal.lsn;
+    d->wal.branch = sim_wal_fork(&sim.wals, &branch);
+    d->wal.lsn += SIM_PG_RECORD;
+    d->control_timeline = d->newest_timeline = branch.timeline;
+    d->flush_lsn = d->replay_lsn = d->wal.lsn;
+    d->standby_signal = false;
+    d->state = PG_CONTROL_IN_PRODUCTION;
+    return d->wal;
+}
+
+static void test_promoted_standby_keeps_its_commits(void **state)
+{
+    struct sim_pos written;
+
+    (void)state;
+    start(0);
+    written = promote_and_write(standby);
+    sim_power_on(standby);
+    await(sim_healthy);
+    assert_true(sim_wal_has(&sim.wals, standby->pg.salvaged, written));
+    sim_close(&sim);
+}
+
+/* It is still in the synchronous set, and has the newest timeline. Only the third member has the last commits. */
+static void test_promoted_standby_is_not_elected(void **state)
+{
+    (void)state;
+    start(0);
+    (void)promote_and_write(standby);
+    run(500);
+    sim_power_off(primary);
+    sim_power_on(standby);
+    run(LONG_MS);
+    assert_false(sim_pg_lives(&standby->pg));
+    sim_close(&sim);
+}
+
+static void test_primary_keeps_what_it_committed_alone(void **state)
+{
+    struct sim_pos written;
+
+    (void)state;
+    start(1u << 2);
+    sim_power_off(standby);
+    run(SOON_MS);
+    sim_power_off(primary);
+    written = primary->pg.data.wal;
+    sim_power_on(standby);
+    run(SOON_MS);
+    assert_true(sim_request(third, REQUEST_FAILOVER, "", standby->name));
+    await(sim_writable);
+    sim_power_on(primary);
+    await(sim_healthy);
+    assert_true(sim_wal_has(&sim.wals, primary->pg.salvaged, written));
+    sim_close(&sim);
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_only_standbys_are_blocked),
+        cmocka_unit_test(test_promoted_standby_keeps_its_commits),
+        cmocka_unit_test(test_promoted_standby_is_not_elected),
+        cmocka_unit_test(test_primary_keeps_what_it_committed_alone),
+    };
+
+    if (argc > 1)
+        cmocka_set_test_filter(argv[1]);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

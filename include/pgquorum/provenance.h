@@ -15,6 +15,7 @@ struct provenance {
     /* Stored. */
     uint64_t generation; /* of the cluster; each takeover and recovery begins a new one */
     uint32_t timeline;   /* the last one that it has written as a primary; 0 none */
+    uint64_t node_id;    /* in Raft, which a reseed changes */
     bool standby;        /* it has run as a standby, and the agent has not begun to change that */
     bool promoted;       /* somebody else has */
     bool alone;          /* as the primary in a synchronous mode, it had no synchronous standby */

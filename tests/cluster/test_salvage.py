@@ -9,6 +9,7 @@ import pytest
 from lab import processes
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.kept_commits import copies, read_copy, rescue
+from lab.features.snapshots import Snapshot
 from lab.host import Host, init_cluster, token
 from lab.processes import wait_for
 
@@ -178,3 +179,28 @@ def test_no_room_after_a_takeover_and_then_a_recovery(make_cluster):
     old.edit({"raft": {"partner_addrs": [new.peer_address]}}, reload=False)
     old.start()
     assert rescue(old, new, "1 commit after") == [1, 2]
+
+
+def test_a_second_primary_that_booted_twice_and_is_reseeded(make_cluster):
+    """Its row is on a timeline with the real primary's ID, and it never hears that it was replaced."""
+    cluster = init_cluster(make_cluster, size=2, options=["--ttl", "3"])
+    stale, real = cluster.nodes
+    cluster.cli("edit-config", "--force", "--set", "synchronous_mode=off", "--set", "boot_timeout=1")
+    stale.sql("create table t as select 1 as n")
+    snapshot = Snapshot(stale)
+    cluster.switchover()
+    cluster.cli("pause", "--wait")
+    snapshot.revert()
+    real.kill_agent()
+    for rows in ([2], []):
+        stale.start()
+        wait_for(lambda: stale.status("/primary") == 200, "the reverted host to lead")
+        insert(stale, rows)
+        stale.stop()
+    real.start()
+    cluster.wait_primary()
+    cluster.cli("resume", node=real)
+    cluster.cli("raft", "reseed", node=stale)
+    stale.edit({"raft": {"partner_addrs": [real.peer_address]}}, reload=False)
+    stale.start()
+    assert rescue(stale, real) == [1, 2]

@@ -9,11 +9,13 @@
 /* ---- the file ---- */
 
 /* The member's name follows, to the end of the file. */
-#define FORMAT "generation %" PRIu64 "\ntimeline %" PRIu32 "\nstandby %d\npromoted %d\nalone %d\nmember "
+#define FORMAT \
+    "generation %" PRIu64 "\nnode %" PRIu64 "\ntimeline %" PRIu32 "\nstandby %d\npromoted %d\nalone %d\nmember "
 
 void provenance_text(const struct provenance *p, const char *name, char ret[PROVENANCE_LEN])
 {
-    snprintf(ret, PROVENANCE_LEN, FORMAT "%s", p->generation, p->timeline, p->standby, p->promoted, p->alone, name);
+    snprintf(ret, PROVENANCE_LEN, FORMAT "%s", p->generation, p->node_id, p->timeline, p->standby, p->promoted, p->alone,
+             name);
 }
 
 /* Data without the file may be from before any takeover. The file ends no doubt, since its last update may have failed. */
@@ -23,7 +25,7 @@ static void load(struct provenance *p, const char *name, const char text[PROVENA
     uint32_t timeline = 0;
 
     memcpy(p->loaded, text, PROVENANCE_LEN);
-    if (sscanf(text, FORMAT "%n", &p->generation, &timeline, &standby, &promoted, &alone, &name_at) != 5)
+    if (sscanf(text, FORMAT "%n", &p->generation, &p->node_id, &timeline, &standby, &promoted, &alone, &name_at) != 6)
         p->generation = 0;
     if (strcmp(text + name_at, name) != 0) { /* an operator has copied another member's directory */
         p->timeline = 0;
@@ -127,6 +129,7 @@ void provenance_advance(struct provenance *p, const struct ha_view *v, const str
 void provenance_clear(struct provenance *p, const struct ha_view *v)
 {
     p->generation = v->raft.generation;
+    p->node_id = v->node_id;
     p->promoted = false;
     p->alone = false;
     p->recall_ended = true;
@@ -140,6 +143,8 @@ const char *provenance_doubt(const struct provenance *p, const struct ha_view *v
         return "another member has taken over without them";
     if (p->alone)
         return "it was the primary, and had no synchronous standby";
+    if (!p->promoted && p->node_id != v->node_id && provenance_wrote_wal(p, v)) /* perhaps beside the real one */
+        return "it was a primary before its Raft directory was replaced";
     return NULL;
 }
 

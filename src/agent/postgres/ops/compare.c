@@ -39,6 +39,8 @@ static const char history_query[] =
 
 struct compare {
     struct history_position local;
+    const struct history_position *ancestors;
+    unsigned ancestors_nr;
     enum login login; /* that is being tried, ... */
     unsigned host;    /* ... and on which of the upstream's hosts */
     uint32_t leader_timeline;
@@ -61,6 +63,17 @@ static const char *column(const struct pg *pg, int number)
 
 /* ---- the result ---- */
 
+/* A second primary that was promoted more than once has left the upstream's history before its present timeline. */
+static const struct history_position *first_diverged(const struct compare *compare, const struct pg_history_line *lines,
+                                                     unsigned n)
+{
+    for (unsigned i = 0; i < compare->ancestors_nr; i++) {
+        if (pg_found_diverged(history_compare(lines, n, compare->leader_timeline, &compare->ancestors[i])))
+            return &compare->ancestors[i];
+    }
+    return &compare->local;
+}
+
 static int judge(struct pg *pg, const char *history)
 {
     struct pg_history_line *lines;
@@ -77,6 +90,8 @@ static int judge(struct pg *pg, const char *history)
         pg->op.result.lsn = compare->local.lsn;
         pg->op.result.own_timeline = compare->local.timeline;
         pg->op.result.fork_lsn = history_fork(lines, n, compare->leader_timeline, &compare->local);
+        if (pg_found_diverged(pg->op.result.finding))
+            pg->op.result.fork_lsn = history_fork(lines, n, compare->leader_timeline, first_diverged(compare, lines, n));
         pg->compared.host = compare->host;
     }
     free(lines);
@@ -331,10 +346,13 @@ static bool connect_as(struct pg *pg, enum login login, unsigned host)
     return true;
 }
 
-void compare_with_upstream(struct pg *pg, const struct history_position *local)
+void compare_with_upstream(struct pg *pg, const struct history_position *local,
+                           const struct history_position *ancestors, unsigned ancestors_nr)
 {
     op_enter(pg, &sequence, op_end);
     self(pg)->local = *local;
+    self(pg)->ancestors = ancestors;
+    self(pg)->ancestors_nr = ancestors_nr;
     if (!connect_as(pg, LOGIN_REPLICATION, 0))
         op_fail(pg, ERR_INVALID, "the address of %s is not known", pg->op.order.upstream.name);
 }

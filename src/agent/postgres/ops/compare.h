@@ -11,7 +11,9 @@ struct compared {
     unsigned host;     /* which of its hosts answered */
 };
 
-/* Last part of CHECK_DIVERGENCE: compares `local` with the upstream's timeline history, and ends the operation. */
-void compare_with_upstream(struct pg *pg, const struct history_position *local);
+/* Last part of CHECK_DIVERGENCE: compares `local` with the upstream's timeline history, and ends the operation.
+ * `ancestors` has the ends of its earlier timelines, oldest first, and must last until then. */
+void compare_with_upstream(struct pg *pg, const struct history_position *local,
+                           const struct history_position *ancestors, unsigned ancestors_nr);
 
 #endif

@@ -9,17 +9,24 @@
 
 #include <assert.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 enum { QUERY_MS = 5000 };
 
 struct divergence {
     struct history_position local;
+    struct history_position *ancestors;
     struct wal_scan scan;
     unsigned logins_failed, scans_failed;
     bool unreplayed; /* local.timeline is that of WAL which replay has not reached */
 };
 
-OP_STATE(struct divergence, NULL);
+static void divergence_close(void *state)
+{
+    free(((struct divergence *)state)->ancestors);
+}
+
+OP_STATE(struct divergence, divergence_close);
 
 /* Reads from `start` on. A record must begin or end at `lsn`. */
 static void scan(struct pg *pg, uint64_t start, uint64_t lsn, bool near_end, op_next next)
@@ -28,6 +35,25 @@ static void scan(struct pg *pg, uint64_t start, uint64_t lsn, bool near_end, op_
                                        .exact = start == lsn, .near_end = near_end};
 
     seq_wal_scan(pg, request, &self(pg)->scan, next);
+}
+
+/* One position for each line: where that timeline ends. NULL without memory. */
+static struct history_position *ancestors_of(const struct history_job *history)
+{
+    struct history_position *ancestors = calloc(history->n, sizeof(*ancestors));
+
+    for (unsigned i = 0; ancestors != NULL && i < history->n; i++) {
+        ancestors[i].timeline = history->lines[i].timeline;
+        ancestors[i].lsn = history->lines[i].lsn;
+        if (i > 0) {
+            ancestors[i].parent = ancestors[i - 1].timeline;
+            ancestors[i].fork = ancestors[i - 1].lsn;
+        }
+    }
+    /* A timeline can fork before its parent began, and then has none of the WAL in between. */
+    for (unsigned i = history->n - 1; ancestors != NULL && i > 0; i--)
+        ancestors[i - 1].lsn = MIN(ancestors[i - 1].lsn, ancestors[i].lsn);
+    return ancestors;
 }
 
 /* The beginning of our own timeline, if its file is here: one number may name two timelines. */
@@ -44,8 +70,13 @@ static void divergence_forked(struct pg *pg, int err)
         local->parent = history->lines[history->n - 1].timeline;
         local->fork = history->lines[history->n - 1].lsn;
         local->lsn = self(pg)->unreplayed ? local->fork : local->lsn;
+        self(pg)->ancestors = ancestors_of(history);
+        if (self(pg)->ancestors == NULL) {
+            op_end(pg, ERR_NOMEM);
+            return;
+        }
     }
-    compare_with_upstream(pg, local);
+    compare_with_upstream(pg, local, self(pg)->ancestors, err == 0 ? history->n : 0);
 }
 
 static void divergence_history(struct pg *pg, int err)

@@ -8,7 +8,7 @@ from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.notifications import TOKEN, MailServer, Receiver
 from lab.features.procedures import restart_agent
 from lab.host import Host, init_cluster, token
-from lab.processes import wait_for
+from lab.processes import run, wait_for
 
 PASSWORD = 'pa"ss \\ w:ord'
 
@@ -134,6 +134,7 @@ def test_replacing_a_channel(make_cluster):
     with Receiver() as old, Receiver() as new:
         old.subscribe(cluster)
         wait_for(lambda: holders(cluster, old.url) == set(cluster.nodes), "the secret on all members")
+        earlier = leader.rest("/config")[1]
         new.code = 404
         status, text = notify(cluster, "url", input=new.url)
         assert status == 1 and "the former set-up stays" in text and "404" in text
@@ -146,6 +147,11 @@ def test_replacing_a_channel(make_cluster):
         witness.start()
         wait_for(lambda: holders(cluster, old.url) == set(), "the witness to delete it")
         wait_for(lambda: holders(cluster, new.url) == set(cluster.nodes), "the new secret on all members")
+        present = leader.rest("/config")[1]["notify"]
+        edited = json.dumps({**earlier, "maximum_lag_on_failover": 7})
+        cluster.cli("edit-config", "--force", "--replace=-", input=edited)
+        put = ["curl", "-fsS", "-XPUT", "--unix-socket", f"{leader.raft}/api.sock", "http://localhost/config"]
+        assert json.loads(run([*put, "-d", json.dumps(earlier)]).stdout)["notify"] == present
         assert notify(cluster, "test", node=witness)[0] == 0 and len(new.messages) == 2
 
 

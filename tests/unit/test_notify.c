@@ -487,10 +487,16 @@ static void a_receiver_that_refuses_everything_misses_nothing(void **state)
     s->nodes[0].banned = s->nodes[2].banned = true;
     lose(s, "n3");
     RECEIVES(s, 4000, "");
-    assert_int_equal(s->nodes[2].attempts, 3);
+    assert_int_equal(s->nodes[2].attempts, 8); /* whole, as a subject, and after 1, 2, 4, 8, 16 and 32 minutes */
     s->nodes[1].banned = false;
     fail_over(s, 3);
     RECEIVES(s, 10, "n1: failover recent_failover; n1: began member_unreachable; ");
+
+    s->nodes[1].banned = true;
+    fail_over(s, 4);
+    RECEIVES(s, 120, "");
+    s->nodes[1].banned = false;
+    RECEIVES(s, 120, "n1: failover recent_failover; ");
 }
 
 static void the_rate_is_bounded_and_nothing_is_lost(void **state)

@@ -11,7 +11,8 @@ enum {
     INTERVAL_MS = 120000,
     RETRY_FIRST_MS = 5000,
     RETRY_MAX_MS = 60000,
-    RETRY_REFUSED_MS = 3600000,
+    ASIDE_FIRST_MS = 60000, /* a proxy refuses for a short time while the service behind it is down */
+    ASIDE_MAX_MS = 3600000,
     FAILURES_TOGETHER = 3, /* after so many, one of the events may be the cause, so they take turns */
     EVENT_KEY_LEN = 3 * NAME_LEN,
     HEARTBEAT_MS = 60000,
@@ -182,7 +183,7 @@ static void find_news(json_t *events, struct channel *c, const struct notify_vie
  *
  * Only whole events share a message. An event is set aside, and not given up at once, because the receiver may be
  * refusing everything, or everything from this host. Its entry in c->attempts has its "form", and from its last attempt
- * "tried_ms" and the channel's count "accepted". */
+ * "tried_ms", the channel's count "accepted", and "aside_ms", the time until the next. */
 
 enum event_form { FORM_WHOLE,
                   FORM_SUBJECT,
@@ -221,7 +222,7 @@ static void forget_other_attempts(struct channel *c, const json_t *events)
 static bool stays_aside(const struct channel *c, const json_t *event, uint64_t now_ms)
 {
     return last_attempt(c, event, "form") == FORM_SET_ASIDE && last_attempt(c, event, "accepted") == c->accepted &&
-           now_ms < last_attempt(c, event, "tried_ms") + RETRY_REFUSED_MS;
+           now_ms < last_attempt(c, event, "tried_ms") + last_attempt(c, event, "aside_ms");
 }
 
 /* One cause raises its alarms over several seconds, and they should make one message. A failover never waits. */
@@ -356,7 +357,7 @@ static void record_told(struct channel *c, const json_t *event)
 
 static void record_event(struct channel *c, const json_t *event, enum delivery_outcome outcome, uint64_t now_ms)
 {
-    uint64_t form = last_attempt(c, event, "form");
+    uint64_t form = last_attempt(c, event, "form"), aside_ms = last_attempt(c, event, "aside_ms");
     bool given_up =
         outcome == DELIVERY_REFUSED && form == FORM_SET_ASIDE && c->accepted > last_attempt(c, event, "accepted");
     char key[EVENT_KEY_LEN];
@@ -367,9 +368,13 @@ static void record_event(struct channel *c, const json_t *event, enum delivery_o
     }
     if (outcome == DELIVERY_REFUSED)
         form = c->subject_only ? FORM_SET_ASIDE : FORM_SUBJECT;
+    if (outcome == DELIVERY_REFUSED && form == FORM_SET_ASIDE) {
+        aside_ms = aside_ms == 0 ? ASIDE_FIRST_MS : 2 * aside_ms;
+        aside_ms = aside_ms < ASIDE_MAX_MS ? aside_ms : ASIDE_MAX_MS;
+    }
     json_add(c->attempts, event_key(c, event, key),
-             json_pack("{s:I, s:I, s:I}", "form", (json_int_t)form, "tried_ms", (json_int_t)now_ms, "accepted",
-                       (json_int_t)c->accepted));
+             json_pack("{s:I, s:I, s:I, s:I}", "form", (json_int_t)form, "tried_ms", (json_int_t)now_ms, "accepted",
+                       (json_int_t)c->accepted, "aside_ms", (json_int_t)aside_ms));
 }
 
 static void note_accepted(struct channel *c, uint64_t now_ms)

@@ -1,6 +1,7 @@
 #include "http/internal.h"
 #include "pgquorum/backup.h"
 #include "pgquorum/member_rules.h"
+#include "pgquorum/secret_keys.h"
 
 #include <string.h>
 
@@ -196,9 +197,7 @@ static void config_try(struct config_op *c)
         op_reply_error(&c->op, 500, err_text(ERR_NOMEM));
         return;
     }
-    /* Only a patch changes this ID: an earlier one names deleted keys, and none would delete the present ones. */
-    json_object_del(c->next, "certificate");
-    json_add(c->next, "certificate", json_deep_copy(json_object_get(before, "certificate")));
+    secret_keys_keep(c->next, before);
     differs = !c->patch || dynconf_merge(c->next, c->given);
     (void)dynconf_expand_new_slots(before, c->next);
     if (!differs || json_equal(before, c->next))

@@ -12,6 +12,7 @@ struct takeover_candidate {
     struct ha_peer peer;       /* only the facts that rank it; lsn 0: the end of its WAL is not known yet */
     bool has_data;             /* it is reachable, and its data directory is a whole one of this cluster */
     bool last_primary;         /* it had the leader lock last, as far as is known */
+    bool promoted_outside;     /* no election gave it its timeline, which therefore proves nothing */
     char obstacle[REASON_LEN]; /* why it may not take over; "" if it may */
 };
 

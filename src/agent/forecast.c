@@ -96,7 +96,9 @@ static void gather_last_known(struct agent *agent, struct forecast *f)
 
         m->last_known.away = has_sites && sites_differ(site_of(s, m->shown.name), sites_home(s));
         m->last_known.in_sync = sync_trusts(s, m->shown.name);
-        m->last_known.foreign_data = s->cluster.system_id != 0 && system_id != s->cluster.system_id;
+        /* `recover` can go on with the version that the keeper of a major upgrade has. */
+        m->last_known.foreign_data = s->cluster.system_id != 0 && system_id != s->cluster.system_id &&
+                                     strcmp(s->transition.keeper, m->shown.name) != 0;
     }
 }
 

@@ -37,6 +37,7 @@ void takeover_candidate_of(const struct forecast *f, const struct forecast_membe
                  .in_sync = m->last_known.in_sync},
         .has_data = has_data(m),
         .last_primary = strcmp(m->shown.name, f->last_primary) == 0,
+        .promoted_outside = m->shown.self && f->view.salvage.provenance.promoted, /* only the member itself knows */
     };
     memcpy(ret->peer.name, m->shown.name, NAME_LEN);
     /* A takeover ends with a failover request for the member. */
@@ -105,6 +106,7 @@ json_t *takeover_candidate_json(const struct takeover_candidate *c)
     json_add_true(object, "synchronous", c->peer.in_sync);
     json_add_true(object, "has_data", c->has_data);
     json_add_true(object, "last_primary", c->last_primary);
+    json_add_true(object, "promoted_outside", c->promoted_outside);
     json_add_text(object, "obstacle", c->obstacle);
     return object;
 }
@@ -121,6 +123,7 @@ void takeover_candidate_parse(const json_t *object, struct takeover_candidate *r
                  .in_sync = member_flag(object, "synchronous")},
         .has_data = member_flag(object, "has_data"),
         .last_primary = member_flag(object, "last_primary"),
+        .promoted_outside = member_flag(object, "promoted_outside"),
     };
     snprintf(ret->peer.name, sizeof(ret->peer.name), "%s", member_text(object, "name"));
     snprintf(ret->obstacle, sizeof(ret->obstacle), "%s", member_text(object, "obstacle"));

@@ -106,6 +106,7 @@ def test_the_primary_is_reverted_beside_its_standby(make_cluster):
     wait_for(lambda: second.status("/raft") == 200, "the standby's agent")
     boot_without_leading("start_refused", first)
     assert_named(first, first, second)
+    assert "stop pgquorum there" in cluster.cli("takeover", node=second, check=False, input="").stderr
 
     first.stop()
     take_over(second, first)

@@ -57,6 +57,21 @@ def test_sites_and_a_power_cut(make_cluster):
     assert "east1 is the primary, not west2" in declined(local, "--candidate=west2")
 
 
+def test_a_survivor_was_promoted_by_hand(make_cluster):
+    cluster = site_cluster(make_cluster, {"east": 1, "west": 2}, mode="standby", options=["--ttl", "3"])
+    primary, standby, promoted = cluster.nodes
+    primary.sql("create table t as select 1 as n")
+    cluster.wait_caught_up()
+    primary.kill_all()
+    wait_advised(standby, standby)
+    promoted.sql("select pg_promote(false)")
+    wait_for(lambda: promoted.rest("/patroni")[1]["state"] == "stopped", "its agent to stop it")
+    assert "Choose with --candidate" in declined(standby)
+    said = cluster.cli("takeover", f"--lost={primary.name}", f"--candidate={standby.name}", node=standby).stdout
+    assert "promoted outside pgquorum" in said and "LESS WAL" not in said
+    assert standby.sql("select n from t") == [(1,)]
+
+
 def test_two_lost_volumes(make_cluster):
     cluster = init_cluster(make_cluster, options=["--ttl", "3"])
     primary, other, survivor = cluster.nodes

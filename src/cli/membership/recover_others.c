@@ -69,7 +69,6 @@ static void take_position(struct other *other, const json_t *status)
     p->timeline = (uint32_t)member_count(from, "timeline");
 }
 
-/* A member that is older than 0.5.0, or blank, does not describe itself. */
 static void guess_candidate(const struct recover *r, struct other *other, const json_t *status)
 {
     const struct state *state = &r->replay->state;
@@ -96,7 +95,8 @@ static void take_candidate(const struct recover *r, struct other *other, const j
     other->exact = other->candidate.peer.lsn != 0;
     if (!other->exact)
         take_position(other, status);
-    if (self == NULL)
+    other->guessed = self == NULL;
+    if (other->guessed)
         guess_candidate(r, other, status);
 }
 

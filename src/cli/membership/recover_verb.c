@@ -44,6 +44,8 @@ static void say_other(const struct cli *cli, const struct other *other)
         say_position(cli, "answers; ", c->peer.timeline, c->peer.lsn, other->exact ? "" : " at least");
         if (c->obstacle[0] != '\0')
             cli_say(cli, "    It may not become the primary: %s", c->obstacle);
+        else if (c->promoted_outside)
+            cli_say(cli, "    It was promoted outside pgquorum, so it may lack commits of a lower timeline");
         else if (c->peer.unfit != 0)
             cli_say(cli, "    It has a fault: run '%s doctor' there", cli->program);
     }
@@ -56,7 +58,7 @@ void recover_say_others(const struct recover *r)
     fputc('\n', r->cli->io.out);
 }
 
-void recover_say_slots(const struct recover *r)
+void recover_say_slots(const struct recover *r, bool renewed)
 {
     const struct state *state = &r->replay->state;
     buf_auto names = {.max = (size_t)SLOTS_MAX * (NAME_LEN + 2)};
@@ -64,9 +66,11 @@ void recover_say_slots(const struct recover *r)
     EACH_OF(state->slots, state->slots_nr, slot)
         buf_printf(&names, "%s%s", names.len > 0 ? ", " : "", slot->name);
     if (names.len > 0)
-        cli_say(r->cli, "These replication slots get a new generation: %s\n"
+        cli_say(r->cli, "These replication slots %s: %s\n"
                         "Their consumers may have read commits that will be missing. Stop them now, and resynchronize "
-                        "them afterwards.\n", buf_cstr(&names));
+                        "them afterwards.\n",
+                renewed ? "get a new generation" : "raise NO alarm, because that member is older than 0.5.0",
+                buf_cstr(&names));
 }
 
 static void say_facts(const struct recover *r)
@@ -381,7 +385,7 @@ static int recover_opened(struct recover *r)
     say_facts(r);
     if ((rv = recover_check_others(r)) != 0)
         return rv;
-    recover_say_slots(r);
+    recover_say_slots(r, true);
     rv = recover_confirm(r);
     return rv == 0 ? recover_confirmed(r) : rv;
 }

@@ -39,6 +39,12 @@ static const struct other *survivor_named(const struct recover *r, const char *n
     return FIRST_OF(r->others, r->others_nr, other, other->answers && strcmp(other->name, name) == 0);
 }
 
+static bool has_rival(const struct recover *r, const struct other *best)
+{
+    return ANY_OF(r->others, r->others_nr, other,
+                  other != best && other->answers && takeover_eligible(&other->candidate));
+}
+
 /* NULL after the error was printed. */
 static const struct other *choose(const struct recover *r)
 {
@@ -57,6 +63,10 @@ static const struct other *choose(const struct recover *r)
     else if (!takeover_eligible(&best->candidate))
         cli_error(r->cli, "%s may not become the primary: %s", best->name,
                   best->candidate.has_data ? best->candidate.obstacle : "it has no usable data");
+    else if (name == NULL && best->candidate.promoted_outside && has_rival(r, best))
+        cli_error(r->cli, "the WAL of %s cannot be compared with the others'. Choose with --candidate, which shows "
+                          "that member's last commit before it asks",
+                  best->name);
     else
         return best;
     return NULL;
@@ -113,7 +123,7 @@ static void say_loss(const struct recover *r, const struct other *best)
     cli_say(r->cli, "%s becomes the primary.", best->name);
     say_age(r->cli, best);
     EACH_OF(r->others, r->others_nr, other) {
-        if (other->answers && other->candidate.has_data &&
+        if (other->answers && other->candidate.has_data && !other->candidate.promoted_outside &&
             ranking_compare_wal(&other->candidate.peer, &best->candidate.peer) > 0)
             cli_say(r->cli, "  It has LESS WAL than %s.", other->name);
     }
@@ -121,7 +131,7 @@ static void say_loss(const struct recover *r, const struct other *best)
                     "The new primary will lack those; a member that returns with them keeps a copy for you.\n"
                     "A primary that is only cut off GOES ON TAKING WRITES until it hears of this. Make sure that\n"
                     "the missing members are powered off, or cut off from clients.\n");
-    recover_say_slots(r);
+    recover_say_slots(r, !best->guessed);
 }
 
 static int ask_to_agree(const struct recover *r, const struct other *other, const char *body)
@@ -201,6 +211,23 @@ static int follow(const struct recover *r, const struct other *chosen)
     }
 }
 
+/* That member has a majority. A reverted primary of two hosts is one by itself, so that alone proves nothing. */
+static int meet_majority(const struct recover *r, const struct other *other)
+{
+    const struct other *self = survivor_named(r, r->from.name);
+    cluster_auto c = {.document = self != NULL && !self->quorum ? cli_get_json(r->cli, self->base, "/cluster") : NULL};
+    const char *refusal = member_text(cluster_member(&c, other->name), "refused");
+
+    if (refusal[0] != '\0')
+        return cli_error(r->cli, "%s has a majority, but it and this member are not connected: %s.\nOnly if %s has "
+                                 "outdated data, as after a revert to a snapshot: stop pgquorum there, and repeat this",
+                         other->name, refusal, other->name);
+    if (recovery_count(r->replay->state.cluster.generation) > 0) /* the command is repeated */
+        return follow(r, other);
+    return cli_error(r->cli, "%s has a majority, so there is nothing to take over: see '%s explain'", other->name,
+                     r->cli->program);
+}
+
 static int take_over(struct recover *r)
 {
     const struct other *best;
@@ -210,11 +237,8 @@ static int take_over(struct recover *r)
     others_find(r);
     ask_survivors(r);
     for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
-        if (other->quorum && recovery_count(r->replay->state.cluster.generation) > 0) /* the command is repeated */
-            return follow(r, other);
         if (other->quorum)
-            return cli_error(r->cli, "%s has a majority, so there is nothing to take over: see '%s explain'",
-                             other->name, r->cli->program);
+            return meet_majority(r, other);
     }
     recover_say_others(r);
     if ((best = choose(r)) == NULL)

@@ -302,8 +302,8 @@ enum {
     COLUMN_ROWS_REMOVED,
 };
 
-/* A row for each file, with its relation or NULL. An index that is still being built has pages that no WAL covers yet.
- * Nothing here waits for a lock on a user's table. NULL if the database cannot be asked. */
+/* A row for each file, with its relation or NULL. Nothing here waits for a lock on a user's table.
+ * NULL if the database cannot be asked. */
 static PGresult *name_relations(struct lost_files *lost, const char *database, const struct lost_file *files, size_t nr)
 {
     static const char query[] =
@@ -313,8 +313,7 @@ static PGresult *name_relations(struct lost_files *lost, const char *database, c
         "  pg_stat_get_tuples_deleted(c.oid) + pg_stat_get_tuples_updated(c.oid)"
         " FROM unnest(string_to_array($1, ',')::oid[], string_to_array($2, ',')::oid[])"
         " WITH ORDINALITY f(space, node, n)"
-        " LEFT JOIN pg_class c ON c.oid = pg_filenode_relation(space, nullif(node, 0)) AND c.relpersistence = 'p'"
-        "  AND NOT EXISTS (SELECT FROM pg_index WHERE indexrelid = c.oid AND NOT indisvalid) ORDER BY n";
+        " LEFT JOIN pg_class c ON" SQL_RELATION_OF_FILE "ORDER BY n";
     buf_auto spaces = {.max = LIST_BYTES_MAX}, nodes = {.max = LIST_BYTES_MAX};
     PGconn *conn = same_text(database, PQdb(lost->source)) ? lost->source : connect_to(lost, database, NO_TIMEOUT);
     PGresult *res = NULL;

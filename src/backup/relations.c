@@ -98,8 +98,7 @@ static PGconn *enter(const struct catalog *catalog, const char *database)
 }
 
 /* Takes back the dismissal of those that the catalog names. A drop or a truncation is in the WAL before its own server
- * shows it, but holds an exclusive lock until then. So the locks are read first. An index that is not valid can have
- * pages that were never logged. */
+ * shows it, but holds an exclusive lock until then. So the locks are read first. */
 static bool ask_database(const struct catalog *catalog, const char *name, struct suspects *part)
 {
     static const char locks_query[] =
@@ -108,8 +107,7 @@ static bool ask_database(const struct catalog *catalog, const char *name, struct
     static const char named_query[] =
         "SELECT n - 1, c.oid = ANY ($3::oid[]) FROM unnest(string_to_array($1, ',')::oid[],"
         " string_to_array($2, ',')::oid[]) WITH ORDINALITY AS f(space, node, n)"
-        " JOIN pg_class c ON c.oid = pg_filenode_relation(space, node) WHERE relpersistence = 'p'"
-        " AND NOT EXISTS (SELECT FROM pg_index WHERE indexrelid = c.oid AND NOT indisvalid)";
+        " JOIN pg_class c ON" SQL_RELATION_OF_FILE;
     struct backup_job *job = catalog->job;
     result_auto *locks = QUERY(job, catalog->conn, locks_query, NUMBER_TEXT(part->all->file.database));
     result_auto *named = NULL;

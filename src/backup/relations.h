@@ -45,4 +45,13 @@ bool suspects_keep_permanent(const struct catalog *catalog, PGconn *primary, str
 void suspects_describe(const struct catalog *catalog, const struct suspects *list, const char *prefix,
                        char ret[REASON_LEN]);
 
+/* An SQL condition: the row `c` of pg_class is the permanent, valid relation whose file is `node` in the tablespace
+ * `space`. For a mapped catalog such as pg_class, pg_filenode_relation() ignores the tablespace. It would thus name the
+ * files that a moved database has left behind. An index that is not valid can have pages that were never logged. */
+#define SQL_RELATION_OF_FILE                                                           \
+    " c.oid = pg_filenode_relation(space, nullif(node, 0)) AND c.relpersistence = 'p'" \
+    " AND space = coalesce(nullif(c.reltablespace, 0),"                                \
+    "  (SELECT dattablespace FROM pg_database WHERE datname = current_database()))"    \
+    " AND NOT EXISTS (SELECT FROM pg_index WHERE indexrelid = c.oid AND NOT indisvalid) "
+
 #endif

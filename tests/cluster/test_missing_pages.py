@@ -8,13 +8,14 @@ import pytest
 
 from lab.features.backups import backed_up_cluster, backup, backup_json
 from lab.features.chains import listed, spoiled_cluster
-from lab.features.configuration import configure
+from lab.features.configuration import add_tablespace
 from lab.features.damaged_pages import (CONTENTS, PAGE, assert_clean, codes, compare_files, damage, file_of, fill,
                                         scrub, shorten, standbys, zero)
+from lab.features.divergence import diverge
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import old_cluster
 from lab.host import init_cluster
-from lab.processes import wait_for
+from lab.processes import run, wait_for
 from lab.sql import query
 
 
@@ -196,9 +197,7 @@ def test_a_standby_that_replays_the_move_of_a_database_twice(make_cluster):
     """PostgreSQL then empties the new directory, and copies the old one, which is gone."""
     cluster = old_cluster(make_cluster, 18)
     primary, (crashed, intact) = cluster.primary(), standbys(cluster)
-    configure(cluster, "-p", "allow_in_place_tablespaces=on")
-    wait_for(lambda: all(n.value("show allow_in_place_tablespaces") == "on" for n in cluster.nodes), "reloads")
-    primary.sql("create tablespace second location ''")
+    add_tablespace(cluster, "second")
     primary.sql("create database app")
     query(primary.dsn(dbname="app"), "create table orders as select generate_series(1, 100)")
     query(primary.dsn(), "checkpoint")
@@ -214,3 +213,21 @@ def test_a_standby_that_replays_the_move_of_a_database_twice(make_cluster):
     cluster.wait_caught_up()
     primary.kill_all()
     assert query(cluster.wait_primary(other_than=primary).dsn(dbname="app"), "select count(*) from orders") == [(100,)]
+
+
+def test_files_that_a_moved_database_has_left_are_no_difference(make_cluster):
+    """They stay after a crash at the end of the move, and on a standby until it has replayed their removal."""
+    cluster = old_cluster(make_cluster, 18, size=2, witness=True)
+    primary = cluster.primary()
+    add_tablespace(cluster, "second")
+    primary.sql("create database app")
+    query(primary.dsn(), "alter database app set tablespace second")
+    cluster.new_table()
+    cluster.wait_caught_up()
+    (moved,) = Path(primary.data).glob("pg_tblspc/*/*/[0-9]*")
+    run(["cp", "-a", str(moved), f"{primary.data}/base"])
+    assert "could not be compared" not in scrub(cluster)
+    old, _ = diverge(cluster)
+    old.start()
+    cluster.settle()
+    assert "running pg_rewind" in old.log() and not list(Path(old.data).parent.glob("*.pgquorum-files-*"))

@@ -14,7 +14,7 @@ from pathlib import Path
 import psycopg2
 
 from lab.features.backups import backed_up_cluster, backup, backup_json
-from lab.features.configuration import configure
+from lab.features.configuration import add_tablespace, configure
 from lab.features.damaged_pages import compare_files, fill, scrub, shorten, standbys
 from lab.features.findings import seen_everywhere
 from lab.plain_postgres import major
@@ -167,10 +167,8 @@ def test_no_false_difference(cluster):
     chance = random.Random(seed)
     print(f"seed {seed}")
     configure(cluster, "-p", "max_wal_size=96MB", "-p", "min_wal_size=32MB")
-    if major() >= 17:  # members on one host can have only this kind, which an older pg_rewind cannot handle
-        configure(cluster, "-p", "allow_in_place_tablespaces=on")
-        wait_for(lambda: all(n.value("show allow_in_place_tablespaces") == "on" for n in cluster.nodes), "reloads")
-        cluster.primary().sql("create tablespace second location ''")
+    if major() >= 17:
+        add_tablespace(cluster, "second")
     fill(cluster)
     with churn(cluster, seed, counts):
         while counts["events"] < len(EVENTS) or time.monotonic() < end:

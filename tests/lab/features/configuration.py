@@ -64,3 +64,10 @@ def wait_ttl(nodes, seconds):
 def configure(cluster, *words):
     cluster.cli("edit-config", "--force", *words, node=next(node for node in cluster.nodes if node.running()))
     cluster.wait_applied()
+
+
+def add_tablespace(cluster, name):
+    """Members on one host can have only an in-place tablespace, which pg_rewind handles from PostgreSQL 17."""
+    configure(cluster, "-p", "allow_in_place_tablespaces=on")
+    wait_for(lambda: all(n.value("show allow_in_place_tablespaces") == "on" for n in cluster.nodes), "reloads")
+    cluster.primary().sql(f"create tablespace {name} location ''")

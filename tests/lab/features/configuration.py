@@ -69,5 +69,6 @@ def configure(cluster, *words):
 def add_tablespace(cluster, name):
     """Members on one host can have only an in-place tablespace, which pg_rewind handles from PostgreSQL 17."""
     configure(cluster, "-p", "allow_in_place_tablespaces=on")
-    wait_for(lambda: all(n.value("show allow_in_place_tablespaces") == "on" for n in cluster.nodes), "reloads")
+    servers = [node for node in cluster.nodes if node.verb == "run"]
+    wait_for(lambda: all(n.value("show allow_in_place_tablespaces") == "on" for n in servers), "reloads")
     cluster.primary().sql(f"create tablespace {name} location ''")

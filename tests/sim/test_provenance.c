@@ -61,6 +61,7 @@ static void test_only_standbys_are_blocked(void **state)
     assert_string_equal(standby->pg.loaded_sync, SYNC_BLOCK);
     sim_power_off(primary);
     run(SOON_MS);
+    primary->pg.data.provenance[0] = '\0'; /* as an earlier release leaves it, which is no reason for a copy */
     sim_power_on(primary);
     while (!sim_pg_lives(&primary->pg))
         run(1);
@@ -142,6 +143,22 @@ static void test_primary_keeps_what_it_committed_alone(void **state)
     sim_close(&sim);
 }
 
+/* Its timeline could have the primary's ID, and streaming would then overwrite its WAL. */
+static void test_data_in_doubt_is_compared_before_it_starts(void **state)
+{
+    (void)state;
+    start(0);
+    sim_new_disk(standby, false);
+    standby->pg.data.provenance[strlen("generation ")] = '7';
+    sim_tell_addresses(standby);
+    sim_power_on(standby);
+    for (uint64_t end_ms = sim.world.now_ms + LONG_MS; !sim_pg_lives(&standby->pg);)
+        assert_true(sim_step(&sim, end_ms));
+    assert_non_null(strstr(standby->pg.data.provenance, "generation 1\n"));
+    await(sim_healthy);
+    sim_close(&sim);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -149,6 +166,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_promoted_standby_keeps_its_commits),
         cmocka_unit_test(test_promoted_standby_is_not_elected),
         cmocka_unit_test(test_primary_keeps_what_it_committed_alone),
+        cmocka_unit_test(test_data_in_doubt_is_compared_before_it_starts),
     };
 
     if (argc > 1)

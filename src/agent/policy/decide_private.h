@@ -54,6 +54,8 @@ uint64_t own_wal_readable_lsn(const struct ha_view *v);
 
 /* The cluster has gone on without this node's side. */
 bool decide_replaced(const struct ha_view *v);
+/* The data must be checked against the primary. A standby cluster has none. */
+bool decide_in_doubt(const struct ha_view *v);
 
 /* ---- salvage.c ---- */
 

@@ -112,7 +112,11 @@ bool fork_gate_holds(const struct ha_view *v)
     bool inconsistent = pg->run == PG_RUN_STARTING && v->now_ms >= pg->progress_ms + INCONSISTENT_MS;
     /* An earlier agent has let it stream. The comparison follows at once. */
     bool adopted = streams(v) && v->fork_gate.compared_ms == 0;
+    /* S86. Its own timeline may have the primary's ID, and streaming would overwrite the commits that it must keep. */
+    bool in_doubt = decide_in_doubt(v) && !pg->receiver_streaming;
 
+    if (in_doubt && !inconsistent)
+        return true;
     return v->fork_gate.phase == FORK_GATE_CLOSED && !inconsistent && !adopted;
 }
 

@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
+enum { FIRST_GENERATION = 1 };
+
 /* ---- the file ---- */
 
 /* The member's name follows, to the end of the file. */
@@ -26,7 +28,7 @@ static void load(struct provenance *p, const char *name, const char text[PROVENA
 
     memcpy(p->loaded, text, PROVENANCE_LEN);
     if (sscanf(text, FORMAT "%n", &p->generation, &p->node_id, &timeline, &standby, &promoted, &alone, &name_at) != 6)
-        p->generation = 0;
+        p->generation = FIRST_GENERATION;
     if (strcmp(text + name_at, name) != 0) { /* an operator has copied another member's directory */
         p->timeline = 0;
         p->standby = false;
@@ -86,7 +88,7 @@ bool decide_replaced(const struct ha_view *v)
 
 static void observe(struct provenance *p, const struct ha_view *v)
 {
-    if (strcmp(p->loaded, v->pg->provenance) != 0)
+    if (p->generation == 0 || strcmp(p->loaded, v->pg->provenance) != 0)
         load(p, v->name, v->pg->provenance);
     if (v->pg->data == PG_DATA_USED)
         observe_promotion(p, v);
@@ -151,4 +153,9 @@ const char *provenance_doubt(const struct provenance *p, const struct ha_view *v
 bool provenance_wrote_wal(const struct provenance *p, const struct ha_view *v)
 {
     return p->timeline != 0 && p->timeline == ha_view_timeline(v) && v->dynconf->standby_cluster == NULL;
+}
+
+bool decide_in_doubt(const struct ha_view *v)
+{
+    return v->dynconf->standby_cluster == NULL && provenance_doubt(&v->salvage.provenance, v) != NULL;
 }

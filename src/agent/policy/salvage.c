@@ -169,7 +169,9 @@ static bool changes_data(const struct ha_plan *plan)
 /* So can one that runs, while its replay has not reached the fork. */
 static bool follows(const struct ha_view *v, const struct ha_plan *plan)
 {
-    return v->lock.phase == LOCK_HELD && !v->dynconf->pause &&
+    bool held_back = v->pg->run != PG_RUN_NONE && decide_in_doubt(v); /* by fork_gate_holds(), also in pause */
+
+    return v->lock.phase == LOCK_HELD && (!v->dynconf->pause || held_back) &&
            (plan->role == HA_KEEP || plan->role == HA_FOLLOW || plan->role == HA_CHECK_DIVERGENCE ||
             (plan->role == HA_STOP && plan->code == REASON_stopping_for_rewind));
 }
@@ -230,9 +232,11 @@ static void decide_copy(const struct ha_view *v, struct ha_plan *plan)
 static void decide_doubt(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct ha_peer *primary = running_primary(v);
+    /* A standby can overwrite its own WAL from the archive, so it starts only if an election may need it. */
+    bool needless_start = plan->role == HA_START_STANDBY && (v->raft.replays_past || plan->code == REASON_starting_standby);
 
     if (primary == NULL) {
-        if (replaces_data(plan)) {
+        if (replaces_data(plan) || needless_start) {
             plan->role = HA_KEEP;
             say(plan, REASON_rejoin_awaits_new_primary);
         }
@@ -265,7 +269,7 @@ void decide_salvage(const struct ha_view *v, struct ha_plan *plan)
         say_plain(plan, wait);
     } else if (v->local.promise.epoch != 0) {
         decide_copy(v, plan);
-    } else if (own_primary && provenance_doubt(&s->provenance, v) != NULL) {
+    } else if (decide_in_doubt(v)) {
         decide_doubt(v, plan);
     } else if (changes_data(plan) && s->unrecorded_ms != 0 && v->now_ms < s->unrecorded_ms + RECORD_MS) {
         plan->role = HA_KEEP;

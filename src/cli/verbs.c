@@ -490,7 +490,7 @@ static const struct cli_verb verbs[] = {
     {RARE, "witness", "Run a voter without PostgreSQL", "CONFIG_FILE", "witness /etc/pgquorum/pgquorum.yml", NULL,
      NULL},
     {RARE, "container",
-     "Run a member from environment variables; apply their member list (scale) or their secret (new-secret)",
+     "Run a member from environment variables; a subcommand applies their member list or a new secret",
      "[OPTIONS] [scale|new-secret]", "container scale --force", container_verb, container_options},
     {RARE, "completion", "Print the completion script for bash", "", "completion > /etc/bash_completion.d/pgquorum",
      completion_verb, NULL},

@@ -197,7 +197,8 @@ def test_planned_work_sends_nothing(cluster):
         logs = [node.whole_log() for node in cluster.nodes]
         assert restart_agent(cluster, leader).returncode == 0
         cluster.settle()
-        assert [node for node, log in zip(cluster.nodes, logs) if "(wrong)" in node.whole_log()[len(log):]] == []
+        since = "".join(node.whole_log()[len(log):] for node, log in zip(cluster.nodes, logs))
+        assert "(wrong)" not in since, since
         stopped = cluster.standbys()[0]
         assert stopped.stop() == 0
         seen_everywhere(leader, "member_unreachable", "wrong", stopped)

@@ -16,9 +16,9 @@ struct commit_point {
     uint64_t digest;                   /* chained over all commands up to there */
     uint64_t proposer, proposed_index; /* state_last_proposal() */
     uint64_t configuration_index;
-    uint64_t voters;       /* a digest of their IDs */
-    uint64_t voters_index; /* where they last changed; in a compacted log, perhaps a later membership entry */
-    bool votes;            /* this node is one of them */
+    uint64_t voters;             /* a digest of their IDs */
+    uint64_t voters_index;       /* where they last changed; in a compacted log, perhaps a later membership entry */
+    bool votes;                  /* this node is one of them */
     uint32_t inherited_timeline; /* the newest on which a member outside the primary's site has led, ... */
     uint64_t records_index;      /* ... by the records that are left since the last removal or major upgrade, here */
 };
@@ -30,7 +30,8 @@ struct claim {
     bool primary;  /* its PostgreSQL runs as one */
 };
 
-enum standing { /* from the best for this node to the worst */
+/* From the best for this node to the worst. */
+enum standing {
     STANDING_NONE,
     STANDING_PEER_STALE,
     STANDING_REFUSED,  /* the peer refuses this node, or the TLS handshake fails, and that proves nothing */

@@ -14,7 +14,7 @@
 #define TEXT_CERTIFICATE "certificate"  /* in every message about a refused certificate */
 #define TEXT_TLS_ALERT "the other end refuses the connection"
 #define TEXT_TLS_FAILED "TLS handshake failed"
-#define TEXT_REFUSED_BY "refused by"    /* a hello was refused, and not as a normal step of a join */
+#define TEXT_REFUSED_BY "refused by" /* a hello was refused, and not as a normal step of a join */
 
 /* Stands for a value from a local file in an answer to a caller without credentials. */
 #define TEXT_CONCEALED "[hidden]"

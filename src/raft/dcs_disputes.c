@@ -22,7 +22,10 @@ bool dcs_withdrawn(const struct dcs *d)
     struct dispute worst;
 
     dcs_worst_dispute(d, &worst);
-    return worst.gives_way || (worst.diverged && worst.standing == STANDING_SELF_STALE && d->state.lock.phase != LOCK_HELD);
+    if (worst.gives_way)
+        return true;
+    /* A stale side that leads all the same, as by an operator's choice, must be able to admit the others anew. */
+    return worst.diverged && worst.standing == STANDING_SELF_STALE && d->state.lock.phase != LOCK_HELD;
 }
 
 void dcs_claim(void *ctx, struct claim *ret)

@@ -9,6 +9,7 @@ from lab.backends.vip import CabledHost, VipCluster
 from lab.cluster import Cluster
 from lab.features.configuration import configure
 from lab.features.findings import in_api, seen_everywhere
+from lab.features.kept_commits import rescue
 from lab.features.releases import LAST, install, use
 from lab.features.sites import site_cluster
 from lab.features.snapshots import Snapshot
@@ -31,17 +32,18 @@ def wait_primary(node: Host) -> None:
     wait_for(lambda: node.status("/primary") == 200, f"{node} to lead")
 
 
+def reason(node: Host) -> str:
+    return node.rest("/patroni")[1]["pgquorum"]["reason_code"]
+
+
 def wait_reason(node: Host, code: str) -> None:
-    wait_for(lambda: node.rest("/patroni")[1]["pgquorum"]["reason_code"] == code, f"the reason {code} on {node}")
+    wait_for(lambda: reason(node) == code, f"the reason {code} on {node}")
 
 
-def boot_without_leading(code: str, *nodes: Host) -> None:
-    for node in nodes:
-        node.start()
-    for node in nodes:
-        wait_for(lambda node=node: node.status("/primary") == 200 or
-                 node.rest("/patroni")[1]["pgquorum"]["reason_code"] == code, f"{node} to decide")
-        assert node.status("/primary") != 200
+def boot_without_leading(code: str, node: Host) -> None:
+    node.start()
+    wait_for(lambda: node.status("/primary") == 200 or reason(node) == code, f"{node} to decide")
+    assert node.status("/primary") != 200
 
 
 def assert_named(stale: Host, *askers: Host) -> None:
@@ -52,13 +54,10 @@ def assert_named(stale: Host, *askers: Host) -> None:
         assert [line.split()[1] for line in listed.splitlines() if "| refused " in line] == [stale.name], listed
 
 
-def reseed(*nodes: Host) -> None:
-    for node in nodes:
-        node.stop()
-    for node in nodes:
-        node.cluster.cli("raft", "reseed", node=node)
-    for node in nodes:
-        node.start()
+def reseed(node: Host) -> None:
+    node.stop()
+    node.cluster.cli("raft", "reseed", node=node)
+    node.start()
 
 
 def take_over(node: Host, lost: Host) -> None:
@@ -137,6 +136,11 @@ def test_two_primaries_meet(make_cluster):
     assert first.postmaster() is None
     second.sql("insert into t values (3)")
     assert second.postmaster() == postmaster
+
+    reseed(first)
+    assert rescue(first, second) == [-2, 1]
+    cluster.wait_caught_up()
+    assert rows(first) == [1, 2, 3]
 
 
 def test_a_repaired_host_has_outdated_secrets(make_cluster):

@@ -56,14 +56,11 @@ static void follow_log(struct sim_node *n)
     const struct identity *id = dcs_identity(n->dcs);
     const struct state *state = dcs_state(n->dcs);
     uint64_t truth = sim_check_digest(n->sim, state->index);
+    bool same = truth == (state->digest | 1);
 
-    if (id->incarnation != r->incarnation || id->generation != r->generation)
+    if (id->incarnation != r->incarnation || id->generation != r->generation || (same && state->index >= r->index))
         r->stale = false;
-    else if (truth != 0 && truth != (state->digest | 1))
-        r->forked = true;
-    else if (truth != 0 && state->index >= r->index)
-        r->stale = false;
-    else if (state->index > sim_check_index(n->sim))
+    else if ((truth != 0 && !same) || state->index > sim_check_index(n->sim))
         r->forked = true;
 }
 

@@ -9,7 +9,7 @@
 struct sim;
 struct fake_fs;
 
-struct sim_revert { /* of one node */
+struct sim_revert {
     struct fake_fs *image; /* its snapshot: the Raft directory, NULL none, ... */
     struct sim_data data;  /* ... and the data directory */
     bool stale;

@@ -41,14 +41,15 @@ static const struct topology topologies[] = {
 static struct sim sim;
 static const struct topology *topology;
 
-#define EACH_NODE(n) for (struct sim_node *n = sim.nodes; n < sim.nodes + sim.nodes_nr; n++)
-#define EACH_OF_SIDE(n) for (struct sim_node *n = sim.nodes; n < sim.nodes + topology->side_nr; n++)
+#define EACH_SIM_NODE(n) for (struct sim_node * (n) = sim.nodes; (n) < sim.nodes + sim.nodes_nr; (n)++)
+#define EACH_OF_SIDE(n) for (struct sim_node * (n) = sim.nodes; (n) < sim.nodes + topology->side_nr; (n)++)
 #define EXPECT(limit_ms, condition) require(sim_until(&sim, limit_ms, condition), #condition)
 
 static void require(bool holds, const char *what)
 {
     if (sim.failure[0] != 0 || !holds)
-        fail_msg("%s, seed %u: %s", topology->layout, (unsigned)sim.setup.seed, sim.failure[0] != 0 ? sim.failure : what);
+        fail_msg("%s, seed %u: %s", topology->layout, (unsigned)sim.setup.seed,
+                 sim.failure[0] != 0 ? sim.failure : what);
 }
 
 static void run(uint64_t ms)
@@ -64,7 +65,7 @@ static uint64_t draw(uint64_t below)
 
 static struct sim_node *open_node(bool stale)
 {
-    EACH_NODE(n) {
+    EACH_SIM_NODE(n) {
         if (n->revert.stale == stale && sim_pg_accepts(&n->pg))
             return n;
     }
@@ -138,7 +139,7 @@ static void reboot(struct sim_node *n)
 
 static void reboot_intact(void)
 {
-    EACH_NODE(n) {
+    EACH_SIM_NODE(n) {
         if (!n->revert.stale)
             reboot(n);
     }
@@ -180,7 +181,7 @@ static struct sim_node *most_wal(void)
 {
     struct sim_node *best = NULL;
 
-    EACH_NODE(n) {
+    EACH_SIM_NODE(n) {
         if (n->up && (best == NULL || sim_pg_end(&n->pg) > sim_pg_end(&best->pg)))
             best = n;
     }
@@ -190,7 +191,7 @@ static struct sim_node *most_wal(void)
 /* As the findings advise. The model cannot tell two timelines with one ID apart, so a host that has led is emptied. */
 static void rejoin_stale(bool with_new_data)
 {
-    EACH_NODE(n) {
+    EACH_SIM_NODE(n) {
         if (n->revert.stale)
             sim_power_off(n);
     }
@@ -198,13 +199,13 @@ static void rejoin_stale(bool with_new_data)
     if (sim_raft_leader(&sim) == NULL) {
         sim_take_over(most_wal());
     } else {
-        EACH_NODE(n) {
+        EACH_SIM_NODE(n) {
             if (n->revert.stale)
                 sim_new_disk(n, with_new_data);
             sim_tell_addresses(n);
         }
     }
-    EACH_NODE(n)
+    EACH_SIM_NODE(n)
         sim_power_on(n);
     EXPECT(LONG_MS, sim_healthy);
 }
@@ -302,6 +303,9 @@ static void two_primaries(void)
     snapshot_side();
     move_primary();
     lead_unheard();
+    sim_isolate(&sim, open_node(true)->index, false);
+    expect_undisturbed(open_node(false), SOON_MS);
+    require(!stale_leads(&sim), "S105: no neighbour that is still cut off succeeds it");
     cut(false);
     expect_undisturbed(open_node(false), SOON_MS);
     EACH_OF_SIDE(n)
@@ -323,7 +327,8 @@ static void late_standbys(void)
         reboot_intact();
     cut(false);
     expect_undisturbed(open_node(true), SOON_MS);
-    require(sim_clients_missing(&sim, &sim.nodes[topology->side_nr].pg) < 10 * SIM_PG_RECORD, "the standby keeps its data");
+    require(sim_clients_missing(&sim, &sim.nodes[topology->side_nr].pg) < 10 * SIM_PG_RECORD,
+            "the standby keeps its data");
 }
 
 static void test_longer_stale_log_is_refused(void **state)

@@ -101,7 +101,8 @@ static struct handshake_side primary(unsigned variant, uint64_t incarnation, str
 {
     *h = (struct hello){.joined = true, .incarnation = incarnation, .generation = 1 + (variant & 1)};
     h->claim = (struct claim){.majority = true, .primary = true};
-    h->claim.committed = (struct commit_point){.voters = variant & 2, .voters_index = variant & 4, .votes = variant & 8};
+    h->claim.committed =
+        (struct commit_point){.voters = variant & 2, .voters_index = variant & 4, .votes = variant & 8};
     return (struct handshake_side){h, variant & 16 ? HELLO_REFUSED_PASSED : HELLO_REFUSED_DIVERGED};
 }
 

@@ -9,11 +9,11 @@ static struct finding *add_refusal(struct judgement *j, const char *name, const 
     const char *advice = "the network is not the cause: follow the message, on that host";
 
     if (stale)
-        advice = "stop pgquorum on that host. If another member is the primary, run `pgquorum raft reseed` on the stopped "
-                 "host; if the others have no majority, run `pgquorum takeover` on one of them. Then start it again";
+        advice = "stop pgquorum on that host. If another member is the primary, run `pgquorum raft reseed` on the "
+                 "stopped host; if the others have no majority, run `pgquorum takeover` on one of them. Then start it";
     else if (strstr(cause, TEXT_SECRET_KEY) != NULL)
-        advice = "run `pgquorum list` there: if it is a primary after a takeover, stop this side. Otherwise give it the "
-                 "same raft.password and scope as the other members, and reload it";
+        advice = "run `pgquorum list` there: if it is a primary after a takeover, stop this side. Otherwise give it "
+                 "the same raft.password and scope as the other members, and reload it";
     return FINDING_ADD(j, member_refused, name, name, cause, advice);
 }
 
@@ -93,11 +93,12 @@ void judge_absent_members(struct judgement *j, const struct judge_input *in)
     {
         const struct member_status *s = m->shown.status;
         const char *name = m->shown.name;
+        bool stale = m->candidate.standing == STANDING_PEER_STALE;
 
         if (judge_present(m))
             continue;
         if (m->shown.refusal != NULL)
-            add_refusal(j, name, m->shown.refusal, m->candidate.standing == STANDING_PEER_STALE)->grace_ms = GRACE_MOMENT_MS;
+            add_refusal(j, name, m->shown.refusal, stale)->grace_ms = GRACE_MOMENT_MS;
         else if (judge_informed(in))
             add_unreachable(j, in, m);
         if (s != NULL && s->archive.pending_files + s->archive.kept_files > 0)

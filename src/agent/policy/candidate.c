@@ -43,6 +43,12 @@ static bool needs_comparison(const struct ha_view *v)
     return !chosen && v->rejoin.phase == REJOIN_UNVERIFIED && v->pg->timeline < v->cluster.timeline;
 }
 
+/* S105. A connected member has the same log, so this node must not succeed it, even before its own handshake. */
+static bool neighbour_gave_way(const struct ha_view *v)
+{
+    return ANY_OF(v->peers, v->peers_nr, p, p->fresh && (p->obstacles & OBSTACLE_BIT(OBSTACLE_GAVE_WAY)) != 0);
+}
+
 static uint32_t local_obstacles(const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
@@ -51,7 +57,7 @@ static uint32_t local_obstacles(const struct ha_view *v)
         [OBSTACLE_RAFT_BEHIND] = !v->raft.ready || !v->raft.caught_up,
         [OBSTACLE_NO_MAJORITY] = !v->raft.quorum,
         [OBSTACLE_CONTACTING_PEERS] = v->raft.unmet,
-        [OBSTACLE_REFUSED] = v->other_side.phase == OTHER_SIDE_REFUSED,
+        [OBSTACLE_REFUSED] = v->other_side.phase == OTHER_SIDE_REFUSED || neighbour_gave_way(v),
         [OBSTACLE_GAVE_WAY] = v->raft.dispute.gives_way,
         [OBSTACLE_STOPPING] = v->asked.stop,
         [OBSTACLE_BUSY] = pg->order != PG_ORDER_NONE && pg->order != PG_ORDER_DETACH && pg->order != PG_ORDER_CHECK_WAL,

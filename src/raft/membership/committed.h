@@ -5,8 +5,8 @@
 #include "pgquorum/engine.h"
 #include "pgquorum/state.h"
 
-/* What this node knows to be committed, kept to compare other nodes' logs with it (S103). Raft compares only indexes and
- * terms, and a reverted voter uses both again for other entries. Pure; starts zeroed. */
+/* What this node knows to be committed, kept to compare other nodes' logs with it (S103). Raft compares only indexes
+ * and terms, and a reverted voter uses both again for other entries. Pure; starts zeroed. */
 
 enum { COMMITTED_DIGESTS = 2048 }; /* more entries than lie between two snapshots */
 

@@ -1,6 +1,6 @@
-/* S103. Two logs can diverge after the handshake, as when reverted voters connect first and then elect a leader. So each
- * node shows its commit point again when that has moved. The one that finds a difference ends the connection, and the
- * next handshake is refused. */
+/* S103. Two logs can diverge after the handshake, as when reverted voters connect first and then elect a leader. So
+ * each node shows its commit point again when that has moved. The one that finds a difference ends the connection, and
+ * the next handshake is refused. */
 
 #include "peer_private.h"
 

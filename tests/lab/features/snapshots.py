@@ -13,7 +13,8 @@ class Snapshot:
     def __init__(self, node: Node) -> None:
         self.node = node
         self.image = Path(run(["mktemp", "-d", f"{node.cluster.directory}/snapshot-XXXX"]).stdout.strip())
-        self.directories = {name: path for name, path in (("data", node.data), ("raft", node.raft)) if Path(path).exists()}
+        paths = {"data": node.data, "raft": node.raft}
+        self.directories = {name: path for name, path in paths.items() if Path(path).exists()}
         with thawing(node.freeze_all()):
             for name, path in self.directories.items():
                 run(["cp", "-a", path, self.image / name])

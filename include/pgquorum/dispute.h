@@ -19,6 +19,7 @@ struct commit_point {
     uint64_t voters;             /* a digest of their IDs */
     uint64_t voters_index;       /* where they last changed; in a compacted log, perhaps a later membership entry */
     bool votes;                  /* this node is one of them */
+    bool away;                   /* it is outside the primary's site */
     uint32_t inherited_timeline; /* the newest on which a member outside the primary's site has led, ... */
     uint64_t records_index;      /* ... by the records that are left since the last removal or major upgrade, here */
 };

@@ -138,6 +138,9 @@ def test_two_primaries_meet(make_cluster):
     assert second.postmaster() == postmaster
 
     reseed(first)
+    seen_everywhere(second, "commits_kept", "wrong", first)
+    wait_reason(first, "diverged")  # as recovery.md says: pg_rewind cannot tell the two timelines apart
+    cluster.cli("reinit", "--force", first.name, node=second)
     assert rescue(first, second) == [-2, 1]
     cluster.wait_caught_up()
     assert rows(first) == [1, 2, 3]

@@ -47,6 +47,7 @@ static void advance(struct committed *log, struct commit_point *point, const str
         point->voters_index = c->index;
     point->voters = voters;
     point->votes = engine_configuration_votes(c, log->self->id);
+    point->away = sites_differ(site_of(s, log->self->name), sites_home(s));
     note_inheritance(point, s);
     log->digests[s->index % COMMITTED_DIGESTS].index = s->index;
     log->digests[s->index % COMMITTED_DIGESTS].digest = s->digest;

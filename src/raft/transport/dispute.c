@@ -32,6 +32,8 @@ static bool has_forgotten(const struct handshake_side *node, const struct handsh
     /* A stale site can move the votes among its own hosts, but it cannot succeed the other site. */
     if (its->records_index == others->records_index && its->inherited_timeline != others->inherited_timeline)
         return its->inherited_timeline < others->inherited_timeline;
+    if (its->away && !its->votes) /* such a move needs no consent of a standby site */
+        return false;
     return its->voters_index < others->voters_index;
 }
 

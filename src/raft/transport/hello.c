@@ -25,7 +25,7 @@ static const char verdict_magic[4] = {'p', 'g', 'q', 'v'};
 
 enum { FLAG_FRESH = 1, FLAG_JOINED = 2, FLAG_RELAYS = 4, FLAG_UNIQUE_IDS = 8, FLAG_ESTABLISHED = 16,
        FLAG_NEW_NONVOTER = 32, FLAG_COMPARES = 64 };
-enum { CLAIM_VOTES = 1, CLAIM_MAJORITY = 2, CLAIM_PRIMARY = 4 };
+enum { CLAIM_VOTES = 1, CLAIM_MAJORITY = 2, CLAIM_PRIMARY = 4, CLAIM_AWAY = 8 };
 enum { VERDICT_DIVERGED_AT = sizeof verdict_magic + 1 };
 
 void claim_encode(const struct claim *c, struct buf *out)
@@ -40,7 +40,7 @@ void claim_encode(const struct claim *c, struct buf *out)
     buf_u32(out, c->committed.inherited_timeline);
     buf_u64(out, c->committed.records_index);
     buf_u8(out, (uint8_t)((c->committed.votes ? CLAIM_VOTES : 0) | (c->majority ? CLAIM_MAJORITY : 0) |
-                          (c->primary ? CLAIM_PRIMARY : 0)));
+                          (c->primary ? CLAIM_PRIMARY : 0) | (c->committed.away ? CLAIM_AWAY : 0)));
 }
 
 void claim_decode(struct reader *r, struct claim *c)
@@ -58,6 +58,7 @@ void claim_decode(struct reader *r, struct claim *c)
     c->committed.records_index = reader_u64(r);
     flags = reader_u8(r);
     c->committed.votes = (flags & CLAIM_VOTES) != 0;
+    c->committed.away = (flags & CLAIM_AWAY) != 0;
     c->majority = (flags & CLAIM_MAJORITY) != 0;
     c->primary = (flags & CLAIM_PRIMARY) != 0;
 }

@@ -35,8 +35,14 @@ void dcs_claim(void *ctx, struct claim *ret)
     if (!shows_log(d))
         return;
     ret->committed = d->committed.point;
-    ret->majority = (d->quorum || dcs_sole_voter(d)) && !dcs_withdrawn(d);
+    ret->majority = d->quorum || dcs_sole_voter(d);
     ret->primary = d->own.role == ROLE_PRIMARY && d->own.state == PG_RUNNING;
+    if (!dcs_withdrawn(d))
+        return;
+    /* It stays the stale one, also if the other side removes the member whose record has proven that. */
+    ret->majority = false;
+    ret->committed.voters_index = 0;
+    ret->committed.inherited_timeline = 0;
 }
 
 bool dcs_differs(void *ctx, const struct commit_point *other)

@@ -411,6 +411,10 @@ static void one_by_one(void)
     lead_unheard();
     cut(false);
     run(SOON_MS);
+    if (sim.setup.seed % 2 == 1) {
+        assert_true(sim_remove(&sim, sim.nodes[0].name));
+        expect_undisturbed(open_node(false), SOON_MS);
+    }
     EACH_OF_SIDE(n) {
         sim_new_disk(n, true);
         sim_tell_addresses(n);

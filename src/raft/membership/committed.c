@@ -30,8 +30,10 @@ static void note_inheritance(struct commit_point *point, const struct state *s)
             point->inherited_timeline = MAX(point->inherited_timeline, m->led_timeline);
     }
     point->records_index = s->transition.upgrade.committed;
-    if (s->removed_nr > 0)
-        point->records_index = MAX(point->records_index, s->removed[s->removed_nr - 1].index);
+    EACH_OF(s->removed, s->removed_nr, mark) {
+        if (!mark->replaced) /* a reseeded member keeps its record */
+            point->records_index = MAX(point->records_index, mark->index);
+    }
 }
 
 static void advance(struct committed *log, struct commit_point *point, const struct state *s,

@@ -1,4 +1,4 @@
-/* The keys of the dynamic configuration whose secrets are deleted once they are replaced. Only a patch changes them: an
+/* The keys of the dynamic configuration whose secrets are deleted once they are replaced. Only a patch replaces one: an
  * earlier document names deleted secrets, and storing it would delete the present ones too. */
 #ifndef PGQUORUM_SECRET_KEYS_H
 #define PGQUORUM_SECRET_KEYS_H
@@ -7,12 +7,12 @@
 
 static inline void secret_keys_keep(json_t *next, const json_t *present)
 {
-    static const char *const keys[] = {"certificate", "notify", NULL};
+    json_t *channels = json_object_get(next, "notify");
 
-    for (const char *const *key = keys; *key != NULL; key++) {
-        json_object_del(next, *key);
-        json_add(next, *key, json_deep_copy(json_object_get(present, *key)));
-    }
+    json_object_del(next, "certificate");
+    json_add(next, "certificate", json_deep_copy(json_object_get(present, "certificate")));
+    /* A channel that the document leaves out is turned off, as in 0.4.0. */
+    (void)json_object_update_existing(channels, json_object_get(present, "notify"));
 }
 
 #endif

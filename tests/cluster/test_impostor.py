@@ -15,7 +15,7 @@ from lab.features.findings import in_api
 from lab.features.impostor import ADMIT, ASK_FOR_PASSWORD, Impostor
 from lab.host import Host, init_cluster
 from lab.ports import free_ports
-from lab.processes import environment, wait_for
+from lab.processes import wait_for
 from lab.sql import query
 
 DETOUR = "127.0.0.9"
@@ -154,8 +154,7 @@ def test_the_remote_primary_of_a_standby_cluster(make_cluster):
     cluster = init_cluster(make_cluster, size=1)
     node, public, (port,) = cluster.nodes[0], Company(cluster, "public"), free_ports(1)
     cluster.cli("certificate", "install", "--name", SHARED, *public.issue(SHARED))
-    cluster.cli("psql", "-h", node.value("show unix_socket_directories"), "-c", "select 1",
-                env=environment(PGCHANNELBINDING="prefer"))
+    cluster.cli("psql", "-h", node.value("show unix_socket_directories"), "-c", "select 1")
     cluster.cli("edit-config", "--force", "-s", "standby_cluster.host=127.0.0.1", "-s", f"standby_cluster.port={port}")
     wait_for(lambda: "remote primary" in unbound(node)["n1", "risk"], "the finding")
 

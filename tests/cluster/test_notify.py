@@ -153,6 +153,8 @@ def test_replacing_a_channel(make_cluster):
         put = ["curl", "-fsS", "-XPUT", "--unix-socket", f"{leader.raft}/api.sock", "http://localhost/config"]
         assert json.loads(run([*put, "-d", json.dumps(earlier)]).stdout)["notify"] == present
         assert notify(cluster, "test", node=witness)[0] == 0 and len(new.messages) == 2
+        cluster.cli("edit-config", "--force", "-s", "notify=null")
+        wait_for(lambda: "notify" not in leader.rest("/config")[1], "the channel to be turned off")
 
 
 def test_a_lost_primary_and_an_outage_of_the_receiver(make_cluster):

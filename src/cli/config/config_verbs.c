@@ -402,21 +402,6 @@ static int edit_finish(struct edit *e)
     return rv;
 }
 
-/* The agent would keep them too. A whole document may differ in passing, but --set asks for the change. */
-static int keep_secrets(struct edit *e)
-{
-    static const char advice[] = "edit-config does not change the section notify: use `pgquorum notify`";
-    const json_t *present = json_object_get(e->old, "notify"), *given = json_object_get(e->config, "notify");
-
-    if (present != given && !json_equal(present, given)) {
-        if (cli_flag(e->cli, "set") && !cli_flag(e->cli, "restore") && !cli_flag(e->cli, "replace"))
-            return cli_error(e->cli, "%s", advice);
-        fprintf(e->cli->io.err, "Note: %s\n", advice);
-    }
-    secret_keys_keep(e->config, e->old);
-    return 0;
-}
-
 int edit_config_verb(struct cli *cli)
 {
     edit_auto e = {.cli = cli};
@@ -426,8 +411,7 @@ int edit_config_verb(struct cli *cli)
         return rv;
     if ((rv = edited_by_options(cli) ? options_apply(&e) : editor_run(&e)) != 0)
         return rv;
-    if ((rv = keep_secrets(&e)) != 0)
-        return rv;
+    secret_keys_keep(e.config, e.old); /* as the agent will */
     if (dynconf_expand_new_slots(e.old, e.config) || edited_by_options(cli)) {
         buf_clear(&e.after);
         yaml_dump(e.config, &e.after);

@@ -223,6 +223,22 @@ int query_verb(struct cli *cli)
     return rv;
 }
 
+/* Whether psql's last option for the host is the directory of a Unix socket. */
+static bool names_socket(const char *const *argv)
+{
+    const char *host = NULL;
+
+    for (; *argv != NULL; argv++) {
+        if (same_text(*argv, "-h") || same_text(*argv, "--host"))
+            host = argv[1];
+        else if (starts_with(*argv, "--host="))
+            host = *argv + strlen("--host=");
+        else if (starts_with(*argv, "-h"))
+            host = *argv + strlen("-h");
+    }
+    return host != NULL && host[0] == '/' && strchr(host, ',') == NULL;
+}
+
 int psql_verb(struct cli *cli)
 {
     const char *argv[CLI_ARGS_MAX + 2] = {"psql"};
@@ -235,5 +251,9 @@ int psql_verb(struct cli *cli)
     if (cluster_leader(&c) == NULL || foreign_at_member(cli, cluster_leader(&c)))
         return cli_error(cli, "the cluster has no primary now; see `pgquorum status`");
     memcpy((void *)&argv[1], (void *)cli->args.texts, cli->args.texts_nr * sizeof(argv[0]));
-    return superuser_export(cli, cluster_leader(&c)) != 0 ? 1 : client_exec(cli, argv);
+    if (superuser_export(cli, cluster_leader(&c)) != 0)
+        return 1;
+    if (names_socket(argv)) /* it has no TLS, and no other host can answer there */
+        unsetenv("PGCHANNELBINDING");
+    return client_exec(cli, argv);
 }

@@ -75,8 +75,10 @@ static void note_contacts(struct sim_node *n)
         hears = true;
         meets_primary = meets_primary || (sim_pg_accepts(&other->pg) && other->net->secret == n->net->secret);
     }
-    EACH_PEER(n->dcs, peer)
-        linked = linked || (peer->info->connected && !sim_node_named(s, peer->info->name)->revert.stale);
+    EACH_PEER(n->dcs, peer) {
+        if (peer->info->connected && peer->info->joined) /* a host that asks to join has no log */
+            linked = linked || !sim_node_named(s, peer->info->name)->revert.stale;
+    }
     if (!hears)
         n->revert.unheard_life = n->lives;
     if (!meets_primary)

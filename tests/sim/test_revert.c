@@ -419,7 +419,11 @@ static void one_by_one(void)
         sim_new_disk(n, true);
         sim_tell_addresses(n);
         run(3000);
+        cut(true);
         sim_power_on(n);
+        run(SOON_MS);
+        require(!dcs_identity(n->dcs)->joined, "S104: its stale neighbours do not admit it");
+        cut(false);
         expect_undisturbed(open_node(false), SOON_MS);
     }
     EXPECT(LONG_MS, sim_healthy);

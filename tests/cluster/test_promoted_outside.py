@@ -36,7 +36,7 @@ def promote_in_vain(node):
     session = psycopg2.connect(node.dsn(), async_=True)
     psycopg2.extras.wait_select(session)
     session.cursor().execute("insert into t values (-1)")
-    wait_for(lambda: node.value("select count(*) from pg_stat_activity where wait_event = 'SyncRep'"), "a blocked commit")
+    wait_for(lambda: node.value("select count(*) from pg_stat_activity where wait_event = 'SyncRep'"), "a wait")
     return session
 
 

@@ -127,7 +127,7 @@ def test_unacknowledged_commits_are_only_counted(make_cluster, how):
 
 
 def take_over_without_a_row(make_cluster):
-    """Only the lost primary has the row 2. Replication is asynchronous, so the takeover is its only reason to keep it."""
+    """Only the lost primary has the row 2. Replication is asynchronous, so only the takeover makes it keep that."""
     cluster = init_cluster(make_cluster, size=2, options=["--ttl", "3"])
     old, new = cluster.nodes
     cluster.cli("edit-config", "--force", "--set", "synchronous_mode=off")
@@ -189,18 +189,45 @@ def test_a_second_primary_that_booted_twice_and_is_reseeded(make_cluster):
     stale.sql("create table t as select 1 as n")
     snapshot = Snapshot(stale)
     cluster.switchover()
+    lead_unheard(snapshot, real, [2], [])
+    assert rescue(stale, real) == [1, 2]
+
+
+@pytest.mark.parametrize("end", [Host.stop, Host.kill_all])
+def test_a_second_primary_that_has_repeated_a_promotion(make_cluster, end):
+    """Its timeline has the ID and the beginning of one that the real primary descends from."""
+    cluster = init_cluster(make_cluster, size=2, options=["--ttl", "3"])
+    stale, real = cluster.nodes
+    cluster.cli("edit-config", "--force", "--set", "boot_timeout=1")
+    stale.sql("create table t as select 1 as n")
+    real.stop()
+    stale.stop()
+    snapshot = Snapshot(stale)
+    stale.start()
+    real.start()
+    cluster.settle().sql("create table more as select generate_series(1, 10000)")
+    cluster.switchover()
+    lead_unheard(snapshot, real, [2], end=end)
+    if end is Host.stop:  # after a crash, its short WAL starts an automatic base backup
+        wait_for(lambda: stale.rest("/patroni")[1]["pgquorum"]["reason_code"] == "diverged", "it to rule out a rewind")
+        cluster.cli("reinit", "--force", stale.name, node=real)
+    assert rescue(stale, real) == [1, 2]
+
+
+def lead_unheard(snapshot, real, *boots, end=Host.stop):
+    """The reverted host commits some rows at each boot, and is then reseeded."""
+    stale, cluster = snapshot.node, real.cluster
     cluster.cli("pause", "--wait")
     snapshot.revert()
     real.kill_agent()
-    for rows in ([2], []):
+    for rows in boots:
         stale.start()
         wait_for(lambda: stale.status("/primary") == 200, "the reverted host to lead")
         insert(stale, rows)
-        stale.stop()
+        end(stale)
     real.start()
     cluster.wait_primary()
     cluster.cli("resume", node=real)
     cluster.cli("raft", "reseed", node=stale)
     stale.edit({"raft": {"partner_addrs": [real.peer_address]}}, reload=False)
     stale.start()
-    assert rescue(stale, real) == [1, 2]

@@ -14,7 +14,8 @@ def rejoin(node, primary):
     cluster = node.cluster
 
     def refused():
-        return any("reseed" in row["advice"] for row in primary.rest("/findings")[1]["findings"] if row["member"] == node.name)
+        findings = primary.rest("/findings")[1]["findings"]
+        return any("reseed" in row["advice"] for row in findings if row["member"] == node.name)
 
     def admitted():
         return node.rest("/cluster")[1]["quorum"] and ("member_unreachable", "wrong", node.name) not in in_api(primary)

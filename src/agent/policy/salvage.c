@@ -82,6 +82,16 @@ struct promise promise_next(const struct state *s, const char *name, uint32_t ti
 
 /* ---- a member with older data ---- */
 
+/* S113. A reverted host can repeat one of the cluster's promotions, with the same timeline ID at the same position. The
+ * history files then agree although the WAL does not, so the fork may be earlier than they show. */
+static bool fork_is_unproven(const struct provenance *p, const struct ha_view *v, const struct pg_result *result)
+{
+    bool reseeded_lone_primary = p->alone && p->node_id != v->node_id;
+    bool known_timeline = result->own_timeline == v->local.led_timeline;
+
+    return reseeded_lone_primary && !(known_timeline && pg_found_diverged(result->finding));
+}
+
 static void compared(struct salvage *s, const struct ha_view *v, const struct pg_result *result)
 {
     if (s->comparing_epoch != v->lock.epoch || result->finding == PG_FOUND_NOTHING)
@@ -90,6 +100,10 @@ static void compared(struct salvage *s, const struct ha_view *v, const struct pg
                                     .timeline = result->own_timeline,
                                     .lsn = result->fork_lsn,
                                     .diverged = pg_found_diverged(result->finding)};
+    if (fork_is_unproven(&s->provenance, v, result)) {
+        s->fork.lsn = 0;
+        s->fork.diverged = true;
+    }
     if (!s->fork.diverged && s->fork.lsn == 0)
         provenance_clear(&s->provenance, v);
 }

@@ -80,7 +80,7 @@ enum pg_event {
  * process.c                  run pid start_ticks crashed shut_down adopted
  * ops/op.c                   order order_started_ms progress_percent progress_bytes progress_total
  * ops/look.c                 data data_errmsg replaceable half_rewound dynamic_json dynamic_errmsg reinits
- *                            standby_signal recovery_signal lent untouched
+ *                            standby_signal recovery_signal lent untouched provenance
  * ops/salvage.c              salvage_pending
  * ops/keep_files.c           files_without_room
  * status/kept_watch.c        kept
@@ -93,7 +93,7 @@ enum pg_event {
  *                            server_version postmaster_start_us epoch_loaded query_ms query_failing login_rejected
  *                            problem replay_delayed login_settings logs_connections checksum_failure cache_intake
  * status/catch_up.c          maybe_short
- * status/sync_names.c        sync_names sync_names_loading sync_names_set
+ * status/sync_names.c        sync_names sync_names_loading sync_names_set commits_blocked
  * status/file_status.c       files_ms copies_timeline wal_end_lsn wal_end_timeline wal_end_commit_us
  * status/control.c           control system_id limits_short
  * status/advance.c           advanced_ms progress_ms

@@ -51,6 +51,8 @@ def lose_wal(make_cluster, leave):
 
 
 def rows_in(copy, node):
+    """As the runbook says for `commits_missing`."""
+    Path(copy, "standby.signal").unlink()
     return read_copy(copy, node, "select count(*) from t")
 
 

@@ -16,14 +16,17 @@ def copies(node):
 
 def read_copy(copy, node, statement):
     """Starts it as the runbook says, and returns the first value of the result."""
-    Path(copy, "standby.signal").unlink(missing_ok=True)
+    timeline = max(path.name for path in Path(copy, "pg_wal").glob("?" * 24))[:8]
     Path(copy, "pg_hba.conf").write_text("local all all trust\n", encoding="ascii")
     options = (
         f"-p 5499 -c listen_addresses= -c data_directory={copy} -c hba_file={copy}/pg_hba.conf -c archive_mode=off"
         f" -c synchronous_standby_names= -c max_logical_replication_workers=0 -c unix_socket_directories={copy}"
+        f" -c primary_conninfo= -c restore_command= -c recovery_target_timeline=0x{timeline}"
     )
     run([f"{bin_dir()}/pg_ctl", "start", "-D", copy, "-o", options, "-l", f"{copy}/log.txt"])
     try:
+        if Path(copy, "standby.signal").exists():
+            run([f"{bin_dir()}/pg_ctl", "promote", "-D", copy])
         user = node.superuser()["username"]
         cursor = psycopg2.connect(host=str(copy), port=5499, user=user, dbname="postgres").cursor()
         cursor.execute(statement)

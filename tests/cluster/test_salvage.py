@@ -195,12 +195,13 @@ def test_a_second_primary_that_booted_twice_and_is_reseeded(make_cluster):
     assert rescue(stale, real) == [1, 2]
 
 
+@pytest.mark.parametrize("mode", ["quorum", "false"])
 @pytest.mark.parametrize("end", [Host.stop, Host.kill_all])
-def test_a_second_primary_that_has_repeated_a_promotion(make_cluster, end):
+def test_a_second_primary_that_has_repeated_a_promotion(make_cluster, end, mode):
     """Its timeline has the ID and the beginning of one that the real primary descends from."""
     cluster = init_cluster(make_cluster, size=2, options=["--ttl", "3"])
     stale, real = cluster.nodes
-    cluster.cli("edit-config", "--force", "--set", "boot_timeout=1")
+    cluster.cli("edit-config", "--force", "--set", "boot_timeout=1", "--set", f"synchronous_mode={mode}")
     stale.sql("create table t as select 1 as n")
     real.stop()
     stale.stop()

@@ -74,13 +74,13 @@ static void found(struct rejoin *r, enum pg_finding finding)
 }
 
 /* No standby gets further than the primary that wrote a timeline. So this one was reverted to a snapshot, and what it has
- * written alone since then can differ from the cluster's WAL of the same timeline ID. */
+ * written since then can differ from the cluster's WAL of the same timeline ID. */
 static bool may_have_rewritten(const struct ha_view *v, const struct pg_result *result)
 {
     enum { CHECKPOINT_BYTES = 256 }; /* after a clean shutdown, `lsn` is where the last record begins */
     const struct provenance *p = &v->salvage.provenance;
 
-    return p->alone && p->node_id != v->node_id && result->lsn + CHECKPOINT_BYTES < result->fork_lsn;
+    return provenance_led_unseen(p, v) && result->lsn + CHECKPOINT_BYTES < result->fork_lsn;
 }
 
 static void succeeded(struct rejoin *r, const struct ha_view *v, const struct ha_event *e)

@@ -86,10 +86,9 @@ struct promise promise_next(const struct state *s, const char *name, uint32_t ti
  * history files then agree although the WAL does not, so the fork may be earlier than they show. */
 static bool fork_is_unproven(const struct provenance *p, const struct ha_view *v, const struct pg_result *result)
 {
-    bool reseeded_lone_primary = p->alone && p->node_id != v->node_id;
     bool known_timeline = result->own_timeline == v->local.led_timeline;
 
-    return reseeded_lone_primary && !(known_timeline && pg_found_diverged(result->finding));
+    return provenance_led_unseen(p, v) && !(known_timeline && pg_found_diverged(result->finding));
 }
 
 static void compared(struct salvage *s, const struct ha_view *v, const struct pg_result *result)

@@ -175,6 +175,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.kind = PG_ORDER_CHECK_DIVERGENCE;
         order.whole_wal = provenance_doubt(&v->salvage.provenance, v) != NULL;
         order.own_wal = provenance_wrote_wal(&v->salvage.provenance, v);
+        order.timeline = v->salvage.provenance.timeline;
         agent_order(a, &order);
         break;
     case HA_CHECK_LOSSLESS: {

@@ -8,9 +8,6 @@
 
 enum { FIRST_GENERATION = 1 };
 
-/* In place of a timeline while a promotion is under way, since the first commit can precede the file's next update. */
-#define TIMELINE_PROMOTING UINT32_MAX
-
 /* ---- the file ---- */
 
 /* The member's name follows, to the end of the file. */
@@ -119,8 +116,10 @@ void provenance_advance(struct provenance *p, const struct ha_view *v, const str
 {
     if (e->kind == EVENT_VIEW) {
         observe(p, v);
-    } else if (event_is(e, EVENT_BEGUN, PG_ORDER_PROMOTE)) {
-        p->timeline = TIMELINE_PROMOTING;
+    } else if (event_is(e, EVENT_BEGUN, PG_ORDER_PROMOTE) && e->order->timeline != 0) {
+        p->timeline = e->order->timeline; /* now, since the first commit can precede the file's next update */
+    } else if (event_is(e, EVENT_FAILED, PG_ORDER_PROMOTE) && !e->result->may_open) {
+        p->timeline = 0; /* another member can now get that ID */
     } else if (event_is(e, EVENT_BEGUN, PG_ORDER_REWIND)) {
         p->standby = false; /* it may begin with a crash recovery as a primary */
     } else if (e->kind == EVENT_SUCCEEDED && event_replaces_wal(e)) {
@@ -142,11 +141,6 @@ void provenance_clear(struct provenance *p, const struct ha_view *v)
     p->recall_ended = true;
 }
 
-static bool may_have_written_wal(const struct provenance *p, const struct ha_view *v)
-{
-    return p->timeline == TIMELINE_PROMOTING || provenance_wrote_wal(p, v);
-}
-
 const char *provenance_doubt(const struct provenance *p, const struct ha_view *v)
 {
     if (p->promoted && p->blocked_pid == 0)
@@ -155,18 +149,18 @@ const char *provenance_doubt(const struct provenance *p, const struct ha_view *v
         return "another member has taken over without them";
     if (p->alone)
         return "it was the primary, and had no synchronous standby";
-    if (!p->promoted && p->node_id != v->node_id && may_have_written_wal(p, v)) /* perhaps beside the real one */
+    if (!p->promoted && p->node_id != v->node_id && provenance_wrote_wal(p, v)) /* perhaps beside the real one */
         return "it was a primary before its Raft directory was replaced";
     return NULL;
 }
 
+/* After a promotion, pg_control shows the former timeline until the next checkpoint. */
 bool provenance_wrote_wal(const struct provenance *p, const struct ha_view *v)
 {
-    return p->timeline != 0 && p->timeline == ha_view_timeline(v) && v->dynconf->standby_cluster == NULL;
+    return p->timeline != 0 && p->timeline >= ha_view_timeline(v) && v->dynconf->standby_cluster == NULL;
 }
 
-/* `alone` says nothing about asynchronous replication, or about the moment after a promotion. A member that a takeover has
- * recalled was no unknown primary. */
+/* `alone` says nothing about asynchronous replication. A member that a takeover has recalled was no unknown primary. */
 bool provenance_led_unseen(const struct provenance *p, const struct ha_view *v)
 {
     bool of_pair = v->dynconf->vote_follows_primary && v->peers_nr == 1;
@@ -174,7 +168,7 @@ bool provenance_led_unseen(const struct provenance *p, const struct ha_view *v)
 
     if (p->node_id == v->node_id)
         return false;
-    return p->alone || (of_pair && !v->raft.recalled && (asynchronous || p->timeline == TIMELINE_PROMOTING));
+    return p->alone || (of_pair && !v->raft.recalled && asynchronous);
 }
 
 bool decide_in_doubt(const struct ha_view *v)

@@ -74,6 +74,12 @@ static const struct history_position *first_diverged(const struct compare *compa
     return &compare->local;
 }
 
+/* A former primary that runs as a standby can have followed the leader onto a later timeline since the order was given. */
+static bool wrote_leaders_timeline(const struct pg_order *order, const struct compare *compare)
+{
+    return order->own_wal && order->timeline == compare->leader_timeline && order->timeline == compare->local.timeline;
+}
+
 static int judge(struct pg *pg, const char *history)
 {
     struct pg_history_line *lines;
@@ -84,7 +90,7 @@ static int judge(struct pg *pg, const char *history)
     err = history_parse_all(history, compare->leader_timeline, &lines, &n, pg->op.result.errmsg);
     if (err == 0) {
         pg->op.result.finding = history_compare(lines, n, compare->leader_timeline, &compare->local);
-        if (pg->op.order.own_wal && compare->local.timeline == compare->leader_timeline)
+        if (wrote_leaders_timeline(&pg->op.order, compare))
             pg->op.result.finding = PG_FOUND_TWIN;
         pg->op.result.timeline = pg->compared.timeline = compare->leader_timeline;
         pg->op.result.lsn = compare->local.lsn;

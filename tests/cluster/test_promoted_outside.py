@@ -7,11 +7,10 @@ import psycopg2.extras
 
 from lab.features.findings import seen_everywhere
 from lab.features.kept_commits import copies, rescue
+from lab.features.synchronous import BLOCK
 from lab.host import init_cluster
 from lab.plain_postgres import bin_dir
 from lab.processes import run, thaw, wait_for
-
-BLOCK = "pgquorum_has_not_promoted_this_server"
 
 
 def rows(node):

@@ -10,7 +10,7 @@ from lab.features.procedures import everywhere, postmasters
 from lab.features.replicas import follows, tag
 from lab.features.slot_consumer import Consumer
 from lab.features.slots import ready, slots, told
-from lab.features.synchronous import names, record, wait_standbys
+from lab.features.synchronous import BLOCK, names, record, wait_standbys
 from lab.processes import wait_for
 from lab.story import SOME, taken_over, under_load, unnoticed, with_long_lease
 
@@ -58,7 +58,7 @@ def one_standby_is_synchronous(cluster, leader, writers):
     with unnoticed(leader, writers):
         configure(cluster, "-s", "synchronous_mode=on", "-s", "synchronous_node_count=1")
         standby, other = synchronous_and_other(cluster, leader)
-    assert names(standby) == names(other) == ""
+    assert names(standby) == names(other) == BLOCK
     roles = {name: member["role"] for name, member in cluster.members(other).items()}
     assert roles == {leader.name: "leader", standby.name: "sync_standby", other.name: "replica"}
     assert "Sync Standby" in cluster.cli("list").stdout

@@ -2,6 +2,8 @@
 
 from lab.processes import wait_for
 
+BLOCK = "pgquorum_has_not_promoted_this_server"  # the value on each server that does not lead
+
 
 def record(cluster):
     """(leader, [standbys], quorum) as replicated, None when there is none."""

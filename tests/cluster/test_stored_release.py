@@ -111,7 +111,10 @@ def test_backup(cluster):
     cluster.cli("raft", "restore", Path(cluster.directory, "backup"), node=node, input="restore demo\n")
     node.start()
     found = current_state(node, stored)
-    assert_contains(found, stored, ["initialize", "config", "history", "slots"])
+    assert_contains(found, stored, ["initialize", "config", "history"])
+    assert stored["slots"] and found["slots"].keys() == stored["slots"].keys()
+    for name, slot in stored["slots"].items():  # like every recovery, this one ends their generations
+        assert_contains(found["slots"][name], {**slot, "lsn": 0}, ["generation", "gaps", "time", "lsn"])
     assert found["cluster"]["id"] == stored["cluster"]["id"]
     assert found["lock"]["epoch"] > stored["lock"]["epoch"]
     cluster.patch({"maximum_lag_on_failover": 4711})

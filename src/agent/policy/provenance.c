@@ -16,11 +16,12 @@ enum { FIRST_GENERATION = 1 };
 
 void provenance_text(const struct provenance *p, const char *name, char ret[PROVENANCE_LEN])
 {
-    snprintf(ret, PROVENANCE_LEN, FORMAT "%s", p->generation, p->node_id, p->timeline, p->standby, p->promoted, p->alone,
-             name);
+    snprintf(ret, PROVENANCE_LEN, FORMAT "%s", p->generation, p->node_id, p->timeline, p->standby, p->promoted,
+             p->alone, name);
 }
 
-/* Data without the file may be from before any takeover. The file ends no doubt, since its last update may have failed. */
+/* Data without the file may be from before any takeover. The file ends no doubt, since its last update may have
+ * failed. */
 static void load(struct provenance *p, const char *name, const char text[PROVENANCE_LEN])
 {
     int standby = 0, promoted = 0, alone = 0, name_at = 0;
@@ -50,7 +51,8 @@ static bool has_left_recovery(const struct pg_facts *pg)
            (pg->control.state == PG_CONTROL_IN_PRODUCTION || pg->control.state == PG_CONTROL_SHUTDOWN);
 }
 
-/* S112. The block counts only if this agent has seen it in force. Whoever starts the server again may have lifted it. */
+/* S112. The block counts only if this agent has seen it in force. Whoever starts the server again may have
+ * lifted it. */
 static void observe_promotion(struct provenance *p, const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;

@@ -73,8 +73,8 @@ static void found(struct rejoin *r, enum pg_finding finding)
         r->phase = REJOIN_STANDBY;
 }
 
-/* No standby gets further than the primary that wrote a timeline. So this one was reverted to a snapshot, and what it has
- * written since then can differ from the cluster's WAL of the same timeline ID. */
+/* No standby gets further than the primary that wrote a timeline. So this one was reverted to a snapshot, and what it
+ * has written since then can differ from the cluster's WAL of the same timeline ID. */
 static bool may_have_rewritten(const struct ha_view *v, const struct pg_result *result)
 {
     enum { CHECKPOINT_BYTES = 256 }; /* after a clean shutdown, `lsn` is where the last record begins */

@@ -246,7 +246,8 @@ static void decide_doubt(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct ha_peer *primary = running_primary(v);
     /* A standby can overwrite its own WAL from the archive, so it starts only if an election may need it. */
-    bool needless_start = plan->role == HA_START_STANDBY && (v->raft.replays_past || plan->code == REASON_starting_standby);
+    bool needless_start =
+        plan->role == HA_START_STANDBY && (v->raft.replays_past || plan->code == REASON_starting_standby);
 
     if (primary == NULL) {
         if (replaces_data(plan) || needless_start) {

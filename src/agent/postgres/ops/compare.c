@@ -74,7 +74,8 @@ static const struct history_position *first_diverged(const struct compare *compa
     return &compare->local;
 }
 
-/* A former primary that runs as a standby can have followed the leader onto a later timeline since the order was given. */
+/* A former primary that runs as a standby can have followed the leader onto a later timeline since the order was
+ * given. */
 static bool wrote_leaders_timeline(const struct pg_order *order, const struct compare *compare)
 {
     return order->own_wal && order->timeline == compare->leader_timeline && order->timeline == compare->local.timeline;
@@ -97,7 +98,8 @@ static int judge(struct pg *pg, const char *history)
         pg->op.result.own_timeline = compare->local.timeline;
         pg->op.result.fork_lsn = history_fork(lines, n, compare->leader_timeline, &compare->local);
         if (pg_found_diverged(pg->op.result.finding))
-            pg->op.result.fork_lsn = history_fork(lines, n, compare->leader_timeline, first_diverged(compare, lines, n));
+            pg->op.result.fork_lsn =
+                history_fork(lines, n, compare->leader_timeline, first_diverged(compare, lines, n));
         pg->compared.host = compare->host;
     }
     free(lines);

@@ -121,7 +121,8 @@ static void scanned(struct pg *pg, int err)
     if (pg->op.order.doubt != NULL)
         text_append(s->copy.note, REASON_LEN, TEXT_BEFORE_DOUBT "%s", pg->op.order.doubt);
     if (pg->facts.salvage_pending[0] == '\0')
-        log_error(pg->cfg.log, "the primary lacks commits that may have been acknowledged: this node has %s", s->copy.note);
+        log_error(pg->cfg.log, "the primary lacks commits that may have been acknowledged: this node has %s",
+                  s->copy.note);
     memcpy(pg->facts.salvage_pending, s->copy.note, REASON_LEN);
     trace_event(pg->cfg.trace, "data.salvage", "\"commits\":%" PRIu64, s->scan.commits.count);
     pg_changed(pg);

@@ -178,6 +178,14 @@ static void want_declared(struct agent *a, struct wants *wants)
 
 /* ---- restarts that bring copies: one standby after the other ---- */
 
+/* By name, but a member keeps the turn that it has, since it may already have begun its procedure. */
+static bool restarts_before(const struct agent *a, const char *name, const char *other)
+{
+    if (strcmp(other, a->slots.turn) == 0)
+        return false;
+    return strcmp(name, a->slots.turn) == 0 || strcmp(name, other) < 0;
+}
+
 /* Nobody has a turn while a member that is heard of does not stream: it may be restarting. */
 static void give_turn(struct agent *a, const struct dcs_peer *peers, unsigned peers_nr)
 {
@@ -196,7 +204,7 @@ static void give_turn(struct agent *a, const struct dcs_peer *peers, unsigned pe
             turn = "";
             break;
         }
-        if (st->slots_restart && (turn[0] == 0 || strcmp(m->name, turn) < 0))
+        if (st->slots_restart && (turn[0] == 0 || restarts_before(a, m->name, turn)))
             turn = m->name;
     }
     snprintf(a->slots.turn, sizeof(a->slots.turn), "%s", a->dynconf.pause ? "" : turn);

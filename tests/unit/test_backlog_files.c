@@ -178,6 +178,35 @@ static void test_files_of_a_rewind_source_are_not_kept(void **state)
     assert_string_equal(scan("").oldest, "");
 }
 
+static void test_only_files_that_no_recovery_needs_are_given_up(void **state)
+{
+    static const char second_timeline[] = "000000020000000000000003";
+
+    (void)state;
+    assert_non_null(backlog_needless(SEGMENT(3) ".partial", 1, 0));
+    assert_non_null(backlog_needless(second_timeline, 1, 1));
+    assert_non_null(backlog_needless("00000002.history", 0, 0));
+
+    assert_null(backlog_needless(second_timeline, 1, 0));
+    assert_null(backlog_needless(second_timeline, 1, 2));
+    assert_null(backlog_needless(second_timeline, 1, 3));
+    assert_null(backlog_needless("00000002.history", 1, 1));
+    assert_null(backlog_needless(SEGMENT(3) ".00000028.backup", 1, 1));
+}
+
+static void test_the_oldest_pending_partial_segment_is_named(void **state)
+{
+    (void)state;
+    put_segment(2, 2, "ready");
+    touch("data/pg_wal/" SEGMENT(1) ".partial");
+    assert_string_equal(scan("").partial, "");
+    touch("data/pg_wal/" SEGMENT(4) ".partial");
+    touch("data/pg_wal/archive_status/" SEGMENT(4) ".partial.ready");
+    touch("data/pg_wal/" SEGMENT(3) ".partial");
+    touch("data/pg_wal/archive_status/" SEGMENT(3) ".partial.ready");
+    assert_string_equal(scan("").partial, SEGMENT(3) ".partial");
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -188,6 +217,8 @@ int main(void)
         TEST(test_without_room_outside_nothing_is_lost),
         TEST(test_backlog_beside_a_linked_pg_wal_outlives_the_link),
         TEST(test_files_of_a_rewind_source_are_not_kept),
+        TEST(test_only_files_that_no_recovery_needs_are_given_up),
+        TEST(test_the_oldest_pending_partial_segment_is_named),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

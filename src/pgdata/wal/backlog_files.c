@@ -33,6 +33,7 @@ enum {
     RESERVE_BYTES = 256 << 20, /* copies leave this much free, for the Raft log above all */
     REMAINDER_AT = 16,         /* offset of xlp_rem_len in a page header */
     LONG_HEADER_LEN = 40,
+    SEGMENT_NAME_DIGITS = 24,
 };
 
 /* In order of preference. */
@@ -102,6 +103,27 @@ static bool is_archivable(const char *name)
 
     return len < BACKLOG_NAME_LEN && strspn(name, "0123456789ABCDEF") >= 8 &&
            strspn(name, "0123456789ABCDEF.history.backup.partial") == len;
+}
+
+bool backlog_is_partial(const char *name)
+{
+    return strlen(name) > SEGMENT_NAME_DIGITS && strcmp(name + SEGMENT_NAME_DIGITS, ".partial") == 0;
+}
+
+const char *backlog_needless(const char *name, unsigned segments, uint32_t cluster_timeline)
+{
+    uint32_t timeline = 0;
+
+    if (backlog_is_partial(name))
+        return "the next timeline's first segment has the same records";
+    if (segments == 0)
+        return "the primary archives the history files of the surviving timelines";
+    /* A standby that was promoted by hand leaves such segments. The cluster may still use that ID for other WAL, which
+     * the archive would then refuse. */
+    if (cluster_timeline != 0 && wal_is_segment(name) && sscanf(name, "%8" SCNx32, &timeline) == 1 &&
+        timeline > cluster_timeline)
+        return "its timeline is not the cluster's";
+    return NULL;
 }
 
 /* The position at which a segment begins; 0 for other files. */
@@ -184,6 +206,13 @@ static void relative_path(const char *data_dir, const char *dir, char ret[BACKLO
     snprintf(ret + len, BACKLOG_PATH_LEN - len, "%s", to + common + 1);
 }
 
+/* PostgreSQL archives segments in the order of their names. */
+static void keep_oldest(char oldest[BACKLOG_NAME_LEN], const char name[BACKLOG_NAME_LEN])
+{
+    if (oldest[0] == '\0' || strcmp(name, oldest) < 0)
+        memcpy(oldest, name, BACKLOG_NAME_LEN);
+}
+
 static bool comes_first(const struct scan *scan, const char *name)
 {
     const char *next = scan->result->next;
@@ -215,8 +244,9 @@ static int scan_directory(struct scan *scan, const char *dir, bool pending, bool
         }
         if (strstr(name, ".history") == NULL)
             result->segments++;
-        if (result->oldest[0] == '\0' || strcmp(name, result->oldest) < 0)
-            memcpy(result->oldest, name, sizeof(name));
+        keep_oldest(result->oldest, name);
+        if (pending && backlog_is_partial(name))
+            keep_oldest(result->partial, name);
         if (file.st_mtime < scan->oldest_time)
             scan->oldest_time = file.st_mtime;
         if (pick && comes_first(scan, name)) {

@@ -21,7 +21,8 @@ struct backlog_node {
 struct backlog_scan {
     struct archive_status status; /* without `error` */
     char oldest[BACKLOG_NAME_LEN];
-    unsigned segments; /* files other than history files */
+    char partial[BACKLOG_NAME_LEN]; /* the oldest pending partial segment, "" none */
+    unsigned segments;              /* files other than history files */
     /* The file to archive next, "" none. */
     char next[BACKLOG_NAME_LEN];
     char next_dir[BACKLOG_PATH_LEN]; /* relative to the data directory */
@@ -32,6 +33,14 @@ struct backlog_scan {
  * `with_pending`. Returns 0 or ERR_IO. */
 int backlog_scan(const struct backlog_node *node, const char *after, bool with_pending, struct backlog_scan *ret,
                  char *errmsg);
+
+/* Whether this is the name that a promotion gives the unfinished last segment of the former timeline. */
+bool backlog_is_partial(const char *name);
+
+/* Why no recovery of the cluster's history needs this file from this member, as static text; NULL if one may. Such a
+ * file is given up when archiving it fails, because the archive may have another file of that name (S131). `segments`
+ * is that of the scan, and `cluster_timeline` is 0 if it is not certain. */
+const char *backlog_needless(const char *name, unsigned segments, uint32_t cluster_timeline);
 
 struct backlog_keep {
     bool unmarked; /* archiving was on, so a primary's complete segments count even without a .ready file */

@@ -18,10 +18,12 @@
 #include "agent/postgres/pg.h"
 #include "os/child.h"
 #include "os/job.h"
+#include "os/procfs.h"
 #include "pgquorum/base/err.h"
 
 #include <assert.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -42,6 +44,7 @@ struct backlog_task {
     struct job job;
     struct backlog_node node;
     char name[BACKLOG_NAME_LEN];
+    int postmaster; /* 0 none */
     bool remove, keep, try_keep, with_pending;
     bool last_wal; /* the task began after the primary's shutdown, and so sees the last segment */
     struct backlog_keep how;
@@ -56,6 +59,9 @@ static void task_run(struct job *job)
 
     if (b->remove)
         job->err = backlog_remove(&b->node, b->name, job->errmsg);
+    /* PostgreSQL's archiver may have failed on that file, and then sleeps for a minute. */
+    if (b->remove && b->postmaster != 0 && backlog_is_partial(b->name))
+        (void)process_signal_child(b->postmaster, procfs_auxiliary(b->postmaster, "archiver"), SIGUSR1);
     if (b->keep)
         job->err = backlog_keep(&b->node, b->how, job->errmsg);
     if (b->try_keep) /* after a failure the files are archived from pg_wal */
@@ -94,6 +100,7 @@ static struct backlog_task backlog_task_of(const struct pg *pg)
 {
     struct backlog_task b = {.job = {.run = task_run, .in_turn = true},
                              .node = {.system_id = pg->facts.system_id, .control = pg->control},
+                             .postmaster = pg->process.pid,
                              .with_pending = owns_pending(pg),
                              .last_wal = archives_last_wal(pg)};
     const char *raft_dir = pg->config->raft.data_dir;
@@ -122,7 +129,7 @@ static void explain(struct pg *pg, const struct backlog_scan *scan)
         snprintf(error, REASON_LEN, "archive_command is not set");
     else if (backlog->error[0] != '\0')
         memcpy(error, backlog->error, REASON_LEN);
-    else if (pg->archive.failed[0] != '\0')
+    else if (pg->archive.failed[0] != '\0' && !backlog_is_partial(pg->archive.failed)) /* scanned() gives that up */
         snprintf(error, REASON_LEN, "PostgreSQL fails to archive %s: see its log", pg->archive.failed);
     else if (stalled)
         snprintf(error, REASON_LEN, "archiving is stuck at %s: the command hangs or cannot be run", scan->oldest);
@@ -214,15 +221,25 @@ static void failed(struct pg *pg, const char *error, const char *detail)
 
 static void submit(struct pg *pg, bool remove);
 
+/* The cluster's timeline, if this server runs on it and no promotion is under way; else 0. */
+static uint32_t settled_timeline(const struct pg *pg)
+{
+    const struct timeline_wants *cluster = &pg->history_files.wants;
+
+    if (pg->facts.run != PG_RUN_UP || !cluster->settled || pg->facts.timeline != cluster->timeline)
+        return 0;
+    return cluster->timeline;
+}
+
 static void command_done(void *ctx, const struct child_result *result)
 {
     struct pg *pg = ctx;
     struct backlog *backlog = &pg->backlog;
-    /* The next primary archives the history files of the surviving timelines, perhaps before this node. */
-    bool superfluous = result->err == ERR_CHILD && backlog->segments == 0;
+    const char *needless =
+        result->err == ERR_CHILD ? backlog_needless(backlog->name, backlog->segments, settled_timeline(pg)) : NULL;
 
     backlog->child = NULL;
-    if (result->err != 0 && !superfluous) {
+    if (result->err != 0 && needless == NULL) {
         /* The command's own output may hold secrets, so it goes to the log only. */
         failed(pg, result->err == ERR_TIMEOUT ? "archive_command timed out" : "archive_command failed", result->errmsg);
         return;
@@ -230,7 +247,8 @@ static void command_done(void *ctx, const struct child_result *result)
     if (result->err == 0)
         log_info(pg->cfg.log, "archived %s", backlog->name);
     else
-        log_info(pg->cfg.log, "leaving %s to the primary: %s", backlog->name, result->errmsg);
+        log_info(pg->cfg.log, "giving up %s, which cannot be archived: %s (%s)", backlog->name, needless,
+                 result->errmsg);
     backlog->pause_ms = 0;
     backlog->error[0] = '\0';
     submit(pg, true);
@@ -242,6 +260,16 @@ static void discard(struct pg *pg, const char *name)
 {
     assert(pg->archive.mode == ARCHIVE_OFF && pg->archiving == NULL);
     log_info(pg->cfg.log, "discarding the unarchived file %s, because archiving has been turned off", name);
+    snprintf(pg->backlog.name, sizeof(pg->backlog.name), "%s", name);
+    submit(pg, true);
+}
+
+/* PostgreSQL archives in order, and retries a refused file for ever. An archive refuses a partial segment if another
+ * promotion in the same segment has left one, so all later WAL would stay unarchived. */
+static void withdraw_partial(struct pg *pg, const char *name)
+{
+    assert(backlog_is_partial(name));
+    log_info(pg->cfg.log, "giving up %s, which PostgreSQL cannot archive: %s", name, backlog_needless(name, 1, 0));
     snprintf(pg->backlog.name, sizeof(pg->backlog.name), "%s", name);
     submit(pg, true);
 }
@@ -278,7 +306,13 @@ static void scanned(struct pg *pg, struct job *job)
     if (pg->closing && scan->next[0] == '\0' && backlog->child == NULL)
         finish_close(pg);
     /* A task behind this one may be about to remove or move the file. */
-    if (scan->next[0] == '\0' || backlog->child != NULL || pg->jobs != NULL)
+    if (backlog->child != NULL || pg->jobs != NULL || closed(pg))
+        return;
+    if (scan->partial[0] != '\0' && strcmp(scan->partial, pg->archive.failed) == 0) {
+        withdraw_partial(pg, scan->partial);
+        return;
+    }
+    if (scan->next[0] == '\0')
         return;
     if (archive_has_ended(pg)) {
         discard(pg, scan->next);

@@ -12,7 +12,8 @@ UNTYPED = "def twice(value):\n    return 2 * value\n"
 
 
 @pytest.fixture
-def project(tmp_path):
+def project(tmp_path, tmp_path_factory, monkeypatch):
+    monkeypatch.setenv("PGQUORUM_CACHE", str(tmp_path_factory.mktemp("cache")))
     for directory in ("scripts", "build", "tests"):
         (tmp_path / directory).mkdir()
     for name in ("scripts/lint", ".clang-format", ".clang-tidy", ".flake8"):
@@ -55,6 +56,24 @@ def test_a_finding_does_not_depend_on_other_files(project):
     (project / "first.c").write_text("void g(void);\nvoid f(void)\n{\n    g();\n}\n")
     (project / "new.c").write_text("#include <stdarg.h>\n#include <stdio.h>\n"
                                    "void f(int n, ...)\n{\n    va_list unended;\n    va_start(unended, n);\n}\n")
+    assert failed_checks(project) == ["clang-tidy"]
+
+
+def test_a_file_is_checked_again_only_if_something_that_it_reads_has_changed(project, monkeypatch):
+    (project / "new.c").write_text('#include "outer.h"\nint f(void)\n{\n    return 1 / DIVISOR;\n}\n')
+    (project / "outer.h").write_text('#include "inner.def"\n')
+    (project / "inner.def").write_text("#define DIVISOR 1\n")
+    assert failed_checks(project) == []
+
+    with monkeypatch.context() as patch:
+        (project / "build/clang-tidy").symlink_to("/bin/false")
+        patch.setenv("PATH", str(project / "build"), prepend=":")
+        assert failed_checks(project) == []
+        patch.setenv("LINT_DEPTH", "medium")
+        assert failed_checks(project) == ["clang-tidy"]
+
+    (project / "inner.def").write_text("#define DIVISOR 0\n")
+    assert failed_checks(project) == ["clang-tidy"]
     assert failed_checks(project) == ["clang-tidy"]
 
 

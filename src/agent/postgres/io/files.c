@@ -206,18 +206,20 @@ static int do_no_lost_found(struct files *files, const struct file_action *a)
 static int do_expect(struct files *files, const struct file_action *a)
 {
     int empty = directory_empty(a->path);
-    text_auto *marker = NULL;
 
     if (empty < 0)
         return file_failed(&files->job, "read", a->path);
     if (empty > 0)
         return 0;
-    marker = a->kind == FILE_EXPECT_CLAIMED ? file_read(a->other, NULL) : NULL;
-    if (a->kind == FILE_EXPECT_CLAIMED && marker == NULL && errno != ENOENT)
-        return file_failed(&files->job, "read", a->other);
-    /* The marker may be missing, because the second marker or an unresolved upgrade also shows unfinished work. */
-    if (a->kind == FILE_EXPECT_CLAIMED && (marker == NULL || claim_fits(marker, a->path, false)))
-        return 0;
+    if (a->kind == FILE_EXPECT_CLAIMED) {
+        text_auto *marker = file_read(a->other, NULL);
+
+        if (marker == NULL && errno != ENOENT)
+            return file_failed(&files->job, "read", a->other);
+        /* The marker may be missing, because the second marker or an unresolved upgrade also shows unfinished work. */
+        if (marker == NULL || claim_fits(marker, a->path, false))
+            return 0;
+    }
     return job_error(&files->job, ERR_EXISTS,
                      "%s holds data that was not there before (mounted late?): nothing was changed; checking again",
                      a->path);

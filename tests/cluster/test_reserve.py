@@ -10,7 +10,9 @@ import psycopg2
 import pytest
 
 from lab import isolation
+from lab.features.backups import new_directory
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.features.procedures import terminal
 from lab.host import Host, init_cluster
 from lab.processes import run, wait_for
 from lab.sql import query
@@ -157,6 +159,24 @@ def test_reinit_of_a_standby_that_has_used_up_its_reserve(make_cluster):
     cluster.cli("reinit", standby.name, "--force", "--wait", limit=60)
     cluster.cli("reserve", "admit")
     wait_held(cluster, 64)
+
+
+def test_a_waiting_backup_does_not_use_the_released_room(make_cluster):
+    """Its restart, its backup and its proof would each begin another WAL segment."""
+    cluster = shop_cluster(make_cluster, 1)
+    node, = cluster.nodes
+    query(node.dsn(**APPLICATION), "insert into log select repeat('x', 4000) from generate_series(1, 20000)")
+    node.kill_all()
+    node.fill()
+    node.start()
+    wait_for(lambda: node.rest("/reserve")[1]["held_bytes"], "the agent")
+    assert "released 64 MB" in cluster.cli("reserve", "release", "--force").stdout
+    with terminal(node, "backup", "setup", "--force", "--repository", str(new_directory(cluster))) as setup:
+        seen_everywhere(node, "procedure_waiting", "note", words="pgquorum reserve admit")
+        cluster.cli("psql", "-d", "shop", "-c", "drop table log", "-c", "checkpoint")
+        Path(node.disk, "filler").unlink()
+        cluster.cli("reserve", "admit")
+        assert setup.wait(120) == 0
 
 
 def test_warning_and_who_is_kept_out(make_cluster):

@@ -412,6 +412,23 @@ static void test_schedule(void **unused)
     expect_due(30, 10, "incr");
 }
 
+static void test_no_backup_uses_the_released_reserve(void **unused)
+{
+    (void)unused;
+    s[0].reserve.phase = RESERVE_RELEASED;
+    seen(-100, -20);
+    expect_due(2, 0, "");
+    s[0].reserve.phase = RESERVE_KEPT;
+    expect_due(2, 0, "full");
+
+    begin_backup();
+    s[0].reserve.phase = RESERVE_RELEASED;
+    assert_string_equal(after(0), "");
+    assert_non_null(strstr(step.waiting, "pgquorum reserve admit"));
+    s[0].reserve.phase = RESERVE_KEPT;
+    assert_string_equal(after(0), "backup");
+}
+
 static void test_schedule_after_failures(void **unused)
 {
     struct state_procedure proof = {.kind = PROCEDURE_BACKUP_VERIFY, .state = PROCEDURE_FAILED, .member = "n1"};
@@ -818,6 +835,7 @@ int main(int argc, char **argv)
         TEST(test_a_proof_without_a_standby_has_not_failed),
         TEST(test_a_proof_waits_for_the_former_primary),
         TEST(test_schedule),
+        TEST(test_no_backup_uses_the_released_reserve),
         TEST(test_schedule_after_failures),
         TEST(test_the_pause_doubles_with_each_failure),
         TEST(test_an_error_of_the_repository_is_not_repeated),

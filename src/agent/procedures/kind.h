@@ -66,7 +66,12 @@ struct kind {
                                    enum procedure_request request);
     /* At a wait's deadline, and after a breach of an invariant. NULL: the procedure fails. */
     void (*give_up)(struct procedure_call *c, const char *member);
+    bool waits_for_room; /* while procedure_reserve_released() */
 };
+
+/* Whether the owner has released the primary's reserve. That room is for dropping a table. A backup or a scrub would use
+ * it up with WAL, and leave no way out (S132). */
+bool procedure_reserve_released(const struct procedure_view *v);
 
 #define EACH_MEMBER(c, m) EACH_OF((c)->view->members, (c)->view->members_nr, m)
 

@@ -16,20 +16,23 @@
 #define RUNS(machine) (1U << MACHINE_##machine)
 
 static const struct kind kinds[] = {
-    {PROCEDURE_ROLLING_RESTART, RUNS(restart), rolling_restart_next, rolling_restart_refusal, NULL, NULL},
-    {PROCEDURE_SINGLE_RESTART, RUNS(restart), single_restart_next, NULL, NULL, NULL},
-    {PROCEDURE_SESSION_SWITCHOVER, RUNS(restart), session_switchover_next, NULL, NULL, NULL},
-    {PROCEDURE_SITE_SWITCHOVER, RUNS(site), site_switchover_next, site_switchover_refusal, NULL, NULL},
-    {PROCEDURE_BACKUP_SETUP, RUNS(setup) | RUNS(restart) | RUNS(backup), backup_setup_next, backup_setup_refusal, NULL,
-     NULL},
-    {PROCEDURE_BACKUP, RUNS(backup), backup_next, backup_refusal, NULL, NULL},
-    {PROCEDURE_BACKUP_VERIFY, RUNS(proof), backup_verify_next, backup_verify_refusal, NULL, NULL},
-    {PROCEDURE_SCRUB, RUNS(scrub), scrub_next, scrub_refusal, NULL, scrub_give_up},
-    {PROCEDURE_REBOOT, RUNS(reboot), reboot_next, reboot_refusal, NULL, NULL},
-    {PROCEDURE_RESTORE, RUNS(restore), restore_next, restore_refusal, restore_request_refusal, restore_give_up},
-    {PROCEDURE_UPGRADE, RUNS(upgrade) | RUNS(backup), upgrade_next, upgrade_refusal, upgrade_request_refusal,
-     upgrade_give_up},
-    {PROCEDURE_ROTATE, RUNS(rotate), rotate_next, rotate_refusal, NULL, NULL},
+    {PROCEDURE_ROLLING_RESTART, RUNS(restart), .next = rolling_restart_next, .refusal = rolling_restart_refusal},
+    {PROCEDURE_SINGLE_RESTART, RUNS(restart), .next = single_restart_next},
+    {PROCEDURE_SESSION_SWITCHOVER, RUNS(restart), .next = session_switchover_next},
+    {PROCEDURE_SITE_SWITCHOVER, RUNS(site), .next = site_switchover_next, .refusal = site_switchover_refusal},
+    {PROCEDURE_BACKUP_SETUP, RUNS(setup) | RUNS(restart) | RUNS(backup), .next = backup_setup_next,
+     .refusal = backup_setup_refusal, .waits_for_room = true},
+    {PROCEDURE_BACKUP, RUNS(backup), .next = backup_next, .refusal = backup_refusal, .waits_for_room = true},
+    {PROCEDURE_BACKUP_VERIFY, RUNS(proof), .next = backup_verify_next, .refusal = backup_verify_refusal,
+     .waits_for_room = true},
+    {PROCEDURE_SCRUB, RUNS(scrub), .next = scrub_next, .refusal = scrub_refusal, .give_up = scrub_give_up,
+     .waits_for_room = true},
+    {PROCEDURE_REBOOT, RUNS(reboot), .next = reboot_next, .refusal = reboot_refusal},
+    {PROCEDURE_RESTORE, RUNS(restore), .next = restore_next, .refusal = restore_refusal,
+     .request_refusal = restore_request_refusal, .give_up = restore_give_up},
+    {PROCEDURE_UPGRADE, RUNS(upgrade) | RUNS(backup), .next = upgrade_next, .refusal = upgrade_refusal,
+     .request_refusal = upgrade_request_refusal, .give_up = upgrade_give_up},
+    {PROCEDURE_ROTATE, RUNS(rotate), .next = rotate_next, .refusal = rotate_refusal},
 };
 
 static const struct {

@@ -188,6 +188,14 @@ const struct procedure_member *procedure_primary(const struct procedure_view *v)
     return s->state == PG_RUNNING && s->role == ROLE_PRIMARY && s->epoch == lock->epoch ? m : NULL;
 }
 
+bool procedure_reserve_released(const struct procedure_view *v)
+{
+    const struct procedure_member *primary = procedure_primary(v);
+    uint32_t phase = primary != NULL ? primary->status->reserve.phase : RESERVE_KEPT;
+
+    return phase == RESERVE_CLOSING || phase == RESERVE_RELEASED;
+}
+
 bool procedure_leader_unfenced(const struct procedure_view *v)
 {
     const struct state_lock *lock = &v->state->lock;
@@ -348,7 +356,10 @@ static void advance(struct procedure_call *c, const struct kind *kind, struct pr
         give_up(c, "");
         return;
     }
-    kind->next(c);
+    if (kind->waits_for_room && c->request == NO_REQUEST && procedure_reserve_released(c->view))
+        procedure_wait(c, NULL, "the disks' reserve is released; free room, and run `pgquorum reserve admit`");
+    else
+        kind->next(c);
     INVARIANT(c, step->changed || c->lack != NULL);
     if (!step->changed && c->lack != NULL)
         keep_waiting(c, clock);

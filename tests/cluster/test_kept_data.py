@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from lab.features.configuration import configure
-from lab.features.damaged_pages import CONTENTS, PAGE, codes, damage, fill, kept_data, scrub, standbys
+from lab.features.damaged_pages import (CONTENTS, PAGE, codes, compare_files, damage, fill, kept_data, scrub, shorten,
+                                        standbys)
 from lab.features.divergence import diverge, remove_wal
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import old_cluster
@@ -205,6 +206,35 @@ def test_no_rewind_from_a_damaged_primary(pair):
     new.sql("drop table cold")
     new.sql("checkpoint")
     pair.cli("scrub", "--fast", check=False, limit=400)
+    pair.settle()
+
+
+def test_advice_if_only_a_diverged_member_has_the_whole_table(pair):
+    """That member cannot take over, and needs `reinit`. The owner must first be told to save the table."""
+    configure(pair, "-s", "postgresql.use_pg_rewind=false")
+    fill(pair)
+    (standby,) = standbys(pair)
+    shorten(standby)
+    compare_files(standby)
+    seen_everywhere(standby, "pages_missing", "wrong", standby)
+    old, new = diverge(pair)
+    old.start()
+
+    def advice(code):
+        return " ".join(row["advice"] for row in new.rest("/findings")[1]["findings"] if row["code"] == code)
+
+    seen_everywhere(new, "rejoin_refused", "wrong", old, f"{new} has damaged pages, or lacks some")
+    assert "only good copy" in advice("rejoin_refused")
+    assert "keep all copies" in advice("pages_missing") and "switchover" not in advice("pages_missing")
+
+
+def test_a_member_that_cannot_be_rewound_is_named_with_its_command(pair):
+    configure(pair, "-s", "postgresql.use_pg_rewind=false")
+    old, new = diverge(pair)
+    old.start()
+    seen_everywhere(new, "rejoin_refused", "wrong", old, "has diverged")
+    pair.cli("reinit", old.name, "--force", "--wait", node=new)
+    gone_everywhere(new, "rejoin_refused")
     pair.settle()
 
 

@@ -3,6 +3,7 @@
 #include "rules.h"
 
 #include "pgquorum/agent/findings/findings.h"
+#include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
@@ -38,11 +39,14 @@ static void name_backup(struct judgement *j, const struct judge_input *in)
                 label);
 }
 
+/* A member that is stopped or has diverged can neither take over nor be compared in a scrub. */
 static bool a_member_is_clean(const struct judge_input *in)
 {
     EACH_MEMBER(in, m)
     {
-        if (judge_has_postgres(m) && m->shown.status->damage.state == DAMAGE_NONE &&
+        bool serves = m->candidate.running && (m->candidate.obstacles & OBSTACLE_BIT(OBSTACLE_DIVERGED)) == 0;
+
+        if (judge_has_postgres(m) && serves && m->shown.status->damage.state == DAMAGE_NONE &&
             member_status_completeness(m->shown.status) == DATA_COMPLETE)
             return true;
     }
@@ -61,7 +65,7 @@ static void judge_missing(struct judgement *j, const struct judge_input *in, con
         FINDING_ADD(j, pages_missing, name, name, lacks, first,
                     "run `pgquorum scrub`, and only if it calls the primary clean: pgquorum reinit ", name);
     } else {
-        FINDING_ADD(j, pages_missing, name, name, lacks, "no member is known to be clean, so keep all copies; ",
+        FINDING_ADD(j, pages_missing, name, name, lacks, "no running member is clean, so keep all copies; ",
                     "stop writing to these tables, and dump each on the member that has it", "");
     }
 }

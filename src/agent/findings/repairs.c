@@ -59,7 +59,8 @@ void judge_repairs(struct judgement *j, const struct judge_input *in, const stru
                     "`pgquorum scrub`; if it still waits then, or ",
                     m->shown.name);
     }
-    if (strcmp(m->shown.status->reason_code, reason_name(REASON_checksums_differ)) == 0)
+    if (strcmp(m->shown.status->reason_code, reason_name(REASON_checksums_differ)) == 0 ||
+        strcmp(m->shown.status->reason_code, reason_name(REASON_diverged)) == 0)
         FINDING_ADD(j, rejoin_refused, m->shown.name, m->shown.name, m->shown.status->reason, "", m->shown.name);
     if (!m->shown.leader)
         return;

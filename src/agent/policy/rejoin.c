@@ -185,7 +185,10 @@ static void standby_diverged(const struct ha_view *v, struct ha_plan *plan, cons
             say(plan, REASON_recreating_diverged);
         return;
     }
-    if (!twin && v->rejoin.rewind_failed_ms != 0)
+    /* The last two reasons advise `reinit`, which could delete the only good copy of a table. */
+    if (replace_gate(v, from).refused)
+        say(plan, REASON_source_damaged, from->name);
+    else if (!twin && v->rejoin.rewind_failed_ms != 0)
         say(plan, REASON_rewind_failed, from->name);
     else
         say(plan, REASON_diverged, from->name, twin ? DETAIL_rewind_incomplete : DETAIL_rewind_off);

@@ -160,7 +160,7 @@ LAYERS = [
     Layer("arm64", RELEASE, ALONE, "arm64-tests --packages", UNIT,
           ctest("build-arm64", "-LE '^model' -E '^(sim_|test_sim|test_(guard|cli|net_uv|lease_explore)$)'")),
     Layer("arm64-cluster", RELEASE, ALONE, "root arm64 --packages --emulator", PACKAGES,
-          pytest(ARM64, "", "PGQUORUM_TEST_PATIENCE=${PGQUORUM_TEST_PATIENCE:-4}")),
+          pytest(ARM64, "", "PGQUORUM_TEST_PATIENCE=${PGQUORUM_TEST_PATIENCE:-10}")),
     Layer("overload-host", RELEASE, ALONE, "models", CLUSTER, pytest(OVERLOAD, "-k 'cpu_hog or disk'")),
     Layer("overload-clients", RELEASE, ALONE, "models", CLUSTER, pytest(OVERLOAD, "-k 'not (cpu_hog or disk)'")),
     Layer("packages-files", RELEASE, ALONE, f"{HOSTS} oldest arm64", "*", pytest(PACKAGE_FILES)),

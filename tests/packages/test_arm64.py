@@ -42,7 +42,7 @@ def form_cluster(hosts, deb):
     for host in hosts:
         host.put(deb)
     everywhere(hosts, f"dpkg --install {deb.name}")
-    said = hosts[0].text("sudo pgquorum init --ttl 20 --wal-segsize 1")
+    said = hosts[0].text("sudo pgquorum init --ttl 5 --wal-segsize 1")
     for host in hosts[1:]:
         host.run(join_command(said))
 

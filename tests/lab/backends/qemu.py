@@ -1,9 +1,15 @@
-"""Emulated Debian arm64 machines, each with its own kernel and disk, on the bridge of a Site. Needs root."""
+"""Emulated Debian arm64 machines, each with its own kernel and disk, on the bridge of a Site. Needs root.
+
+Emulated code runs tens of times slower, so the agents' timeouts would expire all the time, and the retries would add to
+the load. The machines' clocks therefore all run SLOWDOWN times slower than real time: the device tree tells their kernels
+that the timer ticks faster than it does.
+"""
 
 import base64
 import shlex
 import socket
 import subprocess
+import time
 import uuid
 
 from lab.backends.systemd import Commands, Site, output
@@ -11,6 +17,17 @@ from lab.processes import PATIENCE, wait_for
 
 SHELL_PORT = 2000  # of lab.service in scripts/dev/debian-arm64-machine
 LIMIT = 300  # seconds for a boot or a command
+SLOWDOWN = 8
+TIMER_HZ = 62_500_000
+STARTED = time.time()
+# The processor is that of a Raspberry Pi 4. Newer ones have pointer authentication, which is slow to emulate.
+QEMU = ["qemu-system-aarch64", "-machine", "virt", "-cpu", f"cortex-a72,cntfrq={TIMER_HZ}", "-m", "1G", "-nodefaults",
+        "-display", "none"]
+
+
+def slow_clock():
+    """The time that the running machines have."""
+    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(STARTED + (time.time() - STARTED) / SLOWDOWN))
 
 
 class Machine(Commands):
@@ -21,6 +38,9 @@ class Machine(Commands):
         self.machine_id = uuid.uuid4().hex
         self.qemu = None
         output("cp", "--sparse=always", f"{self.image}/disk", self.disk)
+        self.device_tree = site.directory / f"{self.name}.dtb"
+        output(*QEMU, "-machine", f"dumpdtb={self.device_tree}")
+        output("fdtput", "--type=u", self.device_tree, "/timer", "clock-frequency", str(TIMER_HZ * SLOWDOWN))
         output("ip", "tuntap", "add", self.name, "mode", "tap")
         output("ip", "link", "set", self.name, "master", "lab", "up")
 
@@ -28,11 +48,10 @@ class Machine(Commands):
         return self.name
 
     def power_on(self):
-        """The processor is that of a Raspberry Pi 4. Newer ones have pointer authentication, which is slow to emulate.
-        The console goes to the test's output."""
+        """The console goes to the test's output."""
         self.qemu = subprocess.Popen(
-            ["setpriv", "--pdeathsig=KILL", "qemu-system-aarch64", "-machine", "virt", "-cpu", "cortex-a72", "-m", "1G",
-             "-nodefaults", "-display", "none", "-serial", "stdio",
+            ["setpriv", "--pdeathsig=KILL", *QEMU, "-serial", "stdio",
+             "-dtb", self.device_tree, "-rtc", f"base={slow_clock()}",
              "-kernel", f"{self.image}/kernel", "-initrd", f"{self.image}/initrd",
              # qemu translates a library again for each address at which it is mapped, hence norandmaps.
              "-append", f"quiet mitigations=off norandmaps systemd.hostname={self.name}"

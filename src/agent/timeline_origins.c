@@ -62,6 +62,7 @@ void agent_run_origins(struct agent *a)
         wants.timeline = s->lock.timeline > s->lock.grant_timeline ? s->lock.timeline : s->lock.grant_timeline;
     wants.fork_lsn = s->history_nr > 0 ? s->history[s->history_nr - 1].lsn : 0;
     wants.settled = v->lock.phase == LOCK_HELD && v->lock.reserved_timeline <= wants.timeline;
+    wants.stray = provenance_is_stray(&v->salvage.provenance, v);
     resolve_own(a, notes);
     for (unsigned i = 0; i < s->origins_nr; i++)
         wants.origins[wants.origins_nr++] = s->origins[i];

@@ -3,8 +3,9 @@
 import glob
 from pathlib import Path
 
-from lab.features.backups import assert_restorable, backed_up_cluster, backup
+from lab.features.backups import archive, assert_restorable, backed_up_cluster, backup, rows
 from lab.features.findings import in_doctor, seen_everywhere
+from lab.features.kept_commits import pg_ctl
 from lab.processes import thaw, wait_for
 
 
@@ -67,7 +68,7 @@ def test_promotion_by_hand_while_the_repository_is_down(make_cluster):
     stray = promoted.value("select pg_walfile_name(pg_switch_wal())")
     thaw(frozen)
     wait_rejoined(cluster, primary, promoted)
-    wait_for(lambda: not glob.glob(f"{promoted.data}.unarchived-*"), f"{promoted} to give up its own timeline")
+    assert not glob.glob(f"{promoted.data}.unarchived-*")
 
     primary.sql("insert into t values (2)")
     primary.kill_postmaster()
@@ -79,3 +80,58 @@ def test_promotion_by_hand_while_the_repository_is_down(make_cluster):
     wait_for(lambda: backup(cluster, "list", check=False).returncode == 0, "a member to read the repository again")
     assert_restorable(make_cluster, cluster, cluster.repository)
     wait_no_backlog(cluster)
+
+
+def test_reinit_of_a_member_with_the_clusters_timeline_id(make_cluster):
+    """pgBackRest would let that member's history file replace the cluster's."""
+    cluster, primary = start(make_cluster)
+    promoted, successor = cluster.standbys()
+    away = Path(f"{cluster.repository}.away")
+    cluster.repository.rename(away)
+    promoted.stop()
+    pg_ctl(promoted, "start")
+    pg_ctl(promoted, "promote")
+    stray = promoted.value("select pg_walfile_name(pg_switch_wal())")
+    primary.sql("insert into t values (2)")
+    cluster.settle()
+    cluster.switchover(successor)
+    successor.sql("insert into t values (3)")
+    assert successor.timeline() == int(stray[:8], 16)
+    promoted.start()
+    seen_everywhere(successor, "rejoin_refused", "wrong", promoted)
+    away.rename(cluster.repository)
+    archive(cluster)
+
+    cluster.cli("reinit", promoted.name, "--force", "--wait", node=successor)
+    cluster.settle()
+    wait_no_backlog(cluster)
+    wait_for(lambda: backup(cluster, "list", check=False).returncode == 0, "a member to read the repository again")
+    assert_restorable(make_cluster, cluster, cluster.repository)
+
+
+def test_runbook_after_a_standby_has_archived_under_the_clusters_timeline_id(make_cluster):
+    """The switchover comes before that member's agent returns, so no comparison sees both on one timeline."""
+    cluster, primary = start(make_cluster)
+    stray, successor = cluster.standbys()
+    stray.stop()
+    Path(stray.data, "standby.signal").unlink()
+    pg_ctl(stray, "start")
+    segment = stray.value("select pg_walfile_name(pg_switch_wal())")
+    wait_for(lambda: archived(cluster, f"{segment}-*"), "the stray segment in the archive")
+    pg_ctl(stray, "stop")
+    primary.sql("insert into t values (2)")
+    primary.sql("select pg_switch_wal()")
+    wait_for(lambda: "with a different checksum" in primary.log(), "the refusal")
+    cluster.settle()
+    cluster.switchover(successor)
+
+    stray.start()
+    seen_everywhere(successor, "rejoin_refused", "wrong", stray)
+    cluster.cli("reinit", stray.name, "--force", "--wait", node=successor)
+    cluster.settle()
+    backup(cluster, "now", "--full")
+    for path in glob.glob(f"{primary.data}.unarchived-*/{segment}"):
+        Path(path).unlink()
+    assert [rows(node) for node in cluster.nodes] == [[1, 2]] * 3
+    assert_restorable(make_cluster, cluster, cluster.repository)
+    wait_for(lambda: "archiving_fails" not in {key[0] for key in in_doctor(successor)}, "the alarm's end")

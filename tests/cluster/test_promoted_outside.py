@@ -6,7 +6,7 @@ from pathlib import Path
 import psycopg2.extras
 
 from lab.features.findings import seen_everywhere
-from lab.features.kept_commits import copies, rescue
+from lab.features.kept_commits import copies, pg_ctl, rescue
 from lab.features.scripts import own_binaries
 from lab.features.synchronous import BLOCK
 from lab.host import init_cluster
@@ -24,10 +24,6 @@ def start(make_cluster):
     primary.sql("create table t as select 1 as n")
     cluster.wait_caught_up()
     return cluster, primary, standby
-
-
-def pg_ctl(node, action):
-    run([f"{bin_dir()}/pg_ctl", action, "-D", node.data, "-l", f"{node.directory}/by-hand.log"])
 
 
 def promote_in_vain(node):
@@ -134,6 +130,26 @@ def test_what_it_wrote_without_the_block_is_kept(make_cluster):
     cluster.cli("reinit", "--force", standby.name, node=primary)
     assert rescue(standby, primary, "promoted outside") == [1, 3]
     rejoins(standby, primary)
+
+
+def test_a_standby_that_streamed_from_it_follows_the_primary_again(cluster):
+    """It has got the history file of that timeline, but none of its WAL."""
+    primary, (relay, leaf) = cluster.settle(), cluster.standbys()
+    primary.sql("create table t as select 1 as n")
+    leaf.edit({"tags": {"replicatefrom": relay.name}})
+    wait_for(lambda: relay.value("select count(*) from pg_stat_replication where state = 'streaming'"), "the cascade")
+    leaf.sql("select pg_wal_replay_pause()")
+    primary.sql("insert into t values (2)")
+    cluster.wait_caught_up(have="receive")
+    frozen = relay.freeze_agent()
+    relay.sql("select pg_promote()")
+    wait_for(Path(leaf.data, "pg_wal/00000002.history").exists, "the history file")
+    thaw(frozen)
+    wait_for(lambda: relay.value("select count(*) from pg_stat_wal_receiver"), f"{relay} to be rewound")
+    leaf.sql("select pg_wal_replay_resume()")
+    primary.sql("insert into t values (3)")
+    wait_for(lambda: rows(leaf) == [1, 2, 3], "the new row", 120)
+    assert "which the primary does not have" in leaf.log()
 
 
 def test_only_the_operator_makes_it_the_leader(make_cluster):

@@ -1013,6 +1013,8 @@ static void step_divergence(struct sim_pg *pg)
     pg->result.replay_pending = pg->facts.run == PG_RUN_UP && pg_on(pg, SIM_PG_REPLAY_STALLS) && d->replay_lsn < d->wal.lsn;
     pg->result.timeline = theirs;
     pg->result.own_timeline = local.timeline;
+    pg->result.own_timeline_shared =
+        theirs == local.timeline || sim_wal_leaves(pg->wals, from->data.wal, local.timeline, &line.lsn);
     pg->result.fork_lsn = d->wal.branch != from->data.wal.branch ? sim_wal_common(pg->wals, from->data.wal, d->wal).lsn : 0;
     pg->result.lsn = local.lsn;
     order_done(pg);

@@ -180,18 +180,29 @@ static void test_files_of_a_rewind_source_are_not_kept(void **state)
 
 static void test_only_files_that_no_recovery_needs_are_given_up(void **state)
 {
-    static const char second_timeline[] = "000000020000000000000003";
+    (void)state;
+    assert_non_null(backlog_needless(SEGMENT(3) ".partial", 1));
+    assert_non_null(backlog_needless("00000002.history", 0));
+
+    assert_null(backlog_needless(SEGMENT(3), 1));
+    assert_null(backlog_needless("00000002.history", 1));
+    assert_null(backlog_needless(SEGMENT(3) ".00000028.backup", 1));
+}
+
+static void test_stray_wal_is_not_kept(void **state)
+{
+    const struct backlog_keep stray = {.unmarked = true, .outside = true, .stray = true};
 
     (void)state;
-    assert_non_null(backlog_needless(SEGMENT(3) ".partial", 1, 0));
-    assert_non_null(backlog_needless(second_timeline, 1, 1));
-    assert_non_null(backlog_needless("00000002.history", 0, 0));
-
-    assert_null(backlog_needless(second_timeline, 1, 0));
-    assert_null(backlog_needless(second_timeline, 1, 2));
-    assert_null(backlog_needless(second_timeline, 1, 3));
-    assert_null(backlog_needless("00000002.history", 1, 1));
-    assert_null(backlog_needless(SEGMENT(3) ".00000028.backup", 1, 1));
+    put_segment(1, 1, "ready");
+    assert_int_equal(backlog_keep(&node, for_standby, errmsg), 0);
+    put_segment(2, 2, "ready");
+    put_segment(3, 3, NULL);
+    put_segment(4, 4, NULL);
+    assert_int_equal(backlog_keep(&node, stray, errmsg), 0);
+    assert_int_equal(scan("").status.pending_files, 0);
+    assert_int_equal(scan("").status.kept_files, 1); /* from when this member was the primary */
+    assert_string_equal(scan("").next, SEGMENT(1));
 }
 
 static void test_the_oldest_pending_partial_segment_is_named(void **state)
@@ -218,6 +229,7 @@ int main(void)
         TEST(test_backlog_beside_a_linked_pg_wal_outlives_the_link),
         TEST(test_files_of_a_rewind_source_are_not_kept),
         TEST(test_only_files_that_no_recovery_needs_are_given_up),
+        TEST(test_stray_wal_is_not_kept),
         TEST(test_the_oldest_pending_partial_segment_is_named),
     };
 

@@ -53,6 +53,23 @@ static void test_unknown_opening_proves_no_fork(void **state)
     assert_int_equal(trust(), FORK_REWRITTEN);
 }
 
+static void test_standby_that_wrote_on_a_timeline_of_the_cluster(void **state)
+{
+    (void)state;
+    data = (struct provenance){.timeline = 3, .node_id = 2, .promoted = true, .stray = true};
+    comparison.finding = PG_FOUND_SAME; /* the leader has left timeline 3 at a later position */
+    comparison.own_timeline_shared = true;
+    assert_int_equal(trust(), FORK_PROVEN);
+    assert_false(provenance_is_stray(&data, &s.v));
+
+    s.v.local.led_timeline = 2;
+    assert_int_equal(trust(), FORK_REWRITTEN);
+    comparison.own_timeline_shared = false;
+    assert_int_equal(trust(), FORK_PROVEN);
+    provenance_clear(&data, &s.v);
+    assert_true(provenance_is_stray(&data, &s.v));
+}
+
 static void test_verdict_outlasts_the_copy_and_the_agent(void **state)
 {
     struct ha_event ended = {.kind = EVENT_SUCCEEDED, .operation = PG_ORDER_CHECK_DIVERGENCE, .result = &comparison};
@@ -100,6 +117,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_known_primary_is_rewound, setup),
         cmocka_unit_test_setup(test_unknown_opening_proves_no_fork, setup),
+        cmocka_unit_test_setup(test_standby_that_wrote_on_a_timeline_of_the_cluster, setup),
         cmocka_unit_test_setup(test_verdict_outlasts_the_copy_and_the_agent, setup),
         cmocka_unit_test_setup(test_former_primary_that_has_followed_is_no_twin, setup),
         cmocka_unit_test_setup(test_opening_is_stored_before_the_first_commit, setup),

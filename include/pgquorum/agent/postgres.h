@@ -415,6 +415,8 @@ struct pg_result {
     uint32_t timeline;
     uint64_t fork_lsn; /* CHECK_DIVERGENCE: where the upstream's WAL leaves ours, 0 unknown */
     uint32_t own_timeline; /* CHECK_DIVERGENCE: of `lsn` */
+    bool own_timeline_shared; /* CHECK_DIVERGENCE: that ID is the upstream's, or that of one of its ancestors */
+    bool foreign_target; /* CHECK_DIVERGENCE of a running standby: it asks for a later timeline that the upstream lacks */
     bool wal_gone; /* CHECK_DIVERGENCE of a running standby, PG_FOUND_SAME: the upstream has removed WAL
                       behind `lsn`, so that it cannot be streamed any more */
     bool wal_awaited; /* ... and replay waits for nothing else */

@@ -86,6 +86,7 @@ struct timeline_wants {
     uint32_t timeline;                /* the newest that a leader has had; 0 unknown, and in a standby cluster */
     uint64_t fork_lsn;                /* of the last promotion in the cluster's history, which may lag; 0 none */
     bool settled;                     /* the lock is held, and no promotion is about to create a newer one */
+    bool stray;                       /* provenance_is_stray() */
     uint32_t skip_after, skip_before; /* another member's promotion skips the IDs between these; both 0: none */
     unsigned origins_nr;
     struct timeline_origin origins[TIMELINE_ORIGINS_MAX + 2 * TIMELINE_NOTES_MAX];

@@ -20,27 +20,28 @@ enum { FIRST_GENERATION = 1 };
 /* The member's name follows, to the end of the file. */
 #define FORMAT                                                                                          \
     "generation %" PRIu64 "\nnode %" PRIu64 "\ntimeline %" PRIu32 "\nstandby %d\npromoted %d\nalone %d" \
-    "\nrewritten %d\nopened %" PRIu64 " %" PRIu64 "\nmember "
+    "\nrewritten %d\nstray %d\nopened %" PRIu64 " %" PRIu64 "\nmember "
 
 void provenance_text(const struct provenance *p, const char *name, char ret[PROVENANCE_LEN])
 {
     snprintf(ret, PROVENANCE_LEN, FORMAT "%s", p->generation, p->node_id, p->timeline, p->standby, p->promoted,
-             p->alone, p->rewritten, p->opened.proposer, p->opened.index, name);
+             p->alone, p->rewritten, p->stray, p->opened.proposer, p->opened.index, name);
 }
 
 /* Data without the file may be from before any takeover, so it counts as of the first generation. Loading never resets
- * `promoted` or `alone`, because the last update of the file may have failed. */
+ * `promoted`, `alone` or `stray`, because the last update of the file may have failed. */
 static void load(struct provenance *p, const char *name, const char text[PROVENANCE_LEN])
 {
-    int standby = 0, promoted = 0, alone = 0, rewritten = 0, name_at = 0;
+    int standby = 0, promoted = 0, alone = 0, rewritten = 0, stray = 0, name_at = 0;
     uint32_t timeline = 0;
     struct log_mark opened = {0};
 
     memcpy(p->loaded, text, PROVENANCE_LEN);
     if (sscanf(text, FORMAT "%n", &p->generation, &p->node_id, &timeline, &standby, &promoted, &alone,
-               &rewritten, &opened.proposer, &opened.index, &name_at) != 9)
+               &rewritten, &stray, &opened.proposer, &opened.index, &name_at) != 10)
         p->generation = FIRST_GENERATION;
     p->rewritten = rewritten != 0;
+    p->stray = p->stray || stray != 0;
     if (strcmp(text + name_at, name) != 0) { /* an operator has copied another member's directory */
         p->timeline = 0;
         p->standby = false;
@@ -76,6 +77,7 @@ static void observe_promotion(struct provenance *p, const struct ha_view *v)
         p->timeline = ha_view_timeline(v);
         p->standby = false;
         p->promoted = true;
+        p->stray = true;
     }
     if (pg->run != PG_RUN_NONE && (pg->pid != p->blocked_pid || !pg->commits_blocked))
         p->blocked_pid = 0;
@@ -120,6 +122,7 @@ static void observe_primary(struct provenance *p, const struct ha_view *v)
     if (p->opened.proposer == 0 || v->local.opening_unknown)
         p->opened = v->local.log_end;
     p->rewritten = false;
+    p->stray = false;
     p->timeline = v->pg->timeline;
     p->alone = commits_alone(v);
 }
@@ -166,6 +169,7 @@ void provenance_advance(struct provenance *p, const struct ha_view *v, const str
         p->timeline = 0;
         p->standby = false;
         p->rewritten = false;
+        p->stray = false;
     } else if (event_is(e, EVENT_SUCCEEDED, PG_ORDER_CHECK_DIVERGENCE)) {
         if (p->promoted && pg_found_diverged(e->result->finding))
             p->promoted_ms = e->now_ms;
@@ -198,6 +202,11 @@ uint32_t provenance_written_timeline(const struct provenance *p, const struct ha
     return p->timeline >= ha_view_timeline(v) && v->dynconf->standby_cluster == NULL ? p->timeline : 0;
 }
 
+bool provenance_is_stray(const struct provenance *p, const struct ha_view *v)
+{
+    return p->rewritten || (p->stray && ha_view_timeline(v) != v->local.led_timeline);
+}
+
 /* ---- a comparison with the primary ---- */
 
 /* Whether this member has a new Raft directory, and may have been a primary that the cluster never knew of. Normally
@@ -221,6 +230,11 @@ enum fork_trust provenance_judge_fork(const struct provenance *p, const struct h
     enum { CHECKPOINT_BYTES = 256 }; /* after a clean shutdown, `lsn` is where the last record begins */
 
     if (p->rewritten) /* the evidence is cleared once the commits are in a copy */
+        return FORK_REWRITTEN;
+    /* The cluster never chose the WAL that this standby wrote. If its timeline has an ID of the primary's history, it
+     * was started without standby.signal, or the cluster has used the same ID since. Raft's record of who has led a
+     * timeline counts for more than the file, whose update before a promotion may have been lost. */
+    if (p->promoted && comparison->own_timeline_shared && comparison->own_timeline != v->local.led_timeline)
         return FORK_REWRITTEN;
     if (!led_unseen(p, v))
         return FORK_PROVEN;

@@ -86,8 +86,10 @@ static void found(struct rejoin *r, enum pg_finding finding)
 
 static void succeeded(struct rejoin *r, const struct ha_view *v, const struct ha_event *e)
 {
-    if (event_started(e))
+    if (event_started(e)) {
         r->streaming_ms = e->now_ms;
+        r->foreign_target = false;
+    }
     if (r->start == REJOIN_DEMOTED && (event_started(e) || e->operation == PG_ORDER_PROMOTE))
         r->start = REJOIN_PLAIN;
     if (e->operation == PG_ORDER_START_STANDBY && r->divergence == PG_FOUND_SAME) {
@@ -109,6 +111,7 @@ static void succeeded(struct rejoin *r, const struct ha_view *v, const struct ha
         found(r, trust == FORK_REWRITTEN ? PG_FOUND_TWIN : e->result->finding);
         r->fork_lsn = e->result->fork_lsn;
         r->compared_ms = e->now_ms;
+        r->foreign_target = e->result->foreign_target;
         r->wal_gone_lsn = e->result->wal_gone ? e->result->lsn : 0;
     }
 }

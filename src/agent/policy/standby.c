@@ -9,7 +9,10 @@
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
 
-enum { NOT_STREAMING_MS = 2000 }; /* then a running standby is checked for divergence */
+enum {
+    NOT_STREAMING_MS = 2000,   /* then a running standby is checked for divergence */
+    FOREIGN_TARGET_MS = 10000, /* then it is restarted, if it waits for a foreign timeline */
+};
 
 /* Stops a running standby that has diverged, unless the cluster is paused. Returns false if it has not diverged. */
 static bool standby_lost_its_way(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *from)
@@ -23,6 +26,15 @@ static bool standby_lost_its_way(const struct ha_view *v, struct ha_plan *plan, 
     plan->role = HA_STOP;
     say(plan, REASON_stopping_for_rewind, from->name);
     return true;
+}
+
+/* A standby whose upstream was promoted by hand can get that timeline's history file, but none of its WAL. It has not
+ * diverged, but PostgreSQL never returns to an earlier target while it runs. The file is removed before the next
+ * start. */
+static bool waits_for_foreign_timeline(const struct ha_view *v)
+{
+    return v->rejoin.divergence == PG_FOUND_SAME && v->rejoin.foreign_target && !v->dynconf->pause &&
+           v->now_ms - v->rejoin.streaming_ms >= FOREIGN_TARGET_MS;
 }
 
 /* The standby is not consistent yet. Its first upstream may be gone, so it follows the present primary, whose WAL it
@@ -72,6 +84,11 @@ void decide_standby_running(const struct ha_view *v, struct ha_plan *plan)
     if (fork_gate_compares(v, plan, from)) {
         follow_peer(plan, HA_CHECK_DIVERGENCE, from);
         say(plan, REASON_checking_divergence, DETAIL_older_timeline, from->name);
+        return;
+    }
+    if (waits_for_foreign_timeline(v)) {
+        plan->role = HA_STOP;
+        say(plan, REASON_leaving_foreign_timeline, v->pg->timeline);
         return;
     }
     if (decide_auto_reinit(v, plan) || decide_wal_repair(v, plan))

@@ -110,19 +110,12 @@ bool backlog_is_partial(const char *name)
     return strlen(name) > SEGMENT_NAME_DIGITS && strcmp(name + SEGMENT_NAME_DIGITS, ".partial") == 0;
 }
 
-const char *backlog_needless(const char *name, unsigned segments, uint32_t cluster_timeline)
+const char *backlog_needless(const char *name, unsigned segments)
 {
-    uint32_t timeline = 0;
-
     if (backlog_is_partial(name))
         return "the next timeline's first segment has the same records";
     if (segments == 0)
         return "the primary archives the history files of the surviving timelines";
-    /* A standby that was promoted by hand leaves such segments. The cluster may still use that ID for other WAL, which
-     * the archive would then refuse. */
-    if (cluster_timeline != 0 && wal_is_segment(name) && sscanf(name, "%8" SCNx32, &timeline) == 1 &&
-        timeline > cluster_timeline)
-        return "its timeline is not the cluster's";
     return NULL;
 }
 
@@ -471,8 +464,14 @@ static int keep_directory(struct collection *k, const char *dir)
     return err;
 }
 
-/* Marks all files in pg_wal as archived. pg_rewind and some backups copy the source's .ready files. The source archives
- * those segments. */
+/* pg_rewind and some backups copy the source's .ready files. The source archives those segments. */
+static bool is_fresh_copy(const struct backlog_node *node)
+{
+    return has_file(node->data_dir, "backup_label") &&
+           (has_file(node->data_dir, "standby.signal") || has_file(node->data_dir, "recovery.signal"));
+}
+
+/* Marks all files in pg_wal as archived. */
 static void disown(const char *wal)
 {
     char name[BACKLOG_NAME_LEN];
@@ -488,9 +487,9 @@ int backlog_keep(const struct backlog_node *node, struct backlog_keep how, char 
     int err = 0;
 
     assert(node->system_id != 0);
+    assert(!how.stray || how.outside); /* S131 */
     find_places(node, &k.places);
-    if (has_file(node->data_dir, "backup_label") &&
-        (has_file(node->data_dir, "standby.signal") || has_file(node->data_dir, "recovery.signal"))) {
+    if (how.stray || is_fresh_copy(node)) {
         disown(k.places.wal);
         k.how.unmarked = false;
     }

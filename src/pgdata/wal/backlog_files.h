@@ -39,12 +39,13 @@ bool backlog_is_partial(const char *name);
 
 /* Why no recovery of the cluster's history needs this file from this member, as static text; NULL if one may. Such a
  * file is given up when archiving it fails, because the archive may have another file of that name (S131). `segments`
- * is that of the scan, and `cluster_timeline` is 0 if it is not certain. */
-const char *backlog_needless(const char *name, unsigned segments, uint32_t cluster_timeline);
+ * is that of the scan. */
+const char *backlog_needless(const char *name, unsigned segments);
 
 struct backlog_keep {
     bool unmarked; /* archiving was on, so a primary's complete segments count even without a .ready file */
     bool outside;  /* the data directory is about to be rewound or replaced */
+    bool stray;    /* the pending files are not the cluster's WAL, and are given up; only with `outside` */
 };
 
 /* Durably keeps all pending files and marks them done in pg_wal. No archiver may be running. On ERR_BUSY nothing is

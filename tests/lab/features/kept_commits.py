@@ -44,3 +44,7 @@ def rescue(node, primary, words=""):
     shutil.rmtree(copy)
     gone_everywhere(primary, "commits_kept")
     return rows
+
+
+def pg_ctl(node, action):
+    run([f"{bin_dir()}/pg_ctl", action, "-D", node.data, "-l", f"{node.directory}/by-hand.log"])

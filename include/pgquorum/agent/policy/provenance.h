@@ -24,6 +24,7 @@ struct provenance {
     bool promoted;       /* the standby was promoted outside pgquorum */
     bool alone;          /* as the primary in a synchronous mode, it had no synchronous standby */
     bool rewritten;      /* its WAL differs from the cluster's under one timeline ID, so it needs a base backup */
+    bool stray;          /* like `promoted`, but it lasts until the data leads or is replaced */
     /* The last command of the Raft log when this data began to accept writes. A log that lacks this command belongs to
      * another history of the cluster. */
     struct log_mark opened;
@@ -44,6 +45,9 @@ const char *provenance_doubt(const struct provenance *p, const struct ha_view *v
 /* The data's present timeline, if it has written that as a primary; else 0. The cluster's primary can have the same ID
  * after a revert to a snapshot, or if this standby was started without standby.signal. */
 uint32_t provenance_written_timeline(const struct provenance *p, const struct ha_view *v);
+/* Whether the data's last WAL is not the cluster's, although its files may have the same names. It must then stay out of
+ * the archive, where it would replace the primary's files or keep them out (S131). */
+bool provenance_is_stray(const struct provenance *p, const struct ha_view *v);
 
 /* A host that was reverted to a snapshot can write other WAL than the cluster under the same timeline ID, from the same
  * beginning. A comparison with the primary reads only the history files, which then agree. So the fork that it finds,

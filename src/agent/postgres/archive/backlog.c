@@ -83,7 +83,7 @@ static bool owns_pending(const struct pg *pg)
         return false;
     if (pg->facts.run == PG_RUN_UP)
         return pg->facts.recovery && pg->archive.mode == ARCHIVE_ON;
-    if (pg->facts.run != PG_RUN_NONE || pg->facts.data != PG_DATA_USED)
+    if (pg->facts.run != PG_RUN_NONE || pg->facts.data != PG_DATA_USED || pg->history_files.wants.stray)
         return false;
     /* The files could not be kept, and the node cannot rejoin until they are archived. */
     if (pg->backlog.step_err == ERR_BUSY)
@@ -221,22 +221,11 @@ static void failed(struct pg *pg, const char *error, const char *detail)
 
 static void submit(struct pg *pg, bool remove);
 
-/* The cluster's timeline, if this server runs on it and no promotion is under way; else 0. */
-static uint32_t settled_timeline(const struct pg *pg)
-{
-    const struct timeline_wants *cluster = &pg->history_files.wants;
-
-    if (pg->facts.run != PG_RUN_UP || !cluster->settled || pg->facts.timeline != cluster->timeline)
-        return 0;
-    return cluster->timeline;
-}
-
 static void command_done(void *ctx, const struct child_result *result)
 {
     struct pg *pg = ctx;
     struct backlog *backlog = &pg->backlog;
-    const char *needless =
-        result->err == ERR_CHILD ? backlog_needless(backlog->name, backlog->segments, settled_timeline(pg)) : NULL;
+    const char *needless = result->err == ERR_CHILD ? backlog_needless(backlog->name, backlog->segments) : NULL;
 
     backlog->child = NULL;
     if (result->err != 0 && needless == NULL) {
@@ -269,7 +258,7 @@ static void discard(struct pg *pg, const char *name)
 static void withdraw_partial(struct pg *pg, const char *name)
 {
     assert(backlog_is_partial(name));
-    log_info(pg->cfg.log, "giving up %s, which PostgreSQL cannot archive: %s", name, backlog_needless(name, 1, 0));
+    log_info(pg->cfg.log, "giving up %s, which PostgreSQL cannot archive: %s", name, backlog_needless(name, 1));
     snprintf(pg->backlog.name, sizeof(pg->backlog.name), "%s", name);
     submit(pg, true);
 }
@@ -434,6 +423,8 @@ static void keep(struct pg *pg, int err)
         b.keep = step == BACKLOG_REPLACE ? mode != ARCHIVE_OFF || pg->facts.archive.kept_files > 0
                                          : mode != ARCHIVE_OFF && mode != ARCHIVE_ALWAYS;
         b.how = (struct backlog_keep){.unmarked = mode >= ARCHIVE_ON, .outside = step == BACKLOG_REPLACE};
+        /* Until it is replaced, the operator can still make such data the primary, whose WAL must then be archived. */
+        b.how.stray = step == BACKLOG_REPLACE && pg->history_files.wants.stray;
     }
     op_job(pg, JOB_COPY(b), kept);
 }

@@ -12,6 +12,7 @@
 #include "agent/postgres/ops/op.h"
 #include "agent/postgres/pg.h"
 #include "pgquorum/agent/postgres.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/log.h"
 
@@ -86,6 +87,11 @@ static bool wrote_leaders_timeline(const struct pg_order *order, const struct co
     return order->timeline == compare->leader_timeline && order->timeline == compare->local.timeline;
 }
 
+static bool leader_has(const struct compare *compare, const struct pg_history_line *lines, unsigned n, uint32_t id)
+{
+    return id == compare->leader_timeline || ANY_OF(lines, n, line, line->timeline == id);
+}
+
 static int judge(struct pg *pg, const char *history)
 {
     struct pg_history_line *lines;
@@ -101,6 +107,9 @@ static int judge(struct pg *pg, const char *history)
         pg->op.result.timeline = pg->compared.timeline = compare->leader_timeline;
         pg->op.result.lsn = compare->local.lsn;
         pg->op.result.own_timeline = compare->local.timeline;
+        pg->op.result.own_timeline_shared = leader_has(compare, lines, n, compare->local.timeline);
+        pg->op.result.foreign_target = pg->facts.run == PG_RUN_UP && pg->facts.timeline > compare->local.timeline &&
+                                       !leader_has(compare, lines, n, pg->facts.timeline);
         pg->op.result.fork_lsn = history_fork(lines, n, compare->leader_timeline, &compare->local);
         if (pg_found_diverged(pg->op.result.finding)) {
             pg->op.result.fork_lsn =

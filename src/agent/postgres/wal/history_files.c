@@ -371,6 +371,7 @@ void history_files_want(void *ctx, const struct timeline_wants *wants)
     h->wants.timeline = wants->timeline;
     h->wants.fork_lsn = wants->fork_lsn;
     h->wants.settled = wants->settled;
+    h->wants.stray = wants->stray;
     if (h->wants.skip_after == wants->skip_after && h->wants.skip_before == wants->skip_before &&
         h->wants.origins_nr == wants->origins_nr &&
         memcmp(h->wants.origins, wants->origins, wants->origins_nr * sizeof(wants->origins[0])) == 0)

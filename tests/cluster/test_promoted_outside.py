@@ -147,9 +147,13 @@ def test_a_standby_that_streamed_from_it_follows_the_primary_again(cluster):
     thaw(frozen)
     wait_for(lambda: relay.value("select count(*) from pg_stat_wal_receiver"), f"{relay} to be rewound")
     leaf.sql("select pg_wal_replay_resume()")
+    wait_for(lambda: "new target timeline is 2" in leaf.log(), "PostgreSQL to choose that timeline")
+    # A stream that began before the fork can go on past it. The next one asks for the other timeline.
     primary.sql("insert into t values (3)")
-    wait_for(lambda: rows(leaf) == [1, 2, 3], "the new row", 120)
-    assert "which the primary does not have" in leaf.log()
+    wait_for(lambda: relay.sql("select pg_terminate_backend(pid) from pg_stat_replication") is not None and
+             "is behind recovery timeline 2" in leaf.log(), "PostgreSQL to ask for that timeline")
+    primary.sql("insert into t values (4)")
+    wait_for(lambda: rows(leaf) == [1, 2, 3, 4], "the new row", 120)
 
 
 def test_only_the_operator_makes_it_the_leader(make_cluster):

@@ -69,8 +69,8 @@ struct kind {
     bool waits_for_room; /* while procedure_reserve_released() */
 };
 
-/* Whether the owner has released the primary's reserve. That room is for dropping a table. A backup or a scrub would use
- * it up with WAL, and leave no way out (S132). */
+/* Whether the owner has released the primary's reserve. That room is for dropping a table. A backup or a scrub would
+ * use it up with WAL, and leave no way out (S132). */
 bool procedure_reserve_released(const struct procedure_view *v);
 
 #define EACH_MEMBER(c, m) EACH_OF((c)->view->members, (c)->view->members_nr, m)

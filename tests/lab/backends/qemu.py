@@ -1,8 +1,8 @@
 """Emulated Debian arm64 machines, each with its own kernel and disk, on the bridge of a Site. Needs root.
 
 Emulated code runs tens of times slower, so the agents' timeouts would expire all the time, and the retries would add to
-the load. The machines' clocks therefore all run SLOWDOWN times slower than real time: the device tree tells their kernels
-that the timer ticks faster than it does.
+the load. The machines' clocks therefore all run SLOWDOWN times slower than real time: the device tree tells their
+kernels that the timer ticks faster than it does.
 """
 
 import base64

@@ -45,8 +45,8 @@ const char *provenance_doubt(const struct provenance *p, const struct ha_view *v
 /* The data's present timeline, if it has written that as a primary; else 0. The cluster's primary can have the same ID
  * after a revert to a snapshot, or if this standby was started without standby.signal. */
 uint32_t provenance_written_timeline(const struct provenance *p, const struct ha_view *v);
-/* Whether the data's last WAL is not the cluster's, although its files may have the same names. It must then stay out of
- * the archive, where it would replace the primary's files or keep them out (S131). */
+/* Whether the data's last WAL is not the cluster's, although its files may have the same names. It must then stay
+ * out of the archive, where it would replace the primary's files or keep them out (S131). */
 bool provenance_is_stray(const struct provenance *p, const struct ha_view *v);
 
 /* A host that was reverted to a snapshot can write other WAL than the cluster under the same timeline ID, from the same

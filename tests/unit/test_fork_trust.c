@@ -68,6 +68,12 @@ static void test_standby_that_wrote_on_a_timeline_of_the_cluster(void **state)
     assert_int_equal(trust(), FORK_PROVEN);
     provenance_clear(&data, &s.v);
     assert_true(provenance_is_stray(&data, &s.v));
+    comparison.own_timeline_shared = true;
+    assert_int_equal(trust(), FORK_REWRITTEN); /* also if a copy was made before the first comparison */
+
+    provenance_text(&data, "n2", s.pg.provenance); /* the operator has copied another member's directory */
+    provenance_advance(&data, &s.v, &(struct ha_event){.kind = EVENT_VIEW});
+    assert_false(provenance_is_stray(&data, &s.v));
 }
 
 static void test_verdict_outlasts_the_copy_and_the_agent(void **state)

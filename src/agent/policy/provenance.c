@@ -28,8 +28,8 @@ void provenance_text(const struct provenance *p, const char *name, char ret[PROV
              p->alone, p->rewritten, p->stray, p->opened.proposer, p->opened.index, name);
 }
 
-/* Data without the file may be from before any takeover, so it counts as of the first generation. Loading never resets
- * `promoted`, `alone` or `stray`, because the last update of the file may have failed. */
+/* Data without the file may be from before any takeover, so it counts as of the first generation. Loading this member's
+ * own file never resets `promoted`, `alone` or `stray`, because its last update may have failed. */
 static void load(struct provenance *p, const char *name, const char text[PROVENANCE_LEN])
 {
     int standby = 0, promoted = 0, alone = 0, rewritten = 0, stray = 0, name_at = 0;
@@ -41,10 +41,10 @@ static void load(struct provenance *p, const char *name, const char text[PROVENA
                &rewritten, &stray, &opened.proposer, &opened.index, &name_at) != 10)
         p->generation = FIRST_GENERATION;
     p->rewritten = rewritten != 0;
-    p->stray = p->stray || stray != 0;
     if (strcmp(text + name_at, name) != 0) { /* an operator has copied another member's directory */
         p->timeline = 0;
         p->standby = false;
+        p->stray = false;
         return;
     }
     p->timeline = timeline;
@@ -53,6 +53,7 @@ static void load(struct provenance *p, const char *name, const char text[PROVENA
     p->standby = standby != 0;
     p->promoted = p->promoted || promoted != 0;
     p->alone = p->alone || alone != 0;
+    p->stray = p->stray || stray != 0;
 }
 
 /* ---- what happens to the data ---- */
@@ -232,9 +233,9 @@ enum fork_trust provenance_judge_fork(const struct provenance *p, const struct h
     if (p->rewritten) /* the evidence is cleared once the commits are in a copy */
         return FORK_REWRITTEN;
     /* The cluster never chose the WAL that this standby wrote. If its timeline has an ID of the primary's history, it
-     * was started without standby.signal, or the cluster has used the same ID since. Raft's record of who has led a
-     * timeline counts for more than the file, whose update before a promotion may have been lost. */
-    if (p->promoted && comparison->own_timeline_shared && comparison->own_timeline != v->local.led_timeline)
+     * was started without standby.signal, or the cluster has used the same ID since. If Raft shows that this member
+     * has led that timeline, the promotion was the agent's, and a crash has only undone the file's update. */
+    if (p->stray && comparison->own_timeline_shared && comparison->own_timeline != v->local.led_timeline)
         return FORK_REWRITTEN;
     if (!led_unseen(p, v))
         return FORK_PROVEN;

@@ -30,9 +30,12 @@ static bool standby_lost_its_way(const struct ha_view *v, struct ha_plan *plan, 
 
 /* A standby whose upstream was promoted by hand can get that timeline's history file, but none of its WAL. It has not
  * diverged, but PostgreSQL never returns to an earlier target while it runs. The file is removed before the next
- * start. */
+ * start, except in a standby cluster. If replay is held back, the standby may have WAL of that timeline after all, and
+ * a restart would not help. */
 static bool waits_for_foreign_timeline(const struct ha_view *v)
 {
+    if (v->dynconf->standby_cluster != NULL || v->pg->replay_paused || v->pg->replay_delayed)
+        return false;
     return v->rejoin.divergence == PG_FOUND_SAME && v->rejoin.foreign_target && !v->dynconf->pause &&
            v->now_ms - v->rejoin.streaming_ms >= FOREIGN_TARGET_MS;
 }

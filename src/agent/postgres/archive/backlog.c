@@ -269,6 +269,8 @@ static bool may_archive(struct pg *pg)
 {
     unsigned order = pg->facts.order;
 
+    if (pg->history_files.wants.stray)
+        return false;
     return archive_has_command(&pg->archive) && pg_now_ms(pg) >= pg->backlog.retry_ms && order != PG_ORDER_REWIND &&
            (order != PG_ORDER_START_STANDBY || pg->backlog.drain_ms != 0) && !archiver_orphan_runs(pg);
 }
@@ -423,7 +425,7 @@ static void keep(struct pg *pg, int err)
         b.keep = step == BACKLOG_REPLACE ? mode != ARCHIVE_OFF || pg->facts.archive.kept_files > 0
                                          : mode != ARCHIVE_OFF && mode != ARCHIVE_ALWAYS;
         b.how = (struct backlog_keep){.unmarked = mode >= ARCHIVE_ON, .outside = step == BACKLOG_REPLACE};
-        /* Until it is replaced, the operator can still make such data the primary, whose WAL must then be archived. */
+        /* A start keeps stray files, because the operator may make this member the primary. */
         b.how.stray = step == BACKLOG_REPLACE && pg->history_files.wants.stray;
     }
     op_job(pg, JOB_COPY(b), kept);

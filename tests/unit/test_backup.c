@@ -429,6 +429,15 @@ static void test_no_backup_uses_the_released_reserve(void **unused)
     assert_string_equal(after(0), "backup");
 }
 
+static void test_a_scheduled_backup_gives_way_to_the_released_reserve(void **unused)
+{
+    (void)unused;
+    add(PROCEDURE_BACKUP, PROCEDURE_RUNNING, "{\"type\": \"full\", \"scheduled\": true}");
+    s[0].reserve.phase = RESERVE_RELEASED;
+    assert_string_equal(after(0), "");
+    assert_int_equal(newest()->state, PROCEDURE_CANCELED);
+}
+
 static void test_schedule_after_failures(void **unused)
 {
     struct state_procedure proof = {.kind = PROCEDURE_BACKUP_VERIFY, .state = PROCEDURE_FAILED, .member = "n1"};
@@ -836,6 +845,7 @@ int main(int argc, char **argv)
         TEST(test_a_proof_waits_for_the_former_primary),
         TEST(test_schedule),
         TEST(test_no_backup_uses_the_released_reserve),
+        TEST(test_a_scheduled_backup_gives_way_to_the_released_reserve),
         TEST(test_schedule_after_failures),
         TEST(test_the_pause_doubles_with_each_failure),
         TEST(test_an_error_of_the_repository_is_not_repeated),

@@ -173,12 +173,10 @@ bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock,
 {
     bool primary = procedure_primary(v) != NULL;
 
-    if (primary && session_switchover_due(v, ret))
+    if (primary && (session_switchover_due(v, ret) || upgrade_due(v, ret)))
         return true;
     if (procedure_reserve_released(v))
         return false;
-    if (primary && upgrade_due(v, ret))
-        return true;
     if (window_restart_due(v, ret) || backup_due(v, clock, ret))
         return true;
     return (primary || v->dynconf->standby_cluster != NULL) && scrub_due(v, ret);

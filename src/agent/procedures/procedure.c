@@ -341,6 +341,17 @@ static void await_cancel(struct procedure_call *c)
         procedure_canceled(c);
 }
 
+/* The schedule starts its procedure again later, so that one need not wait until it fails. */
+static void spare_the_reserve(struct procedure_call *c)
+{
+    if (c->given.backup.scheduled) {
+        procedure_say(c, "Canceled: the disks' reserve is released");
+        procedure_end(c, PROCEDURE_CANCELED, "");
+    } else {
+        procedure_wait(c, NULL, "the disks' reserve is released; free room, and run `pgquorum reserve admit`");
+    }
+}
+
 static void advance(struct procedure_call *c, const struct kind *kind, struct procedure_clock *clock)
 {
     struct procedure_step *step = c->step;
@@ -357,7 +368,7 @@ static void advance(struct procedure_call *c, const struct kind *kind, struct pr
         return;
     }
     if (kind->waits_for_room && c->request == NO_REQUEST && procedure_reserve_released(c->view))
-        procedure_wait(c, NULL, "the disks' reserve is released; free room, and run `pgquorum reserve admit`");
+        spare_the_reserve(c);
     else
         kind->next(c);
     INVARIANT(c, step->changed || c->lack != NULL);

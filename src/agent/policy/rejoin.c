@@ -154,6 +154,16 @@ bool rejoin_may_replace_rewound(const struct ha_view *v)
     return v->config.replace_on_rewind_failure || v->config.replace_on_diverged;
 }
 
+/* Call this before giving a reason that advises `reinit`. If the source is damaged, that command could delete the only
+ * good copy of a table, so the damage is the reason instead. Returns whether it is. */
+static bool warn_of_source(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *from)
+{
+    if (!replace_gate(v, from).refused)
+        return false;
+    say(plan, REASON_source_damaged, from->name);
+    return true;
+}
+
 static void standby_diverged(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *from)
 {
     bool twin = v->rejoin.divergence == PG_FOUND_TWIN;
@@ -161,7 +171,7 @@ static void standby_diverged(const struct ha_view *v, struct ha_plan *plan, cons
 
     assert(from != NULL);
     if (rejoin_checksums_differ(&v->rejoin) && !rejoin_may_replace_rewound(v)) {
-        if (!decide_auto_reinit(v, plan))
+        if (!decide_auto_reinit(v, plan) && !warn_of_source(v, plan, from))
             say(plan, REASON_checksums_differ, from->name, v->name);
         return;
     }
@@ -188,10 +198,9 @@ static void standby_diverged(const struct ha_view *v, struct ha_plan *plan, cons
             say(plan, REASON_recreating_diverged);
         return;
     }
-    /* The last two reasons advise `reinit`, which could delete the only good copy of a table. */
-    if (replace_gate(v, from).refused)
-        say(plan, REASON_source_damaged, from->name);
-    else if (!twin && v->rejoin.rewind_failed_ms != 0)
+    if (warn_of_source(v, plan, from))
+        return;
+    if (!twin && v->rejoin.rewind_failed_ms != 0)
         say(plan, REASON_rewind_failed, from->name);
     else
         say(plan, REASON_diverged, from->name, twin ? DETAIL_rewind_incomplete : DETAIL_rewind_off);

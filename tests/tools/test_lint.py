@@ -22,6 +22,7 @@ def project(tmp_path, tmp_path_factory, monkeypatch):
     (tmp_path / "build/compile_commands.json").write_text(json.dumps(commands))
     (tmp_path / "old.sh").write_text("#!/bin/sh\necho $1\n")
     (tmp_path / ".lint-exempt").write_text("scripts/lint\nold.sh\n")
+    (tmp_path / ".gitignore").write_text("build/\n")
     subprocess.run(["git", "init", "-q", tmp_path], check=True)
     return tmp_path
 
@@ -66,7 +67,9 @@ def test_a_file_is_checked_again_only_if_something_that_it_reads_has_changed(pro
     assert failed_checks(project) == []
 
     with monkeypatch.context() as patch:
-        (project / "build/clang-tidy").symlink_to("/bin/false")
+        broken = project / "build/clang-tidy"
+        broken.write_text(f'#!/bin/sh\ntest "$1" = --version && {shutil.which("clang-tidy")} --version\n')
+        broken.chmod(0o755)
         patch.setenv("PATH", str(project / "build"), prepend=":")
         assert failed_checks(project) == []
         patch.setenv("LINT_DEPTH", "medium")

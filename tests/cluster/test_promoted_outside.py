@@ -132,6 +132,23 @@ def test_what_it_wrote_without_the_block_is_kept(make_cluster):
     rejoins(standby, primary)
 
 
+def test_an_unreadable_record_does_not_hide_the_promotion(make_cluster):
+    cluster, primary, standby = start(make_cluster)
+    standby.stop()
+    pg_ctl(standby, "start")
+    pg_ctl(standby, "promote")
+    lift_block(standby)
+    standby.sql("insert into t values (2)")
+    pg_ctl(standby, "stop")
+    (record,) = Path(standby.data).glob("*provenance")
+    record.chmod(0)
+    standby.start()
+    wait_for(lambda: f"cannot read {record}" in standby.log(), "the complaint")
+    record.chmod(0o600)
+    assert rescue(standby, primary, "promoted outside") == [1, 2]
+    rejoins(standby, primary)
+
+
 def test_a_standby_that_streamed_from_it_follows_the_primary_again(cluster):
     """It has got the history file of that timeline, but none of its WAL."""
     primary, (relay, leaf) = cluster.settle(), cluster.standbys()

@@ -128,7 +128,8 @@ void seq_keep_files(struct pg *pg, op_next after)
 void keep_files_check(struct pg *pg)
 {
     struct pg_facts *facts = &pg->facts;
+    bool has_data = facts->data == PG_DATA_USED || facts->half_rewound;
 
-    if (facts->data != PG_DATA_USED || pg_is_open(facts) || (facts->run == PG_RUN_UP && facts->receiver_streaming))
+    if (!has_data || pg_is_open(facts) || (facts->run == PG_RUN_UP && facts->receiver_streaming))
         facts->files_without_room[0] = '\0';
 }

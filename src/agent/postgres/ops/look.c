@@ -49,7 +49,7 @@ static bool marked(struct look *look, const char *marker)
 {
     char text[CLAIM_LEN];
 
-    if (!file_head(marker, text, sizeof(text)) && access(marker, R_OK) != 0) /* a read error must not hide it */
+    if (!file_head(marker, text, sizeof(text)) && access(marker, F_OK) != 0) /* a read error must not hide it */
         return false;
     if (!claim_fits(text, look->real_dir, true))
         look->foreign = marker;
@@ -58,9 +58,20 @@ static bool marked(struct look *look, const char *marker)
     return true;
 }
 
-static void look_at_directory(struct look *look)
+/* Without its record, data with commits that the primary lacks would be rewound, and no copy kept. */
+static void read_provenance(struct look *look)
 {
     char path[PG_PATH_LEN];
+
+    path_join(path, look->real_dir, pg_file_names[PG_FILE_PROVENANCE]);
+    if (!file_head(path, look->provenance, sizeof(look->provenance)) && errno != ENOENT) {
+        look->data = PG_DATA_UNREADABLE;
+        snprintf(look->words, sizeof(look->words), "cannot read %.150s: %s", path, strerror(errno));
+    }
+}
+
+static void look_at_directory(struct look *look)
+{
     bool stale;
     int empty = directory_empty(look->data_dir), error = errno;
 
@@ -99,8 +110,7 @@ static void look_at_directory(struct look *look)
         look->untouched = files_untouched(look->real_dir);
         look->recovery_signal = has_file(look->real_dir, "recovery.signal");
         look->dynamic_json = kept_config_read(look->real_dir, look->dynamic_words);
-        path_join(path, look->real_dir, pg_file_names[PG_FILE_PROVENANCE]);
-        (void)file_head(path, look->provenance, sizeof(look->provenance));
+        read_provenance(look);
     }
 }
 

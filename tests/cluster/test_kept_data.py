@@ -226,6 +226,9 @@ def test_advice_if_only_a_diverged_member_has_the_whole_table(pair):
     seen_everywhere(new, "rejoin_refused", "wrong", old, f"{new} has damaged pages, or lacks some")
     assert "only good copy" in advice("rejoin_refused")
     assert "keep all copies" in advice("pages_missing") and "switchover" not in advice("pages_missing")
+    # The limit is below the five minutes for which a procedure waits for a member that may still come.
+    said = pair.cli("scrub", "--fast", check=False, node=new, limit=60)
+    assert said.returncode == 1 and f"member {old} is not ready" in said.stdout + said.stderr, said
 
 
 def test_a_member_that_cannot_be_rewound_is_named_with_its_command(pair):

@@ -58,10 +58,9 @@ void judge_repairs(struct judgement *j, const struct judge_input *in, const stru
                     "it may have the only good copy of some rows, so repair the primary with them, and run "
                     "`pgquorum scrub`; if it still waits then, or ",
                     m->shown.name);
-    }
-    if (strcmp(m->shown.status->reason_code, reason_name(REASON_checksums_differ)) == 0 ||
-        strcmp(m->shown.status->reason_code, reason_name(REASON_diverged)) == 0)
+    } else if (member_refuses_rejoin(m->shown.status)) {
         FINDING_ADD(j, rejoin_refused, m->shown.name, m->shown.name, m->shown.status->reason, "", m->shown.name);
+    }
     if (!m->shown.leader)
         return;
     EACH_MEMBER(in, owner)

@@ -3,6 +3,7 @@
 
 #include "pgquorum/agent/procedures/procedure.h"
 #include "kind.h"
+#include "pgquorum/agent/policy/reason.h"
 #include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/procedure_data.h"
 #include "pgquorum/base/array.h"
@@ -48,6 +49,13 @@ bool procedure_job_runs(const struct member_status *status)
     json_auto_t *job = json_from_text(status->job);
 
     return member_flag(job, "running");
+}
+
+bool member_refuses_rejoin(const struct member_status *status)
+{
+    static const enum reason reasons[] = {REASON_source_damaged, REASON_checksums_differ, REASON_diverged};
+
+    return ANY_OF(reasons, LENGTH_OF(reasons), reason, same_text(status->reason_code, reason_name(*reason)));
 }
 
 bool procedure_yield(const struct state_procedure *p, struct state_procedure *ret)
@@ -254,6 +262,9 @@ static bool overdue(const struct procedure_call *c, struct procedure_clock *cloc
     const struct member_status *s = c->awaited != NULL ? c->awaited->status : NULL;
     uint64_t now_ms = c->view->now_ms, timeout_ms = c->step->timeout_ms;
 
+    /* Only one procedure runs at a time, so the full wait would also hold up backups. */
+    if (s != NULL && member_refuses_rejoin(s) && c->waited_ms > FAILING_MS)
+        return true;
     if (!c->failing)
         clock->hopeful_ms = now_ms;
     if (c->working)

@@ -110,6 +110,8 @@ const struct state_procedure *procedure_newest(const struct state_procedures *al
 /* When the record last changed; 0 for no record, or for one that a wrong clock has dated in the future. */
 uint64_t procedure_changed_us(const struct state_procedure *p, uint64_t wall_us);
 bool procedure_job_runs(const struct member_status *status);
+/* Whether this member stays out of the cluster until the operator acts, so that waiting for it is in vain. */
+bool member_refuses_rejoin(const struct member_status *status);
 /* A procedure that the schedule has started gives way to any other. For such a one, *ret is its canceled record, which
  * borrows the texts. */
 bool procedure_yield(const struct state_procedure *p, struct state_procedure *ret);

@@ -26,6 +26,7 @@ jobs:
           - jepsen-life
           - unit-long
           - mutants-postgresql
+          - mutants
           - clang
           - lint-deep
           - simulation-more

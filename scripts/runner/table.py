@@ -96,8 +96,6 @@ LAYERS = [
     Layer("lint", GATE, BACK, "models", "*", counted("LINT_DEPTH=shallow scripts/lint")),
     Layer("explorations", GATE, BACK, "models", C_TESTS, ctest("build", "-L '^(exploration|model)$'", SHORT)),
     Layer("simulation", GATE, BACK, "models", C_TESTS, counted("build/tests/sim/sim --seeds 1-100")),
-    Layer("mutants", GATE, BACK, "models", f"{C_TESTS} tests/mutants/",
-          counted("tests/mutants/run --build build --without-postgresql")),
 
     *(Layer(f"cluster-{feature}", FULL, FRONT, NODES, CLUSTER,
             pytest(tests, f"{WORKERS} -m 'not gate'", "PGQUORUM_HEALTHY_SECONDS=60"))
@@ -117,6 +115,8 @@ LAYERS = [
     Layer("mutants-postgresql", FULL, FRONT, "models",
           f"{CLUSTER} tests/cluster/test_copy.py tests/cluster/test_promoted_outside.py tests/mutants/",
           counted("tests/mutants/run --build build --with-postgresql")),
+    Layer("mutants", FULL, BACK, "models", f"{C_TESTS} tests/mutants/",
+          counted("tests/mutants/run --build build --without-postgresql")),
     Layer("clang", FULL, BACK, "", C_TESTS + " tests/cluster/*.c", each("scripts/build clang")),
     Layer("lint-deep", FULL, BACK, "models", "*.c *.h *.def .clang-tidy .lint-exempt scripts/lint",
           counted("LINT_DEPTH=medium scripts/lint")),

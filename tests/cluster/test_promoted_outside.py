@@ -132,6 +132,31 @@ def test_what_it_wrote_without_the_block_is_kept(make_cluster):
     rejoins(standby, primary)
 
 
+def test_putting_the_signal_file_back_hides_nothing(cluster):
+    primary, (stray, successor) = cluster.settle(), cluster.standbys()
+    primary.sql("create table t as select 1 as n")
+    cluster.wait_caught_up()
+    stray.stop()
+    signal = Path(stray.data, "standby.signal")
+    signal.rename(away := Path(stray.directory, "signal"))
+    pg_ctl(stray, "start")
+    lift_block(stray)
+    stray.sql("insert into t values (-1)")
+    pg_ctl(stray, "stop")
+    away.rename(signal)
+    primary.sql("insert into t values (2)")
+    stray.start()
+    seen_everywhere(primary, "rejoin_refused", "wrong", stray)
+    assert len(copies(stray)) == 1
+
+    cluster.cli("switchover", "--force", "--candidate", successor.name, node=primary)
+    wait_for(lambda: f"this node has diverged from {successor}" in stray.log(), "the same verdict")
+    cluster.cli("reinit", "--force", stray.name, node=successor)
+    assert rescue(stray, successor, "promoted outside") == [-1, 1]
+    rejoins(stray, successor)
+    assert rows(stray) == [1, 2]
+
+
 def test_an_unreadable_record_does_not_hide_the_promotion(make_cluster):
     cluster, primary, standby = start(make_cluster)
     standby.stop()

@@ -227,6 +227,7 @@ void decide_standby_stopped(const struct ha_view *v, struct ha_plan *plan)
     bool up = from != NULL && from->fresh && from->primary && from->running;
     /* A standby cluster that lives on an archive has nobody to compare with. */
     bool former_primary = ((!v->pg->standby_signal && !v->pg->recovery_signal) || v->rejoin.start == REJOIN_DEMOTED ||
+                           v->salvage.provenance.rewritten ||
                            transition_discards(&v->transition, ha_view_timeline(v))) &&
                           (from != NULL || v->dynconf->standby_cluster == NULL);
 

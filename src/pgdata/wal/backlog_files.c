@@ -33,7 +33,6 @@ enum {
     RESERVE_BYTES = 256 << 20, /* copies leave this much free, for the Raft log above all */
     REMAINDER_AT = 16,         /* offset of xlp_rem_len in a page header */
     LONG_HEADER_LEN = 40,
-    SEGMENT_NAME_DIGITS = 24,
 };
 
 /* In order of preference. */
@@ -105,14 +104,9 @@ static bool is_archivable(const char *name)
            strspn(name, "0123456789ABCDEF.history.backup.partial") == len;
 }
 
-bool backlog_is_partial(const char *name)
-{
-    return strlen(name) > SEGMENT_NAME_DIGITS && strcmp(name + SEGMENT_NAME_DIGITS, ".partial") == 0;
-}
-
 const char *backlog_needless(const char *name, unsigned segments)
 {
-    if (backlog_is_partial(name))
+    if (wal_is_partial(name))
         return "the next timeline's first segment has the same records";
     if (segments == 0)
         return "the primary archives the history files of the surviving timelines";
@@ -238,7 +232,7 @@ static int scan_directory(struct scan *scan, const char *dir, bool pending, bool
         if (strstr(name, ".history") == NULL)
             result->segments++;
         keep_oldest(result->oldest, name);
-        if (pending && backlog_is_partial(name))
+        if (pending && wal_is_partial(name))
             keep_oldest(result->partial, name);
         if (file.st_mtime < scan->oldest_time)
             scan->oldest_time = file.st_mtime;

@@ -34,9 +34,6 @@ struct backlog_scan {
 int backlog_scan(const struct backlog_node *node, const char *after, bool with_pending, struct backlog_scan *ret,
                  char *errmsg);
 
-/* Whether this is the name that a promotion gives the unfinished last segment of the former timeline. */
-bool backlog_is_partial(const char *name);
-
 /* Why no recovery of the cluster's history needs this file from this member, as static text; NULL if one may. Such a
  * file is given up when archiving it fails, because the archive may have another file of that name (S131). `segments`
  * is that of the scan. */

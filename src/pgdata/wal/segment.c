@@ -37,6 +37,11 @@ bool wal_is_segment(const char *name)
     return strspn(name, "0123456789ABCDEF") == WAL_NAME_LEN - 1 && name[WAL_NAME_LEN - 1] == '\0';
 }
 
+bool wal_is_partial(const char *name)
+{
+    return strspn(name, "0123456789ABCDEF") == WAL_NAME_LEN - 1 && strcmp(name + WAL_NAME_LEN - 1, ".partial") == 0;
+}
+
 bool segment_parse(const char *name, uint64_t segment_size, uint32_t *ret_timeline, uint64_t *ret_number)
 {
     uint32_t high, low;

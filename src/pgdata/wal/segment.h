@@ -9,6 +9,8 @@ enum { WAL_NAME_LEN = 25 };
 void wal_name(uint32_t timeline, uint64_t number, uint64_t segment_size, char ret[WAL_NAME_LEN]);
 /* Exactly such a name, without a suffix. */
 bool wal_is_segment(const char *name);
+/* Whether this is the name that a promotion gives the unfinished last segment of the former timeline. */
+bool wal_is_partial(const char *name);
 /* The reverse of wal_name(). A suffix is ignored. False if `name` is not that of a segment. */
 bool segment_parse(const char *name, uint64_t segment_size, uint32_t *ret_timeline, uint64_t *ret_number);
 /* Whether the page at `offset` was written for the WAL position `page`. Its header then has that address, unlike in a

@@ -19,6 +19,7 @@
 #include "os/child.h"
 #include "os/job.h"
 #include "os/procfs.h"
+#include "pgdata/wal/segment.h"
 #include "pgquorum/base/err.h"
 
 #include <assert.h>
@@ -60,7 +61,7 @@ static void task_run(struct job *job)
     if (b->remove)
         job->err = backlog_remove(&b->node, b->name, job->errmsg);
     /* PostgreSQL's archiver may have failed on that file, and then sleeps for a minute. */
-    if (b->remove && b->postmaster != 0 && backlog_is_partial(b->name))
+    if (b->remove && b->postmaster != 0 && wal_is_partial(b->name))
         (void)process_signal_child(b->postmaster, procfs_auxiliary(b->postmaster, "archiver"), SIGUSR1);
     if (b->keep)
         job->err = backlog_keep(&b->node, b->how, job->errmsg);
@@ -129,7 +130,7 @@ static void explain(struct pg *pg, const struct backlog_scan *scan)
         snprintf(error, REASON_LEN, "archive_command is not set");
     else if (backlog->error[0] != '\0')
         memcpy(error, backlog->error, REASON_LEN);
-    else if (pg->archive.failed[0] != '\0' && !backlog_is_partial(pg->archive.failed)) /* scanned() gives that up */
+    else if (pg->archive.failed[0] != '\0' && !wal_is_partial(pg->archive.failed)) /* scanned() gives that up */
         snprintf(error, REASON_LEN, "PostgreSQL fails to archive %s: see its log", pg->archive.failed);
     else if (stalled)
         snprintf(error, REASON_LEN, "archiving is stuck at %s: the command hangs or cannot be run", scan->oldest);
@@ -257,7 +258,7 @@ static void discard(struct pg *pg, const char *name)
  * promotion in the same segment has left one, so all later WAL would stay unarchived. */
 static void withdraw_partial(struct pg *pg, const char *name)
 {
-    assert(backlog_is_partial(name));
+    assert(wal_is_partial(name));
     log_info(pg->cfg.log, "giving up %s, which PostgreSQL cannot archive: %s", name, backlog_needless(name, 1));
     snprintf(pg->backlog.name, sizeof(pg->backlog.name), "%s", name);
     submit(pg, true);

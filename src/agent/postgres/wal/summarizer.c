@@ -15,6 +15,7 @@
 #include "os/fs.h"
 #include "os/procfs.h"
 #include "pgdata/conf/server_program.h"
+#include "pgdata/wal/segment.h"
 #include "pgdata/wal/summarizer_path.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/log.h"
@@ -123,8 +124,7 @@ static bool restore_segment(const char *directory, const char *partial)
 
 static int is_segment(const struct dirent *entry)
 {
-    return strspn(entry->d_name, "0123456789ABCDEF") == 24 &&
-           (entry->d_name[24] == '\0' || strcmp(entry->d_name + 24, ".partial") == 0);
+    return wal_is_segment(entry->d_name) || wal_is_partial(entry->d_name);
 }
 
 static void path_run(struct job *job)

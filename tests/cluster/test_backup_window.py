@@ -231,7 +231,7 @@ def test_a_nearly_full_disk_gets_no_copy(make_cluster):
         def __init__(self, cluster, label):
             super().__init__(cluster, label)
             self.disk = new_directory(cluster, "disk")
-            options = f"size=2g,mode=700,uid={self.disk.stat().st_uid}"
+            options = f"size=650m,mode=700,uid={self.disk.stat().st_uid}"
             subprocess.run(["mount", "-t", "tmpfs", "-o", options, "tmpfs", self.disk], check=True)
             self.data, self.raft = str(self.disk / "data"), str(self.disk / "raft")
 
@@ -239,8 +239,8 @@ def test_a_nearly_full_disk_gets_no_copy(make_cluster):
     node = set_up(cluster, repository := Directory(cluster))
     try:
         target = insert(cluster, 1)
-        size = shutil.disk_usage(node.disk).used + (70 << 20)
-        subprocess.run(["mount", "-o", f"remount,size={size}", node.disk], check=True)
+        with open(node.disk / "filler", "wb") as filler:
+            os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(node.disk).free - (70 << 20))
         assert "too little room" in failed_proof(cluster)
         assert "too little room" in refused(cluster, "--to", target, "--force") and not beside(node)
         insert(cluster, 2)

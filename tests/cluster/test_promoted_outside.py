@@ -132,10 +132,9 @@ def test_what_it_wrote_without_the_block_is_kept(make_cluster):
     rejoins(standby, primary)
 
 
-def test_putting_the_signal_file_back_hides_nothing(cluster):
-    primary, (stray, successor) = cluster.settle(), cluster.standbys()
+def write_without_the_signal_file(stray, primary):
     primary.sql("create table t as select 1 as n")
-    cluster.wait_caught_up()
+    primary.cluster.wait_caught_up()
     stray.stop()
     signal = Path(stray.data, "standby.signal")
     signal.rename(away := Path(stray.directory, "signal"))
@@ -145,6 +144,26 @@ def test_putting_the_signal_file_back_hides_nothing(cluster):
     pg_ctl(stray, "stop")
     away.rename(signal)
     primary.sql("insert into t values (2)")
+
+
+def test_a_start_by_hand_as_a_standby_hides_nothing(cluster):
+    """pg_control is a standby's again, so only the WAL shows what has happened."""
+    primary, (stray, _) = cluster.settle(), cluster.standbys()
+    write_without_the_signal_file(stray, primary)
+    primary.sql("create table more_wal as select generate_series(1, 10000)")
+    pg_ctl(stray, "start")
+    stray.start()
+    seen_everywhere(primary, "ahead_of_primary", "wrong", stray)
+    seen_everywhere(primary, "not_eligible", "risk", stray)
+    assert rows(stray) == [-1, 1]
+    cluster.cli("reinit", "--force", "--wait", stray.name, node=primary)
+    rejoins(stray, primary)
+    assert rows(stray) == [1, 2]
+
+
+def test_putting_the_signal_file_back_hides_nothing(cluster):
+    primary, (stray, successor) = cluster.settle(), cluster.standbys()
+    write_without_the_signal_file(stray, primary)
     stray.start()
     seen_everywhere(primary, "rejoin_refused", "wrong", stray)
     assert len(copies(stray)) == 1

@@ -42,6 +42,20 @@ def refused(host, words, **more):
     return True
 
 
+def test_a_login_as_the_agents_next_role_does_not_end_pgbouncer(make_cluster):
+    """The agent's own trial is such a login, if it comes between a rotation's change of roles and the reload."""
+    cluster = created(make_cluster, ("n1",), "--pgbouncer")
+    (host,) = cluster.nodes
+    host.start_pooler()
+    host.sql("create role pgquorum_alt superuser login password 'new'")
+    assert host.ask() == host.pg_port
+    refused(host, "FATAL", user="pgquorum_alt", password="wrong")
+    host.sql("drop role pgquorum_alt")
+    cluster.cli("rotate", "--force", "--now")
+    assert host.superuser()["username"] == "pgquorum_alt"
+    assert host.ask() == host.pg_port and host.pooler.poll() is None
+
+
 def test_every_host_serves_through_a_switchover_and_a_rotation(make_cluster):
     cluster = created(make_cluster, ("n1", "n2", "n3"), "--pgbouncer")
     for host in cluster.nodes:

@@ -4,10 +4,12 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/agent_roles.h"
 #include "pgquorum/pgdata/member_rules.h"
 #include "pgquorum/pgdata/pgconf.h"
 
 #include <arpa/inet.h>
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -222,6 +224,17 @@ static unsigned add_rules(struct buf *out, const struct config *config, const js
     return 0;
 }
 
+/* The query leaves out the role that the next rotation will put into auth_file. PgBouncer 1.18 exits with "found
+ * existing elem" if it has learnt one role from both, and the agent uses its new role before PgBouncer has reloaded. */
+static void add_auth_query(struct buf *out, const char *superuser)
+{
+    char next[NAME_LEN];
+
+    rotation_other_role(superuser != NULL ? superuser : "", true, next);
+    assert(strchr(next, '\'') == NULL); /* it is one of the agent's two fixed names */
+    buf_printf(out, "auth_query = %s AND NOT (rolsuper AND rolname OPERATOR(pg_catalog.=) '%s')\n", auth_query, next);
+}
+
 static void add_settings(struct buf *out, const struct config *config, const json_t *dynamic)
 {
     const json_t *own = json_object_get(config->postgresql.settings, "parameters");
@@ -232,7 +245,8 @@ static void add_settings(struct buf *out, const struct config *config, const jso
     int directory = (int)(strrchr(path, '/') - path);
 
     buf_printf(out, ";" NOTICE "auth_type = hba\nauth_hba_file = %.*s/" ACCESS_RULES "\n", directory, path);
-    buf_printf(out, "auth_file = %.*s/" ACCESS_USERS "\nauth_query = %s\n", directory, path, auth_query);
+    buf_printf(out, "auth_file = %.*s/" ACCESS_USERS "\n", directory, path);
+    add_auth_query(out, role->username);
     buf_printf(out, "server_tls_sslmode = %s\n", role->sslmode != NULL ? role->sslmode : "prefer");
     if (role->sslrootcert != NULL)
         buf_printf(out, "server_tls_ca_file = %s\n", role->sslrootcert);

@@ -22,6 +22,7 @@ add_library(base STATIC
   log_line.c
   trace.c
   uv_ports.c
+  acceptor.c
   address.c
   api_socket.c
   capabilities.c

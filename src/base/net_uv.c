@@ -1,5 +1,6 @@
 #include "pgquorum/base/net_uv.h"
 
+#include "pgquorum/base/acceptor.h"
 #include "pgquorum/base/address.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -15,6 +16,7 @@
 #include <string.h>
 #include <sys/queue.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 /* Life of a connection:
  *   outbound: RESOLVE -> CONNECT (each address in turn) -> HANDSHAKE -> OPEN
@@ -33,7 +35,6 @@ enum {
     STRANGER_LOG_MS = 10000,
     CALLS_APART_MS = 15000, /* an agent dials a missing member more often */
     CALLING_MS = 4000,
-    AGAIN_MS = 100,
     KEEPALIVE_S = 5,
     NAMES_MAX = 2 * MEMBERS_MAX,
     NOTSENT_LOWAT = 16 << 10, /* what waits in the kernel cannot be overtaken by an urgent frame */
@@ -79,9 +80,7 @@ struct net_conn {
 };
 
 struct listener {
-    uv_tcp_t tcp;   /* first: what the loop gives back */
-    bool open;      /* until the loop has closed it */
-    bool waiting;   /* a connection, for the memory to accept it */
+    struct acceptor *acceptor; /* NULL: this entry is free */
     bool successor; /* of those that listen now: the address is being changed */
 };
 
@@ -93,8 +92,6 @@ struct net_uv {
     uint64_t handshake_ms;
     struct listener listeners[2 * LISTENERS_MAX]; /* while an address is changed there are the old ones and the new */
     unsigned listeners_open;
-    uv_timer_t again; /* accept what is waiting */
-    bool again_open;
     bool moving; /* inside net_uv_listen */
     TAILQ_HEAD(, net_conn) conns;  /* oldest first */
     bool gathering;                /* one of them at least */
@@ -171,7 +168,7 @@ static void net_release(struct net_uv *net)
     void (*cb)(void *ctx) = net->close_cb;
     void *ctx = net->close_ctx;
 
-    if (!net->closing || net->listeners_open > 0 || net->again_open || !TAILQ_EMPTY(&net->conns))
+    if (!net->closing || net->listeners_open > 0 || !TAILQ_EMPTY(&net->conns))
         return;
     free(net);
     if (cb != NULL)
@@ -606,53 +603,20 @@ static void drop_oldest_half_open(struct net_uv *net)
     }
 }
 
-static void connection_cb(uv_stream_t *listener, int status);
-
-static void again_cb(uv_timer_t *timer)
+static void conn_accepted(struct net_conn *c, int fd)
 {
-    struct net_uv *net = timer->data;
-
-    for (struct listener *l = net->listeners; l < net->listeners + 2 * LISTENERS_MAX; l++) {
-        if (!l->waiting || !l->open || uv_is_closing((uv_handle_t *)&l->tcp))
-            continue;
-        l->waiting = false;
-        connection_cb((uv_stream_t *)&l->tcp, 0);
-    }
-}
-
-/* No memory for a connection: libuv does not go on to listen before it was accepted. */
-static void accept_again(struct net_uv *net, struct listener *l)
-{
-    if (!net->again_open)
-        uv_timer_init(net->loop, &net->again);
-    net->again_open = true;
-    net->again.data = net;
-    l->waiting = true;
-    uv_timer_start(&net->again, again_cb, AGAIN_MS, 0);
-}
-
-static void connection_cb(uv_stream_t *listener, int status)
-{
-    struct net_uv *net = listener->data;
+    struct net_uv *net = c->net;
     struct sockaddr_storage remote;
-    int remote_len = sizeof remote;
-    struct net_conn *c;
+    int remote_len = sizeof remote, status;
 
-    if (status < 0) {
-        log_stranger(net, false, "?", uv_strerror(status));
-        return;
-    }
-    c = conn_new(net, true);
-    if (c == NULL) {
-        accept_again(net, (struct listener *)listener);
-        return;
-    }
     c->state = CONN_HANDSHAKE;
     net->inbound++;
     net->half_open++;
-    status = uv_accept(listener, (uv_stream_t *)&c->tcp);
+    status = uv_tcp_open(&c->tcp, fd);
     if (status == 0)
         status = uv_tcp_getpeername(&c->tcp, (struct sockaddr *)&remote, &remote_len);
+    else
+        close(fd);
     if (status != 0) {
         conn_close(c);
         return;
@@ -671,6 +635,16 @@ static void connection_cb(uv_stream_t *listener, int status)
         drop_oldest_half_open(net);
     uv_timer_start(&c->timer, deadline_cb, net->handshake_ms, 0);
     conn_established(c);
+}
+
+static bool connection_cb(void *ctx, int fd)
+{
+    struct net_conn *c = conn_new(ctx, true);
+
+    if (c == NULL)
+        return false;
+    conn_accepted(c, fd);
+    return true;
 }
 
 /* ---- outbound ---- */
@@ -955,11 +929,10 @@ static void net_close(void *ctx, struct net_conn *c)
 
 /* ---- listeners ---- */
 
-static void listener_closed_cb(uv_handle_t *handle)
+static void listener_closed_cb(void *ctx)
 {
-    struct net_uv *net = handle->data;
+    struct net_uv *net = ctx;
 
-    ((struct listener *)handle)->open = false;
     net->listeners_open--;
     net_release(net);
 }
@@ -969,17 +942,11 @@ static void listeners_close(struct net_uv *net, bool successors)
     for (unsigned i = 0; i < 2 * LISTENERS_MAX; i++) {
         struct listener *l = &net->listeners[i];
 
-        if (l->open && l->successor == successors && !uv_is_closing((uv_handle_t *)&l->tcp))
-            uv_close((uv_handle_t *)&l->tcp, listener_closed_cb);
+        if (l->acceptor != NULL && l->successor == successors) {
+            acceptor_close(l->acceptor);
+            l->acceptor = NULL;
+        }
     }
-}
-
-static void again_closed_cb(uv_handle_t *handle)
-{
-    struct net_uv *net = handle->data;
-
-    net->again_open = false;
-    net_release(net);
 }
 
 void net_uv_close(struct net_uv *net, void (*cb)(void *ctx), void *ctx)
@@ -993,34 +960,26 @@ void net_uv_close(struct net_uv *net, void (*cb)(void *ctx), void *ctx)
     for (struct net_conn *c = TAILQ_FIRST(&net->conns); c != NULL; c = TAILQ_NEXT(c, list))
         conn_close(c);
     listeners_close(net, false);
-    if (net->again_open)
-        uv_close((uv_handle_t *)&net->again, again_closed_cb);
     if (net->listeners_open == 0) /* only after a failed start */
         net_release(net);
 }
 
 static int listen_on(struct net_uv *net, const struct sockaddr *address)
 {
+    struct acceptor_user user = {
+        .serve = connection_cb, .closed = listener_closed_cb, .ctx = net, .log = net->log, .name = "peer port"};
     struct listener *l = net->listeners;
-    uv_os_fd_t fd;
-    int rv;
+    int fd, rv;
 
-    while (l < net->listeners + 2 * LISTENERS_MAX && l->open)
+    while (l < net->listeners + 2 * LISTENERS_MAX && l->acceptor != NULL)
         l++;
     if (l == net->listeners + 2 * LISTENERS_MAX)
         return UV_ENOBUFS;
-    *l = (struct listener){.successor = net->moving};
-    rv = uv_tcp_init(net->loop, &l->tcp);
-    if (rv != 0)
-        return rv;
-    l->tcp.data = net;
-    l->open = true;
-    net->listeners_open++;
-    rv = uv_tcp_bind(&l->tcp, address, 0);
-    if (rv == 0 && uv_fileno((uv_handle_t *)&l->tcp, &fd) == 0) /* for both directions of its connections */
-        setsockopt(fd, IPPROTO_TCP, TCP_MAXSEG, &(int){SEGMENT_MAX}, sizeof(int));
+    l->successor = net->moving;
+    fd = acceptor_listen(address, 128, SEGMENT_MAX);
+    rv = fd < 0 ? fd : acceptor_open(net->loop, fd, &user, &l->acceptor);
     if (rv == 0)
-        rv = uv_listen((uv_stream_t *)&l->tcp, 128, connection_cb);
+        net->listeners_open++;
     return rv;
 }
 
@@ -1165,16 +1124,11 @@ void net_uv_allow_guests(struct net_uv *net, const struct net_guests *guests)
 
 int net_uv_port(const struct net_uv *net)
 {
-    struct sockaddr_storage address;
-    int len = sizeof address;
-    unsigned i = 0;
-
-    while (i + 1 < 2 * LISTENERS_MAX &&
-           (!net->listeners[i].open || uv_is_closing((const uv_handle_t *)&net->listeners[i].tcp)))
-        i++;
-    if (uv_tcp_getsockname(&net->listeners[i].tcp, (struct sockaddr *)&address, &len) != 0)
-        return 0;
-    return (int)port_of((struct sockaddr *)&address);
+    for (unsigned i = 0; i < 2 * LISTENERS_MAX; i++) {
+        if (net->listeners[i].acceptor != NULL)
+            return acceptor_port(net->listeners[i].acceptor);
+    }
+    return 0;
 }
 
 struct net_uv_counts net_uv_counts(const struct net_uv *net)

@@ -38,11 +38,9 @@ enum {
     HTTP_BARRIERS_MAX = 8,  /* of them reads that ask the majority first */
     HTTP_TURN_REQUESTS = 1, /* of one connection in one turn of the loop, which has a lease to renew, too */
     HTTP_TURN_MS = 20,      /* for those of all connections; some answers take a millisecond to make */
-    HTTP_TURN_ACCEPTS = 128, /* connections accepted in one turn of the loop */
     HTTP_OUT_MAX = 8 << 20, /* one answer and what is queued before it */
     HTTP_OUT_HIGH = 65536,  /* flush before more requests are answered */
     HTTP_READ_SIZE = 16384,
-    HTTP_ACCEPT_MS = 1000, /* until the next try after one without memory */
     HTTP_HEAD_MS = 10000, /* whole request head, handshake included */
     HTTP_BODY_MS = 10000,
     HTTP_IDLE_MS = 60000,  /* between two requests */
@@ -164,8 +162,8 @@ void parser_request(struct parser *p, struct http_request *r);
 /* ---- connection.c ---- */
 struct connection;
 
-/* False: out of memory; libuv does not go on to listen before it was accepted. */
-bool connection_accept(struct http *h, uv_stream_t *listener);
+/* Takes over the socket of a TCP client. False: out of memory, and fd is still the caller's. */
+bool connection_accept(struct http *h, int fd);
 /* Serve a connected Unix socket of a caller who may do everything; with HTTP_VIA_NETWORK, of a client of another member,
  * whose address is in `member`. Takes over fd, and closes it on failure. */
 void connection_adopt(struct http *h, int fd, enum http_via via, const char *user, const char *member);
@@ -493,7 +491,6 @@ struct tls_context;
 int listener_start(struct http *h, char *errmsg); /* blocks */
 void listener_reload(struct http *h);             /* in the background, logs what fails */
 void listener_close(struct listener *l);          /* NULL is accepted */
-void listener_resume(struct listener *l);         /* accept what waits for a new turn of the loop; NULL is accepted */
 
 /* ---- server.c ---- */
 
@@ -561,7 +558,7 @@ void local_status_metrics(const struct http *h, const char *labels, struct buf *
 uint64_t http_now(const struct http *h);
 /* Make sure that the timer fires at due_ms or earlier. */
 void http_due(struct http *h, uint64_t due_ms);
-/* Something is left for the next turn of the loop: listener_resume(), connection_resume_all(). */
+/* Something is left for the next turn of the loop: connection_resume_all(). */
 void http_next_turn(struct http *h);
 /* One of `open` ended. */
 void http_released(struct http *h);

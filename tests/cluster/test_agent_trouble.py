@@ -60,10 +60,13 @@ def test_no_descriptors(make_cluster):
     (standby,) = cluster.standbys()
     with undisturbed(cluster) as leader:
         limit(leader, nofile=3)
+        for port in (leader.rest_port, leader.peer_port):
+            socket.create_connection((leader.address, port)).close()
     seen_everywhere(standby, "agent_lacks_descriptors", "wrong", leader)
     limit(leader, nofile=1024)
     gone_everywhere(standby, "agent_lacks_descriptors")
     assert cluster.wait_healthy() is leader
+    assert all(f"{port}: new connections have to wait" in leader.log() for port in ("API", "peer port"))
 
 
 def test_crash_without_descriptors(make_cluster):

@@ -1,4 +1,5 @@
 #include "fail_calloc.h"
+#include "pgquorum/base/acceptor.h"
 #include "http_rig.h"
 
 #include <assert.h>
@@ -242,7 +243,7 @@ static void test_turns(void **state)
         unsigned before = rig.http->connections_nr;
 
         uv_run(&rig.loop, UV_RUN_NOWAIT);
-        assert_true(rig.http->connections_nr - before <= HTTP_TURN_ACCEPTS + 1);
+        assert_true(rig.http->connections_nr - before <= ACCEPTS_PER_TURN + 1);
     }
     for (int i = 0; i < CONNECTIONS; i++)
         close(many[i].fd);

@@ -652,16 +652,15 @@ static unsigned connections_max(void)
     return (unsigned)(limit.rlim_cur / 2);
 }
 
-bool connection_accept(struct http *h, uv_stream_t *listener)
+bool connection_accept(struct http *h, int fd)
 {
     struct connection *c = connection_new(h, h->tls != NULL);
 
-    if (c == NULL) {
-        log_warning(h->log, "API: out of memory for a connection");
+    if (c == NULL)
         return false;
-    }
     c->undecided = h->config->restapi.allow_http && h->config->restapi.verify_client != TLS_VERIFY_REQUIRED;
-    if (uv_accept(listener, (uv_stream_t *)&c->tcp) != 0) {
+    if (uv_tcp_open(&c->tcp, fd) != 0) {
+        close(fd);
         connection_close(c);
         return true;
     }

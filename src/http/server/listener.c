@@ -1,5 +1,6 @@
 #include "http/internal.h"
 
+#include "pgquorum/base/acceptor.h"
 #include "pgquorum/base/tls.h"
 
 #include <netdb.h>
@@ -13,11 +14,9 @@
 
 struct listener {
     struct http *http;
-    uv_tcp_t tcp;
+    struct acceptor *acceptor;
     char address[ADDR_LEN]; /* restapi.listen it stands for */
     struct sockaddr_storage bound;
-    unsigned accepted;
-    bool waiting; /* a connection is there, for the next turn of the loop */
     struct listener *loopback[2]; /* of restapi.listen_loopback: IPv4 and IPv6, NULL none */
 };
 
@@ -115,9 +114,9 @@ static void setup_run(struct setup *s)
 
 /* ---- the socket ---- */
 
-static void listener_closed_cb(uv_handle_t *handle)
+static void listener_closed_cb(void *ctx)
 {
-    struct listener *l = handle->data;
+    struct listener *l = ctx;
     struct http *h = l->http;
 
     free(l);
@@ -130,51 +129,26 @@ void listener_close(struct listener *l)
         return;
     listener_close(l->loopback[0]);
     listener_close(l->loopback[1]);
-    uv_close((uv_handle_t *)&l->tcp, listener_closed_cb);
+    acceptor_close(l->acceptor);
 }
 
-static void listener_accept(struct listener *l)
+static bool listener_connection_cb(void *ctx, int fd)
 {
-    l->waiting = !connection_accept(l->http, (uv_stream_t *)&l->tcp);
-    if (l->waiting)
-        http_due(l->http, http_now(l->http) + HTTP_ACCEPT_MS);
-}
+    struct listener *l = ctx;
 
-static void listener_connection_cb(uv_stream_t *stream, int status)
-{
-    struct listener *l = stream->data;
-
-    if (status != 0) {
-        log_warning(l->http->log, "API: accept: %s", uv_strerror(status));
-    } else if (++l->accepted % HTTP_TURN_ACCEPTS == 0) { /* else a flood would never let go of the loop */
-        l->waiting = true;
-        http_next_turn(l->http);
-    } else {
-        listener_accept(l);
-    }
-}
-
-void listener_resume(struct listener *l)
-{
-    if (l == NULL)
-        return;
-    listener_resume(l->loopback[0]);
-    listener_resume(l->loopback[1]);
-    if (l->waiting)
-        listener_accept(l); /* libuv goes on to listen */
+    return connection_accept(l->http, fd);
 }
 
 static int listener_bind(struct listener *l, const struct sockaddr *sa)
 {
+    struct acceptor_user user = {
+        .serve = listener_connection_cb, .closed = listener_closed_cb, .ctx = l, .log = l->http->log, .name = "API"};
     int backlog = l->http->config->restapi.request_queue_size;
-    int rv = uv_tcp_bind(&l->tcp, sa, 0);
-
-    if (rv != 0)
-        return rv;
     /* One loop accepts everything: Patroni's default of 5 would drop connections during a short
      * stall, and a dropped SYN costs the health check a second. */
-    return uv_listen((uv_stream_t *)&l->tcp, backlog > BACKLOG_MIN ? backlog : BACKLOG_MIN,
-                     listener_connection_cb);
+    int fd = acceptor_listen(sa, backlog > BACKLOG_MIN ? backlog : BACKLOG_MIN, 0);
+
+    return fd < 0 ? fd : acceptor_open(l->http->loop, fd, &user, &l->acceptor);
 }
 
 static int listener_try(struct http *h, const struct sockaddr *sa, struct listener **ret)
@@ -185,20 +159,14 @@ static int listener_try(struct http *h, const struct sockaddr *sa, struct listen
     if (l == NULL)
         return UV_ENOMEM;
     l->http = h;
-    rv = uv_tcp_init(h->loop, &l->tcp);
+    rv = listener_bind(l, sa);
     if (rv != 0) {
         free(l);
         return rv;
     }
     h->open++;
-    l->tcp.data = l;
     memcpy(&l->bound, sa,
            sa->sa_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in));
-    rv = listener_bind(l, sa);
-    if (rv != 0) {
-        listener_close(l);
-        return rv;
-    }
     *ret = l;
     return 0;
 }
@@ -365,13 +333,5 @@ void listener_reload(struct http *h)
 
 int http_port(const struct http *h)
 {
-    struct sockaddr_storage sa;
-    int len = sizeof sa;
-
-    if (h->listener == NULL ||
-        uv_tcp_getsockname(&h->listener->tcp, (struct sockaddr *)&sa, &len) != 0)
-        return 0;
-    if (sa.ss_family == AF_INET6)
-        return ntohs(((struct sockaddr_in6 *)&sa)->sin6_port);
-    return ntohs(((struct sockaddr_in *)&sa)->sin_port);
+    return h->listener != NULL ? acceptor_port(h->listener->acceptor) : 0;
 }

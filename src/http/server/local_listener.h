@@ -9,9 +9,7 @@ struct local_listener;
 
 /* Blocks. Logs a failure and returns NULL: the node can run without the socket. */
 struct local_listener *local_listener_open(struct http *h, const char *directory);
-/* Accepts again after a lack of descriptors or memory. Both functions take NULL. */
-void local_listener_resume(struct local_listener *l);
-/* Leaves the socket file, because removing it could block on a stalled disk. */
+/* Leaves the socket file, because removing it could block on a stalled disk. Takes NULL. */
 void local_listener_close(struct local_listener *l);
 
 #endif

@@ -65,8 +65,6 @@ static void http_timer_cb(uv_timer_t *timer)
         access_members_changed(h->access);
         op_step_all(h);
     }
-    listener_resume(h->listener);
-    local_listener_resume(h->local_listener);
     http_due(h, relay_expire(h, now_ms));
     due_ms = connection_expire_all(h, now_ms);
     ops_due_ms = op_expire_all(h, now_ms);
@@ -90,7 +88,6 @@ static void http_turn_cb(uv_idle_t *turn)
     struct http *h = turn->data;
 
     uv_idle_stop(turn);
-    listener_resume(h->listener);
     connection_resume_all(h);
 }
 

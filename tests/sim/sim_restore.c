@@ -121,7 +121,7 @@ static void report(struct sim_node *n, const char *key, json_t *value)
     json_decref(line);
 }
 
-/* S44. It holds for as long as the job runs. */
+/* The data directory stays lent, with PostgreSQL stopped, for as long as a job writes to it (S44). */
 static void check_lent(struct sim_node *n)
 {
     const struct sim_job *job = &n->job;

@@ -210,7 +210,8 @@ static const char *breach(const struct sim_node *n, const struct pg_order *order
     return !order->heals || !order->keep.until_copied || n->damage.kept ? "S75: its old data will not be kept" : NULL;
 }
 
-/* S76, by what this node has heard. A synchronous standby and `reinit --from-leader` need the primary's copy. */
+/* A node copies no member that it knows to be damaged while a clean one is usable. The exceptions are a synchronous
+ * standby and `reinit --from-leader`, which need the primary's copy (S76). */
 static void check_source(struct sim_node *n, const struct pg_order *order)
 {
     struct agent_member members[MEMBERS_MAX];

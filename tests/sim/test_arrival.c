@@ -83,9 +83,12 @@ static const struct member_status *status(void)
     struct agent_member members[MEMBERS_MAX];
     unsigned n = agent_members(second->agent, members, MEMBERS_MAX);
 
-    while (strcmp(members[--n].name, primary->name) != 0)
-        assert_true(n > 0);
-    return members[n].status;
+    for (unsigned i = 0; i < n; i++) {
+        if (strcmp(members[i].name, primary->name) == 0)
+            return members[i].status;
+    }
+    fail_msg("no member %s", primary->name);
+    return NULL;
 }
 
 static void lose_wal(struct sim_node *node)

@@ -382,7 +382,7 @@ static void test_no_wait_without_cause(void **state)
 
 /* ---- the new primary lacks commits all the same ---- */
 
-/* S64 */
+/* Some member still has the commit, in its data directory or in a copy that it has kept (S64). */
 static void expect_somewhere(struct sim_pos commit)
 {
     bool kept = false;

@@ -1,4 +1,5 @@
-/* Rolling restarts and turns in whole clusters. The simulator checks S38 and every other property at each step. */
+/* Rolling restarts and turns in whole clusters. The simulator checks every property at each step, above all that
+ * members restart one at a time (S38). */
 
 #include "effort.h"
 #include "pgquorum/agent/procedures/procedure.h"
@@ -70,7 +71,7 @@ static void await(bool (*condition)(struct sim *s))
 
 static void await_changes(unsigned n)
 {
-    while (n-- > 0) {
+    for (unsigned i = 0; i < n; i++) {
         await(changed);
         version = procedures()->version;
     }
@@ -206,7 +207,8 @@ static void test_cancel_at_every_step(void **state)
         await(canceled);
         await(ended);
         assert_int_equal(procedures()->list[0].state, PROCEDURE_CANCELED);
-        assert_in_range(done = restarted(), 0, (changes + 1) / 2);
+        done = restarted();
+        assert_in_range(done, 0, (changes + 1) / 2);
         sim_run(&sim, 20000);
         assert_int_equal(restarted(), done);
         finish();
@@ -246,7 +248,7 @@ static void lose(struct sim_node *n, enum loss loss)
     }
 }
 
-/* L13. Each node is lost when each step is recorded, and while it is carried out. */
+/* The procedure ends whichever node is lost, when a step is recorded or while it is carried out (L13). */
 static void test_loss_at_every_step(void **state)
 {
     static const char *const patches[] = {"{\"synchronous_mode\": \"quorum\"}", "{\"synchronous_mode\": false}"};
@@ -281,9 +283,10 @@ static void test_among_random_faults(void **state)
                                             SIM_FAULT_ROLLING_RESTART, SIM_FAULT_CANCEL_PROCEDURE};
     const char *seeds = getenv("PROCEDURE_SEEDS");
     static struct sim_outcome outcome;
+    uint64_t last_seed = seeds != NULL ? strtoull(seeds, NULL, 10) : effort(4);
 
     (void)state;
-    for (uint64_t seed = 1; seed <= (seeds != NULL ? strtoull(seeds, NULL, 10) : effort(4)); seed++) {
+    for (uint64_t seed = 1; seed <= last_seed; seed++) {
         struct sim_plan plan;
         size_t drawn;
 

@@ -147,13 +147,16 @@ static void test_primary_keeps_what_it_committed_alone(void **state)
 /* Its timeline could have the primary's ID, and streaming would then overwrite its WAL. */
 static void test_data_in_doubt_is_compared_before_it_starts(void **state)
 {
+    uint64_t end_ms;
+
     (void)state;
     start(0);
     sim_new_disk(standby, false);
     standby->pg.data.provenance[strlen("generation ")] = '7';
     sim_tell_addresses(standby);
     sim_power_on(standby);
-    for (uint64_t end_ms = sim.world.now_ms + LONG_MS; !sim_pg_lives(&standby->pg);)
+    end_ms = sim.world.now_ms + LONG_MS;
+    while (!sim_pg_lives(&standby->pg))
         assert_true(sim_step(&sim, end_ms));
     assert_non_null(strstr(standby->pg.data.provenance, "generation 1\n"));
     await(sim_healthy);

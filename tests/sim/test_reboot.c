@@ -135,7 +135,8 @@ static void test_only_a_reboot_ends_the_turn(void **state)
         struct sim_node *n;
 
         start(2, 3, false, QUORUM);
-        give(n = standby(1), "reboot");
+        n = standby(1);
+        give(n, "reboot");
         await(told);
         sim.reboot.due_ms += 30000;
         if (agent) {
@@ -158,12 +159,14 @@ static void test_a_host_that_never_returns(void **state)
 
     (void)state;
     start(3, 5, false, QUORUM);
-    give(lost = standby(1), "reboot");
+    lost = standby(1);
+    give(lost, "reboot");
     await(told);
     sim_power_off(lost);
     run(60000);
     give(standby(2), "reboot");
-    sim_power_off(primary = sim_primary(&sim));
+    primary = sim_primary(&sim);
+    sim_power_off(primary);
     run(30000);
     assert_true(sim_writable(&sim));
     sim_power_on(primary);
@@ -182,7 +185,8 @@ static void test_no_reboot_if_the_switchover_fails(void **state)
 
     (void)state;
     start(4, 3, false, QUORUM);
-    give(primary = sim_primary(&sim), "reboot");
+    primary = sim_primary(&sim);
+    give(primary, "reboot");
     while (dcs_state(primary->dcs)->request.id == 0)
         assert_true(sim_step(&sim, sim.world.now_ms + TICK_MS));
     for (unsigned after = 1; after < 3; after++)
@@ -264,7 +268,8 @@ static void test_window_restarts_only_a_cluster_at_rest(void **state)
         lives[i] = sim.nodes[i].pg.life;
     open_window(5);
     assert_int_equal(run_pending(lives, 20000), 3);
-    sim_kill_agent(away = standby(1));
+    away = standby(1);
+    sim_kill_agent(away);
     run(10000);
     open_window(0);
     assert_int_equal(run_pending(lives, 20000), 3);

@@ -96,7 +96,7 @@ static void test_not_without_the_setting(void **state)
     finish(false, 0);
 }
 
-/* S66 is checked at each base backup. */
+/* At each base backup, the simulator checks that usable data is not deleted too early (S66). */
 static void test_old_data_is_deleted_first_only_beside_another_standby(void **state)
 {
     (void)state;
@@ -188,7 +188,7 @@ static bool somebody_clones(struct sim *s)
     return false;
 }
 
-/* S3 and S17 are checked at every step. */
+/* The simulator checks at every step that no acknowledged commit is lost, and that its last copy stays (S3, S17). */
 static void test_primary_is_lost_meanwhile(void **state)
 {
     struct sim_node *primary;

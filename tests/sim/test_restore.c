@@ -1,5 +1,6 @@
-/* Restores in whole clusters, with losses at any step. The simulator checks S44 to S46 and every other property at each
- * event. RESTORE_SEEDS=N runs more stories, and RESTORE_SEED=N with SIM_TRACE=1 shows one. */
+/* Restores in whole clusters, with losses at any step. The simulator checks every property at each event, including
+ * which data may be overwritten and which may lead (S44 to S46). RESTORE_SEEDS=N runs more stories, and RESTORE_SEED=N
+ * with SIM_TRACE=1 shows one. */
 
 #include "effort.h"
 #include "pgquorum/agent/procedures/procedure.h"
@@ -108,7 +109,10 @@ static bool operate(struct sim *s)
     const struct state_procedure *p;
     struct sim_node *through;
 
-    if (s->world.now_ms < story.asked_ms + ROUND_MS || (through = sim_informed(&sim)) == NULL)
+    if (s->world.now_ms < story.asked_ms + ROUND_MS)
+        return false;
+    through = sim_informed(&sim);
+    if (through == NULL)
         return false;
     story.asked_ms = s->world.now_ms;
     p = procedure();
@@ -157,7 +161,9 @@ static void test_each_shape_and_ending(void **state)
 {
     (void)state;
     for (enum shape shape = 0; shape < SHAPES; shape++) {
-        for (unsigned i = 0; i < (shape < SINGLE_IN_PLACE ? 3 : 1); i++) {
+        unsigned endings_nr = shape < SINGLE_IN_PLACE ? 3 : 1;
+
+        for (unsigned i = 0; i < endings_nr; i++) {
             start(shape + i + 1, shape, SYNC_QUORUM, endings[i]);
             assert_int_equal(finish(), i == 0 ? PROCEDURE_SUCCEEDED : PROCEDURE_CANCELED);
         }
@@ -215,7 +221,8 @@ static bool canceled(struct sim *s)
     return ended(s);
 }
 
-/* S44. The restore fails or is canceled before its first write, and the member may be lost at any moment. */
+/* The member gets its data back if the restore fails or is canceled before its first write. The member may be lost at
+ * any moment (S44). */
 static void test_untouched_data_is_given_back(void **state)
 {
     (void)state;
@@ -237,7 +244,8 @@ static void test_untouched_data_is_given_back(void **state)
     }
 }
 
-/* S44. The copy lacks acknowledged commits, and a second restore that leaves it untouched does not make it count. */
+/* The copy lacks acknowledged commits, so its member stays barred from the lock, even after a second restore that
+ * leaves the copy untouched (S44). */
 static void test_a_canceled_copy_never_leads(void **state)
 {
     (void)state;
@@ -267,7 +275,8 @@ static void test_the_floor_is_above_the_archive(void **state)
     finish();
 }
 
-/* S45. The others have more WAL, a majority, and an operator who insists. */
+/* Members with discarded data do not get the lock, although they have more WAL, a majority, and an operator who
+ * insists (S45). */
 static void test_discarded_data_never_leads(void **state)
 {
     (void)state;
@@ -315,7 +324,8 @@ static bool reserved(struct sim *s)
     return operate(s) || s->restore.transition.reserved != 0;
 }
 
-/* S45. The data to be discarded gets a timeline above the reserved one, before the switch and before the undo. */
+/* The data to be discarded gets a timeline above the reserved one, before the switch and before the undo. It must still
+ * not get the lock afterwards (S45). */
 static void test_a_failover_after_the_reservation(void **state)
 {
     (void)state;
@@ -336,7 +346,7 @@ static void test_a_failover_after_the_reservation(void **state)
     assert_int_equal(finish(), PROCEDURE_CANCELED);
 }
 
-/* S46. A parked restore has no deadline, and the cluster fails over meanwhile. */
+/* A parked restore has no deadline. The keeper's data stays as it is if the cluster fails over meanwhile (S46). */
 static void test_the_keeper_outlasts_a_failover(void **state)
 {
     struct sim_node *keeper;
@@ -362,7 +372,8 @@ static bool stepped(struct sim *s)
     return operate(s) || (sim_informed(s) != NULL && dcs_state(sim_informed(s)->dcs)->procedures.version > version);
 }
 
-/* L16. Nodes are lost when a step is recorded, or while it is carried out. */
+/* Nodes are lost when a step is recorded, or while it is carried out. All members end with the old data, or all with
+ * the restored data (L16). */
 static void test_loss_at_any_step(void **state)
 {
     const char *seeds = getenv("RESTORE_SEEDS"), *one = getenv("RESTORE_SEED");

@@ -260,7 +260,8 @@ static void beside_the_primary(void)
         }
     }
     reboot_intact();
-    EXPECT(SOON_MS, intact_leads); /* S107 */
+    /* The true primary starts although its partner is stale (S107). */
+    EXPECT(SOON_MS, intact_leads);
     rejoin_stale(false);
 }
 
@@ -349,7 +350,8 @@ static void outdated_secret(void)
     move_primary();
     rotate_other_side();
     revert_side();
-    expect_undisturbed(open_node(false), SOON_MS); /* S106 */
+    /* The failed TLS handshake does not stop the running primary (S106). */
+    expect_undisturbed(open_node(false), SOON_MS);
 
     sim.nodes[0].revert.overridden = true;
     assert_true(sim_request(&sim.nodes[0], REQUEST_FAILOVER, "", sim.nodes[0].name));

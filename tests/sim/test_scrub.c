@@ -454,7 +454,7 @@ static void test_damage_ends_only_by_a_later_scrub(void **state)
     finish();
 }
 
-/* S70. It would win by its priorities. */
+/* The damaged standby loses the election, although it would win by its priorities (S70). */
 static void test_a_damaged_standby_ranks_last(void **state)
 {
     const struct layout *const layouts[] = {&three, &one_synchronous, &asynchronous};
@@ -475,7 +475,7 @@ static void test_a_damaged_standby_ranks_last(void **state)
     }
 }
 
-/* S76. The first attempt shows the damage. */
+/* The first attempt at a base backup shows the damage, so the member then copies the clean standby (S76). */
 static void test_an_empty_member_copies_the_clean_standby(void **state)
 {
     (void)state;
@@ -491,7 +491,7 @@ static void test_an_empty_member_copies_the_clean_standby(void **state)
     finish();
 }
 
-/* ---- L22 ---- */
+/* ---- damage is healed whichever node loses power at whichever step (L22) ---- */
 
 /* False: the scrub has ended before that change of its record. After a failure the schedule tries again. */
 static bool heal_with_power_cut(const struct layout *layout, unsigned changes, unsigned lost, uint64_t seed)
@@ -501,9 +501,12 @@ static bool heal_with_power_cut(const struct layout *layout, unsigned changes, u
     start(layout, seed);
     sim_damage_pages(primary, SIM_PAGES_READ);
     await(one_runs);
-    for (uint64_t version = sim.procedures_version; changes > 0 && !none_runs(&sim); version = sim.procedures_version) {
+    while (changes > 0 && !none_runs(&sim)) {
+        uint64_t version = sim.procedures_version;
+
         assert_true(sim_step(&sim, UINT64_MAX));
-        changes -= sim.procedures_version != version;
+        if (sim.procedures_version != version)
+            changes--;
     }
     cut = !none_runs(&sim);
     if (cut) {
@@ -533,7 +536,8 @@ static void test_power_cut_at_each_step(void **state)
 
         for (bool runs = true; runs; changes++) {
             for (unsigned lost = 0; lost < NODES && runs; lost++) {
-                if (++cases % 4 == 0 || !effort_is_short())
+                cases++;
+                if (cases % 4 == 0 || !effort_is_short())
                     runs = heal_with_power_cut(layouts[i], changes, lost, cases);
             }
         }

@@ -1,5 +1,5 @@
-/* The switchover from a primary that refuses new sessions (S72). The simulator checks S20 and every other property at
- * each step. The tests publish the outcomes of the trials. */
+/* The switchover from a primary that refuses new sessions (S72). The simulator checks every property at each step,
+ * above all that a switchover loses no commit (S20). The tests publish the outcomes of the trials. */
 
 #include "effort.h"
 #include "pgquorum/agent/procedures/procedure.h"

@@ -24,7 +24,7 @@ enum { LINK_MS = 25, /* each way */
        END_MS = 400000 };
 
 static struct sim sim;
-static bool two_sites;    /* S82 is checked at each step */
+static bool two_sites;    /* each step checks that both sites have every acknowledged commit (S82) */
 static uint64_t pause_ms; /* the longest time without an acknowledged commit */
 static uint64_t acked_ms;
 
@@ -62,8 +62,9 @@ static bool has_acked(unsigned nodes)
 static bool run_until(uint64_t ms, bool (*done)(struct sim *s))
 {
     uint64_t end_ms = sim.world.now_ms + ms;
+    bool more = true;
 
-    for (bool more = true; more && (done == NULL || !done(&sim));) {
+    while (more && (done == NULL || !done(&sim))) {
         uint64_t before = sim.clients.acked.lsn;
 
         more = sim_step(&sim, end_ms);
@@ -194,7 +195,8 @@ static void test_standby_site_relays(void **unused)
         run(FAILOVER_MS);
         heal();
         expect_relay();
-        assert_in_range(pause_ms, 0, 500); /* S81 */
+        /* Commits never wait for the standby site (S81). */
+        assert_in_range(pause_ms, 0, 500);
         assert_ptr_equal(sim_primary(&sim), primary);
         finish();
     }
@@ -316,7 +318,8 @@ static void test_link_is_lost(void **unused)
     }
 }
 
-/* S82 holds throughout, also without strict mode, because a remote standby can follow at every moment. */
+/* Every commit waits for the other site, also without strict mode, because a remote standby can follow at every
+ * moment (S82). */
 static void test_host_is_lost(void **unused)
 {
     static const char *const layouts[] = {"eeww-", "eeeww"};
@@ -339,12 +342,13 @@ static void test_host_is_lost(void **unused)
             sim_restart(primary);
         run(FAILOVER_MS);
         assert_true(commits_flow());
-        assert_int_equal(site_nodes(sim_primary(&sim)), site_nodes(primary)); /* S84 */
+        /* The primary stays in the same site (S84). */
+        assert_int_equal(site_nodes(sim_primary(&sim)), site_nodes(primary));
         finish();
     }
 }
 
-/* S84. The other site has more WAL, but no commit that the standby at home lacks. */
+/* The standby in the primary's site takes over: the other site has more WAL, but no further commit (S84). */
 static void test_home_has_less_wal(void **unused)
 {
     (void)unused;
@@ -422,7 +426,7 @@ static void test_there_and_back(void **unused)
         struct sim_node *primary = start(800 + seed, seed < 9 ? "eeww-" : "eeeww", mode, sync, seed % 4 == 1);
 
         two_sites = mode == SITES_SYNCHRONOUS;
-        for (unsigned round = 0; round < 2; round++, primary = sim_primary(&sim)) {
+        for (unsigned round = 0; round < 2; round++) {
             begin_move(primary);
             await(END_MS, has_ended);
             assert_int_equal(outcome(), PROCEDURE_SUCCEEDED);
@@ -431,6 +435,7 @@ static void test_there_and_back(void **unused)
             run(SETTLE_MS);
             if (mode == SITES_STANDBY)
                 expect_relay();
+            primary = sim_primary(&sim);
         }
         assert_int_equal(sim.clients.losses, 0);
         assert_in_range(pause_ms, 0, 2000);
@@ -457,7 +462,8 @@ static void test_refused(void **unused)
     finish();
 }
 
-/* S83. A host is lost for good, and the cluster goes on by itself. The link is lost for a minute. */
+/* A host is lost for good, and the cluster goes on by itself, or the link is lost for a minute. The switchover to the
+ * other site loses no commit (S83). */
 static void test_fault_at_each_step(void **unused)
 {
     static const char *const steps[] = {"synchronize", "switch", "votes"};
@@ -497,7 +503,7 @@ static bool moved(struct sim *s)
     return sim_primary(s) != NULL && (s->setup.west >> sim_primary(s)->index & 1);
 }
 
-/* S83. The link is lost before the votes have followed, so the former site elects a primary. */
+/* The link is lost before the votes have followed, so the former site elects a primary. No commit is lost (S83). */
 static void test_asynchronous_move_loses_the_link(void **unused)
 {
     (void)unused;

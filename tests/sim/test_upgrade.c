@@ -1,5 +1,6 @@
-/* Major upgrades in whole clusters, with losses at any step. The simulator checks S48 to S50, S57 and every other
- * property at each event. UPGRADE_SEEDS=N runs more stories, and UPGRADE_SEED=N with SIM_TRACE=1 shows one. */
+/* Major upgrades in whole clusters, with losses at any step. The simulator checks every property at each event,
+ * including which version may lead and which data must be kept (S48 to S50, S57). UPGRADE_SEEDS=N runs more stories,
+ * and UPGRADE_SEED=N with SIM_TRACE=1 shows one. */
 
 #include "effort.h"
 #include "pgquorum/agent/procedures/procedure.h"
@@ -114,7 +115,10 @@ static bool operate(struct sim *s)
     struct sim_node *through;
     char arguments[REASON_LEN];
 
-    if (s->world.now_ms < story.asked_ms + ROUND_MS || (through = sim_informed(s)) == NULL)
+    if (s->world.now_ms < story.asked_ms + ROUND_MS)
+        return false;
+    through = sim_informed(s);
+    if (through == NULL)
         return false;
     story.asked_ms = s->world.now_ms;
     p = procedure();
@@ -136,7 +140,7 @@ static bool settled(struct sim *s)
     return sim_healthy(s) && s->restore.transition.barred_nr == 0;
 }
 
-/* L17. All members have the old version, or all have the new one. */
+/* In the end all members have the old version, or all have the new one (L17). */
 static enum procedure_state conclude(void)
 {
     enum procedure_state outcome;
@@ -240,7 +244,7 @@ static void test_the_pause_has_a_limit(void **state)
     assert_int_equal(finish(), PROCEDURE_FAILED);
 }
 
-/* S48. Also without synchronous replication. */
+/* A standby has the primary's last WAL before the conversion, also without synchronous replication (S48). */
 static void test_a_primary_lost_in_the_conversion_loses_nothing(void **state)
 {
     (void)state;
@@ -254,7 +258,8 @@ static void test_a_primary_lost_in_the_conversion_loses_nothing(void **state)
     assert_int_equal(finish(), PROCEDURE_FAILED);
 }
 
-/* S49. Of five members, another standby can stand in; nobody can for the keeper. */
+/* The upgrade is committed only with the keeper and a standby ready. Of five members, another one can replace the
+ * standby, but none can replace the keeper (S49). */
 static void test_the_commit_needs_the_keeper_and_a_standby(void **state)
 {
     (void)state;
@@ -275,7 +280,8 @@ static bool acknowledges_on_new_version(struct sim *s)
     return operate(s) || s->wals.branches[s->clients.acked.branch].system_id != story.old_system_id;
 }
 
-/* S51. The standby starts late, and the primary's host is lost after its first commit. */
+/* The standby starts late, and the primary's host is lost after its first commit. That commit has waited for the
+ * standby, which can therefore take over (S51). */
 static void test_it_fails_over_as_soon_as_it_accepts_writes(void **state)
 {
     (void)state;
@@ -294,7 +300,8 @@ static void test_it_fails_over_as_soon_as_it_accepts_writes(void **state)
     }
 }
 
-/* S49, S50. The old version has a majority, and an operator who insists. */
+/* Members of the old version keep their data and do not get the lock, although they have a majority and an operator who
+ * insists (S49, S50). */
 static void test_members_that_were_down_vote_and_never_lead(void **state)
 {
     struct sim_node *down[2];
@@ -483,7 +490,7 @@ static void conclude_on_new_version(const char *ending)
     assert_int_equal(finish(), strcmp(ending, "finish") == 0 ? PROCEDURE_SUCCEEDED : PROCEDURE_CANCELED);
 }
 
-/* S57 */
+/* One member keeps the new version during a rollback, so the cluster can return to that version (S57). */
 static void test_a_keeper_lost_before_it_leads_fails_the_rollback(void **state)
 {
     (void)state;
@@ -496,7 +503,7 @@ static void test_a_keeper_lost_before_it_leads_fails_the_rollback(void **state)
     }
 }
 
-/* S57. It has acknowledged commits, so only the operator may discard them. */
+/* The lost copy has acknowledged commits, so only the operator may discard them (S57). */
 static void test_a_rollback_is_canceled_after_the_loss_of_its_only_copy(void **state)
 {
     static const enum shape shapes[] = {THREE, FIVE, TWO_WITH_KEEPER};
@@ -604,8 +611,8 @@ static bool stepped(struct sim *s)
     return operate(s) || (sim_informed(s) != NULL && dcs_state(sim_informed(s)->dcs)->procedures.version > version);
 }
 
-/* L17. Nodes are lost when a step is recorded, or while it is carried out. A loss before the pause only ends the
- * upgrade, so most stories begin later. */
+/* Nodes are lost when a step is recorded, or while it is carried out, and all members must end with one version (L17).
+ * A loss before the pause only ends the upgrade, so most stories begin later. */
 static void test_loss_at_any_step(void **state)
 {
     const char *seeds = getenv("UPGRADE_SEEDS"), *one = getenv("UPGRADE_SEED");

@@ -106,8 +106,11 @@ static bool order_move(struct sim_node *to)
 
 static void move(struct sim_node *to)
 {
+    uint64_t end_ms;
+
     assert_true(order_move(to));
-    for (uint64_t end_ms = sim.world.now_ms + LONG_MS; sim_primary(&sim) != to;)
+    end_ms = sim.world.now_ms + LONG_MS;
+    while (sim_primary(&sim) != to)
         assert_true(sim_step(&sim, end_ms));
     await(settled);
 }
@@ -171,6 +174,7 @@ static void test_a_stopping_primary_hands_its_vote_over(void **state)
     (void)state;
     for (unsigned i = 0; i < 8; i++) {
         struct sim_node *old, *next;
+        uint64_t end_ms;
 
         start(1 + i, i < 4 ? TWO_HOSTS : "eeww");
         (void)sim_configure(sim_primary(&sim), modes[i % 4]);
@@ -178,7 +182,8 @@ static void test_a_stopping_primary_hands_its_vote_over(void **state)
         old = sim_primary(&sim);
         next = &sim.nodes[old->index ^ 1];
         fault(SIM_FAULT_STOP_AGENT, old, 40000);
-        for (uint64_t end_ms = sim.world.now_ms + 20000; old->agent_up;)
+        end_ms = sim.world.now_ms + 20000;
+        while (old->agent_up)
             assert_true(sim_step(&sim, end_ms));
         assert_int_equal(voters(), 1u << next->index);
         if (!agent_dynconf(next->agent)->sync_strict)
@@ -195,7 +200,8 @@ static void test_the_primary_restarts_alone(void **state)
 
     (void)state;
     start(1, TWO_HOSTS);
-    move(primary = remote());
+    primary = remote();
+    move(primary);
     sim_power_off(remote());
     run(10000);
     fault(SIM_FAULT_STOP_AGENT, primary, 10000);
@@ -235,7 +241,9 @@ static bool move_until_step(struct sim_node *to, unsigned step)
     while (!same_text(dcs_state(to->dcs)->lock.holder, to->name))
         assert_true(sim_step(&sim, end_ms));
     for (; step > 0 && !placed(&sim); step--) {
-        for (uint64_t before = progress(); progress() == before;)
+        uint64_t before = progress();
+
+        while (progress() == before)
             assert_true(sim_step(&sim, end_ms));
     }
     return step == 0;
@@ -270,7 +278,8 @@ static unsigned strike_each_step(const char *layout)
 
             start(1 + step * STRIKES + kind, layout);
             old = sim_primary(&sim);
-            if (!move_until_step(next = remote(), step)) {
+            next = remote();
+            if (!move_until_step(next, step)) {
                 sim_close(&sim);
                 return step;
             }
@@ -311,7 +320,8 @@ static void test_the_votes_go_back(void **state)
     (void)state;
     start(1, "eeewww");
     old = sim_primary(&sim);
-    assert_true(move_until_step(next = remote(), 4));
+    next = remote();
+    assert_true(move_until_step(next, 4));
     sim_lose_site(&sim, side_of(next), 0);
     await(lock_is_free);
     run(10000);
@@ -324,6 +334,8 @@ static void test_the_votes_go_back(void **state)
 /* The others return while the lock is still recorded as that of the old primary. */
 static void recover_on(struct sim_node *survivor)
 {
+    uint64_t end_ms;
+
     for (struct sim_node *n = sim.nodes; n < sim.nodes + sim.nodes_nr; n++)
         sim_power_off(n);
     assert_true(sim_recover(survivor));
@@ -334,7 +346,8 @@ static void recover_on(struct sim_node *survivor)
         sim_new_disk(n, true);
         sim_power_on(n);
     }
-    for (uint64_t end_ms = sim.world.now_ms + LONG_MS; !settled(&sim) || sim_membership(&sim)->n < sim.nodes_nr;) {
+    end_ms = sim.world.now_ms + LONG_MS;
+    while (!settled(&sim) || sim_membership(&sim)->n < sim.nodes_nr) {
         assert_true(sim_step(&sim, end_ms));
         assert_int_equal(voters() & ~side_of(survivor), 0);
     }
@@ -355,7 +368,8 @@ static void test_recovery_ends_a_move_that_needs_both_sides(void **state)
 
         start(1 + i, i < 2 ? TWO_HOSTS : "eeewww");
         old = sim_primary(&sim);
-        assert_true(move_until_step(next = remote(), 0));
+        next = remote();
+        assert_true(move_until_step(next, 0));
         await(votes_are_split);
         recover_on(i % 2 == 0 ? old : next);
         sim_close(&sim);
@@ -457,12 +471,14 @@ static bool two_members(struct sim *s)
 static void test_from_two_hosts_to_three_and_back(void **state)
 {
     struct sim_node *third;
+    uint64_t end_ms;
 
     (void)state;
     start(1, TWO_HOSTS);
     move(remote());
     third = sim_add_node(&sim, true);
-    for (uint64_t end_ms = sim.world.now_ms + LONG_MS; third->pg.facts.run != PG_RUN_UP;) {
+    end_ms = sim.world.now_ms + LONG_MS;
+    while (third->pg.facts.run != PG_RUN_UP) {
         assert_true(placed(&sim));
         assert_true(sim_step(&sim, end_ms));
     }
@@ -478,7 +494,7 @@ static bool three_vote(struct sim *s)
     return sim_healthy(s) && sim_voters(s) == 3;
 }
 
-/* S114 */
+/* A dead member without a vote does not keep the only vote from following the primary (S114). */
 static void test_the_vote_follows_past_a_dead_member(void **state)
 {
     struct sim_node *former, *dead, *added;

@@ -255,7 +255,7 @@ static struct sim_node *start_recovery(const char *mode)
     return old;
 }
 
-/* L19 */
+/* In a synchronous mode, a standby replaces a crashed primary that cannot start again (L19). */
 static void test_primary_that_cannot_start_is_replaced(void **state)
 {
     (void)state;
@@ -301,7 +301,8 @@ static bool has_opened(struct sim *s)
     return sim_primary(s) != NULL;
 }
 
-/* S68. The primary commits alone and crashes again, all unseen by its agent. */
+/* The primary commits alone and crashes again, all unseen by its agent. The standbys lack those commits, so the
+ * synchronous set must not be restored (S68). */
 static void test_set_stays_empty_after_a_session(void **state)
 {
     struct sim_node *old = start_recovery(synchronous[1]);

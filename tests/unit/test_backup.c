@@ -271,7 +271,7 @@ static void test_an_error_of_the_repository_is_not_repeated(void **unused)
     expect_said("AccessDenied");
 }
 
-/* S76 */
+/* A backup reads no member with known damage while a clean one is usable, even after a failed attempt (S76). */
 static void test_a_damaged_member_is_not_backed_up(void **unused)
 {
     (void)unused;

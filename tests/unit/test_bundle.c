@@ -39,8 +39,10 @@ int __wrap_fsync(int fd), __wrap_syncfs(int fd);
 
 static int step(void)
 {
-    if (crash_in != 0 && --crash_in == 0)
+    if (crash_in == 1)
         _exit(9);
+    if (crash_in > 1)
+        crash_in--;
     return 0;
 }
 

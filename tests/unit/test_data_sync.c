@@ -1,4 +1,4 @@
-/* S128 */
+/* A base backup or rewind is complete only when its data directory, WAL and tablespaces are synced (S128). */
 
 #include "os/data_sync.h"
 #include "os/fs.h"

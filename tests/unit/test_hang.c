@@ -1,4 +1,4 @@
-/* S37: when the samples of a postmaster lead to a kill (hang.h). */
+/* The samples of a postmaster (hang.h) lead to a kill only if it neither answers nor works (S37). */
 
 #include "scene.h"
 

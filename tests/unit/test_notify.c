@@ -133,7 +133,7 @@ static void turn(struct site *s, struct node *n)
 static const char *run(struct site *s, unsigned seconds)
 {
     buf_clear(&s->received);
-    while (seconds-- > 0) {
+    for (unsigned i = 0; i < seconds; i++) {
         s->t->f.view.now_ms += 1000;
         for (struct node *n = s->nodes; n < s->nodes + NODES; n++) {
             if (!n->down)

@@ -233,7 +233,7 @@ static void stopped_at(unsigned i, uint64_t lsn)
 #define TAKEOVER(change, name) \
     REMEDY((majority_lost(), change), START("n0") name ": pgquorum takeover (" LACKS(name) "); ")
 
-/* S92 */
+/* A takeover chooses a member with the most WAL, and among equals stays in the primary's site (S92). */
 static void test_takeover_ranks_as_an_election(void **state)
 {
     (void)state;
@@ -250,7 +250,7 @@ static void test_takeover_ranks_as_an_election(void **state)
            START("n0") "n1: " RECOVER_COMMAND " (the commits that only they had); ");
 }
 
-/* S93 */
+/* Neither a takeover nor its forecast counts a member without usable data (S93). */
 static void test_takeover_needs_usable_data(void **state)
 {
     char text[EXPLAIN_LEN];

@@ -563,8 +563,10 @@ static void assert_rule(const char *rule, bool exact, const char *expected)
     json_t *files = access_files(&(struct config){.pgbouncer.include_file = include}, dynamic, hosts, false, &inexact);
 
     snprintf(found, sizeof(found), "%s", strchr(member_text(files, ACCESS_RULES), '\n') + 1);
-    for (char *quote; (quote = strchr(found, '"')) != NULL;)
-        *quote = '\'';
+    for (char *at = found; *at != '\0'; at++) {
+        if (*at == '"')
+            *at = '\'';
+    }
     assert_string_equal(found, expected);
     assert_int_equal(inexact, !exact);
     json_decref(json_pack("[o, o, o]", files, dynamic, hosts));

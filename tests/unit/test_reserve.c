@@ -18,7 +18,7 @@ static void expect_no_change_without_a_request(struct reserve_machine *m)
     assert_int_equal(m->phase, phase);
 }
 
-/* S125 */
+/* Only a request releases the reserve, and the applications are kept out first (S125). */
 static void test_no_writer_gets_the_reserve(void **state)
 {
     struct reserve_machine m = {0};
@@ -79,7 +79,7 @@ static size_t rejections_without_names(const char *superuser, bool agent_rules)
     return json_array_size(rules);
 }
 
-/* S126 */
+/* The rules that keep the applications out reject no member (S126). */
 static void test_members_are_not_kept_out(void **state)
 {
     (void)state;

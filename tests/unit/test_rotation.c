@@ -67,7 +67,7 @@ static bool is_due(const struct member *m)
 
 static void reach(const struct world *w)
 {
-    /* S39 */
+    /* Every member accepts the secret that any other member uses (S39). */
     for (const struct member *a = w->members; a < w->members + MEMBERS; a++) {
         for (const struct member *b = w->members; b < w->members + MEMBERS; b++)
             assert_true(a->used == b->used || a->used == b->accepted);
@@ -137,7 +137,8 @@ static void lead(struct world w, const char *request, int lost)
     json_t *data;
 
     decide(&w, request, lost, &step);
-    assert_true(step.changed); /* L14 */
+    /* The rotation advances or ends, whichever member is lost (L14). */
+    assert_true(step.changed);
     assert_null(step.breach);
     assert_true(lost < 0 || step.record.state == PROCEDURE_FAILED);
     data = json_from_text(step.record.data);

@@ -22,9 +22,11 @@ static void place(struct judge_scene *t, const char *sites, enum site_mode mode)
 static enum site_loss loss(struct judge_scene *t, const char *name)
 {
     struct site_forecast sites[MEMBERS_MAX];
+    unsigned sites_nr;
 
     judged(t);
-    for (unsigned i = forecast_sites(&t->f, sites); i-- > 0;) {
+    sites_nr = forecast_sites(&t->f, sites);
+    for (unsigned i = 0; i < sites_nr; i++) {
         if (strcmp(sites[i].name, name) == 0)
             return sites[i].loss;
     }
@@ -42,7 +44,8 @@ static void test_the_votes_and_the_synchronous_set_decide(void **state)
     assert_int_equal(loss(t, "b"), SITE_LOSS_writes_go_on);
     t->f.view.sync.quorum = 0;
     assert_int_equal(loss(t, "a"), SITE_LOSS_takeover);
-    t->p[2].obstacles = OBSTACLE_BIT(OBSTACLE_WRONG_DATA); /* S93 */
+    /* A member without usable data cannot take over (S93). */
+    t->p[2].obstacles = OBSTACLE_BIT(OBSTACLE_WRONG_DATA);
     assert_int_equal(loss(t, "a"), SITE_LOSS_writes_stop);
     t->p[2].obstacles = 0;
     place(t, "abb", SITES_LABELS);

@@ -1,4 +1,5 @@
-/* S127 */
+/* A primary's shutdown disconnects a member that still receives WAL only if a successor has caught up, the same primary
+ * restarts, or a major upgrade leaves that member behind (S127). */
 
 #include "pgquorum/agent/policy/stop_senders.h"
 #include "scene.h"

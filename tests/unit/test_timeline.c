@@ -176,10 +176,12 @@ static void test_only_the_owner_knows_an_unused_id(void **unused)
     facts.stopped = (struct timeline_origin){2, 1, 100};
     assert_true(timeline_note_resolve(note, N2, &facts, &origin));
     assert_true(origin.parent == 1 && origin.lsn == 100);
-    for (uint32_t id = 0; id <= 3; id += id == 0 ? 2 : 1) { /* unknown; cannot be rebuilt; followed a later primary */
-        facts.stopped = (struct timeline_origin){.id = id};
-        assert_false(timeline_note_resolve(note, N2, &facts, &origin));
-    }
+    facts.stopped = (struct timeline_origin){.id = 0}; /* the timeline is unknown */
+    assert_false(timeline_note_resolve(note, N2, &facts, &origin));
+    facts.stopped = (struct timeline_origin){.id = 2}; /* its origin cannot be rebuilt */
+    assert_false(timeline_note_resolve(note, N2, &facts, &origin));
+    facts.stopped = (struct timeline_origin){.id = 3}; /* the node has followed a later primary */
+    assert_false(timeline_note_resolve(note, N2, &facts, &origin));
     state_close(&node.s);
 }
 

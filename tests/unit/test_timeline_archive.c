@@ -40,7 +40,11 @@ static bool reaches_archive(const char *setting, const char *dir, const char *cw
     buf_init(&command, 4096);
     buf_printf(&command, "cd \"%s/%s\" || exit 9; ", dir, cwd);
     for (const char *at = setting; *at != '\0'; at++) {
-        if (at[0] == '%' && *++at == 'f')
+        bool escaped = *at == '%';
+
+        if (escaped)
+            at++;
+        if (escaped && *at == 'f')
             buf_printf(&command, "%s", file);
         else
             buf_append(&command, at, 1);

@@ -138,8 +138,10 @@ static time_t random_time(unsigned short seed[3], bool near_change)
 {
     time_t at = 1451606400 + nrand48(seed) % (INT64_C(20) * 365 * 86400);
     long offset = localtime(&at)->tm_gmtoff;
+    time_t step = 1 << 21;
+    time_t limit = at + (1 << 25);
 
-    for (time_t step = 1 << 21, from = at; near_change && step > 0 && at < from + (1 << 25);) {
+    while (near_change && step > 0 && at < limit) {
         if (localtime(&(time_t){at + step})->tm_gmtoff == offset)
             at += step;
         else

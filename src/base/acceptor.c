@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -23,6 +24,7 @@ struct acceptor {
     unsigned open_handles;
     int fd;         /* -1 after acceptor_close() */
     int waiting_fd; /* a connection for which the user had no memory; -1 none */
+    bool late;      /* the kernel's queue has not been empty since the last pause */
     struct rate_gate warnings;
 };
 
@@ -66,8 +68,14 @@ static void begin_pause(struct acceptor *a, int error)
 
     if (rate_gate(&a->warnings, uv_now(a->poll.loop), LOG_EVERY_MS, &missed))
         log_warning(a->user.log, "%s: new connections have to wait: %s", a->user.name, strerror(error));
+    a->late = true;
     uv_poll_stop(&a->poll);
     uv_timer_start(&a->pause, pause_ended, PAUSE_MS, 0);
+}
+
+static bool client_has_left(int fd)
+{
+    return poll(&(struct pollfd){.fd = fd, .events = POLLRDHUP}, 1, 0) == 1;
 }
 
 /* Returns 0 or an errno. */
@@ -80,6 +88,11 @@ static int accept_one(struct acceptor *a)
         fd = accept4(a->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd < 0)
         return errno == EINTR || errno == ECONNABORTED ? 0 : errno;
+    /* A shortage can last for hours. A request that its client has given up, such as a restart, must not run then. */
+    if (a->late && client_has_left(fd)) {
+        close(fd);
+        return 0;
+    }
     if (a->user.serve(a->user.ctx, fd))
         return 0;
     assert(a->fd >= 0);
@@ -87,15 +100,17 @@ static int accept_one(struct acceptor *a)
     return ENOMEM;
 }
 
-static void readable(uv_poll_t *poll, int status, int events)
+static void readable(uv_poll_t *handle, int status, int events)
 {
-    struct acceptor *a = poll->data;
+    struct acceptor *a = handle->data;
     int error = -status;
 
     (void)events;
     for (unsigned i = 0; i < ACCEPTS_PER_TURN && error == 0 && a->fd >= 0; i++)
         error = accept_one(a);
-    if (error != 0 && error != EAGAIN)
+    if (error == EAGAIN)
+        a->late = false;
+    else if (error != 0)
         begin_pause(a, error);
 }
 

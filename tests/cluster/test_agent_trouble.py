@@ -1,6 +1,7 @@
 """What the agent lacks is not blamed on PostgreSQL, and neither stalls nor slows it."""
 
 import contextlib
+import http.client
 import glob
 import os
 import socket
@@ -11,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from lab import processes
-from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.plain_postgres import bin_dir
 from lab.processes import run, wait_for
 
@@ -67,6 +68,27 @@ def test_no_descriptors(make_cluster):
     gone_everywhere(standby, "agent_lacks_descriptors")
     assert cluster.wait_healthy() is leader
     assert all(f"{port}: new connections have to wait" in leader.log() for port in ("API", "peer port"))
+
+
+def test_request_that_was_given_up_is_not_run_when_descriptors_return(make_cluster):
+    cluster = make_cluster(size=1, ttl=10).start()
+    leader = cluster.wait_healthy()
+    limit(leader, nofile=3)
+    with contextlib.closing(http.client.HTTPConnection(leader.address, leader.rest_port)) as client:
+        client.request("PATCH", "/config", '{"loop_wait": 3}', {"Content-Type": "application/json"})
+        wait_for(lambda: "API: new connections have to wait" in leader.log(), "the agent to notice it")
+    limit(leader, nofile=1024)
+    cluster.cli("edit-config", "--force", "--set", "maximum_lag_on_failover=5000000")
+    assert leader.rest("/config")[1].get("loop_wait") != 3
+
+
+def test_lack_of_descriptors_is_not_blamed_on_postgresql(make_cluster):
+    cluster = make_cluster(size=2, ttl=10, dcs=DCS).start()
+    leader, (standby,) = cluster.settle(), cluster.standbys()
+    limit(leader, nofile=3)
+    verdicts = {("not_tried", "risk", leader.name), ("session_refused", "wrong", leader.name)}
+    found = wait_for(lambda: verdicts & set(in_api(standby)), "a verdict on new sessions", 120)
+    assert found == {("not_tried", "risk", leader.name)} and "a new session fails" not in leader.log()
 
 
 def test_crash_without_descriptors(make_cluster):

@@ -46,6 +46,9 @@ static void record(struct trial_target *target, enum attempt attempt, const char
     bool had_failed = target->history.state == TARGET_FAILED;
     char masked[REASON_LEN] = "";
 
+    /* A failure says nothing about the server while the agent itself can open no socket. */
+    if (attempt != ATTEMPT_SUCCEEDED && agent_self(lane->trials->agent)->agent_shortage)
+        attempt = ATTEMPT_POSTPONED;
     trial_history_add(&target->history, attempt, lane->trials->now_ms);
     if (target->history.state == TARGET_FAILED && !had_failed) {
         log_warning(lane->trials->log, "%s fails%s%s: %.*s", trial_row_of(lane)->what,

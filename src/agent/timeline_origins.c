@@ -6,6 +6,7 @@
 #include "agent_private.h"
 
 #include "agent/proposals.h"
+#include "pgquorum/agent/policy/provenance.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/raft/timeline.h"

@@ -107,20 +107,23 @@ bool join_token_find(const char *text, struct join_token *ret)
 {
     char joined[JOIN_TOKEN_LEN];
     size_t len = 0;
+    const char *at = strstr(text, PREFIX);
 
-    for (const char *at = strstr(text, PREFIX); at != NULL; at += strspn(at, " \t\r\n\\")) {
+    if (at == NULL)
+        return false;
+    for (;;) {
         size_t part = strspn(at, alphabet);
 
         if (part == 0 || len + part >= sizeof(joined))
-            break;
+            return false;
         memcpy(joined + len, at, part);
         len += part;
         at += part;
         joined[len] = 0;
         if (join_token_parse(joined, ret))
             return true;
+        at += strspn(at, " \t\r\n\\");
     }
-    return false;
 }
 
 static bool derive(const struct join_token *token, const char *purpose, uint8_t ret[TOKEN_HASH_LEN])

@@ -5,6 +5,7 @@
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/policy/reason.h"
 #include "pgquorum/agent/postgres.h"
+#include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/loss_note.h"
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"

@@ -159,8 +159,10 @@ static bool add_rule(struct buf *out, const char *rule)
 
     take_word(&rule, type);
     if (starts_with(type, "include") || line_end[strspn(line_end, "\n")] != '\0' ||
-        (type[0] != '\0' && line_end[-1] == '\\')) /* several lines */
-        return !add_rule(out, "host all all all reject");
+        (type[0] != '\0' && line_end[-1] == '\\')) { /* several lines */
+        (void)add_rule(out, "host all all all reject");
+        return false;
+    }
     if (!starts_with(type, "host") || same_text(type, "hostgssenc"))
         return true;
     exact_databases = take_names(&rule, true, &databases);

@@ -24,7 +24,9 @@ static bool find_database(const char *top, char ret[PG_PATH_LEN])
     char pattern[PG_PATH_LEN];
 
     ret[0] = '\0';
-    for (size_t i = 0; top != NULL && ret[0] == '\0' && i < sizeof(levels) / sizeof(levels[0]); i++) {
+    if (top == NULL)
+        return false;
+    for (size_t i = 0; ret[0] == '\0' && i < sizeof(levels) / sizeof(levels[0]); i++) {
         glob_t found = {0};
 
         if (glob(path_join(pattern, top, levels[i]), 0, NULL, &found) == 0)

@@ -217,8 +217,13 @@ static int describe_url(const struct cli *cli, json_t *secret)
     if (cli->args.texts_nr != 1)
         return cli_usage_error(cli, "A URL is a secret: give it at the prompt or on the standard input.");
     url = cli_ask_secret(cli, "URL: ", cli->io.err);
-    for (size_t len = url != NULL ? strlen(url) : 0; len > 0 && strchr(" \t", url[len - 1]) != NULL; len--)
-        url[len - 1] = 0; /* a pasted URL may end in blanks */
+    if (url != NULL) { /* a pasted URL may end in blanks */
+        size_t len = strlen(url);
+
+        while (len > 0 && strchr(" \t", url[len - 1]) != NULL)
+            len--;
+        url[len] = 0;
+    }
     if (take_url(secret, url, "http"))
         return 0;
     return cli_error(cli, "expected a URL that begins with https:// or http://, without spaces");

@@ -131,8 +131,11 @@ int procedure_run_for(const struct cli *cli, const struct cluster *c, const char
     int status = 409;
     enum procedure_outcome end;
 
-    for (unsigned i = 0; status == 409 && i < ATTEMPTS && await_other(cli, c); i++)
+    for (unsigned i = 0; status == 409 && i < ATTEMPTS; i++) {
+        if (!await_other(cli, c))
+            break;
         status = send_request(cli, c, "POST", "/procedures", body, text);
+    }
     if (status == 403 || status == 501)
         return PROCEDURE_UNAVAILABLE;
     if (status != 202)

@@ -237,9 +237,11 @@ static json_t *unmet_needs(struct import *im, const json_t *member, const char *
 {
     char base[URL_LEN];
 
-    for (unsigned tries = 0; tries < ASK_TRIES && !db_failed(im->setup) && member_base(member, base); tries++) {
+    for (unsigned tries = 0; tries < ASK_TRIES; tries++) {
         call_auto call = {0};
 
+        if (db_failed(im->setup) || !member_base(member, base))
+            break;
         if (!cli_call(im->setup->cli, base, "POST", "/check-needs", needs, CLI_CALL_MS, &call))
             break;
         if (call.status == 200)

@@ -52,13 +52,15 @@ static json_t *follow_walk(struct joiner *joiner, const json_t *member, char err
 {
     bool has_begun = member_is(joiner->facts, "member", member_text(member, "name"));
     uint64_t advanced_ms = monotonic_ms(), said_ms = advanced_ms, seen = 0;
+    enum join_step step = has_begun ? JOIN_PROBE : JOIN_ASK;
 
-    for (enum join_step step = has_begun ? JOIN_PROBE : JOIN_ASK;; step = JOIN_PROBE) {
+    for (;;) {
         json_auto_t *answer = NULL;
         const json_t *walk;
 
         if (join_exchange(joiner, step, member_text(member, "raft"), &answer, errmsg) != EXCHANGE_ANSWERED)
             return NULL;
+        step = JOIN_PROBE;
         walk = json_object_get(answer, "walk");
         if (member_count(walk, "seen") > seen) {
             seen = member_count(walk, "seen");

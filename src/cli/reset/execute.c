@@ -80,7 +80,9 @@ static int move_configuration(struct setup *s, const json_t *plan, const char *t
 
     if (rv == 0)
         rv = move_beside_file(s, s->file, target);
-    for (size_t i = 0; rv == 0 && with_certificates && i < sizeof(certificates) / sizeof(certificates[0]); i++) {
+    if (!with_certificates)
+        return rv;
+    for (size_t i = 0; rv == 0 && i < sizeof(certificates) / sizeof(certificates[0]); i++) {
         snprintf(path, sizeof(path), "%s/%s", s->directory, certificates[i]);
         if (!file_is_operators(s, path))
             rv = move_beside_file(s, path, target);

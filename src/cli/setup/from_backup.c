@@ -173,8 +173,12 @@ static json_t *run_step(struct recovery *r, json_t *(*step)(struct recovery *r))
         signal(signals[i], end_step);
     if (running_step > 0 && waitpid(running_step, NULL, 0) > 0 && fseek(file, 0, SEEK_SET) == 0)
         result = json_loadf(file, JSON_DECODE_ANY, NULL);
-    for (unsigned i = 0; running_step > 0 && i < STEP_KILLS && kill(-running_step, SIGKILL) == 0; i++)
-        cli_sleep_ms(STEP_KILL_MS); /* its programs must not write during the cleanup */
+    /* The step's programs must not write during the cleanup, so wait until its process group is gone. */
+    for (unsigned i = 0; running_step > 0 && i < STEP_KILLS; i++) {
+        if (kill(-running_step, SIGKILL) != 0)
+            break;
+        cli_sleep_ms(STEP_KILL_MS);
+    }
     for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++)
         signal(signals[i], SIG_DFL);
     if (file != NULL)

@@ -189,8 +189,9 @@ int archived_fetch(struct archive *a, const char *name)
     fd = fetch(a, name);
     if (fd < 0)
         return -1;
-    if (a->fetched_nr++ >= KEPT_SEGMENTS)
+    if (a->fetched_nr >= KEPT_SEGMENTS)
         close(a->kept[next].fd);
+    a->fetched_nr++;
     snprintf(a->kept[next].name, WAL_NAME_LEN, "%s", name);
     a->kept[next].fd = fd;
     return fcntl(fd, F_DUPFD_CLOEXEC, 0);

@@ -370,12 +370,18 @@ static bool check_room(struct search *s, const json_t *backup)
                          .capture = CAPTURE_STDOUT | CAPTURE_STDERR};
     json_auto_t *tablespaces = NULL;
     buf_auto text = {.max = FILE_LEN_MAX};
+    const char *line;
 
     if (copy_has_room(c, bytes))
         return true;
     (void)program_run(&du, &text);
-    for (const char *line = buf_cstr(&text); *line != '\0'; line += strcspn(line, "\n"), line += *line == '\n')
-        used = strtoull(line, NULL, 10) << 10; /* the last line, behind complaints about files that have gone */
+    line = buf_cstr(&text);
+    while (*line != '\0') { /* the size is in the last line, behind complaints about files that have gone */
+        used = strtoull(line, NULL, 10) << 10;
+        line += strcspn(line, "\n");
+        if (*line == '\n')
+            line++;
+    }
     tablespaces = c->beside ? NULL : backup_tablespaces(c, member_text(backup, "label"));
     return json_object_size(tablespaces) > 0 || copy_has_room(c, bytes > used ? bytes - used : 0);
 }

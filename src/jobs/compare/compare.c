@@ -184,7 +184,9 @@ static bool list_suspects(struct pair *p)
         for (int f = 0; ok && f < PQntuples(files); f++)
             ok = PQgetisnull(files, f, 1) || compare_size(p, result_text(files, f, 0), result_number(files, f, 1));
     }
-    for (size_t i = 0; ok && p->zeroes != NULL && i < p->zeroes->nr; i++)
+    if (p->zeroes == NULL)
+        return ok;
+    for (size_t i = 0; ok && i < p->zeroes->nr; i++)
         ok = relation_is_unlogged(&p->zeroes->all[i].file) || suspects_add(p->job, &p->suspects, p->zeroes->all[i]);
     return ok;
 }

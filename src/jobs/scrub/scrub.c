@@ -110,6 +110,7 @@ static bool read_file(void *ctx, const struct relation_path *path, uint64_t byte
         return errno == ENOENT || job_fail(s->job, "cannot read %s: %s", file, strerror(errno)) != NULL;
     for (off_t at = 0; chunk > 0 && at < size; at += (off_t)chunk) {
         uint8_t *pages = (uint8_t *)next.aio_buf;
+        size_t pages_nr;
         ssize_t got;
 
         while (aio_error(&next) == EINPROGRESS)
@@ -121,7 +122,8 @@ static bool read_file(void *ctx, const struct relation_path *path, uint64_t byte
             job_fail(s->job, "cannot read %s: %s", file, strerror(errno));
             return false;
         }
-        for (size_t i = 0; i < (got < 0 ? chunk : (size_t)got) / page; i++) {
+        pages_nr = (got < 0 ? chunk : (size_t)got) / page;
+        for (size_t i = 0; i < pages_nr; i++) {
             uint32_t block = (uint32_t)((size_t)at / page + i);
 
             if (!check_page(s, path, got >= 0 ? pages + i * page : NULL, block))

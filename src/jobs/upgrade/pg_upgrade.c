@@ -151,8 +151,10 @@ int pg_upgrade_run(struct member_upgrade *m)
     const json_t *lost = upgrade_job_of(m->job->arguments).slots_lost;
     char path[PG_PATH_LEN];
 
-    for (size_t i = 0; i < json_array_size(lost) && data_major(m->paths.data) >= 17 && m->io.err == 0; i++)
-        disguise_slot(m, json_string_value(json_array_get(lost, i)));
+    if (data_major(m->paths.data) >= 17) {
+        for (size_t i = 0; i < json_array_size(lost) && m->io.err == 0; i++)
+            disguise_slot(m, json_string_value(json_array_get(lost, i)));
+    }
     path_join(path, m->paths.work, "pg_hba.conf");
     if (m->io.err != 0 || write_atomically(&m->io, path, "local all all trust\n", 0600, false) != 0 ||
         run(m, path) != 0)

@@ -170,7 +170,9 @@ const char *report_complaint(const char *text)
         if (at != NULL && (first == NULL || at < first))
             first = at + strlen(marks[i]);
     }
-    for (text = first != NULL ? first : text; *text != '\0' && len < sizeof(line) - 1; text++) {
+    if (first != NULL)
+        text = first;
+    for (; *text != '\0' && len < sizeof(line) - 1; text++) {
         if (!isspace((unsigned char)*text))
             line[len++] = *text;
         else if (len > 0 && line[len - 1] != ' ')

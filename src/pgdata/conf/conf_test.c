@@ -151,14 +151,17 @@ static bool try_local_libraries(const struct conf_test_in *in, char ret_error[RE
     static const char plugins[] = "$libdir/plugins/";
     const char *list = shown(in, "local_preload_libraries");
     char error[REASON_LEN] = "";
+    const char *at = list;
 
     if (list == NULL)
         return false;
-    for (const char *at = list; *at != '\0'; at += strcspn(at, ",")) {
+    while (*at != '\0') {
         at += strspn(at, ", \t\"");
-        at += strncmp(at, plugins, strlen(plugins)) == 0 ? strlen(plugins) : 0;
+        if (strncmp(at, plugins, strlen(plugins)) == 0)
+            at += strlen(plugins);
         if (at[strcspn(at, ",/")] == '/')
             snprintf(error, sizeof(error), "access to the library is not allowed");
+        at += strcspn(at, ",");
     }
     if (error[0] == '\0' && !try_libraries(in, list, "$libdir/plugins", error))
         return false;

@@ -145,10 +145,13 @@ void hba_split(const char *at, char fields[HBA_FIELDS][HBA_FIELD_LEN])
 {
     for (unsigned i = 0; i < HBA_FIELDS; i++) {
         const char *begin = at + strspn(at, " \t");
+        bool quoted = false;
 
-        at = begin;
-        for (bool quoted = false; *at != '\0' && (quoted || strchr(" \t#", *at) == NULL); at++) {
-            quoted ^= *at == '"';
+        for (at = begin; *at != '\0'; at++) {
+            if (!quoted && strchr(" \t#", *at) != NULL)
+                break;
+            if (*at == '"')
+                quoted = !quoted;
             if (*at == ',')
                 at += strspn(at + 1, " \t");
         }

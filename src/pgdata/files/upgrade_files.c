@@ -384,7 +384,8 @@ static int resolve(struct job *job, const struct upgrade_paths *p, uint64_t syst
         return job_error(job, ERR_EXISTS, "PostgreSQL runs in %s, whose upgrade has not ended; stop it", p->data);
     if (major == 0 && (has_file(p->data, "PG_VERSION") || errno != ENOENT)) /* else the data has been removed */
         return file_failed(job, "read the version of", p->data);
-    if (major == marker.from && marker.system_id != 0 && marker.system_id == system_id) { /* committed (S54) */
+    if (major == marker.from && marker.system_id != 0 && marker.system_id == system_id) {
+        /* The cluster has committed the upgrade, so the converted data must replace the old (S54). */
         if (renameat2(AT_FDCWD, p->data, AT_FDCWD, p->other, RENAME_EXCHANGE) != 0)
             return file_failed(job, "exchange the data directory with", p->other);
         major = marker.to;

@@ -481,7 +481,8 @@ int backlog_keep(const struct backlog_node *node, struct backlog_keep how, char 
     int err = 0;
 
     assert(node->system_id != 0);
-    assert(!how.stray || how.outside); /* S131 */
+    /* A stray member's WAL is given up only when its data is about to be rewound or replaced (S131). */
+    assert(!how.stray || how.outside);
     find_places(node, &k.places);
     if (how.stray || is_fresh_copy(node)) {
         disown(k.places.wal);

@@ -271,7 +271,9 @@ static void suspect_locked_relations(struct wal_changes *w, uint32_t xid)
 {
     const struct transaction *t = tree_find(&w->transactions, &xid, compare_transactions);
 
-    for (const struct change *lock = t != NULL ? t->first : NULL; lock != NULL; lock = lock->next) {
+    if (t == NULL)
+        return;
+    for (const struct change *lock = t->first; lock != NULL; lock = lock->next) {
         struct change unclear = *lock;
 
         unclear.kind = CHANGE_UNCLEAR;

@@ -18,6 +18,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 enum {
@@ -105,7 +106,7 @@ static bool open_segment(struct wal_reader *r, uint64_t number, unsigned newest)
     }
     if (r->source != NULL)
         return r->fd >= 0;
-    for (unsigned end = (last < newest ? last : newest) + 1; end > first; end--) {
+    for (unsigned end = MIN(last, newest) + 1; end > first; end--) {
         uint32_t timeline = timeline_at(r, end - 1);
         int fd;
 
@@ -477,11 +478,13 @@ static uint64_t next_file(struct wal_reader *r, uint64_t lsn)
 static uint64_t next_written_page(struct wal_reader *r, uint64_t lsn)
 {
     uint64_t page = lsn - lsn % r->block_size, left = r->segment_size - page % r->segment_size;
+    uint64_t step = r->block_size;
 
-    for (uint64_t step = r->block_size; step < left; step += step < NEAR_BYTES ? r->block_size : step / 2) {
+    while (step < left) {
         step -= step % r->block_size;
         if (load_page(r, page + step, r->lines_nr))
             return page + step;
+        step += step < NEAR_BYTES ? r->block_size : step / 2;
     }
     for (unsigned i = 0; i < UNWRITTEN_SEGMENTS; i++) {
         page = next_file(r, page);

@@ -72,8 +72,9 @@ static void record(struct change_log *c, const struct primary_change *change)
     json_t *row = json_object(), *phases = json_object();
     uint64_t total_ms = 0;
     buf_auto text = {.max = REASON_LEN};
+    enum change_phase end = change->routed ? CHANGE_PHASES : CHANGE_ROUTE;
 
-    for (enum change_phase phase = 0; phase < (change->routed ? CHANGE_PHASES : CHANGE_ROUTE); phase++) {
+    for (enum change_phase phase = 0; phase < end; phase++) {
         json_add(phases, change_phase_name(phase), json_integer((json_int_t)change->phase_ms[phase]));
         buf_printf(&text, "%s%s %" PRIu64, phase == 0 ? "" : ", ", change_phase_name(phase), change->phase_ms[phase]);
         total_ms += change->phase_ms[phase];

@@ -122,7 +122,9 @@ static uint32_t worst_throttled(void)
     size_t mount_len = cgroup_dir(dir);
     uint32_t worst = 0;
 
-    for (unsigned level = 0; mount_len != 0 && level < CGROUP_LEVELS && strlen(dir) >= mount_len; level++) {
+    if (mount_len == 0)
+        return 0;
+    for (unsigned level = 0; level < CGROUP_LEVELS && strlen(dir) >= mount_len; level++) {
         uint32_t percent = level_throttled(dir, level);
 
         worst = percent > worst ? percent : worst;

@@ -32,7 +32,8 @@ static void handle_files(struct job *job)
     struct files_task *f = (struct files_task *)job;
     bool released = f->machine.phase == RESERVE_CLOSING || f->machine.phase == RESERVE_RELEASED;
 
-    assert(released || (f->action != RESERVE_TRICKLE && f->action != RESERVE_FREE)); /* only on request (S125) */
+    /* The reserve shrinks only after the operator has released it (S125). */
+    assert(released || (f->action != RESERVE_TRICKLE && f->action != RESERVE_FREE));
     reserve_files_run(f->data_dir, f->raft_dir, f->action, f->setting, &f->result);
     reserve_mark(f->raft_dir, released, &f->result);
 }

@@ -15,6 +15,7 @@
 #include "pgquorum/base/utf8.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { START_TESTS_MS = 2000 };

@@ -221,13 +221,17 @@ void fallback_found(struct pg *pg, const char *marker)
     if (cause == NULL) {
         json_replace(&fallback->restored, NULL);
     } else if (fallback->restored == NULL) {
+        const char *at = marker;
+
         fallback->restored = json_object();
         decode_cause(cause + 1, fallback->cause);
-        for (const char *at = marker; at < cause; at += strcspn(at, ",:") + 1) {
+        while (at < cause) {
+            size_t len = strcspn(at, ",:");
             char name[128];
 
-            snprintf(name, sizeof(name), "%.*s", (int)strcspn(at, ",:"), at);
+            snprintf(name, sizeof(name), "%.*s", (int)len, at);
             json_object_set_new(fallback->restored, name, json_true());
+            at += len + 1;
         }
     }
     publish(pg);

@@ -97,10 +97,11 @@ struct read_task {
 /* Whether this file could set restore_command. The search saves most clusters a run of the server program. */
 static bool may_set_command(const char *text)
 {
-    for (; *text != '\0'; text += strcspn(text, "\n")) {
+    while (*text != '\0') {
         text += strspn(text, " \t\r\n");
         if (strncasecmp(text, "restore_command", 15) == 0 || strncasecmp(text, "include", 7) == 0)
             return true;
+        text += strcspn(text, "\n");
     }
     return false;
 }

@@ -45,7 +45,8 @@ static void disposal_run(struct job *job)
     char old[PG_PATH_LEN], kept[PG_PATH_LEN];
 
     kept_path(old, d->data_dir, SUFFIX_OLD);
-    if (d->keep.until_clean && (d->keep.until_copied || has_place)) /* until a clean scrub (S98) */
+    /* The old data may be the only good copy until a scrub has found the new one clean (S98). */
+    if (d->keep.until_clean && (d->keep.until_copied || has_place))
         (void)rename(old, kept_path(kept, d->data_dir, SUFFIX_KEPT));
     else
         (void)directory_unlink(&(struct job){0}, old);

@@ -306,7 +306,8 @@ static void closed_cb(uv_handle_t *handle)
 {
     struct start_log *log = handle->data;
 
-    if (--log->handles > 0)
+    log->handles--;
+    if (log->handles > 0)
         return;
     log->pg->open_handles--;
     buf_close(&log->text);

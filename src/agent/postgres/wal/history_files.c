@@ -266,8 +266,10 @@ static void sweep_run(struct job *job)
     for (uint32_t id = s->wants.skip_before - 1; id > s->newest.id && shielded(s, id) && job->err == 0; id--)
         history_file_placeholder(job, s->dir, id);
     /* These placeholders make a manual promotion skip the foreign IDs too. */
-    for (uint32_t id = s->taken; s->newest.id == s->standby_timeline && id > s->newest.id && job->err == 0; id--)
-        history_file_placeholder(job, s->dir, id);
+    if (s->newest.id == s->standby_timeline) {
+        for (uint32_t id = s->taken; id > s->newest.id && job->err == 0; id--)
+            history_file_placeholder(job, s->dir, id);
+    }
     /* The newest file keeps its mark while a server runs, which may still obey a request to promote. */
     for (uint32_t id = lowest_id(s->newest.id) - 1; id < s->newest.id && job->err == 0; id++)
         unmark(s, id);

@@ -254,6 +254,9 @@ def test_power_cut_while_healing(make_cluster, point, victims):
             scrub(cluster, node=cluster.nodes[2])
         assert procedures(cluster.nodes[2])[-1]["state"] == "succeeded", procedures(cluster.nodes[2])[-1]["log"]
         cluster.settle()
+        if any("could not be compared" in line for line in procedures(cluster.nodes[2])[-1]["log"]):
+            # The other member was still starting. The old data stays until a scrub has compared the two.
+            scrub(cluster, node=cluster.nodes[2])
         writers.wait_writes(3)
     assert_rows(cluster.databases(), writers)
     assert_clean(cluster, contents)

@@ -81,7 +81,7 @@ def test_lost_slot_is_told(make_cluster):
         assert 'slot="cdc"} 1\n' in node.rest("/metrics")[1].split("# TYPE pgquorum_slot_gaps_total")[1]
         assert "replication slot cdc was recreated" in node.log()
     refused = cluster.cli(*check, check=False)
-    assert refused.returncode == 1 and "recreated" in refused.stderr
+    assert refused.returncode == 1 and f"not {generation}: changes may be missing" in refused.stderr
 
     primary.sql("select pg_drop_replication_slot('cdc')")
     wait_for(lambda: told(primary).get("gaps") == 2, "the dropped slot to be recreated")

@@ -81,7 +81,8 @@ class Run:
                 count_last_line(layer.name, output, result)
             elif not failure:
                 result.passed += 1
-            if failure and (counts is Counts.STATUS or not result.failed):
+            # Failed tests explain an exit status, but not that the remaining tests never ran.
+            if failure and (counts is Counts.STATUS or not result.failed or not failure.startswith("exited")):
                 result.fail(f"{layer.name}: {text if counts is Counts.STATUS else 'it'} {failure}", *quote(output))
         if not (result.passed or result.failed or result.skipped):
             result.fail(f"{layer.name}: it ran no test")

@@ -165,3 +165,9 @@ def test_nothing_imports_from_a_test_file(runner):
     pattern = r"^\s*(from|import) +([a-z_.]*\.)?test_|^\s*from \S+ import (.*, )?test_"
     found = subprocess.run(["grep", "-InE", pattern, *paths], cwd=ROOT, capture_output=True, text=True)
     assert (found.returncode, found.stdout) == (1, "")
+
+
+def test_a_failed_test_does_not_hide_that_its_layer_was_cut_short(project):
+    project.write("tests/test_a.py", junit(a="<failure/>") + "exec tail -f /dev/null\n")
+    project.run(fails=True, PGQUORUM_TEST_PATIENCE="0.003")
+    assert "a: it did not end within" in project.output

@@ -7,12 +7,15 @@ from lab.plain_postgres import major
 from lab.processes import thawing, wait_for
 
 
-def fail_over(cluster, primary, successor, generation):
+def fail_over(cluster, primary, successor, generation, renewed=False):
     cluster.wait_caught_up()
     primary.kill_all()
     assert cluster.wait_primary(other_than=primary) is successor
     wait_for(lambda: told(successor)["members"][successor.name]["condition"] == "ready", "the slot to be served")
-    assert told(successor)["generation"] == generation
+    if renewed:
+        wait_for(lambda: told(successor)["generation"] > generation, "a new generation")
+    else:
+        assert told(successor)["generation"] == generation
 
 
 def test_cascade_from_a_nofailover_member(make_cluster):
@@ -31,11 +34,11 @@ def test_cascade_from_a_nofailover_member(make_cluster):
     primary.sql("select pg_logical_slot_get_changes('cdc', null, null)")
     primary.sql("insert into t values (2)")
     wait_for(lambda: confirmed(leaf) == confirmed(primary), "the copy to follow the consumer")
-    if major() >= 17:  # consumers do not wait for it
+    if major() >= 17:  # consumers do not wait for it, so they may be ahead of it after a failover
         for strict in (True, False):
             cluster.patch({"slots_strict": strict})
             wait_for(lambda strict=strict: told(primary)["safe_to_fail_over"] != strict, "the verdict", 10)
-    fail_over(cluster, primary, leaf, told(primary)["generation"])
+    fail_over(cluster, primary, leaf, told(primary)["generation"], renewed=major() >= 17)
     assert inserted(leaf) == [2]
 
 

@@ -1,7 +1,9 @@
 """Wraparound and read-only settings are named, and the advice works."""
 
 import contextlib
+import json
 import re
+import subprocess
 from pathlib import Path
 
 import psycopg2
@@ -61,6 +63,15 @@ def test_wraparound(make_cluster):
     gone_everywhere(node, "wraparound_reached")
 
 
+def trial_query(name):
+    """The preprocessor expands the macros in it."""
+    definition = "-DTRIAL(id, against, every, limit, ends, finding, what, query)=@id query"
+    text = subprocess.check_output(["cpp", "-P", definition, "-include", "clients_query.h", "trials.def"],
+                                   cwd=Path(ROOT, "include/pgquorum/agent/findings"), text=True)
+    (row,) = re.findall(f"^@{name} (.*)", text, re.M)
+    return "".join(json.loads(part) for part in re.findall(r'"(?:[^"\\]|\\.)*"', row))
+
+
 def test_the_other_causes_are_recognized(make_cluster):
     """No test can run 500 million transactions, so this runs the trial's query."""
     cluster = init_cluster(make_cluster, size=2)
@@ -69,9 +80,7 @@ def test_the_other_causes_are_recognized(make_cluster):
     cluster.cli("restart", "--force")
     primary, (standby,) = cluster.settle(), cluster.standbys()
 
-    definitions = Path(ROOT, "include/pgquorum/agent/findings/trials.def").read_text()
-    row = definitions.split("TRIAL(writes")[1].split("\nTRIAL(")[0]
-    query = "".join(re.findall(r'^ +"(.*)"\)?$', row, re.M)).replace('\\"', '"')
+    query = trial_query("writes")
 
     def holder():
         return primary.value(query)["holder"]

@@ -84,6 +84,7 @@ void agent_run(struct agent *a)
     a->cfg.postgres.want_storage_probe(a->cfg.postgres.ctx, agent_holds(a));
     a->cfg.postgres.want_last_wal(a->cfg.postgres.ctx, wants_last_wal(&a->view));
     a->cfg.postgres.want_senders_ended(a->cfg.postgres.ctx, stop_senders_unneeded(&a->view));
+    a->cfg.postgres.want_archiver_ended(a->cfg.postgres.ctx, stop_senders_have_delivered(&a->view));
     agent_want_files(a);
     agent_look_again(a, now_ms);
     agent_say_progress(a);

@@ -147,6 +147,7 @@ void no_postgres_port(struct no_postgres *n, struct port_postgres *ret)
         .add_wal = none_tail,
         .want_last_wal = none_switch,
         .want_senders_ended = none_senders,
+        .want_archiver_ended = none_switch,
         .want_storage_probe = none_switch,
         .want_file = none_file,
         .callback = none_callback,

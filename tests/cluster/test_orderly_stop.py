@@ -5,11 +5,13 @@ import re
 import signal
 import socket
 import time
+from pathlib import Path
 
-import psycopg2
+import psycopg2.extras
 import pytest
 
 from lab import processes
+from lab.cluster import PASSWORD
 from lab.features.procedures import restart_agent
 from lab.processes import wait_for
 
@@ -121,13 +123,33 @@ def test_broken_archive_does_not_hold_the_lock(make_cluster, fault):
     assert primary.wait_exit() == 0
 
 
+def stream_without_confirming(primary, name):
+    """Returns the connection, once the agent has taken it for that member's WAL receiver."""
+    wait_for(lambda: not primary.rest("/patroni")[1].get("replication"), "the agent to see no stream")
+    dsn = primary.dsn(user="replicator", password=f"'replication {PASSWORD}'", application_name=name)
+    receiver = psycopg2.extras.PhysicalReplicationConnection(dsn)
+    receiver.cursor().start_replication(start_lsn=primary.value("select pg_current_wal_flush_lsn()::text"))
+    wait_for(lambda: primary.rest("/patroni")[1]["replication"][0]["state"] == "streaming", "the agent to see it")
+    return receiver
+
+
 @pytest.mark.postgresql("archive_library")
-def test_slow_archive_library(make_cluster):
+@pytest.mark.parametrize("stream", ["none", "ended", "breaks", "stuck"])
+def test_slow_archive_library(make_cluster, stream):
     library = {"archive_library": "basic_archive", "basic_archive.archive_directory": "DIR"}
     cluster, primary, _ = start_with_archive(make_cluster, "", **library)
     (archiver,) = primary.backends("archiver")
     processes.freeze(lambda: [archiver])
+    if stream != "none":
+        receiver = stream_without_confirming(primary, cluster.standbys()[0].name)
+    if stream == "ended":
+        receiver.close()
+        wait_for(lambda: not primary.backends("walsender"), "its walsender to exit")
     primary.process.terminate()
+    if stream == "breaks":
+        server_log = Path(primary.directory, "pglog/postgresql.log")
+        wait_for(lambda: "received fast shutdown" in server_log.read_text(), "the shutdown")
+        receiver.close()
     wait_for(lambda: re.search("waiting for archive_library|archiver, which was killed", primary.log()), "the delay")
     processes.thaw([archiver])
     assert rows_after_stop(cluster, primary) == 100

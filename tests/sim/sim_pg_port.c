@@ -1506,6 +1506,13 @@ static void port_want_last_wal(void *ctx, bool on)
     changed(pg);
 }
 
+/* The model has no archive_library. */
+static void port_want_archiver_ended(void *ctx, bool on)
+{
+    (void)ctx;
+    (void)on;
+}
+
 static void port_want_storage_probe(void *ctx, bool on)
 {
     struct sim_pg *pg = ctx;
@@ -1602,6 +1609,7 @@ void sim_pg_port(struct sim_pg *pg, struct port_postgres *ret)
         .add_wal = port_add_wal,
         .want_last_wal = port_want_last_wal,
         .want_senders_ended = port_want_senders_ended,
+        .want_archiver_ended = port_want_archiver_ended,
         .want_storage_probe = port_want_storage_probe,
         .want_file = port_want_file,
         .callback = port_callback,

@@ -133,6 +133,23 @@ static void test_an_upgrade_waits_for_its_standbys(void **state)
     assert_int_equal(stop_senders_unneeded(&s.v), FAR_SENDER);
 }
 
+static void test_only_a_successors_position_proves_delivery(void **state)
+{
+    (void)state;
+    s.pg.control = (struct pg_control){
+        .valid = true, .state = PG_CONTROL_SHUTDOWN, .timeline = near->timeline, .checkpoint_lsn = BEHIND};
+    assert_false(stop_senders_have_delivered(&s.v)); /* an earlier shutdown */
+    s.pg.control.checkpoint_lsn = END + 40;
+    assert_false(stop_senders_have_delivered(&s.v));
+    near->lsn = END + 160;
+    assert_true(stop_senders_have_delivered(&s.v));
+    near->nofailover = true;
+    assert_false(stop_senders_have_delivered(&s.v));
+    near->nofailover = false;
+    s.pg.control.state = PG_CONTROL_IN_PRODUCTION;
+    assert_false(stop_senders_have_delivered(&s.v));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -142,6 +159,7 @@ int main(void)
         cmocka_unit_test_setup(test_it_waits_for_a_better_successor, stopping_primary),
         cmocka_unit_test_setup(test_it_waits_for_a_close_standby_that_may_be_needed_next, stopping_primary),
         cmocka_unit_test_setup(test_an_upgrade_waits_for_its_standbys, stopping_primary),
+        cmocka_unit_test_setup(test_only_a_successors_position_proves_delivery, stopping_primary),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -484,6 +484,8 @@ struct port_postgres {
     void (*want_last_wal)(void *ctx, bool on);
     /* A shutdown that has lasted SENDERS_GRACE_MS ends these walsenders. Bit i stands for pg_facts.senders[i]. */
     void (*want_senders_ended)(void *ctx, uint32_t senders);
+    /* No successor needs the archive for the last WAL, so a planned shutdown does not wait for archive_library. */
+    void (*want_archiver_ended)(void *ctx, bool on);
     void (*want_storage_probe)(void *ctx, bool on);
     /* What a file in the data directory shall hold; NULL: it must not be touched. */
     void (*want_file)(void *ctx, enum pg_file which, const char *text);

@@ -264,6 +264,7 @@ void pg_port(struct pg *pg, struct port_postgres *ret)
         .add_wal = rest_add,
         .want_last_wal = backlog_want_last_wal,
         .want_senders_ended = senders_want_ended,
+        .want_archiver_ended = archiver_want_ended,
         .want_storage_probe = probe_want,
         .want_file = kept_file_want,
         .callback = callbacks_run,

@@ -6,5 +6,8 @@
 
 /* Bit i stands for pg_facts.senders[i]. It is 0 unless the holder's primary is shutting down. */
 uint32_t stop_senders_unneeded(const struct ha_view *v);
+/* Whether a member that may take over reports all WAL before the shutdown checkpoint, so that the archive need not
+ * carry any commit to it (S34). A walsender proves nothing, since it may exit before it has delivered. */
+bool stop_senders_have_delivered(const struct ha_view *v);
 
 #endif

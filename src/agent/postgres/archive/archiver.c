@@ -14,7 +14,6 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/control.h"
 #include "os/procfs.h"
-#include "pgquorum/base/array.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -131,14 +130,20 @@ static void stop_done(struct pg *pg, struct job *job)
     archiver->orphan_until_ms = pg_now_ms(pg) + ARCHIVE_COMMAND_MS;
 }
 
-/* Whether the last WAL can reach the standbys only through archive_library: no member streams it, and the agent cannot
+/* Whether the last WAL can reach a successor only through archive_library: none has it yet, and the agent cannot
  * run a library after the shutdown. */
 static bool is_only_route(const struct pg *pg)
 {
     if (!pg->archive.library || pg->op.order.kind != PG_ORDER_STOP || !pg->op.order.checkpoint || pg->members_nr == 0)
         return false;
-    return !ANY_OF(pg->facts.senders, pg->facts.senders_nr, sender,
-                   names_contain(pg->members, pg->members_nr, sender->application_name));
+    return !pg->archiver.unneeded;
+}
+
+void archiver_want_ended(void *ctx, bool on)
+{
+    struct pg *pg = ctx;
+
+    pg->archiver.unneeded = on;
 }
 
 static void stop_timer_cb(uv_timer_t *timer)
@@ -154,7 +159,7 @@ static void stop_timer_cb(uv_timer_t *timer)
     if (kill_idle && is_only_route(pg) && pg_now_ms(pg) < archiver->since_ms + ONLY_ROUTE_MS) {
         kill_idle = false;
         if (log_changed(&archiver->said, pg_now_ms(pg), ONLY_ROUTE_MS, "library"))
-            log_info(pg->cfg.log, "waiting for archive_library to archive the last WAL, because no standby streams");
+            log_info(pg->cfg.log, "waiting for archive_library to archive the last WAL, which no successor has yet");
     }
     archiver->busy = job_submit(pg, archiver_task_new(pg, stop_run, kill_idle), stop_done) == 0;
 }

@@ -127,8 +127,13 @@ static bool operate(struct sim *s)
     return false;
 }
 
+/* A frozen host still seems to stream, also from a primary that has since been replaced. */
 static bool settled(struct sim *s)
 {
+    for (unsigned i = 0; i < s->nodes_nr; i++) {
+        if (s->nodes[i].frozen_until_ms > s->world.now_ms)
+            return false;
+    }
     return sim_healthy(s) && s->restore.transition.barred_nr == 0;
 }
 

@@ -123,6 +123,23 @@ def test_broken_archive_does_not_hold_the_lock(make_cluster, fault):
     assert primary.wait_exit() == 0
 
 
+@pytest.mark.postgresql("archive_library")
+def test_slow_restore_of_what_a_library_has_archived(make_cluster):
+    """The fetch takes longer than a handover waits without progress."""
+    library = {"archive_library": "basic_archive", "basic_archive.archive_directory": "DIR"}
+    cluster, primary, archive = start_with_archive(make_cluster, "", **library)
+    segment = primary.value("select pg_walfile_name(pg_current_wal_insert_lsn())")
+    for node in cluster.standbys():
+        command = f"test -e {archive}/%f && {{ test %f != {segment} || sleep 20; cp {archive}/%f %p; }}"
+        node.extra["postgresql"]["recovery_conf"]["restore_command"] = command
+        node.write_config()
+        node.process.send_signal(signal.SIGHUP)
+        wait_for(lambda node=node: "sleep" in node.value("show restore_command"), "the slow command")
+    primary.process.terminate()
+    assert rows_after_stop(cluster, primary) == 100
+    assert "commits can be lost" not in primary.log()
+
+
 def stream_without_confirming(primary, name):
     """Returns the connection, once the agent has taken it for that member's WAL receiver."""
     wait_for(lambda: not primary.rest("/patroni")[1].get("replication"), "the agent to see no stream")

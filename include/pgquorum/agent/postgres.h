@@ -101,6 +101,7 @@ struct pg_tls { /* the server's certificate files, as last seen; all empty while
 enum last_wal {
     LAST_WAL_UNKNOWN,    /* not wanted */
     LAST_WAL_NO_ARCHIVE, /* there is no archive_command that the agent can run */
+    LAST_WAL_BY_LIBRARY, /* likewise, but archive_library has archived every complete segment */
     LAST_WAL_PENDING,
     LAST_WAL_FAILING,
     LAST_WAL_ARCHIVED,

@@ -102,7 +102,7 @@ static void note_progress(struct stop_handover *h, const struct ha_view *v, cons
     const struct pg_facts *pg = v->pg;
     uint64_t progress = s->lsn_sum - pg->archive.pending_files - pg->archive.kept_files;
     /* Neither archive_command nor restore_command shows progress, so commits on that route get the whole time. */
-    bool by_archive = s->restores && !s->has_commits && archive_works(pg);
+    bool by_archive = s->restores && !s->has_commits && (archive_works(pg) || pg->last_wal == LAST_WAL_BY_LIBRARY);
 
     if (progress != h->progress || by_archive || pg->order != PG_ORDER_NONE)
         h->progress_ms = v->now_ms;

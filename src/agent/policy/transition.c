@@ -138,7 +138,8 @@ static void convert(const struct ha_view *v, struct ha_plan *plan)
     say(plan, REASON_upgrade_converting);
     if (pg->lent || pg->data != PG_DATA_USED || v->raft.replays_past || (v->lock.ours && stop_lsn == 0))
         return;
-    if (v->lock.ours && pg->last_wal != LAST_WAL_ARCHIVED && pg->last_wal != LAST_WAL_NO_ARCHIVE)
+    if (v->lock.ours && pg->last_wal != LAST_WAL_ARCHIVED && pg->last_wal != LAST_WAL_NO_ARCHIVE &&
+        pg->last_wal != LAST_WAL_BY_LIBRARY)
         say(plan, REASON_upgrade_awaits_archive);
     else if (v->lock.ours && !last_wal_is_elsewhere(v, stop_lsn))
         say(plan, REASON_upgrade_awaits_standby);

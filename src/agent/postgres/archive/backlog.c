@@ -173,6 +173,8 @@ static void note_last_wal(struct pg *pg)
 
     if (status->pending_files + status->kept_files == 0 && state != LAST_WAL_FAILING)
         state = LAST_WAL_ARCHIVED;
+    if (pg->archive.library) /* the agent cannot run it, so the first scan decides */
+        state = status->pending_files == 0 ? LAST_WAL_BY_LIBRARY : LAST_WAL_NO_ARCHIVE;
     if (!archives_last_wal(pg) || state == pg->facts.last_wal)
         return;
     pg->facts.last_wal = state;
@@ -364,7 +366,8 @@ void backlog_want_last_wal(void *ctx, bool on)
     struct pg *pg = ctx;
     /* Data that has not run here may belong to another cluster. */
     bool has_run = pg->facts.server_version != 0;
-    bool possible = has_run && pg->archive.mode >= ARCHIVE_ON && archive_has_command(&pg->archive);
+    bool has_archiver = archive_has_command(&pg->archive) || pg->archive.library;
+    bool possible = has_run && pg->archive.mode >= ARCHIVE_ON && has_archiver;
     enum last_wal first = possible ? LAST_WAL_PENDING : LAST_WAL_NO_ARCHIVE;
 
     if (pg->closing || on == (pg->facts.last_wal != LAST_WAL_UNKNOWN))

@@ -43,7 +43,7 @@ MANUAL = "docs/ *.md"
 
 # Needs
 VERSIONS = "pg12 pg13 pg15 pg17 pg18 pg19"
-NODES = f"models released 0.3.0 0.2.0 oldest minio node-postgres --browser --drivers {VERSIONS}"
+NODES = f"models released 0.4.0 0.3.0 0.2.0 oldest minio node-postgres --browser --drivers {VERSIONS}"
 HOSTS = "program --packages minio"
 
 # The files of tests/cluster by feature. Each is in the first group that names it, and the last group has the rest.
@@ -170,7 +170,7 @@ LAYERS = [
           pytest(pytest_files("packages", without=PACKAGE_FILES + PACKAGE_DATA + PACKAGE_RELEASE + EXAMPLES + ARM64))),
     Layer("packages-release", RELEASE, ALONE, "root --release --deploy", "*", pytest(PACKAGE_RELEASE)),
     *(Layer(f"deploy-{path.removeprefix('tests/deploy/test_').removesuffix('.py')}", RELEASE, ALONE,
-            f"{HOSTS} released 0.3.0 --deploy kubernetes", DEPLOY, pytest((path,)))
+            f"{HOSTS} released 0.4.0 0.3.0 --deploy kubernetes", DEPLOY, pytest((path,)))
       for path in pytest_files("deploy")),
     Layer("bench-failover", RELEASE, ALONE, "models", BENCH, benchmarks(
         "failover --only all --repeat 2 --idle-minutes 1 --json build/test-results/bench.json",

@@ -10,7 +10,8 @@ import pytest
 from lab.cluster import ROOT
 from lab.processes import run
 
-BUILDS = {"0.4.0": "released", "0.3.0": "0.3.0", "0.2.0": "0.2.0", "0.1.0": "oldest"}  # of scripts/build
+# The kinds of scripts/build, newest first.
+BUILDS = {"0.5.0": "released", "0.4.0": "0.4.0", "0.3.0": "0.3.0", "0.2.0": "0.2.0", "0.1.0": "oldest"}
 LAST = next(iter(BUILDS))
 
 

@@ -43,6 +43,9 @@ def temporary_directory():
 
 
 class PlainPostgres:
+    address = "127.0.0.1"
+    launcher = ()  # first words of the server's command; they must also change the user
+
     def __init__(self, directory, port, programs=None):
         own_shared_memory()
         self.directory, self.port = directory, port
@@ -51,7 +54,7 @@ class PlainPostgres:
         self.process = None
 
     def dsn(self, **more):
-        words = dict(host="127.0.0.1", port=self.port, user="postgres", dbname="postgres", connect_timeout=2)
+        words = dict(host=self.address, port=self.port, user="postgres", dbname="postgres", connect_timeout=2)
         words.update(more)
         return " ".join(f"{key}={value}" for key, value in words.items())
 
@@ -73,8 +76,8 @@ class PlainPostgres:
         run([f"{self.programs}/pg_basebackup", "-D", self.data, "-R", "-c", "fast", "-d", primary.dsn()])
 
     def start(self, *settings):
-        command = [f"{self.programs}/postgres", "-D", self.data, "-p", str(self.port)]
-        command += ["-c", "listen_addresses=127.0.0.1"]
+        command = [*self.launcher, f"{self.programs}/postgres", "-D", self.data, "-p", str(self.port)]
+        command += ["-c", f"listen_addresses={self.address}"]
         command += ["-c", f"unix_socket_directories={self.directory}", "-c", "shared_buffers=16MB"]
         command += ["-c", "dynamic_shared_memory_type=mmap"]  # nothing stays in /dev/shm
         for setting in settings:
@@ -88,7 +91,7 @@ class PlainPostgres:
                 stderr=log,
                 env=environment(),
                 start_new_session=True,
-                **popen_user(),
+                **({} if self.launcher else popen_user()),
             )
         wait_for(lambda: self.connect().closed == 0, f"PostgreSQL at port {self.port}")
 

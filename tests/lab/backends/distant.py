@@ -38,6 +38,10 @@ class DistantNetwork(Network):
         command(*inside(pid, "net"), "ip", "-batch", "-", input="".join(routes))
         return hardware
 
+    def close(self):
+        self.relay.communicate()
+        command("ip", "rule", "del", "iif", "lab", "lookup", "100")
+
 
 def round_trip(pid, address):
     """Seconds until the host of that process gets an answer from `address`; None if it gets none in a second."""

@@ -122,10 +122,12 @@ class VipNode(Cabled, Node):
 
 
 class VipCluster(Cluster):
+    network_type = Network
+
     def __init__(self, vip=IPV4, **options):
         assert [name for _, name in socket.if_nameindex()] == ["lo"], "not in a new network namespace"
         self.vip, self.host = vip, vip.split("/")[0]
-        self.network = Network()
+        self.network = self.network_type()
         command("ip", "address", "add", "2001:db8::254/64", "dev", "lab", "nodad")
         super().__init__(**options)
 

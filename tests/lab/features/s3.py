@@ -21,9 +21,11 @@ QUIET = {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CALLHOME_ENABLE":
 
 
 class Server:
-    """The caller must have a network of its own."""
+    """The caller must have a network of its own. A `launcher` is the first words of the server's command, and must
+    also change the user."""
 
-    def __init__(self, cluster, address):
+    def __init__(self, cluster, address, launcher=()):
+        self.launcher = launcher
         self.home = Path(cluster.directory, "minio")
         self.data = self.home / "data" / "backups"
         for path in (self.home, self.data.parent, self.data):
@@ -40,7 +42,8 @@ class Server:
     def start(self):
         command = [PROGRAM, "server", "--quiet", "--address", self.endpoint, "-S", self.home, self.data.parent]
         variables = environment(HOME=str(self.home), MINIO_ROOT_USER=KEY, MINIO_ROOT_PASSWORD=SECRET, **QUIET)
-        self.process = subprocess.Popen(command, env=variables, stdin=subprocess.DEVNULL, **popen_user())
+        self.process = subprocess.Popen([*self.launcher, *command], env=variables, stdin=subprocess.DEVNULL,
+                                        **({} if self.launcher else popen_user()))
         probe = ["curl", "-sf", "--cacert", self.ca_file, f"https://{self.endpoint}/minio/health/cluster"]
         wait_for(lambda: run(probe, check=False).returncode == 0, "MinIO")
 

@@ -43,6 +43,7 @@ MANUAL = "docs/ *.md"
 
 # Needs
 VERSIONS = "pg12 pg13 pg15 pg17 pg18 pg19"
+UPGRADE = "pg15 pg17 pg18"  # the scenario goes to 18 from the version of Debian 12 or 13
 NODES = f"models released 0.4.0 0.3.0 0.2.0 oldest minio node-postgres --browser --drivers {VERSIONS}"
 HOSTS = "program --packages minio"
 
@@ -89,7 +90,8 @@ FUZZ_COUNTS = """awk '$2 { print "FAILED: build-fuzz/" $1 ".log"; f++ }
 LAYERS = [
     Layer("unit", GATE, FRONT, "sanitize", f"{UNIT} tests/*/test_*.py",  # compatibility.md names those
           ctest("build-sanitize", "-LE '^(model|exploration)'", SHORT)),
-    Layer("scenarios", GATE, FRONT, "models released pg18", SCENARIOS, pytest(pytest_files("scenarios"), WORKERS)),
+    Layer("scenarios", GATE, FRONT, f"models released {UPGRADE}", SCENARIOS,
+          pytest(pytest_files("scenarios"), WORKERS)),
     Layer("jepsen", GATE, FRONT, "root models", JEPSEN, counted("jepsen/suite smoke")),
     Layer("standalone", GATE, FRONT, "models", "*", pytest(STANDALONE, "-n $CORES -m gate")),
     Layer("harness", GATE, FRONT, "models", "*", pytest(HARNESS, "-n $CORES")),
@@ -139,7 +141,7 @@ LAYERS = [
     *(Layer(f"churn-{major}", RELEASE, FRONT, f"models pg{major}", CLUSTER,
             pytest(CHURN, "-k 'not proof'", f"{ON[major]} PGQUORUM_CHURN_SECONDS=${{PGQUORUM_CHURN_SECONDS:-600}}"))
       for major in (13, 15, 18)),
-    Layer("mutants-procedures", RELEASE, FRONT, "models pg18", f"{SCENARIOS} tests/scenarios/* tests/mutants/",
+    Layer("mutants-procedures", RELEASE, FRONT, f"models {UPGRADE}", f"{SCENARIOS} tests/scenarios/* tests/mutants/",
           counted("tests/mutants/run --build build --list tests/mutants/procedures")),
     Layer("healthy", RELEASE, FRONT, "models --browser", CLUSTER,
           pytest(pytest_files("cluster", "findings"), "-k healthy")),

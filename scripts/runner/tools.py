@@ -1,4 +1,7 @@
-"""Programs that Debian does not have. They are installed once, into a cache outside the clone."""
+"""Programs that Debian does not have, or not in the version that the tests need.
+
+They are installed once, into a cache outside the clone.
+"""
 
 import fcntl
 import os
@@ -19,8 +22,16 @@ class Tool:
     value: str
 
 
+# The newest minor release of each version that the tests use. pg_upgrade accepts any pair of these.
+# A later one can dump what only equally late releases of other versions restore, as 15.20 does with pg_attver.
+# Raise them together, when conda-forge has them all, and then delete the cache.
+NEWEST_MINOR = {12: 22, 13: 23, 14: 23, 15: 18, 16: 14, 17: 10, 18: 6}
+
 TOOLS = {
-    **{f"pg{major}": Tool(f"postgresql={major}", "PGQUORUM_TEST_VERSIONS", "{cache}") for major in range(12, 19)},
+    **{
+        f"pg{major}": Tool(f"postgresql>={major},<={major}.{minor}", "PGQUORUM_TEST_VERSIONS", "{cache}")
+        for major, minor in NEWEST_MINOR.items()
+    },
     "pg19": Tool("", "PGQUORUM_TEST_VERSIONS", "{cache}"),
     "minio": Tool("minio-server", "PGQUORUM_TEST_MINIO", "{cache}/minio/bin/minio"),
     "actionlint": Tool("actionlint", "PGQUORUM_TEST_ACTIONLINT", "{cache}/actionlint"),
@@ -47,9 +58,14 @@ def find(name: str) -> str | None:
     if name == "kubernetes":
         return shutil.which("kube-apiserver")
     if name.startswith("pg"):
-        places = [f"/usr/lib/postgresql/{name[2:]}", *([f"{given}/{name}"] if given else [])]
-        return next((place for place in places if os.path.exists(f"{place}/bin/postgres")), None)
+        return f"{given}/{name}" if given and os.path.exists(f"{given}/{name}/bin/postgres") else None
     return given
+
+
+def substitute(name: str) -> str | None:
+    """Debian's PostgreSQL, which serves only if ours is missing, since apt moves it past NEWEST_MINOR."""
+    place = f"/usr/lib/postgresql/{name.removeprefix('pg')}"
+    return place if os.path.exists(f"{place}/bin/postgres") else None
 
 
 def install(name: str) -> str | None:
@@ -93,6 +109,9 @@ class Tools:
             else:
                 self.places[name] = str(cache() / name)
                 self.variables[name] = {tool.variable: tool.value.format(cache=cache(), path=os.environ["PATH"])}
+            if name in self.missing and (place := substitute(name)):
+                self.places[name] = place
+                del self.missing[name]
 
     def environment(self, needs: list[str]) -> dict[str, str]:
         """A command finds a tool that it needs in $TOOL_NAME as well."""

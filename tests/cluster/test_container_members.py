@@ -255,7 +255,7 @@ def test_backup_and_restore(make_cluster):
 @pytest.mark.postgresql("upgrade_to_17")
 def test_major_upgrade(make_cluster):
     """PG_MAJOR goes on naming the former version."""
-    versions = f"{major()}={bin_dir()} 17={programs_of(17)}"
+    versions = f"{major()}={programs_of(major())} 17={programs_of(17)}"
     cluster = make_cluster(kind=Containers, VERSIONS=versions, PG_MAJOR=str(major()), PGQUORUM_POSTGRESQL_BIN_DIR=None)
     cluster.start().settle().sql("create table kept as select 1 as id")
     cluster.nodes[0].cli("upgrade", "--to", "17", "--force")

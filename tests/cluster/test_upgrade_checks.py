@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from lab import isolation, plain_postgres
+from lab import isolation
 from lab.cluster import BAD_WORDS, BINARY
-from lab.plain_postgres import PlainPostgres, temporary_directory
+from lab.plain_postgres import PlainPostgres, bin_dir, major, temporary_directory
 from lab.ports import free_ports
 from lab.postgres_versions import programs_of
 from lab.processes import environment, run, wait_for
 
 
 class Member(PlainPostgres):
-    def __init__(self, old, new, user="postgres"):
-        super().__init__(temporary_directory(), *free_ports(1))
+    def __init__(self, old, new, user, programs):
+        super().__init__(temporary_directory(), *free_ports(1), programs)
         self.old, self.new, self.user, self.host = old, new, user, {}
         self.binary = shutil.copy(BINARY, self.directory)
         self.state, self.work = f"{self.directory}/state", Path(self.data + ".upgrade")
@@ -39,7 +39,7 @@ class Member(PlainPostgres):
     def job(self, kind, **arguments):
         login = {"host": self.directory, "port": str(self.port), "user": self.user, "dbname": "postgres"}
         host = {"name": "n1", "state_dir": self.state, "data_dir": self.data, "config_dir": self.data, "login": login,
-                "bin_dir": programs_of(self.old), "major": self.old, **self.host,
+                "bin_dir": self.programs, "major": self.old, **self.host,
                 "arguments": {"to": self.new, "bin_dir": programs_of(self.new), **arguments}}
         said = run([self.binary, "backup-job", f"upgrade_{kind}"], input=json.dumps(host),
                    limit=180, check=False, env=environment(PG_CLUSTER_CONF_ROOT=f"{self.directory}/etc"))
@@ -55,15 +55,14 @@ class Member(PlainPostgres):
 
 
 @pytest.fixture
-def make_member(monkeypatch):
+def make_member():
     made = []
 
-    def make(old, new, *options, settings=(), user="postgres"):
+    def make(old, new, *options, settings=(), user="postgres", programs=None):
         """The configuration has the files that the agent makes."""
-        monkeypatch.setattr(plain_postgres, "bin_dir", lambda: programs_of(old))
-        member = Member(old, new, user)
+        member = Member(old, new, user, programs or programs_of(old))
         made.append(member)
-        run([f"{programs_of(old)}/initdb", "-D", member.data, "-U", user, "-A", "trust", "--no-sync", *options])
+        run([f"{member.programs}/initdb", "-D", member.data, "-U", user, "-A", "trust", "--no-sync", *options])
         run(["mv", "postgresql.conf", "postgresql.base.conf"], cwd=member.data)
         member.append("postgresql.conf", "\n".join(("include 'postgresql.base.conf'", *settings)))
         member.start()
@@ -75,14 +74,14 @@ def make_member(monkeypatch):
         shutil.rmtree(member.directory)
 
 
-def control(directory, major):
-    said = run([f"{programs_of(major)}/pg_controldata", directory], env=environment(LC_ALL="C")).stdout
+def control(directory, version):
+    said = run([f"{programs_of(version)}/pg_controldata", directory], env=environment(LC_ALL="C")).stdout
     return {key: value.strip() for key, value in (line.split(":", 1) for line in said.splitlines())}
 
 
 @pytest.mark.parametrize("old, new, options", [
     (13, 18, ("--encoding=LATIN1", "--locale=C", "--wal-segsize=4", "--allow-group-access")),
-    (15, 17, ("--data-checksums", "--locale-provider=icu", "--icu-locale=de")),
+    (15, 17, ("--data-checksums",)),
     (17, 18, ("--locale-provider=builtin", "--builtin-locale=C.UTF-8")),
 ])
 def test_new_directory_is_made_like_the_old(make_member, old, new, options):
@@ -104,6 +103,15 @@ def test_new_directory_is_made_like_the_old(make_member, old, new, options):
     assert after["Database cluster state"] == "shut down"
     assert (member.work / "data").stat().st_mode == os.stat(member.data).st_mode
     assert len(os.listdir(member.work / "data/base")) == 3 and len(os.listdir(space)) == 1
+
+
+def test_new_directory_has_the_icu_locale_of_the_old(make_member):
+    """Before 17, only the system's PostgreSQL has ICU. The schema stays empty, so any minor release restores it."""
+    member = make_member(major(), 18, "--locale-provider=icu", "--icu-locale=de", programs=bin_dir())
+    result = member.job("rehearse", keep=True)
+    assert "refused" not in result, result["refused"]
+    query = "select datlocprovider::text || ':' || datlocale from pg_database where datname = 'template0'"
+    assert '"i:de"' in run([f"{programs_of(18)}/postgres", "--single", "-D", member.work / "data"], input=query).stdout
 
 
 def test_versions_programs_and_archives(make_member):
@@ -179,7 +187,7 @@ def test_settings_are_judged_by_the_new_server(make_member):
 
 
 def test_a_table_of_a_later_minor_release_is_not_to_be_dropped(make_member):
-    """As with pg_attver, which 17.12 gives to tables and 19rc1 does not know."""
+    """As with pg_attver, which 15.20 dumps and 18.6 does not know. No release knows pg_new."""
     member = make_member(15, 17)
     member.sql("create table orders (id int)", "update pg_class set reloptions = '{pg_new=1}' where relname = 'orders'")
     said = member.lines("rehearse", "refused")
@@ -332,8 +340,10 @@ def test_line_breaks_in_names(make_member):
 
 
 def test_indexes_of_another_icu(make_member):
-    member = make_member(15, 17)
-    if len({re.search(r"libicuuc\S*", run(["ldd", f"{programs_of(n)}/postgres"]).stdout)[0] for n in (15, 17)}) == 1:
+    """It begins with the system's PostgreSQL, for its ICU. That is checked whether or not the schema restores."""
+    member = make_member(major(), 18, programs=bin_dir())
+    libraries = [run(["ldd", f"{programs}/postgres"]).stdout for programs in (member.programs, programs_of(18))]
+    if len({re.search(r"libicuuc\S*", listed)[0] for listed in libraries}) == 1:
         pytest.skip("both versions use the same ICU")
     member.sql('create table t (a text collate "de-x-icu" primary key, b text unique)')
     result = member.job("rehearse")

@@ -10,6 +10,7 @@ from lab.features.backups import UNSCHEDULED, backup, new_directory
 from lab.features.drivers import application_cluster
 from lab.features.major_upgrade import assert_version, to, upgrade
 from lab.features.restore import restore
+from lab.postgres_versions import programs_of
 from lab.processes import run
 from lab.sql import query
 from lab.writer import CREATE, Writers
@@ -29,7 +30,7 @@ def stored(node):
 
 
 def test_no_transaction_fails_in_an_upgrade():
-    with application_cluster() as cluster:
+    with application_cluster(bin_dir=programs_of(15)) as cluster:
         with writers_of(cluster).undisturbed() as writers:
             upgrade(cluster, *to(17), "--yes")
             writers.wait_writes(10)

@@ -24,11 +24,16 @@ FEATURES = {
 
 
 def programs_of(major):
-    """Debian's, or those in $PGQUORUM_TEST_VERSIONS/pgN/bin. Skips the test without them."""
-    places = [f"/usr/lib/postgresql/{major}/bin", f"{os.environ.get('PGQUORUM_TEST_VERSIONS', '/opt')}/pg{major}/bin"]
+    """Those in $PGQUORUM_TEST_VERSIONS/pgN/bin, or else the system's. Skips the test without them.
+
+    Take both sides of an upgrade from here, also the usual version. scripts/runner/tools.py installs minor releases
+    that pg_upgrade accepts in any pair, whereas the system's can be too new for them."""
+    places = [f"{os.environ.get('PGQUORUM_TEST_VERSIONS', '/opt')}/pg{major}/bin", f"/usr/lib/postgresql/{major}/bin"]
     for place in places:
         if os.path.exists(f"{place}/postgres"):
             return place
+    if major == plain_postgres.major():
+        return plain_postgres.bin_dir()
     pytest.skip(f"PostgreSQL {major} is not in {' or '.join(places)}; scripts/test installs it")
 
 

@@ -3,10 +3,9 @@
 import pytest
 
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.features.major_upgrade import (amcheck, assert_version, contents, fill, keeper_of, major_on_disk, record,
-                                        refused, to, upgrade)
+from lab.features.major_upgrade import (amcheck, assert_version, contents, fill, keeper_of, major_on_disk, old_cluster,
+                                        record, refused, to, upgrade)
 from lab.features.procedures import application, assert_rows, base_backups, fail_over, ids, postmasters
-from lab.host import init_cluster
 from lab.plain_postgres import major
 from lab.processes import wait_for
 from lab.story import step
@@ -18,7 +17,7 @@ def test_major_upgrade(make_cluster):
     old, to_new = major(), to(NEW)
     if old >= NEW:
         pytest.skip(f"the cluster must begin with a version before {NEW}")
-    cluster = init_cluster(make_cluster)
+    cluster = old_cluster(make_cluster, old)
     expected, primary = fill(cluster), cluster.settle()
     standby, keeper = cluster.standbys()
     primary.sql("create extension hstore version '1.4'; create table p (n int) partition by range (n);"

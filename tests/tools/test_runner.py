@@ -116,6 +116,17 @@ def test_a_layer_with_skips_is_repeated_once_more_is_installed(project):
     assert project.run("--full", "b") == "b micromamba"
 
 
+def test_the_systems_postgresql_serves_only_without_micromamba(project):
+    """Its minor release can be too new for an upgrade to conda-forge's."""
+    system = min(Path("/usr/lib/postgresql").glob("*/bin/postgres")).parents[1]
+    project.write("scripts/runner/table.py", TABLE + f'LAYERS = [layer("a", Level.GATE, "pg{system.name}")]')
+    project.write("tests/test_a.py", junit(a="") + f"echo $TOOL_PG{system.name} >>ran")
+    (project.root / "bin/micromamba").rename(project.root / "micromamba")
+    assert project.run() == f"{system} a" and "missing" not in project.output
+    (project.root / "micromamba").rename(project.root / "bin/micromamba")
+    assert project.run() == f"{project.root}/build/cache/pg{system.name} a micromamba"
+
+
 def test_a_test_must_run_in_some_layer(project):
     judges = os.geteuid() == 0 and "=bookworm" in Path("/etc/os-release").read_text()
     project.write("tests/test_b.py", junit(b="", rare="<skipped/>"))

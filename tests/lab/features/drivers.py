@@ -76,11 +76,11 @@ class ApplicationHost(CabledHost, PooledHost):
 
 
 @contextlib.contextmanager
-def application_cluster(pgbouncer=True, **more):
+def application_cluster(pgbouncer=True, bin_dir=None, **more):
     """Three hosts with `init`'s defaults, a virtual IP, PgBouncer and the database `app`."""
     with VipCluster(size=0, **more) as cluster:
         options = ["--vip", cluster.vip, "--database", "app", *["--pgbouncer"] * pgbouncer]
-        init_cluster(lambda **_: cluster, options=options, host_type=ApplicationHost)
+        init_cluster(lambda **_: cluster, options=options, host_type=ApplicationHost, bin_dir=bin_dir)
         for host in cluster.nodes if pgbouncer else ():
             host.start_pooler()
         cluster.password = Path(cluster.created["password_file"]).read_text().strip()

@@ -172,12 +172,12 @@ LAYERS = [
           pytest(pytest_files("packages", without=PACKAGE_FILES + PACKAGE_DATA + PACKAGE_RELEASE + EXAMPLES + ARM64))),
     Layer("packages-release", RELEASE, ALONE, "root --release --deploy", "*", pytest(PACKAGE_RELEASE)),
     *(Layer(f"deploy-{path.removeprefix('tests/deploy/test_').removesuffix('.py')}", RELEASE, ALONE,
-            f"{HOSTS} released 0.4.0 0.3.0 --deploy kubernetes", DEPLOY, pytest((path,)))
+            f"{HOSTS} 0.4.0 0.3.0 --deploy kubernetes", DEPLOY, pytest((path,)))
       for path in pytest_files("deploy")),
     Layer("bench-failover", RELEASE, ALONE, "models", BENCH, benchmarks(
         "failover --only all --repeat 2 --idle-minutes 1 --json build/test-results/bench.json",
         "archive --repeat 5", "pgbouncer --calm-seconds 10")),
-    Layer("bench-backup", RELEASE, ALONE, "models", BENCH, benchmarks("backup", "rejoin", "scrub", "import")),
+    Layer("bench-backup", RELEASE, ALONE, "models 0.4.0", BENCH, benchmarks("backup", "rejoin", "scrub", "import")),
     Layer("bench-outage", RELEASE, ALONE, "root models", BENCH, benchmarks("slow-link", "power-cut")),
     Layer("bench-writes", RELEASE, ALONE, "root models", BENCH, benchmarks("writes --minutes 5")),
     Layer("bench-warm", RELEASE, ALONE, "models", BENCH, benchmarks("warm")),

@@ -19,6 +19,7 @@ KINDS = "src/agent/procedures"
 TABLES = "include/pgquorum/agent/procedures/procedure_data.h"
 STEPS = "include/pgquorum/agent/procedures/procedure_steps.def"
 DAMAGE = "include/pgquorum/agent/policy/damage.h"  # what a member stores about its last scrub
+COMPARISON = "include/pgquorum/agent/policy/comparison.h"  # a part of a scrub's result
 # The tables and steps that each kind uses.
 MACHINES = {"rolling_restart": "restart", "single_restart": "restart", "session_switchover": "restart",
             "backup": "backup", "backup_setup": "setup", "backup_verify": "proof", "restore": "restore",
@@ -66,6 +67,7 @@ def present(read=Path.read_text):
     found = {("any", "data", name) for name in keys(text, "COMMON_DATA")}
     found |= {("scrub", "result", name) for name in keys(text, "SCRUB_RESULT")}
     found |= {("scrub", "damage", name) for name in keys(read(Path(ROOT, DAMAGE)), "DAMAGE_RECORD")}
+    found |= {("scrub", "comparison", name) for name in keys(read(Path(ROOT, COMPARISON)), "COMPARISON")}
     for kind, machines in MACHINES.items():
         own = machines.upper().split()
         found |= {(kind, "argument", name) for name in keys(text, f"{own[0]}_ARGUMENTS")}

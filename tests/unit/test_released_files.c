@@ -1,0 +1,212 @@
+/* The files that releases keep in and beside the data directory, where a package upgrade leaves them. Release 0.5.0
+ * uses these names and texts: never change them. A failure here means that an upgraded member would forget what its
+ * data has been through, or lose sight of data that it keeps. */
+
+#include "os/fs.h"
+#include "pgdata/files/kept_data.h"
+#include "pgdata/files/reserve_files.h"
+#include "pgquorum/agent/known_members.h"
+#include "pgquorum/agent/policy/provenance.h"
+#include "pgquorum/base/array.h"
+#include "pgquorum/base/buf.h"
+#include "pgquorum/base/file_head.h"
+#include "pgquorum/base/kept_files.h"
+#include "pgquorum/base/loss_note.h"
+#include "pgquorum/base/scoped.h"
+#include "pgquorum/raft/timeline.h"
+#include "scene.h"
+
+#include <ftw.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+static char directory[PG_PATH_LEN];
+
+/* Each test works in an empty directory, beside `data` and `raft`. */
+static int enter_directory(void **unused)
+{
+    (void)unused;
+    snprintf(directory, sizeof(directory), "/tmp/released-files-XXXXXX");
+    assert_non_null(mkdtemp(directory));
+    assert_int_equal(chdir(directory), 0);
+    assert_int_equal(mkdir("data", 0700), 0);
+    assert_int_equal(mkdir("raft", 0700), 0);
+    return 0;
+}
+
+static int remove_entry(const char *path, const struct stat *st, int type, struct FTW *walk)
+{
+    (void)st;
+    (void)type;
+    (void)walk;
+    return remove(path);
+}
+
+static int remove_directory(void **unused)
+{
+    (void)unused;
+    assert_int_equal(chdir("/"), 0);
+    return nftw(directory, remove_entry, 4, FTW_DEPTH | FTW_PHYS);
+}
+
+static void put(const char *path, const char *text)
+{
+    assert_true(write_synced(path, text, strlen(text)));
+}
+
+static void test_names_in_the_data_directory(void **unused)
+{
+    (void)unused;
+    assert_string_equal(KEPT_COPY_FILE, "pgquorum.copy");
+    assert_string_equal(KEPT_CONFIG_FILE, "patroni.dynamic.json");
+    assert_string_equal(KEPT_UPGRADED_FILE, "pgquorum.upgraded");
+    assert_string_equal(KEPT_MEMBERS_FILE, "pgsql_tmp.pgquorum-members");
+    assert_string_equal(KEPT_PROVENANCE_FILE, "pgsql_tmp.pgquorum-provenance");
+    assert_string_equal(KEPT_UNTOUCHED_FILE, "pgsql_tmp.pgquorum-untouched");
+    assert_string_equal(SLOT_NOTE_FILE, "pgquorum");
+}
+
+/* Each flag has another pattern across the rows, so that no two can trade places. */
+static const struct {
+    const char *text;
+    struct provenance meaning;
+} provenances[] = {
+    {"generation 8589728127\nnode 7171682213660700852\ntimeline 0\n"
+     "standby 1\npromoted 0\nalone 0\nrewritten 1\nstray 0\nopened 0 0\nmember n1",
+     {.generation = 8589728127, .node_id = 7171682213660700852, .standby = true, .rewritten = true}},
+    {"generation 1\nnode 2\ntimeline 22\nstandby 0\npromoted 1\nalone 0\nrewritten 1\nstray 1\nopened 0 0\nmember n1",
+     {.generation = 1, .node_id = 2, .timeline = 22, .promoted = true, .rewritten = true, .stray = true}},
+    {"generation 18446744073709551615\nnode 3\ntimeline 1\n"
+     "standby 0\npromoted 0\nalone 1\nrewritten 0\nstray 1\nopened 15783873763965879863 14\nmember n1",
+     {.generation = GENERATION_SUPERSEDED,
+      .node_id = 3,
+      .timeline = 1,
+      .alone = true,
+      .stray = true,
+      .opened = {.proposer = 15783873763965879863U, .index = 14}}},
+};
+
+/* It is written in the same way too, for a member that goes back to the release. */
+static void test_provenance(void **unused)
+{
+    static struct scene s;
+
+    (void)unused;
+    EACH_OF(provenances, LENGTH_OF(provenances), stored) {
+        struct provenance read = {0};
+        char text[PROVENANCE_LEN];
+
+        provenance_text(&stored->meaning, "n1", text);
+        assert_string_equal(text, stored->text);
+
+        scene_init(&s);
+        s.v.raft.ready = false; /* so the agent learns nothing but what the file says */
+        s.pg = (struct pg_facts){.data = PG_DATA_USED};
+        snprintf(s.pg.provenance, sizeof(s.pg.provenance), "%s", stored->text);
+        provenance_advance(&read, &s.v, &(struct ha_event){.kind = EVENT_VIEW});
+        provenance_text(&read, "n1", text);
+        assert_string_equal(text, stored->text);
+    }
+}
+
+static void test_members(void **unused)
+{
+    char found[VOTERS_MAX][ADDR_LEN];
+
+    (void)unused;
+    put("members", "{\n \"scope\": \"demo\",\n \"namespace\": \"/service\",\n \"members\": {\n"
+                   "  \"n1\": \"127.0.0.1:11021\",\n  \"n2\": \"127.0.0.1:11022\"\n }\n}");
+    assert_int_equal(known_members_read("members", "demo", "/service", "n1", found), 1);
+    assert_string_equal(found[0], "127.0.0.1:11022");
+}
+
+/* These stay in the archive too. test_ancestry.c has the entries of a restore. */
+static void test_history_mark(void **unused)
+{
+#define MARK "# pgquorum: timeline 22 follows recovery 1 of cluster 28EAC3E0, generation 8589728127"
+    struct recovery_mark mark;
+    buf_auto written = {.max = sizeof(MARK) + 1};
+
+    (void)unused;
+    assert_true(history_text_mark_of(MARK "\n1\t0/40B7718\tno recovery target specified\n", 22, &mark));
+    assert_int_equal(mark.count, 1);
+    assert_int_equal(mark.cluster, 0x28EAC3E0);
+    assert_int_equal(mark.generation, 8589728127);
+    history_text_mark("", 22, &mark, &written);
+    assert_string_equal(buf_cstr(&written), MARK);
+}
+
+static void test_kept_directories(void **unused)
+{
+    static const struct {
+        const char *path;
+        enum kept_kind kind;
+    } directories[] = {
+        {"./data.pgquorum-old", KEPT_OLD_DATA},
+        {"./data.pgquorum-kept", KEPT_OLD_DATA},
+        {"./data.pgquorum-damaged", KEPT_OLD_DATA},
+        {"./data.pgquorum-files-40B7718", KEPT_FILES},
+        {"./data.salvage-7", KEPT_COMMITS},
+    };
+
+    (void)unused;
+    EACH_OF(directories, LENGTH_OF(directories), stored) {
+        struct kept_data found[KEPT_KINDS] = {0};
+        char note[PG_PATH_LEN];
+
+        assert_int_equal(mkdir(stored->path, 0700), 0);
+        put(path_join(note, stored->path, "pgquorum.salvage"), "what it holds");
+        kept_find("./data", found);
+        assert_string_equal(found[stored->kind].dir, stored->path);
+        assert_string_equal(found[stored->kind].note, "what it holds");
+        assert_int_equal(unlink(note), 0);
+        assert_int_equal(rmdir(stored->path), 0);
+    }
+}
+
+static void test_notes_of_kept_files(void **unused)
+{
+    (void)unused;
+    assert_int_equal(loss_of_note("most likely VACUUM has shortened 1 file(s) on n2"), LOSS_UNLIKELY);
+    assert_int_equal(loss_of_note("perhaps the source of its base backup has lost pages"), LOSS_POSSIBLE);
+}
+
+static void test_reserve(void **unused)
+{
+    static const char *const files[] = {"data.pgquorum-reserve", "raft/disk.pgquorum-reserve"};
+    struct reserve_status status;
+
+    (void)unused;
+    EACH_OF(files, LENGTH_OF(files), file) {
+        put(*file, "room");
+        reserve_files_run("data", "raft", RESERVE_DELETE, 0, &status);
+        assert_false(has_file(".", *file));
+    }
+    assert_false(reserve_is_marked("raft"));
+    put("raft/reserve-released", "");
+    assert_true(reserve_is_marked("raft"));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_names_in_the_data_directory),
+        cmocka_unit_test(test_provenance),
+        cmocka_unit_test_setup_teardown(test_members, enter_directory, remove_directory),
+        cmocka_unit_test(test_history_mark),
+        cmocka_unit_test_setup_teardown(test_kept_directories, enter_directory, remove_directory),
+        cmocka_unit_test(test_notes_of_kept_files),
+        cmocka_unit_test_setup_teardown(test_reserve, enter_directory, remove_directory),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

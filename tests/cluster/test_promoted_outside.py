@@ -1,6 +1,7 @@
 """A standby that somebody else than its agent promotes."""
 
 import contextlib
+import shutil
 from pathlib import Path
 
 import psycopg2.extras
@@ -254,3 +255,78 @@ def test_the_block_ends_where_no_agent_would_lift_it(make_cluster):
     cluster.cli("reset", "--force", "--ignore-cluster", node=standby)
     (data,) = Path(standby.data).parent.glob(Path(standby.data).name + ".reset-*")
     assert run([f"{bin_dir()}/postgres", "-D", data, "-C", "synchronous_standby_names"]).stdout == "\n"
+
+
+def commits(copy, node):
+    """Starts the copy as an owner's script does, as a server of its own. Returns whether it acknowledges a commit."""
+    Path(copy, "standby.signal").unlink(missing_ok=True)
+    Path(copy, "rules").write_text("local all all trust\n", encoding="ascii")
+    options = f"-p 5499 -h '' -k {copy} -c ssl=off -c hba_file={copy}/rules"
+    run([f"{bin_dir()}/pg_ctl", "start", "-D", copy, "-o", options, "-l", f"{copy}/log.txt"])
+    try:
+        address = {"host": str(copy), "port": 5499, "user": node.superuser()["username"], "dbname": "postgres"}
+        with contextlib.closing(psycopg2.connect(**address)) as connection, connection.cursor() as cursor:
+            cursor.execute("show synchronous_standby_names")
+            if cursor.fetchone() != ("",):
+                return False
+            cursor.execute("update t set n = 0")
+            connection.commit()
+            return True
+    finally:
+        run([f"{bin_dir()}/pg_ctl", "stop", "-D", copy, "-m", "immediate"])
+
+
+def test_a_copy_of_a_standby_is_not_blocked(make_cluster):
+    cluster, _, standby = start(make_cluster)
+    copy = Path(cluster.directory, "staging")
+    role = standby.settings()["postgresql"]["authentication"]["replication"]
+    source = standby.dsn(user=role["username"], password=role["password"])
+    run([f"{bin_dir()}/pg_basebackup", "-w", "-d", source, "-D", copy, "-c", "fast", "--no-sync"])
+    assert commits(copy, standby), "even on the member's own host"
+    shutil.rmtree(copy)
+
+    standby.stop()
+    run(["cp", "-a", standby.data, copy])
+    raft = Path(standby.raft)
+    away = raft.rename(f"{raft}.away")
+    assert commits(copy, standby), "on another host"
+    away.rename(raft)
+    assert not commits(copy, standby), "the member's host cannot tell it from the member"
+    Path(copy, "pgsql_tmp.pgquorum-block").unlink()  # as in the manual
+    assert commits(copy, standby)
+
+    pg_ctl(standby, "start")
+    promote_in_vain(standby).close()
+
+
+def test_the_block_is_written_again(make_cluster):
+    cluster, primary, standby = start(make_cluster)
+    conf = Path(standby.data, "postgresql.conf")
+    files = [Path(standby.data, "pgsql_tmp.pgquorum-block"), Path(standby.raft, "standby-block.conf")]
+
+    def configured():
+        return run([f"{bin_dir()}/postgres", "-D", standby.data, "-C", "synchronous_standby_names"]).stdout.strip()
+
+    # As 0.5.0 has left a running standby.
+    standby.kill_agent()
+    lines = [line for line in conf.read_text().splitlines(keepends=True) if files[0].name not in line]
+    conf.write_text("".join(lines) + f"synchronous_standby_names = '{BLOCK}'\n")
+    for file in files:
+        file.unlink(missing_ok=True)
+    standby.start()
+    wait_for(lambda: BLOCK not in conf.read_text(), "the setting to move")
+    assert configured() == BLOCK
+
+    # A refused value makes the agent build the file in another way.
+    standby.edit({"postgresql": {"parameters": {"work_mem": "much", "temp_buffers": "9MB"}}})
+    wait_for(lambda: standby.value("show temp_buffers") == "9MB", "the reload")
+    assert "much" not in conf.read_text() and configured() == BLOCK
+
+    standby.stop()
+    cluster.cli("raft", "reseed", node=standby)
+    assert configured() == BLOCK
+    for file in files:
+        file.unlink()
+    standby.start()
+    assert wait_for(lambda: standby.sql("show synchronous_standby_names"), "the start") == [(BLOCK,)]
+    rejoins(standby, primary)

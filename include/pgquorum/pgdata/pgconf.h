@@ -57,6 +57,8 @@ const char *pgconf_role(const struct pgconf_in *in);
 json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings);
 /* The recovery settings likewise. */
 json_t *pgconf_recovery(const struct pgconf_in *in);
+/* Appends the line that includes this file, if it exists. */
+void pgconf_include_if_exists(const char *path, struct buf *out);
 /* The whole postgresql.conf. */
 void pgconf_text(const struct pgconf_in *in, const json_t *parameters, const json_t *recovery,
                  struct buf *out);

@@ -11,6 +11,7 @@
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
 #include "os/fs.h"
+#include "pgdata/conf/promotion_block.h"
 #include "pgdata/files/debian_clusters.h"
 #include "pgdata/files/upgrade_files.h"
 #include "pgquorum/agent/sync.h"
@@ -292,13 +293,15 @@ static const char *config_file(const struct setup *s, const char *ending, char r
 }
 
 /* The agent may have set synchronous_standby_names to SYNC_BLOCK, so that commits wait if someone else promotes this
- * standby. After a reset the owner must be able to promote it, so that line is to be commented out (S111). */
+ * standby. After a reset the owner must be able to promote it, so the line that includes the block is to be commented
+ * out (S111). 0.5.0 wrote the setting itself there. */
 static void add_block(struct planner *p)
 {
     char path[PATH_MAX];
 
+    config_file(p->s, ".conf", path);
     json_object_set_new(p->plan, "lines",
-                        json_pack("[{s:s, s:s}]", "path", config_file(p->s, ".conf", path), "line",
+                        json_pack("[{s:s, s:s}, {s:s, s:s}]", "path", path, "line", BLOCK_LINE, "path", path, "line",
                                   "synchronous_standby_names = '" SYNC_BLOCK "'\n"));
 }
 
@@ -320,6 +323,7 @@ static void add_originals(struct planner *p)
         }
         add_original(p, original, path_in(directory, rules[i], generated));
     }
+    add_aside(p, path_in(directory, BLOCK_POINTER_FILE, generated));
     add_aside(p, path_in(p->s->data_dir, KEPT_MEMBERS_FILE, generated));
     add_aside(p, path_in(p->s->data_dir, KEPT_PROVENANCE_FILE, generated));
     add_aside(p, path_in(p->s->data_dir, KEPT_CONFIG_FILE, generated));

@@ -7,6 +7,7 @@
 #include "os/job.h"
 #include "pgdata/conf/conf_messages.h"
 #include "pgdata/conf/conf_test.h"
+#include "pgdata/conf/promotion_block.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -329,10 +330,13 @@ int conf_judge_parameters(struct conf_judge *judge, struct job *job, const char 
     }
     (void)unlink(round.path);
     buf_clear(out);
-    if (json_equal(generated, round.values))
+    if (json_equal(generated, round.values)) {
         buf_append(out, text, strlen(text));
-    else
+    } else {
         render(judge, round.values, out);
+        if (strstr(text, "\n" BLOCK_LINE) != NULL)
+            buf_printf(out, BLOCK_LINE);
+    }
     if (job->err == 0 && (out->failed || generated == NULL))
         job_error(job, ERR_NOMEM, "out of memory while checking %s", path);
     judge->complete = job->err == 0;

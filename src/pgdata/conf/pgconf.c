@@ -588,6 +588,11 @@ void pgconf_text(const struct pgconf_in *in, const json_t *parameters, const jso
     }
 }
 
+void pgconf_include_if_exists(const char *path, struct buf *out)
+{
+    append_line(out, "include_if_exists", " ", path);
+}
+
 unsigned pgconf_arguments(const json_t *parameters, struct buf *out)
 {
     unsigned n = 0;

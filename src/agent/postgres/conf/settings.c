@@ -9,8 +9,11 @@
 #include "agent/postgres/pg.h"
 #include "os/init.h"
 #include "os/kernel.h"
+#include "pgdata/conf/promotion_block.h"
+#include "pgquorum/agent/sync.h"
 #include "pgquorum/pgdata/member_rules.h"
 
+#include <assert.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -136,6 +139,37 @@ static void hold(struct settings *settings, json_t *held)
     json_replace(&settings->held, held);
 }
 
+/* The synchronous_standby_names to write; NULL for the user's own. */
+static const char *sync_names_to_write(const struct pg *pg)
+{
+    if (pg->sync_known)
+        return pg->sync_names;
+    if (pg->facts.adopted && pg->monitor.sync_names[0] != '\0')
+        return pg->monitor.sync_names; /* as found, until the agent says otherwise */
+    return NULL;
+}
+
+/* Adds the files of promotion_block.h, and their line to `conf`. A full Raft disk must not keep a standby down, so a
+ * failure is ignored here. sync_names.c then warns, and provenance.c relies only on a block that it has seen. */
+static void add_block(const struct pg *pg, struct files *files, struct buf *conf)
+{
+    char raft_dir[2 * PG_PATH_LEN], path[PG_PATH_LEN];
+    buf_auto pointer = {.max = TEXT_MAX};
+
+    assert(pg->config->raft.data_dir != NULL);
+    absolute_path(pg->config->raft.data_dir, raft_dir);
+    path_join(path, raft_dir, BLOCK_FILE);
+    files_add(files, FILE_WRITE, path, NULL, "synchronous_standby_names = '" SYNC_BLOCK "'\n", 0600, true);
+
+    buf_printf(&pointer, "# Written by pgquorum. Delete this file in a copy of the data directory, never on a member.\n");
+    pgconf_include_if_exists(path, &pointer);
+    path_join(path, pg->config_dir, BLOCK_POINTER_FILE);
+    files_add(files, FILE_WRITE, path, NULL, buf_cstr(&pointer), 0600, true);
+
+    buf_printf(conf, BLOCK_LINE);
+    conf->failed |= pointer.failed;
+}
+
 static json_t *add_files(struct pg *pg, bool standby, struct files *files)
 {
     char include[PG_PATH_LEN], conf[PG_PATH_LEN], path[PG_PATH_LEN], slot[NAME_LEN];
@@ -147,6 +181,8 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
     /* The epoch and synchronous_standby_names of an adopted primary are unknown until it answers. Its pg_hba.conf may be
      * what keeps it from answering. */
     bool access_only = !standby && pg->process.pid != 0 && pg->facts.adopted && pg->facts.query_ms == 0;
+    const char *sync_names = sync_names_to_write(pg);
+    bool blocked = same_text(sync_names, SYNC_BLOCK);
     buf_auto text = {.max = TEXT_MAX}, conninfo = {.max = 1 << 16}, warnings = {.max = 1 << 16};
     struct pgconf_in in = {
         .local = pg->config->postgresql.settings,
@@ -161,7 +197,7 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
         .port = pg->port,
         .config_dir = pg->config_dir,
         .include = include,
-        .sync_names = pg->sync_known ? pg->sync_names : NULL,
+        .sync_names = blocked ? "" : sync_names,
         .epoch = pg->epoch,
         .standby = standby,
         .paused = pg->paused,
@@ -185,8 +221,6 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
         if (upstream_slot(pg, slot))
             in.primary_slot_name = slot;
     }
-    if (!pg->sync_known && pg->facts.adopted && pg->monitor.sync_names[0] != '\0')
-        in.sync_names = pg->monitor.sync_names; /* as found, until the agent says otherwise */
     settings_add_pgpass(pg, &pg->upstream, files);
     add_base(pg, files, include, conf);
     parameters = pgconf_parameters(&in, &warnings);
@@ -215,6 +249,8 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
             (pg->op.running && pg->op.order.local_wal))
             (void)json_object_set_new(recovery, "restore_command", json_string(""));
         pgconf_text(&in, parameters, recovery, &text);
+        if (blocked)
+            add_block(pg, files, &text);
         add_socket_dirs(parameters, files);
         add_lines(pg, files, parameters, "hba_file", pgconf_role(&in), "pg_hba", "pg_hba.conf");
         add_lines(pg, files, parameters, "ident_file", pgconf_role(&in), "pg_ident", "pg_ident.conf");

@@ -82,6 +82,13 @@ static uint64_t oldest_slot_lsn(const struct member_status *st)
     return oldest;
 }
 
+static enum commit_wait commit_wait_of(const struct member_status *st)
+{
+    if (st->local_commits[0] != 0 || st->subscriptions != NULL)
+        return COMMIT_WAIT_NOT_ALL;
+    return st->commits_checked ? COMMIT_WAIT_ALL : COMMIT_WAIT_UNKNOWN;
+}
+
 static void gather_peer(const struct agent *a, const struct ha_view *v, const struct dcs_peer *from,
                         struct ha_peer *p)
 {
@@ -128,7 +135,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->slots_from_lsn = oldest_slot_lsn(st);
     p->unfit = member_unfitness(st);
     p->possible_faults = member_possible_faults(st, agent_facts(a)->control.wal_segment_size);
-    p->commits_alone = st->local_commits[0] != 0 || st->subscriptions != NULL;
+    p->commit_wait = commit_wait_of(st);
     p->slots_trailing = agent_slots_trailing(a, st);
     p->silent_ms = from->status_ms + sync_silence_ms(a->dynconf.ttl_ms);
     p->sync_usable = st->state == PG_RUNNING && st->role == ROLE_REPLICA && !st->nosync && v->now_ms < p->silent_ms &&
@@ -387,6 +394,7 @@ static void gather_published(const struct agent *a, struct ha_view *v)
     v->local.slots_missing = agent_slots_missing(a, &a->status);
     v->local.slots_unready = agent_slots_unready(a, &a->status);
     v->local.unfit = member_unfitness(&a->status);
+    v->local.commit_wait = commit_wait_of(&a->status);
     v->local.possible_faults = member_possible_faults(&a->status, agent_facts(a)->control.wal_segment_size);
 }
 

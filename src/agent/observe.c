@@ -137,6 +137,21 @@ static void observe_holder_lsn(struct agent *a, struct ha_view *v)
     wal_age_note(&m->wal_age, agent_leader_lsn(a), v->now_ms);
 }
 
+/* The holder's last report counts until there is a newer one, because a holder that restarts as a standby forgets it. */
+static void observe_commit_wait(struct agent_memory *m, struct ha_view *v)
+{
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+    enum commit_wait reported = COMMIT_WAIT_UNKNOWN;
+
+    if (v->lock.ours)
+        reported = v->local.commit_wait;
+    else if (holder != NULL)
+        reported = holder->commit_wait;
+    if (reported != COMMIT_WAIT_UNKNOWN)
+        m->every_commit_waits = reported == COMMIT_WAIT_ALL;
+    v->sync.every_commit_waits = m->every_commit_waits;
+}
+
 /* Returns since when the condition has held, or 0 if it does not hold. */
 static uint64_t since(bool holds, uint64_t *since_ms, uint64_t now_ms)
 {
@@ -159,6 +174,7 @@ void agent_observe(struct agent *a, struct ha_view *v)
     v->lock.free_since_ms = m->free_since_ms;
     observe_answers(m, v);
     observe_holder_lsn(a, v);
+    observe_commit_wait(m, v);
     /* A stopping agent's wait for the release of the lock begins when PostgreSQL has ended and its WAL is passed on. */
     v->handover = m->handover;
     if (v->asked.stop && !ha_view_leaves_postgres(v) &&

@@ -230,6 +230,7 @@ static bool agent_make_status(struct agent *a)
     status_traits(a, s);
     status_pending_restart(pg, &a->shown.report, s);
     memcpy(s->local_commits, pg->local_commits, sizeof(s->local_commits));
+    s->commits_checked = s->role == ROLE_PRIMARY && pg->commits_checked;
     free(s->subscriptions);
     s->subscriptions = s->role == ROLE_PRIMARY && pg->subscriptions != NULL ? strdup(pg->subscriptions) : NULL;
     memcpy(s->config_refused, pg->config_refused, sizeof(s->config_refused));

@@ -264,6 +264,7 @@ static const struct field fields[] = {
     FIELD(clients.limit, FIELD_U32),
     FIELD(clients.waiting, FIELD_U32),
     FIELD(clients.commits_per_second, FIELD_U32),
+    URGENT(commits_checked, FIELD_BOOL),
     {.kind = FIELD_END},
 };
 

@@ -148,6 +148,7 @@ static void fill(struct sim_pg *pg)
     struct pg_facts *f = &pg->facts;
     struct sim_data *d = &pg->data;
 
+    f->commits_checked = !pg->recovery;
     f->recovery = pg->recovery;
     f->wal_logical = pg->node->sim->setup.slots;
     f->query_ms = pg_local(pg);

@@ -76,7 +76,7 @@ static struct ha_peer *scene_cannot_serve(struct scene *s)
     struct ha_peer *n2;
 
     scene_init(s);
-    s->v.sync.active = s->v.sync.member = s->pg.detached = true;
+    s->v.sync.active = s->v.sync.member = s->v.sync.every_commit_waits = s->pg.detached = true;
     n2 = scene_peer(s, "n2");
     n2->in_sync = true;
     n2->unfit = UNFIT_LIBRARY;
@@ -113,8 +113,60 @@ static void test_more_wal_is_passed_over_only_with_proof(void **state)
     s.v.local.unfit = UNFIT_LIBRARY;
     expect_successor(&s, "n2");
     scene_cannot_serve(&s);
-    *scene_peer(&s, "n3") = (struct ha_peer){.name = "n3", .commits_alone = true}; /* the lost primary */
+    s.v.sync.every_commit_waits = false;
     expect_successor(&s, "n2");
+}
+
+/* n1 and n2 are the quorum standbys of a primary that was lost during a batch job. */
+static struct ha_peer *scene_batch_job(struct scene *s)
+{
+    struct ha_peer *n2;
+
+    scene_init(s);
+    s->v.sync.active = s->v.sync.member = s->v.sync.every_commit_waits = s->pg.detached = true;
+    s->v.sync.quorum = 1;
+    s->v.lock.holder_lsn = FAR_LSN;
+    n2 = scene_peer(s, "n2");
+    n2->in_sync = true;
+    expect_successor(s, "n1");
+    return n2;
+}
+
+static void test_lag_bars_no_standby_with_all_commits(void **state)
+{
+    struct scene s;
+    struct ha_peer *n2;
+
+    (void)state;
+    n2 = scene_batch_job(&s);
+    assert_true(decide(&s).also & HA_TAKE_LOCK);
+    n2->lsn = n2->received_lsn = 2000;
+    expect_successor(&s, "n2");
+
+    s.v.lock.phase = LOCK_HELD; /* the forecast */
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_ELECTION), OBSTACLE_NONE);
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_STEP_DOWN), OBSTACLE_NONE);
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_YIELD), OBSTACLE_NONE);
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_BEGIN_SWITCHOVER), OBSTACLE_LAG);
+    s.pg.receiver_streaming = true;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_NONE);
+}
+
+static void test_lag_bars_a_standby_without_proof(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    scene_batch_job(&s);
+    s.v.sync.every_commit_waits = false;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_YIELD), OBSTACLE_LAG);
+    scene_batch_job(&s);
+    s.v.sync.active = false;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    scene_batch_job(&s)->maybe_short = true; /* as after a revert of its disk; boot_timeout is 0 */
+    expect_successor(&s, "");
+    assert_int_equal(obstacle_of(&s, "n2", LEAD_YIELD), OBSTACLE_LAG);
 }
 
 static void test_shared_fault_hides_no_other(void **state)
@@ -400,6 +452,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_ranking),
+        cmocka_unit_test(test_lag_bars_no_standby_with_all_commits),
+        cmocka_unit_test(test_lag_bars_a_standby_without_proof),
         cmocka_unit_test(test_shared_fault_hides_no_other),
         cmocka_unit_test(test_fitter_member_may_answer_late),
         cmocka_unit_test(test_more_wal_is_passed_over_only_with_proof),

@@ -253,6 +253,7 @@ struct pg_facts {
     struct client_figures clients;
     const struct client_watch *client_watch; /* clients.h; NULL before the first sample */
     char local_commits[NAME_LEN * 2]; /* where synchronous_commit is off or local: "the server, role x"; may be cut */
+    bool commits_checked;             /* `subscriptions` and `local_commits` have been read since this server became a primary */
     uint64_t epoch_loaded; /* pgquorum.epoch as the server has it, 0 none */
     bool storage_ok;       /* prober: data directory wrote and synced within its deadline */
     uint64_t storage_ms;   /* last success */

@@ -255,6 +255,7 @@ struct member_status {
     uint64_t slots_read_ms; /* a primary with a logical slot: when `slots` were read, on its own clock; else 0 */
     char *subscriptions; /* as in struct pg_facts; owned */
     char local_commits[NAME_LEN * 2]; /* as in struct pg_facts */
+    bool commits_checked;             /* likewise; since 0.6.0 */
     /* Since 0.3.0. Zero and "" also mean unknown. */
     struct volume volumes[VOLUMES];
     uint64_t slot_wal_limit; /* as in struct pg_facts */

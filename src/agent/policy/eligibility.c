@@ -95,6 +95,65 @@ static bool holds_lock(const struct ha_view *v, const struct ha_peer *p)
     return v->lock.phase == LOCK_HELD && strcmp(p->name, v->lock.holder) == 0;
 }
 
+/* ---- the other members' positions ---- */
+
+struct votes {
+    unsigned confirming; /* synchronous standbys that have no WAL that the candidate lacks */
+    unsigned ahead;      /* synchronous standbys that have more WAL */
+    bool certain;        /* the proof needs no position that may be short */
+};
+
+/* A vote needs a received position: a standby that has just started has more WAL than it shows. */
+static bool may_vote(const struct ha_view *v, const struct ha_peer *p)
+{
+    uint32_t needs_query = OBSTACLE_BIT(OBSTACLE_STALE_POSITION) | OBSTACLE_BIT(OBSTACLE_UNVERIFIED_SLOT);
+    bool current = v->lock.phase == LOCK_FREE ? p->final : (p->obstacles & needs_query) == 0;
+
+    return p->in_sync && p->fresh && current && p->running && !p->primary && !holds_lock(v, p) &&
+           !p->nofailover && !p->watchdog_failed && p->received_lsn != 0 && p->timeline != 0;
+}
+
+/* A member has confirmed the commits up to this position, even if it can no longer read them (S62). */
+static uint64_t vote_lsn(const struct ha_peer *p)
+{
+    return MAX(p->lsn, p->known_lsn);
+}
+
+/* Whether `p`, at `lsn`, has more WAL than the candidate. An undamaged candidate counts with all WAL that it is known
+ * to have had, because it checks that it can read that WAL before it takes the lock. */
+static bool is_ahead(const struct ha_peer *p, uint64_t lsn, const struct ha_peer *candidate)
+{
+    if (p->timeline != candidate->timeline && p->timeline != 0 && candidate->timeline != 0)
+        return p->timeline > candidate->timeline;
+    return p->timeline > candidate->timeline || lsn > (candidate->damaged ? candidate->lsn : vote_lsn(candidate));
+}
+
+static struct votes count_votes(const struct ha_view *v, const struct ha_peer *candidate)
+{
+    struct votes votes = {.certain = candidate->sync_primary && !candidate->maybe_short};
+    unsigned certain_nr = !candidate->maybe_short;
+    bool is_forecast = v->lock.phase != LOCK_FREE;
+    struct ha_peer self;
+
+    candidate_self(v, &self);
+    for (unsigned i = 0; i <= v->peers_nr; i++) {
+        const struct ha_peer *p = i < v->peers_nr ? &v->peers[i] : &self;
+
+        if (strcmp(p->name, candidate->name) == 0 || !may_vote(v, p))
+            continue;
+        if (is_ahead(p, vote_lsn(p), candidate)) {
+            votes.ahead++;
+            certain_nr += is_forecast && !p->maybe_short; /* see has_votes() */
+        } else {
+            votes.confirming++;
+            certain_nr += !p->maybe_short;
+            votes.certain = votes.certain || (p->sync_primary && !p->maybe_short);
+        }
+    }
+    votes.certain = votes.certain || certain_nr > v->sync.quorum;
+    return votes;
+}
+
 /* ---- lag ---- */
 
 uint64_t yield_reference_lsn(const struct ha_view *v)
@@ -134,17 +193,36 @@ static uint64_t lag(const struct ha_view *v, const struct ha_peer *p, enum lead_
     return candidate_lag(lag_reference(v, p, purpose), p->lsn, p->fork_lsn);
 }
 
-static bool lags(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
+bool eligibility_lags(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
+{
+    return lag(v, p, purpose) > v->dynconf->maximum_lag_on_failover;
+}
+
+/* The limit remains the only bound on the loss if some commits wait for no standby, or if a disk may have lost WAL. */
+bool eligibility_lag_is_harmless(const struct ha_view *v, const struct ha_peer *p)
+{
+    return v->sync.active && v->sync.every_commit_waits && p->in_sync && !p->damaged && count_votes(v, p).certain;
+}
+
+static bool is_barred_by_lag(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
 {
     bool requested = v->request.candidate[0] == 0 || strcmp(v->request.candidate, p->name) == 0;
 
+    if (!eligibility_lags(v, p, purpose))
+        return false;
+    /* A stopping primary serves nobody while it sends its WAL, so a planned handover always keeps the limit. */
+    if ((1U << purpose & BEGIN) != 0)
+        return true;
     /* A pending request lifts the limit, but not for members other than the one it names. */
-    if (v->cluster.request_due && requested && (1U << purpose & BEGIN) == 0)
+    if (v->cluster.request_due && requested)
         return false;
     /* A new standby leader fetches what it lacks from the remote primary, so nothing is lost. */
-    if (v->dynconf->standby_cluster != NULL && (1U << purpose & BEGIN) == 0)
+    if (v->dynconf->standby_cluster != NULL)
         return false;
-    return lag(v, p, purpose) > v->dynconf->maximum_lag_on_failover;
+    /* A holder that yields checks the synchronous set itself. */
+    if (purpose == LEAD_YIELD)
+        return !v->sync.active || !v->sync.every_commit_waits || p->maybe_short;
+    return !eligibility_lag_is_harmless(v, p);
 }
 
 /* ---- rules about one member ---- */
@@ -178,7 +256,7 @@ static bool has_obstacle(const struct ha_view *v, const struct ha_peer *p,
         return decide_other_timeline(p->timeline,
                                      v->lock.ours ? v->pg->timeline : v->cluster.timeline);
     case OBSTACLE_LAG:
-        return lags(v, p, purpose);
+        return is_barred_by_lag(v, p, purpose);
     case OBSTACLE_OLD_TIMELINE:
         return v->dynconf->check_timeline && v->dynconf->standby_cluster == NULL &&
                p->timeline < v->cluster.timeline;
@@ -204,23 +282,6 @@ static bool counts_for(const struct rule *rule, enum lead_purpose purpose)
 
 /* ---- quorum votes ---- */
 
-struct votes {
-    unsigned confirming; /* synchronous standbys that have no WAL that the candidate lacks */
-    unsigned ahead;      /* synchronous standbys that have more WAL, ... */
-    unsigned electable;  /* ... and how many of these could be elected instead */
-    bool certain;        /* the proof needs no position that may be short */
-};
-
-/* A vote needs a received position: a standby that has just started has more WAL than it shows. */
-static bool may_vote(const struct ha_view *v, const struct ha_peer *p)
-{
-    uint32_t needs_query = OBSTACLE_BIT(OBSTACLE_STALE_POSITION) | OBSTACLE_BIT(OBSTACLE_UNVERIFIED_SLOT);
-    bool current = v->lock.phase == LOCK_FREE ? p->final : (p->obstacles & needs_query) == 0;
-
-    return p->in_sync && p->fresh && current && p->running && !p->primary && !holds_lock(v, p) &&
-           !p->nofailover && !p->watchdog_failed && p->received_lsn != 0 && p->timeline != 0;
-}
-
 static bool electable(const struct ha_view *v, const struct ha_peer *p)
 {
     for (const struct rule *rule = rules; rule < rules + RULES_NR; rule++) {
@@ -230,44 +291,20 @@ static bool electable(const struct ha_view *v, const struct ha_peer *p)
     return true;
 }
 
-/* A member has confirmed the commits up to this position, even if it can no longer read them (S62). */
-static uint64_t vote_lsn(const struct ha_peer *p)
+/* How many voters have more WAL than the candidate, and could be elected instead. */
+static unsigned count_better_candidates(const struct ha_view *v, const struct ha_peer *candidate)
 {
-    return MAX(p->lsn, p->known_lsn);
-}
-
-/* Whether `p`, at `lsn`, has more WAL than the candidate. An undamaged candidate counts with all WAL that it is known
- * to have had, because it checks that it can read that WAL before it takes the lock. */
-static bool is_ahead(const struct ha_peer *p, uint64_t lsn, const struct ha_peer *candidate)
-{
-    if (p->timeline != candidate->timeline && p->timeline != 0 && candidate->timeline != 0)
-        return p->timeline > candidate->timeline;
-    return p->timeline > candidate->timeline || lsn > (candidate->damaged ? candidate->lsn : vote_lsn(candidate));
-}
-
-static struct votes count_votes(const struct ha_view *v, const struct ha_peer *candidate)
-{
-    struct votes votes = {.certain = candidate->sync_primary && !candidate->maybe_short};
-    unsigned certain_nr = !candidate->maybe_short;
     struct ha_peer self;
+    unsigned n = 0;
 
     candidate_self(v, &self);
     for (unsigned i = 0; i <= v->peers_nr; i++) {
         const struct ha_peer *p = i < v->peers_nr ? &v->peers[i] : &self;
 
-        if (strcmp(p->name, candidate->name) == 0 || !may_vote(v, p))
-            continue;
-        if (is_ahead(p, vote_lsn(p), candidate)) {
-            votes.ahead++;
-            votes.electable += electable(v, p);
-        } else {
-            votes.confirming++;
-            certain_nr += !p->maybe_short;
-            votes.certain = votes.certain || (p->sync_primary && !p->maybe_short);
-        }
+        if (strcmp(p->name, candidate->name) != 0 && may_vote(v, p) && is_ahead(p, vote_lsn(p), candidate))
+            n += electable(v, p);
     }
-    votes.certain = votes.certain || certain_nr > v->sync.quorum;
-    return votes;
+    return n;
 }
 
 bool eligibility_has_released_wal(const struct ha_view *v, const struct ha_peer *p)
@@ -288,7 +325,7 @@ static bool has_votes(const struct ha_view *v, const struct ha_peer *p)
     /* In a forecast, streaming standbys overtake each other all the time. A voter that is ahead
      * now will either confirm the candidate or be elected itself. */
     if (v->lock.phase != LOCK_FREE && p->streaming)
-        votes.confirming += votes.electable;
+        votes.confirming += count_better_candidates(v, p);
     return votes.confirming >= v->sync.quorum || (p->sync_primary && votes.ahead == 0);
 }
 
@@ -408,12 +445,8 @@ static bool may_pass_over(const struct ha_view *v, const struct ha_peer *p, cons
 {
     bool better = p->unfit < other->unfit || (other->away && !p->away && ranking_preferred(p, other));
 
-    if (!better || v->lock.phase != LOCK_FREE || p->timeline != other->timeline)
+    if (!better || v->lock.phase != LOCK_FREE || p->timeline != other->timeline || !v->sync.every_commit_waits)
         return false;
-    for (unsigned i = 0; i < v->peers_nr; i++) {
-        if (v->peers[i].commits_alone)
-            return false;
-    }
     return v->sync.active && p->final && eligibility_has_all_commits(v, p) && !position_may_be_short(v, p);
 }
 

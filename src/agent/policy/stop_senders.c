@@ -55,7 +55,7 @@ static bool is_worth_a_wait(const struct ha_view *v, const struct ha_peer *stand
     /* The successor's host may be shut down next, as when the whole site runs on a battery. */
     if (standby->standby_site)
         return v->asked.stop && lsn + v->dynconf->maximum_lag_on_failover >= v->pg->flush_lsn;
-    if (!eligible_for(v, standby, LEAD_STEP_DOWN))
+    if (!eligible_for(v, standby, LEAD_STEP_DOWN) || (v->sync.active && eligibility_lags(v, standby, LEAD_STEP_DOWN)))
         return false;
     /* With asynchronous replication, the standby could be elected without the last commits if the successor fails. */
     return !v->sync.active || (may_succeed(v, standby) && ranking_preferred(standby, successor));

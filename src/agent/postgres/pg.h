@@ -104,7 +104,7 @@ enum pg_event {
  * status/failure.c           failure
  * status/read_errors.c       read_errors read_error
  * status/streaming_error.c   streaming_error
- * status/subscriptions.c     subscriptions disabled_subscriptions local_commits
+ * status/subscriptions.c     subscriptions disabled_subscriptions local_commits commits_checked
  * status/client_sampler.c    clients client_watch
  * conf/settings.c            reloads pending_restart pending_restart_reason recovery_stale
  * conf/conf_check.c          config_refused

@@ -23,6 +23,13 @@
 /* Everything a decision may depend on, as values sampled at one instant. Filled by
  * gather.c and observe.c, read by ha_decide. Durations and instants are CLOCK_BOOTTIME milliseconds. */
 
+/* Whether the default synchronous_commit of a server, and of its databases, roles and subscriptions, waits for standbys. */
+enum commit_wait {
+    COMMIT_WAIT_UNKNOWN, /* it is no primary, or has not checked yet */
+    COMMIT_WAIT_ALL,
+    COMMIT_WAIT_NOT_ALL,
+};
+
 struct ha_peer { /* another member, known by its record or its status */
     char name[NAME_LEN];
     uint64_t id; /* in Raft */
@@ -65,7 +72,7 @@ struct ha_peer { /* another member, known by its record or its status */
     bool slots_missing; /* a declared replication slot would be lost if it took over (docs/slots.md, 7) */
     unsigned unfit, possible_faults; /* fitness.h */
     const struct tablespace_set *tablespaces; /* in which it may have permanent relations; NULL not heard yet */
-    bool commits_alone; /* when last heard, it acknowledged some commits without waiting for a standby */
+    enum commit_wait commit_wait; /* of its primary, when last heard */
     unsigned slots_unready; /* declared ones that it does not show as ready */
     uint64_t slots_from_lsn; /* its replication slots keep the WAL from here on; 0: it has none */
     bool slots_trailing;    /* a switchover is due, and a copy there has not reached what its consumer had confirmed by then */
@@ -153,6 +160,7 @@ struct ha_sync {
     bool active, member; /* member: this node is listed, or the record's primary */
     bool primary;        /* this node is the record's primary */
     unsigned quorum;     /* votes that a listed node needs besides its own */
+    bool every_commit_waits; /* the last holder that has reported on it had COMMIT_WAIT_ALL */
     bool changing;       /* a change by this node may not be applied yet */
     bool open;           /* as the holder: PostgreSQL is open */
     bool ready;          /* the holder's own record and PostgreSQL's value allow PostgreSQL to open */
@@ -179,6 +187,7 @@ struct ha_local { /* what bears on this node's fitness to lead */
     bool slots_missing;
     unsigned slots_unready;
     unsigned unfit, possible_faults; /* by the status that it has published */
+    enum commit_wait commit_wait;    /* likewise */
     bool slots_suspect;    /* logical slot copies must be checked by SQL before a promotion */
     bool led_here;         /* its member record says that it was a primary on its present timeline */
     bool lacks_roots; /* of `pgquorum certificate`, without which it cannot verify the other members */

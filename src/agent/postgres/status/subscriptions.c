@@ -77,6 +77,7 @@ static void answered(void *ctx, int err, const PGresult *res)
         utf8_sanitize(pg->facts.local_commits, strlen(pg->facts.local_commits));
         set_fact(pg, copy_value(res, 0));
         set_disabled(pg, copy_value(res, 2));
+        pg->facts.commits_checked = true;
         pg->subscriptions.unmark = PQgetvalue(res, 0, 3)[0] == 't';
         pg_changed(pg);
     } else {
@@ -94,6 +95,7 @@ void subscriptions_check(struct pg *pg)
         set_fact(pg, NULL);
         set_disabled(pg, NULL);
         pg->facts.local_commits[0] = '\0';
+        pg->facts.commits_checked = false;
         s->asked_ms = s->asked_lsn = 0;
         return;
     }

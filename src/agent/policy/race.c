@@ -37,6 +37,18 @@ const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only
     return best;
 }
 
+/* A candidate of the request that streams, and is only too far behind; NULL none. */
+const struct ha_peer *decide_lagging_candidate(const struct ha_view *v)
+{
+    EACH_OF(v->peers, v->peers_nr, p) {
+        bool requested = v->request.candidate[0] == 0 || strcmp(p->name, v->request.candidate) == 0;
+
+        if (requested && eligibility(v, p, begin_purpose(v)) == OBSTACLE_LAG)
+            return p;
+    }
+    return NULL;
+}
+
 void decide_no_candidate(const struct ha_view *v, struct ha_plan *plan, const char *action)
 {
     say(plan, REASON_request_no_candidate, action, action);

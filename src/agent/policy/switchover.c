@@ -11,6 +11,7 @@
 
 enum { SWITCHOVER_WANTED_MS = 500 }; /* for a preferred candidate to get the last WAL, when another one has it */
 enum { SWITCHOVER_SLOTS_MS = 2000 }; /* for the candidate's copies of slots to catch up, while clients still write */
+enum { SWITCHOVER_LAG_MS = 15000 };   /* likewise for its lag to fall; the API waits 20 seconds for the outcome */
 enum { SWITCHOVER_REPLAY_MS = 10000,
        SWITCHOVER_REPLAY_BYTES = 16 << 20 }; /* likewise for its replay */
 enum { SWITCHOVER_REPORT_MS = 2000 };        /* for the candidate to report the last WAL, however long the stop took */
@@ -77,7 +78,7 @@ void decide_switchover(const struct ha_view *v, struct ha_plan *plan)
 {
     const char *action = v->request.kind == REQUEST_FAILOVER ? "manual failover" : "switchover";
     uint64_t since_ms = v->switchover.open_ms > v->switchover.due_ms ? v->switchover.open_ms : v->switchover.due_ms;
-    const struct ha_peer *to;
+    const struct ha_peer *to, *lagging;
 
     plan->request_id = v->request.id;
     if (switchover_missed(&v->switchover)) {
@@ -105,6 +106,13 @@ void decide_switchover(const struct ha_view *v, struct ha_plan *plan)
         plan->also |= HA_HURRY;
         wake_at(plan, since_ms + CANDIDATE_ANSWER_MS);
         say(plan, REASON_request_awaits_candidate, action);
+        return;
+    }
+    lagging = to == NULL ? decide_lagging_candidate(v) : NULL;
+    if (lagging != NULL && v->now_ms < since_ms + SWITCHOVER_LAG_MS) {
+        plan->also |= HA_HURRY;
+        wake_at(plan, since_ms + SWITCHOVER_LAG_MS);
+        say(plan, REASON_request_awaits_lag, action, lagging->name);
         return;
     }
     if (to == NULL) {

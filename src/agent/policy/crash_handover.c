@@ -33,7 +33,7 @@ static void reset(struct crash_handover *c)
 
 static bool holder_leaves(const struct ha_view *v)
 {
-    return v->asked.stop || v->hang.killed || v->handover.phase != HANDOVER_IDLE;
+    return v->asked.stop || v->hang.killed || switchover_begun(&v->switchover) || v->handover.phase != HANDOVER_IDLE;
 }
 
 static void observe(struct crash_handover *c, const struct ha_view *v)
@@ -99,10 +99,10 @@ static bool recovery_is_better(const struct ha_view *v, const struct ha_peer *p)
     return !holder_leaves(v) && p->unfit > (v->local.unfit & ~(unsigned)UNFIT_SESSIONS);
 }
 
-/* A primary that was killed during a switchover or failover goes to the member that the operator has named. */
+/* A primary that has crashed or was killed during a switchover or failover goes to the member that the operator has named. */
 static bool may_take_over(const struct ha_view *v, const struct ha_peer *p)
 {
-    if (!v->hang.killed || !switchover_begun(&v->switchover) || v->request.candidate[0] == 0)
+    if (!switchover_begun(&v->switchover) || v->request.candidate[0] == 0)
         return eligible_for(v, p, LEAD_HANDOVER) && !recovery_is_better(v, p);
     return strcmp(p->name, v->request.candidate) == 0 &&
            eligible_for(v, p, v->request.kind == REQUEST_FAILOVER ? LEAD_FAILOVER : LEAD_HANDOVER);
@@ -214,8 +214,8 @@ bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan)
 
     (void)best_answer(v, &answers_ms);
     plan->also |= HA_HURRY;
-    /* Killing a hung server must lose no commits, whatever the settings for crashes are. */
-    if (v->hang.killed) /* by the agent */
+    /* Neither killing a hung server nor a switchover may lose commits, whatever the settings for crashes are. */
+    if (v->hang.killed || switchover_begun(&v->switchover))
         return hand_over_lossless(v, plan);
     if (v->dynconf->primary_start_timeout_ms == 0 && decide_failover_possible(v)) {
         decide_release(v, plan, "", 0);

@@ -169,7 +169,8 @@ bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
     uint64_t wanted_ms;
 
     plan->also |= HA_HURRY;
-    if (v->hang.killed && decide_crash_handover(v, plan))
+    /* Without a clean shutdown, as when the last checkpoint fails on a full disk, no walsender has sent the last WAL. */
+    if (v->last.stopped_lsn == 0 && decide_crash_handover(v, plan))
         return true;
     EACH_OF(v->peers, v->peers_nr, p) {
         if ((!any && strcmp(p->name, v->request.candidate) != 0) ||

@@ -97,6 +97,8 @@ void agent_run(struct agent *a)
     agent_run_watchdog(a);
     a->wake_ms = a->plan.wake_ms;
     agent_run_sync(a, &a->view, &a->plan);
+    if (a->view.senders.stopping_ms != 0 && now_ms < a->view.senders.stopping_ms + SENDERS_GRACE_MS)
+        agent_wake_at(a, a->view.senders.stopping_ms + SENDERS_GRACE_MS);
     if (hurry)
         agent_hurry(a, now_ms);
     agent_await_retries(a, now_ms);

@@ -16,6 +16,7 @@
 #include "pgquorum/agent/policy/rejoin.h"
 #include "pgquorum/agent/policy/salvage.h"
 #include "pgquorum/agent/policy/stop_handover.h"
+#include "pgquorum/agent/policy/stop_senders.h"
 #include "pgquorum/agent/policy/switchover.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/policy/yield.h"
@@ -201,6 +202,8 @@ void agent_observe(struct agent *a, struct ha_view *v)
     v->yield = m->yield;
     stop_handover_advance(&m->handover, v, &(struct ha_event){.kind = EVENT_VIEW});
     v->handover = m->handover;
+    stop_senders_advance(&m->senders, v);
+    v->senders = m->senders;
     yield_advance(v);
     m->yield = v->yield;
     v->local.promotion_failed = yield_sits_out(v) || (v->last.promote_failed_ms != 0 &&

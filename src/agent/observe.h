@@ -14,6 +14,7 @@ struct agent_memory {
     struct hang hang;
     struct crash_handover crash;
     struct stop_handover handover;
+    struct stop_senders senders;
     struct rejoin rejoin;
     struct fork_gate fork_gate;
     struct own_wal own_wal;

@@ -537,11 +537,10 @@ static bool senders_done(struct sim_pg *pg)
     for (unsigned i = 0; i < SIM_PG_NODES; i++) {
         struct sim_sender *sender = &pg->senders[i];
         bool stuck = pg_now(pg) > sender->heard_ms + SENDER_STUCK_MS && pg_now(pg) > pg->stopping_ms + SENDER_STUCK_MS;
-        bool unneeded = sender->unneeded && pg_now(pg) >= pg->stopping_ms + SENDERS_GRACE_MS;
 
         if (!sender->connected || sender->flush_lsn >= pg->data.flush_lsn)
             continue;
-        if (pg->node->agent_up && pg->node->agent_frozen_until_ms <= pg_now(pg) && (stuck || unneeded))
+        if (pg->node->agent_up && pg->node->agent_frozen_until_ms <= pg_now(pg) && (stuck || sender->unneeded))
             sender->connected = false;
         else
             done = false;

@@ -34,13 +34,27 @@ static struct ha_peer *add_standby(const char *name, uint64_t lsn)
     return p;
 }
 
+/* The decision in the next view. */
+static uint32_t next_view(void)
+{
+    stop_senders_advance(&s.v.senders, &s.v);
+    return stop_senders_unneeded(&s.v);
+}
+
+/* The first decision of a shutdown that has lasted for a while. */
+static uint32_t unneeded(void)
+{
+    s.v.senders = (struct stop_senders){.stopping_ms = NOW - SENDERS_GRACE_MS};
+    return next_view();
+}
+
 static int stopping_primary(void **state)
 {
     (void)state;
     scene_init(&s);
     s.v.lock.phase = LOCK_HELD;
     s.v.lock.ours = true;
-    s.v.sync.active = true;
+    s.v.sync.active = s.v.sync.every_commit_waits = true;
     s.dynconf.use_slots = true;
     s.v.page.epoch = s.v.lock.epoch;
     s.pg.recovery = s.pg.standby_signal = false;
@@ -56,13 +70,13 @@ static void test_only_a_standby_behind_the_successor_is_left(void **state)
 {
     (void)state;
     add_sender("barman");
-    assert_int_equal(stop_senders_unneeded(&s.v), FAR_SENDER);
+    assert_int_equal(unneeded(), FAR_SENDER);
     far->lsn = END;
-    assert_int_equal(stop_senders_unneeded(&s.v), 0);
+    assert_int_equal(unneeded(), 0);
     add_sender("pg_basebackup");
-    assert_int_equal(stop_senders_unneeded(&s.v), 1 << 3);
+    assert_int_equal(unneeded(), 1 << 3);
     s.pg.run = PG_RUN_UP;
-    assert_int_equal(stop_senders_unneeded(&s.v), 0);
+    assert_int_equal(unneeded(), 0);
 }
 
 static void test_it_waits_without_a_ready_successor(void **state)
@@ -72,20 +86,33 @@ static void test_it_waits_without_a_ready_successor(void **state)
     (void)state;
     far->standby_site = true;
     near->lsn = END - 1;
-    assert_int_equal(stop_senders_unneeded(&s.v), 0);
+    assert_int_equal(unneeded(), 0);
     *near = ready;
     near->follows = false;
-    assert_int_equal(stop_senders_unneeded(&s.v), 0);
+    assert_int_equal(unneeded(), 0);
     *near = ready;
     near->slots_from_lsn = BEHIND + 1;
-    assert_int_equal(stop_senders_unneeded(&s.v), 0);
+    assert_int_equal(unneeded(), 0);
     near->slots_from_lsn = 0;
-    assert_int_equal(stop_senders_unneeded(&s.v), 0);
+    assert_int_equal(unneeded(), 0);
     *near = ready;
     near->nofailover = true;
-    assert_int_equal(stop_senders_unneeded(&s.v), 0);
+    assert_int_equal(unneeded(), 0);
     s.pg.order = PG_ORDER_RESTART; /* the primary is its own successor */
-    assert_int_equal(stop_senders_unneeded(&s.v), FAR_SENDER);
+    assert_int_equal(unneeded(), FAR_SENDER);
+}
+
+static void test_it_keeps_to_one_successor(void **state)
+{
+    (void)state;
+    assert_int_equal(next_view(), 0);
+    s.v.now_ms += SENDERS_GRACE_MS;
+    assert_int_equal(next_view(), FAR_SENDER);
+    far->lsn = END + 1; /* its socket had buffered more than the successor has reported */
+    assert_int_equal(next_view(), 0);
+    s.pg.run = PG_RUN_UP;
+    assert_int_equal(next_view(), 0);
+    assert_string_equal(s.v.senders.successor, "");
 }
 
 static void test_it_waits_for_the_named_candidate(void **state)
@@ -94,43 +121,43 @@ static void test_it_waits_for_the_named_candidate(void **state)
     s.v.switchover.phase = SWITCHOVER_STOPPING;
     s.v.request.kind = REQUEST_SWITCHOVER;
     snprintf(s.v.request.candidate, NAME_LEN, "n3");
-    assert_int_equal(stop_senders_unneeded(&s.v), 0);
+    assert_int_equal(unneeded(), 0);
 }
 
 static void test_it_waits_for_a_better_successor(void **state)
 {
     (void)state;
     near->slots_missing = true;
-    assert_int_equal(stop_senders_unneeded(&s.v), 0);
+    assert_int_equal(unneeded(), 0);
     near->slots_missing = false;
     far->priority = 2;
-    assert_int_equal(stop_senders_unneeded(&s.v), FAR_SENDER);
+    assert_int_equal(unneeded(), FAR_SENDER);
     far->lsn = END - 1;
-    assert_int_equal(stop_senders_unneeded(&s.v), 0);
+    assert_int_equal(unneeded(), 0);
 }
 
 static void test_it_waits_for_a_close_standby_that_may_be_needed_next(void **state)
 {
     (void)state;
     far->lsn = END - 1;
-    assert_int_equal(stop_senders_unneeded(&s.v), FAR_SENDER);
+    assert_int_equal(unneeded(), FAR_SENDER);
     s.v.sync.active = false;
-    assert_int_equal(stop_senders_unneeded(&s.v), 0);
+    assert_int_equal(unneeded(), 0);
     far->standby_site = true;
-    assert_int_equal(stop_senders_unneeded(&s.v), FAR_SENDER);
+    assert_int_equal(unneeded(), FAR_SENDER);
     s.v.asked.stop = true;
-    assert_int_equal(stop_senders_unneeded(&s.v), 0);
+    assert_int_equal(unneeded(), 0);
     far->lsn = BEHIND;
-    assert_int_equal(stop_senders_unneeded(&s.v), FAR_SENDER);
+    assert_int_equal(unneeded(), FAR_SENDER);
 }
 
 static void test_an_upgrade_waits_for_its_standbys(void **state)
 {
     (void)state;
     s.v.lock.converting = true;
-    assert_int_equal(stop_senders_unneeded(&s.v), 0);
+    assert_int_equal(unneeded(), 0);
     far->misses_upgrade = true;
-    assert_int_equal(stop_senders_unneeded(&s.v), FAR_SENDER);
+    assert_int_equal(unneeded(), FAR_SENDER);
 }
 
 static void test_only_a_successors_position_proves_delivery(void **state)
@@ -155,6 +182,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_only_a_standby_behind_the_successor_is_left, stopping_primary),
         cmocka_unit_test_setup(test_it_waits_without_a_ready_successor, stopping_primary),
+        cmocka_unit_test_setup(test_it_keeps_to_one_successor, stopping_primary),
         cmocka_unit_test_setup(test_it_waits_for_the_named_candidate, stopping_primary),
         cmocka_unit_test_setup(test_it_waits_for_a_better_successor, stopping_primary),
         cmocka_unit_test_setup(test_it_waits_for_a_close_standby_that_may_be_needed_next, stopping_primary),

@@ -34,8 +34,6 @@ struct pg_sender { /* a row of pg_stat_replication */
     uint64_t sent_lsn, write_lsn, flush_lsn, replay_lsn;
 };
 
-enum { SENDERS_GRACE_MS = 300 }; /* a healthy standby needs less to receive the last WAL and to report that */
-
 struct pg_slot {
     char name[NAME_LEN];
     bool logical, active, temporary;
@@ -484,7 +482,7 @@ struct port_postgres {
     void (*add_wal)(void *ctx, const struct wal_rest *rest);
     /* The primary is stopped for good: archive its complete segments now. */
     void (*want_last_wal)(void *ctx, bool on);
-    /* A shutdown that has lasted SENDERS_GRACE_MS ends these walsenders. Bit i stands for pg_facts.senders[i]. */
+    /* The running shutdown ends these walsenders. Bit i stands for pg_facts.senders[i]. */
     void (*want_senders_ended)(void *ctx, uint32_t senders);
     /* No successor needs the archive for the last WAL, so a planned shutdown does not wait for archive_library. */
     void (*want_archiver_ended)(void *ctx, bool on);

@@ -14,6 +14,7 @@
 #include "pgquorum/base/array.h"
 
 #include <assert.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
 
@@ -34,11 +35,15 @@ static bool may_succeed(const struct ha_view *v, const struct ha_peer *p)
 
 /* The member that would take over, once it has all WAL that the primary has reported. NULL if there is none, or if it
  * gets its WAL through another standby, whose walsender it then needs. */
-static const struct ha_peer *ready_successor(const struct ha_view *v)
+static const struct ha_peer *ready_successor(const struct stop_senders *s, const struct ha_view *v)
 {
     const struct ha_peer *best = NULL;
 
+    if (v->lock.converting)
+        return NULL;
     EACH_OF(v->peers, v->peers_nr, p) {
+        if (s->successor[0] != '\0' && strcmp(p->name, s->successor) != 0)
+            continue;
         if (may_succeed(v, p) && (best == NULL || ranking_before_planned(p, best)))
             best = p;
     }
@@ -87,15 +92,40 @@ static bool is_unneeded(const struct ha_view *v, const struct pg_sender *sender,
     return can_catch_up_later(v, standby, MAX(standby->lsn, sender->flush_lsn), successor);
 }
 
+static bool grace_is_over(const struct stop_senders *s, const struct ha_view *v)
+{
+    return s->stopping_ms != 0 && v->now_ms >= s->stopping_ms + SENDERS_GRACE_MS;
+}
+
+void stop_senders_advance(struct stop_senders *s, const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+    const struct ha_peer *successor;
+
+    if (pg->run == PG_RUN_STARTING || pg->run == PG_RUN_UP)
+        s->successor[0] = '\0';
+    if (pg->run != PG_RUN_STOPPING || pg->recovery || !ha_view_holds(v))
+        s->stopping_ms = 0;
+    else if (s->stopping_ms == 0)
+        s->stopping_ms = v->now_ms;
+    successor = grace_is_over(s, v) ? ready_successor(s, v) : NULL;
+    if (successor == NULL)
+        return;
+    EACH_OF(pg->senders, pg->senders_nr, sender) {
+        if (ha_view_peer(v, sender->application_name) != NULL && is_unneeded(v, sender, successor))
+            snprintf(s->successor, sizeof(s->successor), "%s", successor->name);
+    }
+}
+
 uint32_t stop_senders_unneeded(const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
     const struct ha_peer *successor;
     uint32_t unneeded = 0;
 
-    if (pg->run != PG_RUN_STOPPING || pg->recovery || !ha_view_holds(v))
+    if (!grace_is_over(&v->senders, v))
         return 0;
-    successor = v->lock.converting ? NULL : ready_successor(v);
+    successor = ready_successor(&v->senders, v);
     for (unsigned i = 0; i < pg->senders_nr; i++) {
         if (!is_unneeded(v, &pg->senders[i], successor))
             continue;

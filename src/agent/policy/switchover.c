@@ -160,6 +160,16 @@ static uint64_t catchup_deadline_ms(const struct switchover *s)
     return usual_ms > earliest_ms ? usual_ms : earliest_ms;
 }
 
+/* Whether the shutdown has sent its checkpoint to another member, and may have disconnected `p`. If `p` took over
+ * without that record, the former primary would need a rewind. */
+static bool was_passed_over(const struct ha_view *v, const struct ha_peer *p)
+{
+    const struct ha_peer *successor = ha_view_peer(v, v->senders.successor);
+
+    return successor != NULL && successor != p && eligible_for(v, successor, LEAD_HANDOVER) &&
+           !ranking_preferred(p, successor);
+}
+
 /* After PostgreSQL has stopped, releases the lock to a candidate that has all WAL, or waits for one. Returns false, and
  * drops the request, if none has caught up in time. */
 bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
@@ -175,6 +185,8 @@ bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
     EACH_OF(v->peers, v->peers_nr, p) {
         if ((!any && strcmp(p->name, v->request.candidate) != 0) ||
             !eligible_for(v, p, v->request.kind == REQUEST_FAILOVER ? LEAD_FAILOVER : LEAD_HANDOVER))
+            continue;
+        if (any && was_passed_over(v, p))
             continue;
         if (wanted == NULL || ranking_preferred(p, wanted))
             wanted = p;

@@ -15,6 +15,7 @@
 #include "pgquorum/agent/policy/salvage.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/agent/policy/stop_handover.h"
+#include "pgquorum/agent/policy/stop_senders.h"
 #include "pgquorum/agent/policy/switchover.h"
 #include "pgquorum/agent/policy/yield.h"
 #include <stdbool.h>
@@ -239,6 +240,7 @@ struct ha_view {
     struct hang hang;
     struct crash_handover crash;
     struct stop_handover handover;
+    struct stop_senders senders;
     struct rejoin rejoin;
     struct fork_gate fork_gate;
     struct own_wal own_wal;

@@ -96,7 +96,7 @@ void senders_stop(struct pg *pg)
     senders->unneeded = 0;
     senders->ended = 0;
     senders->consumers_ended = false;
-    uv_timer_start(&senders->timer, timer_cb, SENDERS_GRACE_MS, SIGNAL_EVERY_MS);
+    uv_timer_start(&senders->timer, timer_cb, SIGNAL_EVERY_MS, SIGNAL_EVERY_MS);
 }
 
 void senders_want_ended(void *ctx, uint32_t senders)

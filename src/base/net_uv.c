@@ -103,7 +103,7 @@ struct net_uv {
     uint64_t first_call_ms, last_call_ms;
     void (*accept_cb)(void *ctx, struct net_conn *conn, const char *cert_name);
     void *accept_ctx;
-    bool has_majority;
+    enum secret_refusal refusal;
     struct net_guests guests;
     struct rate_gate strangers, abandoned; /* for the log: two, so that a port check hides no attack */
     bool closing;
@@ -565,7 +565,7 @@ static void conn_established(struct net_conn *c)
     } else {
         if (c->inbound) {
             tls_allow_guests(c->tls, net->guests.find, net->guests.ctx);
-            tls_show_majority(c->tls, net->has_majority);
+            tls_set_refusal(c->tls, net->refusal);
         }
         conn_flush(c);
     }
@@ -850,11 +850,11 @@ static int net_connect(void *ctx, const char *address, uint64_t timeout_ms,
 
 /* ---- the rest of the port ---- */
 
-static void net_show_majority(void *ctx, bool has_majority)
+static void net_set_refusal(void *ctx, enum secret_refusal refusal)
 {
     struct net_uv *net = ctx;
 
-    net->has_majority = has_majority;
+    net->refusal = refusal;
 }
 
 static void net_on_accept(void *ctx,
@@ -1082,7 +1082,7 @@ int net_uv_new(uv_loop_t *loop, const struct net_uv_config *cfg, struct net_uv *
     *ret_port = (struct port_net){.ctx = net,
                                   .connect = net_connect,
                                   .on_accept = net_on_accept,
-                                  .show_majority = net_show_majority,
+                                  .set_refusal = net_set_refusal,
                                   .set_user = net_set_user,
                                   .send = net_send,
                                   .queued = net_queued,

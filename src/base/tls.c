@@ -62,7 +62,7 @@ struct tls {
     bool established, failed;
     bool verified;
     bool by_accepted; /* the client has named the second secret */
-    bool shows_majority;
+    enum secret_refusal refusal;
     tls_guest_find *guest_find;
     void *guest_ctx;
     bool guest;
@@ -314,9 +314,10 @@ static int psk_hello_cb(SSL *ssl, int *alert, void *arg)
     if (SSL_client_hello_get0_ext(ssl, PSK_HINT_EXTENSION, &hint, &len) != 1 || len != PSK_HINT_LEN)
         return SSL_CLIENT_HELLO_SUCCESS;
     tls->by_accepted = c->accepted.session != NULL && CRYPTO_memcmp(hint, c->accepted.hint, PSK_HINT_LEN) == 0;
-    if (!tls->shows_majority || tls->by_accepted || CRYPTO_memcmp(hint, c->psk.hint, PSK_HINT_LEN) == 0)
+    if (tls->refusal == REFUSAL_PLAIN || tls->by_accepted || CRYPTO_memcmp(hint, c->psk.hint, PSK_HINT_LEN) == 0)
         return SSL_CLIENT_HELLO_SUCCESS;
-    *alert = SSL_AD_ACCESS_DENIED; /* OpenSSL itself never sends this one */
+    /* OpenSSL sends neither of these by itself. */
+    *alert = tls->refusal == REFUSAL_HAS_MAJORITY ? SSL_AD_ACCESS_DENIED : SSL_AD_UNRECOGNIZED_NAME;
     return SSL_CLIENT_HELLO_ERROR;
 }
 
@@ -569,9 +570,9 @@ void tls_allow_guests(struct tls *tls, tls_guest_find *find, void *ctx)
     tls->guest_ctx = ctx;
 }
 
-void tls_show_majority(struct tls *tls, bool has_majority)
+void tls_set_refusal(struct tls *tls, enum secret_refusal refusal)
 {
-    tls->shows_majority = has_majority;
+    tls->refusal = refusal;
 }
 
 bool tls_is_guest(const struct tls *tls, uint64_t *ret_id)
@@ -628,6 +629,9 @@ static int tls_fail(struct tls *tls)
     } else if (tls->context->kind == TLS_PSK && reason == SSL_R_TLSV1_ALERT_ACCESS_DENIED) {
         errmsg_set(tls->errmsg,
                    "the peer refuses us: its shared secret (" TEXT_SECRET_KEY ") or scope differs, " TEXT_HAS_MAJORITY);
+    } else if (tls->context->kind == TLS_PSK && reason == SSL_R_TLSV1_UNRECOGNIZED_NAME) {
+        errmsg_set(tls->errmsg,
+                   "the peer refuses us: its shared secret (" TEXT_SECRET_KEY ") or scope differs, " TEXT_NO_CLUSTER);
     } else if (tls->context->kind == TLS_PSK && alert) {
         errmsg_set(
             tls->errmsg,

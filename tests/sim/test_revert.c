@@ -476,6 +476,24 @@ static void test_empty_partner_is_no_refusal(void **state)
     each_topology(true, emptied);
 }
 
+static void emptied_after_rotation(void)
+{
+    for (unsigned i = topology->side_nr; i < sim.nodes_nr; i++)
+        sim_new_disk(&sim.nodes[i], true);
+    rotate_other_side();
+    for (unsigned i = 0; i < topology->side_nr; i++)
+        sim_power_off(&sim.nodes[i]);
+    for (unsigned i = 0; i < topology->side_nr; i++)
+        sim_power_on(&sim.nodes[i]);
+    EXPECT(BOOT_MS + SOON_MS, sim_writable);
+}
+
+static void test_empty_partner_without_the_secret_is_silence(void **state)
+{
+    (void)state;
+    each_topology(true, emptied_after_rotation);
+}
+
 /* The lost primary of a takeover stays a member, and a new host makes a pair again. */
 static void test_dead_member_leaves_the_wait_on(void **state)
 {
@@ -522,6 +540,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_one_wrong_secret_does_not_stop_three_hosts),
         cmocka_unit_test(test_stale_side_admits_nobody),
         cmocka_unit_test(test_empty_partner_is_no_refusal),
+        cmocka_unit_test(test_empty_partner_without_the_secret_is_silence),
         cmocka_unit_test(test_dead_member_leaves_the_wait_on),
     };
 

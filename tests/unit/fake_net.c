@@ -171,11 +171,17 @@ static int net_connect(void *ctx, const char *address, uint64_t timeout_ms,
     return 0;
 }
 
-static void net_show_majority(void *ctx, bool has_majority)
+static const char *const refusal_texts[] = {
+    [REFUSAL_PLAIN] = TEXT_SECRET_KEY " differs",
+    [REFUSAL_HAS_MAJORITY] = TEXT_SECRET_KEY " differs, " TEXT_HAS_MAJORITY,
+    [REFUSAL_NO_CLUSTER] = TEXT_SECRET_KEY " differs, " TEXT_NO_CLUSTER,
+};
+
+static void net_set_refusal(void *ctx, enum secret_refusal refusal)
 {
     struct fake_node *node = ctx;
 
-    node->has_majority = has_majority;
+    node->refusal = refusal;
 }
 
 static void net_on_accept(void *ctx,
@@ -363,7 +369,7 @@ struct fake_node *fake_node_init(struct fake_world *w, unsigned index, const cha
     node->net = (struct port_net){.ctx = node,
                                   .connect = net_connect,
                                   .on_accept = net_on_accept,
-                                  .show_majority = net_show_majority,
+                                  .set_refusal = net_set_refusal,
                                   .set_user = net_set_user,
                                   .send = net_send,
                                   .queued = net_queued,
@@ -518,8 +524,7 @@ static void happen(struct fake_world *w, const struct fake_event *e)
         fail(c, c->opened, c->opened ? "connection reset" : "connection refused");
         break;
     case EVENT_WRONG_SECRET:
-        fail(c, false, c->remote->has_majority ? TEXT_SECRET_KEY " differs, " TEXT_HAS_MAJORITY
-                                               : TEXT_SECRET_KEY " differs");
+        fail(c, false, refusal_texts[c->remote->refusal]);
         break;
     case EVENT_DRAINED:
         if (!c->closed && net_queued(NULL, c) == 0) {

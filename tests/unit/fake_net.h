@@ -33,7 +33,7 @@ struct fake_node {
     struct port_net net;
     void (*accept_cb)(void *ctx, struct net_conn *conn, const char *cert_name);
     void *accept_ctx;
-    bool has_majority;
+    enum secret_refusal refusal;
     bool frozen; /* SIGSTOP: the kernel goes on, no callback runs */
     bool down;   /* no power: nothing is answered, nobody is told */
     bool called; /* a callback ran since the user of this flag cleared it */

@@ -14,6 +14,7 @@
 #define TEXT_CERTIFICATE "certificate"  /* in every message about a refused certificate */
 #define TEXT_TLS_ALERT "the other end refuses the connection"
 #define TEXT_HAS_MAJORITY "and it has a majority without this node"
+#define TEXT_NO_CLUSTER "and it belongs to no cluster"
 #define TEXT_TLS_FAILED "TLS handshake failed"
 #define TEXT_REFUSED_BY "refused by" /* a hello was refused, and not as a normal step of a join */
 

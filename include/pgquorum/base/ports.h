@@ -1,6 +1,8 @@
 #ifndef PGQUORUM_PORTS_H
 #define PGQUORUM_PORTS_H
 
+#include "pgquorum/base/refusal.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -96,8 +98,8 @@ struct port_net {
      * set_user on conn before it returns, or close it. */
     void (*on_accept)(void *ctx, void (*cb)(void *cb_ctx, struct net_conn *conn, const char *cert_name),
                       void *cb_ctx);
-    /* Whether a caller with another secret is told that this node has a majority. */
-    void (*show_majority)(void *ctx, bool has_majority);
+    /* What a caller with another secret is told from now on. */
+    void (*set_refusal)(void *ctx, enum secret_refusal refusal);
     void (*set_user)(void *ctx, struct net_conn *conn, const struct net_user *user);
     /* Queue bytes (copied). ERR_BUSY when more than the port's bound is queued, nothing is taken. */
     int (*send)(void *ctx, struct net_conn *conn, const void *bytes, size_t len);

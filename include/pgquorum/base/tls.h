@@ -1,6 +1,8 @@
 #ifndef PGQUORUM_TLS_H
 #define PGQUORUM_TLS_H
 
+#include "pgquorum/base/refusal.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -76,9 +78,8 @@ void tls_free(struct tls *tls); /* NULL is accepted */
 /* Lets a server stream of tls_peer_psk_new also accept guests. find returns the key for an ID, or NULL. */
 typedef const uint8_t *tls_guest_find(void *ctx, uint64_t id);
 void tls_allow_guests(struct tls *tls, tls_guest_find *find, void *ctx);
-/* Lets such a stream tell a client with another secret that this node has a majority. The client's error then has
- * TEXT_HAS_MAJORITY. */
-void tls_show_majority(struct tls *tls, bool has_majority);
+/* What such a stream tells a client with another secret. */
+void tls_set_refusal(struct tls *tls, enum secret_refusal refusal);
 /* Whether the client has named a guest's key. It is then no peer, whatever else it has offered. */
 bool tls_is_guest(const struct tls *tls, uint64_t *ret_id);
 

@@ -398,6 +398,7 @@ int peers_new(const struct peers_config *cfg, const struct peers_hooks *hooks, s
     while (p->life == 0)
         p->clock.random(p->clock.ctx, &p->life, sizeof p->life);
     make_own_hello(p);
+    peers_set_refusal(p, false);
     p->net->on_accept(p->net->ctx, link_accept_cb, p);
     *ret = p;
     return 0;
@@ -483,6 +484,7 @@ void peers_identity_changed(struct peers *p, uint64_t generation, bool fresh)
     make_own_hello(p);
     if (memcmp(before, p->own_bytes, sizeof before) == 0)
         return;
+    p->compare_ms = 0; /* that also renews what a caller with another secret is told */
     peers_enter(p);
     for (unsigned i = p->n; i-- > 0;) {
         if (i >= p->n)

@@ -44,21 +44,30 @@ static void show(struct link *l, const struct claim *claim)
         l->shown.claim = *claim;
 }
 
+/* A side that has taken over and has a majority says so, because lost hosts which return with an outdated secret must
+ * not lead beside it. Without a takeover or a recovery there are no such hosts, and the caller belongs to another
+ * cluster. An emptied host has lost the rotated secret, and says that its refusal means nothing. */
+void peers_set_refusal(struct peers *p, bool has_majority)
+{
+    enum secret_refusal refusal = REFUSAL_PLAIN;
+
+    if (p->fresh)
+        refusal = REFUSAL_NO_CLUSTER;
+    else if (has_majority && recovery_count(p->own.generation) > 0)
+        refusal = REFUSAL_HAS_MAJORITY;
+    p->net->set_refusal(p->net->ctx, refusal);
+}
+
 void peers_compare(struct peers *p)
 {
     uint64_t now_ms = peers_now_ms(p);
     struct claim claim = {0};
-    bool taken_over;
 
     if (now_ms < p->compare_ms)
         return;
     p->compare_ms = now_ms + COMPARE_EVERY_MS;
     p->hooks.claim(p->hooks.ctx, &claim);
-    taken_over = recovery_count(p->own.generation) > 0;
-    /* Tell callers with another secret that this side has taken over and has a majority, so that lost hosts which
-     * return with an outdated secret do not lead beside it. Without a takeover or a recovery there are no such hosts,
-     * and the caller belongs to another cluster. */
-    p->net->show_majority(p->net->ctx, claim.majority && taken_over);
+    peers_set_refusal(p, claim.majority);
     peers_enter(p);
     for (struct link *l = p->links; l != NULL; l = l->next) {
         if (l->state != LINK_UP || !l->hello.compares || l->shown.claim.committed.index == claim.committed.index)

@@ -79,6 +79,14 @@ static void note_tls_failure(struct peers *p, struct peer_info *info, const char
 {
     enum standing standing = strstr(reason, TEXT_HAS_MAJORITY) != NULL ? STANDING_SHUT_OUT : STANDING_REFUSED;
 
+    /* A node that belongs to no cluster objects to nothing, whatever its predecessor at that address did (S107). */
+    if (strstr(reason, TEXT_NO_CLUSTER) != NULL) {
+        if (info->dispute.standing == STANDING_REFUSED || info->dispute.standing == STANDING_SHUT_OUT) {
+            info->dispute = (struct dispute){0};
+            peers_changed(p);
+        }
+        return;
+    }
     if (info->dispute.standing >= standing)
         return;
     info->dispute = (struct dispute){.standing = standing, .at_ms = peers_now_ms(p)};

@@ -182,5 +182,7 @@ void peer_clear_queues(struct peer *peer);
 /* Only of a connected peer. */
 uint64_t peer_ping_due_ms(const struct peers *p, const struct peer *peer);
 void peer_ping(struct peers *p, struct peer *peer);
+/* peer_committed.c: decides what a caller with another secret is told. */
+void peers_set_refusal(struct peers *p, bool has_majority);
 
 #endif

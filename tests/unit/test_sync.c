@@ -279,9 +279,18 @@ static void test_mode_on(void **unused)
     expect_keep(&s);
     s.v.peers[1].lsn = 3000; /* further, but the present one stays */
     expect_keep(&s);
-    s.v.peers[1].priority = 2; /* preferred: nobody is listed until it is confirmed */
-    expect_publish(&s, "", 0);
-    scene_listed(&s, NULL, NULL, 0);
+    s.v.peers[1].priority = 2;
+    s.v.peers[1].returning = true;
+    expect_keep(&s);
+    s.v.peers[1].returning = false; /* preferred: n2 stays listed until it is confirmed */
+    expect_set(&s, "2 (n2,n3)");
+    scene_loaded(&s, "2 (n2,n3)");
+    expect_keep(&s);
+    s.v.peers[1].waited = true;
+    expect_publish(&s, "n2,n3", 0);
+    scene_listed(&s, "n2", "n3", 0);
+    expect_publish(&s, "n3", 0);
+    scene_listed(&s, "n3", NULL, 0);
     expect_set(&s, "n3");
 }
 
@@ -372,7 +381,7 @@ static void test_quorum(void **unused)
     scene_loaded(&s, "ANY 1 (n2,n3)");
     s.v.peers[0].waited = true;
     s.v.peers[1].flush_lsn = 1;
-    expect_publish(&s, "n2", 1); /* what the other alone has acknowledged is not known to n2 */
+    expect_publish(&s, "n2,n3", 1); /* what the other alone has acknowledged is not known to n2 */
     s.v.peers[1].flush_lsn = 2000;
     s.v.peers[1].waited = true;
     expect_publish(&s, "n2,n3", 1);
@@ -414,7 +423,10 @@ static void test_returning_standby_leaves_a_successor(void **unused)
     scene_loaded(&s, "ANY 1 (n2)");
     scene_listed(&s, "n2", NULL, 0);
     expect_keep(&s);
-    scene_peer(&s, "n3", "");
+    scene_peer(&s, "n3", "")->returning = true;
+    expect_keep(&s);
+    s.v.peers[1].returning = false;
+    s.v.peers[1].flush_lsn = 1; /* less than n2 had when it became the only one */
     expect_publish(&s, "n2,n3", 1);
     scene_listed(&s, "n2", "n3", 1);
     expect_set(&s, "ANY 1 (n2,n3)");
@@ -968,6 +980,17 @@ static void check_sites(const struct walk *k, const struct world *w, const struc
         assert_true(has_successor(&next));
 }
 
+/* While the listed standbys stream, and the record agrees with PostgreSQL, no other standby takes its successor away. */
+static void check_successor(const struct walk *k, const struct world *w, const struct sync_step *step)
+{
+    struct record next = record_from(&step->record);
+    bool all_stream = (w->record.standbys & ~w->streaming) == 0;
+    bool at_rest = w->loaded.names == w->record.standbys && w->loaded.n + w->record.quorum >= __builtin_popcount(w->record.standbys);
+
+    if (k->modes_nr == 1 && w->open && step->action == SYNC_PUBLISH && has_successor(&w->record) && all_stream && at_rest)
+        assert_true(has_successor(&next));
+}
+
 static void act(struct walk *k, const struct world *w)
 {
     struct sync_step step, more;
@@ -979,8 +1002,10 @@ static void act(struct walk *k, const struct world *w)
         sync_decide(&e.view, &step);
     else
         sync_prepare(&e.view, &step);
-    if (k->mutant == NONE)
+    if (k->mutant == NONE) {
         check_sites(k, w, &step);
+        check_successor(k, w, &step);
+    }
     if (step.action == SYNC_SET && k->mutant == PUBLISH_FIRST && w->open && !step.user) {
         struct rule r = rule_from(step.names);
 

@@ -306,6 +306,8 @@ static int compare_peers(const void *x, const void *y)
     const struct sync_peer *a = *(const struct sync_peer *const *)x;
     const struct sync_peer *b = *(const struct sync_peer *const *)y;
 
+    if (a->returning != b->returning)
+        return a->returning ? 1 : -1;
     if (a->priority != b->priority)
         return a->priority > b->priority ? -1 : 1;
     if (a->state_rank != b->state_rank)
@@ -372,9 +374,19 @@ static void add_best(const struct sync_view *v, const struct sync_peer **list, u
         add(rule->names, &rule->names_nr, best->name);
 }
 
-/* S81. Listed standbys of a standby site leave only when the record would have a successor without them. Until then
- * commits wait for them in addition. */
-static void keep_leaving(const struct sync_view *v, const struct state_sync *base, struct sync_rule *rule)
+/* Whether a standby that the goal leaves out could go on confirming commits. It is in a standby site (S81), or in mode
+ * `on` a candidate that has to make room for a preferred one. */
+static bool may_stay(const struct sync_view *v, const struct sync_peer *p, const struct sync_peer **list, unsigned n)
+{
+    if (v->site_mode == SITES_STANDBY && rule_has(&v->remote, p->name))
+        return counts(v, p);
+    return v->mode == SYNC_ON && p->waited && ANY_OF(list, n, candidate, *candidate == p);
+}
+
+/* Such a standby leaves only when the record would have a successor without it. Until then commits wait for it in
+ * addition. */
+static void keep_leaving(const struct sync_view *v, const struct state_sync *base, const struct sync_peer **list,
+                         unsigned n, struct sync_rule *rule)
 {
     unsigned staying = 0;
 
@@ -383,7 +395,7 @@ static void keep_leaving(const struct sync_view *v, const struct state_sync *bas
     if (staying > base->quorum)
         return;
     for (const struct sync_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
-        if (rule_has(&v->remote, p->name) && counts(v, p) && sync_lists(base, p->name)) {
+        if (sync_lists(base, p->name) && !rule_has(rule, p->name) && may_stay(v, p, list, n)) {
             add(rule->names, &rule->names_nr, p->name);
             rule->n++;
         }
@@ -407,13 +419,13 @@ static void goal(const struct sync_view *v, const struct state_sync *base, struc
     remote = ret->names_nr > 0;
     if (remote && v->mode == SYNC_ON) /* so that the loss of a host leaves the primary in its site */
         add_best(v, list, n, false, ret);
-    for (unsigned pass = 0; pass < 2; pass++) {
-        for (unsigned i = 0; i < n; i++) {
-            if (v->mode == SYNC_ON ? ret->names_nr < count
-                                   : list[i]->nofailover == (pass == 1) && (pass == 0 || ret->names_nr < count))
-                add(ret->names, &ret->names_nr, list[i]->name);
-        }
+    /* An election needs the vote of each standby in a quorum, so one that could not vote is taken only to fill it up. */
+    for (unsigned i = 0; v->mode == SYNC_QUORUM && i < n; i++) {
+        if (!list[i]->nofailover && !list[i]->returning)
+            add(ret->names, &ret->names_nr, list[i]->name);
     }
+    for (unsigned i = 0; i < n && ret->names_nr < count; i++)
+        add(ret->names, &ret->names_nr, list[i]->name);
     ret->n = ret->names_nr < count || v->mode == SYNC_ON ? ret->names_nr : count;
     require_remote(v, ret);
     if ((ret->n == 0 && v->strict) || (!remote && v->remote_required)) {
@@ -421,32 +433,25 @@ static void goal(const struct sync_view *v, const struct state_sync *base, struc
         step->blocked = true;
     } else if (ret->n == 0) {
         ret->names_nr = 0;
-    } else if (v->site_mode == SITES_STANDBY) {
-        keep_leaving(v, base, ret);
+    } else {
+        keep_leaving(v, base, list, n, ret);
     }
     assert(!(remote || v->remote_required) || ret->n > home_names(v, ret)); /* S82 */
     for (const struct sync_peer *p = v->peers; p < v->peers + v->peers_nr; p++)
         assert(!p->suspect || p->waited || step->blocked || !rule_has(ret, p->name)); /* L21 */
 }
 
-/* The standby of that name, if it has everything that was acknowledged before PostgreSQL used its present value. */
-static const struct sync_peer *caught_up(const struct sync_view *v, const char *name)
+static const struct sync_peer *find_peer(const struct sync_view *v, const char *name)
 {
-    for (unsigned i = 0; v->loaded_lsn != 0 && i < v->peers_nr; i++) {
-        const struct sync_peer *p = &v->peers[i];
-
-        if (strcasecmp(p->name, name) == 0)
-            return p->flush_lsn >= v->loaded_lsn ? p : NULL;
-    }
-    return NULL;
+    return FIRST_OF(v->peers, v->peers_nr, p, strcasecmp(p->name, name) == 0);
 }
 
-/* Has caught up, and counts under the present value. */
+/* Has everything that was acknowledged before PostgreSQL used its present value, and counts under that value. */
 static bool confirmed(const struct sync_view *v, const struct sync_rule *loaded, const char *name)
 {
-    const struct sync_peer *p = caught_up(v, name);
+    const struct sync_peer *p = find_peer(v, name);
 
-    return p != NULL && p->waited && rule_has(loaded, name);
+    return p != NULL && v->loaded_lsn != 0 && p->flush_lsn >= v->loaded_lsn && p->waited && rule_has(loaded, name);
 }
 
 /* ---- steps ---- */
@@ -538,7 +543,7 @@ static void next_record(const struct sync_view *v, const struct state_sync *base
     /* The quorum must rise for a standby that commits are about to wait for, which could leave nobody to be promoted. That
      * standby enters with one more vote instead: every new quorum then contains an old one, whatever it lacks itself. */
     for (unsigned i = 0; v->mode == SYNC_QUORUM && i < wish->names_nr; i++) {
-        const struct sync_peer *p = caught_up(v, wish->names[i]);
+        const struct sync_peer *p = find_peer(v, wish->names[i]);
 
         if (p != NULL && p->usable && !has(ret->standbys, ret->standbys_nr, p->name) &&
             floor < least_quorum_for_both(ret, loaded, wish)) {

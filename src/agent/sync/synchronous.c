@@ -99,6 +99,9 @@ static void view_peers(const struct agent *a, const struct ha_view *v, struct sy
         if (peer->lsn < next.flush_lsn && readmission(a, peer->name) != 0)
             next.flush_lsn = peer->lsn;
         next.waited = next.state_rank > state_rank("potential");
+        /* An idle primary may send nothing that would end the standby's doubt. */
+        next.returning = peer->maybe_short && !peer->in_sync && !next.waited &&
+                         (!peer->streaming || next.flush_lsn < v->pg->flush_lsn);
         memcpy(next.name, peer->name, sizeof(next.name));
         while (p < s->peers + s->peers_nr && strcmp(p->name, peer->name) != 0)
             p++;

@@ -95,6 +95,7 @@ target_sources(core PRIVATE
   pooler/move.c
   pooler/pooler.c
   sync/arrival.c
+  sync/expected.c
   sync/sync_plan.c
   vip/vip_claim.c
   slots/slots_plan.c

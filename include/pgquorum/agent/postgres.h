@@ -9,6 +9,7 @@
 #include "pgquorum/raft/timeline.h"
 #include <stdbool.h>
 #include <stdint.h>
+#include <string.h>
 
 /* The PostgreSQL port: what the agent knows of its local server and what it can order. The real one is
  * src/agent/postgres/pg.c, the simulator has its own. Long operations are orders: one at a time, with
@@ -33,6 +34,12 @@ struct pg_sender { /* a row of pg_stat_replication */
     int pid, sync_priority;
     uint64_t sent_lsn, write_lsn, flush_lsn, replay_lsn;
 };
+
+/* Whether commits wait for this sender under the server's present synchronous_standby_names. */
+static inline bool sender_is_awaited(const struct pg_sender *sender)
+{
+    return strcmp(sender->sync_state, "quorum") == 0 || strcmp(sender->sync_state, "sync") == 0;
+}
 
 struct pg_slot {
     char name[NAME_LEN];

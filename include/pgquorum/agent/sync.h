@@ -69,7 +69,7 @@ static inline uint64_t sync_silence_ms(uint32_t ttl_ms)
     return ttl_ms > 3000 ? ttl_ms - 1000 : 2000;
 }
 
-struct sync_peer { /* a member that streams from us, or is expected to after a promotion */
+struct sync_peer { /* a member that streams from us, or is expected to (expected.h) */
     char name[NAME_LEN];
     bool usable;    /* its agent says it runs, may be synchronous and does not ask to be released */
     bool nofailover;

@@ -677,7 +677,13 @@ void sync_prepare(const struct sync_view *v, struct sync_step *ret)
         publish(ret, &first);
         return;
     }
-    rule_of_record(v, v->record, &rule);
+    /* Nobody may be promoted after a reopening, but commits still wait for the standbys that are expected (L20). */
+    if (v->reopen)
+        goal(v, v->record, &rule, ret);
+    else
+        rule_of_record(v, v->record, &rule);
+    ret->blocked = false; /* no commit waits yet */
+    assert(sync_agree(v->record, &rule));
     sync_rule_text(&rule, v->mode == SYNC_QUORUM, text);
     if (v->wanted == NULL || strcmp(v->wanted, text) != 0) {
         set_names(ret, text);

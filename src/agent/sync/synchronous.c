@@ -14,7 +14,6 @@
 
 enum { HURRY_MS = 100, SETTLE_MS = 5000 };
 enum { EXPECTED_MS = 15000 }; /* for the standby of a major upgrade to start */
-enum { FOLLOW_MS = 3000 };    /* for a standby to be compared with a new primary, and to stream from it */
 enum { APART_MS = 1200 };     /* more than the time between two statuses */
 
 static bool holds(const struct ha_view *v)
@@ -98,7 +97,7 @@ static void view_peers(const struct agent *a, const struct ha_view *v, struct sy
         /* The walsender may still be that of the lost host, until wal_sender_timeout. */
         if (peer->lsn < next.flush_lsn && readmission(a, peer->name) != 0)
             next.flush_lsn = peer->lsn;
-        next.waited = next.state_rank > state_rank("potential");
+        next.waited = sender_is_awaited(sender);
         /* An idle primary may send nothing that would end the standby's doubt. */
         next.returning = peer->maybe_short && !peer->in_sync && !next.waited &&
                          (!peer->streaming || next.flush_lsn < v->pg->flush_lsn);
@@ -113,30 +112,16 @@ static void view_peers(const struct agent *a, const struct ha_view *v, struct sy
     }
 }
 
-/* A standby of the inherited set may be restarting to follow, or withhold itself until it is compared (fork_gate.h). */
-static bool may_follow(const struct ha_view *v, const struct ha_peer *p)
+/* L20. Expected standbys count as if they streamed, so that no commit is acknowledged alone. They rank last, and have
+ * confirmed nothing. A primary that commits alone already does not stop for them. */
+static void view_expected(const struct agent *a, const struct ha_view *v, struct sync_view *s)
 {
-    const uint32_t lasting = OBSTACLE_BIT(OBSTACLE_DIVERGED) | OBSTACLE_BIT(OBSTACLE_REINIT) |
-                             OBSTACLE_BIT(OBSTACLE_STOPPING) | OBSTACLE_BIT(OBSTACLE_WRONG_DATA);
-    bool runs = p->running || (p->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0;
-
-    return p->fresh && !p->nostream && (p->replicatefrom[0] == 0 || strcmp(p->replicatefrom, v->name) == 0) &&
-           (p->obstacles & lasting) == 0 && !ha_peer_outdated(v, p) &&
-           (p->sync_usable || (p->in_sync && p->data_standby && runs));
-}
-
-/* L20. For a moment after a promotion such standbys count as if they streamed, so that no commit is acknowledged alone.
- * They rank last, and have confirmed nothing. */
-static void view_expected(struct agent *a, const struct ha_view *v, struct sync_view *s)
-{
-    if (a->sync.follow_ms == UINT64_MAX)
-        a->sync.follow_ms = v->now_ms + FOLLOW_MS;
-    if (v->now_ms >= a->sync.follow_ms || s->wanted == NULL || s->wanted[0] == 0)
+    if (s->open && (s->wanted == NULL || s->wanted[0] == 0))
         return;
     for (const struct ha_peer *peer = v->peers; peer < v->peers + v->peers_nr; peer++) {
         struct sync_peer *p = s->peers;
 
-        if (!may_follow(v, peer))
+        if (!expected_includes(&a->sync.expected, v, peer))
             continue;
         while (p < s->peers + s->peers_nr && strcmp(p->name, peer->name) != 0)
             p++;
@@ -158,7 +143,7 @@ static void view_confirming(struct agent *a, const struct ha_view *v, struct syn
     EACH_OF(v->pg->senders, v->pg->senders_nr, sender) {
         const struct ha_peer *peer = peer_of(v, sender->application_name);
 
-        if (strcmp(sender->state, "streaming") != 0 || state_rank(sender->sync_state) <= state_rank("potential"))
+        if (strcmp(sender->state, "streaming") != 0 || !sender_is_awaited(sender))
             continue;
         s->confirming++;
         s->unreported += peer == NULL || (a->settings.founding && !(peer->fresh && peer->running));
@@ -195,7 +180,7 @@ static void note_loaded(struct agent *a, const struct ha_view *v, bool open)
 
 /* S83. During a switchover to a site commits wait for two sites, in any mode, but never for a site that is lost. In a
  * primary that is about to open they also wait for a remote standby that is about to follow. */
-static void view_sites(const struct ha_view *v, bool open, struct sync_view *s)
+static void view_sites(const struct agent *a, const struct ha_view *v, bool open, struct sync_view *s)
 {
     bool promised = ha_view_two_sites(v), follows = false;
 
@@ -209,7 +194,7 @@ static void view_sites(const struct ha_view *v, bool open, struct sync_view *s)
         if (!sites_differ(p->site, v->cluster.home))
             continue;
         memcpy(s->remote.names[s->remote.names_nr++], p->name, NAME_LEN);
-        follows = follows || may_follow(v, p);
+        follows = follows || expected_may_follow(&a->sync.expected, v, p);
     }
     s->remote_required = promised && (s->strict || (follows && !open));
 }
@@ -261,7 +246,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
     s->fenced = !s->out && !sync->unsettled && sync->published != 0 && sync->published == state->sync.version &&
                 sync->published_epoch == v->lock.epoch && !outdated;
     s->reopen = !open && strcmp(state->sync.primary, v->name) == 0 && sync->reopen_epoch == v->lock.epoch;
-    view_sites(v, open, s);
+    view_sites(a, v, open, s);
     if (open) {
         view_peers(a, v, s);
         view_expected(a, v, s);
@@ -269,11 +254,10 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
         view_confirming(a, v, s);
         return;
     }
-    if (v->pg->order != PG_ORDER_PROMOTE)
-        sync->follow_ms = v->pg->standby_signal || s->remote_required ? UINT64_MAX : 0;
+    view_expected(a, v, s);
     s->no_standby = true;
     for (unsigned i = 0; i < v->peers_nr; i++)
-        s->no_standby = s->no_standby && !may_follow(v, &v->peers[i]);
+        s->no_standby = s->no_standby && !expected_may_follow(&sync->expected, v, &v->peers[i]);
 }
 
 /* A listed standby is gone by its own word, but PostgreSQL has not noticed yet; or the other way round. */
@@ -348,6 +332,7 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
     v->sync.primary = v->sync.member && strcmp(record->primary, v->name) == 0;
     gather_asked(a, v);
     arrivals_advance(&a->sync.arrivals, v);
+    expected_advance(&a->sync.expected, v, record, &a->sync.arrivals);
     /* An old answer may show a value that has been cleared since, and standbys that have fallen behind. */
     note_loaded(a, v, known && !pg->query_failing && pg->query_ms >= a->sync.wanted_ms);
     a->sync.step.action = SYNC_KEEP;
@@ -365,7 +350,7 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
     if (open) {
         if (known && !expects_standby(a, v, &s))
             sync_decide(&s, &a->sync.step);
-        a->sync.hurry = in_change(&s, v);
+        a->sync.hurry = in_change(&s, v) || expected_awaits_connection(&a->sync.expected);
         v->sync.ready = true;
     } else if (pg->run == PG_RUN_NONE || up) {
         sync_prepare(&s, &a->sync.step);
@@ -395,8 +380,7 @@ void agent_sync_status(const struct agent *a, struct member_status *s)
     if (stalled == NULL || !pg_is_open(v->pg))
         return;
     for (const struct pg_sender *sender = v->pg->senders; sender < v->pg->senders + v->pg->senders_nr; sender++)
-        confirming += state_rank(sender->sync_state) > state_rank("potential") &&
-                      !is_stalled(a, peer_of(v, sender->application_name));
+        confirming += sender_is_awaited(sender) && !is_stalled(a, peer_of(v, sender->application_name));
     sync_rule_parse(v->pg->sync_names, &rule);
     for (unsigned i = 0; confirming < rule.n && i < rule.names_nr; i++) {
         if (is_stalled(a, peer_of(v, rule.names[i])))
@@ -553,8 +537,7 @@ void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_pl
         if (v->peers[i].in_sync && v->peers[i].sync_usable)
             agent_wake_at(a, v->peers[i].silent_ms);
     }
-    if (a->sync.follow_ms > v->now_ms)
-        agent_wake_at(a, a->sync.follow_ms);
+    agent_wake_at(a, expected_due_ms(&a->sync.expected, v->now_ms));
     if (a->sync.hurry) {
         if (v->now_ms >= a->refresh_ms + HURRY_MS) {
             a->refresh_ms = v->now_ms;

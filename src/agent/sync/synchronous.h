@@ -6,6 +6,7 @@
 
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/agent/arrival.h"
+#include "pgquorum/agent/expected.h"
 #include "pgquorum/agent/policy/decide.h"
 #include "pgquorum/agent/sync.h"
 
@@ -28,11 +29,11 @@ struct agent_sync {
     unsigned unreported;   /* as in the last sync_view */
     uint64_t settling_ms;  /* until then, the sync_view is `settling` */
     uint64_t expected_ms;  /* until then the record stays as a major upgrade has set it */
-    uint64_t follow_ms;    /* until then standbys are expected to follow a promotion; UINT64_MAX before it */
     uint64_t asked_ms;     /* when this standby asked to leave the set; 0 if it has not */
     char let_go[NAME_LEN]; /* a standby that is to be removed */
     uint64_t let_go_ms;    /* until then, that standby is not used */
     struct arrivals arrivals;
+    struct expected expected;
     struct log_once said;
     bool blocked;
 };

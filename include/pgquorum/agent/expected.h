@@ -1,0 +1,53 @@
+/* Which standbys a primary's commits wait for although they do not stream (L20). Without that, a primary that has just
+ * opened, or whose connections have broken, would commit alone until a standby has caught up. Whether such a standby may
+ * be elected is another matter, which sync.h decides. Pure.
+ *
+ *   streams, and commits wait for it --- it stops streaming, or the primary opens ---> expected
+ *   expected --- it streams -----------------------------------------------------------> as above
+ *   expected --- no progress for EXPECTED_FOLLOW_MS, or EXPECTED_CATCH_UP_MS pass -----> not until it streams again
+ *
+ * In the first EXPECTED_FOLLOW_MS after the primary has opened, every standby that may follow it is expected. */
+#ifndef PGQUORUM_EXPECTED_H
+#define PGQUORUM_EXPECTED_H
+
+#include "pgquorum/agent/arrival.h"
+#include "pgquorum/agent/policy/view.h"
+#include "pgquorum/raft/state.h"
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum {
+    EXPECTED_FOLLOW_MS = 3000,     /* for a standby to be compared with the primary, and to connect */
+    EXPECTED_CATCH_UP_MS = 120000, /* for a batch job to end, whose WAL outruns the link */
+};
+
+struct expected_standby {
+    uint64_t id;          /* of the member */
+    bool synchronous;     /* commits waited for it when it last streamed, and have not stopped expecting it */
+    bool connected;       /* it has a walsender */
+    uint64_t apart_ms;    /* since when it does not stream from the open primary; 0: it does, or none is open */
+    uint64_t advanced_ms; /* when it last made progress since then */
+    uint64_t position;    /* changes when it receives or replays WAL */
+};
+
+/* Starts zeroed. */
+struct expected {
+    uint64_t opening_ends_ms; /* EXPECTED_FOLLOW_MS after the primary has opened; UINT64_MAX before that */
+    unsigned nr;
+    struct expected_standby list[MEMBERS_MAX];
+};
+
+/* Takes each view. `record` is the applied synchronous set. */
+void expected_advance(struct expected *e, const struct ha_view *v, const struct state_sync *record,
+                      const struct arrivals *arrivals);
+/* Whether this member is about to stream from this node, as far as its agent knows. */
+bool expected_may_follow(const struct expected *e, const struct ha_view *v, const struct ha_peer *p);
+/* Whether commits wait for this member even if it does not stream. Before the primary opens: whether they will. */
+bool expected_includes(const struct expected *e, const struct ha_view *v, const struct ha_peer *p);
+/* When the next wait can end; UINT64_MAX if there is none. */
+uint64_t expected_due_ms(const struct expected *e, uint64_t now_ms);
+/* Whether a standby has to connect soon, which only a status query can show. */
+bool expected_awaits_connection(const struct expected *e);
+
+#endif

@@ -1,0 +1,132 @@
+/* Follows the standbys that commits wait for while they connect and catch up (expected.h). */
+
+#include "pgquorum/agent/expected.h"
+
+#include "pgquorum/agent/arrival.h"
+#include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/view.h"
+#include "pgquorum/agent/postgres.h"
+#include "pgquorum/base/array.h"
+
+#include <assert.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/param.h>
+
+static struct expected_standby standby_of(const struct expected *e, uint64_t id)
+{
+    const struct expected_standby *known = FIND_BY(e->list, e->nr, id, id);
+
+    return known != NULL ? *known : (struct expected_standby){.id = id};
+}
+
+static bool is_opening(const struct expected *e, const struct ha_view *v)
+{
+    return v->now_ms < e->opening_ends_ms;
+}
+
+/* While the primary opens, a standby may be restarting to follow it, or withhold itself until it is compared
+ * (fork_gate.h). Later those would mean that it leaves. */
+bool expected_may_follow(const struct expected *e, const struct ha_view *v, const struct ha_peer *p)
+{
+    const uint32_t lasting = OBSTACLE_BIT(OBSTACLE_DIVERGED) | OBSTACLE_BIT(OBSTACLE_REINIT) |
+                             OBSTACLE_BIT(OBSTACLE_STOPPING) | OBSTACLE_BIT(OBSTACLE_WRONG_DATA);
+    bool runs = p->running || (p->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0;
+    bool was_synchronous = p->in_sync || standby_of(e, p->id).synchronous;
+
+    if (!p->fresh || p->nostream || (p->obstacles & lasting) != 0 || ha_peer_outdated(v, p))
+        return false;
+    if (p->replicatefrom[0] != '\0' && strcmp(p->replicatefrom, v->name) != 0)
+        return false;
+    return p->sync_usable || (is_opening(e, v) && was_synchronous && p->data_standby && runs);
+}
+
+/* The walsender of a member in this state; NULL none. */
+static const struct pg_sender *sender_in(const struct pg_facts *pg, const char *name, const char *state)
+{
+    return FIRST_OF(pg->senders, pg->senders_nr, s,
+                    strcmp(s->state, state) == 0 && strcasecmp(s->application_name, name) == 0);
+}
+
+static uint64_t wait_ends_ms(const struct expected_standby *s)
+{
+    assert(s->apart_ms != 0 && s->advanced_ms >= s->apart_ms);
+    return MIN(s->advanced_ms + EXPECTED_FOLLOW_MS, s->apart_ms + EXPECTED_CATCH_UP_MS);
+}
+
+/* A standby connects only when it has replayed all WAL that it has, so its replay counts as progress too. A connected
+ * one advances unless arrival.h finds that it has stalled. */
+static struct expected_standby advance(const struct expected *e, const struct ha_view *v, const struct ha_peer *p,
+                                       bool stalled)
+{
+    const struct pg_sender *streaming = sender_in(v->pg, p->name, "streaming");
+    struct expected_standby s = standby_of(e, p->id);
+    uint64_t position = p->lsn + p->replayed_lsn;
+
+    if (streaming != NULL)
+        return (struct expected_standby){.id = p->id, .synchronous = sender_is_awaited(streaming), .connected = true};
+    s.connected = sender_in(v->pg, p->name, "catchup") != NULL;
+    if (s.apart_ms == 0)
+        s.apart_ms = s.advanced_ms = v->now_ms;
+    if (s.connected || position != s.position)
+        s.advanced_ms = v->now_ms;
+    s.position = position;
+    if (stalled || v->now_ms >= wait_ends_ms(&s) || (!is_opening(e, v) && !expected_may_follow(e, v, p)))
+        s.synchronous = false;
+    return s;
+}
+
+void expected_advance(struct expected *e, const struct ha_view *v, const struct state_sync *record,
+                      const struct arrivals *arrivals)
+{
+    bool ours = strcmp(record->primary, v->name) == 0;
+    struct expected_standby next[MEMBERS_MAX];
+
+    if (!v->lock.ours) {
+        *e = (struct expected){0};
+        return;
+    }
+    if (!pg_is_open(v->pg))
+        e->opening_ends_ms = UINT64_MAX;
+    else if (e->opening_ends_ms == UINT64_MAX)
+        e->opening_ends_ms = v->now_ms + EXPECTED_FOLLOW_MS;
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        const struct ha_peer *p = &v->peers[i];
+        bool listed = ours && p->in_sync;
+
+        /* The record is emptied before a stopped primary starts, so what it has listed is remembered here. */
+        if (pg_is_open(v->pg))
+            next[i] = advance(e, v, p, arrival_of(arrivals, p->id).suspect);
+        else
+            next[i] = (struct expected_standby){.id = p->id, .synchronous = listed || standby_of(e, p->id).synchronous};
+    }
+    memcpy(e->list, next, v->peers_nr * sizeof(next[0]));
+    e->nr = v->peers_nr;
+}
+
+bool expected_includes(const struct expected *e, const struct ha_view *v, const struct ha_peer *p)
+{
+    struct expected_standby s = standby_of(e, p->id);
+
+    if (!expected_may_follow(e, v, p))
+        return false;
+    if (!pg_is_open(v->pg))
+        return s.synchronous;
+    return is_opening(e, v) || (s.synchronous && s.apart_ms != 0);
+}
+
+uint64_t expected_due_ms(const struct expected *e, uint64_t now_ms)
+{
+    uint64_t due_ms = e->opening_ends_ms > now_ms ? e->opening_ends_ms : UINT64_MAX;
+
+    EACH_OF(e->list, e->nr, s) {
+        if (s->synchronous && s->apart_ms != 0)
+            due_ms = MIN(due_ms, wait_ends_ms(s));
+    }
+    return due_ms;
+}
+
+bool expected_awaits_connection(const struct expected *e)
+{
+    return ANY_OF(e->list, e->nr, s, s->synchronous && s->apart_ms != 0 && !s->connected);
+}

@@ -1,0 +1,135 @@
+/* Commits go on waiting for a standby that was synchronous just before, while it connects and advances (L20). */
+
+#include "pgquorum/agent/expected.h"
+#include "scene.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+static struct scene s;
+static struct expected expected;
+static struct arrivals arrivals;
+static struct state_sync record;
+static struct ha_peer *n2;
+
+static bool expected_after(uint64_t ms)
+{
+    s.v.now_ms += ms;
+    expected_advance(&expected, &s.v, &record, &arrivals);
+    return expected_includes(&expected, &s.v, n2);
+}
+
+static void set_sender(const char *state, const char *sync_state)
+{
+    s.pg.senders_nr = 1;
+    snprintf(s.pg.senders[0].application_name, NAME_LEN, "n2");
+    snprintf(s.pg.senders[0].state, sizeof(s.pg.senders[0].state), "%s", state);
+    snprintf(s.pg.senders[0].sync_state, sizeof(s.pg.senders[0].sync_state), "%s", sync_state);
+}
+
+/* n1 holds the lock, and its primary has crashed. */
+static int crashed_primary(void **state)
+{
+    (void)state;
+    scene_init(&s);
+    s.v.lock.phase = LOCK_HELD;
+    s.v.lock.ours = true;
+    s.pg.run = PG_RUN_NONE;
+    s.pg.recovery = s.pg.standby_signal = false;
+    n2 = scene_peer(&s, "n2");
+    n2->id = 2;
+    n2->sync_usable = true;
+    expected = (struct expected){0};
+    arrivals = (struct arrivals){0};
+    record = (struct state_sync){.active = true, .primary = "n1"};
+    return 0;
+}
+
+static void recover_with_n2_listed(void)
+{
+    n2->in_sync = true;
+    assert_true(expected_after(0));
+    n2->in_sync = false;
+    assert_true(expected_after(2 * EXPECTED_CATCH_UP_MS)); /* the recovery does not count */
+    s.pg.run = PG_RUN_UP;
+    assert_true(expected_after(0));
+}
+
+static void test_it_waits_for_a_standby_that_catches_up(void **state)
+{
+    (void)state;
+    recover_with_n2_listed();
+    set_sender("catchup", "quorum");
+    assert_true(expected_after(EXPECTED_CATCH_UP_MS - 1));
+    assert_false(expected_after(1));
+    assert_false(expected_after(1000));
+}
+
+static void test_it_waits_for_a_standby_that_replays(void **state)
+{
+    (void)state;
+    recover_with_n2_listed();
+    for (unsigned i = 0; i < 5; i++) {
+        n2->replayed_lsn++;
+        assert_true(expected_after(EXPECTED_FOLLOW_MS - 1));
+    }
+    assert_true(expected_awaits_connection(&expected));
+    assert_int_equal(expected_due_ms(&expected, s.v.now_ms), s.v.now_ms + EXPECTED_FOLLOW_MS);
+    assert_false(expected_after(EXPECTED_FOLLOW_MS));
+    set_sender("catchup", "async"); /* too late: commits have gone on */
+    assert_false(expected_after(1000));
+}
+
+static void test_it_does_not_wait_for_a_standby_that_stalls_or_stops(void **state)
+{
+    recover_with_n2_listed();
+    set_sender("catchup", "quorum");
+    assert_true(expected_after(EXPECTED_FOLLOW_MS));
+    arrivals = (struct arrivals){.nr = 1, .list = {{.id = 2, .suspect = true}}};
+    assert_false(expected_after(1));
+
+    crashed_primary(state);
+    recover_with_n2_listed();
+    set_sender("catchup", "quorum");
+    assert_true(expected_after(EXPECTED_FOLLOW_MS));
+    n2->sync_usable = false;
+    assert_false(expected_after(1));
+}
+
+static void test_a_standby_that_was_away_stalls_no_commit(void **state)
+{
+    (void)state;
+    assert_false(expected_after(0));
+    s.pg.run = PG_RUN_UP;
+    set_sender("catchup", "async");
+    (void)expected_after(0);
+    assert_false(expected_after(EXPECTED_FOLLOW_MS));
+}
+
+static void test_a_broken_connection_is_awaited(void **state)
+{
+    (void)state;
+    s.pg.run = PG_RUN_UP;
+    set_sender("streaming", "quorum");
+    assert_false(expected_after(0)); /* it counts by itself */
+    s.pg.senders_nr = 0;
+    assert_true(expected_after(10000));
+    set_sender("catchup", "quorum");
+    assert_true(expected_after(10000));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(test_it_waits_for_a_standby_that_catches_up, crashed_primary),
+        cmocka_unit_test_setup(test_it_waits_for_a_standby_that_replays, crashed_primary),
+        cmocka_unit_test_setup(test_it_does_not_wait_for_a_standby_that_stalls_or_stops, crashed_primary),
+        cmocka_unit_test_setup(test_a_standby_that_was_away_stalls_no_commit, crashed_primary),
+        cmocka_unit_test_setup(test_a_broken_connection_is_awaited, crashed_primary),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -19,6 +19,7 @@ enum {
     TICK_MS = 250,
     STAGGER_MS = 100,   /* after a change the members try one after another, and after the standbys have connected */
     WALK_STEP_MS = 200, /* between two databases after a change, so that a new primary is not kept busy */
+    HOLD_MS = 5000,     /* a change of leader brings several reloads, and clients that all log in at once */
     SPACING_MS = 30000, /* a trial with many targets makes one attempt in this time, on average */
     LOGGED_FACTOR = 4,  /* with log_connections, each interval is so much longer */
     UNTRIED_MS = 25000,
@@ -79,9 +80,10 @@ static void drop_targets(struct trial_lane *lane, struct trial_target **at, cons
     }
 }
 
-static void note_change(struct pass *p, struct trial_target *target, uint64_t settings)
+/* `delay_ms` puts the attempt off. */
+static void note_change(struct pass *p, struct trial_target *target, uint64_t settings, uint64_t delay_ms)
 {
-    uint64_t due_ms = p->start_ms;
+    uint64_t due_ms = p->start_ms + delay_ms;
 
     if (trial_row_of(p->lane)->against == AGAINST_DATABASES)
         due_ms += (uint64_t)p->changes * WALK_STEP_MS;
@@ -112,7 +114,7 @@ static struct trial_target *find_or_add(struct pass *p, const char *name, uint64
                                     .early_ms = UINT64_MAX,
                                     .history.unproven_since_ms = p->lane->trials->now_ms};
     snprintf(target->name, sizeof(target->name), "%s", name);
-    note_change(p, target, settings);
+    note_change(p, target, settings, 0);
     *p->at = target;
     p->lane->targets_nr++;
     return target;
@@ -120,6 +122,7 @@ static struct trial_target *find_or_add(struct pass *p, const char *name, uint64
 
 static void want_target(struct pass *p, const char *name, const struct agent_member *server)
 {
+    const struct trials *t = p->lane->trials;
     uint64_t settings = p->settings + server->status->login_settings, due_ms;
     struct trial_target *target = find_or_add(p, name, server->status->postmaster_start_us, settings);
 
@@ -127,7 +130,7 @@ static void want_target(struct pass *p, const char *name, const struct agent_mem
         return;
     p->at = &target->next;
     if (target->settings != settings)
-        note_change(p, target, settings);
+        note_change(p, target, settings, t->held_until_ms > t->now_ms ? t->held_until_ms - t->now_ms : 0);
     if (target->requests != requests_of(p->lane))
         target->early_ms = MIN(target->early_ms, p->start_ms);
     p->overdue += trial_attempt_watch(target);
@@ -322,6 +325,17 @@ static bool may_begin(const struct pass *p)
            !ANY_OF(t->lanes, TRIALS, other, other->running != NULL && is_local(other));
 }
 
+/* Holds back the trials that changed settings would repeat, while the leader changes. */
+static void note_lock(struct trials *t, const struct state_lock *lock)
+{
+    bool changed = lock->epoch != t->epoch || lock->phase != t->lock_phase;
+
+    if (changed && t->epoch != 0)
+        t->held_until_ms = t->now_ms + HOLD_MS;
+    t->epoch = lock->epoch;
+    t->lock_phase = lock->phase;
+}
+
 void trials_run(struct trials *t, uint64_t now_ms)
 {
     struct agent_member members[MEMBERS_MAX];
@@ -334,6 +348,7 @@ void trials_run(struct trials *t, uint64_t now_ms)
     if (t->pg == NULL || now_ms < t->due_ms)
         return;
     t->due_ms = now_ms + TICK_MS;
+    note_lock(t, &agent_state(t->agent)->lock);
     n = agent_members(t->agent, members, MEMBERS_MAX);
     EACH_OF(members, n, m) {
         if (m->self && m->status != NULL && m->status->state == PG_RUNNING)

@@ -8,6 +8,7 @@
 
 #include "os/sqlrun.h"
 #include "pgquorum/agent/findings/trials.h"
+#include "pgquorum/raft/state.h"
 
 /* All that a lane's published outcome depends on, besides the targets' results and errors. */
 struct trial_summary {
@@ -42,6 +43,9 @@ struct trials {
     unsigned refreshes; /* that joining hosts have asked for */
     unsigned open_handles;
     uint64_t now_ms, due_ms;
+    uint64_t epoch; /* these two: of the leader lock, as last seen */
+    enum lock_phase lock_phase;
+    uint64_t held_until_ms;           /* no change of settings repeats a trial before */
     struct trial_database *databases; /* as the last session saw them */
     unsigned databases_nr;
     unsigned databases_changes; /* how often that list has changed */

@@ -35,6 +35,7 @@ target_sources(core PRIVATE
   policy/wall_clock.c
   policy/comparison.c
   policy/warm.c
+  policy/archive_use.c
   policy/damage.c
   policy/decide.c
   policy/plan.c
@@ -233,6 +234,7 @@ add_library(agent STATIC
   postgres/ops/senders.c
   postgres/archive/history_archive.c
   postgres/archive/history_fetch.c
+  postgres/archive/segment_skip.c
   postgres/wal/history_files.c
   postgres/wal/timelines.c
   postgres/archive/archive.c

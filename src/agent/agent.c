@@ -79,6 +79,7 @@ void agent_run(struct agent *a)
     agent_run_origins(a);
     if (a->view.raft.recalled && a->view.salvage.provenance.recall_ended)
         dcs_data_checked(a->cfg.dcs);
+    a->cfg.postgres.want_archive_use(a->cfg.postgres.ctx, a->memory.archive.wants);
     agent_carry_out(a, &a->view, &a->plan);
     /* Only a primary is judged by its storage, and an idle standby writes nothing. */
     a->cfg.postgres.want_storage_probe(a->cfg.postgres.ctx, agent_holds(a));

@@ -59,6 +59,12 @@ static void none_file(void *ctx, enum pg_file which, const char *text)
     (void)text;
 }
 
+static void none_archive_use(void *ctx, struct archive_wants wants)
+{
+    (void)ctx;
+    (void)wants;
+}
+
 static void none_switch(void *ctx, bool on)
 {
     (void)ctx;
@@ -148,6 +154,7 @@ void no_postgres_port(struct no_postgres *n, struct port_postgres *ret)
         .want_last_wal = none_switch,
         .want_senders_ended = none_senders,
         .want_archiver_ended = none_switch,
+        .want_archive_use = none_archive_use,
         .want_storage_probe = none_switch,
         .want_file = none_file,
         .callback = none_callback,

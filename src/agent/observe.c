@@ -4,6 +4,7 @@
 #include "agent/sync/synchronous.h"
 #include "agent_private.h"
 #include "pgquorum/agent/agent.h"
+#include "pgquorum/agent/policy/archive_use.h"
 #include "pgquorum/agent/policy/auto_reinit.h"
 #include "pgquorum/agent/policy/crash_handover.h"
 #include "pgquorum/agent/policy/eligibility.h"
@@ -204,6 +205,7 @@ void agent_observe(struct agent *a, struct ha_view *v)
     v->handover = m->handover;
     stop_senders_advance(&m->senders, v);
     v->senders = m->senders;
+    archive_use_advance(&m->archive, v);
     yield_advance(v);
     m->yield = v->yield;
     v->local.promotion_failed = yield_sits_out(v) || (v->last.promote_failed_ms != 0 &&

@@ -2,6 +2,7 @@
 #define PGQUORUM_AGENT_OBSERVE_H
 
 #include "pgquorum/agent/agent.h"
+#include "pgquorum/agent/policy/archive_use.h"
 #include "pgquorum/agent/policy/view.h"
 #include "wal_age.h"
 
@@ -15,6 +16,7 @@ struct agent_memory {
     struct crash_handover crash;
     struct stop_handover handover;
     struct stop_senders senders;
+    struct archive_use archive;
     struct rejoin rejoin;
     struct fork_gate fork_gate;
     struct own_wal own_wal;

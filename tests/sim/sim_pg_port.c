@@ -1514,6 +1514,13 @@ static void port_want_archiver_ended(void *ctx, bool on)
     (void)on;
 }
 
+/* The model's standbys do not restore from an archive. */
+static void port_want_archive_use(void *ctx, struct archive_wants wants)
+{
+    (void)ctx;
+    (void)wants;
+}
+
 static void port_want_storage_probe(void *ctx, bool on)
 {
     struct sim_pg *pg = ctx;
@@ -1611,6 +1618,7 @@ void sim_pg_port(struct sim_pg *pg, struct port_postgres *ret)
         .want_last_wal = port_want_last_wal,
         .want_senders_ended = port_want_senders_ended,
         .want_archiver_ended = port_want_archiver_ended,
+        .want_archive_use = port_want_archive_use,
         .want_storage_probe = port_want_storage_probe,
         .want_file = port_want_file,
         .callback = port_callback,

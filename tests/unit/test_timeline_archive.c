@@ -91,6 +91,47 @@ static void only_the_standby_gets_no_history_file(void **state)
     buf_close(&again);
 }
 
+static void write_marker(const char *dir, int agent, int postmaster)
+{
+    char path[PATH_LEN];
+    FILE *file;
+
+    snprintf(path, sizeof(path), "%s/" SKIP_SEGMENTS_FILE, dir);
+    file = fopen(path, "w");
+    assert_non_null(file);
+    fprintf(file, "%d %d\n", agent, postmaster);
+    assert_int_equal(fclose(file), 0);
+}
+
+/* This process stands for the agent and for the postmaster. */
+static void segments_are_skipped_only_while_agent_and_server_run(void **state)
+{
+    static const char segment[] = "000000020000000000000003";
+    char dir[] = "/tmp/pgquorum-filter-XXXXXX";
+    struct buf setting;
+
+    (void)state;
+    assert_non_null(mkdtemp(dir));
+    make(dir, "copy", true);
+    assert_int_equal(chdir(dir), 0);
+    buf_init(&setting, 4096);
+    restore_filter_add("true %f", dir, dir, &setting);
+    assert_true(reaches_archive(buf_cstr(&setting), dir, ".", segment));
+    write_marker(dir, getpid(), getpid());
+    assert_false(reaches_archive(buf_cstr(&setting), dir, ".", segment));
+    assert_true(reaches_archive(buf_cstr(&setting), dir, "copy", segment));
+    write_marker(dir, INT32_MAX, getpid());
+    assert_true(reaches_archive(buf_cstr(&setting), dir, ".", segment));
+    write_marker(dir, getpid(), INT32_MAX);
+    assert_true(reaches_archive(buf_cstr(&setting), dir, ".", segment));
+
+    assert_int_equal(chdir("/"), 0);
+    drop(dir, SKIP_SEGMENTS_FILE);
+    drop(dir, "copy");
+    assert_int_equal(rmdir(dir), 0);
+    buf_close(&setting);
+}
+
 /* Whether PostgreSQL gets the archive's segment. Each text follows a page header, and "_" stands for a zero byte.
  * The command ends with `last`. */
 static bool replaces_with(const char *local, const char *archived, const char *last)
@@ -210,6 +251,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_the_standby_gets_no_history_file),
+        cmocka_unit_test(segments_are_skipped_only_while_agent_and_server_run),
         cmocka_unit_test(a_shorter_segment_replaces_no_longer_one),
         cmocka_unit_test(no_command_escapes_the_trap),
         cmocka_unit_test(installs_only_the_recorded_history),

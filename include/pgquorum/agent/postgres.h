@@ -441,6 +441,12 @@ struct pg_result {
     bool may_open; /* ... and after the server was told: it may still open */
 };
 
+/* How a running standby uses the WAL archive (policy/archive_use.h). */
+struct archive_wants {
+    bool skip_segments;  /* restore_command finds no segment */
+    bool promotion_near; /* the next timeline ID is looked up in advance */
+};
+
 struct pg_hooks {
     void *ctx;
     void (*changed)(void *ctx); /* facts changed */
@@ -493,6 +499,8 @@ struct port_postgres {
     void (*want_senders_ended)(void *ctx, uint32_t senders);
     /* No successor needs the archive for the last WAL, so a planned shutdown does not wait for archive_library. */
     void (*want_archiver_ended)(void *ctx, bool on);
+    /* Takes effect before any order that follows. */
+    void (*want_archive_use)(void *ctx, struct archive_wants wants);
     void (*want_storage_probe)(void *ctx, bool on);
     /* What a file in the data directory shall hold; NULL: it must not be touched. */
     void (*want_file)(void *ctx, enum pg_file which, const char *text);

@@ -7,6 +7,8 @@
 /* The filter before restore_command runs this program, which the postmaster's environment names. */
 #define OWN_PROGRAM_VARIABLE "PG_QUORUM_PROGRAM"
 #define LONGER_SEGMENT_VERB "longer-segment"
+/* In raft.data_dir: the process IDs of an agent and its postmaster. While both run, that server gets no segment. */
+#define SKIP_SEGMENTS_FILE "skip-archive"
 
 /* A WAL archive may hold timelines that the cluster did not create: a restored copy was promoted and has archived its
  * own. With recovery_target_timeline = 'latest' a standby would follow such a foreign timeline, at its start and

@@ -227,6 +227,12 @@ static void port_want_sync_names(void *ctx, const char *value)
     settings_apply(pg);
 }
 
+static void port_want_archive_use(void *ctx, struct archive_wants wants)
+{
+    segment_skip_want(ctx, wants.skip_segments);
+    history_fetch_want_look_up(ctx, wants.promotion_near);
+}
+
 static void port_want_checkpoint(void *ctx)
 {
     checkpoint_want(ctx);
@@ -265,6 +271,7 @@ void pg_port(struct pg *pg, struct port_postgres *ret)
         .want_last_wal = backlog_want_last_wal,
         .want_senders_ended = senders_want_ended,
         .want_archiver_ended = archiver_want_ended,
+        .want_archive_use = port_want_archive_use,
         .want_storage_probe = probe_want,
         .want_file = kept_file_want,
         .callback = callbacks_run,

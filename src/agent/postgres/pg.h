@@ -6,6 +6,7 @@
 #include "agent/postgres/archive/backlog.h"
 #include "agent/postgres/archive/history_archive.h"
 #include "agent/postgres/archive/history_fetch.h"
+#include "agent/postgres/archive/segment_skip.h"
 #include "agent/postgres/background.h"
 #include "agent/postgres/callbacks.h"
 #include "agent/postgres/conf/conf_check.h"
@@ -207,6 +208,7 @@ struct pg {
     struct history_files history_files;
     struct history_archive history_archive;
     struct history_fetch history_fetch;
+    struct segment_skip segment_skip;
     struct pg_history_line *history;
     unsigned history_nr;
 };

@@ -9,11 +9,14 @@
 /* The filter does not test for standby.signal, because a promotion removes that before it reads the history file of the
  * parent timeline. */
 static const char filter_begin[] = "case %f in *.history) test ! -e recovery.signal && test . -ef ";
+static const char filter_skip_begin[] = "/identity' && exit 1;; *) { read pgq_agent pgq_server <";
+static const char filter_skip_end[] =
+    "/" SKIP_SEGMENTS_FILE "' && kill -0 $pgq_agent && test . -ef /proc/$pgq_server/cwd; } 2>/dev/null && exit 1; ";
 /* For a segment the command fails if its file has the page header of the local one, and only zeroes from the first
  * byte that differs, or if its valid records end earlier (longer_segment.c). PostgreSQL then reads pg_wal. cmp prints
  * "A B differ: char N, line M". */
 static const char filter_middle[] =
-    "/identity' && exit 1;; *) trap 's=$?; set -- $(LC_ALL=C cmp %p pg_wal/%f 2>/dev/null); [ $s$# = 07 ] &&"
+    "trap 's=$?; set -- $(LC_ALL=C cmp %p pg_wal/%f 2>/dev/null); [ $s$# = 07 ] &&"
     " n=${5%%,} && { [ $n -gt 24 ] && [ $(tail -c +$n %p | tr -d \"\\0\" | wc -c) = 0 ] ||"
     " \"${" OWN_PROGRAM_VARIABLE ":-pgquorum}\" " LONGER_SEGMENT_VERB " pg_wal/%f %p >/dev/null 2>&1; } && s=1; ";
 static const char filter_end[] = "exit $s' EXIT;; esac; "; /* the same in every release */
@@ -58,7 +61,9 @@ void restore_filter_add(const char *command, const char *data_dir, const char *r
     append_path(out, data_dir);
     buf_printf(out, "' && test -e ");
     append_path(out, raft_dir);
-    buf_printf(out, "%s%s", filter_middle, filter_end);
+    buf_printf(out, "%s", filter_skip_begin);
+    append_path(out, raft_dir);
+    buf_printf(out, "%s%s%s", filter_skip_end, filter_middle, filter_end);
     append_command(out, restore_filter_strip(command));
 }
 

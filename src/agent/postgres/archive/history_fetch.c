@@ -30,6 +30,9 @@
 
 enum { BACKGROUND_MS = 60000,
        SEARCH_EVERY_LOOPS = 30, /* object storage charges per request */
+       LOOK_UP_EVERY_MS = 2000,
+       LOOK_UP_VALID_MS = 4000, /* from its beginning */
+       LOOK_UP_POLL_MS = 2,
        INSTALL_RETRY_MS = 200,
        INSTALL_RETRY_MAX_MS = 3200,
        COMMAND_LEN = 1 << 16,
@@ -82,7 +85,7 @@ struct fetch_task {
     struct job job;
     char data_dir[PG_PATH_LEN], temporary[TEMPORARY_LEN];
     uint32_t id;
-    bool succeeded; /* the command */
+    bool succeeded, killed; /* the command */
     bool install;
     bool always; /* PostgreSQL archives the files that it restores */
     struct timeline_wants cluster;
@@ -206,11 +209,40 @@ static bool op_fetch(struct pg *pg)
     return true;
 }
 
+static bool was_just_found_free(const struct pg *pg, uint32_t id)
+{
+    const struct history_fetch *h = &pg->history_fetch;
+
+    return h->free_id == id && pg_now_ms(pg) < h->free_ms + LOOK_UP_VALID_MS;
+}
+
+/* A look-up that takes longer is repeated by the operation, which has a time limit. */
+static bool is_being_looked_up(const struct pg *pg, uint32_t id)
+{
+    const struct history_fetch *h = &pg->history_fetch;
+
+    return h->busy && h->work == HISTORY_LOOK_UP && h->search.id == id && pg_now_ms(pg) < h->look_up_ms + LOOK_UP_VALID_MS;
+}
+
+static void op_search(struct pg *pg);
+
+static void op_search_again(struct pg *pg, int err)
+{
+    if (!op_return_if_error(pg, err))
+        op_search(pg);
+}
+
 static void op_search(struct pg *pg)
 {
     struct timeline_search *search = &self(pg)->search;
     uint32_t reserved = pg->op.order.timeline;
 
+    if (search->left > 0 && was_just_found_free(pg, search->id))
+        timeline_search_answer(search, false);
+    if (search->left > 0 && is_being_looked_up(pg, search->id)) {
+        op_wait(pg, LOOK_UP_POLL_MS, op_search_again);
+        return;
+    }
     if (search->left > 0 && (self(pg)->timed_out || search->id > reserved + HISTORY_PLACEHOLDERS_MAX || !op_fetch(pg)))
         timeline_search_give_up(search);
     if (search->left > 0)
@@ -306,16 +338,19 @@ void seq_fetch_history(struct pg *pg, op_next after)
 
 /* ---- in the background ---- */
 
-/* Whether the background fetch may continue. It ends at a promotion, which owns the history files, and at a stop, which
- * may be followed by a rewind. */
+/* Whether the background fetch may continue. It ends at a stop, which may be followed by a rewind. All but a look-up end
+ * at a promotion, which owns the history files. */
 static bool goes_on(const struct pg *pg)
 {
     const struct history_fetch *h = &pg->history_fetch;
     const struct timeline_wants *cluster = &pg->history_files.wants;
 
-    return !pg->closing && pg->process.pid != 0 && pg->process.pid == h->postmaster &&
-           pg->facts.run != PG_RUN_STOPPING && pg->facts.order != PG_ORDER_PROMOTE &&
-           cluster->timeline == h->timeline && (h->installing || cluster->settled);
+    if (pg->closing || pg->process.pid == 0 || pg->process.pid != h->postmaster || pg->facts.run == PG_RUN_STOPPING ||
+        cluster->timeline != h->timeline)
+        return false;
+    if (h->work == HISTORY_LOOK_UP)
+        return h->promotion_near;
+    return pg->facts.order != PG_ORDER_PROMOTE && (h->work == HISTORY_INSTALL || (cluster->settled && !h->promotion_near));
 }
 
 static void report(struct pg *pg, uint32_t foreign)
@@ -342,7 +377,12 @@ static void answered(struct pg *pg, struct job *job)
     h->busy = false;
     if (!goes_on(pg))
         return;
-    if (h->installing) {
+    if (h->work == HISTORY_LOOK_UP) { /* a file that is there may be that of the cluster's next timeline */
+        h->free_id = !f->found && !f->killed ? f->id : 0;
+        h->free_ms = h->look_up_ms;
+        return;
+    }
+    if (h->work == HISTORY_INSTALL) {
         if (f->present || h->install_delay_ms < INSTALL_RETRY_MAX_MS)
             log_installed(pg, f);
         if (f->present)
@@ -360,7 +400,7 @@ static void answered(struct pg *pg, struct job *job)
 
 static uint32_t background_id(const struct history_fetch *h)
 {
-    return h->installing ? h->timeline : h->search.id;
+    return h->work == HISTORY_INSTALL ? h->timeline : h->search.id;
 }
 
 static void command_ended(void *ctx, const struct child_result *result)
@@ -371,7 +411,8 @@ static void command_ended(void *ctx, const struct child_result *result)
 
     h->child = NULL;
     f.succeeded = result->err == 0;
-    f.install = h->installing && goes_on(pg);
+    f.killed = result->err != 0 && result->err != ERR_CHILD;
+    f.install = h->work == HISTORY_INSTALL && goes_on(pg);
     h->busy = !pg->closing && job_submit(pg, JOB_COPY(f), answered) == 0;
 }
 
@@ -404,8 +445,31 @@ static void install_begin(struct pg *pg)
     h->install_ms = pg_now_ms(pg) + h->install_delay_ms;
     if (h->install_delay_ms < INSTALL_RETRY_MAX_MS)
         h->install_delay_ms *= 2;
-    h->installing = true;
+    h->work = HISTORY_INSTALL;
     h->busy = has_command(pg) && job_submit(pg, JOB_COPY(f), looked) == 0;
+}
+
+static void look_up_if_due(struct pg *pg)
+{
+    struct history_fetch *h = &pg->history_fetch;
+
+    if (h->look_up_ms != 0 && pg_now_ms(pg) < h->look_up_ms + LOOK_UP_EVERY_MS)
+        return;
+    h->look_up_ms = pg_now_ms(pg);
+    h->search = timeline_search_begin(h->timeline, h->timeline + 1, h->taken);
+    h->work = HISTORY_LOOK_UP;
+    fetch_next(pg);
+}
+
+void history_fetch_want_look_up(struct pg *pg, bool on)
+{
+    struct history_fetch *h = &pg->history_fetch;
+
+    if (h->promotion_near == on)
+        return;
+    h->promotion_near = on;
+    h->look_up_ms = h->free_id = 0;
+    history_fetch_check(pg); /* a promotion may begin before the next turn of the loop */
 }
 
 void history_fetch_check(struct pg *pg)
@@ -428,13 +492,15 @@ void history_fetch_check(struct pg *pg)
         h->install_ms = now_ms + INSTALL_RETRY_MS; /* a standby that streams has the file by then */
         h->search_ms = now_ms + pg->loop_wait_ms;
     }
-    if (facts->run == PG_RUN_UP && facts->standby_signal && h->timeline > 1 && facts->timeline < h->timeline &&
+    if (h->promotion_near && facts->timeline == h->timeline) {
+        look_up_if_due(pg);
+    } else if (facts->run == PG_RUN_UP && facts->standby_signal && h->timeline > 1 && facts->timeline < h->timeline &&
         now_ms >= h->install_ms) { /* a server that starts may not have chosen its timeline yet; see op_install() */
         install_begin(pg);
     } else if (cluster->settled && facts->timeline == h->timeline && now_ms >= h->search_ms) {
         h->search_ms = now_ms + SEARCH_EVERY_LOOPS * pg->loop_wait_ms;
         h->search = timeline_search_begin(h->timeline, h->timeline + 1, 0);
-        h->installing = false;
+        h->work = HISTORY_SEARCH;
         fetch_next(pg);
     }
 }

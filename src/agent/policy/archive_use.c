@@ -1,0 +1,105 @@
+/* Decides when a standby skips the archive's segments, and when it looks up the next timeline ID (archive_use.h). */
+
+#include "pgquorum/agent/policy/archive_use.h"
+
+#include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/view.h"
+#include "pgquorum/agent/postgres.h"
+
+#include <assert.h>
+#include <string.h>
+
+enum {
+    RECONNECT_MS = 2000, /* for a handover to begin, or for the standby to stream again */
+    LOOK_UP_MS = 10000,  /* after the last step of a handover; object storage charges per request */
+};
+
+static bool holder_serves(const struct ha_view *v)
+{
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+
+    return v->lock.phase == LOCK_HELD && holder != NULL && holder->fresh && holder->primary;
+}
+
+/* Whether an election will find a member with every acknowledged commit, without the archive. */
+static bool election_needs_no_archive(const struct ha_view *v)
+{
+    if (v->lock.phase == LOCK_FREE && v->lock.released && v->lock.release_lsn != 0)
+        return true;
+    return v->sync.active && v->sync.every_commit_waits;
+}
+
+/* A standby that receives WAL but cannot replay it may need the archive's copy. */
+static bool streams_and_replays(const struct archive_use *u, const struct pg_facts *pg)
+{
+    return pg->receiver_streaming && !pg->query_failing && (u->replays || pg->replayed_lsn >= pg->received_lsn);
+}
+
+static bool follower_skips(struct archive_use *u, const struct ha_view *v)
+{
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+    bool holder_answers = v->lock.phase == LOCK_HELD && holder != NULL && holder->fresh;
+    bool holder_is_promoted = holder_answers && v->lock.fork_unrecorded;
+    bool streams = streams_and_replays(u, v->pg);
+    uint64_t patience_ms = RECONNECT_MS;
+
+    if (!u->wants.skip_segments && !(streams && holder_serves(v)))
+        return false;
+    if (v->lock.phase != LOCK_HELD && !election_needs_no_archive(v))
+        return false;
+    if (streams || u->replays || holder_is_promoted)
+        u->active_ms = v->now_ms;
+    /* The election begins only when the lease of a lost primary has run out. */
+    if (!holder_answers && election_needs_no_archive(v))
+        patience_ms += v->lock.ttl_ms;
+    return v->now_ms < u->active_ms + patience_ms;
+}
+
+/* A holder that yields releases the lock at its own position, which proves nothing about the lost primary's WAL. But
+ * the standbys have stopped skipping in the election before, and start again only beside a running primary. */
+static bool is_proven(const struct archive_use *u, const struct ha_view *v, const struct ha_peer *self)
+{
+    return eligibility_lag_is_harmless(v, self) || (u->wants.skip_segments && eligibility_has_released_wal(v, self));
+}
+
+static bool promotion_is_near(struct archive_use *u, const struct ha_view *v, const struct ha_peer *self)
+{
+    bool serves = holder_serves(v);
+    uint64_t situation = v->lock.epoch << 4 | (uint64_t)v->lock.phase << 2 | (uint64_t)serves << 1 | v->cluster.request_due;
+    bool other_is_promoted = !v->lock.ours && v->lock.fork_unrecorded;
+
+    if (situation != u->situation)
+        u->situation_ms = v->now_ms;
+    u->situation = situation;
+    if ((serves && !v->cluster.request_due) || other_is_promoted || v->now_ms >= u->situation_ms + LOOK_UP_MS)
+        return false;
+    if (v->cluster.request_due && v->request.candidate[0] != '\0')
+        return strcmp(v->request.candidate, v->name) == 0;
+    return eligible_for(v, self, LEAD_EVER);
+}
+
+void archive_use_advance(struct archive_use *u, const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+    struct ha_peer self;
+
+    /* The leader of a standby cluster may have no other source of WAL. */
+    if (pg->run != PG_RUN_UP || !pg->recovery || !v->raft.ready || v->dynconf->standby_cluster != NULL) {
+        *u = (struct archive_use){0};
+        return;
+    }
+    if (pg->query_ms != u->query_ms)
+        u->replays = pg->replayed_lsn > u->replayed_lsn;
+    u->replays = u->replays && !pg->query_failing;
+    u->query_ms = pg->query_ms;
+    u->replayed_lsn = pg->replayed_lsn;
+
+    candidate_self(v, &self);
+    if (v->lock.phase == LOCK_FREE)
+        u->proven = is_proven(u, v, &self);
+    else if (!v->lock.ours)
+        u->proven = false;
+    u->wants.skip_segments = v->lock.ours ? u->proven : follower_skips(u, v);
+    u->wants.promotion_near = promotion_is_near(u, v, &self);
+    assert(!v->lock.ours || !u->wants.skip_segments || u->proven); /* S134 */
+}

@@ -55,7 +55,7 @@ FEATURES: dict[str, tuple[str, ...]] = {}
 for feature, patterns in {
     "procedures": "*backup* restore* proof copy pgbackrest *upgrade* release* rotat* procedures reboot",
     "failover": "fail* switchover fencing freeze hang yield unfenced quorum synchronous pause promotion_obstacles "
-    "promoted_outside orderly_stop *_ttl watchdog storage*",
+    "batch_jobs promoted_outside orderly_stop *_ttl watchdog storage*",
     "replication": "*slot* consumers_* archive* *timeline* history_files damage* rejoin replicas auto_reinit salvage "
     "recovery_past_fork standby_cluster legal_settings clone_retries data_directory used_data scrub warm "
     "missing_pages no_false_difference",

@@ -10,13 +10,14 @@ import psycopg2
 import pytest
 
 from lab.backends.disks import Disk
+from lab.features.configuration import configure
 from lab.features.damaged_pages import CONTENTS, PAGE, codes, fill, scrub, standbys
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import create_tablespace, space_of
 from lab.features.releases import install
 from lab.host import init_cluster
 from lab.plain_postgres import major
-from lab.processes import run, run_user, wait_for
+from lab.processes import run, run_user, thaw, wait_for
 
 
 @contextlib.contextmanager
@@ -157,6 +158,28 @@ def test_primary_without_inodes_hands_over(make_cluster, left):
             writers.wait_writes()
             seen_everywhere(new, "disk_full", "wrong", old)
             shutil.rmtree(filler)
+            assert cluster.settle() is new
+        cluster.verify(writers)
+
+
+def test_primary_that_panics_on_its_full_disk_hands_over(make_cluster):
+    """The checkpoint before the stop fails. Replication is asynchronous, so the standby needs the last WAL."""
+    cluster = init_cluster(make_cluster, 2, witness=True, options=["--ttl=10"])
+    configure(cluster, "-s", "synchronous_mode=off")
+    with primary_on_own_disk(cluster, "mkfs.ext4", "-m", "0") as (old, _):
+        with cluster.writers() as writers:
+            writers.wait_writes()
+            frozen = old.freeze_agent()  # or it would hand over while a little room is left
+            with contextlib.suppress(OSError), open(filler := Path(old.data, "filler"), "wb", buffering=0) as file:
+                os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(old.data).free - (4 << 20))
+                file.seek(0, os.SEEK_END)
+                while True:
+                    file.write(bytes(1024))
+            thaw(frozen)
+            new = cluster.wait_primary(other_than=old, limit=25)
+            assert "PANIC" in old.log()
+            writers.wait_writes()
+            filler.unlink()
             assert cluster.settle() is new
         cluster.verify(writers)
 

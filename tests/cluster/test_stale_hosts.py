@@ -1,6 +1,7 @@
 """A host or site that is a majority by itself returns with an outdated disk (S102 to S107)."""
 
 import os
+import shutil
 
 import pytest
 
@@ -163,6 +164,24 @@ def test_a_repaired_host_has_outdated_secrets(make_cluster):
     seen_everywhere(first, "member_refused", "wrong", second, "raft.password")
     seen_everywhere(second, "outdated_caller", "wrong")
     assert second.postmaster() == postmaster
+
+
+@pytest.mark.parametrize("witness", [False, True])
+def test_a_standby_that_has_lost_its_disks_and_the_rotated_secret_is_no_refusal(make_cluster, witness):
+    cluster = init_cluster(make_cluster, 2, witness)
+    first, second, *_ = prepare(cluster)
+    cluster.cli("rotate", "--now", "--force", node=first)
+    for node in cluster.nodes:
+        node.kill_all()
+    for directory in (second.data, second.raft):
+        shutil.rmtree(directory)
+    second.start()
+    wait_for(lambda: second.status("/liveness") is not None, f"{second} to listen")
+    for node in set(cluster.nodes) - {second}:
+        node.start()
+    wait_primary(first)
+    first.sql("insert into t values (2)")
+    seen_everywhere(first, "member_refused", "wrong", second, "belongs to no cluster")
 
 
 def test_two_repaired_hosts_of_three_have_outdated_secrets(make_cluster):

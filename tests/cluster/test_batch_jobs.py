@@ -1,0 +1,135 @@
+"""Failovers, switchovers and the synchronous set while a batch job's WAL outruns the links (S133, L20)."""
+
+import pytest
+
+from lab.features.configuration import configure
+from lab.features.findings import seen_everywhere
+from lab.features.procedures import terminal
+from lab.features.replicas import says
+from lab.features.synchronous import names, record, wait_standbys
+from lab.processes import wait_for
+from lab.shape import SteadyWriters, shaped_cluster, wait_lag_known
+
+
+def shaped(make_cluster):
+    """The lease is not the subject, and a busy machine must not end it."""
+    cluster = shaped_cluster(make_cluster, backups=False, options=["--ttl", "6"])
+    return cluster, cluster.settle()
+
+
+def hold_back(cluster, primary, megabytes):
+    """Writes WAL that takes the standbys minutes to receive, until the links are limited anew."""
+    cluster.limit_links(2_000_000)
+    primary.sql("select pg_logical_emit_message(false, '', repeat('x', %s))", megabytes << 20)
+    wait_lag_known(primary, megabytes / 2)
+
+
+def if_lost_now(cluster, primary):
+    return next(line for line in cluster.cli("explain", node=primary).stdout.splitlines() if "if lost now" in line)
+
+
+def test_the_lag_limit_stays_only_where_commits_wait_for_no_standby(make_cluster):
+    cluster, old = shaped(make_cluster)
+    standby = cluster.standbys()[0]
+    old.sql("create role loader; alter role loader set synchronous_commit = local")
+    seen_everywhere(old, "local_commits", "risk", old, "maximum_lag_on_failover")
+    cluster.wait_caught_up()
+    hold_back(cluster, old, 32)
+    wait_for(lambda: "no member may take over" in if_lost_now(cluster, old), "the forecast")
+
+    old.sql("set synchronous_commit = local; alter role loader reset synchronous_commit")
+    wait_for(lambda: "no acknowledged write is lost" in if_lost_now(cluster, old), "the forecast")
+    old.sql("set synchronous_commit = local; alter role loader set synchronous_commit = off")
+    wait_for(lambda: "no member may take over" in if_lost_now(cluster, standby), "the standby's forecast")
+    old.lose_power()
+    for node in set(cluster.nodes) - {old}:
+        says(node, "more than maximum_lag_on_failover")
+    assert cluster.primary() is None
+
+
+def test_a_switchover_waits_for_the_lag_and_names_it(make_cluster):
+    cluster, old = shaped(make_cluster)
+    hold_back(cluster, old, 32)
+    refusal = cluster.cli("switchover", "--force", node=old, check=False)
+    assert refusal.returncode == 1 and "bytes behind, more than maximum_lag_on_failover" in refusal.stdout, refusal
+    with terminal(old, "switchover", "--force") as command:
+        says(old, "to come within maximum_lag_on_failover")
+        cluster.limit_links(None)
+        assert command.wait(120) == 0
+    assert cluster.settle() is not old
+
+
+def crash(_, primary):
+    primary.kill_postmaster()
+
+
+def break_connections(_, primary):
+    primary.sql("select pg_terminate_backend(pid) from pg_stat_replication")
+
+
+def lose_beside_a_slower_standby(cluster, primary):
+    slower = cluster.standbys()[0]
+    cluster.network.slow(slower.address, "2mbit")
+    cluster.limit_links(None)
+    apart = "select max(flush_lsn) - min(flush_lsn) > 32e6 from pg_stat_replication"
+    wait_for(lambda: primary.value(apart), "one standby to get ahead")
+    primary.lose_power()
+
+
+@pytest.mark.parametrize("fault", [crash, break_connections, lose_beside_a_slower_standby])
+def test_commits_wait_for_standbys_that_catch_up(make_cluster, fault):
+    cluster, old = shaped(make_cluster)
+    catching_up = "select count(*) from pg_stat_replication where state = 'catchup' and now() - backend_start > '5s'"
+    with SteadyWriters(cluster) as writers:
+        writers.wait_writes()
+        hold_back(cluster, old, 48)
+        fault(cluster, old)
+        wait_for(lambda: cluster.primary().value(catching_up), "a standby that has been catching up for a while")
+        assert names(cluster.primary()) != ""
+        for node in cluster.nodes:
+            cluster.network.slow(node.address, "1gbit")
+        cluster.limit_links(None)
+        writers.wait_writes()
+    assert [str(op) for op in writers.on_one_disk] == []
+    cluster.verify(writers)
+
+
+def test_a_standby_that_was_away_stalls_no_commit(make_cluster):
+    cluster = shaped_cluster(make_cluster, size=2, witness=True, backups=False, options=["--ttl", "6"])
+    configure(cluster, "-s", "crash_handover=false")
+    primary, (standby,) = cluster.settle(), cluster.standbys()
+    standby.stop()
+    primary.sql("select pg_logical_emit_message(true, '', repeat('x', 48 << 20))")
+    cluster.network.slow(standby.address, "1mbit")
+    standby.start()
+    catching_up = "select count(*) from pg_stat_replication where state = 'catchup'"
+    with cluster.writers() as writers:
+        wait_for(lambda: primary.value(catching_up), "the standby to connect")
+        writers.wait_writes()
+        primary.kill_postmaster()
+        writers.wait_writes()
+        wait_for(lambda: primary.value(catching_up), "the standby, which is still far behind")
+        writers.wait_writes()
+        assert names(primary) == ""
+
+
+def test_the_primary_is_lost_as_a_standby_returns(make_cluster):
+    """The standby streams, but has not got as far as the other one had when it left."""
+    cluster, old = shaped(make_cluster)
+    steady, returning = cluster.standbys()
+    old.sql("select pg_switch_wal()")  # a standby that connects receives its whole segment again
+    cluster.wait_caught_up()
+    returning.lose_power()
+    old.sql("select pg_logical_emit_message(true, '', repeat('x', 256 << 10))")
+    assert wait_standbys(cluster, 1) == [steady]
+    cluster.network.slow(returning.address, "512kbit")
+    with cluster.writers(interval=0.2) as writers:
+        returning.boot_again()
+        wait_for(lambda: returning.name in names(old), "commits to count on the standby", 300)
+        _, listed, quorum = record(cluster)
+        assert len(listed) > quorum
+        old.lose_power()
+        cluster.network.slow(returning.address, None)
+        cluster.wait_primary(other_than=old)
+        writers.wait_writes()
+    cluster.verify(writers)

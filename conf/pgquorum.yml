@@ -47,7 +47,7 @@ bootstrap:
     ttl: 3                          # seconds without the primary's host before another takes over
     loop_wait: 1
     retry_timeout: 1
-    maximum_lag_on_failover: 1048576   # bytes a replica may be behind and still take over
+    maximum_lag_on_failover: 1048576   # bytes a replica may be behind, unless it has every acknowledged commit
     # synchronous_mode: quorum      # acknowledge a commit only when a standby has it; on, off or quorum
     # storage_timeout: 10           # a primary whose disk hangs this long hands over
     postgresql:

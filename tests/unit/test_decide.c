@@ -405,7 +405,11 @@ static void test_switchover(void **state)
     n2->streaming = true;
     n2->lsn = 0;
     s.pg.flush_lsn = 2 * 1048576;
-    assert_true(decide(&s).also & HA_CLEAR_REQUEST); /* lags too much */
+    assert_int_equal(decide(&s).code, REASON_request_awaits_lag);
+    s.v.switchover.due_ms = NOW - 15000;
+    p = decide(&s);
+    assert_true(p.also & HA_CLEAR_REQUEST);
+    assert_non_null(strstr(p.reason, "2097152 bytes behind"));
 
     /* stopped: hand over only what the candidate has received */
     n2->lsn = 1999;

@@ -41,13 +41,15 @@ bool candidate_query_broken(const struct ha_view *v)
     return v->pg->query_failing && overdue(v, v->pg->query_ms);
 }
 
-/* A former primary's last WAL may never have reached the primary that followed it. */
+/* A former primary's last WAL may never have reached the primary that followed it. That does not matter if that
+ * primary's commits have waited for it: the rules of the synchronous set then decide who has them all. */
 static bool needs_comparison(const struct ha_view *v)
 {
     /* An operator chose this node: now, or before a promotion that failed. */
     bool chosen = decide_failover_ordered(v) || v->sync.primary;
+    bool synchronous = v->sync.active && v->sync.member && v->pg->timeline == v->lock.grant_timeline;
 
-    return !chosen && v->rejoin.phase == REJOIN_UNVERIFIED && v->pg->timeline < v->cluster.timeline;
+    return !chosen && !synchronous && v->rejoin.phase == REJOIN_UNVERIFIED && v->pg->timeline < v->cluster.timeline;
 }
 
 /* Whether a connected member has stopped for another primary's history. This node has the same Raft log, so it must not

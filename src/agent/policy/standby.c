@@ -12,6 +12,7 @@
 enum {
     NOT_STREAMING_MS = 2000,   /* then a running standby is checked for divergence */
     FOREIGN_TARGET_MS = 10000, /* then it is restarted, if it waits for a foreign timeline */
+    HAND_ON_MS = 120000,       /* for another quorum standby to get the commits that only this one has confirmed */
 };
 
 /* Stops a running standby that has diverged, unless the cluster is paused. Returns false if it has not diverged. */
@@ -121,10 +122,12 @@ bool standby_stays_down(const struct ha_view *v)
 }
 
 /* A synchronous standby leaves the synchronous set before it stops, so that commits need not wait for it. Returns true
- * while it waits for that. */
+ * while it waits for that. In a quorum it stays listed until another standby has what it has confirmed. A `reinit` would
+ * leave those commits on one disk, and so waits much longer. */
 bool standby_asks_release(const struct ha_view *v, struct ha_plan *plan)
 {
-    uint64_t until_ms = v->sync.asked_ms + 2 * v->dynconf->loop_wait_ms;
+    bool deletes_a_vote = v->asked.reinit && !v->asked.stop && v->sync.quorum > 0;
+    uint64_t until_ms = v->sync.asked_ms + (deletes_a_vote ? HAND_ON_MS : 2 * v->dynconf->loop_wait_ms);
 
     if (v->sync.asked_ms == 0 || v->now_ms >= until_ms)
         return false;

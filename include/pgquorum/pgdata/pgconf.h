@@ -55,6 +55,7 @@ const char *pgconf_role(const struct pgconf_in *in);
  * settings left out. Remarks for the operator, one per line, are appended to warnings (may be
  * NULL). */
 json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings);
+#define PGCONF_STANDBY_RETRY "200ms" /* a standby's default wal_retrieve_retry_interval */
 /* The recovery settings likewise. */
 json_t *pgconf_recovery(const struct pgconf_in *in);
 /* Appends the line that includes this file, if it exists. */

@@ -8,6 +8,7 @@
 #include "agent/postgres/ops/dispatch.h"
 #include "agent/postgres/status/start_log.h"
 #include "agent/postgres/status/sync_names.h"
+#include "pgquorum/agent/sync.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -211,6 +212,15 @@ static void port_want_feedback(void *ctx, bool on)
     settings_apply(pg);
 }
 
+/* Whether this value lifts a standby's block. A promotion follows then, which loads it in the same reload as the epoch. */
+static bool promotion_will_load(const struct pg *pg, const char *value)
+{
+    const struct pg_facts *facts = &pg->facts;
+    bool blocked = facts->run == PG_RUN_UP && facts->recovery && strcmp(facts->sync_names, SYNC_BLOCK) == 0;
+
+    return blocked && value != NULL && strcmp(value, SYNC_BLOCK) != 0 && pg->standby_cluster == NULL;
+}
+
 static void port_want_sync_names(void *ctx, const char *value)
 {
     struct pg *pg = ctx;
@@ -224,7 +234,8 @@ static void port_want_sync_names(void *ctx, const char *value)
     }
     text_replace(&pg->sync_names, copy);
     pg->sync_known = true;
-    settings_apply(pg);
+    if (!promotion_will_load(pg, value))
+        settings_apply(pg);
 }
 
 static void port_want_archive_use(void *ctx, struct archive_wants wants)

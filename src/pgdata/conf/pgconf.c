@@ -491,7 +491,7 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
         warn_local(in, out, warnings);
     rv |= pgconf_raise_limits(in, out);
     if (in->standby && !in->archive_only)
-        rv |= put_default(out, "wal_retrieve_retry_interval", "200ms");
+        rv |= put_default(out, "wal_retrieve_retry_interval", PGCONF_STANDBY_RETRY);
     /* A crashed backend ends the server. The agent hears of it at once and hands over to a standby that has
      * everything, or starts it again by its own rules; the postmaster would recover and open alone. In maintenance mode
      * it should. */

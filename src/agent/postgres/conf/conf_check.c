@@ -34,6 +34,9 @@ static uint64_t input_hash(const struct pg *pg, const struct pgconf_in *in, json
         json_object_del(values, own[i]);
     if (in->sync_names != NULL)
         json_object_del(values, "synchronous_standby_names");
+    /* A promotion removes this one. A test would then delay the next change of the synchronous set. */
+    if (member_is(values, "wal_retrieve_retry_interval", PGCONF_STANDBY_RETRY))
+        json_object_del(values, "wal_retrieve_retry_interval");
     all = json_pack("[o, O?, O?, O?]", values, in->refused, settings_access_list(pg, "pg_hba", pgconf_role(in)),
                     settings_access_list(pg, "pg_ident", pgconf_role(in)));
     text = json_dumps(all, JSON_COMPACT | JSON_SORT_KEYS);

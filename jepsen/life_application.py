@@ -5,13 +5,14 @@ import re
 import threading
 import time
 from collections import Counter
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 
 import psycopg2
 from contents import CREATE, DELETE, DROP, REWRITE, TRUNCATE, UPDATE, UPSERT, WIDTHS, Account
 from lab.checkers import OK
 from lab.cluster import PASSWORD
+from lab.shape import KEEPALIVES, Batch
 from lab.sql import query
 from lab.writer import Session, Writers
 from life import Lineage
@@ -24,6 +25,7 @@ LIMIT = 6  # seconds for a transaction
 HOT = ("items", "events", "documents")  # change all the time
 COLD = {f"cold_{letter}": DATABASES[number % 2] for number, letter in enumerate("abcdef")}  # are written only once
 BATCHES = 40  # in each database: tables that are written once, and dropped some minutes later
+JOB_REST = 8  # seconds between two batch jobs of the production shape
 KINDS = {UPSERT: 6, UPDATE: 4, DELETE: 3, CREATE: 1, REWRITE: 1.5, TRUNCATE: 0.3, DROP: 0.5}
 MIGRATION_CHANGES, MIGRATION_INTERVAL = 40, 0.1  # a migration creates tables, so many seconds apart
 # The indexes of `items`, each with a condition for which it must return every row.
@@ -91,6 +93,7 @@ class Application(Writers):
         self.failing = {}  # by database: since when its changes fail, and the last error
         self.usual_interval, self.migration = interval, 0  # the changes that it has yet to make
         self.counts = Counter()  # of acknowledged changes
+        self.batch = Batch(lambda: make_dsn(self.dsn(), **KEEPALIVES), rest=JOB_REST) if lab.shaped else None
 
     # ---- connections ----
     def dsn(self, database="postgres"):
@@ -127,12 +130,25 @@ class Application(Writers):
         for number, (table, database) in enumerate(COLD.items()):
             tablespace = TABLESPACE if self.lab.has_tablespace and number < 2 else "pg_default"
             self.install_change(self.account.send(database, CREATE, table, range(500)), tablespace)
+        if self.batch:
+            primary.sql(f"grant create on database postgres to {ROLE}")
+            self.batch.install()
 
     def install_change(self, change, tablespace):
         query(self.dsn(change.database), statements(change, tablespace), f"vacuum (freeze, analyze) {change.table}")
         self.account.acknowledge(change)
 
     # ---- work ----
+    def batch_jobs(self):
+        """A context in which they run, if the cluster has the production shape."""
+        return self.batch or nullcontext()
+
+    @contextmanager
+    def jobs_without_rest(self):
+        self.batch.rest = 0
+        yield
+        self.batch.rest = JOB_REST
+
     def migrate(self):
         self.migration = MIGRATION_CHANGES
 

@@ -3,14 +3,11 @@
 import json
 import shutil
 import subprocess
-import time
 
 from fault import Fault
 from fault_network import both_ways
 from init_lab import CLIENT_ROLE
 from life_application import ROLE
-
-FAILOVER = 6  # leases for which the owner waits for one
 
 
 class Mishap(Fault):
@@ -42,28 +39,6 @@ class LostLink(Isolated):
 
     def choose(self):
         return self.lab.remote(self.primary())
-
-
-class LostPrimary(Isolated):
-    """It is cut off, and sometimes loses power, until another member has taken over. Most other faults end sooner."""
-
-    lasts = False
-
-    def choose(self):
-        return [self.owner.application.host]
-
-    def begin(self):
-        super().begin()
-        (host,), application = self.hosts, self.owner.application
-        if self.random.random() < 0.5:
-            host.cut_power()
-        deadline = time.monotonic() + FAILOVER * self.lab.ttl
-        while application.host is host and time.monotonic() < deadline:
-            time.sleep(0.2)
-        self.heal()
-        if not host.running():
-            host.start()
-        return f"{host}, then {application.host}"
 
 
 class WrongClock(Mishap):

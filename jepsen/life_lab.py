@@ -12,8 +12,9 @@ from pathlib import Path
 
 from hosts import Lab
 from init_lab import CLIENT_ROLE, InitHost
-from lab import plain_postgres, processes
+from lab import plain_postgres, processes, shape
 from lab.backends import namespaces
+from lab.backends.distant import DistantNetwork
 from lab.cluster import PASSWORD
 from lab.features.reboot import stand_in
 from lab.processes import wait_for
@@ -119,6 +120,8 @@ class LifeHost(InitHost):
         script = Path(self.directory, "at-boot")
         script.write_text("\n".join([*lines, "" if agent else f"touch {self.no_agent}", ""]))
         super().start()
+        if self.cluster.shaped:
+            shape.limit_link(namespaces.inside(self.init, "net"))
         wait_for(lambda: not script.exists(), f"the boot of {self}")
 
     @staticmethod
@@ -224,8 +227,10 @@ class LifeLab(Lab):
     node_type = LifeHost
     own_address = f"{Lab.prefix}254"  # of the test, in the hosts' network
 
-    def __init__(self, topology, repository, has_tablespace, bin_dir, ttl):
+    def __init__(self, topology, repository, has_tablespace, bin_dir, ttl, shaped):
+        """If it is `shaped`, it has the links and the distant bucket of tests/lab/shape.py."""
         self.places, self.place_type, self.minio = [], PLACES[repository], None
+        self.shaped, self.network_type = shaped, DistantNetwork if shaped else namespaces.Network
         sites, witnesses = TOPOLOGIES[topology]
         super().__init__(size=len(sites) + witnesses, witness=witnesses, clocks=True, ttl=ttl)
         self.made, self.bin_dir = list(self.hosts), bin_dir
@@ -235,6 +240,9 @@ class LifeLab(Lab):
         self.has_tablespace, self.tablespace = has_tablespace, os.path.join(self.directory, "tablespace")
         for path in (os.path.join(self.directory, "mounts"), self.tablespace):
             self.make_directory(path)
+        if shaped:
+            self.minio = shape.DistantBucket(self)
+            self.network.set_round_trip(shape.ROUND_TRIP)
 
     def secret_file(self, text):
         with tempfile.NamedTemporaryFile("w", prefix="secret-", dir=self.directory, delete=False) as file:
@@ -318,7 +326,10 @@ class LifeLab(Lab):
         """Leaves the run's namespaces ready for another lab."""
         self.hosts = self.made
         super().close()
-        if self.minio:
+        if self.shaped:
+            self.minio.close()
+            self.network.close()
+        elif self.minio:
             self.minio.stop()
         namespaces.command("ip", "link", "del", "lab")
         namespaces.command("nft", "delete", "table", "bridge", "lab")

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 
 from history import NEMESIS, OK, Op
 from lab import checkers
+from lab.features import s3
 from life_contents import compare_replaced_members
 from life_forward import become_healthy
 from life_lab import SITE_MODES, TOPOLOGIES, LifeLab, versions
@@ -19,9 +20,11 @@ from life_places import PLACES
 from life_table import COMMAND, FAULT, MOVES, ROWS, TABLE, TEST, THEMES
 from life_truth import SymptomWatch
 
-CHECKERS = ("ledger", "contents", "one-writer", "verdict", "advice", "may-stop", "restorable", "doctor", "way-forward",
-            "crashes", "harness")
-DRAWN = {"topology": TOPOLOGIES, "repository": PLACES, "theme": THEMES}  # for each cluster, unless an option says
+CHECKERS = ("ledger", "contents", "one-writer", "failover", "verdict", "advice", "may-stop", "restorable", "doctor",
+            "way-forward", "crashes", "harness")
+SHAPES = ("plain", "production") if s3.PROGRAM else ("plain",)
+# For each cluster, unless an option says.
+DRAWN = {"topology": TOPOLOGIES, "repository": PLACES, "theme": THEMES, "shape": SHAPES}
 ROUND = (6, 12)  # steps, after which all faults end
 ROUNDS = 3  # of a cluster; only a new one can be upgraded again
 FAULT_STEPS = (0, 1, 1, 2, 3)  # for which a fault lasts
@@ -119,26 +122,31 @@ class Life:
     def over(self):
         return time.monotonic() > self.end
 
-    def drawn(self, rng, name):
+    def given(self, name):
         """The values of an option are for the first clusters."""
-        given = getattr(self.options, name)[self.number - 1:self.number]
-        return self.draw.deal(rng, given or DRAWN[name])
+        return getattr(self.options, name)[self.number - 1:self.number]
+
+    def drawn(self, rng, name, values=None):
+        return self.draw.deal(rng, self.given(name) or values or DRAWN[name])
 
     def live(self):
         """One cluster, up to its last round or its first violation."""
         self.number += 1
         rng = random.Random(f"life {self.options.seed} {self.number}")
-        topology, repository, self.draw.theme = (self.drawn(rng, name) for name in DRAWN)
+        topology, self.draw.theme = self.drawn(rng, "topology"), self.drawn(rng, "theme")
+        shape = self.drawn(rng, "shape", SHAPES if self.given("repository") in ([], ["s3"]) else ["plain"])
+        repository = self.drawn(rng, "repository", ["s3"] if shape == "production" else PLACES)
         has_tablespace = rng.random() < TABLESPACE
         major = min(self.versions) if self.draw.theme in ("upgrade", "none") else max(self.versions)
         self.name = (f"cluster {self.number} (topology {topology}, repository {repository}, theme {self.draw.theme}, "
-                     f"{'a' if has_tablespace else 'no'} tablespace, PostgreSQL {major})")
+                     f"shape {shape}, {'a' if has_tablespace else 'no'} tablespace, PostgreSQL {major})")
         self.clusters.append(self.name)
         self.say(self.name)
         self.sequence, self.draw.last, self.draw.last_command = [], None, None
         directory = os.path.join(self.run.directory, f"cluster-{self.number}")
         os.mkdir(directory)
-        lab = LifeLab(topology, repository, has_tablespace, self.versions[major], self.options.ttl)
+        lab = LifeLab(topology, repository, has_tablespace, self.versions[major], self.options.ttl,
+                      shaped=shape == "production")
         with open(os.path.join(directory, "terminal"), "w", encoding="utf-8", buffering=1) as transcript:
             owner = self.owner = Owner(lab, rng, self.options, self.versions, self.say, self.report, transcript)
             owner.watch = SymptomWatch(owner)
@@ -179,6 +187,8 @@ class Life:
         self.changes += owner.application.counts
         self.judged += owner.counts
         self.judged["commits of the hosts' clients"] += len(owner.probes.commits)
+        if lab.shaped:
+            self.judged["batch jobs"] += len(owner.application.batch.committed)
         self.judged.update(f"exempt: {exemption.name}" for exemption in owner.probes.exemptions)
         lab.hosts, lab.witnesses = lab.made, []  # a witness may exit here: it can be removed, or be locked out
         self.run.verdicts["crashes"] += [f"{self.name}: {line}" for line in lab.crashes()]
@@ -189,6 +199,8 @@ class Life:
 
     def rounds(self):
         owner = self.owner
+        if owner.lab.shaped and not ROWS["backup setup"].act(owner):
+            raise Violation("way-forward", f"backup setup has failed on a new cluster: {owner.output}")
         become_healthy(owner, self.options.recovery_limit)
         owner.monitoring.subscribe()
         self.start_clock()
@@ -198,10 +210,11 @@ class Life:
             owner.untouched = False
         for number in range(ROUNDS):
             self.begin_round(number)
-            for _ in range(owner.random.randint(*ROUND)):
-                if not self.over():
-                    self.step()
-            self.end_faults(float("inf"))
+            with owner.application.batch_jobs():
+                for _ in range(owner.random.randint(*ROUND)):
+                    if not self.over():
+                        self.step()
+                self.end_faults(float("inf"))
             self.say("the faults have ended")
             self.sequence.append("(healthy?)")
             try:
@@ -250,6 +263,7 @@ class Life:
     def next_row(self):
         if self.first_steps:
             self.owner.wait_calm(30)
+            self.owner.application.resumes(15)  # its commit may wait behind a batch job
             if self.possible(row := ROWS[self.first_steps.pop(0)]):
                 return row
             self.say(f"{row.name} is not possible now")
@@ -337,5 +351,9 @@ class Life:
         ]
         if not set(self.draw.successes) - {"left alone", "snapshot"}:
             run.verdicts["harness"].append("no command has succeeded: nothing was tested")
+        if self.options.shape[:1] == ["production"] and not self.judged["batch jobs"]:
+            run.verdicts["harness"].append("no batch job has committed: the production shape was not tested")
+        if self.options.step[:1] == ["lost primary"] and not self.judged["losses of a host"]:
+            run.verdicts["harness"].append("every loss of a host was exempt: no failover was judged")
         if not self.changes or not self.judged["commits of the hosts' clients"]:
             run.verdicts["harness"].append("the clients have committed nothing: nothing was tested")

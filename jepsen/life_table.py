@@ -9,6 +9,7 @@ import fault_disk
 import fault_hosts
 import fault_network
 import life_faults
+import life_loss
 import life_outages
 import life_returns
 import life_truth
@@ -320,7 +321,9 @@ TABLE = [
     Row("reinstall", COMMAND, 1.5, lambda o: may_lose_host(o) and not o.faults and not o.running(), reinstall),
     Row("snapshot", COMMAND, 3, lambda o: not o.snapshot_of and all_well(o), life_returns.take_snapshot),
 
-    Row("lost primary", FAULT, 3, may_fail_over, life_faults.LostPrimary),
+    Row("lost primary", FAULT, 3, may_fail_over, life_loss.LostPrimary),
+    Row("lost host", FAULT, 1.5, lambda o: several_hosts(o) and o.application.primary() and not o.faults,
+        life_loss.LostHost),
     Row("power cut", FAULT, 2, always, general(fault_hosts.PowerCut), True),
     Row("power cut of all", FAULT, 0.5, always, general(fault_hosts.AllPowerCut), True),
     Row("kill agent", FAULT, 0.7, always, general(fault_hosts.KillAgent), True),

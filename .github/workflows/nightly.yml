@@ -24,6 +24,7 @@ jobs:
           - acceptance
           - acceptance-18
           - jepsen-life
+          - jepsen-life-shape
           - unit-long
           - mutants-postgresql
           - mutants

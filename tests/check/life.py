@@ -1,4 +1,4 @@
-"""The checkers of the life profile: the ledger, restored copies, doctor's deadline, and doctor's printed commands.
+"""The checkers of the life profile: the ledger, restored copies, the loss of a host, and doctor's deadline and advice.
 
 Rows are sets of IDs. Only acknowledged ones count: a write with an unknown outcome may be anywhere.
 """
@@ -81,6 +81,44 @@ class Lineage:
         """What is wrong with the rows of a standby or of a restored copy."""
         most = self.rows if target.most is None else target.most
         return differences(frozenset(rows) & self.acknowledged, target.least, most)
+
+
+class Loss(NamedTuple):
+    """The loss of one host, and the cluster at that moment. Hosts are given by their names."""
+
+    host: str
+    primary: str
+    down: frozenset  # the hosts whose agent or PostgreSQL did not run, or that were cut off
+    synchronous: frozenset  # the standbys in the synchronous set
+    voters: frozenset
+    paused: bool = False
+    excluded: frozenset = frozenset()  # the standbys that the owner has ruled out as a primary
+
+    def excuse(self):
+        """Why docs/safety.md promises no primary after this loss; None if it does. Its exception for a lowered
+        synchronous_commit is missing, because no owner in the life profile sets that."""
+        if self.down:
+            return "not every host was up"
+        if not self.synchronous:
+            return "no standby was synchronous"
+        if self.paused:
+            return "the cluster was paused"
+        if 2 * len(self.voters - {self.host}) <= len(self.voters):
+            return "no majority of the voters was left"
+        if self.host == self.primary and self.synchronous <= self.excluded:
+            return "the owner had excluded every synchronous standby"
+        return None
+
+    def followed(self, commits, limit):
+        """`commits` are (seconds from the loss to the begin of a write, to its acknowledgement, the host)."""
+        return any(begun > 0 and ended <= limit and host != self.host for begun, ended, host in commits)
+
+    def problems(self, commits, limit):
+        """Nobody may have run a command since the loss."""
+        if self.excuse() or self.followed(commits, limit):
+            return []
+        return [f"no primary {limit:.0f} s after the loss of {self.host}, although every host was up, {self.primary} "
+                f"led, and the synchronous set had {', '.join(sorted(self.synchronous))}"]
 
 
 # These notes name a cause. Blocked sessions become `wrong` only after a minute, which the verdict's judge checks.

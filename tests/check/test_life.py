@@ -1,7 +1,7 @@
 """Each checker of the life profile finds what it is for, and excuses nothing else."""
 
 import pytest
-from life import Deadlines, Lineage, Symptom, Target, printed_commands
+from life import Deadlines, Lineage, Loss, Symptom, Target, printed_commands
 
 
 def written(count):
@@ -86,6 +86,37 @@ def test_a_copy_is_compared_with_its_target():
     assert lineage.compare([1, 2, 3], newest) == []
     assert lineage.compare([1], newest) == ["1 acknowledged rows are lost, from 2 to 2"]
     assert lineage.compare([1, 2, 3], upto(2)) == ["1 acknowledged rows have come back, from 3 to 3"]
+
+
+LOSS = Loss("n1", "n1", frozenset(), frozenset({"n2", "n3"}), frozenset({"n1", "n2", "n3"}))
+
+
+@pytest.mark.parametrize("commits, broken", [
+    ([(3, 4, "n2")], False),
+    ([], True),
+    ([(3, 61, "n2")], True),  # too late
+    ([(0.1, 0.2, "n1")], True),  # by the lost host, before it was fenced
+    ([(-0.1, 0.1, "n2")], True),  # was under way
+])
+def test_a_primary_must_follow_a_loss(commits, broken):
+    assert bool(LOSS.problems(commits, 60)) == broken
+
+
+@pytest.mark.parametrize("change, excused", [
+    ({"down": {"n3"}}, True),
+    ({"synchronous": set()}, True),
+    ({"paused": True}, True),
+    ({"voters": {"n1"}}, True),
+    ({"voters": {"n1", "n2"}}, True),
+    ({"excluded": {"n2", "n3"}}, True),
+    ({"excluded": {"n2"}}, False),
+    ({"synchronous": {"n3"}}, False),
+    ({"host": "n2"}, False),
+    ({"host": "n2", "voters": {"n1"}}, False),
+    ({"host": "n2", "excluded": {"n2", "n3"}}, False),
+])
+def test_only_the_documented_exceptions_excuse_a_missing_primary(change, excused):
+    assert bool(LOSS._replace(**change).problems([], 60)) != excused
 
 
 OFF = Symptom("n2 is off", "unreachable", "n2")

@@ -88,7 +88,8 @@ class Batch:
         self.thread, self.stopping = None, threading.Event()
 
     def install(self):
-        query(self.session.dsn(), "create schema if not exists batch", "create table batch.orders (id int, item text)")
+        """The role must be allowed to create a schema."""
+        query(self.session.dsn(), "create schema batch", "create table batch.orders (id int, item text)")
         self.run("copy")
 
     def run(self, job):
@@ -110,7 +111,7 @@ class Batch:
             try:
                 self.run(job)
                 self.committed.append(job)
-            except psycopg2.Error as error:
+            except (psycopg2.Error, SystemError) as error:  # the second is psycopg2's if a COPY fails midway
                 self.error = error
                 self.stopping.wait(1)  # as a scheduler retries
             if self.stopping.wait(self.rest):
@@ -135,14 +136,14 @@ def unsent_megabytes(primary):
     return (primary.value(least) or 0) / 2**20
 
 
-def wait_lag_known(primary, megabytes=JOB_MEGABYTES / 2):
+def wait_lag_known(primary, megabytes=JOB_MEGABYTES / 2, limit=60):
     """Until a batch job has put every standby so far behind, and the primary has published that."""
     def behind():
         rows = [row for row in primary.rest("/cluster")[1]["members"] if isinstance(row.get("receive_lag"), int)]
         known = rows and min(row["receive_lag"] for row in rows) / 2**20 >= megabytes
         return known and unsent_megabytes(primary) >= megabytes
 
-    wait_for(behind, f"{megabytes} MB of WAL that no standby has")
+    wait_for(behind, f"{megabytes} MB of WAL that no standby has", limit)
 
 
 # ---- the steady writer ----
@@ -224,9 +225,9 @@ class ShapedCluster(VipCluster):
         wait_for(archived, f"{name} in the bucket", limit)
 
     def close(self):
-        super().close()
         if self.bucket:
             self.bucket.close()
+        super().close()
         self.network.close()
 
 

@@ -81,8 +81,9 @@ WORKERS = "-n $((CORES + 2))"  # they wait for much of their time
 SHORT = "PGQUORUM_TEST_SHORT=1"
 ON = {major: f"PGQUORUM_TEST_BIN_DIR=$TOOL_PG{major}/bin" for major in range(12, 20)}
 ON[19] += " PGQUORUM_TEST_PATH=$TOOL_PG19/pgbackrest"
-LIVES = [("one", "directory", "backups"), ("two", "directory", "hosts"), ("two-and-witness", "member", "disks"),
-         ("three", "directory", "upgrade"), ("two-sites", "s3", "hosts")]
+LIVES = [("one", "directory", "backups", "plain"), ("two", "s3", "hosts", "production"),
+         ("two-and-witness", "member", "disks", "plain"), ("three", "directory", "upgrade", "plain"),
+         ("five", "s3", "restores", "production"), ("two-sites", "s3", "hosts", "production")]
 FRESH_SEEDS = "first=${SIM_FIRST_FRESH:-$((100000 + SRANDOM % 1000000000))}; echo SIM_FIRST_FRESH=$first"
 FUZZ_COUNTS = """awk '$2 { print "FAILED: build-fuzz/" $1 ".log"; f++ }
     END { print NR - f " passed, " f + 0 " failed, " }'"""
@@ -112,7 +113,10 @@ LAYERS = [
     Layer("acceptance-18", FULL, FRONT, "models pg18", f"{LAB} tests/acceptance/",
           pytest(pytest_files("acceptance", "05_*"), "", ON[18])),
     Layer("jepsen-life", FULL, FRONT, "root models pg13 minio", JEPSEN,
-          counted("jepsen/run --profile life --seed 1 --time 180 --ttl 5")),
+          counted("jepsen/run --profile life --seed 1 --time 180 --ttl 5 --shape plain")),
+    Layer("jepsen-life-shape", FULL, FRONT, "root models pg13 minio", JEPSEN,
+          counted("jepsen/run --profile life --seed 1 --time 180 --ttl 5 --shape production --topology three "
+                  "--step 'lost primary'")),
     Layer("unit-long", FULL, FRONT, "gcc", UNIT, ctest("build", "-LE '^model(-large)?$'")),
     Layer("mutants-postgresql", FULL, FRONT, "models",
           f"{CLUSTER} tests/cluster/test_copy.py tests/cluster/test_promoted_outside.py tests/mutants/",
@@ -132,8 +136,8 @@ LAYERS = [
       for mode in ("standby", "synchronous")),
     *(Layer(f"jepsen-life-{topology}", RELEASE, FRONT, "root models pg13 minio", JEPSEN,
             counted(f"jepsen/run --profile life --seed 2 --time 300 --ttl 5 --topology {topology} "
-                    f"--repository {repository} --theme {theme}"))
-      for topology, repository, theme in LIVES),
+                    f"--repository {repository} --theme {theme} --shape {shape}"))
+      for topology, repository, theme, shape in LIVES),
     Layer("sanitize", RELEASE, FRONT, "models sanitize", CLUSTER,
           pytest(CORE, "-n $((CORES + 1))", "PGQUORUM_BINARY=$PWD/build-sanitize/src/pgquorum "
                  "PGQUORUM_TEST_PATIENCE=${PGQUORUM_TEST_PATIENCE:-4}")),
@@ -174,8 +178,8 @@ LAYERS = [
     *(Layer(f"deploy-{path.removeprefix('tests/deploy/test_').removesuffix('.py')}", RELEASE, ALONE,
             f"{HOSTS} 0.4.0 0.3.0 --deploy kubernetes", DEPLOY, pytest((path,)))
       for path in pytest_files("deploy")),
-    Layer("bench-failover", RELEASE, ALONE, "models", BENCH, benchmarks(
-        "failover --only all --repeat 2 --idle-minutes 1 --json build/test-results/bench.json",
+    Layer("bench-failover", RELEASE, ALONE, "root models minio", BENCH, benchmarks(
+        "failover --only all --repeat 2 --faults 8 --idle-minutes 1 --json build/test-results/bench.json",
         "archive --repeat 5", "pgbouncer --calm-seconds 10")),
     Layer("bench-backup", RELEASE, ALONE, "models 0.4.0", BENCH, benchmarks("backup", "rejoin", "scrub", "import")),
     Layer("bench-outage", RELEASE, ALONE, "root models", BENCH, benchmarks("slow-link", "power-cut")),

@@ -17,6 +17,10 @@ from lab.features.releases import LAST, build  # noqa: E402
 OURS = "this program"
 
 
+def progress(words):
+    print(words, file=sys.stderr, flush=True)
+
+
 def add_release_option(parser):
     parser.add_argument("--released", nargs="?", const="", metavar="PROGRAM",
                         help=f"also measure {LAST}, which is built unless you name its program")

@@ -17,13 +17,13 @@ def fill(server, scale):
     subprocess.run(command, env=environment(), check=True, capture_output=True)
 
 
-@contextlib.contextmanager
-def load(server, wanted):
-    """pgbench does not reconnect, so the load ends with this server."""
-    if not wanted:
-        yield
-        return
+def dirty(server):
     subprocess.run([f"{bin_dir()}/psql", "-qc", DIRTY, server.dsn()], env=environment(), check=True)
+
+
+@contextlib.contextmanager
+def load(server):
+    """pgbench does not reconnect, so the load ends with this server."""
     command = [f"{bin_dir()}/pgbench", "--no-vacuum", "--client=8", "--time=3600", server.dsn()]
     with subprocess.Popen(command, env=environment(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as pgbench:
         try:

@@ -75,6 +75,21 @@ static void test_a_proven_successor_skips(void **state)
     assert_true(win_election());
 }
 
+static void test_the_proof_outlasts_the_votes(void **state)
+{
+    struct ha_peer *voter = scene_peer(&s, "n3");
+
+    (void)state;
+    make_synchronous();
+    s.v.sync.quorum = 1;
+    voter->in_sync = true;
+    s.v.lock.phase = LOCK_FREE;
+    (void)skips_after(10);
+    voter->final = false; /* it has applied the grant before this node */
+    assert_true(win_election());
+    assert_false(win_election());
+}
+
 static void test_any_other_successor_asks(void **state)
 {
     assert_false(win_election());
@@ -136,6 +151,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_a_proven_successor_skips, streaming_standby),
+        cmocka_unit_test_setup(test_the_proof_outlasts_the_votes, streaming_standby),
         cmocka_unit_test_setup(test_any_other_successor_asks, streaming_standby),
         cmocka_unit_test_setup(test_a_follower_skips_until_the_promotion_is_over, streaming_standby),
         cmocka_unit_test_setup(test_a_standby_that_cannot_stream_or_replay_asks, streaming_standby),

@@ -95,11 +95,10 @@ void archive_use_advance(struct archive_use *u, const struct ha_view *v)
     u->replayed_lsn = pg->replayed_lsn;
 
     candidate_self(v, &self);
-    if (v->lock.phase == LOCK_FREE)
-        u->proven = is_proven(u, v, &self);
-    else if (!v->lock.ours)
-        u->proven = false;
-    u->wants.skip_segments = v->lock.ours ? u->proven : follower_skips(u, v);
+    /* The proof is kept, because the other members withdraw their votes as soon as they see the lock taken. */
+    if (v->lock.phase == LOCK_FREE && is_proven(u, v, &self))
+        u->proven_epoch = v->lock.epoch + 1;
+    u->wants.skip_segments = v->lock.ours ? u->proven_epoch == v->lock.epoch : follower_skips(u, v);
     u->wants.promotion_near = promotion_is_near(u, v, &self);
-    assert(!v->lock.ours || !u->wants.skip_segments || u->proven); /* S134 */
+    assert(!v->lock.ours || !u->wants.skip_segments || u->proven_epoch != 0); /* S134 */
 }

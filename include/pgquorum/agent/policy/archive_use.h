@@ -23,7 +23,7 @@ struct ha_view;
 /* Starts zeroed. */
 struct archive_use {
     struct archive_wants wants;
-    bool proven;          /* in the last election, the archive could have had no acknowledged commit that this node lacks */
+    uint64_t proven_epoch; /* the epoch whose election has proven that this node has every acknowledged commit; 0 none */
     uint64_t active_ms;   /* when it last had a reason to go on skipping */
     uint64_t query_ms, replayed_lsn; /* of the last status query, ... */
     bool replays;                    /* ... and whether replay had advanced since the one before */

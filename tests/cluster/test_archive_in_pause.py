@@ -108,6 +108,7 @@ def test_a_restore_follows_a_fork_that_the_archived_wal_has_passed(make_cluster)
     insert(cluster, 3)
     old.start()
     assert assert_everywhere(cluster, [1, 2, 3]) is new
+    wait_for(lambda: list(cluster.repository.glob("archive/*/*/*.failover")), "the note of the failover")
     assert_restorable(make_cluster, cluster, cluster.repository)
     restore(cluster, "--to", target, "--force")
     assert_everywhere(cluster, [1, 2], but=new)

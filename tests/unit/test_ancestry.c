@@ -88,6 +88,26 @@ static void test_the_branch_that_led_at_a_time(void **state)
     json_decref(files);
 }
 
+static void test_a_note_tells_a_failover_from_a_copy(void **state)
+{
+    json_auto_t *files = archive_with(FORK, NULL, NULL), *backups = backups_on("");
+    const struct histories histories = {.files = files, .backups = backups};
+    char errmsg[ERRMSG_LEN], name[FAILOVER_NOTE_LEN];
+    struct ancestry own;
+
+    (void)state;
+    assert_int_equal(timeline_head(&histories, SEGMENT, errmsg), 0);
+    assert_true(ancestry_read(files, 2, &own));
+    assert_true(ancestry_lacks_note(&own, 0, files, SEGMENT, name));
+    assert_string_equal(name, "00000002.failover");
+    json_object_set_new(files, name, json_true());
+    assert_false(ancestry_lacks_note(&own, 0, files, SEGMENT, name));
+    assert_int_equal(timeline_head(&histories, SEGMENT, errmsg), 2);
+    json_array_append_new(backups, backup_at(1, 8)); /* the lost primary's last backup ended beyond the fork */
+    assert_int_equal(timeline_head(&histories, SEGMENT, errmsg), 0);
+    free(own.lines);
+}
+
 static void test_the_head_is_never_guessed(void **state)
 {
     static const struct {
@@ -219,6 +239,7 @@ int main(void)
         cmocka_unit_test(test_owner),
         cmocka_unit_test(test_history_of_a_restore_names_the_real_parent),
         cmocka_unit_test(test_the_branch_that_led_at_a_time),
+        cmocka_unit_test(test_a_note_tells_a_failover_from_a_copy),
         cmocka_unit_test(test_the_head_is_never_guessed),
         cmocka_unit_test(test_the_most_recoveries_win),
         cmocka_unit_test(test_expiry_spares_the_survivor),

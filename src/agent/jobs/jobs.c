@@ -20,6 +20,7 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
+#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/raft/state_procedures.h"
@@ -198,6 +199,19 @@ static void add_for_bundle(json_t *host, const struct pg *pg, const struct confi
 }
 
 /* Builds the input that a job reads: its arguments, this host's settings, and the secrets that its kind needs. */
+/* The timelines that the newest failovers have left without all WAL of their primary, which may have archived more. */
+static json_t *abandoned_timelines(const struct state *s)
+{
+    enum { FAILOVERS_MAX = 8 };
+    json_t *timelines = json_array();
+
+    for (unsigned i = s->history_nr > FAILOVERS_MAX ? s->history_nr - FAILOVERS_MAX : 0; i < s->history_nr; i++) {
+        if (!starts_with(s->history[i].reason, TEXT_ELECTED_WITH_ALL))
+            json_array_append_new(timelines, json_integer(s->history[i].timeline));
+    }
+    return timelines;
+}
+
 static json_t *host_json(const struct jobs *j, const struct job_request *request)
 {
     const struct config *c = agent_config(j->cfg.agent);
@@ -221,6 +235,8 @@ static json_t *host_json(const struct jobs *j, const struct job_request *request
     }
     json_object_set(host, "dynamic", json_object_get(agent_dynconf(j->cfg.agent)->document, "postgresql"));
     json_add(host, "timeline", json_integer(s->lock.timeline));
+    if (strcmp(request->kind, "check") == 0)
+        json_add(host, "abandoned", abandoned_timelines(s));
     json_add_text(host, "configured_bin_dir", c->postgresql.bin_dir);
     json_add_true(host, "standby_cluster", agent_dynconf(j->cfg.agent)->standby_cluster != NULL);
     if (secrets_of(request->kind) == ROLE_SECRETS)

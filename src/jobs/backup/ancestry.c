@@ -6,6 +6,7 @@
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/raft/timeline.h"
 
+#include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -37,6 +38,12 @@ uint32_t ancestry_file_id(const json_t *files, const char *name)
 bool ancestry_read(const json_t *files, uint32_t timeline, struct ancestry *ret)
 {
     return ancestry_parse(ancestry_text(files, timeline), timeline, ret);
+}
+
+uint32_t ancestry_child(const struct ancestry *a, unsigned line)
+{
+    assert(line < a->n);
+    return line + 1 < a->n ? a->lines[line + 1].timeline : a->timeline;
 }
 
 uint32_t ancestry_owner(const struct ancestry *a, uint64_t end_lsn)
@@ -126,15 +133,51 @@ uint32_t timeline_at_time(const json_t *files, uint32_t head, uint64_t time_us, 
     return found;
 }
 
+static bool find_note(const struct ancestry *a, unsigned line, const json_t *files, char ret_name[FAILOVER_NOTE_LEN])
+{
+    snprintf(ret_name, FAILOVER_NOTE_LEN, "%08" PRIX32 FAILOVER_NOTE_ENDING, ancestry_child(a, line));
+    return json_object_get(files, ret_name) != NULL;
+}
+
+bool ancestry_has_note(const struct ancestry *a, uint32_t timeline, const json_t *files)
+{
+    char name[FAILOVER_NOTE_LEN];
+
+    for (unsigned i = 0; i < a->n; i++) {
+        if (a->lines[i].timeline == timeline && find_note(a, i, files, name))
+            return true;
+    }
+    return false;
+}
+
+bool ancestry_lacks_note(const struct ancestry *a, unsigned line, const json_t *files, uint32_t segment_size,
+                         char ret_name[FAILOVER_NOTE_LEN])
+{
+    const struct pg_history_line *entry = &a->lines[line];
+
+    return !find_note(a, line, files, ret_name) && strcmp(entry->reason, HISTORY_PROMOTION_REASON) == 0 &&
+           goes_on(files, entry->timeline, entry->lsn, segment_size);
+}
+
+/* Whether the promotion in this line has ended its parent timeline. */
+static bool ends_parent(const struct ancestry *a, unsigned line, const json_t *files, uint32_t segment_size)
+{
+    const struct pg_history_line *entry = &a->lines[line];
+    char note[FAILOVER_NOTE_LEN];
+
+    if (strcmp(entry->reason, HISTORY_PROMOTION_REASON) == 0)
+        return !ancestry_lacks_note(a, line, files, segment_size, note);
+    return strstr(entry->reason, "pgquorum") != NULL && !goes_on(files, entry->timeline, entry->lsn, segment_size);
+}
+
 bool ancestry_succeeds(const struct ancestry *a, uint32_t timeline, const json_t *files, uint32_t segment_size)
 {
-    for (const struct pg_history_line *line = a->lines; line < a->lines + a->n; line++) {
-        bool own = strcmp(line->reason, HISTORY_PROMOTION_REASON) == 0 || strstr(line->reason, "pgquorum") != NULL;
+    for (unsigned i = 0; i < a->n; i++) {
         uint32_t replaced;
         uint64_t us;
 
-        if ((restore_entry(line, &replaced, &us) && replaced == timeline) ||
-            (own && line->timeline == timeline && !goes_on(files, timeline, line->lsn, segment_size)))
+        if ((restore_entry(&a->lines[i], &replaced, &us) && replaced == timeline) ||
+            (a->lines[i].timeline == timeline && ends_parent(a, i, files, segment_size)))
             return true;
     }
     return false;

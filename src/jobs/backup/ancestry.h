@@ -1,12 +1,17 @@
 /* Interprets the timeline history files of a WAL archive, to decide which timeline a restore must follow. An ancestry
  * is a timeline with all its parents. Nothing here does I/O.
  *
- * `files` has a key for each archived WAL segment, and the text of each history file under its name. */
+ * `files` has a key for each archived WAL segment and failover note, and the text of each history file under its name. */
 #ifndef PGQUORUM_BACKUP_ANCESTRY_H
 #define PGQUORUM_BACKUP_ANCESTRY_H
 
 #include "pgquorum/base/json.h"
 #include "pgquorum/pgdata/pgparse.h"
+
+/* A lost primary can have archived WAL beyond the point where its successor began. The archive then looks as if a copy
+ * had been promoted beside a cluster that went on. So the successor archives a note under its timeline's ID. */
+#define FAILOVER_NOTE_ENDING ".failover"
+enum { FAILOVER_NOTE_LEN = 8 + sizeof(FAILOVER_NOTE_ENDING) };
 
 struct ancestry {
     uint32_t timeline;
@@ -21,6 +26,8 @@ uint32_t ancestry_file_id(const json_t *files, const char *name);
 /* `text` is the timeline's history file, NULL if it is missing. False if it is needed, and names no parent. */
 bool ancestry_parse(const char *text, uint32_t timeline, struct ancestry *ret);
 bool ancestry_read(const json_t *files, uint32_t timeline, struct ancestry *ret);
+/* The timeline that this line of the ancestry has begun. */
+uint32_t ancestry_child(const struct ancestry *a, unsigned line);
 /* The timeline that wrote the last byte before this position. */
 uint32_t ancestry_owner(const struct ancestry *a, uint64_t end_lsn);
 /* Whether a row of pgbackrest_info() can be recovered along this ancestry. */
@@ -38,5 +45,10 @@ uint32_t timeline_at_time(const json_t *files, uint32_t head, uint64_t time_us, 
 /* Whether a restore in this ancestry has replaced the timeline, or a failover has ended it. A copy that somebody has
  * tried out does neither. */
 bool ancestry_succeeds(const struct ancestry *a, uint32_t timeline, const json_t *files, uint32_t segment_size);
+/* Whether a failover note says that this ancestry has left `timeline`. */
+bool ancestry_has_note(const struct ancestry *a, uint32_t timeline, const json_t *files);
+/* Whether this line is a promotion whose note the archive needs and lacks. Gives the note's name in any case. */
+bool ancestry_lacks_note(const struct ancestry *a, unsigned line, const json_t *files, uint32_t segment_size,
+                         char ret_name[FAILOVER_NOTE_LEN]);
 
 #endif

@@ -51,7 +51,7 @@ static void read_list(struct archive *a, char *text)
         newest = upgrade;
         if (digits == WAL_NAME_LEN - 1 && name[digits] == '-' && strstr(name, ".pgbackrest.tmp") == NULL)
             json_object_setn_new(a->files, name, digits, json_true());
-        else if (digits == 8 && strcmp(name + digits, ".history") == 0)
+        else if (digits == 8 && (strcmp(name + digits, ".history") == 0 || strcmp(name + digits, FAILOVER_NOTE_ENDING) == 0))
             json_object_set_new(a->files, name, json_true());
         else
             continue;
@@ -216,6 +216,32 @@ static void add_history(struct archive *a, uint32_t id)
     json_object_set_new(a->files, name, json_true());
 }
 
+/* A cloned host that leads a copy of the cluster has all WAL that it knows of, and so claims nothing. */
+static bool is_abandoned(const struct copy *c, uint32_t timeline)
+{
+    EACH_ITEM(c->abandoned, id) {
+        if (json_integer_value(id) == timeline)
+            return true;
+    }
+    return false;
+}
+
+/* A note that cannot be pushed is tried again by the next check. Until then a restore asks for --timeline. */
+void archived_note_failovers(struct archive *a, const struct ancestry *own)
+{
+    char name[FAILOVER_NOTE_LEN], path[PG_PATH_LEN];
+    struct copy *c = a->copy;
+
+    for (unsigned i = 0; i < own->n; i++) {
+        if (!is_abandoned(c, own->lines[i].timeline) || !ancestry_lacks_note(own, i, a->files, a->segment_size, name))
+            continue;
+        (void)mkdir(c->home, 0700);
+        if (copy_write(c, c->home, name, "pgquorum has promoted this timeline. Its parent's later WAL is abandoned.\n"))
+            (void)pgbackrest_run(c->repository, (const char *[]){"archive-push", path_join(path, c->home, name), NULL}, NULL);
+        (void)unlink(path_join(path, c->home, name));
+    }
+}
+
 static bool read_history(struct archive *a, const char *name)
 {
     struct pgbackrest *b = a->copy->repository;
@@ -244,7 +270,7 @@ static bool read_histories(struct archive *a, uint32_t own_timeline)
     for (uint32_t id = oldest; a->copy->own_wal != NULL && id <= own_timeline; id++)
         add_history(a, id);
     EACH_KEY(a->files, name) {
-        if (strchr(name, '.') != NULL && strtoul(name, NULL, 16) >= oldest && !read_history(a, name))
+        if (strstr(name, ".history") != NULL && strtoul(name, NULL, 16) >= oldest && !read_history(a, name))
             return false;
     }
     return true;

@@ -488,8 +488,10 @@ json_t *copy_window(struct copy *c, const struct copy_target *target, const char
     if (ok && segment_parse(archived, s.archive.segment_size, &timeline, &last) && timeline == target->timeline &&
         wal_is_segment(archived) && last > newest)
         newest = last;
-    if (ok)
+    if (ok) {
+        archived_note_failovers(&s.archive, &s.path);
         find_other_writers(&s, window);
+    }
     if (!ok || !find_window(&s, newest + 1, window)) {
         utf8_sanitize(c->repository->errmsg, strlen(c->repository->errmsg));
         json_add_text(window, "unprotected", c->repository->errmsg);

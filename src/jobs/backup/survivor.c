@@ -22,11 +22,6 @@ struct recoveries {
     uint32_t restored; /* the timeline that its last restore has begun, if that was followed by a backup; 0 none */
 };
 
-static uint32_t timeline_begun_by(const struct ancestry *path, unsigned line)
-{
-    return line + 1 < path->n ? path->lines[line + 1].timeline : path->timeline;
-}
-
 /* A timeline can be replaced before its history file is archived. The nearest one below it then stands in. */
 static uint32_t nearest_archived(const json_t *files, uint32_t timeline)
 {
@@ -69,7 +64,7 @@ static uint64_t collect_recoveries(const json_t *files, uint32_t timeline, json_
         uint32_t replaced;
         uint64_t us;
 
-        if (history_text_mark_of(text, timeline_begun_by(&path, i), &mark)) {
+        if (history_text_mark_of(text, ancestry_child(&path, i), &mark)) {
             add_marked(&mark, seen);
             last = mark.generation;
         } else if (restore_entry(line, &replaced, &us) && replaced != 0) {
@@ -96,9 +91,9 @@ static uint32_t last_restore_with_backup(const struct histories *h, uint32_t tim
         if (ancestry_has_backup(&path, backup))
             backed_up = (uint32_t)member_count(backup, "timeline");
     }
-    for (unsigned i = 0; i < path.n && timeline_begun_by(&path, i) <= backed_up; i++) {
+    for (unsigned i = 0; i < path.n && ancestry_child(&path, i) <= backed_up; i++) {
         if (restore_entry(&path.lines[i], &replaced, &us))
-            restored = timeline_begun_by(&path, i);
+            restored = ancestry_child(&path, i);
     }
     free(path.lines);
     return restored;
@@ -170,11 +165,12 @@ static void add_branch(struct branches *b, const struct histories *h, uint32_t t
 /* After the same recoveries, the cluster is the branch that went on taking backups. The other one is a copy that
  * somebody has tried out, or a primary that was lost. Different recoveries are a tie until one side's backups
  * expire. */
-static bool beats(const struct branch *a, const struct branch *b)
+static bool beats(const struct branch *a, const struct branch *b, const json_t *files)
 {
     if (a->recoveries.count != b->recoveries.count)
         return outranks(a->recoveries, b->recoveries);
-    if (a->backups_nr <= b->backups_nr)
+    /* A lost primary's last backup may end beyond the fork. That is a tie (is_head()). */
+    if (a->backups_nr <= b->backups_nr || ancestry_has_note(&b->path, a->path.timeline, files))
         return false;
     return b->backups_nr == 0 ||
            (a->recoveries.last == b->recoveries.last && ancestry_has_backup(&a->path, b->newest_backup));
@@ -183,7 +179,10 @@ static bool beats(const struct branch *a, const struct branch *b)
 static bool is_head(const struct branches *b, const struct branch *branch, const json_t *files, uint32_t segment_size)
 {
     EACH_OF(b->all, b->n, other) {
-        if (!other->beaten && ancestry_succeeds(&other->path, branch->path.timeline, files, segment_size))
+        bool disputed = ancestry_has_note(&other->path, branch->path.timeline, files) && branch->newest_backup != NULL &&
+                        !ancestry_has_backup(&other->path, branch->newest_backup);
+
+        if (!other->beaten && !disputed && ancestry_succeeds(&other->path, branch->path.timeline, files, segment_size))
             return false;
     }
     return !branch->beaten;
@@ -220,7 +219,7 @@ uint32_t timeline_head(const struct histories *h, uint32_t segment_size, char *e
             add_branch(&b, h, id);
     }
     for (unsigned i = 0; i < b.n; i++)
-        b.all[i].beaten = ANY_OF(b.all, b.n, other, beats(other, &b.all[i]));
+        b.all[i].beaten = ANY_OF(b.all, b.n, other, beats(other, &b.all[i], h->files));
     EACH_OF(b.all, b.n, branch) {
         if (is_head(&b, branch, h->files, segment_size)) {
             head = branch->path.timeline;

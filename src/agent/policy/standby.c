@@ -126,8 +126,9 @@ bool standby_stays_down(const struct ha_view *v)
  * leave those commits on one disk, and so waits much longer. */
 bool standby_asks_release(const struct ha_view *v, struct ha_plan *plan)
 {
-    bool deletes_a_vote = v->asked.reinit && !v->asked.stop && v->sync.quorum > 0;
-    uint64_t until_ms = v->sync.asked_ms + (deletes_a_vote ? HAND_ON_MS : 2 * v->dynconf->loop_wait_ms);
+    bool kept_for_good = v->dynconf->sync_strict && v->sync.quorum == 0; /* strict mode never drops its last standby */
+    bool deletes_a_copy = v->asked.reinit && !v->asked.stop && !kept_for_good;
+    uint64_t until_ms = v->sync.asked_ms + (deletes_a_copy ? HAND_ON_MS : 2 * v->dynconf->loop_wait_ms);
 
     if (v->sync.asked_ms == 0 || v->now_ms >= until_ms)
         return false;

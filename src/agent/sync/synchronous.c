@@ -277,8 +277,15 @@ static bool in_change(const struct sync_view *s, const struct ha_view *v)
 static void gather_asked(struct agent *a, struct ha_view *v)
 {
     const struct state_sync *record = &dcs_state(a->cfg.dcs)->sync;
-    bool ends = (v->asked.stop || v->asked.restart || v->asked.reinit) && !v->lock.ours;
+    bool primary_lost = v->lock.phase != LOCK_HELD || !v->raft.quorum;
+    bool ends;
 
+    /* The election may need this standby's data, so a `reinit` that still waits for its release is given up. */
+    if (v->asked.reinit && a->sync.asked_ms != 0 && v->sync.member && v->pg->run == PG_RUN_UP && primary_lost) {
+        log_warning(a->cfg.log, "reinitialize: canceled, because the primary is lost and this standby is synchronous");
+        v->asked.reinit = v->asked.from_leader = false;
+    }
+    ends = (v->asked.stop || v->asked.restart || v->asked.reinit) && !v->lock.ours;
     if (!ends)
         a->sync.asked_ms = 0;
     else if (a->sync.asked_ms == 0)

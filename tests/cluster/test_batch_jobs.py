@@ -84,7 +84,7 @@ def test_commits_wait_for_standbys_that_catch_up(make_cluster, fault):
         writers.wait_writes()
         hold_back(cluster, old, 48)
         fault(cluster, old)
-        wait_for(lambda: cluster.primary().value(catching_up), "a standby that has been catching up for a while")
+        wait_for(lambda: cluster.wait_primary().value(catching_up), "a standby that has been catching up for a while")
         assert names(cluster.primary()) != ""
         for node in cluster.nodes:
             cluster.network.slow(node.address, "1gbit")
@@ -97,7 +97,8 @@ def test_commits_wait_for_standbys_that_catch_up(make_cluster, fault):
 def test_a_standby_that_was_away_stalls_no_commit(make_cluster):
     cluster = shaped_cluster(make_cluster, size=2, witness=True, backups=False, options=["--ttl", "6"])
     configure(cluster, "-s", "crash_handover=false")
-    primary, (standby,) = cluster.settle(), cluster.standbys()
+    primary = cluster.settle()
+    (standby,) = set(cluster.databases()) - {primary}
     standby.stop()
     primary.sql("select pg_logical_emit_message(true, '', repeat('x', 48 << 20))")
     cluster.network.slow(standby.address, "1mbit")

@@ -234,6 +234,8 @@ add_library(agent STATIC
   postgres/ops/senders.c
   postgres/archive/history_archive.c
   postgres/archive/history_fetch.c
+  postgres/archive/promotion_marks.c
+  postgres/archive/refused_segment.c
   postgres/archive/segment_skip.c
   postgres/wal/history_files.c
   postgres/wal/timelines.c

@@ -27,6 +27,7 @@
 #include <assert.h>
 #include <inttypes.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { LOOK_EVERY_MS = 5000 }; /* a data directory that could not be used is inspected again */
 
@@ -152,6 +153,8 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.kind = PG_ORDER_PROMOTE;
         order.timeline = v->lock.reserved_timeline;
         order.lsn_end = v->lock.grant_lsn;
+        /* A new Raft directory forgets the first, and a rewind the second. */
+        order.led_timeline = MAX(v->local.led_timeline, v->salvage.provenance.timeline);
         order.mark = state_recovery_mark(dcs_state(a->cfg.dcs));
         trace_event(a->cfg.trace, "promote.begin", "\"lsn\":%" PRIu64,
                     v->pg->received_lsn > v->pg->replayed_lsn ? v->pg->received_lsn : v->pg->replayed_lsn);

@@ -15,6 +15,7 @@ target_sources(core PRIVATE
   formats/slotname.c
   formats/sql_literal.c
   formats/sql_script.c
+  wal/archive_status.c
   wal/summarizer_path.c
   wal/timeline_archive.c)
 add_library(pgdata STATIC
@@ -34,6 +35,8 @@ add_library(pgdata STATIC
   wal/history_io.c
   wal/longer_segment.c
   wal/segment.c
+  wal/segment_tail.c
+  wal/unmarked_segments.c
   wal/wal_changes.c
   wal/wal_classes.c
   wal/wal_decode.c

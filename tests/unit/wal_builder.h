@@ -103,7 +103,7 @@ static int teardown(void **state)
     return rmdir(wal.dir);
 }
 
-static struct wal_scan scan_files(uint64_t start, uint64_t lsn)
+static inline struct wal_scan scan_files(uint64_t start, uint64_t lsn)
 {
     struct wal_scan scan = {
         .segment_size = SEGMENT, .block_size = BLOCK, .request = {.timeline = 1, .lsn = lsn}, .cursor.lsn = start};

@@ -408,6 +408,7 @@ struct pg_order {
                           unless it is untouched. LEND: it may come back untouched */
     uint64_t beside;   /* RECLAIM: the data is in the TRANSITION_DIRECTORY of this procedure, and the two swap places */
     struct recovery_mark mark;  /* PROMOTE: for the history file, unless an ancestor has it */
+    uint32_t led_timeline;      /* PROMOTE: the newest that this member has written as a primary; 0 none */
     uint32_t drop_copies_below; /* RESTART: drop the slot copies last verified before this timeline; 0: none */
     struct tablespace_set tablespaces; /* no start, crash recovery or rewind begins while one of these is missing */
     uint64_t deadline_ms; /* absolute, 0 = the kind's default */

@@ -383,6 +383,7 @@ void pg_close(struct pg *pg, void (*cb)(void *ctx), void *ctx)
     archive_close(pg);
     backlog_close(pg);
     history_archive_close(pg);
+    refused_segment_close(pg);
     history_fetch_close(pg);
     process_close(pg);
     liveness_reset(pg);

@@ -6,6 +6,7 @@
 #include "agent/postgres/archive/backlog.h"
 #include "agent/postgres/archive/history_archive.h"
 #include "agent/postgres/archive/history_fetch.h"
+#include "agent/postgres/archive/refused_segment.h"
 #include "agent/postgres/archive/segment_skip.h"
 #include "agent/postgres/background.h"
 #include "agent/postgres/callbacks.h"
@@ -203,6 +204,7 @@ struct pg {
     struct archive archive;
     struct archiver archiver;
     struct backlog backlog;
+    struct refused_segment refused;
     struct wal_retry wal_retry;
     struct summarizer summarizer;
     struct history_files history_files;

@@ -234,6 +234,8 @@ static int scan_directory(struct scan *scan, const char *dir, bool pending, bool
         keep_oldest(result->oldest, name);
         if (pending && wal_is_partial(name))
             keep_oldest(result->partial, name);
+        if (pending && wal_is_segment(name))
+            keep_oldest(result->segment, name);
         if (file.st_mtime < scan->oldest_time)
             scan->oldest_time = file.st_mtime;
         if (pick && comes_first(scan, name)) {

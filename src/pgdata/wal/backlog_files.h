@@ -22,6 +22,7 @@ struct backlog_scan {
     struct archive_status status; /* without `error` */
     char oldest[BACKLOG_NAME_LEN];
     char partial[BACKLOG_NAME_LEN]; /* the oldest pending partial segment, "" none */
+    char segment[BACKLOG_NAME_LEN]; /* the oldest pending whole one, "" none */
     unsigned segments;              /* files other than history files */
     /* The file to archive next, "" none. */
     char next[BACKLOG_NAME_LEN];

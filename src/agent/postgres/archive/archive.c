@@ -5,12 +5,14 @@
 #include "agent/postgres/pg.h"
 #include "pgquorum/config/backup.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum { FAILURE_EVERY_MS = 5000,
-       FAILURE_QUERY_MS = 3000 };
+       FAILURE_QUERY_MS = 3000,
+       FETCH_MS = 60000 };
 
 bool archive_has_command(const struct archive *archive)
 {
@@ -115,6 +117,28 @@ int archive_command_start(struct pg *pg, const char *dir, const char *name, chil
     }
     snprintf(path, sizeof(path), "%s/%s", dir, name);
     archive_command_expand(pg->archive.command, path, name, NULL, &command);
+    argv[2] = buf_cstr(&command);
+    if (command.failed)
+        return errmsg_fail(ERR_NOMEM, errmsg, "the command is too long");
+    return child_start(pg->loop, &pg->open_handles, &options, cb, pg, ret, errmsg);
+}
+
+/* In a standby cluster, restore_command reads the other cluster's archive. */
+bool archive_can_fetch(const struct pg *pg)
+{
+    return pg->history_archive.restore_command != NULL && pg->standby_cluster == NULL;
+}
+
+/* %r names the oldest segment that is still needed. We pass the lowest name, so that the command removes nothing. */
+int archive_fetch_start(struct pg *pg, const char *name, const char *path, child_cb cb, struct child **ret,
+                        char *errmsg)
+{
+    const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
+    struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = FETCH_MS};
+    buf_auto command = {.max = 1 << 16};
+
+    assert(archive_can_fetch(pg));
+    archive_command_expand(pg->history_archive.restore_command, path, name, "000000000000000000000000", &command);
     argv[2] = buf_cstr(&command);
     if (command.failed)
         return errmsg_fail(ERR_NOMEM, errmsg, "the command is too long");

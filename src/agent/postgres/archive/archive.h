@@ -35,6 +35,11 @@ void archive_command_expand(const char *command, const char *path, const char *n
 /* Runs the command for a file in `dir`, which is relative to the data directory. */
 int archive_command_start(struct pg *pg, const char *dir, const char *name, child_cb cb, struct child **ret,
                           char *errmsg);
+/* Whether the server has a restore_command that reads this cluster's archive. */
+bool archive_can_fetch(const struct pg *pg);
+/* Runs that command, without the filter. `path` is relative to the data directory. */
+int archive_fetch_start(struct pg *pg, const char *name, const char *path, child_cb cb, struct child **ret,
+                        char *errmsg);
 void archive_set_command(struct pg *pg, const char *command);
 void archive_set_mode(struct pg *pg, const char *mode);
 void archive_status_read(struct pg *pg); /* PG_EVENT_STATUS_READ */

@@ -11,6 +11,7 @@
 
 #include "agent/postgres/archive/archive.h"
 #include "agent/postgres/archive/archiver.h"
+#include "agent/postgres/archive/refused_segment.h"
 #include "agent/postgres/conf/settings.h"
 #include "agent/postgres/io/submit.h"
 #include "agent/postgres/ops/on_disk.h"
@@ -47,6 +48,7 @@ struct backlog_task {
     char name[BACKLOG_NAME_LEN];
     int postmaster; /* 0 none */
     bool remove, keep, try_keep, with_pending;
+    bool refused;  /* PostgreSQL's archiver has failed on the file to remove, and then sleeps for a minute */
     bool last_wal; /* the task began after the primary's shutdown, and so sees the last segment */
     struct backlog_keep how;
     struct backlog_scan scan;
@@ -60,8 +62,7 @@ static void task_run(struct job *job)
 
     if (b->remove)
         job->err = backlog_remove(&b->node, b->name, job->errmsg);
-    /* PostgreSQL's archiver may have failed on that file, and then sleeps for a minute. */
-    if (b->remove && b->postmaster != 0 && wal_is_partial(b->name))
+    if (b->remove && b->postmaster != 0 && (b->refused || wal_is_partial(b->name)))
         (void)process_signal_child(b->postmaster, procfs_auxiliary(b->postmaster, "archiver"), SIGUSR1);
     if (b->keep)
         job->err = backlog_keep(&b->node, b->how, job->errmsg);
@@ -156,6 +157,8 @@ static void note_scan(struct pg *pg, const struct backlog_scan *scan)
         explain(pg, scan);
     else
         status->age_s = 0;
+    if (status->pending_files + status->kept_files == 0)
+        refused_segment_reset(pg);
     if (before.kept_files == 0 && status->kept_files > 0) {
         log_info(pg->cfg.log, "keeping %" PRIu32 " unarchived WAL file(s), %" PRIu64 " MB, in %s", status->kept_files,
                  status->kept_bytes >> 20, status->kept_dir);
@@ -223,6 +226,19 @@ static void failed(struct pg *pg, const char *error, const char *detail)
 }
 
 static void submit(struct pg *pg, bool remove);
+static void scanned(struct pg *pg, struct job *job);
+
+/* Takes a refused segment out of the backlog, because the archive's copy has all of its records. The command may be
+ * running for another file. */
+static void withdraw_refused(struct pg *pg, const char *name)
+{
+    struct backlog_task b = backlog_task_of(pg);
+
+    b.remove = true;
+    b.refused = strcmp(name, pg->archive.failed) == 0;
+    snprintf(b.name, sizeof(b.name), "%s", name);
+    job_submit(pg, JOB_COPY(b), scanned);
+}
 
 static void command_done(void *ctx, const struct child_result *result)
 {
@@ -234,6 +250,8 @@ static void command_done(void *ctx, const struct child_result *result)
     if (result->err != 0 && needless == NULL) {
         /* The command's own output may hold secrets, so it goes to the log only. */
         failed(pg, result->err == ERR_TIMEOUT ? "archive_command timed out" : "archive_command failed", result->errmsg);
+        if (result->err == ERR_CHILD && wal_is_segment(backlog->name))
+            refused_segment_check(pg, backlog->dir, backlog->name, withdraw_refused);
         return;
     }
     if (result->err == 0)
@@ -299,6 +317,8 @@ static void scanned(struct pg *pg, struct job *job)
         backlog->drain_ms = 0;
     if (pg->closing && scan->next[0] == '\0' && backlog->child == NULL)
         finish_close(pg);
+    if (scan->segment[0] != '\0' && strcmp(scan->segment, pg->archive.failed) == 0)
+        refused_segment_check(pg, "pg_wal", scan->segment, withdraw_refused);
     /* A task behind this one may be about to remove or move the file. */
     if (backlog->child != NULL || pg->jobs != NULL || closed(pg))
         return;
@@ -315,6 +335,7 @@ static void scanned(struct pg *pg, struct job *job)
     if (!may_archive(pg))
         return;
     memcpy(backlog->name, scan->next, sizeof(backlog->name));
+    memcpy(backlog->dir, scan->next_dir, sizeof(backlog->dir));
     if (scan->next_damaged)
         failed(pg, "the file is damaged; remove it and take a new base backup", "");
     else if (archive_command_start(pg, scan->next_dir, scan->next, command_done, &backlog->child, errmsg) != 0)

@@ -18,7 +18,6 @@
 #include "os/child.h"
 #include "os/fs.h"
 #include "pgdata/wal/history_io.h"
-#include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/scoped.h"
@@ -32,9 +31,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { FETCH_MS = 60000,
-       COMMAND_LEN = 1 << 16,
-       RETRY_MS = 2000,
+enum { RETRY_MS = 2000,
        RETRY_MAX_MS = 3600 * 1000,
        SHELL_FAILURE = 126 };
 
@@ -89,12 +86,6 @@ static void fetched_run(struct job *job)
 static bool archives(const struct pg *pg)
 {
     return pg->archive.mode == ARCHIVE_ALWAYS || (pg->archive.mode == ARCHIVE_ON && !pg->facts.recovery);
-}
-
-/* In a standby cluster, restore_command reads the other cluster's archive. */
-static bool can_fetch(const struct pg *pg)
-{
-    return pg->history_archive.restore_command != NULL && pg->standby_cluster == NULL;
 }
 
 static bool pass_goes_on(const struct pg *pg)
@@ -220,21 +211,6 @@ static void command_ended(void *ctx, const struct child_result *result)
     }
 }
 
-/* %r names the oldest segment that is still needed. We pass the lowest name, so that the command removes nothing. */
-static int fetch_start(struct pg *pg, const char *name, char *errmsg)
-{
-    struct history_archive *h = &pg->history_archive;
-    const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
-    struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = FETCH_MS};
-    buf_auto command = {.max = COMMAND_LEN};
-
-    archive_command_expand(h->restore_command, "pg_wal/" FETCHED, name, "000000000000000000000000", &command);
-    argv[2] = buf_cstr(&command);
-    if (command.failed)
-        return ERR_NOMEM;
-    return child_start(pg->loop, &pg->open_handles, &options, command_ended, pg, &h->child, errmsg);
-}
-
 static void run_step(struct pg *pg, enum history_step step)
 {
     struct history_archive *h = &pg->history_archive;
@@ -248,8 +224,8 @@ static void run_step(struct pg *pg, enum history_step step)
     history_name(step_id(h), name);
     if (pass_goes_on(pg) && push && archive_has_command(&pg->archive))
         err = archive_command_start(pg, "pg_wal", name, command_ended, &h->child, errmsg);
-    else if (pass_goes_on(pg) && !push && can_fetch(pg))
-        err = fetch_start(pg, name, errmsg);
+    else if (pass_goes_on(pg) && !push && archive_can_fetch(pg))
+        err = archive_fetch_start(pg, name, "pg_wal/" FETCHED, command_ended, &h->child, errmsg);
     if (err != 0) {
         h->child = NULL;
         file_end(pg, false);
@@ -260,7 +236,7 @@ static bool worth_trying(const struct pg *pg, unsigned at)
 {
     const struct history_archive *h = &pg->history_archive;
 
-    return !h->archived[at] && (h->list.files[at].content != CONTENT_UNKNOWN || can_fetch(pg));
+    return !h->archived[at] && (h->list.files[at].content != CONTENT_UNKNOWN || archive_can_fetch(pg));
 }
 
 static void next_file(struct pg *pg)
@@ -274,7 +250,7 @@ static void next_file(struct pg *pg)
     else if (h->at == h->list.n)
         pass_end(pg);
     else
-        run_step(pg, can_fetch(pg) ? HISTORY_STEP_FETCH : HISTORY_STEP_PUSH);
+        run_step(pg, archive_can_fetch(pg) ? HISTORY_STEP_FETCH : HISTORY_STEP_PUSH);
 }
 
 static void own_checked(struct pg *pg, struct job *job)

@@ -4,6 +4,7 @@
 
 #include "dispatch.h"
 
+#include "agent/postgres/archive/promotion_marks.h"
 #include "agent/postgres/conf/connections.h"
 #include "agent/postgres/conf/settings.h"
 #include "agent/postgres/configured.h"
@@ -212,7 +213,8 @@ void order_promote(struct pg *pg)
 {
     static const op_step steps[] = {
         drop_unready_slots, seq_summarizer_promotion, write_settings, seq_promote_reload, pre_promote,
-        seq_find_free_timeline, reserve_timeline, await_replay, promote_file, promote_signal, NULL};
+        seq_find_free_timeline, reserve_timeline, await_replay, seq_mark_received_segments, promote_file,
+        promote_signal, NULL};
 
     if (pg->facts.run != PG_RUN_UP || !pg->facts.recovery) {
         op_fail(pg, ERR_STOPPED, "PostgreSQL does not run as a standby");

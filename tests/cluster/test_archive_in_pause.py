@@ -7,7 +7,7 @@ import pytest
 from lab.features.backups import assert_restorable, backed_up_cluster
 from lab.features.configuration import configure
 from lab.features.history_files import name, wait_archived, with_archive, write
-from lab.features.restore import assert_everywhere, insert, record, restore
+from lab.features.restore import assert_everywhere, insert, restore
 from lab.processes import freeze, wait_for
 
 
@@ -110,5 +110,6 @@ def test_a_restore_follows_a_fork_that_the_archived_wal_has_passed(make_cluster)
     assert assert_everywhere(cluster, [1, 2, 3]) is new
     wait_for(lambda: list(cluster.repository.glob("archive/*/*/*.failover")), "the note of the failover")
     assert_restorable(make_cluster, cluster, cluster.repository)
+    keeper = cluster.settle()
     restore(cluster, "--to", target, "--force")
-    assert_everywhere(cluster, [1, 2], but=cluster.node(record(cluster)["arguments"]["keeper"]))
+    assert_everywhere(cluster, [1, 2], but=keeper)

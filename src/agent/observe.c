@@ -35,6 +35,7 @@ void agent_note(struct agent *a, struct ha_event e)
     a->view.hang = m->hang; /* the other state machines read this */
     guard_state_advance(&m->guard, &a->view, &e);
     switchover_advance(&m->switchover, &a->view, &e);
+    a->view.switchover = m->switchover; /* likewise */
     other_side_advance(&m->other_side, &a->view, &e);
     crash_handover_advance(&m->crash, &a->view, &e);
     rejoin_advance(&m->rejoin, &a->view, &e);
@@ -188,7 +189,6 @@ void agent_observe(struct agent *a, struct ha_view *v)
     v->guard.maybe_promoting = m->guard.maybe_promoting; /* for ha_view_writable() */
     agent_note(a, (struct ha_event){.kind = EVENT_VIEW});
     v->guard = m->guard;
-    v->switchover = m->switchover;
     v->other_side = m->other_side;
     v->raft.unmet = v->raft.unmet || other_side_unheard(&m->other_side);
     v->crash = m->crash;

@@ -410,6 +410,10 @@ static void test_switchover(void **state)
     p = decide(&s);
     assert_true(p.also & HA_CLEAR_REQUEST);
     assert_non_null(strstr(p.reason, "2097152 bytes behind"));
+    n2->lsn = s.pg.flush_lsn = 64 << 20;
+    s.v.switchover.lag_ms = NOW - 10;
+    assert_int_equal(decide(&s).code, REASON_request_awaits_replay);
+    s.v.switchover.due_ms = NOW - 1500;
 
     /* stopped: hand over only what the candidate has received */
     n2->lsn = 1999;

@@ -164,6 +164,11 @@ static void test_lag_bars_a_standby_without_proof(void **state)
     scene_batch_job(&s);
     s.v.sync.active = false;
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    s.v.cluster.request_due = true; /* the primary was lost while a switchover waited for the lag to fall */
+    s.v.request.kind = REQUEST_SWITCHOVER;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    snprintf(s.v.request.candidate, NAME_LEN, "n1");
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_SWITCHOVER), OBSTACLE_LAG);
     scene_batch_job(&s)->maybe_short = true; /* as after a revert of its disk; boot_timeout is 0 */
     expect_successor(&s, "");
     assert_int_equal(obstacle_of(&s, "n2", LEAD_YIELD), OBSTACLE_LAG);

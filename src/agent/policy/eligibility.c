@@ -75,7 +75,7 @@ static const struct rule {
      "it is not a synchronous standby, so it may lack acknowledged writes"},
     {OBSTACLE_NOT_STREAMING, BEGIN, "not_streaming", "it is not streaming WAL"},
     {OBSTACLE_OTHER_TIMELINE, BEGIN, "other_timeline", "it is not on the leader's timeline"},
-    {OBSTACLE_LAG, ELECTION | YIELD | STEP_DOWN | BEGIN, "lag", NULL},
+    {OBSTACLE_LAG, ELECTION | SWITCHOVER | YIELD | STEP_DOWN | BEGIN, "lag", NULL},
     {OBSTACLE_OLD_TIMELINE, AUTOMATIC | YIELD, "old_timeline", NULL},
     {OBSTACLE_SLOTS, AUTOMATIC | YIELD | BEGIN_SWITCHOVER, "slots",
      "a replication slot would be lost (slots_strict; see `pgquorum slots`, or override with "
@@ -206,15 +206,13 @@ bool eligibility_lag_is_harmless(const struct ha_view *v, const struct ha_peer *
 
 static bool is_barred_by_lag(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
 {
-    bool requested = v->request.candidate[0] == 0 || strcmp(v->request.candidate, p->name) == 0;
-
     if (!eligibility_lags(v, p, purpose))
         return false;
     /* A stopping primary serves nobody while it sends its WAL, so a planned handover always keeps the limit. */
     if ((1U << purpose & BEGIN) != 0)
         return true;
-    /* A pending request lifts the limit, but not for members other than the one it names. */
-    if (v->cluster.request_due && requested)
+    /* A manual failover accepts the loss. A switchover does not, and the primary may be lost while one waits. */
+    if (v->cluster.request_due && v->request.kind == REQUEST_FAILOVER && strcmp(v->request.candidate, p->name) == 0)
         return false;
     /* A new standby leader fetches what it lacks from the remote primary, so nothing is lost. */
     if (v->dynconf->standby_cluster != NULL)

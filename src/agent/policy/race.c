@@ -37,9 +37,11 @@ const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only
     return best;
 }
 
-/* A candidate of the request that streams, and is only too far behind; NULL none. */
+/* If the request has no candidate, one that streams and is only too far behind; else NULL. */
 const struct ha_peer *decide_lagging_candidate(const struct ha_view *v)
 {
+    if (decide_candidate(v, v->request.candidate) != NULL)
+        return NULL;
     EACH_OF(v->peers, v->peers_nr, p) {
         bool requested = v->request.candidate[0] == 0 || strcmp(p->name, v->request.candidate) == 0;
 

@@ -8,6 +8,7 @@
 
 #include <assert.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { SWITCHOVER_WANTED_MS = 500 }; /* for a preferred candidate to get the last WAL, when another one has it */
 enum { SWITCHOVER_SLOTS_MS = 2000 }; /* for the candidate's copies of slots to catch up, while clients still write */
@@ -30,7 +31,7 @@ static void note_request(struct switchover *s, const struct ha_view *v)
     if (s->request_id != v->request.id) {
         s->request_id = v->request.id;
         s->due_ms = v->now_ms;
-        s->open_ms = 0;
+        s->open_ms = s->lag_ms = 0;
         if (at_us != 0 && schedule_missed(at_us, v->wall_us, v->dynconf->loop_wait_ms))
             s->missed_id = s->request_id;
     }
@@ -55,6 +56,8 @@ void switchover_advance(struct switchover *s, const struct ha_view *v, const str
         if (!v->cluster.request_due)
             s->phase = SWITCHOVER_IDLE;
     }
+    if (e->kind == EVENT_EXECUTED && s->phase == SWITCHOVER_DUE && v->lock.ours && decide_lagging_candidate(v) != NULL)
+        s->lag_ms = v->now_ms;
     if (event_is(e, EVENT_BEGUN, PG_ORDER_STOP) && e->request_id != 0) {
         assert(e->request_id == s->request_id && !switchover_missed(s));
         s->phase = SWITCHOVER_STOPPING;
@@ -108,7 +111,7 @@ void decide_switchover(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_request_awaits_candidate, action);
         return;
     }
-    lagging = to == NULL ? decide_lagging_candidate(v) : NULL;
+    lagging = decide_lagging_candidate(v);
     if (lagging != NULL && v->now_ms < since_ms + SWITCHOVER_LAG_MS) {
         plan->also |= HA_HURRY;
         wake_at(plan, since_ms + SWITCHOVER_LAG_MS);
@@ -120,6 +123,8 @@ void decide_switchover(const struct ha_view *v, struct ha_plan *plan)
         decide_no_candidate(v, plan, action);
         return;
     }
+    /* A candidate that has just received a batch job's WAL has the most to replay, so these waits begin anew. */
+    since_ms = MAX(since_ms, MIN(v->switchover.lag_ms, since_ms + SWITCHOVER_LAG_MS));
     if (to->slots_trailing && v->now_ms < since_ms + SWITCHOVER_SLOTS_MS) {
         plan->also |= HA_HURRY;
         wake_at(plan, since_ms + SWITCHOVER_SLOTS_MS);

@@ -23,6 +23,7 @@ struct switchover {
     uint64_t request_id, due_ms; /* the newest request that was due, and since when */
     uint64_t missed_id;          /* the newest one that was missed */
     uint64_t open_ms;            /* when a primary first ran here for it: its standbys reconnect a moment later */
+    uint64_t lag_ms;             /* when the holder last waited for a candidate's lag to fall */
     uint64_t stop_ms;            /* when STOPPING began */
     uint64_t down_ms;            /* when HANDING_OVER began */
 };

@@ -10,6 +10,7 @@ target_sources(core PRIVATE
   findings/disk_trend.c
   findings/fencing.c
   findings/findings.c
+  findings/foreign_senders.c
   findings/hangs.c
   findings/judge.c
   findings/leader.c

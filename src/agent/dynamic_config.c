@@ -80,7 +80,7 @@ void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap
     document = from_data ? json_deep_copy(a->dynconf.document) : agent_bootstrap_config(a);
     /* The defaults would override the values of a restored backup. */
     if (!bootstrap || !agent_awaits_restored_config(a))
-        dynconf_add_new_defaults(document);
+        dynconf_add_new_defaults(document, !bootstrap && a->dynconf.standby_cluster != NULL);
     c.config.json = document_text(document);
     if (c.config.json == NULL)
         return;

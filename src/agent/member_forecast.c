@@ -14,6 +14,13 @@ const struct forecast_member *forecast_holder(const struct forecast *f)
     return FIRST_OF(f->members, f->members_nr, m, strcmp(m->shown.name, f->view.lock.holder) == 0);
 }
 
+bool forecast_has_foreign_sender(const struct forecast *f)
+{
+    return ANY_OF(f->members, f->members_nr, m,
+                  strcmp(m->shown.name, f->view.lock.holder) == 0 && m->shown.status != NULL &&
+                      m->shown.status->foreign_senders != NULL);
+}
+
 unsigned forecast_eligible(const struct forecast *f)
 {
     unsigned n = 0;

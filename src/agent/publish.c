@@ -13,6 +13,7 @@
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/postgres.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/text.h"
@@ -200,6 +201,38 @@ static void status_pending_restart(const struct pg_facts *pg, const struct self_
     text_replace(&s->pending_restart_reason, json_dumps(reason, JSON_COMPACT | JSON_SORT_KEYS));
 }
 
+/* The plan names an upstream before PostgreSQL has moved there, and the move can fail. */
+static void status_streams_from(const struct agent *a, struct member_status *s)
+{
+    const struct pg_facts *pg = a->view.pg;
+    const struct pg_upstream *upstream = &a->plan.upstream;
+    bool arrived =
+        s->streaming && strcmp(pg->receiver_host, upstream->host) == 0 && pg->receiver_port == upstream->port;
+
+    snprintf(s->streams_from, sizeof(s->streams_from), "%s", arrived ? upstream->name : "");
+}
+
+/* The rest of `s` must be filled, since a sender can have this member's name too. */
+static void status_foreign_senders(struct agent *a, struct member_status *s)
+{
+    const struct ha_view *v = &a->view;
+    struct dcs_peer links[MEMBERS_MAX];
+    unsigned links_nr = dcs_peers(a->cfg.dcs, links, MEMBERS_MAX);
+    struct named_member members[MEMBERS_MAX + 1] = {{v->name, s}};
+    struct foreign_senders_input in = {
+        .pg = v->pg, .self = v->name, .members = members, .members_nr = 1, .loop_wait_ms = v->dynconf->loop_wait_ms};
+
+    EACH_OF(v->peers, v->peers_nr, peer) {
+        const struct dcs_peer *link = FIRST_OF(links, links_nr, l, l->info->id == peer->id);
+        const struct member_status *current = peer->fresh && link != NULL ? link->status : NULL;
+
+        if (!peer->witness)
+            members[in.members_nr++] = (struct named_member){peer->name, current};
+    }
+    foreign_senders_advance(&a->shown.foreign_senders, &in);
+    text_replace(&s->foreign_senders, foreign_senders_text(&a->shown.foreign_senders));
+}
+
 /* Fills a->status. Returns true if the consumer of a slot has confirmed more, which the standbys must learn at once. */
 static bool agent_make_status(struct agent *a)
 {
@@ -285,6 +318,8 @@ static bool agent_make_status(struct agent *a)
     s->task_total_bytes = pg->progress_total;
     snprintf(s->reason, sizeof(s->reason), "%s", a->shown.reason);
     snprintf(s->reason_code, sizeof(s->reason_code), "%s", reason_name(a->shown.code));
+    status_streams_from(a, s);
+    status_foreign_senders(a, s);
     moved = agent_tell_slots(a, s);
     snprintf(s->membership, sizeof(s->membership), "%s", dcs_membership(a->cfg.dcs));
     return moved;

@@ -2,6 +2,7 @@
 #define PGQUORUM_AGENT_PUBLISH_H
 
 #include "pgquorum/agent/agent.h"
+#include "pgquorum/agent/findings/foreign_senders.h"
 #include "pgquorum/agent/policy/decide.h"
 
 /* What this node shows: its status and member record to the other members, its reason to the API and the log. */
@@ -13,6 +14,7 @@ struct agent_shown {
     uint64_t repeat_ms; /* when an answer was last published although nothing urgent had changed */
     struct self_report report;
     struct damage_status damage;
+    struct foreign_senders foreign_senders;
     enum reason code;
     char reason[REASON_LEN];
     struct log_once reason_once;

@@ -109,7 +109,7 @@ void agent_store_restored_config(struct agent *a, const struct ha_view *v)
     if (v->pg->dynamic_json != NULL)
         backup = usable_document(v->pg->dynamic_json, errmsg);
     document = backup != NULL ? from_backup(a, backup, stored, &message) : without_backup(stored, errmsg, &message);
-    dynconf_add_new_defaults(document);
+    dynconf_add_new_defaults(document, false);
     c.config.json = json_dumps(document, JSON_COMPACT);
     c.config.expected_version = current->version;
     c.config.wall_us = a->cfg.clock->wall_us(a->cfg.clock->ctx);

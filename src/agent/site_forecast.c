@@ -46,7 +46,8 @@ static enum site_loss predict(const struct forecast *f, const struct site_foreca
     if (!site->home)
         return confirming == 0 && two_sites ? SITE_LOSS_one_site : SITE_LOSS_writes_go_on;
     elected = find_successor(f, site->name, &next);
-    lossless = elected && f->view.sync.active && forecast_holder(f)->shown.status->local_commits[0] == '\0';
+    lossless = elected && f->view.sync.active && forecast_holder(f)->shown.status->local_commits[0] == '\0' &&
+               !forecast_has_foreign_sender(f);
     if (voters < f->voters_needed)
         return lossless ? SITE_LOSS_takeover : SITE_LOSS_takeover_with_loss;
     if (!elected || d->pause)

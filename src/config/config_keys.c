@@ -280,6 +280,7 @@ static const struct config_key keys[] = {
     {"bootstrap.dcs.auto_heal", KEY_BOOL, KEY_IN_DYNCONF, DYN_AT(auto_heal), 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.warm_standbys", KEY_BOOL, KEY_IN_DYNCONF, DYN_AT(warm_standbys), 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.warm_rate", KEY_SIZE, KEY_IN_DYNCONF, DYN_AT(warm_rate), 134217728, 0, INT64_MAX, NULL, NULL},
+    {"bootstrap.dcs.scope_in_application_name", KEY_BOOL, KEY_IN_DYNCONF, DYN_AT(scope_in_application_name), 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.site_mode", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.vote_follows_primary", KEY_BOOL, KEY_IN_DYNCONF, DYN_AT(vote_follows_primary), 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.returning_members", KEY_LIST, 0, NONE, 0, 0, 0, NULL, NULL},

@@ -21,14 +21,15 @@
 #include <time.h>
 
 const struct dynconf_default dynconf_new_defaults[] = {
-    {"primary_hang_timeout", "15", "replace a primary that hangs"},
-    {"session_switchover", "true", "replace a primary that refuses every new session"},
-    {"boot_timeout", "30", "keep the commits that one disk loses in a power cut"},
-    {"member_slots_protect_disk", "true", "keep a standby that cannot stream from filling the other disks"},
-    {"scrub_every", "604800", "look for damaged pages every week"},
-    {"auto_heal", "true", "heal damaged pages from a clean member"},
-    {"warm_standbys", "true", "keep the caches of its standbys warm"},
-    {NULL, NULL, NULL},
+    {"primary_hang_timeout", "15", "replace a primary that hangs", false},
+    {"session_switchover", "true", "replace a primary that refuses every new session", false},
+    {"boot_timeout", "30", "keep the commits that one disk loses in a power cut", false},
+    {"member_slots_protect_disk", "true", "keep a standby that cannot stream from filling the other disks", false},
+    {"scrub_every", "604800", "look for damaged pages every week", false},
+    {"auto_heal", "true", "heal damaged pages from a clean member", false},
+    {"warm_standbys", "true", "keep the caches of its standbys warm", false},
+    {"scope_in_application_name", "true", "keep its source from taking it for one of that cluster's members", true},
+    {NULL, NULL, NULL, false},
 };
 
 /* Keys below `postgresql` whose type is checked. A stored document must stay valid, so this list and its bounds are
@@ -101,10 +102,10 @@ bool dynconf_lacks_default(const json_t *document, const struct dynconf_default 
     return json_given(document, setting->key) == NULL;
 }
 
-void dynconf_add_new_defaults(json_t *document)
+void dynconf_add_new_defaults(json_t *document, bool has_source)
 {
     for (const struct dynconf_default *setting = dynconf_new_defaults; setting->key != NULL; setting++) {
-        if (dynconf_lacks_default(document, setting))
+        if (dynconf_lacks_default(document, setting) && !(setting->of_standby && has_source))
             (void)json_object_set_new(document, setting->key, json_loads(setting->value, JSON_DECODE_ANY, NULL));
     }
 }

@@ -265,6 +265,8 @@ static const struct field fields[] = {
     FIELD(clients.waiting, FIELD_U32),
     FIELD(clients.commits_per_second, FIELD_U32),
     URGENT(commits_checked, FIELD_BOOL),
+    FIELD(streams_from, FIELD_UTF8),
+    FIELD(foreign_senders, FIELD_OBJECT),
     {.kind = FIELD_END},
 };
 

@@ -56,7 +56,7 @@ static void test_new_defaults(void **state)
 
         assert_int_equal(dynconf_parse(cases[i].text, strlen(cases[i].text), &d, NULL, NULL), 0);
         assert_int_equal(d.primary_hang_timeout_ms, cases[i].stored_ms);
-        dynconf_add_new_defaults(d.document);
+        dynconf_add_new_defaults(d.document, false);
         for (const struct dynconf_default *setting = dynconf_new_defaults; setting->key != NULL; setting++)
             assert_false(dynconf_lacks_default(d.document, setting));
         text = json_dumps(d.document, 0);

@@ -92,6 +92,8 @@ static void fill(struct member_status *s)
     s->reserve = (struct reserve_status){RESERVE_RELEASED, 1, 2, true, true, "no place"};
     s->growth = (struct growth_status){3, VOLUME_WAL, "table log"};
     s->clients = (struct client_figures){.connections = 5, .limit = 97, .waiting = 1, .commits_per_second = 40};
+    strcpy(s->streams_from, "n1");
+    s->foreign_senders = strdup("{\"n2\":\"10.0.0.9\"}");
     s->settings_loading = true;
     strcpy(s->procedure_error, "it has failed");
     s->job = strdup("{\"kind\":\"backup\"}");
@@ -157,6 +159,8 @@ static void test_round_trip(void **state)
     assert_string_equal(t.pending_restart_reason, s.pending_restart_reason);
     assert_string_equal(t.pgbouncer, s.pgbouncer);
     assert_string_equal(t.subscriptions, s.subscriptions);
+    assert_string_equal(t.streams_from, s.streams_from);
+    assert_string_equal(t.foreign_senders, s.foreign_senders);
     assert_string_equal(t.findings, s.findings);
     assert_int_equal(t.slots_read_ms, 18);
     assert_memory_equal(t.volumes, s.volumes, sizeof(s.volumes));

@@ -46,6 +46,9 @@ struct forecast {
 struct forecast *forecast_new(struct agent *agent);
 /* The member that holds the leader lock, or NULL. */
 const struct forecast_member *forecast_holder(const struct forecast *f);
+/* Whether the present or last holder has reported a client that confirms commits under a member's name
+ * (foreign_senders.h). No standby is then known to have all acknowledged commits. */
+bool forecast_has_foreign_sender(const struct forecast *f);
 /* How many members are eligible in an election. */
 unsigned forecast_eligible(const struct forecast *f);
 /* How many voters remain reachable without this member, which may be NULL. */

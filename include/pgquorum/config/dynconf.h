@@ -48,6 +48,7 @@ struct dynconf {
     uint32_t scrub_every_ms;        /* ours, 0 = never */
     uint64_t scrub_rate;            /* ours: bytes a second, 0 = unlimited */
     bool auto_heal;                 /* ours: a scrub replaces a damaged member's data */
+    bool scope_in_application_name; /* ours: a standby leader streams from the remote primary as SCOPE/NAME */
     bool warm_standbys;             /* ours: the likely successors keep the primary's blocks in their caches */
     uint64_t warm_rate;             /* ours: bytes a second, 0 = unlimited */
     enum site_mode site_mode;       /* ours */
@@ -94,10 +95,13 @@ struct dynconf_default {
     const char *key;    /* NULL ends the table */
     const char *value;  /* JSON, and an argument of `edit-config -s` */
     const char *effect; /* completes "This cluster does not ..." */
+    bool of_standby;    /* it has an effect only in a standby cluster, and that cluster's source notices it */
 };
 extern const struct dynconf_default dynconf_new_defaults[];
 bool dynconf_lacks_default(const json_t *document, const struct dynconf_default *setting);
-void dynconf_add_new_defaults(json_t *document);
+/* `has_source`: the cluster existed before its first configuration, as a standby cluster. Its source may rely on what it
+ * does now, so it gets no default with `of_standby`. */
+void dynconf_add_new_defaults(json_t *document, bool has_source);
 
 /* What a declared slot may keep of WAL (`keep_max`, 10 GB), and whether it is made anew then (`keep_max_action: drop`). */
 void dynconf_slot_budget(const json_t *slot, uint64_t *ret_max, bool *ret_drop);

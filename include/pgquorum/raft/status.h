@@ -317,6 +317,9 @@ struct member_status {
     struct reserve_status reserve;
     struct growth_status growth;
     struct client_figures clients;
+    /* Since 0.6.0 (foreign_senders.h). */
+    char streams_from[NAME_LEN]; /* `upstream`, once its WAL receiver streams from that address; else "" */
+    char *foreign_senders;       /* a primary's; JSON object text or NULL; owned: member's name -> addresses, for people */
 };
 
 void member_status_init(struct member_status *s);

@@ -1,4 +1,5 @@
-/* Rules about WAL that does not arrive: at a standby (arrival.h), or at a standby cluster. */
+/* Rules about WAL that does not arrive: at a standby (arrival.h), or at a standby cluster. Or another client confirms
+ * it in a standby's name (foreign_senders.h). */
 
 #include "rules.h"
 
@@ -18,6 +19,18 @@ void judge_arrival(struct judgement *j, const struct judge_input *in, const stru
         if (json_object_get(stalled, standby->shown.name) != NULL && judge_present(standby))
             FINDING_ADD(j, wal_stalled, standby->shown.name, standby->shown.name, m->shown.name);
     }
+}
+
+/* As the primary's own finding, it is also shown by members of earlier releases. */
+void judge_own_senders(struct judgement *j, const struct judge_input *in)
+{
+    const struct forecast *f = in->forecast;
+    const struct forecast_member *self =
+        FIRST_OF(f->members, f->members_nr, m, m->shown.self && m->shown.status != NULL);
+    json_auto_t *foreign = self != NULL ? json_from_text(self->shown.status->foreign_senders) : NULL;
+
+    EACH_KEY(foreign, name)
+        FINDING_ADD(j, foreign_standby, name, member_text(foreign, name), self->shown.name, name);
 }
 
 /* Reports a standby leader that receives nothing from the remote primary. This applies only to streaming: with an

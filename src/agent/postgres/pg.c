@@ -154,6 +154,7 @@ static void port_want_settings(void *ctx, const struct dynconf *dynconf)
     pg->dynconf_known = !dynconf->provisional;
     pg->use_slots = dynconf->use_slots;
     pg->paused = dynconf->pause;
+    pg->scope_in_application_name = dynconf->scope_in_application_name;
     pg->sync_mode = dynconf->sync_mode != SYNC_OFF;
     pg->loop_wait_ms = dynconf->loop_wait_ms;
     pg->stall_timeout_ms = dynconf->promotion_timeout_ms;

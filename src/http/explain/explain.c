@@ -53,7 +53,11 @@ static void leader_lost(const struct forecast *f, const struct forecast_member *
         snprintf(ret, EXPLAIN_LEN, "no member may take over: writes stop until %s is back", lost->shown.name);
         return;
     }
-    if (f->view.sync.active && lost->shown.status != NULL && lost->shown.status->local_commits[0] != '\0')
+    if (f->view.sync.active && forecast_has_foreign_sender(f))
+        snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; writes can be lost: another client replicates under a "
+                                   "member's name (pgquorum doctor)",
+                 next.name, f->ttl_ms / 1000 + 1);
+    else if (f->view.sync.active && lost->shown.status != NULL && lost->shown.status->local_commits[0] != '\0')
         snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; writes can be lost: synchronous_commit is off or local for %s",
                  next.name, f->ttl_ms / 1000 + 1, lost->shown.status->local_commits);
     else if (f->view.sync.active)
@@ -192,7 +196,8 @@ static json_t *explain_row(const struct forecast *f, const struct forecast_membe
         json_add(row, "may_take_over", json_boolean(obstacle == OBSTACLE_NONE));
         json_add_text(row, "obstacle", text);
         json_add_text(row, "obstacle_code", obstacle != OBSTACLE_NONE ? obstacle_code(obstacle) : NULL);
-        json_add(row, "has_all_commits", json_boolean(eligibility_has_all_commits(&f->view, &m->candidate)));
+        json_add(row, "has_all_commits",
+                 json_boolean(eligibility_has_all_commits(&f->view, &m->candidate) && !forecast_has_foreign_sender(f)));
     }
     if (m->shown.status != NULL)
         json_add(row, "age_ms", json_integer((json_int_t)m->shown.age_ms));

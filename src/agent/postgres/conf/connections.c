@@ -8,6 +8,7 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/base/utf8.h"
 #include "pgquorum/config/member_login.h"
 #include "pgquorum/pgdata/pgparse.h"
 
@@ -217,7 +218,21 @@ static void put_pinned(struct buf *out, const char *keyword, const char *value)
     conninfo_append(out, keyword, libpq_environment_pin(keyword, value));
 }
 
-/* With `for_receiver` the string is the WAL receiver's primary_conninfo, and has this member's name as its
+/* A remote primary would count our confirmations for its own member of the same name. No member's name has a slash.
+ * PostgreSQL keeps 63 bytes of an application_name, so each half is cut to leave room for the other. */
+static void put_receiver_name(const struct pg *pg, const struct pg_upstream *up, struct buf *out)
+{
+    char name[NAME_LEN];
+
+    if (up->remote && pg->scope_in_application_name)
+        snprintf(name, sizeof(name), "%.31s/%.31s", pg->config->scope, pg->config->name);
+    else
+        snprintf(name, sizeof(name), "%s", pg->config->name);
+    utf8_sanitize(name, strlen(name)); /* it may be cut within a character */
+    conninfo_append(out, "application_name", name);
+}
+
+/* With `for_receiver` the string is the WAL receiver's primary_conninfo, and names this member in its
  * application_name. Otherwise it is for a program such as pg_basebackup. */
 void settings_conninfo(struct pg *pg, const struct config_role *role, const struct pg_upstream *up,
                        bool for_receiver, struct buf *out)
@@ -232,7 +247,7 @@ void settings_conninfo(struct pg *pg, const struct config_role *role, const stru
     put_pinned(out, "port", ports[0] != '\0' ? ports : NULL);
     put_ssl(pg, role, !for_receiver, out);
     if (for_receiver)
-        conninfo_append(out, "application_name", pg->config->name);
+        put_receiver_name(pg, up, out);
     put_limits(out);
     put_method(pg, role, up, out);
     put_pinned(out, "target_session_attrs", strchr(up->host, ',') != NULL ? "read-write" : NULL);

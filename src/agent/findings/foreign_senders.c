@@ -1,0 +1,139 @@
+#include "pgquorum/agent/findings/foreign_senders.h"
+
+#include "pgquorum/base/array.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/text.h"
+
+#include <assert.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+/* PostgreSQL compares standby names without case. Members may differ only in that, so an exact match comes first. */
+static const struct named_member *member_named(const struct foreign_senders_input *in, const char *name)
+{
+    const struct named_member *exact = FIRST_OF(in->members, in->members_nr, m, strcmp(m->name, name) == 0);
+
+    return exact != NULL ? exact : FIRST_OF(in->members, in->members_nr, m, strcasecmp(m->name, name) == 0);
+}
+
+/* A server that starts, stops or answers no query may stream without its agent knowing. A base backup also has
+ * senders. */
+static enum sender_claim claim_of(const struct member_status *s, const char *primary)
+{
+    if (s == NULL || !s->data_known)
+        return CLAIM_UNKNOWN;
+    if (s->state == PG_STOPPED || s->state == PG_CRASHED || s->state == PG_START_FAILED)
+        return CLAIM_DENIED;
+    if (s->state != PG_RUNNING || s->query_error[0] != 0)
+        return CLAIM_UNKNOWN;
+    if (!s->streaming || (s->streams_from[0] != 0 && strcmp(s->streams_from, primary) != 0))
+        return CLAIM_DENIED;
+    return CLAIM_OWN;
+}
+
+static bool are_namesakes(const struct watched_sender *a, const struct watched_sender *b)
+{
+    return a != b && strcmp(a->member, b->member) == 0;
+}
+
+/* A mark of 0 is not set yet. */
+static bool has_passed(const struct watched_sender *w, uint64_t mark_lsn)
+{
+    return mark_lsn != 0 && w->confirmed_lsn > mark_lsn;
+}
+
+/* Each needs to pass the other's mark, or an abandoned connection and its successor would count. */
+static bool advance_together(const struct watched_sender *a, const struct watched_sender *b)
+{
+    return has_passed(a, a->connected_lsn) && has_passed(a, b->connected_lsn) && has_passed(b, a->connected_lsn) &&
+           has_passed(b, b->connected_lsn);
+}
+
+/* The first query that shows a sender may have read the primary's position before the sender connected. */
+static struct watched_sender watch(const struct foreign_senders *before, const struct pg_facts *pg,
+                                   const struct pg_sender *sender, const char *member)
+{
+    const struct watched_sender *known =
+        FIRST_OF(before->list, before->nr, w, w->pid == sender->pid && strcmp(w->member, member) == 0);
+    struct watched_sender w = {.pid = sender->pid};
+
+    if (known != NULL) {
+        w = *known;
+        if (w.connected_lsn == 0)
+            w.connected_lsn = pg->flush_lsn;
+    }
+    snprintf(w.member, sizeof(w.member), "%s", member);
+    snprintf(w.address, sizeof(w.address), "%s", sender->client_addr[0] != 0 ? sender->client_addr : "a Unix socket");
+    w.confirmed_lsn = sender->write_lsn > sender->flush_lsn ? sender->write_lsn : sender->flush_lsn;
+    return w;
+}
+
+static void judge_sender(struct watched_sender *w, const struct foreign_senders *all,
+                         const struct foreign_senders_input *in)
+{
+    enum sender_claim claim = claim_of(member_named(in, w->member)->status, in->self);
+    bool is_long;
+
+    if (claim == CLAIM_OWN && ANY_OF(all->list, all->nr, other, are_namesakes(w, other)))
+        claim = CLAIM_UNKNOWN;
+    if (claim != w->claim) {
+        w->claim = claim;
+        w->claim_ms = in->pg->query_ms;
+        w->denied_lsn = 0;
+    }
+    is_long = in->pg->query_ms - w->claim_ms >= SENDER_CLAIM_MS + in->loop_wait_ms;
+    if (is_long && claim == CLAIM_OWN)
+        w->foreign = false;
+    if (is_long && claim == CLAIM_DENIED && w->denied_lsn == 0)
+        w->denied_lsn = in->pg->flush_lsn;
+
+    if (has_passed(w, w->denied_lsn) ||
+        ANY_OF(all->list, all->nr, other, are_namesakes(w, other) && advance_together(w, other))) {
+        assert(w->connected_lsn != 0); /* S137 */
+        w->foreign = true;
+    }
+}
+
+void foreign_senders_advance(struct foreign_senders *all, const struct foreign_senders_input *in)
+{
+    const struct pg_facts *pg = in->pg;
+    struct foreign_senders before;
+
+    if (pg->run != PG_RUN_UP || pg->recovery) {
+        all->nr = 0;
+        return;
+    }
+    if (pg->query_ms == all->query_ms)
+        return;
+    assert(pg->senders_nr <= LENGTH_OF(all->list));
+    before = *all;
+    all->query_ms = pg->query_ms;
+    all->nr = 0;
+    EACH_OF(pg->senders, pg->senders_nr, sender) {
+        const struct named_member *member = member_named(in, sender->application_name);
+
+        if (member != NULL)
+            all->list[all->nr++] = watch(&before, pg, sender, member->name);
+    }
+    for (unsigned i = 0; i < all->nr; i++)
+        judge_sender(&all->list[i], all, in);
+}
+
+char *foreign_senders_text(const struct foreign_senders *all)
+{
+    json_auto_t *found = NULL;
+
+    EACH_OF(all->list, all->nr, w) {
+        char addresses[REASON_LEN];
+
+        if (!w->foreign)
+            continue;
+        if (found == NULL)
+            found = json_object();
+        snprintf(addresses, sizeof(addresses), "%s", member_text(found, w->member));
+        text_append_item(addresses, sizeof(addresses), " or ", w->address);
+        json_add_text(found, w->member, addresses);
+    }
+    return found != NULL ? json_dumps(found, JSON_COMPACT | JSON_SORT_KEYS) : NULL;
+}

@@ -331,6 +331,8 @@ class LifeLab(Lab):
             self.network.close()
         elif self.minio:
             self.minio.stop()
+        for port in self.network.port_of.values():  # an unclosed socket keeps a dead host's port
+            subprocess.run(["ip", "link", "del", port], stderr=subprocess.DEVNULL, check=False)
         namespaces.command("ip", "link", "del", "lab")
         namespaces.command("nft", "delete", "table", "bridge", "lab")
         for path in Path(self.directory).iterdir():

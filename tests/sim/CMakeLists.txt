@@ -4,8 +4,10 @@ add_library(sim STATIC
   sim_command.c
   sim_fault.c
   sim_forecast.c
+  sim_lost_host.c
   sim_members.c
   sim_node.c
+  sim_one_disk.c
   sim_orders.c
   sim_pg.c
   sim_pg_port.c

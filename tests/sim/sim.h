@@ -2,6 +2,8 @@
 #define PGQUORUM_TESTS_SIM_H
 
 #include "sim_client.h"
+#include "sim_lost_host.h"
+#include "sim_one_disk.h"
 #include "sim_pg.h"
 #include "sim_reboot.h"
 #include "sim_restore.h"
@@ -144,6 +146,8 @@ struct sim {
     struct sim_clients clients;
     struct sim_consumer consumer; /* sim_slots.h */
     struct sim_stop stop;
+    struct sim_lost_host lost_host;
+    struct sim_one_disk one_disk;
     struct sim_reboot reboot;
     struct sim_restore restore;
     struct sim_upgrade upgrade;

@@ -161,6 +161,11 @@ bool sim_check_synchronous(const struct sim *s)
     return s->check->sync.active;
 }
 
+const struct state_sync *sim_check_set(const struct sim *s)
+{
+    return &s->check->sync;
+}
+
 bool sim_check_unfenced(const struct sim_node *n)
 {
     return n->unfenced_life == n->pg.life && sim_pg_lives(&n->pg);
@@ -384,6 +389,8 @@ void sim_check_step(struct sim *s)
         c->nodes[i].open = open;
         sim_mix(s, (uint64_t)i << 1 | open);
         sim_moment(s, open ? SIM_OPENED : SIM_CLOSED);
+        if (!open)
+            sim_one_disk_closed(n);
         sim_note(s, n, open ? "OPEN: epoch %" PRIu64 ", timeline %u" : "CLOSED: epoch %" PRIu64 ", timeline %u",
                  n->pg.epoch, (unsigned)n->pg.facts.timeline);
         s->stats.situations[SIM_PRIMARY_NOT_RAFT_LEADER] += open && sim_raft_leader(s) != n;
@@ -600,6 +607,15 @@ static void check_fractional_ttl(struct sim *s, const struct state *state)
                  state->lock.holder, s->world.now_ms - c->freed_ms, c->lock.ttl_ms);
 }
 
+static void say_sync(const struct sim *s, const struct state_sync *sync)
+{
+    char names[256] = "";
+
+    for (unsigned i = 0; s->trace && i < sync->standbys_nr; i++)
+        snprintf(names + strlen(names), sizeof(names) - strlen(names), " %s", sync->standbys[i]);
+    sim_note(s, NULL, "SET of %s, quorum %" PRIu32 ":%s", sync->active ? sync->primary : "nobody", sync->quorum, names);
+}
+
 /* Somebody applied what nobody had applied before. */
 static void check_newest(struct sim_node *n, const struct state *state)
 {
@@ -645,6 +661,7 @@ static void check_newest(struct sim_node *n, const struct state *state)
         s->stats.situations[SIM_SYNC_SWITCHED] += c->sync.version != 0 && c->sync.active != state->sync.active;
         if (!state->sync.active && s->clients.acked_sync.branch != 0 && c->sync_off_index < c->sync.version)
             sim_fail(s, "S13: the synchronous set was given up, and nobody has switched the mode off");
+        say_sync(s, &state->sync);
         c->sync = state->sync;
         c->sync_changed = true;
         if (!c->sync.active)
@@ -1037,6 +1054,14 @@ void sim_check_trouble(struct sim *s, const struct sim_node *n, const struct sim
     }
 }
 
+bool sim_check_calm_since(const struct sim_node *a, const struct sim_node *b, uint64_t ms)
+{
+    const struct sim_check *c = a->sim->check;
+
+    return c->troubled_ms[a->index][a->index] <= ms && c->troubled_ms[b->index][b->index] <= ms &&
+           c->troubled_ms[a->index][b->index] <= ms && c->troubled_ms[b->index][a->index] <= ms;
+}
+
 bool sim_check_votes(const struct sim_node *n)
 {
     const struct sim_check *c = n->sim->check;
@@ -1046,6 +1071,15 @@ bool sim_check_votes(const struct sim_node *n)
             return c->membership.servers[i].role == ENGINE_VOTER;
     }
     return false;
+}
+
+bool sim_check_majority_without(const struct sim_node *n)
+{
+    unsigned voters = 0;
+
+    for (unsigned i = 0; i < n->sim->nodes_nr; i++)
+        voters += sim_check_votes(&n->sim->nodes[i]);
+    return 2 * (voters - sim_check_votes(n)) > voters;
 }
 
 bool sim_check_intact(const struct sim *s)

@@ -28,6 +28,8 @@ void sim_check_fatal(struct sim_node *n, int err, const char *errmsg);
 void sim_check_stopped(struct sim_node *n);
 /* A fault lasts so long: between two nodes, on one (other NULL), or on all (both NULL). */
 void sim_check_trouble(struct sim *s, const struct sim_node *n, const struct sim_node *other, uint64_t ms);
+/* No such fault has lasted beyond that time, on either node or between them. */
+bool sim_check_calm_since(const struct sim_node *a, const struct sim_node *b, uint64_t ms);
 /* A change of the configuration, made from one version, was accepted as another. */
 void sim_check_configured(struct sim *s, uint64_t version, uint64_t from);
 /* Its Raft directory is empty now, or an older image of itself: still the same node then, which the others must refuse. */
@@ -42,6 +44,7 @@ bool sim_check_outside(const struct sim_node *n);
 /* It is in the newest membership that anybody has applied; and a voter there. */
 bool sim_check_member(const struct sim_node *n);
 bool sim_check_votes(const struct sim_node *n);
+bool sim_check_majority_without(const struct sim_node *n); /* the other voters are one */
 /* Every member has its Raft directory. */
 bool sim_check_intact(const struct sim *s);
 /* At the end, with everything healed: nothing committed is missing anywhere (S15). */
@@ -56,6 +59,7 @@ bool sim_check_sealed(const struct sim *s);
 /* Its server runs on although agent and guard were killed: only its standbys keep it from acknowledging commits. */
 bool sim_check_unfenced(const struct sim_node *n);
 bool sim_check_synchronous(const struct sim *s);
+const struct state_sync *sim_check_set(const struct sim *s); /* the newest synchronous set */
 bool sim_check_paused(const struct sim *s);
 /* Of the true state at that log index, with the lowest bit set; 0: no node was seen there. */
 uint64_t sim_check_digest(const struct sim *s, uint64_t index);

@@ -101,6 +101,7 @@ void sim_clients_opened(struct sim_pg *pg)
     struct sim_client_of *of = &c->of[pg->node->index];
 
     sim_restore_opened(pg->node);
+    sim_one_disk_opened(pg->node);
     if (!sim_check_old_side(pg->node))
         lose(pg);
     /* The former primary may open once more before the order is carried out. */
@@ -127,6 +128,7 @@ void sim_clients_acknowledged(struct sim_pg *pg)
     of->waiting_since_ms = 0;
     if (sim_check_old_side(pg->node)) /* S86 judges these commits */
         return;
+    sim_one_disk_acknowledged(pg->node);
     /* The operator has discarded what this primary acknowledges until it stops. An undo must return it (S46). */
     if (sim_restore_discarded(pg->node) && pg->epoch == s->restore.former_epoch) {
         if (sim_wal_has(&s->wals, end, s->restore.former))

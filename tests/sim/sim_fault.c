@@ -19,7 +19,7 @@
  * same time while PostgreSQL runs there. Nobody is left to keep the lease's promise then; only a watchdog
  * device could. The exception is `unfence`, on a primary whose commits wait for standbys. */
 
-enum undo { UNDO_NOTHING, UNDO_CUT, UNDO_LINK, UNDO_DISK, UNDO_PAUSE, UNDO_FLAP, UNDO_VOTE };
+enum undo { UNDO_NOTHING, UNDO_CUT, UNDO_LINK, UNDO_NARROW, UNDO_DISK, UNDO_PAUSE, UNDO_FLAP, UNDO_VOTE };
 
 struct entry {
     uint64_t due_ms;
@@ -446,6 +446,8 @@ static bool process(struct sim *s, const struct sim_item *item, struct sim_node 
         return true;
     case SIM_FAULT_POWER:
         return power(n, item->ms);
+    case SIM_FAULT_LOSE_HOST:
+        return sim_lose_host(n, item->ms);
     case SIM_FAULT_FREEZE:
         return freeze(s, item, n);
     case SIM_FAULT_FREEZE_AGENT:
@@ -698,6 +700,11 @@ static bool apply(struct sim *s, const struct sim_item *item, struct sim_node *n
             fake_reset(&s->world, n->index, other->index);
             return n != other;
         }
+        if (item->fault == SIM_FAULT_NARROW_LINK) {
+            n->pg.link_rate = item->number * 1000;
+            undo_later(s, item, UNDO_NARROW, n->index, 0);
+            return true;
+        }
         links_of(s, n->index, item);
         undo_later(s, item, UNDO_LINK, n->index, 0);
         return true;
@@ -717,6 +724,8 @@ static bool apply(struct sim *s, const struct sim_item *item, struct sim_node *n
     case SIM_FAMILY_MEMBERS:
         return members(s, item, n);
     case SIM_FAMILY_POSTGRES:
+        if (item->fault == SIM_FAULT_BURST)
+            return sim_pg_burst(&n->pg, item->number * 1000);
         if (item->fault == SIM_FAULT_BAD_PAGE)
             return sim_damage_pages(n, (enum sim_pages)item->number);
         if (item->fault == SIM_FAULT_LOST_FILE)
@@ -741,8 +750,10 @@ static void count(struct sim *s, const struct sim_item *item, const struct sim_n
         s->stats.orders += item->fault != SIM_FAULT_HEAL && item->fault != SIM_FAULT_COMMAND;
         return;
     }
-    s->faults++;
     s->stats.faults[counted_as(item)]++;
+    if ((sim_fault_needs(item->fault) & FAULT_LOAD) != 0)
+        return;
+    s->faults++;
     if (n == NULL || strcmp(n->name, sim_check_holder(s)) != 0)
         return;
     s->stats.situations[SIM_HOLDER_DIED_SEALED] += sim_check_sealed(s);
@@ -772,6 +783,8 @@ bool sim_fault_apply(struct sim *s, const struct sim_item *item)
 
     if (((needs & FAULT_TARGET) != 0 && n == NULL) || ((needs & FAULT_SECOND) != 0 && other == NULL))
         return false;
+    if (!sim_lost_host_judged(s) && (needs & FAULT_LOAD) == 0)
+        return false;
     sim_note(s, n, "%s %s%s%s %" PRIu64 " for %" PRIu64 " ms", (needs & FAULT_ORDER) != 0 ? "ORDER" : "FAULT",
              item->fault == SIM_FAULT_COMMAND ? sim_command_name((unsigned)item->number) : sim_fault_name(item->fault),
              other == NULL ? "" : " ", other == NULL ? "" : other->name, item->number, item->ms);
@@ -780,13 +793,15 @@ bool sim_fault_apply(struct sim *s, const struct sim_item *item)
         uint64_t ms = (needs & FAULT_LASTS) == 0 ? 0 : item->ms > 0 ? item->ms : UINT32_MAX;
 
         sim_mix(s, item->fault);
+        if ((needs & FAULT_LOAD) != 0)
+            return true;
         sim_check_trouble(s, n, other, ms);
         sim_stop_fault(s, item, n, ms);
         s->stats.situations[SIM_MAJORITY_AWAY] += (needs & FAULT_ORDER) == 0 && majority_away(s);
         return true;
     }
     if ((needs & FAULT_ORDER) == 0) {
-        s->faults--;
+        s->faults -= (needs & FAULT_LOAD) == 0;
         s->stats.faults[counted_as(item)]--;
     }
     sim_note(s, n, "  not possible now");
@@ -808,6 +823,9 @@ static void undo(struct sim *s, struct entry *e)
         break;
     case UNDO_LINK:
         links_of(s, e->from, NULL);
+        break;
+    case UNDO_NARROW:
+        n->pg.link_rate = 0;
         break;
     case UNDO_DISK:
         sim_disk_heal(n);

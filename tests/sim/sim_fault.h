@@ -15,6 +15,7 @@ enum { /* what an item needs */
     FAULT_ORDER = 1 << 4, /* an operator's order: no fault in itself */
     FAULT_RARE = 1 << 5,  /* hits everything: a tenth as often */
     FAULT_APART = 1 << 6, /* not drawn with its family */
+    FAULT_LOAD = 1 << 7,  /* part of a healthy cluster's life: it excuses nothing */
 };
 
 /* id, name in scenarios, family, needs */
@@ -73,7 +74,11 @@ enum { /* what an item needs */
     X(COMMAND, "command", ORDER, FAULT_TARGET | FAULT_NUMBER | FAULT_ORDER | FAULT_APART) /* sim_command.h */  \
     X(FAIL_JOB, "fail-job", PROCESS, FAULT_TARGET | FAULT_APART) /* the one that runs there */                 \
     X(BAD_PAGE, "bad-page", POSTGRES, FAULT_TARGET | FAULT_NUMBER | FAULT_APART) /* enum sim_pages */          \
-    X(LOST_FILE, "lost-file", POSTGRES, FAULT_TARGET | FAULT_NUMBER | FAULT_APART) /* 1: it is noticed */
+    X(LOST_FILE, "lost-file", POSTGRES, FAULT_TARGET | FAULT_NUMBER | FAULT_APART) /* 1: it is noticed */     \
+    X(BURST, "burst", POSTGRES, FAULT_TARGET | FAULT_NUMBER | FAULT_LOAD | FAULT_APART) /* kB of WAL */        \
+    X(NARROW_LINK, "narrow-link", LINK, /* kB of WAL a second that it receives */                              \
+      FAULT_TARGET | FAULT_NUMBER | FAULT_LASTS | FAULT_LOAD | FAULT_APART)                                    \
+    X(LOSE_HOST, "lose-host", POWER, FAULT_TARGET | FAULT_LASTS | FAULT_APART) /* sim_lost_host.h */
 
 enum sim_fault {
 #define X(id, name, family, needs) SIM_FAULT_##id,

@@ -28,6 +28,7 @@ static const char usage[] =
     "  --small       only seeds with up to three nodes, and ttl and heartbeat no shorter than by default\n"
     "  --fractional  only seeds with ttl 0.5\n"
     "  --procedures  only seeds that draw procedures\n"
+    "  --lost-hosts  only seeds that lose single hosts at any moment\n"
     "  --first-failure  explore no further than to the first seed that fails\n"
     "  --complete    fail when a listed situation was never reached, or in less than 1,000 cluster-hours and 700,000 faults\n"
     "  --shrink      with --seed or --scenario: print the smallest scenario that fails alike\n"
@@ -39,7 +40,7 @@ struct options {
     double minutes, hours;
     const char *scenario;
     unsigned jobs;
-    bool one, range, quiet, trace, complete, shrink, plan, digest, first_failure, small, fractional, procedures;
+    bool one, range, quiet, trace, complete, shrink, plan, digest, first_failure, small, fractional, procedures, lost_hosts;
 };
 
 struct failed {
@@ -154,7 +155,7 @@ static void work(struct shared *shared, unsigned worker, const struct options *o
             atomic_load(&shared->failures_nr) >= FAILURES_MAX)
             return;
         if ((o->small && !is_small(seed)) || (o->fractional && !is_fractional(seed)) ||
-            (o->procedures && !sim_plan_has_procedures(seed)))
+            (o->procedures && !sim_plan_has_procedures(seed)) || (o->lost_hosts && !sim_seed_loses_hosts(seed)))
             continue;
         atomic_store(&shared->workers[worker].seed, seed);
         explore_seed(shared, worker, o, seed);
@@ -376,7 +377,8 @@ static bool parse_flag(const char *arg, struct options *o)
     } flags[] = {{"--quiet", &o->quiet},   {"--trace", &o->trace}, {"--complete", &o->complete},
                  {"--shrink", &o->shrink}, {"--plan", &o->plan},   {"--digest", &o->digest},
                  {"--first-failure", &o->first_failure}, {"--small", &o->small},
-                 {"--fractional", &o->fractional}, {"--procedures", &o->procedures}};
+                 {"--fractional", &o->fractional}, {"--procedures", &o->procedures},
+                 {"--lost-hosts", &o->lost_hosts}};
 
     for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++) {
         if (strcmp(arg, flags[i].name) == 0) {

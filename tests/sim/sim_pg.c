@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 /* The data directory and the server. What each rule stands for: sim_pg.h. */
 
@@ -14,6 +15,7 @@ enum {
     SAMPLE_MS = 10, /* a primary's position is noted at most so often */
     START_MS = 120,
     RECOVERY_BYTES_PER_MS = 2000,
+    RECOVERY_BYTES_MAX = 4 << 20, /* stands for the checkpoints that a burst of WAL causes */
     PROMOTE_MS = 60,
     STOP_MS = 40,
     CONNECT_MS = 3,
@@ -23,6 +25,7 @@ enum {
     SENDER_STUCK_MS = 3000, /* while PostgreSQL stops: the agent looks each second, and ends it after two */
     CHECKPOINT_EVERY_MS = 300000,
     KEEP_BYTES = 128 << 20,
+    SOCKET_BYTES = 256 << 10, /* sent, and still on a link of finite speed */
     COMMITS_OUT_MAX = 10, /* sessions: so many commits wait at once */
 };
 
@@ -368,7 +371,7 @@ bool pg_server_start(struct sim_pg *pg, bool standby)
 {
     struct sim_data *d = &pg->data;
     bool clean = d->state == PG_CONTROL_SHUTDOWN || d->state == PG_CONTROL_SHUTDOWN_IN_RECOVERY;
-    uint64_t behind = clean ? 0 : d->wal.lsn - d->checkpoint_lsn;
+    uint64_t behind = clean ? 0 : MIN(d->wal.lsn - d->checkpoint_lsn, RECOVERY_BYTES_MAX);
 
     assert(pg->server == SIM_SERVER_NONE);
     assert(d->kind == PG_DATA_USED);
@@ -405,6 +408,7 @@ static void server_opens(struct sim_pg *pg)
     pg->data.state = PG_CONTROL_IN_PRODUCTION;
     pg->data.standby_signal = false;
     pg->ack_lsn = pg->cancelled_lsn = pg->data.flush_lsn;
+    pg->burst.from_lsn = pg->burst.to_lsn = 0;
     pg->checkpoint_due_ms = pg_now(pg) + pg_takes(pg, CHECKPOINT_EVERY_MS / 2);
     sample_push(pg, true);
     sim_clients_opened(pg);
@@ -667,6 +671,32 @@ static struct sim_pos sendable(const struct sim_pg *pg)
     return sim_pg_durable(pg);
 }
 
+/* Bytes a second that reach its receiver; 0: no limit. */
+static uint64_t link_rate(const struct sim_pg *pg)
+{
+    return pg->link_rate != 0 ? pg->link_rate : pg->node->sim->setup.link_kb_s * UINT64_C(1000);
+}
+
+uint64_t sim_pg_backlog_ms(const struct sim_pg *pg, const struct sim_pg *from)
+{
+    if (link_rate(pg) == 0 || from->data.wal.lsn <= pg->data.wal.lsn)
+        return 0;
+    return (from->data.wal.lsn - pg->data.wal.lsn) * 1000 / link_rate(pg);
+}
+
+/* How far the WAL that was sent up to sent_lsn has arrived, in whole records. A link that was cut or frozen has not
+ * saved that time up, beyond what a socket holds. */
+static uint64_t link_carry(struct sim_pg *pg, uint64_t sent_lsn)
+{
+    uint64_t rate = link_rate(pg), have_lsn = pg->data.wal.lsn;
+    uint64_t bytes = MIN((pg_now(pg) - pg->link_used_ms) * rate / 1000, MAX(rate / 4, SOCKET_BYTES));
+
+    bytes -= bytes % SIM_PG_RECORD;
+    if (rate == 0 || sent_lsn <= have_lsn || bytes > 0)
+        pg->link_used_ms = pg_now(pg);
+    return rate == 0 ? sent_lsn : MIN(sent_lsn, have_lsn + bytes);
+}
+
 /* What was written is flushed a moment later, by the receiver when it ends at the latest, and
  * replayed. */
 static void receiver_settle(struct sim_pg *pg)
@@ -728,7 +758,7 @@ static void receiver_try(struct sim_pg *pg)
     pg->streaming = pg->received_once = true;
     pg->from = from->node->index;
     pg->from_life = from->life;
-    pg->receiver_heard_ms = pg_now(pg);
+    pg->receiver_heard_ms = pg->link_used_ms = pg_now(pg);
     pg->receiver_due_ms = UINT64_MAX;
     pg->data.newest_timeline =
         sim_wal_timeline(pg->wals, from->data.wal); /* their histories come first */
@@ -781,11 +811,7 @@ static void receiver_flow(struct sim_pg *pg)
         lsn = sample_at(from, sent_ms);
         flushed = sample_at(from, sent_ms - FLUSH_MS);
     }
-    lsn = lsn < there.lsn ? lsn : there.lsn;
-    if (pg->trickle_ms != 0 && lsn > d->wal.lsn) {
-        lsn = d->wal.lsn + (now_ms >= pg->trickled_ms + pg->trickle_ms ? SIM_PG_RECORD : 0);
-        pg->trickled_ms = lsn > d->wal.lsn ? now_ms : pg->trickled_ms;
-    }
+    lsn = link_carry(pg, MIN(lsn, there.lsn));
     if (lsn >= d->wal.lsn)
         d->wal = sim_wal_cut(pg->wals, there, lsn);
     flushed = flushed < d->wal.lsn ? flushed : d->wal.lsn;
@@ -819,6 +845,7 @@ static void sender_step(struct sim_pg *pg, unsigned index)
     struct sim_sender *sender = &pg->senders[index];
     const struct sim_pg *to = pg_nth(pg, index);
     uint64_t now_ms = pg_now(pg), heard;
+    uint64_t under_way = link_rate(to) != 0 ? SOCKET_BYTES : SIM_PG_RECORD * COMMITS_OUT_MAX;
 
     if (!pg_link(to, pg) || !pg_link(pg, to) || pg_frozen(to)) {
         if (now_ms > sender->heard_ms + SENDER_TIMEOUT_MS)
@@ -836,7 +863,7 @@ static void sender_step(struct sim_pg *pg, unsigned index)
         heard = to->data.flush_lsn;
     if (heard > sender->flush_lsn)
         sender->flush_lsn = heard;
-    if (sender->flush_lsn + SIM_PG_RECORD * COMMITS_OUT_MAX >= pg->data.flush_lsn || to->wal_vanishes)
+    if (sender->flush_lsn + under_way >= pg->data.flush_lsn || to->wal_vanishes)
         sender->caught_up = true; /* a socket takes what it cannot deliver */
     if (pg->data.slots[index].exists && sender->flush_lsn > pg->data.slots[index].restart_lsn)
         pg->data.slots[index].restart_lsn = sender->flush_lsn;
@@ -844,11 +871,29 @@ static void sender_step(struct sim_pg *pg, unsigned index)
 
 /* ---- commits ---- */
 
+bool sim_pg_burst(struct sim_pg *pg, uint64_t bytes)
+{
+    if (!sim_pg_accepts(pg) || pg_on(pg, SIM_PG_DATA_FULL) || pg->ack_lsn < pg->burst.to_lsn)
+        return false;
+    pg->burst.from_lsn = pg->data.wal.lsn;
+    pg->data.wal.lsn += bytes - bytes % SIM_PG_RECORD;
+    pg->burst.to_lsn = pg->data.replay_lsn = pg->data.wal.lsn;
+    return true;
+}
+
+static uint64_t commits_waiting(const struct sim_pg *pg)
+{
+    uint64_t returned_lsn = MAX(pg->ack_lsn, pg->cancelled_lsn);
+    uint64_t bytes = pg->data.wal.lsn - returned_lsn;
+
+    if (returned_lsn < pg->burst.to_lsn)
+        bytes -= pg->burst.to_lsn - MAX(returned_lsn, pg->burst.from_lsn);
+    return bytes / SIM_PG_RECORD;
+}
+
 unsigned sim_pg_commit(struct sim_pg *pg, unsigned n)
 {
-    uint64_t out =
-        (pg->data.wal.lsn - (pg->ack_lsn > pg->cancelled_lsn ? pg->ack_lsn : pg->cancelled_lsn)) /
-        SIM_PG_RECORD;
+    uint64_t out = commits_waiting(pg);
     unsigned room = out >= COMMITS_OUT_MAX ? 0 : COMMITS_OUT_MAX - (unsigned)out;
 
     if (!sim_pg_accepts(pg) || pg_on(pg, SIM_PG_DATA_FULL))
@@ -875,6 +920,8 @@ static void acknowledge(struct sim_pg *pg)
         confirmed = sim_sync_confirmed(&pg->sync, senders, n);
     if (confirmed > pg->data.flush_lsn)
         confirmed = pg->data.flush_lsn;
+    if (confirmed > pg->burst.from_lsn && confirmed < pg->burst.to_lsn)
+        confirmed = pg->burst.from_lsn;
     if (confirmed > pg->ack_lsn) {
         pg->ack_lsn = confirmed;
         sim_clients_acknowledged(pg);
@@ -1097,7 +1144,7 @@ bool sim_pg_fault(struct sim_pg *pg, enum sim_pg_fault fault, uint64_t ms)
 void sim_pg_heal(struct sim_pg *pg)
 {
     pg->wal_vanishes = false;
-    pg->trickle_ms = 0;
+    pg->link_rate = 0;
     memset(pg->until_ms, 0, sizeof(pg->until_ms));
     memset(pg->armed, 0, sizeof(pg->armed));
     memset(pg->slower_ms, 0, sizeof(pg->slower_ms));

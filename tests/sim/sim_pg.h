@@ -48,6 +48,8 @@
  *  - A checkpoint removes WAL that neither wal_keep_size nor a slot keeps. ("Replication Slots")
  *  - Recovery ends at the first record that it cannot read, without an error. A running standby stops there, and
  * fetches the record again only after a restart. (xlogrecovery.c ReadRecord)
+ *  - WAL is one stream, so a commit waits until all WAL before it has been sent. A walsender counts as streaming, and
+ * for commits, from the first time that its socket has taken all WAL. (walsender.c WalSndLoop)
  *  - PANIC when WAL cannot be written for lack of space. ("Disk Full Failure") */
 
 enum { SIM_PG_NODES = 30 };
@@ -166,6 +168,9 @@ struct sim_pg {
     uint64_t started_ms;
     uint64_t ack_lsn;       /* primary: up to here commits have returned */
     uint64_t cancelled_lsn; /* up to here waits were given up: visible */
+    struct {
+        uint64_t from_lsn, to_lsn;
+    } burst; /* primary: the newest batch job's WAL, which has no commit */
     uint64_t checkpoint_due_ms;
     /* its walreceiver */
     bool streaming, received_once, wal_gap; /* wal_gap: what it needs was removed upstream */
@@ -177,6 +182,7 @@ struct sim_pg {
     bool streams_rest; /* diverged within a segment: shows as streaming, again and again, and gets nothing */
     unsigned from;                          /* node */
     uint64_t from_life, receiver_due_ms, receiver_heard_ms;
+    uint64_t link_used_ms; /* a link of finite speed was busy or idle until then */
     bool receiver_stuck;
     bool receiver_outdated; /* primary_conninfo has changed since it started */
 
@@ -204,8 +210,7 @@ struct sim_pg {
     /* faults */
     bool hung_storage;
     bool wal_vanishes;   /* its receiver connects and replies, but gets nothing, as when large packets are lost */
-    uint64_t trickle_ms; /* its receiver gets one record so often; 0: no limit */
-    uint64_t trickled_ms;
+    uint64_t link_rate;  /* bytes a second that its receiver gets, in place of the setup's; 0: no fault */
     uint64_t until_ms[SIM_PG_FAULTS];
     bool armed[SIM_PG_FAULTS];
     uint64_t slower_ms[SIM_PG_FAULTS]; /* the next start, stop, promotion */
@@ -259,5 +264,9 @@ struct sim_pos sim_pg_durable(const struct sim_pg *pg); /* what a power cut woul
 void sim_pg_describe(const struct sim_pg *pg, char *ret, size_t len);
 /* Up to n commits are started by clients; how many were. */
 unsigned sim_pg_commit(struct sim_pg *pg, unsigned n);
+/* A batch job writes so much WAL at once. False: this is no open primary, or commits still wait behind the last job. */
+bool sim_pg_burst(struct sim_pg *pg, uint64_t bytes);
+/* How long its link needs for the WAL that it lacks of the other's; 0 if the link is endless. */
+uint64_t sim_pg_backlog_ms(const struct sim_pg *pg, const struct sim_pg *from);
 
 #endif

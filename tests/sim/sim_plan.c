@@ -427,7 +427,7 @@ static void draw_lull(struct draw *d, struct sim_plan *plan, uint64_t from_ms, u
 /* None of the seeds that tests/mutants/list records. */
 bool sim_plan_has_procedures(uint64_t seed)
 {
-    return seed > 32 && seed % 7 == 1;
+    return seed > 32 && seed % 7 == 1 && !sim_seed_loses_hosts(seed);
 }
 
 /* Drawn last. A second in a procedure costs ten others, and more in a larger cluster, so the commands come in one part
@@ -464,6 +464,96 @@ static void draw_procedures(struct draw *d, struct sim_plan *plan, uint64_t run_
     }
 }
 
+/* ---- bursts of WAL, and lost hosts ---- */
+
+/* A batch job whose WAL keeps the links busy for up to six seconds. Often one standby's link is slower than the others. */
+static void draw_burst(struct draw *d, struct sim_plan *plan, uint64_t at_ms)
+{
+    struct sim_item item = {.at_ms = at_ms, .fault = SIM_FAULT_BURST, .target = SIM_PRIMARY};
+
+    item.number = d->setup->link_kb_s * (10 + below(d, below(d, 3) == 0 ? 200 : 6000)) / 1000;
+    sim_plan_add(plan, &item);
+    if (below(d, 2) == 0)
+        return;
+    item.fault = SIM_FAULT_NARROW_LINK;
+    item.target = (unsigned)below(d, d->setup->nodes);
+    item.number = d->setup->link_kb_s >> (1 + below(d, 6));
+    item.ms = 1000 + below(d, 12000);
+    sim_plan_add(plan, &item);
+}
+
+/* Bursts amid the other faults. Drawn last, so the other faults are those that the seed would have without them. */
+static void draw_bursts(struct draw *d, struct sim_plan *plan, uint64_t end_ms)
+{
+    if (!sim_seed_has_bursts(d->setup->seed))
+        return;
+    for (uint64_t at_ms = below(d, 30000); at_ms < end_ms; at_ms += 5000 + below(d, 40000))
+        draw_burst(d, plan, at_ms);
+}
+
+/* What goes on in a cluster when a host is lost, and the moments that it brings. SIM_STANDBY stands for any node. */
+static const struct prelude {
+    enum sim_fault fault;
+    unsigned target;
+    enum sim_moment moments[3];
+} preludes[] = {
+    {SIM_FAULT_BURST, SIM_PRIMARY, {SIM_AT_ONCE}},
+    {SIM_FAULT_POWER, SIM_STANDBY, {SIM_SYNCED, SIM_SYNCED}},
+    {SIM_FAULT_POWER, SIM_STANDBY, {SIM_SYNCED, SIM_SYNCED}},
+    {SIM_FAULT_LOSE_HOST, SIM_HOLDER, {SIM_OPENED, SIM_OPENED, SIM_SYNCED}},
+    {SIM_FAULT_KILL_POSTGRES, SIM_HOLDER, {SIM_GRANTED, SIM_OPENED, SIM_SYNCED}},
+    {SIM_FAULT_KILL_POSTGRES, SIM_STANDBY, {SIM_SYNCED}},
+    {SIM_FAULT_SWITCHOVER, SIM_HOLDER, {SIM_CLOSED, SIM_RELEASED, SIM_OPENED}},
+    {SIM_FAULT_SWITCHOVER, SIM_HOLDER, {SIM_REQUESTED, SIM_GRANTED, SIM_SYNCED}},
+    {SIM_FAULT_ROLLING_RESTART, SIM_HOLDER, {SIM_STEPPED, SIM_SYNCED, SIM_CLOSED}},
+    {SIM_FAULT_RESTART, SIM_STANDBY, {SIM_SYNCED}},
+    {SIM_FAULT_STOP_AGENT, SIM_STANDBY, {SIM_SYNCED}},
+    {SIM_FAULT_KILL_AGENT, SIM_STANDBY, {SIM_AT_ONCE}},
+    {SIM_FAULT_REINITIALIZE, SIM_STANDBY, {SIM_SYNCED}},
+    {SIM_FAULT_SYNC_COUNT, SIM_HOLDER, {SIM_SYNCED, SIM_SYNCED}},
+    {SIM_FAULT_SYNC_MODE, SIM_HOLDER, {SIM_SYNCED, SIM_SYNCED}},
+};
+
+/* One prelude, often during a burst, and the loss of a host in the middle of it. Returns when the prelude is over. */
+static uint64_t draw_lost_host(struct draw *d, struct sim_plan *plan, uint64_t at_ms)
+{
+    static const uint64_t delays_ms[] = {1, 30, 300, 4000};
+    const struct prelude *prelude = &preludes[below(d, sizeof(preludes) / sizeof(preludes[0]))];
+    struct sim_item item = {.at_ms = at_ms + below(d, 2000), .fault = prelude->fault, .target = prelude->target};
+    struct sim_item loss = {.at_ms = item.at_ms, .fault = SIM_FAULT_LOSE_HOST, .target = SIM_HOLDER};
+
+    if (item.target == SIM_STANDBY)
+        item.target = (unsigned)below(d, d->setup->nodes);
+    item.second = (unsigned)below(d, d->setup->nodes);
+    item.number = item.fault == SIM_FAULT_SYNC_MODE ? SYNC_ON + below(d, 2) : draw_number(d, item.fault);
+    item.ms = 1 + below(d, item.fault == SIM_FAULT_POWER ? d->setup->ttl_ms + 4000 : 1000);
+    if (item.fault == SIM_FAULT_POWER)
+        loss.at_ms += item.ms;
+    if (item.fault == SIM_FAULT_BURST || below(d, 2) == 0)
+        draw_burst(d, plan, at_ms + below(d, loss.at_ms - at_ms));
+    if (item.fault != SIM_FAULT_BURST)
+        sim_plan_add(plan, &item);
+
+    if (below(d, 3) == 0)
+        loss.target = (unsigned)below(d, d->setup->nodes);
+    loss.moment = prelude->moments[below(d, 3)];
+    loss.ms = 1 + below(d, 3000);
+    if (loss.moment == SIM_AT_ONCE)
+        loss.at_ms += below(d, 4000);
+    else
+        loss.delay_ms = below(d, delays_ms[below(d, 4)]);
+    sim_plan_add(plan, &loss);
+    return loss.at_ms;
+}
+
+static void draw_lost_hosts(struct draw *d, struct sim_plan *plan, uint64_t end_ms)
+{
+    uint64_t at_ms = 2000;
+
+    while (at_ms < end_ms)
+        at_ms = draw_lost_host(d, plan, at_ms) + d->setup->ttl_ms + 5000 + below(d, 10000);
+}
+
 void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
 {
     struct draw d = {.state = seed ^ UINT64_C(0x6c62272e07bb0142), .setup = &plan->setup};
@@ -474,6 +564,10 @@ void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
     sim_setup_draw(&plan->setup, seed);
     fill_pool(&d);
     end_ms = plan->setup.safety_s * UINT64_C(1000);
+    if (sim_seed_loses_hosts(seed)) {
+        draw_lost_hosts(&d, plan, end_ms);
+        return;
+    }
     rests = below(&d, 2) == 0; /* half of the plans give it time to heal in between */
     rest_ms = UINT64_C(5) * plan->setup.ttl_ms + 5000;
     for (;;) {
@@ -500,4 +594,5 @@ void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
     draw_unfenced(&d, plan, end_ms);
     draw_hangs(&d, plan, end_ms);
     draw_procedures(&d, plan, end_ms);
+    draw_bursts(&d, plan, end_ms);
 }

@@ -22,6 +22,7 @@ enum {
     START_MS = 30000,
     STUCK_S = 300,     /* real time: far more than any run needs, so that one that spins ends */
     PROMOTION_MS = 3000, /* bound of start, promotion or hand-over in the model, redialling included */
+    BACKLOG_MS = 20, /* a standby that is further behind has yet to receive a burst of WAL */
     OPERATOR_MS = 10000,
     RESUME_MS = 30000,
     ADMISSION_MS = 15000, /* of a node with an empty Raft directory, which asks again every five seconds */
@@ -37,7 +38,7 @@ static bool broken(const struct sim *s, unsigned index)
 
 /* T_rec of the safety plan: lease, elections, decisions, promotion. Clocks run 1 % apart, a voter that
  * has just started waits for a lease, and what was paused is resumed first. */
-static uint64_t recovery_bound_ms(const struct sim *s)
+uint64_t sim_recovery_bound_ms(const struct sim *s)
 {
     const struct sim_setup *setup = &s->setup;
     uint64_t ttl_ms = 0, rtt_ms = 2 * (setup->latency_ms + setup->site_ms + setup->jitter_ms), loop_ms = 0;
@@ -147,6 +148,8 @@ static bool whole(struct sim *s)
             continue;
         if (n->pg.facts.maybe_short) /* an election would wait for boot_timeout (S63) */
             return false;
+        if (sim_pg_backlog_ms(&n->pg, &sim_primary(s)->pg) > BACKLOG_MS)
+            return false;
         if (!state_failsafe_allows(dcs_state(n->dcs), dcs_identity(n->dcs)->id) ||
             n->pg.facts.timeline != sim_wal_timeline(&s->wals, sim_pg_pos(&sim_primary(s)->pg)))
             return false;
@@ -179,7 +182,7 @@ static void break_for_ever(struct sim *s)
     }
 }
 
-static void describe(struct sim *s, char *ret, size_t len)
+void sim_describe(struct sim *s, char *ret, size_t len)
 {
     size_t at = 0;
 
@@ -229,7 +232,7 @@ static bool resume(struct sim *s)
             sim_follow_advice(s);
     }
     if (s->failure[0] == 0 && can && !resumed(s)) {
-        describe(s, words, sizeof(words));
+        sim_describe(s, words, sizeof(words));
         sim_fail(s, "L1: the pause could not be ended %d ms after all faults had ended: %s", RESUME_MS, words);
     }
     return can;
@@ -264,7 +267,7 @@ static bool conclude(struct sim *s)
 
     while (s->procedures_version != 0 && s->failure[0] == 0 && !sim_commands_conclude(s)) {
         if (s->world.now_ms >= end_ms) {
-            describe(s, words, sizeof(words));
+            sim_describe(s, words, sizeof(words));
             sim_fail(s, "L16: a procedure has not ended %d ms after all faults had ended: %s", CONCLUDE_MS, words);
         }
         sim_run(s, OPERATOR_MS);
@@ -325,7 +328,7 @@ static bool recovers(struct sim *s, const char *property, uint64_t bound_ms, uns
         return true;
     }
     if (without == 0 || may_lead(s, without) || had_successor) {
-        describe(s, words, sizeof(words));
+        sim_describe(s, words, sizeof(words));
         sim_fail(s, "%s: no writable primary %" PRIu64 " ms after all faults had ended: %s", property, bound_ms, words);
     }
     return false;
@@ -344,7 +347,7 @@ static void end_packet_loss(struct sim *s)
  * L4, L5: and it stays calm. */
 static void check_liveness(struct sim *s)
 {
-    uint64_t bound_ms = recovery_bound_ms(s), promotions;
+    uint64_t bound_ms = sim_recovery_bound_ms(s), promotions;
     char words[400];
 
     sim_agenda_begin(s, NULL, 0); /* what the plan still had is void */
@@ -352,11 +355,11 @@ static void check_liveness(struct sim *s)
     sim_run(s, 3000); /* orders that are on their way take effect now, if there is a majority */
     if (!resume(s) || !conclude(s))
         return;
-    bound_ms = recovery_bound_ms(s) > bound_ms ? recovery_bound_ms(s) : bound_ms;
+    bound_ms = sim_recovery_bound_ms(s) > bound_ms ? sim_recovery_bound_ms(s) : bound_ms;
     if (!recovers(s, "L1", bound_ms + (any_outside(s) ? ADMISSION_MS : 0), 0, writable_or_advised))
         return;
     if (!with_operator(s, REJOIN_MS, whole)) {
-        describe(s, words, sizeof(words));
+        sim_describe(s, words, sizeof(words));
         sim_fail(s, "L2: not everybody has its place %d ms after all faults had ended: %s", REJOIN_MS, words);
         return;
     }
@@ -366,7 +369,7 @@ static void check_liveness(struct sim *s)
     if (s->setup.end != SIM_END_HEAL && !recovers(s, ends[s->setup.end].property, bound_ms, s->setup.end_mask, core_writable))
         return;
     if (!with_operator(s, REJOIN_MS, core_healthy)) { /* L2 */
-        describe(s, words, sizeof(words));
+        sim_describe(s, words, sizeof(words));
         sim_fail(s, "L2: not everybody streams %d ms after the primary was there: %s", REJOIN_MS, words);
         return;
     }
@@ -454,7 +457,7 @@ static void check_stuck(struct sim *s)
         return;
     for (unsigned i = 0; i < s->nodes_nr; i++)
         dispensable |= (unsigned)may_lead(s, 1u << i | 1u << sim_primary(s)->index) << i;
-    sim_stuck_check(s, recovery_bound_ms(s), dispensable);
+    sim_stuck_check(s, sim_recovery_bound_ms(s), dispensable);
 }
 
 /* L11. Only where all running agents hear each other, since a forecast is made from what a node hears. */
@@ -463,7 +466,7 @@ static void check_forecast(struct sim *s)
     bool connected = s->setup.end != SIM_END_CORE && s->setup.end != SIM_END_ONE_WAY && s->setup.loss_permille == 0;
 
     if (s->failure[0] == 0 && connected && settled(s))
-        sim_forecast_check(s, recovery_bound_ms(s));
+        sim_forecast_check(s, sim_recovery_bound_ms(s));
 }
 
 void sim_run_plan(const struct sim_plan *plan, bool trace, struct sim_outcome *ret)
@@ -485,13 +488,14 @@ void sim_run_plan(const struct sim_plan *plan, bool trace, struct sim_outcome *r
         if (second % (OPERATOR_MS / 1000) == 0)
             sim_mind_members(s);
     }
+    (void)sim_until(s, UINT32_MAX, sim_lost_host_judged); /* it has a bound of its own */
     /* L5: nothing fails over by itself. */
     if (s->failure[0] == 0 && s->promotions > s->faults + s->stats.orders + 1)
         sim_fail(s, "L5: %" PRIu64 " promotions after %" PRIu64 " faults and orders", s->promotions,
                  s->faults + s->stats.orders);
     if (s->failure[0] == 0)
         check_liveness(s);
-    sim_until(s, recovery_bound_ms(s), applied_alike); /* something may have been committed a moment ago */
+    sim_until(s, sim_recovery_bound_ms(s), applied_alike); /* something may have been committed a moment ago */
     if (s->failure[0] == 0)
         sim_check_audit(s);
     if (s->failure[0] == 0 && core_healthy(s)) {

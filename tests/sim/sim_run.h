@@ -16,6 +16,10 @@ struct sim_outcome {
 void sim_run_plan(const struct sim_plan *plan, bool trace, struct sim_outcome *ret);
 /* The same in a child: crashes and runs that do not end are outcomes, too. */
 void sim_run_apart(const struct sim_plan *plan, struct sim_outcome *ret);
+/* The time within which a primary must exist when nothing is in its way. */
+uint64_t sim_recovery_bound_ms(const struct sim *s);
+/* What each agent says, for the message of a violation. The trace gets more. */
+void sim_describe(struct sim *s, char *ret, size_t len);
 /* The id that a failure begins with: "S1" of "S1: ...". */
 void sim_property(const char *failure, char *ret, size_t len);
 

@@ -140,6 +140,17 @@ static void draw_sites(struct sim_setup *setup, uint64_t *state)
     setup->site_mode = setup->sync_mode != SYNC_OFF && draw(state, 4) != 0 ? SITES_SYNCHRONOUS : SITES_STANDBY;
 }
 
+/* None of the seeds that tests/mutants/list records. */
+bool sim_seed_loses_hosts(uint64_t seed)
+{
+    return seed > 32 && seed % 5 == 3;
+}
+
+bool sim_seed_has_bursts(uint64_t seed)
+{
+    return sim_seed_loses_hosts(seed) || (seed > 32 && seed % 5 == 2);
+}
+
 void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
 {
     uint64_t state = seed * UINT64_C(0x2545f4914f6cdd1d) + 1;
@@ -147,6 +158,8 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
     sim_setup_default(setup);
     setup->seed = seed;
     setup->nodes = PICK(&state, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7);
+    if (sim_seed_loses_hosts(seed) && setup->nodes == 1)
+        setup->nodes = 3;
     setup->ttl_ms = 1000 * PICK(&state, 1, 2, 3, 3, 3, 4, 5, 7, 10);
     setup->loop_wait_s = PICK(&state, 1, 1, 1, 2, 5);
     setup->retry_timeout_s = PICK(&state, 1, 1, 2);
@@ -171,6 +184,8 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
     setup->snapshot_entries = PICK(&state, 0, 6, 20, 60);
     if (setup->nodes > 1)
         setup->sync_mode = (enum sync_mode)PICK(&state, SYNC_OFF, SYNC_OFF, SYNC_OFF, SYNC_ON, SYNC_QUORUM);
+    if (sim_seed_loses_hosts(seed) && setup->sync_mode == SYNC_OFF)
+        setup->sync_mode = SYNC_QUORUM;
     setup->sync_strict = setup->sync_mode != SYNC_OFF && draw(&state, 3) == 0;
     if (setup->sync_mode != SYNC_OFF && setup->ttl_ms <= 2000 && seed % 3 != 0)
         setup->ttl_ms = 500;
@@ -190,6 +205,8 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
         setup->end_mask = 0;
         setup->weights[SIM_FAMILY_MEMBERS] = 0;
     }
+    if (sim_seed_has_bursts(seed))
+        setup->link_kb_s = PICK(&state, 1000, 4000, 12000);
 }
 
 /* ---- as text ---- */
@@ -214,6 +231,7 @@ static const struct {
     {"disk_ms", FORM_NUMBER, offsetof(struct sim_setup, disk_ms)},
     {"drift_ppm", FORM_NUMBER, offsetof(struct sim_setup, drift_ppm)},
     {"write_ms", FORM_NUMBER, offsetof(struct sim_setup, write_ms)},
+    {"link_kb_s", FORM_NUMBER, offsetof(struct sim_setup, link_kb_s)},
     {"nofailover", FORM_NUMBER, offsetof(struct sim_setup, nofailover)},
     {"witnesses", FORM_NUMBER, offsetof(struct sim_setup, witnesses)},
     {"nonvoters", FORM_NUMBER, offsetof(struct sim_setup, nonvoters)},

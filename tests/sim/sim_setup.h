@@ -47,6 +47,7 @@ struct sim_setup {
     unsigned disk_ms;                              /* longest time of a write that is not stalled */
     unsigned drift_ppm;                            /* clocks go apart by up to so much */
     unsigned write_ms;                             /* between two rounds of writes */
+    unsigned link_kb_s;                            /* WAL that a standby can receive in a second; 0: no limit */
     unsigned nofailover;                           /* bit per node */
     unsigned witnesses, nonvoters;                 /* bit per node */
     unsigned east, west, north;                    /* bit per node: the sites (sim_sites.h) */
@@ -74,6 +75,10 @@ const char *sim_sync_mode_name(enum sync_mode mode); /* as in the configuration 
 void sim_setup_default(struct sim_setup *setup);
 /* A configuration of its own for each seed. */
 void sim_setup_draw(struct sim_setup *setup, uint64_t seed);
+/* Both kinds of seeds have links of finite speed and bursts of WAL: amid the other faults, or with no other faults than
+ * the losses of single hosts (L28). */
+bool sim_seed_has_bursts(uint64_t seed);
+bool sim_seed_loses_hosts(uint64_t seed);
 bool sim_setup_votes(const struct sim_setup *setup, unsigned node); /* unless a fault changes its role */
 /* NULL, or why no cluster can be made of it. */
 const char *sim_setup_flaw(const struct sim_setup *setup);

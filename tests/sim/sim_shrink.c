@@ -104,6 +104,7 @@ static void simpler_setup(struct shrink *k)
         {"write_ms", "100"},  {"loop_wait_s", "1"},   {"ttl_s", "3"},        {"retry_timeout_s", "1"},
         {"election_ms", "500"}, {"heartbeat_ms", "150"}, {"crash_handover", "1"}, {"sync_mode", "off"},
         {"witnesses", "0"},   {"nonvoters", "0"},     {"failsafe", "0"},     {"slots", "0"},
+        {"link_kb_s", "0"},
     };
     struct sim_plan candidate;
 

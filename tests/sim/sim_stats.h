@@ -42,6 +42,9 @@
     X(VERSION_RETURNED, "an upgrade was rolled back, or its rollback canceled")                                \
     X(DAMAGED_HANDED_OVER, "a primary with damaged pages handed over")                                         \
     X(DAMAGED_RECREATED, "a standby with damaged pages was recreated")                                         \
+    X(LOST_IN_BURST, "the primary's host was lost while commits waited behind a burst of WAL")                 \
+    X(LOST_WITHOUT_PRIMARY, "a host was lost during a handover or a restart of the primary")                   \
+    X(LOST_UNPROVEN, "no primary followed, because a standby had restarted and all were far behind")           \
     X(FROZEN_PAST_LEASE, "a host was frozen for longer than its lease")
 
 enum sim_situation {

@@ -16,15 +16,6 @@ struct sim_node *sim_next_holder(struct sim *s, uint64_t limit_ms)
     return sim_node_named(s, sim_check_holder(s));
 }
 
-static bool majority_without(const struct sim *s, const struct sim_node *lost)
-{
-    unsigned voters = 0;
-
-    for (unsigned i = 0; i < s->nodes_nr; i++)
-        voters += sim_check_votes(&s->nodes[i]);
-    return 2 * (voters - sim_check_votes(lost)) > voters;
-}
-
 static void misbehave(struct sim_node *n, enum sim_pg_fault fault)
 {
     sim_note(n->sim, n, "FAULT %s for good", sim_pg_fault_name(fault));
@@ -46,7 +37,7 @@ void sim_stuck_check(struct sim *s, uint64_t recovery_ms, unsigned dispensable)
     uint64_t bound_ms = recovery_ms + agent_dynconf(primary->agent)->promotion_timeout_ms;
     uint64_t end_ms = s->world.now_ms + bound_ms;
 
-    if (victim == NULL || !majority_without(s, primary))
+    if (victim == NULL || !sim_check_majority_without(primary))
         return;
     sim_power_off(primary);
     for (unsigned i = 0; fault == SIM_PG_QUERY_FAILS && i < s->nodes_nr; i++)

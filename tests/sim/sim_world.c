@@ -202,6 +202,7 @@ bool sim_step(struct sim *s, uint64_t end_ms)
     for (unsigned i = 0; i < s->nodes_nr; i++)
         sim_node_step(&s->nodes[i]);
     sim_check_step(s);
+    sim_lost_host_step(s);
     sim_agenda_step(s);
     sim_reboot_step(s);
     sim_clients_step(s);

@@ -158,7 +158,7 @@ static void test_a_slow_standby_is_not_stalled(void **state)
 {
     (void)state;
     start(0, false);
-    first->pg.trickle_ms = STALLED_MS / 2;
+    first->pg.link_rate = SIM_PG_RECORD * 1000 / (STALLED_MS / 2);
     for (unsigned ms = 0; ms < LONG_MS; ms += 1000) {
         sim_run(&sim, 1000);
         assert_true(awaited(first));

@@ -209,7 +209,7 @@ static void test_failover_stays_at_home(void **unused)
         struct sim_node *primary = start(100 + seed, "eeww-", SITES_STANDBY, (enum sync_mode)(seed % 3), false);
         struct sim_node *home = neighbour(primary);
 
-        home->pg.trickle_ms = seed % 3 == SYNC_OFF ? 200 : 0; /* the other site has more WAL */
+        home->pg.link_rate = seed % 3 == SYNC_OFF ? 500 : 0; /* the other site has more WAL */
         run(1000);
         if (seed / 3 % 4 == 0)
             sim_power_off(primary);
@@ -219,7 +219,7 @@ static void test_failover_stays_at_home(void **unused)
             sim_stop_agent(primary, 2 * FAILOVER_MS);
         else
             sim_switchover(&sim, "");
-        home->pg.trickle_ms = 0;
+        home->pg.link_rate = 0;
         run(FAILOVER_MS);
         assert_int_equal(site_nodes(sim_primary(&sim)), site_nodes(primary));
         heal();
@@ -355,12 +355,12 @@ static void test_home_has_less_wal(void **unused)
     for (unsigned seed = 0; seed < effort(4); seed++) {
         struct sim_node *primary = start(700 + seed, "eeww-", SITES_SYNCHRONOUS, SYNC_ON, false);
 
-        neighbour(primary)->pg.trickle_ms = 100;
+        neighbour(primary)->pg.link_rate = 1000;
         run(500);
         sim_power_off(primary);
         assert_true(sim_pg_end(&first_of(other_site(primary))->pg) > sim_pg_end(&neighbour(primary)->pg));
         assert_ptr_equal(await_successor(primary), neighbour(primary));
-        neighbour(primary)->pg.trickle_ms = 0;
+        neighbour(primary)->pg.link_rate = 0;
         finish();
     }
 }
@@ -371,11 +371,11 @@ static void test_home_lacks_commits(void **unused)
     struct sim_node *primary = start(710, "eeww-", SITES_SYNCHRONOUS, SYNC_QUORUM, false);
 
     (void)unused;
-    neighbour(primary)->pg.trickle_ms = 100;
+    neighbour(primary)->pg.link_rate = 1000;
     run(500);
     sim_power_off(primary);
     assert_int_equal(site_nodes(await_successor(primary)), other_site(primary));
-    neighbour(primary)->pg.trickle_ms = 0;
+    neighbour(primary)->pg.link_rate = 0;
     finish();
 }
 

@@ -1,0 +1,162 @@
+#include "sim_lost_host.h"
+
+#include "sim.h"
+#include "sim_check.h"
+#include "sim_run.h"
+
+#include "pgquorum/base/array.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <string.h>
+#include <sys/param.h>
+
+enum { RIVAL_MS = 5000 }; /* a candidate waits this long at most for a member that has more WAL */
+
+/* Every host is up, and no other fault lasts. */
+static bool all_up(const struct sim *s)
+{
+    for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (!n->agent_up || !sim_check_member(n))
+            return false;
+        if (ANY_OF(s->nodes, s->nodes_nr, other, !sim_check_calm_since(n, other, s->world.now_ms)))
+            return false;
+    }
+    return true;
+}
+
+/* As its primary, or as a standby. */
+static bool in_set(const struct sim_node *n)
+{
+    const struct state_sync *set = sim_check_set(n->sim);
+
+    return strcmp(set->primary, n->name) == 0 || ANY_OF(set->standbys, set->standbys_nr, s, strcmp(*s, n->name) == 0);
+}
+
+static bool all_excluded(const struct sim *s, const struct sim_node *lost)
+{
+    for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (n != lost && in_set(n) && !n->config.tags.nofailover)
+            return false;
+    }
+    return true;
+}
+
+/* The exceptions of docs/safety.md, as far as the model has their settings. Add none here that is not named there. */
+static bool is_exception(const struct sim *s, const struct sim_node *lost)
+{
+    return sim_check_paused(s) || !sim_check_majority_without(lost) || all_excluded(s, lost);
+}
+
+static bool is_promised(const struct sim *s, const struct sim_node *lost)
+{
+    return sim_check_set(s)->active && sim_check_set(s)->standbys_nr > 0 && !is_exception(s, lost);
+}
+
+/* The one exception that shows only in the election: it needs a standby that has not caught up since its restart, and
+ * all are beyond maximum_lag_on_failover (S133). */
+static bool is_unproven_and_behind(const struct sim *s, const struct sim_node *lost)
+{
+    unsigned certain = 0, uncertain = 0;
+
+    for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (!n->agent_up || !in_set(n) || n->config.tags.nofailover)
+            continue;
+        if (sim_pg_end(&n->pg) + agent_dynconf(n->agent)->maximum_lag_on_failover >= sim_pg_end(&lost->pg))
+            return false;
+        if (n->pg.facts.maybe_short)
+            uncertain++;
+        else
+            certain++;
+    }
+    return uncertain > 0 && certain <= sim_check_set(s)->quorum;
+}
+
+/* An election waits for the lost primary while a position may be short (S63). A primary that is stopping first sends
+ * its WAL. */
+static uint64_t bound_ms(struct sim *s, const struct sim_node *lost)
+{
+    const struct sim_node *holder = sim_node_named(s, sim_check_holder(s));
+    uint64_t boot_ms = 0, sending_ms = 0;
+    bool maybe_short = false;
+
+    for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        boot_ms = MAX(boot_ms, agent_dynconf(n->agent)->boot_timeout_ms); /* one that starts may not know it yet */
+        if (n == lost || n->config.witness)
+            continue;
+        maybe_short = maybe_short || n->pg.facts.maybe_short || n->pg.facts.crashed || n->stopping;
+        if (holder != NULL && holder != lost)
+            sending_ms = MAX(sending_ms, sim_pg_backlog_ms(&n->pg, &holder->pg));
+    }
+    return sim_recovery_bound_ms(s) + RIVAL_MS + (maybe_short ? boot_ms : 0) + sending_ms;
+}
+
+static void count(struct sim *s, const struct sim_node *lost)
+{
+    s->stats.situations[SIM_LOST_IN_BURST] += lost->pg.open && lost->pg.ack_lsn < lost->pg.burst.to_lsn;
+    s->stats.situations[SIM_LOST_WITHOUT_PRIMARY] += sim_primary(s) == NULL;
+}
+
+bool sim_lose_host(struct sim_node *n, uint64_t away_ms)
+{
+    struct sim *s = n->sim;
+
+    assert(s->lost_host.node == NULL);
+    if (!all_up(s) || !is_promised(s, n))
+        return false;
+    s->lost_host = (struct sim_lost_host){.node = n,
+                                          .at_ms = s->world.now_ms,
+                                          .bound_ms = bound_ms(s, n),
+                                          .epoch = sim_check_epoch(s),
+                                          .lease_ms = dcs_state(n->dcs)->lock.ttl_ms,
+                                          .away_ms = away_ms};
+    count(s, n);
+    sim_power_off(n);
+    n->power_on_ms = UINT64_MAX;
+    return true;
+}
+
+/* A primary from before the loss counts only when it has had to renew its lease. */
+static bool has_primary(struct sim *s)
+{
+    const struct sim_lost_host *lost = &s->lost_host;
+    const struct sim_node *primary = sim_primary(s);
+
+    return primary != NULL && (primary->pg.epoch > lost->epoch || s->world.now_ms > lost->at_ms + lost->lease_ms);
+}
+
+/* What was proposed before the loss may be committed after it: a pause, or the primary's last change of the set. */
+static bool is_still_promised(struct sim *s)
+{
+    const struct sim_lost_host *lost = &s->lost_host;
+
+    if (sim_check_epoch(s) == lost->epoch && sim_node_named(s, sim_check_holder(s)) == lost->node)
+        return is_promised(s, lost->node);
+    return !sim_check_paused(s);
+}
+
+void sim_lost_host_step(struct sim *s)
+{
+    struct sim_lost_host *lost = &s->lost_host;
+    char words[400];
+    bool overdue;
+
+    if (lost->node == NULL)
+        return;
+    overdue = s->world.now_ms > lost->at_ms + lost->bound_ms;
+    if (has_primary(s) || !is_still_promised(s) || (overdue && is_unproven_and_behind(s, lost->node))) {
+        s->stats.situations[SIM_LOST_UNPROVEN] += overdue;
+        if (lost->away_ms != 0)
+            lost->node->power_on_ms = s->world.now_ms + lost->away_ms;
+        sim_check_trouble(s, lost->node, NULL, lost->away_ms); /* its return disturbs an election (S12) */
+        lost->node = NULL;
+    } else if (overdue) {
+        sim_describe(s, words, sizeof(words));
+        sim_fail(s, "L28: no primary %" PRIu64 " ms after the loss of %s: %s", lost->bound_ms, lost->node->name, words);
+    }
+}
+
+bool sim_lost_host_judged(struct sim *s)
+{
+    return s->lost_host.node == NULL;
+}

@@ -60,7 +60,7 @@ static bool is_unproven_and_behind(const struct sim *s, const struct sim_node *l
     unsigned certain = 0, uncertain = 0;
 
     for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
-        if (!n->agent_up || !in_set(n) || n->config.tags.nofailover)
+        if (!n->agent_up || n->pg.data.kind != PG_DATA_USED || !in_set(n) || n->config.tags.nofailover)
             continue;
         if (sim_pg_end(&n->pg) + agent_dynconf(n->agent)->maximum_lag_on_failover >= sim_pg_end(&lost->pg))
             return false;

@@ -134,3 +134,21 @@ def test_the_primary_is_lost_as_a_standby_returns(make_cluster):
         cluster.wait_primary(other_than=old)
         writers.wait_writes()
     cluster.verify(writers)
+
+
+def test_the_lost_host_rejoins_although_a_checkpoint_has_passed_the_fork(make_cluster):
+    """Without an archive, the WAL back to the last common checkpoint is then gone, and pg_rewind fails."""
+    cluster, old = shaped(make_cluster)
+    configure(cluster, "-p", "wal_keep_size=0")
+    old.sql("checkpoint; create table t as select 1 as n; select pg_switch_wal()")
+    old.sql("insert into t values (2)")
+    cluster.wait_caught_up()
+    hold_back(cluster, old, 32)
+    old.sql("checkpoint")
+    old.lose_power()
+    new = cluster.wait_primary(other_than=old)
+    cluster.limit_links(None)
+    old.boot_again()
+    assert cluster.settle(limit=180) is new
+    assert "the WAL that pg_rewind needs has been removed" in old.whole_log()
+    assert old.value("select sum(n) from t") == 3

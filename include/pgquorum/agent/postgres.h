@@ -438,6 +438,7 @@ struct pg_result {
     uint64_t written_lsn; /* CHECK_WAL: the files show that WAL was written at least up to here */
     bool old_data_kept; /* CLONE that failed for `keep.until_copied` */
     bool checksums_differ; /* REWIND that did not begin: only one of the two has data checksums */
+    bool wal_missing;      /* REWIND that did not begin: the WAL back to the last common checkpoint is gone */
     bool number_used; /* PROMOTE that failed after it had begun to use the number of the timeline */
     bool may_open; /* ... and after the server was told: it may still open */
 };

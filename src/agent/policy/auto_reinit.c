@@ -137,7 +137,9 @@ static bool rewind_interrupted(const struct ha_view *v)
 
 static bool rewind_impossible(const struct ha_view *v)
 {
-    return rewind_interrupted(v) || (v->pg->data == PG_DATA_USED && rejoin_checksums_differ(&v->rejoin));
+    bool refused_for_good = rejoin_checksums_differ(&v->rejoin) || rejoin_wal_missing(&v->rejoin);
+
+    return rewind_interrupted(v) || (v->pg->data == PG_DATA_USED && refused_for_good);
 }
 
 static bool wal_unobtainable(const struct ha_view *v)
@@ -191,7 +193,7 @@ static const char *reinit_cause(const struct ha_view *v)
     if (rewind_interrupted(v))
         return DETAIL_rewind_interrupted;
     if (rewind_impossible(v))
-        return DETAIL_checksums_differ;
+        return rejoin_wal_missing(&v->rejoin) ? DETAIL_rewind_lacks_wal : DETAIL_checksums_differ;
     if (v->asked.heal)
         return DETAIL_pages_damaged;
     if (v->reinit.unreadable_lsn != 0)

@@ -119,6 +119,7 @@ static void succeeded(struct rejoin *r, const struct ha_view *v, const struct ha
 static void rewind_refused(struct rejoin *r, const struct ha_event *e)
 {
     r->checksums_differ = e->result->checksums_differ;
+    r->wal_missing = e->result->wal_missing;
     r->rewind_failures = r->rewind_failed_ms != 0 ? r->rewind_failures + 1 : 1;
     r->rewind_failed_ms = e->now_ms;
 }
@@ -175,6 +176,8 @@ static void standby_diverged(const struct ha_view *v, struct ha_plan *plan, cons
             say(plan, REASON_checksums_differ, from->name, v->name);
         return;
     }
+    if (rejoin_wal_missing(&v->rejoin) && decide_auto_reinit(v, plan))
+        return;
     /* A failed rewind is retried after a while, unless a base backup may replace the data. The cause may be gone by
      * then, and nothing is lost by trying. */
     if (!twin && v->config.use_pg_rewind &&

@@ -114,6 +114,8 @@ static void rewind_line(struct pg *pg, bool is_error, const char *line)
     held_wal_line(self(pg)->held, line);
     if (strstr(line, "need to copy") != NULL)
         self(pg)->writing = true;
+    if (strstr(line, "could not find previous WAL record") != NULL)
+        pg->op.result.wal_missing = true;
     if (op_progress(pg, line)) {
         self(pg)->writing = true;
     } else if (strstr(line, "error: ") != NULL || strstr(line, "fatal: ") != NULL) {

@@ -115,16 +115,33 @@ static void agent_run_stranded(struct agent *a, const struct ha_view *v)
     a->primary.stranded_ms = v->now_ms; /* again after a while, if need be */
 }
 
-/* Completes the first segment of our timeline, which an idle primary would not do, while another member has WAL left to
- * archive. That WAL may go past the fork, and a recovery would follow it as long as the archive lacks our segment. */
+/* Whether this member may archive, or have archived, WAL beyond the fork. A lost primary's last status shows that. */
+static bool may_archive_past(const struct member_status *s, const struct pg_history_line *fork, uint32_t segment_size)
+{
+    if (s == NULL || segment_size == 0)
+        return false;
+    if (s->archive.kept_files > 0)
+        return true;
+    return s->last_archived.name[0] != '\0' && s->timeline == fork->timeline &&
+           s->flush_lsn / segment_size > fork->lsn / segment_size;
+}
+
+/* Completes the first segment of our timeline, which an idle primary would not do, if the archive can have WAL beyond the
+ * fork. A recovery would follow that WAL as long as the archive lacks our segment. Commits wait while the segment's
+ * padding is sent, so the clients that have waited for the promotion go first. */
 static void agent_run_fork_segment(const struct agent *a, const struct ha_view *v)
 {
     const struct pg_history_line *lines;
     unsigned n = a->cfg.postgres.history(a->cfg.postgres.ctx, &lines);
+    uint32_t segment_size = v->pg->control.wal_segment_size;
 
+    if (n == 0 || v->now_ms < a->primary.delay_until_ms)
+        return;
     EACH_PEER(a->cfg.dcs, peer) {
-        if (n > 0 && peer->status != NULL && peer->status->archive.kept_files > 0)
-            a->cfg.postgres.want_wal(a->cfg.postgres.ctx, lines[n - 1].lsn + v->pg->control.wal_segment_size);
+        uint64_t fork_lsn = lines[n - 1].lsn;
+
+        if (may_archive_past(peer->status, &lines[n - 1], segment_size))
+            a->cfg.postgres.want_wal(a->cfg.postgres.ctx, fork_lsn - fork_lsn % segment_size + segment_size);
     }
 }
 

@@ -134,7 +134,19 @@ static void test_a_standby_that_cannot_stream_or_replay_asks(void **state)
 
     streaming_standby(state);
     s.pg.received_lsn++;
+    assert_true(skips_after(2000));
     assert_false(skips_after(2000));
+}
+
+static void test_a_follower_that_a_reader_holds_up_does_not_pass_the_fork(void **state)
+{
+    (void)state;
+    s.pg.received_lsn++;
+    assert_true(skips_after(1000));
+    s.pg.receiver_streaming = false;
+    s.v.cluster.timeline = s.pg.timeline + 1;
+    assert_true(skips_after(59000));
+    assert_false(skips_after(1000));
 }
 
 static void test_look_ups_end_without_a_handover(void **state)
@@ -155,6 +167,7 @@ int main(void)
         cmocka_unit_test_setup(test_any_other_successor_asks, streaming_standby),
         cmocka_unit_test_setup(test_a_follower_skips_until_the_promotion_is_over, streaming_standby),
         cmocka_unit_test_setup(test_a_standby_that_cannot_stream_or_replay_asks, streaming_standby),
+        cmocka_unit_test_setup(test_a_follower_that_a_reader_holds_up_does_not_pass_the_fork, streaming_standby),
         cmocka_unit_test_setup(test_look_ups_end_without_a_handover, streaming_standby),
     };
 

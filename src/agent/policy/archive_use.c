@@ -11,6 +11,7 @@
 
 enum {
     RECONNECT_MS = 2000, /* for a handover to begin, or for the standby to stream again */
+    FORK_MS = 60000,     /* for a new timeline's first segment to be archived */
     LOOK_UP_MS = 10000,  /* after the last step of a handover; object storage charges per request */
 };
 
@@ -29,10 +30,20 @@ static bool election_needs_no_archive(const struct ha_view *v)
     return v->sync.active && v->sync.every_commit_waits;
 }
 
-/* A standby that receives WAL but cannot replay it may need the archive's copy. */
-static bool streams_and_replays(const struct archive_use *u, const struct pg_facts *pg)
+/* A standby that keeps receiving the same unreadable WAL may need the archive's copy. */
+static bool streams_well(const struct archive_use *u, const struct pg_facts *pg)
 {
-    return pg->receiver_streaming && !pg->query_failing && (u->replays || pg->replayed_lsn >= pg->received_lsn);
+    return pg->receiver_streaming && !pg->query_failing && (u->advances || pg->replayed_lsn >= pg->received_lsn);
+}
+
+/* A standby connects to a new primary only when it has replayed what it has, which a reader can delay. The archive
+ * would then lead it past the fork, along the lost primary's WAL. */
+static bool has_yet_to_connect(const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+
+    return v->lock.phase == LOCK_HELD && pg->timeline < v->cluster.timeline && pg->replayed_lsn < pg->received_lsn &&
+           v->rejoin.wal_gone_lsn == 0;
 }
 
 static bool follower_skips(struct archive_use *u, const struct ha_view *v)
@@ -40,18 +51,20 @@ static bool follower_skips(struct archive_use *u, const struct ha_view *v)
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
     bool holder_answers = v->lock.phase == LOCK_HELD && holder != NULL && holder->fresh;
     bool holder_is_promoted = holder_answers && v->lock.fork_unrecorded;
-    bool streams = streams_and_replays(u, v->pg);
+    bool streams = streams_well(u, v->pg);
     uint64_t patience_ms = RECONNECT_MS;
 
     if (!u->wants.skip_segments && !(streams && holder_serves(v)))
         return false;
     if (v->lock.phase != LOCK_HELD && !election_needs_no_archive(v))
         return false;
-    if (streams || u->replays || holder_is_promoted)
+    if (streams || u->advances || holder_is_promoted)
         u->active_ms = v->now_ms;
     /* The election begins only when the lease of a lost primary has run out. */
     if (!holder_answers && election_needs_no_archive(v))
         patience_ms += v->lock.ttl_ms;
+    else if (has_yet_to_connect(v))
+        patience_ms = FORK_MS;
     return v->now_ms < u->active_ms + patience_ms;
 }
 
@@ -89,10 +102,10 @@ void archive_use_advance(struct archive_use *u, const struct ha_view *v)
         return;
     }
     if (pg->query_ms != u->query_ms)
-        u->replays = pg->replayed_lsn > u->replayed_lsn;
-    u->replays = u->replays && !pg->query_failing;
+        u->advances = pg->received_lsn + pg->replayed_lsn > u->position;
+    u->advances = u->advances && !pg->query_failing;
     u->query_ms = pg->query_ms;
-    u->replayed_lsn = pg->replayed_lsn;
+    u->position = pg->received_lsn + pg->replayed_lsn;
 
     candidate_self(v, &self);
     /* The proof is kept, because the other members withdraw their votes as soon as they see the lock taken. */

@@ -111,6 +111,11 @@ void agent_end_reinitialize(struct agent *a)
     a->requests.reinit_asked = false;
 }
 
+bool agent_reinitialize_pending(const struct agent *a)
+{
+    return a->requests.reinit_asked;
+}
+
 int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errmsg)
 {
     const struct state *s = dcs_state(a->cfg.dcs);

@@ -7,7 +7,7 @@ from lab.features.findings import seen_everywhere
 from lab.features.procedures import terminal
 from lab.features.replicas import says
 from lab.features.synchronous import names, record, wait_standbys
-from lab.processes import wait_for
+from lab.processes import freeze, wait_for
 from lab.shape import SteadyWriters, shaped_cluster, wait_lag_known
 
 
@@ -152,3 +152,17 @@ def test_the_lost_host_rejoins_although_a_checkpoint_has_passed_the_fork(make_cl
     assert cluster.settle(limit=180) is new
     assert "the WAL that pg_rewind needs has been removed" in old.whole_log()
     assert old.value("select sum(n) from t") == 3
+
+
+def test_reinit_keeps_the_last_copy_of_a_commit_when_the_primary_is_lost(make_cluster):
+    cluster, old = shaped(make_cluster)
+    behind, ahead = cluster.standbys()
+    old.sql("create table t (n int)")
+    cluster.wait_caught_up()
+    freeze(lambda: [old.value("select pid from pg_stat_replication where application_name = %s", behind.name)])
+    old.sql("insert into t values (1)")
+    with terminal(ahead, "reinit", ahead.name, "--wait", "--force") as command:
+        says(ahead, "remove this standby")
+        old.lose_power()
+        assert command.wait(120) == 1
+    assert cluster.wait_primary(other_than=old).value("select count(*) from t") == 1

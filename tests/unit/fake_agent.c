@@ -444,6 +444,12 @@ bool agent_unschedule_restart(struct agent *a)
     return scheduled;
 }
 
+bool agent_reinitialize_pending(const struct agent *a)
+{
+    (void)a;
+    return false;
+}
+
 int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errmsg)
 {
     a->reinitializes++;

@@ -1395,6 +1395,19 @@ static void restart_dialogue(void **state)
                "Error: Invalid PostgreSQL version format: X.Y or X.Y.Z is accepted: 15\n");
 }
 
+static void reinit_waits_no_longer_for_a_dropped_request(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER, STATE);
+    on(f, "POST", "/reinitialize", 200, "reinitialize started", NULL);
+    on(f, "GET", "/patroni", 200, "{\"state\": \"running\", \"postmaster_start_time\": \"1\"}", NULL);
+    on(f, "GET", "/patroni", 200,
+       "{\"state\": \"running\", \"postmaster_start_time\": \"1\", \"pgquorum\": {\"reinit_pending\": false}}", NULL);
+    assert_run(f, 1, "", "reinit demo n2 --wait --force", NULL,
+               "Error: n2 has dropped the request, and keeps its data. Its log says why.\n");
+}
+
 static void reinit_and_flush(void **state)
 {
     struct fixture *f = *state;
@@ -1828,6 +1841,7 @@ int main(void)
         TEST(members_are_chosen),
         TEST(restart_dialogue),
         TEST(reinit_and_flush),
+        TEST(reinit_waits_no_longer_for_a_dropped_request),
         TEST(flush_scheduled),
         TEST(numbers_in_quotes),
         TEST(pause_and_resume),

@@ -282,7 +282,7 @@ static void gather_asked(struct agent *a, struct ha_view *v)
 
     /* The election may need this standby's data, so a `reinit` that still waits for its release is given up. */
     if (v->asked.reinit && a->sync.asked_ms != 0 && v->sync.member && v->pg->run == PG_RUN_UP && primary_lost) {
-        log_warning(a->cfg.log, "reinitialize: canceled, because the primary is lost and this standby is synchronous");
+        log_warning(a->cfg.log, "reinitialize: canceled, because the primary may change and this standby is synchronous");
         v->asked.reinit = v->asked.from_leader = false;
     }
     ends = (v->asked.stop || v->asked.restart || v->asked.reinit) && !v->lock.ours;

@@ -65,19 +65,28 @@ static void reinit_progress(const struct cli *cli, const json_t *member, const j
     fflush(cli->io.out);
 }
 
-/* The order is carried out a moment later: what runs until then is the old copy, known by its start. */
-static bool reinit_running(const struct cli *cli, const json_t *member)
+enum reinit_outcome { REINIT_RUNS,
+                      REINIT_DONE,
+                      REINIT_DROPPED };
+
+/* The order is carried out a moment later: what runs until then is the old copy, known by its start. A member before
+ * 0.6.0 does not say whether the order is pending. */
+static enum reinit_outcome reinit_outcome(const struct cli *cli, const json_t *member)
 {
     json_auto_t *status = member_get_json(cli, member, "/patroni");
 
     reinit_progress(cli, member, status);
-    return !member_is(status, "state", "running") ||
-           member_is(status, "postmaster_start_time", member_text(member, "old_start"));
+    if (!member_is(status, "state", "running"))
+        return REINIT_RUNS;
+    if (!member_is(status, "postmaster_start_time", member_text(member, "old_start")))
+        return REINIT_DONE;
+    return json_is_false(json_object_get(json_object_get(status, "pgquorum"), "reinit_pending")) ? REINIT_DROPPED : REINIT_RUNS;
 }
 
-static void reinit_wait(const struct cli *cli, json_t *members)
+static int reinit_wait(const struct cli *cli, json_t *members)
 {
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
+    int rv = 0;
 
     members_names(members, names, sizeof(names));
     cli_say(cli, "Waiting for reinitialize to complete on: %s", names);
@@ -85,13 +94,19 @@ static void reinit_wait(const struct cli *cli, json_t *members)
         cli_sleep_ms(REINIT_POLL_MS);
         for (size_t i = json_array_size(members); i-- > 0;) {
             json_t *member = json_array_get(members, i);
+            const char *name = member_text(member, "name");
+            enum reinit_outcome outcome = reinit_outcome(cli, member);
 
-            if (reinit_running(cli, member))
+            if (outcome == REINIT_RUNS)
                 continue;
-            cli_say(cli, "Reinitialize is completed on: %s", member_text(member, "name"));
+            if (outcome == REINIT_DONE)
+                cli_say(cli, "Reinitialize is completed on: %s", name);
+            else
+                rv = cli_error(cli, "%s has dropped the request, and keeps its data. Its log says why.", name);
             json_array_remove(members, i);
         }
     }
+    return rv;
 }
 
 static bool text_ends(const char *text, const char *end)
@@ -182,8 +197,8 @@ static int reinit_members(const struct cli *cli, json_t *members)
             rv = 1;
         }
     }
-    if (cli_flag(cli, "wait") && json_array_size(members) > 0)
-        reinit_wait(cli, members);
+    if (cli_flag(cli, "wait") && json_array_size(members) > 0 && reinit_wait(cli, members) != 0)
+        rv = 1;
     return rv;
 }
 

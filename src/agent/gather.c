@@ -82,9 +82,10 @@ static uint64_t oldest_slot_lsn(const struct member_status *st)
     return oldest;
 }
 
+/* A commit that another client confirms in a member's name has not waited for a member either. */
 static enum commit_wait commit_wait_of(const struct member_status *st)
 {
-    if (st->local_commits[0] != 0 || st->subscriptions != NULL)
+    if (st->local_commits[0] != 0 || st->subscriptions != NULL || st->foreign_senders != NULL)
         return COMMIT_WAIT_NOT_ALL;
     return st->commits_checked ? COMMIT_WAIT_ALL : COMMIT_WAIT_UNKNOWN;
 }

@@ -140,7 +140,8 @@ static void observe_holder_lsn(struct agent *a, struct ha_view *v)
     wal_age_note(&m->wal_age, agent_leader_lsn(a), v->now_ms);
 }
 
-/* The holder's last report counts until there is a newer one, because a holder that restarts as a standby forgets it. */
+/* The holder's last report counts until there is a newer one, because a holder that restarts as a standby forgets
+ * it. */
 static void observe_commit_wait(struct agent_memory *m, struct ha_view *v)
 {
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
@@ -151,8 +152,8 @@ static void observe_commit_wait(struct agent_memory *m, struct ha_view *v)
     else if (holder != NULL)
         reported = holder->commit_wait;
     if (reported != COMMIT_WAIT_UNKNOWN)
-        m->every_commit_waits = reported == COMMIT_WAIT_ALL;
-    v->sync.every_commit_waits = m->every_commit_waits;
+        m->commit_wait = reported;
+    v->sync.commit_wait = m->commit_wait;
 }
 
 /* Returns since when the condition has held, or 0 if it does not hold. */

@@ -35,7 +35,7 @@ struct agent_memory {
     uint64_t answered_ms;
     uint64_t holder_lsn, holder_lsn_epoch;
     uint64_t lag_reference_lsn, lag_reference_ms; /* holder_lsn at the last reading of our position, and its time */
-    bool every_commit_waits;                      /* as in struct ha_sync */
+    enum commit_wait commit_wait;                 /* as in struct ha_sync */
     struct wal_age wal_age;
 };
 

@@ -266,7 +266,7 @@ static const struct field fields[] = {
     FIELD(clients.commits_per_second, FIELD_U32),
     URGENT(commits_checked, FIELD_BOOL),
     FIELD(streams_from, FIELD_UTF8),
-    FIELD(foreign_senders, FIELD_OBJECT),
+    URGENT(foreign_senders, FIELD_OBJECT),
     {.kind = FIELD_END},
 };
 

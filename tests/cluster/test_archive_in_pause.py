@@ -1,7 +1,9 @@
 """A failover waits for the archive's segments only if they can hold a commit that the successor lacks (S134)."""
 
+from contextlib import closing
 from pathlib import Path
 
+import psycopg2
 import pytest
 
 from lab.features.backups import assert_restorable, backed_up_cluster
@@ -86,6 +88,29 @@ def test_a_standby_that_cannot_stream_goes_back_to_the_archive(make_cluster):
     write(primary, "only archived")
     for node in standbys:
         wait_for(lambda: "only archived" in values(node), f"{node} to restore the segment")
+
+
+def test_a_standby_whose_replay_was_held_up_does_not_pass_the_fork(make_cluster):
+    """A report delays its replay until after the failover. The archive has the lost primary's WAL beyond the fork."""
+    cluster, old = start(make_cluster, "quorum")
+    successor, reporting = cluster.standbys()
+    old.sql("create table report (n int)")
+    cluster.wait_caught_up()
+    wait_for(lambda: reporting.value("select to_regclass('report') is not null"), "the table")
+    with closing(psycopg2.connect(reporting.dsn())) as report:
+        report.cursor().execute("select * from report")
+        old.sql("truncate report")
+        wait_for(lambda: not Path(reporting.raft, "skip-archive").exists(), "replay to be held up")
+        for node in (reporting, successor):
+            old.sql("insert into t values (%s)", node.name)
+            freeze(lambda: [old.value("select pid from pg_stat_replication where application_name = %s", node.name)])
+        old.sql("select pg_logical_emit_message(false, '', 'beyond the fork')")
+        wait_archived(old, old.value("select pg_walfile_name(pg_switch_wal())"))
+        old.kill_all()
+        assert cluster.wait_primary(other_than=old) is successor
+        wait_skipping([reporting])
+    wait_for(lambda: successor.name in values(reporting), "the standby to follow")
+    assert "pg_rewind" not in reporting.whole_log()
 
 
 def test_a_restore_follows_a_fork_that_the_archived_wal_has_passed(make_cluster):

@@ -41,7 +41,8 @@ static int streaming_standby(void **state)
 
 static void make_synchronous(void)
 {
-    s.v.sync.active = s.v.sync.member = s.v.sync.every_commit_waits = true;
+    s.v.sync.active = s.v.sync.member = true;
+    s.v.sync.commit_wait = COMMIT_WAIT_ALL;
 }
 
 /* Returns whether the promotion skips the archive. */
@@ -102,7 +103,7 @@ static void test_any_other_successor_asks(void **state)
 
     streaming_standby(state);
     make_synchronous();
-    s.v.sync.every_commit_waits = false;
+    s.v.sync.commit_wait = COMMIT_WAIT_NOT_ALL;
     assert_false(win_election());
 
     streaming_standby(state);
@@ -143,9 +144,10 @@ static void test_a_follower_that_a_reader_holds_up_does_not_pass_the_fork(void *
     (void)state;
     s.pg.received_lsn++;
     assert_true(skips_after(1000));
+    assert_false(skips_after(2000));
     s.pg.receiver_streaming = false;
     s.v.cluster.timeline = s.pg.timeline + 1;
-    assert_true(skips_after(59000));
+    assert_true(skips_after(57000));
     assert_false(skips_after(1000));
 }
 

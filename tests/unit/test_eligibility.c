@@ -76,7 +76,8 @@ static struct ha_peer *scene_cannot_serve(struct scene *s)
     struct ha_peer *n2;
 
     scene_init(s);
-    s->v.sync.active = s->v.sync.member = s->v.sync.every_commit_waits = s->pg.detached = true;
+    s->v.sync.active = s->v.sync.member = s->pg.detached = true;
+    s->v.sync.commit_wait = COMMIT_WAIT_ALL;
     n2 = scene_peer(s, "n2");
     n2->in_sync = true;
     n2->unfit = UNFIT_LIBRARY;
@@ -92,6 +93,8 @@ static void test_more_wal_is_passed_over_only_with_proof(void **state)
     (void)state;
     scene_cannot_serve(&s);
     assert_true(decide(&s).also & HA_TAKE_LOCK); /* at once */
+    s.v.sync.commit_wait = COMMIT_WAIT_UNKNOWN;  /* as under a primary of 0.5.0 */
+    expect_successor(&s, "n1");
     s.v.sync.active = false;
     expect_successor(&s, "n2");
     s.v.lock.released = true;
@@ -113,7 +116,7 @@ static void test_more_wal_is_passed_over_only_with_proof(void **state)
     s.v.local.unfit = UNFIT_LIBRARY;
     expect_successor(&s, "n2");
     scene_cannot_serve(&s);
-    s.v.sync.every_commit_waits = false;
+    s.v.sync.commit_wait = COMMIT_WAIT_NOT_ALL;
     expect_successor(&s, "n2");
 }
 
@@ -123,7 +126,8 @@ static struct ha_peer *scene_batch_job(struct scene *s)
     struct ha_peer *n2;
 
     scene_init(s);
-    s->v.sync.active = s->v.sync.member = s->v.sync.every_commit_waits = s->pg.detached = true;
+    s->v.sync.active = s->v.sync.member = s->pg.detached = true;
+    s->v.sync.commit_wait = COMMIT_WAIT_ALL;
     s->v.sync.quorum = 1;
     s->v.lock.holder_lsn = FAR_LSN;
     n2 = scene_peer(s, "n2");
@@ -158,9 +162,11 @@ static void test_lag_bars_a_standby_without_proof(void **state)
 
     (void)state;
     scene_batch_job(&s);
-    s.v.sync.every_commit_waits = false;
+    s.v.sync.commit_wait = COMMIT_WAIT_NOT_ALL;
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
     assert_int_equal(obstacle_of(&s, "n2", LEAD_YIELD), OBSTACLE_LAG);
+    s.v.sync.commit_wait = COMMIT_WAIT_UNKNOWN;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
     scene_batch_job(&s);
     s.v.sync.active = false;
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);

@@ -54,7 +54,8 @@ static int stopping_primary(void **state)
     scene_init(&s);
     s.v.lock.phase = LOCK_HELD;
     s.v.lock.ours = true;
-    s.v.sync.active = s.v.sync.every_commit_waits = true;
+    s.v.sync.active = true;
+    s.v.sync.commit_wait = COMMIT_WAIT_ALL;
     s.dynconf.use_slots = true;
     s.v.page.epoch = s.v.lock.epoch;
     s.pg.recovery = s.pg.standby_signal = false;

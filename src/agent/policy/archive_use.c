@@ -27,7 +27,7 @@ static bool election_needs_no_archive(const struct ha_view *v)
 {
     if (v->lock.phase == LOCK_FREE && v->lock.released && v->lock.release_lsn != 0)
         return true;
-    return v->sync.active && v->sync.every_commit_waits;
+    return v->sync.active && v->sync.commit_wait == COMMIT_WAIT_ALL;
 }
 
 /* A standby that keeps receiving the same unreadable WAL may need the archive's copy. */
@@ -54,7 +54,7 @@ static bool follower_skips(struct archive_use *u, const struct ha_view *v)
     bool streams = streams_well(u, v->pg);
     uint64_t patience_ms = RECONNECT_MS;
 
-    if (!u->wants.skip_segments && !(streams && holder_serves(v)))
+    if (!u->wants.skip_segments && !((streams || has_yet_to_connect(v)) && holder_serves(v)))
         return false;
     if (v->lock.phase != LOCK_HELD && !election_needs_no_archive(v))
         return false;
@@ -78,15 +78,16 @@ static bool is_proven(const struct archive_use *u, const struct ha_view *v, cons
 static bool promotion_is_near(struct archive_use *u, const struct ha_view *v, const struct ha_peer *self)
 {
     bool serves = holder_serves(v);
-    uint64_t situation = v->lock.epoch << 4 | (uint64_t)v->lock.phase << 2 | (uint64_t)serves << 1 | v->cluster.request_due;
+    bool requested = v->cluster.request_due;
+    uint64_t situation = v->lock.epoch << 4 | (uint64_t)v->lock.phase << 2 | (uint64_t)serves << 1 | requested;
     bool other_is_promoted = !v->lock.ours && v->lock.fork_unrecorded;
 
     if (situation != u->situation)
         u->situation_ms = v->now_ms;
     u->situation = situation;
-    if ((serves && !v->cluster.request_due) || other_is_promoted || v->now_ms >= u->situation_ms + LOOK_UP_MS)
+    if ((serves && !requested) || other_is_promoted || v->now_ms >= u->situation_ms + LOOK_UP_MS)
         return false;
-    if (v->cluster.request_due && v->request.candidate[0] != '\0')
+    if (requested && v->request.candidate[0] != '\0')
         return strcmp(v->request.candidate, v->name) == 0;
     return eligible_for(v, self, LEAD_EVER);
 }

@@ -201,7 +201,8 @@ bool eligibility_lags(const struct ha_view *v, const struct ha_peer *p, enum lea
 /* The limit remains the only bound on the loss if some commits wait for no standby, or if a disk may have lost WAL. */
 bool eligibility_lag_is_harmless(const struct ha_view *v, const struct ha_peer *p)
 {
-    return v->sync.active && v->sync.every_commit_waits && p->in_sync && !p->damaged && count_votes(v, p).certain;
+    return v->sync.active && v->sync.commit_wait == COMMIT_WAIT_ALL && p->in_sync && !p->damaged &&
+           count_votes(v, p).certain;
 }
 
 static bool is_barred_by_lag(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
@@ -219,7 +220,7 @@ static bool is_barred_by_lag(const struct ha_view *v, const struct ha_peer *p, e
         return false;
     /* A holder that yields checks the synchronous set itself. */
     if (purpose == LEAD_YIELD)
-        return !v->sync.active || !v->sync.every_commit_waits || p->maybe_short;
+        return !v->sync.active || v->sync.commit_wait != COMMIT_WAIT_ALL || p->maybe_short;
     return !eligibility_lag_is_harmless(v, p);
 }
 
@@ -443,7 +444,9 @@ static bool may_pass_over(const struct ha_view *v, const struct ha_peer *p, cons
 {
     bool better = p->unfit < other->unfit || (other->away && !p->away && ranking_preferred(p, other));
 
-    if (!better || v->lock.phase != LOCK_FREE || p->timeline != other->timeline || !v->sync.every_commit_waits)
+    if (!better || v->lock.phase != LOCK_FREE || p->timeline != other->timeline)
+        return false;
+    if (v->sync.commit_wait == COMMIT_WAIT_NOT_ALL)
         return false;
     return v->sync.active && p->final && eligibility_has_all_commits(v, p) && !position_may_be_short(v, p);
 }

@@ -1,6 +1,6 @@
 /* Finds the primary's WAL senders that have a member's name, but serve another client: a standby cluster, a
  * subscription or pg_receivewal. PostgreSQL counts such a client's confirmations as the member's, so a failover can
- * lose commits. Pure; no decision depends on it.
+ * lose commits, and elections keep the lag limit (S133). Pure.
  *
  * Addresses prove nothing, because NAT or a proxy may be between the members. But a member has only one WAL receiver,
  * and a connection that it has abandoned confirms no later WAL. So a sender is foreign if either holds:

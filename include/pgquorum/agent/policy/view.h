@@ -26,7 +26,7 @@
 
 /* Whether the default synchronous_commit of a server, and of its databases, roles and subscriptions, waits for standbys. */
 enum commit_wait {
-    COMMIT_WAIT_UNKNOWN, /* it is no primary, or has not checked yet */
+    COMMIT_WAIT_UNKNOWN, /* it is no primary, has not checked yet, or is older than 0.6.0 */
     COMMIT_WAIT_ALL,
     COMMIT_WAIT_NOT_ALL,
 };
@@ -161,7 +161,7 @@ struct ha_sync {
     bool active, member; /* member: this node is listed, or the record's primary */
     bool primary;        /* this node is the record's primary */
     unsigned quorum;     /* votes that a listed node needs besides its own */
-    bool every_commit_waits; /* the last holder that has reported on it had COMMIT_WAIT_ALL */
+    enum commit_wait commit_wait; /* the last report of any holder */
     bool changing;       /* a change by this node may not be applied yet */
     bool open;           /* as the holder: PostgreSQL is open */
     bool ready;          /* the holder's own record and PostgreSQL's value allow PostgreSQL to open */

@@ -1,6 +1,6 @@
 /* Which standbys a primary's commits wait for although they do not stream (L20). Without that, a primary that has just
- * opened, or whose connections have broken, would commit alone until a standby has caught up. Whether such a standby may
- * be elected is another matter, which sync.h decides. Pure.
+ * opened, or whose connections have broken, would commit alone until a standby has caught up. Whether such a standby
+ * may be elected is another matter, which sync.h decides. Pure.
  *
  *   streams, and commits wait for it --- it stops streaming, or the primary opens ---> expected
  *   expected --- it streams -----------------------------------------------------------> as above

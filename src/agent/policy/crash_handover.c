@@ -99,7 +99,8 @@ static bool recovery_is_better(const struct ha_view *v, const struct ha_peer *p)
     return !holder_leaves(v) && p->unfit > (v->local.unfit & ~(unsigned)UNFIT_SESSIONS);
 }
 
-/* A primary that has crashed or was killed during a switchover or failover goes to the member that the operator has named. */
+/* A primary that has crashed or was killed during a switchover or failover goes to the member that the operator has
+ * named. */
 static bool may_take_over(const struct ha_view *v, const struct ha_peer *p)
 {
     if (!switchover_begun(&v->switchover) || v->request.candidate[0] == 0)

@@ -122,8 +122,8 @@ bool standby_stays_down(const struct ha_view *v)
 }
 
 /* A synchronous standby leaves the synchronous set before it stops, so that commits need not wait for it. Returns true
- * while it waits for that. In a quorum it stays listed until another standby has what it has confirmed. A `reinit` would
- * leave those commits on one disk, and so waits much longer. */
+ * while it waits for that. In a quorum it stays listed until another standby has what it has confirmed. A `reinit`
+ * would leave those commits on one disk, and so waits much longer. */
 bool standby_asks_release(const struct ha_view *v, struct ha_plan *plan)
 {
     bool kept_for_good = v->dynconf->sync_strict && v->sync.quorum == 0; /* strict mode never drops its last standby */

@@ -12,7 +12,7 @@
 
 enum { SWITCHOVER_WANTED_MS = 500 }; /* for a preferred candidate to get the last WAL, when another one has it */
 enum { SWITCHOVER_SLOTS_MS = 2000 }; /* for the candidate's copies of slots to catch up, while clients still write */
-enum { SWITCHOVER_LAG_MS = 15000 };   /* likewise for its lag to fall; the API waits 20 seconds for the outcome */
+enum { SWITCHOVER_LAG_MS = 15000 };  /* likewise for its lag to fall; the API waits 20 seconds for the outcome */
 enum { SWITCHOVER_REPLAY_MS = 10000,
        SWITCHOVER_REPLAY_BYTES = 16 << 20 }; /* likewise for its replay */
 enum { SWITCHOVER_REPORT_MS = 2000 };        /* for the candidate to report the last WAL, however long the stop took */
@@ -184,7 +184,7 @@ bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
     uint64_t wanted_ms;
 
     plan->also |= HA_HURRY;
-    /* Without a clean shutdown, as when the last checkpoint fails on a full disk, no walsender has sent the last WAL. */
+    /* After an unclean shutdown, as when a full disk fails the checkpoint, no walsender has sent the last WAL. */
     if (v->last.stopped_lsn == 0 && decide_crash_handover(v, plan))
         return true;
     EACH_OF(v->peers, v->peers_nr, p) {

@@ -1,7 +1,8 @@
 /* Interprets the timeline history files of a WAL archive, to decide which timeline a restore must follow. An ancestry
  * is a timeline with all its parents. Nothing here does I/O.
  *
- * `files` has a key for each archived WAL segment and failover note, and the text of each history file under its name. */
+ * `files` has a key for each archived WAL segment and failover note, and the text of each history file under its
+ * name. */
 #ifndef PGQUORUM_BACKUP_ANCESTRY_H
 #define PGQUORUM_BACKUP_ANCESTRY_H
 

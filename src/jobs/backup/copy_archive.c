@@ -51,7 +51,8 @@ static void read_list(struct archive *a, char *text)
         newest = upgrade;
         if (digits == WAL_NAME_LEN - 1 && name[digits] == '-' && strstr(name, ".pgbackrest.tmp") == NULL)
             json_object_setn_new(a->files, name, digits, json_true());
-        else if (digits == 8 && (strcmp(name + digits, ".history") == 0 || strcmp(name + digits, FAILOVER_NOTE_ENDING) == 0))
+        else if (digits == 8 &&
+                 (strcmp(name + digits, ".history") == 0 || strcmp(name + digits, FAILOVER_NOTE_ENDING) == 0))
             json_object_set_new(a->files, name, json_true());
         else
             continue;
@@ -236,9 +237,10 @@ void archived_note_failovers(struct archive *a, const struct ancestry *own)
         if (!is_abandoned(c, own->lines[i].timeline) || !ancestry_lacks_note(own, i, a->files, a->segment_size, name))
             continue;
         (void)mkdir(c->home, 0700);
+        path_join(path, c->home, name);
         if (copy_write(c, c->home, name, "pgquorum has promoted this timeline. Its parent's later WAL is abandoned.\n"))
-            (void)pgbackrest_run(c->repository, (const char *[]){"archive-push", path_join(path, c->home, name), NULL}, NULL);
-        (void)unlink(path_join(path, c->home, name));
+            (void)pgbackrest_run(c->repository, (const char *[]){"archive-push", path, NULL}, NULL);
+        (void)unlink(path);
     }
 }
 

@@ -179,8 +179,8 @@ static bool beats(const struct branch *a, const struct branch *b, const json_t *
 static bool is_head(const struct branches *b, const struct branch *branch, const json_t *files, uint32_t segment_size)
 {
     EACH_OF(b->all, b->n, other) {
-        bool disputed = ancestry_has_note(&other->path, branch->path.timeline, files) && branch->newest_backup != NULL &&
-                        !ancestry_has_backup(&other->path, branch->newest_backup);
+        bool disputed = ancestry_has_note(&other->path, branch->path.timeline, files) &&
+                        branch->newest_backup != NULL && !ancestry_has_backup(&other->path, branch->newest_backup);
 
         if (!other->beaten && !disputed && ancestry_succeeds(&other->path, branch->path.timeline, files, segment_size))
             return false;

@@ -32,13 +32,13 @@ struct rejoin {
     uint64_t fork_lsn;          /* as in pg_result */
     enum rejoin_start start;
     uint64_t epoch;
-    uint64_t check_epoch, compared_ms; /* of the last comparison, and when it ended */
-    uint64_t streaming_ms;             /* last seen streaming, or without a reason to */
-    uint64_t rewind_failed_ms;         /* in this epoch, 0 not */
-    unsigned rewind_failures;          /* in a row */
+    uint64_t check_epoch, compared_ms;  /* of the last comparison, and when it ended */
+    uint64_t streaming_ms;              /* last seen streaming, or without a reason to */
+    uint64_t rewind_failed_ms;          /* in this epoch, 0 not */
+    unsigned rewind_failures;           /* in a row */
     bool checksums_differ, wal_missing; /* as in the pg_result of the last one */
-    bool foreign_target;               /* as in the pg_result of the last comparison, until the server starts again */
-    uint64_t wal_gone_lsn;             /* the primary has removed the WAL after this position of ours; 0 not known to */
+    bool foreign_target;                /* as in the pg_result of the last comparison, until the server starts again */
+    uint64_t wal_gone_lsn;              /* the primary has removed the WAL after this position of ours; 0 unknown */
 };
 
 void rejoin_advance(struct rejoin *r, const struct ha_view *v, const struct ha_event *e);
@@ -49,8 +49,8 @@ static inline bool rejoin_checksums_differ(const struct rejoin *r)
     return r->divergence == PG_FOUND_DIVERGED && r->rewind_failed_ms != 0 && r->checksums_differ;
 }
 
-/* Whether rewinds keep failing because a checkpoint beyond the fork has removed the WAL that they need, as in a long batch
- * job. One failure is not enough, since the archive may have been down. */
+/* Whether rewinds keep failing because a checkpoint beyond the fork has removed the WAL that they need, as in a long
+ * batch job. One failure is not enough, since the archive may have been down. */
 static inline bool rejoin_wal_missing(const struct rejoin *r)
 {
     enum { ATTEMPTS = 3 };

@@ -21,7 +21,8 @@ struct stop_senders {
 
 /* Takes each complete view. */
 void stop_senders_advance(struct stop_senders *s, const struct ha_view *v);
-/* Bit i stands for pg_facts.senders[i]. It is 0 unless the holder's primary has been shutting down for SENDERS_GRACE_MS. */
+/* Bit i stands for pg_facts.senders[i]. It is 0 unless the holder's primary has been shutting down for
+ * SENDERS_GRACE_MS. */
 uint32_t stop_senders_unneeded(const struct ha_view *v);
 /* Whether a member that may take over reports all WAL before the shutdown checkpoint, so that the archive need not
  * carry any commit to it (S34). A walsender proves nothing, since it may exit before it has delivered. */

@@ -221,7 +221,8 @@ static bool is_being_looked_up(const struct pg *pg, uint32_t id)
 {
     const struct history_fetch *h = &pg->history_fetch;
 
-    return h->busy && h->work == HISTORY_LOOK_UP && h->search.id == id && pg_now_ms(pg) < h->look_up_ms + LOOK_UP_VALID_MS;
+    return h->busy && h->work == HISTORY_LOOK_UP && h->search.id == id &&
+           pg_now_ms(pg) < h->look_up_ms + LOOK_UP_VALID_MS;
 }
 
 static void op_search(struct pg *pg);
@@ -338,8 +339,8 @@ void seq_fetch_history(struct pg *pg, op_next after)
 
 /* ---- in the background ---- */
 
-/* Whether the background fetch may continue. It ends at a stop, which may be followed by a rewind. All but a look-up end
- * at a promotion, which owns the history files. */
+/* Whether the background fetch may continue. It ends at a stop, which may be followed by a rewind. All but a look-up
+ * end at a promotion, which owns the history files. */
 static bool goes_on(const struct pg *pg)
 {
     const struct history_fetch *h = &pg->history_fetch;
@@ -350,7 +351,8 @@ static bool goes_on(const struct pg *pg)
         return false;
     if (h->work == HISTORY_LOOK_UP)
         return h->promotion_near;
-    return pg->facts.order != PG_ORDER_PROMOTE && (h->work == HISTORY_INSTALL || (cluster->settled && !h->promotion_near));
+    return pg->facts.order != PG_ORDER_PROMOTE &&
+           (h->work == HISTORY_INSTALL || (cluster->settled && !h->promotion_near));
 }
 
 static void report(struct pg *pg, uint32_t foreign)
@@ -495,8 +497,8 @@ void history_fetch_check(struct pg *pg)
     if (h->promotion_near && facts->timeline == h->timeline) {
         look_up_if_due(pg);
     } else if (facts->run == PG_RUN_UP && facts->standby_signal && h->timeline > 1 && facts->timeline < h->timeline &&
-        now_ms >= h->install_ms) { /* a server that starts may not have chosen its timeline yet; see op_install() */
-        install_begin(pg);
+               now_ms >= h->install_ms) {
+        install_begin(pg); /* a server that starts may not have chosen its timeline yet; see op_install() */
     } else if (cluster->settled && facts->timeline == h->timeline && now_ms >= h->search_ms) {
         h->search_ms = now_ms + SEARCH_EVERY_LOOPS * pg->loop_wait_ms;
         h->search = timeline_search_begin(h->timeline, h->timeline + 1, 0);

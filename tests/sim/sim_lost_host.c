@@ -53,7 +53,7 @@ static bool is_promised(const struct sim *s, const struct sim_node *lost)
     return sim_check_set(s)->active && sim_check_set(s)->standbys_nr > 0 && !is_exception(s, lost);
 }
 
-/* The one exception that shows only in the election: it needs a standby that has not caught up since its restart, and
+/* An exception that shows only in the election: it needs a standby that has not caught up since its restart, and
  * all are beyond maximum_lag_on_failover (S133). */
 static bool is_unproven_and_behind(const struct sim *s, const struct sim_node *lost)
 {
@@ -70,6 +70,14 @@ static bool is_unproven_and_behind(const struct sim *s, const struct sim_node *l
             certain++;
     }
     return uncertain > 0 && certain <= sim_check_set(s)->quorum;
+}
+
+/* The other one: the set still has the former primary, whose rewind needs the primary that is lost. */
+static bool awaits_rewind(const struct sim *s, const struct sim_node *lost)
+{
+    return strcmp(sim_check_set(s)->primary, lost->name) == 0 &&
+           ANY_OF(s->nodes, s->nodes_nr, n,
+                  n->agent_up && in_set(n) && (agent_self(n->agent)->obstacles & OBSTACLE_BIT(OBSTACLE_DIVERGED)) != 0);
 }
 
 /* An election waits for the lost primary while a position may be short (S63). A primary that is stopping first sends
@@ -144,7 +152,8 @@ void sim_lost_host_step(struct sim *s)
     if (lost->node == NULL)
         return;
     overdue = s->world.now_ms > lost->at_ms + lost->bound_ms;
-    if (has_primary(s) || !is_still_promised(s) || (overdue && is_unproven_and_behind(s, lost->node))) {
+    if (has_primary(s) || !is_still_promised(s) ||
+        (overdue && (is_unproven_and_behind(s, lost->node) || awaits_rewind(s, lost->node)))) {
         s->stats.situations[SIM_LOST_UNPROVEN] += overdue;
         if (lost->away_ms != 0)
             lost->node->power_on_ms = s->world.now_ms + lost->away_ms;

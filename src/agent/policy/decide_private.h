@@ -81,8 +81,9 @@ bool fork_gate_compares(const struct ha_view *v, struct ha_plan *plan, const str
 void decide_race(const struct ha_view *v, struct ha_plan *plan);
 /* The best standby for a planned hand-over, `only` of that name unless "". */
 const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only);
-/* Sets the reason for refusing the pending request, with the obstacle of each candidate. */
+/* If the request has no candidate, one that streams and is only too far behind; else NULL. */
 const struct ha_peer *decide_lagging_candidate(const struct ha_view *v);
+/* Sets the reason for refusing the pending request, with the obstacle of each candidate. */
 void decide_no_candidate(const struct ha_view *v, struct ha_plan *plan, const char *action);
 /* Another member would win the election if this node released the lock. */
 bool decide_failover_possible(const struct ha_view *v);

@@ -37,7 +37,6 @@ const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only
     return best;
 }
 
-/* If the request has no candidate, one that streams and is only too far behind; else NULL. */
 const struct ha_peer *decide_lagging_candidate(const struct ha_view *v)
 {
     if (decide_candidate(v, v->request.candidate) != NULL)

@@ -6,7 +6,7 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from lab.features.backups import assert_restorable, backed_up_cluster
+from lab.features.backups import archive, assert_restorable, backed_up_cluster
 from lab.features.configuration import configure
 from lab.features.history_files import name, wait_archived, with_archive, write
 from lab.features.restore import assert_everywhere, insert, restore
@@ -111,6 +111,29 @@ def test_a_standby_whose_replay_was_held_up_does_not_pass_the_fork(make_cluster)
         wait_skipping([reporting])
     wait_for(lambda: successor.name in values(reporting), "the standby to follow")
     assert "pg_rewind" not in reporting.whole_log()
+
+
+def test_a_rewind_takes_from_the_archive_what_a_checkpoint_has_removed(make_cluster):
+    cluster = backed_up_cluster(make_cluster)
+    if cluster.settle().value("select current_setting('server_version_num')::int") < 130000:
+        pytest.skip("pg_rewind can use the archive from PostgreSQL 13")
+    configure(cluster, "-s", "ttl=6", "-s", "auto_reinit_per_day=0", "-p", "wal_keep_size=0")
+    old = cluster.settle()
+    old.sql("checkpoint")
+    insert(cluster, 1)
+    archive(cluster)
+    insert(cluster, 2)
+    cluster.wait_caught_up()
+    for pid, in old.sql("select pid from pg_stat_replication"):
+        freeze(lambda: [pid])
+    old.sql("select pg_logical_emit_message(false, '', 'beyond the fork')")
+    archive(cluster)
+    old.sql("checkpoint")
+    old.kill_all()
+    new = cluster.wait_primary(other_than=old)
+    old.start()
+    assert assert_everywhere(cluster, [1, 2]) is new
+    assert "could not find previous WAL record" not in old.whole_log()
 
 
 def test_a_restore_follows_a_fork_that_the_archived_wal_has_passed(make_cluster):

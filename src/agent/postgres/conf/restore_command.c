@@ -58,6 +58,13 @@ static const char *fit_for_12(struct pg *pg, const char *filtered, struct files 
     return text.failed ? NULL : filtered;
 }
 
+/* pg_rewind silently cuts the setting at 1023 bytes. It fetches only segments that pg_wal lacks, so it needs no filter,
+ * and the next start writes the setting again. */
+static bool is_for_pg_rewind(const struct pg *pg)
+{
+    return pg->facts.order == PG_ORDER_REWIND && pg->facts.data == PG_DATA_HALF;
+}
+
 bool restore_command_filter(struct pg *pg, bool standby, json_t *recovery, struct files *files)
 {
     const char *command = json_string_value(json_object_get(recovery, "restore_command")), *setting;
@@ -66,7 +73,7 @@ bool restore_command_filter(struct pg *pg, bool standby, json_t *recovery, struc
 
     if (command == NULL && standby)
         command = pg->restore_command.included;
-    if (!restore_command_needs_filter(pg, command) || pg->config->raft.data_dir == NULL)
+    if (!restore_command_needs_filter(pg, command) || pg->config->raft.data_dir == NULL || is_for_pg_rewind(pg))
         return true;
     absolute_path(pg->data_dir, data_dir);
     absolute_path(pg->config->raft.data_dir, raft_dir);

@@ -4,6 +4,7 @@
 #include "sim_check.h"
 #include "sim_run.h"
 
+#include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/base/array.h"
 
 #include <assert.h>

@@ -457,6 +457,14 @@ static void test_leaving_standby_leaves_a_successor(void **unused)
     s.v.peers[1].flush_lsn = 2000;
     expect_publish(&s, "n3", 0);
 
+    scene_init(&s, SYNC_QUORUM); /* another standby enters meanwhile */
+    scene_peer(&s, "n2", "quorum")->usable = false;
+    scene_peer(&s, "n3", "quorum")->flush_lsn = 1;
+    scene_peer(&s, "n4", "")->flush_lsn = 1;
+    scene_loaded(&s, "ANY 1 (n2,n3)");
+    scene_listed(&s, "n2", "n3", 1);
+    expect_publish(&s, "n2,n3,n4", 2);
+
     scene_init(&s, SYNC_QUORUM); /* the same step, when a new agent finds it half done */
     scene_listed(&s, "n2", "n3", 1);
     s.v.loaded = "ANY 1 (n3)";

@@ -519,11 +519,27 @@ static unsigned least_quorum_for_both(const struct state_sync *record, const str
     return MAX(least_quorum(record, a), least_quorum(record, b));
 }
 
+/* The quorum must rise for a standby that commits are about to wait for, which could leave nobody to be promoted. That
+ * standby enters with one more vote instead: every new quorum then contains an old one, whatever it lacks itself. */
+static void admit(const struct sync_view *v, const struct sync_rule *loaded, const struct sync_rule *wish,
+                  struct state_sync *record)
+{
+    for (unsigned i = 0; v->mode == SYNC_QUORUM && i < wish->names_nr; i++) {
+        const struct sync_peer *p = find_peer(v, wish->names[i]);
+
+        if (p != NULL && p->usable && !has(record->standbys, record->standbys_nr, p->name) &&
+            record->quorum < least_quorum_for_both(record, loaded, wish)) {
+            add(record->standbys, &record->standbys_nr, p->name);
+            record->quorum++;
+        }
+    }
+}
+
 /* The widest record that is safe now and, when PostgreSQL's value is about to change, also then. */
 static void next_record(const struct sync_view *v, const struct state_sync *base, const struct sync_rule *loaded,
                         const struct sync_rule *wish, bool settled, struct state_sync *ret)
 {
-    unsigned unconfirmed = 0, floor;
+    unsigned unconfirmed = 0;
 
     *ret = *base;
     ret->standbys_nr = 0;
@@ -539,21 +555,16 @@ static void next_record(const struct sync_view *v, const struct state_sync *base
     for (unsigned i = 0; i < ret->standbys_nr; i++)
         unconfirmed += !settled || !confirmed(v, loaded, ret->standbys[i]);
     /* What was acknowledged before is known to the confirmed, or to every quorum of the old size. */
-    floor = base->quorum < unconfirmed ? base->quorum : unconfirmed;
-    /* The quorum must rise for a standby that commits are about to wait for, which could leave nobody to be promoted. That
-     * standby enters with one more vote instead: every new quorum then contains an old one, whatever it lacks itself. */
-    for (unsigned i = 0; v->mode == SYNC_QUORUM && i < wish->names_nr; i++) {
-        const struct sync_peer *p = find_peer(v, wish->names[i]);
+    ret->quorum = MIN(base->quorum, unconfirmed);
+    admit(v, loaded, wish, ret);
+    ret->quorum = MAX(ret->quorum, least_quorum_for_both(ret, loaded, wish));
+    if (!has_successor(ret) && has_successor(base)) {
+        struct state_sync kept = *base; /* a standby that leaves stays listed while the others need its vote */
 
-        if (p != NULL && p->usable && !has(ret->standbys, ret->standbys_nr, p->name) &&
-            floor < least_quorum_for_both(ret, loaded, wish)) {
-            add(ret->standbys, &ret->standbys_nr, p->name);
-            floor++;
-        }
+        admit(v, loaded, wish, &kept);
+        if (kept.quorum >= least_quorum_for_both(&kept, loaded, wish))
+            *ret = kept;
     }
-    ret->quorum = MAX(floor, least_quorum_for_both(ret, loaded, wish));
-    if (!has_successor(ret) && has_successor(base) && base->quorum >= least_quorum_for_both(base, loaded, wish))
-        *ret = *base; /* a standby that leaves stays listed while the others need its vote */
     assert(sync_agree(ret, loaded));
     assert(sync_agree(ret, wish));
 }

@@ -204,6 +204,7 @@ struct sim_pg {
     uint64_t local_end_lsn; /* read from the WAL files while no receiver has run; 0 unknown */
     uint64_t loop_wait_ms;
     uint64_t catch_up_lsn;
+    uint32_t catch_up_timeline;
     bool want_checkpoint, wants_logical, no_feedback;
     bool slots_missing; /* by its agent's status, when that was last checked */
 

@@ -136,6 +136,9 @@ static void fill_slots(struct sim_pg *pg)
 /* As in catch_up.c. */
 static void fill_catch_up(struct sim_pg *pg)
 {
+    if (pg->facts.timeline != pg->catch_up_timeline)
+        pg->catch_up_lsn = 0;
+    pg->catch_up_timeline = pg->facts.timeline;
     if (pg->catch_up_lsn == 0 && pg->streaming)
         pg->catch_up_lsn = pg_nth(pg, pg->from)->data.flush_lsn;
     if (!pg->recovery || (pg->catch_up_lsn != 0 && pg->facts.received_lsn >= pg->catch_up_lsn))

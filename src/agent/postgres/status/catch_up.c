@@ -24,6 +24,9 @@ void catch_up_check(struct pg *pg)
 {
     struct catch_up *catch_up = &pg->catch_up;
 
+    /* A lost primary's position can lie far beyond the fork, where its successor may not arrive for a long time. */
+    if (pg->facts.timeline != catch_up->timeline)
+        *catch_up = (struct catch_up){.timeline = pg->facts.timeline};
     if (catch_up->goal_lsn == 0 && pg->facts.receiver_streaming)
         catch_up->goal_lsn = pg->facts.latest_end_lsn;
     if (!pg->facts.recovery || (catch_up->goal_lsn != 0 && pg->facts.received_lsn >= catch_up->goal_lsn))

@@ -8,6 +8,7 @@ struct pg;
 
 struct catch_up {
     uint64_t goal_lsn; /* the end of the upstream's WAL when the standby first streamed again; 0 not yet */
+    uint32_t timeline; /* on which it was when it took that goal */
 };
 
 void catch_up_init(struct pg *pg);

@@ -815,7 +815,9 @@ static void test_standby(void **state)
     s.v.peers[0].checkpoint_pending = false;
     s.v.rejoin.rewind_failed_ms = NOW;
     assert_int_equal(decide(&s).role, HA_KEEP); /* nothing is wiped unless configuration allows it */
-    s.v.config.replace_on_rewind_failure = true;
+    s.v.config.replace_on_rewind_failure = s.v.peers[0].silent_since_rewind = true;
+    assert_int_equal(decide(&s).role, HA_KEEP); /* nor if the source may be lost */
+    s.v.peers[0].silent_since_rewind = false;
     p = decide(&s);
     assert_int_equal(p.role, HA_CLONE);
     assert_true(p.may_replace);

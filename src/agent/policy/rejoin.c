@@ -195,6 +195,12 @@ static void standby_diverged(const struct ha_view *v, struct ha_plan *plan, cons
             say(plan, REASON_rewinding, from->name);
         return;
     }
+    /* The rewind may have failed because its source is lost. This data can then be the last copy of some commits. */
+    if (v->rejoin.rewind_failed_ms != 0 && from->silent_since_rewind && rejoin_may_replace_rewound(v)) {
+        plan->also |= HA_HURRY;
+        say(plan, REASON_rewind_retry, from->name);
+        return;
+    }
     if (!twin && v->rejoin.rewind_failed_ms != 0 ? rejoin_may_replace_rewound(v) : v->config.replace_on_diverged) {
         decide_clone(v, plan, clone_leader(v), true);
         if (plan->role == HA_CLONE)

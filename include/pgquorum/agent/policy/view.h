@@ -44,6 +44,7 @@ struct ha_peer { /* another member, known by its record or its status */
     bool fresh_at_free;/* it was fresh when the lock became free */
     bool final;        /* it has answered with positions taken after the lock became free */
     bool after_crash;  /* its newest status arrived after our PostgreSQL crashed */
+    bool silent_since_rewind; /* none has arrived since our last rewind failed */
     bool can_lead, nofailover, watchdog_failed;
     uint32_t obstacles; /* its local obstacles (eligibility.h) */
     bool witness;

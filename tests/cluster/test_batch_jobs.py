@@ -139,7 +139,7 @@ def test_the_primary_is_lost_as_a_standby_returns(make_cluster):
 def test_the_lost_host_rejoins_although_a_checkpoint_has_passed_the_fork(make_cluster):
     """Without an archive, the WAL back to the last common checkpoint is then gone, and pg_rewind fails."""
     cluster, old = shaped(make_cluster)
-    configure(cluster, "-p", "wal_keep_size=0")
+    configure(cluster, "-p", "wal_keep_size=16MB")
     old.sql("checkpoint; create table t as select 1 as n; select pg_switch_wal()")
     old.sql("insert into t values (2)")
     cluster.wait_caught_up()

@@ -201,8 +201,8 @@ bool eligibility_lags(const struct ha_view *v, const struct ha_peer *p, enum lea
 /* The limit remains the only bound on the loss if some commits wait for no standby, or if a disk may have lost WAL. */
 bool eligibility_lag_is_harmless(const struct ha_view *v, const struct ha_peer *p)
 {
-    return v->sync.active && v->sync.commit_wait == COMMIT_WAIT_ALL && p->in_sync && !p->damaged &&
-           count_votes(v, p).certain;
+    return v->sync.active && v->sync.commit_wait == COMMIT_WAIT_ALL &&
+           p->in_sync && !p->damaged && count_votes(v, p).certain;
 }
 
 static bool is_barred_by_lag(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)

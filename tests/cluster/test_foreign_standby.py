@@ -12,11 +12,11 @@ from pathlib import Path
 from lab.cluster import PASSWORD, ROOT
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.releases import LAST, install, use
-from lab.features.replicas import CALLER, arrives, follows, leads, reinit, tag
+from lab.features.replicas import CALLER, arrives, follows, leads, reinit, says, tag
 from lab.features.scripts import sql
 from lab.plain_postgres import PlainPostgres, bin_dir
 from lab.ports import free_ports
-from lab.processes import environment, popen_user, run, wait_for
+from lab.processes import environment, freeze, popen_user, run, wait_for
 
 CODE = "foreign_standby"
 PROMISE = "no acknowledged write is lost"
@@ -121,6 +121,25 @@ def test_a_subscription_and_pg_receivewal(make_cluster):
             wait_for(lambda: ("member_unreachable", "wrong", leaf.name) in in_api(primary), "its absence")
             assert reported(primary) == {leaf.name}
         gone_everywhere(primary, CODE)
+
+
+def test_an_election_keeps_the_lag_limit(make_cluster):
+    """Only the foreign client has confirmed the last commit."""
+    cluster = make_cluster(ttl=6, dcs=QUORUM).start()
+    primary, standbys = cluster.settle(), cluster.standbys()
+    members = [pid for pid, in primary.sql("select pid from pg_stat_replication")]
+    with receiving(primary, standbys[0].name):
+        with cluster.writers():
+            for node in standbys:
+                seen_everywhere(node, CODE, "wrong", standbys[0])
+        freeze(lambda: members)
+        primary.sql("create table t as select generate_series(1, 100000)")
+        for node in standbys:
+            wait_for(lambda: "no member may take over" in explained(node), "the forecast")
+        primary.kill_all()
+    for node in standbys:
+        says(node, "more than maximum_lag_on_failover")
+    assert cluster.primary() is None
 
 
 class Relay(socketserver.BaseRequestHandler):

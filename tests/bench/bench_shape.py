@@ -44,6 +44,7 @@ from lab.writer import Writers
 LOGS = Path(ROOT, "build", "bench-failover")
 MOMENTS = (0.2, 3.2)  # seconds after a job's start, which is about as long as it lasts
 RESUME_LIMIT = 20  # seconds, after which the cluster counts as one without a primary
+REJOIN_LIMIT = 300  # seconds; a rewind copies all of pg_wal, and a gigabyte takes the link 90 s
 FAR = 0.08  # seconds to the bucket and back
 LONGER_MAX, RATIO_MAX = 0.2, 1.5
 SEGMENT_SECONDS = 2 * (16 << 20) * 8 / LINK_BITS
@@ -168,7 +169,7 @@ class Round:
             cluster.limit_links(None if hurry else LINK_BITS)
             FAULTS[self.name].repair(host)
             with self.judged("no rejoin"):
-                cluster.settle()
+                cluster.settle(limit=REJOIN_LIMIT)
                 writers.wait_writes(5)
         if writers.on_one_disk:
             alone = writers.on_one_disk

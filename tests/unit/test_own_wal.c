@@ -103,22 +103,10 @@ static void test_base_backup_is_no_former_primary(void **state)
     assert_false(s.v.own_wal.wrote);
 }
 
-static void test_waiting_at_a_fork_is_not_checked_at_once(void **state)
-{
-    (void)state;
-    s.pg.receiver_streaming = false;
-    s.pg.received_lsn = s.pg.replayed_lsn + 100;
-    s.v.cluster.timeline = primary->timeline = s.pg.timeline + 1;
-    s.v.rejoin.divergence = PG_FOUND_SAME;
-    assert_int_not_equal(after_seconds(5).role, HA_CHECK_WAL);
-    assert_int_equal(after_seconds(10).role, HA_CHECK_WAL);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_standby_ahead_of_its_primary_leaves_it, setup),
-        cmocka_unit_test_setup(test_waiting_at_a_fork_is_not_checked_at_once, setup),
         cmocka_unit_test_setup(test_wal_switch_is_replayed_before_it_is_flushed, setup),
         cmocka_unit_test_setup(test_comparison_finds_the_primary_behind, setup),
         cmocka_unit_test_setup(test_base_backup_is_no_former_primary, setup),

@@ -99,6 +99,27 @@ static void test_incomplete_record_is_no_damage(void **state)
     assert_false(spans(second, START + BLOCK));
 }
 
+/* A standby has received the beginning of a record that its new primary abandons, and receives that segment again. */
+static void test_record_abandoned_at_a_fork_is_no_damage(void **state)
+{
+    static const char history[] = "1\t0/4090\tpromoted\n";
+    const uint64_t received = START + 2 * BLOCK;
+    struct wal_position fork = {.timeline = 1, .lsn = append(100, 0)};
+
+    (void)state;
+    append(2 * BLOCK, 0);
+    memset(wal.bytes + received, 0, BLOCK);
+    save(1);
+    put_file("00000002.history", history, strlen(history));
+    memset(wal.bytes, 0, sizeof(wal.bytes));
+    save(2);
+    assert_end(START, 1, fork.lsn);
+    assert_true(wal_record_spans(".", SEGMENT, BLOCK, fork, received));
+    /* Any other position was received on the new timeline, and its records must be readable there. */
+    assert_false(wal_record_spans(".", SEGMENT, BLOCK, fork, received - BLOCK));
+    assert_false(wal_record_spans(".", SEGMENT, BLOCK, fork, received + BLOCK));
+}
+
 static bool longer_than_archived(uint64_t damaged_lsn)
 {
     uint8_t archived[SEGMENT];
@@ -307,6 +328,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_damaged_segment_from_the_archive, setup, teardown),
         cmocka_unit_test_setup_teardown(test_damaged_page_header, setup, teardown),
         cmocka_unit_test_setup_teardown(test_incomplete_record_is_no_damage, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_record_abandoned_at_a_fork_is_no_damage, setup, teardown),
         cmocka_unit_test_setup_teardown(test_record_of_a_recycled_segment, setup, teardown),
         cmocka_unit_test_setup_teardown(test_abandoned_record, setup, teardown),
         cmocka_unit_test_setup_teardown(test_timeline_switch, setup, teardown),

@@ -13,7 +13,6 @@
 
 enum {
     STALL_MS = 2000,
-    STALL_AT_FORK_MS = 10000,
     STALL_BYTES = 1 << 20, /* stalled replay needs only a short check, since the damage is right where it stands */
     REREAD_MS = 30000,
     RESTART_MS = 5000,
@@ -284,13 +283,6 @@ bool own_wal_incurable(const struct ha_view *v)
            runs_as_standby(v->pg);
 }
 
-/* A standby that follows a new primary waits at the fork until it has received that segment again. Its received
- * position still includes the start of an abandoned record, which a check would take for damage. */
-static uint64_t stall_ms(const struct ha_view *v)
-{
-    return ha_view_timeline(v) < v->cluster.timeline ? STALL_AT_FORK_MS : STALL_MS;
-}
-
 /* PostgreSQL ends its WAL receiver at a damaged record and starts another, but reads the same bytes again before that
  * one has replaced them. Only a restart makes it forget that it has received them. */
 bool decide_wal_repair(const struct ha_view *v, struct ha_plan *plan)
@@ -299,7 +291,7 @@ bool decide_wal_repair(const struct ha_view *v, struct ha_plan *plan)
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
     uint64_t near_lsn = (w->replayed_lsn / STALL_BYTES + 2) * STALL_BYTES;
 
-    if (v->dynconf->standby_cluster != NULL || w->replayed_ms == 0 || v->now_ms < w->replayed_ms + stall_ms(v) ||
+    if (v->dynconf->standby_cluster != NULL || w->replayed_ms == 0 || v->now_ms < w->replayed_ms + STALL_MS ||
         v->pg->receiver_streaming)
         return false;
     if (w->phase != OWN_WAL_DAMAGED) {

@@ -306,17 +306,20 @@ static uint32_t newest_segment_timeline(struct wal_reader *r)
     return newest;
 }
 
+static void set_target(struct wal_reader *r, uint32_t timeline)
+{
+    free(r->lines);
+    r->target = timeline;
+    r->lines = history_read(r->dir, r->target, &r->lines_nr);
+}
+
 /* Chooses the timeline to follow: the newest with WAL here if it descends from `from`, or else that of `from`. */
 static void choose_target(struct wal_reader *r, const struct wal_position *from)
 {
-    r->target = newest_segment_timeline(r);
-    r->lines = history_read(r->dir, r->target, &r->lines_nr);
-    if (timeline_at(r, owner_of(r, from->lsn - 1)) == from->timeline ||
-        timeline_at(r, owner_of(r, from->lsn)) == from->timeline)
-        return;
-    free(r->lines);
-    r->target = from->timeline;
-    r->lines = history_read(r->dir, r->target, &r->lines_nr);
+    set_target(r, newest_segment_timeline(r));
+    if (timeline_at(r, owner_of(r, from->lsn - 1)) != from->timeline &&
+        timeline_at(r, owner_of(r, from->lsn)) != from->timeline)
+        set_target(r, from->timeline);
 }
 
 enum wal_end_result wal_end_find(const char *dir, uint32_t segment_size, uint32_t block_size, uint64_t max_bytes,
@@ -388,6 +391,16 @@ static bool record_spans(struct wal_reader *r, uint64_t start, uint64_t lsn)
     return false;
 }
 
+/* Whether the followed timeline forks off at `position`, where the older one goes on with an incomplete record that
+ * was received exactly up to `lsn`. A standby shows that position until it has received the fork's segment again. */
+static bool ends_in_abandoned_record(struct wal_reader *r, struct wal_position position, uint64_t lsn)
+{
+    if (timeline_at(r, owner_of(r, position.lsn)) == position.timeline)
+        return false;
+    set_target(r, position.timeline);
+    return record_spans(r, skip_page_header(r, position.lsn), lsn) && !load_page(r, lsn, r->lines_nr);
+}
+
 bool wal_record_spans(const char *dir, uint32_t segment_size, uint32_t block_size, struct wal_position position,
                       uint64_t lsn)
 {
@@ -398,7 +411,7 @@ bool wal_record_spans(const char *dir, uint32_t segment_size, uint32_t block_siz
         position.lsn % 8 != 0 || lsn % block_size != 0)
         return false;
     choose_target(&r, &position);
-    spans = record_spans(&r, skip_page_header(&r, position.lsn), lsn);
+    spans = record_spans(&r, skip_page_header(&r, position.lsn), lsn) || ends_in_abandoned_record(&r, position, lsn);
     close_segment(&r);
     free(r.lines);
     return spans;

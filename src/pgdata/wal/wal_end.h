@@ -31,7 +31,7 @@ enum wal_end_result wal_end_find_through(const char *dir, uint32_t segment_size,
                                          struct wal_position *position);
 /* Whether the record at `position` goes on beyond `lsn`, as far as its page headers show. WAL is sent up to the end of
  * a record or of a page, so that is the only reason, other than damage, for valid records to end before a received
- * position. */
+ * position. That may also be the record which a newer timeline has abandoned at its fork. */
 bool wal_record_spans(const char *dir, uint32_t segment_size, uint32_t block_size, struct wal_position position,
                       uint64_t lsn);
 

@@ -21,6 +21,11 @@ bool forecast_has_foreign_sender(const struct forecast *f)
                       m->shown.status->foreign_senders != NULL);
 }
 
+bool forecast_has_all_commits(const struct forecast *f, const struct ha_peer *standby)
+{
+    return eligibility_has_all_commits(&f->view, standby) && !forecast_has_foreign_sender(f);
+}
+
 unsigned forecast_eligible(const struct forecast *f)
 {
     unsigned n = 0;

@@ -49,6 +49,8 @@ const struct forecast_member *forecast_holder(const struct forecast *f);
 /* Whether the present or last holder has reported a client that confirms commits under a member's name
  * (foreign_senders.h). No standby is then known to have all acknowledged commits. */
 bool forecast_has_foreign_sender(const struct forecast *f);
+/* Whether this standby is known to have every acknowledged commit. */
+bool forecast_has_all_commits(const struct forecast *f, const struct ha_peer *standby);
 /* How many members are eligible in an election. */
 unsigned forecast_eligible(const struct forecast *f);
 /* How many voters remain reachable without this member, which may be NULL. */

@@ -196,8 +196,7 @@ static json_t *explain_row(const struct forecast *f, const struct forecast_membe
         json_add(row, "may_take_over", json_boolean(obstacle == OBSTACLE_NONE));
         json_add_text(row, "obstacle", text);
         json_add_text(row, "obstacle_code", obstacle != OBSTACLE_NONE ? obstacle_code(obstacle) : NULL);
-        json_add(row, "has_all_commits",
-                 json_boolean(eligibility_has_all_commits(&f->view, &m->candidate) && !forecast_has_foreign_sender(f)));
+        json_add(row, "has_all_commits", json_boolean(forecast_has_all_commits(f, &m->candidate)));
     }
     if (m->shown.status != NULL)
         json_add(row, "age_ms", json_integer((json_int_t)m->shown.age_ms));

@@ -117,7 +117,7 @@ static json_t *lacking(const struct forecast *f, const struct ha_peer *p)
     const char *slot = p->slots_missing ? "; a replication slot, whose consumer must start over" : "";
     uint64_t lag = candidate_lag(most_wal(f, p->timeline), p->lsn, p->fork_lsn);
 
-    if (eligibility_has_all_commits(&f->view, p) && !forecast_has_foreign_sender(f))
+    if (forecast_has_all_commits(f, p))
         return json_sprintf("no acknowledged commit%s", slot);
     if (lag == 0)
         return json_sprintf("any commits that %s has not received%s", p->name, slot);

@@ -205,7 +205,7 @@ static void rewind_mark(struct pg *pg, int err)
     pg->upstream = pg->op.order.upstream; /* for the password file; the next start names the one to follow */
     files = files_new();
     files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
-    data_set(pg, PG_DATA_HALF, true);
+    data_set(pg, PG_DATA_HALF, true); /* first: the settings for pg_rewind depend on it (restore_command.c) */
     json_decref(settings_files(pg, true, files)); /* restore_command, for one, may be newer than the last start */
     files_add_markers(files, pg, FILE_MARK, NULL, "rewind\n");
     op_files(pg, files, rewind_marked);

@@ -104,13 +104,15 @@ static void test_record_abandoned_at_a_fork_is_no_damage(void **state)
 {
     static const char history[] = "1\t0/4090\tpromoted\n";
     const uint64_t received = START + 2 * BLOCK;
-    struct wal_position fork = {.timeline = 1, .lsn = append(100, 0)};
+    struct wal_position fork = {.timeline = 1, .lsn = append(100, 0)}, later = {.timeline = 2};
+    uint8_t common[START + BLOCK];
 
     (void)state;
     append(2 * BLOCK, 0);
     memset(wal.bytes + received, 0, BLOCK);
     save(1);
     put_file("00000002.history", history, strlen(history));
+    memcpy(common, wal.bytes, fork.lsn);
     memset(wal.bytes, 0, sizeof(wal.bytes));
     save(2);
     assert_end(START, 1, fork.lsn);
@@ -118,6 +120,15 @@ static void test_record_abandoned_at_a_fork_is_no_damage(void **state)
     /* Any other position was received on the new timeline, and its records must be readable there. */
     assert_false(wal_record_spans(".", SEGMENT, BLOCK, fork, received - BLOCK));
     assert_false(wal_record_spans(".", SEGMENT, BLOCK, fork, received + BLOCK));
+
+    memcpy(wal.bytes, common, fork.lsn); /* the new timeline's first record arrives during the check */
+    wal.previous = START + 40;
+    wal.end = fork.lsn;
+    later.lsn = append(50, 0);
+    save(2);
+    assert_end(START, 2, later.lsn);
+    assert_true(wal_record_spans(".", SEGMENT, BLOCK, later, received));
+    assert_false(wal_record_spans(".", SEGMENT, BLOCK, later, received - BLOCK));
 }
 
 static bool longer_than_archived(uint64_t damaged_lsn)

@@ -391,14 +391,18 @@ static bool record_spans(struct wal_reader *r, uint64_t start, uint64_t lsn)
     return false;
 }
 
-/* Whether the followed timeline forks off at `position`, where the older one goes on with an incomplete record that
- * was received exactly up to `lsn`. A standby shows that position until it has received the fork's segment again. */
-static bool ends_in_abandoned_record(struct wal_reader *r, struct wal_position position, uint64_t lsn)
+/* Whether the last fork before `position` has abandoned an incomplete record that was received exactly up to `lsn`.
+ * A standby shows that position until it has received the fork's segment again. */
+static bool ends_in_abandoned_record(struct wal_reader *r, uint64_t position, uint64_t lsn)
 {
-    if (timeline_at(r, owner_of(r, position.lsn)) == position.timeline)
+    unsigned index = owner_of(r, position);
+    uint64_t fork_lsn;
+
+    if (index == 0)
         return false;
-    set_target(r, position.timeline);
-    return record_spans(r, skip_page_header(r, position.lsn), lsn) && !load_page(r, lsn, r->lines_nr);
+    fork_lsn = r->lines[index - 1].lsn;
+    set_target(r, r->lines[index - 1].timeline);
+    return record_spans(r, skip_page_header(r, fork_lsn), lsn) && !load_page(r, lsn, r->lines_nr);
 }
 
 bool wal_record_spans(const char *dir, uint32_t segment_size, uint32_t block_size, struct wal_position position,
@@ -411,7 +415,8 @@ bool wal_record_spans(const char *dir, uint32_t segment_size, uint32_t block_siz
         position.lsn % 8 != 0 || lsn % block_size != 0)
         return false;
     choose_target(&r, &position);
-    spans = record_spans(&r, skip_page_header(&r, position.lsn), lsn) || ends_in_abandoned_record(&r, position, lsn);
+    spans = record_spans(&r, skip_page_header(&r, position.lsn), lsn) ||
+            ends_in_abandoned_record(&r, position.lsn, lsn);
     close_segment(&r);
     free(r.lines);
     return spans;

@@ -1766,9 +1766,33 @@ static void test_walk(void **state)
     assert_true(cases > 1000000);
 }
 
+/* The archive may only have been down, and the base backup may be refused for good. */
+static void test_rewind_that_lacked_wal_is_tried_again(void **state)
+{
+    struct ha_peer *primary;
+
+    (void)state;
+    scene_init(&s);
+    s.v.lock.phase = LOCK_HELD;
+    snprintf(s.v.lock.holder, sizeof(s.v.lock.holder), "n2");
+    primary = scene_peer(&s, "n2");
+    primary->primary = primary->grants_reinit = true;
+    primary->epoch = s.v.lock.epoch;
+    s.dynconf.auto_reinit_per_day = 4;
+    s.pg.run = PG_RUN_NONE;
+    s.pg.standby_signal = s.pg.recovery = false;
+    s.v.rejoin = (struct rejoin){.divergence = PG_FOUND_DIVERGED, .wal_missing = true, .rewind_failures = 3};
+    s.v.rejoin.rewind_failed_ms = s.v.last.clone_failed_ms = NOW;
+    s.v.last.old_data_kept = true;
+    assert_int_equal(decide(&s).code, REASON_old_data_kept);
+    s.v.now_ms = NOW + 3600000;
+    assert_int_equal(decide(&s).role, HA_REWIND);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_rewind_that_lacked_wal_is_tried_again),
         cmocka_unit_test(test_witness),
         cmocka_unit_test(test_holder_idle),
         cmocka_unit_test(test_full_disk),

@@ -176,8 +176,6 @@ static void standby_diverged(const struct ha_view *v, struct ha_plan *plan, cons
             say(plan, REASON_checksums_differ, from->name, v->name);
         return;
     }
-    if (rejoin_wal_missing(&v->rejoin) && decide_auto_reinit(v, plan))
-        return;
     /* A failed rewind is retried after a while, unless a base backup may replace the data. The cause may be gone by
      * then, and nothing is lost by trying. */
     if (!twin && v->config.use_pg_rewind &&
@@ -195,6 +193,8 @@ static void standby_diverged(const struct ha_view *v, struct ha_plan *plan, cons
             say(plan, REASON_rewinding, from->name);
         return;
     }
+    if (rejoin_wal_missing(&v->rejoin) && decide_auto_reinit(v, plan))
+        return;
     /* The rewind may have failed because its source is lost. This data can then be the last copy of some commits. */
     if (v->rejoin.rewind_failed_ms != 0 && from->silent_since_rewind && rejoin_may_replace_rewound(v)) {
         plan->also |= HA_HURRY;

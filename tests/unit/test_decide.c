@@ -412,7 +412,10 @@ static void test_switchover(void **state)
     assert_non_null(strstr(p.reason, "2097152 bytes behind"));
     n2->lsn = s.pg.flush_lsn = 64 << 20;
     s.v.switchover.lag_ms = NOW - 10;
+    s.v.switchover.due_ms = NOW - 11000;
     assert_int_equal(decide(&s).code, REASON_request_awaits_replay);
+    s.v.switchover.due_ms = NOW - 12000; /* before another brief lag could cancel it */
+    assert_int_equal(decide(&s).role, HA_STOP);
     s.v.switchover.due_ms = NOW - 1500;
 
     /* stopped: hand over only what the candidate has received */

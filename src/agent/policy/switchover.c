@@ -75,12 +75,24 @@ void switchover_advance(struct switchover *s, const struct ha_view *v, const str
 
 /* ---- the plan ---- */
 
+/* The end of a wait for the candidate's slots or replay. A candidate that has just received a batch job's WAL has the
+ * most to replay, so these waits begin anew when its lag has fallen. But they end before the wait for the lag does, or
+ * a brief lag at that time would cancel the request. */
+static uint64_t readiness_deadline_ms(const struct switchover *s, uint64_t since_ms, uint64_t wait_ms)
+{
+    enum { MARGIN_MS = 3000 };
+
+    return MIN(MAX(since_ms, s->lag_ms) + wait_ms, since_ms + SWITCHOVER_LAG_MS - MARGIN_MS);
+}
+
 /* Decides on a due request while the holder's PostgreSQL still runs: rejects it, waits for the candidate, or stops
  * PostgreSQL. */
 void decide_switchover(const struct ha_view *v, struct ha_plan *plan)
 {
     const char *action = v->request.kind == REQUEST_FAILOVER ? "manual failover" : "switchover";
     uint64_t since_ms = v->switchover.open_ms > v->switchover.due_ms ? v->switchover.open_ms : v->switchover.due_ms;
+    uint64_t slots_ms = readiness_deadline_ms(&v->switchover, since_ms, SWITCHOVER_SLOTS_MS);
+    uint64_t replay_ms = readiness_deadline_ms(&v->switchover, since_ms, SWITCHOVER_REPLAY_MS);
     const struct ha_peer *to, *lagging;
 
     plan->request_id = v->request.id;
@@ -123,17 +135,15 @@ void decide_switchover(const struct ha_view *v, struct ha_plan *plan)
         decide_no_candidate(v, plan, action);
         return;
     }
-    /* A candidate that has just received a batch job's WAL has the most to replay, so these waits begin anew. */
-    since_ms = MAX(since_ms, MIN(v->switchover.lag_ms, since_ms + SWITCHOVER_LAG_MS));
-    if (to->slots_trailing && v->now_ms < since_ms + SWITCHOVER_SLOTS_MS) {
+    if (to->slots_trailing && v->now_ms < slots_ms) {
         plan->also |= HA_HURRY;
-        wake_at(plan, since_ms + SWITCHOVER_SLOTS_MS);
+        wake_at(plan, slots_ms);
         say(plan, REASON_request_awaits_slots, action, to->name);
         return;
     }
     if (v->request.kind == REQUEST_SWITCHOVER && to->lsn > to->replayed_lsn + SWITCHOVER_REPLAY_BYTES &&
-        v->now_ms < since_ms + SWITCHOVER_REPLAY_MS && !v->pg->disk_full) {
-        wake_at(plan, since_ms + SWITCHOVER_REPLAY_MS);
+        v->now_ms < replay_ms && !v->pg->disk_full) {
+        wake_at(plan, replay_ms);
         say(plan, REASON_request_awaits_replay, action, to->name);
         return;
     }

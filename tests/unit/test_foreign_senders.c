@@ -215,6 +215,29 @@ static void test_the_loss_of_the_member_ends_no_report(void **state)
     stays(LONG_S, "{\"n2\":\"10.0.0.9\"}");
 }
 
+static void test_a_client_that_has_left_counts_until_a_member_catches_up(void **state)
+{
+    struct member_status stopped = {.state = PG_STOPPED, .data_known = true};
+    const char *report = "{\"n2\":\"10.0.0.9\"}";
+
+    (void)state;
+    pg.sync_names_set = true;
+    members[1].status = &stopped;
+    connect_as(3, "n3");
+    snprintf(pg.senders[0].sync_state, sizeof(pg.senders[0].sync_state), "quorum");
+    stuck[3] = true;
+    connect_as(9, "n2");
+    write_for(LONG_S);
+    expect(report);
+    pg.run = PG_RUN_STARTING; /* a backend has crashed */
+    disconnect(9);
+    stays(2, report);
+    pg.run = PG_RUN_UP;
+    stays(LONG_S, report);
+    stuck[3] = false;
+    stays(1, "");
+}
+
 static void test_members_that_differ_in_case(void **state)
 {
     (void)state;
@@ -228,6 +251,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_two_senders_of_one_name, healthy),
+        cmocka_unit_test_setup(test_a_client_that_has_left_counts_until_a_member_catches_up, healthy),
         cmocka_unit_test_setup(test_abandoned_connections_are_not_foreign, healthy),
         cmocka_unit_test_setup(test_a_late_confirmation_proves_nothing, healthy),
         cmocka_unit_test_setup(test_a_member_that_does_not_stream_from_here, healthy),

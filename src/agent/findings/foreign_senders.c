@@ -95,22 +95,48 @@ static void judge_sender(struct watched_sender *w, const struct foreign_senders 
     }
 }
 
+/* A foreign client that has just connected again is not proven yet, but its member does not claim it. */
+static bool is_trusted(const struct foreign_senders *all, int pid)
+{
+    return ANY_OF(all->list, all->nr, w, w->pid == pid && !w->foreign && w->claim == CLAIM_OWN);
+}
+
+/* Commits that only a foreign client has confirmed stay on one member's disk after that client has left. */
+static void track_departed(struct foreign_senders *all, const struct foreign_senders *before, const struct pg_facts *pg)
+{
+    struct watched_sender *departed = &all->departed;
+
+    EACH_OF(before->list, before->nr, w) {
+        bool is_gone = !ANY_OF(all->list, all->nr, now, now->pid == w->pid);
+
+        if (w->foreign && is_gone && w->confirmed_lsn > departed->confirmed_lsn)
+            *departed = *w;
+    }
+    if (!pg_is_open(pg))
+        return;
+    if (!pg->sync_names_set ||
+        ANY_OF(pg->senders, pg->senders_nr, s,
+               sender_is_awaited(s) && s->flush_lsn >= departed->confirmed_lsn && is_trusted(all, s->pid)))
+        *departed = (struct watched_sender){0};
+}
+
 void foreign_senders_advance(struct foreign_senders *all, const struct foreign_senders_input *in)
 {
     const struct pg_facts *pg = in->pg;
     struct foreign_senders before;
 
-    if (pg->run != PG_RUN_UP || pg->recovery) {
+    if (pg_role_known(pg) && pg->recovery) {
         all->nr = 0;
+        all->departed = (struct watched_sender){0};
         return;
     }
-    if (pg->query_ms == all->query_ms)
+    if (pg_is_open(pg) ? pg->query_ms == all->query_ms : all->nr == 0)
         return;
     assert(pg->senders_nr <= LENGTH_OF(all->list));
     before = *all;
     all->query_ms = pg->query_ms;
     all->nr = 0;
-    EACH_OF(pg->senders, pg->senders_nr, sender) {
+    EACH_OF(pg->senders, pg_is_open(pg) ? pg->senders_nr : 0, sender) {
         const struct named_member *member = member_named(in, sender->application_name);
 
         if (member != NULL)
@@ -118,22 +144,30 @@ void foreign_senders_advance(struct foreign_senders *all, const struct foreign_s
     }
     for (unsigned i = 0; i < all->nr; i++)
         judge_sender(&all->list[i], all, in);
+    track_departed(all, &before, pg);
+}
+
+static void add_address(json_t *found, const struct watched_sender *w)
+{
+    char addresses[REASON_LEN];
+
+    snprintf(addresses, sizeof(addresses), "%s", member_text(found, w->member));
+    text_append_item(addresses, sizeof(addresses), " or ", w->address);
+    json_add_text(found, w->member, addresses);
 }
 
 char *foreign_senders_text(const struct foreign_senders *all)
 {
     json_auto_t *found = NULL;
 
+    if (!all->departed.foreign && !ANY_OF(all->list, all->nr, w, w->foreign))
+        return NULL;
+    found = json_object();
     EACH_OF(all->list, all->nr, w) {
-        char addresses[REASON_LEN];
-
-        if (!w->foreign)
-            continue;
-        if (found == NULL)
-            found = json_object();
-        snprintf(addresses, sizeof(addresses), "%s", member_text(found, w->member));
-        text_append_item(addresses, sizeof(addresses), " or ", w->address);
-        json_add_text(found, w->member, addresses);
+        if (w->foreign)
+            add_address(found, w);
     }
-    return found != NULL ? json_dumps(found, JSON_COMPACT | JSON_SORT_KEYS) : NULL;
+    if (all->departed.foreign && json_object_get(found, all->departed.member) == NULL)
+        add_address(found, &all->departed);
+    return json_dumps(found, JSON_COMPACT | JSON_SORT_KEYS);
 }

@@ -11,6 +11,7 @@
  *
  *   unproven --- one of these proofs ---> foreign
  *   foreign ---- it has long been the only sender of its name, and the member streams from here ---> unproven
+ *   foreign ---- its connection ends ---> departed, and reported until a synchronous standby has what it confirmed
  *
  * Invariant S137: a sender becomes foreign only by confirming WAL that was written after it was first seen. */
 #ifndef PGQUORUM_FOREIGN_SENDERS_H
@@ -61,6 +62,7 @@ struct foreign_senders {
     uint64_t query_ms; /* of the status query that was judged last */
     unsigned nr;
     struct watched_sender list[MEMBERS_MAX];
+    struct watched_sender departed; /* the one that has confirmed the most; none unless it is `foreign` */
 };
 
 /* Judges the newest status query, unless it was judged before. */

@@ -58,9 +58,9 @@ void agent_run(struct agent *a)
     if (a->view.pg->run != PG_RUN_NONE || a->view.last.start_failed_ms != 0)
         a->requests.start_asked = a->view.asked.start = false;
     if (!a->view.asked.reinit)
-        agent_end_reinitialize(a); /* it was about a standby, or about the time before a major upgrade (S50) */
+        agent_end_reinitialize(a, true); /* it was about a standby, or about the time before a major upgrade (S50) */
     if (transition_sets_aside(&a->view.transition, a->view.name)) {
-        agent_end_reinitialize(a);
+        agent_end_reinitialize(a, true);
         agent_end_restart(a, ERR_CANCELED, "a restore or upgrade needs the data directory");
     }
     agent_follow_server(a);

@@ -106,14 +106,16 @@ void agent_run_restart(struct agent *a, enum restart_step step)
     agent_touch(a);
 }
 
-void agent_end_reinitialize(struct agent *a)
+void agent_end_reinitialize(struct agent *a, bool dropped)
 {
+    if (a->requests.reinit_asked)
+        a->requests.reinit_dropped = dropped;
     a->requests.reinit_asked = false;
 }
 
-bool agent_reinitialize_pending(const struct agent *a)
+bool agent_reinitialize_dropped(const struct agent *a)
 {
-    return a->requests.reinit_asked;
+    return a->requests.reinit_dropped;
 }
 
 int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errmsg)
@@ -139,6 +141,7 @@ int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errm
         a->cfg.postgres.cancel(a->cfg.postgres.ctx);
     }
     a->requests.reinit_asked = true;
+    a->requests.reinit_dropped = false;
     a->requests.reinit_from_leader = from_leader;
     a->requests.reinit_system_id = s->cluster.system_id;
     agent_note_operator(a);

@@ -13,6 +13,7 @@ struct agent_requests {
     struct restart_order scheduled; /* at_us 0: none */
     bool scheduled_had_turn;        /* a procedure was started for it */
     bool reinit_asked, reinit_from_leader;
+    bool reinit_dropped; /* the last request has ended without a base backup */
     uint64_t reinit_system_id; /* the cluster's system ID at the time of that request */
     bool start_asked;          /* the container has started, so PostgreSQL starts even in pause */
     bool stopping;
@@ -22,6 +23,6 @@ struct agent_requests {
 void agent_run_restart(struct agent *a, enum restart_step step);
 /* These complete a pending request, and do nothing if there is none. */
 void agent_end_restart(struct agent *a, int err, const char *words);
-void agent_end_reinitialize(struct agent *a);
+void agent_end_reinitialize(struct agent *a, bool dropped);
 
 #endif

@@ -50,7 +50,7 @@ static void agent_done_ok(struct agent *a, const struct pg_result *r)
         agent_callback_stopped(a);
         break;
     case PG_ORDER_CLONE:
-        agent_end_reinitialize(a);
+        agent_end_reinitialize(a, false);
         break;
     case PG_ORDER_CHECK_DIVERGENCE:
         if (a->memory.rejoin.wal_gone_lsn != 0 && a->view.rejoin.wal_gone_lsn == 0 &&

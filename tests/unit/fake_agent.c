@@ -444,7 +444,7 @@ bool agent_unschedule_restart(struct agent *a)
     return scheduled;
 }
 
-bool agent_reinitialize_pending(const struct agent *a)
+bool agent_reinitialize_dropped(const struct agent *a)
 {
     (void)a;
     return false;

@@ -796,7 +796,7 @@ static void test_status_primary(void **state)
         "\"new_value\": \"101\"}}, \"scheduled_restart\": {\"schedule\": \"" FUTURE
         "\", \"role\": \"primary\"}, \"patroni\": {\"version\": \"4.1.4\", \"scope\": \"batman\", "
         "\"name\": \"n0\"}, \"pgquorum\": {\"version\": \"" PGQUORUM_VERSION
-        "\", \"reason\": \"no action. I am a test\", \"reason_code\": \"leader\", \"epoch\": 1, \"reinit_pending\": false}}");
+        "\", \"reason\": \"no action. I am a test\", \"reason_code\": \"leader\", \"epoch\": 1, \"reinit_dropped\": false}}");
     json_decref(doc);
     rig_close(&rig);
 }
@@ -827,7 +827,7 @@ static void test_status_replica(void **state)
         "true, \"dcs_last_seen\": 1700000000, \"database_system_identifier\": "
         "\"7012345678901234567\", \"watchdog_failed\": true, \"patroni\": {\"version\": "
         "\"4.1.4\", \"scope\": \"batman\", \"name\": \"n0\"}, \"pgquorum\": {\"version\": "
-        "\"" PGQUORUM_VERSION "\", \"reason\": \"no action. I am a test\", \"reason_code\": \"leader\", \"epoch\": 2, \"reinit_pending\": false}}");
+        "\"" PGQUORUM_VERSION "\", \"reason\": \"no action. I am a test\", \"reason_code\": \"leader\", \"epoch\": 2, \"reinit_dropped\": false}}");
     json_decref(doc);
 
     rig.agent.facts.receiver_streaming = false;

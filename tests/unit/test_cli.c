@@ -1403,7 +1403,7 @@ static void reinit_waits_no_longer_for_a_dropped_request(void **state)
     on(f, "POST", "/reinitialize", 200, "reinitialize started", NULL);
     on(f, "GET", "/patroni", 200, "{\"state\": \"running\", \"postmaster_start_time\": \"1\"}", NULL);
     on(f, "GET", "/patroni", 200,
-       "{\"state\": \"running\", \"postmaster_start_time\": \"1\", \"pgquorum\": {\"reinit_pending\": false}}", NULL);
+       "{\"state\": \"running\", \"postmaster_start_time\": \"2\", \"pgquorum\": {\"reinit_dropped\": true}}", NULL);
     assert_run(f, 1, "", "reinit demo n2 --wait --force", NULL,
                "Error: n2 has dropped the request, and keeps its data. Its log says why.\n");
 }

@@ -156,8 +156,8 @@ int agent_schedule_restart(struct agent *a, const struct restart_order *order, c
 bool agent_unschedule_restart(struct agent *a);
 /* Clone anew, with from_leader by pg_basebackup from the leader whatever is configured (API POST /reinitialize): ERR_BUSY, ERR_INVALID with words in errmsg. */
 int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errmsg);
-/* That request is neither carried out nor dropped yet. */
-bool agent_reinitialize_pending(const struct agent *a);
+/* The last such request has ended without a base backup. */
+bool agent_reinitialize_dropped(const struct agent *a);
 /* As the primary, do not count on this synchronous standby for so long: it is to be removed. */
 void agent_let_go(struct agent *a, const char *name, uint64_t for_ms);
 

@@ -70,17 +70,17 @@ enum reinit_outcome { REINIT_RUNS,
                       REINIT_DROPPED };
 
 /* The order is carried out a moment later: what runs until then is the old copy, known by its start. A member before
- * 0.6.0 does not say whether the order is pending. */
+ * 0.6.0 does not say that it has dropped the order. */
 static enum reinit_outcome reinit_outcome(const struct cli *cli, const json_t *member)
 {
     json_auto_t *status = member_get_json(cli, member, "/patroni");
 
     reinit_progress(cli, member, status);
-    if (!member_is(status, "state", "running"))
-        return REINIT_RUNS;
-    if (!member_is(status, "postmaster_start_time", member_text(member, "old_start")))
+    if (member_flag(json_object_get(status, "pgquorum"), "reinit_dropped"))
+        return REINIT_DROPPED;
+    if (member_is(status, "state", "running") && !member_is(status, "postmaster_start_time", member_text(member, "old_start")))
         return REINIT_DONE;
-    return json_is_false(json_object_get(json_object_get(status, "pgquorum"), "reinit_pending")) ? REINIT_DROPPED : REINIT_RUNS;
+    return REINIT_RUNS;
 }
 
 static int reinit_wait(const struct cli *cli, json_t *members)

@@ -197,7 +197,7 @@ static json_t *document_ours(struct http *h)
     json_add_nonzero(ours, "timeline_floor", agent_state(h->agent)->transition.floor);
     document_upgrade(ours, &agent_state(h->agent)->transition);
     document_task(ours, self);
-    json_add(ours, "reinit_pending", json_boolean(agent_reinitialize_pending(h->agent)));
+    json_add(ours, "reinit_dropped", json_boolean(agent_reinitialize_dropped(h->agent)));
     local_status_document(h, ours);
     json_add(ours, "vip", vip_document(&self->vip));
     pgbouncer_document(ours, self);

@@ -1773,6 +1773,7 @@ static void test_walk(void **state)
 static void test_rewind_that_lacked_wal_is_tried_again(void **state)
 {
     struct ha_peer *primary;
+    struct scene s;
 
     (void)state;
     scene_init(&s);

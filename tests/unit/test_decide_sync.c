@@ -335,6 +335,15 @@ static void test_standby_asks_to_be_released(void **unused)
     assert_int_equal(decide(&s).role, HA_RESTART);
     s.v.sync.asked_ms = NOW - 5;
     assert_int_equal(decide(&s).role, HA_KEEP);
+
+    s.v.asked.restart = false;
+    s.v.asked.reinit = s.dynconf.sync_strict = true;
+    s.v.sync.quorum = 1;
+    s.v.sync.asked_ms = NOW - 2000;
+    listed(&s, "n3", 1000)->sync_usable = true;
+    assert_int_equal(decide(&s).role, HA_KEEP);
+    s.v.peers[s.v.peers_nr - 1].sync_usable = false; /* commits would wait for as long as the base backup does */
+    assert_int_equal(decide(&s).role, HA_STOP_IMMEDIATE);
 }
 
 int main(void)

@@ -8,6 +8,7 @@
 #include "pgquorum/agent/policy/upstream.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
+#include "pgquorum/base/array.h"
 
 enum {
     NOT_STREAMING_MS = 2000,   /* then a running standby is checked for divergence */
@@ -126,7 +127,8 @@ bool standby_stays_down(const struct ha_view *v)
  * would leave those commits on one disk, and so waits much longer. */
 bool standby_asks_release(const struct ha_view *v, struct ha_plan *plan)
 {
-    bool kept_for_good = v->dynconf->sync_strict && v->sync.quorum == 0; /* strict mode never drops its last standby */
+    bool has_relief = v->sync.quorum > 0 && ANY_OF(v->peers, v->peers_nr, p, p->fresh && p->sync_usable);
+    bool kept_for_good = v->dynconf->sync_strict && !has_relief; /* strict mode never drops its last standbys */
     bool deletes_a_copy = v->asked.reinit && !v->asked.stop && !kept_for_good;
     uint64_t until_ms = v->sync.asked_ms + (deletes_a_copy ? HAND_ON_MS : 2 * v->dynconf->loop_wait_ms);
 

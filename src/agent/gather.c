@@ -369,7 +369,7 @@ static void gather_postgres(const struct agent *a, struct ha_view *v)
     v->local.led_fork_lsn = candidate_fork_lsn(dcs_state(a->cfg.dcs), v->local.led_timeline);
     v->local.fork_lsn = candidate_fork_lsn(dcs_state(a->cfg.dcs), pg->timeline);
     if (pg->data == PG_DATA_USED)
-        v->local.promise = promise_next(dcs_state(a->cfg.dcs), v->name, control_timeline(&pg->control),
+        v->local.promise = promise_next(dcs_state(a->cfg.dcs), v->name, pg_data_timeline(pg),
                                         a->memory.salvage.checked_epoch);
     v->local.storage_stalled = !pg->storage_ok && pg->storage_ms != 0 &&
                          v->now_ms > pg->storage_ms + a->dynconf.storage_timeout_ms;

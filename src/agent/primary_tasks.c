@@ -159,7 +159,7 @@ static bool set_may_be_emptied(const struct ha_view *v)
  * It cannot be left to PostgreSQL, which spreads it over minutes: pgBackRest refuses a backup until it has ended. */
 static uint64_t checkpoint_due_ms(const struct agent_primary *primary, const struct ha_view *v)
 {
-    if (!v->pg->control.valid || v->pg->flush_lsn <= v->pg->control.redo_lsn + LARGE_CHECKPOINT_WAL)
+    if (v->pg->flush_lsn <= v->pg->checkpoint.redo_lsn + LARGE_CHECKPOINT_WAL)
         return 0;
     /* Only the checkpointer can release those commits, and it does not reload during a requested checkpoint. */
     if (set_may_be_emptied(v))
@@ -194,9 +194,7 @@ void agent_want_checkpoint(struct agent *a, uint64_t now_ms)
  * began the promotion. */
 static void agent_run_checkpoint(struct agent *a, const struct ha_view *v)
 {
-    if (!v->pg->control.valid)
-        return;
-    a->primary.checkpoint_pending = v->pg->control.timeline != v->pg->timeline;
+    a->primary.checkpoint_pending = v->pg->checkpoint.timeline != v->pg->timeline;
     if (a->primary.checkpoint_pending &&
         (a->primary.checkpoint_ms == 0 || v->now_ms >= a->primary.checkpoint_ms + CHECKPOINT_EVERY_MS))
         request_checkpoint(a, v->now_ms);

@@ -245,7 +245,7 @@ static bool agent_make_status(struct agent *a)
     s->state = status_state(a);
     s->role = status_role(a);
     s->system_id = pg->system_id;
-    s->timeline = pg->run == PG_RUN_UP ? pg->timeline : pg->control.valid ? pg->control.timeline
+    s->timeline = pg->run == PG_RUN_UP ? pg->timeline : pg->control.valid ? pg_checkpoint_timeline(pg)
                                                                           : 0;
     s->flush_lsn = pg->run == PG_RUN_UP && !pg->recovery ? pg->flush_lsn : 0;
     s->received_lsn = pg->recovery ? pg->received_lsn : 0;

@@ -61,7 +61,14 @@ static void fill_control(struct sim_pg *pg)
         .min_recovery_timeline = d->min_recovery_lsn == 0 ? 0 : pg_timeline(pg),
         .wal_segment_size = 16 << 20,
     };
+    pg->facts.checkpoint = (struct pg_checkpoint){0};
     pg->facts.system_id = d->system_id;
+}
+
+static void fill_checkpoint(struct sim_pg *pg)
+{
+    control_outdate(&pg->facts.control);
+    pg->facts.checkpoint = (struct pg_checkpoint){pg->data.control_timeline, pg->data.checkpoint_lsn};
 }
 
 static void fill_senders(struct sim_pg *pg)
@@ -171,8 +178,7 @@ static void fill(struct sim_pg *pg)
         d->min_recovery_lsn = d->replay_lsn;
         d->control_timeline = pg_timeline(pg);
     }
-    if (f->control.valid)
-        f->control.timeline = d->control_timeline;
+    fill_checkpoint(pg);
     f->epoch_loaded = pg->epoch;
     if (pg->node->sim->restore.floor != 0 && !pg->recovery)
         snprintf(f->last_archived.name, sizeof(f->last_archived.name), "%08X0000000000000001", f->timeline);
@@ -240,7 +246,7 @@ static void fill_from_files(struct sim_pg *pg)
     f->recovery = pg->recovery;
     f->receiver_streaming = pg->recovery && pg->streaming;
     f->timeline = pg_timeline(pg);
-    f->control.timeline = pg->data.control_timeline;
+    fill_checkpoint(pg);
     f->query_failing = true;
     f->files_ms = pg_local(pg);
     f->copies_timeline = pg->wants_logical && pg->data.logical.made != 0 ? pg->data.logical.timeline : UINT32_MAX;
@@ -306,6 +312,8 @@ static void sees_server(struct sim_pg *pg)
     pg->control_note.shut_down = f->control.state == PG_CONTROL_SHUTDOWN;
     pg->control_note.checkpoint_lsn = f->control.checkpoint_lsn;
     pg->control_note.open_before = f->open_server;
+    if (f->order != PG_ORDER_LOOK)
+        control_outdate(&f->control);
     f->open_server = pg->life;
     f->pid = (int)(1000 + pg->life);
     f->start_ticks = pg->started_ms + 1;

@@ -166,7 +166,9 @@ static void test_only_a_successors_position_proves_delivery(void **state)
     (void)state;
     s.pg.control = (struct pg_control){
         .valid = true, .state = PG_CONTROL_SHUTDOWN, .timeline = near->timeline, .checkpoint_lsn = BEHIND};
+    control_outdate(&s.pg.control);
     assert_false(stop_senders_have_delivered(&s.v)); /* an earlier shutdown */
+    s.pg.control.state = PG_CONTROL_SHUTDOWN;
     s.pg.control.checkpoint_lsn = END + 40;
     assert_false(stop_senders_have_delivered(&s.v));
     near->lsn = END + 160;

@@ -168,6 +168,11 @@ enum pg_summaries {
 
 enum { PROVENANCE_LEN = NAME_LEN + 192 };
 
+struct pg_checkpoint {
+    uint32_t timeline;
+    uint64_t redo_lsn;
+};
+
 struct pg_facts {
     struct pg_tls tls;
     enum pg_data data;
@@ -183,7 +188,10 @@ struct pg_facts {
     bool purge_deletes_data;
     struct reinit_record reinits;
     uint64_t system_id; /* of the data directory, 0 unknown */
-    struct pg_control control; /* read when stopped, after stops and before starts */
+    /* As last read. A start, and each answer of the running server, make its state unknown and its positions 0. Its
+     * timelines stay, as lower bounds. After the server's end it is not valid until it has been read again. */
+    struct pg_control control;
+    struct pg_checkpoint checkpoint; /* the latest that a running server has shown since `control` was read; 0 none */
     uint64_t wal_end_lsn;      /* of a server that stays stopped; 0 not read yet */
     uint32_t wal_end_timeline;
     uint64_t wal_end_commit_us; /* the last commit before that end; 0: none was found */
@@ -300,6 +308,19 @@ static inline uint64_t pg_position_ms(const struct pg_facts *facts)
 static inline bool pg_role_known(const struct pg_facts *facts)
 {
     return facts->run == PG_RUN_UP && pg_position_ms(facts) != 0;
+}
+
+static inline uint32_t pg_checkpoint_timeline(const struct pg_facts *facts)
+{
+    return facts->checkpoint.timeline > facts->control.timeline ? facts->checkpoint.timeline : facts->control.timeline;
+}
+
+/* The newest timeline that this data is known to have written or replayed. */
+static inline uint32_t pg_data_timeline(const struct pg_facts *facts)
+{
+    uint32_t timeline = control_timeline(&facts->control);
+
+    return facts->checkpoint.timeline > timeline ? facts->checkpoint.timeline : timeline;
 }
 
 /* It is seen to accept writes. ha_view_writable() also covers a server that may. */

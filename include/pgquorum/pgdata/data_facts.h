@@ -46,6 +46,13 @@ static inline uint32_t control_timeline(const struct pg_control *control)
     return control->min_recovery_timeline > control->timeline ? control->min_recovery_timeline : control->timeline;
 }
 
+/* A running server changes the state and the positions. */
+static inline void control_outdate(struct pg_control *control)
+{
+    control->state = PG_CONTROL_UNKNOWN;
+    control->checkpoint_lsn = control->redo_lsn = control->min_recovery_lsn = 0;
+}
+
 /* One line of PostgreSQL's own timeline history for the `history` record. */
 struct pg_history_line {
     uint32_t timeline;

@@ -324,7 +324,7 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
         /* A starting standby may need the WAL of a new leader to become consistent. A crashed primary does not,
          * and that WAL would hide what its own lacks. */
         if (held_elsewhere && v->pg->order == PG_ORDER_START_STANDBY && v->pg->run == PG_RUN_STARTING &&
-            !(v->own_wal.wrote && v->pg->control.state == PG_CONTROL_IN_PRODUCTION) && ha_upstream(v, &plan->upstream))
+            !(v->own_wal.wrote && v->own_wal.unrecovered) && ha_upstream(v, &plan->upstream))
             plan->role = HA_FOLLOW;
     } else if (v->lock.ours && v->lock.phase == LOCK_SEALED) {
         decide_sealed_holder(v, plan);

@@ -6,7 +6,6 @@
 #include "pgquorum/agent/policy/event.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
-#include "pgquorum/pgdata/data_facts.h"
 
 #include <assert.h>
 #include <sys/param.h>
@@ -23,9 +22,9 @@ static uint32_t holder_timeline(const struct ha_view *v)
 }
 
 /* pg_facts.timeline is that of the newest WAL here, which replay may never reach. */
-static uint32_t replay_timeline(const struct fork_gate *g, const struct pg_control *control)
+static uint32_t replay_timeline(const struct fork_gate *g, const struct pg_facts *pg)
 {
-    return control->valid ? MAX(g->timeline, control_timeline(control)) : g->timeline;
+    return pg->control.valid ? MAX(g->timeline, pg_data_timeline(pg)) : g->timeline;
 }
 
 static bool streams(const struct ha_view *v)
@@ -41,7 +40,7 @@ static bool ends_before_fork(const struct fork_gate *g, const struct ha_view *v)
     uint64_t fork_lsn = v->local.fork_lsn > v->lock.grant_lsn ? v->local.fork_lsn : v->lock.grant_lsn;
 
     return pg_role_known(pg) && pg->received_lsn != 0 && decide_own_lsn(pg) <= fork_lsn &&
-           pg->timeline == v->lock.grant_timeline && replay_timeline(g, &pg->control) == pg->timeline;
+           pg->timeline == v->lock.grant_timeline && replay_timeline(g, pg) == pg->timeline;
 }
 
 static bool is_settled(const struct fork_gate *g, const struct ha_view *v)
@@ -50,7 +49,7 @@ static bool is_settled(const struct fork_gate *g, const struct ha_view *v)
                         v->pg->timeline >= holder_timeline(v);
 
     return v->lock.ours || v->dynconf->standby_cluster != NULL || v->config.nostream ||
-           g->open_epoch == v->lock.epoch || replay_timeline(g, &v->pg->control) >= holder_timeline(v) ||
+           g->open_epoch == v->lock.epoch || replay_timeline(g, v->pg) >= holder_timeline(v) ||
            has_followed || ends_before_fork(g, v);
 }
 

@@ -58,15 +58,12 @@ static void load(struct provenance *p, const char *name, const char text[PROVENA
 
 /* ---- what happens to the data ---- */
 
-/* Somebody may have put standby.signal back, so pg_control decides. But once this agent has run the data as a standby,
- * its copy of pg_control can be from before that start. */
+/* Somebody may have put standby.signal back, so pg_control decides. */
 static bool has_left_recovery(const struct pg_facts *pg)
 {
-    bool has_run = pg->run != PG_RUN_NONE || pg->server_version != 0;
-
     if (pg_role_known(pg))
         return !pg->recovery;
-    return pg->order == PG_ORDER_NONE && !(pg->standby_signal && has_run) && pg->control.valid &&
+    return pg->order == PG_ORDER_NONE && pg->control.valid &&
            (pg->control.state == PG_CONTROL_IN_PRODUCTION || pg->control.state == PG_CONTROL_SHUTDOWN);
 }
 

@@ -69,7 +69,7 @@ static bool archive_works(const struct pg_facts *pg)
 
 static bool is_unclean(const struct pg_facts *pg)
 {
-    return pg->control.valid && pg->control.state != PG_CONTROL_SHUTDOWN;
+    return pg->run == PG_RUN_NONE && pg->control.valid && pg->control.state != PG_CONTROL_SHUTDOWN;
 }
 
 /* ---- the state machine ---- */

@@ -142,9 +142,6 @@ bool stop_senders_have_delivered(const struct ha_view *v)
 
     if (v->pg->run != PG_RUN_STOPPING || !control->valid || control->state != PG_CONTROL_SHUTDOWN)
         return false;
-    /* Until pg_control has been read again, it shows the shutdown before this server's start. */
-    if (control->checkpoint_lsn < v->pg->flush_lsn)
-        return false;
     return ANY_OF(v->peers, v->peers_nr, p,
                   may_succeed(v, p) && p->timeline == control->timeline && p->lsn >= control->checkpoint_lsn);
 }

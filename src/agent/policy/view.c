@@ -29,13 +29,9 @@ const struct ha_peer *ha_view_stranded(const struct ha_view *v, uint64_t *ret_ls
 
 uint32_t ha_view_timeline(const struct ha_view *v)
 {
-    const struct pg_control *control = &v->pg->control;
-
     if (pg_role_known(v->pg))
         return v->pg->timeline;
-    if (!control->valid)
-        return 0;
-    return control->min_recovery_timeline > control->timeline ? control->min_recovery_timeline : control->timeline;
+    return v->pg->control.valid ? pg_data_timeline(v->pg) : 0;
 }
 
 uint64_t ha_view_stop_lsn(const struct ha_view *v)

@@ -82,7 +82,6 @@ static void gone(struct pg *pg)
 {
     bool ordered = pg->process.ordered;
     bool shut_down = !ordered && pg->process.shut_down;
-    bool crashed_primary = !ordered && !shut_down && pg->facts.run == PG_RUN_UP && !pg->facts.recovery;
     /* A program more would only make the hand-over slower. */
     bool read_by_order = pg->op.running && pg->op.order.kind == PG_ORDER_STOP && pg->op.abort_err == 0;
 
@@ -95,7 +94,7 @@ static void gone(struct pg *pg)
     pg->facts.crashed = !ordered;
     pg->facts.shut_down = shut_down;
     pg_run_move(pg, PG_RUN_NONE);
-    control_server_gone(pg, crashed_primary, read_by_order);
+    control_server_gone(pg, read_by_order);
     if (pg->op.running && pg->op.order.kind == PG_ORDER_PROMOTE && pg->op.child != NULL)
         op_cancel(pg, ERR_CHILD); /* pre_promote may take its time, but there is nothing to promote any more */
     pg_changed(pg);

@@ -632,7 +632,7 @@ static enum slot_condition copy(struct planner *p, const struct slot_status *the
 {
     if (!can_be_copied(p, theirs))
         return SLOT_ABSENT;
-    if (theirs->restart_lsn + SLOT_WAL_FETCH < p->v->pg->control.redo_lsn)
+    if (theirs->restart_lsn + SLOT_WAL_FETCH < p->v->pg->checkpoint.redo_lsn)
         return SLOT_WAL_MISSING; /* WAL since the last restartpoint is here for sure; some more is fetched */
     want_restart(p, theirs);
     return SLOT_TURN;

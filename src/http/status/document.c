@@ -156,7 +156,7 @@ static json_t *document_data(const struct pg_facts *facts)
     uint64_t lsn;
     bool exact;
 
-    if (facts->run == PG_RUN_UP || !facts->control.valid)
+    if (facts->run == PG_RUN_UP || !facts->control.valid || facts->control.state == PG_CONTROL_UNKNOWN)
         return NULL;
     control_position(&facts->control, &timeline, &lsn, &exact);
     return json_pack("{s:I, s:I, s:b, s:{s:I, s:I}}", "timeline", (json_int_t)timeline, "location", (json_int_t)lsn, "exact",

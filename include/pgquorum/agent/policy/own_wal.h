@@ -30,6 +30,7 @@ struct own_wal {
     unsigned restarts;     /* to fetch the damaged record again */
     uint64_t restarted_ms;
     bool wrote;          /* this data was the primary's on that timeline, and has not been shut down cleanly */
+    bool unrecovered;    /* its last start found, or its next will find, the pg_control of a running primary */
     bool lost;           /* that primary's WAL was damaged: its tables may have changes that no WAL describes */
     bool copied;         /* the data is a base backup, or was rewound, and has not been a primary's since */
     uint64_t ahead_ms;   /* since when replay stands beyond the end of its primary's WAL; 0 it does not */

@@ -275,7 +275,7 @@ static void op_answered(struct pg *pg, int err)
     if (f->install) {
         log_installed(pg, f);
         if (!f->present && !self(pg)->timed_out && self(pg)->segment[0] != '\0')
-            op_install(pg, control_timeline(&pg->facts.control));
+            op_install(pg, pg_data_timeline(&pg->facts));
         else
             op_return(pg, 0);
         return;
@@ -310,7 +310,7 @@ static void op_looked(struct pg *pg, int err)
  * server that gets the file while it runs compares the fork with its position. */
 static void op_install(struct pg *pg, uint32_t id)
 {
-    uint32_t own = control_timeline(&pg->facts.control), size = pg->facts.control.wal_segment_size;
+    uint32_t own = pg_data_timeline(&pg->facts), size = pg->facts.control.wal_segment_size;
     struct fetch_task f;
 
     self(pg)->segment[0] = '\0';

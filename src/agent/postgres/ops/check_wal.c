@@ -148,7 +148,7 @@ static void begin(struct pg *pg, int err)
 
     if (op_return_if_error(pg, err))
         return;
-    if (order->lsn == 0) /* the agent may not have read pg_control since the crash */
+    if (order->lsn == 0)
         order->timeline = control_timeline(control);
     read_step(pg, (struct wal_position){order->timeline, order->lsn != 0 ? order->lsn : control->redo_lsn, 0});
 }
@@ -157,7 +157,7 @@ void order_check_wal(struct pg *pg)
 {
     assert(pg->op.order.lsn_end != 0);
     op_enter(pg, NULL, op_end);
-    if (pg->op.order.lsn == 0 || pg->control.wal_block_size == 0)
+    if (!pg->facts.control.valid || (pg->op.order.lsn == 0 && pg->facts.control.redo_lsn == 0))
         seq_control(pg, begin);
     else
         begin(pg, 0);

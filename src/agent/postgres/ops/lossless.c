@@ -30,7 +30,7 @@ static void scan_from(struct pg *pg, uint64_t start, op_next next)
  * sure to begin. Returns 0 if no attempt is left. */
 static uint64_t lossless_start(const struct pg *pg)
 {
-    uint64_t lsn = pg->op.order.lsn, redo_lsn = pg->control.control.redo_lsn;
+    uint64_t lsn = pg->op.order.lsn, redo_lsn = pg->facts.control.redo_lsn;
 
     if (self(pg)->attempt == 2)
         return redo_lsn <= lsn ? redo_lsn : 0;

@@ -75,7 +75,7 @@ static void stop_signal(struct pg *pg, int err)
         pg_run_move(pg, PG_RUN_STOPPING);
         process_signal(pg, self(pg)->immediate ? SIGQUIT : SIGINT);
         op_limit(pg, 0); /* policy/hang.c ends a stop that makes no progress */
-        control_watch_stop(pg);
+        control_read_later(pg);
         pg_changed(pg);
     }
     op_until(pg, stopped, 0, stop_ended);

@@ -33,49 +33,47 @@ void control_set(struct pg *pg, const struct controldata *data)
 {
     pg->control = *data;
     pg->facts.control = data->control;
+    pg->facts.checkpoint = (struct pg_checkpoint){0};
     pg->facts.system_id = data->control.system_id;
 }
 
 void control_set_checkpoint(struct pg *pg, uint32_t timeline, uint64_t redo_lsn)
 {
-    pg->facts.control.timeline = timeline;
-    pg->facts.control.redo_lsn = redo_lsn;
-}
-
-void control_server_started(struct pg *pg)
-{
-    pg->facts.limits_short = false;
+    control_outdate(&pg->facts.control);
+    pg->facts.checkpoint = (struct pg_checkpoint){.timeline = timeline, .redo_lsn = redo_lsn};
 }
 
 static void control_timer_cb(uv_timer_t *timer)
 {
     struct pg *pg = timer->data;
 
-    if (pg->facts.run == PG_RUN_STOPPING || pg->facts.run == PG_RUN_NONE)
+    if (pg->facts.run != PG_RUN_UP)
         control_refresh(pg);
 }
 
-void control_server_gone(struct pg *pg, bool crashed_primary, bool read_by_order)
+void control_read_later(struct pg *pg)
 {
-    struct pg_control *control = &pg->facts.control;
+    uv_timer_start(&pg->control_watch.timer, control_timer_cb, CONTROL_AGAIN_MS, 0);
+}
 
-    control->valid = control->valid && crashed_primary;
-    if (control->valid) {
-        control->state = PG_CONTROL_IN_PRODUCTION;
-        if (control->min_recovery_timeline < pg->facts.timeline) /* the checkpoint after its promotion may be missing */
-            control->min_recovery_timeline = pg->facts.timeline;
-        pg->control.control = *control;
-    }
+void control_server_started(struct pg *pg)
+{
+    pg->facts.limits_short = false;
+    if (pg->process.child == NULL) /* an adopted server had started before the last read */
+        return;
+    control_outdate(&pg->facts.control);
+    pg->control_watch.again = pg->control_watch.child != NULL;
+    control_read_later(pg);
+}
+
+void control_server_gone(struct pg *pg, bool read_by_order)
+{
+    pg->facts.control.valid = false;
     uv_timer_stop(&pg->control_watch.timer);
     if (read_by_order)
         return;
     uv_update_time(pg->loop); /* ending what was left of the server has taken a while */
-    uv_timer_start(&pg->control_watch.timer, control_timer_cb, control->valid ? CONTROL_AGAIN_MS : CONTROL_SOON_MS, 0);
-}
-
-void control_watch_stop(struct pg *pg)
-{
-    uv_timer_start(&pg->control_watch.timer, control_timer_cb, CONTROL_AGAIN_MS, 0);
+    uv_timer_start(&pg->control_watch.timer, control_timer_cb, CONTROL_SOON_MS, 0);
 }
 
 /* Whether a limit is now higher than at this standby's start. Replay writes the primary's limits into pg_control. */
@@ -109,7 +107,7 @@ static void control_cb(void *ctx, const struct child_result *result)
     pg->control_watch.child = NULL;
     if (pg->closing)
         return;
-    if (pg->control_watch.again) { /* the server ended meanwhile */
+    if (pg->control_watch.again) { /* the server has started or ended meanwhile */
         pg->control_watch.again = false;
         control_refresh(pg);
         return;
@@ -119,13 +117,16 @@ static void control_cb(void *ctx, const struct child_result *result)
     } else if (run == PG_RUN_NONE || run == PG_RUN_STOPPING) {
         control_set(pg, &data);
         pg_changed(pg);
-    } else if (run == PG_RUN_UP && pg->facts.recovery && pg->facts.replay_paused && limits_grew(&pg->control, &data)) {
+    } else if (run == PG_RUN_STARTING) { /* pg->control keeps the limits that the server has started with */
+        pg->facts.control = data.control;
+        pg_changed(pg);
+    } else if (pg->facts.recovery && pg->facts.replay_paused && limits_grew(&pg->control, &data)) {
         pg->facts.limits_short = true;
         pg_changed(pg);
     }
     senders_check(pg);
     if (pg->facts.run == PG_RUN_STOPPING)
-        control_watch_stop(pg);
+        control_read_later(pg);
 }
 
 void control_refresh(struct pg *pg)

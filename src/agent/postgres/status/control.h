@@ -25,11 +25,11 @@ void control_server_started(struct pg *pg);
 /* Read pg_control in the background. */
 void control_refresh(struct pg *pg);
 /* The server has ended. pg_control is read again, but not at once: starting a program holds up the loop, and a new
- * primary may be waiting for this node. Until then, what is known of a crashed primary is good enough. */
-void control_server_gone(struct pg *pg, bool crashed_primary, bool read_by_order);
-/* Reads pg_control repeatedly during a stop. It may show "shut down" long before the server exits, while WAL is
- * archived. */
-void control_watch_stop(struct pg *pg);
+ * primary may be waiting for this node. */
+void control_server_gone(struct pg *pg, bool read_by_order);
+/* Reads pg_control in a second, unless the server is up then. During a stop that repeats, since the file may show
+ * "shut down" long before the server exits, while WAL is archived. */
+void control_read_later(struct pg *pg);
 /* Called after each status query. Sets facts.limits_short if replay has paused because the primary has raised a limit
  * such as max_connections. */
 void limits_check(struct pg *pg);

@@ -162,7 +162,7 @@ static void publish(struct pg *pg, const struct inspect_task *inspect)
                                  "subtransactions was open at its last checkpoint; it can still be promoted");
     }
     monitor_files_read(pg, &reading);
-    control_set_checkpoint(pg, control->timeline, pg->facts.control.redo_lsn);
+    control_set_checkpoint(pg, control->timeline, control->redo_lsn);
     pg->facts.files_ms = status->began_ms;
     pg_run_move(pg, PG_RUN_UP);
     if (started)

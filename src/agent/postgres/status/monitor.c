@@ -316,8 +316,7 @@ static void read_status(struct pg *pg)
         facts->timeline = received_timeline;
     else if (facts->timeline < found)
         facts->timeline = found;
-    if (facts->control.valid) /* shows when the checkpoint after a promotion is done */
-        control_set_checkpoint(pg, (uint32_t)monitor_number(pg, COL_CONTROL_TIMELINE), monitor_lsn(pg, COL_REDO));
+    control_set_checkpoint(pg, (uint32_t)monitor_number(pg, COL_CONTROL_TIMELINE), monitor_lsn(pg, COL_REDO));
     facts->epoch_loaded = monitor_number(pg, COL_EPOCH);
     pg->summarizer.failing = monitor_bool(pg, COL_SUMMARIZER_FAILING);
     facts->archive_recovery = facts->recovery && !facts->receiver_streaming && monitor_text(pg, COL_RESTORE)[0] != '\0';

@@ -293,8 +293,7 @@ static void test_crash_rest(void **state)
     s.pg.crashed = true;
     s.v.crash.down_ms = NOW - 50;
     s.v.crash.phase = CRASH_SENDING_TAIL;
-    s.v.crash.tail_lsn = 1200;
-    s.v.crash.tail_timeline = 3;
+    s.v.crash.tail = (struct final_position){.timeline = 3, .lsn = 1200, .needs_replay = true};
     s.v.crash.tail_ms = NOW - 20;
     p = decide(&s);
     assert_int_equal(p.role, HA_KEEP);
@@ -423,7 +422,7 @@ static void test_switchover(void **state)
     s.pg.run = PG_RUN_NONE;
     s.v.switchover.phase = SWITCHOVER_HANDING_OVER;
     s.v.switchover.stop_ms = NOW - 100;
-    s.v.last.stopped_lsn = 2000;
+    s.v.last.stopped = (struct final_position){.timeline = 3, .lsn = 2000};
     p = decide(&s);
     assert_false(p.also & HA_RELEASE);
     n2->lsn = 2000;
@@ -679,7 +678,7 @@ static void test_switchover_slots(void **state)
     s.v.switchover.phase = SWITCHOVER_HANDING_OVER;
     s.v.switchover.stop_ms = NOW - 3000; /* a slow stop does not use up the wait */
     s.v.switchover.down_ms = NOW - 100;
-    s.v.last.stopped_lsn = 1000;
+    s.v.last.stopped.lsn = 1000;
     assert_false(decide(&s).also & HA_RELEASE);
     n3->lsn = 1000;
     assert_string_equal(decide(&s).successor, "n3");
@@ -1076,7 +1075,7 @@ static void test_dead_guard(void **state)
     p = decide(&s);
     assert_int_equal(p.role, HA_STOP);
     s.pg.run = PG_RUN_NONE;
-    s.v.last.stopped_lsn = 1000;
+    s.v.last.stopped.lsn = 1000;
     assert_true(decide(&s).also & HA_RELEASE);
     scene_standby(&s);
     s.v.local.guard_dead = true;
@@ -1297,7 +1296,7 @@ static void test_stopping(void **state)
     assert_int_equal(p.role, HA_STOP);
     assert_true(p.also & HA_HOLD);
     s.pg.run = PG_RUN_NONE;
-    s.v.last.stopped_lsn = 500;
+    s.v.last.stopped.lsn = 500;
     p = decide(&s);
     assert_true(p.also & HA_RELEASE);
     assert_int_equal(p.lsn, 500);

@@ -363,7 +363,7 @@ static void test_crash_tail_ends(void **state)
     const struct pg_result tail = {.finding = PG_FOUND_MORE, .rest = {.lsn = 1000, .len = 200, .timeline = 3}};
 
     assert_int_equal(crash_and_check(tail), CRASH_SENDING_TAIL);
-    assert_int_equal(s.v.crash.tail_lsn, 1200);
+    assert_int_equal(s.v.crash.tail.lsn, 1200);
     recover();
     assert_int_equal(s.v.crash.phase, CRASH_UNPROVEN);
     as_primary(state);

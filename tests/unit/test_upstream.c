@@ -448,13 +448,13 @@ static void test_crash_loop(void **state)
     plan = decide(&s);
     assert_int_equal(plan.role, HA_STOP);
     s.pg.run = PG_RUN_NONE;
-    s.v.last.stopped_lsn = 1100;
+    s.v.last.stopped.lsn = 1100;
     plan = decide(&s);
     assert_true(plan.also & HA_RELEASE);
     assert_int_equal(plan.lsn, 1100);
     /* Dead once more: started again, to bring its last writes over; in the end without. */
     s.pg.crashed = true;
-    s.v.last.stopped_lsn = 0;
+    s.v.last.stopped.lsn = 0;
     s.v.crash.down_ms = NOW - 5000;
     s.v.crash.phase = CRASH_UNPROVEN;
     assert_int_equal(decide(&s).role, HA_START_PRIMARY);

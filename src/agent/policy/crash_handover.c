@@ -68,8 +68,7 @@ static void checked(struct crash_handover *c, const struct ha_event *e)
         c->phase = CRASH_LOSSLESS;
     } else if (e->kind == EVENT_SUCCEEDED && r->rest.len > 0) {
         c->phase = CRASH_SENDING_TAIL;
-        c->tail_lsn = r->rest.lsn + r->rest.len;
-        c->tail_timeline = r->rest.timeline;
+        c->tail = (struct final_position){r->rest.timeline, r->rest.lsn + r->rest.len, .needs_replay = true};
         c->tail_ms = e->now_ms;
     }
 }
@@ -99,14 +98,9 @@ static bool recovery_is_better(const struct ha_view *v, const struct ha_peer *p)
     return !holder_leaves(v) && p->unfit > (v->local.unfit & ~(unsigned)UNFIT_SESSIONS);
 }
 
-/* A primary that has crashed or was killed during a switchover or failover goes to the member that the operator has
- * named. */
 static bool may_take_over(const struct ha_view *v, const struct ha_peer *p)
 {
-    if (!switchover_begun(&v->switchover) || v->request.candidate[0] == 0)
-        return eligible_for(v, p, LEAD_HANDOVER) && !recovery_is_better(v, p);
-    return strcmp(p->name, v->request.candidate) == 0 &&
-           eligible_for(v, p, v->request.kind == REQUEST_FAILOVER ? LEAD_FAILOVER : LEAD_HANDOVER);
+    return decide_may_succeed(v, p) && !recovery_is_better(v, p);
 }
 
 /* No handover loses WAL, so fitness (S70) and the site (S84) count for more than the position. */
@@ -138,13 +132,12 @@ static bool crashed_rest(const struct ha_view *v, struct ha_plan *plan)
     if (v->crash.phase != CRASH_SENDING_TAIL)
         return false;
     EACH_OF(v->peers, v->peers_nr, p) {
-        if (may_take_over(v, p) && p->after_crash && p->timeline == v->crash.tail_timeline &&
-            p->replayed_lsn >= v->crash.tail_lsn && !waits_for_first_choice(v, p) &&
-            (to == NULL || better_successor(p, to)))
+        if (may_take_over(v, p) && p->after_crash && last_wal_share(&v->crash.tail, p) != LACKS_COMMITS &&
+            !waits_for_first_choice(v, p) && (to == NULL || better_successor(p, to)))
             to = p;
     }
     if (to != NULL) {
-        decide_release(v, plan, to->name, v->crash.tail_lsn);
+        decide_release(v, plan, to->name, v->crash.tail.lsn);
         say(plan, REASON_crash_handover_with_tail, to->name);
         return true;
     }

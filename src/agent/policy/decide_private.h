@@ -83,6 +83,10 @@ void decide_race(const struct ha_view *v, struct ha_plan *plan);
 const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only);
 /* If the request has no candidate, one that streams and is only too far behind; else NULL. */
 const struct ha_peer *decide_lagging_candidate(const struct ha_view *v);
+/* The primary stops, or has stopped, for a request that names its successor. */
+bool decide_has_named_successor(const struct ha_view *v);
+/* Whether the holder may hand over to this member, once that has the last WAL. */
+bool decide_may_succeed(const struct ha_view *v, const struct ha_peer *p);
 /* Sets the reason for refusing the pending request, with the obstacle of each candidate. */
 void decide_no_candidate(const struct ha_view *v, struct ha_plan *plan, const char *action);
 /* Another member would win the election if this node released the lock. */

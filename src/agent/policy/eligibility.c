@@ -177,7 +177,7 @@ static uint64_t lag_reference(const struct ha_view *v, const struct ha_peer *p,
     if (v->lock.ours) {
         if ((1U << purpose & BEGIN) != 0)
             return v->pg->recovery ? decide_own_lsn(v->pg) : v->pg->flush_lsn;
-        lsn = v->last.stopped_lsn != 0 ? v->last.stopped_lsn : MAX(lsn, v->pg->flush_lsn);
+        lsn = v->last.stopped.lsn != 0 ? v->last.stopped.lsn : MAX(lsn, v->pg->flush_lsn);
         if (v->pg->crashed || (v->pg->run != PG_RUN_UP && !p->streaming))
             return lsn;
     }
@@ -308,8 +308,9 @@ static unsigned count_better_candidates(const struct ha_view *v, const struct ha
 
 bool eligibility_has_released_wal(const struct ha_view *v, const struct ha_peer *p)
 {
-    return v->lock.phase == LOCK_FREE && v->lock.released && v->lock.release_lsn != 0 &&
-           p->lsn >= v->lock.release_lsn && p->timeline == v->lock.release_timeline;
+    struct final_position final = {.timeline = v->lock.release_timeline, .lsn = v->lock.release_lsn};
+
+    return v->lock.phase == LOCK_FREE && v->lock.released && last_wal_share(&final, p) != LACKS_COMMITS;
 }
 
 /* Whether enough synchronous standbys confirm that they are not ahead of `p`. In quorum mode a commit may be on only

@@ -123,7 +123,7 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     if (decide_unfit_to_hold(v) != NULL && decide_failover_possible(v)) {
-        decide_release(v, plan, "", v->last.stopped_lsn);
+        decide_release(v, plan, "", v->last.stopped.lsn);
         say(plan, REASON_released_unfit, decide_unfit_to_hold(v));
         return;
     }
@@ -146,7 +146,7 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
     }
     if (v->dynconf->pause) {
         if (v->lock.unenforced || v->lease.valid) {
-            decide_release(v, plan, "", v->last.stopped_lsn);
+            decide_release(v, plan, "", v->last.stopped.lsn);
             say(plan, REASON_paused_released);
         } else {
             say(plan, REASON_paused_lease_expired);
@@ -155,7 +155,7 @@ static void holder_stopped(const struct ha_view *v, struct ha_plan *plan)
     }
     if (ha_recent(v, v->last.start_failed_ms) || (v->last.start_deadline_ms != 0 && v->now_ms >= v->last.start_deadline_ms)) {
         if (decide_failover_possible(v)) {
-            decide_release(v, plan, "", v->last.stopped_lsn);
+            decide_release(v, plan, "", v->last.stopped.lsn);
             say(plan, REASON_released_start_failed);
             return;
         }
@@ -406,6 +406,6 @@ void decide_sealed_holder(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_stopping_revoked);
         return;
     }
-    decide_release(v, plan, "", v->last.stopped_lsn);
+    decide_release(v, plan, "", v->last.stopped.lsn);
     say(plan, REASON_released_revoked);
 }

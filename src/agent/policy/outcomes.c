@@ -41,7 +41,7 @@ static void observe(struct outcomes *o, const struct ha_view *v)
     if (o->clone_failures == 0)
         o->old_data_kept = false;
     if (v->pg->run != PG_RUN_NONE) /* a running server may write beyond the position of its last stop */
-        o->stopped_lsn = o->stopped_timeline = 0;
+        o->stopped = (struct final_position){0};
     observe_start(o, v);
 }
 
@@ -54,10 +54,9 @@ static void succeeded(struct outcomes *o, const struct ha_view *v, const struct 
     } else if (e->operation == PG_ORDER_PROMOTE) {
         o->start_failed_ms = 0;
     } else if (e->operation == PG_ORDER_STOP) {
-        o->stopped_lsn = e->result->lsn;
-        o->stopped_timeline = e->result->timeline;
+        o->stopped = (struct final_position){e->result->timeline, e->result->lsn, v->pg->control.checkpoint_lsn, false};
     } else if (e->operation == PG_ORDER_RECLAIM) { /* the data has changed, so its WAL ends elsewhere */
-        o->stopped_lsn = o->stopped_timeline = 0;
+        o->stopped = (struct final_position){0};
     } else if (e->operation == PG_ORDER_POST_BOOTSTRAP) {
         o->post_bootstrap_done = true;
     } else if (e->operation == PG_ORDER_CLONE) {
@@ -111,7 +110,7 @@ void outcomes_advance(struct outcomes *o, const struct ha_view *v, const struct 
     } else if (e->kind == EVENT_FAILED) {
         failed(o, v, e);
     } else if (e->kind == EVENT_KILLED || event_is(e, EVENT_BEGUN, PG_ORDER_STOP)) {
-        o->stopped_lsn = 0;
+        o->stopped.lsn = 0;
     } else if (event_is(e, EVENT_BEGUN, PG_ORDER_CLONE)) {
         o->source_damaged = false;
         memcpy(o->clone_source, e->order->upstream.name, NAME_LEN);

@@ -51,6 +51,6 @@ void decide_release(const struct ha_view *v, struct ha_plan *plan, const char *s
     plan->also |= HA_RELEASE | HA_DROP;
     plan->also &= ~(unsigned)HA_HOLD;
     plan->lsn = lsn;
-    plan->timeline = v->last.stopped_timeline != 0 ? v->last.stopped_timeline : v->pg->timeline;
+    plan->timeline = v->last.stopped.timeline != 0 ? v->last.stopped.timeline : v->pg->timeline;
     snprintf(plan->successor, sizeof(plan->successor), "%s", successor);
 }

@@ -37,6 +37,19 @@ const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only
     return best;
 }
 
+bool decide_has_named_successor(const struct ha_view *v)
+{
+    return switchover_begun(&v->switchover) && v->request.candidate[0] != '\0';
+}
+
+bool decide_may_succeed(const struct ha_view *v, const struct ha_peer *p)
+{
+    if (!decide_has_named_successor(v))
+        return eligible_for(v, p, LEAD_HANDOVER);
+    return strcmp(p->name, v->request.candidate) == 0 &&
+           eligible_for(v, p, v->request.kind == REQUEST_FAILOVER ? LEAD_FAILOVER : LEAD_HANDOVER);
+}
+
 const struct ha_peer *decide_lagging_candidate(const struct ha_view *v)
 {
     if (decide_candidate(v, v->request.candidate) != NULL)

@@ -45,14 +45,13 @@ static struct successors find_successors(const struct stop_handover *h, const st
     struct successors s = {0};
 
     EACH_OF(v->peers, v->peers_nr, p) {
-        bool has_commits = h->lsn != 0 && p->timeline == h->timeline && p->lsn >= h->lsn;
-        bool complete = has_commits && p->lsn > h->checkpoint_lsn;
+        enum last_wal_share share = last_wal_share(&h->final, p);
 
         if (eligible_for(v, p, LEAD_HANDOVER)) {
-            s.complete |= complete;
-            s.has_commits |= has_commits;
+            s.complete |= share == HAS_ALL_WAL;
+            s.has_commits |= share != LACKS_COMMITS;
         }
-        if (complete || !is_successor(v, p))
+        if (share == HAS_ALL_WAL || !is_successor(v, p))
             continue;
         s.behind = true;
         s.may_stream |= !p->nostream;
@@ -123,11 +122,8 @@ static void observe_waiting(struct stop_handover *h, const struct ha_view *v)
     bool archiving = v->pg->last_wal == LAST_WAL_UNKNOWN || v->pg->last_wal == LAST_WAL_PENDING;
     struct successors s;
 
-    if (h->lsn == 0 && v->last.stopped_lsn != 0) {
-        h->lsn = v->last.stopped_lsn;
-        h->timeline = v->last.stopped_timeline;
-        h->checkpoint_lsn = v->pg->control.checkpoint_lsn;
-    }
+    if (h->final.lsn == 0)
+        h->final = v->last.stopped;
     s = find_successors(h, v);
     note_progress(h, v, &s);
     if (v->page.released || s.complete || (!s.behind && !archiving))
@@ -140,7 +136,7 @@ static bool holder_goes_on(const struct stop_handover *h, const struct ha_view *
 {
     if (v->asked.stop || v->page.released)
         return false;
-    return h->phase == HANDOVER_WAITING ? h->lsn == 0 && has_crashed(v) : !decide_failover_possible(v);
+    return h->phase == HANDOVER_WAITING ? h->final.lsn == 0 && has_crashed(v) : !decide_failover_possible(v);
 }
 
 static void observe(struct stop_handover *h, const struct ha_view *v)
@@ -205,7 +201,7 @@ static bool pass_on(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_in_progress);
     } else if (!s.behind) {
         say(plan, REASON_stop_awaits_archive);
-    } else if (h->lsn == 0) {
+    } else if (h->final.lsn == 0) {
         return find_end(v, plan);
     } else if (v->now_ms < h->since_ms + CANDIDATE_ANSWER_MS) {
         say(plan, REASON_stop_awaits_checkpoint);
@@ -225,11 +221,11 @@ static bool pass_on(const struct ha_view *v, struct ha_plan *plan)
 void decide_release_stopped(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct stop_handover *h = &v->handover;
-    bool known = h->phase != HANDOVER_IDLE && h->lsn != 0; /* a read-only start has reset last.stopped_lsn */
+    bool known = h->phase != HANDOVER_IDLE && h->final.lsn != 0; /* a read-only start has reset last.stopped.lsn */
 
-    decide_release(v, plan, "", known ? h->lsn : v->last.stopped_lsn);
+    decide_release(v, plan, "", known ? h->final.lsn : v->last.stopped.lsn);
     if (known)
-        plan->timeline = h->timeline;
+        plan->timeline = h->final.timeline;
     if ((h->phase == HANDOVER_INCOMPLETE || h->phase == HANDOVER_WAITING) && !v->sync.active)
         say(plan, REASON_stop_handover_incomplete);
     else if (v->asked.stop)
@@ -256,7 +252,7 @@ bool decide_stop_handover(const struct ha_view *v, struct ha_plan *plan)
     /* The successor does not wait for the end of the read-only server. */
     if (pg->order == PG_ORDER_NONE && pg->run != PG_RUN_NONE) {
         plan->role = HA_STOP;
-    } else if (pg->order == PG_ORDER_START_STANDBY || (pg->order == PG_ORDER_STOP && v->handover.lsn == 0)) {
+    } else if (pg->order == PG_ORDER_START_STANDBY || (pg->order == PG_ORDER_STOP && v->handover.final.lsn == 0)) {
         plan->role = HA_FENCE;
         if (v->handover.phase == HANDOVER_INCOMPLETE)
             say(plan, REASON_stop_recovery_timed_out);

@@ -9,7 +9,6 @@
 #include "pgquorum/agent/policy/stop_senders.h"
 #include "decide_private.h"
 #include "pgquorum/agent/policy/eligibility.h"
-#include "pgquorum/agent/policy/switchover.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/base/array.h"
 
@@ -20,17 +19,10 @@
 
 _Static_assert(MEMBERS_MAX <= 32, "walsenders are the bits of a 32-bit field");
 
-static bool has_named_candidate(const struct ha_view *v)
-{
-    return switchover_begun(&v->switchover) && v->request.candidate[0] != '\0';
-}
-
+/* In pause only a request hands over. */
 static bool may_succeed(const struct ha_view *v, const struct ha_peer *p)
 {
-    if (!has_named_candidate(v))
-        return !v->dynconf->pause && eligible_for(v, p, LEAD_HANDOVER);
-    return strcmp(p->name, v->request.candidate) == 0 &&
-           eligible_for(v, p, v->request.kind == REQUEST_FAILOVER ? LEAD_FAILOVER : LEAD_HANDOVER);
+    return (!v->dynconf->pause || decide_has_named_successor(v)) && decide_may_succeed(v, p);
 }
 
 /* The member that would take over, once it has all WAL that the primary has reported. NULL if there is none, or if it
@@ -139,9 +131,10 @@ uint32_t stop_senders_unneeded(const struct ha_view *v)
 bool stop_senders_have_delivered(const struct ha_view *v)
 {
     const struct pg_control *control = &v->pg->control;
+    struct final_position final;
 
     if (v->pg->run != PG_RUN_STOPPING || !control->valid || control->state != PG_CONTROL_SHUTDOWN)
         return false;
-    return ANY_OF(v->peers, v->peers_nr, p,
-                  may_succeed(v, p) && p->timeline == control->timeline && p->lsn >= control->checkpoint_lsn);
+    final = final_position_of_shutdown(control);
+    return ANY_OF(v->peers, v->peers_nr, p, may_succeed(v, p) && last_wal_share(&final, p) != LACKS_COMMITS);
 }

@@ -161,11 +161,9 @@ static bool loses_nothing(const struct ha_view *v, const struct ha_peer *p)
 {
     bool by_votes = v->request.kind == REQUEST_SWITCHOVER && !v->dynconf->pause;
 
-    if (v->last.stopped_lsn == 0)
+    if (v->last.stopped.lsn == 0)
         return v->sync.active && p->in_sync && (v->sync.quorum == 0 || by_votes);
-    if (decide_other_timeline(p->timeline, v->last.stopped_timeline))
-        return false;
-    return p->lsn >= v->last.stopped_lsn;
+    return last_wal_share(&v->last.stopped, p) != LACKS_COMMITS;
 }
 
 static uint64_t catchup_deadline_ms(const struct switchover *s)
@@ -189,19 +187,15 @@ static bool was_passed_over(const struct ha_view *v, const struct ha_peer *p)
  * drops the request, if none has caught up in time. */
 bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
 {
-    bool any = v->request.candidate[0] == 0;
     const struct ha_peer *to = NULL, *wanted = NULL;
     uint64_t wanted_ms;
 
     plan->also |= HA_HURRY;
     /* After an unclean shutdown, as when a full disk fails the checkpoint, no walsender has sent the last WAL. */
-    if (v->last.stopped_lsn == 0 && decide_crash_handover(v, plan))
+    if (v->last.stopped.lsn == 0 && decide_crash_handover(v, plan))
         return true;
     EACH_OF(v->peers, v->peers_nr, p) {
-        if ((!any && strcmp(p->name, v->request.candidate) != 0) ||
-            !eligible_for(v, p, v->request.kind == REQUEST_FAILOVER ? LEAD_FAILOVER : LEAD_HANDOVER))
-            continue;
-        if (any && was_passed_over(v, p))
+        if (!decide_may_succeed(v, p) || (!decide_has_named_successor(v) && was_passed_over(v, p)))
             continue;
         if (wanted == NULL || ranking_preferred(p, wanted))
             wanted = p;
@@ -218,8 +212,8 @@ bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
         return true;
     }
     if (to != NULL) {
-        decide_release(v, plan, to->name, v->last.stopped_lsn);
-        if (v->last.stopped_lsn == 0 && v->sync.quorum > 0)
+        decide_release(v, plan, to->name, v->last.stopped.lsn);
+        if (v->last.stopped.lsn == 0 && v->sync.quorum > 0)
             say(plan, REASON_switchover_needs_quorum, to->name);
         else
             say(plan, REASON_switchover_handover, to->name);

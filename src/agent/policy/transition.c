@@ -119,10 +119,12 @@ static bool converts_here(const struct ha_view *v)
 
 /* Whether a standby has the holder's last WAL, or none needs it. The holder waits for that, because it cannot pass its
  * WAL on (stop_handover.c) once it has lent its directory (S48). */
-static bool last_wal_is_elsewhere(const struct ha_view *v, uint64_t stop_lsn)
+static bool last_wal_is_elsewhere(const struct ha_view *v)
 {
+    struct final_position final = final_position_of_shutdown(&v->pg->control);
+
     for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
-        if (p->fresh && !p->restoring && !p->nofailover && (p->lsn > stop_lsn || p->stop_lsn == stop_lsn))
+        if (p->fresh && !p->restoring && !p->nofailover && last_wal_share(&final, p) == HAS_ALL_WAL)
             return true;
     }
     return v->transition.keeper[0] == '\0' && !v->transition.upgrade.needs_standby;
@@ -133,15 +135,14 @@ static bool last_wal_is_elsewhere(const struct ha_view *v, uint64_t stop_lsn)
 static void convert(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct pg_facts *pg = v->pg;
-    uint64_t stop_lsn = ha_view_stop_lsn(v);
 
     say(plan, REASON_upgrade_converting);
-    if (pg->lent || pg->data != PG_DATA_USED || v->raft.replays_past || (v->lock.ours && stop_lsn == 0))
+    if (pg->lent || pg->data != PG_DATA_USED || v->raft.replays_past || (v->lock.ours && ha_view_stop_lsn(v) == 0))
         return;
     if (v->lock.ours && pg->last_wal != LAST_WAL_ARCHIVED && pg->last_wal != LAST_WAL_NO_ARCHIVE &&
         pg->last_wal != LAST_WAL_BY_LIBRARY)
         say(plan, REASON_upgrade_awaits_archive);
-    else if (v->lock.ours && !last_wal_is_elsewhere(v, stop_lsn))
+    else if (v->lock.ours && !last_wal_is_elsewhere(v))
         say(plan, REASON_upgrade_awaits_standby);
     else if (!ha_recent(v, v->last.other_failed_ms))
         plan->role = HA_LEND;

@@ -2,6 +2,7 @@
 
 #include "pgquorum/agent/slots.h"
 
+#include <assert.h>
 #include <string.h>
 
 const struct ha_peer *ha_view_peer(const struct ha_view *v, const char *name)
@@ -32,6 +33,26 @@ uint32_t ha_view_timeline(const struct ha_view *v)
     if (pg_role_known(v->pg))
         return v->pg->timeline;
     return v->pg->control.valid ? pg_data_timeline(v->pg) : 0;
+}
+
+enum last_wal_share last_wal_share(const struct final_position *final, const struct ha_peer *p)
+{
+    uint64_t lsn = final->needs_replay ? p->replayed_lsn : p->lsn;
+
+    if (final->lsn == 0 || p->timeline != final->timeline)
+        return LACKS_COMMITS;
+    /* A stopped standby shows no position, but names the checkpoint at which it has stopped. */
+    if (final->checkpoint_lsn != 0 && p->stop_lsn == final->checkpoint_lsn)
+        return HAS_ALL_WAL;
+    if (lsn < final->lsn)
+        return LACKS_COMMITS;
+    return lsn > final->checkpoint_lsn ? HAS_ALL_WAL : HAS_COMMITS;
+}
+
+struct final_position final_position_of_shutdown(const struct pg_control *control)
+{
+    assert(control->valid);
+    return (struct final_position){control->timeline, control->checkpoint_lsn, control->checkpoint_lsn, false};
 }
 
 uint64_t ha_view_stop_lsn(const struct ha_view *v)

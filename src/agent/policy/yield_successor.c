@@ -11,6 +11,7 @@
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 /* A holder replaces the synchronous set before PostgreSQL opens, often by one that lists nobody
  * else. If it never opened, two other sets are also known to hold every acknowledged commit. */
@@ -28,8 +29,9 @@ static bool in_set(const struct ha_view *v, const struct ha_peer *p, enum sync_s
     if (set == SET_CURRENT)
         return !v->sync.active || p->in_sync;
     if (set == SET_CAUGHT_UP) {
-        return a->end_lsn != 0 && eligible_for(v, p, LEAD_YIELD) && p->timeline == a->timeline &&
-               p->lsn >= a->end_lsn;
+        struct final_position final = {.timeline = a->timeline, .lsn = a->end_lsn};
+
+        return eligible_for(v, p, LEAD_YIELD) && last_wal_share(&final, p) != LACKS_COMMITS;
     }
     return ids_contain(v->yield.earlier.ids, v->yield.earlier.nr, p->id);
 }
@@ -41,14 +43,14 @@ static unsigned quorum_of(const struct ha_view *v, enum sync_source set)
     return set == SET_EARLIER ? v->yield.earlier.quorum : 0;
 }
 
-/* A successor needs as much of a released primary's WAL as this node had at the grant. */
+/* A successor needs as much of a released primary's WAL as this node had at the grant. It can already be on a newer
+ * timeline, which this node's promotion has begun. */
 static bool has_handover_wal(const struct ha_view *v, const struct ha_peer *p)
 {
-    const struct yield_legacy *legacy = &v->yield.legacy;
+    struct final_position final = {.timeline = MAX(p->timeline, v->cluster.timeline),
+                                   .lsn = MIN(v->yield.legacy.release_lsn, v->lock.grant_lsn)};
 
-    return legacy->release_lsn == 0 ||
-           (p->timeline >= v->cluster.timeline &&
-            (p->lsn >= legacy->release_lsn || p->lsn >= v->lock.grant_lsn));
+    return final.lsn == 0 || last_wal_share(&final, p) != LACKS_COMMITS;
 }
 
 static const struct ha_peer *best_in(const struct ha_view *v, enum sync_source set)

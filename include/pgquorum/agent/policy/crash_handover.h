@@ -2,6 +2,7 @@
 #define PGQUORUM_CRASH_HANDOVER_H
 
 #include "pgquorum/agent/policy/event.h"
+#include "pgquorum/agent/policy/final_position.h"
 
 /* A holder whose primary is down hands the lock to a standby only if that loses no WAL.
  *
@@ -21,11 +22,10 @@ enum crash_phase {
 
 struct crash_handover {
     enum crash_phase phase;
-    uint64_t down_ms;       /* since when PostgreSQL is down, 0 it is not */
-    char standby[NAME_LEN]; /* the one that was checked ... */
-    uint64_t standby_lsn;   /* ... and the end of its WAL */
-    uint64_t tail_lsn;      /* end of the published tail */
-    uint32_t tail_timeline;
+    uint64_t down_ms;           /* since when PostgreSQL is down, 0 it is not */
+    char standby[NAME_LEN];     /* the one that was checked ... */
+    uint64_t standby_lsn;       /* ... and the end of its WAL */
+    struct final_position tail; /* end of the published tail */
     uint64_t tail_ms;
     unsigned in_a_row;    /* crashes as the holder, each soon after the one before */
     uint64_t up_since_ms; /* since when PostgreSQL has been running */

@@ -2,6 +2,7 @@
 #define PGQUORUM_OUTCOMES_H
 
 #include "pgquorum/agent/policy/event.h"
+#include "pgquorum/agent/policy/final_position.h"
 
 /* Remembers how the last PostgreSQL operations ended, so that the policy can delay a retry or give up. A time of 0
  * means never, or no longer relevant. */
@@ -17,8 +18,7 @@ struct outcomes {
     unsigned bootstrap_failures;          /* since the configuration changed */
     uint64_t start_deadline_ms;           /* of a starting primary */
     bool restarts_primary, restart_timed; /* the last restart: of a primary; with the operator's timeout */
-    uint64_t stopped_lsn;                 /* end of the WAL after a clean stop, while PostgreSQL stays down */
-    uint32_t stopped_timeline;
+    struct final_position stopped;        /* after a clean stop, while PostgreSQL stays down */
     uint64_t inspected_ms;
     uint64_t unreadable_lsn; /* of the last comparison in this epoch, until the standby opens or is replaced */
     bool post_bootstrap_done;

@@ -2,6 +2,7 @@
 #define PGQUORUM_STOP_HANDOVER_H
 
 #include "pgquorum/agent/policy/event.h"
+#include "pgquorum/agent/policy/final_position.h"
 
 /* A holder that gives up its stopped primary first passes the WAL on: its agent is stopping, it is unfit to lead, or
  * PostgreSQL does not start after a clean shutdown.
@@ -24,9 +25,8 @@ struct stop_handover {
     const char *unfit; /* decide_unfit_to_hold() at the beginning */
     uint64_t since_ms;
     uint64_t progress_ms, progress; /* when WAL last moved toward a successor, and the figure that showed it */
-    uint64_t lsn, checkpoint_lsn;   /* the end of the commits, and the shutdown checkpoint; 0 unknown */
-    uint32_t timeline;
-    bool inspected; /* an operation has tried to find these, after crash recovery if necessary */
+    struct final_position final;
+    bool inspected; /* an operation has tried to find that, after crash recovery if necessary */
     bool served;    /* PostgreSQL was started read-only */
 };
 

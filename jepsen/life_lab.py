@@ -181,6 +181,13 @@ class LifeHost(InitHost):
         harmless = [*user, "env", f"PATH={stand_in(self)}"] if "reboot" in words else []
         return Terminal(self, [*harmless, self.cluster.binary, "-c", self.config_path, *words])
 
+    def pg_ctl(self, action):
+        """With the program and the options of the last start. Returns whether it has succeeded."""
+        program = Path(self.inside(self.data), "postmaster.opts").read_text(encoding="utf-8").split()[0]
+        user = [] if self.clock_offset else namespaces.as_owner()
+        words = [*user, str(Path(program).with_name("pg_ctl")), action, "-D", self.data, "-l", "/dev/null"]
+        return Terminal(self, words).result(90).returncode == 0
+
     def ask(self, *words):
         """The result of a command that only reads."""
         return self.terminal(*words).result(30)

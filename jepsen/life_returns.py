@@ -4,6 +4,7 @@ The owner takes the precautions and the steps of docs/recovery.md."""
 import glob
 import time
 from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import psycopg2
 from life_faults import Isolated, Mishap
@@ -199,3 +200,28 @@ class PromotedStandby(Mishap):
             node.sql("select pg_promote()")
         time.sleep(self.lab.ttl)
         return f"{node}"
+
+
+class StartedByHand(Mishap):
+    """The owner tries a standby without its agent: perhaps once without standby.signal, and then with it."""
+
+    lasts = False
+
+    def begin(self):
+        node = self.random.choice([node for node in self.lab.nodes if node is not self.owner.application.host])
+        signal = Path(node.inside(node.data), "standby.signal")
+        as_primary = self.random.random() < 0.5
+        with node.agent_stopped():
+            if as_primary:
+                self.owner.promoted_by_hand = True
+                away = signal.rename(signal.with_name("standby.away"))
+                self.try_once(node)
+                away.rename(signal)
+            opened = self.try_once(node)
+        return f"{node}{', first as a primary' * as_primary}{', in vain' * (not opened)}"
+
+    @staticmethod
+    def try_once(node):
+        opened = node.pg_ctl("restart")
+        node.pg_ctl("stop")
+        return opened

@@ -340,6 +340,7 @@ TABLE = [
     Row("revert", FAULT, 4, life_returns.Reverted.possible, life_returns.Reverted),
     Row("removed host returns", FAULT, 3, lambda o: o.removed and undisturbed(o), life_returns.RemovedHostReturns),
     Row("promoted standby", FAULT, 1, lambda o: has_standby(o) and not o.faults, life_returns.PromotedStandby),
+    Row("start by hand", FAULT, 2, lambda o: has_standby(o) and all_well(o), life_returns.StartedByHand),
     Row("wrong clock", FAULT, 1, always, life_faults.WrongClock),
     Row("wrong rule", FAULT, 0.5, lambda o: not o.chores, life_faults.WrongRule),
     Row("unmounted repository", FAULT, 1.5, mounts_repository, life_faults.Unmounted, True),
@@ -364,7 +365,7 @@ class Theme(NamedTuple):
 THEMES = {
     "backups": Theme("backup .*|restorable"),
     "restores": Theme("backup setup|restore.*|.* repository|lost (segment|backups)"),
-    "disks": Theme(".* (page|file|mount)|scrub|promoted standby", has_standby),
+    "disks": Theme(".* (page|file|mount)|scrub|promoted standby|start by hand", has_standby),
     "hosts": Theme("snapshot|revert|takeover|remove.*|replace|join (site|again)", several_hosts),
     "upgrade": Theme("upgrade.*", may_upgrade),
     "none": Theme(".*"),

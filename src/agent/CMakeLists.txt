@@ -65,6 +65,7 @@ target_sources(core PRIVATE
   policy/crash_handover.c
   policy/guard_state.c
   policy/outcomes.c
+  policy/hand_start.c
   policy/own_wal.c
   policy/other_side.c
   policy/rejoin.c
@@ -169,6 +170,7 @@ add_library(agent STATIC
   postgres/status/control.c
   postgres/status/file_status.c
   postgres/status/catch_up.c
+  postgres/status/starts.c
   postgres/wal/summarizer.c
   postgres/status/startup.c
   postgres/status/advance.c
@@ -208,6 +210,8 @@ add_library(agent STATIC
   postgres/ops/rewind_check.c
   postgres/ops/rewind_wal.c
   postgres/ops/compare.c
+  postgres/ops/compare_records.c
+  postgres/ops/upstream_job.c
   postgres/ops/recover.c
   postgres/ops/repair.c
   postgres/status/start_log.c

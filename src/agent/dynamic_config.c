@@ -3,6 +3,7 @@
 #include "agent/proposals.h"
 #include "agent_private.h"
 #include "pgquorum/agent/known_members.h"
+#include "pgquorum/agent/policy/hand_start.h"
 #include "pgquorum/agent/policy/provenance.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -217,7 +218,7 @@ void agent_want_files(struct agent *a)
     bool ours = v->raft.ready && v->cluster.initialized && v->cluster.config_version != 0 &&
                 v->pg->data == PG_DATA_USED && v->pg->system_id == v->cluster.system_id;
     bool superseded = v->raft.superseded && v->pg->data == PG_DATA_USED;
-    char provenance[PROVENANCE_LEN];
+    char provenance[PROVENANCE_LEN], starts[START_RECORD_LEN];
 
     if (ours && s->index != a->settings.known_index && agent_now(a) >= a->settings.known_ms) {
         text_replace(&a->settings.known_members, known_members_text(s, a->config->scope, a->config->namespace_));
@@ -228,4 +229,6 @@ void agent_want_files(struct agent *a)
     a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_MEMBERS, ours ? a->settings.known_members : NULL);
     provenance_text(&a->memory.salvage.provenance, v->name, provenance);
     a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_PROVENANCE, ours || superseded ? provenance : NULL);
+    hand_start_text(&a->memory.hand_start, v->name, starts);
+    a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_STARTS, ours ? starts : NULL);
 }

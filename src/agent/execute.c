@@ -201,6 +201,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.kind = PG_ORDER_CHECK_DIVERGENCE;
         order.whole_wal = provenance_doubt(&v->salvage.provenance, v) != NULL;
         order.timeline = provenance_written_timeline(&v->salvage.provenance, v);
+        order.records_lsn = salvage_records_lsn(v);
         agent_order(a, &order);
         break;
     case HA_CHECK_LOSSLESS: {

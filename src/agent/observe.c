@@ -10,6 +10,7 @@
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/fork_gate.h"
 #include "pgquorum/agent/policy/guard_state.h"
+#include "pgquorum/agent/policy/hand_start.h"
 #include "pgquorum/agent/policy/hang.h"
 #include "pgquorum/agent/policy/other_side.h"
 #include "pgquorum/agent/policy/outcomes.h"
@@ -43,6 +44,7 @@ void agent_note(struct agent *a, struct ha_event e)
     fork_gate_advance(&m->fork_gate, &a->view, &e);
     own_wal_advance(&m->own_wal, &a->view, &e);
     salvage_advance(&m->salvage, &a->view, &e);
+    hand_start_advance(&m->hand_start, &a->view, &e);
     auto_reinit_advance(&m->reinit, &a->view, &e);
     outcomes_advance(&m->outcomes, &a->view, &e);
     if (e.kind != EVENT_VIEW) /* agent_observe() passes the view once it is complete */
@@ -197,6 +199,7 @@ void agent_observe(struct agent *a, struct ha_view *v)
     v->fork_gate = m->fork_gate;
     v->own_wal = m->own_wal;
     v->salvage = m->salvage;
+    v->hand_start = m->hand_start;
     v->reinit = m->reinit;
     v->last = m->outcomes;
     agent_observe_sync(a, v);

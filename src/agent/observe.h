@@ -21,6 +21,7 @@ struct agent_memory {
     struct fork_gate fork_gate;
     struct own_wal own_wal;
     struct salvage salvage;
+    struct hand_start hand_start;
     struct auto_reinit reinit;
     struct yield yield;
     struct outcomes outcomes;

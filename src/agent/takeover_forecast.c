@@ -102,6 +102,7 @@ static const struct fault_name {
     enum unfit fault;
     const char *name;
 } fault_names[] = {
+    {UNFIT_UNVERIFIED, "unverified"},
     {UNFIT_SUSPECTED, "suspected"},
     {UNFIT_DAMAGED, "damaged"},
     {UNFIT_LIBRARY, "library"},

@@ -25,6 +25,7 @@ add_library(jobs STATIC
   common/pgbackrest.c
   common/query.c
   compare/compare.c
+  compare/compare_wal.c
   compare/lost_files.c
   compare/lost_files_wal.c
   compare/relations.c

@@ -15,6 +15,7 @@ target_sources(core PRIVATE
   formats/slotname.c
   formats/sql_literal.c
   formats/sql_script.c
+  wal/archive_command.c
   wal/archive_status.c
   wal/summarizer_path.c
   wal/timeline_archive.c)
@@ -40,5 +41,6 @@ add_library(pgdata STATIC
   wal/wal_changes.c
   wal/wal_classes.c
   wal/wal_decode.c
+  wal/wal_compare.c
   wal/wal_end.c)
 target_link_libraries(pgdata PUBLIC os)

@@ -267,6 +267,7 @@ static const struct field fields[] = {
     URGENT(commits_checked, FIELD_BOOL),
     FIELD(streams_from, FIELD_UTF8),
     URGENT(foreign_senders, FIELD_OBJECT),
+    URGENT(start_unverified, FIELD_BOOL),
     {.kind = FIELD_END},
 };
 

@@ -259,6 +259,43 @@ def test_a_reverted_site_has_repeated_a_promotion(make_cluster, real_rows, stale
     assert stale.sql("select n from t order by n") == [(1,), (3,)]
 
 
+def test_a_site_is_reverted_after_a_takeover(make_cluster):
+    """Its primary has more WAL than the fork, so only the records show that pg_rewind would begin too late."""
+    cluster = site_cluster(make_cluster, {"east": 2, "west": 1}, mode="standby", options=["--ttl", "3"])
+    stale, neighbour, real = cluster.nodes
+    cluster.cli("edit-config", "--force", "--set", "boot_timeout=1")
+    stale.sql("create table t as select 1 as n; create table u (n int)")
+    for node in (real, neighbour, stale):
+        node.stop()
+    snapshots = [Snapshot(stale), Snapshot(neighbour)]
+    for node in cluster.nodes:
+        node.start()
+    assert cluster.settle() is stale
+    stale.sql("insert into u values (3)")
+    cluster.wait_caught_up()
+    for snapshot in snapshots:
+        snapshot.revert()
+    wait_for(lambda: not real.rest("/cluster")[1]["quorum"], "the standby site to miss the majority")
+    cluster.cli("takeover", f"--lost={stale.name}", f"--lost={neighbour.name}", node=real)
+
+    real.kill_all()
+    stale.start()
+    neighbour.start()
+    wait_for(lambda: neighbour.status("/quorum") == 200, "the reverted site to lead, with its standby")
+    insert(stale, [2])
+    stale.sql("begin; create table more as select generate_series(1, 10000); rollback")
+    stale.sql("select pg_switch_wal()")
+    stale.kill_all()
+    neighbour.kill_all()
+
+    real.start()
+    cluster.wait_primary()
+    stale.start()
+    recreate(stale, real)
+    assert rescue(stale, real) == [1, 2]
+    assert stale.sql("select n from u") == [(3,)]
+
+
 def recreate(stale, real):
     """As recovery.md says. After a crash, WAL that is too short starts a base backup automatically."""
     seen_everywhere(real, "commits_kept", "wrong", stale)

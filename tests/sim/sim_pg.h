@@ -131,7 +131,9 @@ struct sim_data {
     uint64_t vacuumed_lsn, vacuum_at_lsn; /* catalog rows from before are gone, since that WAL was replayed */
     struct pg_upstream upstream;
     char sync_names[SYNC_NAMES_LEN];
-    char provenance[PROVENANCE_LEN];
+    char provenance[PROVENANCE_LEN], start_record[START_RECORD_LEN];
+    uint64_t started_ns; /* of postmaster.opts */
+    bool other_records;  /* its WAL differs from the cluster's, although no position or timeline shows that */
 };
 
 /* A walsender, kept by the node it serves. */

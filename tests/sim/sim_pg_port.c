@@ -302,6 +302,16 @@ static void query_step(struct sim_pg *pg)
     changed(pg);
 }
 
+static void find_starts(struct sim_pg *pg)
+{
+    struct pg_starts *starts = &pg->facts.starts;
+
+    if (pg->data.started_ns != starts->own_ns) {
+        starts->own_ns = 0;
+        starts->other_ns = pg->data.started_ns;
+    }
+}
+
 static void sees_server(struct sim_pg *pg)
 {
     struct pg_facts *f = &pg->facts;
@@ -312,8 +322,10 @@ static void sees_server(struct sim_pg *pg)
     pg->control_note.shut_down = f->control.state == PG_CONTROL_SHUTDOWN;
     pg->control_note.checkpoint_lsn = f->control.checkpoint_lsn;
     pg->control_note.open_before = f->open_server;
-    if (f->order != PG_ORDER_LOOK)
+    if (f->order != PG_ORDER_LOOK) {
         control_outdate(&f->control);
+        f->starts.own_ns = ++pg->data.started_ns;
+    }
     f->open_server = pg->life;
     f->pid = (int)(1000 + pg->life);
     f->start_ticks = pg->started_ms + 1;
@@ -500,6 +512,8 @@ static void step_look(struct sim_pg *pg)
         f->untouched = pg->data.untouched && f->data == PG_DATA_USED;
         f->reinits = pg->reinits;
         memcpy(f->provenance, pg->data.provenance, sizeof(f->provenance));
+        memcpy(f->starts.record, pg->data.start_record, sizeof(f->starts.record));
+        find_starts(pg);
         f->standby_signal = pg->data.standby_signal;
         if (f->data == PG_DATA_EMPTY)
             memset(&f->control, 0, sizeof(f->control));
@@ -562,6 +576,7 @@ static void step_start(struct sim_pg *pg, bool standby)
         settings_write(pg);
         pg->data.reserved_timeline = 0;
         fill_control(pg);
+        find_starts(pg);
         f->standby_signal = standby;
         f->adopted = false;
         if (standby) {
@@ -1029,6 +1044,8 @@ static void step_divergence(struct sim_pg *pg)
         theirs == local.timeline || sim_wal_leaves(pg->wals, from->data.wal, local.timeline, &line.lsn);
     pg->result.fork_lsn = d->wal.branch != from->data.wal.branch ? sim_wal_common(pg->wals, from->data.wal, d->wal).lsn : 0;
     pg->result.lsn = local.lsn;
+    if (pg->order.records_lsn != 0)
+        pg->result.records = d->other_records ? WAL_DIFFERS : WAL_AGREES;
     order_done(pg);
 }
 
@@ -1571,6 +1588,8 @@ static void port_want_file(void *ctx, enum pg_file which, const char *text)
 
     if (which == PG_FILE_PROVENANCE && text != NULL && pg->data.kind == PG_DATA_USED)
         snprintf(pg->data.provenance, sizeof(pg->data.provenance), "%s", text);
+    if (which == PG_FILE_STARTS && text != NULL && pg->data.kind == PG_DATA_USED)
+        snprintf(pg->data.start_record, sizeof(pg->data.start_record), "%s", text);
 }
 
 static void port_callback(void *ctx, const char *action, const char *role)

@@ -163,6 +163,36 @@ static void test_data_in_doubt_is_compared_before_it_starts(void **state)
     sim_close(&sim);
 }
 
+static void start_by_hand(struct sim_node *n, bool writes)
+{
+    sim_power_off(n);
+    n->pg.data.started_ns += 1000;
+    n->pg.data.other_records = writes;
+    run(SOON_MS);
+    sim_power_on(n);
+}
+
+static void test_a_start_by_hand_is_compared_first(void **state)
+{
+    uint64_t end_ms;
+
+    (void)state;
+    start(0);
+    start_by_hand(standby, false);
+    await(sim_healthy);
+    assert_false(has_copy(standby));
+    assert_non_null(strstr(standby->pg.data.start_record, "due 0\nunverified 0\n"));
+
+    start_by_hand(standby, true);
+    end_ms = sim.world.now_ms + LONG_MS;
+    while (!has_copy(standby)) {
+        assert_false(sim_pg_lives(&standby->pg));
+        assert_true(sim_step(&sim, end_ms));
+    }
+    assert_non_null(strstr(standby->pg.data.provenance, "rewritten 1\n"));
+    sim_close(&sim);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -171,6 +201,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_promoted_standby_is_not_elected),
         cmocka_unit_test(test_primary_keeps_what_it_committed_alone),
         cmocka_unit_test(test_data_in_doubt_is_compared_before_it_starts),
+        cmocka_unit_test(test_a_start_by_hand_is_compared_first),
     };
 
     if (argc > 1)

@@ -166,7 +166,14 @@ enum pg_summaries {
     " LATERAL (SELECT pg_stat_get_db_blocks_fetched(oid), pg_stat_get_db_blocks_hit(oid),"                 \
     "  pg_stat_get_db_tuples_inserted(oid)) AS d(fetched, hit, inserted) WHERE NOT pg_is_in_recovery())"
 
-enum { PROVENANCE_LEN = NAME_LEN + 192 };
+enum { PROVENANCE_LEN = NAME_LEN + 192, START_RECORD_LEN = NAME_LEN + 96 };
+
+/* Modification times of postmaster.opts, which each postmaster writes; in nanoseconds, 0 none. */
+struct pg_starts {
+    uint64_t own_ns;   /* after this agent's last start, unless another one has followed */
+    uint64_t other_ns; /* the last other one that was found, by LOOK or before a start */
+    char record[START_RECORD_LEN]; /* that file (hand_start.h) as it was found by the last LOOK, "" none */
+};
 
 struct pg_checkpoint {
     uint32_t timeline;
@@ -181,6 +188,8 @@ struct pg_facts {
     char *dynamic_json; /* patroni.dynamic.json as it was found by the last LOOK, NULL none; owned by the port */
     char dynamic_errmsg[REASON_LEN]; /* why there is none although there is a file, "" there is no file */
     char provenance[PROVENANCE_LEN]; /* that file (provenance.h) as it was found by the last LOOK, "" none */
+    struct pg_starts starts;
+    bool new_copy;     /* it is a base backup on which no server has started, as its backup_label shows */
     bool half_rewound; /* PG_DATA_HALF by an interrupted rewind: it was a whole one before */
     bool lent;         /* PG_DATA_HALF by PG_ORDER_LEND: a job may write there */
     bool untouched;    /* PG_DATA_USED, and no restore has written to it since the newest was planned */
@@ -393,6 +402,8 @@ struct pg_keep {
     bool until_clean;      /* CLONE: old data that has outlasted the copy stays until a scrub finds that clean */
 };
 
+#define RECORDS_LAST UINT64_MAX /* those of the last segment that both sides should have */
+
 struct pg_order {
     enum pg_order_kind kind;
     struct pg_upstream upstream;
@@ -407,6 +418,7 @@ struct pg_order {
     struct pg_keep keep; /* REWIND, CLONE */
     bool heals;       /* CLONE: the old data is KEPT_OLD_DATA at once, so that no later attempt deletes it for room */
     bool whole_wal;   /* CHECK_DIVERGENCE: on the last timeline of the WAL here, also if that is not replayed */
+    uint64_t records_lsn; /* CHECK_DIVERGENCE: also compare the WAL records from here on; 0 none, or RECORDS_LAST */
     bool diverged;    /* SALVAGE: there was WAL after `lsn`, which is 0 if the fork is unknown */
     bool unproven;    /* SALVAGE: the true fork may be before `lsn`, so the copy is made in any case */
     const char *doubt; /* SALVAGE: provenance_doubt(); NULL for a promise */
@@ -445,6 +457,7 @@ struct pg_result {
     uint64_t fork_lsn; /* CHECK_DIVERGENCE: where the upstream's WAL leaves ours, 0 unknown */
     uint32_t own_timeline; /* CHECK_DIVERGENCE: of `lsn` */
     bool own_timeline_shared; /* CHECK_DIVERGENCE: that ID is the upstream's, or that of one of its ancestors */
+    enum wal_agreement records; /* CHECK_DIVERGENCE with `records_lsn` */
     bool foreign_target; /* CHECK_DIVERGENCE of a running standby: it asks for a later timeline that the upstream lacks */
     bool wal_gone; /* CHECK_DIVERGENCE of a running standby, PG_FOUND_SAME: the upstream has removed WAL
                       behind `lsn`, so that it cannot be streamed any more */
@@ -479,7 +492,7 @@ struct pg_hooks {
 };
 
 /* Files of ours in the data directory (kept_file.c). */
-enum pg_file { PG_FILE_CONFIG, PG_FILE_MEMBERS, PG_FILE_PROVENANCE, PG_FILES };
+enum pg_file { PG_FILE_CONFIG, PG_FILE_MEMBERS, PG_FILE_PROVENANCE, PG_FILE_STARTS, PG_FILES };
 extern const char *const pg_file_names[PG_FILES];
 
 struct port_postgres {

@@ -53,6 +53,11 @@ static inline void control_outdate(struct pg_control *control)
     control->checkpoint_lsn = control->redo_lsn = control->min_recovery_lsn = 0;
 }
 
+/* The outcome of comparing two servers' WAL records. */
+enum wal_agreement { WAL_NOT_COMPARED, /* or only in part, without a difference */
+                     WAL_AGREES,
+                     WAL_DIFFERS };
+
 /* One line of PostgreSQL's own timeline history for the `history` record. */
 struct pg_history_line {
     uint32_t timeline;

@@ -125,6 +125,10 @@ void judge_own_commits(struct judgement *j, const struct judge_input *in)
     if (provenance->promoted ||
         (provenance->promoted_ms != 0 && v->now_ms < provenance->promoted_ms + repair_shown_us / 1000))
         FINDING_ADD(j, promoted_outside, v->name, v->name);
+    if ((v->hand_start.due || v->hand_start.unverified) && !provenance->rewritten) {
+        FINDING_ADD(j, start_unverified, v->name, v->name, v->name)->grace_ms =
+            v->hand_start.unverified ? 0 : GRACE_REBOOT_MS;
+    }
     if (pg->discarded_ms != 0 && v->now_ms < pg->discarded_ms + repair_shown_us / 1000)
         FINDING_ADD(j, commits_discarded, v->name, v->name, pg->discarded);
 }

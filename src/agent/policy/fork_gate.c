@@ -4,6 +4,7 @@
 #include "agent/policy/plan.h"
 #include "decide_private.h"
 #include "pgquorum/agent/policy/event.h"
+#include "pgquorum/agent/policy/hand_start.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
 
@@ -119,8 +120,8 @@ bool fork_gate_holds(const struct ha_view *v)
     /* A standby that an earlier agent has let stream goes on streaming, and is compared at once. */
     bool adopted = streams(v) && v->fork_gate.compared_ms == 0;
     /* Data in doubt (provenance.h) may be on a different timeline with the primary's ID. Streaming would then overwrite
-     * commits that this member must keep (S86). */
-    bool in_doubt = decide_in_doubt(v) && !pg->receiver_streaming;
+     * commits that this member must keep (S86), or the records that show a start by hand (S144). */
+    bool in_doubt = (decide_in_doubt(v) || hand_start_holds(v)) && !pg->receiver_streaming;
 
     if (in_doubt && !inconsistent)
         return true;

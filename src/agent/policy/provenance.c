@@ -67,6 +67,15 @@ static bool has_left_recovery(const struct pg_facts *pg)
            (pg->control.state == PG_CONTROL_IN_PRODUCTION || pg->control.state == PG_CONTROL_SHUTDOWN);
 }
 
+/* The data has been replaced, and has no WAL of its own any more. */
+static void forget_own_wal(struct provenance *p)
+{
+    p->timeline = 0;
+    p->standby = false;
+    p->rewritten = false;
+    p->stray = false;
+}
+
 /* Notices a promotion outside pgquorum (S112). Such a server acknowledges no commit while its synchronous_standby_names
  * is SYNC_BLOCK. We rely on that only for the process in which this agent has seen it in force, because whoever
  * restarts the server may have changed the setting. */
@@ -133,6 +142,12 @@ static void observe(struct provenance *p, const struct ha_view *v)
 {
     if (p->generation == 0 || strcmp(p->loaded, v->pg->provenance) != 0)
         load(p, v->name, v->pg->provenance);
+    /* The owner has copied the primary over this directory, as with rsync. That brings the primary's pg_control, which
+     * an inspection can see before the backup_label is there. */
+    if (v->pg->data == PG_DATA_USED && v->pg->new_copy) {
+        forget_own_wal(p);
+        p->promoted = false;
+    }
     if (v->pg->data == PG_DATA_USED)
         observe_promotion(p, v);
     if (decide_replaced(v)) {
@@ -168,12 +183,14 @@ void provenance_advance(struct provenance *p, const struct ha_view *v, const str
         p->standby = false; /* pg_rewind may begin with a crash recovery as a primary */
     } else if (e->kind == EVENT_SUCCEEDED && event_replaces_wal(e)) {
         provenance_clear(p, v);
-        p->timeline = 0;
-        p->standby = false;
-        p->rewritten = false;
-        p->stray = false;
+        forget_own_wal(p);
     } else if (event_is(e, EVENT_SUCCEEDED, PG_ORDER_CHECK_DIVERGENCE)) {
-        if (p->promoted && pg_found_diverged(e->result->finding))
+        if (e->result->records == WAL_DIFFERS) { /* a server has written WAL that the cluster never chose */
+            p->promoted = p->promoted || provenance_doubt(p, v) == NULL;
+            p->blocked_pid = 0;
+            p->stray = true;
+        }
+        if (p->promoted && (pg_found_diverged(e->result->finding) || e->result->records == WAL_DIFFERS))
             p->promoted_ms = e->now_ms;
         p->rewritten = provenance_judge_fork(p, v, e->result) == FORK_REWRITTEN;
     }
@@ -231,7 +248,7 @@ enum fork_trust provenance_judge_fork(const struct provenance *p, const struct h
 {
     enum { CHECKPOINT_BYTES = 256 }; /* after a clean shutdown, `lsn` is where the last record begins */
 
-    if (p->rewritten) /* the evidence is cleared once the commits are in a copy */
+    if (p->rewritten || comparison->records == WAL_DIFFERS) /* the evidence is cleared once a copy has the commits */
         return FORK_REWRITTEN;
     /* The cluster never chose the WAL that this standby wrote. If its timeline has an ID of the primary's history, it
      * was started without standby.signal, or the cluster has used the same ID since. If Raft shows that this member

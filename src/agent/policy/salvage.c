@@ -5,6 +5,7 @@
 #include "agent/policy/plan.h"
 #include "decide_private.h"
 #include "pgquorum/agent/policy/event.h"
+#include "pgquorum/agent/policy/hand_start.h"
 #include "pgquorum/agent/policy/provenance.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
@@ -152,6 +153,19 @@ void salvage_advance(struct salvage *s, const struct ha_view *v, const struct ha
         s->fork.epoch = 0;
 }
 
+/* A reverted site can repeat the cluster's promotion, with the same timeline ID and fork. Only the records of its former
+ * primary then show that it has written other WAL. */
+uint64_t salvage_records_lsn(const struct ha_view *v)
+{
+    const struct provenance *provenance = &v->salvage.provenance;
+
+    if (hand_start_is_due(v))
+        return v->hand_start.seen_lsn;
+    if (provenance->rewritten)
+        return 0;
+    return decide_in_doubt(v) && provenance_written_timeline(provenance, v) != 0 ? RECORDS_LAST : 0;
+}
+
 void salvage_order(const struct ha_view *v, struct pg_order *order)
 {
     const struct promise *promise = &v->local.promise;
@@ -192,7 +206,8 @@ static bool changes_data(const struct ha_plan *plan)
  * and lose the WAL beyond the fork, as long as its replay has not reached the fork. */
 static bool follows(const struct ha_view *v, const struct ha_plan *plan)
 {
-    bool held_back = v->pg->run != PG_RUN_NONE && decide_in_doubt(v); /* by fork_gate_holds(), also in pause */
+    /* By fork_gate_holds(), also in pause. */
+    bool held_back = v->pg->run != PG_RUN_NONE && (decide_in_doubt(v) || hand_start_is_due(v));
 
     return v->lock.phase == LOCK_HELD && (!v->dynconf->pause || held_back) &&
            (plan->role == HA_KEEP || plan->role == HA_FOLLOW || plan->role == HA_CHECK_DIVERGENCE ||
@@ -277,6 +292,27 @@ static void decide_doubt(const struct ha_view *v, struct ha_plan *plan)
     assert(!replaces_data(plan)); /* data in doubt is never rewound or replaced (S86, S112, S113) */
 }
 
+/* Without a primary the member goes on as usual, so that no failover waits. But it does not start before it can know
+ * whether there is one, because a standby can overwrite its own WAL from the archive. */
+static void decide_hand_start(const struct ha_view *v, struct ha_plan *plan)
+{
+    const struct ha_peer *primary = running_primary(v);
+
+    if (primary == NULL) {
+        if (plan->role == HA_START_STANDBY && hand_start_awaits_status(v)) {
+            plan->role = HA_KEEP;
+            say(plan, REASON_rejoin_awaits_new_primary);
+        }
+    } else if (ha_recent(v, v->last.other_failed_ms)) {
+        plan->role = changes_data(plan) ? HA_KEEP : plan->role;
+        say(plan, REASON_comparison_failed, primary->name);
+    } else {
+        follow_peer(plan, HA_CHECK_DIVERGENCE, primary);
+        say(plan, REASON_checking_divergence, DETAIL_started_by_hand, primary->name);
+    }
+    assert(primary == NULL || !changes_data(plan)); /* S144 */
+}
+
 /* Overrides a plan that would change the data before its WAL has been checked. */
 void decide_salvage(const struct ha_view *v, struct ha_plan *plan)
 {
@@ -300,6 +336,8 @@ void decide_salvage(const struct ha_view *v, struct ha_plan *plan)
         decide_copy(v, plan);
     } else if (decide_in_doubt(v)) {
         decide_doubt(v, plan);
+    } else if (hand_start_is_due(v)) {
+        decide_hand_start(v, plan);
     } else if (changes_data(plan) && s->unrecorded_ms != 0 && v->now_ms < s->unrecorded_ms + RECORD_MS) {
         plan->role = HA_KEEP;
         wake_at(plan, s->unrecorded_ms + RECORD_MS);

@@ -67,6 +67,7 @@ static void kick_cb(uv_timer_t *timer)
     }
     pg->changed = false;
     startup_check(pg);
+    starts_check(pg);
     advance_check(pg);
     history_fetch_check(pg);
     streaming_error_check(pg);

@@ -181,6 +181,7 @@ bool copy_restore(struct copy *c, const json_t *plan)
     (void)unlink(path);
     (void)unlink(path_join(path, c->data_dir, KEPT_MEMBERS_FILE));
     (void)unlink(path_join(path, c->data_dir, KEPT_PROVENANCE_FILE));
+    (void)unlink(path_join(path, c->data_dir, KEPT_STARTS_FILE));
     return copy_mark(c, plan, 0);
 }
 

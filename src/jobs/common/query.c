@@ -1,5 +1,8 @@
 #include "query.h"
 
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/text.h"
+
 #include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
@@ -44,6 +47,25 @@ PGresult *job_query(struct backup_job *job, PGconn *conn, const char *const *wor
     PQclear(result);
     error = PQerrorMessage(conn)[0] != '\0' ? PQerrorMessage(conn) : "PostgreSQL has not answered for a minute";
     job_fail(job, "%.*s", (int)strcspn(error, "\n"), error);
+    return NULL;
+}
+
+PGconn *job_connect_first(struct backup_job *job, const json_t *logins, const char *database, const char *test_query,
+                          bool *ret_busy)
+{
+    static const char *const refusals[] = {"pg_hba.conf", "authentication", "password", "permission denied",
+                                           "not permitted", "does not exist", NULL};
+
+    EACH_ITEM(logins, login) {
+        PGconn *conn = job_connect_to(job, login, database);
+        result_auto *res = QUERY(job, conn, test_query);
+
+        if (res != NULL)
+            return conn;
+        if (!contains_any(job->repository.errmsg, refusals))
+            *ret_busy = true;
+        PQfinish(conn);
+    }
     return NULL;
 }
 

@@ -22,6 +22,11 @@ static inline void scoped_conn_finish(PGconn **conn)
 #define QUERY(job, conn, ...) job_query(job, conn, (const char *[]){__VA_ARGS__, NULL}, false)
 PGresult *job_query(struct backup_job *job, PGconn *conn, const char *const *words, bool binary);
 
+/* Connects with the first of `logins` for which `test_query` works; `database` NULL is each login's own. NULL with a
+ * message. *ret_busy is then set if a later attempt may work, because not every login was refused. */
+PGconn *job_connect_first(struct backup_job *job, const json_t *logins, const char *database, const char *test_query,
+                          bool *ret_busy);
+
 /* Values of a result, which may be NULL. One that it lacks reads as "", 0 or false. */
 const char *result_text(const PGresult *result, int row, int column);
 uint64_t result_number(const PGresult *result, int row, int column);

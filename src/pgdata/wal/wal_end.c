@@ -259,6 +259,7 @@ static uint64_t read_record(struct wal_reader *r, uint64_t lsn, unsigned newest)
     r->previous = start;
     r->link = r->record.link = record.previous;
     r->record.xid = record.xid;
+    r->record.crc = record.crc;
     r->record.whole = r->whole;
     r->record.rmgr = record.rmgr;
     r->record.info = record.info & RMGR_INFO_MASK;
@@ -422,7 +423,7 @@ bool wal_record_spans(const char *dir, uint32_t segment_size, uint32_t block_siz
     return spans;
 }
 
-/* Returns the start of a segment's first record, skipping the rest of a record that began in an earlier segment. */
+/* Returns the start of the first record from this page on, skipping the rest of one that began earlier. */
 static uint64_t first_record(struct wal_reader *r, uint64_t lsn)
 {
     for (; load_page(r, lsn, 0) && (r->header.flags & PAGE_CONTINUES) != 0; lsn += r->block_size) {
@@ -434,7 +435,7 @@ static uint64_t first_record(struct wal_reader *r, uint64_t lsn)
     return lsn;
 }
 
-static uint64_t walk(const struct wal_source *source, uint64_t segment, struct buf *whole)
+static uint64_t walk(const struct wal_source *source, uint64_t lsn, struct buf *whole)
 {
     struct wal_reader r = {.source = source,
                            .whole = whole,
@@ -442,11 +443,10 @@ static uint64_t walk(const struct wal_source *source, uint64_t segment, struct b
                            .segment_size = source->segment_size,
                            .block_size = source->block_size,
                            .fd = -1};
-    uint64_t lsn = segment * r.segment_size;
 
     if (r.block_size < BLOCK_MIN || r.block_size > BLOCK_MAX)
         return lsn;
-    for (lsn = first_record(&r, lsn);; lsn = r.record.end) {
+    for (lsn = first_record(&r, lsn - lsn % r.block_size);; lsn = r.record.end) {
         r.record.end = read_record(&r, lsn, 0);
         if (r.record.end == 0)
             break;
@@ -460,14 +460,19 @@ static uint64_t walk(const struct wal_source *source, uint64_t segment, struct b
 
 uint64_t wal_walk(const struct wal_source *source, uint64_t segment)
 {
-    return walk(source, segment, NULL);
+    return walk(source, segment * source->segment_size, NULL);
+}
+
+uint64_t wal_walk_from(const struct wal_source *source, uint64_t lsn)
+{
+    return walk(source, lsn, NULL);
 }
 
 uint64_t wal_walk_whole(const struct wal_source *source, uint64_t segment)
 {
     buf_auto whole = {.max = RECORD_LEN_MAX};
 
-    return walk(source, segment, &whole);
+    return walk(source, segment * source->segment_size, &whole);
 }
 
 /* ---- every valid record, also behind damage ---- */

@@ -39,7 +39,7 @@ enum { WAL_BODY_LEN = 256 };
 struct wal_record {
     uint64_t lsn, end;
     uint64_t link; /* start of the record before it */
-    uint32_t xid;
+    uint32_t xid, crc;
     uint8_t rmgr, info;
     uint8_t body[WAL_BODY_LEN]; /* the first bytes behind its header */
     const struct buf *whole;    /* all of them, during a visit of wal_walk_whole(); else NULL */
@@ -53,7 +53,9 @@ struct wal_source {
 /* Visits the valid records from the first that begins in this segment, until `visit` returns false. Returns the end of
  * the last one for which it returned true. */
 uint64_t wal_walk(const struct wal_source *source, uint64_t segment);
-/* The same for a visitor that needs `whole`. */
+/* The same from the first record that begins in the page of `lsn`. */
+uint64_t wal_walk_from(const struct wal_source *source, uint64_t lsn);
+/* wal_walk() for a visitor that needs `whole`. */
 uint64_t wal_walk_whole(const struct wal_source *source, uint64_t segment);
 /* Returns the main data of a record that refers to no block. */
 const uint8_t *wal_main_data(const struct wal_record *record);

@@ -52,6 +52,8 @@ void promise_record(char reason[REASON_LEN], uint64_t promised_lsn, uint64_t for
 struct promise promise_next(const struct state *s, const char *name, uint32_t timeline, uint64_t epoch);
 
 void salvage_advance(struct salvage *s, const struct ha_view *v, const struct ha_event *e);
+/* pg_order.records_lsn for a comparison with the primary. */
+uint64_t salvage_records_lsn(const struct ha_view *v);
 /* Fills in the operation for HA_SALVAGE. */
 void salvage_order(const struct ha_view *v, struct pg_order *order);
 

@@ -7,6 +7,7 @@
 #include "pgquorum/agent/policy/fork_gate.h"
 #include "pgquorum/agent/guard.h"
 #include "pgquorum/agent/policy/guard_state.h"
+#include "pgquorum/agent/policy/hand_start.h"
 #include "pgquorum/agent/policy/hang.h"
 #include "pgquorum/agent/policy/other_side.h"
 #include "pgquorum/agent/policy/outcomes.h"
@@ -246,6 +247,7 @@ struct ha_view {
     struct fork_gate fork_gate;
     struct own_wal own_wal;
     struct salvage salvage;
+    struct hand_start hand_start;
     struct auto_reinit reinit;
     struct yield yield;
 

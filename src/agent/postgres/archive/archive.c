@@ -86,22 +86,6 @@ const char *archive_parameter(struct pg *pg)
     return buf_cstr(output);
 }
 
-/* As PostgreSQL does it: %p path, relative to the data directory, %f name, %r restart segment, %% percent sign. */
-void archive_command_expand(const char *command, const char *path, const char *name, const char *restart, struct buf *out)
-{
-    for (const char *at = command; *at != '\0'; at++) {
-        const char *value = at[0] != '%'   ? NULL
-                            : at[1] == 'p' ? path
-                            : at[1] == 'f' ? name
-                            : at[1] == 'r' ? restart
-                            : at[1] == '%' ? "%"
-                                           : NULL;
-
-        buf_append(out, value != NULL ? value : at, value != NULL ? strlen(value) : 1);
-        at += value != NULL;
-    }
-}
-
 int archive_command_start(struct pg *pg, const char *dir, const char *name, child_cb cb, struct child **ret, char *errmsg)
 {
     static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._+-/";
@@ -129,7 +113,6 @@ bool archive_can_fetch(const struct pg *pg)
     return pg->history_archive.restore_command != NULL && pg->standby_cluster == NULL;
 }
 
-/* %r names the oldest segment that is still needed. We pass the lowest name, so that the command removes nothing. */
 int archive_fetch_start(struct pg *pg, const char *name, const char *path, child_cb cb, struct child **ret,
                         char *errmsg)
 {
@@ -138,7 +121,7 @@ int archive_fetch_start(struct pg *pg, const char *name, const char *path, child
     buf_auto command = {.max = 1 << 16};
 
     assert(archive_can_fetch(pg));
-    archive_command_expand(pg->history_archive.restore_command, path, name, "000000000000000000000000", &command);
+    archive_command_expand(pg->history_archive.restore_command, path, name, NO_CLEANUP, &command);
     argv[2] = buf_cstr(&command);
     if (command.failed)
         return errmsg_fail(ERR_NOMEM, errmsg, "the command is too long");

@@ -5,6 +5,7 @@
 
 #include "agent/postgres/conf/connections.h"
 #include "os/child.h"
+#include "pgdata/wal/archive_command.h"
 #include "pgdata/wal/backlog_files.h"
 #include "pgquorum/base/buf.h"
 
@@ -30,8 +31,6 @@ bool archive_has_command(const struct archive *archive);
 /* Whether the server runs with archive_mode off, and neither backups nor a command are configured. A missing command
  * alone does not end archiving: PostgreSQL then keeps its WAL for the next one. */
 bool archive_has_ended(const struct pg *pg);
-void archive_command_expand(const char *command, const char *path, const char *name, const char *restart,
-                            struct buf *out);
 /* Runs the command for a file in `dir`, which is relative to the data directory. */
 int archive_command_start(struct pg *pg, const char *dir, const char *name, child_cb cb, struct child **ret,
                           char *errmsg);

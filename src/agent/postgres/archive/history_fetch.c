@@ -26,7 +26,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#define NO_CLEANUP "000000000000000000000000" /* as %r */
 
 enum { BACKGROUND_MS = 60000,
        SEARCH_EVERY_LOOPS = 30, /* object storage charges per request */
@@ -46,19 +45,12 @@ static void temporary_name(uint32_t id, bool background, char ret[TEMPORARY_LEN]
 }
 
 /* Writes the shell command for a history file, which with `segment` succeeds only if the archive has that too. False if
- * there is none to run. The configuration comes first, since a server may not run or not answer. */
+ * there is none to run. */
 static bool command_for(const struct pg *pg, uint32_t id, const char *segment, bool background, struct buf *out)
 {
-    struct pgconf_in in = {.local = pg->config->postgresql.settings,
-                           .dynamic = pg->dynamic,
-                           .major = pg->major,
-                           .archiving = pg->archiving};
-    json_auto_t *recovery = pgconf_recovery(&in);
-    const char *command = json_string_value(json_object_get(recovery, "restore_command"));
+    text_auto *command = restore_command_as_standby(pg);
     char name[HISTORY_NAME_LEN], path[TEMPORARY_LEN];
 
-    if (command == NULL)
-        command = pg->facts.run == PG_RUN_UP ? pg->history_archive.restore_command : pg->restore_command.included;
     history_name(id, name);
     temporary_name(id, background, path);
     if (restore_command_needs_filter(pg, command) && pg->startup.suspended_until_ms == 0) {

@@ -83,6 +83,21 @@ bool restore_command_filter(struct pg *pg, bool standby, json_t *recovery, struc
            json_object_set_new(recovery, "restore_command", json_string_nocheck(setting)) == 0;
 }
 
+/* The configuration comes first, since a server may not run or not answer. */
+char *restore_command_as_standby(const struct pg *pg)
+{
+    struct pgconf_in in = {.local = pg->config->postgresql.settings,
+                           .dynamic = pg->dynamic,
+                           .major = pg->major,
+                           .archiving = pg->archiving};
+    json_auto_t *recovery = pgconf_recovery(&in);
+    const char *command = json_string_value(json_object_get(recovery, "restore_command"));
+
+    if (command == NULL)
+        command = pg->facts.run == PG_RUN_UP ? pg->history_archive.restore_command : pg->restore_command.included;
+    return command != NULL ? strdup(command) : NULL;
+}
+
 const char *restore_command_of_setting(const struct pg *pg, const char *setting)
 {
     if (strcmp(setting, from_file) != 0)

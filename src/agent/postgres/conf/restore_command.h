@@ -29,6 +29,8 @@ void seq_included_restore_command(struct pg *pg, op_next after);
 bool restore_command_known(struct pg *pg);
 /* PG_EVENT_STATUS_READ: the server may have reloaded its configuration. */
 void restore_command_loaded(struct pg *pg);
+/* The command that this member has as a standby. To be freed; NULL none. */
+char *restore_command_as_standby(const struct pg *pg);
 void restore_command_close(struct pg *pg);
 
 #endif

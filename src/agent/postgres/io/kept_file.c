@@ -4,7 +4,8 @@
  * way here: a used data directory that founds a cluster brings its configuration along.
  *
  * The members (known_members.h): backups leave out what is named like that (PostgreSQL's manual, BASE_BACKUP), and so they
- * should, for a restored one may well found a cluster. pg_rewind removes it. The same holds for provenance.h. */
+ * should, for a restored one may well found a cluster. pg_rewind removes it. The same holds for provenance.h
+ * and hand_start.h. */
 
 #include "kept_file.h"
 #include "agent/postgres/pg.h"
@@ -22,6 +23,7 @@ const char *const pg_file_names[PG_FILES] = {
     [PG_FILE_CONFIG] = KEPT_CONFIG_FILE,
     [PG_FILE_MEMBERS] = KEPT_MEMBERS_FILE,
     [PG_FILE_PROVENANCE] = KEPT_PROVENANCE_FILE,
+    [PG_FILE_STARTS] = KEPT_STARTS_FILE,
 };
 
 static void written(struct pg *pg, struct job *job)

@@ -8,6 +8,7 @@
 #include "compare.h"
 
 #include "agent/postgres/conf/connections.h"
+#include "agent/postgres/ops/compare_records.h"
 #include "agent/postgres/ops/consistency.h"
 #include "agent/postgres/ops/op.h"
 #include "agent/postgres/pg.h"
@@ -15,6 +16,7 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/log.h"
+#include "pgquorum/base/text.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -52,8 +54,15 @@ struct compare {
     uint32_t leader_timeline;
     bool replay_checked;
     char error[ERRMSG_LEN]; /* of the first login that failed */
+    char *history;          /* the leader's */
 };
-OP_STATE(struct compare, NULL);
+
+static void compare_close(void *state)
+{
+    free(((struct compare *)state)->history);
+}
+
+OP_STATE(struct compare, compare_close);
 
 static bool connect_as(struct pg *pg, enum login login, unsigned host);
 
@@ -116,6 +125,8 @@ static int judge(struct pg *pg, const char *history)
                 history_fork(lines, n, compare->leader_timeline, first_diverged(compare, lines, n));
         }
         pg->compared.host = compare->host;
+        text_replace(&compare->history, strdup(history));
+        err = compare->history != NULL ? 0 : ERR_NOMEM;
     }
     free(lines);
     return err;
@@ -129,6 +140,14 @@ static bool may_pass_fork(const struct pg *pg)
 {
     return pg->op.result.finding == PG_FOUND_SAME && pg->facts.run == PG_RUN_UP && !pg->facts.query_failing &&
            self(pg)->local.timeline < self(pg)->leader_timeline;
+}
+
+static void records_compared(struct pg *pg, int err)
+{
+    if (err == 0 && pg->op.result.finding == PG_FOUND_SAME)
+        seq_consistency(pg, op_end);
+    else
+        op_end(pg, err);
 }
 
 static void finish(struct pg *pg, int err)
@@ -151,8 +170,8 @@ static void finish(struct pg *pg, int err)
                  compare->local.timeline, lsn, pg->op.order.upstream.name, pg->op.result.timeline, verdict,
                  pg->op.result.finding == PG_FOUND_TWIN ? ", and pg_rewind would not see all of it" : "");
     }
-    if (err == 0 && pg->op.result.finding == PG_FOUND_SAME)
-        seq_consistency(pg, op_end);
+    if (err == 0)
+        seq_compare_records(pg, compare->history, records_compared);
     else
         op_end(pg, err);
 }

@@ -40,7 +40,9 @@ struct look {
     bool swept; /* processes of a server whose postmaster is dead were found, and killed */
     char *dynamic_json;
     char dynamic_words[REASON_LEN];
-    char provenance[PROVENANCE_LEN];
+    char provenance[PROVENANCE_LEN], start_record[START_RECORD_LEN];
+    uint64_t started_ns;
+    bool new_copy;
 };
 
 /* ---- in the pool ---- */
@@ -58,16 +60,25 @@ static bool marked(struct look *look, const char *marker)
     return true;
 }
 
-/* Without its record, data with commits that the primary lacks would be rewound, and no copy kept. */
-static void read_provenance(struct look *look)
+/* Without its records, data with commits that the primary lacks would be rewound, and no copy kept. */
+static void read_record(struct look *look, enum pg_file which, char *ret, size_t size)
 {
     char path[PG_PATH_LEN];
 
-    path_join(path, look->real_dir, pg_file_names[PG_FILE_PROVENANCE]);
-    if (!file_head(path, look->provenance, sizeof(look->provenance)) && errno != ENOENT) {
+    path_join(path, look->real_dir, pg_file_names[which]);
+    if (!file_head(path, ret, size) && errno != ENOENT) {
         look->data = PG_DATA_UNREADABLE;
         snprintf(look->words, sizeof(look->words), "cannot read %.150s: %s", path, strerror(errno));
     }
+}
+
+/* A rewind leaves a backup_label too. So does a server that crashes during an exclusive backup, up to PostgreSQL 14. */
+static bool is_base_backup(const char *data_dir)
+{
+    char path[PG_PATH_LEN], label[512];
+
+    return file_head(path_join(path, data_dir, "backup_label"), label, sizeof(label)) &&
+           strstr(label, "\nBACKUP METHOD: streamed\n") != NULL;
 }
 
 static void look_at_directory(struct look *look)
@@ -110,7 +121,10 @@ static void look_at_directory(struct look *look)
         look->untouched = files_untouched(look->real_dir);
         look->recovery_signal = has_file(look->real_dir, "recovery.signal");
         look->dynamic_json = kept_config_read(look->real_dir, look->dynamic_words);
-        read_provenance(look);
+        look->new_copy = is_base_backup(look->real_dir);
+        look->started_ns = start_time_read(look->real_dir);
+        read_record(look, PG_FILE_PROVENANCE, look->provenance, sizeof(look->provenance));
+        read_record(look, PG_FILE_STARTS, look->start_record, sizeof(look->start_record));
     }
 }
 
@@ -299,6 +313,10 @@ static void looked(struct pg *pg, int err)
     facts->lent = look->lent && facts->data == PG_DATA_HALF;
     facts->untouched = look->untouched;
     memcpy(facts->provenance, look->provenance, sizeof(facts->provenance));
+    memcpy(facts->starts.record, look->start_record, sizeof(facts->starts.record));
+    facts->new_copy = look->new_copy && look->pid == 0;
+    if (pg->process.pid == 0)
+        starts_found(pg, look->started_ns);
     pg->upgrading = look->upgrading;
     if (look->upgraded)
         leftovers_found(pg);
@@ -351,6 +369,11 @@ void data_set_signals(struct pg *pg, bool standby_signal, bool recovery_signal)
 {
     pg->facts.standby_signal = standby_signal;
     pg->facts.recovery_signal = recovery_signal;
+}
+
+void data_started(struct pg *pg)
+{
+    pg->facts.new_copy = false;
 }
 
 void data_set_reinits(struct pg *pg, const struct reinit_record *reinits)

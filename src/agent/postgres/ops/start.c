@@ -43,6 +43,7 @@ struct logical_job {
     char real_dir[PG_PATH_LEN]; /* the data directory without links, as /proc tells it */
     char found[NAME_LEN]; /* a logical slot, "" none */
     bool allows_syncfs;
+    uint64_t started_ns; /* start_time_read() */
 };
 
 static void logical_run(struct job *job)
@@ -52,6 +53,7 @@ static void logical_run(struct job *job)
     dir_auto *dir = opendir(logical->dir);
 
     real_path(logical->real_dir, logical->real_dir);
+    logical->started_ns = start_time_read(logical->real_dir);
     logical->allows_syncfs = data_allows_syncfs(logical->real_dir);
     for (const char *name; logical->found[0] == '\0' && (name = directory_next(dir)) != NULL;) {
         char path[PG_PATH_LEN + 320];
@@ -116,6 +118,7 @@ static void write_files(struct pg *pg, op_next next)
 
     snprintf(pg->real_dir, sizeof(pg->real_dir), "%s", logical->real_dir); /* it may have been made since the last look */
     pg->settings.no_syncfs = !logical->allows_syncfs;
+    starts_found(pg, logical->started_ns); /* this start is about to overwrite it */
     history_files_prepare(pg);
     if (files != NULL) {
         files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
@@ -205,6 +208,8 @@ static void spawn(struct pg *pg, op_next next)
     log_write(pg->cfg.log, pg->start_again ? LOG_LEVEL_DEBUG : LOG_LEVEL_INFO, "started PostgreSQL as %s (pid %d)",
               start->standby ? "a standby" : "a primary", pg->process.pid);
     fallback_started(pg);
+    data_started(pg);
+    starts_own(pg);
     op_until(pg, started, 0, start_end);
 }
 

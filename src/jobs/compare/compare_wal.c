@@ -1,0 +1,162 @@
+/* The job "compare_wal" compares this member's WAL records with the primary's (wal_compare.h). It reads each segment
+ * from the primary's pg_wal, or else from the archive. It logs in with SQL, so it can confirm no commit. */
+
+#include "jobs/common/job.h"
+#include "jobs/common/query.h"
+#include "os/program.h"
+#include "pgdata/wal/archive_command.h"
+#include "pgdata/wal/segment.h"
+#include "pgdata/wal/wal_compare.h"
+#include "pgquorum/base/buf.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
+#include "pgquorum/pgdata/pgparse.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/param.h>
+#include <unistd.h>
+
+enum { PIECE_BYTES = 1 << 20,
+       RESTORE_MS = 60000,
+       COMMAND_LEN = 1 << 16 };
+
+#define FETCHED "pg_wal/xlogtemp.pgquorum-compared" /* PostgreSQL removes such a file after a crash */
+
+struct primary_wal {
+    struct backup_job *job;
+    const struct wal_comparison *comparison;
+    PGconn *conn; /* NULL if no login may read its files */
+    const char *restore_command;
+    uint32_t timeline;
+    struct pg_history_line *history;
+    unsigned history_nr;
+    bool failed; /* with the job's message */
+};
+
+/* The segment with a fork is complete only under the newer timeline's name. */
+static void segment_name(const struct primary_wal *wal, uint64_t segment, char ret[WAL_NAME_LEN])
+{
+    uint32_t size = wal->comparison->own.segment_size, timeline = wal->timeline;
+
+    for (unsigned i = wal->history_nr; i > 0 && wal->history[i - 1].lsn >= (segment + 1) * size; i--)
+        timeline = wal->history[i - 1].timeline;
+    wal_name(timeline, segment, size, ret);
+}
+
+/* False if the primary lacks the file, or after a failure. */
+static bool copy_piece(struct primary_wal *wal, const char *name, uint64_t offset, uint64_t len, int fd)
+{
+    const char *words[] = {"SELECT pg_read_binary_file('pg_wal/' || $1, $2, $3, true)", name, NUMBER_TEXT(offset),
+                           NUMBER_TEXT(len), NULL};
+    result_auto *res = job_query(wal->job, wal->conn, words, true);
+
+    wal->failed = res == NULL;
+    if (wal->failed || (uint64_t)PQgetlength(res, 0, 0) != len)
+        return false;
+    wal->failed = pwrite(fd, PQgetvalue(res, 0, 0), len, (off_t)offset) != (ssize_t)len;
+    if (wal->failed)
+        job_fail(wal->job, "cannot hold a WAL segment in memory: %s", strerror(errno));
+    return !wal->failed;
+}
+
+static int from_primary(struct primary_wal *wal, const char *name, uint64_t first_lsn)
+{
+    const struct wal_files *sizes = &wal->comparison->own;
+    uint64_t offset = first_lsn % sizes->segment_size;
+    uint64_t end = MIN(sizes->segment_size, wal->comparison->until_lsn - (first_lsn - offset));
+    int fd = memfd_create("wal", MFD_CLOEXEC);
+
+    end = roundup(end, sizes->block_size);
+    for (; offset < end; offset += PIECE_BYTES) {
+        if (!copy_piece(wal, name, offset, MIN(PIECE_BYTES, end - offset), fd)) {
+            close(fd);
+            return -1;
+        }
+    }
+    return fd;
+}
+
+static int from_archive(const struct primary_wal *wal, const char *name)
+{
+    buf_auto command = {.max = COMMAND_LEN};
+    const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
+    int fd = -1;
+
+    buf_printf(&command, "exec >&2\n"); /* our standard output is the agent's */
+    archive_command_expand(wal->restore_command, FETCHED, name, NO_CLEANUP, &command);
+    argv[2] = buf_cstr(&command);
+    (void)unlink(FETCHED);
+    if (!command.failed && program_run(&(struct program){.argv = argv, .limit_ms = RESTORE_MS}, NULL) == 0)
+        fd = open(FETCHED, O_RDONLY | O_CLOEXEC);
+    (void)unlink(FETCHED);
+    return fd;
+}
+
+static int open_segment(void *ctx, uint64_t segment, uint64_t first_lsn)
+{
+    struct primary_wal *wal = ctx;
+    char name[WAL_NAME_LEN];
+    int fd = -1;
+
+    segment_name(wal, segment, name);
+    if (wal->conn != NULL && !wal->failed)
+        fd = from_primary(wal, name, first_lsn);
+    if (fd < 0 && !wal->failed && wal->restore_command[0] != '\0')
+        fd = from_archive(wal, name);
+    return fd;
+}
+
+static json_t *result_of(enum wal_agreement agreement, uint64_t lsn)
+{
+    return json_pack("{s:i, s:I}", "agreement", (int)agreement, "lsn", (json_int_t)lsn);
+}
+
+json_t *job_compare_wal(struct backup_job *job)
+{
+    static const char test_query[] = "SELECT pg_read_binary_file('PG_VERSION', 0, 0, true)";
+    static const char end_query[] = "SELECT pg_current_wal_flush_lsn() - '0/0', pg_current_wal_insert_lsn() - '0/0'";
+    const json_t *in = job->host;
+    uint64_t fork_lsn = member_count(in, "fork_lsn"), lsn = 0;
+    struct primary_wal wal = {.job = job,
+                              .restore_command = member_text(in, "restore_command"),
+                              .timeline = (uint32_t)member_count(in, "primary_timeline")};
+    struct wal_comparison comparison = {
+        .own = {"pg_wal", (uint32_t)member_count(in, "segment_size"), (uint32_t)member_count(in, "block_size"),
+                (uint32_t)member_count(in, "timeline")},
+        .own_lsn = member_count(in, "own_lsn"),
+        .from_lsn = member_count(in, "from_lsn"),
+        .until_lsn = fork_lsn != 0 ? fork_lsn : UINT64_MAX,
+        .open_other = open_segment,
+        .ctx = &wal};
+    enum wal_agreement agreement;
+    bool busy = false;
+
+    wal.comparison = &comparison;
+    if (chdir(job->data_dir) != 0)
+        return job_fail(job, "%s: %s", job->data_dir, strerror(errno));
+    if (history_parse_all(member_text(in, "history"), wal.timeline, &wal.history, &wal.history_nr,
+                          job->repository.errmsg) != 0)
+        return NULL;
+    wal.conn = job_connect_first(job, json_object_get(in, "logins"), NULL, test_query, &busy);
+    if (wal.conn == NULL && busy)
+        return NULL;
+    if (wal.conn == NULL)
+        fprintf(stderr, "cannot read the primary's WAL: %s\n", job->repository.errmsg);
+    if (wal.conn != NULL && fork_lsn == 0) {
+        result_auto *end = QUERY(job, wal.conn, end_query);
+
+        if (end == NULL)
+            return NULL;
+        /* The flush position can trail a standby's in a WAL switch, but the insert position cannot. A standby that runs
+         * is left to pg_result.ahead, which keeps it running: it may not open again. */
+        if (member_flag(in, "stopped") && comparison.own_lsn > result_number(end, 0, 1))
+            return result_of(WAL_DIFFERS, result_number(end, 0, 1));
+        comparison.until_lsn = result_number(end, 0, 0);
+    }
+    agreement = wal_compare(&comparison, &lsn);
+    return wal.failed ? NULL : result_of(agreement, lsn);
+}

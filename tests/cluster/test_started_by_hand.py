@@ -29,19 +29,28 @@ def rejoins_unsuspected(node, primary):
     assert not copies(node)
 
 
-def remove_old_wal(primary):
-    """As a week's work does. The absent member's slot would keep it."""
-    cluster = primary.cluster
-    cluster.cli("edit-config", "--force", "--pg=wal_keep_size=0", "--set=postgresql.use_slots=false", node=primary)
-    wait_for(lambda: not primary.value("select count(*) from pg_replication_slots"), "the slots to go")
-    first = primary.value("select pg_walfile_name(pg_current_wal_insert_lsn())")
+def keep_little_wal(cluster):
+    cluster.cli("edit-config", "--force", "--pg=wal_keep_size=16MB", "--set=postgresql.use_slots=false")
+    for node in cluster.databases():
+        wait_for(lambda node=node: node.value("show wal_keep_size") == "16MB", f"the setting on {node}")
+        wait_for(lambda node=node: not node.value("select count(*) from pg_replication_slots"), "the slots to go")
+
+
+def remove_old_wal(primary, node):
+    """From `node`, as a week's work does."""
+    current = Path(node.data, "pg_wal", primary.value("select pg_walfile_name(pg_current_wal_insert_lsn())"))
 
     def is_removed():
         primary.sql("select pg_logical_emit_message(true, '', ''), pg_switch_wal()")
         primary.sql("checkpoint")
-        return not Path(primary.data, "pg_wal", first).exists()
+        end = primary.value("select pg_current_wal_flush_lsn()")
+        for standby in primary.cluster.databases():
+            if standby is not primary and standby.postmaster():
+                wait_for(lambda standby=standby: standby.value(f"select pg_last_wal_replay_lsn() >= '{end}'"), "replay")
+                standby.sql("checkpoint")
+        return not current.exists()
 
-    wait_for(is_removed, "the primary to remove its WAL")
+    wait_for(is_removed, f"{node} to remove its WAL")
 
 
 def test_wal_that_ends_where_the_primarys_does(make_cluster):
@@ -99,12 +108,13 @@ def test_a_harmless_start_is_cleared(make_cluster):
 def test_the_archive_has_what_the_primary_has_removed(make_cluster):
     cluster = backed_up_cluster(make_cluster, size=2, witness=True)
     primary, standby, _ = cluster.nodes
-    standby.stop()
+    keep_little_wal(cluster)
+    standby.kill_agent()
     primary.sql("create table t as select 1 as n")
-    pg_ctl(standby, "start")
     wait_for(lambda: standby.value("select to_regclass('t')"), "the standby to replay")
+    pg_ctl(standby, "restart")
     pg_ctl(standby, "stop")
-    remove_old_wal(primary)
+    remove_old_wal(primary, primary)
     standby.start()
     rejoins_unsuspected(standby, primary)
     assert AGREES in standby.log()
@@ -113,12 +123,10 @@ def test_the_archive_has_what_the_primary_has_removed(make_cluster):
 def test_what_cannot_be_compared_is_reported_and_loses_ties(make_cluster):
     cluster = init_cluster(make_cluster)
     primary, tried, other = cluster.nodes
-    tried.stop()
-    pg_ctl(tried, "start")
-    remove_old_wal(primary)
-    end = primary.value("select pg_current_wal_flush_lsn()")
-    wait_for(lambda: tried.value(f"select pg_last_wal_replay_lsn() >= '{end}'"), "the standby to replay")
-    pg_ctl(tried, "stop")
+    keep_little_wal(cluster)
+    tried.kill_agent()
+    remove_old_wal(primary, tried)
+    pg_ctl(tried, "restart")
     tried.start()
     seen_everywhere(primary, "start_unverified", "note", tried)
     cluster.settle()

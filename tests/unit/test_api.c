@@ -890,7 +890,7 @@ static void test_status_of_stopped_data(void **state)
     rig_open(&rig);
     rig_start(&rig);
     rig.agent.facts.run = PG_RUN_NONE;
-    rig.agent.facts.control = (struct pg_control){.valid = true, .timeline = 1, .checkpoint_lsn = 100};
+    rig.agent.facts.control = (struct pg_control){.valid = true, .state = PG_CONTROL_IN_PRODUCTION, .timeline = 1, .checkpoint_lsn = 100};
     json_decref(ask_json(&rig, "/patroni"));
     rig.agent.facts.wal_end_lsn = 200;
     doc = ask_json(&rig, "/patroni");

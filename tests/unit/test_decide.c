@@ -678,7 +678,7 @@ static void test_switchover_slots(void **state)
     s.v.switchover.phase = SWITCHOVER_HANDING_OVER;
     s.v.switchover.stop_ms = NOW - 3000; /* a slow stop does not use up the wait */
     s.v.switchover.down_ms = NOW - 100;
-    s.v.last.stopped.lsn = 1000;
+    s.v.last.stopped = (struct final_position){.timeline = 3, .lsn = 1000};
     assert_false(decide(&s).also & HA_RELEASE);
     n3->lsn = 1000;
     assert_string_equal(decide(&s).successor, "n3");

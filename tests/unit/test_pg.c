@@ -853,7 +853,7 @@ static bool has_a_history(struct node *node)
 
 static bool checkpointed(struct node *node)
 {
-    return facts(node)->control.timeline == 2;
+    return facts(node)->checkpoint.timeline == 2;
 }
 
 static void test_after_promotion(void **state)

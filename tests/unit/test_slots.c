@@ -520,11 +520,11 @@ static void test_copy(void **state)
     (void)state;
     have(r, "n2");
     have(r, "wal");
-    r->pg.control.redo_lsn = 780 * MB + SLOT_WAL_FETCH + 1;
+    r->pg.checkpoint.redo_lsn = 780 * MB + SLOT_WAL_FETCH + 1;
     plan(r);
     assert_int_equal(condition(r, "cdc"), SLOT_WAL_MISSING);
     assert_false(r->plan.restart);
-    r->pg.control.redo_lsn--;
+    r->pg.checkpoint.redo_lsn--;
     plan(r);
     assert_int_equal(condition(r, "cdc"), SLOT_TURN);
     assert_true(r->plan.restart);

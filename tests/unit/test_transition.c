@@ -510,6 +510,7 @@ static void test_the_holder_lends_only_when_its_wal_is_elsewhere(void **unused)
     scene.pg.server_version = 150000;
     scene.pg.control = (struct pg_control){.valid = true, .state = PG_CONTROL_SHUTDOWN, .checkpoint_lsn = LSN};
     standby = scene_peer(&scene, "n2");
+    scene.pg.control.timeline = standby->timeline;
     standby->lsn = LSN + 1;
     assert_int_equal(decide(&scene).code, REASON_upgrade_awaits_archive);
     scene.pg.last_wal = LAST_WAL_ARCHIVED;
@@ -517,6 +518,9 @@ static void test_the_holder_lends_only_when_its_wal_is_elsewhere(void **unused)
     standby->lsn = LSN;
     assert_int_equal(decide(&scene).code, REASON_upgrade_awaits_standby);
     standby->lsn = LSN + 1;
+    standby->timeline--; /* it has diverged */
+    assert_int_equal(decide(&scene).code, REASON_upgrade_awaits_standby);
+    standby->timeline++;
     scene.pg.server_version = 0; /* a new agent does not know whether the archive is complete */
     assert_int_equal(decide(&scene).role, HA_KEEP);
 }

@@ -42,7 +42,8 @@ bool can_exchange(const char *prefix);
 bool directory_synced(const char *path); /* false with errno */
 int sync_parent(const char *path);       /* 0 or an errno value */
 int directory_empty(const char *path);   /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */
-/* Removes the contents. With `links`, also those of a linked pg_wal and of the tablespaces. */
+/* Removes the contents. With `links`, also those of a linked pg_wal and of the tablespaces. For PostgreSQL's data, call
+ * data_delete() instead of this or the next. */
 int directory_clear(struct job *job, const char *path, bool links);
 /* Both accept a path that is missing. */
 int directory_unlink(struct job *job, const char *path); /* with its contents, following no link */

@@ -3,6 +3,7 @@
 #include "job.h"
 
 #include <assert.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -21,6 +22,7 @@ void job_free(struct job *job)
 {
     if (job->close != NULL)
         job->close(job);
+    free(job->log);
     free(job);
 }
 
@@ -28,6 +30,19 @@ int job_error(struct job *job, int err, const char *fmt, ...)
 {
     FORMAT_ARGUMENTS(job->errmsg, sizeof(job->errmsg), fmt);
     return job->err = err;
+}
+
+void job_log(struct job *job, const char *fmt, ...)
+{
+    char line[2 * ERRMSG_LEN], *lines;
+
+    FORMAT_ARGUMENTS(line, sizeof(line), fmt);
+    if (job->thread == 0 || asprintf(&lines, "%s%s\n", job->log != NULL ? job->log : "", line) < 0) {
+        fprintf(stderr, "%s\n", line);
+        return;
+    }
+    free(job->log);
+    job->log = lines;
 }
 
 static void work_cb(uv_work_t *req)

@@ -25,6 +25,7 @@ struct job {
     void (*owner_done)(void); /* ... which casts this back to its type */
     int err;
     char errmsg[ERRMSG_LEN];
+    char *log; /* the lines of job_log(), or NULL; owned */
 };
 /* Allocate size bytes (at least a struct job, which comes first), zeroed. NULL when out of memory.
  */
@@ -36,5 +37,8 @@ void job_start(struct job *job, uv_loop_t *loop, unsigned *open_handles, struct 
 void job_free(struct job *job);
 /* Sets the task's error code and message, and returns the code. */
 int job_error(struct job *job, int err, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+/* Adds a line to job->log, which the task's owner writes to the agent's log. Outside the thread pool the line goes to
+ * stderr, which is how a child process logs. */
+void job_log(struct job *job, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 #endif

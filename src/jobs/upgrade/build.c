@@ -9,6 +9,7 @@
 #include "member.h"
 #include "os/fs.h"
 #include "os/job.h"
+#include "pgdata/files/neighbours.h"
 #include "pgdata/files/upgrade_files.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/pgdata/pgparse.h"
@@ -75,7 +76,7 @@ static int start_directory(struct member_upgrade *m)
     char path[PG_PATH_LEN];
     struct stat st;
 
-    if (directory_clear(&m->io, other, false) != 0)
+    if (data_delete(&m->io, m->paths.data, other, PROOF_UNUSED, NULL) != 0)
         return m->io.err;
     if (stat(m->paths.data, &st) != 0 || (mkdir(other, 0700) != 0 && errno != EEXIST) ||
         chmod(other, st.st_mode & 0750) != 0 ||

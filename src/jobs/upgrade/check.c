@@ -28,7 +28,6 @@
 #include <unistd.h>
 
 enum { OLDEST_TARGET = 15,
-       WORK_LEN_MAX = DATA_DIR_MAX + sizeof(UPGRADE_SUFFIX) - 1,
        RESERVE_MB = 128 };
 
 /* ---- programs ---- */
@@ -121,9 +120,9 @@ static bool check_place(struct report *r)
     char pattern[PG_PATH_LEN], path[PG_PATH_LEN];
     glob_t found = {0};
 
-    if (strlen(r->paths.work) > WORK_LEN_MAX || strpbrk(r->paths.work, DATA_DIR_SPECIAL) != NULL) {
+    if (strlen(r->paths.data) > DATA_DIR_MAX || strpbrk(r->paths.work, DATA_DIR_SPECIAL) != NULL) {
         return report_refuse(r, "pg_upgrade cannot work in %s: the path has a special character, or more than %d bytes",
-                             r->paths.work, WORK_LEN_MAX);
+                             r->paths.data, DATA_DIR_MAX);
     }
     (void)glob(r->paths.data, 0, NULL, &found);
     (void)glob(path_join(pattern, r->paths.data, "*"), GLOB_APPEND, NULL, &found);

@@ -1,10 +1,12 @@
 #include "upgrade_files.h"
 
 #include "lock_file.h"
+#include "neighbours.h"
 #include "os/clock.h"
 #include "os/data_sync.h"
 #include "os/job.h"
 #include "pgquorum/base/file_head.h"
+#include "pgquorum/base/text.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -20,7 +22,6 @@
 #define UNRESOLVED "unresolved" /* the marker file; it is renamed to the next one */
 #define RESOLVED "resolved"
 #define SLOTS "slots" /* state files that a cancel puts back into pg_replslot */
-#define OLD_WAL "pg_wal/pgquorum.old"
 
 enum { HELD_FD = 777, /* under this number, a job and all its descendants have the lock file open */
        POLL_MS = 10,
@@ -35,7 +36,7 @@ struct marker {
 void upgrade_paths(const char *data_dir, struct upgrade_paths *ret)
 {
     real_path(data_dir, ret->data);
-    snprintf(ret->work, sizeof(ret->work), "%.*s" UPGRADE_SUFFIX, PG_PATH_LEN - 32, ret->data);
+    neighbour_path(ret->work, ret->data, NEIGHBOUR_UPGRADE);
     path_join(ret->other, ret->work, "data");
 }
 
@@ -82,6 +83,22 @@ bool upgrade_resolved(const char *data_dir)
 
     upgrade_paths(data_dir, &p);
     return has_file(p.work, RESOLVED);
+}
+
+bool upgrade_is_unused(const char *data_dir, const char *path)
+{
+    unsigned major = data_major(data_dir);
+    const char *name = basename(path);
+    struct upgrade_paths p;
+    struct marker marker;
+
+    upgrade_paths(data_dir, &p);
+    if (starts_with(name, "PG_") && (major == 0 || strtoul(name + strlen("PG_"), NULL, 10) == major))
+        return false;
+    if (!upgrade_unresolved(data_dir))
+        return true;
+    return !same_file(path, p.work) && marker_read(&p, UNRESOLVED, &marker) &&
+           (marker.system_id == 0 || major == marker.to);
 }
 
 /* ---- the processes of a job ---- */
@@ -185,13 +202,12 @@ static int each_in(struct job *job, const char *parent, const char *name, const 
     return job->err;
 }
 
-static int remove_tree(struct job *job, const char *path, const char *name, const void *ctx)
+static int remove_tree(struct job *job, const char *path, const char *name, const void *paths)
 {
+    const struct upgrade_paths *p = paths;
+
     (void)name;
-    (void)ctx;
-    if (directory_clear(job, path, false) == 0 && (rmdir(path) == 0 ? sync_parent(path) != 0 : errno != ENOENT))
-        file_failed(job, "remove", path);
-    return job->err;
+    return data_delete(job, p->data, path, PROOF_UNUSED, NULL);
 }
 
 static int refuse_foreign(struct job *job, const char *path, const char *name, const void *ctx)
@@ -208,6 +224,7 @@ static int refuse_foreign(struct job *job, const char *path, const char *name, c
 struct version {
     char prefix[32];
     visitor *visit;
+    const struct upgrade_paths *paths;
 };
 
 static int in_tablespace(struct job *job, const char *path, const char *name, const void *ctx)
@@ -215,14 +232,15 @@ static int in_tablespace(struct job *job, const char *path, const char *name, co
     const struct version *version = ctx;
 
     (void)name;
-    return each_in(job, path, ".", version->prefix, version->visit, NULL);
+    return each_in(job, path, ".", version->prefix, version->visit, version->paths);
 }
 
 /* Visits the directory of this major version in each tablespace. Other clusters may keep directories of other versions
  * in the same location. */
-static int each_of_version(struct job *job, const char *data_dir, unsigned major, visitor *visit)
+static int each_of_version(struct job *job, const struct upgrade_paths *p, const char *data_dir, unsigned major,
+                           visitor *visit)
 {
-    struct version version = {.visit = visit};
+    struct version version = {.visit = visit, .paths = p};
 
     snprintf(version.prefix, sizeof(version.prefix), "PG_%u_", major);
     return each_in(job, data_dir, "pg_tblspc", "", in_tablespace, &version);
@@ -235,11 +253,11 @@ int upgrade_begin(struct job *job, const struct upgrade_paths *p, unsigned to)
 
     if (earlier.system_id != 0) /* the commit may be on its way */
         return job_error(job, ERR_REJECTED, "the new data directory %s is complete already", p->other);
-    if (!ours && each_of_version(job, p->data, to, refuse_foreign) != 0)
+    if (!ours && each_of_version(job, p, p->data, to, refuse_foreign) != 0)
         return job->err;
     if (marker_write(job, p, &(struct marker){data_major(p->data), ours ? earlier.to : to, 0}) != 0)
         return job->err;
-    return ours ? each_of_version(job, p->data, earlier.to, remove_tree) : 0;
+    return ours ? each_of_version(job, p, p->data, earlier.to, remove_tree) : 0;
 }
 
 int upgrade_sync(struct job *job, const char *data_dir)
@@ -320,13 +338,14 @@ static bool is_wal_file(const char *name)
     return strspn(name, "0123456789ABCDEF") >= 8;
 }
 
-static int set_wal_aside(struct job *job, const char *path, const char *name, const void *aside)
+static int set_wal_aside(struct job *job, const char *path, const char *name, const void *paths)
 {
-    char to[PG_PATH_LEN];
+    const struct upgrade_paths *p = paths;
+    char aside[PG_PATH_LEN], to[PG_PATH_LEN];
 
     if (strcmp(name, "archive_status") == 0 || strcmp(name, "summaries") == 0)
-        return directory_clear(job, path, false) != 0 || directory_synced(path) ? job->err
-                                                                                : file_failed(job, "sync", path);
+        return remove_tree(job, path, name, p);
+    neighbour_path(aside, p->data, NEIGHBOUR_OLD_WAL);
     return !is_wal_file(name) || rename(path, path_join(to, aside, name)) == 0 ? 0 : file_failed(job, "rename", path);
 }
 
@@ -353,9 +372,9 @@ static int move_wal(struct job *job, const struct upgrade_paths *p)
     if (!has_file(p->work, "wal") && move(job, wal, path_join(path, p->work, "wal")) != 0)
         return job->err;
     if ((symlink(target, wal) != 0 && errno != EEXIST) || !directory_synced(p->data) ||
-        (mkdir(path_join(path, p->data, OLD_WAL), 0700) != 0 && errno != EEXIST))
+        (mkdir(neighbour_path(path, p->data, NEIGHBOUR_OLD_WAL), 0700) != 0 && errno != EEXIST))
         return file_failed(job, "set up", wal);
-    if (each_in(job, wal, ".", "", set_wal_aside, path) != 0 || each_in(job, p->work, "wal", "", copy_wal, wal) != 0)
+    if (each_in(job, wal, ".", "", set_wal_aside, p) != 0 || each_in(job, p->work, "wal", "", copy_wal, wal) != 0)
         return job->err;
     return directory_synced(wal) ? 0 : file_failed(job, "sync", wal);
 }
@@ -426,13 +445,13 @@ static int discard(struct job *job, const struct upgrade_paths *p)
     if (marker_read(p, RESOLVED, &marker) && (major == marker.from || major == marker.to)) {
         unsigned unused = major == marker.from ? marker.to : marker.from;
 
-        if (each_of_version(job, p->data, unused, remove_tree) != 0 ||
-            each_of_version(job, p->other, unused, remove_tree) != 0 ||
-            remove_tree(job, path_join(path, p->data, OLD_WAL), NULL, NULL) != 0)
+        if (each_of_version(job, p, p->data, unused, remove_tree) != 0 ||
+            each_of_version(job, p, p->other, unused, remove_tree) != 0 ||
+            remove_tree(job, neighbour_path(path, p->data, NEIGHBOUR_OLD_WAL), NULL, p) != 0)
             return job->err;
     }
     /* The marker stays as long as possible, so that a restarted agent goes on. */
-    return remove_tree(job, p->other, NULL, NULL) != 0 ? job->err : remove_tree(job, p->work, NULL, NULL);
+    return remove_tree(job, p->other, NULL, p) != 0 ? job->err : remove_tree(job, p->work, NULL, p);
 }
 
 int upgrade_discard(struct job *job, const char *data_dir)

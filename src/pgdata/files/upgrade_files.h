@@ -12,8 +12,6 @@
 
 #include <stdint.h>
 
-#define UPGRADE_SUFFIX ".upgrade"
-
 struct upgrade_paths {
     char data[PG_PATH_LEN];  /* the data directory, without links */
     char work[PG_PATH_LEN];  /* beside it; has all that the upgrade creates, except in tablespaces */
@@ -40,6 +38,9 @@ bool upgrade_unresolved(const char *data_dir);
  * pg_upgrade and its servers, and makes the old directory startable again. */
 int upgrade_resolve(struct job *job, const char *data_dir, uint64_t system_id);
 bool upgrade_resolved(const char *data_dir); /* and not yet discarded */
+/* Whether no outcome of the upgrade needs `path`: it is no tablespace of the version in use, and the cluster cannot be
+ * about to switch to the new directory. */
+bool upgrade_is_unused(const char *data_dir, const char *path);
 /* Removes `work`, and the tablespaces' directories for the version that is not in use. Refuses while unresolved. */
 int upgrade_discard(struct job *job, const char *data_dir);
 

@@ -1,6 +1,7 @@
 #include "submit.h"
 
 #include "agent/postgres/pg.h"
+#include "pgquorum/base/log.h"
 
 #include <string.h>
 
@@ -16,7 +17,10 @@ struct job *job_copy(void *work, size_t size)
 static void ended(struct job *job)
 {
     struct pg *pg = job->owner;
+    char *rest = job->log;
 
+    while (rest != NULL && rest[0] != '\0')
+        log_info(pg->cfg.log, "%s", strsep(&rest, "\n"));
     ((job_done *)job->owner_done)(pg, job);
     job_free(job);
     pg_kick(pg);

@@ -12,6 +12,7 @@
 #include "jobs/common/query.h"
 #include "os/fs.h"
 #include "pgdata/files/kept_data.h"
+#include "pgdata/files/neighbours.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/loss_note.h"
@@ -75,10 +76,7 @@ static void describe(const struct lost_files *lost, char ret[REASON_LEN])
 
 static void directory_path(const struct backup_job *job, uint64_t lsn, char ret[PG_PATH_LEN])
 {
-    char suffix[64];
-
-    snprintf(suffix, sizeof(suffix), SUFFIX_FILES "%" PRIX64, lsn);
-    kept_path(ret, job->data_dir, suffix);
+    text_append(neighbour_path(ret, job->data_dir, NEIGHBOUR_FILES), PG_PATH_LEN, "%" PRIX64, lsn);
 }
 
 /* Creates the directories of `path` from the one that ends at `offset` on. False with errno. */

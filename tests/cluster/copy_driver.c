@@ -43,6 +43,7 @@ int main(int argc, char **argv)
     struct pgbackrest repository = {.stanza = "main"};
     struct copy c = {.repository = &repository,
                      .data_dir = member_text(in, "data_dir"),
+                     .member_dir = member_text(in, "member_dir"),
                      .bin_dir = member_text(in, "bin_dir"),
                      .home = member_text(in, "home"),
                      .own_wal = json_string_value(json_object_get(in, "own_wal")),

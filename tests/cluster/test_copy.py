@@ -69,9 +69,12 @@ class Copy(Server):
         super().__init__(site, name)
         self.home, self.beside, self.planned = f"{self.directory}/home", beside, None
         self.progress = []
+        if beside:
+            self.data += ".restore-1"
 
     def step(self, step, /, **arguments):
         place = {"data_dir": self.data, "home": self.home, "bin_dir": bin_dir(), "config": str(self.site.config)}
+        place["member_dir"] = self.data.removesuffix(".restore-1")
         given = {**place, "beside": self.beside, "plan": self.planned, **arguments}
         result = run([self.site.driver, step, json.dumps(given)], cwd="/", limit=180)
         self.progress = result.stderr.splitlines()
@@ -421,7 +424,7 @@ def test_too_little_room_and_a_disk_that_fills_up(site):
     primary.sql("CREATE TABLE big AS SELECT repeat('x', 1000) FROM generate_series(1, 50000)")
     primary.archive()
     copy, disk = Copy(site, "copy", beside=True), site.directory("disk")
-    copy.data = str(disk / "data")
+    copy.data = str(disk / "data.restore-1")
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=40m", "tmpfs", disk], check=True)
     try:
         assert "too little room" in copy.step("plan")["error"]

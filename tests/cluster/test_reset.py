@@ -189,6 +189,16 @@ def test_directories_that_belong_to_root(host):
     assert Path(moved[str(password)]).exists() and not password.exists()
 
 
+def test_only_the_agents_own_neighbours_are_moved(host):
+    data = write_files(host)
+    ours = [f"{data}.{suffix}" for suffix in ("pgquorum-kept", "pgquorum-files-A0", "salvage-7", "restore-3", "failed")]
+    staying = [f"{data}.{suffix}" for suffix in ("pgquorum-old.mine", "salvage-1.reset-1", "unarchived-1")]
+    sh("install", "-d", "-o", "postgres", *ours, *staying)
+    moved = {move["from"]: move["to"] for move in host.command("reset", "--force", "--dissolve")["moved"]}
+    assert all(Path(moved[path]).is_dir() and not Path(path).exists() for path in ours)
+    assert all(Path(path).is_dir() for path in staying)
+
+
 def test_an_adopted_database_stays_and_gets_its_files_back(host):
     data, etc = host.create_main()
     host.psql("create table kept as select 42 as answer")

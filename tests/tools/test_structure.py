@@ -90,6 +90,38 @@ def test_other_processes_do_not_use_the_postgres_port():
     assert [source for source in users if source.startswith(("jobs/", "cli/"))] == []
 
 
+def test_one_function_deletes_data():
+    """Any other file may remove only these directories, which its own process or job has made for its working files."""
+    scratch = {
+        "cli/database/tool.c": {"path", "im->directory"},  # an import's dump
+        "cli/setup/from_backup.c": {"r->home"},
+        "jobs/backup/copy.c": {"path"},  # copy_remove_scratch() itself
+        "jobs/backup/copy_archive.c": {"a->scratch", 'path_join(a->scratch, c->home, "plan")'},
+        "jobs/backup/restore_jobs.c": {"saved"},  # copies of configuration files
+        "jobs/upgrade/way_back.c": {"empty"},  # for a test of the settings
+        "pgdata/conf/server_program.c": {"directory"},  # likewise
+    }
+    call = r"(?:directory_clear|directory_unlink|copy_remove_scratch)\((?!struct)[^,]+, ((?:[^(),]|\([^()]*\))+)"
+    texts = {str(path.relative_to(ROOT / "src")): path.read_text() for path in (ROOT / "src").rglob("*.[ch]")}
+    removed = {source: re.findall(call, text) for source, text in texts.items()}
+    assert removed.pop("os/fs.c") == removed.pop("pgdata/files/neighbours.c") == ["path"]
+    assert {source: set(paths) for source, paths in removed.items() if paths} == scratch
+    # Nor has any file a way of its own. Of those that both list and remove directories, none descends.
+    assert [source for source, text in texts.items() if re.search(r'\bnftw\(|"(/bin/)?rm[" ]|AT_REMOVEDIR', text)] == []
+    assert {source for source, text in texts.items() if "rmdir(" in text and re.search("opendir|fts_open", text)} == {
+        "os/fs.c", "pgdata/files/neighbours.c", "pgdata/files/salvage_files.c", "pgdata/wal/backlog_files.c",
+        "agent/postgres/slots/slots_copy.c", "jobs/backup/copy_restore.c"}
+
+
+def test_one_table_names_the_neighbours():
+    table = ROOT / "src/pgdata/files/neighbours.c"
+    suffixes = re.findall(r'\] = \{"(\.[a-z-]+)"', table.read_text())
+    assert ".pgquorum-kept" in suffixes
+    named = re.compile(r'(?:"|%[.*0-9]*s)(?:' + "|".join(map(re.escape, suffixes)) + ')["%]')
+    sources = [path for top in ("src", "include") for path in (ROOT / top).rglob("*.[ch]")]
+    assert [path for path in sources if named.search(path.read_text())] == [table]
+
+
 def written_facts(text):
     """Fields of pg_facts that are assigned, filled by a function of libc, or given to a pointer that is not const."""
     text = re.sub(r"const struct \w+ \*\w+ = &", "", text)

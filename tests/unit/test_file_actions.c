@@ -12,6 +12,7 @@
 static void an_unreadable_marker_lets_nothing_be_deleted(void **state)
 {
     char root[] = "/tmp/pgquorum-files-XXXXXX", data[PG_PATH_LEN], marker[PG_PATH_LEN], rows[PG_PATH_LEN];
+    char aside[PG_PATH_LEN];
     struct files *files = files_new();
 
     (void)state;
@@ -21,7 +22,7 @@ static void an_unreadable_marker_lets_nothing_be_deleted(void **state)
     /* Not even root can read a directory as a file. */
     files_add(files, FILE_MKDIR, path_join(marker, root, "marker"), NULL, NULL, 0700, false);
     files_add(files, FILE_EXPECT_CLAIMED, data, marker, NULL, 0, false);
-    files_add(files, FILE_CLEAR, data, NULL, NULL, 0, false);
+    files_add(files, FILE_RENAME, data, path_join(aside, root, "aside"), NULL, 0, false);
     files->job.run(&files->job);
     assert_int_not_equal(files->job.err, 0);
     assert_true(has_file(data, "rows"));

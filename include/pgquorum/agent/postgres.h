@@ -439,7 +439,7 @@ struct pg_order {
                           RECLAIM: the data is a primary's on this timeline; 0: the transition has ended without it */
     bool usable;       /* RECLAIM without a timeline: the data is a standby's; else a base backup has to replace it,
                           unless it is untouched. LEND: it may come back untouched */
-    uint64_t beside;   /* RECLAIM: the data is in the TRANSITION_DIRECTORY of this procedure, and the two swap places */
+    uint64_t beside;   /* RECLAIM: the data is in the NEIGHBOUR_RESTORE of this procedure, and the two swap places */
     struct recovery_mark mark;  /* PROMOTE: for the history file, unless an ancestor has it */
     uint32_t led_timeline;      /* PROMOTE: the newest that this member has written as a primary; 0 none */
     uint32_t drop_copies_below; /* RESTART: drop the slot copies last verified before this timeline; 0: none */

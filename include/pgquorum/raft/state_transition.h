@@ -132,7 +132,4 @@ static inline bool transition_on_new_version(const struct state_transition *t)
     return t->upgrading && t->phase == TRANSITION_TRIAL;
 }
 
-/* The directory beside the data directory: a format for its path and the procedure's ID. */
-#define TRANSITION_DIRECTORY "%.900s.restore-%llu"
-
 #endif

@@ -3,6 +3,7 @@
 #include "configured.h"
 
 #include "agent/postgres/pg.h"
+#include "pgdata/files/neighbours.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/config/dynconf.h"
@@ -215,8 +216,7 @@ int pg_configure(struct pg *pg, const struct config *config, char *errmsg)
     if (pg->real_dir[0] == '\0')
         snprintf(pg->real_dir, sizeof(pg->real_dir), "%s", pg->data_dir);
     pg_new_config_dir(pg);
-    snprintf(pg->marker, sizeof(pg->marker), "%.*s.pgquorum-unfinished", PG_PATH_LEN - 32,
-             pg->data_dir);
+    neighbour_path(pg->marker, pg->data_dir, NEIGHBOUR_MARKER);
     if (config->raft.data_dir != NULL) {
         snprintf(pg->marker2, sizeof(pg->marker2), "%.*s/data-unfinished", PG_PATH_LEN - 32,
                  config->raft.data_dir);

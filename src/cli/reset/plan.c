@@ -13,7 +13,7 @@
 #include "os/fs.h"
 #include "pgdata/conf/promotion_block.h"
 #include "pgdata/files/debian_clusters.h"
-#include "pgdata/files/upgrade_files.h"
+#include "pgdata/files/neighbours.h"
 #include "pgquorum/agent/sync.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
@@ -252,21 +252,22 @@ static void add_pooler_files(struct planner *p, const char *include_file)
     }
 }
 
-/* Adds what the agent keeps beside the data directory, such as DATA_DIR.pgquorum-old, which the next base backup would
- * delete. */
+static void add_neighbour(void *planner, const struct neighbour *row, const char *path)
+{
+    if (row->moved_by_reset && strstr(strrchr(path, '/'), "." RESET_MARK) == NULL)
+        add_aside(planner, path);
+}
+
+/* If the data directory is a link, some neighbours are beside the link and some beside its target. */
 static void add_neighbours(struct planner *p)
 {
-    const char *slash = strrchr(p->s->data_dir, '/');
-    char parent[SETUP_PATH_LEN], prefix[PATH_MAX];
-    struct upgrade_paths upgrade;
+    char real[PG_PATH_LEN];
+    struct stat st;
 
-    if (slash == NULL)
-        return;
-    upgrade_paths(p->s->data_dir, &upgrade);
-    add_aside(p, upgrade.work);
-    snprintf(parent, sizeof(parent), "%.*s", (int)(slash - p->s->data_dir), p->s->data_dir);
-    snprintf(prefix, sizeof(prefix), "%s.pgquorum-", slash + 1);
-    add_matching(p, parent, prefix, "");
+    real_path(p->s->data_dir, real);
+    neighbours_visit(real, add_neighbour, p);
+    if (lstat(p->s->data_dir, &st) == 0 && S_ISLNK(st.st_mode) && strcmp(real, p->s->data_dir) != 0)
+        neighbours_visit(p->s->data_dir, add_neighbour, p);
 }
 
 static void add_original(struct planner *p, const char *original, const char *generated)

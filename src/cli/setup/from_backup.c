@@ -126,7 +126,7 @@ static json_t *undo(struct recovery *r)
 
 static json_t *remove_home(struct recovery *r)
 {
-    return directory_clear(&(struct job){0}, r->home, false) == 0 && rmdir(r->home) == 0 ? json_object() : NULL;
+    return directory_unlink(&(struct job){0}, r->home) == 0 ? json_object() : NULL;
 }
 
 /* Prints at most one line a second. */
@@ -416,6 +416,7 @@ int from_backup(struct setup *s, json_t *secret)
 
     r.copy = (struct copy){.repository = &r.repository,
                            .data_dir = s->data_dir,
+                           .member_dir = s->data_dir,
                            .bin_dir = s->bin_dir,
                            .home = r.home,
                            .fresh = true,

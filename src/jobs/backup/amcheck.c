@@ -16,6 +16,7 @@
 #include <assert.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 enum { FIRST_MAJOR_WITH_HEAP_CHECK = 14 };
 
@@ -113,11 +114,9 @@ static bool check_database(struct copy *c, const struct controldata *limits, con
 static bool abort_prepared_transactions(struct copy *c)
 {
     char path[PG_PATH_LEN];
-    struct job io = {0};
 
-    if (directory_clear(&io, path_join(path, c->data_dir, "pg_twophase"), false) != 0)
-        return copy_fail(c, "%s", io.errmsg);
-    return true;
+    return copy_delete(c, path_join(path, c->data_dir, "pg_twophase"), PROOF_RELEASED) &&
+           (mkdir(path, 0700) == 0 || copy_fail(c, "cannot create %s", path));
 }
 
 bool amcheck_copy(struct copy *c, json_t *result)

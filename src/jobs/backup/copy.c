@@ -73,14 +73,18 @@ bool copy_write(struct copy *c, const char *directory, const char *name, const c
     return true;
 }
 
-bool copy_remove_tree(struct copy *c, const char *path)
+bool copy_delete(struct copy *c, const char *path, enum deletion_proof proof)
 {
     struct job io = {0};
 
-    if (directory_clear(&io, path, false) != 0)
-        return copy_fail(c, "%s", io.errmsg);
-    (void)rmdir(path); /* it may be a mount point */
-    return true;
+    return data_delete(&io, c->member_dir, path, proof, NULL) == 0 || copy_fail(c, "%s", io.errmsg);
+}
+
+bool copy_remove_scratch(struct copy *c, const char *path)
+{
+    struct job io = {0};
+
+    return directory_unlink(&io, path) == 0 || copy_fail(c, "%s", io.errmsg);
 }
 
 static bool use_c_locale(const void *ctx)

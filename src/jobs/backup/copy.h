@@ -12,6 +12,7 @@
 struct copy {
     struct pgbackrest *repository;
     const char *data_dir;    /* absolute */
+    const char *member_dir;  /* the member's data directory: data_dir itself, or a neighbour of it (neighbours.h) */
     const char *bin_dir;     /* "": PATH is searched */
     const char *home;        /* is created; for the server's socket and log, and the WAL that a plan reads */
     const char *own_wal;     /* the member's pg_wal, whose history the archive must agree with; NULL none */

@@ -143,7 +143,7 @@ static bool make_scratch(struct archive *a)
     bool ok;
 
     (void)mkdir(c->home, 0700);
-    ok = copy_remove_tree(c, path_join(a->scratch, c->home, "plan"));
+    ok = copy_remove_scratch(c, path_join(a->scratch, c->home, "plan"));
     for (size_t i = 0; i < sizeof(directories) / sizeof(directories[0]); i++)
         (void)mkdir(path_join(path, a->scratch, directories[i]), 0700);
     snprintf(version, sizeof(version), "%u\n", (unsigned)member_count(a->info, "major"));

@@ -5,6 +5,7 @@
 #include "ancestry.h"
 #include "copy.h"
 #include "os/program.h"
+#include "pgdata/files/neighbours.h"
 #include "pgdata/wal/segment.h"
 #include "pgquorum/base/scoped.h"
 #include "survivor.h"
@@ -23,7 +24,9 @@ struct options {      /* of a program, for argv_append() */
 bool copy_fail(struct copy *c, const char *format, ...) __attribute__((format(printf, 2, 3))); /* false */
 void copy_say(struct copy *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
 bool copy_write(struct copy *c, const char *directory, const char *name, const char *text);
-bool copy_remove_tree(struct copy *c, const char *path); /* links are not followed */
+bool copy_delete(struct copy *c, const char *path, enum deletion_proof proof); /* data_delete() */
+/* For the job's own working files, never for a member's data. Links are not followed. */
+bool copy_remove_scratch(struct copy *c, const char *path);
 /* Runs one of PostgreSQL's programs, argv[0]. All that it prints is in *output, to be closed in any case. */
 bool copy_run(struct copy *c, const char *const *argv, const char *input, struct buf *output);
 bool copy_control(struct copy *c, struct controldata *ret);

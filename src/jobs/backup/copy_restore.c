@@ -48,18 +48,25 @@ static bool read_link(const char *path, char ret[PG_PATH_LEN])
     return lstat(path, &st) == 0 && S_ISLNK(st.st_mode) && strcmp(path, ret) != 0;
 }
 
-/* Replay would take the files of a tablespace that is newer than the backup for its own. */
-static bool clear_tablespace(struct copy *c, const char *location)
+/* pg_control goes first, so that the old data can never start without a part of it. */
+static void disable_data(const struct copy *c)
 {
-    char path[PG_PATH_LEN], prefix[32];
-    dir_auto *list = opendir(location);
+    char path[PG_PATH_LEN];
 
-    snprintf(prefix, sizeof(prefix), "PG_%u_", data_major(c->data_dir));
-    /* pg_control goes first, so that the old data can never start without its tablespace. */
     if (unlink(path_join(path, c->data_dir, "global/pg_control")) == 0)
         (void)sync_parent(path);
+}
+
+/* Replay would take the files of a tablespace that is newer than the backup for its own. */
+static bool clear_tablespace(struct copy *c, const char *link)
+{
+    char path[PG_PATH_LEN], prefix[32];
+    dir_auto *list = opendir(link);
+
+    snprintf(prefix, sizeof(prefix), "PG_%u_", data_major(c->data_dir));
+    disable_data(c);
     for (const char *name = directory_next(list); name != NULL; name = directory_next(list)) {
-        if (starts_with(name, prefix) && !copy_remove_tree(c, path_join(path, location, name)))
+        if (starts_with(name, prefix) && !copy_delete(c, path_join(path, link, name), PROOF_DISABLED))
             return false;
     }
     return true;
@@ -84,7 +91,7 @@ static bool keep_links(struct copy *c, const char *label, struct options *o)
             return false;
         if (json_object_get(backed_up, name) != NULL)
             ADD_OPTION(o, "--tablespace-map=%s=%s", name, location);
-        else if (!clear_tablespace(c, location))
+        else if (!clear_tablespace(c, path))
             return false;
     }
     if (o->n > LINKS_MAX)
@@ -105,8 +112,17 @@ static bool remove_copy(struct copy *c, const json_t *plan)
 {
     char path[PG_PATH_LEN];
 
-    return copy_unmark(c) && (!c->fresh || keep_links(c, NULL, &(struct options){0})) &&
-           copy_remove_tree(c, own_tablespaces(c, plan, path)) && copy_remove_tree(c, c->data_dir);
+    if (!copy_unmark(c))
+        return false;
+    if (c->beside)
+        return copy_delete(c, own_tablespaces(c, plan, path), PROOF_RELEASED) &&
+               copy_delete(c, c->data_dir, PROOF_RELEASED);
+    assert(c->fresh);
+    disable_data(c);
+    if (!keep_links(c, NULL, &(struct options){0}) || !copy_delete(c, c->data_dir, PROOF_DISABLED))
+        return false;
+    (void)rmdir(c->data_dir); /* it may be a mount point */
+    return true;
 }
 
 static void restore_progress(void *ctx, const char *text)
@@ -187,6 +203,5 @@ bool copy_restore(struct copy *c, const json_t *plan)
 
 bool copy_release(struct copy *c, const json_t *plan)
 {
-    assert(c->beside || c->fresh);
     return copy_stop(c) && remove_copy(c, plan);
 }

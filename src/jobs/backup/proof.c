@@ -10,6 +10,7 @@
 #include "jobs/common/pgbackrest.h"
 #include "os/clock.h"
 #include "os/fs.h"
+#include "pgdata/files/neighbours.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 
@@ -43,6 +44,7 @@ void copy_for_job(struct backup_job *job, struct copy *ret)
 
     *ret = (struct copy){.repository = &job->repository,
                          .data_dir = job->data_dir,
+                         .member_dir = job->data_dir,
                          .bin_dir = job->bin_dir,
                          .home = path_join(home, job->directory, "copy"),
                          .own_wal = path_join(wal, job->data_dir, "pg_wal"),
@@ -59,10 +61,12 @@ static void proof_init(struct backup_job *job, struct proof *p)
     copy_for_job(job, &p->copy);
     p->copy.beside = p->copy.attached = true;
     p->copy.home = path_join(p->home, job->directory, "proof");
-    if (access(dirname(path_join(parent, "", job->data_dir)), W_OK) == 0)
-        snprintf(p->root, sizeof(p->root), "%.*s.pgquorum-proof", PG_PATH_LEN - 32, job->data_dir);
-    else
-        path_join(p->root, job->directory, "proof-data");
+    if (access(dirname(path_join(parent, "", job->data_dir)), W_OK) == 0) {
+        neighbour_path(p->root, job->data_dir, NEIGHBOUR_TEST_RESTORE);
+    } else {
+        p->copy.member_dir = job->directory;
+        neighbour_path(p->root, job->directory, NEIGHBOUR_JOB_RESTORE);
+    }
     p->copy.data_dir = path_join(p->data_dir, p->root, "data");
 }
 
@@ -83,7 +87,7 @@ static int proof_lock(const struct backup_job *job, unsigned tries)
 
 static bool proof_remove(struct proof *p)
 {
-    return copy_stop(&p->copy) && copy_remove_tree(&p->copy, p->root);
+    return copy_stop(&p->copy) && copy_delete(&p->copy, p->root, PROOF_RELEASED);
 }
 
 void proof_sweep(struct backup_job *job)

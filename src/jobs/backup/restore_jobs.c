@@ -7,6 +7,7 @@
 #include "os/fs.h"
 #include "pgdata/conf/role_sql.h"
 #include "pgdata/files/kept_data.h"
+#include "pgdata/files/neighbours.h"
 #include "pgquorum/agent/procedures/procedure_data.h"
 #include "pgquorum/agent/procedures/rotation.h"
 #include "pgquorum/base/buf.h"
@@ -14,11 +15,12 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/config/agent_roles.h"
-#include "pgquorum/raft/state_transition.h"
 
 #include <errno.h>
 #include <glob.h>
+#include <inttypes.h>
 #include <libgen.h>
 #include <stdio.h>
 #include <string.h>
@@ -35,7 +37,7 @@ static const json_t *open_copy(struct backup_job *job, struct copy *ret)
     uint64_t id = restore_job_of(job->arguments).beside;
 
     copy_for_job(job, ret);
-    snprintf(beside, sizeof(beside), TRANSITION_DIRECTORY, job->data_dir, (unsigned long long)id);
+    text_append(neighbour_path(beside, job->data_dir, NEIGHBOUR_RESTORE), sizeof(beside), "%" PRIu64, id);
     ret->beside = id != 0;
     ret->data_dir = ret->beside ? beside : job->data_dir;
     return restore_job_of(job->arguments).plan;
@@ -168,7 +170,7 @@ static bool restore_files(struct backup_job *job, struct copy *c, const json_t *
     snprintf(stamp, sizeof(stamp), "%llu", (unsigned long long)member_count(plan, "planned_us"));
     path_join(saved, job->directory, "own-files");
     if (!has_file(saved, stamp)) {
-        if (!copy_remove_tree(c, saved))
+        if (!copy_remove_scratch(c, saved))
             return false;
         if (mkdir(saved, 0700) != 0)
             return copy_fail(c, "cannot create %s", saved);
@@ -179,7 +181,7 @@ static bool restore_files(struct backup_job *job, struct copy *c, const json_t *
         return copy_fail(c, "%.300s; if that backup is damaged, name an older one with --backup LABEL",
                          job->repository.errmsg);
     }
-    return carry_settings(c, saved, c->data_dir) && copy_remove_tree(c, saved);
+    return carry_settings(c, saved, c->data_dir) && copy_remove_scratch(c, saved);
 }
 
 /* If the copy has been ready before, this only starts its server again. */

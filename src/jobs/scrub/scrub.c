@@ -248,7 +248,7 @@ static bool remove_old_data(struct scrub *s)
     if (zeroes_with_old_contents(&s->zeroes, old_dir, s->control.block_size) > 0 &&
         !keep_zeroed_files(s->job, &s->zeroes, old_dir, s->control.control.redo_lsn))
         return false;
-    if (kept_remove_old_data(&removal, s->job->data_dir) == 0)
+    if (kept_remove_old_data(&removal, s->job->data_dir, PROOF_CLEAN) == 0)
         return true;
     job_fail(s->job, "%s", removal.errmsg);
     return false;

@@ -77,7 +77,7 @@ json_t *job_upgrade_return(struct backup_job *job)
     judge.refused = json_object();
     path_join(judge.program.exe, r.programs.bin_dir, "postgres");
     job_progress(job, "checking the settings with PostgreSQL %u", r.to);
-    (void)copy_remove_tree(&r.programs, empty);
+    (void)copy_remove_scratch(&r.programs, empty);
     r.found.lacks_programs = !report_run(&r, NULL, initdb) || data_major(empty) != r.to;
     if (r.found.lacks_programs) {
         report_line(&r, "refused", "PostgreSQL %u does not run here; install it (apt install postgresql-%u): %s", r.to,
@@ -95,6 +95,6 @@ json_t *job_upgrade_return(struct backup_job *job)
                     library ? "install it for that version, or do not preload it"
                             : "change that with `pgquorum edit-config`, or in this member's file");
     }
-    (void)copy_remove_tree(&r.programs, empty);
+    (void)copy_remove_scratch(&r.programs, empty);
     return upgrade_result_json(r.found);
 }

@@ -1,6 +1,5 @@
 #include "kept_data.h"
 
-#include "pgquorum/base/array.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/loss_note.h"
 #include "pgquorum/base/text.h"
@@ -15,23 +14,6 @@
 #include <unistd.h>
 
 static const char no_note[] = "some data";
-
-static const struct suffix {
-    const char *text;
-    enum kept_kind kind;
-} suffixes[] = {
-    {SUFFIX_KEPT, KEPT_OLD_DATA},
-    {SUFFIX_DAMAGED, KEPT_OLD_DATA},
-    {SUFFIX_OLD, KEPT_OLD_DATA}, /* the agent may have ended between a base backup and the renaming */
-    {SUFFIX_FILES, KEPT_FILES},
-    {SUFFIX_SALVAGE, KEPT_COMMITS},
-};
-
-char *kept_path(char ret[PG_PATH_LEN], const char *data_dir, const char *suffix)
-{
-    snprintf(ret, PG_PATH_LEN, "%.*s%.63s", PG_PATH_LEN - 64, data_dir, suffix);
-    return ret;
-}
 
 uint64_t kept_tree_bytes(const char *directory, bool with_wal)
 {
@@ -58,20 +40,15 @@ bool kept_fits(const char *path)
     return statvfs(path, &disk) != 0 || disk_has_room(path, volume_low_bytes((uint64_t)disk.f_blocks * disk.f_frsize));
 }
 
-/* Old data has exact names, so that what an operator has renamed is no longer ours to remove. */
-static const struct suffix *find_suffix(const char *text)
-{
-    return FIRST_OF(suffixes, LENGTH_OF(suffixes), each,
-                    each->kind == KEPT_OLD_DATA ? same_text(text, each->text) : starts_with(text, each->text));
-}
-
 /* Chooses the directory to report for a kind: the first one found, unless a later one's note shows a more certain loss
  * of data. */
-static void consider(const char *directory, struct kept_data *shown)
+static void consider(void *kept, const struct neighbour *row, const char *directory)
 {
-    struct kept_data found = {0};
+    struct kept_data found = {0}, *shown = (struct kept_data *)kept + row->shown;
     char path[PG_PATH_LEN];
 
+    if (row->shown == KEPT_KINDS)
+        return;
     if (!file_head(path_join(path, directory, KEPT_NOTE_FILE), found.note, sizeof(found.note)))
         snprintf(found.note, sizeof(found.note), "%s", no_note);
     if (shown->dir[0] != '\0' && loss_of_note(found.note) <= loss_of_note(shown->note))
@@ -83,43 +60,30 @@ static void consider(const char *directory, struct kept_data *shown)
 
 void kept_find(const char *data_dir, struct kept_data kept[KEPT_KINDS])
 {
-    const char *slash = strrchr(data_dir, '/');
-    char path[PG_PATH_LEN];
-    dir_auto *list = NULL;
-
     for (unsigned kind = 0; kind < KEPT_KINDS; kind++) {
         bool unfinished = kind == KEPT_FILES && same_text(kept[kind].note, no_note);
 
         if (unfinished || access(kept[kind].dir, F_OK) != 0)
             memset(&kept[kind], 0, sizeof(kept[kind]));
     }
-    if (slash == NULL)
-        return;
-    snprintf(path, sizeof(path), "%.*s/", (int)(slash - data_dir), data_dir);
-    list = opendir(path);
-    for (const char *name = directory_next(list); name != NULL; name = directory_next(list)) {
-        const char *ending = starts_with(name, slash + 1) ? name + strlen(slash + 1) : "";
-        const struct suffix *suffix = find_suffix(ending);
-
-        if (suffix != NULL)
-            consider(kept_path(path, data_dir, ending), &kept[suffix->kind]);
-    }
+    neighbours_visit(data_dir, consider, kept);
 }
 
 bool kept_has_old_data(const char *data_dir)
 {
     char path[PG_PATH_LEN];
 
-    return access(kept_path(path, data_dir, SUFFIX_KEPT), F_OK) == 0 ||
-           access(kept_path(path, data_dir, SUFFIX_DAMAGED), F_OK) == 0;
+    return access(neighbour_path(path, data_dir, NEIGHBOUR_KEPT), F_OK) == 0 ||
+           access(neighbour_path(path, data_dir, NEIGHBOUR_DAMAGED), F_OK) == 0;
 }
 
-int kept_remove_old_data(struct job *job, const char *data_dir)
+int kept_remove_old_data(struct job *job, const char *data_dir, enum deletion_proof proof)
 {
     char path[PG_PATH_LEN];
 
-    EACH_OF(suffixes, LENGTH_OF(suffixes), suffix) {
-        if (suffix->kind == KEPT_OLD_DATA && directory_unlink(job, kept_path(path, data_dir, suffix->text)) != 0)
+    for (enum neighbour_kind kind = 0; kind < NEIGHBOUR_KINDS; kind++) {
+        if (neighbours[kind].shown == KEPT_OLD_DATA && (neighbours[kind].proofs & proof) != 0 &&
+            data_delete(job, data_dir, neighbour_path(path, data_dir, kind), proof, NULL) != 0)
             return job->err;
     }
     return 0;
@@ -146,7 +110,8 @@ const char *old_data_obstacle(const char *data_dir)
 {
     char path[PG_PATH_LEN];
 
-    if (kept_has_old_data(data_dir))
+    /* The second is left if the agent has ended between an earlier base backup and the renaming. */
+    if (kept_has_old_data(data_dir) || directory_empty(neighbour_path(path, data_dir, NEIGHBOUR_OLD)) <= 0)
         return "earlier data is still kept (see `pgquorum status`)";
     if (is_mount_point(data_dir) || is_mount_point(path_join(path, data_dir, "pg_wal")))
         return "the data directory or its pg_wal is a mount point";

@@ -1,5 +1,6 @@
 #include "reserve_files.h"
 
+#include "neighbours.h"
 #include "os/fs.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/file_head.h"
@@ -16,7 +17,6 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#define SUFFIX ".pgquorum-reserve"
 #define MARKER "reserve-released"
 
 enum {
@@ -126,15 +126,15 @@ static bool is_in_data_dir(const struct round *r, const char *path)
 
 /* Handles one possible location of a reserve file. The first usable location on each disk gets the file. A file at any
  * other is left over from an earlier layout, so its wanted size is 0. */
-static void visit_place(struct round *r, const char *directory, const char *ending)
+static void visit_place(struct round *r, const char *directory)
 {
     static const struct disk needs_none;
-    char path[2 * PG_PATH_LEN], copy[sizeof(path)];
+    char path[PG_PATH_LEN], copy[sizeof(path)];
     const char *parent;
     struct disk *disk;
     struct stat st;
 
-    snprintf(path, sizeof(path), "%s%s", directory, ending);
+    neighbour_path(path, directory, NEIGHBOUR_RESERVE);
     memcpy(copy, path, sizeof(copy));
     parent = dirname(copy);
     if (is_in_data_dir(r, path) || stat(parent, &st) != 0 || eaccess(parent, W_OK) != 0)
@@ -161,7 +161,7 @@ static void visit_directory(struct round *r, const char *link)
         disk->wanted = MIN(r->setting, (uint64_t)fs.f_blocks / DISK_SHARE * fs.f_frsize);
         disk->free = (uint64_t)fs.f_bavail * fs.f_frsize;
     }
-    visit_place(r, directory, SUFFIX);
+    visit_place(r, directory);
 }
 
 void reserve_files_run(const char *data_dir, const char *raft_dir, enum reserve_action action, uint64_t setting,
@@ -177,7 +177,7 @@ void reserve_files_run(const char *data_dir, const char *raft_dir, enum reserve_
     visit_directory(&r, path_join(path, r.data_dir, "pg_wal"));
     for (const char *name = directory_next(links); name != NULL; name = directory_next(links))
         visit_directory(&r, path_join(path, links_path, name));
-    visit_place(&r, raft_dir, "/disk" SUFFIX);
+    visit_place(&r, path_join(path, raft_dir, "disk"));
 
     EACH_OF(r.disks, r.disks_nr, disk) {
         ret->wanted += disk->wanted;

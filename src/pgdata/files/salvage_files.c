@@ -1,8 +1,10 @@
 #include "salvage_files.h"
 
 #include "kept_data.h"
+#include "neighbours.h"
 #include "os/job.h"
 #include "pgquorum/base/buf.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/raft/status.h"
 
 #include <dirent.h>
@@ -23,12 +25,7 @@ enum {
 
 static void final_path(const struct salvage_copy *copy, char ret[PG_PATH_LEN])
 {
-    snprintf(ret, PG_PATH_LEN, "%.900s" SUFFIX_SALVAGE "%" PRIu64, copy->data_dir, copy->epoch);
-}
-
-static void work_path(const struct salvage_copy *copy, char ret[PG_PATH_LEN])
-{
-    snprintf(ret, PG_PATH_LEN, "%.900s.pgquorum-copying", copy->data_dir);
+    text_append(neighbour_path(ret, copy->data_dir, NEIGHBOUR_SALVAGE), PG_PATH_LEN, "%" PRIu64, copy->epoch);
 }
 
 bool salvage_exists(const struct salvage_copy *copy)
@@ -113,9 +110,8 @@ int salvage_prepare(struct job *job, struct salvage_copy *copy)
     uint64_t bytes = 0, room;
     struct statvfs disk;
 
-    work_path(copy, work);
-    (void)directory_unlink(&(struct job){0}, work);
-    if (list_tree(job, copy, &bytes) != 0)
+    neighbour_path(work, copy->data_dir, NEIGHBOUR_COPYING);
+    if (data_delete(job, copy->data_dir, work, PROOF_ORIGINAL, NULL) != 0 || list_tree(job, copy, &bytes) != 0)
         return job->err;
     if (mkdir(work, 0700) != 0 || statvfs(work, &disk) != 0)
         return file_failed(job, "create directory", work);
@@ -151,7 +147,7 @@ int salvage_step(struct job *job, struct salvage_copy *copy)
     char work[PG_PATH_LEN], from[PG_PATH_LEN], to[PG_PATH_LEN];
     struct stat file;
 
-    work_path(copy, work);
+    neighbour_path(work, copy->data_dir, NEIGHBOUR_COPYING);
     for (off_t bytes = 0; job->err == 0 && bytes < STEP_BYTES && copy->done < copy->entries.len; bytes += FILE_COST) {
         const char *entry = entry_at(copy, copy->done);
 
@@ -169,6 +165,6 @@ int salvage_step(struct job *job, struct salvage_copy *copy)
     if (job->err == 0 && copy->done == copy->entries.len)
         (void)finish(job, copy, work);
     if (job->err != 0)
-        (void)directory_unlink(&(struct job){0}, work);
+        (void)data_delete(job, copy->data_dir, work, PROOF_ORIGINAL, NULL);
     return job->err;
 }

@@ -9,6 +9,7 @@
 
 #include "os/fs.h"
 #include "os/group_access.h"
+#include "pgdata/files/neighbours.h"
 #include "pgdata/wal/segment.h"
 #include "pgdata/wal/wal_end.h"
 #include "pgquorum/base/array.h"
@@ -53,7 +54,7 @@ static void find_places(const struct backlog_node *node, struct places *ret)
     char data[PG_PATH_LEN], wal[PG_PATH_LEN], name[40];
 
     memset(ret, 0, sizeof(*ret));
-    snprintf(name, sizeof(name), "unarchived-%" PRIu64, node->system_id);
+    snprintf(name, sizeof(name), "%s%" PRIu64, neighbours[NEIGHBOUR_BACKLOG].suffix + strlen("."), node->system_id);
     real_path(node->data_dir, data);
     snprintf(ret->wal, BACKLOG_PATH_LEN, "%.1000s/pg_wal", data);
     real_path(ret->wal, wal);

@@ -120,9 +120,6 @@ static int do_rename(struct files *files, const struct file_action *a)
 
     if (lstat(a->path, &st) != 0)
         return errno == ENOENT ? 0 : file_failed(&files->job, "inspect", a->path);
-    if (directory_clear(&files->job, a->other, false) != 0)
-        return files->job.err;
-    (void)rmdir(a->other);
     if (rename(a->path, a->other) != 0)
         return file_failed(&files->job, "rename", a->path);
     return 0;
@@ -189,10 +186,7 @@ static int do_clear_wal(struct files *files, const struct file_action *a)
 
     if (marker == NULL || !claim_has_wal(marker, files->waldir))
         return 0;
-    if (directory_clear(&files->job, files->waldir, false) != 0)
-        return files->job.err;
-    (void)directory_synced(files->waldir); /* before the marker forgets it */
-    return 0;
+    return data_delete(&files->job, a->other, files->waldir, PROOF_CLAIMED, a->path);
 }
 
 /* initdb and pg_basebackup refuse a directory with lost+found. An empty one can go, since fsck creates it when
@@ -269,16 +263,14 @@ static int do_action(struct files *files, const struct file_action *a)
         return do_expect(files, a);
     case FILE_NO_LOST_FOUND:
         return do_no_lost_found(files, a);
-    case FILE_CLEAR:
-        return directory_clear(&files->job, a->path, true);
+    case FILE_DELETE:
+        return data_delete(&files->job, a->other, a->path, a->proof, a->text);
     case FILE_CLEAR_WAL:
         return do_clear_wal(files, a);
     case FILE_RENAME:
         return do_rename(files, a);
     case FILE_ASIDE:
         return files_has_links(a->path) ? 0 : do_rename(files, a);
-    case FILE_REMOVE_TREE:
-        return directory_unlink(&files->job, a->path);
     }
     return 0;
 }
@@ -364,12 +356,26 @@ void files_add_in(struct files *files, const struct pg *pg, enum file_kind kind,
     files_add(files, kind, path_join(path, pg->data_dir, name), NULL, NULL, 0600, false);
 }
 
-void files_add_data(struct files *files, const struct pg *pg, enum file_kind kind, const char *other, bool optional)
+void files_add_delete(struct files *files, const struct pg *pg, enum neighbour_kind kind, enum deletion_proof proof,
+                      bool optional)
 {
+    char path[PG_PATH_LEN];
+
     if (files == NULL)
         return;
-    trace_event(pg->cfg.trace, other != NULL ? "data.move" : "data.discard", "\"order\":%d", (int)pg->op.order.kind);
-    files_add(files, kind, pg->data_dir, other, NULL, 0, optional);
+    if (kind == NEIGHBOUR_DATA)
+        trace_event(pg->cfg.trace, "data.discard", "\"order\":%d", (int)pg->op.order.kind);
+    files_add(files, FILE_DELETE, neighbour_path(path, pg->data_dir, kind), pg->data_dir, sure_marker(pg), 0, optional);
+    files->actions[files->n - 1].proof = proof;
+}
+
+void files_add_move(struct files *files, const struct pg *pg, enum file_kind kind, enum neighbour_kind to,
+                    bool optional)
+{
+    char path[PG_PATH_LEN];
+
+    trace_event(pg->cfg.trace, "data.move", "\"order\":%d", (int)pg->op.order.kind);
+    files_add(files, kind, pg->data_dir, neighbour_path(path, pg->data_dir, to), NULL, 0, optional);
 }
 
 const char *sure_marker(const struct pg *pg)

@@ -5,6 +5,7 @@
 #define PGQUORUM_FILES_H
 
 #include "os/fs.h"
+#include "pgdata/files/neighbours.h"
 
 struct pg;
 
@@ -28,11 +29,10 @@ enum file_kind {
     FILE_EXPECT_EMPTY,   /* ERR_EXISTS when the directory is not */
     FILE_EXPECT_CLAIMED, /* ERR_EXISTS when it is not empty, and the marker `other` names another directory */
     FILE_NO_LOST_FOUND,  /* remove lost+found from the directory; fails unless it is empty */
-    FILE_CLEAR,          /* remove everything inside the directory, and in the WAL directory and tablespaces outside */
+    FILE_DELETE,         /* files_add_delete() */
     FILE_CLEAR_WAL,      /* remove what is in files.waldir if the marker `path` says that unfinished work has left it */
-    FILE_RENAME,         /* path to other; an older other is removed with everything in it */
+    FILE_RENAME,         /* path, when it exists, to other; fails if that is a directory with contents */
     FILE_ASIDE,          /* same, unless the directory is a link or links lead out of it: nothing happens then */
-    FILE_REMOVE_TREE,    /* links are removed, not followed */
     FILE_CALL,           /* files_add_call() */
 };
 struct files;
@@ -45,6 +45,7 @@ struct file_action {
     file_call call;
     char *path, *other, *text;
     int mode;
+    enum deletion_proof proof;
     bool optional; /* failure is ignored */
 };
 struct files {
@@ -68,9 +69,13 @@ void files_add_in(struct files *files, const struct pg *pg, enum file_kind kind,
 /* A marker may be kept in two places (pg->marker, pg->marker2). Returns the path of the copy to rely on: a failure to
  * write it stops the work, while a failure to write the other copy is ignored. */
 const char *sure_marker(const struct pg *pg);
-/* Adds an action that moves the whole data directory to `other`, or empties it if that is NULL. The action is traced,
- * because the directory may hold the only copy of the data. */
-void files_add_data(struct files *files, const struct pg *pg, enum file_kind kind, const char *other, bool optional);
+/* Adds data_delete() of the data directory or a neighbour, with sure_marker() as the marker file. */
+void files_add_delete(struct files *files, const struct pg *pg, enum neighbour_kind kind, enum deletion_proof proof,
+                      bool optional);
+/* Adds an action that moves the whole data directory to that neighbour. This and its deletion are traced, because the
+ * directory may hold the only copy of the data. */
+void files_add_move(struct files *files, const struct pg *pg, enum file_kind kind, enum neighbour_kind to,
+                    bool optional);
 /* The same action on each of the markers. */
 void files_add_markers(struct files *files, const struct pg *pg, enum file_kind kind, const char *other,
                        const char *text);

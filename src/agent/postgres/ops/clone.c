@@ -6,7 +6,6 @@
  * emptied, unless the order has `keep.until_copied`. Nothing is emptied that appeared after the last look (claim.c).
  * Methods are tried in their order. */
 
-#include "pgdata/files/kept_data.h"
 #include "pgdata/files/claim.h"
 #include "agent/postgres/ops/clone_result.h"
 #include "agent/postgres/ops/discard.h"
@@ -38,12 +37,6 @@ struct clone {
 OP_STATE(struct clone, NULL);
 
 static void try_method(struct pg *pg, int err);
-
-/* Where the empty data directory waits, with its owner and mode, while a method runs without it. */
-static void parked_path(const struct pg *pg, char ret[PG_PATH_LEN])
-{
-    snprintf(ret, PG_PATH_LEN, "%.*s.pgquorum-empty", PG_PATH_LEN - 32, pg->data_dir);
-}
 
 /* The configured WAL directory, or else the one that the old data was linked to. False in the second case. */
 static bool wal_directory(const struct pg *pg, char ret[PG_PATH_LEN])
@@ -98,13 +91,11 @@ static void refuse_to_delete(struct pg *pg, const char *obstacle)
 static void make_room(struct pg *pg)
 {
     struct files *files = files_new();
-    char aside[PG_PATH_LEN];
 
     assert(!self(pg)->spares);
     log_warning(pg->cfg.log, "no space for the base backup beside the old data: removing the old data now");
     self(pg)->made_room = true;
-    old_data_path(pg, aside);
-    files_add(files, FILE_REMOVE_TREE, aside, NULL, NULL, 0, false);
+    files_add_delete(files, pg, NEIGHBOUR_OLD, PROOF_GIVEN_UP, false);
     op_files(pg, files, try_method);
 }
 
@@ -130,8 +121,7 @@ static void clone_synced(struct pg *pg, int err)
     files_add_in(files, pg, FILE_REMOVE, "recovery.signal");
     tablespaces_forget(files, pg, false);
     files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
-    parked_path(pg, path);
-    files_add(files, FILE_RMDIR, path, NULL, NULL, 0, true);
+    files_add(files, FILE_RMDIR, neighbour_path(path, pg->data_dir, NEIGHBOUR_PARKED), NULL, NULL, 0, true);
     wal_link_forget(files, pg);
     op_files(pg, files, clone_cleaned);
 }
@@ -385,7 +375,7 @@ static void try_method(struct pg *pg, int err)
 {
     const char *name = usable_method(pg, &self(pg)->method);
     bool without = self(pg)->without_directory;
-    char aside[PG_PATH_LEN], parked[PG_PATH_LEN];
+    char parked[PG_PATH_LEN];
     struct files *files;
 
     if (op_return_if_error(pg, err))
@@ -400,15 +390,13 @@ static void try_method(struct pg *pg, int err)
     }
     files = files_new();
     files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);
-    if (kept_before(pg, self(pg)->method) && !without) {
-        old_data_path(pg, aside);
-        files_add_data(files, pg, FILE_ASIDE, aside, true);
-    }
-    files_add_data(files, pg, FILE_CLEAR, NULL, false);
+    if (kept_before(pg, self(pg)->method) && !without) /* fails once the old data is there */
+        files_add_move(files, pg, FILE_ASIDE, NEIGHBOUR_OLD, true);
+    files_add_delete(files, pg, NEIGHBOUR_DATA, PROOF_MARKED, false);
     tablespaces_forget(files, pg, true); /* after a crash or a cancellation */
-    if (self(pg)->wal.linked) /* a method with keep_data may have removed the link */
-        files_add(files, FILE_CLEAR, self(pg)->wal.target, NULL, NULL, 0, false);
-    parked_path(pg, parked);
+    wal_link_clear(files, pg, &self(pg)->wal);
+    /* The empty data directory waits there, with its owner and mode, while a method runs without it. */
+    neighbour_path(parked, pg->data_dir, NEIGHBOUR_PARKED);
     files_add(files, FILE_RENAME, without ? pg->data_dir : parked, without ? parked : pg->data_dir, NULL, 0, true);
     files_add(files, FILE_MKDIR, pg->data_dir, NULL, NULL, 0700, false);
     if (files != NULL)
@@ -527,16 +515,11 @@ static void clone_prepared(struct pg *pg, int err)
 
 static void clone_prepare(struct pg *pg, op_next next)
 {
-    char aside[PG_PATH_LEN];
     struct files *files = files_new();
     unsigned first = 0;
 
     (void)next;
     assert(!pg->op.order.heals || self(pg)->spares); /* S75 */
-    if (pg->op.order.heals)
-        kept_path(aside, pg->data_dir, SUFFIX_KEPT);
-    else
-        old_data_path(pg, aside);
     if (pg->facts.data == PG_DATA_EMPTY)
         files_add(files, FILE_EXPECT_EMPTY, pg->data_dir, NULL, NULL, 0, false);
     else if (pg->facts.data == PG_DATA_HALF && !pg->facts.half_rewound)
@@ -546,13 +529,15 @@ static void clone_prepare(struct pg *pg, op_next next)
         (void)wal_directory(pg, files->waldir);
     if (has_old_data(pg)) /* it has come since that attempt */
         tablespaces_forget(files, pg, false);
-    files_add(files, FILE_CLEAR_WAL, sure_marker(pg), NULL, NULL, 0, false);
+    files_add(files, FILE_CLEAR_WAL, sure_marker(pg), pg->data_dir, NULL, 0, false);
     if (has_old_data(pg) && self(pg)->spares) /* before the marker, which allows the next attempt to empty it */
-        files_add_data(files, pg, FILE_RENAME, aside, false);
+        files_add_move(files, pg, FILE_RENAME, pg->op.order.heals ? NEIGHBOUR_KEPT : NEIGHBOUR_OLD, false);
     files_add_markers(files, pg, FILE_MARK, NULL, "clone\n");
     settings_add_pgpass(pg, &pg->op.order.upstream, files);
-    if (has_old_data(pg) && !self(pg)->spares && !keeps_data(pg, usable_method(pg, &first)))
-        files_add_data(files, pg, FILE_ASIDE, aside, true);
+    if (has_old_data(pg) && !self(pg)->spares && !keeps_data(pg, usable_method(pg, &first))) {
+        files_add_delete(files, pg, NEIGHBOUR_OLD, PROOF_GIVEN_UP, true);
+        files_add_move(files, pg, FILE_ASIDE, NEIGHBOUR_OLD, true);
+    }
     data_set(pg, PG_DATA_HALF, false);
     pg->vanished = false;
     op_files(pg, files, clone_prepared);

@@ -69,14 +69,14 @@ static void settings_written(struct pg *pg, int err)
 /* The last steps, whatever has made the data directory. */
 static void bootstrapped(struct pg *pg, int err)
 {
-    char pwfile[PG_PATH_LEN], failed[PG_PATH_LEN + 8];
+    char pwfile[PG_PATH_LEN];
     struct files *files = files_new();
 
     pwfile_path(pg, pwfile);
     files_add(files, FILE_REMOVE, pwfile, NULL, NULL, 0, true);
     if (err != 0) { /* keep what was made for whoever wants to know why; where that cannot be renamed, the marker stays */
-        snprintf(failed, sizeof(failed), "%s.failed", pg->data_dir);
-        files_add_data(files, pg, FILE_RENAME, failed, false);
+        files_add_delete(files, pg, NEIGHBOUR_FAILED, PROOF_SUPERSEDED, true);
+        files_add_move(files, pg, FILE_RENAME, NEIGHBOUR_FAILED, false);
         files_add_markers(files, pg, FILE_UNMARK, NULL, NULL);
         op_files(pg, files, initdb_failed);
         return;
@@ -177,7 +177,7 @@ void order_initdb(struct pg *pg)
 {
     bool custom = config_bootstrap_method(pg->config) != NULL;
     const char *password = custom ? NULL : first_superuser(pg, "password");
-    char pwfile[PG_PATH_LEN], text[1024], failed[PG_PATH_LEN + 8];
+    char pwfile[PG_PATH_LEN], text[1024];
     struct files *files;
 
     if (pg->process.pid != 0 || pg->facts.data == PG_DATA_USED) {
@@ -191,16 +191,19 @@ void order_initdb(struct pg *pg)
     if (!custom)
         files_add(files, FILE_NO_LOST_FOUND, pg->data_dir, NULL, NULL, 0, false);
     if (pg->facts.data == PG_DATA_HALF) {
-        snprintf(failed, sizeof(failed), "%s.failed", pg->data_dir);
         files_add(files, FILE_EXPECT_CLAIMED, pg->data_dir, sure_marker(pg), NULL, 0, false);
         files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
-        /* A mount point, for one, cannot be renamed. What a rewind has left was a server's data: never cleared here. */
-        files_add_data(files, pg, FILE_RENAME, failed, !pg->facts.half_rewound);
-        files_add_data(files, pg, FILE_CLEAR, NULL, false);
+        if (pg->facts.half_rewound) { /* it was a server's data: neither this bootstrap nor a later one deletes it */
+            files_add_move(files, pg, FILE_RENAME, NEIGHBOUR_REWOUND, false);
+        } else {
+            files_add_delete(files, pg, NEIGHBOUR_FAILED, PROOF_SUPERSEDED, true);
+            files_add_move(files, pg, FILE_RENAME, NEIGHBOUR_FAILED, true); /* a mount point cannot be renamed */
+            files_add_delete(files, pg, NEIGHBOUR_DATA, PROOF_MARKED, false);
+        }
     }
     if (!custom && files != NULL)
         pgconf_waldir(json_object_get(pg->config->bootstrap, "initdb"), files->waldir, sizeof(files->waldir));
-    files_add(files, FILE_CLEAR_WAL, sure_marker(pg), NULL, NULL, 0, false);
+    files_add(files, FILE_CLEAR_WAL, sure_marker(pg), pg->data_dir, NULL, 0, false);
     if (!custom)
         files_add(files, FILE_MKDIR, pg->data_dir, NULL, NULL, 0700, false);
     /* It names the directory, so that other data put there is not taken for a failed initdb; a method makes its own. */

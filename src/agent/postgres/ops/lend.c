@@ -16,15 +16,17 @@
 #include "os/job.h"
 #include "pgdata/files/claim.h"
 #include "pgdata/files/lock_file.h"
+#include "pgdata/files/neighbours.h"
 #include "pgdata/files/upgrade_files.h"
 #include "pgdata/wal/history_io.h"
 #include "pgquorum/agent/guard.h"
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/scoped.h"
-#include "pgquorum/raft/state_transition.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/raft/timeline.h"
 
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -124,7 +126,7 @@ static void take_over(struct pg *pg, op_next next)
     struct files *files = files_new();
     char beside[PG_PATH_LEN], history[HISTORY_NAME_LEN];
 
-    snprintf(beside, sizeof(beside), TRANSITION_DIRECTORY, pg->data_dir, (unsigned long long)order->beside);
+    text_append(neighbour_path(beside, pg->data_dir, NEIGHBOUR_RESTORE), sizeof(beside), "%" PRIu64, order->beside);
     history_name(order->timeline, history);
     if (order->beside == 0)
         files_add_call(files, kill_server, pg->real_dir, pg->exe, NULL);

@@ -3,14 +3,10 @@
 #include "agent/postgres/io/submit.h"
 #include "agent/postgres/pg.h"
 #include "pgdata/files/kept_data.h"
+#include "pgdata/files/neighbours.h"
 
 #include <stdio.h>
 #include <unistd.h>
-
-void old_data_path(const struct pg *pg, char ret[PG_PATH_LEN])
-{
-    kept_path(ret, pg->data_dir, SUFFIX_OLD);
-}
 
 static void old_data_run(struct job *job)
 {
@@ -25,7 +21,7 @@ struct job *old_data_job_new(const struct pg *pg, bool in_place)
     struct old_data_job old = {.job.run = old_data_run, .in_place = in_place};
 
     snprintf(old.data_dir, sizeof(old.data_dir), "%s", pg->data_dir);
-    old_data_path(pg, old.aside);
+    neighbour_path(old.aside, pg->data_dir, NEIGHBOUR_OLD);
     return JOB_COPY(old);
 }
 
@@ -44,12 +40,13 @@ static void disposal_run(struct job *job)
     bool has_place = !kept_has_old_data(d->data_dir) && kept_fits(d->data_dir);
     char old[PG_PATH_LEN], kept[PG_PATH_LEN];
 
-    kept_path(old, d->data_dir, SUFFIX_OLD);
+    neighbour_path(old, d->data_dir, NEIGHBOUR_OLD);
     /* The old data may be the only good copy until a scrub has found the new one clean (S98). */
     if (d->keep.until_clean && (d->keep.until_copied || has_place))
-        (void)rename(old, kept_path(kept, d->data_dir, SUFFIX_KEPT));
-    else
-        (void)directory_unlink(&(struct job){0}, old);
+        (void)rename(old, neighbour_path(kept, d->data_dir, NEIGHBOUR_KEPT));
+    else if (data_delete(job, d->data_dir, old, PROOF_GIVEN_UP, NULL) != 0)
+        job_log(job, "%s", job->errmsg);
+    job->err = 0; /* the base backup has succeeded */
 }
 
 struct job *old_data_disposal_new(const struct pg *pg)

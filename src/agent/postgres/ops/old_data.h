@@ -15,9 +15,6 @@ struct old_data_job {
     const char *obstacle; /* static; NULL none */
 };
 
-/* The path at which the old data waits. Only the agent uses this name, so it never removes a directory that an operator
- * has put aside. */
-void old_data_path(const struct pg *pg, char ret[PG_PATH_LEN]);
 /* NULL when out of memory. */
 struct job *old_data_job_new(const struct pg *pg, bool in_place);
 /* After a base backup: removes the old data, or keeps it for a scrub if the order says so. NULL when out of memory. */

@@ -7,6 +7,7 @@
 #include "os/fs.h"
 #include "os/job.h"
 #include "pgdata/files/claim.h"
+#include "pgdata/files/neighbours.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
@@ -139,7 +140,7 @@ void tablespaces_expect_own(struct files *files, const struct pg *pg)
 }
 
 /* A base backup writes only the subdirectory of its version, PG_<major>_<catalog>. */
-static void clear_directory(struct job *job, const char *path)
+static void clear_directory(struct job *job, const char *data_dir, const char *path, const char *record)
 {
     dir_auto *dir = opendir(path);
     char inside[PATH_MAX];
@@ -151,9 +152,8 @@ static void clear_directory(struct job *job, const char *path)
             break;
         snprintf(inside, sizeof(inside), "%.*s/%s", PG_PATH_LEN, path, entry->d_name);
         if (starts_with(entry->d_name, "PG_") && entry->d_type != DT_LNK)
-            directory_unlink(job, inside);
+            data_delete(job, data_dir, inside, PROOF_CLAIMED, record);
     }
-    (void)directory_synced(path); /* before the record forgets it */
 }
 
 static int clear_recorded(struct files *files, const struct file_action *action)
@@ -168,7 +168,7 @@ static int clear_recorded(struct files *files, const struct file_action *action)
         const char *claim = strsep(&rest, "\n"), *path = strsep(&rest, "\n");
 
         if (path != NULL && claim_is_of(claim, path))
-            clear_directory(job, path);
+            clear_directory(job, action->other, path, record);
     }
     free(text);
     if (job->err == 0 && unlink(record) != 0)
@@ -183,7 +183,7 @@ void tablespaces_forget(struct files *files, const struct pg *pg, bool clear)
 
     record_path(pg, path);
     if (clear)
-        files_add_call(files, clear_recorded, path, NULL, NULL);
+        files_add_call(files, clear_recorded, path, pg->data_dir, NULL);
     else
         files_add(files, FILE_UNMARK, path, NULL, NULL, 0, false);
 }

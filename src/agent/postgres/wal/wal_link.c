@@ -6,6 +6,7 @@
 #include "agent/postgres/pg.h"
 #include "os/fs.h"
 #include "pgdata/files/claim.h"
+#include "pgdata/files/neighbours.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/log.h"
 
@@ -20,15 +21,15 @@
 
 struct find_task {
     struct job job;
-    char data_dir[PG_PATH_LEN], marker[PG_PATH_LEN], record[PATH_MAX];
+    char data_dir[PG_PATH_LEN], record[PATH_MAX];
     bool used; /* the data directory is not the remainder of an interrupted copy */
     bool lost; /* link.target cannot be used */
     struct wal_link link;
 };
 
-static void record_path(const struct pg *pg, char ret[PATH_MAX])
+static void record_path(const char *marker, char ret[PATH_MAX])
 {
-    snprintf(ret, PATH_MAX, "%s-wal", sure_marker(pg));
+    snprintf(ret, PATH_MAX, "%.*s-wal", PG_PATH_LEN, marker);
 }
 
 static bool lies_in(const char *path, const char *directory)
@@ -63,7 +64,7 @@ static void read_record(struct find_task *find)
 
     if (!file_head(find->record, target, PG_PATH_LEN))
         return;
-    (void)file_head(find->marker, marker, sizeof(marker));
+    (void)file_head(find->link.marker, marker, sizeof(marker));
     find->lost = access(target, W_OK) != 0 || (directory_empty(target) <= 0 && !claim_has_wal(marker, target));
 }
 
@@ -104,18 +105,37 @@ void seq_wal_link_find(struct pg *pg, struct wal_link *ret, op_next after)
     struct find_task find = {.job.run = find_run, .used = pg->facts.data == PG_DATA_USED || pg->facts.half_rewound};
 
     snprintf(find.data_dir, sizeof(find.data_dir), "%s", pg->data_dir);
-    snprintf(find.marker, sizeof(find.marker), "%s", sure_marker(pg));
-    record_path(pg, find.record);
+    snprintf(find.link.marker, sizeof(find.link.marker), "%s", sure_marker(pg));
+    record_path(sure_marker(pg), find.record);
     op_enter(pg, &sequence, after);
     self(pg)->ret = ret;
     op_job(pg, JOB_COPY(find), found);
+}
+
+static int clear_target(struct job *job, const char *data_dir, const char *target, const char *marker)
+{
+    char record[PATH_MAX];
+
+    record_path(marker, record);
+    return data_delete(job, data_dir, target, PROOF_LINKED, record);
+}
+
+static int clear_action(struct files *files, const struct file_action *action)
+{
+    return clear_target(&files->job, action->other, action->path, action->text);
+}
+
+void wal_link_clear(struct files *files, const struct pg *pg, const struct wal_link *link)
+{
+    if (link->linked)
+        files_add_call(files, clear_action, link->target, pg->data_dir, link->marker);
 }
 
 void wal_link_forget(struct files *files, const struct pg *pg)
 {
     char path[PATH_MAX];
 
-    record_path(pg, path);
+    record_path(sure_marker(pg), path);
     files_add(files, FILE_REMOVE, path, NULL, NULL, 0, true);
 }
 
@@ -161,14 +181,16 @@ int wal_link_restore(struct job *job, const struct wal_link *link, const char *d
     struct stat st;
 
     snprintf(path, sizeof(path), "%s/pg_wal", data_dir);
-    snprintf(moved, sizeof(moved), "%s/pg_wal.pgquorum-moved", data_dir);
+    neighbour_path(moved, data_dir, NEIGHBOUR_MOVED_WAL);
     if (link->target[0] == '\0' || lstat(path, &st) != 0 || !S_ISDIR(st.st_mode))
         return 0;
     /* A method with keep_data may have removed the link and left the old WAL. */
-    if (link->linked && directory_clear(job, link->target, false) != 0)
+    if (link->linked && clear_target(job, data_dir, link->target, link->marker) != 0)
         return job->err;
     /* The link comes first, so that the next attempt finds and removes a partial copy. */
     if (rename(path, moved) != 0 || symlink(link->target, path) != 0 || !directory_synced(data_dir))
         return file_failed(job, "link", path);
-    return copy_tree(job, moved, link->target) != 0 ? job->err : directory_unlink(job, moved);
+    if (copy_tree(job, moved, link->target) != 0)
+        return job->err;
+    return data_delete(job, data_dir, moved, PROOF_MARKED, link->marker);
 }

@@ -225,6 +225,24 @@ def test_methods_in_order(make_cluster):
         assert "kept" in file.read().splitlines()
 
 
+def test_failed_methods_leave_the_old_data(make_cluster):
+    """It is put aside after the method with keep_data. What the next method leaves must not take its place."""
+    cluster = make_cluster(size=1).start()
+    cluster.wait_healthy()
+    node = cluster.add_node("n2", **NO_VOTE)
+    node.start()
+    cluster.wait_healthy()
+    torn = script(cluster, "torn", f"touch {node.data}/torn\nexit 1\n")
+    node.extra["postgresql"] = {"create_replica_methods": ["delta", "torn", "torn"], "torn": {"command": torn},
+                                "delta": {"command": "/bin/false", "keep_data": True}}
+    node.write_config()
+    assert node.rest("/reload", "POST", {})[0] == 202
+    wait_for(lambda: "reloaded the configuration" in node.log(), "the reload")
+    cluster.cli("reinit", "demo", "n2", "--force")
+    wait_for(lambda: node.log().count("clone failed") >= 3, "all three methods to fail")
+    assert os.path.exists(f"{node.data}.pgquorum-old/global/pg_control")
+
+
 def test_restore_without_leader(make_cluster):
     """All data is lost, a backup and the archive are left: a method with no_leader brings the cluster back."""
     cluster = make_cluster(size=1)

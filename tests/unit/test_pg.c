@@ -634,6 +634,36 @@ static void test_late_data(void **state)
     f.broken = false;
 }
 
+/* What an interrupted rewind has left was a server's data. It outlasts any number of failed bootstraps. */
+static void test_bootstrap_over_half_rewound_data(void **state)
+{
+    struct pg_order initdb = {.kind = PG_ORDER_INITDB};
+    json_t *own = f.b.config.bootstrap;
+    char path[2 * PATH_LEN];
+    FILE *marker;
+
+    (void)state;
+    NEED_POSTGRES();
+    f.b.config.bootstrap = json_pack("{s:[s]}", "initdb", "no-such-option");
+    snprintf(path, sizeof(path), "%s/PG_VERSION", f.b.data_dir);
+    put(path);
+    snprintf(path, sizeof(path), "%s.pgquorum-unfinished", f.b.data_dir);
+    marker = fopen(path, "w");
+    assert_non_null(marker);
+    fputs("rewind\n", marker);
+    fclose(marker);
+    for (unsigned i = 0; i < 2; i++) {
+        simple(&f.b, PG_ORDER_LOOK);
+        assert_int_equal(run(&f.b, &initdb), ERR_CHILD);
+    }
+    snprintf(path, sizeof(path), "%s.pgquorum-rewound/PG_VERSION", f.b.data_dir);
+    assert_true(there(path));
+    json_decref(f.b.config.bootstrap);
+    f.b.config.bootstrap = own;
+    simple(&f.b, PG_ORDER_LOOK);
+    f.broken = false;
+}
+
 /* A power cut took the link to the WAL directory, and left the WAL that the copy had put there. It goes before the next
  * copy; files that nobody can say that of stay, and so does the order's failure. */
 static void test_wal_of_an_interrupted_clone(void **state)
@@ -1467,6 +1497,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_slots),
         cmocka_unit_test(test_settings),
         cmocka_unit_test(test_late_data),
+        cmocka_unit_test(test_bootstrap_over_half_rewound_data),
         cmocka_unit_test(test_wal_of_an_interrupted_clone),
         cmocka_unit_test(test_clone),
         cmocka_unit_test(test_crash_and_promote),

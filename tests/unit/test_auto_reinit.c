@@ -3,6 +3,8 @@
 #include "scene.h"
 
 #include "pgquorum/agent/policy/fitness.h"
+#include "pgquorum/agent/policy/replace_gate.h"
+#include "pgquorum/base/array.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -176,6 +178,37 @@ static void test_only_standby_keeps_its_old_data(void **state)
     assert_true(after(0).role == HA_CLONE && !after(0).keep.until_copied);
 }
 
+static void test_old_data_gives_way_unless_it_may_be_the_last_copy(void **state)
+{
+    unsigned *faults[] = {&s.v.local.unfit, &primary->unfit, &other->unfit};
+    bool *needed[] = {&s.pg.disk_low, &s.pg.receiver_streaming, &primary->fresh, &other->fresh, &other->streaming};
+
+    (void)state;
+    strcpy(s.pg.kept[KEPT_OLD_DATA].dir, "kept");
+    s.pg.disk_low = s.pg.receiver_streaming = true;
+    assert_true(old_data_gives_way(&s.v));
+    EACH_OF(faults, LENGTH_OF(faults), unfit) {
+        **unfit = UNFIT_SUSPECTED;
+        assert_false(old_data_gives_way(&s.v));
+        **unfit = UNFIT_DISK_FULL;
+        assert_true(old_data_gives_way(&s.v));
+    }
+    EACH_OF(needed, LENGTH_OF(needed), fact) {
+        **fact = false;
+        assert_false(old_data_gives_way(&s.v));
+        **fact = true;
+    }
+    s.dynconf.pause = true;
+    assert_false(old_data_gives_way(&s.v));
+    s.dynconf.pause = false;
+    strcpy(s.v.lock.holder, "");
+    assert_false(old_data_gives_way(&s.v));
+    strcpy(s.v.lock.holder, "n1");
+    assert_true(old_data_gives_way(&s.v));
+    s.pg.received_lsn = s.pg.replayed_lsn = UINT64_C(1) << 30; /* the other standby is stuck far behind */
+    assert_false(old_data_gives_way(&s.v));
+}
+
 static void test_half_rewound_data_keeps_lost_files(void **state)
 {
     (void)state;
@@ -345,6 +378,7 @@ int main(void)
         cmocka_unit_test_setup(test_data_that_is_spared, setup),
         cmocka_unit_test_setup(test_synchronous_standby_keeps_its_data, setup),
         cmocka_unit_test_setup(test_only_standby_keeps_its_old_data, setup),
+        cmocka_unit_test_setup(test_old_data_gives_way_unless_it_may_be_the_last_copy, setup),
         cmocka_unit_test_setup(test_half_rewound_data_keeps_lost_files, setup),
         cmocka_unit_test_setup(test_damaged_source_replaces_no_data, setup),
         cmocka_unit_test_setup(test_damaged_standby, setup),

@@ -3,27 +3,28 @@
  * This judges what the members have published. What only the files can show is left to the operation, which is told
  * what to keep, and fails before it changes anything if it cannot. */
 
+#include "pgquorum/agent/policy/replace_gate.h"
+
 #include "agent/policy/plan.h"
 #include "decide_private.h"
 #include "pgquorum/agent/policy/fitness.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/array.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/raft/state_transition.h"
 
 #include <assert.h>
 
 /* Whether another standby has an undamaged copy and streams. A standby that lacks WAL also streams for a moment at each
  * of its attempts, so its position is checked too. */
-static bool clean_standby_streams(const struct ha_view *v)
+static bool clean_standby_streams(const struct ha_view *v, uint32_t timeline, uint64_t beyond_lsn)
 {
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
 
-    if (holder == NULL)
-        return false;
     EACH_OF(v->peers, v->peers_nr, p) {
-        bool streams = p != holder && p->fresh && p->streaming && !p->restoring && p->timeline == holder->timeline &&
-                       p->lsn > v->reinit.lsn;
+        bool streams = p != holder && p->fresh && p->streaming && !p->restoring && p->timeline == timeline &&
+                       p->lsn > beyond_lsn;
 
         if (streams && (p->unfit & UNFIT_DATA) == 0)
             return true;
@@ -44,7 +45,8 @@ static bool may_delete_first(const struct ha_view *v, bool spare)
 struct replace_verdict replace_gate(const struct ha_view *v, const struct ha_peer *source)
 {
     bool has_data = v->pg->data == PG_DATA_USED || v->pg->half_rewound;
-    bool spare = clean_standby_streams(v);
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+    bool spare = holder != NULL && clean_standby_streams(v, holder->timeline, v->reinit.lsn);
     struct replace_verdict verdict = {0};
 
     if (v->asked.reinit || transition_supersedes(&v->transition, v->pg->system_id))
@@ -61,6 +63,23 @@ struct replace_verdict replace_gate(const struct ha_view *v, const struct ha_pee
         verdict.keep.files = spare ? KEEP_FILES_IF_ROOM : KEEP_FILES_OR_FAIL;
     assert(!v->asked.heal || verdict.keep.until_copied); /* a healing never deletes the old data first (S75) */
     return verdict;
+}
+
+/* The old data may be the last good copy while this member or the primary has a fault in its data. That includes a
+ * healed member until a scrub has read its new copy (S75). */
+bool old_data_gives_way(const struct ha_view *v)
+{
+    enum { BEHIND_MAX = 256 << 20 }; /* the other standby's published position is older than our own */
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+    uint64_t lsn = pg_role_known(v->pg) ? decide_own_lsn(v->pg) : 0;
+    bool follows_clean = holder != NULL && holder->fresh && (holder->unfit & UNFIT_DATA) == 0 &&
+                         v->pg->receiver_streaming && v->pg->timeline == holder->timeline;
+
+    if (!pg_keeps_old_data(v->pg) || !v->pg->disk_low || v->dynconf->pause || lsn == 0)
+        return false;
+    if ((v->local.unfit & UNFIT_DATA) != 0 || !(follows_clean || same_text(v->lock.holder, v->name)))
+        return false;
+    return clean_standby_streams(v, v->pg->timeline, lsn > BEHIND_MAX ? lsn - BEHIND_MAX : 0);
 }
 
 bool decide_replace(const struct ha_view *v, struct ha_plan *plan, enum ha_role_action role,

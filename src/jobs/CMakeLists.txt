@@ -31,6 +31,7 @@ add_library(jobs STATIC
   compare/relations.c
   runner.c
   scrub/keep_files.c
+  scrub/old_data.c
   scrub/scrub.c
   upgrade/after.c
   upgrade/build.c

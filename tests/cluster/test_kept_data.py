@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from lab import isolation
 from lab.features.configuration import configure
 from lab.features.damaged_pages import (CONTENTS, PAGE, codes, compare_files, damage, fill, kept_data, scrub, shorten,
                                         standbys)
@@ -14,6 +15,7 @@ from lab.features.divergence import diverge, remove_wal
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import old_cluster
 from lab.features.scripts import own_binaries
+from lab.features.small_disk import SmallHost
 from lab.host import init_cluster
 from lab.plain_postgres import bin_dir
 from lab.processes import run, wait_for
@@ -263,6 +265,41 @@ def test_old_data_stays_until_the_new_copy_is_clean(pair):
     scrub(pair)
     assert not beside(old)
     gone_everywhere(new, "old_copy_kept")
+
+
+def test_a_delayed_standby_does_not_keep_the_old_data(make_cluster):
+    cluster = init_cluster(make_cluster, options=("--ttl", "10"))
+    configure(cluster, "-s", "scrub_every=0")
+    primary, (healed, delayed) = cluster.primary(), standbys(cluster)
+    primary.sql("create materialized view report as select generate_series(1, 1000)")
+    fill(cluster)
+    delayed.sql("alter system set recovery_min_apply_delay = '1h'")
+    delayed.sql("select pg_reload_conf()")
+    wait_for(lambda: delayed.value("show recovery_min_apply_delay") == "1h", "the delay")
+    primary.sql("refresh materialized view report")  # the delayed standby keeps a file that the others have dropped
+    damage(healed)
+    assert f"but could not be compared with {delayed}" in scrub(cluster)
+    assert not beside(healed) and f"deleted {kept_data(healed)}" in healed.log()
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
+def test_old_data_gives_way_to_a_disk_that_runs_low_later(make_cluster):
+    """Without data checksums on the member no scrub would free it, so only the disk can."""
+    cluster = init_cluster(make_cluster, options=("--ttl", "10"), host_type=SmallHost)
+    node = standbys(cluster)[0]
+    node.stop()
+    run([f"{bin_dir()}/pg_checksums", "--disable", "-D", node.data])
+    last_copies = {Path(f"{node.data}.pgquorum-files-A0"), Path(f"{node.data}.salvage-7")}
+    for directory in (kept_data(node), *last_copies):
+        cluster.make_directory(str(directory))
+        (directory / "rows").write_bytes(bytes(1 << 20))
+    node.start()
+    cluster.settle()
+    seen_everywhere(node, "old_copy_kept", "note", node)
+    Path(node.disk, "filler").write_bytes(bytes(shutil.disk_usage(node.disk).free - (36 << 20)))
+    wait_for(lambda: set(beside(node)) == last_copies, "the old data to give way", 60)
+    wait_for(lambda: "the disk runs low" in node.log(), "the reason in the log")
+    assert all((directory / "rows").exists() for directory in last_copies)
 
 
 def test_a_page_that_the_source_has_zeroed_outlasts_the_old_data(pair):

@@ -13,35 +13,13 @@ from lab import isolation
 from lab.features.backups import new_directory
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.procedures import terminal
-from lab.host import Host, init_cluster
-from lab.processes import run, wait_for
+from lab.features.small_disk import SmallHost, mount_disk
+from lab.host import init_cluster
+from lab.processes import wait_for
 from lab.sql import query
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
 APPLICATION = {"user": "shop", "password": "secret", "dbname": "shop"}
-
-
-def mount_disk(cluster, path, megabytes):
-    os.makedirs(path, exist_ok=True)
-    run(["mount", "-t", "tmpfs", "-o", f"size={megabytes}m,mode=700", "tmpfs", path], as_root=True)
-    cluster.give(path)
-
-
-class SmallHost(Host):
-    """Its data and its Raft directory share one small disk."""
-
-    disk_reserve = None
-
-    def __init__(self, cluster, label):
-        super().__init__(cluster, label)
-        self.disk = os.path.join(self.directory, "disk")
-        mount_disk(cluster, self.disk, 400)
-        self.data, self.raft = os.path.join(self.disk, "data"), os.path.join(self.disk, "raft")
-
-    def fill(self, name="filler"):
-        with contextlib.suppress(OSError), open(Path(self.disk, name), "ab", buffering=0) as file:
-            while True:
-                file.write(bytes(1 << 20))
 
 
 def shop_cluster(make_cluster, size):

@@ -1,12 +1,14 @@
 /* Who may delete the data directory and its neighbours, and on what proof (S150), with real directories. */
 
 #include "agent/postgres/io/files.h"
+#include "jobs/scrub/old_data.h"
 #include "os/fs.h"
 #include "os/job.h"
 #include "pgdata/files/claim.h"
 #include "pgdata/files/kept_data.h"
 #include "pgdata/files/neighbours.h"
 #include "pgquorum/base/array.h"
+#include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
 
 #include <setjmp.h>
@@ -15,6 +17,7 @@
 #include <stdlib.h>
 #include <sys/shm.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -24,6 +27,20 @@
 #define MARKER "marker"
 
 static char root[] = "/tmp/pgquorum-neighbours-XXXXXX";
+static enum { DISK_FREE,
+              DISK_LOW,
+              DISK_UNKNOWN } disk;
+
+int real_statvfs(const char *path, struct statvfs *ret) __asm__("__real_statvfs");
+int fake_statvfs(const char *path, struct statvfs *ret) __asm__("__wrap_statvfs");
+
+int fake_statvfs(const char *path, struct statvfs *ret)
+{
+    if (real_statvfs(path, ret) != 0 || disk == DISK_UNKNOWN)
+        return -1;
+    ret->f_bavail = disk == DISK_LOW ? 0 : ret->f_blocks;
+    return 0;
+}
 
 /* Creates the directories above the file too. */
 static void put(const char *directory, const char *name, const char *text)
@@ -44,6 +61,7 @@ static int reset_host(void **state)
 {
     (void)state;
     assert_int_equal(directory_clear(&(struct job){0}, root, false), 0);
+    disk = DISK_FREE;
     put(DATA, "PG_VERSION", "16\n");
     put(DATA, "global/pg_control", "control");
     return 0;
@@ -86,6 +104,8 @@ static void prove(const char *path, enum deletion_proof proof)
         claim(strstr(path, "/PG_1") != NULL ? path_join(above, path, "..") : path);
     else if (proof == PROOF_LINKED)
         put(".", MARKER, path);
+    else if (proof == PROOF_DISK_LOW)
+        disk = DISK_LOW;
     else if (proof == PROOF_DISABLED)
         assert_int_equal(unlink(DATA "/global/pg_control"), 0);
 }
@@ -98,8 +118,8 @@ static void each_row_yields_only_to_its_proofs(void **state)
         bool stays; /* empty */
     } rows[NEIGHBOUR_KINDS] = {
         {DATA ".pgquorum-old", PROOF_GIVEN_UP | PROOF_CLEAN, false},
-        {DATA ".pgquorum-kept", PROOF_CLEAN, false},
-        {DATA ".pgquorum-damaged", PROOF_CLEAN, false},
+        {DATA ".pgquorum-kept", PROOF_CLEAN | PROOF_DISK_LOW, false},
+        {DATA ".pgquorum-damaged", PROOF_CLEAN | PROOF_DISK_LOW, false},
         {DATA ".pgquorum-files-40B7718", 0, false},
         {DATA ".salvage-7", 0, false},
         {DATA ".pgquorum-copying", PROOF_ORIGINAL, false},
@@ -185,6 +205,8 @@ static void nothing_goes_beside_an_unfinished_copy(void **state)
     (void)state;
     put(".", DATA ".pgquorum-unfinished", "clone\n");
     assert_false(deletes(DATA ".pgquorum-old", PROOF_CLEAN));
+    disk = DISK_LOW;
+    assert_false(deletes(DATA ".pgquorum-kept", PROOF_DISK_LOW));
     assert_false(deletes(DATA ".pgquorum-copying", PROOF_ORIGINAL));
     assert_int_equal(unlink(DATA ".pgquorum-unfinished"), 0);
     assert_int_equal(rename(DATA, "elsewhere"), 0);
@@ -261,6 +283,44 @@ static void a_rename_deletes_nothing(void **state)
     assert_non_null(old_data_obstacle(DATA)); /* so that a base backup does not get that far */
 }
 
+static void only_old_data_gives_way_to_a_low_disk(void **state)
+{
+    (void)state;
+    put(DATA ".pgquorum-files-40B7718", "rows", "rows");
+    put(DATA ".salvage-7", "rows", "rows");
+    assert_false(deletes(DATA ".pgquorum-kept", PROOF_DISK_LOW));
+    disk = DISK_UNKNOWN;
+    assert_false(deletes(DATA ".pgquorum-kept", PROOF_DISK_LOW));
+    disk = DISK_LOW;
+    assert_int_equal(kept_remove_old_data(&(struct job){0}, DATA, PROOF_DISK_LOW), 0);
+    assert_false(kept_has_old_data(DATA));
+    assert_true(has_file(DATA ".pgquorum-files-40B7718", "rows") && has_file(DATA ".salvage-7", "rows"));
+}
+
+static bool frees_without(const json_t *host, const char *uncompared)
+{
+    json_auto_t *result = json_pack("{s:[s]}", "uncompared", uncompared);
+    struct comparison comparison = comparison_of(result);
+
+    return comparison_frees_old_data(&comparison, host);
+}
+
+static void old_data_waits_for_the_members_that_follow_closely(void **state)
+{
+    json_auto_t *host = json_pack("{s:{}, s:[{s:s, s:b, s:b}, {s:s}, {s:s, s:b}]}", "leader", "others", "name",
+                                  "primary", "leads", true, "trails", true, "name", "close", "name", "delayed",
+                                  "trails", true);
+
+    (void)state;
+    assert_true(frees_without(host, "delayed"));
+    assert_false(frees_without(host, "close"));
+    assert_false(frees_without(host, "primary"));
+    assert_false(comparison_frees_old_data(&(struct comparison){.holder = "delayed", .error = ""}, host));
+    assert_false(comparison_frees_old_data(&(struct comparison){.holder = "", .error = "undecided"}, host));
+    json_object_del(host, "leader");
+    assert_false(frees_without(host, "delayed"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -274,6 +334,8 @@ int main(void)
         cmocka_unit_test_setup(nothing_goes_from_under_a_server, reset_host),
         cmocka_unit_test_setup(only_the_data_directorys_links_are_followed, reset_host),
         cmocka_unit_test_setup(a_rename_deletes_nothing, reset_host),
+        cmocka_unit_test_setup(only_old_data_gives_way_to_a_low_disk, reset_host),
+        cmocka_unit_test(old_data_waits_for_the_members_that_follow_closely),
     };
     int failed;
 

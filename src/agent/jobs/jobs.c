@@ -15,6 +15,7 @@
 #include "pgquorum/agent/forecast.h"
 #include "pgquorum/agent/policy/comparison.h"
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/replace_gate.h"
 #include "pgquorum/agent/policy/warm.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
@@ -32,6 +33,7 @@
 
 enum { POLL_MS = 500,
        SERVER_PAUSE_MS = 2000,
+       ROOM_PAUSE_MS = 60000,
        RECHECK_S = 10, /* at the latest, after an error, a gap or a promotion */
        JOB_SILENCE_MS = 3600000,
        CHECK_SILENCE_MS = 120000 };
@@ -49,7 +51,7 @@ struct jobs {
     unsigned open_handles;
     uint64_t now_ms, poll_ms;
     uint64_t idle_version; /* the procedures' version at the last moment when none was running */
-    struct run job, check, server, warm, compare;
+    struct run job, check, server, warm, compare, room;
     struct warm_schedule schedule;
     unsigned standbys; /* how many standbys could warm their caches when the round began */
     struct comparison_schedule comparisons;
@@ -153,6 +155,7 @@ static void add_for_comparison(json_t *host, const struct jobs *j, bool all_memb
         json_auto_t *member = json_pack("{s:s, s:b, s:b}", "name", m->shown.name, "leads", m == holder, "follows",
                                         follows(&m->shown, leader));
 
+        json_add_true(member, "trails", !follows(&m->shown, leader) || !(m == holder || m->shown.status->streaming));
         json_add(member, "login", comparison_login(j->cfg.pg, m, settings_rewind_role(j->cfg.pg)));
         if (!m->shown.self)
             json_add(member, "superuser", comparison_login(j->cfg.pg, m, &j->cfg.pg->config->postgresql.superuser));
@@ -359,7 +362,8 @@ static void ended(void *ctx, const struct child_result *result)
     json_object_del(r->report, "running");
     json_object_del(r->report, "progress");
     set_error(r, result->err != 0 ? result->errmsg : "the job has ended without a result");
-    if ((r == &r->jobs->job || r == &r->jobs->server) && r->input != NULL && json_given(r->report, "error") != NULL)
+    if ((r == &r->jobs->job || r == &r->jobs->server || r == &r->jobs->room) && r->input != NULL &&
+        json_given(r->report, "error") != NULL)
         log_warning(r->jobs->cfg.log, "job %s: %s", member_text(r->report, "kind"), member_text(r->report, "error"));
     reported(r);
 }
@@ -555,6 +559,21 @@ static void run_comparison(struct jobs *j)
         start(&j->compare, &request, host_json(j, &request));
 }
 
+static void run_make_room(struct jobs *j)
+{
+    static const struct job_request request = {.kind = "make_room"};
+    const struct pg *pg = j->cfg.pg;
+    bool rested = j->room.input == NULL || j->now_ms >= j->room.heard_ms + ROOM_PAUSE_MS;
+    struct forecast *f;
+
+    if (pg == NULL || !pg->facts.disk_low || !pg_keeps_old_data(&pg->facts) || j->room.child != NULL || !rested)
+        return;
+    f = forecast_new(j->cfg.agent);
+    if (f != NULL && old_data_gives_way(&f->view))
+        start(&j->room, &request, host_json(j, &request));
+    free(f);
+}
+
 void jobs_run(struct jobs *j, uint64_t now_ms)
 {
     j->now_ms = now_ms;
@@ -565,6 +584,7 @@ void jobs_run(struct jobs *j, uint64_t now_ms)
     run_repository(j);
     run_warm(j);
     run_comparison(j);
+    run_make_room(j);
 }
 
 struct jobs *jobs_new(const struct jobs_config *cfg)
@@ -572,8 +592,8 @@ struct jobs *jobs_new(const struct jobs_config *cfg)
     struct jobs *j = malloc(sizeof(*j));
 
     if (j != NULL) {
-        *j = (struct jobs){
-            .cfg = *cfg, .job.jobs = j, .check.jobs = j, .server.jobs = j, .warm.jobs = j, .compare.jobs = j};
+        *j = (struct jobs){.cfg = *cfg};
+        j->job.jobs = j->check.jobs = j->server.jobs = j->warm.jobs = j->compare.jobs = j->room.jobs = j;
     }
     return j;
 }
@@ -595,6 +615,7 @@ void jobs_close(struct jobs *j)
     run_close(&j->server);
     run_close(&j->warm);
     run_close(&j->compare);
+    run_close(&j->room);
 }
 
 void jobs_free(struct jobs *j)

@@ -202,7 +202,7 @@ static bool may_be_healed(const struct procedure_view *v, const struct state_pro
 }
 
 /* Whether a clean scrub would free the old data that an automatic base backup has left. A scrub that could not compare
- * the new copy with all members has not freed it, and is repeated after a while. */
+ * the new copy well enough has not freed it, and is repeated after a while. */
 static bool frees_old_data(const struct procedure_view *v, const struct procedure_member *m)
 {
     const struct member_status *s = m->status;

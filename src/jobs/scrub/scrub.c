@@ -8,6 +8,7 @@
 #include "jobs/common/job.h"
 #include "jobs/compare/compare.h"
 #include "keep_files.h"
+#include "old_data.h"
 
 #include "jobs/compare/relations.h"
 #include "os/clock.h"
@@ -228,11 +229,6 @@ static void describe_damage(struct scrub *s, PGconn *conn, char ret[REASON_LEN])
     suspects_describe(&(struct catalog){s->job, s->job->login, conn, NULL}, &s->bad, prefix, ret);
 }
 
-static bool is_complete(struct comparison comparison)
-{
-    return comparison.holder[0] == '\0' && !comparison.failed && json_array_size(comparison.uncompared) == 0;
-}
-
 /* A new page is zeroes on the disk until a checkpoint writes it. */
 static bool remove_old_data(struct scrub *s)
 {
@@ -259,6 +255,7 @@ json_t *job_scrub(struct backup_job *job)
     static struct scrub s;
     char what[REASON_LEN] = "";
     const char *obstacle;
+    struct comparison compared;
     json_t *comparison;
     unsigned reset = 0;
     struct copy c;
@@ -290,7 +287,8 @@ json_t *job_scrub(struct backup_job *job)
     if (s.bad.nr == 0 && s.overflow)
         return job_fail(job, "too many pages were being written to read them all again; repeat the scrub");
     comparison = compare_with_members(job, &s.zeroes);
-    clean = s.control.control.checksums && s.bad.nr == 0 && is_complete(comparison_of(comparison));
+    compared = comparison_of(comparison);
+    clean = s.control.control.checksums && s.bad.nr == 0 && comparison_frees_old_data(&compared, job->host);
     if (clean && !remove_old_data(&s)) /* old data stays until the new copy is clean (S75, S98) */
         return NULL;
     obstacle = s.bad.nr > 0 ? old_data_obstacle(job->data_dir) : NULL;

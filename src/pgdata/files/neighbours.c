@@ -28,9 +28,9 @@ const struct neighbour neighbours[NEIGHBOUR_KINDS] = {
     [NEIGHBOUR_OLD] = {".pgquorum-old", "", "the data from before a base backup", "a base backup or a scrub",
                        PROOF_GIVEN_UP | PROOF_CLEAN, KEPT_OLD_DATA, .moved_by_reset = true},
     [NEIGHBOUR_KEPT] = {".pgquorum-kept", "", "the data from before an automatic base backup", "a scrub or the agent",
-                        PROOF_CLEAN, KEPT_OLD_DATA, .moved_by_reset = true},
-    [NEIGHBOUR_DAMAGED] = {".pgquorum-damaged", "", "the data from before a healing by 0.4.0", "a scrub",
-                           PROOF_CLEAN, KEPT_OLD_DATA, .moved_by_reset = true},
+                        PROOF_CLEAN | PROOF_DISK_LOW, KEPT_OLD_DATA, .moved_by_reset = true},
+    [NEIGHBOUR_DAMAGED] = {".pgquorum-damaged", "", "the data from before a healing by 0.4.0", "a scrub or the agent",
+                           PROOF_CLEAN | PROOF_DISK_LOW, KEPT_OLD_DATA, .moved_by_reset = true},
     [NEIGHBOUR_FILES] = {".pgquorum-files-", "*", "files that another member has lost", "the operator",
                          0, KEPT_FILES, .moved_by_reset = true},
     [NEIGHBOUR_SALVAGE] = {".salvage-", "*", "commits that the primary lacks", "the operator",
@@ -192,6 +192,9 @@ static bool proof_holds(const struct neighbour *row, const char *data_dir, const
     case PROOF_CLEAN:
         *ret_text = "the new copy is whole, and a scrub has found it clean";
         return is_whole(data_dir);
+    case PROOF_DISK_LOW:
+        *ret_text = "the disk runs low, the new copy is whole, and another clean standby streams";
+        return is_whole(data_dir) && !kept_fits(path);
     case PROOF_ORIGINAL:
         *ret_text = "the original is whole";
         return is_whole(data_dir);

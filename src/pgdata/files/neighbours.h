@@ -42,6 +42,7 @@ enum deletion_proof {
     PROOF_LINKED = 1 << 2,     /* the marker file has the path to which pg_wal led before that work (wal_link.h) */
     PROOF_GIVEN_UP = 1 << 3,   /* the base backup need not keep the old data (policy/replace_gate.c) */
     PROOF_CLEAN = 1 << 4,      /* the data directory is whole, and a scrub has found it clean */
+    PROOF_DISK_LOW = 1 << 5,   /* it is whole, the disk runs low, and old_data_gives_way() */
     PROOF_ORIGINAL = 1 << 6,   /* it is whole, so a partial copy of it has nothing of its own */
     PROOF_SUPERSEDED = 1 << 7, /* it exists, and is about to take this directory's name */
     PROOF_RELEASED = 1 << 8,   /* the restore that has made this directory has no more use for it */

@@ -13,6 +13,7 @@
 
 enum {
     CHECKPOINT_MS = 3600 * 1000,
+    RESTARTPOINT_RETRY_MS = 5000,
     WAL_SWITCH_MS = 60 * 1000,
     WAL_SWITCH_EVERY_MS = 1000,
     SYNC_WAKE_MS = 10 * 1000,
@@ -59,6 +60,30 @@ void checkpoint_want(struct pg *pg)
 {
     if (statement_may_run(pg, &pg->background.checkpoint))
         statement_run(pg, &pg->background.checkpoint, "pgquorum checkpoint", "CHECKPOINT", CHECKPOINT_MS);
+}
+
+/* The WAL record of a file-by-file copy of a database names only the two directories. A standby that replays it again
+ * after a crash copies the source as it is by then: changed, or after a move, gone. The primary writes a checkpoint
+ * between the copy and its commit. So once the standby shows the database's new row, a restartpoint puts the copy behind
+ * the start of any later recovery (S145). The catalog does not say how a database was created, but a restartpoint without
+ * a new checkpoint does nothing. */
+void restartpoint_check(struct pg *pg)
+{
+    struct background *background = &pg->background;
+    const struct statement *checkpoint = &background->checkpoint;
+    uint64_t databases = monitor_number(pg, COL_NEW_DATABASES), now_ms = pg_now_ms(pg);
+
+    if (databases == 0)
+        return;
+    databases += pg->facts.postmaster_start_us; /* a rewind or base backup makes recovery begin earlier again */
+    if (databases != background->databases) {
+        background->databases = databases;
+        background->databases_ms = now_ms;
+    }
+    if (checkpoint->succeeded_ms >= background->databases_ms || pg->op.running) /* it would delay a promotion */
+        return;
+    if (checkpoint->began_ms < background->databases_ms || now_ms >= checkpoint->began_ms + RESTARTPOINT_RETRY_MS)
+        checkpoint_want(pg);
 }
 
 /* A commit that waits for a standby which nobody waits for any more is released by the next answer of one that counts.

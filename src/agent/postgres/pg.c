@@ -17,7 +17,7 @@
 
 /* ---- events ---- */
 
-enum { CONSUMERS_MAX = 8 };
+enum { CONSUMERS_MAX = 9 };
 
 static void (*const consumers[PG_EVENTS][CONSUMERS_MAX])(struct pg *pg) = {
     [PG_EVENT_OPERATION_POLLS] = {monitor_refresh},
@@ -29,7 +29,8 @@ static void (*const consumers[PG_EVENTS][CONSUMERS_MAX])(struct pg *pg) = {
     [PG_EVENT_RUN_CHANGED] = {start_log_run_changed, in_effect_run_changed},
     [PG_EVENT_CONNECTED] = {liveness_learn_address},
     [PG_EVENT_STATUS_READ] = {probe_wal, limits_check, sync_names_read, archive_status_read,
-                              history_archive_set_restore, restore_command_loaded, snapshot_check, slots_hurry},
+                              history_archive_set_restore, restore_command_loaded, snapshot_check, slots_hurry,
+                              restartpoint_check},
     [PG_EVENT_QUERY_ENDED] = {file_status_query_ended},
     [PG_EVENT_FIRST_ANSWER] = {process_server_up, settings_server_up, unopened_forget},
     [PG_EVENT_SETTINGS_DUE] = {settings_apply},

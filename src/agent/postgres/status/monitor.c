@@ -40,6 +40,13 @@ static void ask(struct pg *pg);
     "   '(?n)^' || min_recovery_end_timeline || '\t([0-9A-F]{1,8}/[0-9A-F]{1,8})')::pg_lsn"        \
     "  END IS NOT TRUE)"
 
+/* A number that changes when a database is created or moved. It is NULL unless the transaction of such a change may have
+ * ended after the checkpoint at which this standby's crash recovery would begin. */
+#define NEW_DATABASES_QUERY                                                                        \
+    "(SELECT sum(d.xmin::text::bigint) FROM pg_database d, pg_control_checkpoint()"                \
+    " HAVING bool_or(age(d.xmin) BETWEEN 0 AND age("                                               \
+    "  coalesce(nullif(oldest_active_xid::text, '0'), split_part(next_xid, ':', 2))::xid)))"
+
 /* Planning takes most of the status query's time, and a failover waits for the query several times. */
 #define EXECUTE_STATUS "EXECUTE pgquorum_status"
 
@@ -107,6 +114,7 @@ static void ask(struct pg *pg);
     " current_setting('archive_library', true) <> '',"                                             \
     " CASE WHEN current_setting('summarize_wal', true) = 'on' THEN EXISTS"                         \
     "  (SELECT FROM pg_stat_get_activity(NULL) WHERE wait_event = 'WalSummarizerError') END,"      \
+    " CASE WHEN pg_is_in_recovery() THEN " NEW_DATABASES_QUERY " END,"                             \
     " CASE WHEN pg_is_in_recovery() AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver)"             \
     "  THEN (SELECT" IF_REACHABLE("newest") " FROM"                                                \
     "   (SELECT ('x' || max(left(name, 8) COLLATE \"C\"))::bit(32)::bigint FROM pg_ls_waldir()"    \

@@ -15,6 +15,10 @@ enum loss {
 #define TEXT_LOSS_UNLIKELY "most likely VACUUM "
 #define TEXT_LOSS_POSSIBLE "perhaps "
 
+/* In the command with which that job fetches a WAL segment from the archive. */
+#define FETCHED_SEGMENT_PATH "pg_wal/xlogtemp.fetched"
+#define FETCHED_SEGMENT_NAME "@segment@"
+
 static inline enum loss loss_of_note(const char *note)
 {
     if (starts_with(note, TEXT_LOSS_UNLIKELY))

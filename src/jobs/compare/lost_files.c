@@ -5,7 +5,7 @@
  *   1. sizes            the source has as much of the file as this member, and the pages that pg_rewind would copy
  *   2. pages, own WAL   the rest is empty, or was added here after the fork
  *   3. catalog          the source has dropped or rewritten the relation, or never had it
- *   4. source's WAL     VACUUM has truncated it there
+ *   4. source's WAL     VACUUM has truncated it there; the archive supplies the WAL that the source has removed
  *
  * The source goes on working. Its catalog and WAL are read after its sizes, so they cover what has changed those. */
 
@@ -351,6 +351,24 @@ static void take_relation(const struct lost_files *lost, struct lost_file *file,
                            result_number(res, row, COLUMN_ROWS_REMOVED) > 0;
 }
 
+/* A former primary's crash recovery writes its files again, perhaps long after the fork. So a file counts as written no
+ * later than the fork, which is when the source got the history file of a newer timeline. */
+static bool limit_times_to_fork(struct lost_files *lost)
+{
+    static const char query[] =
+        "SELECT floor(extract(epoch FROM min((pg_stat_file('pg_wal/' || name, true)).modification)))"
+        " FROM pg_ls_dir('pg_wal', true, false) name"
+        " WHERE name ~ '^[0-9A-F]{8}[.]history$' AND left(name, 8) COLLATE \"C\" > lpad(upper(to_hex($1::int8)), 8, '0')";
+    result_auto *res = QUERY(lost->job, lost->source, query, NUMBER_TEXT(control_timeline(&lost->control.control)));
+    time_t forked = (time_t)result_number(res, 0, 0);
+
+    for (struct lost_file *file = lost->list; file < lost->list + lost->nr; file++) {
+        if (forked != 0 && forked < file->written)
+            file->written = forked;
+    }
+    return res != NULL;
+}
+
 /* The files are of one database. An interrupted DROP DATABASE leaves its row, with a connection limit of -2. */
 static bool ask_database(struct lost_files *lost, struct lost_file *files, size_t nr)
 {
@@ -409,7 +427,7 @@ bool lost_files_find(struct lost_files *lost)
     if (forked && !compare_changed_pages(lost))
         return false;
     compare_pages(lost, forked ? lost->fork_lsn : before_lsn);
-    if (!ask_catalogs(lost))
+    if (!limit_times_to_fork(lost) || !ask_catalogs(lost))
         return false;
     if (lost->nr > 0 && (!source_position(lost, &after_lsn) || !lost_files_read_source_wal(lost, after_lsn)))
         return false;

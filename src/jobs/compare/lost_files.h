@@ -20,7 +20,7 @@ struct lost_file {
     struct relation_id id; /* node 0: a file that its database needs, and that belongs to no relation */
     uint32_t segment;
     char *path; /* relative to the data directory */
-    time_t written;
+    time_t written; /* or the time of the fork, if that is earlier */
     uint64_t size;
     uint64_t source_size; /* or less: up to the first page that was found to be bad there */
     bool absent;          /* on the source */
@@ -37,13 +37,14 @@ struct lost_files {
     struct backup_job *job;
     const json_t *logins; /* at the source, to be tried in turn */
     PGconn *source;
+    const char *fetch_command;  /* for a segment in the WAL archive (loss_note.h); "" none */
     struct controldata control; /* of the data here */
     uint64_t fork_lsn;          /* 0: none, or unknown */
     struct lost_file *list;     /* sorted by `id` */
     size_t nr;
     bool busy; /* a login has failed for a reason that may pass */
     bool no_memory;
-    bool wal_gone; /* the source has removed WAL that might have explained some of them */
+    bool wal_gone; /* WAL that might have explained some of them is neither on the source nor in the archive */
 };
 
 /* ---- lost_files.c ---- */

@@ -6,15 +6,21 @@
 #include "lost_files.h"
 
 #include "jobs/common/job.h"
+#include "os/clock.h"
 #include "os/fs.h"
+#include "os/program.h"
 #include "pgdata/wal/segment.h"
 #include "pgdata/wal/wal_decode.h"
 #include "pgdata/wal/wal_end.h"
 #include "pgdata/wal/wal_format.h"
 #include "pgquorum/base/buf.h"
+#include "pgquorum/base/loss_note.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/pgdata/data_facts.h"
+#include "pgquorum/pgdata/pgparse.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -22,6 +28,7 @@
 
 enum {
     FETCH_BYTES = 1 << 20, /* the smallest size of a segment */
+    ARCHIVE_MS = 120000,   /* for all segments from the archive, since the member rejoins only afterwards */
 
     XLOG_FPI_FOR_HINT = 0xA0,
     RM_SMGR = 2,
@@ -123,6 +130,7 @@ struct source_wal {
     struct lost_files *lost;
     PGresult *names; /* of its segments, the newest timeline first */
     uint64_t since_lsn, end_lsn;
+    uint64_t archive_until_ms;
     size_t unexplained;
     bool failed;
 };
@@ -152,6 +160,55 @@ static bool fetch_part(struct source_wal *wal, const char *name, uint64_t offset
     return false;
 }
 
+/* The timeline whose file of this segment is part of the source's history; 0 unknown. */
+static uint32_t timeline_of_segment(const struct source_wal *wal, uint64_t number)
+{
+    static const char query[] =
+        "SELECT encode(pg_read_binary_file('pg_wal/' || left($1, 8) || '.history', 0, 1048576, true), 'escape')";
+    const char *newest = result_text(wal->names, 0, 0);
+    result_auto *history = QUERY(wal->lost->job, wal->lost->source, query, newest);
+    uint32_t timeline, size = wal->lost->control.control.wal_segment_size;
+    struct history_entry entry = {0};
+    uint64_t newest_number;
+
+    if (history == NULL || !segment_parse(newest, size, &timeline, &newest_number))
+        return 0;
+    while (history_next(result_text(history, 0, 0), &entry)) {
+        if (number < entry.lsn / size)
+            return entry.timeline;
+    }
+    return timeline;
+}
+
+/* Returns a descriptor, or -1. */
+static int fetch_archived(const struct source_wal *wal, uint64_t number)
+{
+    const char *rest = wal->lost->fetch_command, *mark;
+    const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
+    uint64_t now_ms = monotonic_ms();
+    uint32_t timeline = rest[0] != '\0' && now_ms < wal->archive_until_ms ? timeline_of_segment(wal, number) : 0;
+    struct program shell = {.argv = argv, .input = "", .capture = CAPTURE_STDOUT};
+    buf_auto command = {.max = 1 << 17}, ignored = {.max = 1};
+    char name[WAL_NAME_LEN];
+    int fd = -1;
+
+    if (timeline == 0)
+        return -1;
+    wal_name(timeline, number, wal->lost->control.control.wal_segment_size, name);
+    while ((mark = strstr(rest, FETCHED_SEGMENT_NAME)) != NULL) {
+        buf_printf(&command, "%.*s%s", (int)(mark - rest), rest, name);
+        rest = mark + strlen(FETCHED_SEGMENT_NAME);
+    }
+    buf_printf(&command, "%s", rest);
+    argv[2] = buf_cstr(&command);
+    (void)unlink(FETCHED_SEGMENT_PATH);
+    shell.limit_ms = wal->archive_until_ms - now_ms;
+    if (!command.failed && program_run(&shell, &ignored) == 0)
+        fd = open(FETCHED_SEGMENT_PATH, O_RDONLY | O_CLOEXEC);
+    (void)unlink(FETCHED_SEGMENT_PATH);
+    return fd;
+}
+
 static int fetch_segment(void *ctx, uint64_t number)
 {
     struct source_wal *wal = ctx;
@@ -163,8 +220,10 @@ static int fetch_segment(void *ctx, uint64_t number)
     while (row < PQntuples(wal->names) && segment_number(wal, row) != number)
         row++;
     if (row == PQntuples(wal->names)) {
-        wal->lost->wal_gone = true;
-        return -1;
+        fd = fetch_archived(wal, number);
+        if (fd < 0)
+            wal->lost->wal_gone = true;
+        return fd;
     }
     fd = memfd_create("wal", MFD_CLOEXEC);
     for (uint64_t offset = 0; !wal->failed && offset < size && number * size + offset < wal->end_lsn;
@@ -209,7 +268,7 @@ bool lost_files_read_source_wal(struct lost_files *lost, uint64_t end_lsn)
     struct source_wal wal = {.lost = lost, .since_lsn = control->redo_lsn, .end_lsn = end_lsn, .unexplained = lost->nr};
     struct wal_source source = {control->wal_segment_size, lost->control.wal_block_size, fetch_segment, visit_source,
                                 &wal};
-    uint64_t wanted, first = UINT64_MAX;
+    uint64_t wanted, reached, first = UINT64_MAX;
 
     if (lost->fork_lsn != 0 && lost->fork_lsn < wal.since_lsn)
         wal.since_lsn = lost->fork_lsn;
@@ -223,9 +282,13 @@ bool lost_files_read_source_wal(struct lost_files *lost, uint64_t end_lsn)
         if (number >= wanted && number < first)
             first = number;
     }
-    lost->wal_gone = first != wanted;
-    if (first != UINT64_MAX)
-        (void)wal_walk(&source, first);
+    wal.archive_until_ms = monotonic_ms() + ARCHIVE_MS;
+    reached = wal_walk(&source, wanted) / source.segment_size;
+    if (wanted < first && reached < first && wal.unexplained > 0) { /* the archive has not closed the gap */
+        lost->wal_gone = true;
+        if (first != UINT64_MAX)
+            (void)wal_walk(&source, first);
+    }
     PQclear(wal.names);
     return !wal.failed;
 }

@@ -149,8 +149,10 @@ json_t *job_keep_files(struct backup_job *job)
     struct copy own;
     int error;
 
-    lost = (struct lost_files){
-        .job = job, .logins = json_object_get(job->host, "logins"), .fork_lsn = member_count(job->host, "fork_lsn")};
+    lost = (struct lost_files){.job = job,
+                               .logins = json_object_get(job->host, "logins"),
+                               .fetch_command = member_text(job->host, "fetch_command"),
+                               .fork_lsn = member_count(job->host, "fork_lsn")};
     copy_for_job(job, &own);
     if (!copy_control(&own, &lost.control))
         return NULL;

@@ -45,9 +45,8 @@ static void temporary_name(uint32_t id, bool background, char ret[TEMPORARY_LEN]
     snprintf(ret, TEMPORARY_LEN, "pg_wal/pgquorum.%s-%08" PRIX32, background ? "watched" : "fetched", id);
 }
 
-/* Writes the shell command for a history file, which with `segment` succeeds only if the archive has that too. False if
- * there is none to run. The configuration comes first, since a server may not run or not answer. */
-static bool command_for(const struct pg *pg, uint32_t id, const char *segment, bool background, struct buf *out)
+/* The configuration comes first, since a server may not run or not answer. */
+bool archive_fetch_command(const struct pg *pg, const char *path, const char *name, struct buf *out)
 {
     struct pgconf_in in = {.local = pg->config->postgresql.settings,
                            .dynamic = pg->dynamic,
@@ -55,21 +54,30 @@ static bool command_for(const struct pg *pg, uint32_t id, const char *segment, b
                            .archiving = pg->archiving};
     json_auto_t *recovery = pgconf_recovery(&in);
     const char *command = json_string_value(json_object_get(recovery, "restore_command"));
-    char name[HISTORY_NAME_LEN], path[TEMPORARY_LEN];
 
     if (command == NULL)
         command = pg->facts.run == PG_RUN_UP ? pg->history_archive.restore_command : pg->restore_command.included;
+    if (!restore_command_needs_filter(pg, command) || pg->startup.suspended_until_ms != 0)
+        return false;
+    archive_command_expand(restore_filter_strip(command), path, name, NO_CLEANUP, out);
+    return buf_cstr(out) != NULL && !out->failed;
+}
+
+/* Writes the shell command for a history file, which with `segment` succeeds only if the archive has that too. False if
+ * there is none to run. */
+static bool command_for(const struct pg *pg, uint32_t id, const char *segment, bool background, struct buf *out)
+{
+    char name[HISTORY_NAME_LEN], path[TEMPORARY_LEN];
+
     history_name(id, name);
     temporary_name(id, background, path);
-    if (restore_command_needs_filter(pg, command) && pg->startup.suspended_until_ms == 0) {
-        if (segment != NULL) {
-            buf_printf(out, "(\n");
-            archive_command_expand(restore_filter_strip(command), path, segment, NO_CLEANUP, out);
-            buf_printf(out, "\n) && rm %s || exit 1\n", path);
-        }
-        archive_command_expand(restore_filter_strip(command), path, name, NO_CLEANUP, out);
+    if (segment != NULL) {
+        buf_printf(out, "(\n");
+        if (!archive_fetch_command(pg, path, segment, out))
+            return false;
+        buf_printf(out, "\n) && rm %s || exit 1\n", path);
     }
-    return out->len > 0 && buf_cstr(out) != NULL && !out->failed;
+    return archive_fetch_command(pg, path, name, out);
 }
 
 static bool has_command(const struct pg *pg)

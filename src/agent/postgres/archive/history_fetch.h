@@ -28,6 +28,9 @@ struct history_fetch {
     uint64_t free_ms;    /* ... and when that one began */
 };
 
+/* Appends the shell command that copies a file from this cluster's archive to `path`, which is relative to the data
+ * directory. False if there is none to run. */
+bool archive_fetch_command(const struct pg *pg, const char *path, const char *name, struct buf *out);
 /* Before a standby starts: fetches the history file of the cluster's timeline, if pg_wal lacks it and the archive has
  * that timeline's first segment. A failure is only logged, since the standby can also stream the file. */
 void seq_fetch_history(struct pg *pg, op_next after);

@@ -2,14 +2,17 @@
 
 #include "keep_files.h"
 
+#include "agent/postgres/archive/history_fetch.h"
 #include "agent/postgres/conf/connections.h"
 #include "agent/postgres/configured.h"
 #include "agent/postgres/pg.h"
 #include "os/sqlrun.h"
 #include "pgquorum/agent/postgres.h"
+#include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
+#include "pgquorum/base/loss_note.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgparse.h"
@@ -98,7 +101,10 @@ static char *job_input(struct pg *pg)
     json_auto_t *input = json_pack("{s:s, s:s*, s:i, s:s, s:I, s:[]}", "data_dir", pg->real_dir, "bin_dir",
                                    pg_bin_dir(pg), "major", (int)pg->major, "source", pg->op.order.upstream.name,
                                    "fork_lsn", (json_int_t)pg->op.order.lsn, "logins");
+    buf_auto fetch = {.max = 1 << 16};
 
+    if (archive_fetch_command(pg, FETCHED_SEGMENT_PATH, FETCHED_SEGMENT_NAME, &fetch))
+        json_add_text(input, "fetch_command", buf_cstr(&fetch));
     add_login(pg, rewind, json_object_get(input, "logins"));
     if (!same_text(rewind->username, superuser->username))
         add_login(pg, superuser, json_object_get(input, "logins"));

@@ -19,6 +19,7 @@ static void set_completeness(struct damage_record *d, enum completeness complete
     d->completeness = completeness;
     d->holder = "";
     d->lacks = "";
+    d->disputes = false;
 }
 
 /* Equal file sizes do not prove that missing pages are back: replay fills a short file with zeroes, and a primary fills
@@ -28,6 +29,9 @@ static void take_comparison(struct damage_record *d, struct comparison found, bo
     if (found.ended_us == 0)
         return;
     if (found.holder[0] != '\0') {
+        /* A dispute outlasts the member that has agreed, whose loss must not make the holder right (S146). */
+        if (found.thirds != THIRDS_UNKNOWN || strcmp(found.holder, d->holder) != 0)
+            d->disputes = found.thirds == THIRDS_LACK;
         d->completeness = DATA_INCOMPLETE;
         d->holder = found.holder;
         d->lacks = found.lacks;

@@ -5,11 +5,19 @@
 
 #include "pgquorum/base/json_struct.h"
 
+/* What the members other than the holder have of the pages that this member lacks. Stored: add at the end only. */
+enum thirds {
+    THIRDS_UNKNOWN,
+    THIRDS_LACK, /* one is confirmed to lack them all, and none has any */
+    THIRDS_HAVE,
+};
+
 /* clang-format off */
 /* Part of it is stored in a scrub's record: never change a name. */
 #define COMPARISON(X) \
     X(U64, ended_us) \
     X(TEXT, holder) X(TEXT, lacks) /* a member that has what this one lacks, and a description of it; "" none */ \
+    X(U64, thirds) /* with a holder: an enum thirds */ \
     X(TEXT, error) /* why comparisons keep failing, or a difference that a scrub could not decide; "" none */ \
     X(FLAG, alone) /* there is no other member */ \
     X(FLAG, failed) /* there are others, and none could be compared, ... */ \

@@ -22,6 +22,7 @@ enum { DAMAGE_RETURN_DAYS = 30 };
 #define DAMAGE_RECORD(X) \
     X(U64, state) X(TEXT, what) X(U64, scrubbed_us) X(U64, healed_us) /* as in struct damage_status */ \
     X(U64, completeness) X(TEXT, lacks) X(TEXT, holder) /* likewise, and the member that has what it lacks */ \
+    X(FLAG, disputes) /* another member lacks that too, so the holder may be the one that is wrong */ \
     X(U64, compared_us) /* the end of the newest scrub's comparison that it has taken */ \
     X(TEXT, failure) X(U64, backup) X(U64, clone) /* the newest reports that it has taken, ... */ \
     X(FLAG, reported) /* ... and whether one came after the running scrub began */

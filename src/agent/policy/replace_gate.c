@@ -47,6 +47,8 @@ struct replace_verdict replace_gate(const struct ha_view *v, const struct ha_pee
     bool spare = clean_standby_streams(v);
     struct replace_verdict verdict = {0};
 
+    if (v->asked.reinit && has_data && source != NULL) /* S147 */
+        verdict.keep.files = v->asked.keeps;
     if (v->asked.reinit || transition_supersedes(&v->transition, v->pg->system_id))
         return verdict;
     verdict.keep.until_copied = !may_delete_first(v, spare);

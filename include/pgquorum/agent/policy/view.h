@@ -210,6 +210,7 @@ struct ha_asked { /* requests to this node */
     bool start;                   /* in pause too: its container has started, and PostgreSQL has not run since */
     bool heal;                    /* a scrub has confirmed damage here, and found the primary clean */
     bool from_leader;             /* reinitialize from nobody else */
+    enum keep_files keeps;        /* what that `reinit` keeps */
     bool stop;                    /* the process is to end ... */
     uint64_t stop_ms, stopped_ms; /* ... since then, and since when it no longer waits for PostgreSQL */
 };

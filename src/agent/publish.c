@@ -233,6 +233,20 @@ static void status_foreign_senders(struct agent *a, struct member_status *s)
     text_replace(&s->foreign_senders, foreign_senders_text(&a->shown.foreign_senders));
 }
 
+/* A member cannot find by its own comparison that it has more than the others, so it takes that from their statuses. */
+static void status_damage(const struct agent *a, struct member_status *s)
+{
+    s->damage = a->shown.damage;
+    if (s->damage.completeness == DATA_INCOMPLETE)
+        return;
+    EACH_PEER(a->cfg.dcs, peer) {
+        if (peer->status != NULL && peer->info->connected && same_text(peer->status->damage.disputes, s->name)) {
+            s->damage.completeness = DATA_DISPUTED;
+            memcpy(s->damage.lacks, peer->status->damage.lacks, sizeof(s->damage.lacks));
+        }
+    }
+}
+
 /* Fills a->status. Returns true if the consumer of a slot has confirmed more, which the standbys must learn at once. */
 static bool agent_make_status(struct agent *a)
 {
@@ -257,7 +271,7 @@ static bool agent_make_status(struct agent *a)
     s->server_version = pg->server_version;
     s->postmaster_start_us = pg->run == PG_RUN_UP ? pg->postmaster_start_us : 0;
     s->pause = a->dynconf.pause;
-    s->damage = a->shown.damage;
+    status_damage(a, s);
     s->damaged_source_ms = v->last.source_damaged ? v->last.clone_failed_ms : 0;
     snprintf(s->damaged_source, NAME_LEN, "%s", s->damaged_source_ms != 0 ? v->last.clone_source : "");
     status_traits(a, s);

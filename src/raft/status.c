@@ -267,6 +267,7 @@ static const struct field fields[] = {
     URGENT(commits_checked, FIELD_BOOL),
     FIELD(streams_from, FIELD_UTF8),
     URGENT(foreign_senders, FIELD_OBJECT),
+    URGENT(damage.disputes, FIELD_UTF8),
     {.kind = FIELD_END},
 };
 
@@ -375,6 +376,11 @@ enum completeness member_status_completeness(const struct member_status *s)
     if (s == NULL)
         return DATA_UNCOMPARED;
     return s->damage.completeness <= DATA_INCOMPLETE ? s->damage.completeness : DATA_INCOMPLETE;
+}
+
+bool member_status_disagrees(const struct member_status *s)
+{
+    return s->damage.completeness == DATA_DISPUTED || s->damage.disputes[0] != '\0';
 }
 
 uint64_t member_status_retained(const struct member_status *s, const struct slot_status *slot)

@@ -2,6 +2,7 @@
 
 #include "judge_scene.h"
 #include "pgquorum/agent/policy/damage.h"
+#include "pgquorum/agent/policy/fitness.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/pgdata/pages.h"
 #include "pgquorum/pgdata/pgparse.h"
@@ -271,6 +272,30 @@ static void test_missing_pages_stay_known(void **state)
     assert_int_equal(record.completeness, DATA_UNCOMPARED);
 }
 
+static bool disputes_after(const char *holder, enum thirds thirds)
+{
+    news.files = (struct comparison){.ended_us = 1, .holder = holder, .lacks = holder, .error = "", .thirds = thirds};
+    advance();
+    news.files = (struct comparison){0};
+    return record.disputes;
+}
+
+static void test_a_dispute_outlasts_the_member_that_agreed(void **state)
+{
+    (void)state;
+    begin();
+    assert_false(disputes_after("n2", THIRDS_UNKNOWN));
+    assert_true(disputes_after("n2", THIRDS_LACK));
+    assert_true(disputes_after("n2", THIRDS_UNKNOWN));
+    assert_true(disputes_after("", THIRDS_UNKNOWN));
+    assert_false(disputes_after("n2", THIRDS_HAVE));
+    assert_true(disputes_after("n2", THIRDS_LACK));
+    assert_false(disputes_after("n3", THIRDS_UNKNOWN));
+    assert_true(disputes_after("n2", THIRDS_LACK));
+    assert_int_equal(compare_pages("{}"), DATA_COMPLETE);
+    assert_false(record.disputes);
+}
+
 static void test_when_files_are_compared(void **state)
 {
     struct comparison_schedule s = {0};
@@ -321,6 +346,22 @@ static void test_findings_of_one_member(void **state)
     expect(t, "pages_missing", "n1", FINDING_WRONG, "table t");
     *d = (struct damage_status){.lacks = "refused"};
     expect(t, "files_uncompared", "n1", FINDING_RISK, "refused");
+}
+
+static void test_a_disagreement_blames_and_prefers_nobody(void **state)
+{
+    struct judge_scene *t = *state;
+
+    t->s[0].damage = (struct damage_status){.completeness = DATA_INCOMPLETE, .lacks = "n1 has more", .disputes = "n1"};
+    t->s[1].damage = (struct damage_status){.completeness = DATA_DISPUTED, .lacks = "n1 has more"};
+    t->s[2].damage = t->s[0].damage;
+    expect(t, "members_disagree", "n1", FINDING_WRONG, "n1 has more");
+    expect_none(t, "pages_missing");
+    expect_none(t, "files_uncompared");
+    expect_none(t, "no_clean_member");
+    assert_int_equal(member_unfitness(&t->s[1]), member_unfitness(&t->s[0]));
+    t->s[1].damage = (struct damage_status){.completeness = DATA_COMPLETE}; /* as 0.5.0 publishes it */
+    expect(t, "members_disagree", "n1", FINDING_WRONG, "n1 has more");
 }
 
 static void test_no_clean_member_names_the_proven_backup(void **state)
@@ -377,8 +418,10 @@ int main(void)
         cmocka_unit_test(test_an_older_version_of_a_page),
         cmocka_unit_test(test_names_of_files),
         cmocka_unit_test(test_missing_pages_stay_known),
+        cmocka_unit_test(test_a_dispute_outlasts_the_member_that_agreed),
         cmocka_unit_test(test_when_files_are_compared),
         JUDGE_TEST(test_findings_of_one_member),
+        JUDGE_TEST(test_a_disagreement_blames_and_prefers_nobody),
         JUDGE_TEST(test_no_clean_member_names_the_proven_backup),
         JUDGE_TEST(test_findings_of_the_schedule),
     };

@@ -71,7 +71,7 @@ static void fill(struct member_status *s)
     s->watchdog_required = true;
     s->damaged_us = 23;
     s->many_slots = s->replay_paused = s->replay_delayed = true;
-    s->damage = (struct damage_status){DAMAGE_RETURNED, "1 in table t", 5, 4, DATA_INCOMPLETE, "table u"};
+    s->damage = (struct damage_status){DAMAGE_RETURNED, "1 in table t", 5, 4, DATA_INCOMPLETE, "table u", "n3"};
     strcpy(s->damaged_source, "node2");
     s->damaged_source_ms = 6;
     s->agent_started_us = 7;
@@ -161,6 +161,7 @@ static void test_round_trip(void **state)
     assert_string_equal(t.subscriptions, s.subscriptions);
     assert_string_equal(t.streams_from, s.streams_from);
     assert_string_equal(t.foreign_senders, s.foreign_senders);
+    assert_string_equal(t.damage.disputes, "n3");
     assert_string_equal(t.findings, s.findings);
     assert_int_equal(t.slots_read_ms, 18);
     assert_memory_equal(t.volumes, s.volumes, sizeof(s.volumes));

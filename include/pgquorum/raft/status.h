@@ -188,6 +188,7 @@ enum completeness {
     DATA_UNCOMPARED, /* new data, no other member to compare with, or a release before 0.5.0 */
     DATA_COMPLETE,
     DATA_INCOMPLETE, /* it is confirmed to lack files or pages that another member has */
+    DATA_DISPUTED,   /* it lacks nothing, but has more than two members that agree. Never stored. */
 };
 
 struct damage_status {
@@ -198,6 +199,8 @@ struct damage_status {
     /* Since 0.5.0. Independent of `state`, which is about wrong checksums. */
     enum completeness completeness;
     char lacks[REASON_LEN]; /* DATA_INCOMPLETE: what, and which member has it; DATA_UNCOMPARED: a lasting error */
+    /* Since 0.6.0. With DATA_INCOMPLETE: the only member that has those pages, if another lacks them too; "" none. */
+    char disputes[NAME_LEN];
 };
 
 struct member_status {
@@ -334,8 +337,11 @@ bool member_status_differs(const struct member_status *x, const struct member_st
 /* Greater of received and replayed, or the flush position of a primary. */
 uint64_t member_status_lsn(const struct member_status *s);
 
-/* s may be NULL. A value of a newer release counts as DATA_INCOMPLETE. */
+/* s may be NULL. DATA_DISPUTED, like a value of a newer release, counts as DATA_INCOMPLETE. So all members of a
+ * disagreement rank alike, and none is the source of an automatic repair (S146). */
 enum completeness member_status_completeness(const struct member_status *s);
+/* Whether the member is on either side of a disagreement, in which it is unknown whose data is right. */
+bool member_status_disagrees(const struct member_status *s);
 
 /* Bytes of WAL that one of the member's slots retains there; 0 if unknown. */
 uint64_t member_status_retained(const struct member_status *s, const struct slot_status *slot);

@@ -39,6 +39,18 @@ static void name_backup(struct judgement *j, const struct judge_input *in)
                 label);
 }
 
+/* The first member that lacks, like another one, what only `name` has; NULL none. The rules go by this, because a
+ * member of 0.5.0 does not publish that it is disputed. */
+static const struct forecast_member *disputant_of(const struct judge_input *in, const char *name)
+{
+    EACH_MEMBER(in, m)
+    {
+        if (judge_has_postgres(m) && same_text(m->shown.status->damage.disputes, name))
+            return m;
+    }
+    return NULL;
+}
+
 /* A member that is stopped or has diverged can neither take over nor be compared in a scrub. */
 static bool a_member_is_clean(const struct judge_input *in)
 {
@@ -47,7 +59,7 @@ static bool a_member_is_clean(const struct judge_input *in)
         bool serves = m->candidate.running && (m->candidate.obstacles & OBSTACLE_BIT(OBSTACLE_DIVERGED)) == 0;
 
         if (judge_has_postgres(m) && serves && m->shown.status->damage.state == DAMAGE_NONE &&
-            member_status_completeness(m->shown.status) == DATA_COMPLETE)
+            member_status_completeness(m->shown.status) == DATA_COMPLETE && disputant_of(in, m->shown.name) == NULL)
             return true;
     }
     return false;
@@ -78,7 +90,8 @@ void judge_damage(struct judgement *j, const struct judge_input *in)
     {
         const struct damage_status *d = judge_has_postgres(m) ? &m->shown.status->damage : NULL;
         const char *name = m->shown.name;
-        bool incomplete = member_status_completeness(m->shown.status) == DATA_INCOMPLETE;
+        bool disagrees = d != NULL && member_status_disagrees(m->shown.status);
+        bool incomplete = !disagrees && member_status_completeness(m->shown.status) == DATA_INCOMPLETE;
 
         members += !m->candidate.witness;
         if (d == NULL)
@@ -90,9 +103,11 @@ void judge_damage(struct judgement *j, const struct judge_input *in)
             FINDING_ADD(j, copy_unscrubbed, name, name);
         else
             FINDING_ADD(j, pages_damaged, name, name, d->what);
+        if (d->disputes[0] != '\0' && disputant_of(in, d->disputes) == m)
+            FINDING_ADD(j, members_disagree, d->disputes, d->disputes, d->lacks, d->disputes, name);
         if (incomplete)
             judge_missing(j, in, m);
-        else if (d->lacks[0] != '\0')
+        else if (!disagrees && d->lacks[0] != '\0')
             FINDING_ADD(j, files_uncompared, name, name, d->lacks);
         if (d->state == DAMAGE_RETURNED)
             FINDING_ADD(j, disk_failing, name, name, name);

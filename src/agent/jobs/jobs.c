@@ -113,13 +113,15 @@ static bool follows(const struct agent_member *m, const struct agent_member *lea
 }
 
 /* Whether this member compares its files with those of `m` between scrubs. The leader compares itself with each
- * standby. A standby therefore needs only the leader, unless the leader lacks pages too. */
-static bool is_partner(const struct agent_member *m, const struct agent_member *leader)
+ * standby. A standby therefore needs only the leader, unless one of the two lacks pages. */
+static bool is_partner(const struct agent *agent, const struct agent_member *m, const struct agent_member *leader)
 {
     if (m->self || !follows(m, leader))
         return false;
-    return m->leader || (m->status->streaming &&
-                         (leader->self || member_status_completeness(leader->status) == DATA_INCOMPLETE));
+    if (m->leader || !m->status->streaming)
+        return m->leader;
+    return leader->self || member_status_completeness(leader->status) == DATA_INCOMPLETE ||
+           member_status_completeness(agent_self(agent)) == DATA_INCOMPLETE;
 }
 
 static json_t *comparison_login(struct pg *pg, const struct forecast_member *m, const struct config_role *role)
@@ -160,7 +162,7 @@ static void add_for_comparison(json_t *host, const struct jobs *j, bool all_memb
             json_object_set(host, "leader", json_object_get(member, "login"));
         if (m->shown.self)
             json_object_set(host, "self", member);
-        else if (!m->candidate.witness && (all_members || is_partner(&m->shown, leader)))
+        else if (!m->candidate.witness && (all_members || is_partner(j->cfg.agent, &m->shown, leader)))
             json_array_append(json_object_get(host, "others"), member);
     }
     free(f);
@@ -535,7 +537,7 @@ static uint64_t compared_servers(const struct agent *agent)
     if (self == NULL || !follows(self, leader) || !(self->leader || self->status->streaming))
         return 0;
     EACH_OF(members, nr, m) {
-        if (is_partner(m, leader))
+        if (is_partner(agent, m, leader))
             partners += m->status->postmaster_start_us;
     }
     return partners != 0 ? partners + self->status->login_settings : 0;

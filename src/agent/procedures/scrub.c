@@ -374,7 +374,9 @@ static void say_result(struct procedure_call *c, const struct procedure_member *
     }
     if (found.pages != 0)
         procedure_say(c, "Member %s has damaged pages: %s", m->name, found.what);
-    if (lacks_pages(m)) {
+    if (lacks_pages(m) && member_status_disagrees(m->status)) {
+        procedure_say(c, "Failed: the members disagree: %s; see `pgquorum doctor`", m->status->damage.lacks);
+    } else if (lacks_pages(m)) {
         procedure_say(c, "Failed: member %s lacks part of the data: %s; see `pgquorum doctor`", m->name,
                       m->status->damage.lacks);
     } else if (leaves_doubt(found)) {

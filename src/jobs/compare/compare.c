@@ -9,6 +9,7 @@
  *   4. Both replay all present WAL, so we have seen the relation's creation. The page must still be missing.
  *   5. Both replay again, so the other has seen any drop or truncation that we have. Repeat 3. The page must be
  *      unchanged there.
+ *   6. Look for those pages on the remaining members. If they lack them too, the longer copy may be the wrong one.
  *
  * The other member is read through SQL, with the rights of the rewind role. */
 
@@ -23,6 +24,7 @@
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/pgdata/pages.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -52,7 +54,8 @@ struct pair {
     PGconn *own, *leader;
     struct catalog other;
     uint32_t page_size;
-    uint64_t replayed_lsn, flushed_lsn; /* up to which our files' sizes, and their pages, are current */
+    uint64_t replayed_lsn, flushed_lsn;  /* up to which our files' sizes, and their pages, are current */
+    char confirmed_lsn[NUMBER_TEXT_LEN]; /* the leader's position that both have last caught up with */
     struct suspects suspects;
     bool differs;  /* some suspects were left after step 2 */
     bool in_doubt; /* a suspect was dismissed without an explanation; the job has the message */
@@ -268,8 +271,9 @@ static bool both_catch_up(struct pair *p)
         " - '0/0', current_setting('wal_block_size')::int) AS wal(n, page)";
     result_auto *end = QUERY(p->job, p->leader, query);
 
-    return end != NULL && await_replay(p, p->self, p->own, result_text(end, 0, 0)) &&
-           await_replay(p, p->member, p->other.conn, result_text(end, 0, 0));
+    number_parameter(result_number(end, 0, 0), p->confirmed_lsn);
+    return end != NULL && await_replay(p, p->self, p->own, p->confirmed_lsn) &&
+           await_replay(p, p->member, p->other.conn, p->confirmed_lsn);
 }
 
 static void keep_permanent(struct pair *p)
@@ -319,6 +323,59 @@ static bool confirm(struct pair *p)
     return true;
 }
 
+/* ---- step 6 ---- */
+
+/* The counterpart of is_missing() for a member that has replayed as much as this one. */
+static enum thirds ask_about_page(const struct pair *p, PGconn *conn, const struct suspect *s)
+{
+    static const char query[] =
+        "SELECT header IS NOT NULL, length(header) > 0, ltrim(encode(header, 'hex'), '0') <> '', redo_lsn - '0/0' >= $4"
+        " FROM pg_read_binary_file($1, $2, $3, true) header, pg_control_checkpoint()";
+    enum { EXISTS,
+           REACHES_PAGE,
+           IS_WRITTEN,
+           IS_FLUSHED };
+    result_auto *page = QUERY(p->job, conn, query, s->file.text, NUMBER_TEXT((uint64_t)s->block * p->page_size),
+                              NUMBER_TEXT(sizeof(struct page_header)), NUMBER_TEXT(s->lsn));
+
+    if (page == NULL)
+        return THIRDS_UNKNOWN;
+    if (result_flag(page, 0, s->blocks == 0 ? EXISTS : IS_WRITTEN))
+        return THIRDS_HAVE;
+    return !result_flag(page, 0, REACHES_PAGE) || result_flag(page, 0, IS_FLUSHED) ? THIRDS_LACK : THIRDS_UNKNOWN;
+}
+
+static enum thirds ask_third(struct pair *p, const json_t *member)
+{
+    const json_t *login = json_object_get(member, "login");
+    conn_auto *conn = login != NULL ? job_connect_to(p->job, login, NULL) : NULL;
+    enum thirds answer = THIRDS_LACK;
+
+    assert(p->suspects.nr > 0);
+    if (conn == NULL || !await_replay(p, member, conn, p->confirmed_lsn))
+        return THIRDS_UNKNOWN;
+    for (size_t i = 0; answer == THIRDS_LACK && i < MIN(p->suspects.nr, HEADERS_MAX); i++) {
+        report(p);
+        answer = ask_about_page(p, conn, &p->suspects.all[i]);
+    }
+    return answer;
+}
+
+static enum thirds ask_thirds(struct pair *p)
+{
+    enum thirds all = THIRDS_UNKNOWN;
+
+    EACH_ITEM(json_object_get(p->job->host, "others"), member) {
+        enum thirds answer = member != p->member ? ask_third(p, member) : THIRDS_UNKNOWN;
+
+        if (answer == THIRDS_HAVE)
+            return THIRDS_HAVE;
+        if (answer == THIRDS_LACK)
+            all = THIRDS_LACK;
+    }
+    return all;
+}
+
 /* ---- all members ---- */
 
 /* Runs steps 1 to 5. On success, the suspects that are left are confirmed. */
@@ -354,10 +411,11 @@ static void describe_missing(const struct pair *p, char ret[REASON_LEN])
     suspects_describe(&p->other, &p->suspects, prefix, ret);
 }
 
-/* Compares with one member; returns false, with a message, if there is no verdict. `lacks` is written only if something
- * is missing. *ret_open is set if a difference was seen that no delayed or paused replay can explain. */
+/* Compares with one member; returns false, with a message, if there is no verdict. `lacks` and *ret_thirds are written
+ * only if something is missing. *ret_open is set if a difference was seen that no delayed or paused replay can
+ * explain. */
 static bool compare_with(struct backup_job *job, const json_t *member, const struct suspects *zeroes,
-                         char lacks[REASON_LEN], bool *ret_open)
+                         char lacks[REASON_LEN], uint64_t *ret_thirds, bool *ret_open)
 {
     const json_t *self = json_object_get(job->host, "self"), *login = json_object_get(member, "login");
     bool ok = false;
@@ -375,8 +433,10 @@ static bool compare_with(struct backup_job *job, const json_t *member, const str
         p.other = (struct catalog){job, login, job_connect_to(job, login, NULL), json_given(member, "superuser")};
         ok = find_missing(&p);
         *ret_open = p.differs && member_flag(self, "follows") && member_flag(member, "follows");
-        if (ok && p.suspects.nr > 0)
+        if (ok && p.suspects.nr > 0) {
             describe_missing(&p, lacks);
+            *ret_thirds = ask_thirds(&p);
+        }
         PQfinish(p.own);
         PQfinish(p.other.conn);
         PQfinish(p.leader);
@@ -396,7 +456,7 @@ json_t *compare_with_members(struct backup_job *job, const struct suspects *zero
         const char *name = member_text(member, "name");
         bool left_open = false;
 
-        if (!compare_with(job, member, zeroes, lacks, &left_open)) {
+        if (!compare_with(job, member, zeroes, lacks, &result.thirds, &left_open)) {
             json_array_append_new(uncompared, json_string(name));
             job_fail(job, "cannot compare the files with those of %s: %s", name, job->repository.errmsg);
             if (zeroes == NULL || left_open)

@@ -53,6 +53,7 @@ static void publish(const struct damage_store *s)
     snprintf(status.what, sizeof(status.what), "%s", d.what);
     status.completeness = (enum completeness)d.completeness;
     snprintf(status.lacks, sizeof(status.lacks), "%s", d.lacks);
+    snprintf(status.disputes, sizeof(status.disputes), "%s", d.disputes ? d.holder : "");
     agent_publish_damage(s->agent, &status);
 }
 

@@ -182,6 +182,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.lsn = agent_fork_lsn(a, v);
         order.may_replace = plan->may_replace;
         order.keep = plan->keep;
+        memcpy(order.differences, a->requests.reinit_differences, sizeof(order.differences));
         order.heals = v->asked.heal && plan->automatic && v->pg->data == PG_DATA_USED;
         order.from_leader = plan->from_leader || order.heals;
         if (v->transition.upgrade.major > v->transition.upgrade.other_major) /* not rolled back */

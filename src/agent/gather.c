@@ -375,6 +375,7 @@ static void gather_postgres(const struct agent *a, struct ha_view *v)
                          v->now_ms > pg->storage_ms + a->dynconf.storage_timeout_ms;
     v->asked.reinit = a->requests.reinit_asked && !v->lock.ours && a->requests.reinit_system_id == v->cluster.system_id;
     v->asked.from_leader = v->asked.reinit && a->requests.reinit_from_leader;
+    v->asked.keeps = a->requests.reinit_keeps;
     v->asked.heal = !v->asked.reinit && agent_must_heal(a);
     v->asked.restart = a->requests.restart_asked;
     v->asked.start = a->requests.start_asked && !pg->recovery_signal;

@@ -12,9 +12,12 @@
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/log.h"
+#include "pgquorum/base/text.h"
+#include "pgquorum/base/utf8.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/raft/state_transition.h"
+#include "pgquorum/raft/status.h"
 
 #include <assert.h>
 #include <string.h>
@@ -118,6 +121,35 @@ bool agent_reinitialize_dropped(const struct agent *a)
     return a->requests.reinit_dropped;
 }
 
+bool agent_reinitialize_may_refuse(const struct agent *a)
+{
+    return a->requests.reinit_asked && a->requests.reinit_keeps == KEEP_DIFFERING_OR_FAIL &&
+           (agent_facts(a)->data == PG_DATA_USED || agent_facts(a)->half_rewound);
+}
+
+const char *agent_reinitialize_refusal(const struct agent *a)
+{
+    return a->requests.reinit_refusal;
+}
+
+/* A report names only one of the members that have more, so each member may take part in it (S147). The reports are
+ * noted now, because this member's own ends when its base backup begins. */
+static void note_differences(struct agent *a, bool force)
+{
+    char *differences = a->requests.reinit_differences;
+
+    a->requests.reinit_keeps = KEEP_NO_FILES;
+    differences[0] = '\0';
+    EACH_AGENT_MEMBER(a, m) {
+        if (member_status_completeness(m->status) != DATA_INCOMPLETE)
+            continue;
+        a->requests.reinit_keeps = force ? KEEP_DIFFERING_IF_ABLE : KEEP_DIFFERING_OR_FAIL;
+        if (strstr(differences, m->status->damage.lacks) == NULL)
+            text_append_item(differences, sizeof(a->requests.reinit_differences), "; ", m->status->damage.lacks);
+    }
+    utf8_sanitize(differences, strlen(differences)); /* it may be cut within a character */
+}
+
 int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errmsg)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
@@ -143,6 +175,8 @@ int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errm
     a->requests.reinit_asked = true;
     a->requests.reinit_dropped = false;
     a->requests.reinit_from_leader = from_leader;
+    a->requests.reinit_refusal[0] = '\0';
+    note_differences(a, force);
     a->requests.reinit_system_id = s->cluster.system_id;
     agent_note_operator(a);
     agent_touch(a);

@@ -14,8 +14,11 @@ struct agent_requests {
     bool scheduled_had_turn;        /* a procedure was started for it */
     bool reinit_asked, reinit_from_leader;
     bool reinit_dropped; /* the last request has ended without a base backup */
-    uint64_t reinit_system_id; /* the cluster's system ID at the time of that request */
-    bool start_asked;          /* the container has started, so PostgreSQL starts even in pause */
+    enum keep_files reinit_keeps;
+    char reinit_differences[2 * REASON_LEN]; /* as in pg_order */
+    char reinit_refusal[ERRMSG_LEN];         /* why the last request could not keep the files that differ; "" not so */
+    uint64_t reinit_system_id;               /* the cluster's system ID at the time of that request */
+    bool start_asked;                        /* the container has started, so PostgreSQL starts even in pause */
     bool stopping;
     uint64_t stop_asked_ms;
 };

@@ -15,6 +15,7 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/trace.h"
+#include "pgquorum/base/utf8.h"
 
 #include <inttypes.h>
 
@@ -84,6 +85,11 @@ static void agent_done_failed(struct agent *a, const struct pg_result *r)
         return; /* the start that follows answers the request */
     if (r->kind == PG_ORDER_RESTART || (start && a->dynconf.pause)) {
         agent_end_restart(a, r->err, r->errmsg);
+    } else if (r->kind == PG_ORDER_CLONE && r->files_not_kept) {
+        log_warning(a->cfg.log, "reinitialize: canceled; `pgquorum reinit --force` gives up the files that differ");
+        errmsg_set(a->requests.reinit_refusal, "%s", r->errmsg);
+        utf8_sanitize(a->requests.reinit_refusal, strlen(a->requests.reinit_refusal));
+        agent_end_reinitialize(a, true);
     } else if (r->kind == PG_ORDER_POST_BOOTSTRAP) {
         agent_end_restart(a, r->err, "post_bootstrap has failed");
     } else if (r->kind == PG_ORDER_PROMOTE) {

@@ -56,7 +56,8 @@ bool sim_files_keep(struct sim_node *n, const struct sim_node *from)
 
     if (pg->data.kind != PG_DATA_USED || pg->data.file != SIM_FILE_PRESENT || from->pg.data.file == SIM_FILE_PRESENT)
         return true;
-    if (!room && pg->order.keep.files == KEEP_FILES_OR_FAIL)
+    pg->result.files_not_kept = !room && pg->order.keep.files == KEEP_DIFFERING_OR_FAIL;
+    if (pg->result.files_not_kept || (!room && pg->order.keep.files == KEEP_FILES_OR_FAIL))
         return false;
     if (room && pg->order.keep.files != KEEP_NO_FILES)
         pg->files.kept = true;

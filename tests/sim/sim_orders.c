@@ -242,7 +242,7 @@ void sim_copy_anew(struct sim_node *n)
         !(n->pg.wal_gap || has_missed_two_upgrades(n) || agent_reason_code(n->agent) == REASON_source_damaged))
         return;
     sim_note(n->sim, n, "ORDER reinitialize: the WAL that it needs is gone or of another version, or its source is damaged");
-    agent_reinitialize(n->agent, false, false, errmsg);
+    agent_reinitialize(n->agent, agent_reinitialize_refusal(n->agent)[0] != '\0', false, errmsg); /* answers yes */
     sim_touch(n);
 }
 

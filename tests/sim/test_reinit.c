@@ -160,6 +160,21 @@ static void test_only_reinit_copies_an_incomplete_primary(void **state)
     assert_int_equal(agent_reason_code(old->agent), REASON_source_damaged);
     assert_int_equal(agent_reinitialize(old->agent, false, false, (char[ERRMSG_LEN]){0}), 0);
     finish(true, 0);
+    assert_true(old->pg.files.kept);
+}
+
+static void test_reinit_without_room_needs_force(void **state)
+{
+    struct sim_node *old = rewind_to_loss(true, false, SIM_FILE_MISSED);
+
+    (void)state;
+    assert_int_equal(agent_reinitialize(old->agent, false, false, (char[ERRMSG_LEN]){0}), 0);
+    sim_run(&sim, 30000);
+    assert_int_equal(old->pg.data.file, SIM_FILE_PRESENT);
+    assert_true(agent_reinitialize_dropped(old->agent));
+    assert_string_not_equal(agent_reinitialize_refusal(old->agent), "");
+    assert_int_equal(agent_reinitialize(old->agent, true, false, (char[ERRMSG_LEN]){0}), 0);
+    finish(true, 0);
 }
 
 static bool nothing_is_kept(struct sim *s)
@@ -214,6 +229,7 @@ int main(void)
         cmocka_unit_test(test_rewind_keeps_a_lost_file),
         cmocka_unit_test(test_without_room_only_beside_a_clean_standby),
         cmocka_unit_test(test_only_reinit_copies_an_incomplete_primary),
+        cmocka_unit_test(test_reinit_without_room_needs_force),
         cmocka_unit_test(test_base_backup_keeps_old_data_until_a_scrub),
         cmocka_unit_test(test_primary_is_lost_meanwhile),
     };

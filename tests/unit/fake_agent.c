@@ -450,6 +450,18 @@ bool agent_reinitialize_dropped(const struct agent *a)
     return false;
 }
 
+bool agent_reinitialize_may_refuse(const struct agent *a)
+{
+    (void)a;
+    return false;
+}
+
+const char *agent_reinitialize_refusal(const struct agent *a)
+{
+    (void)a;
+    return "";
+}
+
 int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errmsg)
 {
     a->reinitializes++;

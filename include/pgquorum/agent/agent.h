@@ -158,6 +158,10 @@ bool agent_unschedule_restart(struct agent *a);
 int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errmsg);
 /* The last such request has ended without a base backup. */
 bool agent_reinitialize_dropped(const struct agent *a);
+/* It will be dropped unless the files of a reported difference can be kept. */
+bool agent_reinitialize_may_refuse(const struct agent *a);
+/* Why the last request was dropped for that reason; "" it was not. */
+const char *agent_reinitialize_refusal(const struct agent *a);
 /* As the primary, do not count on this synchronous standby for so long: it is to be removed. */
 void agent_let_go(struct agent *a, const char *name, uint64_t for_ms);
 

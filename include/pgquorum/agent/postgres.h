@@ -386,6 +386,8 @@ enum keep_files {
     KEEP_NO_FILES,
     KEEP_FILES_IF_ROOM,
     KEEP_FILES_OR_FAIL,
+    KEEP_DIFFERING_IF_ABLE, /* `reinit` during a reported difference: also the files of which the source has more */
+    KEEP_DIFFERING_OR_FAIL,
 };
 struct pg_keep {
     enum keep_files files; /* those that the source has lost */
@@ -405,6 +407,7 @@ struct pg_order {
     bool may_replace; /* CLONE: a used directory may be renamed aside, then removed after success;
                          configuration allowed it and the facts were checked */
     struct pg_keep keep; /* REWIND, CLONE */
+    char differences[2 * REASON_LEN]; /* CLONE with KEEP_DIFFERING_*: what members have reported to lack */
     bool heals;       /* CLONE: the old data is KEPT_OLD_DATA at once, so that no later attempt deletes it for room */
     bool whole_wal;   /* CHECK_DIVERGENCE: on the last timeline of the WAL here, also if that is not replayed */
     bool diverged;    /* SALVAGE: there was WAL after `lsn`, which is 0 if the fork is unknown */
@@ -458,6 +461,7 @@ struct pg_result {
                              here; len 0: too much, or its end is not known. Borrowed during the hook. */
     uint64_t written_lsn; /* CHECK_WAL: the files show that WAL was written at least up to here */
     bool old_data_kept; /* CLONE that failed for `keep.until_copied` */
+    bool files_not_kept; /* CLONE that failed for KEEP_DIFFERING_OR_FAIL */
     bool checksums_differ; /* REWIND that did not begin: only one of the two has data checksums */
     bool wal_missing;      /* REWIND that did not begin: the WAL back to the last common checkpoint is gone */
     bool number_used; /* PROMOTE that failed after it had begun to use the number of the timeline */

@@ -13,6 +13,7 @@ enum loss {
 };
 
 #define TEXT_LOSS_UNLIKELY "most likely VACUUM "
+#define TEXT_LOSS_NONE "`reinit` has replaced " /* the source lacks nothing, but its files differ */
 #define TEXT_LOSS_POSSIBLE "perhaps "
 
 /* In the command with which that job fetches a WAL segment from the archive. */
@@ -21,7 +22,7 @@ enum loss {
 
 static inline enum loss loss_of_note(const char *note)
 {
-    if (starts_with(note, TEXT_LOSS_UNLIKELY))
+    if (starts_with(note, TEXT_LOSS_UNLIKELY) || starts_with(note, TEXT_LOSS_NONE))
         return LOSS_UNLIKELY;
     return starts_with(note, TEXT_LOSS_POSSIBLE) ? LOSS_POSSIBLE : LOSS_CERTAIN;
 }

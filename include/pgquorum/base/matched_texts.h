@@ -9,6 +9,8 @@
 #define TEXT_LEADER_MISMATCH "leader name does not match"
 #define TEXT_RESTART_UNFIT "restart conditions are not satisfied"
 
+#define TEXT_KEEPS_FIRST "; it first keeps the files that differ" /* ends an answer to POST /reinitialize */
+
 /* In a peer's `refused` of GET /raft. */
 #define TEXT_SECRET_KEY "raft.password" /* the shared secret is missing or differs */
 #define TEXT_CERTIFICATE "certificate"  /* in every message about a refused certificate */

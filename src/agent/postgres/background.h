@@ -25,8 +25,8 @@ struct background {
 };
 void checkpoint_want(struct pg *pg);
 void restartpoint_check(struct pg *pg); /* PG_EVENT_STATUS_READ */
-void sync_wake(struct pg *pg);      /* synchronous_standby_names has changed */
-void snapshot_check(struct pg *pg); /* after each status of the server */
+void sync_wake(struct pg *pg);          /* synchronous_standby_names has changed */
+void snapshot_check(struct pg *pg);     /* after each status of the server */
 void wal_want(void *ctx, uint64_t lsn);
 void history_check(struct pg *pg);
 void leftovers_found(struct pg *pg);

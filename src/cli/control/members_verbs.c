@@ -1,5 +1,6 @@
 #include "restart_sequence.h"
 
+#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 
 #include <string.h>
@@ -7,7 +8,8 @@
 /* reload, reinit, flush: one request per member, one after the other. Exit 1 when one of
  * them was refused. */
 
-enum { REINIT_POLL_MS = 500 };
+enum { REINIT_POLL_MS = 500,
+       KEEPING_MS = 600000 };
 
 /* A witness has no PostgreSQL to do anything with. */
 int witnesses_leave(const struct cli *cli, json_t *members)
@@ -116,6 +118,29 @@ static bool text_ends(const char *text, const char *end)
     return len >= end_len && strcmp(text + len - end_len, end) == 0;
 }
 
+/* Waits while the member copies the files of a reported difference. True, with a message, if it could not, and has
+ * dropped the request. */
+static bool reinit_refused(const struct cli *cli, const json_t *member)
+{
+    const char *name = member_text(member, "name");
+
+    cli_say(cli, "A difference between the members is reported, so %s first keeps its files that differ", name);
+    for (unsigned waited_ms = 0; waited_ms < KEEPING_MS; waited_ms += REINIT_POLL_MS) {
+        json_auto_t *status = member_get_json(cli, member, "/patroni");
+        const json_t *ours = json_object_get(status, "pgquorum");
+
+        if (json_given(ours, "reinit_refusal") != NULL) {
+            cli_say(cli, "Failed: reinitialize for member %s, %s", name, member_text(ours, "reinit_refusal"));
+            return true;
+        }
+        if (status != NULL && !member_flag(ours, "reinit_keeps_files"))
+            return false;
+        cli_sleep_ms(REINIT_POLL_MS);
+    }
+    cli_say(cli, "%s has not finished that yet. If it fails, the member keeps its data, and its log says why.", name);
+    return false;
+}
+
 static int reinit_member(const struct cli *cli, const json_t *member)
 {
     const char *name = member_text(member, "name");
@@ -124,18 +149,22 @@ static int reinit_member(const struct cli *cli, const json_t *member)
     int status;
 
     for (;;) {
+        const char *question = "Do you want to cancel it and reinitialize anyway?";
+
         snprintf(body, sizeof(body), "{\"force\": %s, \"from_leader\": %s}",
                  force ? "true" : "false", cli_flag(cli, "from-leader") ? "true" : "false");
         status = member_call(cli, member, "POST", "/reinitialize", body, CLI_CALL_MS, text,
                              sizeof(text));
-        if (status == 200)
+        if (status != 200) {
+            cli_say(cli, "Failed: reinitialize for member %s, status code=%d, (%s)", name, status, text);
+            if (!text_ends(text, "already in progress"))
+                return 1;
+        } else if (text_ends(text, TEXT_KEEPS_FIRST) && reinit_refused(cli, member)) {
+            question = "They may be the only right copy. Do you want to delete them and reinitialize anyway?";
+        } else {
             return cli_say(cli, "Success: reinitialize for member %s", name);
-        cli_say(cli, "Failed: reinitialize for member %s, status code=%d, (%s)", name, status,
-                text);
-        if (force || !text_ends(text, "already in progress"))
-            return 1;
-        if (prompt_confirm(cli, &again, "Do you want to cancel it and reinitialize anyway?") != 0 ||
-            !again)
+        }
+        if (force || prompt_confirm(cli, &again, "%s", question) != 0 || !again)
             return 1;
         force = true;
     }

@@ -253,7 +253,7 @@ void api_reinitialize(struct http_request *r)
     else if (strcmp(lock->holder, h->config->name) == 0)
         reply_text(r, 503, "I am the leader, can not reinitialize");
     else if ((rv = agent_reinitialize(h->agent, force, from_leader, errmsg)) == 0)
-        reply_text(r, 200, "reinitialize started");
+        reply_textf(r, 200, "reinitialize started%s", agent_reinitialize_may_refuse(h->agent) ? TEXT_KEEPS_FIRST : "");
     else if (rv == ERR_BUSY && errmsg[0] == 0)
         reply_textf(r, 503, "%s already in progress", task_in_progress(h));
     else

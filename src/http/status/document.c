@@ -198,6 +198,8 @@ static json_t *document_ours(struct http *h)
     document_upgrade(ours, &agent_state(h->agent)->transition);
     document_task(ours, self);
     json_add(ours, "reinit_dropped", json_boolean(agent_reinitialize_dropped(h->agent)));
+    json_add_true(ours, "reinit_keeps_files", agent_reinitialize_may_refuse(h->agent));
+    json_add_text(ours, "reinit_refusal", agent_reinitialize_refusal(h->agent));
     local_status_document(h, ours);
     json_add(ours, "vip", vip_document(&self->vip));
     pgbouncer_document(ours, self);

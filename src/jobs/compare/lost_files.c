@@ -7,7 +7,9 @@
  *   3. catalog          the source has dropped or rewritten the relation, or never had it
  *   4. source's WAL     VACUUM has truncated it there; the archive supplies the WAL that the source has removed
  *
- * The source goes on working. Its catalog and WAL are read after its sizes, so they cover what has changed those. */
+ * The source goes on working. Its catalog and WAL are read after its sizes, so they cover what has changed those.
+ *
+ * During a reported difference the shorter copy may be the right one, so a `reinit` lists those files too. */
 
 #include "lost_files.h"
 #include "relations.h"
@@ -43,7 +45,7 @@ static void drop_explained(struct lost_files *lost)
     size_t nr = 0;
 
     EACH_OF(lost->list, lost->nr, file) {
-        if (!file->explained)
+        if (!file->explained || file->differs)
             lost->list[nr++] = *file;
     }
     lost->nr = nr;
@@ -305,6 +307,42 @@ static void compare_pages(struct lost_files *lost, uint64_t common_lsn)
     drop_explained(lost);
 }
 
+/* A report names a file as "(PATH)" or "(PATH, block N)". It has room for only a few, but is the only sign of a file
+ * that differs by pages of zeroes. */
+static bool is_reported(const struct lost_files *lost, const struct lost_file *file)
+{
+    char whole[PG_PATH_LEN], block[PG_PATH_LEN];
+
+    snprintf(whole, sizeof(whole), "(%s)", file->path);
+    snprintf(block, sizeof(block), "(%s,", file->path);
+    return strstr(lost->differences, whole) != NULL || strstr(lost->differences, block) != NULL;
+}
+
+/* A file that has merely grown on the source continues with a page that is newer than all WAL here. */
+static bool find_differing(struct lost_files *lost)
+{
+    uint64_t common_lsn = lost->fork_lsn != 0 ? lost->fork_lsn : lost_files_own_wal_end(lost);
+    uint32_t block_size = lost->control.block_size;
+
+    for (struct lost_file *file = lost->list; file < lost->list + lost->nr; file++) {
+        struct page_header header = {0};
+        const char *words[] = {"SELECT pg_read_binary_file($1, $2, $3, true)", file->path,
+                               NUMBER_TEXT(file->size / block_size * block_size), NUMBER_TEXT(sizeof(header)), NULL};
+        result_auto *res = NULL;
+
+        file->differs = is_reported(lost, file);
+        if (file->differs || file->id.node == 0 || file->source_size <= file->size)
+            continue;
+        res = job_query(lost->job, lost->source, words, true);
+        if (res == NULL)
+            return false;
+        if (PQgetlength(res, 0, 0) == sizeof(header))
+            memcpy(&header, PQgetvalue(res, 0, 0), sizeof(header));
+        file->differs = header.upper != 0 && page_lsn(&header) <= common_lsn;
+    }
+    return true;
+}
+
 /* ---- 3. catalog ---- */
 
 enum {
@@ -358,7 +396,8 @@ static bool limit_times_to_fork(struct lost_files *lost)
     static const char query[] =
         "SELECT floor(extract(epoch FROM min((pg_stat_file('pg_wal/' || name, true)).modification)))"
         " FROM pg_ls_dir('pg_wal', true, false) name"
-        " WHERE name ~ '^[0-9A-F]{8}[.]history$' AND left(name, 8) COLLATE \"C\" > lpad(upper(to_hex($1::int8)), 8, '0')";
+        " WHERE name ~ '^[0-9A-F]{8}[.]history$'"
+        " AND left(name, 8) COLLATE \"C\" > lpad(upper(to_hex($1::int8)), 8, '0')";
     result_auto *res = QUERY(lost->job, lost->source, query, NUMBER_TEXT(control_timeline(&lost->control.control)));
     time_t forked = (time_t)result_number(res, 0, 0);
 
@@ -423,13 +462,15 @@ bool lost_files_find(struct lost_files *lost)
     if (lost->nr == 0)
         return true;
     qsort(lost->list, lost->nr, sizeof(*lost->list), relation_id_compare);
+    if (lost->differences != NULL && !find_differing(lost))
+        return false;
     forked = lost->fork_lsn != 0 && lost->fork_lsn <= before_lsn;
     if (forked && !compare_changed_pages(lost))
         return false;
     compare_pages(lost, forked ? lost->fork_lsn : before_lsn);
     if (!limit_times_to_fork(lost) || !ask_catalogs(lost))
         return false;
-    if (lost->nr > 0 && (!source_position(lost, &after_lsn) || !lost_files_read_source_wal(lost, after_lsn)))
+    if (!source_position(lost, &after_lsn) || !lost_files_read_source_wal(lost, after_lsn))
         return false;
     drop_explained(lost);
     return true;

@@ -19,7 +19,7 @@ enum block_change {
 struct lost_file {
     struct relation_id id; /* node 0: a file that its database needs, and that belongs to no relation */
     uint32_t segment;
-    char *path; /* relative to the data directory */
+    char *path;     /* relative to the data directory */
     time_t written; /* or the time of the fork, if that is earlier */
     uint64_t size;
     uint64_t source_size; /* or less: up to the first page that was found to be bad there */
@@ -28,6 +28,7 @@ struct lost_file {
     uint64_t shared_lsn;  /* ... at this position */
     uint8_t *blocks;      /* an enum block_change for each; NULL: none was changed */
     bool explained;       /* the source is right not to have it */
+    bool differs;         /* it may be part of a reported difference, and stays listed even if it is explained */
     const char *relation; /* in words; NULL if the source's catalog cannot be asked */
     bool truncation_fits; /* it is of a table whose size in the catalog could be the one that VACUUM has left */
     bool vacuumed_since;  /* the source's statistics show removed rows, and a VACUUM after `written` */
@@ -38,6 +39,7 @@ struct lost_files {
     const json_t *logins; /* at the source, to be tried in turn */
     PGconn *source;
     const char *fetch_command;  /* for a segment in the WAL archive (loss_note.h); "" none */
+    const char *differences;    /* for a `reinit`: what members have reported to lack; NULL none */
     struct controldata control; /* of the data here */
     uint64_t fork_lsn;          /* 0: none, or unknown */
     struct lost_file *list;     /* sorted by `id` */
@@ -60,6 +62,8 @@ bool lost_files_find(struct lost_files *lost);
 int relation_id_compare(const void *a, const void *b);
 /* The number, in the whole relation, of the file's first block that the source lacks. */
 uint64_t first_lacking_block(const struct lost_files *lost, const struct lost_file *file);
+/* The end of the WAL here. */
+uint64_t lost_files_own_wal_end(const struct lost_files *lost);
 /* Sets `blocks`, or `no_memory`. */
 void lost_files_read_own_wal(struct lost_files *lost);
 /* Sets `explained` where the source's WAL, up to `end_lsn`, has truncated the relation. False with a message. */

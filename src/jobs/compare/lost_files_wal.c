@@ -13,6 +13,7 @@
 #include "pgdata/wal/wal_decode.h"
 #include "pgdata/wal/wal_end.h"
 #include "pgdata/wal/wal_format.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/loss_note.h"
 #include "pgquorum/base/scoped.h"
@@ -112,16 +113,36 @@ static bool visit_own(void *ctx, const struct wal_record *record)
     return true;
 }
 
-void lost_files_read_own_wal(struct lost_files *lost)
+static void search_own_wal(const struct lost_files *lost, uint64_t lsn,
+                           bool (*visit)(void *ctx, const struct wal_record *record), void *ctx)
 {
     const struct pg_control *control = &lost->control.control;
     struct wal_files files = {"pg_wal", control->wal_segment_size, lost->control.wal_block_size,
                               control_timeline(control)};
-    struct wal_cursor cursor = {.lsn = lost->fork_lsn, .exact = true};
+    struct wal_cursor cursor = {.lsn = lsn, .exact = true};
     enum wal_end_result result = WAL_END_MORE;
 
     while (result == WAL_END_MORE)
-        result = wal_search(&files, control->wal_segment_size, &cursor, visit_own, lost);
+        result = wal_search(&files, control->wal_segment_size, &cursor, visit, ctx);
+}
+
+void lost_files_read_own_wal(struct lost_files *lost)
+{
+    search_own_wal(lost, lost->fork_lsn, visit_own, lost);
+}
+
+static bool note_end(void *ctx, const struct wal_record *record)
+{
+    *(uint64_t *)ctx = record->end;
+    return true;
+}
+
+uint64_t lost_files_own_wal_end(const struct lost_files *lost)
+{
+    uint64_t end_lsn = lost->control.control.redo_lsn;
+
+    search_own_wal(lost, end_lsn, note_end, &end_lsn);
+    return end_lsn;
 }
 
 /* ---- the source's WAL ---- */
@@ -265,11 +286,15 @@ bool lost_files_read_source_wal(struct lost_files *lost, uint64_t end_lsn)
     static const char query[] = "SELECT name FROM pg_ls_dir('pg_wal', true, false) name"
                                 " WHERE name ~ '^[0-9A-F]{24}$' ORDER BY name COLLATE \"C\" DESC";
     const struct pg_control *control = &lost->control.control;
-    struct source_wal wal = {.lost = lost, .since_lsn = control->redo_lsn, .end_lsn = end_lsn, .unexplained = lost->nr};
+    struct source_wal wal = {.lost = lost, .since_lsn = control->redo_lsn, .end_lsn = end_lsn};
     struct wal_source source = {control->wal_segment_size, lost->control.wal_block_size, fetch_segment, visit_source,
                                 &wal};
     uint64_t wanted, reached, first = UINT64_MAX;
 
+    EACH_OF(lost->list, lost->nr, file)
+        wal.unexplained += !file->explained;
+    if (wal.unexplained == 0)
+        return true;
     if (lost->fork_lsn != 0 && lost->fork_lsn < wal.since_lsn)
         wal.since_lsn = lost->fork_lsn;
     wanted = wal.since_lsn / source.segment_size;

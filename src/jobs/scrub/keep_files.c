@@ -1,6 +1,7 @@
 /* Before an automatic rewind or base backup: copies the files that its source has lost (lost_files.h) to a directory
  * beside the data directory, which only the operator removes (S97). They are copied, not linked, since pg_rewind and
- * some replica methods change files in place.
+ * some replica methods change files in place. Before a `reinit` during a reported difference, it copies all files that
+ * differ (S147).
  *
  * The result is empty if the operation may go on. Otherwise "no_login" or "no_room" says why the files are not kept. */
 
@@ -44,7 +45,9 @@ static char *printable(char *text)
  * the file is kept whatever the statistics say. They only decide whether it is worth an alarm. */
 static enum loss judge_loss(const struct lost_files *lost, const struct lost_file *file)
 {
-    if (file->relation == NULL)
+    if (file->explained)
+        return LOSS_UNLIKELY;
+    if (file->relation == NULL || lost->differences != NULL) /* the operator has taken the source for right */
         return LOSS_POSSIBLE;
     if (!lost->wal_gone || (file->absent && file->segment == 0) || !file->truncation_fits)
         return LOSS_CERTAIN;
@@ -63,7 +66,10 @@ static void describe(const struct lost_files *lost, char ret[REASON_LEN])
     }
     loss = judge_loss(lost, worst);
     example = worst->relation != NULL ? worst->relation : worst->path;
-    if (loss == LOSS_UNLIKELY) {
+    if (worst->explained) {
+        snprintf(ret, REASON_LEN, TEXT_LOSS_NONE "%zu file(s) that differed from those of %s, such as %.140s", lost->nr,
+                 source, example);
+    } else if (loss == LOSS_UNLIKELY) {
         snprintf(ret, REASON_LEN, TEXT_LOSS_UNLIKELY "has shortened %zu file(s) on %s, such as %.140s", lost->nr,
                  source, example);
     } else {
@@ -113,8 +119,13 @@ static int keep_file(const char *directory, const struct lost_file *file)
         (void)unlink(partial);
         return error;
     }
-    snprintf(line, sizeof(line), "kept %s (%s): the source lacks the page at byte %" PRIu64 " of %" PRIu64, path,
-             file->relation != NULL ? file->relation : "unknown relation", file->source_size, file->size);
+    snprintf(line, sizeof(line), "kept %s (%s): ", path, file->relation != NULL ? file->relation : "unknown relation");
+    if (file->explained) {
+        text_append(line, sizeof(line), "it differs from the source's");
+    } else {
+        text_append(line, sizeof(line), "the source lacks the page at byte %" PRIu64 " of %" PRIu64, file->source_size,
+                    file->size);
+    }
     fprintf(stderr, "%s\n", printable(line));
     return sync_parent(path);
 }
@@ -152,6 +163,7 @@ json_t *job_keep_files(struct backup_job *job)
     lost = (struct lost_files){.job = job,
                                .logins = json_object_get(job->host, "logins"),
                                .fetch_command = member_text(job->host, "fetch_command"),
+                               .differences = json_string_value(json_object_get(job->host, "differences")),
                                .fork_lsn = member_count(job->host, "fork_lsn")};
     copy_for_job(job, &own);
     if (!copy_control(&own, &lost.control))
@@ -170,8 +182,10 @@ json_t *job_keep_files(struct backup_job *job)
     error = keep_all(&lost, note, &bytes);
     if (error == 0)
         return json_object();
-    snprintf(refusal, sizeof(refusal), "cannot keep %" PRIu64 " MB beside the data directory (%s), and %s",
-             (bytes >> 20) + 1, strerror(error), note);
+    snprintf(refusal, sizeof(refusal), "cannot keep %" PRIu64 " MB beside the data directory (%s)", (bytes >> 20) + 1,
+             strerror(error));
+    if (lost.differences == NULL)
+        text_append(refusal, sizeof(refusal), ", and %s", note);
     refusal[REASON_LEN - 1] = '\0';
     return json_pack("{s:s, s:b}", "no_room", printable(refusal), "certain", loss_of_note(note) == LOSS_CERTAIN);
 }

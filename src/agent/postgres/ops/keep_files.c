@@ -63,6 +63,28 @@ static int take_result(struct pg *pg, const json_t *result)
     return 0;
 }
 
+static bool is_for_reinit(const struct pg *pg)
+{
+    return pg->op.order.keep.files == KEEP_DIFFERING_IF_ABLE || pg->op.order.keep.files == KEEP_DIFFERING_OR_FAIL;
+}
+
+/* The operator's request waits for nothing: whatever the obstacle is, it fails or goes on (S147). */
+static int take_for_reinit(struct pg *pg, const json_t *result, const char *error)
+{
+    const char *why = result == NULL ? error : member_text(result, "no_room");
+
+    if (why[0] == '\0')
+        why = member_text(result, "no_login");
+    if (why[0] == '\0')
+        return 0;
+    if (pg->op.order.keep.files == KEEP_DIFFERING_IF_ABLE) {
+        log_warning(pg->cfg.log, "the files that differ are not kept: %s; going on, since that was forced", why);
+        return 0;
+    }
+    pg->op.result.files_not_kept = true;
+    return errmsg_fail(ERR_IO, pg->op.result.errmsg, "the files that differ are not kept: %s", why);
+}
+
 static void job_ended(struct pg *pg, int err)
 {
     const json_t *result = json_object_get(self(pg)->report, "result");
@@ -70,12 +92,17 @@ static void job_ended(struct pg *pg, int err)
 
     if (op_return_if_error(pg, pg->op.abort_err))
         return;
+    error = error[0] != '\0' ? login_error(error) : "no answer";
+    if (is_for_reinit(pg)) {
+        op_return(pg, take_for_reinit(pg, result, error));
+        return;
+    }
     if (err == 0 && result != NULL) {
         op_return(pg, take_result(pg, result));
         return;
     }
     errmsg_set(pg->op.result.errmsg, "cannot compare the files with those of %s: %s", pg->op.order.upstream.name,
-               error[0] != '\0' ? login_error(error) : "no answer");
+               error);
     op_return(pg, ERR_CONN);
 }
 
@@ -105,6 +132,8 @@ static char *job_input(struct pg *pg)
 
     if (archive_fetch_command(pg, FETCHED_SEGMENT_PATH, FETCHED_SEGMENT_NAME, &fetch))
         json_add_text(input, "fetch_command", buf_cstr(&fetch));
+    if (is_for_reinit(pg))
+        json_add(input, "differences", json_string(pg->op.order.differences));
     add_login(pg, rewind, json_object_get(input, "logins"));
     if (!same_text(rewind->username, superuser->username))
         add_login(pg, superuser, json_object_get(input, "logins"));

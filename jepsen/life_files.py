@@ -126,10 +126,10 @@ class SpoiledFile(Mishap):
             return False
         if run_advised(owner, "", ("scrub", "--fast")):
             return self.judge_scrub() and self.finish()
-        rows = {row.get("Member"): row for row in doctor(owner.host())
-                if row["Code"] in ("pages_missing", "pages_damaged")}
+        findings = doctor(owner.host())
+        rows = {row.get("Member"): row for row in findings if row["Code"] in ("pages_missing", "pages_damaged")}
         clean = [node for node in self.serving() if node.name not in rows]
-        if rows and not clean:
+        if (rows and not clean) or any(row["Code"] == "members_disagree" for row in findings):
             return self.finish()
         if row := rows.get(owner.application.host.name):
             run_advised(owner, row["Advice"], move_primary(owner, self.random.choice(clean)))

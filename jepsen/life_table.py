@@ -350,6 +350,7 @@ TABLE = [
 
     Row("left alone", TEST, 1, lambda o: o.untouched, lambda o: o.monitoring.leave_alone()),
     Row("may-stop", TEST, 2.5, several_hosts, life_truth.test_may_stop),
+    Row("copied database", TEST, 1.5, lambda o: has_standby(o) and all_well(o), life_truth.test_copied_database),
     Row("restorable", TEST, 3, backed_up, life_truth.test_restorable),
 ]
 ROWS = {row.name: row for row in TABLE}
@@ -364,7 +365,7 @@ class Theme(NamedTuple):
 THEMES = {
     "backups": Theme("backup .*|restorable"),
     "restores": Theme("backup setup|restore.*|.* repository|lost (segment|backups)"),
-    "disks": Theme(".* (page|file|mount)|scrub|promoted standby", has_standby),
+    "disks": Theme(".* (page|file|mount)|scrub|promoted standby|copied database", has_standby),
     "hosts": Theme("snapshot|revert|takeover|remove.*|replace|join (site|again)", several_hosts),
     "upgrade": Theme("upgrade.*", may_upgrade),
     "none": Theme(".*"),

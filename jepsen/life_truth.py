@@ -1,4 +1,4 @@
-"""Does the product tell the truth? Tests of `health may-stop`, `backup list` and `doctor`."""
+"""Does the product tell the truth? Tests of `health may-stop`, `backup list`, `doctor` and a copied database."""
 
 import glob
 import json
@@ -14,6 +14,7 @@ from pathlib import Path
 import psycopg2
 from fault_hosts import PowerCut
 from lab import processes
+from lab.sql import query
 from life import Deadlines, Symptom, Target
 from life_contents import differences
 from life_owner import Violation
@@ -21,6 +22,8 @@ from life_owner import Violation
 MINUTE = 60 * processes.PATIENCE
 POLL = 3  # seconds
 ABOUT = 5  # seconds by which the end of the restorable window may be too late
+RESTARTPOINT = 10 * processes.PATIENCE  # seconds in which a standby's crash may spoil a copied database
+TEMPLATE, COPY, PRICES = "prices", "prices_before", 3000
 NO_WRITES = "no_primary|commits_wait|_down|refused|full|procedure_waiting|sessions_blocked|kept_out"
 REPOSITORY = "repository|archiv|gap|stanza|restorable|backup_(?!unproven)"
 
@@ -151,6 +154,73 @@ def test_may_stop(owner):
         fault.heal()
         owner.last_fault = time.monotonic()
     return bool(fault)
+
+
+# ---- a copied database ----
+
+
+def answer_within(limit, node, statement, database="postgres"):
+    """The first value that is not null; None if there is none in time."""
+    deadline = time.monotonic() + limit
+    while time.monotonic() < deadline:
+        with suppress(psycopg2.Error):
+            if (rows := query(node.dsn(dbname=database), statement)) and rows[0][0] is not None:
+                return rows[0][0]
+        time.sleep(0.5)
+    return None
+
+
+def copy_and_change(owner, standbys):
+    """The template is older than each standby's restartpoint, so that no recovery creates it again. Returns the
+    position of the checkpoint that ends the copy."""
+    primary = owner.application.host
+    strategy = "strategy file_copy" if owner.application.version >= 15 else ""
+    query(primary.dsn(), *(f"drop database if exists {name}" for name in (COPY, TEMPLATE)),
+          f"create database {TEMPLATE}")
+    query(primary.dsn(dbname=TEMPLATE), f"create table prices as select generate_series(1, {PRICES}) id, 100 price",
+          "checkpoint")
+    wait_replayed(primary, standbys)
+    for node in standbys:
+        query(node.dsn(), "checkpoint")
+    ((redo,),) = query(primary.dsn(), f"create database {COPY} template {TEMPLATE} {strategy}",
+                       "select redo_lsn from pg_control_checkpoint()")
+    query(primary.dsn(dbname=TEMPLATE), "update prices set price = 0")
+    wait_replayed(primary, standbys)
+    return redo
+
+
+def wait_replayed(primary, standbys):
+    ((position,),) = query(primary.dsn(), "select pg_current_wal_flush_lsn()")
+    for node in standbys:
+        answer_within(MINUTE, node, f"select 1 where pg_last_wal_replay_lsn() >= '{position}'")
+
+
+def test_copied_database(owner):
+    """The owner copies a database file by file, and changes the original. A standby then loses power, after the window
+    of docs/safety.md. Every member must still have the copy's rows."""
+    primary = owner.application.host
+    standbys = [node for node in owner.lab.reachable(owner.lab.nodes) if node is not primary and owner.streams(node)]
+    if not standbys:
+        return False
+    try:
+        redo = copy_and_change(owner, standbys)
+    except psycopg2.Error as error:
+        owner.say(f"  the copy has failed: {error}".strip())
+        return False
+    crashed = owner.random.choice(standbys)
+    answer_within(RESTARTPOINT, crashed, f"select 1 from pg_control_checkpoint() where redo_lsn >= '{redo}'")
+    owner.say(f"  {crashed} loses power")
+    crashed.cut_power()
+    owner.last_fault = time.monotonic()
+    crashed.start()
+    with suppress(psycopg2.Error):
+        wait_replayed(primary, [crashed])
+    right = "select count(*) from prices where price = 100"
+    counts = {node.name: answer_within(MINUTE, node, right, COPY) for node in (primary, *standbys)}
+    if set(counts.values()) != {PRICES}:
+        raise Violation("contents", f"of the {PRICES} rows of a copied database, the members have {counts}")
+    owner.sql(f"drop database {COPY}", f"drop database {TEMPLATE}")
+    return True
 
 
 # ---- backup list ----

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from lab.features.backups import archive, backed_up_cluster
 from lab.features.configuration import configure
 from lab.features.damaged_pages import (CONTENTS, PAGE, codes, compare_files, damage, fill, kept_data, scrub, shorten,
                                         standbys)
@@ -165,6 +166,43 @@ def test_a_shorter_table_whose_wal_is_gone(pair, lost, level):
     pair.settle()
     seen_everywhere(primary, "files_kept", level, standby, "public.orders" if lost else "VACUUM")
     assert kept_files(standby) == dict.fromkeys([queue, orders] if lost else [queue], ROWS)
+
+
+def return_late(cluster, lose):
+    """A primary fails while it writes to two tables, and returns after its successor has vacuumed the first and removed
+    that WAL. With `lose`, the successor's disk shortens the second. Returns both members and both files."""
+    configure(cluster, "-p", "wal_keep_size=16MB")
+    primary = cluster.primary()
+    queue, orders = create(primary, "queue"), create(primary, "orders")
+    old, new = diverge(cluster)
+    for statement in ("delete from queue", "vacuum queue, orders", "checkpoint"):
+        query(new.dsn(), statement)
+    assert new.value("select pg_relation_size('queue')") == 0
+    if lose:
+        os.truncate(Path(new.data, orders), 2 * PAGE)
+    remove_wal(new, [new])
+    vacuumed = "select now() > last_vacuum + '2 s' from pg_stat_user_tables where relname = 'queue'"
+    wait_for(lambda: new.value(vacuumed), "a later second than that of the VACUUM")
+    old.start()
+    wait_for(lambda: "running pg_rewind" in old.log(), "the rewind", 120)
+    return old, new, queue, orders
+
+
+@pytest.mark.parametrize("lose", [False, True])
+def test_the_archive_explains_a_shorter_table_to_a_late_former_primary(make_cluster, lose):
+    cluster = backed_up_cluster(make_cluster, size=2, witness=True)
+    configure(cluster, *NO_SCRUBS)
+    archive(cluster)
+    old, new, _, orders = return_late(cluster, lose)
+    assert kept_files(old) == ({orders: ROWS} if lose else {})
+    if lose:
+        seen_everywhere(new, "files_kept", "wrong", old, "public.orders")
+
+
+def test_without_an_archive_a_late_former_primary_only_notes_a_vacuum(pair):
+    old, new, queue, _ = return_late(pair, lose=False)
+    seen_everywhere(new, "files_kept", "note", old, "VACUUM")
+    assert kept_files(old) == {queue: ROWS}
 
 
 @pytest.mark.parametrize("way_out", ["room", "reinit"])

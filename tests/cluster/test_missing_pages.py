@@ -10,7 +10,7 @@ from lab.features.backups import backed_up_cluster, backup, backup_json
 from lab.features.chains import listed, spoiled_cluster
 from lab.features.configuration import add_tablespace
 from lab.features.damaged_pages import (CONTENTS, PAGE, assert_clean, codes, compare_files, damage, file_of, fill,
-                                        scrub, shorten, standbys, zero)
+                                        scrub, shorten, standbys, wait_replayed, zero)
 from lab.features.divergence import diverge
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import old_cluster
@@ -194,7 +194,7 @@ def test_the_proof_finds_an_outdated_page_and_a_missing_file(make_cluster):
 
 
 def test_a_standby_that_replays_the_move_of_a_database_twice(make_cluster):
-    """PostgreSQL then empties the new directory, and copies the old one, which is gone."""
+    """PostgreSQL then empties the new directory, and copies the old one, which is gone. An agent would prevent that."""
     cluster = old_cluster(make_cluster, 18)
     primary, (crashed, intact) = cluster.primary(), standbys(cluster)
     add_tablespace(cluster, "second")
@@ -203,9 +203,9 @@ def test_a_standby_that_replays_the_move_of_a_database_twice(make_cluster):
     query(primary.dsn(), "checkpoint")
     cluster.wait_caught_up()
     query(crashed.dsn(), "checkpoint")
+    crashed.kill_agent()
     query(primary.dsn(), "alter database app set tablespace second")
-    cluster.new_table()
-    cluster.wait_caught_up()
+    wait_replayed(cluster, crashed)
     crashed.kill_all()
     crashed.start()
     seen_everywhere(intact, "pages_missing", "wrong", crashed, "in database app")

@@ -58,7 +58,7 @@ WORK = [
 
 
 def move_database(cluster, session, statement):
-    """As docs/scrub.md advises. A standby that replays a move twice truly loses the database (test_missing_pages)."""
+    """No crash may come before the restartpoints: a standby that replays a move twice truly loses the database."""
     if not UNDISTURBED.acquire(blocking=False):
         return
     try:

@@ -34,6 +34,13 @@ def fill(cluster):
     return primary.value(CONTENTS)
 
 
+def wait_replayed(cluster, standby):
+    """Unlike cluster.wait_caught_up(), this also waits for a standby without an agent."""
+    cluster.new_table()
+    position = cluster.primary().value("select pg_current_wal_flush_lsn()::text")
+    wait_for(lambda: standby.value("select pg_last_wal_replay_lsn() >= %s::pg_lsn", position), f"{standby} to replay")
+
+
 def damage(node, kind="heap", how="flip", block=1):
     """`flip` changes one bit; `garbage` overwrites the page with its header; `sector` zeroes its first 512 bytes."""
     relation = RELATIONS[kind] or node.value("select reltoastrelid::regclass from pg_class where relname = 'cold'")

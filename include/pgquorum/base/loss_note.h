@@ -13,11 +13,12 @@ enum loss {
 };
 
 #define TEXT_LOSS_UNLIKELY "most likely VACUUM "
+#define TEXT_LOSS_NONE "`reinit` has replaced " /* the source lacks nothing, but its files differ */
 #define TEXT_LOSS_POSSIBLE "perhaps "
 
 static inline enum loss loss_of_note(const char *note)
 {
-    if (starts_with(note, TEXT_LOSS_UNLIKELY))
+    if (starts_with(note, TEXT_LOSS_UNLIKELY) || starts_with(note, TEXT_LOSS_NONE))
         return LOSS_UNLIKELY;
     return starts_with(note, TEXT_LOSS_POSSIBLE) ? LOSS_POSSIBLE : LOSS_CERTAIN;
 }

@@ -1,19 +1,14 @@
 /* The job "compare_wal" compares this member's WAL records with the primary's (wal_compare.h). It reads each segment
  * from the primary's pg_wal, or else from the archive. It logs in with SQL, so it can confirm no commit. */
 
+#include "archived_segment.h"
 #include "jobs/common/job.h"
 #include "jobs/common/query.h"
-#include "os/program.h"
-#include "pgdata/wal/archive_command.h"
 #include "pgdata/wal/segment.h"
 #include "pgdata/wal/wal_compare.h"
-#include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/scoped.h"
-#include "pgquorum/pgdata/pgparse.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -21,31 +16,16 @@
 #include <unistd.h>
 
 enum { PIECE_BYTES = 1 << 20,
-       RESTORE_MS = 60000,
-       COMMAND_LEN = 1 << 16 };
-
-#define FETCHED "pg_wal/xlogtemp.pgquorum-compared" /* PostgreSQL removes such a file after a crash */
+       RESTORE_MS = 60000 };
 
 struct primary_wal {
     struct backup_job *job;
     const struct wal_comparison *comparison;
     PGconn *conn; /* NULL if no login may read its files */
-    const char *restore_command;
+    const char *history;
     uint32_t timeline;
-    struct pg_history_line *history;
-    unsigned history_nr;
     bool failed; /* with the job's message */
 };
-
-/* The segment with a fork is complete only under the newer timeline's name. */
-static void segment_name(const struct primary_wal *wal, uint64_t segment, char ret[WAL_NAME_LEN])
-{
-    uint32_t size = wal->comparison->own.segment_size, timeline = wal->timeline;
-
-    for (unsigned i = wal->history_nr; i > 0 && wal->history[i - 1].lsn >= (segment + 1) * size; i--)
-        timeline = wal->history[i - 1].timeline;
-    wal_name(timeline, segment, size, ret);
-}
 
 /* False if the primary lacks the file, or after a failure. */
 static bool copy_piece(struct primary_wal *wal, const char *name, uint64_t offset, uint64_t len, int fd)
@@ -80,33 +60,18 @@ static int from_primary(struct primary_wal *wal, const char *name, uint64_t firs
     return fd;
 }
 
-static int from_archive(const struct primary_wal *wal, const char *name)
-{
-    buf_auto command = {.max = COMMAND_LEN};
-    const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
-    int fd = -1;
-
-    buf_printf(&command, "exec >&2\n"); /* our standard output is the agent's */
-    archive_command_expand(wal->restore_command, FETCHED, name, NO_CLEANUP, &command);
-    argv[2] = buf_cstr(&command);
-    (void)unlink(FETCHED);
-    if (!command.failed && program_run(&(struct program){.argv = argv, .limit_ms = RESTORE_MS}, NULL) == 0)
-        fd = open(FETCHED, O_RDONLY | O_CLOEXEC);
-    (void)unlink(FETCHED);
-    return fd;
-}
-
 static int open_segment(void *ctx, uint64_t segment, uint64_t first_lsn)
 {
     struct primary_wal *wal = ctx;
+    uint32_t size = wal->comparison->own.segment_size;
     char name[WAL_NAME_LEN];
     int fd = -1;
 
-    segment_name(wal, segment, name);
+    wal_name(segment_timeline(wal->history, wal->timeline, segment, size), segment, size, name);
     if (wal->conn != NULL && !wal->failed)
         fd = from_primary(wal, name, first_lsn);
-    if (fd < 0 && !wal->failed && wal->restore_command[0] != '\0')
-        fd = from_archive(wal, name);
+    if (fd < 0 && !wal->failed && job_has_archive(wal->job))
+        fd = archived_segment_open(wal->job, name, RESTORE_MS);
     return fd;
 }
 
@@ -122,7 +87,7 @@ json_t *job_compare_wal(struct backup_job *job)
     const json_t *in = job->host;
     uint64_t fork_lsn = member_count(in, "fork_lsn"), lsn = 0;
     struct primary_wal wal = {.job = job,
-                              .restore_command = member_text(in, "restore_command"),
+                              .history = member_text(in, "history"),
                               .timeline = (uint32_t)member_count(in, "primary_timeline")};
     struct wal_comparison comparison = {
         .own = {"pg_wal", (uint32_t)member_count(in, "segment_size"), (uint32_t)member_count(in, "block_size"),
@@ -138,9 +103,6 @@ json_t *job_compare_wal(struct backup_job *job)
     wal.comparison = &comparison;
     if (chdir(job->data_dir) != 0)
         return job_fail(job, "%s: %s", job->data_dir, strerror(errno));
-    if (history_parse_all(member_text(in, "history"), wal.timeline, &wal.history, &wal.history_nr,
-                          job->repository.errmsg) != 0)
-        return NULL;
     wal.conn = job_connect_first(job, json_object_get(in, "logins"), NULL, test_query, &busy);
     if (wal.conn == NULL && busy)
         return NULL;

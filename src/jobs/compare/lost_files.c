@@ -5,9 +5,11 @@
  *   1. sizes            the source has as much of the file as this member, and the pages that pg_rewind would copy
  *   2. pages, own WAL   the rest is empty, or was added here after the fork
  *   3. catalog          the source has dropped or rewritten the relation, or never had it
- *   4. source's WAL     VACUUM has truncated it there
+ *   4. source's WAL     VACUUM has truncated it there; the archive supplies the WAL that the source has removed
  *
- * The source goes on working. Its catalog and WAL are read after its sizes, so they cover what has changed those. */
+ * The source goes on working. Its catalog and WAL are read after its sizes, so they cover what has changed those.
+ *
+ * During a reported difference the shorter copy may be the right one, so a `reinit` lists those files too. */
 
 #include "lost_files.h"
 #include "relations.h"
@@ -43,7 +45,7 @@ static void drop_explained(struct lost_files *lost)
     size_t nr = 0;
 
     EACH_OF(lost->list, lost->nr, file) {
-        if (!file->explained)
+        if (!file->explained || file->differs)
             lost->list[nr++] = *file;
     }
     lost->nr = nr;
@@ -57,25 +59,9 @@ static bool out_of_memory(struct lost_files *lost)
 
 /* ---- the source ---- */
 
-/* Connects with the first login for which `test_query` works. NULL with the job's message. */
 static PGconn *connect_to(struct lost_files *lost, const char *database, const char *test_query)
 {
-    static const char *const refusals[] = {"pg_hba.conf", "authentication", "password", "permission denied",
-                                           "not permitted", "does not exist", NULL};
-
-    EACH_ITEM(lost->logins, login) {
-        PGconn *conn = job_connect_to(lost->job, login, database);
-        PGresult *res = QUERY(lost->job, conn, test_query);
-
-        if (res != NULL) {
-            PQclear(res);
-            return conn;
-        }
-        if (!contains_any(lost->job->repository.errmsg, refusals))
-            lost->busy = true;
-        PQfinish(conn);
-    }
-    return NULL;
+    return job_connect_first(lost->job, lost->logins, database, test_query, &lost->busy);
 }
 
 #define NO_TIMEOUT "SELECT set_config('statement_timeout', '0', false)"
@@ -305,6 +291,42 @@ static void compare_pages(struct lost_files *lost, uint64_t common_lsn)
     drop_explained(lost);
 }
 
+/* A report names a file as "(PATH)" or "(PATH, block N)". It has room for only a few, but is the only sign of a file
+ * that differs by pages of zeroes. */
+static bool is_reported(const struct lost_files *lost, const struct lost_file *file)
+{
+    char whole[PG_PATH_LEN], block[PG_PATH_LEN];
+
+    snprintf(whole, sizeof(whole), "(%s)", file->path);
+    snprintf(block, sizeof(block), "(%s,", file->path);
+    return strstr(lost->differences, whole) != NULL || strstr(lost->differences, block) != NULL;
+}
+
+/* A file that has merely grown on the source continues with a page that is newer than all WAL here. */
+static bool find_differing(struct lost_files *lost)
+{
+    uint64_t common_lsn = lost->fork_lsn != 0 ? lost->fork_lsn : lost_files_own_wal_end(lost);
+    uint32_t block_size = lost->control.block_size;
+
+    for (struct lost_file *file = lost->list; file < lost->list + lost->nr; file++) {
+        struct page_header header = {0};
+        const char *words[] = {"SELECT pg_read_binary_file($1, $2, $3, true)", file->path,
+                               NUMBER_TEXT(file->size / block_size * block_size), NUMBER_TEXT(sizeof(header)), NULL};
+        result_auto *res = NULL;
+
+        file->differs = is_reported(lost, file);
+        if (file->differs || file->id.node == 0 || file->source_size <= file->size)
+            continue;
+        res = job_query(lost->job, lost->source, words, true);
+        if (res == NULL)
+            return false;
+        if (PQgetlength(res, 0, 0) == sizeof(header))
+            memcpy(&header, PQgetvalue(res, 0, 0), sizeof(header));
+        file->differs = header.upper != 0 && page_lsn(&header) <= common_lsn;
+    }
+    return true;
+}
+
 /* ---- 3. catalog ---- */
 
 enum {
@@ -349,6 +371,25 @@ static void take_relation(const struct lost_files *lost, struct lost_file *file,
                             result_number(res, row, COLUMN_PAGES) <= first_lacking_block(lost, file);
     file->vacuumed_since = (time_t)result_number(res, row, COLUMN_VACUUMED) >= file->written &&
                            result_number(res, row, COLUMN_ROWS_REMOVED) > 0;
+}
+
+/* A former primary's crash recovery writes its files again, perhaps long after the fork. So a file counts as written no
+ * later than the fork, which is when the source got the history file of a newer timeline. */
+static bool limit_times_to_fork(struct lost_files *lost)
+{
+    static const char query[] =
+        "SELECT floor(extract(epoch FROM min((pg_stat_file('pg_wal/' || name, true)).modification)))"
+        " FROM pg_ls_dir('pg_wal', true, false) name"
+        " WHERE name ~ '^[0-9A-F]{8}[.]history$'"
+        " AND left(name, 8) COLLATE \"C\" > lpad(upper(to_hex($1::int8)), 8, '0')";
+    result_auto *res = QUERY(lost->job, lost->source, query, NUMBER_TEXT(control_timeline(&lost->control.control)));
+    time_t forked = (time_t)result_number(res, 0, 0);
+
+    for (struct lost_file *file = lost->list; file < lost->list + lost->nr; file++) {
+        if (forked != 0 && forked < file->written)
+            file->written = forked;
+    }
+    return res != NULL;
 }
 
 /* The files are of one database. An interrupted DROP DATABASE leaves its row, with a connection limit of -2. */
@@ -405,13 +446,15 @@ bool lost_files_find(struct lost_files *lost)
     if (lost->nr == 0)
         return true;
     qsort(lost->list, lost->nr, sizeof(*lost->list), relation_id_compare);
+    if (lost->differences != NULL && !find_differing(lost))
+        return false;
     forked = lost->fork_lsn != 0 && lost->fork_lsn <= before_lsn;
     if (forked && !compare_changed_pages(lost))
         return false;
     compare_pages(lost, forked ? lost->fork_lsn : before_lsn);
-    if (!ask_catalogs(lost))
+    if (!limit_times_to_fork(lost) || !ask_catalogs(lost))
         return false;
-    if (lost->nr > 0 && (!source_position(lost, &after_lsn) || !lost_files_read_source_wal(lost, after_lsn)))
+    if (!source_position(lost, &after_lsn) || !lost_files_read_source_wal(lost, after_lsn))
         return false;
     drop_explained(lost);
     return true;

@@ -2,15 +2,18 @@
  * which pages were changed here after the fork, and the source's shows legitimate truncations. The layouts of the
  * records (storage_xlog.h) are the same in PostgreSQL 12 to 19. */
 
+#include "archived_segment.h"
 #include "jobs/common/query.h"
 #include "lost_files.h"
 
 #include "jobs/common/job.h"
+#include "os/clock.h"
 #include "os/fs.h"
 #include "pgdata/wal/segment.h"
 #include "pgdata/wal/wal_decode.h"
 #include "pgdata/wal/wal_end.h"
 #include "pgdata/wal/wal_format.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/pgdata/data_facts.h"
 
@@ -22,6 +25,7 @@
 
 enum {
     FETCH_BYTES = 1 << 20, /* the smallest size of a segment */
+    ARCHIVE_MS = 120000,   /* for all segments from the archive, since the member rejoins only afterwards */
 
     XLOG_FPI_FOR_HINT = 0xA0,
     RM_SMGR = 2,
@@ -105,16 +109,36 @@ static bool visit_own(void *ctx, const struct wal_record *record)
     return true;
 }
 
-void lost_files_read_own_wal(struct lost_files *lost)
+static void search_own_wal(const struct lost_files *lost, uint64_t lsn,
+                           bool (*visit)(void *ctx, const struct wal_record *record), void *ctx)
 {
     const struct pg_control *control = &lost->control.control;
     struct wal_files files = {"pg_wal", control->wal_segment_size, lost->control.wal_block_size,
                               control_timeline(control)};
-    struct wal_cursor cursor = {.lsn = lost->fork_lsn, .exact = true};
+    struct wal_cursor cursor = {.lsn = lsn, .exact = true};
     enum wal_end_result result = WAL_END_MORE;
 
     while (result == WAL_END_MORE)
-        result = wal_search(&files, control->wal_segment_size, &cursor, visit_own, lost);
+        result = wal_search(&files, control->wal_segment_size, &cursor, visit, ctx);
+}
+
+void lost_files_read_own_wal(struct lost_files *lost)
+{
+    search_own_wal(lost, lost->fork_lsn, visit_own, lost);
+}
+
+static bool note_end(void *ctx, const struct wal_record *record)
+{
+    *(uint64_t *)ctx = record->end;
+    return true;
+}
+
+uint64_t lost_files_own_wal_end(const struct lost_files *lost)
+{
+    uint64_t end_lsn = lost->control.control.redo_lsn;
+
+    search_own_wal(lost, end_lsn, note_end, &end_lsn);
+    return end_lsn;
 }
 
 /* ---- the source's WAL ---- */
@@ -123,6 +147,7 @@ struct source_wal {
     struct lost_files *lost;
     PGresult *names; /* of its segments, the newest timeline first */
     uint64_t since_lsn, end_lsn;
+    uint64_t archive_until_ms;
     size_t unexplained;
     bool failed;
 };
@@ -152,6 +177,27 @@ static bool fetch_part(struct source_wal *wal, const char *name, uint64_t offset
     return false;
 }
 
+/* Returns a descriptor, or -1. */
+static int fetch_archived(const struct source_wal *wal, uint64_t number)
+{
+    static const char query[] =
+        "SELECT encode(pg_read_binary_file('pg_wal/' || left($1, 8) || '.history', 0, 1048576, true), 'escape')";
+    struct backup_job *job = wal->lost->job;
+    const char *newest = result_text(wal->names, 0, 0);
+    uint32_t timeline, size = wal->lost->control.control.wal_segment_size;
+    uint64_t now_ms = monotonic_ms(), newest_number;
+    result_auto *history = NULL;
+    char name[WAL_NAME_LEN];
+
+    if (!job_has_archive(job) || now_ms >= wal->archive_until_ms)
+        return -1;
+    history = QUERY(job, wal->lost->source, query, newest);
+    if (history == NULL || !segment_parse(newest, size, &timeline, &newest_number))
+        return -1;
+    wal_name(segment_timeline(result_text(history, 0, 0), timeline, number, size), number, size, name);
+    return archived_segment_open(job, name, wal->archive_until_ms - now_ms);
+}
+
 static int fetch_segment(void *ctx, uint64_t number)
 {
     struct source_wal *wal = ctx;
@@ -163,8 +209,10 @@ static int fetch_segment(void *ctx, uint64_t number)
     while (row < PQntuples(wal->names) && segment_number(wal, row) != number)
         row++;
     if (row == PQntuples(wal->names)) {
-        wal->lost->wal_gone = true;
-        return -1;
+        fd = fetch_archived(wal, number);
+        if (fd < 0)
+            wal->lost->wal_gone = true;
+        return fd;
     }
     fd = memfd_create("wal", MFD_CLOEXEC);
     for (uint64_t offset = 0; !wal->failed && offset < size && number * size + offset < wal->end_lsn;
@@ -206,11 +254,15 @@ bool lost_files_read_source_wal(struct lost_files *lost, uint64_t end_lsn)
     static const char query[] = "SELECT name FROM pg_ls_dir('pg_wal', true, false) name"
                                 " WHERE name ~ '^[0-9A-F]{24}$' ORDER BY name COLLATE \"C\" DESC";
     const struct pg_control *control = &lost->control.control;
-    struct source_wal wal = {.lost = lost, .since_lsn = control->redo_lsn, .end_lsn = end_lsn, .unexplained = lost->nr};
+    struct source_wal wal = {.lost = lost, .since_lsn = control->redo_lsn, .end_lsn = end_lsn};
     struct wal_source source = {control->wal_segment_size, lost->control.wal_block_size, fetch_segment, visit_source,
                                 &wal};
-    uint64_t wanted, first = UINT64_MAX;
+    uint64_t wanted, reached, first = UINT64_MAX;
 
+    EACH_OF(lost->list, lost->nr, file)
+        wal.unexplained += !file->explained;
+    if (wal.unexplained == 0)
+        return true;
     if (lost->fork_lsn != 0 && lost->fork_lsn < wal.since_lsn)
         wal.since_lsn = lost->fork_lsn;
     wanted = wal.since_lsn / source.segment_size;
@@ -223,9 +275,13 @@ bool lost_files_read_source_wal(struct lost_files *lost, uint64_t end_lsn)
         if (number >= wanted && number < first)
             first = number;
     }
-    lost->wal_gone = first != wanted;
-    if (first != UINT64_MAX)
-        (void)wal_walk(&source, first);
+    wal.archive_until_ms = monotonic_ms() + ARCHIVE_MS;
+    reached = wal_walk(&source, wanted) / source.segment_size;
+    if (wanted < first && reached < first && wal.unexplained > 0) { /* the archive has not closed the gap */
+        lost->wal_gone = true;
+        if (first != UINT64_MAX)
+            (void)wal_walk(&source, first);
+    }
     PQclear(wal.names);
     return !wal.failed;
 }

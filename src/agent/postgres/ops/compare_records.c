@@ -1,14 +1,11 @@
 #include "compare_records.h"
 
-#include "agent/postgres/conf/restore_command.h"
 #include "agent/postgres/ops/op.h"
 #include "agent/postgres/ops/upstream_job.h"
 #include "agent/postgres/pg.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
-#include "pgquorum/base/scoped.h"
 #include "pgquorum/pgdata/pgparse.h"
-#include "pgquorum/pgdata/timeline_archive.h"
 
 #include <sys/param.h>
 
@@ -68,7 +65,6 @@ static bool has_range(const struct pg *pg)
 static json_t *job_input(const struct pg *pg, const char *history)
 {
     const struct pg_result *result = &pg->op.result;
-    text_auto *command = restore_command_as_standby(pg);
     json_t *input = json_object();
 
     json_add(input, "from_lsn", json_integer((json_int_t)self(pg)->from_lsn));
@@ -80,8 +76,6 @@ static json_t *job_input(const struct pg *pg, const char *history)
     json_add(input, "block_size", json_integer(pg->control.wal_block_size));
     json_add_true(input, "stopped", pg->facts.run == PG_RUN_NONE);
     json_add_text(input, "history", history);
-    if (restore_command_needs_filter(pg, command)) /* else it reads no archive of this cluster */
-        json_add_text(input, "restore_command", restore_filter_strip(command));
     return input;
 }
 

@@ -53,7 +53,7 @@ struct job *old_data_disposal_new(const struct pg *pg)
 {
     struct disposal disposal = {.job.run = disposal_run, .keep = pg->op.order.keep};
 
-    if (!pg->facts.control.checksums) /* no scrub would ever find the new copy clean */
+    if (pg->facts.control.valid && !pg->facts.control.checksums) /* no scrub would ever find the new copy clean */
         disposal.keep.until_clean = false;
     snprintf(disposal.data_dir, sizeof(disposal.data_dir), "%s", pg->data_dir);
     return JOB_COPY(disposal);

@@ -1,6 +1,7 @@
 #include "upstream_job.h"
 
 #include "agent/postgres/conf/connections.h"
+#include "agent/postgres/conf/restore_command.h"
 #include "agent/postgres/configured.h"
 #include "agent/postgres/ops/op.h"
 #include "agent/postgres/pg.h"
@@ -11,6 +12,7 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgparse.h"
+#include "pgquorum/pgdata/timeline_archive.h"
 
 struct upstream_job {
     const char *what;
@@ -71,9 +73,12 @@ static char *complete_input(struct pg *pg, json_t *given)
     const struct config_role *rewind = settings_rewind_role(pg), *superuser = &pg->config->postgresql.superuser;
     json_auto_t *input = json_pack("{s:s, s:s*, s:i, s:[]}", "data_dir", pg->real_dir, "bin_dir", pg_bin_dir(pg),
                                    "major", (int)pg->major, "logins");
+    text_auto *command = restore_command_as_standby(pg);
 
     if (json_object_update_new(input, given) != 0)
         return NULL;
+    if (restore_command_needs_filter(pg, command)) /* else it reads no archive of this cluster */
+        json_add_text(input, "restore_command", restore_filter_strip(command));
     add_login(pg, rewind, json_object_get(input, "logins"));
     if (!same_text(rewind->username, superuser->username))
         add_login(pg, superuser, json_object_get(input, "logins"));

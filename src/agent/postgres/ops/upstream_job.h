@@ -6,8 +6,9 @@
 
 struct pg;
 
-/* Takes ownership of `input`, and adds "data_dir", "bin_dir", "major" and "logins". On success *ret_result is the
- * caller's to release. A job that fails ends with ERR_CONN, and a message that begins with "cannot `what` UPSTREAM". */
+/* Takes ownership of `input`, and adds "data_dir", "bin_dir", "major", "logins" and "restore_command". On success
+ * *ret_result is the caller's to release. A job that fails ends with ERR_CONN, and with a message that begins with
+ * "cannot `what` UPSTREAM". */
 void seq_upstream_job(struct pg *pg, const char *kind, const char *what, json_t *input, json_t **ret_result,
                       void (*after)(struct pg *pg, int err));
 

@@ -292,6 +292,8 @@ void agent_carry_out(struct agent *a, const struct ha_view *v, const struct ha_p
     /* An adopted standby's settings are written only once its upstream is known, and the promotion waits for them. */
     if ((plan->also & HA_PREPARE) && v->pg->adopted && v->pg->run == PG_RUN_UP && a->executed.upstream[0] == 0)
         a->cfg.postgres.want_upstream(a->cfg.postgres.ctx, &(struct pg_upstream){0});
+    if (plan->also & HA_CANCEL)
+        a->cfg.postgres.cancel(a->cfg.postgres.ctx);
     if (plan->also & HA_DROP)
         dcs_lease_drop(a->cfg.dcs);
     agent_disarm_unneeded(a, v, plan);

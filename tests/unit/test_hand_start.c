@@ -139,6 +139,19 @@ static void test_no_failover_waits(void **state)
     assert_int_equal(decide(&s).role, HA_START_STANDBY);
 }
 
+static void test_a_comparison_ends_with_the_primarys_lock(void **state)
+{
+    (void)state;
+    s.pg.order = PG_ORDER_CHECK_DIVERGENCE;
+    s.v.last.begun_epoch = s.v.lock.epoch;
+    assert_false(decide(&s).also & HA_CANCEL);
+    s.v.lock.phase = LOCK_SEALED;
+    assert_true(decide(&s).also & HA_CANCEL);
+    s.v.lock.phase = LOCK_HELD;
+    s.v.lock.epoch++;
+    assert_true(decide(&s).also & HA_CANCEL);
+}
+
 static void test_a_former_primary_in_doubt_compares_its_last_wal(void **state)
 {
     (void)state;
@@ -170,6 +183,7 @@ int main(void)
         cmocka_unit_test_setup(test_a_comparison_that_keeps_failing_is_given_up, setup),
         cmocka_unit_test_setup(test_a_difference_is_rewritten_wal, setup),
         cmocka_unit_test_setup(test_no_failover_waits, setup),
+        cmocka_unit_test_setup(test_a_comparison_ends_with_the_primarys_lock, setup),
         cmocka_unit_test_setup(test_a_former_primary_in_doubt_compares_its_last_wal, setup),
         cmocka_unit_test_setup(test_a_base_backup_by_the_owner_is_no_promotion, setup),
     };

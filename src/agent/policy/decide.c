@@ -321,6 +321,10 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_in_progress); /* the agent puts the task's name in front */
         if (switchover_begun(&v->switchover) || v->request.id != 0 || v->pg->order == PG_ORDER_DETACH)
             plan->also |= HA_HURRY;
+        /* A comparison with a primary that has lost its lock could hang for long, and the election needs this member. */
+        if (v->pg->order == PG_ORDER_CHECK_DIVERGENCE && v->dynconf->standby_cluster == NULL &&
+            (v->lock.phase != LOCK_HELD || v->lock.epoch != v->last.begun_epoch))
+            plan->also |= HA_CANCEL;
         /* A starting standby may need the WAL of a new leader to become consistent. A crashed primary does not,
          * and that WAL would hide what its own lacks. */
         if (held_elsewhere && v->pg->order == PG_ORDER_START_STANDBY && v->pg->run == PG_RUN_STARTING &&

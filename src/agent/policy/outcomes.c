@@ -94,6 +94,7 @@ static void failed(struct outcomes *o, const struct ha_view *v, const struct ha_
             o->start_deadline_ms = e->now_ms + (o->restart_timed ? 0 : v->dynconf->primary_start_timeout_ms);
     } else if (e->operation != PG_ORDER_CHECK_LOSSLESS && e->operation != PG_ORDER_SALVAGE &&
                (e->operation != PG_ORDER_STOP || !v->hang.killed) &&
+               (e->operation != PG_ORDER_CHECK_DIVERGENCE || e->result->err != ERR_CANCELED) &&
                (e->operation != PG_ORDER_REWIND || !rejoin_rewind_refused(e->result))) {
         o->other_failed_ms = e->now_ms;
     }

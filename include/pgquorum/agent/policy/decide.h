@@ -49,6 +49,7 @@ enum { /* small and idempotent, any number */
     HA_PREPARE = 1 << 12, /* PostgreSQL is to open: record and names of synchronous replication first */
     HA_PASS_SET = 1 << 13, /* PostgreSQL has not opened: record the set of yield_sync_record() */
     HA_SWITCH_OVER = 1 << 14, /* request a switchover to plan.successor */
+    HA_CANCEL = 1 << 15,      /* the running operation */
 };
 
 struct ha_plan {

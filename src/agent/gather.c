@@ -136,6 +136,8 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->slots_unready = agent_slots_unready(a, st);
     p->slots_from_lsn = oldest_slot_lsn(st);
     p->unfit = member_unfitness(st);
+    p->start_unverified = st->start_unverified;
+    p->keeps_old_data = st->keeps_old_data;
     p->possible_faults = member_possible_faults(st, agent_facts(a)->control.wal_segment_size);
     p->commit_wait = commit_wait_of(st);
     p->slots_trailing = agent_slots_trailing(a, st);

@@ -334,7 +334,7 @@ static bool agent_make_status(struct agent *a)
     snprintf(s->reason_code, sizeof(s->reason_code), "%s", reason_name(a->shown.code));
     status_streams_from(a, s);
     status_foreign_senders(a, s);
-    s->start_unverified = v->hand_start.due || v->hand_start.unverified;
+    s->start_unverified = hand_start_is_marked(&v->hand_start);
     moved = agent_tell_slots(a, s);
     snprintf(s->membership, sizeof(s->membership), "%s", dcs_membership(a->cfg.dcs));
     return moved;

@@ -102,7 +102,6 @@ static const struct fault_name {
     enum unfit fault;
     const char *name;
 } fault_names[] = {
-    {UNFIT_UNVERIFIED, "unverified"},
     {UNFIT_SUSPECTED, "suspected"},
     {UNFIT_DAMAGED, "damaged"},
     {UNFIT_LIBRARY, "library"},

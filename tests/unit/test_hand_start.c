@@ -1,5 +1,6 @@
 /* The record of who has started PostgreSQL, and what follows from it (S144). */
 
+#include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/hand_start.h"
 #include "pgquorum/agent/policy/upstream.h"
 #include "scene.h"
@@ -152,6 +153,19 @@ static void test_a_comparison_ends_with_the_primarys_lock(void **state)
     assert_true(decide(&s).also & HA_CANCEL);
 }
 
+static void test_an_unverified_member_loses_only_ties(void **state)
+{
+    struct ha_peer marked = {.name = "a", .lsn = 1000, .start_unverified = true}, other = {.name = "b", .lsn = 1000};
+
+    (void)state;
+    assert_true(ranking_before(&other, &marked));
+    marked.lsn++;
+    assert_true(ranking_before(&marked, &other));
+    assert_true(ranking_before_planned(&other, &marked)); /* a handover gives either all WAL */
+    marked.priority++;
+    assert_true(ranking_before_planned(&marked, &other));
+}
+
 static void test_a_former_primary_in_doubt_compares_its_last_wal(void **state)
 {
     (void)state;
@@ -184,6 +198,7 @@ int main(void)
         cmocka_unit_test_setup(test_a_difference_is_rewritten_wal, setup),
         cmocka_unit_test_setup(test_no_failover_waits, setup),
         cmocka_unit_test_setup(test_a_comparison_ends_with_the_primarys_lock, setup),
+        cmocka_unit_test_setup(test_an_unverified_member_loses_only_ties, setup),
         cmocka_unit_test_setup(test_a_former_primary_in_doubt_compares_its_last_wal, setup),
         cmocka_unit_test_setup(test_a_base_backup_by_the_owner_is_no_promotion, setup),
     };

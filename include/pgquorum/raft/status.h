@@ -323,7 +323,7 @@ struct member_status {
     /* Since 0.6.0 (foreign_senders.h). */
     char streams_from[NAME_LEN]; /* `upstream`, once its WAL receiver streams from that address; else "" */
     char *foreign_senders;       /* a primary's; JSON object text or NULL; owned: member's name -> addresses, for people */
-    bool start_unverified;       /* it has either mark of hand_start.h */
+    bool start_unverified;       /* hand_start_is_marked() */
 };
 
 void member_status_init(struct member_status *s);

@@ -125,7 +125,7 @@ void judge_own_commits(struct judgement *j, const struct judge_input *in)
     if (provenance->promoted ||
         (provenance->promoted_ms != 0 && v->now_ms < provenance->promoted_ms + repair_shown_us / 1000))
         FINDING_ADD(j, promoted_outside, v->name, v->name);
-    if ((v->hand_start.due || v->hand_start.unverified) && !provenance->rewritten) {
+    if (hand_start_is_marked(&v->hand_start) && !provenance->rewritten) {
         FINDING_ADD(j, start_unverified, v->name, v->name, v->name)->grace_ms =
             v->hand_start.unverified ? 0 : GRACE_REBOOT_MS;
     }

@@ -112,6 +112,7 @@ void candidate_self(const struct ha_view *v, struct ha_peer *ret)
         .priority = v->config.priority,
         .slots_missing = v->local.slots_missing,
         .unfit = v->local.unfit,
+        .start_unverified = hand_start_is_marked(&v->hand_start),
         .possible_faults = v->local.possible_faults,
         .slots_unready = v->local.slots_unready,
         .timeline = pg->timeline,

@@ -27,8 +27,6 @@ unsigned member_unfitness(const struct member_status *s)
 {
     unsigned faults = page_faults(s);
 
-    if (s->start_unverified)
-        faults |= UNFIT_UNVERIFIED;
     if (s->lacks.library)
         faults |= UNFIT_LIBRARY;
     /* Before 0.5.0 a member publishes only the text, which counts as the worse of its two causes. */

@@ -27,7 +27,9 @@ bool ranking_preferred(const struct ha_peer *a, const struct ha_peer *b)
         return a->slots_unready < b->slots_unready;
     if (a->away != b->away)
         return b->away;
-    return a->priority > b->priority;
+    if (a->priority != b->priority)
+        return a->priority > b->priority;
+    return !a->start_unverified && b->start_unverified;
 }
 
 bool ranking_before(const struct ha_peer *a, const struct ha_peer *b)
@@ -45,7 +47,8 @@ bool ranking_before(const struct ha_peer *a, const struct ha_peer *b)
 
 bool ranking_before_planned(const struct ha_peer *a, const struct ha_peer *b)
 {
-    bool differ = a->unfit != b->unfit || a->slots_missing != b->slots_missing || a->away != b->away;
+    bool differ = a->unfit != b->unfit || a->slots_missing != b->slots_missing || a->away != b->away ||
+                  a->start_unverified != b->start_unverified;
 
     return differ ? ranking_preferred(a, b) : ranking_before(a, b);
 }

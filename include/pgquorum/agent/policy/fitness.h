@@ -8,16 +8,15 @@
  * fitter member. So the worst fault that only one of two members has decides, and one that both have hides nothing.
  * The values are neither stored nor sent; takeover_forecast.c has a name for each. */
 enum unfit {
-    UNFIT_UNVERIFIED = 1 << 0, /* it was started by hand, and its WAL was not compared since (hand_start.h) */
-    UNFIT_SUSPECTED = 1 << 1,  /* damage was reported or replaced, and no scrub has judged it yet */
-    UNFIT_DAMAGED = 1 << 2,    /* queries fail on some pages */
-    UNFIT_LIBRARY = 1 << 3,    /* all that uses the library fails */
-    UNFIT_COLLATION = 1 << 4,  /* its writes would corrupt indexes */
-    UNFIT_DISK_FULL = 1 << 5,  /* of the data or the WAL */
-    UNFIT_INCOMPLETE = 1 << 6, /* it lacks pages, and its writes could destroy them on the members that have them */
-    UNFIT_TABLESPACE = 1 << 7,
-    UNFIT_DATABASE = 1 << 8,
-    UNFIT_SESSIONS = 1 << 9, /* it refuses every new session */
+    UNFIT_SUSPECTED = 1 << 0,  /* damage was reported or replaced, and no scrub has judged it yet */
+    UNFIT_DAMAGED = 1 << 1,    /* queries fail on some pages */
+    UNFIT_LIBRARY = 1 << 2,    /* all that uses the library fails */
+    UNFIT_COLLATION = 1 << 3,  /* its writes would corrupt indexes */
+    UNFIT_DISK_FULL = 1 << 4,  /* of the data or the WAL */
+    UNFIT_INCOMPLETE = 1 << 5, /* it lacks pages, and its writes could destroy them on the members that have them */
+    UNFIT_TABLESPACE = 1 << 6,
+    UNFIT_DATABASE = 1 << 7,
+    UNFIT_SESSIONS = 1 << 8, /* it refuses every new session */
 
     UNFIT_PAGES = UNFIT_SUSPECTED | UNFIT_DAMAGED | UNFIT_INCOMPLETE,
     UNFIT_DATA = UNFIT_PAGES | UNFIT_TABLESPACE | UNFIT_DATABASE, /* a copy of the member would have these too */

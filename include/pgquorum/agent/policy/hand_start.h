@@ -30,6 +30,11 @@ struct hand_start {
     unsigned failures; /* of comparisons */
 };
 
+static inline bool hand_start_is_marked(const struct hand_start *h)
+{
+    return h->due || h->unverified;
+}
+
 void hand_start_advance(struct hand_start *h, const struct ha_view *v, const struct ha_event *e);
 /* Whether the records must be compared with the primary's. */
 bool hand_start_is_due(const struct ha_view *v);

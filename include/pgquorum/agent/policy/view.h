@@ -74,6 +74,8 @@ struct ha_peer { /* another member, known by its record or its status */
     int priority;
     bool slots_missing; /* a declared replication slot would be lost if it took over (docs/slots.md, 7) */
     unsigned unfit, possible_faults; /* fitness.h */
+    bool start_unverified;           /* hand_start.h */
+    bool keeps_old_data;             /* no scrub has found its last base backup clean */
     const struct tablespace_set *tablespaces; /* in which it may have permanent relations; NULL not heard yet */
     enum commit_wait commit_wait; /* of its primary, when last heard */
     unsigned slots_unready; /* declared ones that it does not show as ready */

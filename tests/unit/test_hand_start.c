@@ -166,6 +166,18 @@ static void test_an_unverified_member_loses_only_ties(void **state)
     assert_true(ranking_before_planned(&marked, &other));
 }
 
+static void test_a_delayed_standby_is_compared_near_its_end(void **state)
+{
+    (void)state;
+    s.pg.run = PG_RUN_UP;
+    s.pg.receiver_streaming = true;
+    s.pg.received_lsn = 500 << 20;
+    look();
+    s.pg.starts = (struct pg_starts){.other_ns = 15};
+    look();
+    assert_int_equal(salvage_records_lsn(&s.v), 499 << 20);
+}
+
 static void test_a_former_primary_in_doubt_compares_its_last_wal(void **state)
 {
     (void)state;
@@ -199,6 +211,7 @@ int main(void)
         cmocka_unit_test_setup(test_no_failover_waits, setup),
         cmocka_unit_test_setup(test_a_comparison_ends_with_the_primarys_lock, setup),
         cmocka_unit_test_setup(test_an_unverified_member_loses_only_ties, setup),
+        cmocka_unit_test_setup(test_a_delayed_standby_is_compared_near_its_end, setup),
         cmocka_unit_test_setup(test_a_former_primary_in_doubt_compares_its_last_wal, setup),
         cmocka_unit_test_setup(test_a_base_backup_by_the_owner_is_no_promotion, setup),
     };

@@ -57,13 +57,24 @@ static void observe_starts(struct hand_start *h, const struct pg_starts *starts)
     h->started_ns = starts->own_ns != 0 ? starts->own_ns : starts->other_ns;
 }
 
+/* A server writes only after the WAL that it has received, so a standby that replays late need not be compared from its
+ * replay position on. But it may overwrite the last record, of which it has only a part. */
+static uint64_t reached_lsn(const struct pg_facts *pg)
+{
+    enum { LAST_RECORD_BYTES = 1 << 20 };
+
+    if (!pg->recovery)
+        return pg->flush_lsn;
+    if (pg->receiver_streaming && pg->received_lsn > pg->replayed_lsn + LAST_RECORD_BYTES)
+        return pg->received_lsn - LAST_RECORD_BYTES;
+    return pg->replayed_lsn;
+}
+
 /* The file is written once for each restartpoint, since a restartpoint lets PostgreSQL remove the WAL before it. */
 static void observe_position(struct hand_start *h, const struct pg_facts *pg)
 {
-    uint64_t lsn = pg->recovery ? pg->replayed_lsn : pg->flush_lsn;
-
-    if (!h->due && pg_role_known(pg) && lsn != 0)
-        h->latest_lsn = lsn;
+    if (!h->due && pg_role_known(pg) && reached_lsn(pg) != 0)
+        h->latest_lsn = reached_lsn(pg);
     if (h->due || pg->run != PG_RUN_UP || pg->checkpoint.redo_lsn > h->seen_lsn)
         h->seen_lsn = h->latest_lsn;
 }

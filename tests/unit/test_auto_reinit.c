@@ -198,6 +198,9 @@ static void test_old_data_gives_way_unless_it_may_be_the_last_copy(void **state)
         assert_false(old_data_gives_way(&s.v));
         **fact = true;
     }
+    other->keeps_old_data = true;
+    assert_false(old_data_gives_way(&s.v));
+    other->keeps_old_data = false;
     s.dynconf.pause = true;
     assert_false(old_data_gives_way(&s.v));
     s.dynconf.pause = false;

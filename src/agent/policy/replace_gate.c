@@ -17,8 +17,8 @@
 #include <assert.h>
 
 /* Whether another standby has an undamaged copy and streams. A standby that lacks WAL also streams for a moment at each
- * of its attempts, so its position is checked too. */
-static bool clean_standby_streams(const struct ha_view *v, uint32_t timeline, uint64_t beyond_lsn)
+ * of its attempts, so its position is checked too. With `scrubbed`, one that keeps old data does not count. */
+static bool clean_standby_streams(const struct ha_view *v, uint32_t timeline, uint64_t beyond_lsn, bool scrubbed)
 {
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
 
@@ -26,7 +26,7 @@ static bool clean_standby_streams(const struct ha_view *v, uint32_t timeline, ui
         bool streams = p != holder && p->fresh && p->streaming && !p->restoring && p->timeline == timeline &&
                        p->lsn > beyond_lsn;
 
-        if (streams && (p->unfit & UNFIT_DATA) == 0)
+        if (streams && (p->unfit & UNFIT_DATA) == 0 && !(scrubbed && p->keeps_old_data))
             return true;
     }
     return false;
@@ -46,7 +46,7 @@ struct replace_verdict replace_gate(const struct ha_view *v, const struct ha_pee
 {
     bool has_data = v->pg->data == PG_DATA_USED || v->pg->half_rewound;
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
-    bool spare = holder != NULL && clean_standby_streams(v, holder->timeline, v->reinit.lsn);
+    bool spare = holder != NULL && clean_standby_streams(v, holder->timeline, v->reinit.lsn, false);
     struct replace_verdict verdict = {0};
 
     if (v->asked.reinit && has_data && source != NULL) /* S147 */
@@ -68,7 +68,7 @@ struct replace_verdict replace_gate(const struct ha_view *v, const struct ha_pee
 }
 
 /* The old data may be the last good copy while this member or the primary has a fault in its data. That includes a
- * healed member until a scrub has read its new copy (S75). */
+ * healed member until a scrub has read its new copy (S75). Two new copies of one primary do not vouch for each other. */
 bool old_data_gives_way(const struct ha_view *v)
 {
     enum { BEHIND_MAX = 256 << 20 }; /* the other standby's published position is older than our own */
@@ -81,7 +81,7 @@ bool old_data_gives_way(const struct ha_view *v)
         return false;
     if ((v->local.unfit & UNFIT_DATA) != 0 || !(follows_clean || same_text(v->lock.holder, v->name)))
         return false;
-    return clean_standby_streams(v, v->pg->timeline, lsn > BEHIND_MAX ? lsn - BEHIND_MAX : 0);
+    return clean_standby_streams(v, v->pg->timeline, lsn > BEHIND_MAX ? lsn - BEHIND_MAX : 0, true);
 }
 
 bool decide_replace(const struct ha_view *v, struct ha_plan *plan, enum ha_role_action role,

@@ -72,13 +72,15 @@ static void read_record(struct look *look, enum pg_file which, char *ret, size_t
     }
 }
 
-/* A rewind leaves a backup_label too. So does a server that crashes during an exclusive backup, up to PostgreSQL 14. */
-static bool is_base_backup(const char *data_dir)
+/* A rewind leaves a backup_label too. So does a primary that crashes during an exclusive backup, up to PostgreSQL 14. */
+static bool is_base_backup(const struct look *look)
 {
     char path[PG_PATH_LEN], label[512];
 
-    return file_head(path_join(path, data_dir, "backup_label"), label, sizeof(label)) &&
-           strstr(label, "\nBACKUP METHOD: streamed\n") != NULL;
+    if (!file_head(path_join(path, look->real_dir, "backup_label"), label, sizeof(label)))
+        return false;
+    return strstr(label, "\nBACKUP METHOD: streamed\n") != NULL ||
+           (strstr(label, "\nBACKUP METHOD: pg_start_backup\n") != NULL && look->standby_signal);
 }
 
 static void look_at_directory(struct look *look)
@@ -121,7 +123,7 @@ static void look_at_directory(struct look *look)
         look->untouched = files_untouched(look->real_dir);
         look->recovery_signal = has_file(look->real_dir, "recovery.signal");
         look->dynamic_json = kept_config_read(look->real_dir, look->dynamic_words);
-        look->new_copy = is_base_backup(look->real_dir);
+        look->new_copy = is_base_backup(look);
         look->started_ns = start_time_read(look->real_dir);
         read_record(look, PG_FILE_PROVENANCE, look->provenance, sizeof(look->provenance));
         read_record(look, PG_FILE_STARTS, look->start_record, sizeof(look->start_record));

@@ -13,7 +13,6 @@
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/param.h>
 
 enum {
     STATUS_FORMAT = 1,
@@ -275,9 +274,7 @@ static const struct field fields[] = {
 
 #define FIELDS_NR (sizeof(fields) / sizeof(fields[0]) - 1)
 #define FIELDS_ALWAYS 57 /* later fields belong to optional features, and are zero initially */
-/* Fields are sent in groups, each after a byte with its size. Another group follows a full one. Releases before 0.6.0
- * know only a part of the first, and ignore the rest. */
-enum { GROUP_MAX = UINT8_MAX };
+_Static_assert(FIELDS_NR <= UINT8_MAX, "the number of fields is one byte on the wire");
 
 const char *pg_state_text(enum pg_state state)
 {
@@ -444,14 +441,12 @@ void member_status_encode(const struct member_status *s, struct buf *out)
     while (nr > FIELDS_ALWAYS && field_empty(&fields[nr - 1], s))
         nr--;
     buf_u8(out, STATUS_FORMAT);
-    buf_u8(out, (uint8_t)MIN(nr, GROUP_MAX));
+    buf_u8(out, (uint8_t)nr);
     for (size_t i = 0; i < nr; i++) {
         if (fields[i].kind == FIELD_CUSTOM)
             put_rest(out, &s->rest);
         else
             field_encode(&fields[i], s, out);
-        if ((i + 1) % GROUP_MAX == 0)
-            buf_u8(out, (uint8_t)MIN(nr - (i + 1), GROUP_MAX));
     }
 }
 
@@ -508,11 +503,8 @@ int member_status_decode(const void *bytes, size_t len, struct member_status *re
     if (format > STATUS_FORMAT)
         return ERR_NEWER;
     member_status_init(&s);
-    for (size_t i = 0; i < FIELDS_NR && i < said_nr && rv == 0; i++) {
+    for (size_t i = 0; i < FIELDS_NR && i < said_nr && rv == 0; i++)
         rv = fields[i].kind == FIELD_CUSTOM ? decode_rest(&r, &s) : field_decode(&fields[i], &r, &s);
-        if ((i + 1) % GROUP_MAX == 0)
-            said_nr += reader_u8(&r);
-    }
     if (rv == 0 && (r.failed || (r.left > 0 && said_nr <= FIELDS_NR) || !status_valid(&s)))
         rv = ERR_MALFORMED;
     if (rv != 0) {

@@ -93,6 +93,7 @@ static void fill(struct member_status *s)
     s->growth = (struct growth_status){3, VOLUME_WAL, "table log"};
     s->clients = (struct client_figures){.connections = 5, .limit = 97, .waiting = 1, .commits_per_second = 40};
     strcpy(s->streams_from, "n1");
+    s->start_unverified = true;
     s->foreign_senders = strdup("{\"n2\":\"10.0.0.9\"}");
     s->settings_loading = true;
     strcpy(s->procedure_error, "it has failed");
@@ -341,7 +342,6 @@ static void test_versions_mix(void **state)
 {
     struct member_status s, t;
     struct buf b;
-    size_t size_at;
     uint8_t nr;
 
     (void)state;
@@ -349,18 +349,12 @@ static void test_versions_mix(void **state)
     member_status_init(&t);
     buf_init(&b, 65536);
     member_status_encode(&s, &b);
-    assert_int_equal(b.bytes[1], UINT8_MAX);
-    size_at = b.len - 1; /* of the second group of fields, which is still empty */
-    assert_int_equal(b.bytes[size_at], 0);
-    s.start_unverified = true;
-    buf_clear(&b);
-    member_status_encode(&s, &b);
-    nr = b.bytes[size_at];
-    b.bytes[size_at] = (uint8_t)(nr + 1);
+    nr = b.bytes[1];
+    b.bytes[1] = (uint8_t)(nr + 1);
     buf_u64(&b, 1);
     assert_int_equal(member_status_decode(b.bytes, b.len, &t), 0);
     assert_same(&s, &t);
-    b.bytes[size_at] = nr; /* the same bytes without the claim are too many */
+    b.bytes[1] = nr; /* the same bytes without the claim are too many */
     assert_int_equal(member_status_decode(b.bytes, b.len, &t), ERR_MALFORMED);
 
     buf_clear(&b);

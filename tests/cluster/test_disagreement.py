@@ -19,7 +19,6 @@ from lab.sql import query
 ROWS = 5000
 REDO = "select redo_lsn from pg_control_checkpoint()"
 RIGHT = "select count(*) from orders where price = 100"
-CHANGE = "update orders set price = 0"
 
 
 def create_shop(cluster):
@@ -34,9 +33,15 @@ def create_shop(cluster):
         query(standby.dsn(), "checkpoint")
 
 
-def copy_shop(primary):
+def copy_shop(primary, name="copy"):
     strategy = "strategy file_copy" if int(primary.value("show server_version_num")) >= 150000 else ""
-    query(primary.dsn(), f"create database copy template shop {strategy}")
+    query(primary.dsn(), f"create database {name} template shop {strategy}")
+
+
+def change_shop(primary):
+    """The replay of a further copy writes the changed pages to a standby's disk, as a small cache would."""
+    query(primary.dsn(dbname="shop"), "update orders set price = 0")
+    copy_shop(primary, "later")
 
 
 def right_rows(node, database="copy"):
@@ -69,25 +74,30 @@ def advice(node, code):
     return " ".join(row["advice"] for row in node.rest("/findings")[1]["findings"] if row["code"] == code)
 
 
-@pytest.mark.parametrize("version", [12, 18])
-def test_a_copied_or_moved_database_survives_a_standbys_crash(make_cluster, version):
+@pytest.mark.parametrize("version", [12, 15])
+def test_a_copied_database_survives_a_standbys_crash(make_cluster, version):
     cluster = old_cluster(make_cluster, version, size=2, witness=True)
-    add_tablespace(cluster, "second")
     primary, (standby,) = cluster.primary(), standbys(cluster)
     create_shop(cluster)
     copy_shop(primary)
-    query(primary.dsn(dbname="shop"), CHANGE)
     wait_restartpoint(primary, standby)
+    change_shop(primary)
     crash(cluster, standby)
     assert right_rows(standby) == ROWS
 
-    standby.kill_agent()  # the next agent has not seen the catalog before the move
-    query(primary.dsn(), "alter database copy set tablespace second")
+
+def test_a_database_that_was_moved_while_the_agent_was_down_survives_a_crash(make_cluster):
+    cluster = old_cluster(make_cluster, 18, size=2, witness=True)
+    add_tablespace(cluster, "second")
+    primary, (standby,) = cluster.primary(), standbys(cluster)
+    create_shop(cluster)
+    standby.kill_agent()
+    query(primary.dsn(), "alter database shop set tablespace second")
     wait_replayed(cluster, standby)
     standby.start()
     wait_restartpoint(primary, standby)
     crash(cluster, standby)
-    assert right_rows(standby) == ROWS
+    assert right_rows(standby, "shop") == ROWS
 
 
 def test_no_restartpoint_without_a_new_database(make_cluster):
@@ -113,7 +123,7 @@ def test_a_wrong_copy_that_is_longer_blames_nobody(make_cluster):
     create_shop(cluster)
     wrong.kill_agent()
     copy_shop(primary)
-    query(primary.dsn(dbname="shop"), CHANGE)
+    change_shop(primary)
     crash(cluster, wrong)
     assert right_rows(wrong) < ROWS
     compare_files(primary)
@@ -155,19 +165,28 @@ def test_the_member_that_has_more_is_not_preferred_and_keeps_its_data(make_clust
 def test_a_member_that_lacks_what_two_others_have_keeps_its_files(make_cluster):
     cluster = init_cluster(make_cluster)
     primary, (lacking, other) = cluster.primary(), standbys(cluster)
+    tables = [f"more_than_a_finding_names_{number}" for number in range(5)]
+    for table in tables:
+        primary.sql(f"create table {table} with (autovacuum_enabled = off) as select generate_series(1, 2000)")
     fill(cluster)
-    shorten(lacking)
-    zero(lacking, "cold_pkey")
-    assert f"member {lacking} lacks part of the data" in scrub(cluster, succeeds=False)
+    differing = {}
+    for table in tables:
+        shorten(lacking, table)
+        differing.update(contents(lacking, file_of(lacking, table)))
+    compare_files(lacking)
     seen_everywhere(primary, "pages_missing", "wrong", lacking)
-    assert "pgquorum reinit" in advice(primary, "pages_missing")
-    assert not advice(primary, "members_disagree")
-    differing = {**contents(lacking, file_of(lacking)), **contents(lacking, file_of(lacking, "cold_pkey"))}
+    assert f"member {lacking} lacks part of the data" in scrub(cluster, succeeds=False)
+    assert "pgquorum reinit" in advice(primary, "pages_missing") and not advice(primary, "members_disagree")
     cluster.cli("reinit", lacking.name, "--force", "--wait")
     assert kept(lacking) == differing
-    seen_everywhere(primary, "files_kept", "note", lacking, "2 file(s) that differed")
+    seen_everywhere(primary, "files_kept", "note", lacking, "5 file(s) that differed")
+
     cluster.settle()
-    assert "first keeps" not in cluster.cli("reinit", other.name, "--wait", input="y\n").stdout and not kept(other)
+    zero(primary, "cold_pkey")
+    assert f"member {primary} lacks part of the data" in scrub(cluster, succeeds=False)
+    whole = contents(other, file_of(other, "cold_pkey"))
+    cluster.cli("reinit", other.name, "--force", "--wait")
+    assert kept(other) == whole
 
 
 def test_reinit_without_room_asks(make_cluster):

@@ -275,7 +275,8 @@ def test_a_delayed_standby_does_not_keep_the_old_data(make_cluster):
     fill(cluster)
     delayed.sql("alter system set recovery_min_apply_delay = '1h'")
     delayed.sql("select pg_reload_conf()")
-    wait_for(lambda: delayed.value("show recovery_min_apply_delay") == "1h", "the delay")
+    for node in (primary, healed):
+        wait_for(lambda: cluster.members(node)[delayed.name].get("replay_held"), "the delay to be known")
     primary.sql("refresh materialized view report")  # the delayed standby keeps a file that the others have dropped
     damage(healed)
     assert f"but could not be compared with {delayed}" in scrub(cluster)

@@ -512,7 +512,7 @@ static void step_look(struct sim_pg *pg)
         f->untouched = pg->data.untouched && f->data == PG_DATA_USED;
         f->reinits = pg->reinits;
         memcpy(f->provenance, pg->data.provenance, sizeof(f->provenance));
-        memcpy(f->starts.record, pg->data.start_record, sizeof(f->starts.record));
+        memcpy(f->start_record, pg->data.start_record, sizeof(f->start_record));
         find_starts(pg);
         f->standby_signal = pg->data.standby_signal;
         if (f->data == PG_DATA_EMPTY)

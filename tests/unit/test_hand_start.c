@@ -27,7 +27,7 @@ static void look(void)
 
 static void restart_agent(uint64_t started_ns)
 {
-    hand_start_text(record, s.v.name, s.pg.starts.record);
+    hand_start_text(record, s.v.name, s.pg.start_record);
     *record = (struct hand_start){0};
     s.pg.starts.own_ns = 0;
     s.pg.starts.other_ns = started_ns;

@@ -172,7 +172,6 @@ enum { PROVENANCE_LEN = NAME_LEN + 192, START_RECORD_LEN = NAME_LEN + 96 };
 struct pg_starts {
     uint64_t own_ns;   /* after this agent's last start, unless another one has followed */
     uint64_t other_ns; /* the last other one that was found, by LOOK or before a start */
-    char record[START_RECORD_LEN]; /* that file (hand_start.h) as it was found by the last LOOK, "" none */
 };
 
 struct pg_checkpoint {
@@ -188,6 +187,7 @@ struct pg_facts {
     char *dynamic_json; /* patroni.dynamic.json as it was found by the last LOOK, NULL none; owned by the port */
     char dynamic_errmsg[REASON_LEN]; /* why there is none although there is a file, "" there is no file */
     char provenance[PROVENANCE_LEN]; /* that file (provenance.h) as it was found by the last LOOK, "" none */
+    char start_record[START_RECORD_LEN]; /* likewise, of hand_start.h */
     struct pg_starts starts;
     bool new_copy;     /* it is a base backup on which no server has started, as its backup_label shows */
     bool half_rewound; /* PG_DATA_HALF by an interrupted rewind: it was a whole one before */

@@ -88,7 +88,7 @@ static void observe(struct hand_start *h, const struct ha_view *v)
     if (pg->data != PG_DATA_USED && pg->data != PG_DATA_HALF)
         return;
     if (!h->loaded)
-        load(h, v->name, pg->starts.record);
+        load(h, v->name, pg->start_record);
     if (pg->data == PG_DATA_HALF && pg->half_rewound)
         return;
     if (pg->data == PG_DATA_HALF || pg->new_copy)

@@ -84,7 +84,7 @@ enum pg_event {
  * process.c                  run pid start_ticks crashed shut_down adopted
  * ops/op.c                   order order_started_ms progress_percent progress_bytes progress_total
  * ops/look.c                 data data_errmsg replaceable half_rewound dynamic_json dynamic_errmsg reinits
- *                            standby_signal recovery_signal lent untouched provenance new_copy starts.record
+ *                            standby_signal recovery_signal lent untouched provenance new_copy start_record
  * ops/salvage.c              salvage_pending
  * ops/keep_files.c           files_without_room
  * status/kept_watch.c        kept
@@ -100,7 +100,7 @@ enum pg_event {
  * status/sync_names.c        sync_names sync_names_loading sync_names_set commits_blocked
  * status/file_status.c       files_ms copies_timeline wal_end_lsn wal_end_timeline wal_end_commit_us
  * status/control.c           control checkpoint system_id limits_short
- * status/starts.c            starts.own_ns starts.other_ns
+ * status/starts.c            starts
  * status/advance.c           advanced_ms progress_ms
  * status/liveness.c          liveness
  * status/unopened.c          open_server

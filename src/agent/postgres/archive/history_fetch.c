@@ -26,7 +26,6 @@
 #include <string.h>
 #include <unistd.h>
 
-
 enum { BACKGROUND_MS = 60000,
        SEARCH_EVERY_LOOPS = 30, /* object storage charges per request */
        LOOK_UP_EVERY_MS = 2000,

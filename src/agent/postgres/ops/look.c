@@ -315,7 +315,7 @@ static void looked(struct pg *pg, int err)
     facts->lent = look->lent && facts->data == PG_DATA_HALF;
     facts->untouched = look->untouched;
     memcpy(facts->provenance, look->provenance, sizeof(facts->provenance));
-    memcpy(facts->starts.record, look->start_record, sizeof(facts->starts.record));
+    memcpy(facts->start_record, look->start_record, sizeof(facts->start_record));
     facts->new_copy = look->new_copy && look->pid == 0;
     if (pg->process.pid == 0)
         starts_found(pg, look->started_ns);

@@ -184,7 +184,6 @@ def return_late(cluster, lose):
     vacuumed = "select now() > last_vacuum + '2 s' from pg_stat_user_tables where relname = 'queue'"
     wait_for(lambda: new.value(vacuumed), "a later second than that of the VACUUM")
     old.start()
-    wait_for(lambda: "running pg_rewind" in old.log(), "the rewind", 120)
     return old, new, queue, orders
 
 
@@ -194,6 +193,8 @@ def test_the_archive_explains_a_shorter_table_to_a_late_former_primary(make_clus
     configure(cluster, *NO_SCRUBS)
     archive(cluster)
     old, new, _, orders = return_late(cluster, lose)
+    wait_for(lambda: old.status("/replica") == 200, "the member to rejoin", 120)
+    assert "running pg_rewind" in old.log()
     assert kept_files(old) == ({orders: ROWS} if lose else {})
     if lose:
         seen_everywhere(new, "files_kept", "wrong", old, "public.orders")

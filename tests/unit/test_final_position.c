@@ -38,9 +38,10 @@ static void test_another_timeline_has_nothing(void **state)
 
 static void test_an_unknown_end_proves_nothing(void **state)
 {
+    const struct final_position unknown = {.timeline = 3};
+
     (void)state;
-    assert_int_equal(last_wal_share(&(struct final_position){.timeline = 3}, &(struct ha_peer){.timeline = 3, .lsn = 9}),
-                     LACKS_COMMITS);
+    assert_int_equal(last_wal_share(&unknown, &(struct ha_peer){.timeline = 3, .lsn = 9}), LACKS_COMMITS);
 }
 
 static void test_only_replay_counts_after_a_crash(void **state)

@@ -144,7 +144,7 @@ void own_wal_advance(struct own_wal *w, const struct ha_view *v, const struct ha
         w->pid = v->pg->pid;
     } else if (event_is(e, EVENT_SUCCEEDED, PG_ORDER_CHECK_WAL) && w->asked_lsn != 0) {
         w->phase = e->result->finding == PG_FOUND_LOSSLESS ? OWN_WAL_WHOLE : OWN_WAL_DAMAGED;
-        if (e->result->finding == PG_FOUND_TWIN && pg_checkpoint_timeline(v->pg) == w->timeline) /* else it passed a fork */
+        if (e->result->finding == PG_FOUND_TWIN && pg_checkpoint_timeline(v->pg) == w->timeline) /* else past a fork */
             w->contradicted = true;
         w->asked_lsn = MAX(w->asked_lsn, e->result->written_lsn);
         w->readable_lsn = e->result->lsn < w->asked_lsn ? e->result->lsn : w->asked_lsn;

@@ -68,7 +68,8 @@ struct replace_verdict replace_gate(const struct ha_view *v, const struct ha_pee
 }
 
 /* The old data may be the last good copy while this member or the primary has a fault in its data. That includes a
- * healed member until a scrub has read its new copy (S75). Two new copies of one primary do not vouch for each other. */
+ * healed member until a scrub has read its new copy (S75). Two new copies of one primary do not vouch
+ * for each other. */
 bool old_data_gives_way(const struct ha_view *v)
 {
     enum { BEHIND_MAX = 256 << 20 }; /* the other standby's published position is older than our own */

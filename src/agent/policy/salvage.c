@@ -153,8 +153,8 @@ void salvage_advance(struct salvage *s, const struct ha_view *v, const struct ha
         s->fork.epoch = 0;
 }
 
-/* A reverted site can repeat the cluster's promotion, with the same timeline ID and fork. Only the records of its former
- * primary then show that it has written other WAL. */
+/* A reverted site can repeat the cluster's promotion, with the same timeline ID and fork. Only the records of its
+ * former primary then show that it has written other WAL. */
 uint64_t salvage_records_lsn(const struct ha_view *v)
 {
     const struct provenance *provenance = &v->salvage.provenance;

@@ -32,7 +32,7 @@ static void compared(struct pg *pg, int err)
     lsn_text(self(pg)->from_lsn, from);
     lsn_text(member_count(self(pg)->result, "lsn"), lsn);
     if (pg->op.result.records == WAL_DIFFERS)
-        log_error(pg->cfg.log, "the WAL here differs from that of %s at %s, on a timeline that both have", primary, lsn);
+        log_error(pg->cfg.log, "the WAL here differs from that of %s at %s, on a shared timeline", primary, lsn);
     else if (pg->op.result.records == WAL_AGREES)
         log_info(pg->cfg.log, "the WAL records from %s to %s agree with those of %s", from, lsn, primary);
     else

@@ -1,4 +1,4 @@
-/* The part of CHECK_DIVERGENCE that compares WAL records, since equal timelines and positions do not prove them equal. */
+/* The part of CHECK_DIVERGENCE that compares WAL records, which can differ despite equal timelines and positions. */
 #ifndef PGQUORUM_COMPARE_RECORDS_H
 #define PGQUORUM_COMPARE_RECORDS_H
 

@@ -1,5 +1,5 @@
-/* pg_facts.starts: tells this agent's starts of PostgreSQL from all others, by the modification time of postmaster.opts.
- * Its contents would not do, since `pg_ctl restart` repeats our command line. */
+/* pg_facts.starts: tells this agent's starts of PostgreSQL from all others, by the modification time of
+ * postmaster.opts. Its contents would not do, since `pg_ctl restart` repeats our command line. */
 #ifndef PGQUORUM_STARTS_H
 #define PGQUORUM_STARTS_H
 

@@ -107,7 +107,8 @@ def test_a_harmless_start_is_cleared(make_cluster):
 
 def test_the_archive_has_what_the_primary_has_removed(make_cluster):
     cluster = backed_up_cluster(make_cluster, size=2, witness=True)
-    primary, (standby,) = cluster.settle(), cluster.standbys()
+    primary = cluster.settle()
+    (standby,) = (node for node in cluster.databases() if node is not primary)
     keep_little_wal(cluster)
     standby.kill_agent()
     primary.sql("create table t as select 1 as n")

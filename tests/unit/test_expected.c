@@ -68,6 +68,18 @@ static void test_it_waits_for_a_standby_that_catches_up(void **state)
     assert_false(expected_after(1000));
 }
 
+static void test_it_waits_for_a_standby_that_has_not_reached_the_fork(void **state)
+{
+    (void)state;
+    recover_with_n2_listed();
+    set_sender("catchup", "quorum");
+    n2->sync_usable = false;
+    n2->data_standby = true;
+    n2->timeline = s.pg.timeline - 1;
+    assert_true(expected_after(2 * EXPECTED_FOLLOW_MS));
+    assert_false(expected_after(EXPECTED_CATCH_UP_MS));
+}
+
 static void test_it_waits_for_a_standby_that_replays(void **state)
 {
     (void)state;
@@ -125,6 +137,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_catches_up, crashed_primary),
+        cmocka_unit_test_setup(test_it_waits_for_a_standby_that_has_not_reached_the_fork, crashed_primary),
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_replays, crashed_primary),
         cmocka_unit_test_setup(test_it_does_not_wait_for_a_standby_that_stalls_or_stops, crashed_primary),
         cmocka_unit_test_setup(test_a_standby_that_was_away_stalls_no_commit, crashed_primary),

@@ -26,19 +26,23 @@ static bool is_opening(const struct expected *e, const struct ha_view *v)
 }
 
 /* While the primary opens, a standby may be restarting to follow it, or withhold itself until it is compared
- * (fork_gate.h). Later those would mean that it leaves. */
+ * (fork_gate.h). Later those would mean that it leaves, unless it is still on an older timeline: the last comparison
+ * comes only when it has got past the fork. */
 bool expected_may_follow(const struct expected *e, const struct ha_view *v, const struct ha_peer *p)
 {
     const uint32_t lasting = OBSTACLE_BIT(OBSTACLE_DIVERGED) | OBSTACLE_BIT(OBSTACLE_REINIT) |
                              OBSTACLE_BIT(OBSTACLE_STOPPING) | OBSTACLE_BIT(OBSTACLE_WRONG_DATA);
     bool runs = p->running || (p->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0;
+    bool before_fork = p->running && p->timeline < v->pg->timeline;
     bool was_synchronous = p->in_sync || standby_of(e, p->id).synchronous;
 
     if (!p->fresh || p->nostream || (p->obstacles & lasting) != 0 || ha_peer_outdated(v, p))
         return false;
     if (p->replicatefrom[0] != '\0' && strcmp(p->replicatefrom, v->name) != 0)
         return false;
-    return p->sync_usable || (is_opening(e, v) && was_synchronous && p->data_standby && runs);
+    if (p->sync_usable)
+        return true;
+    return (is_opening(e, v) || before_fork) && was_synchronous && p->data_standby && runs;
 }
 
 /* The walsender of a member in this state; NULL none. */

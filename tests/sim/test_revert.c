@@ -483,8 +483,8 @@ static void emptied_after_rotation(void)
     rotate_other_side();
     for (unsigned i = 0; i < topology->side_nr; i++)
         sim_power_off(&sim.nodes[i]);
-    for (unsigned i = 0; i < topology->side_nr; i++)
-        sim_power_on(&sim.nodes[i]);
+    EACH_SIM_NODE(n)
+        sim_power_on(n);
     EXPECT(BOOT_MS + SOON_MS, sim_writable);
 }
 

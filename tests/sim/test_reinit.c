@@ -159,8 +159,9 @@ static void test_only_reinit_copies_an_incomplete_primary(void **state)
     (void)state;
     assert_int_equal(agent_reason_code(old->agent), REASON_source_damaged);
     assert_int_equal(agent_reinitialize(old->agent, false, false, (char[ERRMSG_LEN]){0}), 0);
-    finish(true, 0);
+    assert_true(sim_until(&sim, LONG_MS, healthy_one_at_a_time));
     assert_true(old->pg.files.kept);
+    finish(true, 0);
 }
 
 static void test_reinit_without_room_needs_force(void **state)

@@ -104,6 +104,7 @@ add_library(cli STATIC
   setup/address.c
   setup/adopt.c
   setup/application.c
+  setup/application_show.c
   setup/callers.c
   setup/db.c
   setup/debian.c

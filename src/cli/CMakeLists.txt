@@ -24,6 +24,7 @@ add_library(cli STATIC
   client/connection.c
   client/find.c
   client/foreign.c
+  client/haproxy.c
   client/member_args.c
   client/members.c
   client/request.c

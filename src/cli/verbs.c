@@ -126,7 +126,7 @@ static const struct cli_option show_config_options[] = {
 static const struct cli_option dsn_options[] = {
     ROLE_OPTION,
     {'m', "member", "NAME", "Name of a member"},
-    {'f', "format", "FORMAT", "host (one member), or uri, jdbc or node (for libpq, pgJDBC and node-postgres)"},
+    {'f', "format", "FORMAT", "host (one member); uri, jdbc or node (libpq, pgJDBC, node-postgres); or haproxy"},
     {0, "via", "ROUTE", "members, vip or pgbouncer; default members, but for node the virtual IP"},
     {0, "dbname", "NAME", "Database for uri, jdbc and node, default postgres"},
     {0, "username", "NAME", "User for uri, jdbc and node"},

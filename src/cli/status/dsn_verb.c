@@ -1,4 +1,5 @@
 #include "cli/client/connection.h"
+#include "cli/client/haproxy.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
@@ -27,7 +28,7 @@ static int read_options(const struct cli *cli, const char *format, struct connec
 
     if (driver < 0)
         return cli_usage_error(cli, "Invalid value for '--format' / '-f': '%s' is not one of 'host', 'uri', 'jdbc', "
-                                    "'node'.",
+                                    "'node', 'haproxy'.",
                                format);
     if (route < 0)
         return cli_usage_error(cli, "--via: expected members, vip or pgbouncer, not '%s'", via);
@@ -88,6 +89,24 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
     return 0;
 }
 
+static int print_haproxy(struct cli *cli)
+{
+    static const char *const others[] = {"role", "member", "via", "dbname", "username", "answer-timeout", NULL};
+    cluster_auto c = {0};
+    int rv;
+
+    for (const char *const *option = others; *option != NULL; option++) {
+        if (cli_flag(cli, *option))
+            return cli_usage_error(cli, "-f haproxy prints one file for all members, databases and users; leave out --%s",
+                                   *option);
+    }
+    rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c);
+    if (rv != 0)
+        return rv;
+    cluster_say_quorum(cli, &c);
+    return haproxy_print(cli, &c);
+}
+
 int dsn_verb(struct cli *cli)
 {
     const char *format = cli_text(cli, "format"), *role;
@@ -97,6 +116,8 @@ int dsn_verb(struct cli *cli)
     cluster_auto c = {0};
     int rv;
 
+    if (same_text(format, "haproxy"))
+        return print_haproxy(cli);
     if (cli_text(cli, "member") != NULL && cli_text(cli, "role") != NULL)
         return cli_error(cli, "--role and --member are mutually exclusive options");
     if (one && (cli_flag(cli, "via") || cli_flag(cli, "answer-timeout")))

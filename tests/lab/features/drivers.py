@@ -7,6 +7,7 @@ pgJDBC also has `stream`, which reads the logical slot `cdc` and prints at its f
 """
 
 import contextlib
+import json
 import os
 import subprocess
 import sys
@@ -17,6 +18,7 @@ from pathlib import Path
 from lab.backends.namespaces import command
 from lab.backends.vip import CabledHost, Machine, VipCluster
 from lab.checkers import OK, Op
+from lab.features.haproxy import PRIMARY_PORT, PROGRAMS, haproxy
 from lab.features.pgbouncers import PROGRAM
 from lab.host import Host, init_cluster
 from lab.ports import free_ports
@@ -104,16 +106,19 @@ class Client:
     def __repr__(self):
         return " ".join((self.driver, *self.options, *self.sysctl, self.override)).strip()
 
+    def string(self, cluster, form):
+        return printed(cluster, "-f", form, *self.options)
+
     def command(self, cluster):
         if self.driver == "libpq":
-            return [sys.executable, WRITERS / "writer.py", printed(cluster, "-f", "uri", *self.options) + self.override]
+            return [sys.executable, WRITERS / "writer.py", self.string(cluster, "uri") + self.override]
         if self.driver == "jdbc":
             if not Path(cluster.directory, "Writer.class").exists():
                 command("javac", "-J-XX:TieredStopAtLevel=1", "-cp", JDBC, "-d", cluster.directory,
                         WRITERS / "Writer.java")
             return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp",
-                    f"{JDBC}:{cluster.directory}", "Writer", printed(cluster, "-f", "jdbc", *self.options)]
-        return ["node", WRITERS / "writer.js", printed(cluster, "-f", "node", *self.options)]
+                    f"{JDBC}:{cluster.directory}", "Writer", self.string(cluster, "jdbc")]
+        return ["node", WRITERS / "writer.js", self.string(cluster, "node")]
 
     @contextlib.contextmanager
     def running(self, cluster, machine):
@@ -146,6 +151,32 @@ class Client:
             raise ValueError(self, self.ledgers, self.log.read_text()[-1000:])
         return True
 
+    def errors(self, mode):
+        """What that session has seen in the last run."""
+        return [line for line in self.log.read_text().splitlines() if line.startswith(f"{mode}: ")]
+
+
+class ProxiedClient(Client):
+    """Has HAProxy on its host, and no option but TLS."""
+
+    def __init__(self, driver, program=PROGRAMS["installed"]):
+        super().__init__(driver)
+        self.program = program
+
+    def __repr__(self):
+        return f"{self.driver} through HAProxy"
+
+    def string(self, cluster, form):
+        return {"uri": f"postgresql://app@127.0.0.1:{PRIMARY_PORT}/app?sslmode=require",
+                "jdbc": f"jdbc:postgresql://127.0.0.1:{PRIMARY_PORT}/app?user=app&sslmode=require",
+                "node": json.dumps({"host": "127.0.0.1", "port": PRIMARY_PORT, "user": "app", "database": "app",
+                                    "ssl": {"rejectUnauthorized": False}})}[form]
+
+    @contextlib.contextmanager
+    def running(self, cluster, machine):
+        with haproxy(cluster, machine, program=self.program), super().running(cluster, machine):
+            yield
+
 
 def write_through(cluster, clients, old, cut_off, idle_seconds=0.0):
     """Calls cut_off() while the clients use the primary `old`, and waits until all write again.
@@ -175,7 +206,8 @@ def pull_cable(cluster, clients, idle_seconds=0.0):
     seconds = write_through(cluster, clients, old, old.machine.pull_cable, idle_seconds)
     old.boot_again()
     wait_for(lambda: old.status("/replica") == 200, f"{old} to return")
-    old.start_pooler()
+    if old.pooler is not None:
+        old.start_pooler()
     return seconds
 
 

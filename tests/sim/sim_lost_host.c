@@ -34,19 +34,29 @@ static bool in_set(const struct sim_node *n)
     return strcmp(set->primary, n->name) == 0 || ANY_OF(set->standbys, set->standbys_nr, s, strcmp(*s, n->name) == 0);
 }
 
-static bool all_excluded(const struct sim *s, const struct sim_node *lost)
+/* An election needs a candidate and `quorum` votes, or the set's primary. A standby with the tag gives neither. */
+static bool needs_excluded(const struct sim *s, const struct sim_node *lost)
 {
+    const struct state_sync *set = sim_check_set(s);
+    unsigned excluded = 0, others = 0;
+
     for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
-        if (n != lost && in_set(n) && !n->config.tags.nofailover)
+        if (n == lost || !in_set(n))
+            continue;
+        if (n->config.tags.nofailover)
+            excluded++;
+        else if (strcmp(set->primary, n->name) == 0)
             return false;
+        else
+            others++;
     }
-    return true;
+    return others == 0 || (excluded > 0 && others <= set->quorum);
 }
 
 /* The exceptions of docs/safety.md, as far as the model has their settings. Add none here that is not named there. */
 static bool is_exception(const struct sim *s, const struct sim_node *lost)
 {
-    return sim_check_paused(s) || !sim_check_majority_without(lost) || all_excluded(s, lost);
+    return sim_check_paused(s) || !sim_check_majority_without(lost) || needs_excluded(s, lost);
 }
 
 static bool is_promised(const struct sim *s, const struct sim_node *lost)

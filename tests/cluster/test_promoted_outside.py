@@ -6,6 +6,7 @@ from pathlib import Path
 
 import psycopg2.extras
 
+from lab.features.backups import archive, assert_restorable, backed_up_cluster
 from lab.features.findings import seen_everywhere
 from lab.features.kept_commits import copies, pg_ctl, rescue
 from lab.features.scripts import own_binaries
@@ -145,6 +146,25 @@ def write_without_the_signal_file(stray, primary):
     pg_ctl(stray, "stop")
     away.rename(signal)
     primary.sql("insert into t values (2)")
+
+
+def test_it_archives_nothing(make_cluster):
+    """Even a plain stop archives the current segment, under a name that the primary is about to use."""
+    cluster = backed_up_cluster(make_cluster, size=2, witness=True)
+    primary, stray = cluster.primary(), cluster.standbys()[0]
+    write_without_the_signal_file(stray, primary)
+    assert_restorable(make_cluster, cluster, cluster.repository, ledger=rows)
+    assert "pgquorum has not promoted this server" in Path(stray.directory, "by-hand.log").read_text()
+
+    stray.start()
+    seen_everywhere(primary, "rejoin_refused", "wrong", stray)
+    cluster.cli("reinit", "--force", "--wait", stray.name, node=primary)
+    rejoins(stray, primary)
+    cluster.cli("switchover", "--force", node=primary)
+    assert cluster.settle() is stray
+    stray.sql("insert into t values (3)")
+    archive(cluster)
+    assert stray.value("select failed_count from pg_stat_archiver") == 0
 
 
 def test_a_start_by_hand_as_a_standby_hides_nothing(cluster):

@@ -235,6 +235,8 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
             (void)json_object_set_new(parameters, "max_standby_archive_delay", json_string("0"));
             (void)json_object_set_new(recovery, "archive_cleanup_command", json_string("")); /* nor the archive */
         }
+        if (standby && !pg->settings.promoting && pg->settings.restoring == NULL && !archive_add_standby_guard(parameters))
+            text.failed = true;
         if (pg->facts.summaries == SUMMARIES_OFF && in.major >= 17)
             (void)json_object_set_new(parameters, "summarize_wal", json_string("off"));
         if (pg->settings.keeps_out && standby) { /* the disks are full, so a restartpoint must free all that it can */

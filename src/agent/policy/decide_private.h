@@ -59,6 +59,8 @@ bool decide_in_doubt(const struct ha_view *v);
 
 /* ---- salvage.c ---- */
 
+/* The data is in doubt, or somebody else has started its server, and it has not been compared with the primary since. */
+bool decide_awaits_comparison(const struct ha_view *v);
 /* Overrides a plan that could destroy acknowledged commits which the primary lacks. */
 void decide_salvage(const struct ha_view *v, struct ha_plan *plan);
 

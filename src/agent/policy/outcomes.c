@@ -69,6 +69,24 @@ static void succeeded(struct outcomes *o, const struct ha_view *v, const struct 
     }
 }
 
+/* Whether the next operation must wait after this failure. It need not if the plan has expected that outcome. */
+static bool delays_retry(const struct ha_view *v, const struct ha_event *e)
+{
+    switch (e->operation) {
+    case PG_ORDER_CHECK_LOSSLESS:
+    case PG_ORDER_SALVAGE:
+        return false;
+    case PG_ORDER_STOP:
+        return !v->hang.killed;
+    case PG_ORDER_CHECK_DIVERGENCE: /* an election cancels it, and must not wait */
+        return e->result->err != ERR_CANCELED;
+    case PG_ORDER_REWIND:
+        return !rejoin_rewind_refused(e->result);
+    default:
+        return true;
+    }
+}
+
 static void failed(struct outcomes *o, const struct ha_view *v, const struct ha_event *e)
 {
     o->bootstrap_failures += e->operation == PG_ORDER_INITDB || e->operation == PG_ORDER_POST_BOOTSTRAP;
@@ -92,10 +110,7 @@ static void failed(struct outcomes *o, const struct ha_view *v, const struct ha_
         /* The primary may still come up, so give it a deadline. */
         if (e->result->err == ERR_TIMEOUT && o->restarts_primary)
             o->start_deadline_ms = e->now_ms + (o->restart_timed ? 0 : v->dynconf->primary_start_timeout_ms);
-    } else if (e->operation != PG_ORDER_CHECK_LOSSLESS && e->operation != PG_ORDER_SALVAGE &&
-               (e->operation != PG_ORDER_STOP || !v->hang.killed) &&
-               (e->operation != PG_ORDER_CHECK_DIVERGENCE || e->result->err != ERR_CANCELED) &&
-               (e->operation != PG_ORDER_REWIND || !rejoin_rewind_refused(e->result))) {
+    } else if (delays_retry(v, e)) {
         o->other_failed_ms = e->now_ms;
     }
 }

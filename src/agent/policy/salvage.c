@@ -153,6 +153,11 @@ void salvage_advance(struct salvage *s, const struct ha_view *v, const struct ha
         s->fork.epoch = 0;
 }
 
+bool decide_awaits_comparison(const struct ha_view *v)
+{
+    return decide_in_doubt(v) || hand_start_is_due(v);
+}
+
 /* A reverted site can repeat the cluster's promotion, with the same timeline ID and fork. Only the records of its
  * former primary then show that it has written other WAL. */
 uint64_t salvage_records_lsn(const struct ha_view *v)
@@ -207,7 +212,7 @@ static bool changes_data(const struct ha_plan *plan)
 static bool follows(const struct ha_view *v, const struct ha_plan *plan)
 {
     /* By fork_gate_holds(), also in pause. */
-    bool held_back = v->pg->run != PG_RUN_NONE && (decide_in_doubt(v) || hand_start_is_due(v));
+    bool held_back = v->pg->run != PG_RUN_NONE && decide_awaits_comparison(v);
 
     return v->lock.phase == LOCK_HELD && (!v->dynconf->pause || held_back) &&
            (plan->role == HA_KEEP || plan->role == HA_FOLLOW || plan->role == HA_CHECK_DIVERGENCE ||

@@ -61,7 +61,7 @@ bool ha_upstream(const struct ha_view *v, struct pg_upstream *ret)
     if (ha_must_detach(v) || v->raft.replays_past)
         return false;
     if (serves(v, member) && (!member->primary || member == holder) && !is_ring(v, member)) {
-        if ((member != holder && !decide_in_doubt(v) && !hand_start_is_due(v)) || !fork_gate_holds(v))
+        if ((member != holder && !decide_awaits_comparison(v)) || !fork_gate_holds(v))
             set(ret, member);
         return true;
     }

@@ -12,6 +12,7 @@
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/cluster_vip.h"
 #include "pgquorum/config/config.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/raft/dcs.h"
@@ -70,6 +71,7 @@ static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored
     (void)json_object_del(backup, "notify");          /* no backup has its secrets */
     (void)json_object_del(backup, "certificate");     /* likewise */
     (void)json_object_del(backup, "standby_cluster"); /* the restore has ended its recovery */
+    (void)json_object_del(backup, CLUSTER_VIP_KEY);   /* the original may still have that address */
     document = json_deep_copy(backup);
     if (overrides && document != NULL)
         (void)dynconf_merge(document, stored);

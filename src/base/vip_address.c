@@ -1,6 +1,7 @@
 #include "pgquorum/base/vip_address.h"
 
 #include <arpa/inet.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -65,6 +66,15 @@ const char *vip_address_text(const struct vip_address *address, char ret[VIP_TEX
 {
     if (inet_ntop((int)address->family, address->bytes, ret, VIP_TEXT_LEN) == NULL)
         ret[0] = 0;
+    return ret;
+}
+
+const char *vip_address_with_prefix(const struct vip_address *address, char ret[VIP_TEXT_LEN])
+{
+    size_t len = strlen(vip_address_text(address, ret));
+
+    if (len > 0)
+        snprintf(ret + len, VIP_TEXT_LEN - len, "/%u", (unsigned)address->prefix);
     return ret;
 }
 

@@ -32,6 +32,7 @@ add_library(cli STATIC
   client/room.c
   client/superuser.c
   config/allow_verb.c
+  config/vip_verb.c
   config/config_outcome.c
   config/config_owner.c
   config/config_verbs.c

@@ -262,6 +262,7 @@ int edit_config_verb(struct cli *cli);
 typedef int (*config_changer)(const struct cli *cli, const struct cluster *c, json_t *config, void *ctx);
 int config_change(struct cli *cli, config_changer change, void *ctx);
 int allow_verb(struct cli *cli);
+int vip_verb(struct cli *cli);
 int history_verb(struct cli *cli);
 int history_phases(const struct cli *cli, const struct cluster *c, enum format format);
 int explain_verb(struct cli *cli);

@@ -311,6 +311,11 @@ static const struct cli_option allow_options[] = {
     {'f', "format", "FORMAT", "Output format: pretty or json"},
     OPTIONS_END,
 };
+static const struct cli_option vip_options[] = {
+    {0, "site", "NAME", "Only for the hosts of this site"},
+    {0, "force", NULL, "Do not ask before the present address goes away"},
+    OPTIONS_END,
+};
 static const struct cli_option activity_options[] = {
     {'m', "member", "NAME", "Name of a member; default the primary"},
     {'f', "format", "FORMAT", "Output format: pretty, json, yaml"},
@@ -426,6 +431,8 @@ static const struct cli_verb verbs[] = {
      "database import postgresql://shop@old.example.com/shop", database_verb, database_options},
     {USE, "allow", "Admit clients from a network; without one, list the access rules", "[OPTIONS] [NETWORK]...",
      "allow 10.1.0.0/16", allow_verb, allow_options},
+    {USE, "vip", "Show, set or remove the virtual IP, an address that follows the primary",
+     "[OPTIONS] [set ADDRESS/PREFIX|remove]", "vip set 10.0.0.100/24", vip_verb, vip_options},
     {USE, "dsn", "Print a connection string", "[OPTIONS] [CLUSTER_NAME]", "dsn -f uri --dbname app", dsn_verb,
      dsn_options},
     {USE, "query", "Run SQL on a member", "[OPTIONS] [CLUSTER_NAME]", "query -r replica -c 'SELECT now()'", query_verb,

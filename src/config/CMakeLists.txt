@@ -19,6 +19,7 @@ target_sources(base PRIVATE
   config_secrets.c
   config_source.c
   config_vip.c
+  cluster_vip.c
   config_walk.c
   environment.c
   managed.c

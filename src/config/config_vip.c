@@ -4,6 +4,7 @@
 #include "loading.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/vip_address.h"
+#include "pgquorum/config/cluster_vip.h"
 #include "pgquorum/config/config.h"
 
 #include <arpa/inet.h>
@@ -49,6 +50,11 @@ static const char *key_naming_vip(const struct config *config)
     return names_vip(vip, config->postgresql.listen, false) ? "postgresql.listen" : NULL;
 }
 
+bool config_listens_on_vip(const struct config *config, const struct vip_address *vip)
+{
+    return names_vip(vip, config->postgresql.listen, true);
+}
+
 void config_check_vip(struct loading *l)
 {
     struct config_vip *vip = &l->config->vip;
@@ -56,9 +62,13 @@ void config_check_vip(struct loading *l)
 
     if (l->use != CONFIG_RUN && l->use != CONFIG_CHECK)
         return;
+    if (vip->interface != NULL && !vip_interface_valid(vip->interface)) {
+        config_problem(l, "vip.interface", "'%.80s' is not allowed; expected a network interface, such as eth0",
+                       vip->interface);
+    }
     if (vip->address == NULL) {
         if (vip->interface != NULL)
-            config_problem(l, "vip.address", "is missing; expected for example `address: 10.0.0.100/24`");
+            config_remark(l, "vip.address", "is missing, so vip.interface applies only after `pgquorum vip set`");
         return;
     }
     expected = vip_address_parse(vip->address, &vip->parsed);
@@ -66,17 +76,13 @@ void config_check_vip(struct loading *l)
         config_problem(l, "vip.address", "'%.80s' is not allowed; expected %s", vip->address, expected);
         return;
     }
-    if (vip->interface != NULL && vip_interface_valid(vip->interface)) {
+    if (vip->interface != NULL)
         snprintf(vip->parsed.interface, sizeof(vip->parsed.interface), "%s", vip->interface);
-    } else if (vip->interface != NULL) {
-        config_problem(l, "vip.interface", "'%.80s' is not allowed; expected a network interface, such as eth0",
-                       vip->interface);
-    }
     key = key_naming_vip(l->config);
     if (key != NULL) {
         config_problem(l, "vip.address",
                        "is also in %s; expected an address that no node depends on, since it moves between hosts", key);
-    } else if (!names_vip(&vip->parsed, l->config->postgresql.listen, true)) {
+    } else if (!config_listens_on_vip(l->config, &vip->parsed)) {
         config_remark(l, "postgresql.listen",
                       "PostgreSQL will not accept connections on vip.address; listen on '%s' unless clients connect "
                       "through a pooler",

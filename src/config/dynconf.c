@@ -11,6 +11,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/limits.h"
 #include "pgquorum/base/matched_texts.h"
+#include "pgquorum/config/cluster_vip.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -502,6 +503,8 @@ static int dynconf_from(json_t *document, struct dynconf *ret, struct buf *warni
         rv = parse_site_mode(&d, errmsg);
     if (rv == 0)
         rv = parse_window(&d, errmsg);
+    if (rv == 0)
+        rv = cluster_vip_check(json_given(document, CLUSTER_VIP_KEY), errmsg);
     if (rv == 0)
         rv = parse_standby_cluster(&d, errmsg);
     if (rv == 0)

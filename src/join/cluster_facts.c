@@ -2,6 +2,7 @@
 
 #include "pgquorum/agent/forecast.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/config/cluster_vip.h"
 #include "pgquorum/join/join_protocol.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/sites.h"
@@ -62,8 +63,9 @@ json_t *cluster_facts(struct agent *agent)
             version = member->status->server_version;
     }
     free(f);
-    return json_pack("{s:s, s:s, s:i, s:o, s:s*, s:s}", "scope", agent_config(agent)->scope, "member",
+    return json_pack("{s:s, s:s, s:i, s:o, s:s*, s:s, s:O*}", "scope", agent_config(agent)->scope, "member",
                      agent_config(agent)->name, "major", version / 10000, "members", rows, "home",
                      sites_usable(agent_state(agent), d) ? sites_home(agent_state(agent)) : NULL, "site_mode",
-                     member_text(d->document, "site_mode"));
+                     member_text(d->document, "site_mode"), CLUSTER_VIP_KEY,
+                     json_object_get(d->document, CLUSTER_VIP_KEY));
 }

@@ -129,7 +129,7 @@ def test_virtual_ip(make_cluster):
             a_switchover_moves_the_address,
             a_primary_that_is_cut_off_removes_it,
             another_machine_takes_the_address,
-            a_reload_changes_it_to_ipv6,
+            one_command_changes_it_to_ipv6,
             the_primary_has_the_address,
             a_switchover_moves_the_address,
             another_machine_takes_the_address,
@@ -190,9 +190,9 @@ def another_machine_takes_the_address(cluster, leader, writers):
         assert leader.metric("vip_conflict") == 1 and cluster.holders() == [leader]
 
 
-def a_reload_changes_it_to_ipv6(cluster, leader, writers):
-    for node in cluster.nodes:
-        node.edit({"vip": {"address": IPV6}})
-    wait_for(lambda: not cluster.holders(), "the removal of the former address")
+def one_command_changes_it_to_ipv6(cluster, leader, writers):
+    cluster.cli("vip", "set", IPV6, "--force")
+    assert cluster.holders() == []
     cluster.vip, cluster.host = IPV6, IPV6.split("/")[0]
-    wait_for(lambda: [row["vip"]["address"] for row in cluster.members(leader).values()] == [IPV6] * 3, "the reloads")
+    assert cluster.holders() == [leader]
+    wait_for(lambda: [row["vip"]["address"] for row in cluster.members(leader).values()] == [IPV6] * 3, "the reports")

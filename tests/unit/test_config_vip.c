@@ -1,4 +1,5 @@
 #include "pgquorum/base/err.h"
+#include "pgquorum/config/cluster_vip.h"
 #include "pgquorum/config/config.h"
 
 #include <setjmp.h>
@@ -51,6 +52,7 @@ static void test_accepted(void **state)
     assert_int_equal(vip.family, AF_INET6);
     assert_string_equal(vip_address_text(&vip, text), "fd00::100");
     assert_int_equal(load("*:5432", "{address: ''}", 0, "").family, 0);
+    assert_int_equal(load("*:5432", "{interface: eth0}", 0, "vip.address: is missing").family, 0);
 }
 
 static void test_refused(void **state)
@@ -72,7 +74,7 @@ static void test_refused(void **state)
         {"{address: 10.0.0.2/24}", "also in raft.partner_addrs"},
         {"{address: 10.0.0.9/24, interface: 'eth0:1'}", "vip.interface"},
         {"{address: 10.0.0.9/24, interface: a23456789abcdefg}", "vip.interface"},
-        {"{interface: eth0}", "vip.address: is missing"},
+        {"{interface: 'eth0:1'}", "vip.interface"},
         {"10.0.0.9/24", "vip: "},
     };
 
@@ -89,12 +91,52 @@ static void test_listen(void **state)
     load("10.0.0.1,10.0.0.9:5432", "{address: 10.0.0.9/24}", ERR_INVALID, "also in postgresql.listen");
 }
 
+static void test_cluster_overrides_file(void **state)
+{
+    json_auto_t *section = json_loads("{\"sites\": {\"west\": \"10.1.0.9/24\", \"north\": \"none\"}}", 0, NULL);
+    struct config config = {.vip.interface = (char[]){"eth1"}};
+    char text[VIP_TEXT_LEN];
+    struct vip_address vip;
+
+    (void)state;
+    assert_null(vip_address_parse("10.0.0.9/24", &config.vip.parsed));
+    vip = cluster_vip_of_member(section, &config);
+    assert_string_equal(vip_address_with_prefix(&vip, text), "10.0.0.9/24");
+    json_object_set_new(section, "address", json_string("10.0.0.8/23"));
+    vip = cluster_vip_of_member(section, &config);
+    assert_string_equal(vip_address_with_prefix(&vip, text), "10.0.0.8/23");
+    config.site = (char[]){"north"};
+    assert_int_equal(cluster_vip_of_member(section, &config).family, 0);
+    config.site = (char[]){"west"};
+    vip = cluster_vip_of_member(section, &config);
+    assert_string_equal(vip_address_with_prefix(&vip, text), "10.1.0.9/24");
+    assert_string_equal(vip.interface, "eth1");
+    config.witness = true;
+    assert_int_equal(cluster_vip_of_member(section, &config).family, 0);
+}
+
+static void test_cluster_setting_refused(void **state)
+{
+    static const char *const sections[] = {"\"10.0.0.9/24\"", "{\"address\": \"10.0.0.9\"}", "{\"address\": false}",
+                                           "{\"sites\": []}", "{\"sites\": {\"west\": \"127.0.0.1/8\"}}"};
+    char errmsg[ERRMSG_LEN];
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(sections) / sizeof(sections[0]); i++) {
+        json_auto_t *section = json_loads(sections[i], JSON_DECODE_ANY, NULL);
+
+        assert_int_equal(cluster_vip_check(section, errmsg), ERR_INVALID);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_accepted),
         cmocka_unit_test(test_refused),
         cmocka_unit_test(test_listen),
+        cmocka_unit_test(test_cluster_overrides_file),
+        cmocka_unit_test(test_cluster_setting_refused),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -121,6 +121,8 @@ struct ha_view;
 void agent_view(const struct agent *a, struct ha_view *ret);
 const struct config *agent_config(const struct agent *a);
 const struct dynconf *agent_dynconf(const struct agent *a);
+/* This member's virtual IP, from the dynamic configuration or else from its file. The family is 0 if it has none. */
+struct vip_address agent_vip(const struct agent *a);
 const struct state *agent_state(const struct agent *a);
 const struct member_status *agent_self(const struct agent *a);
 const struct pg_facts *agent_facts(const struct agent *a);

@@ -24,6 +24,7 @@ const char *vip_address_parse(const char *text, struct vip_address *ret);
 bool vip_interface_valid(const char *name);
 /* Without the prefix length; "" if there is no address. */
 const char *vip_address_text(const struct vip_address *address, char ret[VIP_TEXT_LEN]);
+const char *vip_address_with_prefix(const struct vip_address *address, char ret[VIP_TEXT_LEN]);
 size_t vip_address_size(const struct vip_address *address);
 /* Do the first `bits` bits equal those of `bytes`, an address of the same family? */
 bool vip_address_matches(const struct vip_address *address, const uint8_t *bytes, unsigned bits);

@@ -404,11 +404,11 @@ static void resume(struct driver *d, int err)
  * the virtual IP, so each connection to that address is outdated. */
 static bool is_stale(const struct driver *d, const PGresult *rows, int row)
 {
-    const struct vip_address *vip = &d->context->config->vip.parsed;
+    struct vip_address vip = agent_vip(d->context->agent);
     char address[VIP_TEXT_LEN];
 
     if (d->machine.remote)
-        return vip->family != 0 && has_value(rows, row, "addr", vip_address_text(vip, address));
+        return vip.family != 0 && has_value(rows, row, "addr", vip_address_text(&vip, address));
     return !d->context->spare_connections && has_value(rows, row, "close_needed", "1") &&
            has_value(rows, row, "state", "active");
 }

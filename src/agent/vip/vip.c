@@ -7,6 +7,7 @@
 #include "pgquorum/agent/guard.h"
 #include "pgquorum/agent/vip_claim.h"
 #include "pgquorum/base/log.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/base/vip_address.h"
 #include "vip_thread.h"
 
@@ -22,7 +23,7 @@ enum {
     PROBE_EVERY_MS = 5000,
 };
 
-/* A probe asks whether another machine has an address that a reload has given to the lock holder. */
+/* A probe asks whether another machine has an address that is new to the lock holder. */
 struct probe {
     uv_work_t work;
     bool running, unused;
@@ -42,7 +43,7 @@ struct vip {
     uint64_t expired_ms;       /* without a tenure: by then the kernel has removed the address */
     unsigned peers_heard;
     struct vip_report report;
-    bool configured;           /* the agent has given its first address, or none */
+    bool configured;           /* the agent has read the log, and given its first address or none */
     struct vip_address usable; /* the configured address, or the former one until a probe has found that unused */
     struct probe probe;
 };
@@ -194,7 +195,7 @@ static void probe_done(uv_work_t *work, int status)
     v->cfg.changed(v->cfg.ctx);
 }
 
-/* Adopts the configured address. After a reload, the lock holder first probes whether another machine has it. No other
+/* Adopts the configured address. After a change, the lock holder first probes whether another machine has it. No other
  * case probes: a standby would hear the primary, and a failover must not wait. */
 static void choose_address(struct vip *v, const struct vip_address *configured, bool holds)
 {
@@ -221,7 +222,11 @@ static void vip_update(void *ctx, const struct vip_address *configured, const st
 
     if (closed(v))
         return;
-    choose_address(v, configured, facts->holds);
+    /* Until the log has been read, the cluster's setting is unknown, and an earlier agent's address must not go. */
+    if (facts->lock_known || v->configured)
+        choose_address(v, configured, facts->holds);
+    else
+        v->usable = v->claim.tenure != VIP_NONE ? v->claim.address : *configured;
     next = vip_claim_next(&v->claim, &v->usable, facts);
     /* With a valid lease, there is no other leader to yield the address to. */
     if (facts->holds && facts->renewed && facts->leased)
@@ -270,11 +275,12 @@ static void vip_status(void *ctx, struct vip_status *ret)
     *ret = (struct vip_status){0};
     if (v->claim.address.family == 0 && v->probe.owner[0] == 0)
         return;
-    *ret = v->report.status;
-    snprintf(ret->address, sizeof(ret->address), "%.45s/%u", vip_address_text(address, text),
-             (unsigned)address->prefix);
+    /* Just after a change, the thread's report is still about the former address. */
+    if (v->thread == NULL || same_text(v->report.status.address, vip_address_with_prefix(&v->claim.address, text)))
+        *ret = v->report.status;
+    vip_address_with_prefix(address, ret->address);
     if (v->probe.owner[0] != 0) {
-        snprintf(ret->error, sizeof(ret->error), "another machine (%.17s) has %.45s; choose an unused vip.address",
+        snprintf(ret->error, sizeof(ret->error), "another machine (%.17s) has %.45s; choose an unused address",
                  v->probe.owner, vip_address_text(&v->probe.address, text));
     }
 }

@@ -5,6 +5,20 @@
 #include "agent/agent_private.h"
 #include "pgquorum/agent/guard.h"
 #include "pgquorum/agent/postgres.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/config/cluster_vip.h"
+
+#include <stdio.h>
+
+static const json_t *cluster_setting(const struct agent *a)
+{
+    return json_object_get(a->dynconf.document, CLUSTER_VIP_KEY);
+}
+
+struct vip_address agent_vip(const struct agent *a)
+{
+    return cluster_vip_of_member(cluster_setting(a), a->config);
+}
 
 /* The address is removed with the last step of fencing, so that clients can still see their connections close. */
 static uint64_t remove_ms(const struct agent *a, uint64_t until_ms)
@@ -18,6 +32,7 @@ void agent_run_vip(struct agent *a)
     const struct pg_facts *pg = v->pg;
     bool up = pg->run == PG_RUN_UP && pg_position_ms(pg) != 0;
     bool standby_leader = up && pg->recovery && v->dynconf->standby_cluster != NULL;
+    struct vip_address address;
     struct vip_facts facts;
 
     if (a->cfg.vip.ctx == NULL)
@@ -39,7 +54,8 @@ void agent_run_vip(struct agent *a)
     };
     for (unsigned i = 0; i < v->peers_nr; i++)
         facts.peers_heard += v->peers[i].fresh;
-    a->cfg.vip.update(a->cfg.vip.ctx, &a->config->vip.parsed, &facts);
+    address = agent_vip(a);
+    a->cfg.vip.update(a->cfg.vip.ctx, &address, &facts);
 }
 
 void agent_vip_leased(struct agent *a, uint64_t epoch, uint64_t until_ms)
@@ -55,6 +71,15 @@ bool agent_vip_release(struct agent *a)
 
 void agent_vip_status(const struct agent *a, struct vip_status *ret)
 {
-    if (a->cfg.vip.ctx != NULL)
-        a->cfg.vip.status(a->cfg.vip.ctx, ret);
+    struct vip_address address = agent_vip(a);
+
+    if (a->cfg.vip.ctx == NULL)
+        return;
+    a->cfg.vip.status(a->cfg.vip.ctx, ret);
+    /* An address in the member's own file has been checked with that file, and may be meant for a pooler. */
+    if (ret->error[0] == 0 && address.family != 0 && cluster_vip_of_site(cluster_setting(a), a->config->site) != NULL &&
+        !config_listens_on_vip(a->config, &address)) {
+        snprintf(ret->error, sizeof(ret->error),
+                 "PostgreSQL does not listen there; set postgresql.listen to '*:PORT', reload, and restart it");
+    }
 }

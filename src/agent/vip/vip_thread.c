@@ -149,7 +149,7 @@ static bool inspect(struct vip_thread *k, struct vip_scan *ret)
     } else if (ret->target == 0 && k->address.interface[0] != 0) {
         FAIL(k, "the interface %s does not exist", k->address.interface);
     } else if (ret->target == 0) {
-        FAIL(k, "no interface has an address in its subnet; correct vip.address or set vip.interface");
+        FAIL(k, "no interface has an address in its subnet; correct the address or set vip.interface");
     } else if (!has_capabilities()) {
         FAIL(k, "the agent needs the capabilities CAP_NET_ADMIN and CAP_NET_RAW");
     } else {
@@ -305,6 +305,7 @@ static void publish(struct vip_thread *k)
     int guard_error = is_backup(k) ? 0 : (int)atomic_load(&k->page->vip_guard_errno);
     bool changed;
 
+    vip_address_with_prefix(&k->claim.address, report.status.address);
     if (report.status.error[0] == 0 && k->announce_error != 0 && report.wanted) {
         snprintf(report.status.error, sizeof(report.status.error), "cannot announce the address on %s: %s",
                  report.status.interface, strerror(k->announce_error));

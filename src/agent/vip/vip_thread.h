@@ -12,7 +12,7 @@ enum { VIP_THREAD_EXIT_MS = 1000 }; /* a process that exits waits so long for it
 struct vip_report {
     uint64_t sequence; /* of the page that this reflects */
     bool wanted;
-    struct vip_status status; /* without the address */
+    struct vip_status status; /* its address is that of the claim */
 };
 
 struct guard_page;

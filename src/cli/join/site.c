@@ -9,6 +9,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/cluster_vip.h"
 #include "pgquorum/config/dynconf.h"
 
 #include <string.h>
@@ -99,12 +100,39 @@ static int check_mode(struct joiner *joiner)
     return 0;
 }
 
-/* Takes --vip, or else the virtual IP of a member in this site. The member that sends its file may be in another site,
- * whose address would not work here. */
+/* The cluster's setting overrides this host's file. That gets a copy, for the first certificate and the command that
+ * starts the agent. `address` may be CLUSTER_VIP_NONE. */
+static int follow_cluster_vip(struct joiner *joiner, const char *address)
+{
+    struct setup *s = &joiner->setup;
+    const json_t *sites = json_object_get(json_object_get(joiner->facts, CLUSTER_VIP_KEY), "sites");
+    const char *given = cli_text(s->cli, "vip"), *option = s->site[0] != '\0' ? " --site " : "";
+    bool none = same_text(address, CLUSTER_VIP_NONE), first_in_site = true;
+
+    if (given != NULL && !same_text(given, address)) {
+        return setup_fail(s, SETUP_UNDECIDED,
+                          "nothing was changed, because the cluster's setting would override --vip. Run this on a "
+                          "member, and repeat the command:\n    pgquorum vip set %s%s%s",
+                          given, option, s->site);
+    }
+    EACH_ITEM(json_object_get(joiner->facts, "members"), member)
+        first_in_site = first_in_site && (member_flag(member, "witness") || !member_is(member, "site", s->site));
+    if (first_in_site && !none && json_given(sites, s->site) == NULL) {
+        setup_warn(s, "this site gets the cluster's virtual IP %s. If it is in another network, run `pgquorum vip set "
+                      "ADDRESS/PREFIX%s%s`, or `pgquorum vip remove%s%s`",
+                   address, option, s->site, option, s->site);
+    }
+    s->own = json_pack("{s:o?}", "vip", none ? NULL : json_pack("{s:s}", "address", address));
+    return 0;
+}
+
+/* Takes the cluster's setting, or --vip, or else the virtual IP of a member in this site. The member that sends its
+ * file may be in another site, whose address would not work here. */
 static int choose_vip(struct joiner *joiner)
 {
     struct setup *s = &joiner->setup;
     const char *vip = cli_text(s->cli, "vip");
+    const char *of_cluster = cluster_vip_of_site(json_object_get(joiner->facts, CLUSTER_VIP_KEY), s->site);
     bool elsewhere = false, known = false;
 
     EACH_ITEM(json_object_get(joiner->facts, "members"), member) {
@@ -117,8 +145,11 @@ static int choose_vip(struct joiner *joiner)
     }
     if (s->witness)
         return cli_flag(s->cli, "vip") ? setup_fail(s, SETUP_USAGE, "--vip: a witness has no virtual IP") : 0;
+    if (of_cluster != NULL)
+        return follow_cluster_vip(joiner, of_cluster);
     if (vip == NULL && elsewhere)
-        setup_warn(s, "this site has no virtual IP; --vip, or vip.address in %s, gives it one", s->file);
+        setup_warn(s, "this site has no virtual IP; `pgquorum vip set ADDRESS/PREFIX --site '%s'` gives it one",
+                   s->site);
     /* Without an address this yields "vip": null, which overrides the other site's section. */
     if (vip != NULL || elsewhere)
         s->own = json_pack("{s:o?}", "vip", json_pack("{s:s}", "address", vip));

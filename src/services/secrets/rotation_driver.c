@@ -62,16 +62,23 @@ static void add_host(json_t *names, const char *address)
         json_array_append_new(names, json_string(host));
 }
 
-static json_t *own_names(const struct config *config)
+/* The virtual IP of the file counts even if the cluster overrides it, and the cluster's only if the log is `current`.
+ * Otherwise each start would issue a certificate for an outdated address. */
+static json_t *own_names(const struct agent *agent, bool current)
 {
+    const struct config *config = agent_config(agent);
     const char *vip = config->vip.address;
+    struct vip_address used = agent_vip(agent);
     json_t *names = json_array();
+    char text[VIP_TEXT_LEN];
 
     add_host(names, config->restapi.connect_address);
     if (!config->witness)
         add_host(names, config->postgresql.connect_address);
     if (!config->witness && vip != NULL)
         json_array_append_new(names, json_stringn(vip, strcspn(vip, "/")));
+    if (current && used.family != 0 && memcmp(used.bytes, config->vip.parsed.bytes, sizeof(used.bytes)) != 0)
+        json_array_append_new(names, json_string(vip_address_text(&used, text)));
     return names;
 }
 
@@ -129,14 +136,16 @@ static void task_done(struct work *work)
 static void run_task(struct rotation_driver *k, bool current, bool rotating, uint64_t now_ms)
 {
     const struct config *config = agent_config(k->store->agent);
-    json_auto_t *stages = wanted_stages(k, true), *pem = NULL;
+    json_auto_t *stages = wanted_stages(k, true), *pem = NULL, *names = own_names(k->store->agent, current);
     json_auto_t *installed = installed_plan(k->store, &k->binding, current, &pem);
     bool staged = json_object_size(stages) > 0 || (installed && !json_equal(installed, installed_state(config)));
     /* Without a majority, the last task could not know the installed certificate, and so has not checked its file. */
     bool pem_unchecked = pem != NULL && !k->had_pem;
+    bool renamed = current && !json_equal(names, k->names);
 
-    if (k->working || (now_ms < k->task_ms && !(k->settled && (staged || pem_unchecked))))
+    if (k->working || (now_ms < k->task_ms && !(k->settled && (staged || pem_unchecked || renamed))))
         return;
+    json_replace(&k->names, json_deep_copy(names));
     k->had_pem = pem != NULL;
     k->task_ms = now_ms + TASK_EVERY_MS;
     k->settled = !rotating && !staged && installed == NULL && managed_authority_path(config->document, NULL) == NULL;
@@ -151,7 +160,7 @@ static void run_task(struct rotation_driver *k, bool current, bool rotating, uin
                                     .obsolete = take_obsolete(k->store, stages, installed),
                                     .installed = json_incref(installed),
                                     .pem = json_incref(pem),
-                                    .names = own_names(config),
+                                    .names = json_incref(names),
                                     .delivery = k->delivery};
     k->delivery = NULL;
     k->working = true;
@@ -313,7 +322,7 @@ static void publish(struct rotation_driver *k, const struct state_procedure *p, 
     if (k->authority != NULL && !k->foreign && (p != NULL || config->witness))
         json_add(report, "trust", json_integer((json_int_t)trust_checksum(k->authority)));
     if (k->authority != NULL && config->witness) {
-        json_add(report, "names", own_names(config));
+        json_add(report, "names", own_names(k->store->agent, false));
         json_add_true(report, "unfit", k->unfit);
     }
     json_add(report, INSTALLED, installed_report(k->store->agent));
@@ -361,6 +370,7 @@ void rotation_driver_run(struct rotation_driver *k, uint64_t now_ms)
 void rotation_driver_close(struct rotation_driver *k)
 {
     json_decref(k->authority);
+    json_decref(k->names);
     json_decref(k->delivery);
     json_decref(k->want);
 }

@@ -25,6 +25,7 @@ struct rotation_driver {
     bool had_pem;        /* the last task was given this member's installed certificate */
     bool unfit, foreign; /* these and `authority` are the results of the last task */
     json_t *authority;
+    json_t *names;      /* that the last task was given for the certificate */
     json_t *delivery;   /* for the next task */
     uint64_t task_ms;   /* when that is due */
     uint64_t idle_ms;   /* without a rotation, there is nothing to do until then */

@@ -1,0 +1,302 @@
+/* `pgquorum vip` shows, sets and removes the virtual IP of the cluster or of one site (cluster_vip.h). After a change it
+ * asks each member for the result. An address that a member cannot use is withdrawn again, because it would fail at
+ * the next failover. */
+
+#include "cli/internal.h"
+#include "os/clock.h"
+#include "pgquorum/agent/vip.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/text.h"
+#include "pgquorum/base/vip_address.h"
+#include "pgquorum/config/cluster_vip.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define SINCE_VERSION "0.6.0"
+
+enum { POLL_MS = 100,
+       MEMBER_WAIT_MS = 15000 };
+
+struct request {
+    const char *site; /* NULL: all members */
+    bool force;
+    struct vip_address parsed;
+    char host[VIP_TEXT_LEN];   /* the address without its prefix length; "" to remove it */
+    char wanted[VIP_TEXT_LEN]; /* with it, as the members report it; likewise */
+    json_t *members;           /* the database hosts that are concerned, the leader first */
+    json_t *before, *after;    /* the section of the dynamic configuration */
+};
+
+static void request_close(struct request *r)
+{
+    json_decref(r->members);
+    json_decref(r->before);
+    json_decref(r->after);
+}
+
+static const char *vip_text(const json_t *member, const char *key)
+{
+    return member_text(json_object_get(member, "vip"), key);
+}
+
+static bool holds_vip(const json_t *member)
+{
+    return member_flag(json_object_get(member, "vip"), "held");
+}
+
+static void print_member(const struct cli *cli, const json_t *member)
+{
+    const char *name = member_text(member, "name"), *address = vip_text(member, "address");
+
+    if (member_is(member, "state", "unreachable"))
+        cli_say(cli, "  %s does not answer", name);
+    else if (address[0] == '\0')
+        cli_say(cli, "  %s has no virtual IP", name);
+    else if (vip_text(member, "error")[0] != '\0')
+        cli_say(cli, "  %s cannot use the virtual IP: %s", name, vip_text(member, "error"));
+    else
+        cli_say(cli, "  %s %s %s on %s", name, holds_vip(member) ? "has" : "is ready to take", address,
+                vip_text(member, "interface"));
+}
+
+static int show(struct cli *cli)
+{
+    cluster_auto c = {0};
+    int rv = cluster_find(cli, NULL, &c);
+
+    if (rv != 0)
+        return rv;
+    cluster_say_quorum(cli, &c);
+    EACH_ITEM(cluster_members(&c), member) {
+        if (!member_is(member, "role", "witness"))
+            print_member(cli, member);
+    }
+    return 0;
+}
+
+/* ---- before the change ---- */
+
+static int choose_members(const struct cli *cli, const struct cluster *c, struct request *r)
+{
+    EACH_ITEM(cluster_members(c), member) {
+        const char *name = member_text(member, "name"), *site = member_text(member, "site");
+        const char *version = member_text(json_object_get(member, "pgquorum"), "version");
+        const json_t *other = json_array_get(r->members, 0);
+
+        if (member_is(member, "role", "witness") || (r->site != NULL && !same_text(site, r->site)))
+            continue;
+        if (strverscmp(version, SINCE_VERSION) < 0) {
+            return cli_error(cli, "%s does not run pgquorum " SINCE_VERSION " yet, and would ignore the change. Upgrade "
+                                  "it, or edit vip.address in the file of each database host",
+                             name);
+        }
+        if (other != NULL && r->host[0] != '\0' && !same_text(member_text(other, "site"), site)) {
+            return cli_usage_error(cli, "%s and %s are in different sites, and each site has its own virtual IP; add "
+                                        "--site NAME",
+                                   member_text(other, "name"), name);
+        }
+        json_array_insert(r->members, member_is_leader(member) ? 0 : json_array_size(r->members), member);
+    }
+    return 0;
+}
+
+static int check_address(const struct cli *cli, const struct cluster *c, const struct request *r)
+{
+    char owner[VIP_TEXT_LEN] = "";
+    bool ours = false;
+    uint64_t port = 0;
+
+    EACH_ITEM(cluster_members(c), member) {
+        const char *address = vip_text(member, "address");
+
+        if (member_is(member, "host", r->host))
+            return cli_error(cli, "%s is the address of %s; choose an unused one", r->host, member_text(member, "name"));
+        ours = ours || (starts_with(address, r->host) && address[strlen(r->host)] == '/');
+    }
+    EACH_ITEM(r->members, member) {
+        uint64_t own = member_count(member, "port");
+
+        if (own != 0 && port != 0 && own != port)
+            return cli_error(cli, "a virtual IP needs the same PostgreSQL port on every host; see `pgquorum list`");
+        port = own != 0 ? own : port;
+    }
+    /* Only root can probe, and only in this host's subnets. The leader does so too before it takes the address. */
+    if (!ours)
+        (void)vip_probe(&r->parsed, owner);
+    if (owner[0] != '\0')
+        return cli_error(cli, "another machine (%s) has %s; choose an unused address", owner, r->host);
+    return 0;
+}
+
+/* Asks before an address that clients may be using goes away. */
+static int confirm_loss(const struct cli *cli, const struct request *r)
+{
+    bool sure = r->force;
+
+    EACH_ITEM(r->members, member) {
+        const char *address = vip_text(member, "address");
+
+        if (address[0] == '\0' || same_text(address, r->wanted))
+            continue;
+        cli_say(cli, "Clients of %.*s will lose their connections, and need a new connection string.",
+                (int)strcspn(address, "/"), address);
+        if (!sure && prompt_confirm(cli, &sure, "%s the virtual IP?", r->host[0] != '\0' ? "Change" : "Remove") != 0)
+            return 1;
+        return sure ? 0 : cli_error(cli, "nothing was changed");
+    }
+    return 0;
+}
+
+/* A removal is stored too, because the members' files may name an address, as they do after `init --vip`. */
+static json_t *new_section(const struct request *r)
+{
+    const char *entry = r->wanted[0] != '\0' ? r->wanted : CLUSTER_VIP_NONE;
+    json_t *section = r->before != NULL ? json_deep_copy(r->before) : json_object();
+    json_auto_t *sites = json_object();
+
+    json_object_update(sites, json_object_get(section, "sites"));
+    if (r->site != NULL) {
+        json_object_set_new(sites, r->site, json_string(entry));
+    } else {
+        json_object_set_new(section, "address", json_string(entry));
+        EACH_ITEM(r->members, member)
+            json_object_del(sites, member_text(member, "site"));
+    }
+    if (json_object_size(sites) > 0)
+        json_object_set(section, "sites", sites);
+    else
+        json_object_del(section, "sites");
+    return section;
+}
+
+static int store(const struct cli *cli, const struct cluster *c, json_t *config, void *ctx)
+{
+    struct request *r = ctx;
+    int rv = choose_members(cli, c, r);
+
+    if (rv == 0 && r->host[0] != '\0')
+        rv = check_address(cli, c, r);
+    if (rv == 0)
+        rv = confirm_loss(cli, r);
+    if (rv != 0)
+        return rv;
+    r->before = json_deep_copy(json_given(config, CLUSTER_VIP_KEY));
+    r->after = new_section(r);
+    json_object_set(config, CLUSTER_VIP_KEY, r->after);
+    return 0;
+}
+
+/* ---- after the change ---- */
+
+static int withdraw(const struct cli *cli, const struct cluster *c, json_t *config, void *ctx)
+{
+    const struct request *r = ctx;
+
+    (void)c;
+    if (!json_equal(json_object_get(config, CLUSTER_VIP_KEY), r->after))
+        return cli_error(cli, "somebody else has changed the virtual IP meanwhile; see `pgquorum vip`");
+    if (r->before != NULL)
+        json_object_set(config, CLUSTER_VIP_KEY, r->before);
+    else
+        json_object_del(config, CLUSTER_VIP_KEY);
+    return 0;
+}
+
+/* A leader that finds the new address in use keeps the former one, and names the new one in its error. */
+static bool has_failed(const struct request *r, const json_t *member)
+{
+    const char *error = vip_text(member, "error");
+    char taken[2 * VIP_TEXT_LEN];
+
+    snprintf(taken, sizeof(taken), " has %s;", r->host);
+    return error[0] != '\0' && (same_text(vip_text(member, "address"), r->wanted) || strstr(error, taken) != NULL);
+}
+
+static bool has_succeeded(const struct request *r, const json_t *member)
+{
+    bool serves = member_is_leader(member) && member_is(member, "state", "running");
+
+    if (!same_text(vip_text(member, "address"), r->wanted))
+        return false;
+    return r->wanted[0] == '\0' || (vip_text(member, "interface")[0] != '\0' && holds_vip(member) == serves);
+}
+
+/* Returns the member's own row of /cluster once that shows a result, or NULL. */
+static json_t *await_result(const struct cli *cli, const struct request *r, const json_t *member)
+{
+    uint64_t until_ms = monotonic_ms() + MEMBER_WAIT_MS;
+
+    while (!member_is(member, "state", "unreachable") && monotonic_ms() < until_ms) {
+        cluster_auto seen = {.document = member_get_json(cli, member, "/cluster")};
+        const json_t *own = cluster_member(&seen, member_text(member, "name"));
+
+        if (own == NULL)
+            break;
+        if (has_failed(r, own) || has_succeeded(r, own))
+            return json_deep_copy(own);
+        cli_sleep_ms(POLL_MS);
+    }
+    return NULL;
+}
+
+/* Prints the members' results. Returns false at the first that cannot use the address. */
+static bool follow_members(const struct cli *cli, const struct request *r)
+{
+    EACH_ITEM(r->members, member) {
+        json_auto_t *result = await_result(cli, r, member);
+
+        if (result == NULL) {
+            cli_say(cli, "  %s has not confirmed the change. It gets it when it is back; check with `pgquorum vip`",
+                    member_text(member, "name"));
+            continue;
+        }
+        print_member(cli, result);
+        if (has_failed(r, result))
+            return false;
+    }
+    return true;
+}
+
+static int change(struct cli *cli, struct request *r)
+{
+    int rv = config_change(cli, store, r);
+
+    if (rv != 0)
+        return rv;
+    if (follow_members(cli, r)) {
+        if (json_array_size(r->members) == 0)
+            cli_say(cli, "The site %s has no database host yet. The setting applies to those that join it.", r->site);
+        else if (r->host[0] != '\0')
+            cli_say(cli, "For a connection string, run: pgquorum dsn -f uri --via vip");
+        return 0;
+    }
+    if (json_equal(r->before, r->after))
+        return cli_error(cli, "the virtual IP is set, but does not work on every member");
+    rv = config_change(cli, withdraw, r);
+    return rv != 0 ? rv : cli_error(cli, "the change was undone. Remove that cause, and repeat the command");
+}
+
+int vip_verb(struct cli *cli)
+{
+    __attribute__((cleanup(request_close))) struct request r = {
+        .site = cli_text(cli, "site"), .force = cli_flag(cli, "force"), .members = json_array()};
+    const struct cli_args *args = &cli->args;
+    json_auto_t *quoted = json_string(r.site); /* NULL unless it is UTF-8 */
+    const char *expected;
+
+    if (args->texts_nr == 0 && r.site == NULL)
+        return show(cli);
+    if (r.site != NULL && (strlen(r.site) >= NAME_LEN || quoted == NULL))
+        return cli_usage_error(cli, "--site: expected the name of a site");
+    if (args->texts_nr == 1 && same_text(args->texts[0], "remove"))
+        return change(cli, &r);
+    if (args->texts_nr != 2 || !same_text(args->texts[0], "set"))
+        return cli_usage_error(cli, "expected `vip set ADDRESS/PREFIX` or `vip remove`");
+    expected = vip_address_parse(args->texts[1], &r.parsed);
+    if (expected != NULL)
+        return cli_usage_error(cli, "expected %s, not '%s'", expected, args->texts[1]);
+    vip_address_text(&r.parsed, r.host);
+    vip_address_with_prefix(&r.parsed, r.wanted);
+    return change(cli, &r);
+}

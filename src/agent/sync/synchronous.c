@@ -317,11 +317,12 @@ static bool expects_standby(struct agent *a, const struct ha_view *v, const stru
 {
     const struct ha_peer *peer = ha_view_peer(v, s->record->standbys[0]);
 
-    for (unsigned i = 0; peer != NULL && i < s->peers_nr; i++) {
-        if (s->peers[i].usable && strcmp(s->peers[i].name, peer->name) == 0)
-            a->sync.expected_ms = 0;
-    }
-    return v->now_ms < a->sync.expected_ms && peer != NULL && peer->fresh;
+    if (peer == NULL)
+        return false;
+    /* view_expected() lists it before it streams, without a position. */
+    if (peer->sync_usable && ANY_OF(s->peers, s->peers_nr, p, strcmp(p->name, peer->name) == 0 && p->flush_lsn != 0))
+        a->sync.expected_ms = 0;
+    return v->now_ms < a->sync.expected_ms && peer->fresh;
 }
 
 void agent_observe_sync(struct agent *a, struct ha_view *v)

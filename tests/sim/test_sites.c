@@ -348,6 +348,29 @@ static void test_host_is_lost(void **unused)
     }
 }
 
+/* Much of its WAL is unsent, so the primary is started again. Its first commits wait for the other site (S82). */
+static void test_primary_recovers_in_place(void **unused)
+{
+    (void)unused;
+    for (enum sync_mode mode = SYNC_ON; mode <= SYNC_QUORUM; mode++) {
+        struct sim_node *primary = start(650 + mode, "eeww-", SITES_SYNCHRONOUS, mode, false);
+
+        two_sites = true;
+        for (unsigned i = 0; i < sim.nodes_nr; i++)
+            sim.nodes[i].pg.link_rate = 1000;
+        assert_true(sim_pg_burst(&primary->pg, 64 << 20));
+        run(500);
+        sim_kill_postgres(primary);
+        run(100);
+        for (unsigned i = 0; i < sim.nodes_nr; i++)
+            sim.nodes[i].pg.link_rate = 0;
+        run(FAILOVER_MS);
+        assert_ptr_equal(sim_primary(&sim), primary);
+        assert_true(commits_flow());
+        finish();
+    }
+}
+
 /* The standby in the primary's site takes over: the other site has more WAL, but no further commit (S84). */
 static void test_home_has_less_wal(void **unused)
 {
@@ -555,6 +578,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_site_is_lost),
         cmocka_unit_test(test_link_is_lost),
         cmocka_unit_test(test_host_is_lost),
+        cmocka_unit_test(test_primary_recovers_in_place),
         cmocka_unit_test(test_home_has_less_wal),
         cmocka_unit_test(test_home_lacks_commits),
         cmocka_unit_test(test_there_and_back),

@@ -27,6 +27,7 @@ add_library(cli STATIC
   client/haproxy.c
   client/member_args.c
   client/members.c
+  client/outdated.c
   client/request.c
   client/request_local.c
   client/room.c
@@ -49,6 +50,7 @@ add_library(cli STATIC
   container/scale.c
   container/secret.c
   container/variables.c
+  control/certificate_clients.c
   control/certificate_files.c
   control/certificate_verb.c
   control/members_verbs.c

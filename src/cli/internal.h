@@ -230,6 +230,7 @@ void cluster_print(const struct cli *cli, const struct cluster *c, enum format f
 
 /* ---- questions (prompt.c): 0, or 1 after "Aborted!" ---- */
 
+bool prompt_possible(const struct cli *cli); /* a person sees the question, and can answer */
 int prompt_text(const struct cli *cli, const char *question, const char *fallback, char *ret,
                 size_t len);
 int prompt_confirm(const struct cli *cli, bool *ret, const char *fmt, ...)

@@ -66,6 +66,7 @@ static const struct cli_option scrub_options[] = {
 
 static const struct cli_option certificate_options[] = {
     {0, "name", "NAME", "install: clients reach every member by this name or address, so all present this certificate"},
+    FORCE_OPTION,
     OPTIONS_END,
 };
 static const struct cli_option rotate_options[] = {

@@ -12,11 +12,14 @@
 #define MANAGED_FILE "managed.json"
 #define MANAGED_PEM "server.pem"      /* a reissued certificate with its key, so that one rename replaces both */
 #define MANAGED_INSTALLED "installed" /* the group of `pgquorum certificate`, which lies over the others */
+/* In SECRETS_DIR: every authority that a client needs today. The agent keeps it current, and never reads it. */
+#define CLIENTS_CA_CERT "clients-ca.crt"
 #define SUPERUSER_KEY(leaf) "postgresql.authentication.superuser." leaf
 #define REPLICATION_KEY(leaf) "postgresql.authentication.replication." leaf
 
 /* This key of the dynamic configuration is the ID of a secret (secrets.h) with a list of the operator's certificates:
- * "pem" (chain and key), "root", "names", "expires" in Unix time, and "shared" if it is for every member. */
+ * "pem" (chain and key), "root", "names", "expires" in Unix time, and "shared" if it is for every member. From
+ * 0.6.0 a shared one also has the "name" by which clients reach them. */
 #define INSTALLED "certificate"
 
 /* Reads MANAGED_FILE; this blocks. Returns an empty object if there is no file, or NULL with errno. */

@@ -37,6 +37,18 @@ const char *cluster_vip(const struct cluster *c)
     return site_vip(c, NULL);
 }
 
+size_t cluster_vips_nr(const struct cluster *c)
+{
+    json_auto_t *addresses = json_object();
+
+    EACH_ITEM(cluster_members(c), member) {
+        const char *address = site_vip(c, member_text(member, "site"));
+
+        json_add_true(addresses, address, address[0] != '\0');
+    }
+    return json_object_size(addresses);
+}
+
 /* Whether the members require TLS of each other. A witness, or a host outside the cluster, sees that only in pg_hba. */
 bool cluster_uses_tls(const struct cli *cli, const struct cluster *c)
 {

@@ -23,6 +23,8 @@ struct connection {
 
 /* Returns the virtual IP with its prefix length, or "" if the cluster has none that works. */
 const char *cluster_vip(const struct cluster *c);
+/* How many working virtual IPs it has. Each site may have its own. */
+size_t cluster_vips_nr(const struct cluster *c);
 bool cluster_uses_tls(const struct cli *cli, const struct cluster *c);
 /* 0 if the member has no PgBouncer of its own. */
 int pooler_port(const json_t *member);

@@ -139,7 +139,10 @@ static const char *add_checked(const char *name, X509 *cert, EVP_PKEY *key, STAC
                X509_check_host(cert, name, 0, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, NULL) != 1) {
         flaw = "the name of --name is not among its subject alternative names";
     } else if (json_array_append_new(list, describe_chain(X509_STORE_CTX_get0_chain(check), given, key)) == 0) {
-        json_add_true(json_array_get(list, json_array_size(list) - 1), "shared", name != NULL);
+        json_t *entry = json_array_get(list, json_array_size(list) - 1);
+
+        json_add_true(entry, "shared", name != NULL);
+        json_add_text(entry, "name", name);
     }
     X509_STORE_CTX_free(check);
     X509_STORE_free(roots);

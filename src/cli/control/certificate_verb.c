@@ -1,6 +1,7 @@
 /* `certificate`: hands the operator's certificates to this host's agent, names them in the dynamic configuration, and
  * asks each server what it presents. services/secrets/installed.h has the members' part. */
 
+#include "certificate_clients.h"
 #include "certificate_files.h"
 #include "cli/client/connection.h"
 #include "cli/client/request.h"
@@ -288,6 +289,8 @@ int certificate_verb(struct cli *cli)
     rv = cluster_need_quorum(cli, &c);
     if (rv == 0 && install)
         rv = make_list(cli, &c, former, list);
+    if (rv == 0)
+        rv = certificate_prepare_clients(cli, &c, former, list);
     if (rv != 0)
         return rv;
     change.former = former;
@@ -297,5 +300,7 @@ int certificate_verb(struct cli *cli)
         return rv;
     cli_say(cli, "A member that is down follows when it returns. Clients and standby clusters that verify the server "
                  "must trust the root of these issuers.");
+    if (install)
+        cli_say(cli, "It is in %s/" SECRETS_DIR "/" CLIENTS_CA_CERT ".", cli->config->raft.data_dir);
     return 0;
 }

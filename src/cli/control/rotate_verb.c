@@ -163,6 +163,14 @@ static int confirm(const struct cli *cli, const struct cluster *c, const bool pa
         cli_say(cli, "Warning: this cuts off any standby cluster that follows this one, until you give it the new "
                      "roles and authority; see docs/standby-cluster.md#after-a-rotation");
     }
+    if (parts[PART_AUTHORITY] && cli_flag(cli, "finish")) {
+        cli_say(cli, "Warning: clients that verify the server by the old authority are locked out, unless they have "
+                     "today's %s/" SECRETS_DIR "/" CLIENTS_CA_CERT ".",
+                cli->config->raft.data_dir);
+    } else if (parts[PART_AUTHORITY] && cli_flag(cli, "now")) {
+        cli_say(cli, "Warning: --now locks out clients that verify the server by the old authority, until you give "
+                     "them the new one.");
+    }
     if (cli_flag(cli, "force"))
         return 0;
     cli_say(cli, "These members get the new secrets. Remove first any that you do not know:");
@@ -184,7 +192,7 @@ static void conclude(const struct cli *cli, const struct cluster *c, const json_
 
         if (part == PART_AUTHORITY && json_given(arguments, "trust_only") != NULL) {
             cli_say(cli, "Not rotated yet: authority. The members trust a new one, but still use the old one. Give "
-                         "clients that verify the server %s/" SECRETS_DIR "/" CLUSTER_CA_CERT ", which has both, then "
+                         "clients that verify the server %s/" SECRETS_DIR "/" CLIENTS_CA_CERT ", which has both, then "
                          "run `pgquorum rotate --finish`.",
                     state_dir);
         } else if (member_text(arguments, rotation_parts[part])[0] != '\0') {
@@ -202,7 +210,7 @@ static void conclude(const struct cli *cli, const struct cluster *c, const json_
                 member_is(arguments, "backups", backup.authority) ? "Rotated" : "Not rotated");
     }
     if (member_text(arguments, "authority")[0] != '\0' && json_given(arguments, "trust_only") == NULL)
-        cli_say(cli, "Clients should now trust only %s/" SECRETS_DIR "/" CLUSTER_CA_CERT ".", state_dir);
+        cli_say(cli, "Clients should now trust only %s/" SECRETS_DIR "/" CLIENTS_CA_CERT ".", state_dir);
     if (json_given(json_object_get(c->state, "config"), INSTALLED) != NULL)
         cli_say(cli, "Clients of the database go on seeing the certificates that you have installed.");
     if (cli->config->pgbouncer.manage_access)

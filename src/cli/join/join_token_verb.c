@@ -4,6 +4,7 @@
  * host, and no other, get the secrets again. Once the configuration file exists, the token is no longer needed. */
 #include "joiner.h"
 
+#include "cli/client/outdated.h"
 #include "cli/internal.h"
 #include "cli/reset/reset.h"
 #include "cli/setup/private.h"
@@ -354,11 +355,23 @@ static int check_same_cluster(struct joiner *joiner)
                       config->scope, joiner->setup.file);
 }
 
+static void say_outdated(const struct setup *setup)
+{
+    cluster_auto c = {.document = setup->running ? setup_get(setup, "/cluster") : NULL};
+    const char *replaced = cli_text(setup->cli, "replace");
+    char removed[CLI_TEXT_LEN];
+
+    if (replaced != NULL)
+        snprintf(removed, sizeof(removed), "the former address of %s", replaced);
+    outdated_say(setup->cli->io.err, &c, setup->witness ? NULL : setup->address, replaced != NULL ? removed : NULL);
+}
+
 int join_by_token(struct cli *cli)
 {
     struct joiner joiner = {0};
     struct setup *setup = &joiner.setup;
     int rv = setup_open(setup, cli, "join");
+    bool configured;
 
     if (rv == 0)
         rv = setup_check_names(setup, "");
@@ -368,7 +381,8 @@ int join_by_token(struct cli *cli)
         rv = setup->resumed && reset_standing(setup) != STANDING_REMOVED ? check_same_cluster(&joiner)
                                                                          : configure(&joiner);
     }
-    if (rv == 0) {
+    configured = rv == 0;
+    if (configured) {
         attempt_remove(setup);
         rv = setup_start(setup);
     }
@@ -381,6 +395,8 @@ int join_by_token(struct cli *cli)
             application_show(setup, NULL);
         }
     }
+    if (configured) /* the agent goes on joining, also if this command has stopped waiting */
+        say_outdated(setup);
     json_decref(joiner.facts);
     return setup_close(setup, rv);
 }

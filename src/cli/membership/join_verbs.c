@@ -1,3 +1,4 @@
+#include "cli/client/outdated.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
 #include "cli/join/joiner.h"
@@ -105,6 +106,9 @@ int join_verb(struct cli *cli)
                               "the file with -c");
     while ((rv = join_look(&f, base)) < 0)
         cli_sleep_ms(FOLLOW_MS);
+    fflush(cli->io.out);
+    if (rv == 0)
+        outdated_say(cli->io.err, NULL, cli->config->postgresql.connect_address, NULL);
     return rv;
 }
 
@@ -160,8 +164,10 @@ static int replace_start(struct cli *cli, const struct cluster *c, const char *o
         return rv;
     snprintf(body, sizeof(body), "{\"old\": \"%s\", \"new\": \"%s\"}", old_name, new_name);
     rv = replace_call(cli, c, "POST", body);
-    if (rv == 0)
+    if (rv == 0) {
         removal_warn(cli, c, old_name);
+        outdated_say(cli->io.err, c, outdated_host(c, new_name), outdated_host(c, old_name));
+    }
     return rv == 0 && cli_flag(cli, "wait") ? replace_follow(cli, c->name, old_name) : rv;
 }
 

@@ -1,5 +1,6 @@
 #include "local.h"
 
+#include "cli/client/outdated.h"
 #include "pgquorum/raft/peer.h"
 #include "pgquorum/raft/recovery.h"
 #include "pgquorum/base/uv_ports.h"
@@ -115,5 +116,8 @@ int readdress_verb(struct cli *cli)
     else
         rv = agent != 0 ? readdress_running(cli, agent, address) : readdress_stopped(cli, &fs, address);
     ports_fs_close(&fs);
+    fflush(cli->io.out);
+    if (rv == 0 && cli->config->postgresql.connect_address != NULL)
+        outdated_say(cli->io.err, NULL, cli->config->postgresql.connect_address, "a former address of this host");
     return rv;
 }

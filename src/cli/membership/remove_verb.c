@@ -1,3 +1,4 @@
+#include "cli/client/outdated.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
 #include "pgquorum/config/backup.h"
@@ -40,8 +41,10 @@ static int remove_member(const struct cli *cli, const struct cluster *c, const c
         return 1;
     cli_say(cli, "%s: %s", call.status == 200 ? "Success" : (call.status == 202 ? "Not yet" : "Failed"),
             buf_cstr(&call.answer));
-    if (call.status == 200 || call.status == 202)
+    if (call.status == 200 || call.status == 202) {
         removal_warn(cli, c, name);
+        outdated_say(cli->io.err, c, NULL, outdated_host(c, name));
+    }
     return call.status != 200; /* whoever stops the node behind us must not take a vote away that is needed */
 }
 

@@ -339,7 +339,7 @@ int setup_open(struct setup *s, struct cli *cli, const char *command)
         rv = find_account(s);
     if (rv != 0)
         return rv;
-    s->interactive = !s->json && cli->terminal && fileno(cli->io.in) >= 0 && isatty(fileno(cli->io.in));
+    s->interactive = !s->json && prompt_possible(cli);
     return inspect_file(s);
 }
 

@@ -3,6 +3,12 @@
 #include <stdarg.h>
 #include <string.h>
 #include <strings.h>
+#include <unistd.h>
+
+bool prompt_possible(const struct cli *cli)
+{
+    return cli->terminal && fileno(cli->io.in) >= 0 && isatty(fileno(cli->io.in));
+}
 
 /* One line without its end. 0, or 1 after "Aborted!". */
 static int line_read(const struct cli *cli, char *ret, size_t len)

@@ -25,25 +25,32 @@ static void set_text(struct managed_task *m, json_t *managed, const char *key, c
     managed_set(managed, m->written, key, json_string(text));
 }
 
-/* Writes the file if it differs. */
-static void store(struct managed_task *m, const char *name, const char *first, const char *second)
+/* Writes the file if it differs, and returns whether it did differ. */
+static bool write_changed(struct managed_task *m, const char *name, const char *first, const char *second)
 {
     char path[PG_PATH_LEN], *before, *text;
+    bool differs;
 
     snprintf(path, sizeof(path), "%s/" SECRETS_DIR "/%s", m->state_dir, name);
     if (m->job.err != 0)
-        return;
+        return false;
     if (first == NULL || asprintf(&text, "%s%s", first, second) < 0) {
         m->job.err = file_failed(&m->job, "write", path);
-        return;
+        return false;
     }
     before = file_read(path, NULL);
-    if (before == NULL || strcmp(before, text) != 0) {
+    differs = before == NULL || strcmp(before, text) != 0;
+    if (differs)
         m->job.err = secret_file_write(&m->job, m->state_dir, name, text);
-        m->reload = true;
-    }
     free(before);
     free(text);
+    return differs;
+}
+
+/* The same for a file that the agent has to load. */
+static void store(struct managed_task *m, const char *name, const char *first, const char *second)
+{
+    m->reload |= write_changed(m, name, first, second);
 }
 
 static void store_managed(struct managed_task *m, const json_t *managed)
@@ -352,6 +359,30 @@ static void keep_installed(struct managed_task *m, json_t *managed)
     managed_install(managed, m->written, m->installed, values);
 }
 
+static void delete_file(const struct managed_task *m, const char *name)
+{
+    char path[PG_PATH_LEN];
+
+    snprintf(path, sizeof(path), "%s/" SECRETS_DIR "/%s", m->state_dir, name);
+    (void)unlink(path);
+}
+
+/* The cluster's own authority stays in the file beside installed roots, because the API uses it, and so does a member
+ * for which no certificate is installed. */
+static void keep_clients_file(struct managed_task *m)
+{
+    const char *path = managed_authority_path(m->document, NULL);
+    text_auto *own = path != NULL ? file_read(path, NULL) : NULL;
+    buf_auto roots = {.max = FILE_LEN_MAX};
+
+    EACH_KEY(json_object_get(m->installed, "roots"), root)
+        buf_printf(&roots, "\n%s", root);
+    if (own == NULL && roots.len == 0)
+        delete_file(m, CLIENTS_CA_CERT);
+    else
+        (void)write_changed(m, CLIENTS_CA_CERT, own != NULL ? own : "", buf_cstr(&roots));
+}
+
 /* ---- the task ---- */
 
 /* The order makes a crash harmless: a stage is durable before the files that follow from it are written, and a file is
@@ -371,14 +402,8 @@ static void update(struct managed_task *m, json_t *managed)
     if (m->installed != NULL)
         keep_installed(m, managed);
     store_managed(m, managed);
-}
-
-static void delete_file(const struct managed_task *m, const char *name)
-{
-    char path[PG_PATH_LEN];
-
-    snprintf(path, sizeof(path), "%s/" SECRETS_DIR "/%s", m->state_dir, name);
-    (void)unlink(path);
+    if (!m->witness)
+        keep_clients_file(m);
 }
 
 void managed_task_run(struct managed_task *m)

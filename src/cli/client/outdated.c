@@ -1,0 +1,29 @@
+#include "outdated.h"
+
+#include "connection.h"
+#include "pgquorum/base/json.h"
+
+void outdated_say(FILE *out, const struct cluster *c, const char *added, const char *removed)
+{
+    if (added == NULL && removed == NULL)
+        return;
+    fputs("\nOutdated now: connection strings that name members, also their PgBouncers, and files of "
+          "`pgquorum dsn -f haproxy`,\n",
+          out);
+    if (added != NULL)
+        fprintf(out, "  - if they lack %s. They work until it becomes the primary, and then find none.\n", added);
+    if (removed != NULL)
+        fprintf(out, "  - if they have %s. Logins may wait for that host, or read old data there.\n", removed);
+    fputs("Print them again with `pgquorum dsn`, give them to the applications, and reload HAProxy.\n", out);
+    if (c != NULL && cluster_vips_nr(c) == 1)
+        fputs("Strings with the virtual IP stay valid.\n", out);
+}
+
+const char *outdated_host(const struct cluster *c, const char *name)
+{
+    const json_t *member = cluster_member(c, name);
+
+    if (member_is(member, "role", "witness"))
+        return NULL;
+    return member_text(member, "host")[0] != '\0' ? member_text(member, "host") : name;
+}

@@ -36,6 +36,7 @@ TOOLS = {
     "minio": Tool("minio-server", "PGQUORUM_TEST_MINIO", "{cache}/minio/bin/minio"),
     "actionlint": Tool("actionlint", "PGQUORUM_TEST_ACTIONLINT", "{cache}/actionlint"),
     "node-postgres": Tool("", "PGQUORUM_TEST_NODE_MODULES", "{cache}/node-postgres"),
+    "drivers": Tool("", "PGQUORUM_TEST_DRIVERS", "{cache}/drivers"),
     "haproxy13": Tool("", "PGQUORUM_TEST_HAPROXY13", "{cache}/haproxy13/haproxy"),
     "kubernetes": Tool(
         "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 kubernetes-helm coredns etcd",

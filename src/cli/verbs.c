@@ -127,10 +127,12 @@ static const struct cli_option show_config_options[] = {
 static const struct cli_option dsn_options[] = {
     ROLE_OPTION,
     {'m', "member", "NAME", "Name of a member"},
-    {'f', "format", "FORMAT", "host (one member); uri, jdbc or node (libpq, pgJDBC, node-postgres); or haproxy"},
-    {0, "via", "ROUTE", "members, vip or pgbouncer; default members, but for node the virtual IP"},
-    {0, "dbname", "NAME", "Database for uri, jdbc and node, default postgres"},
-    {0, "username", "NAME", "User for uri, jdbc and node"},
+    {'f', "format", "FORMAT",
+     "host (one member), plain (one address), uri (libpq), jdbc, go, asyncpg, node (node-postgres), postgres.js "
+     "or haproxy"},
+    {0, "via", "ROUTE", "members, vip or pgbouncer; default the virtual IP, but members for uri and jdbc"},
+    {0, "dbname", "NAME", "Database in the string, default postgres"},
+    {0, "username", "NAME", "User in the string"},
     {0, "answer-timeout", "SECONDS", "jdbc, node: give up on any statement whose answer takes longer"},
     GROUP_OPTION,
     OPTIONS_END,

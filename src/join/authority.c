@@ -230,3 +230,40 @@ json_t *installed_for(const json_t *list, const char *member, const char *host)
     }
     return NULL;
 }
+
+/* Gives `host` the domain under which the entry lists it. False if it does not. */
+static bool complete_name(const json_t *entry, const char *host, char ret[ADDR_LEN])
+{
+    EACH_ITEM(json_object_get(entry, "names"), name) {
+        const char *listed = json_string_value(name);
+
+        if (!name_covers(listed, host))
+            continue;
+        if (!starts_with(listed, "*."))
+            snprintf(ret, ADDR_LEN, "%s", listed);
+        else
+            snprintf(ret, ADDR_LEN, "%s%s", host, strchr(host, '.') == NULL ? listed + 1 : "");
+        return true;
+    }
+    return false;
+}
+
+/* Releases before 0.6.0 have not stored --name, so we take the first name that it can have been. */
+static const char *shared_name(const json_t *entry)
+{
+    if (json_given(entry, "name") != NULL)
+        return member_text(entry, "name");
+    EACH_ITEM(json_object_get(entry, "names"), name) {
+        if (!starts_with(json_string_value(name), "*."))
+            return json_string_value(name);
+    }
+    return NULL;
+}
+
+void installed_name(const json_t *entry, const char *member, const char *host, char ret[ADDR_LEN])
+{
+    if (member_flag(entry, "shared"))
+        snprintf(ret, ADDR_LEN, "%s", shared_name(entry) != NULL ? shared_name(entry) : host);
+    else if (!complete_name(entry, host, ret) && !complete_name(entry, member, ret))
+        snprintf(ret, ADDR_LEN, "%s", host);
+}

@@ -3,6 +3,7 @@
 import datetime
 import json
 import os
+import re
 import signal
 import ssl
 from pathlib import Path
@@ -13,7 +14,7 @@ from lab.features.drivers import LoopbackPooledHost
 from lab.features.findings import in_api
 from lab.features.rotation import presented
 from lab.host import Host, init_cluster, token
-from lab.processes import environment, run, wait_for
+from lab.processes import environment, on_terminal, popen_user, run, wait_for
 from lab.sql import query
 from lab.writer import Writers
 
@@ -91,6 +92,46 @@ def test_install_renew_rotate_and_remove(make_cluster):
     reconnect(cluster)
     assert all(presented(node, node.pg_port, ours(node)) and not codes(node) for node in cluster.nodes)
     wait_for(lambda: not any(keys_kept(node) for node in cluster.nodes), "the end of the keys")
+
+
+def test_clients_are_prepared_first(make_cluster):
+    cluster = init_cluster(make_cluster, size=1, options=["--database", "app"])
+    (node,), company = cluster.nodes, Company(cluster, "company")
+    password = Path(cluster.created["password_file"]).read_text().strip()
+    current = Path(node.raft, "secrets", "clients-ca.crt")
+
+    def typed(*words, answer=None):
+        return on_terminal([cluster.binary, "-c", node.config_path, *words], {"[y/N]": answer or "n"}, cwd="/",
+                           **popen_user())
+
+    def connects(root, mode="verify-full"):
+        uri = cluster.cli("dsn", "-f", "uri", "--dbname=app", "--username=app").stdout.strip()
+        return query(uri, "select 1", password=password, sslmode=mode, sslrootcert=root)
+
+    assert query(cluster.created["plain_uri"], "select 1", password=password)
+    assert "only today's primary" in typed("dsn")[1] and cluster.cli("dsn").stderr == ""
+    install = ("certificate", "install", "--name", SHARED, *company.issue(SHARED))
+    code, screen = typed(*install)
+    both = re.search(r"/\S+\.crt", screen)[0]
+    assert code == 1 and "verify-ca" in screen and "certificate" not in node.rest("/config")[1]
+    assert connects(both) and connects(current)
+
+    assert typed(*install, answer="y")[0] == 0
+    assert connects(both) and connects(current) and connects(company.root)
+    for form in ("plain", "jdbc", "go", "asyncpg", "node", "postgres.js"):
+        assert SHARED in cluster.cli("dsn", "-f", form).stdout
+
+    code, screen = typed("certificate", "install", "--name", SHARED, *company.issue(SHARED))
+    assert code == 0 and "Warning" not in screen
+
+    # Without a terminal it warns and goes on. Only the name changes here.
+    said = cluster.cli("certificate", "install", *company.issue("*.example.org")).stderr
+    assert "verify-ca" in said and ".crt" not in said
+    assert "//n1.example.org:" in cluster.cli("dsn", "-f", "plain").stdout and connects(company.root)
+
+    assert typed("certificate", "remove")[0] == 1 and connects(company.root)
+    assert typed("certificate", "remove", "--force")[0] == 0 and connects(current)
+    wait_for(lambda: company.root.read_text() not in current.read_text(), "the end of the installed root")
 
 
 def test_each_host_its_own_and_expiry(make_cluster):

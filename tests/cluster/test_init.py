@@ -254,7 +254,8 @@ def test_root_works_on_the_raft_directory_as_its_owner(host):
     home, raft = Path("/var/lib/postgresql"), next(Path("/var/lib/pgquorum").iterdir())
     closed = Path("/var/lib/closed")
     closed.mkdir(mode=0o700)
-    assert "The cluster knows" in sh(host.binary, "readdress").stdout
+    said = sh(host.binary, "readdress")
+    assert "The cluster knows" in said.stdout and "Outdated now" in said.stderr
     sh(host.binary, "raft", "inspect")
     link(home / "saved.tmp", closed / "target", "postgres")
     link(home / "link", closed, "postgres")

@@ -5,7 +5,9 @@ import contextlib
 import ctypes
 import functools
 import os
+import pty
 import pwd
+import select
 import signal
 import subprocess
 import time
@@ -103,6 +105,25 @@ def run(command, check=True, limit=120.0, env=None, as_root=False, **kwargs):
     if check and result.returncode != 0:
         raise AssertionError(f"{command} ended with {result.returncode}: {result.stdout}{result.stderr or ''}")
     return result
+
+
+def on_terminal(command, answers, **more):
+    """Types each answer once its question has appeared. An answer may be a function of the screen so far. Returns the
+    exit code and the screen."""
+    master, slave = pty.openpty()
+    process = subprocess.Popen(command, stdin=slave, stdout=slave, stderr=slave, env=environment(), **more)
+    os.close(slave)
+    screen, pending = "", list(answers.items())
+    with open(master, "r+b", buffering=0) as terminal:
+        while select.select([terminal], [], [], 120 * PATIENCE)[0]:
+            try:
+                screen += terminal.read(4096).decode()
+            except OSError:
+                break
+            if pending and pending[0][0] in screen:
+                answer = pending.pop(0)[1]
+                terminal.write(f"{answer(screen) if callable(answer) else answer}\n".encode())
+    return process.wait(10 * PATIENCE), screen
 
 
 def _read(path):

@@ -325,6 +325,8 @@ def a_network_is_allowed(cluster, leader, writers):
 def a_certificate_is_installed(cluster, leader, writers):
     files = Authority(cluster, "company", days=90).issue(SHARED, leader.address)
     with unnoticed(leader, writers):
-        cluster.cli("certificate", "install", "--name", SHARED, *files.values())
+        said = cluster.cli("certificate", "install", "--name", SHARED, *files.values()).stderr
+    assert "locks out clients" in said and f"//{SHARED}:" in cluster.cli("dsn", "-f", "uri").stdout
+    assert Path(files["cafile"]).read_text() in Path(leader.raft, "secrets", "clients-ca.crt").read_text()
     for node in cluster.nodes:
         node.connect(host=SHARED, hostaddr=node.address, sslmode="verify-full", sslrootcert=files["cafile"]).close()

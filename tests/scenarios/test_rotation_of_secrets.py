@@ -65,11 +65,14 @@ def test_rotation(cluster, request):
     old, files = gone.file(), [node.file() for node in (primary, standby)]
     old_authority, roles = old["restapi"]["cafile"], old["postgresql"]["authentication"]
     both, postgres = Path(cluster.directory, "both.crt"), cluster.node("n1").file()["bootstrap"]["superuser"]
+    for_clients = Path(standby.raft, "secrets", "clients-ca.crt")
     with application(cluster) as writers:
         with step("a witness replaces a host, which keeps running"):
             witness.join(token(primary, "create", "--witness")["token"])
             earlier = token(primary, "create")["token"]
-            assert "pgquorum rotate" in cluster.cli("remove", gone.name, "--force", node=primary).stderr
+            said = cluster.cli("remove", gone.name, "--force", node=primary).stderr
+            assert "pgquorum rotate" in said and f"if they have {gone.address}" in said
+            assert verified(cluster, for_clients) == {True}
             cluster.nodes.remove(gone)
             request.addfinalizer(gone.kill_all)
             cluster.settle()
@@ -82,7 +85,8 @@ def test_rotation(cluster, request):
             assert "on a database host" in cluster.cli("rotate", "--force", node=witness, check=False).stderr
             said = cluster.cli("rotate", input="y\n", node=standby).stdout
             assert "Rotated: raft\nRotated: api\nRotated: database\nNot rotated: the password of postgres" in said
-            both.write_text(Path(primary.settings()["restapi"]["cafile"]).read_text())
+            both.write_text(for_clients.read_text())
+            assert str(for_clients) in said and verified(cluster, both) == {True}
             assert "rotate --finish" in said and verified(cluster, old_authority) == {True}
             seen_everywhere(primary, "secrets_not_rotated", "risk")
 
@@ -90,7 +94,8 @@ def test_rotation(cluster, request):
             cluster.cli("rotate", "--finish", "--force", node=primary)
             new = primary.settings()
             assert verified(cluster, both) == verified(cluster, new["restapi"]["cafile"]) == {True}
-            assert verified(cluster, old_authority) == {False}
+            assert verified(cluster, old_authority) == {False} and verified(cluster, for_clients) == {True}
+            assert Path(old_authority).read_text() not in for_clients.read_text()
             gone_everywhere(standby, "secrets_not_rotated")
 
         with step("the old secrets and their sessions are useless"):

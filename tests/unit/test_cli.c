@@ -753,6 +753,11 @@ static void connection_routes(void **state)
                "\"ssl\": {\"rejectUnauthorized\": false}}\n",
                "");
     assert_int_equal(run(f, "", "dsn -f uri --via vip -r replica"), 2);
+    assert_run(f, 0, "", "dsn -f plain --dbname=a?b", "postgresql://[fd00::9]:5432/a%3Fb?sslmode=require\n", "");
+    assert_run(f, 0, "", "dsn -f asyncpg", "postgresql://[fd00::9]:5432/postgres?sslmode=require\n", "");
+    assert_run(f, 0, "", "dsn -f go", "postgresql://[fd00::9]:5432/postgres?connect_timeout=2&sslmode=require\n", "");
+    assert_run(f, 0, "", "dsn -f postgres.js --via pgbouncer",
+               "postgresql://10.0.0.12:6432/postgres?connect_timeout=2&keep_alive=1&prepare=false&sslmode=require\n", "");
 }
 
 static void connection_strings(void **state)
@@ -772,6 +777,15 @@ static void connection_strings(void **state)
     assert_run(f, 1, "", "dsn -f uri --via vip", "", "Error: the cluster has no working virtual IP\n");
     assert_int_equal(run(f, "", "dsn -f uri --via pgbouncer"), 1);
     assert_int_equal(run(f, "", "dsn -f node"), 1);
+    assert_int_equal(run(f, "", "dsn -f plain"), 1);
+    assert_non_null(strstr(f->err, "dsn -f haproxy"));
+    assert_run(f, 0, "", "dsn -f go --username=u",
+               "postgresql://u@/postgres?connect_timeout=2&host=10.0.0.11,10.0.0.12&port=5432,5432&"
+               "target_session_attrs=read-write&sslmode=prefer\n",
+               "");
+    assert_run(f, 0, "", "dsn -f asyncpg -r replica",
+               "postgresql://10.0.0.11:5432,10.0.0.12:5432/postgres?target_session_attrs=prefer-standby\n", "");
+    assert_int_equal(run(f, "", "dsn -f go --answer-timeout 5"), 2);
     assert_int_equal(run(f, "", "dsn -f uri --answer-timeout 5"), 2);
     assert_int_equal(run(f, "", "dsn -f jdbc --answer-timeout 0"), 2);
     assert_int_equal(run(f, "", "dsn --via vip"), 2);

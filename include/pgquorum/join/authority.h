@@ -2,6 +2,8 @@
 #ifndef PGQUORUM_AUTHORITY_H
 #define PGQUORUM_AUTHORITY_H
 
+#include "pgquorum/base/limits.h"
+
 #include <jansson.h>
 
 #define AUTHORITY_ORGANISATION "pgquorum authority" /* in its subject */
@@ -30,5 +32,7 @@ enum { INSTALLED_MARGIN_S = 300 }; /* it is withdrawn so long before it expires,
 
 /* Returns the first certificate in `list` that is for the member of this name and address; borrowed, NULL none. */
 json_t *installed_for(const json_t *list, const char *member, const char *host);
+/* The name by which a client verifies that member with this entry; `host` if the entry has none for it. */
+void installed_name(const json_t *entry, const char *member, const char *host, char ret[ADDR_LEN]);
 
 #endif

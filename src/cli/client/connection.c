@@ -1,6 +1,8 @@
 #include "connection.h"
 
+#include "cli/control/certificate_files.h"
 #include "foreign.h"
+#include "pgquorum/base/address.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -72,8 +74,8 @@ int pooler_port(const json_t *member)
     return 0;
 }
 
-/* Lists the servers of a connection string as [{"host", "port"}]. A virtual IP stands for the members of its site. The
- * leader's comes first, because nobody answers at the others. */
+/* Lists the servers of a connection string as [{"host", "port", "member"}]. A virtual IP stands for the members of its
+ * site, and has no "member". The leader's comes first, because nobody answers at the others. */
 static json_t *list_servers(const struct cli *cli, const struct cluster *c, const struct connection *how)
 {
     json_t *servers = json_array();
@@ -94,9 +96,51 @@ static json_t *list_servers(const struct cli *cli, const struct cluster *c, cons
             (how->only != NULL && member != how->only) || foreign_at_member(cli, member))
             continue;
         json_add_true(listed, key, true);
-        json_array_append_new(servers, json_pack("{s:s%, s:i}", "host", host, strcspn(host, "/"), "port", port));
+        json_array_append_new(servers, json_pack("{s:s%, s:i, s:s*}", "host", host, strcspn(host, "/"), "port", port,
+                                                 "member", vip[0] != '\0' ? NULL : key));
     }
     return servers;
+}
+
+size_t connection_addresses_nr(const struct cli *cli, const struct cluster *c, const struct connection *how)
+{
+    json_auto_t *servers = list_servers(cli, c, how);
+
+    return json_array_size(servers);
+}
+
+static bool all_are_addresses(const json_t *servers)
+{
+    EACH_ITEM(servers, server) {
+        if (!is_ip(member_text(server, "host")))
+            return false;
+    }
+    return true;
+}
+
+/* Replaces each "host" by the name in its installed certificate, so that clients can verify it. libpq connects to the
+ * former host, which stays as "address". Other drivers must look the name up, so a name that all members share can only
+ * stand for the cluster's one address. */
+static void use_certificate_names(const struct cli *cli, const struct cluster *c, const struct connection *how,
+                                  json_t *servers)
+{
+    json_auto_t *installed = certificates_installed(cli, c->state);
+    bool with_address = how->driver == FOR_LIBPQ && all_are_addresses(servers);
+    bool one_address = json_array_size(servers) == 1 && how->only == NULL && how->route != VIA_PGBOUNCER;
+
+    EACH_ITEM(servers, server) {
+        const char *member = member_text(server, "member"), *host = member_text(server, "host");
+        const json_t *entry = installed_for(installed, member[0] != '\0' ? member : host, host);
+        char name[ADDR_LEN];
+
+        if (entry == NULL || (member_flag(entry, "shared") && !with_address && !one_address))
+            continue;
+        installed_name(entry, member, host, name);
+        if (same_text(name, host))
+            continue;
+        json_add_text(server, "address", with_address ? host : NULL);
+        json_add_text(server, "host", name);
+    }
 }
 
 static void write_escaped(struct buf *out, const char *before, const char *text, const char *after)
@@ -131,6 +175,43 @@ static bool chooses_by_role(const struct cluster *c, const struct connection *ho
            (how->prefer_standby || json_given(json_object_get(c->state, "config"), "standby_cluster") == NULL);
 }
 
+static void write_url(struct buf *out, const struct connection *how, const json_t *servers, const char *dbname)
+{
+    buf_printf(out, "postgresql://");
+    write_escaped(out, "", how->username, "@");
+    write_servers(out, servers);
+    write_escaped(out, "/", dbname, "");
+}
+
+/* Returns what precedes the next option. Names are escaped, so a question mark can only begin the options. */
+static const char *separator(struct buf *url)
+{
+    return strchr(buf_cstr(url), '?') != NULL ? "&" : "?";
+}
+
+static void write_wanted_role(struct buf *out, const struct cluster *c, const struct connection *how,
+                              const json_t *servers)
+{
+    if (chooses_by_role(c, how, servers)) {
+        buf_printf(out, "%starget_session_attrs=%s", separator(out),
+                   how->prefer_standby ? "prefer-standby" : "read-write");
+    }
+}
+
+static void write_hostaddr(struct buf *out, const json_t *servers)
+{
+    bool any = false;
+
+    EACH_ITEM(servers, server)
+        any = any || json_given(server, "address") != NULL;
+    if (!any)
+        return;
+    EACH_ITEM_AT(servers, i, server) {
+        buf_printf(out, "%s%s", i == 0 ? "&hostaddr=" : ",",
+                   member_text(server, json_given(server, "address") != NULL ? "address" : "host"));
+    }
+}
+
 /* tcp_user_timeout covers data on its way, and the keepalives a client that waits. A connection is given up a second
  * before the cluster gives up its primary. */
 static void write_libpq(struct buf *out, const struct cluster *c, const struct connection *how, const json_t *servers,
@@ -138,14 +219,51 @@ static void write_libpq(struct buf *out, const struct cluster *c, const struct c
 {
     int64_t silence_s = cluster_setting(c, "ttl", 0) - 1;
 
-    buf_printf(out, "postgresql://");
-    write_escaped(out, "", how->username, "@");
-    write_servers(out, servers);
-    write_escaped(out, "/", dbname, "?");
-    buf_printf(out, "connect_timeout=%d&tcp_user_timeout=%d000&keepalives_idle=1&keepalives_interval=1", CONNECT_S,
+    write_url(out, how, servers, dbname);
+    buf_printf(out, "?connect_timeout=%d&tcp_user_timeout=%d000&keepalives_idle=1&keepalives_interval=1", CONNECT_S,
                (int)(silence_s > SILENCE_MIN_S ? silence_s : SILENCE_MIN_S));
-    if (chooses_by_role(c, how, servers))
-        buf_printf(out, "&target_session_attrs=%s", how->prefer_standby ? "prefer-standby" : "read-write");
+    write_hostaddr(out, servers);
+    write_wanted_role(out, c, how, servers);
+}
+
+/* Both drivers send an option that they do not know to the server, which refuses it. lib/pq reads several hosts only
+ * from options, and requires TLS by default. It knows "prefer" from 1.12. */
+static void write_go(struct buf *out, const struct cluster *c, const struct connection *how, const json_t *servers,
+                     const char *dbname, bool tls)
+{
+    bool several = json_array_size(servers) > 1;
+
+    write_url(out, how, several ? NULL : servers, dbname);
+    buf_printf(out, "?connect_timeout=%d", CONNECT_S);
+    if (several) {
+        EACH_ITEM_AT(servers, i, server)
+            buf_printf(out, "%s%s", i == 0 ? "&host=" : ",", member_text(server, "host"));
+        EACH_ITEM_AT(servers, i, server)
+            buf_printf(out, "%s%d", i == 0 ? "&port=" : ",", (int)member_count(server, "port"));
+        write_wanted_role(out, c, how, servers);
+    }
+    if (!tls)
+        buf_printf(out, "&sslmode=prefer");
+}
+
+/* asyncpg reads no timeouts from a URL, and knows target_session_attrs only from 0.28. */
+static void write_asyncpg(struct buf *out, const struct cluster *c, const struct connection *how, const json_t *servers,
+                          const char *dbname)
+{
+    write_url(out, how, servers, dbname);
+    if (json_array_size(servers) > 1)
+        write_wanted_role(out, c, how, servers);
+}
+
+static void write_postgres_js(struct buf *out, const struct cluster *c, const struct connection *how,
+                              const json_t *servers, const char *dbname)
+{
+    write_url(out, how, servers, dbname);
+    buf_printf(out, "?connect_timeout=%d&keep_alive=1", CONNECT_S);
+    if (json_array_size(servers) > 1)
+        write_wanted_role(out, c, how, servers);
+    if (how->route == VIA_PGBOUNCER)
+        buf_printf(out, "&prepare=false");
 }
 
 /* pgJDBC's keepalives use the kernel's intervals. PgBouncer before 1.21 loses statements that are prepared by name. */
@@ -166,19 +284,21 @@ static void write_jdbc(struct buf *out, const struct cluster *c, const struct co
 }
 
 /* node-postgres reads none of the timeouts from a URI, and takes sslmode=require for verify-full. */
-static void write_node(struct buf *out, const struct connection *how, json_t *server, const char *dbname, bool tls)
+static void write_node(struct buf *out, const struct connection *how, const json_t *server, const char *dbname,
+                       bool tls)
 {
-    json_t *settings = json_pack("{s:s, s:s*, s:i, s:b, s:i}", "database", dbname, "user", how->username,
-                                 "connectionTimeoutMillis", 1000 * CONNECT_S, "keepAlive", true,
-                                 "keepAliveInitialDelayMillis", 1000);
+    json_auto_t *settings =
+        json_pack("{s:s, s:i, s:s, s:s*, s:i, s:b, s:i}", "host", member_text(server, "host"), "port",
+                  (int)member_count(server, "port"), "database", dbname, "user", how->username,
+                  "connectionTimeoutMillis", 1000 * CONNECT_S, "keepAlive", true, "keepAliveInitialDelayMillis", 1000);
     text_auto *text = NULL;
 
-    out->failed |= json_object_update_new(server, settings) != 0;
+    out->failed |= settings == NULL;
     if (how->answer_timeout_s != 0)
-        json_add(server, "query_timeout", json_integer(1000 * (json_int_t)how->answer_timeout_s));
+        json_add(settings, "query_timeout", json_integer(1000 * (json_int_t)how->answer_timeout_s));
     if (tls)
-        json_add(server, "ssl", json_pack("{s:b}", "rejectUnauthorized", false));
-    text = json_dumps(server, 0);
+        json_add(settings, "ssl", json_pack("{s:b}", "rejectUnauthorized", false));
+    text = json_dumps(settings, 0);
     buf_printf(out, "%s", text != NULL ? text : "");
 }
 
@@ -186,15 +306,35 @@ bool connection_write(const struct cli *cli, const struct cluster *c, const stru
 {
     const char *dbname = how->dbname != NULL ? how->dbname : "postgres";
     json_auto_t *servers = list_servers(cli, c, how);
-    bool any = json_array_size(servers) > 0;
+    bool tls = cluster_uses_tls(cli, c);
 
-    if (any && how->driver == FOR_NODE)
-        write_node(out, how, json_array_get(servers, 0), dbname, cluster_uses_tls(cli, c));
-    else if (any && how->driver == FOR_JDBC)
-        write_jdbc(out, c, how, servers, dbname);
-    else if (any)
+    if (json_array_size(servers) == 0 || (how->driver == FOR_ANY && json_array_size(servers) > 1))
+        return false;
+    use_certificate_names(cli, c, how, servers);
+    switch (how->driver) {
+    case FOR_LIBPQ:
         write_libpq(out, c, how, servers, dbname);
-    if (any && how->driver != FOR_NODE && cluster_uses_tls(cli, c))
-        buf_printf(out, "&sslmode=require");
-    return any;
+        break;
+    case FOR_JDBC:
+        write_jdbc(out, c, how, servers, dbname);
+        break;
+    case FOR_NODE:
+        write_node(out, how, json_array_get(servers, 0), dbname, tls);
+        return true;
+    case FOR_GO:
+        write_go(out, c, how, servers, dbname, tls);
+        break;
+    case FOR_ASYNCPG:
+        write_asyncpg(out, c, how, servers, dbname);
+        break;
+    case FOR_POSTGRES_JS:
+        write_postgres_js(out, c, how, servers, dbname);
+        break;
+    case FOR_ANY:
+        write_url(out, how, servers, dbname);
+        break;
+    }
+    if (tls)
+        buf_printf(out, "%ssslmode=require", separator(out));
+    return true;
 }

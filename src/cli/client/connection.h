@@ -5,9 +5,17 @@
 
 #include "cli/internal.h"
 
+/* Two lines of advice for a cluster without one address. */
+#define ONE_ADDRESS_BY_VIP "Give the cluster a virtual IP with `pgquorum vip set ADDRESS/PREFIX`,"
+#define ONE_ADDRESS_BY_HAPROXY "or run HAProxy on the application's host with the file of `pgquorum dsn -f haproxy`."
+
 enum connection_driver { FOR_LIBPQ,
                          FOR_JDBC,
-                         FOR_NODE };
+                         FOR_NODE,
+                         FOR_GO, /* pgx and lib/pq */
+                         FOR_ASYNCPG,
+                         FOR_POSTGRES_JS,
+                         FOR_ANY /* one address, and no option but TLS */ };
 enum connection_route { VIA_MEMBERS,
                         VIA_VIP,
                         VIA_PGBOUNCER };
@@ -28,6 +36,8 @@ size_t cluster_vips_nr(const struct cluster *c);
 bool cluster_uses_tls(const struct cli *cli, const struct cluster *c);
 /* 0 if the member has no PgBouncer of its own. */
 int pooler_port(const json_t *member);
+/* How many addresses the route has. FOR_ANY needs exactly one. */
+size_t connection_addresses_nr(const struct cli *cli, const struct cluster *c, const struct connection *how);
 /* A URI, or for node-postgres its configuration as JSON. False if no member offers that route. */
 bool connection_write(const struct cli *cli, const struct cluster *c, const struct connection *how, struct buf *out);
 

@@ -19,7 +19,8 @@ enum { SECURITY_LEVEL = 2 }; /* Debian's default, below which PostgreSQL would n
 
 json_t *certificates_installed(const struct cli *cli, const json_t *state)
 {
-    text_auto *text = secret_read(cli->config->raft.data_dir, member_text(json_object_get(state, "config"), INSTALLED));
+    const char *state_dir = cli->config->raft.data_dir, *id = member_text(json_object_get(state, "config"), INSTALLED);
+    text_auto *text = state_dir != NULL && id[0] != '\0' ? secret_read(state_dir, id) : NULL;
 
     return json_from_text(text);
 }

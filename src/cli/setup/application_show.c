@@ -10,6 +10,8 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/cluster_description.h"
+#include "pgquorum/config/managed.h"
 
 #include <libpq-fe.h>
 #include <stdio.h>
@@ -26,44 +28,79 @@ static void find_application(struct setup *s, const struct cluster *c, char ret[
     PQfinish(conn);
 }
 
-static void show_route(struct setup *s, const struct cluster *c, const struct connection *how, const char *field,
-                       const char *label)
+/* Prints the string and sets that field of the result. False if the cluster has no such route. */
+static bool show_route(struct setup *s, const struct cluster *c, const struct connection *how, const char *prefix,
+                       const char *field, const char *label)
 {
     buf_auto uri = {.max = 1 << 16};
+    char key[NAME_LEN];
 
-    if (connection_write(s->cli, c, how, &uri)) {
-        json_object_set_new(s->result, field, json_string(buf_cstr(&uri)));
-        setup_say(s, "    %-11s %s", label, buf_cstr(&uri));
+    if (!connection_write(s->cli, c, how, &uri))
+        return false;
+    snprintf(key, sizeof(key), "%s%s", prefix, field);
+    json_object_set_new(s->result, key, json_string(buf_cstr(&uri)));
+    setup_say(s, "    %-11s %s", label, buf_cstr(&uri));
+    return true;
+}
+
+static void say_more(const struct setup *s, const char *line)
+{
+    setup_say(s, "                %s", line);
+}
+
+static void explain_url(const struct setup *s, const struct cluster *c, const struct connection *how, bool shown)
+{
+    if (!shown)
+        setup_say(s, "    URL         None yet: a URL for every driver needs one address that follows the primary.");
+    if (shown && cluster_uses_tls(s->cli, c))
+        say_more(s, "For node-postgres, write sslmode=no-verify.");
+    if (shown && how->route == VIA_MEMBERS)
+        say_more(s, "It names the only host. With more hosts it needs an address that follows the primary.");
+    if (!shown || how->route == VIA_MEMBERS) {
+        say_more(s, ONE_ADDRESS_BY_VIP);
+        say_more(s, ONE_ADDRESS_BY_HAPROXY);
     }
 }
 
-static void show_routes(struct setup *s, const char *name, const char *role, const char *field, const char *pooled)
+/* A user who only `reads` is printed after the owner, and gets no advice again. */
+static void show_routes(struct setup *s, const char *name, const char *role, bool reads)
 {
     cluster_auto c = {.document = setup_get(s, "/cluster"), .state = setup_get(s, "/state")};
-    struct connection how = {.route = cluster_vip(&c)[0] != '\0' ? VIA_VIP : VIA_MEMBERS};
+    struct connection how = {.driver = FOR_ANY, .route = cluster_vip(&c)[0] != '\0' ? VIA_VIP : VIA_MEMBERS};
+    const char *prefix = reads ? "read_only_" : "";
     char found[NAME_LEN] = "";
+    bool shown;
 
     if (name == NULL && !same_text(s->command, "init"))
         find_application(s, &c, found);
     how.dbname = found[0] != '\0' ? found : name;
     how.username = role != NULL ? role : how.dbname;
-    show_route(s, &c, &how, field, "clients");
-    if (how.route == VIA_MEMBERS && role == NULL)
-        setup_say(s, "                This names today's members; each `pgquorum join` prints the new string.");
+    shown = show_route(s, &c, &how, prefix, "plain_uri", "URL");
+    if (!reads)
+        explain_url(s, &c, &how, shown);
+
+    how.driver = FOR_LIBPQ;
+    (void)show_route(s, &c, &how, prefix, "uri", "libpq only");
     how.route = VIA_PGBOUNCER;
-    show_route(s, &c, &how, pooled, "PgBouncer");
+    if (show_route(s, &c, &how, prefix, "pgbouncer_uri", "PgBouncer"))
+        say_more(s, "This too is only for libpq.");
+    if (!reads)
+        say_more(s, "psql, psycopg and Ruby's pg use libpq. For Java, Go, Node.js and asyncpg: `pgquorum help dsn`");
 }
 
 void application_show(struct setup *s, const char *name)
 {
-    show_routes(s, name, NULL, "uri", "pgbouncer_uri");
-    setup_say(s, "                For Java and Node.js: see `pgquorum help dsn`");
+    const struct config *config = s->cli->config;
+
+    show_routes(s, name, NULL, false);
+    if (config->postgresql.replication.sslrootcert != NULL && cluster_issued_api_certificate(config))
+        setup_say(s, "    authority   %s/" SECRETS_DIR "/" CLIENTS_CA_CERT, config->raft.data_dir);
 }
 
 void application_show_role(struct setup *s, const char *name, const char *role, bool reads)
 {
     setup_say(s, "\nThe %s %s:", reads ? "read-only user" : "owner", role);
-    show_routes(s, name, role, reads ? "read_only_uri" : "uri", reads ? "read_only_pgbouncer_uri" : "pgbouncer_uri");
+    show_routes(s, name, role, reads);
 }
 
 void password_show(struct setup *s, const char *role, const char *field)

@@ -9,30 +9,40 @@
 
 enum { ANSWER_TIMEOUT_MAX_S = 86400 };
 
-/* The index of the option's value among three; -1 if it is none of them. */
-static int choice(const char *value, const char *const names[3])
-{
-    int i = 2;
+static const char *const formats[] = {[FOR_LIBPQ] = "uri",
+                                      [FOR_JDBC] = "jdbc",
+                                      [FOR_NODE] = "node",
+                                      [FOR_GO] = "go",
+                                      [FOR_ASYNCPG] = "asyncpg",
+                                      [FOR_POSTGRES_JS] = "postgres.js",
+                                      [FOR_ANY] = "plain",
+                                      NULL};
 
-    while (i >= 0 && !same_text(value, names[i]))
-        i--;
-    return i;
+/* The index of the option's value among the names; -1 if it is none of them. */
+static int choice(const char *value, const char *const *names)
+{
+    for (int i = 0; names[i] != NULL; i++) {
+        if (same_text(value, names[i]))
+            return i;
+    }
+    return -1;
 }
 
 static int read_options(const struct cli *cli, const char *format, struct connection *ret)
 {
     const char *via = cli_text(cli, "via"), *timeout = cli_text(cli, "answer-timeout");
-    int driver = choice(format, (const char *[]){"uri", "jdbc", "node"});
-    int route = via != NULL ? choice(via, (const char *[]){"members", "vip", "pgbouncer"}) : VIA_MEMBERS;
+    int driver = choice(format, formats);
+    int route = via != NULL ? choice(via, (const char *[]){"members", "vip", "pgbouncer", NULL}) : VIA_MEMBERS;
     int64_t seconds = 0;
 
     if (driver < 0)
         return cli_usage_error(cli, "Invalid value for '--format' / '-f': '%s' is not one of 'host', 'uri', 'jdbc', "
-                                    "'node', 'haproxy'.",
+                                    "'node', 'go', 'asyncpg', 'postgres.js', 'plain', 'haproxy'.",
                                format);
     if (route < 0)
         return cli_usage_error(cli, "--via: expected members, vip or pgbouncer, not '%s'", via);
-    if (timeout != NULL && (driver == FOR_LIBPQ || !value_parse_int_text(timeout, "s", &seconds) || seconds < 1 ||
+    if (timeout != NULL && ((driver != FOR_JDBC && driver != FOR_NODE) ||
+                            !value_parse_int_text(timeout, "s", &seconds) || seconds < 1 ||
                             seconds > ANSWER_TIMEOUT_MAX_S))
         return cli_usage_error(cli, "--answer-timeout: expected 1 to %d seconds, with -f jdbc or -f node",
                                ANSWER_TIMEOUT_MAX_S);
@@ -45,6 +55,31 @@ static int read_options(const struct cli *cli, const char *format, struct connec
 }
 
 /* Only for a person: scripts may read both streams. */
+static void say_note(const struct cli *cli, const char *note)
+{
+    fflush(cli->io.out);
+    if (cli->terminal)
+        fprintf(cli->io.err, "Note: %s\n", note);
+}
+
+/* These drivers have no option that ends a connection whose data is not acknowledged. */
+static void say_limits(const struct cli *cli, const struct connection *how, size_t addresses_nr)
+{
+    if (how->route == VIA_VIP && addresses_nr == 1 && how->driver != FOR_POSTGRES_JS)
+        say_note(cli, "A client that waits for an answer notices a lost host only by its own TCP keepalives.");
+    if (how->route != VIA_VIP || addresses_nr > 1)
+        say_note(cli, "After the loss of a host this driver can wait for 15 minutes or more. A virtual IP or "
+                      "-f haproxy prevents that.");
+    if (how->driver == FOR_GO && addresses_nr > 1)
+        say_note(cli, "A list of hosts needs pgx, or lib/pq 1.11 or later.");
+    if (how->driver == FOR_ASYNCPG && addresses_nr > 1)
+        say_note(cli, "A list of hosts needs asyncpg 0.28 or later, whose logins can fail while one host is silent.");
+    if (how->driver != FOR_POSTGRES_JS && how->route == VIA_PGBOUNCER)
+        say_note(cli, "Before PgBouncer 1.21, turn off the driver's prepared statements; see docs/clients.md#drivers");
+    if (how->driver == FOR_ANY)
+        say_note(cli, "node-postgres needs sslmode=no-verify in place of sslmode=require.");
+}
+
 static void say_cost(const struct cli *cli, const struct connection *how)
 {
     const char *cost = "After the loss of a host this driver can wait for 15 minutes or more. --via vip prevents "
@@ -59,8 +94,7 @@ static void say_cost(const struct cli *cli, const struct connection *how)
     else if (how->route == VIA_VIP)
         cost = "To notice a lost host in the middle of a long statement, pgJDBC needs --answer-timeout, or low values "
                "of net.ipv4.tcp_keepalive_time and tcp_keepalive_intvl on its host.";
-    if (cli->terminal)
-        fprintf(cli->io.err, "Note: %s\n", cost);
+    say_note(cli, cost);
 }
 
 static int print_connection(const struct cli *cli, const struct cluster *c, struct connection *how)
@@ -70,22 +104,29 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
         [VIA_VIP] = "the cluster has no working virtual IP",
         [VIA_PGBOUNCER] = "no PgBouncer was found; run `pgquorum pgbouncer setup` on each database host",
     };
+    bool lists_by_default = how->driver == FOR_LIBPQ || how->driver == FOR_JDBC;
     buf_auto text = {.max = 1 << 16};
+    size_t addresses_nr;
 
-    if (!cli_flag(cli, "via") && how->driver == FOR_NODE && how->only == NULL && !how->prefer_standby &&
+    if (!cli_flag(cli, "via") && !lists_by_default && how->only == NULL && !how->prefer_standby &&
         cluster_vip(c)[0] != '\0')
         how->route = VIA_VIP;
     if ((how->route != VIA_MEMBERS && how->prefer_standby) || (how->route == VIA_VIP && how->only != NULL))
         return cli_usage_error(cli, "--via %s always leads to the leader", cli_text(cli, "via"));
-    if (how->driver == FOR_NODE && how->route != VIA_VIP && how->only == NULL)
-        return cli_error(cli, "node-postgres takes only one host. Give the cluster a virtual IP, or choose a host with "
-                              "--member; with --via pgbouncer that leads to the primary");
+    addresses_nr = connection_addresses_nr(cli, c, how);
+    if (addresses_nr > 1 && (how->driver == FOR_ANY || (how->driver == FOR_NODE && how->route != VIA_VIP)))
+        return cli_error(cli, "%s takes only one host. " ONE_ADDRESS_BY_VIP " " ONE_ADDRESS_BY_HAPROXY " Or choose a "
+                              "host with --member; with --via pgbouncer that leads to the primary",
+                         how->driver == FOR_NODE ? "node-postgres" : "a plain URL");
     if (!connection_write(cli, c, how, &text))
         return cli_error(cli, "%s", missing[how->route]);
     if (text.failed)
         return cli_error(cli, "--dbname and --username: expected names in UTF-8");
     cli_say(cli, "%s", buf_cstr(&text));
-    say_cost(cli, how);
+    if (lists_by_default || how->driver == FOR_NODE)
+        say_cost(cli, how);
+    else
+        say_limits(cli, how, addresses_nr);
     return 0;
 }
 
@@ -121,7 +162,7 @@ int dsn_verb(struct cli *cli)
     if (cli_text(cli, "member") != NULL && cli_text(cli, "role") != NULL)
         return cli_error(cli, "--role and --member are mutually exclusive options");
     if (one && (cli_flag(cli, "via") || cli_flag(cli, "answer-timeout")))
-        return cli_usage_error(cli, "--via and --answer-timeout need -f uri, jdbc or node");
+        return cli_usage_error(cli, "--via and --answer-timeout need the -f of a driver, such as -f uri");
     if ((!one && (rv = read_options(cli, format, &how)) != 0) || (rv = role_get(cli, "leader", &role)) != 0 ||
         (rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c)) != 0)
         return rv;
@@ -138,5 +179,8 @@ int dsn_verb(struct cli *cli)
         cli_say(cli, "host=%s port=%d", member_text(member, "host"), (int)member_count(member, "port"));
     else
         rv = print_connection(cli, &c, &how);
+    if (rv == 0 && one && member_is_leader(member) && cli_text(cli, "member") == NULL)
+        say_note(cli, "This names only today's primary, and fails after the next failover. For an application, use "
+                      "the -f of its driver; see `pgquorum help dsn`.");
     return rv;
 }

@@ -3,8 +3,6 @@ as root with their default paths and change nothing on the machine."""
 
 import json
 import os
-import pty
-import select
 import shlex
 import subprocess
 from pathlib import Path
@@ -16,7 +14,7 @@ import yaml
 from lab import isolation
 from lab.cluster import BAD_WORDS, BINARY
 from lab.plain_postgres import temporary_directory
-from lab.processes import PATIENCE, environment, run, wait_for
+from lab.processes import environment, on_terminal, run, wait_for
 
 ADDRESS = "10.7.0.1"
 FILE = Path("/etc/pgquorum/pgquorum.yml")
@@ -101,21 +99,7 @@ class DebianHost:
         return answer
 
     def on_terminal(self, *arguments, answers):
-        """Types each answer once its question has appeared. Returns the exit code and the screen."""
-        master, slave = pty.openpty()
-        process = subprocess.Popen([self.binary, *arguments], stdin=slave, stdout=slave, stderr=slave,
-                                   env=environment())
-        os.close(slave)
-        screen, pending = "", list(answers.items())
-        while select.select([master], [], [], 120 * PATIENCE)[0]:
-            try:
-                screen += os.read(master, 4096).decode()
-            except OSError:
-                break
-            if pending and pending[0][0] in screen:
-                os.write(master, f"{pending.pop(0)[1]}\n".encode())
-        os.close(master)
-        return process.wait(10 * PATIENCE), screen
+        return on_terminal([self.binary, *arguments], answers)
 
     def start(self, command, api=f"{ADDRESS}:8008", before=()):
         """Runs the command that init or join printed."""

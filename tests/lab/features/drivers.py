@@ -1,4 +1,4 @@
-"""Applications with libpq, pgJDBC and node-postgres, configured as `pgquorum dsn` prints, and a pulled cable.
+"""Applications with each driver of docs/clients.md, configured as `pgquorum dsn` prints, and a pulled cable.
 
 Each client in writers/ runs one connection per mode, and prints "MODE EPOCH" at its first commit on each primary.
 `busy` inserts every 100 ms, `idle` waits for a line on standard input, and `waiting` is in a long statement. Each
@@ -31,6 +31,17 @@ MODES = ("busy", "idle", "waiting")
 JDBC = "/usr/share/java/postgresql.jar"
 # scripts/dev/node-postgres fills it: debian/ and npm/, each with node_modules/.
 NODE_MODULES = os.environ.get("PGQUORUM_TEST_NODE_MODULES")
+# scripts/dev/drivers fills it. These drivers have only the mode `busy`; each has its form of `dsn`, and its program.
+DRIVERS = os.environ.get("PGQUORUM_TEST_DRIVERS")
+BUSY_DRIVERS = {
+    "pgx": ("go", [f"{DRIVERS}/go-writer", "pgx"]),
+    "lib/pq": ("go", [f"{DRIVERS}/go-writer", "postgres"]),
+    "asyncpg": ("asyncpg", ["env", f"PYTHONPATH={DRIVERS}/python", sys.executable, WRITERS / "writer_asyncpg.py"]),
+    "Debian's asyncpg": ("asyncpg", [sys.executable, WRITERS / "writer_asyncpg.py"]),
+    **{name: ("postgres.js",
+              ["node", WRITERS / "writer_postgres.js", f"{DRIVERS}/npm/node_modules/{module}/src/index.js"])
+       for name, module in {"postgres.js": "postgres4", "postgres.js 3": "postgres3"}.items()},
+}
 STATEMENTS = {"INSERT": "insert into writes default values returning current_setting('pgquorum.epoch')::int as epoch",
               "WAIT": "select pg_sleep(3600)"}
 SHORT_KEEPALIVES = ("net.ipv4.tcp_keepalive_time=1", "net.ipv4.tcp_keepalive_intvl=1")
@@ -78,10 +89,10 @@ class ApplicationHost(CabledHost, PooledHost):
 
 
 @contextlib.contextmanager
-def application_cluster(pgbouncer=True, bin_dir=None, **more):
+def application_cluster(pgbouncer=True, with_vip=True, bin_dir=None, **more):
     """Three hosts with `init`'s defaults, a virtual IP, PgBouncer and the database `app`."""
     with VipCluster(size=0, **more) as cluster:
-        options = ["--vip", cluster.vip, "--database", "app", *["--pgbouncer"] * pgbouncer]
+        options = [*["--vip", cluster.vip] * with_vip, "--database", "app", *["--pgbouncer"] * pgbouncer]
         init_cluster(lambda **_: cluster, options=options, host_type=ApplicationHost, bin_dir=bin_dir)
         for host in cluster.nodes if pgbouncer else ():
             host.start_pooler()
@@ -95,8 +106,8 @@ def printed(cluster, *options):
 
 
 class Client:
-    """`driver` is libpq, jdbc, debian or npm; the last two are node-postgres. `sysctl` are settings of its host.
-    `override` is appended to libpq's string."""
+    """`driver` is in BUSY_DRIVERS, or is libpq, jdbc, debian or npm; the last two are node-postgres. `sysctl` are
+    settings of its host. `override` is appended to the string of libpq or of such a driver."""
 
     def __init__(self, driver, *options, modes=MODES, sysctl=(), override=""):
         self.driver, self.options, self.modes, self.sysctl = driver, options, modes, sysctl
@@ -110,6 +121,9 @@ class Client:
         return printed(cluster, "-f", form, *self.options)
 
     def command(self, cluster):
+        if self.driver in BUSY_DRIVERS:
+            form, program = BUSY_DRIVERS[self.driver]
+            return [*program, *(self.string(cluster, form) + self.override).split()]
         if self.driver == "libpq":
             return [sys.executable, WRITERS / "writer.py", self.string(cluster, "uri") + self.override]
         if self.driver == "jdbc":
@@ -127,10 +141,10 @@ class Client:
         variables = environment(PGPASSWORD=cluster.password, MODES=" ".join(self.modes), **STATEMENTS,
                                 NODE_PATH=f"{NODE_MODULES}/{self.driver}/node_modules")
         self.ledgers = {mode: Ledger() for mode in self.modes}
-        self.log = Path(cluster.directory, f"client-{machine.address}.log")
+        self.log = Path(cluster.directory, f"client-{machine.address}-{id(self)}.log")
         with open(self.log, "w") as log, subprocess.Popen([*machine.enter, *self.command(cluster)], env=variables,
                                                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
-                                                          text=True) as self.process:
+                                                          cwd=cluster.directory, text=True) as self.process:
             reader = threading.Thread(target=self.read)
             reader.start()
             try:

@@ -14,8 +14,8 @@ from .results import Result
 from .tools import Tools, cache
 
 # The variables that change what a test does. Those that name a tool's place count only for the layers that need it.
-SETTINGS = r"(?!PGQUORUM_TEST_(PATIENCE|KEEP|CACHE|VERSIONS|MINIO|NODE_MODULES|DRIVERS|HAPROXY13)$)(PGQUORUM|SIM|LINT)_.*"
-SETTINGS += r"|.*_SEEDS?|HISTORY|POWER_CUTS|.*SAN_OPTIONS"
+SETTINGS = r"(?!PGQUORUM_TEST_(PATIENCE|KEEP|CACHE|VERSIONS|MINIO|NODE_MODULES|DRIVERS|HAPROXY13)$)"
+SETTINGS += r"(PGQUORUM|SIM|LINT)_.*|.*_SEEDS?|HISTORY|POWER_CUTS|.*SAN_OPTIONS"
 
 
 def digest(value: object) -> str:

@@ -60,6 +60,10 @@ def test_install_renew_rotate_and_remove(make_cluster):
         files = old.issue(SHARED)
         assert cluster.cli(*install, *files, node=second).stdout.count("CN=old") == 6
         assert verified(old.root)
+        for route in ("members", "pgbouncer"):
+            named = cluster.cli("dsn", "-f", "uri", f"--via={route}", "--dbname=app", "--username=app").stdout.strip()
+            assert query(named, "select 1", password=password, sslmode="verify-full", sslrootcert=old.root)
+        assert SHARED not in cluster.cli("dsn", "-f", "jdbc").stdout  # one name cannot stand for three members
         stored = first.rest("/config")[1]
         cluster.cli(*install, *files, node=third)
         assert first.rest("/config")[1] == stored

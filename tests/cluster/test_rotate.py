@@ -152,7 +152,7 @@ def test_certificates_are_reissued(make_cluster):
     cluster = init_cluster(make_cluster, size=2, witness=True)
     first, second, witness = cluster.nodes
     authority = first.file()["restapi"]["cafile"]
-    assert not any(Path(node.raft, "secrets").exists() for node in cluster.nodes)
+    assert {path.name for node in cluster.nodes for path in Path(node.raft).glob("secrets/*")} == {"clients-ca.crt"}
 
     def years_left(node, port):
         end = ssl.cert_time_to_seconds(presented(node, port, authority)["notAfter"])

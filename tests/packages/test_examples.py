@@ -177,7 +177,7 @@ class Reader:
 
     def bring_credentials(self):
         host = self.members[0]
-        host.run(f"install -m 644 /etc/pgquorum/postgresql-ca.crt {HOME}")
+        host.run(f"install -m 644 /var/lib/pgquorum/main-node1/secrets/clients-ca.crt {HOME}/ca.crt")
         configuration = yaml.safe_load(host.path("/etc/pgquorum/pgquorum.yml").read_text())
         self.placeholders["PASSWORD"] = configuration["restapi"]["authentication"]["password"]
 

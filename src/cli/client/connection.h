@@ -5,9 +5,9 @@
 
 #include "cli/internal.h"
 
-/* Two lines of advice for a cluster without one address. */
-#define ONE_ADDRESS_BY_VIP "Give the cluster a virtual IP with `pgquorum vip set ADDRESS/PREFIX`,"
-#define ONE_ADDRESS_BY_HAPROXY "or run HAProxy on the application's host with the file of `pgquorum dsn -f haproxy`."
+/* Advice for a cluster without one address. The second is of no use if its sites already have a virtual IP each. */
+#define ONE_ADDRESS_BY_HAPROXY "Run HAProxy on the application's host, with the file of `pgquorum dsn -f haproxy`."
+#define ONE_ADDRESS_BY_VIP "Or, within one subnet, set a virtual IP with `pgquorum vip set ADDRESS/PREFIX`."
 
 enum connection_driver { FOR_LIBPQ,
                          FOR_JDBC,

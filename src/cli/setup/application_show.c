@@ -56,10 +56,10 @@ static void explain_url(const struct setup *s, const struct cluster *c, const st
         say_more(s, "For node-postgres, write sslmode=no-verify.");
     if (shown && how->route == VIA_MEMBERS)
         say_more(s, "It names the only host. With more hosts it needs an address that follows the primary.");
-    if (!shown || how->route == VIA_MEMBERS) {
-        say_more(s, ONE_ADDRESS_BY_VIP);
+    if (!shown || how->route == VIA_MEMBERS)
         say_more(s, ONE_ADDRESS_BY_HAPROXY);
-    }
+    if (how->route == VIA_MEMBERS)
+        say_more(s, ONE_ADDRESS_BY_VIP);
 }
 
 /* A user who only `reads` is printed after the owner, and gets no advice again. */

@@ -115,9 +115,10 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
         return cli_usage_error(cli, "--via %s always leads to the leader", cli_text(cli, "via"));
     addresses_nr = connection_addresses_nr(cli, c, how);
     if (addresses_nr > 1 && (how->driver == FOR_ANY || (how->driver == FOR_NODE && how->route != VIA_VIP)))
-        return cli_error(cli, "%s takes only one host. " ONE_ADDRESS_BY_VIP " " ONE_ADDRESS_BY_HAPROXY " Or choose a "
-                              "host with --member; with --via pgbouncer that leads to the primary",
-                         how->driver == FOR_NODE ? "node-postgres" : "a plain URL");
+        return cli_error(cli, "%s takes only one host. " ONE_ADDRESS_BY_HAPROXY "%s You can also choose a host with "
+                              "--member; with --via pgbouncer that leads to the primary",
+                         how->driver == FOR_NODE ? "node-postgres" : "a plain URL",
+                         cluster_vip(c)[0] == '\0' ? " " ONE_ADDRESS_BY_VIP : "");
     if (!connection_write(cli, c, how, &text))
         return cli_error(cli, "%s", missing[how->route]);
     if (text.failed)

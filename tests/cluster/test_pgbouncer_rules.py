@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import random
+import signal
 import socket
 import ssl
 import struct
@@ -14,8 +15,9 @@ import pytest
 
 from lab.features.drivers import LoopbackPooledHost
 from lab.features.findings import in_api
+from lab.features.pgbouncers import PROGRAM
 from lab.host import init_cluster
-from lab.processes import wait_for
+from lab.processes import run, wait_for
 from lab.sql import query
 
 ROLES = ["bob", "eve@corp", "all", "a b", 'a"b', "a,b", "a#b", "+x", "a/b", "sameuser", "replication", "app"]
@@ -120,3 +122,26 @@ def test_a_database_that_sets_a_role(host):
         with pytest.raises(psycopg2.OperationalError, match="authentication failed|no such user"):
             query(f"{address} user={login}", "select 1")
     assert "permission denied" not in Path(host.directory, "pgbouncer.log").read_text()
+
+
+def test_the_ways_to_drop_a_pooled_database(host):
+    """As docs/pgbouncer.md gives them."""
+    host.sql("create role bob login createdb password 'secret'")
+    direct = host.dsn(user="bob", password="secret")
+
+    def use():
+        query(direct, "create database shop")
+        query(f"host=127.0.0.1 port={host.pooler_port} dbname=shop user=bob password=secret connect_timeout=30", "select")
+
+    use()
+    if "PgBouncer 1.18" in run([PROGRAM, "--version"]).stdout:
+        with pytest.raises(psycopg2.Error, match="superuser|permission denied"):
+            query(direct, "drop database shop with (force)")
+    host.cluster.cli("psql", "-c", "DROP DATABASE shop WITH (FORCE)")
+
+    with open(Path(host.directory, "pgbouncer.ini"), "a") as ini:
+        ini.write("server_idle_timeout = 2\n")
+    host.pooler.send_signal(signal.SIGHUP)
+    use()
+    wait_for(lambda: not host.sql("select 1 from pg_stat_activity where datname = 'shop'"), "PgBouncer to close them")
+    query(direct, "drop database shop")

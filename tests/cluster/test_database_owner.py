@@ -8,6 +8,7 @@ import psycopg2
 import pytest
 
 from lab.cluster import ROOT
+from lab.features.major_upgrade import old_cluster
 from lab.features.shadows import CALLERS, SHADOWS
 from lab.host import init_cluster
 from lab.processes import run
@@ -83,3 +84,41 @@ def test_a_dropped_role_gets_a_new_password(make_cluster):
     Path(made["password_file"]).with_name("database-blocked.password").mkdir()
     assert "cannot write" in node.cluster.cli("database", "create", "blocked", node=node, check=False).stderr
     assert node.value("select to_regrole('blocked')") is None
+
+
+def test_a_password_file_of_a_script_is_kept(make_cluster):
+    (node,) = init_cluster(make_cluster, size=1).nodes
+    file = Path(node.directory, "database-shop.password")
+    file.write_text("from the script\n")
+    made = create(node)
+    assert "`pgquorum database password shop --prompt`" in made["warnings"][0] and f"{file}.former" in made["warnings"][0]
+    node.cluster.cli("database", "password", "shop", "--prompt", input=Path(f"{file}.former").read_text())
+    assert query(made["uri"], "select user", password="from the script") == [("shop",)]
+
+
+@pytest.mark.parametrize("version", [12, 18])
+def test_a_locale_and_an_encoding(make_cluster, version):
+    cluster = old_cluster(make_cluster, version, size=1)
+    (node,) = cluster.nodes
+
+    def say(*words, code=0):
+        result = cluster.cli("database", "create", *words, check=False)
+        assert result.returncode == code, result
+        return result.stdout + result.stderr
+
+    def language(name):
+        return node.sql("select pg_encoding_to_char(encoding), datcollate, datctype from pg_database where datname = %s", name)
+
+    say("synapse", "--locale", "C", "--encoding", "UTF8")
+    say("legacy", "--locale", "C", "--encoding", "latin1")
+    say("plain")
+    assert language("synapse") + language("legacy") == [("UTF8", "C", "C"), ("LATIN1", "C", "C")]
+    assert "nothing is missing" in say("synapse", "--locale", "POSIX", "--encoding", "utf-8", "--dry-run")
+    assert "nothing is missing" in say("plain", "--locale", "C.utf8", "--dry-run")
+    assert "exists with the encoding UTF8 and the locale C.UTF-8" in say("plain", "--locale", "C", code=1)
+    assert "exists with the encoding LATIN1" in say("legacy", "--encoding", "UTF8", code=1)
+    assert "n1: " in say("other", "--locale", "xx_XX'.UTF-8", code=1)
+    assert "no encoding" in say("other", "--encoding", "UTF9'", code=1)
+    say("other", "--locale", "", code=2)
+    assert node.value("select to_regrole('other')") is None
+    assert "does not match locale" in say("other", "--encoding", "LATIN1", code=1) and language("other") == []

@@ -26,10 +26,10 @@ enum {
 
 /* ---- the dump ---- */
 
-static void need_locale(struct contents *contents, const char *locale, const char *whose)
+static void need_locale(json_t *locales, const char *locale, const char *whose)
 {
     if (locale[0] != '\0' && !same_text(locale, "C") && !same_text(locale, "POSIX"))
-        json_add_text(contents->locales, locale, whose);
+        json_add_text(locales, locale, whose);
 }
 
 /* The options that define a locale, from a list of NAME = VALUE. Every version knows LC_COLLATE and LC_CTYPE. */
@@ -57,8 +57,8 @@ static void read_own_collation(struct contents *contents, const char *sql)
     json_auto_t *options = sql_take_through(&sql, "(") ? read_options(sql) : NULL;
 
     if (json_given(options, "provider") == NULL) {
-        need_locale(contents, member_text(options, "lc_collate"), "a collation");
-        need_locale(contents, member_text(options, "lc_ctype"), "a collation");
+        need_locale(contents->locales, member_text(options, "lc_collate"), "a collation");
+        need_locale(contents->locales, member_text(options, "lc_ctype"), "a collation");
     }
 }
 
@@ -80,7 +80,7 @@ static void read_system_collations(struct contents *contents, const char *at)
         snprintf(locale, sizeof(locale), "%s", name);
         if (strpbrk(name, ".@") == NULL && !starts_with(member_text(contents->options, "encoding"), "LATIN"))
             text_append(locale, sizeof(locale), ".UTF-8");
-        need_locale(contents, locale, "a collation");
+        need_locale(contents->locales, locale, "a collation");
         contents->has_system_collations = true;
     }
 }
@@ -225,24 +225,24 @@ void contents_choose_locale(struct import *im)
     }
     if (json_given(contents->options, "locale_provider") == NULL && PQserverVersion(im->control.conn) >= 150000)
         json_add_text(contents->options, "locale_provider", "libc");
-    need_locale(contents, member_text(contents->options, "lc_collate"), "the database");
-    need_locale(contents, member_text(contents->options, "lc_ctype"), "the database");
+    need_locale(contents->locales, member_text(contents->options, "lc_collate"), "the database");
+    need_locale(contents->locales, member_text(contents->options, "lc_ctype"), "the database");
 }
 
 /* ---- the members ---- */
 
 /* Asks a member which of the needs it cannot meet; NULL without an answer. A member that is down must not prevent an
  * import, and checks itself when it returns. */
-static json_t *unmet_needs(struct import *im, const json_t *member, const char *needs)
+static json_t *unmet_needs(struct setup *s, const json_t *member, const char *needs)
 {
     char base[URL_LEN];
 
     for (unsigned tries = 0; tries < ASK_TRIES; tries++) {
         call_auto call = {0};
 
-        if (db_failed(im->setup) || !member_base(member, base))
+        if (db_failed(s) || !member_base(member, base))
             break;
-        if (!cli_call(im->setup->cli, base, "POST", "/check-needs", needs, CLI_CALL_MS, &call))
+        if (!cli_call(s->cli, base, "POST", "/check-needs", needs, CLI_CALL_MS, &call))
             break;
         if (call.status == 200)
             return json_from_text(buf_cstr(&call.answer));
@@ -250,8 +250,8 @@ static json_t *unmet_needs(struct import *im, const json_t *member, const char *
             break;
         cli_sleep_ms(ASK_PAUSE_MS);
     }
-    setup_warn(im->setup, "the locales and extensions of %s were not checked, because it is down or has an older "
-                          "pgquorum. Run `pgquorum doctor` when it is back",
+    setup_warn(s, "the locales and extensions of %s were not checked, because it is down or has an older "
+                  "pgquorum. Run `pgquorum doctor` when it is back",
                member_text(member, "name"));
     return NULL;
 }
@@ -267,16 +267,15 @@ static void check_cron(struct import *im)
     }
 }
 
-void check_members(struct import *im)
+/* `major` is the cluster's version of PostgreSQL, for the advice on extensions. */
+static void check_needs(struct setup *s, const struct cluster *c, const json_t *needs, int major)
 {
-    json_auto_t *needs =
-        json_pack("{s:O, s:O}", "locales", im->contents.locales, "extensions", im->contents.extensions);
     text_auto *body = json_dumps(needs, 0);
     buf_auto text = {.max = STATEMENT_MAX};
     bool locales = false, extensions = false;
 
-    EACH_ITEM(cluster_members(im->cluster), member) {
-        json_auto_t *answer = member_is(member, "role", "witness") ? NULL : unmet_needs(im, member, body);
+    EACH_ITEM(cluster_members(c), member) {
+        json_auto_t *answer = member_is(member, "role", "witness") ? NULL : unmet_needs(s, member, body);
 
         EACH_ITEM(json_object_get(answer, "unmet"), need) {
             buf_printf(&text, "    %s: %s\n", member_text(member, "name"), member_text(need, "error"));
@@ -286,15 +285,33 @@ void check_members(struct import *im)
     }
     if (extensions) {
         buf_printf(&text, "Install each extension's package on those hosts; `apt search postgresql-%d-` lists them.\n",
-                   PQserverVersion(im->control.conn) / 10000);
+                   major);
     }
     if (locales) {
         buf_printf(&text, "For a locale, install locales-all (RHEL: glibc-all-langpacks) on those hosts, and run `sudo "
                           "pgquorum restart --rolling`. Or give the database another sort order with --locale.\n");
     }
     if (text.len > 0)
-        db_fail(im->setup, "not every member has what the database needs:\n%s", buf_cstr(&text));
+        db_fail(s, "not every member has what the database needs:\n%s", buf_cstr(&text));
+}
+
+void check_members(struct import *im)
+{
+    json_auto_t *needs =
+        json_pack("{s:O, s:O}", "locales", im->contents.locales, "extensions", im->contents.extensions);
+
+    check_needs(im->setup, im->cluster, needs, PQserverVersion(im->control.conn) / 10000);
     check_cron(im);
+}
+
+void check_members_locale(struct setup *s, const struct cluster *c, const char *locale)
+{
+    json_auto_t *needs = json_pack("{s:{}, s:{}}", "locales", "extensions");
+    json_t *locales = json_object_get(needs, "locales");
+
+    need_locale(locales, locale, "the database");
+    if (json_object_size(locales) > 0)
+        check_needs(s, c, needs, 0);
 }
 
 void check_room(struct import *im)

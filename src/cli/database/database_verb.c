@@ -23,9 +23,14 @@
 static int create(struct setup *s, const struct cluster *c, const char *name)
 {
     const char *reader = cli_text(s->cli, "read-only-user");
-    int rv = application_create(s, name);
+    const char *locale = cli_text(s->cli, "locale");
+    json_auto_t *options = json_pack("{s:s*, s:s*, s:s*}", "encoding", cli_text(s->cli, "encoding"), "lc_collate", locale,
+                                     "lc_ctype", locale);
+    int rv;
 
-    (void)c;
+    if (locale != NULL)
+        check_members_locale(s, c, locale);
+    rv = db_failed(s) ? SETUP_FAILED : application_create(s, name, options);
     if (rv != 0)
         return rv;
     json_object_set_new(s->result, "dry_run", json_boolean(cli_flag(s->cli, "dry-run")));
@@ -187,7 +192,7 @@ static const struct subcommand {
     bool always_writes;
     const char *options[7];
 } subcommands[] = {
-    {"create", "NAME", create, false, {"owner", "read-only-user", "dry-run"}},
+    {"create", "NAME", create, false, {"owner", "read-only-user", "locale", "encoding", "dry-run"}},
     {"import", "SOURCE", import_database, true, {"owner", "dbname", "check", "jobs", "locale", "ignore-disk-space"}},
     {"list", NULL, list, false, {NULL}},
     {"password", "ROLE", password, true, {"prompt"}},
@@ -196,7 +201,7 @@ static const struct subcommand {
 
 static int check_arguments(struct setup *s, const struct subcommand *chosen)
 {
-    static const char *const names[] = {"--owner", "--read-only-user", "--dbname"};
+    static const char *const names[] = {"--owner", "--read-only-user", "--dbname", "--locale", "--encoding"};
 
     EACH_OF(subcommands, LENGTH_OF(subcommands), other) {
         for (const char *const *option = other->options; *option != NULL; option++) {

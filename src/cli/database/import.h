@@ -163,6 +163,8 @@ void contents_read(struct import *im);
 void contents_choose_locale(struct import *im);
 /* Checks that every member has the locales and extensions of im->contents. */
 void check_members(struct import *im);
+/* The same for the locale of `database create`. */
+void check_members_locale(struct setup *s, const struct cluster *c, const char *locale);
 void check_room(struct import *im);
 /* The size of a dump's database is only an estimate. This ends the import before it fills a member's disk. */
 void check_reserve(struct import *im);

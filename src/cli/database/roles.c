@@ -288,7 +288,7 @@ void roles_keep(struct import *im)
     empower_heir(im);
     DB_EXECUTE(&im->control, "SELECT format('COMMENT ON ROLE %I IS NULL', rolname) " NEW_ROLES, im->stage);
     if (json_given(json_object_get(im->roles, im->owner), "needs_password") != NULL)
-        password_renew(&im->control, im->owner, NULL);
+        password_replace_unasked(&im->control, im->owner);
 }
 
 /* Warns of the memberships that were not copied. A source must not hand out the rights of a role that was here

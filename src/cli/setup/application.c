@@ -112,21 +112,34 @@ void password_renew(struct db *db, const char *role, const char *password)
     (void)write_outcome(s, path, file_store(s, path, buf_cstr(&line), 0600));
 }
 
-/* A new role always gets a new password: the file may be that of a role which was dropped because its password had
- * leaked. */
+void password_replace_unasked(struct db *db, const char *role)
+{
+    struct setup *s = db->setup;
+    char path[PATH_MAX], aside[PATH_MAX + sizeof(".former")];
+    buf_auto former = {0};
+
+    if (!db_failed(s) && account_can(s, "-f", password_path(s, role, path))) {
+        snprintf(aside, sizeof(aside), "%s.former", path);
+        if (!file_load_as_account(s, path, &former)) {
+            db_fail(s, "cannot read %s, which a new password would replace; move that file away", path);
+        } else if (write_outcome(s, aside, file_store(s, aside, buf_cstr(&former), 0600)) == 0) {
+            setup_warn(s, "the role %s gets a new password, and what its file held is now in %s. To give it that or "
+                          "another password of your own, run `pgquorum database password %s --prompt`",
+                       role, aside, role);
+        }
+    }
+    password_renew(db, role, NULL);
+}
+
 static void create_role(struct creation *creation, const char *role)
 {
     struct db *db = &creation->db;
-    struct setup *s = db->setup;
-    char path[PATH_MAX];
 
     if (has_rights(db, role, role) || !may_create(creation, "the role", role))
         return;
-    if (account_can(s, "-f", password_path(s, role, path)))
-        setup_warn(s, "the role %s is new, so it gets a new password, which replaces the one in %s", role, path);
     DB_RUN(db, "BEGIN");
     DB_EXECUTE(db, "SELECT format('CREATE ROLE %I', $1::text)", role);
-    password_renew(db, role, NULL);
+    password_replace_unasked(db, role);
     DB_RUN(db, "COMMIT");
 }
 
@@ -176,7 +189,49 @@ static bool takes_reserved_name(struct setup *s, const char *name, bool exists)
                        application_check_unreserved(s, "--owner", cli_text(s->cli, "owner")) != 0);
 }
 
-int application_create(struct setup *s, const char *name)
+/* Refuses an unknown encoding, and an existing database with another one or another locale: neither can be changed. The
+ * C library takes "en_US.UTF-8" and "en_US.utf8" for the same. */
+static void check_language(struct db *db, const char *name, const json_t *options)
+{
+    const char *encoding = member_text(options, "encoding"), *locale = member_text(options, "lc_collate");
+    result_auto *other = NULL;
+
+    if (json_given(options, "encoding") != NULL && DB_ANY(db, "SELECT WHERE pg_char_to_encoding($1) < 0", encoding))
+        db_fail(db->setup, "--encoding: PostgreSQL has no encoding '%s'; most applications want UTF8", encoding);
+    other = DB_ROWS(db,
+                    "SELECT pg_encoding_to_char(encoding),"
+                    " coalesce(to_json(d)->>'datlocale', to_json(d)->>'daticulocale', datcollate)"
+                    " FROM pg_database d WHERE datname = $1 AND ($2 <> '' AND encoding <> pg_char_to_encoding($2::name)"
+                    " OR $3 <> '' AND (coalesce(to_json(d)->>'datlocprovider', 'c') <> 'c'"
+                    "  OR (SELECT count(DISTINCT replace(replace(lower(l), '-', ''), 'posix', 'c')) > 1"
+                    "   FROM unnest(ARRAY[$3::text, datcollate::text, datctype::text]) l)))",
+                    name, encoding, locale);
+    if (PQntuples(other) > 0) {
+        db_fail(db->setup, "the database %s exists with the encoding %s and the locale %s, which cannot be changed, so "
+                           "it was left as it is. Choose another name, or drop it first",
+                name, result_text(other, 0, 0), result_text(other, 0, 1));
+    }
+}
+
+/* Only template0 can be copied with another locale or encoding. */
+static void create_database(struct db *db, const char *name, const char *owner, const json_t *options)
+{
+    json_auto_t *all = json_object();
+    text_auto *text = NULL;
+
+    json_object_update(all, (json_t *)options);
+    if (json_object_size(all) > 0)
+        json_add_text(all, "template", "template0");
+    if (json_given(all, "lc_collate") != NULL && PQserverVersion(db->conn) >= 150000)
+        json_add_text(all, "locale_provider", "libc");
+    text = json_dumps(all, 0);
+    DB_EXECUTE(db,
+               "SELECT format('CREATE DATABASE %I OWNER %I %s', $1::text, $2::text,"
+               " string_agg(format('%I %L', key, value), ' ')) FROM json_each_text($3)",
+               name, owner, text);
+}
+
+int application_create(struct setup *s, const char *name, const json_t *options)
 {
     cluster_auto c = {.document = setup_get(s, "/cluster")};
     const char *owner = cli_text(s->cli, "owner"), *reader = cli_text(s->cli, "read-only-user"), *present;
@@ -202,9 +257,10 @@ int application_create(struct setup *s, const char *name)
     } else if (reader != NULL && (same_text(reader, owner) || has_rights(db, reader, owner))) {
         failure = setup_fail(s, SETUP_USAGE, "--read-only-user: %s is the owner, or has its rights", reader);
     }
+    check_language(db, name, options);
     create_role(&creation, owner);
     if (present == NULL && may_create(&creation, "the database", name))
-        DB_EXECUTE(db, "SELECT format('CREATE DATABASE %I OWNER %I', $1::text, $2::text)", name, owner);
+        create_database(db, name, owner, options);
     if (reader != NULL)
         create_reader(&creation, &c, present == NULL && creation.dry_run ? NULL : name, reader, owner);
     json_object_set_new(s->result, "owner", json_string(owner));

@@ -21,6 +21,9 @@ void password_set(struct db *db, const char *role, const char *password);
 /* The same, and writes the role's file; NULL stands for a random password. Call it inside a transaction. An interrupted
  * run then leaves no role with an unknown password, and a concurrent run fails before it replaces the file. */
 void password_renew(struct db *db, const char *role, const char *password);
+/* password_renew with a random password, for a role that had none. A file that exists is not used, because it may be
+ * that of a role which was dropped after its password had leaked. It may also be a script's, so a copy is kept. */
+void password_replace_unasked(struct db *db, const char *role);
 /* Prints where the password is, and sets that field of the result if this host has it. */
 void password_show(struct setup *s, const char *role, const char *field);
 

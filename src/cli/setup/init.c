@@ -231,7 +231,7 @@ static int finish(struct setup *s, json_t *secret)
     if (rv == 0 && cli_flag(s->cli, "original-gone"))
         rv = from_backup_take_over(s, secret);
     if (rv == 0 && cli_flag(s->cli, "database"))
-        rv = application_create(s, cli_text(s->cli, "database"));
+        rv = application_create(s, cli_text(s->cli, "database"), NULL);
     if (rv == 0)
         rv = pgbouncer_start(s);
     if (rv != 0)

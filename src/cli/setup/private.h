@@ -131,8 +131,9 @@ int memory_check(struct setup *s, const json_t *shared_buffers);
 /* PostgreSQL, pgquorum or PgBouncer uses this name. */
 bool role_reserved(const char *name);
 int application_check_name(struct setup *s);
-/* Creates whichever of the database and its owner is missing. */
-int application_create(struct setup *s, const char *name);
+/* Creates whichever of the database and its owner is missing. `options` are those of CREATE DATABASE: any of encoding,
+ * lc_collate and lc_ctype. It may be NULL. */
+int application_create(struct setup *s, const char *name, const json_t *options);
 /* Prints the connection strings. Without a name, `init` takes `postgres`, and the others look for one. */
 void application_show(struct setup *s, const char *name);
 

@@ -46,6 +46,7 @@ static const struct config_key postgresql_keys[] = {
     {.path = "create_replica_method", .type = KEY_TEXTS},
     {.path = "agent_rules", .type = KEY_BOOL},
     {.path = "background_workers", .type = KEY_BOOL},
+    {.path = "standby_feedback", .type = KEY_BOOL},
     {.path = "use_slots", .type = KEY_BOOL},
     {.path = "use_pg_rewind", .type = KEY_BOOL},
     {.path = "remove_data_directory_on_rewind_failure", .type = KEY_BOOL},

@@ -79,7 +79,8 @@ def test_a_lock_queue_and_a_full_server(make_cluster):
     cluster, primary, standby = shop.cluster, shop.primary, shop.cluster.standbys()[0]
     forgotten = shop.connect("report")
     forgotten.cursor().execute(f"begin; select pg_advisory_lock(1), count(*),\n '{SECRET}' from prices")
-    holder = f"process {forgotten.info.backend_pid} (application report, role shop, database shop, idle in transaction)"
+    holder = (f"process {forgotten.info.backend_pid} (application report, client 127.0.0.1, role shop, database shop, "
+              "idle in transaction)")
     queue = [shop.queue("select pg_advisory_xact_lock(1)") for _ in range(2)]
     queue.append(shop.queue(f"alter table prices add card text default $x${SECRET}$x$"))
     seen_everywhere(standby, "sessions_blocked", "note", primary, f"1 session(s) wait for a lock of {holder}")

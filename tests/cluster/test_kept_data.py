@@ -25,6 +25,7 @@ from lab.sql import query
 NO_SCRUBS = ("-s", "auto_heal=false", "-s", "scrub_every=0")
 NO_REWIND = ("-s", "postgresql.use_pg_rewind=false",
              "-s", "postgresql.remove_data_directory_on_diverged_timelines=true")
+NO_FEEDBACK = ("-s", "postgresql.standby_feedback=false")  # so that a vacuum shortens a table while a standby is away
 ROWS = 2000
 
 
@@ -73,7 +74,7 @@ def test_an_ordinary_rewind_keeps_nothing(make_cluster, version):
                 f"vacuum freeze grown_{side}", f"create table made_{side} as table grown_{side}"]
 
     cluster = old_cluster(make_cluster, version, size=2, witness=True)
-    configure(cluster, "-s", f"maximum_lag_on_failover={1 << 30}")
+    configure(cluster, "-s", f"maximum_lag_on_failover={1 << 30}", *NO_FEEDBACK)
     primary = cluster.primary()
     for side in ("old", "new"):
         for name in ("dropped", "truncated", "rewritten", "emptied", "halved", "grown"):
@@ -150,7 +151,7 @@ def test_files_that_the_source_has_lost_are_kept(pair, how):
 
 @pytest.mark.parametrize("lost, level", [(None, "note"), ("before_vacuum", "risk"), ("after_vacuum", "wrong")])
 def test_a_shorter_table_whose_wal_is_gone(pair, lost, level):
-    configure(pair, "-p", "wal_keep_size=16MB")
+    configure(pair, "-p", "wal_keep_size=16MB", *NO_FEEDBACK)
     primary, (standby,) = pair.primary(), standbys(pair)
     queue, orders = create(primary, "queue"), create(primary, "orders")
     primary.sql("checkpoint")

@@ -166,7 +166,8 @@ def test_no_false_difference(cluster):
     seed, counts, end = random.randrange(1 << 32), collections.Counter(), time.monotonic() + SECONDS
     chance = random.Random(seed)
     print(f"seed {seed}")
-    configure(cluster, "-p", "max_wal_size=96MB", "-p", "min_wal_size=32MB")
+    # Without feedback, a vacuum shortens a table right after the delete.
+    configure(cluster, "-p", "max_wal_size=96MB", "-p", "min_wal_size=32MB", "-s", "postgresql.standby_feedback=false")
     if major() >= 17:
         add_tablespace(cluster, "second")
     fill(cluster)

@@ -300,13 +300,17 @@ def a_crash_in_pause_is_left_alone(cluster, leader, writers):
 
 
 def a_database_is_created(cluster, leader, writers):
-    made = json.loads(cluster.cli("database", "create", "shop", "--read-only-user=reader", "--format=json").stdout)
+    options = ("--read-only-user=reader", "--locale=C", "--encoding=LATIN1", "--format=json")
+    made = json.loads(cluster.cli("database", "create", "shop", *options).stdout)
 
     def ask(who, statement):
         return query(made[f"{who}uri"], statement, password=Path(made[f"{who}password_file"]).read_text().strip())
 
     ask("", "create table orders as select 7")
     assert ask("read_only_", "table orders") == [(7,)]
+    assert ask("", "select current_setting(unnest('{server_encoding, tcp_keepalives_idle}'::text[]))") == [("LATIN1",), ("30",)]
+    wait_for(lambda: leader.value("select bool_and(xmin is not null) from pg_replication_slots where active"),
+             "the standbys' feedback")
     with pytest.raises(psycopg2.Error, match="permission denied|read-only"):
         ask("read_only_", "delete from orders")
 

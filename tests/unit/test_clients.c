@@ -128,6 +128,30 @@ static void a_full_server_is_wrong_but_a_small_limit_is_not(void **state)
     expect(t, "not_tried", "n3", FINDING_RISK, "the check of its clients");
 }
 
+static void only_a_snapshot_that_stays_holds_vacuum_back(void **state)
+{
+    struct judge_scene *t = watching(state);
+    json_auto_t *sample = json_pack("{s:{s:s, s:s, s:i}}", "horizon", "type", "walsender", "application", "n1", "age", 5);
+    json_t *holder = json_object_get(sample, "horizon");
+
+    t->scene.dynconf.alarm_vacuum_after_ms = 3600000;
+    for (int i = 0; i < 10; i++) { /* one report after another */
+        json_add(holder, "transaction", json_sprintf("%d", i));
+        sample_for(sample, 3000);
+        expect_none(t, "vacuum_held_back");
+    }
+    sample_for(sample, 6 * 3600);
+    expect(t, "vacuum_held_back", "n3", FINDING_RISK, "the standby n1");
+    json_add(holder, "age", json_integer(10000));
+    sample_for(sample, 5);
+    expect(t, "vacuum_held_back", "n3", FINDING_WRONG, "the standby n1");
+
+    json_add_text(holder, "type", "client backend");
+    json_add_text(holder, "state", "active");
+    sample_for(sample, 5);
+    expect_none(t, "vacuum_held_back");
+}
+
 static void a_port_counts_only_while_its_member_is_heard(void **state)
 {
     struct judge_scene *t = watching(state);
@@ -148,6 +172,7 @@ int main(void)
         JUDGE_TEST(clients_that_time_out_and_several_holders_count),
         JUDGE_TEST(some_holders_must_not_be_ended),
         JUDGE_TEST(a_full_server_is_wrong_but_a_small_limit_is_not),
+        JUDGE_TEST(only_a_snapshot_that_stays_holds_vacuum_back),
         JUDGE_TEST(a_port_counts_only_while_its_member_is_heard),
     };
 

@@ -14,6 +14,7 @@
 enum {
     MISSED_MAX = 2,  /* clients that time out and try again are not in every sample */
     SMALL_LIMIT = 5, /* a role with such a limit is probably a monitoring tool's, which may use it up */
+    FEW_TRANSACTIONS = 10000,
 };
 
 /* NULL if the list is full. */
@@ -27,7 +28,7 @@ static struct bottleneck *add(struct client_watch *watch, enum bottleneck_kind k
 
 static void append_client(struct bottleneck *b, const json_t *session)
 {
-    static const char *const labels[] = {"application", "role", "database"};
+    static const char *const labels[] = {"application", "client", "role", "database"};
 
     text_append(b->what, sizeof(b->what), " (");
     EACH_OF(labels, LENGTH_OF(labels), label) {
@@ -68,6 +69,32 @@ static void add_commit(struct client_watch *watch, const json_t *commit)
     snprintf(b->key, sizeof(b->key), "%s", member_text(commit, "transaction"));
     snprintf(b->what, sizeof(b->what), "%u commit(s) wait for a synchronous standby", b->sessions);
     b->advice = "check that the standbys stream and, for synchronous_commit = remote_apply, replay: pgquorum list";
+}
+
+/* Only a standby or a forgotten transaction counts. A statement that runs on the primary ends by itself. */
+static void add_horizon(struct client_watch *watch, const json_t *holder)
+{
+    bool streams = member_is(holder, "type", "walsender"), idle = starts_with(member_text(holder, "state"), "idle in");
+    const char *slot = member_text(holder, "slot");
+    struct bottleneck *b = streams || idle || slot[0] != '\0' ? add(watch, BOTTLENECK_VACUUM) : NULL;
+
+    if (b == NULL)
+        return;
+    snprintf(b->key, sizeof(b->key), "%s", member_text(holder, "transaction"));
+    b->minor = member_count(holder, "age") < FEW_TRANSACTIONS;
+    if (streams) {
+        text_append(b->what, sizeof(b->what), "the standby %s", member_text(holder, "application"));
+        b->advice = "end its oldest transaction, or let its replay go on. For a member, `pgquorum activity --member "
+                    "NAME` shows the transaction, and the statement that ends it";
+    } else if (slot[0] != '\0') {
+        text_append(b->what, sizeof(b->what), "the unused replication slot %s", slot);
+        b->advice = "bring its standby back, or remove that standby and its slot";
+    } else {
+        text_append(b->what, sizeof(b->what), "process %u", (unsigned)member_count(holder, "pid"));
+        append_client(b, holder);
+        b->advice = "let that transaction finish, or roll it back on that member:";
+        snprintf(b->statement, sizeof(b->statement), "%s", member_text(holder, "statement"));
+    }
 }
 
 /* Ending the startup process would stop the standby. Ending a session that waits for a standby would show its commit to
@@ -172,6 +199,7 @@ void client_watch_advance(struct client_watch *watch, const json_t *sample, uint
     }
     if (json_given(sample, "unconfirmed") != NULL)
         add_commit(watch, json_object_get(sample, "unconfirmed"));
+    add_horizon(watch, json_object_get(sample, "horizon"));
     add_holders(watch, json_object_get(sample, "sessions"));
     EACH_OF(before.list, before.nr, old) {
         carry_over(watch, old);

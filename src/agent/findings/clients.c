@@ -9,6 +9,7 @@
 enum {
     NOTE_AFTER_MS = 10000, /* an owner who looks before the alarm sees the cause too */
     FAILURES_MAX = 6,
+    VACUUM_WRONG_FACTOR = 6, /* of alarm_vacuum_after, which a nightly dump may exceed */
 };
 
 static uint64_t lasted_ms(const struct client_watch *watch, const struct bottleneck *b)
@@ -52,6 +53,20 @@ static void judge_bottleneck(struct judgement *j, const struct ha_view *v, const
     f->level = raises_alarm(watch, b, limit_ms) ? FINDING_WRONG : FINDING_NOTE;
 }
 
+static void judge_horizon(struct judgement *j, const struct ha_view *v, const struct bottleneck *b)
+{
+    const struct client_watch *watch = v->pg->client_watch;
+    uint32_t limit_ms = v->dynconf->alarm_vacuum_after_ms;
+    bool wrong = !b->minor && lasted_ms(watch, b) >= (uint64_t)limit_ms * VACUUM_WRONG_FACTOR;
+    struct finding *f;
+
+    if (!is_overdue(watch, b, limit_ms))
+        return;
+    f = FINDING_ADD(j, vacuum_held_back, v->name, v->name, b->what, (unsigned)(lasted_ms(watch, b) / 60000), b->advice,
+                    b->statement[0] != '\0' ? " " : "", b->statement);
+    f->level = wrong ? FINDING_WRONG : FINDING_RISK;
+}
+
 /* A server that cannot be queried at all has a finding of its own. */
 void judge_own_clients(struct judgement *j, const struct judge_input *in)
 {
@@ -65,7 +80,10 @@ void judge_own_clients(struct judgement *j, const struct judge_input *in)
     if (watch->failures >= FAILURES_MAX)
         FINDING_ADD(j, not_tried, v->name, v->name, "the check of its clients", watch->error);
     EACH_OF(watch->list, watch->nr, b) {
-        judge_bottleneck(j, v, b);
+        if (b->kind == BOTTLENECK_VACUUM)
+            judge_horizon(j, v, b);
+        else
+            judge_bottleneck(j, v, b);
     }
     if (j->nr == known_nr && figures->connections < figures->limit)
         judgement_pass(j, v->name, "%s has free connections for applications", v->name);

@@ -374,6 +374,16 @@ static void add_statistics(const struct setup *s, json_t *parameters)
     }
 }
 
+/* The sessions of a lost client's host end after 90 seconds, and release their locks. A network that is silent for less
+ * than a minute ends none, as with wal_sender_timeout. tcp_user_timeout stays off, because it also ends a healthy client
+ * that reads slowly. */
+static void add_keepalives(json_t *parameters)
+{
+    json_object_set_new(parameters, "tcp_keepalives_idle", json_integer(30));
+    json_object_set_new(parameters, "tcp_keepalives_interval", json_integer(10));
+    json_object_set_new(parameters, "tcp_keepalives_count", json_integer(6));
+}
+
 static json_t *initdb_options(const struct setup *s)
 {
     json_t *options = json_pack("[s, {s:s}, {s:s}, {s:s}]", "data-checksums", "encoding", "UTF8", "locale",
@@ -398,11 +408,13 @@ json_t *defaults_new_cluster(struct setup *s, uint64_t memory_mb)
     defaults_add_tls(description);
     json_object_set_new(section_at(description, "config.bootstrap"), "initdb", initdb_options(s));
     json_object_set_new(section_at(description, "config.bootstrap.dcs.postgresql"), "pg_hba", new_rules(s));
+    json_object_set_new(section_at(description, "config.bootstrap.dcs.postgresql"), "standby_feedback", json_true());
     parameters = section_at(description, "config.bootstrap.dcs.postgresql.parameters");
     json_object_set_new(parameters, "password_encryption", json_string(INIT_METHOD));
     json_object_set_new(parameters, "log_line_prefix", json_string("%m [%p] %q%u@%d "));
     json_object_set_new(parameters, "log_min_duration_statement", json_string("1s"));
     add_statistics(s, parameters);
+    add_keepalives(parameters);
     defaults_bound_slots(s, parameters);
     memory_size(s, memory_mb, parameters);
     return description;

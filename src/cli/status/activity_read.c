@@ -46,14 +46,14 @@ static const char waits_sql[] =
 /* Lists the oldest transactions, each with a statement that would end it. A session that waits for a standby has
  * committed already, so it gets no statement. */
 static const char transactions_sql[] =
-    ROWS("SELECT pid, application_name AS application, datname AS database, state,"
+    ROWS("SELECT pid, application_name AS application, host(client_addr) AS client, datname AS database, state,"
          " extract(epoch FROM now() - xact_start)::int AS seconds, query,"
          " CASE WHEN wait_event IS DISTINCT FROM 'SyncRep'"
          "  THEN " CLIENTS_END_TRANSACTION " END AS statement"
          " FROM pg_stat_activity WHERE backend_type = 'client backend' AND xact_start IS NOT NULL"
          "  AND application_name NOT LIKE 'pgquorum %' AND wait_event_type IS DISTINCT FROM 'Lock'"
-         " UNION ALL SELECT NULL, NULL, database, 'prepared', extract(epoch FROM now() - prepared)::int, NULL,"
-         "  format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts ORDER BY seconds DESC, pid");
+         " UNION ALL SELECT NULL, NULL, NULL, database, 'prepared', extract(epoch FROM now() - prepared)::int,"
+         "  NULL, format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts ORDER BY seconds DESC, pid");
 
 static const char statistics_sql[] =
     "SELECT json_build_object('standby', pg_is_in_recovery(), 'preloaded', current_setting('shared_preload_libraries'),"
@@ -181,7 +181,7 @@ static json_t *read_json(struct reading *r, const char *subject, const char *sql
     return value != NULL ? value : json_null();
 }
 
-/* A bottleneck is a problem only if a second sample has it too. */
+/* A bottleneck is a problem only if a second sample has it too. Vacuum can wait much longer than that. */
 static void read_problems(struct reading *r, json_t *activity)
 {
     static const char *const figures[] = {"connections", "limit", "waiting"};
@@ -190,7 +190,7 @@ static void read_problems(struct reading *r, json_t *activity)
     struct client_watch watch = {0};
 
     client_watch_advance(&watch, sample, 0);
-    if (watch.nr > 0) {
+    if (ANY_OF(watch.list, watch.nr, b, b->kind != BOTTLENECK_VACUUM)) {
         cli_sleep_ms(SAMPLES_APART_MS);
         json_replace(&sample, read_json(r, "the sessions", CLIENTS_SAMPLE_QUERY));
         client_watch_advance(&watch, sample, SAMPLES_APART_MS);
@@ -199,7 +199,7 @@ static void read_problems(struct reading *r, json_t *activity)
         json_add(activity, *key, json_incref(json_object_get(sample, *key)));
     }
     EACH_OF(watch.list, watch.nr, b) {
-        if (b->since_ms == 0 && b->missed == 0) {
+        if (b->since_ms == 0 && b->missed == 0 && b->kind != BOTTLENECK_VACUUM) {
             json_array_append_new(problems,
                                   json_pack("{s:o, s:s, s:o?}", "what", valid_string(b->what), "advice", b->advice,
                                             "statement", b->statement[0] != '\0' ? valid_string(b->statement) : NULL));

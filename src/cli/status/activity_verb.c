@@ -32,7 +32,7 @@ static const struct section {
      " Connections ",
      {"application", "role", "database", "connections", "active", "idle_in_transaction"}},
     {"waits", " Longest waits for locks ", {"pid", "application", "seconds", "lock", "blocked_by", "query"}},
-    {"transactions", " Oldest transactions ", {"pid", "application", "seconds", "state", "query"}},
+    {"transactions", " Oldest transactions ", {"pid", "application", "client", "seconds", "state", "query"}},
     {"statements", " Costliest statements ", {"database", "calls", "total_ms", "mean_ms", "query"}},
     {"tables", " Largest tables ", {"database", "table", "size"}},
 };
@@ -132,6 +132,7 @@ static bool has_statement(const json_t *problems, const char *statement)
 static void add_old_transaction(json_t *problems, const json_t *transaction)
 {
     const char *statement = member_text(transaction, "statement"), *database = member_text(transaction, "database");
+    const char *client = member_text(transaction, "client");
     const char *advice = "unless it is meant to take so long, roll it back:";
     unsigned seconds = (unsigned)member_count(transaction, "seconds");
     json_t *what;
@@ -142,8 +143,9 @@ static void add_old_transaction(json_t *problems, const json_t *transaction)
         what = json_sprintf("a transaction in database %s was prepared %u s ago", database, seconds);
         advice = "ask its transaction manager whether it must be committed. If not, run in that database:";
     } else {
-        what = json_sprintf("the transaction of process %u in database %s has been open for %u s",
-                            (unsigned)member_count(transaction, "pid"), database, seconds);
+        what = json_sprintf("the transaction of process %u%s%s in database %s has been open for %u s",
+                            (unsigned)member_count(transaction, "pid"), client[0] != '\0' ? " from " : "", client,
+                            database, seconds);
     }
     json_array_append_new(problems,
                           json_pack("{s:o, s:s, s:s}", "what", what, "advice", advice, "statement", statement));

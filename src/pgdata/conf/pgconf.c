@@ -453,6 +453,19 @@ static int put_default(json_t *out, const char *name, const char *value)
     return json_object_get(out, name) != NULL ? 0 : put(out, name, value);
 }
 
+/* Whether the primary is to keep the rows that this member's queries need. A delayed standby is left out: its feedback
+ * would hold vacuum back by the whole delay, even without any query. */
+static bool gives_feedback(const struct pgconf_in *in)
+{
+    json_auto_t *recovery = NULL;
+    int64_t delay_ms = 0;
+
+    if (!pgconf_setting_bool(in->local, in->dynamic, "standby_feedback", false))
+        return false;
+    recovery = pgconf_recovery(in);
+    return !value_parse_int(json_object_get(recovery, "recovery_min_apply_delay"), "ms", &delay_ms) || delay_ms == 0;
+}
+
 /* Patroni drops these without a word (configuration.md 1.1). */
 static void warn_local(const struct pgconf_in *in, const json_t *used, struct buf *warnings)
 {
@@ -496,6 +509,10 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
      * everything, or starts it again by its own rules; the postmaster would recover and open alone. In maintenance mode
      * it should. */
     rv |= put_default(out, "restart_after_crash", in->paused ? "on" : "off");
+    if (gives_feedback(in)) { /* the primary cannot remove a dead row before the next status message */
+        rv |= put_default(out, "hot_standby_feedback", "on");
+        rv |= put_default(out, "wal_receiver_status_interval", "1s");
+    }
     if (in->logical_slots) { /* the primary keeps rows of its catalogs for the copies (docs/slots.md, 4) */
         rv |= put(out, "hot_standby_feedback", in->no_feedback ? "off" : "on");
         rv |= put_default(out, "wal_receiver_status_interval", "1s");

@@ -1,8 +1,9 @@
 /* What keeps a server's clients from connecting or committing, as their own sessions show it. Pure.
  *
  * A sample is the answer of CLIENTS_SAMPLE_QUERY (clients_query.h). It shows bottlenecks: a connection limit that is
- * reached, a transaction that others wait for, or a commit that waits for a standby. A busy server has some in every
- * sample, so only one that stays the same becomes a finding (S122). No decision reads any of this (S120). */
+ * reached, a transaction that others wait for, a commit that waits for a standby, or a snapshot that vacuum waits for.
+ * A busy server has some in every sample, so only one that stays the same becomes a finding (S122). No decision reads
+ * any of this (S120). */
 #ifndef PGQUORUM_CLIENTS_H
 #define PGQUORUM_CLIENTS_H
 
@@ -16,6 +17,7 @@ enum bottleneck_kind {
     BOTTLENECK_CONNECTIONS,
     BOTTLENECK_LOCK,
     BOTTLENECK_COMMIT,
+    BOTTLENECK_VACUUM,
 };
 
 enum {
@@ -27,7 +29,7 @@ struct bottleneck {
     enum bottleneck_kind kind;
     char key[2 * NAME_LEN];              /* equal in two samples if it is the same bottleneck */
     unsigned sessions;                   /* the number of sessions that wait */
-    bool minor;                          /* the small limit of a role that is unlikely to be the application's */
+    bool minor;                          /* never wrong: a monitoring role's limit, or a snapshot on an idle server */
     char what[BOTTLENECK_TEXT_LEN];      /* a description, which never quotes a client's SQL (S121) */
     char statement[BOTTLENECK_TEXT_LEN]; /* SQL that would end it on this server; "" none */
     const char *advice;                  /* introduces `statement`, or replaces it if that is empty */

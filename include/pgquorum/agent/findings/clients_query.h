@@ -9,6 +9,19 @@
 #define CLIENTS_END_TRANSACTION \
     "concat('" CLIENTS_TERMINATE "pid = ', pid, ' AND xact_start = ' || quote_literal(xact_start))"
 
+/* Part of the sample: the oldest of the clients' transactions and the standbys' feedback. A transaction that has written
+ * makes later snapshots as old as itself, also on the standbys, so the earliest transaction wins a tie. */
+#define CLIENTS_HORIZON                                                                                               \
+    "(SELECT to_json(h) FROM (SELECT pid, backend_type AS type, state, application_name AS application,"              \
+    "   pg_get_userbyid(usesysid) AS role, (SELECT datname FROM pg_database WHERE oid = datid) AS database,"          \
+    "   host(client_addr) AS client, slot, age, concat(slot, ' ', pid, ' ', xid) AS transaction,"                     \
+    "   " CLIENTS_END_TRANSACTION " AS statement"                                                                     \
+    "  FROM (SELECT pid, NULL::name, unnest(ARRAY[backend_xid, backend_xmin]) FROM backends"                          \
+    "    WHERE backend_type IN ('client backend', 'prepared') OR backend_type = 'walsender' AND datid IS NULL"        \
+    "   UNION ALL SELECT active_pid, slot_name, xmin FROM pg_get_replication_slots() WHERE slot_type = 'physical'"    \
+    "  ) AS held(pid, slot, xid) LEFT JOIN backends USING (pid), age(xid)"                                            \
+    "  WHERE age > 0 ORDER BY age DESC, xact_start, slot, pid LIMIT 1) h)"
+
 /* One JSON object, for clients.h:
  *
  *   connections, limit   of clients; the limit is that for ordinary roles
@@ -19,15 +32,17 @@
  *   sessions             by process ID: those that have waited longest for a lock, and one "blocker" of each. Process 0
  *                        stands for the prepared transactions, as in pg_blocking_pids()
  *   unconfirmed          the oldest commit that waits for a standby
+ *   horizon              on a primary, what keeps vacuum from removing the oldest dead rows
  *
  * Only locks that last until the end of a transaction count: applications wait for advisory locks on purpose, and the
  * others are held for a moment. pg_blocking_pids() locks the whole lock table, so its calls are limited. */
 #define CLIENTS_SAMPLE_QUERY                                                                                          \
     "WITH backends AS MATERIALIZED (SELECT pid, datid, usesysid, application_name, state, backend_type, wait_event,"  \
+    "  client_addr, backend_xmin,"                                                                                    \
     "  xact_start, query_start, backend_xid, wait_event_type IS NOT DISTINCT FROM 'Lock'"                             \
     "   AND wait_event IN ('relation', 'transactionid', 'tuple', 'object', 'virtualxid') AS blocked"                  \
     "  FROM pg_stat_get_activity(NULL)"                                                                               \
-    "  UNION ALL (SELECT 0, dbid, ownerid, '', '', 'prepared', NULL, prepared, NULL, transaction, false"              \
+    "  UNION ALL (SELECT 0, dbid, ownerid, '', '', 'prepared', NULL, NULL, NULL, prepared, NULL, transaction, false"  \
     "   FROM pg_prepared_xact() ORDER BY prepared LIMIT 1)),"                                                         \
     " clients AS NOT MATERIALIZED (SELECT * FROM backends WHERE backend_type = 'client backend'),"                    \
     " server AS (SELECT count(*) AS used, count(*) FILTER (WHERE blocked OR wait_event = 'SyncRep') AS waiting,"      \
@@ -59,13 +74,15 @@
     "   GROUP BY 1, 2, 3 ORDER BY 4 DESC, 1, 2, 3 LIMIT 1) g) f),"                                                    \
     " 'sessions', CASE WHEN waiting > 0 THEN (SELECT json_object_agg(pid, s) FROM (SELECT pid, blocker::text, state," \
     "   backend_type AS type, application_name AS application, pg_get_userbyid(usesysid) AS role,"                    \
+    "   host(client_addr) AS client,"                                                                                 \
     "   wait_event AS wait, concat(extract(epoch FROM xact_start), ' ', backend_xid) AS transaction,"                 \
     "   (SELECT datname FROM pg_database WHERE oid = datid) AS database, " CLIENTS_END_TRANSACTION " AS statement"    \
     "  FROM backends LEFT JOIN waits USING (pid)"                                                                     \
     "  WHERE blocker IS NOT NULL OR pid IN (SELECT blocker FROM waits) ORDER BY query_start) s) END,"                 \
     " 'unconfirmed', CASE WHEN waiting > 0 THEN (SELECT to_json(c) FROM (SELECT count(*) OVER (),"                    \
     "   concat(pid, ' ', extract(epoch FROM query_start), ' ', backend_xid) AS transaction"                           \
-    "  FROM clients WHERE wait_event = 'SyncRep' ORDER BY query_start, pid LIMIT 1) c) END)"                          \
+    "  FROM clients WHERE wait_event = 'SyncRep' ORDER BY query_start, pid LIMIT 1) c) END,"                          \
+    " 'horizon', CASE WHEN NOT pg_is_in_recovery() THEN " CLIENTS_HORIZON " END)"                                     \
     " FROM server"
 
 /* A refused session leaves no trace in a sample, so the trial `writes` reads from the catalog why a database refuses

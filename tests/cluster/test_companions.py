@@ -73,12 +73,13 @@ class Around:
 
 
 def haproxy(around, primary, standbys):
-    nodes = [
-        (f"10.0.0.{number}:5432 check port 8008", f"127.0.0.1:{node.pg_port} check port {node.rest_port}")
-        for number, node in enumerate(around.cluster.nodes, 1)
-    ]
-    ports = [("bind *:5000", f"bind 127.0.0.1:{primary}"), ("bind *:5001", f"bind 127.0.0.1:{standbys}")]
-    config = around.write("haproxy.cfg", fill(sample("haproxy.cfg"), *nodes, *ports))
+    places = [("bind *:5000", f"bind 127.0.0.1:{primary}"), ("bind *:5001", f"bind 127.0.0.1:{standbys}")]
+    judge, = free_ports(1)
+    places += [("127.0.0.1:5002", f"127.0.0.1:{judge}"), ("port 5002", f"port {judge}")]
+    for number, node in enumerate(around.cluster.nodes, 1):
+        places += [(f"10.0.0.{number}:5432", f"127.0.0.1:{node.pg_port}"),
+                   (f"10.0.0.{number}:8008", f"127.0.0.1:{node.rest_port}")]
+    config = around.write("haproxy.cfg", fill(sample("haproxy.cfg"), *places))
     return program("/usr/sbin/haproxy", "-db", "-f", config, log=around.path("haproxy.log"), **popen_user())
 
 

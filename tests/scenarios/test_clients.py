@@ -1,4 +1,4 @@
-"""Clients that know one address: a PgBouncer, or the virtual IP."""
+"""Clients that know one address: a PgBouncer, HAProxy or the virtual IP."""
 
 import contextlib
 import functools
@@ -13,6 +13,7 @@ from lab import isolation
 from lab.backends.vip import IPV4, IPV6, CabledHost, Machine, VipCluster, command
 from lab.checkers import OK
 from lab.features.drivers import PooledHost
+from lab.features.haproxy import PRIMARY_PORT, haproxy
 from lab.features.notifications import Receiver
 from lab.features.pgbouncers import records
 from lab.features.scripts import capabilities
@@ -32,7 +33,7 @@ def test_pgbouncer(make_cluster):
     with Receiver() as cluster.receiver:
         cluster.receiver.subscribe(cluster)
         under_load(cluster, every_host_gets_a_pooler, a_database_is_imported, maintenance_fails_no_transaction,
-                   the_poolers_follow_a_failover)
+                   the_poolers_and_haproxy_follow_a_failover)
 
     for node in (*cluster.standbys(), cluster.primary()):  # without a successor, clients have nothing to wait for
         log = Path(node.directory, "pgbouncer.log")
@@ -109,11 +110,15 @@ def maintenance_fails_no_transaction(cluster, leader, writers):
     assert complaints() <= before
 
 
-def the_poolers_follow_a_failover(cluster, leader, writers):
+def the_poolers_and_haproxy_follow_a_failover(cluster, leader, writers):
     quiesce(cluster, writers)
     cluster.receiver.messages.clear()
-    leader.kill_postmaster()
-    new = taken_over(leader, writers, "crash")
+    proxied = leader.dsn(port=PRIMARY_PORT, connect_timeout=0)
+    with haproxy(cluster):
+        assert query(proxied, "select inet_server_port()") == [(leader.pg_port,)]
+        leader.kill_postmaster()
+        new = taken_over(leader, writers, "crash")
+        wait_for(lambda: query(proxied, "select inet_server_port()") == [(new.pg_port,)], "HAProxy to follow")
     wait_routed(cluster, new)
     cluster.receiver.wait("failover", "recent_failover", new.name)
 

@@ -1,6 +1,7 @@
 unit_test(test_http_client httpclient)
 unit_test(test_access_rules cli)
 unit_test(test_cli cli)
+target_compile_definitions(test_cli PRIVATE SAMPLE_HAPROXY="${CMAKE_SOURCE_DIR}/conf/haproxy.cfg")
 unit_test(test_dump_statements cli)
 unit_test(test_when cli)
 unit_test(test_pace jobs)

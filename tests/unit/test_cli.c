@@ -4,6 +4,7 @@
 #include "cli/setup/private.h"
 #include "http_stub.h"
 #include "os/tcp.h"
+#include "pgquorum/base/text.h"
 
 #include <fcntl.h>
 #include <netinet/in.h>
@@ -791,6 +792,64 @@ static void connection_strings(void **state)
     assert_int_equal(run(f, "", "dsn --via vip"), 2);
     assert_run(f, 1, "", "dsn -f uri -m n9", "", "Error: Can not find a suitable member\n");
     assert_int_equal(run(f, "", "dsn -f odbc"), 2);
+}
+
+#define SAMPLE_NODE(n)                                                                                     \
+    "{\"name\": \"node" #n "\", \"role\": \"replica\", \"state\": \"running\", \"host\": \"10.0.0." #n "\", " \
+    "\"port\": 5432, \"api_url\": \"http://127.0.0.1:%1$d/patroni\"}"
+
+/* The sample has its own first lines, listens on all addresses, and has other REST addresses than the canned server. */
+static void haproxy_sample_is_the_printed_file(void **state)
+{
+    struct fixture *f = *state;
+    FILE *sample = fopen(SAMPLE_HAPROXY, "r");
+    char line[256], expected[256], name[16];
+    const char *printed;
+
+    serve(f, CLUSTER_OF(SAMPLE_NODE(1) ", " SAMPLE_NODE(2) ", " SAMPLE_NODE(3), ""), STATE);
+    assert_int_equal(run(f, "", "dsn -f haproxy"), 0);
+    printed = strstr(f->out, "\nglobal\n") + 1;
+    assert_non_null(sample);
+    do {
+        assert_non_null(fgets(line, sizeof(line), sample));
+    } while (line[0] == '#');
+    do {
+        if (starts_with(line, "    bind *:"))
+            snprintf(expected, sizeof(expected), "    bind 127.0.0.1%s", strchr(line, ':'));
+        else if (strstr(line, ":8008 check\n") != NULL && sscanf(line, " server %15s", name) == 1)
+            snprintf(expected, sizeof(expected), "    server %s 127.0.0.1:%d check\n", name, f->port);
+        else
+            snprintf(expected, sizeof(expected), "%s", line);
+        if (!starts_with(printed, expected))
+            fail_msg("the sample has %s where dsn prints %.120s", line, printed);
+        printed += strlen(expected);
+    } while (fgets(line, sizeof(line), sample) != NULL);
+    assert_string_equal(printed, "");
+    fclose(sample);
+}
+
+static void haproxy_file_follows_ttl_and_leaves_out_witnesses(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER_OF(N1 ", {\"name\": \"w1\", \"role\": \"witness\"}", ""), "{\"config\": {\"ttl\": 30}}");
+    assert_int_equal(run(f, "", "dsn -f haproxy"), 0);
+    assert_non_null(strstr(f->out, "tcp-ut 30s\n"));
+    assert_non_null(strstr(f->out, "{ var(proc.doubts) -m int gt 300 }"));
+    assert_null(strstr(f->out, "w1"));
+    assert_int_equal(run(f, "", "dsn -f haproxy --role replica"), 2);
+}
+
+static void haproxy_file_takes_no_text_from_an_address(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER_OF(N1 ", {\"name\": \"n2\", \"host\": \"a b\", \"port\": 5432, \"api_url\": "
+                           "\"http://127.0.0.1:%1$d/patroni\"}",
+                        ""),
+          STATE);
+    assert_run(f, 1, "", "dsn -f haproxy", "",
+               "Error: HAProxy needs a host and a port in postgresql.connect_address and restapi.connect_address of n2\n");
 }
 
 /* All its servers are in recovery, so a driver that asks for a primary would reject them all. */
@@ -1876,6 +1935,9 @@ int main(void)
         TEST(connection_strings),
         TEST(connection_strings_of_a_standby_cluster),
         TEST(connection_routes),
+        TEST(haproxy_sample_is_the_printed_file),
+        TEST(haproxy_file_follows_ttl_and_leaves_out_witnesses),
+        TEST(haproxy_file_takes_no_text_from_an_address),
         TEST(query_needs_one_statement),
         TEST(clusters_follow_clusters),
         TEST(config_is_confirmed),

@@ -214,18 +214,21 @@ static void write_primary(struct buf *out, const struct servers *servers, int tt
     write_each(out, servers, "    server $name $postgres check\n");
 }
 
-/* A standby takes no COPY, so tcp-ut costs nothing here. */
+/* A standby takes no COPY FROM, so tcp-ut costs nothing here. HAProxy 2.6 accepts it in default-server, but ignores
+ * it. */
 static void write_standbys(struct buf *out, const struct servers *servers, int ttl_s)
 {
+    char line[128];
+
     buf_printf(out,
                "\n# A standby that lags gets no new connections. Its sessions end only when its host is silent.\n"
                "listen standbys\n"
                "    bind 127.0.0.1:%d\n"
                "    use_backend primary if { nbsrv(standbys) eq 0 }\n"
-               "    balance leastconn\n"
-               "    default-server tcp-ut %ds\n",
-               HAPROXY_STANDBYS_PORT, ttl_s);
-    write_each(out, servers, "    server $name $postgres track says_standby/$name\n");
+               "    balance leastconn\n",
+               HAPROXY_STANDBYS_PORT);
+    snprintf(line, sizeof(line), "    server $name $postgres track says_standby/$name tcp-ut %ds\n", ttl_s);
+    write_each(out, servers, line);
 }
 
 static void write_judge(struct buf *out, const struct servers *servers, int ttl_s)

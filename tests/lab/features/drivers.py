@@ -218,11 +218,15 @@ def pull_cable(cluster, clients, idle_seconds=0.0):
     """As write_through(), for the loss of the primary's host, which is then brought back."""
     old = cluster.settle()
     seconds = write_through(cluster, clients, old, old.machine.pull_cable, idle_seconds)
-    old.boot_again()
-    wait_for(lambda: old.status("/replica") == 200, f"{old} to return")
-    if old.pooler is not None:
-        old.start_pooler()
+    bring_back(old)
     return seconds
+
+
+def bring_back(host):
+    host.boot_again()
+    wait_for(lambda: host.status("/replica") == 200, f"{host} to return")
+    if host.pooler is not None:
+        host.start_pooler()
 
 
 def libpq_clients():

@@ -19,7 +19,7 @@ def printed_file(cluster):
 
 
 @contextlib.contextmanager
-def haproxy(cluster, machine=None, text=None, program=PROGRAMS["installed"]):
+def haproxy(cluster, machine=None, text=None, program=PROGRAMS["installed"], options=(), **variables):
     """Runs it in the network of `machine`, or in the caller's, with `text` or else today's printed file. Yields the
     process, with the path `log`, once it listens. Connections wait from then on until it has found the primary."""
     directory = Path(tempfile.mkdtemp(prefix="haproxy-", dir=cluster.directory))
@@ -27,8 +27,8 @@ def haproxy(cluster, machine=None, text=None, program=PROGRAMS["installed"]):
     config.write_text(text or printed_file(cluster))
     enter = machine.enter if machine else []
     with open(log, "w") as output:
-        process = subprocess.Popen([*enter, program, "-db", "-f", config], stdin=subprocess.DEVNULL, stdout=output,
-                                   stderr=output, env=environment())
+        process = subprocess.Popen([*enter, program, "-db", "-f", config, *map(str, options)], stdin=subprocess.DEVNULL,
+                                   stdout=output, stderr=output, env=environment(**variables))
     try:
         wait_for(lambda: process.poll() is not None or f"pid={process.pid}," in command(*enter, "ss", "-Hltnp"),
                  "HAProxy to listen")

@@ -1,0 +1,273 @@
+"""The file that `pgquorum dsn -f haproxy` prints, with the installed HAProxy and Debian 13's (docs/haproxy.md).
+tests/bench/clients measures the times."""
+
+import contextlib
+import io
+import os
+import re
+import shutil
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import psycopg2
+import pytest
+
+from lab import isolation
+from lab.backends.namespaces import command
+from lab.features.certificates import Authority
+from lab.features.drivers import JDBC, MODES, NODE_MODULES, ProxiedClient, application_cluster, pull_cable
+from lab.features.haproxy import PRIMARY_PORT, PROGRAMS, STANDBYS_PORT, haproxy, silent_rest_ports
+from lab.processes import PATIENCE, wait_for
+from lab.sql import connect, query
+from lab.story import with_long_lease
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
+
+LONGER_THAN_TTL = 8
+OUR_ADDRESS = "192.0.2.254"  # of the test, and so of its HAProxy, on the hosts' bridge
+
+
+@pytest.fixture(params=PROGRAMS)
+def program(request):
+    return PROGRAMS[request.param] or pytest.skip("PGQUORUM_TEST_HAPROXY13 is not set")
+
+
+@pytest.fixture
+def cluster():
+    with application_cluster(pgbouncer=False) as made:
+        yield made
+        assert not made.crashes()
+
+
+def url(cluster, port=PRIMARY_PORT):
+    return f"postgresql://app:{cluster.password}@127.0.0.1:{port}/app?sslmode=require"
+
+
+def session(cluster, port=PRIMARY_PORT, **more):
+    return contextlib.closing(connect(url(cluster, port), **more))
+
+
+def server_of(connection):
+    with connection.cursor() as cursor:
+        cursor.execute("select host(inet_server_addr())")
+        return cursor.fetchone()[0]
+
+
+def leads_to(cluster, port=PRIMARY_PORT):
+    with session(cluster, port) as connection:
+        return server_of(connection)
+
+
+def has_ended(connection):
+    """The client has no timeout, so a session that HAProxy leaves on a lost host would hang."""
+    thread = ThreadPoolExecutor(1)
+    with contextlib.suppress(psycopg2.OperationalError):
+        thread.submit(server_of, connection).result(timeout=30 * PATIENCE)
+    return connection.closed
+
+
+def is_up(proxy, server):
+    changes = [line for line in proxy.log.read_text().splitlines() if f"Server {server} is " in line]
+    return not changes or " is UP" in changes[-1]
+
+
+@pytest.mark.parametrize("driver", [
+    "libpq",
+    pytest.param("jdbc", marks=pytest.mark.skipif(not os.path.exists(JDBC) or not shutil.which("javac"),
+                                                  reason="needs pgJDBC and a JDK")),
+    pytest.param("npm", marks=pytest.mark.skipif(not NODE_MODULES, reason="PGQUORUM_TEST_NODE_MODULES is not set")),
+])
+def test_a_pulled_cable_costs_each_session_one_error(cluster, program, driver):
+    client = ProxiedClient(driver, program)
+    pull_cable(cluster, [client])
+    assert [len(client.errors(mode)) for mode in MODES] == [1, 1, 1], client.log.read_text()
+
+
+def test_a_new_connection_waits_for_the_next_primary(cluster, program):
+    old = cluster.settle()
+    with haproxy(cluster, program=program):
+        assert leads_to(cluster) == old.address
+        old.machine.pull_cable()
+        found = leads_to(cluster)
+    new, = (node for node in cluster.nodes if node.address == found)
+    assert new is not old and new.status("/primary") == 200
+
+    assert cluster.cli("dsn", "-f", "uri", node=new).stdout.startswith(f"postgresql://{old.address}:")
+    wait_for(lambda: "list of hosts waits 2 s" in cluster.cli("status", node=new, check=False).stdout, "the notice")
+    assert "put it last in that list, or connect through HAProxy" in cluster.doctor(new)
+
+
+def test_a_healthy_primary_keeps_its_clients(cluster, program):
+    primary = cluster.settle()
+    with haproxy(cluster, program=program) as proxy, session(cluster) as writer:
+        for silent in ([primary], cluster.nodes):
+            with session(cluster, STANDBYS_PORT) as reader, silent_rest_ports(*silent):
+                wait_for(lambda: not is_up(proxy, f"says_primary/{primary}"), "HAProxy to miss the agent")
+                writer.cursor().execute("insert into writes select now() from pg_sleep(%s)", (LONGER_THAN_TTL,))
+                assert leads_to(cluster) == primary.address and leads_to(cluster, STANDBYS_PORT)
+                assert not has_ended(reader)
+
+        proxy.send_signal(signal.SIGSTOP)  # as when the application's virtual machine is paused
+        primary.sql("select pg_sleep(%s)", LONGER_THAN_TTL)
+        proxy.send_signal(signal.SIGCONT)
+        assert leads_to(cluster) == primary.address
+        assert not has_ended(writer)
+
+
+def test_a_restart_of_the_agent_ends_nothing(cluster, program):
+    primary = with_long_lease(cluster).settle()
+    with haproxy(cluster, program=program), session(cluster) as writer:
+        primary.kill_agent()
+        assert leads_to(cluster) == primary.address
+        primary.start()
+        assert cluster.settle() is primary and leads_to(cluster) == primary.address
+        assert not has_ended(writer)
+
+
+def test_a_reload_ends_no_session(cluster, program):
+    primary = cluster.settle()
+    with contextlib.ExitStack() as stack, haproxy(cluster, program=program) as former:
+        writer = stack.enter_context(session(cluster))  # the former process ends with its last session
+        with haproxy(cluster, program=program, options=("-sf", former.pid), NOTIFY_SOCKET="as under systemd") as proxy:
+            wait_for(lambda: "Proxy primary stopped" in former.log.read_text(), "the former process to stop listening")
+            assert leads_to(cluster) == primary.address
+            assert "Uid:\t0\t" not in Path(f"/proc/{proxy.pid}/status").read_text()
+            writer.cursor().execute("select pg_sleep(%s)", (LONGER_THAN_TTL,))
+
+
+def test_a_copy_may_wait_for_a_lock(cluster, program):
+    """With a TCP user timeout it would end: see test_drivers.py."""
+    primary = cluster.settle()
+    with (haproxy(cluster, program=program), session(cluster) as loader, ThreadPoolExecutor(1) as thread,
+          session(cluster) as holder):
+        holder.cursor().execute("""
+            create table loaded (line text);
+            create function wait() returns trigger language plpgsql as
+                'begin perform pg_advisory_xact_lock_shared(1); return null; end';
+            create trigger wait before insert on loaded for each row execute function wait();
+            select pg_advisory_lock(1)""")
+        copy = thread.submit(loader.cursor().copy_expert, "copy loaded from stdin",
+                             io.StringIO(64000 * (1000 * "x" + "\n")))
+        wait_for(lambda: primary.value("select count(*) from pg_locks where not granted"), "the COPY to wait")
+        holder.cursor().execute("select pg_sleep(%s); select pg_advisory_unlock(1)", (LONGER_THAN_TTL,))
+        copy.result()
+
+
+def test_no_session_stays_on_a_former_primary(cluster, program):
+    def switch_over(old, new):
+        cluster.cli("switchover", "--force", "--candidate", new.name, node=old, check=False)
+        wait_for(lambda: old.value("select pg_is_in_recovery()"), f"{old} to be a standby")
+
+    first = cluster.settle()
+    second = cluster.standbys()[0]
+    with haproxy(cluster, program=program) as proxy:
+        assert leads_to(cluster) == first.address
+        with silent_rest_ports(*cluster.nodes, only_for=OUR_ADDRESS):
+            switch_over(first, second)
+            with pytest.raises(psycopg2.OperationalError, match="timeout expired"):
+                connect(url(cluster), connect_timeout=3)
+        assert leads_to(cluster) == second.address
+
+        # Now HAProxy also misses the restart, so it cannot know until an agent answers.
+        cluster.settle()
+        with silent_rest_ports(*cluster.nodes, only_for=OUR_ADDRESS):
+            wait_for(lambda: not is_up(proxy, f"says_primary/{second}"), "HAProxy to miss the agent")
+            proxy.send_signal(signal.SIGSTOP)
+            switch_over(second, first)
+            proxy.send_signal(signal.SIGCONT)
+            misled = None
+            with contextlib.suppress(psycopg2.OperationalError):  # a check was under way, and has failed
+                misled = connect(url(cluster), connect_timeout=3)
+        wait_for(lambda: misled is None or has_ended(misled), "the session on the standby to end")
+        wait_for(lambda: leads_to(cluster) == first.address, "the new primary")
+
+
+def test_the_port_of_the_standbys(cluster, program):
+    primary = cluster.settle()
+    slow, lost = cluster.standbys()
+    with contextlib.ExitStack() as stack, haproxy(cluster, program=program) as proxy:
+        wait_for(lambda: not is_up(proxy, f"standbys/{primary}"), "the first checks")
+        readers = [stack.enter_context(session(cluster, STANDBYS_PORT)) for _ in range(2)]
+        on = {server_of(reader): reader for reader in readers}
+        assert set(on) == {slow.address, lost.address}
+
+        slow.sql("select pg_wal_replay_pause()")
+        primary.sql("select pg_logical_emit_message(true, '', repeat('x', 20000000))")
+        wait_for(lambda: not is_up(proxy, f"standbys/{slow}"), "the lag")
+        wait_for(lambda: {leads_to(cluster, STANDBYS_PORT) for _ in range(4)} == {lost.address}, "the other standby")
+
+        lost.machine.pull_cable()
+        assert has_ended(on[lost.address]) and not has_ended(on[slow.address])
+        assert leads_to(cluster, STANDBYS_PORT) == primary.address
+
+
+def test_postgresql_does_not_see_the_checks(cluster, program):
+    """Each would cost it a process and a line in its log."""
+    node = cluster.settle()
+    command(*node.machine.enter, "nft", "-f", "-", input=f"""table inet count {{
+        counter begun {{ }}
+        counter completed {{ }}
+        chain input {{
+            type filter hook input priority 0
+            ip saddr {OUR_ADDRESS} tcp dport {node.pg_port} tcp flags == syn counter name begun
+            ip saddr {OUR_ADDRESS} tcp dport {node.pg_port} tcp flags == ack counter name completed
+        }}
+    }}\n""")
+
+    def packets(counter):
+        return int(re.search(r"packets (\d+)", command(*node.machine.enter, "nft", "list", "counter", "inet", "count",
+                                                       counter))[1])
+
+    with haproxy(cluster, program=program):
+        wait_for(lambda: packets("begun") >= 20, "twenty checks")
+    assert packets("completed") < 10  # the kernel completes one itself if HAProxy is slow
+
+
+def test_what_the_rest_ports_show(cluster):
+    """The printed file and the manual promise this to the owner who opens them."""
+    node = cluster.settle()
+    settings = node.settings()
+    secrets = [settings["raft"]["password"], settings["restapi"]["authentication"]["password"], cluster.password,
+               *(role["password"] for role in settings["postgresql"]["authentication"].values())]
+    for path in ("/patroni", "/cluster", "/config", "/state", "/findings", "/metrics", "/history", "/explain"):
+        status, shown = node.rest(path)
+        assert status == 200 and not [secret for secret in secrets if secret in str(shown)], path
+    assert node.rest("/logs")[0] in (401, 403)
+    assert node.rest("/switchover", "POST", {"leader": node.name})[0] in (401, 403)
+
+
+def test_odd_names_addresses_and_tls(make_cluster, program):
+    """An IPv6 address, a host name and an IPv4 address; REST ports that take only TLS with a client's
+    certificate; names that HAProxy does not allow, and that are equal without those characters."""
+    cluster = make_cluster(ttl=10)
+    authority = Authority(cluster, "ours")
+    for node, name, host in zip(cluster.nodes, ("-é #$name {", "-ü #$name }", "if"), ("[::1]", "localhost", "127.0.0.1")):
+        files = {**authority.issue(node.name), "verify_client": "required"}
+        listen = "[::1]" if ":" in host else "127.0.0.1"
+        node.extra = {"name": name,
+                      "restapi": {**files, "listen": f"{listen}:{node.rest_port}",
+                                  "connect_address": f"{host}:{node.rest_port}"},
+                      "postgresql": {"listen": f"{listen}:{node.pg_port}", "connect_address": f"{host}:{node.pg_port}"}}
+        node.write_config()
+    cluster.start()
+
+    def ready():
+        return cluster.cli("list", check=False).stdout.count("streaming") == 2
+
+    def port():
+        return query(cluster.nodes[0].dsn(port=PRIMARY_PORT, connect_timeout=20), "select inet_server_port()")[0][0]
+
+    wait_for(ready, "three members")
+    printed = cluster.cli("dsn", "-f", "haproxy")
+    assert "Add `crt FILE` to each line with check-ssl" in printed.stderr
+    files, both = authority.issue("application"), Path(cluster.directory, "application.pem")
+    both.write_text(Path(files["certfile"]).read_text() + Path(files["keyfile"]).read_text())
+    text = printed.stdout.replace("check-ssl", f"check-ssl crt {both}")
+    with haproxy(cluster, text=text, program=program):
+        for node in cluster.nodes:
+            wait_for(ready, "two standbys")
+            if port() != node.pg_port:
+                wait_for(lambda: cluster.cli("switchover", "--force", f"--candidate={node.extra['name']}",
+                                             check=False).returncode == 0, "a switchover")
+            wait_for(lambda: port() == node.pg_port, f"{node} through HAProxy")

@@ -119,6 +119,21 @@ static void procedure_that_waits_or_has_failed(void **state)
     expect_none(t, "procedure_failed");
 }
 
+static void lost_member_delays_logins_only_if_listed_before_the_primary(void **state)
+{
+    struct judge_scene *t = *state;
+
+    strcpy(t->f.members[1].shown.host, "10.0.0.2");
+    lose(t, 1);
+    lasts(t, 5);
+    assert_null(strstr(judgement_find(judged(t), "member_unreachable", "n1")->what, "waits 2 s"));
+    t->f.members[0].shown.leader = false;
+    t->f.members[2].shown.leader = true;
+    assert_non_null(strstr(judgement_find(judged(t), "member_unreachable", "n1")->what, "waits 2 s"));
+    t->f.members[1].shown.host[0] = 0; /* as a witness */
+    assert_null(strstr(judgement_find(judged(t), "member_unreachable", "n1")->what, "waits 2 s"));
+}
+
 static void lost_member(void **state)
 {
     struct judge_scene *t = *state;
@@ -439,6 +454,7 @@ int main(void)
         JUDGE_TEST(wal_that_does_not_arrive),
         JUDGE_TEST(procedure_that_waits_or_has_failed),
         JUDGE_TEST(lost_member),
+        JUDGE_TEST(lost_member_delays_logins_only_if_listed_before_the_primary),
         JUDGE_TEST(grace_begins_anew),
         JUDGE_TEST(standby_that_only_restores_is_wrong_in_the_end),
         JUDGE_TEST(switchover_is_not_wrong_until_it_is_stuck),

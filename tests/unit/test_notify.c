@@ -156,7 +156,7 @@ static unsigned received(struct site *s, const char *text)
 
 static void lose(struct site *s, const char *name)
 {
-    FINDING_ADD(&s->t->j, member_unreachable, name, name, "", "", "");
+    FINDING_ADD(&s->t->j, member_unreachable, name, name, "", "", "", "", "");
 }
 
 static void repair(struct site *s)

@@ -83,15 +83,32 @@ static bool seems_replaced(const struct judge_input *in, const struct forecast_m
     return in->forecast->pair && present >= 2 && !absent->candidate.away;
 }
 
+/* `dsn` lists the hosts in the order of their names, and a driver tries each until it has found the primary. */
+static bool delays_logins(const struct judge_input *in, const struct forecast_member *absent)
+{
+    EACH_MEMBER(in, m)
+    {
+        if (m->shown.leader)
+            return absent->shown.host[0] != 0 && strcmp(absent->shown.name, m->shown.name) < 0;
+    }
+    return false;
+}
+
 static void add_unreachable(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
 {
     const struct member_status *s = m->shown.status;
     const char *name = m->shown.name;
     bool stopped = s != NULL && (s->obstacles & OBSTACLE_BIT(OBSTACLE_STOPPING)) != 0;
     bool replaced = seems_replaced(in, m);
-    struct finding *f = FINDING_ADD(j, member_unreachable, name, name, stopped ? ": its agent was stopped" : "",
-                                    replaced ? "; if it is lost for good: pgquorum remove " : "", replaced ? name : "");
+    const char *cost = "", *way_out = "";
+    struct finding *f;
 
+    if (delays_logins(in, m)) {
+        cost = "; while its host is off, each login with the printed list of hosts waits 2 s for it";
+        way_out = "; until then, put it last in that list, or connect through HAProxy (`pgquorum dsn -f haproxy`)";
+    }
+    f = FINDING_ADD(j, member_unreachable, name, name, stopped ? ": its agent was stopped" : "", cost, way_out,
+                    replaced ? "; if it is lost for good: pgquorum remove " : "", replaced ? name : "");
     f->grace_ms = GRACE_MOMENT_MS;
 }
 

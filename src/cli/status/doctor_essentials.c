@@ -15,7 +15,7 @@ static void check_member(struct judgement *j, const json_t *member)
     const char *archive_error = member_text(json_object_get(member, "archive"), "error");
 
     if (strcmp(state, "unreachable") == 0)
-        FINDING_ADD(j, member_unreachable, name, name, "", "", "");
+        FINDING_ADD(j, member_unreachable, name, name, "", "", "", "", "");
     else if (strcmp(state, "running") != 0 && strcmp(state, "streaming") != 0)
         FINDING_ADD(j, postgres_down, name, name, state, member_text(member, "reason"));
     else if (strcmp(state, "running") == 0 && !member_is_leader(member) &&

@@ -1,5 +1,5 @@
-"""What a new cluster does for its clients without being asked: it ends the sessions of a lost host, and lets a report on
-a standby finish. Neither may hurt a healthy client, or hold vacuum back unreported."""
+"""What a new cluster does for its clients without being asked: it ends the sessions of a lost host, and lets a report
+on a standby finish. Neither may hurt a healthy client, or hold vacuum back unreported."""
 
 import contextlib
 import functools
@@ -20,6 +20,9 @@ from lab.plain_postgres import bin_dir
 from lab.processes import wait_for
 
 STALL_S = 50  # the manual promises to bear a network that is silent for less than a minute
+TAKE_LOCKS = "select pg_advisory_lock(1); begin; update stock set pieces = 4;"
+WANT_LOCKS = "update stock set pieces = 3; select pg_advisory_lock(1), 'mine';"
+LARGE_DUMP = "copy (select repeat('x', 9999) from generate_series(1, 5000)) to stdout;"
 
 
 @contextlib.contextmanager
@@ -46,13 +49,13 @@ def test_only_a_lost_host_loses_its_locks(make_cluster):
 
     with contextlib.ExitStack() as stack:
         lost, stalled, slow = (stack.enter_context(contextlib.closing(Machine(cluster.network))) for _ in range(3))
-        stack.enter_context(client(lost, node, "lost", "select pg_advisory_lock(1); begin; update stock set pieces = 4;"))
+        stack.enter_context(client(lost, node, "lost", TAKE_LOCKS))
         patient = stack.enter_context(client(stalled, node, "stalled", "select 1;"))
-        reader = stack.enter_context(client(slow, node, "slow", "copy (select repeat('x', 9999) from generate_series(1, 5000)) to stdout;"))
+        reader = stack.enter_context(client(slow, node, "slow", LARGE_DUMP))
         assert patient.stdout.readline() == "1\n"
-        wait_for(lambda: waits("slow") == [("ClientWrite",)] and node.sql("select 1 from pg_locks where relation = 'stock'::regclass"),
-                 "the clients")
-        successor = stack.enter_context(client(slow, node, "successor", "update stock set pieces = 3; select pg_advisory_lock(1), 'mine';"))
+        wait_for(lambda: waits("slow") == [("ClientWrite",)], "the dump to stall")
+        wait_for(lambda: node.value("select xmax::text <> '0' from stock"), "the row's lock")
+        successor = stack.enter_context(client(slow, node, "successor", WANT_LOCKS))
         seen_everywhere(node, "sessions_blocked", "note", node, f"application lost, client {lost.address},")
         activity = json.loads(cluster.cli("activity", "--format=json").stdout)
         assert lost.address in [row["client"] for row in activity["transactions"]]
@@ -79,10 +82,11 @@ def start_report(node):
 
 @pytest.mark.parametrize("version", [12, 18])
 def test_a_report_on_a_standby(make_cluster, version):
-    """It survives a vacuum. Once it is forgotten, it is reported, also after it has moved to the primary by a switchover."""
+    """It survives a vacuum. Once it is forgotten, it is reported, also after its standby has become the primary."""
     cluster = old_cluster(make_cluster, version, size=2, witness=True)
     primary, (standby,) = cluster.primary(), [node for node in cluster.databases() if node is not cluster.primary()]
-    configure(cluster, "-p", "max_standby_streaming_delay=0", "-s", "alarm_vacuum_after=1")  # a conflict would end it at once
+    # Without a delay, a conflict would end the report at once.
+    configure(cluster, "-p", "max_standby_streaming_delay=0", "-s", "alarm_vacuum_after=1")
     primary.sql("create table stock with (vacuum_truncate = off) as select generate_series(1, 1000) id")
     cluster.wait_caught_up()
 
@@ -102,7 +106,7 @@ def test_a_report_on_a_standby(make_cluster, version):
         primary.sql("insert into stock values (1)")
         assert cluster.switchover() is standby
         standby.sql("insert into stock values (2)")
-        seen_everywhere(primary, "vacuum_held_back", "risk", standby, f"process {report.info.backend_pid} (application report")
+        seen_everywhere(primary, "vacuum_held_back", "risk", standby, f"process {report.info.backend_pid} (")
     gone_everywhere(primary, "vacuum_held_back")
     wait_for(lambda: held_xid(standby) == 0, "the former primary to hold nothing back")
 

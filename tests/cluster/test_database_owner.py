@@ -91,7 +91,8 @@ def test_a_password_file_of_a_script_is_kept(make_cluster):
     file = Path(node.directory, "database-shop.password")
     file.write_text("from the script\n")
     made = create(node)
-    assert "`pgquorum database password shop --prompt`" in made["warnings"][0] and f"{file}.former" in made["warnings"][0]
+    warning = made["warnings"][0]
+    assert "`pgquorum database password shop --prompt`" in warning and f"{file}.former" in warning
     node.cluster.cli("database", "password", "shop", "--prompt", input=Path(f"{file}.former").read_text())
     assert query(made["uri"], "select user", password="from the script") == [("shop",)]
 
@@ -107,7 +108,8 @@ def test_a_locale_and_an_encoding(make_cluster, version):
         return result.stdout + result.stderr
 
     def language(name):
-        return node.sql("select pg_encoding_to_char(encoding), datcollate, datctype from pg_database where datname = %s", name)
+        return node.sql("select pg_encoding_to_char(encoding), datcollate, datctype from pg_database"
+                        " where datname = %s", name)
 
     say("synapse", "--locale", "C", "--encoding", "UTF8")
     say("legacy", "--locale", "C", "--encoding", "latin1")

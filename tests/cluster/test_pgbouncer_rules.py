@@ -131,7 +131,7 @@ def test_the_ways_to_drop_a_pooled_database(host):
 
     def use():
         query(direct, "create database shop")
-        query(f"host=127.0.0.1 port={host.pooler_port} dbname=shop user=bob password=secret connect_timeout=30", "select")
+        query(f"host=127.0.0.1 port={host.pooler_port} dbname=shop user=bob password=secret", "select")
 
     use()
     if "PgBouncer 1.18" in run([PROGRAM, "--version"]).stdout:

@@ -1,4 +1,4 @@
-"""`pgquorum vip`: one command sets, changes and removes the virtual IP of a cluster that `init` and `join` have made."""
+"""`pgquorum vip`: one command sets, changes and removes the virtual IP of a cluster made by `init` and `join`."""
 
 import contextlib
 import functools

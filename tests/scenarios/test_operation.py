@@ -308,7 +308,7 @@ def a_database_is_created(cluster, leader, writers):
 
     ask("", "create table orders as select 7")
     assert ask("read_only_", "table orders") == [(7,)]
-    assert ask("", "select current_setting(unnest('{server_encoding, tcp_keepalives_idle}'::text[]))") == [("LATIN1",), ("30",)]
+    assert ask("", "show server_encoding") + ask("", "show tcp_keepalives_idle") == [("LATIN1",), ("30",)]
     wait_for(lambda: leader.value("select bool_and(xmin is not null) from pg_replication_slots where active"),
              "the standbys' feedback")
     with pytest.raises(psycopg2.Error, match="permission denied|read-only"):

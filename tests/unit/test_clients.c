@@ -131,8 +131,8 @@ static void a_full_server_is_wrong_but_a_small_limit_is_not(void **state)
 static void only_a_snapshot_that_stays_holds_vacuum_back(void **state)
 {
     struct judge_scene *t = watching(state);
-    json_auto_t *sample = json_pack("{s:{s:s, s:s, s:i}}", "horizon", "type", "walsender", "application", "n1", "age", 5);
-    json_t *holder = json_object_get(sample, "horizon");
+    json_t *holder = json_pack("{s:s, s:s, s:i}", "type", "walsender", "application", "n1", "age", 5);
+    json_auto_t *sample = json_pack("{s:o}", "horizon", holder);
 
     t->scene.dynconf.alarm_vacuum_after_ms = 3600000;
     for (int i = 0; i < 10; i++) { /* one report after another */

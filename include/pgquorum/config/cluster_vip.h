@@ -12,7 +12,7 @@
 
 /* Returns 0, or ERR_INVALID with a message. */
 int cluster_vip_check(const json_t *section, char *errmsg);
-/* The entry for a site, or else the general one: an address or CLUSTER_VIP_NONE. NULL leaves it to the members' files. */
+/* The entry for a site, or else the general one: an address or CLUSTER_VIP_NONE. NULL leaves it to the files. */
 const char *cluster_vip_of_site(const json_t *section, const char *site);
 /* The address that a member uses, on the interface that its file names. The family is 0 if it has none. */
 struct vip_address cluster_vip_of_member(const json_t *section, const struct config *config);

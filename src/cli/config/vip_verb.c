@@ -1,5 +1,5 @@
-/* `pgquorum vip` shows, sets and removes the virtual IP of the cluster or of one site (cluster_vip.h). After a change it
- * asks each member for the result. An address that a member cannot use is withdrawn again, because it would fail at
+/* `pgquorum vip` shows, sets and removes the virtual IP of the cluster or of one site (cluster_vip.h). After a change
+ * it asks each member for the result. An address that a member cannot use is withdrawn again, because it would fail at
  * the next failover. */
 
 #include "cli/internal.h"
@@ -87,8 +87,9 @@ static int choose_members(const struct cli *cli, const struct cluster *c, struct
         if (member_is(member, "role", "witness") || (r->site != NULL && !same_text(site, r->site)))
             continue;
         if (strverscmp(version, SINCE_VERSION) < 0) {
-            return cli_error(cli, "%s does not run pgquorum " SINCE_VERSION " yet, and would ignore the change. Upgrade "
-                                  "it, or edit vip.address in the file of each database host",
+            return cli_error(cli,
+                             "%s does not run pgquorum " SINCE_VERSION " yet, and would ignore the change. Upgrade it, "
+                             "or edit vip.address in the file of each database host",
                              name);
         }
         if (other != NULL && r->host[0] != '\0' && !same_text(member_text(other, "site"), site)) {
@@ -108,10 +109,10 @@ static int check_address(const struct cli *cli, const struct cluster *c, const s
     uint64_t port = 0;
 
     EACH_ITEM(cluster_members(c), member) {
-        const char *address = vip_text(member, "address");
+        const char *name = member_text(member, "name"), *address = vip_text(member, "address");
 
         if (member_is(member, "host", r->host))
-            return cli_error(cli, "%s is the address of %s; choose an unused one", r->host, member_text(member, "name"));
+            return cli_error(cli, "%s is the address of %s; choose an unused one", r->host, name);
         ours = ours || (starts_with(address, r->host) && address[strlen(r->host)] == '/');
     }
     EACH_ITEM(r->members, member) {

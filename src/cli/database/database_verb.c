@@ -24,8 +24,8 @@ static int create(struct setup *s, const struct cluster *c, const char *name)
 {
     const char *reader = cli_text(s->cli, "read-only-user");
     const char *locale = cli_text(s->cli, "locale");
-    json_auto_t *options = json_pack("{s:s*, s:s*, s:s*}", "encoding", cli_text(s->cli, "encoding"), "lc_collate", locale,
-                                     "lc_ctype", locale);
+    json_auto_t *options = json_pack("{s:s*, s:s*, s:s*}", "encoding", cli_text(s->cli, "encoding"), "lc_collate",
+                                     locale, "lc_ctype", locale);
     int rv;
 
     if (locale != NULL)

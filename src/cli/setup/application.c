@@ -216,6 +216,8 @@ static void check_language(struct db *db, const char *name, const json_t *option
 /* Only template0 can be copied with another locale or encoding. */
 static void create_database(struct db *db, const char *name, const char *owner, const json_t *options)
 {
+    static const char sql[] = "SELECT format('CREATE DATABASE %I OWNER %I %s', $1::text, $2::text,"
+                              " string_agg(format('%I %L', key, value), ' ')) FROM json_each_text($3)";
     json_auto_t *all = json_object();
     text_auto *text = NULL;
 
@@ -225,10 +227,7 @@ static void create_database(struct db *db, const char *name, const char *owner, 
     if (json_given(all, "lc_collate") != NULL && PQserverVersion(db->conn) >= 150000)
         json_add_text(all, "locale_provider", "libc");
     text = json_dumps(all, 0);
-    DB_EXECUTE(db,
-               "SELECT format('CREATE DATABASE %I OWNER %I %s', $1::text, $2::text,"
-               " string_agg(format('%I %L', key, value), ' ')) FROM json_each_text($3)",
-               name, owner, text);
+    DB_EXECUTE(db, sql, name, owner, text);
 }
 
 int application_create(struct setup *s, const char *name, const json_t *options)

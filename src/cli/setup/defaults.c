@@ -375,8 +375,8 @@ static void add_statistics(const struct setup *s, json_t *parameters)
 }
 
 /* The sessions of a lost client's host end after 90 seconds, and release their locks. A network that is silent for less
- * than a minute ends none, as with wal_sender_timeout. tcp_user_timeout stays off, because it also ends a healthy client
- * that reads slowly. */
+ * than a minute ends none, as with wal_sender_timeout. tcp_user_timeout stays off, because it also ends a healthy
+ * client that reads slowly. */
 static void add_keepalives(json_t *parameters)
 {
     json_object_set_new(parameters, "tcp_keepalives_idle", json_integer(30));

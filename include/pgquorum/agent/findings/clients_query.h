@@ -9,17 +9,17 @@
 #define CLIENTS_END_TRANSACTION \
     "concat('" CLIENTS_TERMINATE "pid = ', pid, ' AND xact_start = ' || quote_literal(xact_start))"
 
-/* Part of the sample: the oldest of the clients' transactions and the standbys' feedback. A transaction that has written
- * makes later snapshots as old as itself, also on the standbys, so the earliest transaction wins a tie. */
-#define CLIENTS_HORIZON                                                                                               \
-    "(SELECT to_json(h) FROM (SELECT pid, backend_type AS type, state, application_name AS application,"              \
-    "   pg_get_userbyid(usesysid) AS role, (SELECT datname FROM pg_database WHERE oid = datid) AS database,"          \
-    "   host(client_addr) AS client, slot, age, concat(slot, ' ', pid, ' ', xid) AS transaction,"                     \
-    "   " CLIENTS_END_TRANSACTION " AS statement"                                                                     \
-    "  FROM (SELECT pid, NULL::name, unnest(ARRAY[backend_xid, backend_xmin]) FROM backends"                          \
-    "    WHERE backend_type IN ('client backend', 'prepared') OR backend_type = 'walsender' AND datid IS NULL"        \
-    "   UNION ALL SELECT active_pid, slot_name, xmin FROM pg_get_replication_slots() WHERE slot_type = 'physical'"    \
-    "  ) AS held(pid, slot, xid) LEFT JOIN backends USING (pid), age(xid)"                                            \
+/* Part of the sample: the oldest of the clients' transactions and the standbys' feedback. A transaction that has
+ * written makes later snapshots as old as itself, also on the standbys, so the earliest transaction wins a tie. */
+#define CLIENTS_HORIZON                                                                                            \
+    "(SELECT to_json(h) FROM (SELECT pid, backend_type AS type, state, application_name AS application,"           \
+    "   pg_get_userbyid(usesysid) AS role, (SELECT datname FROM pg_database WHERE oid = datid) AS database,"       \
+    "   host(client_addr) AS client, slot, age, concat(slot, ' ', pid, ' ', xid) AS transaction,"                  \
+    "   " CLIENTS_END_TRANSACTION " AS statement"                                                                  \
+    "  FROM (SELECT pid, NULL::name, unnest(ARRAY[backend_xid, backend_xmin]) FROM backends"                       \
+    "    WHERE backend_type IN ('client backend', 'prepared') OR backend_type = 'walsender' AND datid IS NULL"     \
+    "   UNION ALL SELECT active_pid, slot_name, xmin FROM pg_get_replication_slots() WHERE slot_type = 'physical'" \
+    "  ) AS held(pid, slot, xid) LEFT JOIN backends USING (pid), age(xid)"                                         \
     "  WHERE age > 0 ORDER BY age DESC, xact_start, slot, pid LIMIT 1) h)"
 
 /* One JSON object, for clients.h:

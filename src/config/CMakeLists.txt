@@ -1,6 +1,7 @@
 target_sources(core PRIVATE
   agent_roles.c
   backup_settings.c
+  cluster_vip.c
   config_address.c
   config_keys.c
   dynconf.c
@@ -19,7 +20,6 @@ target_sources(base PRIVATE
   config_secrets.c
   config_source.c
   config_vip.c
-  cluster_vip.c
   config_walk.c
   environment.c
   managed.c

@@ -242,7 +242,8 @@ def test_odd_names_addresses_and_tls(make_cluster, program):
     certificate; names that HAProxy does not allow, and that are equal without those characters."""
     cluster = make_cluster(ttl=10)
     authority = Authority(cluster, "ours")
-    for node, name, host in zip(cluster.nodes, ("-é #$name {", "-ü #$name }", "if"), ("[::1]", "localhost", "127.0.0.1")):
+    names = ("-é #$name {", "-ü #$name }", "if")
+    for node, name, host in zip(cluster.nodes, names, ("[::1]", "localhost", "127.0.0.1")):
         files = {**authority.issue(node.name), "verify_client": "required"}
         listen = "[::1]" if ":" in host else "127.0.0.1"
         node.extra = {"name": name,

@@ -11,8 +11,8 @@
  *     gets new connections                              keeps its sessions                        loses them
  *
  * Only its agent's word makes a member UP, and at most one is. A primary becomes a standby only by a restart, which
- * ends its sessions and closes its port. The judge counts checks instead of reading a clock, so a stall of HAProxy's own
- * host ends no session. */
+ * ends its sessions and closes its port. The judge counts checks instead of reading a clock, so a stall of HAProxy's
+ * own host ends no session. */
 
 #include "haproxy.h"
 
@@ -158,13 +158,14 @@ static void write_each(struct buf *out, const struct servers *servers, const cha
 static void write_head(struct buf *out, int ttl_s)
 {
     buf_printf(out,
-               "# /etc/haproxy/haproxy.cfg, from `pgquorum dsn -f haproxy`. Print it again when the members or ttl change.\n"
+               "# /etc/haproxy/haproxy.cfg, from `pgquorum dsn -f haproxy`.\n"
+               "# Print it again when the members or ttl change.\n"
                "# Port %d leads to the primary, port %d to the standbys. docs/tasks/haproxy.md explains the rest.\n"
-               "# This host must reach the members' REST ports, which show anybody the cluster's state and settings, but\n"
-               "# no passwords or rows.\n",
+               "# This host must reach the members' REST ports, which show anybody the cluster's state and\n"
+               "# settings, but no passwords or rows.\n",
                HAPROXY_PRIMARY_PORT, HAPROXY_STANDBYS_PORT);
     buf_printf(out, "global\n"
-                    "    # Keep this above the sum of the two ports' maxconn, because the judge needs connections too.\n"
+                    "    # Keep this above the sum of the two ports' maxconn: the judge needs connections too.\n"
                     "    maxconn 2100\n"
                     "    # After a reload, the former process checks nothing, so its sessions must not stay for ever.\n"
                     "    hard-stop-after 30m\n"
@@ -259,7 +260,7 @@ static void write_judge(struct buf *out, const struct servers *servers, int ttl_
                "    http-request set-var(proc.doubts) int(0) if says_primary || port_open !says_not_primary\n"
                "    http-request set-var(proc.doubts) var(proc.doubts),add(1)\n"
                "    http-request return status 503 if { var(proc.doubts) -m int gt %d }\n"
-               "    # The agent's last answer holds until PostgreSQL's port closes, because it may reopen as a standby.\n"
+               "    # The agent's last answer holds until PostgreSQL's port closes: it may reopen as a standby.\n"
                "    http-request set-var(proc.confirmed) bool(1) if says_primary\n"
                "    http-request set-var(proc.confirmed) bool(0) if says_not_primary || !port_open\n"
                "    http-request return status 200 if { var(proc.confirmed) -m bool }\n"
@@ -292,7 +293,8 @@ int haproxy_print(const struct cli *cli, const struct cluster *c)
     write_question(&text, &servers, "says_primary", "/primary", 200);
     write_question(&text, &servers, "says_not_primary", "/primary", 503);
     write_question(&text, &servers, "says_standby", "/replica?lag=16MB", 200);
-    buf_printf(&text, "\n# These checks stop short of a connection, so PostgreSQL does not see them.\nbackend port_open\n");
+    buf_printf(&text, "\n# These checks stop short of a connection, so PostgreSQL does not see them.\n"
+                      "backend port_open\n");
     write_each(&text, &servers, "    server $name $postgres check\n");
     if (text.failed)
         return cli_error(cli, "out of memory");

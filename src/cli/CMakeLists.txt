@@ -72,6 +72,7 @@ add_library(cli STATIC
   database/handover.c
   database/import.c
   database/load.c
+  database/meanings.c
   database/roles.c
   database/script.c
   database/source_file.c

@@ -65,6 +65,7 @@ COMMENT ON TABLE orders IS 'it''s; here';
 COMMENT ON INDEX fuzzy IS 'an index';
 COMMENT ON DATABASE shop IS 'a shop';
 ALTER DATABASE shop SET search_path = public, tools;
+ALTER DATABASE shop SET timezone = 'UTC0'; -- the servers' own may differ
 REVOKE TEMPORARY ON DATABASE shop FROM PUBLIC;
 REVOKE EXECUTE ON PROCEDURE tidy FROM PUBLIC;
 REVOKE DELETE ON orders FROM shop;

@@ -6,6 +6,7 @@ import json
 import os
 import re
 import signal
+import subprocess
 from pathlib import Path
 
 import psycopg2
@@ -17,7 +18,7 @@ from lab.host import init_cluster
 from lab.plain_postgres import PlainPostgres, bin_dir, major
 from lab.ports import free_ports
 from lab.postgres_versions import programs_of
-from lab.processes import run, wait_for
+from lab.processes import popen_user, run, wait_for
 from lab.sql import query
 from lab.story import with_long_lease
 
@@ -199,6 +200,8 @@ def bad_dumps_leave_nothing(node, old, plain):
         ("", "creates no object"),
         (plain[:plain.index("é50")], "incomplete"),
         (plain[:plain.index("CREATE INDEX")], "incomplete"),
+        (plain.replace("\n", " \n"), "blanks were added"),
+        (plain.replace("\n", "\r"), "CR alone"),
         (plain.encode("utf-16"), "UTF-16"),
         (gzip.compress(plain.encode())[:-4], "gzip"),
         (archive[:-500], "pg_restore"),
@@ -208,7 +211,9 @@ def bad_dumps_leave_nothing(node, old, plain):
         (f"{table}\\connect postgres\n", "meta-command"),
         (f"{table}RESET ROLE; COPY t TO '{marker}';", "without a superuser"),
         (f"{table}ALTER TABLE t OWNER TO shop; SET ROLE shop; ALTER USER shop PASSWORD 'x';", "permission denied"),
-        (f"{table}CREATE EXTENSION file_fdw;", "permission denied"),
+        (f"{table}DO 'BEGIN CREATE EXTENSION file_fdw; END';", "permission denied"),
+        (f"{table}CREATE EVENT TRIGGER e ON sql_drop \\! touch {marker}\nEXECUTE FUNCTION f();", "meta-command"),
+        (f"{table}ALTER ROLE shop SET application_name = E'a'\n'b';", "continues an E'' string"),
         (function.format("sql SET \"plpgsql.variable_conflict\" TO 'error'") + "DO 'BEGIN PERFORM f(); END';",
          "without a superuser"),
         ("CREATE EXTENSION absent;", "n1: the extension absent"),
@@ -220,6 +225,14 @@ def bad_dumps_leave_nothing(node, old, plain):
     for definition in (function.format("c"), function.format("sql LEAKPROOF"), "CREATE FOREIGN DATA WRAPPER w;",
                        function.format("sql SET work_mem TO '1MB' SET session_replication_role TO 'replica'")):
         assert "without a superuser" in refusal(node, file_with(node.cluster, definition), "--dbname=bad", "--check")
+    cut = file_with(node.cluster, archive[:-500])
+    assert "pg_restore" in refusal(node, cut, "--dbname=bad", "--check")
+    directory = Path(node.cluster.directory, "dump1")
+    rows = next(directory.glob("[0-9]*.dat*"))
+    rows.rename(directory.with_name("elsewhere"))
+    rows.symlink_to(directory.with_name("elsewhere"))
+    directory.chmod(0o755)
+    assert "not a regular file" in refusal(node, directory, "--dbname=bad")
     path = file_with(node.cluster, table + "\n" * 1000)
     assert "--dbname" in refusal(node, path)
     assert "--owner" in refusal(node, path, "--dbname=bad", "--owner=postgres")
@@ -245,6 +258,158 @@ def test_a_dump_from_windows_and_a_source_that_was_made_read_only(make_cluster):
 
     made = database(node, "import", file_with(cluster, path.read_bytes().replace(b"\n", b"\r\n")), "--dbname=windows")
     assert query(made["uri"], "TABLE notes", password="of shop") == expected and "from writing" not in made["text"]
+
+
+PEOPLE = "CREATE TABLE people (id int PRIMARY KEY, name text); INSERT INTO people VALUES (1, 'Zoe');"
+PLAIN = "CREATE FUNCTION plain(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT lower(unaccent($1))';"
+FORCED = """CREATE POLICY own ON people USING (id = current_setting('shop.tenant', true)::int);
+ALTER TABLE people ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;"""
+# What a superuser has done in a database with PEOPLE; who logs in; whether it can be imported; what the import says.
+SCHEMAS = {
+    "index": (f"CREATE EXTENSION unaccent; {PLAIN} CREATE INDEX i ON people (plain(name)); CLUSTER people USING i;"
+              "COMMENT ON INDEX i IS 'x'; CREATE INDEX sound ON people (name)", "shop", True,
+              "left out: CREATE INDEX i"),
+    "unique": (f"CREATE EXTENSION unaccent; {PLAIN} CREATE UNIQUE INDEX ON people (plain(name))", "shop", False,
+               "unaccent"),
+    "report": ("CREATE FUNCTION heads() RETURNS int LANGUAGE plpgsql SET search_path FROM CURRENT AS 'BEGIN RETURN"
+               " (SELECT count(*) FROM people); END'; CREATE MATERIALIZED VIEW report AS SELECT heads();"
+               "ALTER FUNCTION heads RESET ALL", "postgres", True, "left out: REFRESH"),
+    "comment": ("CREATE INDEX i ON people (name); COMMENT ON INDEX i IS 'kept'", "shop", True, "1 in all"),
+    "hidden": (FORCED, "shop", False, "public.people: row-level security"),
+    "forced": (f"{FORCED} CREATE VIEW heads AS SELECT count(*) FROM people;"
+               "CREATE MATERIALIZED VIEW kept AS TABLE people;"
+               "CREATE FUNCTION find() RETURNS int SECURITY DEFINER LANGUAGE sql AS 'SELECT id FROM public.people'",
+               "postgres", True, "public.find(), public.heads, public.kept"),
+    "sequence": ("CREATE SEQUENCE tickets", "shop", False, "public.tickets: permission denied"),
+    "large": ("SELECT lo_from_bytea(7, 'x')", "shop", False, "large object 7"),
+    "vendor": ("CREATE SCHEMA vendor CREATE TABLE own (n int)", "shop", False, "--exclude-schema"),
+    "language": ("CREATE FUNCTION f(int) RETURNS int LANGUAGE internal AS 'int4abs'", "shop", False, "superuser"),
+    "range": ("CREATE OPERATOR FAMILY f USING btree", "shop", False, "superuser"),
+    "mappings": ("CREATE EXTENSION postgres_fdw; CREATE SERVER s FOREIGN DATA WRAPPER postgres_fdw;"
+                 "CREATE USER MAPPING FOR shop SERVER s; CREATE USER MAPPING FOR web SERVER s", "postgres", True,
+                 "is ready"),
+    "postgis": ("CREATE EXTENSION postgis; CREATE EXTENSION postgis_topology; CREATE EXTENSION fuzzystrmatch;"
+                "CREATE EXTENSION postgis_tiger_geocoder; SELECT topology.CreateTopology('roads');"
+                "INSERT INTO spatial_ref_sys (srid) VALUES (990000); CREATE TABLE shops (place geometry);"
+                "INSERT INTO shops VALUES ('POINT(1 2)'); CREATE INDEX ON shops USING gist (place)", "postgres", True,
+                "is ready"),
+    "partman": ("CREATE SCHEMA partman; CREATE EXTENSION pg_partman SCHEMA partman;"
+                "CREATE TABLE log (at date NOT NULL) PARTITION BY RANGE (at);"
+                "SELECT partman.create_parent('public.log', p_control := 'at', p_interval := '1 day', p_type :="
+                " CASE WHEN extversion < '5' THEN 'native' ELSE 'range' END) FROM pg_extension"
+                " WHERE extname = 'pg_partman'; INSERT INTO log VALUES (now())", "postgres", True, "is ready"),
+}
+
+
+def add_database(old, name, sql, options=""):
+    query(old.dsn(), f'CREATE DATABASE "{name}" OWNER shop {options}')
+    query(old.dsn(dbname=name), f"SET ROLE shop; {PEOPLE} RESET ROLE", sql)
+
+
+def dump_file(old, name, *options, program="pg_dump"):
+    path = Path(old.directory, f"{name}{len(os.listdir(old.directory))}")
+    run([f"{bin_dir()}/{program}", *options, "-f", path, "-d", uri(old, name=name)])
+    return path
+
+
+@contextlib.contextmanager
+def pooler(old, mode):
+    (port,) = free_ports(1)
+    Path(old.directory, "users").write_text('"postgres" ""\n')
+    Path(old.directory, "pooler.ini").write_text(
+        f"[databases]\n* = host=127.0.0.1 port={old.port}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n"
+        f"unix_socket_dir =\nauth_type = trust\nauth_file = users\npool_mode = {mode}\n")
+    with subprocess.Popen(["/usr/sbin/pgbouncer", "-q", "pooler.ini"], cwd=old.directory, **popen_user()) as process:
+        try:
+            address = f"postgresql://postgres@127.0.0.1:{port}/comment"
+            wait_for(lambda: query(address, "SELECT 1"), "PgBouncer")
+            yield address
+        finally:
+            process.kill()
+
+
+def test_the_check_and_the_import_agree(make_cluster):
+    """Needs `scripts/install-dependencies --extensions`."""
+    (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
+    with old_server(node.cluster) as old:
+        for name, (sql, login, works, text) in SCHEMAS.items():
+            add_database(old, name, sql)
+            words, before = ("import", uri(old, login, name)), catalogs(node)
+            database(node, *words, "--check", code=int(not works), input="of shop\n")
+            assert catalogs(node) == before, name
+            assert text in database(node, *words, code=int(not works), input="of shop\n")["text"], name
+        node.sql("CREATE ROLE judge LOGIN SUPERUSER PASSWORD 'x'")
+        for name, sql in (("comment", "SELECT obj_description('public.i'::regclass)"),
+                          ("index", "SELECT 'public.sound'::regclass"),
+                          ("forced", "SELECT relforcerowsecurity, (SELECT name FROM public.kept) FROM pg_class"
+                                     " WHERE relname = 'people'"),
+                          ("postgis", "SELECT st_x(place), srid, current_setting('search_path'),"
+                                      " (SELECT name FROM topology) FROM shops, spatial_ref_sys WHERE srid = 990000"),
+                          ("partman", "TABLE partman.part_config")):
+            assert as_role(node, "judge", "x", sql, name) == query(old.dsn(dbname=name), sql), name
+        parts_are_left_out(node, old)
+
+
+def parts_are_left_out(node, old):
+    schemas = "SELECT nspname FROM pg_namespace WHERE nspname ~ 'endor|partman' UNION SELECT name FROM public.people"
+    query(old.dsn(dbname="partman"), """CREATE SCHEMA "V.endor *" CREATE TABLE own (n serial PRIMARY KEY);
+        INSERT INTO "V.endor *".own DEFAULT VALUES; GRANT USAGE ON SCHEMA "V.endor *" TO unrelated;
+        DROP TABLE partman.template_public_log; DROP TABLE log""")
+    sources = [[uri(old, "shop:of%20shop", "partman")], [dump_file(old, "partman")], [dump_file(old, "partman", "-Fc")],
+               [dump_file(old, "postgres", program="pg_dumpall"), "--source-dbname=partman"]]
+    for number, source in enumerate(sources):
+        made = database(node, "import", *source, f"--dbname=part{number}", "--exclude-schema=V.endor *",
+                        "--exclude-extension=pg_partman")
+        assert sorted(query(node.dsn(dbname=f"part{number}"), schemas)) == [("Zoe",), ("partman",)]
+        assert "left_out_file" not in made and "unrelated" not in made["text"]
+    assert "no schema vendr" in refusal(node, uri(old), "--dbname=bad", "--exclude-schema=vendr")
+    assert "no database absent" in refusal(node, sources[3][0], "--source-dbname=absent")
+
+
+def test_the_source_is_spared_and_values_keep_their_meaning(make_cluster):
+    (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
+    with old_server(node.cluster) as old:
+        old.stop()
+        old.start("fsync=off", "timezone=Pacific/Auckland", "datestyle=iso,dmy")
+        add_database(old, "comment", """
+            CREATE FUNCTION note() RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RAISE LOG ''noted''; RETURN 1; END';
+            CREATE INDEX ON people ((id + note())); CREATE TEXT SEARCH CONFIGURATION words (COPY = german);
+            ALTER DATABASE comment SET default_text_search_config = 'public.words';
+            SET default_text_search_config = 'public.words'; CREATE MATERIALIZED VIEW computed AS
+            SELECT timestamptz '2026-03-14 12:00+00'::timestamp::text, '02/03/2026'::text::date, to_tsvector('Häuser');
+            ALTER TABLE computed OWNER TO shop""")
+        log = Path(old.directory, "log")
+        calls = log.read_text().count("LOG:  noted")
+        with pooler(old, "transaction") as address:
+            before = query(address, "SELECT name, setting FROM pg_settings")
+            assert "own host and port" in refusal(node, address, "--check")
+            assert query(address, "SELECT name, setting FROM pg_settings") == before
+        with pooler(old, "session") as address:
+            made = database(node, "import", address)
+        assert log.read_text().count("LOG:  noted") == calls > 0
+        use = "SELECT *, current_setting('TimeZone'), current_setting('DateStyle') FROM computed"
+        assert query(made["uri"], use, password="of shop") == query(old.dsn(dbname="comment"), use)
+
+        add_database(old, "bytes", r"INSERT INTO people VALUES (2, E'M\374ller')",
+                     "ENCODING SQL_ASCII LOCALE 'C' TEMPLATE template0")
+        made = database(node, "import", dump_file(old, "bytes"), "--dbname=bytes")
+        assert "TimeZone = " in made["text"] and query(made["uri"], "SELECT name FROM people WHERE id = 2",
+                                                       password="of shop", client_encoding="LATIN1") == [("Müller",)]
+    a_dump_gets_no_rights(node)
+
+
+def a_dump_gets_no_rights(node):
+    node.sql("CREATE ROLE other; ALTER TABLESPACE pg_default OWNER TO other")
+    path = file_with(node.cluster, """
+        CREATE TABLE seen AS SELECT rolbypassrls, (SELECT count(*) FROM pg_extension)
+            FROM pg_roles WHERE rolname = user;
+        CREATE EXTENSION cube; ALTER TABLE seen OWNER TO other;
+        GRANT SELECT ON seen TO "a; $(b)\033[2J"; GRANT CREATE ON TABLESPACE pg_default TO PUBLIC;""")
+    made = database(node, "import", path, "--dbname=limited")
+    assert query(node.dsn(dbname="limited"), "TABLE public.seen") == [(False, 2)]
+    assert "password 'a; $(b)?[2J' --prompt" in made["text"] and "\033" not in made["text"]
+    assert node.sql("SELECT has_tablespace_privilege('public', 'pg_default', 'CREATE')") == [(False,)]
+    assert "pg_default" in Path(made["left_out_file"]).read_text()
 
 
 @contextlib.contextmanager

@@ -75,6 +75,7 @@ def a_database_is_imported(cluster, leader, writers):
     leader.sql("create database old owner app")
     source = f"postgresql://app@{leader.address}:{leader.pg_port}/old"
     query(source, "create table orders (id serial primary key); insert into orders default values", password="secret")
+    cluster.cli("database", "import", source, "--dbname=shop", "--check", input="secret\n")
     done = cluster.cli("database", "import", source, "--dbname=shop", "--format=json", input="secret\n",
                        node=cluster.standbys()[0])
     uri = json.loads(done.stdout)["uri"]

@@ -19,6 +19,8 @@ static void test_a_statement_ends_only_at_its_last_line(void **state)
         "CREATE RULE r AS ON INSERT TO t DO (SELECT 1;\nSELECT 2;\n);",
         "CREATE FUNCTION f(begin int) RETURNS int\nBEGIN ATOMIC\nSELECT CASE WHEN true THEN 1 END;\nSELECT 2;\nEND;",
         "BEGIN;",
+        "CREATE FUNCTION f() RETURNS int BEGIN\nATOMIC SELECT 1;\nEND;",
+        "/* a\n/* b\n*/ ;\n*/ SELECT E'a\\\n\\';\n''\n', $$\n$ $\n$$;",
     };
 
     (void)state;
@@ -33,6 +35,38 @@ static void test_a_statement_ends_only_at_its_last_line(void **state)
         }
         buf_printf(&text, " SELECT 3;\n");
         assert_int_equal(sql_statement_len(&split, buf_cstr(&text)), strlen(*sql));
+        assert_false(split.ambiguous);
+    }
+}
+
+/* The text read so far is overwritten with tokens that would end the statement, if they were read again. */
+static void test_a_long_literal_or_comment_is_read_once(void **state)
+{
+    static const char *const forms[][2] = {{"'", "';"}, {"$$", "$$;"}, {"/*", "*/;"}};
+
+    (void)state;
+    EACH_OF(forms, LENGTH_OF(forms), form) {
+        struct sql_split split = {0};
+        buf_auto text = {.max = 1000};
+
+        buf_printf(&text, "%s       \n", (*form)[0]);
+        assert_int_equal(sql_statement_len(&split, buf_cstr(&text)), 0);
+        memcpy(text.bytes + 3, (*form)[1], strlen((*form)[1]));
+        buf_printf(&text, "%s", (*form)[1]);
+        assert_int_equal(sql_statement_len(&split, buf_cstr(&text)), text.len);
+    }
+}
+
+static void test_what_psql_would_read_otherwise_is_noticed(void **state)
+{
+    static const char *const statements[] = {"SELECT 1 \\! true\n;", "SELECT E'a'\n'b';", "SELECT (e'a' -- c\n'b');"};
+
+    (void)state;
+    EACH_OF(statements, LENGTH_OF(statements), sql) {
+        struct sql_split split = {0};
+
+        (void)sql_statement_len(&split, *sql);
+        assert_true(split.ambiguous);
     }
 }
 
@@ -52,6 +86,7 @@ static void test_only_a_plain_change_of_owner_gets_the_owners_rights(void **stat
     assert_int_equal(statement_kind("ALTER FUNCTION s.f(a int, b int) OWNER TO a;"), STATEMENT_OWNER);
     assert_int_equal(statement_kind("ALTER TABLE s.rename OWNER TO a;"), STATEMENT_OWNER);
     assert_int_equal(statement_kind("ALTER ROLE a PASSWORD 'IN DATABASE';"), STATEMENT_OF_SERVER);
+    assert_int_equal(statement_kind("ALTER ROLE a SET x = y IN DATABASE d;"), STATEMENT_OF_SERVER);
 }
 
 static const char *by_use(void *ctx, enum name_use use, const char *name)
@@ -86,6 +121,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_statement_ends_only_at_its_last_line),
+        cmocka_unit_test(test_a_long_literal_or_comment_is_read_once),
+        cmocka_unit_test(test_what_psql_would_read_otherwise_is_noticed),
         cmocka_unit_test(test_only_a_plain_change_of_owner_gets_the_owners_rights),
         cmocka_unit_test(test_names_are_replaced),
     };

@@ -40,8 +40,13 @@ bool sql_has(const char *text, const char *words);
 
 /* The search for a statement's end, in a text that grows by whole lines. It starts zeroed. */
 struct sql_split {
-    size_t read;
-    unsigned parentheses, blocks;
+    size_t read;     /* the tokens before this offset are counted */
+    size_t searched; /* an unfinished token does not end before this offset */
+    unsigned comments, parentheses, blocks;
+    bool has_tokens, after_begin, after_escapes;
+    /* The statement has a backslash outside quotes, or continues an E'' string in a second one. psql and the server
+     * would each read that in their own way, and pg_dump writes neither. */
+    bool ambiguous;
 };
 
 /* The length of the first statement with its semicolon, or 0 if it is not complete yet. */

@@ -13,6 +13,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/base/utf8.h"
 #include "pgquorum/pgdata/sql_script.h"
 
 #include <stdio.h>
@@ -97,24 +98,31 @@ static const char *note_role(void *roles, enum name_use use, const char *name)
     return name;
 }
 
-/* Refuses a function that sets a parameter which only a superuser may set. Even if we created it, its calls would
- * fail, because no superuser owns it here. */
-static void check_routine_settings(struct import *im, const char *sql)
+bool is_excluded(json_t *excluded, const char *name)
 {
-    struct routine_setting setting = {0};
+    return json_object_get(excluded, name) != NULL && json_object_set_new_nocheck(excluded, name, json_true()) == 0;
+}
 
-    while (statement_next_setting(sql, &setting)) {
-        if (DB_ANY(&im->control, "SELECT FROM pg_settings WHERE name = $1 AND context <> 'user'", setting.name)) {
-            db_fail(im->setup, "the dump has `%.*s`, which sets %s. " NO_SUPERUSER, statement_shown_len(sql), sql,
-                    setting.name);
-        }
+static void read_extension(struct import *im, const char *sql)
+{
+    char name[NAME_LEN], schema[NAME_LEN];
+
+    statement_extension(sql, name, schema);
+    if (is_excluded(im->excluded_extensions, name) || is_excluded(im->excluded_schemas, schema)) {
+        setup_say(im->setup, "    excluding the extension %s", name);
+        im->contents.has_excluded_extension = true;
+    } else if (name[0] == '\0' || !utf8_valid(name)) {
+        db_fail(im->setup, "the dump has `%.*s`, which names no extension", statement_shown_len(sql), sql);
+    } else if (!member_flag(im->contents.extensions, name)) {
+        json_add_true(im->contents.extensions, name, true);
+        json_add(im->contents.extension_schemas, name, json_string_nocheck(schema));
     }
 }
 
 static void read_statement(struct import *im, const char *sql)
 {
     struct contents *contents = &im->contents;
-    char name[NAME_LEN], schema[NAME_LEN];
+    char name[NAME_LEN];
     buf_auto unchanged = {.max = STATEMENT_MAX};
 
     statement_rename(sql, note_role, contents->roles, &unchanged);
@@ -132,8 +140,10 @@ static void read_statement(struct import *im, const char *sql)
             count_table(contents->table_owners, name);
         break;
     case STATEMENT_EXTENSION:
-        statement_extension(sql, name, schema);
-        json_add_true(contents->extensions, name, true);
+        read_extension(im, sql);
+        break;
+    case STATEMENT_PRIVILEGE:
+        meanings_read_statement(im, sql);
         break;
     case STATEMENT_TABLESPACE:
         contents->has_tablespaces |= !sql_has(sql, "''");
@@ -142,9 +152,7 @@ static void read_statement(struct import *im, const char *sql)
         db_fail(im->setup, NOT_ONE_DATABASE);
         break;
     default:
-        if (statement_needs_superuser(sql))
-            db_fail(im->setup, "the dump has `%.*s`. " NO_SUPERUSER, statement_shown_len(sql), sql);
-        check_routine_settings(im, sql);
+        contents->is_sql_ascii |= sql_begins(sql, "SET client_encoding = 'SQL_ASCII'");
         contents->has_row_security |= sql_has(sql, "ENABLE ROW LEVEL SECURITY");
         if (sql_begins(sql, "CREATE COLLATION"))
             read_own_collation(contents, sql);
@@ -176,33 +184,55 @@ static struct tool start_definitions(struct import *im)
     const struct source *source = &im->source;
     const char *const dump[] = {PG_DUMP, "--create", "--schema-only", NULL};
     const char *const restore[] = {"pg_restore", "--create", "--schema-only", "-f-", source->archive, NULL};
+    const char *const whole[] = {"pg_restore", "--create", "-f-", source->archive, NULL};
 
     if (source->kind == SOURCE_PLAIN)
         return source_read_file(im);
-    if (source->kind == SOURCE_ARCHIVE)
-        return tool_start(im, restore, NULL, -1);
+    if (source->kind == SOURCE_ARCHIVE) /* a check loads no rows, so here it finds out whether they can be read */
+        return tool_start(im, im->only_checks ? whole : restore, NULL, -1);
     check_version(im, (unsigned)PQserverVersion(source->server.conn) / 10000);
-    return tool_start(im, dump, source->server.conn, -1);
+    return tool_start_with(im, dump, source->exclusions, source->server.conn);
+}
+
+/* A mistyped name must not pass, because what it should exclude would arrive. */
+static void check_excluded(struct import *im, const json_t *excluded, const char *kind)
+{
+    EACH_KEY(excluded, name) {
+        if (!member_flag(excluded, name))
+            db_fail(im->setup, "--exclude-%s: the source has no %s %s", kind, kind, name);
+    }
 }
 
 void contents_read(struct import *im)
 {
     script_auto script = script_open(im, start_definitions(im));
+    const char *chosen = cli_text(im->setup->cli, "source-dbname");
     bool creates = false;
 
     setup_say(im->setup, "Reading the definitions.");
     for (const char *sql = script_next(&script); sql != NULL; sql = script_next(&script)) {
-        bool rows_follow = sql_begins(sql, "COPY") && sql_has(sql, "FROM stdin");
-
         creates |= sql_begins(sql, "CREATE");
         if (statement_kind(sql) != STATEMENT_ROWS)
             read_statement(im, sql);
-        while (rows_follow)
-            rows_follow = script_next_row(&script) > 0;
+        script_skip_rows(&script, sql);
     }
+    if (chosen != NULL && !script.of_server)
+        db_fail(im->setup, "--source-dbname is only for a file of pg_dumpall");
+    if (chosen != NULL && !creates)
+        db_fail(im->setup, "this file has no database %s, or none with objects", chosen);
+    if (chosen != NULL)
+        snprintf(im->contents.name, sizeof(im->contents.name), "%s", chosen);
     if (!creates)
         db_fail(im->setup, "this file creates no object; an import needs a dump with the tables' definitions");
+    check_excluded(im, im->excluded_schemas, "schema");
+    check_excluded(im, im->excluded_extensions, "extension");
     check_version(im, script.major);
+    if (im->contents.is_sql_ascii && json_given(im->contents.options, "encoding") == NULL) {
+        setup_warn(im->setup, "the dump's encoding is SQL_ASCII, so its text may be in any. The database gets that "
+                              "encoding too, and the locale C unless you choose one with --locale");
+        json_replace(&im->contents.options,
+                     json_pack("{s:s, s:s, s:s}", "encoding", "SQL_ASCII", "lc_collate", "C", "lc_ctype", "C"));
+    }
     if (script.has_crlf)
         setup_warn(im->setup, "the dump's lines end with CR LF, as on Windows. Each is read as LF, also in a string");
     if (im->contents.has_tablespaces)
@@ -227,6 +257,10 @@ void contents_choose_locale(struct import *im)
         json_add_text(contents->options, "locale_provider", "libc");
     need_locale(contents->locales, member_text(contents->options, "lc_collate"), "the database");
     need_locale(contents->locales, member_text(contents->options, "lc_ctype"), "the database");
+    EACH_PAIR(im->source.settings, name, value) {
+        if (starts_with(name, "lc_"))
+            need_locale(contents->locales, json_string_value(value), name);
+    }
 }
 
 /* ---- the members ---- */
@@ -284,7 +318,8 @@ static void check_needs(struct setup *s, const struct cluster *c, const json_t *
         }
     }
     if (extensions) {
-        buf_printf(&text, "Install each extension's package on those hosts; `apt search postgresql-%d-` lists them.\n",
+        buf_printf(&text, "Install each extension's package on those hosts; `apt search postgresql-%d-` lists them. "
+                          "Or leave one out with --exclude-extension NAME.\n",
                    major);
     }
     if (locales) {

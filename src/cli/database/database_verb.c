@@ -185,15 +185,19 @@ static int repair_roles(struct setup *s, const struct cluster *c, const char *un
 
 /* ---- the command ---- */
 
+#define IMPORT_OPTIONS                                                                                        \
+    "owner", "dbname", "check", "jobs", "locale", "ignore-disk-space", "exclude-schema", "exclude-extension", \
+        "source-dbname"
+
 static const struct subcommand {
     const char *name;
     const char *argument; /* NULL: it takes none */
     int (*run)(struct setup *s, const struct cluster *c, const char *argument);
     bool always_writes;
-    const char *options[7];
+    const char *options[10];
 } subcommands[] = {
     {"create", "NAME", create, false, {"owner", "read-only-user", "locale", "encoding", "dry-run"}},
-    {"import", "SOURCE", import_database, true, {"owner", "dbname", "check", "jobs", "locale", "ignore-disk-space"}},
+    {"import", "SOURCE", import_database, true, {IMPORT_OPTIONS}},
     {"list", NULL, list, false, {NULL}},
     {"password", "ROLE", password, true, {"prompt"}},
     {"repair-roles", NULL, repair_roles, true, {NULL}},

@@ -3,7 +3,10 @@
  *
  * These statements come from the dump, so the loader runs them: a superuser could be made to change a catalog or an
  * extension's object. For that the loader becomes a member of the owners. This is safe because it has only one session
- * by now, which runs only statements that evaluate no expression. */
+ * by now, which runs only statements that evaluate no expression.
+ *
+ * An owner may have other databases, and we may have misread a statement. So the loader first tries each one while it
+ * is a member of no role. The server then refuses whatever reaches beyond the stage. */
 
 #include "import.h"
 
@@ -51,25 +54,45 @@ static const char *map_for_operator(void *import, enum name_use use, const char 
 {
     struct import *im = import;
 
-    return use == NAME_DATABASE ? im->name : roles_map(im, use, name);
+    if (use == NAME_DATABASE)
+        return im->name;
+    return im->only_checks ? name : roles_map(im, use, name);
 }
 
-static bool apply(struct handover *h, const char *sql)
+static void leave_to_operator(struct import *im, const char *sql)
 {
     buf_auto renamed = {.max = STATEMENT_MAX};
 
-    statement_rename(sql, map_and_join, h, &renamed);
-    return load_if_allowed(h->import, buf_cstr(&renamed));
+    /* A publication that was left out must belong to a superuser. */
+    if (sql_begins(sql, "ALTER PUBLICATION"))
+        return;
+    statement_rename(sql, map_for_operator, im, &renamed);
+    leave_out(im, buf_cstr(&renamed));
 }
 
 static void apply_or_leave_out(struct handover *h, const char *sql)
 {
     buf_auto renamed = {.max = STATEMENT_MAX};
 
-    if (apply(h, sql))
-        return;
-    statement_rename(sql, map_for_operator, h->import, &renamed);
-    leave_out(h->import, buf_cstr(&renamed));
+    statement_rename(sql, map_and_join, h, &renamed);
+    if (!load_if_allowed(h->import, buf_cstr(&renamed)))
+        leave_to_operator(h->import, sql);
+}
+
+void handover_try(struct import *im)
+{
+    json_t *allowed = json_array();
+
+    EACH_ITEM(im->postponed, item) {
+        const char *sql = json_string_value(item);
+        enum statement_kind kind = statement_kind(sql);
+
+        if (kind == STATEMENT_GRANTOR || kind == STATEMENT_GRANTOR_END || load_on_trial(im, sql))
+            json_array_append(allowed, item);
+        else
+            leave_to_operator(im, sql);
+    }
+    json_replace(&im->postponed, allowed);
 }
 
 /* ---- owners ---- */
@@ -92,11 +115,7 @@ static void change_owners(struct handover *h)
     EACH_ITEM(im->postponed, item) {
         const char *sql = json_string_value(item);
 
-        if (statement_kind(sql) != STATEMENT_OWNER)
-            continue;
-        if (sql_begins(sql, "ALTER PUBLICATION")) /* one that was left out must belong to a superuser */
-            (void)apply(h, sql);
-        else
+        if (statement_kind(sql) == STATEMENT_OWNER)
             apply_or_leave_out(h, sql);
     }
     for (int i = 0; i < PQntuples(rights); i++)
@@ -173,7 +192,7 @@ void hand_over_objects(struct import *im)
     json_auto_t *joined = json_object();
     struct handover h = {.import = im, .joined = joined};
 
-    assert(same_text(PQuser(im->loader.conn), im->stage));
+    assert(!im->only_checks && same_text(PQuser(im->loader.conn), im->stage));
     setup_say(im->setup, "Setting owners and privileges.");
     change_owners(&h);
     give_rest_to_owner(&h);

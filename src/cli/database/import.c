@@ -1,5 +1,5 @@
 /* `pgquorum database import` copies one database from a server or a dump into the cluster. This file runs the steps in
- * order: first `checking`, then `importing`, which --check skips. import.h explains the design. */
+ * order: first `preparing`, then either `checking` or `importing`. import.h explains the design. */
 #include "import.h"
 
 #include "cli/internal.h"
@@ -9,6 +9,9 @@
 #include "jobs/common/query.h"
 #include "os/clock.h"
 #include "pgquorum/base/buf.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -36,6 +39,18 @@ static int read_jobs(struct import *im)
     return 0;
 }
 
+/* The values of an option that may be repeated, as keys. */
+static json_t *read_names(const struct cli *cli, const char *option)
+{
+    json_t *names = json_object();
+
+    for (unsigned i = 0; i < cli->args.options_nr; i++) {
+        if (same_text(cli->args.options[i].option->name, option))
+            json_object_set_new_nocheck(names, cli->args.options[i].value, json_false());
+    }
+    return names;
+}
+
 static void choose_name(struct import *im)
 {
     const char *given = cli_text(im->setup->cli, "dbname");
@@ -48,20 +63,36 @@ static void choose_name(struct import *im)
         (void)application_check_unreserved(im->setup, what, im->name);
 }
 
-static void report_checks(struct import *im)
+static void report_plan(struct import *im)
 {
     struct setup *s = im->setup;
 
     json_object_set_new(s->result, "database", json_string(im->name));
     json_object_set_new(s->result, "owner", json_string(im->owner));
-    setup_say(s, "The checks have passed. The database %s will take about %llu MB, and belong to %s.", im->name,
+    setup_say(s, "The database %s will take about %llu MB, and belong to %s.", im->name,
               (unsigned long long)(im->source.bytes >> 20) + 1, im->owner);
 }
 
+static void report_check(struct import *im)
+{
+    if (im->left_out.len > 0)
+        setup_warn(im->setup, "the import will leave out the statements named above, and save them in a file");
+    setup_say(im->setup, "The checks have passed.");
+}
+
+/* It can fail on a foreign table or a function of the dump, and the data are complete without it. */
 static void analyze(struct import *im)
 {
+    result_auto *result = NULL;
+
     setup_say(im->setup, "Analyzing.");
-    DB_RUN(&im->loader, "ANALYZE");
+    result = DB_TRY(&im->loader, "ANALYZE");
+    if (PQstatus(im->loader.conn) != CONNECTION_OK) {
+        db_report(&im->loader);
+    } else if (!result_ok(result)) {
+        setup_warn(im->setup, "run ANALYZE in the new database, because ours has failed: %s",
+                   PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
+    }
 }
 
 static const char *left_out_path(const struct import *im, char ret[PATH_MAX])
@@ -110,13 +141,15 @@ static void warn_of_restrictions(struct import *im)
 static void report(struct import *im)
 {
     struct setup *s = im->setup;
+    buf_auto command = {.max = STATEMENT_MAX};
     char path[PATH_MAX];
 
     if (im->left_out.len > 0) {
         json_object_set_new(s->result, "left_out_file", json_string(left_out_path(im, path)));
-        setup_warn(s, "some statements were left out, because they need a superuser. Read them in %s, and run those "
-                      "that you want and trust with `sudo pgquorum psql -d %s`",
-                   path, im->name);
+        append_shell_words(&command, DB_WORDS("sudo", "pgquorum", "psql", "-d", im->name, "-v", "ON_ERROR_STOP=1"));
+        setup_warn(s, "some statements were left out, because they need a superuser or have failed. Read them in %s, "
+                      "and run those that you want and trust with `%s`",
+                   path, buf_cstr(&command));
     }
     source_warn_of_writes(im);
     warn_of_restrictions(im);
@@ -126,28 +159,46 @@ static void report(struct import *im)
 
 typedef void (*import_step)(struct import *im);
 
-static const import_step checking[] = {
+static const import_step preparing[] = {
     check_room,
+    source_check_rights,
     contents_read,
     choose_name,
     stage_check_name,
     contents_choose_locale,
     roles_choose_owner,
     check_members,
-    report_checks,
+    report_plan,
+    stage_create,
+    meanings_compare,
+    load_extensions,
+    meanings_apply,
+    NULL,
+};
+
+static const import_step checking[] = {
+    source_dump,
+    load_dump,
+    load_forced_security,
+    stage_close_to_code,
+    handover_try,
+    stage_discard,
+    report_check,
     NULL,
 };
 
 static const import_step importing[] = {
-    stage_create,
     roles_create,
     source_dump,
     load_dump,
     source_compare_rows,
     cron_take_jobs,
     analyze,
+    load_forced_security,
     stage_close_to_code,
+    handover_try,
     hand_over_objects,
+    roles_warn_of_hidden_rows,
     store_left_out,
     stage_publish,
     cron_schedule_jobs,
@@ -172,12 +223,19 @@ static void import_close(struct import *im)
         close(im->source.fd);
     PQclear(im->source.activity);
     json_decref(im->source.row_counts);
+    json_decref(im->source.settings);
+    json_decref(im->source.exclusions);
+    json_decref(im->excluded_schemas);
+    json_decref(im->excluded_extensions);
+    json_decref(im->contents.extension_schemas);
+    json_decref(im->contents.settings);
     json_decref(im->contents.options);
     json_decref(im->contents.locales);
     json_decref(im->contents.roles);
     json_decref(im->contents.table_owners);
     json_decref(im->contents.extensions);
     json_decref(im->loader_password);
+    json_decref(im->forced);
     json_decref(im->postponed);
     json_decref(im->roles);
     json_decref(im->cron_jobs);
@@ -186,20 +244,30 @@ static void import_close(struct import *im)
 
 int import_database(struct setup *s, const struct cluster *c, const char *source)
 {
-    bool only_checks = cli_flag(s->cli, "check"), from_server = source_is_server(source);
+    bool from_server = source_is_server(source);
     __attribute__((cleanup(import_close))) struct import im = {
         .setup = s,
         .cluster = c,
-        .source = {.fd = -1, .server = {.setup = s, .purpose = "read the source"}, .row_counts = json_object()},
+        .only_checks = cli_flag(s->cli, "check"),
+        .excluded_schemas = read_names(s->cli, "exclude-schema"),
+        .excluded_extensions = read_names(s->cli, "exclude-extension"),
+        .source = {.fd = -1,
+                   .server = {.setup = s, .purpose = "read the source"},
+                   .row_counts = json_object(),
+                   .settings = json_object(),
+                   .exclusions = json_array()},
         .contents = {.options = json_object(),
                      .locales = json_object(),
                      .extensions = json_object(),
+                     .extension_schemas = json_object(),
+                     .settings = json_object(),
                      .table_owners = json_object(),
                      .roles = json_object()},
         .progress_ms = monotonic_ms(),
         .control = {.setup = s, .purpose = "import to the primary"},
         .superuser = {.setup = s, .purpose = "prepare the new database"},
         .loader = {.setup = s, .purpose = "load the dump"},
+        .forced = json_array(),
         .postponed = json_array(),
         .roles = json_object(),
         .left_out = {.max = STATEMENT_MAX},
@@ -207,6 +275,8 @@ int import_database(struct setup *s, const struct cluster *c, const char *source
 
     if (read_jobs(&im) != 0)
         return SETUP_USAGE;
+    unsetenv("PGTZ"); /* libpq would put these in place of both servers' settings */
+    unsetenv("PGDATESTYLE");
     if (from_server)
         source_open_server(&im, source);
     tool_clear_environment();
@@ -214,11 +284,10 @@ int import_database(struct setup *s, const struct cluster *c, const char *source
     import_open_session(&im, &im.control, NULL);
     if (!from_server && !db_failed(s))
         source_open_file(&im, source);
-    if (!only_checks && !db_failed(s))
+    if (!im.only_checks && !db_failed(s))
         stage_remove_abandoned(&im);
-    run_steps(&im, checking);
-    if (!only_checks)
-        run_steps(&im, importing);
+    run_steps(&im, preparing);
+    run_steps(&im, im.only_checks ? checking : importing);
     if (!db_failed(s))
         return 0;
     stage_discard(&im);

@@ -5,6 +5,8 @@
  * can run any more, the handover gives the objects their owners and privileges. One commit then gives the stage the
  * wanted name, so a failed import leaves no partial database under that name.
  *
+ * --check takes the same steps without rows and without other roles than the loader, and then drops the stage.
+ *
  * We read the SQL script ourselves, because psql would run its meta-commands. pg_restore loads only an archive's rows,
  * indexes and constraints.
  *
@@ -22,9 +24,9 @@
 #define URI_FORM "postgresql://USER@HOST:PORT/DATABASE"
 #define PG_DUMP \
     "pg_dump", "--no-password", "--lock-wait-timeout=60000", "--dbname=keepalives_idle=5 keepalives_interval=5"
-#define NOT_ONE_DATABASE                                                                                        \
-    "this dump has roles or several databases, as one of pg_dumpall does. Import one database at a time, from " \
-    "the server or from a file of pg_dump"
+#define NOT_ONE_DATABASE                                                                                   \
+    "this dump has roles or several databases. Import one database at a time; from a file of pg_dumpall, " \
+    "choose it with --source-dbname NAME"
 #define NO_SUPERUSER \
     "An import runs without a superuser's rights; see \"Objects that need a superuser\" in the manual's tasks/import.md"
 #define OTHER_TMPDIR "Name another place for temporary files with `sudo TMPDIR=DIRECTORY pgquorum ...`"
@@ -43,7 +45,9 @@ struct source {
 
     struct db server;
     PGresult *activity; /* the server's counters of writes, at the dump's snapshot */
-    json_t *row_counts; /* in that snapshot, by the table's quoted name */
+    json_t *row_counts; /* in that snapshot, by the table as COPY names it */
+    json_t *settings;   /* see meanings.c */
+    json_t *exclusions; /* options for pg_dump */
 
     int fd;                    /* of a file or directory; -1 none */
     const char *decompressor;  /* NULL none */
@@ -56,9 +60,11 @@ struct contents {
     char name[NAME_LEN], owner[NAME_LEN]; /* "": unknown */
     json_t *options;                      /* of CREATE DATABASE */
     json_t *locales, *extensions;         /* as keys */
+    json_t *extension_schemas;            /* by extension, in the dump's order */
+    json_t *settings;                     /* of ALTER DATABASE; see meanings.c */
     json_t *table_owners;                 /* how many tables each role has */
     json_t *roles;                        /* all that it names; true for one that it uses as NAME_ACTOR */
-    bool has_row_security, has_tablespaces, has_system_collations;
+    bool has_row_security, has_tablespaces, has_system_collations, has_excluded_extension, is_sql_ascii;
 };
 
 struct import {
@@ -69,6 +75,8 @@ struct import {
     char name[NAME_LEN], owner[NAME_LEN];
     char heir[NAME_LEN]; /* gets the objects of the roles that may own none here; often the owner */
     char jobs[NUMBER_TEXT_LEN];
+    bool only_checks;
+    json_t *excluded_schemas, *excluded_extensions; /* as keys; true once the source is known to have it */
 
     char directory[PG_PATH_LEN]; /* for temporary files; "" none */
     int directory_lock;
@@ -82,6 +90,7 @@ struct import {
 
     bool created_any;  /* the dump is past the DROP statements of pg_dump --clean */
     bool has_grantor;  /* it is between STATEMENT_GRANTOR and STATEMENT_GRANTOR_END */
+    json_t *forced;    /* statements of the kind STATEMENT_FORCES_ROWS */
     json_t *postponed; /* statements for the handover */
     json_t *roles;     /* by each name that the dump uses: see roles.c */
     json_t *cron_jobs; /* NULL unless the dump has pg_cron */
@@ -97,6 +106,7 @@ struct tool {
     pid_t pid;
     FILE *output;
     int errors;
+    bool may_fail; /* an exit status other than 0 is no error */
 };
 
 /* The caller's variables for libpq are meant for the source. This keeps them from all later connections. */
@@ -104,10 +114,13 @@ void tool_clear_environment(void);
 /* Starts a program as the agent's user. It gets the login of `conn`, unless that is NULL, and `input` as its standard
  * input, unless that is -1. Call tool_finish in any case. */
 struct tool tool_start(struct import *im, const char *const *argv, PGconn *conn, int input);
-/* Waits for the program and records its error. A program whose output was not read to the end is killed. */
-void tool_finish(struct import *im, struct tool *tool);
-/* Calls tool_start and tool_finish, for a program without output. */
-void tool_run(struct import *im, const char *const *argv, PGconn *conn);
+/* The same without input, and with an array of further options. */
+struct tool tool_start_with(struct import *im, const char *const *argv, const json_t *options, PGconn *conn);
+/* Waits for the program, records its error, and returns whether it has succeeded. A program whose output was not read
+ * to the end is killed. */
+bool tool_finish(struct import *im, struct tool *tool);
+/* The same for a program without output, which may take long. */
+bool tool_wait(struct import *im, struct tool tool);
 /* The path of a temporary file. Returns `ret`. */
 const char *temporary_path(struct import *im, const char *name, char ret[PG_PATH_LEN]);
 /* Writes the rest of `from` to the temporary file `name`. */
@@ -126,19 +139,26 @@ struct script {
     size_t line_size;
     uint64_t line_number;
     struct buf pending, statement;
+    size_t taken; /* so much of `pending` was returned already */
     struct sql_split split;
     unsigned major;   /* of the dumped server; 0 unknown */
     bool awaits_end;  /* pg_dump's first comment was read, but not its last */
     bool has_crlf;    /* pg_dump's own lines end with CR LF */
     bool may_connect; /* after CREATE DATABASE */
+    bool of_server;   /* pg_dumpall has written it */
+    bool in_other_database, in_excluded_schema;
+    bool repeats; /* its indexes may exist already */
 };
 
 /* Reads the tool's output. */
 struct script script_open(struct import *im, struct tool tool);
-/* The next statement, valid until the next call. NULL at the end and after an error. */
+/* The next statement that the operator has not excluded, valid until the next call. NULL at the end and after an
+ * error. */
 const char *script_next(struct script *script);
 /* Reads the next row of a COPY into script->line, and returns its length. 0 after the last, and after an error. */
 size_t script_next_row(struct script *script);
+/* Skips the rows that follow the statement, if it is a COPY. */
+void script_skip_rows(struct script *script, const char *sql);
 void script_close(struct script *script);
 #define script_auto __attribute__((cleanup(script_close))) struct script
 
@@ -152,6 +172,8 @@ struct tool source_read_file(struct import *im);
 
 bool source_is_server(const char *source);
 void source_open_server(struct import *im, const char *uri);
+/* Proves that the login can read everything that pg_dump will. */
+void source_check_rights(struct import *im);
 /* Makes source.archive, and counts the rows in the same snapshot. */
 void source_dump(struct import *im);
 void source_compare_rows(struct import *im);
@@ -159,6 +181,8 @@ void source_warn_of_writes(struct import *im);
 
 /* ---- checks.c ---- */
 
+/* Whether `name` is in im->excluded_schemas or im->excluded_extensions. It then counts as found. */
+bool is_excluded(json_t *excluded, const char *name);
 void contents_read(struct import *im);
 void contents_choose_locale(struct import *im);
 /* Checks that every member has the locales and extensions of im->contents. */
@@ -169,10 +193,23 @@ void check_room(struct import *im);
 /* The size of a dump's database is only an estimate. This ends the import before it fills a member's disk. */
 void check_reserve(struct import *im);
 
+/* ---- meanings.c ---- */
+
+/* Call this before any SET. */
+void meanings_read_source(struct import *im);
+/* Notes the value if the statement is an ALTER DATABASE that sets one of them. */
+void meanings_read_statement(struct import *im, const char *sql);
+/* Postpones a setting of the database for each difference from the source. For a file, prints what is assumed. */
+void meanings_compare(struct import *im);
+/* Gives the loader's present and later sessions the database's values. */
+void meanings_apply(struct import *im);
+
 /* ---- stage.c ---- */
 
 /* Opens a superuser's session on the leader, in which a statement may take any time. */
 void import_open_session(struct import *im, struct db *db, const char *database);
+/* Opens a session like `model`, with further options for the server's command line. */
+void import_open_again(struct db *db, const struct db *model, const char *options);
 /* Turns the session's timeouts off, because an import may take hours. */
 void lift_time_limits(struct db *db);
 /* Drops the databases and roles that interrupted imports have left. */
@@ -184,31 +221,43 @@ void stage_create(struct import *im);
 void stage_close_to_code(struct import *im);
 /* Gives the stage the wanted name and drops the loader, in one transaction. */
 void stage_publish(struct import *im);
-/* Drops the stage and the new roles after an error. */
+/* Drops the stage and the new roles, after an error or a check. */
 void stage_discard(struct import *im);
 
 /* ---- load.c ---- */
 
+/* Creates the dump's extensions as a superuser. Call it before any statement of the dump has run. */
+void load_extensions(struct import *im);
 void load_dump(struct import *im);
+/* Runs im->forced, when the loader need read no more rows. */
+void load_forced_security(struct import *im);
 void extension_create(struct db *db, const char *name, const char *schema);
 /* Keeps a statement for the operator to review and run. */
 void leave_out(struct import *im, const char *sql);
 /* Runs a statement as the loader. False if that lacks a right or an object for it; other errors are recorded. */
 bool load_if_allowed(struct import *im, const char *sql);
+/* The same with the loader in the place of every role, in a transaction that is rolled back. */
+bool load_on_trial(struct import *im, const char *sql);
 
 /* ---- roles.c ---- */
 
 bool role_is_ours(const struct setup *s, const char *role);
 void roles_choose_owner(struct import *im);
 void roles_create(struct import *im);
-/* A name_mapper for a struct import. It creates the roles that are missing. */
+/* A name_mapper for a struct import, which puts the loader in the place of every role. */
+const char *roles_map_to_loader(void *import, enum name_use use, const char *name);
+/* A name_mapper for a struct import. It creates the roles that are missing, or in a check acts as the one above. */
 const char *roles_map(void *import, enum name_use use, const char *name);
+/* After the handover: names the functions and views that row-level security binds here, but did not at the source. */
+void roles_warn_of_hidden_rows(struct import *im);
 /* Inside the last transaction: the new roles stay, and a new owner gets a password if it needs one. */
 void roles_keep(struct import *im);
 void roles_report(struct import *im);
 
 /* ---- handover.c ---- */
 
+/* Leaves out the postponed statements that the loader may not run with its own rights. */
+void handover_try(struct import *im);
 void hand_over_objects(struct import *im);
 
 /* ---- cron.c ---- */

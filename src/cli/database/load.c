@@ -16,6 +16,7 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/sql_script.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -32,10 +33,26 @@ static void report_failure(struct import *im, const char *sql, const PGresult *r
             denied ? ". " NO_SUPERUSER : "");
 }
 
+/* The first lines make psql read the statements as we did, whatever the database's settings are. */
 void leave_out(struct import *im, const char *sql)
 {
     setup_say(im->setup, "    left out: %.*s", statement_shown_len(sql), sql);
+    if (im->left_out.len == 0) {
+        buf_printf(&im->left_out, "SET client_encoding = '%s';\nSET standard_conforming_strings = on;\n",
+                   pg_encoding_to_char(PQclientEncoding(im->loader.conn)));
+    }
     buf_printf(&im->left_out, "%s\n", sql);
+}
+
+static bool has_state(const PGresult *result, const char *state)
+{
+    return same_text(PQresultErrorField(result, PG_DIAG_SQLSTATE), state);
+}
+
+/* Inside the dump's own transaction, an error also undoes its other statements. A lost session is not idle either. */
+static bool is_idle(const struct import *im)
+{
+    return PQtransactionStatus(im->loader.conn) == PQTRANS_IDLE;
 }
 
 /* For a GRANT or REVOKE without the right to it, the server only warns. */
@@ -47,10 +64,11 @@ static void note_refusal(void *refused, const PGresult *notice)
         *(bool *)refused = true;
 }
 
-bool load_if_allowed(struct import *im, const char *sql)
+static bool run_if_allowed(struct import *im, const char *sql, bool may_fail)
 {
-    /* A right is missing, or an object, function, table or schema; a setting's value is invalid here. */
-    static const char *const tolerated[] = {"42501", "42704", "42883", "42P01", "3F000", "22023", NULL};
+    /* A right is missing, or an object, function, table or schema; a setting's value is invalid here; two roles of the
+     * source have become one, which can have an object only once. */
+    static const char *const tolerated[] = {"42501", "42704", "42883", "42P01", "3F000", "22023", "42710", NULL};
     result_auto *result = NULL;
     bool refused = false;
     const char *state;
@@ -61,12 +79,41 @@ bool load_if_allowed(struct import *im, const char *sql)
     result = DB_TRY(&im->loader, sql);
     PQsetNoticeReceiver(im->loader.conn, note_refusal, NULL);
     state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
-    /* Inside the dump's own transaction, an error also undoes its other statements. */
-    if (state != NULL && text_listed(tolerated, state) && PQtransactionStatus(im->loader.conn) == PQTRANS_IDLE)
+    if (may_fail && state != NULL && text_listed(tolerated, state))
         return false;
     if (!result_ok(result))
         report_failure(im, sql, result);
     return !refused;
+}
+
+bool load_if_allowed(struct import *im, const char *sql)
+{
+    return run_if_allowed(im, sql, is_idle(im));
+}
+
+bool load_on_trial(struct import *im, const char *sql)
+{
+    buf_auto renamed = {.max = STATEMENT_MAX};
+    bool idle = is_idle(im), allowed;
+
+    statement_rename(sql, roles_map_to_loader, im, &renamed);
+    DB_RUN(&im->loader, idle ? "BEGIN" : "SAVEPOINT trial");
+    allowed = run_if_allowed(im, buf_cstr(&renamed), idle);
+    DB_RUN(&im->loader, idle ? "ROLLBACK" : "ROLLBACK TO trial");
+    return allowed;
+}
+
+/* An index or a view's contents can be computed later, so a failure does not cost the whole import. A full disk
+ * (53100) does. */
+static void leave_out_failed(struct import *im, const char *sql, const PGresult *result)
+{
+    if (!is_idle(im) || has_state(result, "53100") || db_failed(im->setup)) {
+        report_failure(im, sql, result);
+        return;
+    }
+    leave_out(im, sql);
+    setup_warn(im->setup, "`%.*s` fails, and is left out: %s", statement_shown_len(sql), sql,
+               PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
 }
 
 static PGresult *copy_rows(struct script *script, PGconn *conn)
@@ -74,7 +121,7 @@ static PGresult *copy_rows(struct script *script, PGconn *conn)
     PGresult *result;
 
     for (size_t len = script_next_row(script); len > 0; len = script_next_row(script)) {
-        if (len > STATEMENT_MAX || PQputCopyData(conn, script->line, (int)len) != 1)
+        if (!script->import->only_checks && PQputCopyData(conn, script->line, (int)len) != 1)
             return NULL;
     }
     if (db_failed(script->import->setup) || PQputCopyEnd(conn, NULL) != 1)
@@ -82,6 +129,28 @@ static PGresult *copy_rows(struct script *script, PGconn *conn)
     result = PQgetResult(conn);
     PQclear(PQgetResult(conn));
     return result;
+}
+
+/* Whether the statement has failed for lack of a table or sequence that belongs to an excluded extension. The dump
+ * creates all its others. */
+static bool fills_excluded_extension(struct import *im, const char *sql, const PGresult *result)
+{
+    return im->contents.has_excluded_extension && is_idle(im) &&
+           (has_state(result, "42P01") || has_state(result, "3F000")) &&
+           (statement_kind(sql) == STATEMENT_ROWS || sql_begins(sql, "SELECT pg_catalog.setval"));
+}
+
+static void handle_failure(struct script *script, const char *sql, const PGresult *result)
+{
+    struct import *im = script->import;
+    enum statement_kind kind = statement_kind(sql);
+
+    if (script->repeats && has_state(result, "42P07")) /* pg_restore has built this index */
+        return;
+    if (kind == STATEMENT_INDEX || kind == STATEMENT_REFRESH)
+        leave_out_failed(im, sql, result);
+    else
+        report_failure(im, sql, result);
 }
 
 static void run_statement(struct script *script, const char *sql)
@@ -92,31 +161,28 @@ static void run_statement(struct script *script, const char *sql)
     if (PQresultStatus(result) == PGRES_COPY_IN) {
         PQclear(result);
         result = copy_rows(script, im->loader.conn);
+    } else if (fills_excluded_extension(im, sql, result)) {
+        script_skip_rows(script, sql);
+        return;
     }
     if (!result_ok(result))
-        report_failure(im, sql, result);
+        handle_failure(script, sql, result);
     else if (!pg_valid_server_encoding_id(PQclientEncoding(im->loader.conn))) /* see sql_script.h */
         db_fail(im->setup, "a dump in this encoding cannot be read; make it again with `pg_dump --encoding=UTF8`");
 }
 
-/* Whether the dump has already created an object that could hold code. A superuser must then create no extension,
- * because the extension's script might call that code. pg_dump writes the extensions first, so its dumps pass. */
-static bool dump_has_code(struct import *im)
-{
-    return DB_ANY(&im->superuser,
-                  "SELECT FROM pg_shdepend WHERE refobjid = $1::regrole AND deptype = 'o'"
-                  " AND classid NOT IN ('pg_database'::regclass, 'pg_namespace'::regclass, 'pg_collation'::regclass)"
-                  " AND (classid <> 'pg_class'::regclass OR objid NOT IN (SELECT oid FROM pg_class"
-                  "  WHERE relnamespace = to_regnamespace('cron') AND relkind IN ('r', 'S'))) LIMIT 1",
-                  im->stage);
-}
+/* ---- extensions ---- */
 
-/* The loader may add rows to the tables whose contents pg_dump writes, such as PostGIS's spatial_ref_sys. */
+/* The loader may add rows to the tables whose contents pg_dump writes, such as PostGIS's spatial_ref_sys. It gets
+ * the schemas that a script has made for users, such as tiger_data. */
 static const char extension_grants_sql[] =
-    "SELECT format('GRANT %s ON %s TO %I', CASE relkind WHEN 'S' THEN 'UPDATE' ELSE 'INSERT' END, c.oid::regclass,"
-    "  current_database()) FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig)"
+    "SELECT format('GRANT %s ON %s TO %I', CASE relkind WHEN 'S' THEN 'UPDATE' ELSE 'SELECT, INSERT' END,"
+    "  c.oid::regclass, current_database()) FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig)"
     " UNION ALL SELECT format('GRANT USAGE ON FOREIGN DATA WRAPPER %I TO %I', fdwname, current_database())"
-    "  FROM pg_foreign_data_wrapper";
+    "  FROM pg_foreign_data_wrapper"
+    " UNION ALL SELECT format('ALTER SCHEMA %I OWNER TO %I', nspname, current_database()) FROM pg_namespace n"
+    "  WHERE oid >= 16384 AND nspname !~ '^pg_' AND NOT EXISTS ("
+    "  SELECT FROM pg_depend WHERE classid = n.tableoid AND objid = n.oid AND deptype = 'e')";
 
 /* The extension belongs to the superuser that initdb made (OID 10), as if created with `pgquorum psql`, and not to the
  * agent's role. */
@@ -126,28 +192,62 @@ void extension_create(struct db *db, const char *name, const char *schema)
     DB_EXECUTE(db, "SELECT format('CREATE EXTENSION IF NOT EXISTS %I SCHEMA %I', $1::text, $2::text)", name, schema);
 }
 
-static void load_extension(struct script *script, const char *sql)
+/* Some scripts, such as postgis_topology's, go back to the search_path with which the session began, and even store it
+ * in the database. So this session begins with the default one, and the schemas of the required extensions. */
+static void open_for_extension(struct import *im, struct db *db, const char *name)
 {
-    struct import *im = script->import;
-    char name[NAME_LEN], schema[NAME_LEN];
+    result_auto *options = DB_ROWS(
+        &im->superuser,
+        ("SELECT '-c search_path=' || regexp_replace(concat_ws(', ', '\"$user\", public',"
+         "  string_agg(DISTINCT extnamespace::regnamespace::text, ', ')), '[\\s\\\\]', '\\\\\\&', 'g')"
+         " FROM pg_extension WHERE extnamespace::regnamespace::text NOT IN ('public', 'pg_catalog')"
+         " AND extname IN (SELECT unnest(requires) FROM pg_available_extension_versions WHERE name = $1)"),
+        name);
 
-    statement_extension(sql, name, schema);
-    if (same_text(name, "pg_cron")) {
-        cron_create_tables(im);
-    } else if (!member_flag(im->contents.extensions, name) || PQtransactionStatus(im->loader.conn) != PQTRANS_IDLE ||
-               dump_has_code(im)) {
-        run_statement(script, sql);
-    } else {
-        setup_say(im->setup, "    creating the extension %s", name);
-        extension_create(&im->superuser, name, schema);
-        DB_EXECUTE(&im->superuser, extension_grants_sql);
-    }
+    import_open_again(db, &im->superuser, result_text(options, 0, 0));
 }
 
-static bool next_custom_setting(const char *sql, struct routine_setting *setting)
+/* An extension's script looks up names in its schema, so it would call a function that the dump had put there. */
+void load_extensions(struct import *im)
+{
+    assert(!im->created_any);
+    EACH_PAIR(im->contents.extension_schemas, name, value) {
+        db_auto db = {.setup = im->setup, .purpose = "create the extension"};
+        const char *schema = json_string_value(value);
+
+        if (same_text(name, "pg_cron")) {
+            cron_create_tables(im);
+            continue;
+        }
+        if (!db_failed(im->setup))
+            setup_say(im->setup, "    creating the extension %s", name);
+        DB_EXECUTE(&im->superuser,
+                   ("SELECT format('CREATE SCHEMA %I AUTHORIZATION %I', $1::text, current_database())"
+                    " WHERE to_regnamespace(quote_ident($1)) IS NULL"),
+                   schema);
+        open_for_extension(im, &db, name);
+        extension_create(&db, name, schema);
+    }
+    DB_EXECUTE(&im->superuser, extension_grants_sql);
+}
+
+/* load_extensions may have created it. */
+static void load_schema(struct script *script, const char *sql)
+{
+    buf_auto unless_there = {.max = STATEMENT_MAX};
+
+    (void)sql_take(&sql, "CREATE SCHEMA");
+    buf_printf(&unless_there, "CREATE SCHEMA IF NOT EXISTS%s", sql);
+    run_statement(script, buf_cstr(&unless_there));
+}
+
+/* ---- scripts ---- */
+
+static bool next_custom_setting(struct import *im, const char *sql, struct routine_setting *setting)
 {
     while (statement_next_setting(sql, setting)) {
-        if (strchr(setting->name, '.') != NULL)
+        if (strchr(setting->name, '.') != NULL &&
+            !DB_ANY(&im->control, "SELECT FROM pg_settings WHERE name = $1", setting->name))
             return true;
     }
     return false;
@@ -174,18 +274,20 @@ static void load_definition(struct script *script, const char *sql)
     buf_auto without = {.max = STATEMENT_MAX};
     const char *rest = sql;
 
-    if (PQtransactionStatus(im->loader.conn) != PQTRANS_IDLE) { /* the superuser would not see the function */
+    if (!is_idle(im)) { /* the superuser would not see the function */
         run_statement(script, sql);
         return;
     }
-    while (next_custom_setting(sql, &removed)) {
+    while (next_custom_setting(im, sql, &removed)) {
         buf_append(&without, rest, (size_t)(removed.start - rest));
         rest = removed.end;
     }
     buf_append(&without, rest, strlen(rest));
     run_statement(script, without.failed ? sql : buf_cstr(&without));
-    while (next_custom_setting(sql, &added))
+    while (next_custom_setting(im, sql, &added))
         add_setting_to_newest_routine(im, &added);
+    if (sql_begins(sql, "CREATE TEXT SEARCH CONFIGURATION")) /* default_text_search_config may name it */
+        meanings_apply(im);
 }
 
 /* pg_dump --clean begins by removing objects, which a new database does not have. */
@@ -194,6 +296,16 @@ static bool only_cleans(const struct import *im, const char *sql)
     static const char *const removals[] = {"DROP", "ALTER", "CREATE OR REPLACE VIEW", "SELECT pg_catalog.lo_unlink"};
 
     return !im->created_any && ANY_OF(removals, LENGTH_OF(removals), words, sql_begins(sql, *words));
+}
+
+/* In a check all roles are the loader, which can have only one mapping for a server. */
+static void load_user_mapping(struct import *im, const char *sql)
+{
+    buf_auto renamed = {.max = STATEMENT_MAX};
+
+    statement_rename(sql, roles_map, im, &renamed);
+    if (im->only_checks ? !load_on_trial(im, sql) : !load_if_allowed(im, buf_cstr(&renamed)))
+        leave_out(im, im->only_checks ? sql : buf_cstr(&renamed));
 }
 
 static void load_statement(struct script *script, const char *sql)
@@ -209,7 +321,7 @@ static void load_statement(struct script *script, const char *sql)
                            "--disable-triggers");
         return;
     }
-    if (kind == STATEMENT_ORDINARY && script->awaits_end && only_cleans(im, sql))
+    if ((kind == STATEMENT_ORDINARY || kind == STATEMENT_OPTIONAL) && script->awaits_end && only_cleans(im, sql))
         return;
     im->created_any |= sql_begins(sql, "CREATE");
     switch (kind) {
@@ -217,14 +329,18 @@ static void load_statement(struct script *script, const char *sql)
     case STATEMENT_DATABASE:
     case STATEMENT_DATABASE_OWNER:
     case STATEMENT_TABLESPACE:
+    case STATEMENT_EXTENSION:
         break;
     case STATEMENT_OF_SERVER:
         db_fail(im->setup, NOT_ONE_DATABASE);
         break;
-    case STATEMENT_EXTENSION:
-        load_extension(script, sql);
+    case STATEMENT_FORCES_ROWS:
+        json_array_append_new(im->forced, json_string_nocheck(sql));
         break;
-    case STATEMENT_NAMES_ROLES:
+    case STATEMENT_USER_MAPPING:
+        load_user_mapping(im, sql);
+        break;
+    case STATEMENT_POLICY:
         statement_rename(sql, roles_map, im, &renamed);
         run_statement(script, buf_cstr(&renamed));
         break;
@@ -243,29 +359,90 @@ static void load_statement(struct script *script, const char *sql)
     case STATEMENT_ORDINARY:
         load_definition(script, sql);
         break;
-    case STATEMENT_ROWS:
+    case STATEMENT_SCHEMA:
+        load_schema(script, sql);
+        break;
+    case STATEMENT_INDEX:
         run_statement(script, sql);
+        break;
+    case STATEMENT_REFRESH:
+    case STATEMENT_ROWS:
+        if (!im->only_checks || sql_begins(sql, "COPY")) /* a check copies no row, but tries the right to */
+            run_statement(script, sql);
         break;
     }
 }
 
-static void load_script(struct import *im, struct tool tool)
+static void load_script(struct import *im, struct tool tool, bool repeats)
 {
     script_auto script = script_open(im, tool);
 
+    script.repeats = repeats;
     DB_RUN(&im->loader, "SET search_path = public"); /* for a script that sets none */
     for (const char *sql = script_next(&script); sql != NULL; sql = script_next(&script))
         load_statement(&script, sql);
-    if (PQtransactionStatus(im->loader.conn) != PQTRANS_IDLE)
+    if (!is_idle(im))
         db_fail(im->setup, "the dump is incomplete: it ends inside a transaction");
+}
+
+void load_forced_security(struct import *im)
+{
+    EACH_ITEM(im->forced, sql)
+        DB_RUN(&im->loader, json_string_value(sql));
 }
 
 /* ---- archives ---- */
 
-static void store_list(struct import *im, const char *name, struct buf *list, char ret_path[PG_PATH_LEN])
+/* An archive is loaded in these parts. We run the first and the last as scripts, and pg_restore the others. */
+enum part { PART_BEFORE,
+            PART_ROWS,
+            PART_INDEXES,
+            PART_FOREIGN_KEYS,
+            PART_AFTER,
+            PARTS,
+};
+
+struct division {
+    json_t *tables; /* as keys, what follows "TABLE " in an entry */
+    bool past_definitions, rest_is_serial;
+    char lists[PARTS][PG_PATH_LEN]; /* files for pg_restore --use-list */
+};
+
+/* A line reads "ID; CATALOG OID KIND SCHEMA NAME OWNER". Only an entry of rows has the catalog 0; others that begin
+ * alike are in a schema named DATA. Rows of a table that the dump does not create belong to an extension.
+ *
+ * pg_dump postpones a materialized view or function that relies on a primary key. Later indexes may need it, so they
+ * stay behind it. */
+static enum part choose_part(struct division *d, const char *line)
 {
+    static const char *const postponed[] = {"MATERIALIZED VIEW ", "FUNCTION ", NULL};
+    const char *kind = line + strspn(line, "0123456789; ");
+    bool rows = starts_with(kind, "TABLE DATA ") && starts_with(line + strcspn(line, ";"), "; 0 ");
+    enum part part;
+
+    if (rows && json_object_get(d->tables, kind + strlen("TABLE DATA ")) == NULL)
+        return PART_BEFORE;
+    if (!rows && starts_with(kind, "TABLE "))
+        json_object_set_new_nocheck(d->tables, kind + strlen("TABLE "), json_true());
+    d->rest_is_serial |= d->past_definitions && starts_with_any(kind, postponed);
+    if (rows || starts_with(kind, "CONSTRAINT "))
+        part = PART_ROWS;
+    else if (starts_with(kind, "INDEX "))
+        part = PART_INDEXES;
+    else if (starts_with(kind, "FK CONSTRAINT "))
+        part = PART_FOREIGN_KEYS;
+    else
+        return d->past_definitions ? PART_AFTER : PART_BEFORE;
+    d->past_definitions = true;
+    return d->rest_is_serial ? PART_AFTER : part;
+}
+
+static void store_list(struct import *im, enum part part, struct buf *list, char ret_path[PG_PATH_LEN])
+{
+    char name[NAME_LEN];
     FILE *stream;
 
+    snprintf(name, sizeof(name), "part%d.list", (int)part);
     buf_printf(list, ";\n"); /* it must not be empty */
     (void)temporary_path(im, name, ret_path);
     stream = list->failed ? NULL : fmemopen(list->bytes, list->len, "r");
@@ -277,58 +454,76 @@ static void store_list(struct import *im, const char *name, struct buf *list, ch
     fclose(stream);
 }
 
-/* Divides the archive's entries into those that take time, and the others. A line reads "ID; CATALOG OID KIND NAME".
- *
- * pg_dump postpones a materialized view or function that relies on a primary key. Later indexes may need it, so they
- * stay behind it. Only an entry of rows has the catalog 0; others that begin alike are in a schema named DATA. */
-static void divide_entries(struct import *im, char ret_parallel[PG_PATH_LEN], char ret_serial[PG_PATH_LEN])
+static void divide_entries(struct import *im, struct division *d)
 {
-    static const char *const slow[] = {"INDEX ", "CONSTRAINT ", "FK CONSTRAINT ", NULL};
-    static const char *const postponed[] = {"MATERIALIZED VIEW ", "FUNCTION ", NULL};
-    struct tool tool = tool_start(im, (const char *[]){"pg_restore", "--list", "--create", im->source.archive, NULL},
-                                  NULL, -1);
-    buf_auto parallel = {.max = STATEMENT_MAX}, serial = {.max = STATEMENT_MAX};
-    bool rest_is_serial = false;
+    const char *const list[] = {"pg_restore", "--list", "--create", im->source.archive, NULL};
+    json_auto_t *exclusions = json_array();
+    struct buf lists[PARTS];
     text_auto *line = NULL;
+    struct tool tool;
     size_t size = 0;
 
-    while (!db_failed(im->setup) && getline(&line, &size, tool.output) > 0) {
-        const char *kind = line + strspn(line, "0123456789; ");
-        bool rows = starts_with(kind, "TABLE DATA ") && starts_with(line + strcspn(line, ";"), "; 0 ");
-
-        rest_is_serial |= parallel.len > 0 && starts_with_any(kind, postponed);
-        buf_printf(!rest_is_serial && (rows || starts_with_any(kind, slow)) ? &parallel : &serial, "%s", line);
-    }
+    for (enum part part = 0; part < PARTS; part++)
+        buf_init(&lists[part], STATEMENT_MAX);
+    EACH_KEY(im->excluded_schemas, name)
+        json_array_append_new(exclusions, json_sprintf("--exclude-schema=%s", name));
+    tool = tool_start_with(im, list, exclusions, NULL);
+    while (!db_failed(im->setup) && getline(&line, &size, tool.output) > 0)
+        buf_printf(&lists[choose_part(d, line)], "%s", line);
     if (!db_failed(im->setup) && !feof(tool.output))
         db_fail(im->setup, "cannot list the dump: %s", strerror(errno));
     tool_finish(im, &tool);
-    store_list(im, "parallel.list", &parallel, ret_parallel);
-    store_list(im, "serial.list", &serial, ret_serial);
+    for (enum part part = 0; part < PARTS; part++) {
+        store_list(im, part, &lists[part], d->lists[part]);
+        buf_close(&lists[part]);
+    }
 }
 
+static struct tool print_part(struct import *im, const char *list)
+{
+    return tool_start(im, (const char *[]){"pg_restore", "-f-", "--create", "-L", list, im->source.archive, NULL}, NULL,
+                      -1);
+}
+
+static bool restore_part(struct import *im, const char *list, const char *jobs, bool may_fail)
+{
+    const char *const restore[] = {"pg_restore", "--no-password", "--no-owner", "--no-tablespaces", "-L", list,
+                                   "--jobs", jobs, "--dbname", im->stage, im->source.archive, NULL};
+    json_auto_t *options = json_array();
+    struct tool tool;
+
+    if (!may_fail)
+        json_array_append_new(options, json_string("--exit-on-error"));
+    if (im->only_checks)
+        json_array_append_new(options, json_string("--schema-only"));
+    tool = tool_start_with(im, restore, options, im->loader.conn);
+    tool.may_fail = may_fail;
+    return tool_wait(im, tool);
+}
+
+/* If pg_restore cannot build an index, we repeat them all as a script, to learn which it is and whether it may be
+ * left out. */
 static void load_archive(struct import *im, const char *jobs)
 {
-    const char *archive = im->source.archive;
-    char parallel[PG_PATH_LEN], serial[PG_PATH_LEN];
-    const char *const before[] = {"pg_restore", "-f-", "-L", serial, "--create", "--section=pre-data", archive, NULL};
-    const char *const rows[] = {"pg_restore", "--no-password", "--exit-on-error", "--no-owner", "--no-tablespaces",
-                                "-L", parallel, "--jobs", jobs, "--dbname", im->stage, archive, NULL};
-    const char *const after[] = {"pg_restore", "-f-", "-L", serial, "--section=data", "--section=post-data", archive,
-                                 NULL};
+    json_auto_t *tables = json_object();
+    struct division d = {.tables = tables};
 
-    divide_entries(im, parallel, serial);
-    load_script(im, tool_start(im, before, NULL, -1));
-    tool_run(im, rows, im->loader.conn);
-    load_script(im, tool_start(im, after, NULL, -1));
+    divide_entries(im, &d);
+    load_script(im, print_part(im, d.lists[PART_BEFORE]), false);
+    (void)restore_part(im, d.lists[PART_ROWS], jobs, false);
+    if (!restore_part(im, d.lists[PART_INDEXES], jobs, true))
+        load_script(im, print_part(im, d.lists[PART_INDEXES]), true);
+    (void)restore_part(im, d.lists[PART_FOREIGN_KEYS], jobs, false);
+    load_script(im, print_part(im, d.lists[PART_AFTER]), false);
 }
 
 void load_dump(struct import *im)
 {
     const char *jobs = im->source.kind == SOURCE_PLAIN || im->source.serial ? "1" : im->jobs;
 
-    setup_say(im->setup, "Loading, with %s job(s).", jobs);
+    setup_say(im->setup, "Loading%s, with %s job(s).", im->only_checks ? " the definitions on trial" : "", jobs);
     if (im->source.kind == SOURCE_PLAIN)
-        load_script(im, source_read_file(im));
+        load_script(im, source_read_file(im), false);
     else
         load_archive(im, jobs);
 }

@@ -5,7 +5,7 @@
  * roles, and gets the objects of each role that has such power here.
  *
  * An item of im->roles has these flags: "new"; "powerful"; "replaced" by the heir; "acts", as NAME_ACTOR says;
- * "no_login"; and "needs_password", with the reason. */
+ * "no_login"; "saw_all_rows" at the source; and "needs_password", with the reason. */
 
 #include "import.h"
 
@@ -202,6 +202,7 @@ static void copy_role(struct import *im, const char *name, json_t *role)
                result_text(found, 0, 3));
     if (result_text(found, 0, 4)[0] != '\0')
         setup_warn(im->setup, "the role %s is created without its attributes %s", name, result_text(found, 0, 4));
+    json_add_true(role, "saw_all_rows", contains_any(result_text(found, 0, 4), DB_WORDS("SUPER", "BYPASSRLS")));
     if (result_flag(found, 0, 0))
         copy_password(im, name, role);
     json_add_true(role, "no_login", !result_flag(found, 0, 0));
@@ -237,8 +238,15 @@ static json_t *find_or_create(struct import *im, const char *name)
     if (im->source.kind == SOURCE_SERVER)
         copy_role(im, name, role);
     else
-        json_add_text(role, "needs_password", "a dump has no passwords");
+        json_add_text(role, "needs_password", "an import reads none from a file");
     return role;
+}
+
+const char *roles_map_to_loader(void *import, enum name_use use, const char *name)
+{
+    const struct import *im = import;
+
+    return use == NAME_GRANTEE && same_text(name, "public") ? name : im->stage;
 }
 
 const char *roles_map(void *import, enum name_use use, const char *name)
@@ -247,8 +255,8 @@ const char *roles_map(void *import, enum name_use use, const char *name)
     bool predefined = same_text(name, "public") || starts_with(name, "pg_");
     json_t *role;
 
-    if (use == NAME_DATABASE)
-        return im->stage;
+    if (use == NAME_DATABASE || im->only_checks)
+        return roles_map_to_loader(im, use, name);
     if (same_text(name, "pg_database_owner") || (predefined && use == NAME_GRANTEE))
         return name;
     role = find_or_create(im, name);
@@ -282,6 +290,42 @@ static void empower_heir(struct import *im)
 }
 
 /* ---- the end ---- */
+
+/* Policies bind a role on the tables of others, unless it will be a member of their owners, and on all that force
+ * them. */
+static void warn_of_hidden_rows(struct import *im, const char *role)
+{
+    bool joins_owners = same_text(role, im->heir) && !same_text(role, im->owner);
+    result_auto *found = DB_ROWS(
+        &im->superuser,
+        ("SELECT string_agg(name, ', ' ORDER BY name), quote_ident($1) FROM pg_roles r, LATERAL ("
+         "  SELECT oid::regprocedure::text FROM pg_proc WHERE proowner = r.oid AND prosecdef"
+         "  UNION ALL SELECT oid::regclass::text FROM pg_class WHERE relowner = r.oid AND relkind IN ('v', 'm')"
+         "  AND (reloptions::text ~ 'security_invoker=(t|on|y|1)') IS NOT TRUE) o (name)"
+         " WHERE rolname = $1 AND EXISTS (SELECT FROM pg_class WHERE relrowsecurity"
+         "  AND (relforcerowsecurity OR NOT $2 AND NOT pg_has_role(r.oid, relowner, 'USAGE')))"),
+        role, joins_owners ? "true" : "false");
+
+    if (result_text(found, 0, 0)[0] == '\0')
+        return;
+    setup_warn(im->setup, "row-level security binds these functions and views of %s, so they may silently see fewer "
+                          "rows than at the source: %s. If they must see all rows, run this in `sudo pgquorum psql`: "
+                          "ALTER ROLE %s BYPASSRLS; No policy then binds any session of that role",
+               role, result_text(found, 0, 0), result_text(found, 0, 1));
+}
+
+void roles_warn_of_hidden_rows(struct import *im)
+{
+    bool inherits = false;
+
+    EACH_PAIR(im->roles, name, role) {
+        inherits |= member_flag(role, "powerful") && member_flag(role, "acts");
+        if (member_flag(role, "saw_all_rows"))
+            warn_of_hidden_rows(im, name);
+    }
+    if (inherits)
+        warn_of_hidden_rows(im, im->heir);
+}
 
 void roles_keep(struct import *im)
 {
@@ -334,6 +378,7 @@ static void report_replacement(struct import *im, const char *name, const json_t
 static void report_role(struct import *im, const char *name, const json_t *role)
 {
     const char *reason = member_text(role, "needs_password");
+    buf_auto command = {.max = STATEMENT_MAX};
     struct setup *s = im->setup;
 
     if (member_flag(role, "replaced")) {
@@ -344,9 +389,9 @@ static void report_role(struct import *im, const char *name, const json_t *role)
         setup_say(s, "The role %s was here before, and keeps its password. Its new objects act with its rights.", name);
     }
     if (reason[0] != '\0' && !same_text(name, im->owner)) {
-        setup_warn(s, "the password of %s was not carried over: %s. If that role must log in, run `sudo pgquorum "
-                      "database password %s --prompt`",
-                   name, reason, name);
+        append_shell_words(&command, DB_WORDS("sudo", "pgquorum", "database", "password", name, "--prompt"));
+        setup_warn(s, "the password of %s was not carried over: %s. If that role must log in, run `%s`", name, reason,
+                   buf_cstr(&command));
     }
 }
 

@@ -1,9 +1,13 @@
 /* Splits the SQL script of a dump into statements and COPY rows, for `database import`. psql is not used, because it
- * would run the script's meta-commands. A dump that is cut short, or has several databases, is an error. */
+ * would run the script's meta-commands. A dump that is cut short, or has several databases, is an error.
+ *
+ * It also skips what the operator has excluded. pg_dump's comment before each object names the object's schema. */
 #include "import.h"
 
+#include "cli/internal.h"
 #include "cli/setup/db.h"
 #include "pgquorum/base/buf.h"
+#include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/sql_script.h"
 
@@ -14,8 +18,11 @@
 #include <string.h>
 
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
+#define FIRST_COMMENT "-- PostgreSQL database dump"
 #define VERSION_COMMENT "-- Dumped from database version "
 #define CUT_SHORT "the dump is incomplete: it ends at line %" PRIu64 ", %s"
+
+enum { FIRST_LINE_SIZE = 1 << 12 };
 
 struct script script_open(struct import *im, struct tool tool)
 {
@@ -30,24 +37,55 @@ void script_close(struct script *script)
     free(script->line);
 }
 
+static bool grow_line(struct script *script)
+{
+    size_t size = script->line_size > 0 ? 2 * script->line_size : FIRST_LINE_SIZE;
+    char *line = size <= STATEMENT_MAX ? realloc(script->line, size) : NULL;
+
+    if (line == NULL) {
+        db_fail(script->import->setup, "line %" PRIu64 " is too long", script->line_number + 1);
+        return false;
+    }
+    script->line = line;
+    script->line_size = size;
+    return true;
+}
+
+/* Like getline, but with a limit. A zero byte ends the line too. */
+static size_t get_line(struct script *script)
+{
+    size_t len = 0;
+
+    for (int c = getc_unlocked(script->tool.output); c != EOF; c = getc_unlocked(script->tool.output)) {
+        if (len + 1 >= script->line_size && !grow_line(script))
+            return 0;
+        script->line[len++] = (char)c;
+        if (c == '\n' || c == '\0')
+            break;
+    }
+    if (len > 0)
+        script->line[len] = '\0';
+    return len;
+}
+
 /* Reads a line and returns its length, or 0 at the end and after an error. At the end it waits for the program that
  * printed the script, whose own error explains an early end best. */
 static size_t read_line(struct script *script)
 {
     struct setup *s = script->import->setup;
-    ssize_t len;
+    size_t len;
 
     if (db_failed(s) || script->tool.output == NULL)
         return 0;
-    len = getline(&script->line, &script->line_size, script->tool.output);
-    if (len <= 0) {
+    len = get_line(script);
+    if (len == 0) {
         if (!feof(script->tool.output))
             db_fail(s, "cannot read the dump: %s", strerror(errno));
         tool_finish(script->import, &script->tool);
         return 0;
     }
     script->line_number++;
-    if (strlen(script->line) != (size_t)len) {
+    if (script->line[len - 1] == '\0') {
         db_fail(s, "line %" PRIu64 " has a zero byte, so this is not a dump as pg_dump writes it. If it was packed "
                    "with zip or tar, unpack it. If it is in UTF-16, make it again with `pg_dump -f FILE`",
                 script->line_number);
@@ -59,7 +97,7 @@ static size_t read_line(struct script *script)
         memcpy(script->line + len - 1, "\n", sizeof("\n"));
     }
     import_progress(script->import);
-    return (size_t)len;
+    return len;
 }
 
 size_t script_next_row(struct script *script)
@@ -72,33 +110,113 @@ size_t script_next_row(struct script *script)
     return len > 0 && !text_listed(ends, script->line) ? len : 0;
 }
 
+void script_skip_rows(struct script *script, const char *sql)
+{
+    bool rows_follow = sql_begins(sql, "COPY") && sql_has(sql, "FROM stdin");
+
+    while (rows_follow)
+        rows_follow = script_next_row(script) > 0;
+}
+
+/* ---- what is excluded ---- */
+
+static const char *chosen_database(const struct script *script)
+{
+    return cli_text(script->import->setup->cli, "source-dbname");
+}
+
+/* Whether the text begins with the name of the database that is to be taken from a file of pg_dumpall. */
+static bool names_chosen_database(const struct script *script, const char *at)
+{
+    char name[NAME_LEN];
+
+    return sql_take_name(&at, name) && same_text(name, chosen_database(script));
+}
+
+static bool excludes_text(json_t *schemas, const char *start, const char *end)
+{
+    char name[NAME_LEN];
+
+    snprintf(name, sizeof(name), "%.*s", (int)(end - start), start);
+    return is_excluded(schemas, name);
+}
+
+/* `heading` is "NAME; Type: TYPE; Schema: SCHEMA; Owner: OWNER". A schema's comment and privileges have the name
+ * "SCHEMA NAME". */
+static bool heading_is_excluded(json_t *schemas, const char *heading)
+{
+    const char *as_schema = strstr(heading, "; Type: SCHEMA; Schema: -; "), *schema = strstr(heading, "; Schema: ");
+    const char *owner = schema != NULL ? strstr(schema + 1, "; Owner: ") : NULL;
+    char name[NAME_LEN];
+
+    if (owner == NULL)
+        return false;
+    if (as_schema != NULL)
+        return excludes_text(schemas, heading, as_schema);
+    if (starts_with(schema, "; Schema: -; "))
+        return sql_take(&heading, "SCHEMA") && sql_take_name(&heading, name) && is_excluded(schemas, name);
+    return excludes_text(schemas, schema + strlen("; Schema: "), owner);
+}
+
+/* The settings for an object stand before its heading, and stay in effect for later ones. */
+static bool statement_is_excluded(const struct script *script, const char *sql)
+{
+    return script->in_other_database || (script->in_excluded_schema && !starts_with(sql, "SET default_"));
+}
+
+/* ---- statements ---- */
+
+/* What has happened to the end of pg_dump's first comment has also happened inside its strings and rows. */
+static void check_line_ends(struct script *script, const char *line)
+{
+    static const char *const padded[] = {FIRST_COMMENT " ", FIRST_COMMENT "\t", NULL};
+    struct setup *s = script->import->setup;
+
+    script->has_crlf |= same_text(line, FIRST_COMMENT "\r\n");
+    if (starts_with_any(line, padded) && strstr(line, "complete") == NULL)
+        db_fail(s, "blanks were added to the ends of the dump's lines, and so to its data. Use the original file");
+    if (starts_with(line, "--\r--"))
+        db_fail(s, "the dump's lines end with CR alone, which pg_dump does not write. Use the original file");
+}
+
 static void read_comment(struct script *script, const char *line)
 {
-    script->has_crlf |= same_text(line, "-- PostgreSQL database dump\r\n");
-    if (starts_with(line, VERSION_COMMENT))
+    struct import *im = script->import;
+
+    check_line_ends(script, line);
+    if (starts_with(line, VERSION_COMMENT)) {
         script->major = (unsigned)strtoul(line + strlen(VERSION_COMMENT), NULL, 10);
-    else if (starts_with(line, "-- PostgreSQL database dump"))
+    } else if (starts_with(line, "-- Name: ") || starts_with(line, "-- Data for Name: ")) {
+        script->in_excluded_schema = heading_is_excluded(im->excluded_schemas, strchr(line, ':') + strlen(": "));
+    } else if (starts_with(line, FIRST_COMMENT)) {
         script->awaits_end = strstr(line, "complete") == NULL;
-    else if (starts_with(line, "-- PostgreSQL database cluster dump"))
-        db_fail(script->import->setup, NOT_ONE_DATABASE);
+        script->in_other_database |= script->of_server && !script->awaits_end;
+    } else if (starts_with(line, "-- PostgreSQL database cluster dump")) {
+        script->of_server = true;
+        script->in_other_database = true;
+        if (chosen_database(script) == NULL)
+            db_fail(im->setup, NOT_ONE_DATABASE);
+    }
 }
 
 /* Skips the meta-commands of psql that pg_dump writes, which have no meaning here, and refuses all others. */
 static void skip_meta_command(struct script *script, const char *line)
 {
     static const char *const harmless[] = {"\\restrict ", "\\unrestrict ", "\\encoding ", NULL};
+    bool connects = starts_with(line, "\\connect ");
 
-    if (starts_with_any(line, harmless) || (script->may_connect && starts_with(line, "\\connect ")))
-        return;
-    db_fail(script->import->setup, "line %" PRIu64 " has psql's meta-command %.*s, and an import runs none",
-            script->line_number, (int)strcspn(line, " \t\r\n"), line);
+    if (connects && script->of_server) { /* pg_dumpall does not create the database postgres */
+        if (!starts_with(line, "\\connect -"))
+            script->in_other_database = !names_chosen_database(script, line + strlen("\\connect "));
+    } else if (!starts_with_any(line, harmless) && !(connects && script->may_connect)) {
+        db_fail(script->import->setup, "line %" PRIu64 " has psql's meta-command %.*s, and an import runs none",
+                script->line_number, (int)strcspn(line, " \t\r\n"), line);
+    }
 }
 
-static bool between_statements(struct script *script)
+static bool between_statements(const struct script *script)
 {
-    const char *at = buf_cstr(&script->pending);
-
-    return script->split.read == 0 && sql_next(&at).kind == SQL_END;
+    return !script->split.has_tokens && script->split.comments == 0;
 }
 
 static void add_line(struct script *script)
@@ -109,6 +227,8 @@ static void add_line(struct script *script)
         line += strlen(BYTE_ORDER_MARK);
     if (between_statements(script)) {
         buf_clear(&script->pending);
+        script->taken = 0;
+        script->split = (struct sql_split){0};
         read_comment(script, line);
         if (line[0] == '\\') {
             skip_meta_command(script, line);
@@ -118,37 +238,67 @@ static void add_line(struct script *script)
     buf_append(&script->pending, line, strlen(line));
 }
 
-const char *script_next(struct script *script)
+/* Reads until a statement is complete, and returns its length. 0 at the end and after an error. */
+static size_t await_statement(struct script *script)
 {
     struct setup *s = script->import->setup;
-    const char *sql;
-    size_t len;
 
-    for (;;) {
-        len = sql_statement_len(&script->split, buf_cstr(&script->pending));
-        if (len > 0 || script->pending.failed)
-            break;
-        if (read_line(script) > 0) {
-            add_line(script);
-            continue;
+    while (!script->pending.failed) {
+        size_t len = sql_statement_len(&script->split, buf_cstr(&script->pending) + script->taken);
+
+        if (script->split.ambiguous) {
+            db_fail(s, "line %" PRIu64 " has psql's meta-command inside a statement, or continues an E'' string. "
+                       "pg_dump writes neither",
+                    script->line_number);
+            return 0;
         }
-        if (!between_statements(script))
-            db_fail(s, CUT_SHORT, script->line_number, "within a statement");
-        if (script->awaits_end)
-            db_fail(s, CUT_SHORT, script->line_number, "without pg_dump's closing comment");
-        return NULL;
+        if (len > 0)
+            return len;
+        if (read_line(script) == 0)
+            break;
+        add_line(script);
     }
-    buf_clear(&script->statement);
-    buf_append(&script->statement, script->pending.bytes, len);
-    buf_consume(&script->pending, len);
-    script->split = (struct sql_split){0};
-    sql = buf_cstr(&script->statement);
-    if (script->pending.failed || script->statement.failed)
+    if (script->pending.failed)
         db_fail(s, "the statement at line %" PRIu64 " is too long", script->line_number);
-    if (sql_begins(sql, "CREATE DATABASE")) {
-        if (script->may_connect)
+    if (!between_statements(script))
+        db_fail(s, CUT_SHORT, script->line_number, "within a statement");
+    if (script->awaits_end)
+        db_fail(s, CUT_SHORT, script->line_number, "without pg_dump's closing comment");
+    return 0;
+}
+
+static const char *next_statement(struct script *script)
+{
+    struct setup *s = script->import->setup;
+    size_t len = await_statement(script);
+    const char *at;
+
+    if (len == 0)
+        return NULL;
+    buf_clear(&script->statement);
+    buf_append(&script->statement, script->pending.bytes + script->taken, len);
+    script->taken += len;
+    script->split = (struct sql_split){0};
+    at = buf_cstr(&script->statement);
+    if (script->statement.failed)
+        db_fail(s, "the statement at line %" PRIu64 " is too long", script->line_number);
+    if (sql_take(&at, "CREATE DATABASE")) {
+        if (script->of_server)
+            script->in_other_database = !names_chosen_database(script, at);
+        else if (script->may_connect)
             db_fail(s, NOT_ONE_DATABASE);
         script->may_connect = true;
     }
-    return db_failed(s) ? NULL : sql;
+    return db_failed(s) ? NULL : buf_cstr(&script->statement);
+}
+
+const char *script_next(struct script *script)
+{
+    const char *sql = next_statement(script);
+
+    while (sql != NULL && statement_is_excluded(script, sql)) {
+        script_skip_rows(script, sql);
+        sql = next_statement(script);
+    }
+    return sql;
 }

@@ -46,40 +46,43 @@ struct tool source_read_file(struct import *im)
     return tool_start(im, (const char *[]){source->decompressor, "-dc", NULL}, NULL, source->fd);
 }
 
-/* pg_restore runs as the agent's user, who often cannot read the operator's files. */
 static void announce_copy(struct import *im, const char *name, uint64_t bytes)
 {
     (void)temporary_path(im, name, im->source.archive);
     if (!disk_has_room(im->directory, bytes))
         db_fail(im->setup, "%s has no room for a copy of the dump. " OTHER_TMPDIR, im->directory);
     if (!db_failed(im->setup))
-        setup_say(im->setup, "Copying the dump to %s, where the user %s can read it.", im->directory, im->setup->user);
+        setup_say(im->setup, "Copying the dump to %s, where the user %s reads it.", im->directory, im->setup->user);
 }
 
 static void copy_entry(struct import *im, const char *name)
 {
-    FILE *file = fdopen(openat(im->source.fd, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC), "r");
+    int fd = openat(im->source.fd, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    FILE *file = fd >= 0 ? fdopen(fd, "r") : NULL;
+    struct stat st;
 
-    if (file == NULL) {
+    if (file == NULL && errno != ELOOP)
         db_fail(im->setup, "cannot read %s in the dump: %s", name, strerror(errno));
-        return;
-    }
-    temporary_store(im, name, file);
-    fclose(file);
+    else if (file == NULL || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode))
+        db_fail(im->setup, "%s in the dump is not a regular file, and pg_dump writes no other", name);
+    else
+        temporary_store(im, name, file);
+    if (file != NULL)
+        fclose(file);
 }
 
+/* pg_restore gets only a copy. It would follow a link to the member's secrets, also one made after we have looked. */
 static void open_directory(struct import *im)
 {
     struct source *source = &im->source;
     dir_auto *directory = fdopendir(openat(source->fd, ".", O_RDONLY | O_CLOEXEC));
     uint64_t bytes = directory_size(source->fd);
-    char contents[PG_PATH_LEN];
 
     source->kind = SOURCE_ARCHIVE;
     source->bytes = bytes * COMPRESSED_FACTOR;
     if (faccessat(source->fd, "toc.dat", F_OK, 0) != 0)
         db_fail(im->setup, "%s has no toc.dat, so it is not a directory of pg_dump", source->archive);
-    if (db_failed(im->setup) || account_can(im->setup, "-r", path_join(contents, source->archive, "toc.dat")))
+    if (db_failed(im->setup))
         return;
     announce_copy(im, ".", bytes);
     while (!db_failed(im->setup)) {
@@ -121,6 +124,7 @@ static void open_regular_file(struct import *im, uint64_t bytes)
     source->bytes = bytes * (custom || compression != NULL ? COMPRESSED_FACTOR : PLAIN_FACTOR);
     if (source->kind == SOURCE_PLAIN || (compression == NULL && account_can(im->setup, "-r", source->archive)))
         return;
+    /* pg_restore runs as the agent's user, who often cannot read the operator's files. */
     announce_copy(im, "archive", bytes);
     tool = source_read_file(im);
     temporary_store(im, "archive", tool.output);

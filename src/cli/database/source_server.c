@@ -1,5 +1,7 @@
 /* Uses a running server as the source of `database import`: logs in, runs pg_dump, and later compares the row counts
- * and warns if the source went on writing. We only read there, and need no superuser. */
+ * and warns if the source went on writing. We only read there, and need no superuser.
+ *
+ * No query names a user's table, because planning it would run the functions of its indexes with our login's rights. */
 
 #include "import.h"
 
@@ -20,20 +22,31 @@
 
 enum { DUMP_SHARE = 3 }; /* a compressed dump is seldom larger than a third of its database */
 
+/* The tables and sequences whose contents pg_dump reads, as `c` in the schema `n`. $1 and $2 are the excluded schemas
+ * and extensions. `e` is the extension of a table that has users' rows, such as PostGIS's spatial_ref_sys. */
+#define DUMPED_RELATIONS                                                                            \
+    " FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace"                                  \
+    " LEFT JOIN pg_extension e ON c.oid = ANY (extconfig)"                                          \
+    " WHERE relkind IN ('r', 'S') AND nspname !~ '^pg_' AND nspname <> 'information_schema'"        \
+    " AND (relpersistence = 'p' OR NOT pg_is_in_recovery()) AND (e.oid IS NOT NULL OR NOT EXISTS (" \
+    "  SELECT 1 FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND deptype = 'e'))"    \
+    " AND nspname NOT IN (SELECT json_object_keys($1)) AND (extname IN (SELECT json_object_keys($2))) IS NOT TRUE"
+
 bool source_is_server(const char *source)
 {
     return strstr(source, "://") != NULL || (strchr(source, '=') != NULL && access(source, F_OK) != 0);
 }
 
-/* Logs in as the agent's operating system user, because pg_dump will do so too. */
-static void log_in(struct import *im, const char *uri, const char *password)
+/* Logs in as the agent's operating system user, because pg_dump will do so too. It sends no application_name, which a
+ * pooler would pass on to other clients. */
+static void log_in(struct db *db, const char *uri, const char *password)
 {
-    const char *const keys[] = {"connect_timeout", "fallback_application_name", "dbname", "password", NULL};
-    const char *const values[] = {"20", "pgquorum import", uri, password, NULL};
+    const char *const keys[] = {"connect_timeout", "dbname", "password", NULL};
+    const char *const values[] = {"20", uri, password, NULL};
     account_auto scope = {0};
 
-    if (account_require(im->setup, &scope) == 0)
-        db_attach(&im->source.server, PQconnectdbParams(keys, values, 1));
+    if (account_require(db->setup, &scope) == 0)
+        db_attach(db, PQconnectdbParams(keys, values, 1));
 }
 
 /* Checks the URI's syntax without showing libpq's message, which would repeat the password. If there is a password,
@@ -54,6 +67,59 @@ static void check_uri(struct setup *s, const char *argument)
     PQconninfoFree(options);
 }
 
+static uint64_t backend_of(struct db *db)
+{
+    result_auto *pid = DB_ROWS(db, "SELECT pg_catalog.pg_backend_pid()");
+
+    return result_number(pid, 0, 0);
+}
+
+/* Refuses a pooler that lends a backend for less than a session. Our settings and pg_dump's would stay in the backends,
+ * and break the application. Without such a pooler, each of two connections keeps a backend of its own. The turns are
+ * uneven, because a pooler may hand out its backends in a circle. */
+static void refuse_shared_backends(struct import *im, const char *uri, const char *password)
+{
+    static const char turns[] = "aabbabbbaaabaabbabab";
+    struct db *first = &im->source.server;
+    db_auto second = {.setup = im->setup, .purpose = "open a second connection to the source"};
+    uint64_t first_pid = backend_of(first), second_pid;
+    bool shared;
+
+    if (db_failed(im->setup) || first_pid == (uint64_t)PQbackendPID(first->conn))
+        return;
+    log_in(&second, uri, password);
+    second_pid = backend_of(&second);
+    shared = first_pid == second_pid;
+    for (const char *turn = turns; *turn != '\0' && !shared; turn++)
+        shared = *turn == 'a' ? backend_of(first) != first_pid : backend_of(&second) != second_pid;
+    if (shared) {
+        db_fail(im->setup, "SOURCE is a pooler that shares its sessions, such as PgBouncer in transaction mode. A dump "
+                           "through it would break the application's sessions. Name PostgreSQL's own host and port");
+    }
+}
+
+static PGresult *query_with_exclusions(struct import *im, const char *sql)
+{
+    text_auto *schemas = json_dumps(im->excluded_schemas, 0), *extensions = json_dumps(im->excluded_extensions, 0);
+
+    return DB_ROWS(&im->source.server, sql, schemas, extensions);
+}
+
+/* pg_dump must not read what is excluded, because the login often may not. In quotes, a name is no pattern. */
+static void exclude_from_dump(struct import *im)
+{
+    result_auto *found = query_with_exclusions(
+        im, "SELECT '--exclude-schema=' || quoted, nspname FROM pg_namespace,"
+            "  concat('\"', replace(nspname, '\"', '\"\"'), '\"') quoted WHERE nspname IN (SELECT json_object_keys($1))"
+            " UNION ALL SELECT '--exclude-table=' || unnest(extconfig)::regclass, '' FROM pg_extension"
+            "  WHERE extname IN (SELECT json_object_keys($2))");
+
+    for (int i = 0; i < PQntuples(found); i++) {
+        json_array_append_new(im->source.exclusions, json_string_nocheck(PQgetvalue(found, i, 0)));
+        (void)is_excluded(im->excluded_schemas, PQgetvalue(found, i, 1));
+    }
+}
+
 void source_open_server(struct import *im, const char *argument)
 {
     struct db *server = &im->source.server;
@@ -66,43 +132,86 @@ void source_open_server(struct import *im, const char *argument)
     check_uri(im->setup, argument);
     if (db_failed(im->setup))
         return;
-    log_in(im, uri, NULL);
+    log_in(server, uri, NULL);
     if (PQconnectionNeedsPassword(server->conn))
         password = cli_ask_secret(im->setup->cli, "Password at the source: ", im->setup->cli->io.err);
     if (password != NULL)
-        log_in(im, uri, password);
+        log_in(server, uri, password);
+    refuse_shared_backends(im, uri, password);
+    meanings_read_source(im);
     DB_RUN(server, "SET search_path = pg_catalog");
     DB_RUN(server, "SET client_encoding = 'SQL_ASCII'");
+    DB_RUN(server, "SELECT set_config(name, 'off', false) FROM pg_settings WHERE name = 'row_security'");
+    DB_RUN(server, "SELECT set_config(name, 'pgquorum import', false) FROM pg_settings"
+                   " WHERE name = 'application_name' AND setting = ''");
+    if (db_failed(im->setup))
+        return;
     lift_time_limits(server);
+    exclude_from_dump(im);
     size = DB_ROWS(server, "SELECT pg_database_size(current_database())");
     im->source.bytes = result_number(size, 0, 0);
 }
 
+/* A large object that is not ours fails with the server's own message. */
+void source_check_rights(struct import *im)
+{
+    result_auto *denied = NULL;
+
+    /* An older server lacks the functions. */
+    if (im->source.kind != SOURCE_SERVER || PQserverVersion(im->source.server.conn) < 90500)
+        return;
+    denied = query_with_exclusions(
+        im, "SELECT c.oid::regclass, CASE WHEN has_table_privilege(c.oid, 'SELECT')"
+            "  AND has_schema_privilege(n.oid, 'USAGE') THEN 'row-level security hides its rows'"
+            "  ELSE 'permission denied' END, count(*) OVER ()" DUMPED_RELATIONS
+            " AND (NOT has_table_privilege(c.oid, 'SELECT') OR NOT has_schema_privilege(n.oid, 'USAGE')"
+            "  OR relrowsecurity AND row_security_active(c.oid)) ORDER BY c.oid LIMIT 1");
+    if (PQntuples(denied) > 0) {
+        db_fail(im->setup, "the login cannot read %s table(s) or sequence(s) at the source, such as %s: %s. Log in as "
+                           "a member of pg_read_all_data or of all owners; row-level security also needs BYPASSRLS. Or "
+                           "leave a schema out with --exclude-schema NAME",
+                result_text(denied, 0, 2), result_text(denied, 0, 0), result_text(denied, 0, 1));
+    }
+    DB_RUN(&im->source.server, "SELECT count(lo_get(oid, 0, 0)) FROM pg_largeobject_metadata");
+}
+
+/* COPY plans nothing. `table` names one narrow column, so that little is sent. */
 static uint64_t count_rows(struct db *db, const char *table)
 {
-    buf_auto query = {.max = STATEMENT_MAX};
-    result_auto *count = NULL;
+    buf_auto sql = {.max = STATEMENT_MAX};
+    result_auto *begun = NULL, *ended = NULL;
+    uint64_t count = 0;
+    char *row;
 
-    buf_printf(&query, "SELECT pg_catalog.count(*) FROM ONLY %s", table);
-    count = DB_ROWS(db, buf_cstr(&query));
-    return result_number(count, 0, 0);
+    if (db_failed(db->setup))
+        return 0;
+    buf_printf(&sql, "COPY %s TO STDOUT", table);
+    begun = DB_TRY(db, buf_cstr(&sql));
+    if (PQresultStatus(begun) == PGRES_COPY_OUT) {
+        for (; PQgetCopyData(db->conn, &row, 0) > 0; count++)
+            PQfreemem(row);
+        ended = PQgetResult(db->conn);
+        PQclear(PQgetResult(db->conn));
+    }
+    if (!result_ok(ended))
+        db_report(db);
+    return count;
 }
 
 /* Counts the rows of each table. An extension's tables are skipped, because a dump has only some of their rows. */
 static void count_tables(struct import *im)
 {
-    struct db *server = &im->source.server;
-    result_auto *tables = DB_ROWS(server, "SELECT c.oid::regclass FROM pg_class c JOIN pg_namespace n"
-                                          " ON n.oid = relnamespace WHERE relkind = 'r' AND nspname !~ '^pg_'"
-                                          " AND nspname <> 'information_schema'"
-                                          " AND (relpersistence = 'p' OR NOT pg_is_in_recovery())"
-                                          " AND NOT EXISTS (SELECT 1 FROM pg_depend"
-                                          "  WHERE classid = c.tableoid AND objid = c.oid AND deptype = 'e')");
+    result_auto *tables = query_with_exclusions(
+        im, "SELECT concat(c.oid::regclass, (SELECT format(' (%I)', attname) FROM pg_attribute a"
+            "  WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped"
+            "  AND coalesce(to_json(a)->>'attgenerated', '') = ''"
+            "  ORDER BY attlen < 0, attlen, attnum LIMIT 1))" DUMPED_RELATIONS " AND relkind = 'r' AND e.oid IS NULL");
 
     for (int i = 0; i < PQntuples(tables); i++) {
         const char *table = PQgetvalue(tables, i, 0);
+        uint64_t count = count_rows(&im->source.server, table);
 
-        json_object_set_new_nocheck(im->source.row_counts, table, json_integer((json_int_t)count_rows(server, table)));
+        json_object_set_new_nocheck(im->source.row_counts, table, json_integer((json_int_t)count));
     }
 }
 
@@ -114,6 +223,9 @@ static const char activity_sql[] =
 void source_dump(struct import *im)
 {
     struct source *source = &im->source;
+    const char *const dump[] = {PG_DUMP, "--format=directory", "--compress=1", "--no-sync", "--jobs", im->jobs,
+                                "--file", source->archive, NULL};
+    json_auto_t *options = json_copy(source->exclusions);
     result_auto *snapshot = NULL;
 
     if (source->kind != SOURCE_SERVER)
@@ -123,16 +235,18 @@ void source_dump(struct import *im)
         db_fail(im->setup, "%s has no room for the dump. " OTHER_TMPDIR, im->directory);
     if (db_failed(im->setup))
         return;
-    setup_say(im->setup, "Dumping the source to %s, with %s job(s).", im->directory, im->jobs);
+    setup_say(im->setup, "Dumping the %s to %s, with %s job(s).", im->only_checks ? "definitions" : "source",
+              im->directory, im->jobs);
     DB_RUN(&source->server, "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY");
     DB_RUN(&source->server, "SET LOCAL lock_timeout = '1min'");
     snapshot = DB_ROWS(&source->server, "SELECT pg_export_snapshot()");
     source->activity = DB_ROWS(&source->server, activity_sql);
-    count_tables(im);
-    tool_run(im,
-             (const char *[]){PG_DUMP, "--format=directory", "--compress=1", "--no-sync", "--jobs", im->jobs,
-                              "--snapshot", result_text(snapshot, 0, 0), "--file", source->archive, NULL},
-             source->server.conn);
+    if (im->only_checks)
+        json_array_append_new(options, json_string("--schema-only"));
+    else
+        count_tables(im);
+    json_array_append_new(options, json_sprintf("--snapshot=%s", result_text(snapshot, 0, 0)));
+    (void)tool_wait(im, tool_start_with(im, dump, options, source->server.conn));
     DB_RUN(&source->server, "ROLLBACK");
 }
 

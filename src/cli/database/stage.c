@@ -6,6 +6,7 @@
 #include "import.h"
 
 #include "cli/internal.h"
+#include "cli/setup/account.h"
 #include "cli/setup/application.h"
 #include "cli/setup/db.h"
 #include "cli/setup/init.h"
@@ -15,14 +16,19 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
+#include <assert.h>
 #include <stdio.h>
+#include <string.h>
 
 enum {
     RENAME_TRIES = 5,
     SESSIONS_END_MS = 30000,
     POLL_MS = 20,
+    STAGE_DIGITS = 12,
+    KEYWORDS_MAX = 128, /* of libpq */
 };
 
+#define REPLACED_PREFIX "pgquorum_replaced_"
 #define STAGE_LOCK "(hashtext('" STAGE_PREFIX "'), hashtext($1))"
 #define END_SESSIONS "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE "
 
@@ -41,13 +47,44 @@ void import_open_session(struct import *im, struct db *db, const char *database)
                " set_config('tcp_keepalives_idle', '10', false), set_config('tcp_keepalives_interval', '10', false)");
 }
 
+void import_open_again(struct db *db, const struct db *model, const char *options)
+{
+    const char *keys[KEYWORDS_MAX + 1] = {0}, *values[KEYWORDS_MAX + 1] = {0};
+    buf_auto all = {.max = STATEMENT_MAX};
+    account_auto scope = {0};
+    PQconninfoOption *login;
+
+    if (db_failed(db->setup) || account_require(db->setup, &scope) != 0)
+        return;
+    buf_printf(&all, "%s %s", PQoptions(model->conn), options);
+    login = PQconninfo(model->conn);
+    for (size_t i = 0; login != NULL && login[i].keyword != NULL; i++) {
+        assert(i < KEYWORDS_MAX);
+        keys[i] = login[i].keyword;
+        values[i] = same_text(keys[i], "options") ? buf_cstr(&all) : login[i].val;
+    }
+    db_attach(db, login != NULL ? PQconnectdbParams(keys, values, 0) : NULL);
+    PQconninfoFree(login);
+    lift_time_limits(db);
+    DB_RUN(db, "SET client_encoding = 'SQL_ASCII'");
+    DB_RUN(db, "SET synchronous_commit = off");
+}
+
 /* ---- removal ---- */
+
+/* No command of ours gives a user's database or role such a name. */
+static bool is_stage_name(const char *name)
+{
+    return starts_with(name, STAGE_PREFIX) && strlen(name) == strlen(STAGE_PREFIX) + STAGE_DIGITS &&
+           strspn(name + strlen(STAGE_PREFIX), "0123456789abcdef") == STAGE_DIGITS;
+}
 
 /* A role that the import has created stays if something else uses it by now. */
 static bool drop_stage(struct db *db, const char *stage)
 {
     result_auto *roles = DB_TRY(db, "SELECT oid::regrole " NEW_ROLES, stage);
 
+    assert(is_stage_name(stage));
     PQclear(DB_TRY(db, END_SESSIONS "$1 IN (datname, usename)", stage));
     if (!DB_TRY_EXECUTE(db, "SELECT format('ALTER DATABASE %I IS_TEMPLATE false', datname) FROM pg_database"
                             " WHERE datname = $1 AND datistemplate",
@@ -57,6 +94,13 @@ static bool drop_stage(struct db *db, const char *stage)
     for (int i = 0; i < PQntuples(roles); i++)
         (void)DB_TRY_EXECUTE(db, "SELECT 'DROP ROLE ' || $1", PQgetvalue(roles, i, 0));
     return DB_TRY_EXECUTE(db, "SELECT format('DROP ROLE IF EXISTS %I', $1::text)", stage);
+}
+
+static void remove_abandoned(struct import *im, const char *stage)
+{
+    setup_say(im->setup, "Removing %s, which an interrupted import has left.", stage);
+    if (!drop_stage(&im->control, stage))
+        db_report(&im->control);
 }
 
 void stage_remove_abandoned(struct import *im)
@@ -69,9 +113,7 @@ void stage_remove_abandoned(struct import *im)
 
         if (!DB_ANY(db, "SELECT WHERE pg_try_advisory_lock" STAGE_LOCK, stage))
             continue;
-        setup_say(im->setup, "Removing %s, which an interrupted import has left.", stage);
-        if (!drop_stage(db, stage))
-            db_report(db);
+        remove_abandoned(im, stage);
         DB_RUN(db, "SELECT pg_advisory_unlock" STAGE_LOCK, stage);
     }
 }
@@ -94,10 +136,11 @@ void stage_discard(struct import *im)
     lift_time_limits(&im->control);
     if (!result_ok(locked) || !drop_stage(&im->control, im->stage))
         setup_say(s, "The next import removes what is left of the unfinished database %s.", im->stage);
+    im->stage[0] = '\0';
     if (s->changed)
         setup_say(s, "The last commit may have succeeded. If the database %s has objects, it is complete.", im->name);
-    else
-        setup_say(s, "Nothing was imported. You can repeat the command.");
+    else if (db_failed(s))
+        setup_say(s, "Nothing was imported. Repeat the command when the cause of the error is gone.");
 }
 
 /* ---- creation ---- */
@@ -169,11 +212,12 @@ static void open_loader(struct import *im)
     DB_RUN(&im->loader, "SET synchronous_commit = off"); /* the last commit waits for all earlier WAL */
 }
 
+/* A check has a stage of another name, so that it meets neither a running import nor the roles that one has left. */
 void stage_create(struct import *im)
 {
     struct db *db = &im->control;
-    result_auto *name = DB_ROWS(db, "SELECT '" STAGE_PREFIX "' || left(encode(sha256(textsend($1)), 'hex'), 12)",
-                                im->name);
+    result_auto *name = DB_ROWS(db, "SELECT '" STAGE_PREFIX "' || left(encode(sha256(textsend($1 || $2)), 'hex'), 12)",
+                                im->name, im->only_checks ? "/check" : "");
     text_auto *options = json_dumps(im->contents.options, 0);
 
     if (!DB_ANY(db, "SELECT WHERE pg_try_advisory_lock" STAGE_LOCK, result_text(name, 0, 0))) {
@@ -181,8 +225,10 @@ void stage_create(struct import *im)
         return;
     }
     snprintf(im->stage, sizeof(im->stage), "%s", result_text(name, 0, 0));
+    if (DB_ANY(db, "SELECT FROM pg_roles WHERE rolname = $1", im->stage))
+        remove_abandoned(im, im->stage);
     im->loader_password = new_secret();
-    DB_EXECUTE(db, "SELECT format('CREATE ROLE %I BYPASSRLS', $1::text)", im->stage);
+    DB_EXECUTE(db, "SELECT format('CREATE ROLE %I', $1::text)", im->stage);
     password_set(db, im->stage, json_string_value(im->loader_password));
     DB_EXECUTE(db,
                "SELECT format('CREATE DATABASE %I OWNER %1$I TEMPLATE template0 %s', $1::text,"
@@ -250,6 +296,7 @@ static void drop_if_empty(struct import *im, const char *name)
 {
     db_auto db = {.setup = im->setup, .purpose = "remove the empty database that the complete import has replaced"};
 
+    assert(starts_with(name, REPLACED_PREFIX));
     import_open_session(im, &db, name);
     if (has_objects(&db)) {
         setup_warn(im->setup, "the former database %s got objects at the last moment. It is now %s", im->name, name);
@@ -266,7 +313,8 @@ void stage_publish(struct import *im)
     struct db *db = &im->control;
     char aside[NAME_LEN];
 
-    snprintf(aside, sizeof(aside), "pgquorum_replaced_%llu", (unsigned long long)cli_wall_us(im->setup->cli));
+    assert(!im->only_checks && is_stage_name(im->stage));
+    snprintf(aside, sizeof(aside), REPLACED_PREFIX "%llu", (unsigned long long)cli_wall_us(im->setup->cli));
     db_close(&empty);
     db_close(&im->loader);
     db_close(&im->superuser);

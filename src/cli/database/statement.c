@@ -18,10 +18,13 @@ static const struct form {
 } forms[] = {
     {"INSERT", "", STATEMENT_ROWS},
     {"COPY", "", STATEMENT_ROWS},
+    {"SELECT pg_catalog.lowrite", "", STATEMENT_ROWS},
+    {"CREATE INDEX", "", STATEMENT_INDEX},
+    {"REFRESH MATERIALIZED VIEW", "", STATEMENT_REFRESH},
+    {"ALTER TABLE ONLY", "FORCE ROW LEVEL SECURITY", STATEMENT_FORCES_ROWS},
     {";", "", STATEMENT_IGNORED},
     {"SET transaction_timeout", "", STATEMENT_IGNORED}, /* a newer pg_dump writes it for an older server too */
-    {"CREATE SCHEMA public;", "", STATEMENT_IGNORED},
-    {"CREATE SCHEMA \"public\";", "", STATEMENT_IGNORED},
+    {"CREATE SCHEMA", "", STATEMENT_SCHEMA},
     {"COMMENT ON EXTENSION", "", STATEMENT_IGNORED},
     {"DROP DATABASE", "", STATEMENT_IGNORED},
     {"SET default_tablespace", "", STATEMENT_TABLESPACE},
@@ -31,8 +34,8 @@ static const struct form {
     {"ALTER DATABASE", "", STATEMENT_PRIVILEGE},
     {"COMMENT ON DATABASE", "", STATEMENT_PRIVILEGE},
     {"CREATE EXTENSION", "", STATEMENT_EXTENSION},
-    {"CREATE POLICY", "", STATEMENT_NAMES_ROLES},
-    {"CREATE USER MAPPING", "", STATEMENT_NAMES_ROLES},
+    {"CREATE POLICY", "", STATEMENT_POLICY},
+    {"CREATE USER MAPPING", "", STATEMENT_USER_MAPPING},
     {"ALTER ROLE", "IN DATABASE", STATEMENT_ROLE_SETTING},
     {"ALTER ROLE", "", STATEMENT_OF_SERVER},
     {"CREATE ROLE", "", STATEMENT_OF_SERVER},
@@ -48,6 +51,8 @@ static const struct form {
     {"ALTER", "OWNER TO", STATEMENT_OWNER},
     {"CREATE PUBLICATION", "", STATEMENT_OPTIONAL},
     {"ALTER PUBLICATION", "", STATEMENT_OPTIONAL},
+    {"ALTER INDEX", "", STATEMENT_OPTIONAL},
+    {"ALTER TABLE", "CLUSTER ON", STATEMENT_OPTIONAL},
     {"CREATE CAST", "", STATEMENT_OPTIONAL},
     {"COMMENT", "", STATEMENT_OPTIONAL},
     {"GRANT", "ON", STATEMENT_PRIVILEGE},
@@ -72,35 +77,37 @@ static bool only_changes_owner(const char *sql)
     return sql_take_through(&sql, "OWNER TO") && sql_take_name(&sql, name) && sql_take(&sql, ";");
 }
 
+/* Without these words right after its name, the role would be changed for all databases. */
+static bool only_sets_in_database(const char *sql)
+{
+    char name[NAME_LEN];
+
+    return sql_take(&sql, "ALTER ROLE") && sql_take_name(&sql, name) && sql_take(&sql, "IN DATABASE");
+}
+
+static bool only_names_schema(const char *sql)
+{
+    char name[NAME_LEN];
+
+    return sql_take(&sql, "CREATE SCHEMA") && sql_take_name(&sql, name) && sql_take(&sql, ";");
+}
+
 enum statement_kind statement_kind(const char *sql)
 {
     const struct form *form = FIRST_OF(forms, LENGTH_OF(forms), f, sql_begins(sql, f->begins) && sql_has(sql, f->has));
 
     if (form == NULL || (form->kind == STATEMENT_OWNER && !only_changes_owner(sql)))
         return STATEMENT_ORDINARY;
+    if (form->kind == STATEMENT_SCHEMA && !only_names_schema(sql))
+        return STATEMENT_ORDINARY;
+    if (form->kind == STATEMENT_ROLE_SETTING && !only_sets_in_database(sql))
+        return STATEMENT_OF_SERVER;
     return form->kind;
 }
 
 static bool creates_routine(const char *sql)
 {
     return sql_begins(sql, "CREATE FUNCTION") || sql_begins(sql, "CREATE PROCEDURE");
-}
-
-bool statement_needs_superuser(const char *sql)
-{
-    static const char *const reserved[] = {"CREATE ACCESS METHOD", "CREATE FOREIGN DATA WRAPPER",
-                                           "CREATE TEXT SEARCH PARSER", "CREATE TEXT SEARCH TEMPLATE"};
-    static const char *const untrusted[] = {"c", "internal", "plpython3u", "plperlu", "pltclu", NULL};
-    char language[NAME_LEN];
-
-    if (ANY_OF(reserved, LENGTH_OF(reserved), words, sql_begins(sql, *words)))
-        return true;
-    if (creates_routine(sql)) {
-        if (sql_has(sql, "LEAKPROOF") && !sql_has(sql, "NOT LEAKPROOF"))
-            return true;
-        return sql_take_through(&sql, "LANGUAGE") && sql_take_name(&sql, language) && text_listed(untrusted, language);
-    }
-    return sql_begins(sql, "CREATE OPERATOR") && sql_has(sql, "USING"); /* a class or family */
 }
 
 /* An UPDATE in the function's body has no TO after its SET. */

@@ -8,15 +8,20 @@
 enum statement_kind {
     STATEMENT_ORDINARY,
     STATEMENT_ROWS,
+    STATEMENT_INDEX,       /* one that is not unique */
+    STATEMENT_REFRESH,     /* of a materialized view */
+    STATEMENT_FORCES_ROWS, /* row-level security would bind the loader too */
     STATEMENT_IGNORED,
     STATEMENT_OF_SERVER, /* only pg_dumpall writes it */
     STATEMENT_DATABASE,
     STATEMENT_DATABASE_OWNER,
     STATEMENT_TABLESPACE,
+    STATEMENT_SCHEMA, /* an empty one */
     STATEMENT_EXTENSION,
-    STATEMENT_NAMES_ROLES, /* a policy or user mapping */
-    STATEMENT_OPTIONAL,    /* it may need a superuser, and no row depends on it */
-    STATEMENT_LEFT_OUT,    /* about an object that only a superuser may own */
+    STATEMENT_POLICY,
+    STATEMENT_USER_MAPPING,
+    STATEMENT_OPTIONAL, /* it may need a superuser or an object that was left out, and no row depends on it */
+    STATEMENT_LEFT_OUT, /* about an object that only a superuser may own */
     /* These wait for the handover, where they run with the owners' rights. None of them can evaluate an expression. */
     STATEMENT_OWNER,
     STATEMENT_PRIVILEGE, /* also the database's comment and settings */
@@ -26,8 +31,6 @@ enum statement_kind {
 };
 
 enum statement_kind statement_kind(const char *sql);
-/* Only a superuser can create this object, and tables may depend on it. */
-bool statement_needs_superuser(const char *sql);
 /* How many bytes of the statement a message may show. They end before the first constant, which may be a password. */
 int statement_shown_len(const char *sql);
 /* Reads CREATE EXTENSION. The name is "" if it has none. */

@@ -34,6 +34,7 @@ enum {
     PROGRESS_MS = 5000,
     POLL_MS = 500,
     ERRORS_LEN = 2000,
+    ARGUMENTS_MAX = 1000,
 };
 
 /* ---- programs ---- */
@@ -106,6 +107,22 @@ struct tool tool_start(struct import *im, const char *const *argv, PGconn *conn,
     return tool;
 }
 
+struct tool tool_start_with(struct import *im, const char *const *argv, const json_t *options, PGconn *conn)
+{
+    const char *all[ARGUMENTS_MAX + 1] = {argv[0]};
+    size_t nr = 1;
+
+    EACH_ITEM(options, option) {
+        if (nr < ARGUMENTS_MAX)
+            all[nr++] = json_string_value(option);
+    }
+    for (argv++; *argv != NULL && nr < ARGUMENTS_MAX; argv++)
+        all[nr++] = *argv;
+    if (*argv != NULL)
+        db_fail(im->setup, "too many schemas and tables are excluded");
+    return tool_start(im, all, conn, -1);
+}
+
 static void report_end(struct import *im, const struct tool *tool, int status)
 {
     char errors[ERRORS_LEN] = "";
@@ -134,7 +151,7 @@ static void report_end(struct import *im, const struct tool *tool, int status)
 }
 
 /* With SIGTERM, pg_dump and pg_restore cancel their statements and end their workers. */
-void tool_finish(struct import *im, struct tool *tool)
+bool tool_finish(struct import *im, struct tool *tool)
 {
     bool complete = tool->output != NULL && feof(tool->output);
     int status = 0;
@@ -148,17 +165,16 @@ void tool_finish(struct import *im, struct tool *tool)
             kill(-tool->pid, SIGKILL);
         cli_sleep_ms(1);
     }
-    if (complete)
+    if (complete && !(tool->may_fail && WIFEXITED(status)))
         report_end(im, tool, status);
     if (tool->errors >= 0)
         close(tool->errors);
     *tool = (struct tool){.pid = -1, .errors = -1};
+    return complete && status == 0;
 }
 
-void tool_run(struct import *im, const char *const *argv, PGconn *conn)
+bool tool_wait(struct import *im, struct tool tool)
 {
-    struct tool tool = tool_start(im, argv, conn, -1);
-
     while (!db_failed(im->setup)) {
         struct pollfd output = {.fd = fileno(tool.output), .events = POLLIN};
 
@@ -166,7 +182,7 @@ void tool_run(struct import *im, const char *const *argv, PGconn *conn)
             break;
         import_progress(im);
     }
-    tool_finish(im, &tool);
+    return tool_finish(im, &tool);
 }
 
 /* ---- temporary files ---- */

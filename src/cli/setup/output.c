@@ -10,6 +10,17 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Names from a dump or another server must not steer the terminal. In UTF-8, 0xc2 begins the controls above 0x7f. */
+static void hide_controls(unsigned char *text)
+{
+    for (; *text != '\0'; text++) {
+        if (text[0] == 0xc2 && text[1] < 0xa0)
+            text[0] = text[1] = '?';
+        else if ((*text < ' ' && *text != '\n' && *text != '\t') || *text == 0x7f)
+            *text = '?';
+    }
+}
+
 /* A JSON string, whatever bytes a path or a program has contributed. */
 __attribute__((format(printf, 1, 0))) static json_t *format_text(const char *fmt, va_list args)
 {
@@ -19,6 +30,7 @@ __attribute__((format(printf, 1, 0))) static json_t *format_text(const char *fmt
     if (vasprintf(&text, fmt, args) < 0)
         return json_string("out of memory");
     utf8_sanitize(text, strlen(text));
+    hide_controls((unsigned char *)text);
     value = json_string(text);
     free(text);
     return value;
@@ -27,14 +39,15 @@ __attribute__((format(printf, 1, 0))) static json_t *format_text(const char *fmt
 void setup_say(const struct setup *s, const char *fmt, ...)
 {
     FILE *out = s->json ? s->cli->io.err : s->cli->io.out;
+    json_auto_t *text = NULL;
     va_list args;
 
     if (s->quiet)
         return;
     va_start(args, fmt);
-    vfprintf(out, fmt, args);
+    text = format_text(fmt, args);
     va_end(args);
-    fputc('\n', out);
+    fprintf(out, "%s\n", json_string_value(text));
     fflush(out);
 }
 

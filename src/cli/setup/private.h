@@ -51,6 +51,8 @@ struct setup_command {
     bool as_account;   /* as the agent's user */
     bool patient;      /* it may wait for a checkpoint or for crash recovery */
 };
+/* Appends the words of a command for the operator to paste, quoted for the shell. The list ends with NULL. */
+void append_shell_words(struct buf *out, const char *const *words);
 /* Runs a program without a shell, in the C locale. True if it exits with 0. Standard output and error are in *output,
  * which the caller closes in any case. */
 bool setup_run(const struct setup *s, const struct setup_command *program, struct buf *output);

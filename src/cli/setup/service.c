@@ -66,7 +66,7 @@ static void append_word(struct buf *out, const char *word)
     buf_printf(out, "%s", quote);
 }
 
-static void append_words(struct buf *out, const char *const *words)
+void append_shell_words(struct buf *out, const char *const *words)
 {
     for (; *words != NULL; words++)
         append_word(out, *words);
@@ -91,7 +91,7 @@ void setup_warn_of_options(struct setup *s)
     snprintf(api_port, sizeof(api_port), "%d", s->api_port);
     for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++) {
         if (options[i][1][0] != '\0')
-            append_words(&words, (const char *const[]){options[i][0], options[i][1], NULL});
+            append_shell_words(&words, (const char *const[]){options[i][0], options[i][1], NULL});
     }
     setup_warn(s, "this host has been reset, so `%s` no longer knows its settings. To keep them, repeat it with these "
                   "options: %s",
@@ -112,8 +112,8 @@ static void print_command(struct setup *s, const char *why)
     own_program(program);
     snprintf(gid, sizeof(gid), "%u", (unsigned)s->gid);
     if (as_root)
-        append_words(&command, vip ? setpriv : runuser);
-    append_words(&command, agent);
+        append_shell_words(&command, vip ? setpriv : runuser);
+    append_shell_words(&command, agent);
     json_object_set_new(s->result, "start_command", json_string(buf_cstr(&command)));
     setup_say(s, "%s, so the agent was not started. Start it%s, and at every boot, with:\n\n    %s\n", why,
               as_root ? " as root" : "", buf_cstr(&command));

@@ -17,46 +17,51 @@ static bool is_letter_or_digit(char c)
     return is_letter(c) || (c >= '0' && c <= '9');
 }
 
-/* The functions named after_* return NULL if the text ends first. */
-static const char *after_comment(const char *at)
+/* Advances until `depth` comments are closed, or the text ends. */
+static const char *close_comments(const char *at, unsigned *depth)
 {
-    unsigned depth = 0;
-
-    do {
+    while (*depth > 0 && *at != '\0') {
         if (starts_with(at, "/*")) {
-            depth++;
+            *depth += 1;
             at += 2;
         } else if (starts_with(at, "*/")) {
-            depth--;
+            *depth -= 1;
             at += 2;
-        } else if (*at != '\0') {
-            at++;
         } else {
-            return NULL;
+            at++;
         }
-    } while (depth > 0);
-    return at;
-}
-
-static const char *after_blanks(const char *at)
-{
-    while (at != NULL) {
-        at += strspn(at, " \t\r\n\f\v");
-        if (starts_with(at, "--"))
-            at += strcspn(at, "\r\n");
-        else if (starts_with(at, "/*"))
-            at = after_comment(at);
-        else
-            break;
     }
     return at;
 }
 
-static const char *after_quotes(const char *at, bool escapes)
+/* `comments` counts the open ones. It is not 0 afterwards if the text ends inside one. */
+static const char *after_blanks(const char *at, unsigned *comments)
+{
+    for (;;) {
+        at = close_comments(at, comments);
+        at += strspn(at, " \t\r\n\f\v");
+        if (starts_with(at, "--")) {
+            at += strcspn(at, "\r\n");
+        } else if (starts_with(at, "/*")) {
+            *comments = 1;
+            at += 2;
+        } else {
+            return at;
+        }
+    }
+}
+
+static const char *later(const char *a, const char *b)
+{
+    return a > b ? a : b;
+}
+
+/* The following functions return NULL if the text ends inside the token. They seek its end no earlier than `from`. */
+static const char *after_quotes(const char *at, const char *from, bool escapes)
 {
     const char stops[] = {*at, escapes ? '\\' : '\0', '\0'};
 
-    for (at = strpbrk(at + 1, stops); at != NULL; at = strpbrk(at + 2, stops)) {
+    for (at = strpbrk(later(at + 1, from), stops); at != NULL; at = strpbrk(at + 2, stops)) {
         if (at[0] == stops[0] && at[1] != stops[0])
             return at + 1;
         if (at[1] == '\0')
@@ -77,26 +82,26 @@ static size_t tag_len(const char *at)
     return at[len] == '$' ? len + 1 : 0;
 }
 
-static const char *after_dollar_quotes(const char *tag)
+static const char *after_dollar_quotes(const char *tag, const char *from)
 {
     size_t len = tag_len(tag);
 
-    for (const char *at = strchr(tag + len, '$'); at != NULL; at = strchr(at + 1, '$')) {
+    for (const char *at = strchr(later(tag + len, from), '$'); at != NULL; at = strchr(at + 1, '$')) {
         if (strncmp(at, tag, len) == 0)
             return at + len;
     }
     return NULL;
 }
 
-static const char *after_token(const char *at, enum sql_token_kind *ret_kind)
+static const char *after_token(const char *at, const char *from, enum sql_token_kind *ret_kind)
 {
     *ret_kind = *at == '"' ? SQL_QUOTED_NAME : SQL_STRING;
     if (*at == '"' || *at == '\'')
-        return after_quotes(at, false);
+        return after_quotes(at, from, false);
     if ((at[0] == 'E' || at[0] == 'e') && at[1] == '\'')
-        return after_quotes(at + 1, true);
+        return after_quotes(at + 1, from, true);
     if (tag_len(at) > 0)
-        return after_dollar_quotes(at);
+        return after_dollar_quotes(at, from);
     if (*at == '\0') {
         *ret_kind = SQL_END;
         return at;
@@ -113,8 +118,9 @@ static const char *after_token(const char *at, enum sql_token_kind *ret_kind)
 
 struct sql_token sql_next(const char **at)
 {
-    struct sql_token token = {.text = after_blanks(*at)};
-    const char *end = token.text != NULL ? after_token(token.text, &token.kind) : NULL;
+    unsigned comments = 0;
+    struct sql_token token = {.text = after_blanks(*at, &comments)};
+    const char *end = comments == 0 ? after_token(token.text, token.text, &token.kind) : NULL;
 
     if (end == NULL)
         return (struct sql_token){.kind = SQL_UNFINISHED, .text = *at};
@@ -215,21 +221,42 @@ bool sql_has(const char *text, const char *words)
 /* ---- statements ---- */
 
 /* A rule has semicolons inside parentheses, and a function between BEGIN ATOMIC and END. CASE has an END too. */
+static bool ends_statement(struct sql_split *split, struct sql_token token)
+{
+    bool opens_block = (split->after_begin && token_is(token, "ATOMIC")) ||
+                       (split->blocks > 0 && token_is(token, "CASE"));
+
+    split->ambiguous |= token_is(token, "\\") || (split->after_escapes && token.kind == SQL_STRING);
+    split->after_escapes = token.kind == SQL_STRING && is_letter(token.text[0]);
+    split->after_begin = token_is(token, "BEGIN");
+    count_parentheses(token, &split->parentheses);
+    if (split->parentheses > 0)
+        return false;
+    if (opens_block)
+        split->blocks++;
+    else if (split->blocks > 0 && token_is(token, "END"))
+        split->blocks--;
+    return split->blocks == 0 && token_is(token, ";");
+}
+
 size_t sql_statement_len(struct sql_split *split, const char *text)
 {
-    const char *at = text + split->read;
+    for (;;) {
+        struct sql_token token = {.text = after_blanks(text + split->read, &split->comments)};
+        const char *from = later(token.text, text + split->searched);
+        const char *end = after_token(token.text, from, &token.kind);
 
-    for (struct sql_token token = sql_next(&at); token.len > 0; token = sql_next(&at)) {
-        split->read = (size_t)(at - text);
-        count_parentheses(token, &split->parentheses);
-        if (split->parentheses > 0)
-            continue;
-        if ((token_is(token, "BEGIN") && sql_begins(at, "ATOMIC")) || (split->blocks > 0 && token_is(token, "CASE")))
-            split->blocks++;
-        else if (split->blocks > 0 && token_is(token, "END"))
-            split->blocks--;
-        else if (split->blocks == 0 && token_is(token, ";"))
+        split->read = (size_t)(token.text - text);
+        if (token.kind == SQL_END)
+            return 0;
+        split->has_tokens = true;
+        if (end == NULL) {
+            split->searched = (size_t)(from - text) + strlen(from);
+            return 0;
+        }
+        token.len = (size_t)(end - token.text);
+        split->read += token.len;
+        if (ends_statement(split, token))
             return split->read;
     }
-    return 0;
 }

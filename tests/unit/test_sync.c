@@ -351,7 +351,11 @@ static void test_candidates(void **unused)
     scene_peer(&s, "n4", "")->nofailover = true;
     scene_peer(&s, "n5", "");
     expect_set(&s, "n5");
-    s.v.peers[2].lsn = 2001; /* position counts before nofailover */
+    s.v.peers[2].lsn = 2001;
+    s.v.peers[2].priority = 9;
+    expect_set(&s, "n5"); /* nofailover counts before the position and the priority */
+    s.v.peers[2].nofailover = false;
+    s.v.peers[2].priority = 1;
     expect_set(&s, "n4");
     s.v.max_lag = 100;
     s.v.peers[2].lsn = 500;
@@ -367,6 +371,23 @@ static void test_candidates(void **unused)
     expect_keep(&s);
     s.v.strict = true;
     expect_set(&s, "n5"); /* at least one */
+}
+
+static void test_stand_in_gives_its_place_back(void **unused)
+{
+    struct scene s;
+
+    (void)unused;
+    scene_init(&s, SYNC_ON);
+    scene_peer(&s, "n2", "sync")->nofailover = true;
+    scene_loaded(&s, "n2");
+    scene_listed(&s, "n2", NULL, 0);
+    scene_peer(&s, "n3", "")->state_rank = -2; /* only expected */
+    s.v.peers[1].priority = 9;
+    expect_keep(&s);
+    s.v.peers[1].state_rank = 0;
+    s.v.peers[1].priority = 1;
+    expect_set(&s, "2 (n2,n3)");
 }
 
 static void test_quorum(void **unused)
@@ -1344,6 +1365,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_mode_on_lost_standby),
         cmocka_unit_test(test_mode_on_two),
         cmocka_unit_test(test_candidates),
+        cmocka_unit_test(test_stand_in_gives_its_place_back),
         cmocka_unit_test(test_quorum),
         cmocka_unit_test(test_returning_standby_leaves_a_successor),
         cmocka_unit_test(test_leaving_standby_leaves_a_successor),

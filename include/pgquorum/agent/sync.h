@@ -75,7 +75,7 @@ struct sync_peer { /* a member that streams from us, or is expected to (expected
     bool nofailover;
     bool returning; /* commits do not wait for it yet, and an election could not trust its position (S63) */
     bool waited;    /* its walsender counts it as synchronous under PostgreSQL's present value */
-    int priority, state_rank; /* greater is preferred */
+    int priority, state_rank; /* greater is preferred; state_rank is negative until it streams */
     uint64_t lsn;       /* by which candidates are compared */
     uint64_t flush_lsn;
     uint64_t unconfirmed_ms; /* these two as in struct arrival */

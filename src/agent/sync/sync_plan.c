@@ -301,6 +301,7 @@ bool sync_remove_admitted(const struct state *s, uint64_t index, struct state_sy
 
 /* ---- candidates ---- */
 
+/* A standby that cannot be promoted only stands in, so it yields to any other that streams (L28). */
 static int compare_peers(const void *x, const void *y)
 {
     const struct sync_peer *a = *(const struct sync_peer *const *)x;
@@ -308,14 +309,16 @@ static int compare_peers(const void *x, const void *y)
 
     if (a->returning != b->returning)
         return a->returning ? 1 : -1;
+    if ((a->state_rank < 0) != (b->state_rank < 0))
+        return a->state_rank < 0 ? 1 : -1;
+    if (a->nofailover != b->nofailover)
+        return a->nofailover ? 1 : -1;
     if (a->priority != b->priority)
         return a->priority > b->priority ? -1 : 1;
     if (a->state_rank != b->state_rank)
         return a->state_rank > b->state_rank ? -1 : 1;
     if (a->lsn != b->lsn)
         return a->lsn > b->lsn ? -1 : 1;
-    if (a->nofailover != b->nofailover)
-        return a->nofailover ? 1 : -1;
     return strcmp(a->name, b->name);
 }
 

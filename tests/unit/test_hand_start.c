@@ -164,6 +164,8 @@ static void test_an_unverified_member_loses_only_ties(void **state)
     assert_true(ranking_before_planned(&other, &marked)); /* a handover gives either all WAL */
     marked.priority++;
     assert_true(ranking_before_planned(&marked, &other));
+    other.lsn += 2;
+    assert_true(ranking_before_planned(&other, &marked)); /* as without the mark */
 }
 
 static void test_a_delayed_standby_is_compared_near_its_end(void **state)

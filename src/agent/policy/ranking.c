@@ -48,7 +48,7 @@ bool ranking_before(const struct ha_peer *a, const struct ha_peer *b)
 bool ranking_before_planned(const struct ha_peer *a, const struct ha_peer *b)
 {
     bool differ = a->unfit != b->unfit || a->slots_missing != b->slots_missing || a->away != b->away ||
-                  a->start_unverified != b->start_unverified;
+                  (a->start_unverified != b->start_unverified && a->priority == b->priority);
 
     return differ ? ranking_preferred(a, b) : ranking_before(a, b);
 }

@@ -6,10 +6,12 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from lab.features.backups import archive, assert_restorable, backed_up_cluster
+from lab.features.backups import UNSCHEDULED, archive, assert_restorable, backed_up_cluster, backup, new_directory
 from lab.features.configuration import configure
 from lab.features.history_files import name, wait_archived, with_archive, write
 from lab.features.restore import assert_everywhere, insert, restore
+from lab.features.scripts import own_binaries
+from lab.plain_postgres import bin_dir
 from lab.processes import freeze, wait_for
 
 
@@ -66,6 +68,24 @@ def test_a_proven_successor_asks_only_for_its_timeline_id(make_cluster, fault, m
         wait_for(lambda: "after" in values(node), f"{node} to follow")
         assert [file for file in asked(node) if not file.endswith(".history")] == []
     assert name(2) in asked(new)
+
+
+def test_a_change_of_role_tries_no_configuration(make_cluster):
+    """After `backup setup`, a standby's archive_command differs from the primary's (S151)."""
+    cluster = make_cluster(size=2)
+    for node in cluster.nodes:
+        note = f'case "$*" in *--log_min_messages=fatal*) echo try >> {node.directory}/asked; esac'
+        own_binaries(node, postgres=f'{note}; exec {bin_dir()}/postgres "$@"\n')
+    cluster.start().settle()
+    backup(cluster, "setup", "--force", "--repository", str(new_directory(cluster)), *UNSCHEDULED)
+    former = cluster.settle()
+    tried = [asked(node) for node in cluster.nodes]
+    assert all(tried)
+
+    switch_over(cluster, former)
+    assert "standby.signal" not in cluster.settle().value("show archive_command")
+    assert "standby.signal" in former.value("show archive_command")
+    assert [asked(node) for node in cluster.nodes] == tried
 
 
 def test_an_asynchronous_successor_replays_what_only_the_archive_has(make_cluster):

@@ -8,6 +8,7 @@
 #include "pgdata/conf/conf_messages.h"
 #include "pgdata/conf/conf_test.h"
 #include "pgdata/conf/promotion_block.h"
+#include "pgdata/wal/archive_command.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -69,13 +70,23 @@ static bool is_tried(const char *name)
     return !pgconf_is_recovery(name) && !text_listed(names, name);
 }
 
+/* The part of a value that does not follow from the member's role. NULL if it is absent. */
+static const char *own_text(const json_t *values, const char *name)
+{
+    const char *text = json_string_value(json_object_get(values, name));
+
+    return text != NULL && strcmp(name, "archive_command") == 0 ? archive_command_unguarded(text) : text;
+}
+
 static json_int_t values_fingerprint(const json_t *values, bool (*counts)(const char *name))
 {
     uint32_t crc = 0;
 
-    EACH_PAIR(values, name, value) {
-        if (counts(name)) /* in any order */
-            crc += crc32c(crc32c(1, name, strlen(name)), json_string_value(value), json_string_length(value));
+    EACH_KEY(values, name) {
+        const char *text = own_text(values, name);
+
+        if (text != NULL && counts(name)) /* in any order */
+            crc += crc32c(crc32c(1, name, strlen(name)), text, strlen(text));
     }
     return crc;
 }
@@ -140,9 +151,9 @@ static enum program_result try_values(struct round *round, const json_t *values)
 
 static bool is_changed(const struct round *round, const char *name)
 {
-    const json_t *value = json_object_get(round->values, name), *previous = json_object_get(round->previous, name);
+    const char *value = own_text(round->values, name), *previous = own_text(round->previous, name);
 
-    return value != previous && !json_equal(value, previous); /* json_equal() is false for two absent values */
+    return value == NULL || previous == NULL ? value != previous : strcmp(value, previous) != 0;
 }
 
 /* Records that the parameter keeps its previous value. If that is the refused value, the parameter is left out. */

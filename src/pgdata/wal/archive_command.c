@@ -1,6 +1,13 @@
 #include "archive_command.h"
 
+#include "pgquorum/base/text.h"
+
 #include <string.h>
+
+const char *archive_command_unguarded(const char *setting)
+{
+    return starts_with(setting, STANDBY_GUARD) ? setting + strlen(STANDBY_GUARD) : setting;
+}
 
 void archive_command_expand(const char *command, const char *path, const char *name, const char *restart,
                             struct buf *out)

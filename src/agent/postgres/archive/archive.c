@@ -3,6 +3,7 @@
 
 #include "archive.h"
 #include "agent/postgres/pg.h"
+#include "pgdata/wal/archive_command.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/backup.h"
@@ -15,9 +16,6 @@
 enum { FAILURE_EVERY_MS = 5000,
        FAILURE_QUERY_MS = 3000,
        FETCH_MS = 60000 };
-
-/* PostgreSQL runs the command in the data directory. */
-#define STANDBY_GUARD "test -e standby.signal || { echo pgquorum has not promoted this server >&2; exit 1; }; "
 
 bool archive_has_command(const struct archive *archive)
 {
@@ -52,16 +50,10 @@ bool archive_add_standby_guard(json_t *parameters)
     return json_object_set_new(parameters, "archive_command", json_sprintf(STANDBY_GUARD "%s", command)) == 0;
 }
 
-/* The agent archives a former primary's files in any role, and a promotion is no change of the archive. */
-static const char *without_guard(const char *setting)
-{
-    return starts_with(setting, STANDBY_GUARD) ? setting + strlen(STANDBY_GUARD) : setting;
-}
-
 void archive_set_command(struct pg *pg, const char *setting)
 {
     struct archive *archive = &pg->archive;
-    const char *command = without_guard(setting);
+    const char *command = archive_command_unguarded(setting);
 
     if (archive->command != NULL && strcmp(archive->command, command) == 0)
         return;
@@ -83,7 +75,7 @@ void archive_set_mode(struct pg *pg, const char *mode)
 void archive_status_read(struct pg *pg)
 {
     struct archive *archive = &pg->archive;
-    const char *command = without_guard(monitor_text(pg, COL_ARCHIVE_COMMAND));
+    const char *command = archive_command_unguarded(monitor_text(pg, COL_ARCHIVE_COMMAND));
     bool was_own = archive->own;
 
     if (was_own && !same_text(archive->command, command))

@@ -86,6 +86,21 @@ void buf_printf(struct buf *b, const char *fmt, ...)
     va_end(again);
 }
 
+void buf_shell_word(struct buf *out, const char *word)
+{
+    static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./=+,";
+    const char *quote = word[strspn(word, plain)] == '\0' ? "" : "'";
+
+    buf_printf(out, "%s%s", out->len > 0 ? " " : "", quote);
+    for (; *word != '\0'; word++) {
+        if (*word == '\'')
+            buf_printf(out, "'\\''");
+        else
+            buf_append(out, word, 1);
+    }
+    buf_printf(out, "%s", quote);
+}
+
 void buf_u8(struct buf *b, uint8_t v)
 {
     buf_append(b, &v, 1);

@@ -14,7 +14,10 @@ add_library(cli STATIC
   backup/backup_verb.c
   backup/restore_find.c
   backup/restore_sql.c
+  backup/table_advice.c
+  backup/table_compare.c
   backup/table_load.c
+  backup/table_select.c
   backup/table_statement.c
   common.c
   manual.c

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shlex
 import signal
 from contextlib import closing
 from pathlib import Path
@@ -259,22 +260,20 @@ def test_tables_of_every_kind(make_cluster):
                              ("another target", "parts", "--to=latest")):
             assert said in refused(cluster, "table", "--dbname=app", *words)
 
-    for name, rows in before.items():
-        with step(f"{name} comes back, and only for its owner"):
-            said = table(cluster, name, "--to", target)
+    said = table(cluster, *before, "--to", target)
+    with step("each comes back, and only for its owner"):
+        for name, original in zip(re.findall(r"^(restored_.*) now has the", said, re.M), before, strict=True):
             with pytest.raises(psycopg2.errors.InsufficientPrivilege):
-                query(app.dsn(), f"table {restored_name(said)}", user="other")
-            assert query(superuser, f"select has_table_privilege('other', $${restored_name(said)}$$, 'select')") == [
-                (False,)]
-            assert (content(restored_name(said)) == []) == (name == "tenants")
-            app.sql(printed_statement(said))
-            assert content(name) == rows
-    assert query(superuser, "select count(*) from tenants") == [(2,)]
+                query(app.dsn(), f"table {name}", user="other")
+            assert query(superuser, f"select has_table_privilege('other', $${name}$$, 'select')") == [(False,)]
+            assert (content(name) == []) == (original == "tenants")
+        app.sql(printed_statement(said))
+        assert {name: content(name) for name in before} == before
+        assert query(superuser, "select count(*) from tenants") == [(2,)]
 
     with step("sequences that have started again are advanced, but never set back"):
         app.sql("insert into restarted default values")
         said = table(cluster, "restarted")
-        assert "SKIPPED" in said
         for keys in ((6, -7), (7, -8)):
             app.sql(printed_statement(said))
             assert app.sql("insert into restarted default values returning *") == [keys]
@@ -299,3 +298,225 @@ def test_tables_of_every_kind(make_cluster):
         with Path(copy, f"{path}.1").open("wb") as sparse:
             sparse.truncate(disk.f_blocks * disk.f_frsize)
         assert re.search("(?s)n1 has too little room.*restore dump", refused(cluster, "table", "large", "--dbname=app"))
+
+
+def put_back(app, said, **login):
+    """Runs the printed transaction in psql. Returns the rows that it has named as left out."""
+    dsn = psycopg2.extensions.make_dsn(app.dsn(), **login)
+    result = run(["psql", dsn, "-v", "ON_ERROR_STOP=1", "-f", "-"], input=printed_statement(said))
+    return sorted(re.findall(r"WARNING:  left out of (.*)", result.stderr))
+
+
+def contents(app, names):
+    return {name: app.sql(f"set extra_float_digits = 3; select t::text from {name} t order by 1") for name in names}
+
+
+LINES = '"Line\'s $do$ %s"'
+NINE = ("teams", "people", "orders", LINES, "notes", "events", "a.tags", "b.tags", "seats")
+CASCADE = f"""
+create table teams (id int generated always as identity primary key, name text, boss int not null);
+create table people (id serial primary key, team int not null references teams on delete cascade,
+    mentor int references people on delete cascade, email text, found bool, dropped int,
+    twice int generated always as (id * 2) stored);
+create unique index on people (lower(email)) where email <> '';
+create table orders (person int references people on delete cascade deferrable initially deferred, n int, old json,
+    primary key (person, n));
+create table {LINES} (id int primary key, person int, n int, "loop" point,
+    foreign key (n, person) references orders (n, person) on delete cascade);
+create table notes (person int references people on delete cascade, j json, p point, f float8);
+create table events (id int primary key, person int references people on delete cascade) partition by range (id);
+create table early partition of events for values from (0) to (4);
+create table late partition of events for values from (4) to (99);
+create schema a; create schema b;
+create table b.tags (id int primary key, team int references teams on delete cascade, other int);
+create table a.tags (id int primary key, other int references b.tags on delete cascade deferrable initially deferred);
+create table seats (id int primary key, team int references teams on delete cascade, place int unique deferrable);
+insert into teams (name, boss) values ('red', 1), ('blue', 4);
+insert into people (team, mentor, email)
+    values (1, 3, 'a'), (1, 1, 'b'), (1, null, 'c'), (2, null, 'd'), (2, 4, 'e'), (2, 5, 'f');
+insert into orders select id, n, '{{}}' from people, generate_series(1, 2) n;
+insert into {LINES} select person * 10 + n, person, n, '(1,2)' from orders;
+insert into notes select id, '[]', '(1,2)', 0.1::float8 + 0.2 from people, generate_series(1, 2);
+insert into events select id, id from people;
+insert into b.tags values (1, 1, 1), (2, 2, 2);
+insert into a.tags values (1, 1), (2, 2);
+insert into seats values (1, 1, 1), (2, 2, 2);
+set constraints all immediate;
+alter table teams add foreign key (boss) references people;
+alter table b.tags add foreign key (other) references a.tags deferrable initially deferred;
+create table audit (n int);
+create function note() returns trigger language plpgsql as $$
+    begin insert into audit values (new.n); return new; end $$;
+create trigger note before insert on orders for each row execute function note();
+create policy everybody on orders using (true);
+alter table orders enable row level security, force row level security;
+alter database app set extra_float_digits = -3;
+"""
+
+
+def test_a_cascade_comes_back_in_one_transaction(make_cluster):
+    cluster, app = shop(make_cluster)
+    app.sql(CASCADE)
+    app.sql("alter table people drop dropped")
+    before, since = contents(app, NINE), now(app)
+    app.sql("delete from teams")
+
+    with step("find, the command that it offers, the transaction and DROP SCHEMA bring nine tables back"):
+        (offer,) = re.findall(r"^  sudo pgquorum restore (.*)", restore(cluster, "find", "--since", since).stdout, re.M)
+        words = shlex.split(offer)
+        restore(cluster, *words[-2:], "--force")  # one copy for all steps
+        said = restore(cluster, *words).stdout
+        assert put_back(app, said) == [] and contents(app, NINE) == before
+        assert put_back(app, said) == [] and contents(app, NINE) == before
+        assert app.sql("select count(*) from audit") == [(12,)]
+        app.sql(re.search(r"DROP SCHEMA .*", said)[0])
+
+    with step("a clash leaves out its row and what refers to it, also within a cycle, and names them"):
+        app.sql("delete from teams")
+        app.sql("alter table people drop found, add added int default 7, alter mentor type bigint")
+        app.sql("with t as (insert into teams (name, boss) values ('new', 90) returning id)"
+                " insert into people (id, team, email) select 90, id, 'E' from t; insert into seats values (9, 3, 1)")
+        left_out = put_back(app, table(cluster, *reversed(NINE)))
+        assert [row for row in left_out if row.startswith(("people", "seats", "orders", "events"))] == [
+            "events: (5)", "events: (6)", "orders: (5,1)", "orders: (5,2)", "orders: (6,1)", "orders: (6,2)",
+            "people: (5)", "people: (6)", "seats: (1)"]
+        assert len(left_out) == 9 + 4 + 4  # with the lines and the notes
+        assert app.sql("select id, added from people order by 1") == [(1, 7), (2, 7), (3, 7), (4, 7), (90, 7)]
+        assert [len(rows) for rows in contents(app, NINE).values()] == [3, 5, 8, 8, 8, 4, 2, 2, 2]
+
+
+CUSTOMERS = """
+create table {0} (id serial primary key, name text);
+create table {0}_orders (id serial primary key, customer int not null references {0}, item text);
+insert into {0} (name) select 'old' from generate_series(1, 5);
+insert into {0}_orders (customer) select generate_series(1, 5);
+"""
+NEW = "insert into {} (name) select 'new' from generate_series(1, {})"
+
+
+def test_old_rows_never_go_to_new_rows_with_their_keys(make_cluster):
+    cluster, app = shop(make_cluster)
+    reused = {
+        "restarted": f"truncate restarted restart identity cascade; {NEW.format('restarted', 2)}",
+        "overtaken": f"truncate overtaken restart identity cascade; {NEW.format('overtaken', 50)}",
+        "set_back": "delete from set_back_orders; delete from set_back; select setval('set_back_id_seq', 1);"
+                    + NEW.format("set_back", 1),
+        "seeded": "truncate seeded cascade; insert into seeded values (1, 'old'), (2, 'new')",
+        "recreated": "drop table recreated cascade; delete from recreated_orders;"
+                     f"create table recreated (id serial primary key, name text); {NEW.format('recreated', 50)}",
+    }
+    harmless = {
+        "updated": "update updated set name = 'renamed'; delete from updated_orders",
+        "rewritten": "update rewritten set name = 'renamed' where id = 1; delete from rewritten_orders;"
+                     "alter table rewritten alter id type bigint; alter sequence rewritten_id_seq as bigint",
+        "continued": f"truncate continued cascade; {NEW.format('continued', 2)}",
+    }
+    for name in (*reused, *harmless, "emptied"):
+        app.sql(CUSTOMERS.format(name))
+    target = now(app)
+    app.sql(";".join((*reused.values(), *harmless.values(), "truncate emptied restart identity cascade")))
+
+    def orders(name):
+        return app.sql(f"select count(*) from {name}_orders")[0][0]
+
+    with step("neither a table with reused keys nor one that refers to it gets an INSERT, even if it is not named"):
+        said = table(cluster, *harmless, *(f"{name}_orders" for name in (*reused, *harmless)), "--to", target)
+        assert sorted(re.findall(r"No INSERT for public\.(\w+)", said)) == sorted(
+            name + end for name in reused for end in ("", "_orders"))
+        assert "3 missing, 0 equal, 2 with the same key and other contents" in said
+        put_back(app, said)
+        assert [orders(name) for name in (*reused, *harmless)] == [0] * len(reused) + [5] * len(harmless)
+
+    with step("the printed statements do not erase the only sign"):
+        assert "No INSERT for public.set_back_orders" in table(cluster, "set_back_orders")
+
+    with step("the manual's statements insert the old rows with new keys"):
+        said = table(cluster, "overtaken_orders")
+        page = Path(__file__).parents[2].joinpath("docs/tasks/rows-back.md").read_text()
+        recipe = re.search(r"```sql\n(BEGIN;.*?)```", page, re.S)[1]
+        recipe = recipe.replace("restored_20260314_103107", restored_name(said).split(".")[0])
+        app.sql(recipe.replace("customers", "overtaken").replace("orders", "overtaken_orders"))
+        assert app.sql("select name from overtaken_orders join overtaken c on c.id = customer") == [("old",)] * 5
+
+    with step("the copy stays, and once the newer rows have unused keys, the old ones come back"):
+        app.sql("update restarted set id = default")
+        put_back(app, table(cluster, "restarted_orders"))
+        assert app.sql("select name from restarted_orders join restarted c on c.id = customer") == [("old",)] * 5
+
+    with step("a key that is used again after the comparison stops the transaction"):
+        said = table(cluster, "emptied", "emptied_orders")
+        app.sql(NEW.format("emptied", 1))
+        with pytest.raises(psycopg2.errors.RaiseException, match="has taken an old key"):
+            app.sql(printed_statement(said))
+        assert orders("emptied") == 0
+
+
+def test_a_large_table_is_compared_by_a_sample(make_cluster):
+    cluster, app = shop(make_cluster)
+    app.sql("create table large as select generate_series(1, 4300000) n")
+    target = now(app)
+    app.sql("delete from large where n <= 100000")
+    said = table(cluster, "large", "--to", target)
+    missing, equal = map(int, re.search(r"estimated from a sample: (\d+) missing, (\d+) equal", said).groups())
+    assert (missing, equal) == pytest.approx((100000, 4200000), rel=0.02)
+
+
+SWAP = """begin; alter sequence swapped_id_seq rename to former;
+create view swapped_id_seq as select guard(1)::bigint as last_value, true as is_called"""
+
+
+def test_logins_limits_and_a_dropped_database(make_cluster):
+    cluster, app = shop(make_cluster)
+    primary = cluster.primary()
+    superuser = primary.dsn(dbname="app")
+    app.sql(AWKWARD[:AWKWARD.index("create domain")] + "create table swapped (id serial primary key);"
+            "insert into swapped default values")
+    for role in ("one", "two"):
+        query(superuser, f"create role {role}", f"create table public.{role} (n int primary key)",
+              FILL.format(f"public.{role}"), f"alter table public.{role} owner to {role}")
+    limits = [name for (name,) in primary.sql(
+        "select name from pg_settings where name ~ '^(statement|transaction|idle_.*)_timeout$'")]
+    target = now(app)
+    query(superuser, "delete from public.one; delete from public.two")
+    restore(cluster, "--to", target, "--force")
+
+    def follow(said):
+        for statement in re.findall(r"^CREATE ROLE .*", said, re.M):
+            query(superuser, statement)
+        for role in re.findall(r"sudo pgquorum database password (\w+)", said):
+            cluster.cli("database", "password", role, "--prompt", input="app\n")
+        put_back(app, said, user=re.search(r"log in as (\w+)", said)[1])
+
+    with step("an owner that cannot log in, and two owners without a common member"):
+        follow(table(cluster, "one"))
+        assert query(superuser, "select count(*) from public.one") == [(30,)]
+        follow(table(cluster, "one", "two"))
+        assert query(superuser, "select count(*) from public.two") == [(30,)]
+
+    with step("a view that takes a sequence's place is not run"), closing(connect(app.dsn())) as session:
+        session.cursor().execute(SWAP)
+        with terminal(primary, "restore", "table", "swapped", "--dbname=app") as command:
+            wait_for(lambda: primary.value("select count(*) from pg_locks where not granted"), "the wait for the lock")
+            session.cursor().execute("commit")
+            said = command.stdout.read()
+            assert command.wait() == 0, said
+
+    with step("the application's time limits do not apply"):
+        for name in limits:
+            primary.sql(f"alter database app set {name} = 1")
+        assert "the 30 rows" in table(cluster, "one")
+
+    with step("a dropped database comes back as the manual says"):
+        restore(cluster, "cancel")
+        primary.sql("alter database app reset all")
+        target = primary.value("select clock_timestamp()::text")
+        primary.sql("drop database app")  # it removes the files before its commit, which is the first after the target
+        assert "rows-back.md#a-dropped-database" in refused(cluster, "table", "one", "--dbname=app", "--to", target)
+        restore(cluster, "--to", target, "--new-directory", "--force")
+        dump = Path(primary.data).parent / "app.sql"
+        dump.write_text(restore(cluster, "dump", "--dbname=app", "--", "--create").stdout)
+        cluster.cli("database", "import", str(dump), limit=120)
+        restore(cluster, "cancel")
+        assert app.sql("insert into swapped default values returning id > 1") == [(True,)]
+        assert query(superuser, "select count(*), min(relowner::regrole::text) from public.two, pg_class"
+                     " where oid = 'public.two'::regclass") == [(30, "two")]

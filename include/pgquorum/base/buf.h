@@ -23,6 +23,8 @@ void buf_clear(struct buf *b); /* len = 0, failed = false, memory kept */
 void buf_append(struct buf *b, const void *bytes, size_t len);
 void buf_consume(struct buf *b, size_t len); /* drop the first len bytes; len <= b->len */
 void buf_printf(struct buf *b, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Appends a word of a shell command, quoted if need be, and after a space unless it is the first. */
+void buf_shell_word(struct buf *out, const char *word);
 void buf_u8(struct buf *b, uint8_t v);
 void buf_u16(struct buf *b, uint16_t v);
 void buf_u32(struct buf *b, uint32_t v);

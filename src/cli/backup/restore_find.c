@@ -13,6 +13,7 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/backup.h"
@@ -46,6 +47,7 @@ struct finder {
     uint32_t connected;
     json_t *relations; /* what describe() has answered */
     json_t *gaps;      /* names of segments */
+    json_t *offers;    /* texts with a command each */
     uint64_t progress_ms;
     bool incomplete, unclear;
 };
@@ -283,6 +285,19 @@ static const char *action_text(const struct change *change, const json_t *relati
     return texts[change->kind];
 }
 
+/* How `restore table` can be given the relation; "" if it may be no table. A name with a question mark may have been
+ * changed by printable(). */
+static const char *argument_for(const struct change *change, const json_t *relation, char number[NUMBER_TEXT_LEN])
+{
+    const char *name = member_text(relation, "name");
+
+    if (change->kind == CHANGE_UNCLEAR || member_count(relation, "oid") == 0)
+        return "";
+    if (starts_with(name, "OID ") || strchr(name, '?') != NULL)
+        return number_parameter(member_count(relation, "oid"), number);
+    return name;
+}
+
 /* Where the transaction has locked each relation, by OID. */
 static json_t *locks_of(const struct found_commit *commit)
 {
@@ -295,8 +310,8 @@ static json_t *locks_of(const struct found_commit *commit)
     return locks;
 }
 
-/* One {"action", "name", "rows", "lsn"} for each action and table. The LSN lies before the table's lock, if there is
- * one: a copy could not read the table later, and no other transaction can have changed it since. */
+/* One {"action", "name", "argument", "rows", "lsn"} for each action and table. The LSN lies before the table's lock, if
+ * there is one: a copy could not read the table later, and no other transaction can have changed it since. */
 static json_t *sum_up(struct finder *f, const struct found_commit *commit)
 {
     json_auto_t *locks = locks_of(commit);
@@ -313,8 +328,9 @@ static json_t *sum_up(struct finder *f, const struct found_commit *commit)
         snprintf(key, sizeof(key), "%" PRIu32 " %s", change->kind, member_text(relation, "name"));
         if (json_object_get(sums, key) == NULL) {
             json_add(sums, key,
-                     json_pack("{s:s, s:s, s:I}", "action", action_text(change, relation), "name",
-                               member_text(relation, "name"), "lsn", (json_int_t)commit->lsn));
+                     json_pack("{s:s, s:s, s:I, s:s}", "action", action_text(change, relation), "name",
+                               member_text(relation, "name"), "lsn", (json_int_t)commit->lsn, "argument",
+                               argument_for(change, relation, (char[NUMBER_TEXT_LEN]){0})));
         }
         sum = json_object_get(sums, key);
         if (counts_rows(change))
@@ -340,6 +356,32 @@ static bool is_worth_listing(const struct finder *f, const json_t *sums)
     return rows >= (uint64_t)f->wal.min_rows;
 }
 
+/* Offers one command for all tables of a commit that has changed several. Its target lies before each of them. */
+static void add_offer(struct finder *f, const json_t *sums, const char *database, const char *time)
+{
+    json_auto_t *tables = json_object();
+    buf_auto command = {.max = FILE_LEN_MAX};
+    uint64_t target = UINT64_MAX;
+    char lsn[LSN_LEN];
+
+    EACH_PAIR(sums, key, sum) {
+        json_add_true(tables, member_text(sum, "argument"), member_text(sum, "argument")[0] != '\0');
+        if (member_count(sum, "lsn") < target)
+            target = member_count(sum, "lsn");
+    }
+    if (json_object_size(tables) < 2 || json_object_size(tables) >= CLI_ARGS_MAX)
+        return;
+    buf_printf(&command, "sudo pgquorum restore table");
+    EACH_KEY(tables, table) {
+        buf_shell_word(&command, table);
+    }
+    buf_shell_word(&command, "--dbname");
+    buf_shell_word(&command, database);
+    lsn_text(target, lsn);
+    json_array_append_new(f->offers, json_sprintf("To get all %zu tables of the commit of %s:\n  %s --to %s",
+                                                  json_object_size(tables), time, buf_cstr(&command), lsn));
+}
+
 static void add_lines(struct finder *f, const struct found_commit *commit, json_t *lines)
 {
     uint32_t oid = commit->changes->database;
@@ -356,6 +398,8 @@ static void add_lines(struct finder *f, const struct found_commit *commit, json_
                                                member_text(sum, "name"), member_text(sum, "action"),
                                                json_object_get(sum, "rows"), lsn));
     }
+    if (name != NULL)
+        add_offer(f, sums, json_string_value(database), copy_time_text(commit->time_us, time));
 }
 
 static void explain_list(const struct finder *f, size_t lines)
@@ -379,9 +423,8 @@ static void explain_list(const struct finder *f, size_t lines)
     }
     if (lines > 0)
         cli_say(f->cli, "To get a table as it was before: pgquorum restore table TABLE --dbname DATABASE --to TARGET");
-    if (lines > 1) {
-        cli_say(f->cli, "Several tables, as after a delete that cascaded, can share one copy: see "
-                        "docs/tasks/rows-back.md#several-tables");
+    EACH_ITEM(f->offers, offer) {
+        cli_say(f->cli, "%s", json_string_value(offer));
     }
 }
 
@@ -435,7 +478,8 @@ static int read_options(const struct cli *cli, struct wal_changes *ret)
 int restore_find(const struct cli *cli, const struct cluster *c)
 {
     json_auto_t *databases = json_object(), *relations = json_object(), *gaps = json_array();
-    struct finder f = {.cli = cli, .databases = databases, .relations = relations, .gaps = gaps};
+    json_auto_t *offers = json_array();
+    struct finder f = {.cli = cli, .databases = databases, .relations = relations, .gaps = gaps, .offers = offers};
     struct backup_settings settings;
     enum format format;
     bool ok;

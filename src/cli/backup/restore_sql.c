@@ -15,8 +15,9 @@
 enum { PROGRESS_MS = 5000 };
 
 /* A database's own settings must not change how a value is written or read. */
-#define VALUE_SETTINGS \
-    "-c extra_float_digits=3 -c IntervalStyle=postgres -c lc_monetary=C -c xmloption=content -c array_nulls=on"
+#define VALUE_SETTINGS                                                                                          \
+    "-c extra_float_digits=3 -c IntervalStyle=postgres -c lc_monetary=C -c xmloption=content -c array_nulls=on" \
+    " -c TimeZone=GMT" /* which needs no time zone files */
 
 void restore_print_error(const struct cli *cli, const PGconn *conn)
 {
@@ -27,7 +28,7 @@ void restore_print_error(const struct cli *cli, const PGconn *conn)
 
 /* Connects to the restored copy, or to the primary if `copy` is NULL. A NULL parameter comes from libpq's environment
  * variables. The keepalives end the wait for a lost host. */
-static PGconn *log_in(const struct cli *cli, const struct restore_data *copy, const char *database)
+static PGconn *log_in(const struct cli *cli, const struct restore_data *copy, const char *database, unsigned major)
 {
     char options[SESSION_OPTIONS_LEN];
     const char *const pairs[][2] = {
@@ -47,7 +48,7 @@ static PGconn *log_in(const struct cli *cli, const struct restore_data *copy, co
     const char *keys[LENGTH_OF(pairs) + 1] = {NULL}, *values[LENGTH_OF(pairs) + 1] = {NULL};
     PGconn *conn;
 
-    session_options(SESSION_SUPERUSER, 0, "-c " COPY_LOCK_TIMEOUT " -c quote_all_identifiers=off " VALUE_SETTINGS,
+    session_options(SESSION_SUPERUSER, major, "-c " COPY_LOCK_TIMEOUT " -c quote_all_identifiers=off " VALUE_SETTINGS,
                     options);
     for (size_t i = 0; i < LENGTH_OF(pairs); i++) {
         keys[i] = pairs[i][0];
@@ -69,14 +70,23 @@ bool restore_use_primary(const struct cli *cli, const struct cluster *c)
     return false;
 }
 
-PGconn *restore_connect_primary(const struct cli *cli, const char *database)
+static unsigned major_of(const PGconn *conn)
 {
-    return log_in(cli, NULL, database);
+    return (unsigned)PQserverVersion(conn) / 10000;
 }
 
-PGconn *restore_connect_copy(const struct cli *cli, const struct restore_data *copy, const char *database)
+/* Some time limits, and login triggers, can only be turned off once the server's version is known. So a first session
+ * asks for that, in the agent's database. */
+PGconn *restore_connect_primary(const struct cli *cli, const char *database)
 {
-    return log_in(cli, copy, database);
+    conn_auto *first = log_in(cli, NULL, NULL, 0);
+
+    return first != NULL ? log_in(cli, NULL, database, major_of(first)) : NULL;
+}
+
+PGconn *restore_connect_copy(const struct cli *cli, const struct restore_data *copy, const PGconn *primary)
+{
+    return log_in(cli, copy, PQdb(primary), major_of(primary));
 }
 
 PGresult *restore_query(const struct cli *cli, PGconn *conn, const char *const *words)
@@ -114,6 +124,37 @@ bool restore_execute(const struct cli *cli, PGconn *conn, const char *format, ..
     result = RESTORE_QUERY(cli, conn, sql);
     free(sql);
     return result != NULL;
+}
+
+bool restore_copy_succeeded(const struct cli *cli, PGconn *conn)
+{
+    result_auto *res = PQgetResult(conn);
+
+    if (PQresultStatus(res) == PGRES_COMMAND_OK)
+        return true;
+    restore_print_error(cli, conn);
+    return false;
+}
+
+bool restore_read_rows(const struct cli *cli, PGconn *conn, const PGresult *tables, const char *columns,
+                       bool (*visit)(void *ctx, const char *row, size_t len), void *ctx)
+{
+    bool ok = true;
+
+    for (int table = 0; ok && table < PQntuples(tables); table++) {
+        ok = restore_execute(cli, conn, "COPY %s (%s) TO STDOUT " UNCONVERTED, result_text(tables, table, 0), columns);
+        while (ok) {
+            char *row;
+            int len = PQgetCopyData(conn, &row, 0);
+
+            if (len <= 0)
+                break;
+            ok = visit(ctx, row, (size_t)len);
+            PQfreemem(row);
+        }
+        ok = ok && restore_copy_succeeded(cli, conn);
+    }
+    return ok;
 }
 
 bool restore_progress_due(uint64_t *shown_ms)

@@ -9,7 +9,8 @@
 /* Directs the next function to the cluster's primary. Root becomes the agent's user for good. */
 bool restore_use_primary(const struct cli *cli, const struct cluster *c);
 PGconn *restore_connect_primary(const struct cli *cli, const char *database); /* NULL: the agent's database */
-PGconn *restore_connect_copy(const struct cli *cli, const struct restore_data *copy, const char *database);
+/* Connects to the database that `primary` is connected to. */
+PGconn *restore_connect_copy(const struct cli *cli, const struct restore_data *copy, const PGconn *primary);
 
 /* RESTORE_QUERY(cli, conn, statement, parameters...). Without parameters, there may be several statements. */
 #define RESTORE_QUERY(cli, conn, ...) restore_query(cli, conn, (const char *[]){__VA_ARGS__, NULL})
@@ -17,6 +18,15 @@ PGresult *restore_query(const struct cli *cli, PGconn *conn, const char *const *
 bool restore_execute(const struct cli *cli, PGconn *conn, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 void restore_print_error(const struct cli *cli, const PGconn *conn);
+
+#define UNCONVERTED "(ENCODING 'SQL_ASCII')" /* an option of COPY */
+
+/* Gives `visit` each row of the tables that the first column of `tables` names, in COPY's text format, until it returns
+ * false. */
+bool restore_read_rows(const struct cli *cli, PGconn *conn, const PGresult *tables, const char *columns,
+                       bool (*visit)(void *ctx, const char *row, size_t len), void *ctx);
+/* Whether the COPY that has just ended was complete. */
+bool restore_copy_succeeded(const struct cli *cli, PGconn *conn);
 
 /* Whether a line of progress is due. *shown_ms starts as 0. */
 bool restore_progress_due(uint64_t *shown_ms);

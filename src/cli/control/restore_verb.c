@@ -12,6 +12,7 @@
 #include "pgquorum/agent/procedures/procedure_data.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
+#include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
@@ -371,7 +372,7 @@ static int run_client(struct restore *r)
     setenv("PGUSER", data(r).user, 1);
     setenv("PGDATABASE", cli_text(cli, "dbname") != NULL ? cli_text(cli, "dbname") : "postgres", 1);
     if (getenv("PGOPTIONS") == NULL)
-        session_export(SESSION_OPERATOR, 0, "-c " COPY_LOCK_TIMEOUT);
+        session_export(SESSION_OPERATOR, data_major(cli->config->postgresql.data_dir), "-c " COPY_LOCK_TIMEOUT);
     argv[0] = dumps ? "pg_dump" : "psql";
     if (dumps && add_dump_options(cli, argv, &n) != 0)
         return 1;
@@ -545,7 +546,7 @@ static int start(struct restore *r)
     return request(r, SWITCH_REQUEST, NULL) != 0 ? 1 : status(r);
 }
 
-/* ---- one table ---- */
+/* ---- single tables ---- */
 
 static int find(struct restore *r)
 {
@@ -584,29 +585,29 @@ static bool has_arguments(const struct restore *r, const json_t *arguments)
 }
 
 /* Hours may have passed, so the primary and the free space are looked up again. */
-static int load_table(struct restore *r, const char *name, const char *database, struct buf *advice)
+static int load_table(struct restore *r, const struct table_request *tables, struct buf *advice, bool *ret_undecided)
 {
     struct restore_data copy = data(r);
     cluster_auto now = {0};
 
     if (cluster_find(r->cli, NULL, &now) != 0)
         return 1;
-    return table_load(r->cli, &now, &copy, name, database, advice);
+    return table_load(r->cli, &now, &copy, tables, advice, ret_undecided);
 }
 
-/* Only a copy that this command has made is removed, and only once the table is loaded. */
+/* Only a copy that this command has made is removed, and only once nothing more is needed from it. */
 static int restore_table(struct restore *r)
 {
     const struct cli *cli = r->cli;
-    const char *name = cli->args.texts[1], *database = cli_text(cli, "dbname");
+    struct table_request tables = {cli_text(cli, "dbname"), cli->args.texts + 1, cli->args.texts_nr - 1};
     json_auto_t *arguments = json_object();
     buf_auto advice = {.max = FILE_LEN_MAX};
-    bool makes_copy = !in_progress(r);
+    bool makes_copy = !in_progress(r), undecided = false;
     bool needs_target = makes_copy || cli_flag(cli, "backup");
     int rv;
 
-    if (cli->args.texts_nr != 2 || database == NULL || (needs_target && !has_target(cli)))
-        return cli_usage_error(cli, "Expected table NAME --dbname DATABASE --to TARGET.");
+    if (tables.names_nr == 0 || tables.database == NULL || (needs_target && !has_target(cli)))
+        return cli_usage_error(cli, "Expected table NAME... --dbname DATABASE --to TARGET.");
     if (cli_flag(cli, "switch") || cli_flag(cli, "member") || cli_flag(cli, "table"))
         return cli_usage_error(cli, "table makes its copy on this host, and takes no --switch, --member or --table.");
     rv = has_target(cli) ? read_arguments(cli, arguments) : 0;
@@ -616,11 +617,11 @@ static int restore_table(struct restore *r)
         return cli_error(cli, "a restore with another target or backup has not ended; see `pgquorum restore status`. "
                               "To use its copy, leave out the target and --backup");
     }
-    if (table_check(cli, &r->cluster, name, database) != 0 || (makes_copy && prepare_for_table(r, arguments) != 0))
+    if (table_check(cli, &r->cluster, &tables) != 0 || (makes_copy && prepare_for_table(r, arguments) != 0))
         return 1;
-    rv = reach_copy(r) != 0 ? 1 : load_table(r, name, database, &advice);
-    if (rv == 0 && makes_copy) {
-        cli_say(cli, "The table is loaded. Removing the copy, with `pgquorum restore cancel`:");
+    rv = reach_copy(r) != 0 ? 1 : load_table(r, &tables, &advice, &undecided);
+    if (rv == 0 && makes_copy && !undecided) {
+        cli_say(cli, "The rows are loaded. Removing the copy, with `pgquorum restore cancel`:");
         (void)cancel(r);
     }
     if (rv == 0)

@@ -51,25 +51,10 @@ static const char *why_not_systemd(const struct setup *s)
     return NULL;
 }
 
-static void append_word(struct buf *out, const char *word)
-{
-    static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./=+,";
-    const char *quote = word[strspn(word, plain)] == '\0' ? "" : "'";
-
-    buf_printf(out, "%s%s", out->len > 0 ? " " : "", quote);
-    for (; *word != '\0'; word++) {
-        if (*word == '\'')
-            buf_printf(out, "'\\''");
-        else
-            buf_append(out, word, 1);
-    }
-    buf_printf(out, "%s", quote);
-}
-
 void append_shell_words(struct buf *out, const char *const *words)
 {
     for (; *words != NULL; words++)
-        append_word(out, *words);
+        buf_shell_word(out, *words);
 }
 
 void setup_warn_of_options(struct setup *s)

@@ -28,6 +28,7 @@ def deleted_rows_come_back(restore, app, dbname):
             dbname, "public.orders", "delete", 40]
         said = restore("table", "orders", "--dbname", dbname, "--to", found["Target"], "--force")
         assert "triggers" in said and "on purpose" in said and "100 rows" in said and "setval" not in said
+        assert "40 missing, 59 equal, 1 with the same key and other contents" in said
         assert app.sql("table orders order by id") == today
 
         for _ in range(2):

@@ -1,0 +1,195 @@
+/* What `restore table` tells the operator once the tables are loaded: what has become of their rows, who can put them
+ * back, and with which statements. */
+
+#include "table.h"
+
+#include "cli/backup/restore_sql.h"
+#include "jobs/backup/copy.h"
+#include "jobs/common/query.h"
+#include "os/fs.h"
+#include "pgquorum/base/array.h"
+#include "pgquorum/base/buf.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+enum login_field { LOGIN_ROLE,
+                   LOGIN_PLAIN_NAME,
+                   LOGIN_WORKS,
+                   LOGIN_IS_SUPERUSER };
+
+static void describe_counts(const struct table *t, struct buf *out)
+{
+    const struct comparison *c = &t->comparison;
+
+    buf_printf(out, "In the live table%s: %" PRIu64 " missing, %" PRIu64 " equal",
+               c->estimated ? ", estimated from a sample" : "", c->missing, c->equal);
+    if (table_has_key(t))
+        buf_printf(out, ", %" PRIu64 " with the same key and other contents", c->changed);
+    buf_printf(out, ".\n");
+}
+
+static void describe_table(const struct table *t, const char *time, struct buf *out)
+{
+    buf_printf(out, "%s now has the %" PRIu64 " rows that %s had at %s.\n", t->name, t->rows,
+               table_former(t, TABLE_FULL_NAME), time);
+    if (!t->named)
+        buf_printf(out, "It is loaded too, because your tables refer to it and its keys may have started again.\n");
+    if (PQntuples(t->comparison.columns) > 0)
+        describe_counts(t, out);
+    if (!table_has_live(t))
+        buf_printf(out, "There is no live table.\n");
+    if (result_text(t->columns, 0, COLUMNS_GENERATED)[0] != '\0')
+        buf_printf(out, "Generated columns are left out: %s.\n", result_text(t->columns, 0, COLUMNS_GENERATED));
+    if (result_flag(t->former, 0, TABLE_IS_INHERITED))
+        buf_printf(out, "The rows of tables that inherit from it are left out; restore each by its own name.\n");
+}
+
+static void explain_choice(const struct tables *set, struct buf *out)
+{
+    EACH_TABLE(set, t)
+    {
+        if (t->comparison.reused) {
+            buf_printf(out, "No INSERT for %s: it was emptied or its sequence has started again, so KEYS MAY HAVE BEEN "
+                            "USED AGAIN.\n",
+                       table_former(t, TABLE_FULL_NAME));
+        } else if (t->held_by != NULL) {
+            buf_printf(out, "No INSERT for %s: its rows refer to %s, directly or not.\n",
+                       table_former(t, TABLE_FULL_NAME), table_former(t->held_by, TABLE_FULL_NAME));
+        }
+    }
+    buf_printf(out, "An INSERT would skip the old rows whose keys are taken, and attach what referred to them to the "
+                    "newer rows. Choose:\n"
+                    "- Delete the newer rows, or give them unused keys. Then repeat this command.\n"
+                    "- Leave the newer rows as they are, and insert the old ones with new keys.\n"
+                    "See " KEYS_USED_AGAIN ".\n\n");
+}
+
+/* ---- the login ---- */
+
+static void write_psql(const struct tables *set, struct buf *out)
+{
+    buf_printf(out, "`sudo pgquorum psql -d");
+    buf_shell_word(out, PQdb(set->primary));
+    buf_printf(out, "`");
+}
+
+/* Adds the role whose rights the table's statements need to `owners`. A table that was created again may have another
+ * owner, who perhaps could not read the original. So the operator decides whether that role gets the rows. */
+static bool add_owner(const struct tables *set, const struct table *t, json_t *owners, struct buf *out)
+{
+    result_auto *res = RESTORE_QUERY(set->cli, set->primary, "SELECT $1::regrole",
+                                     table_has_live(t) ? table_live(t, TABLE_OWNER) : t->owner);
+    const char *owner = result_text(res, 0, 0);
+
+    if (res == NULL)
+        return false;
+    json_array_append_new(owners, json_string(owner));
+    if (same_text(owner, t->owner))
+        return true;
+    buf_printf(out, "%s belongs to %s, but the live table to %s.\n"
+                    "If that role may read the old rows, first run this with ",
+               t->name, t->owner, owner);
+    write_psql(set, out);
+    buf_printf(out, ":\nALTER SCHEMA %s OWNER TO %s; ALTER TABLE %s OWNER TO %s;\n\n", set->schema, owner, t->name,
+               owner);
+    return true;
+}
+
+#define OWNERS "WITH owners AS (SELECT DISTINCT value::regrole::oid AS owner FROM json_array_elements_text($1)) "
+
+/* The role that best runs the statements: it has the rights of all owners, and if possible can log in with a password.
+ * The statements fire triggers, so that is a superuser only if a superuser owns a table. */
+static const char login_sql[] =
+    OWNERS "SELECT oid::regrole, rolname, rolsuper OR rolcanlogin AND rolpassword IS NOT NULL"
+           "  AND coalesce(rolvaliduntil > now(), true) AS works, rolsuper"
+           " FROM pg_authid r WHERE rolname !~ '^pg_' AND (rolsuper OR rolconnlimit <> 0)"
+           " AND has_database_privilege(oid, current_database(), 'CONNECT')"
+           " AND (SELECT bool_and(pg_has_role(r.oid, owner, 'USAGE')) FROM owners)"
+           " AND (NOT rolsuper OR oid IN (TABLE owners) OR rolname = session_user"
+           "  AND EXISTS (SELECT FROM owners JOIN pg_authid o ON o.oid = owner WHERE o.rolsuper))"
+           " ORDER BY rolsuper, works DESC, oid IN (TABLE owners) DESC, rolname LIMIT 1";
+
+static void write_password_command(const char *role, struct buf *out)
+{
+    buf_printf(out, "sudo pgquorum database password");
+    buf_shell_word(out, role);
+    buf_printf(out, "\n\n");
+}
+
+/* The new role has the name of the schema. */
+static bool explain_new_role(const struct tables *set, const char *owners, struct buf *out)
+{
+    static const char sql[] = OWNERS "SELECT string_agg(owner::regrole::text, ', '), quote_ident(current_database())"
+                                     " FROM owners";
+    result_auto *res = RESTORE_QUERY(set->cli, set->primary, sql, owners);
+
+    buf_printf(out, "No role can connect with the rights of %s. Create one with ", result_text(res, 0, 0));
+    write_psql(set, out);
+    buf_printf(out, ":\nCREATE ROLE %s IN ROLE %s; GRANT CONNECT ON DATABASE %s TO %s;\n", set->schema,
+               result_text(res, 0, 0), result_text(res, 0, 1), set->schema);
+    buf_printf(out, "Remove it at the end with: DROP OWNED BY %s; DROP ROLE %s;\nGive it a password: ", set->schema,
+               set->schema);
+    write_password_command(set->schema, out);
+    return res != NULL;
+}
+
+static bool explain_login(const struct tables *set, struct buf *out)
+{
+    json_auto_t *owners = json_array();
+    text_auto *owners_text = NULL;
+    result_auto *login = NULL;
+
+    EACH_TABLE(set, t)
+    {
+        if (!add_owner(set, t, owners, out))
+            return false;
+    }
+    owners_text = json_dumps(owners, 0);
+    login = RESTORE_QUERY(set->cli, set->primary, login_sql, owners_text != NULL ? owners_text : "[]");
+    if (login == NULL || (PQntuples(login) == 0 && !explain_new_role(set, owners_text, out)))
+        return false;
+    if (PQntuples(login) > 0 && !result_flag(login, 0, LOGIN_WORKS)) {
+        buf_printf(out, "The role %s cannot log in with a password. This gives it one, and lets it log in: ",
+                   result_text(login, 0, LOGIN_ROLE));
+        write_password_command(result_text(login, 0, LOGIN_PLAIN_NAME), out);
+    }
+    buf_printf(out, "No live table was changed. To %s, log in as %s",
+               ANY_OF(set->all, set->nr, t, t->held_by == NULL) ? "put the missing rows back"
+                                                                : "keep further keys from being used again",
+               PQntuples(login) > 0 ? result_text(login, 0, LOGIN_ROLE) : set->schema);
+    if (result_flag(login, 0, LOGIN_IS_SUPERUSER)) {
+        buf_printf(out, ", or use ");
+        write_psql(set, out);
+        buf_printf(out, ",");
+    }
+    buf_printf(out, " and run:\n\n");
+    return true;
+}
+
+bool tables_advise(const struct tables *set, uint64_t commit_us, struct buf *out)
+{
+    buf_auto sql = {.max = FILE_LEN_MAX}, notes = {.max = FILE_LEN_MAX};
+    char time[COPY_TIME_LEN];
+
+    EACH_TABLE(set, t)
+    {
+        describe_table(t, copy_time_text(commit_us, time), out);
+    }
+    buf_append(out, set->remarks.bytes, set->remarks.len);
+    buf_printf(out, "\n");
+    if (ANY_OF(set->all, set->nr, t, t->held_by != NULL))
+        explain_choice(set, out);
+    if (!tables_statement(set, &sql, &notes) || (sql.len > 0 && !explain_login(set, out)))
+        return false;
+    if (sql.len > 0)
+        buf_printf(out, "%s\n", buf_cstr(&sql));
+    buf_printf(out, "%sWhen you are done: DROP SCHEMA %s CASCADE;\n", buf_cstr(&notes), set->schema);
+    if (!sql.failed && !out->failed)
+        return true;
+    cli_error(set->cli, "the statements would be too long; name fewer tables");
+    return false;
+}

@@ -7,6 +7,11 @@ import os
 import re
 import shutil
 import signal
+import socket
+import socketserver
+import struct
+import subprocess
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -17,7 +22,7 @@ from lab import isolation
 from lab.backends.namespaces import command
 from lab.features.certificates import Authority
 from lab.features.drivers import JDBC, MODES, NODE_MODULES, ProxiedClient, application_cluster, pull_cable
-from lab.features.haproxy import PRIMARY_PORT, PROGRAMS, STANDBYS_PORT, haproxy, silent_rest_ports
+from lab.features.haproxy import PRIMARY_PORT, PROGRAMS, STANDBYS_PORT, haproxy, printed_file, silent_rest_ports
 from lab.processes import PATIENCE, wait_for
 from lab.sql import connect, query
 from lab.story import with_long_lease
@@ -272,3 +277,77 @@ def test_odd_names_addresses_and_tls(make_cluster, program):
                 wait_for(lambda: cluster.cli("switchover", "--force", f"--candidate={node.extra['name']}",
                                              check=False).returncode == 0, "a switchover")
             wait_for(lambda: port() == node.pg_port, f"{node} through HAProxy")
+
+
+def test_a_second_haproxy_shares_no_port(make_cluster, program):
+    """The owner of a second cluster has changed only the clients' ports. The kernel would spread the checks of both
+    over both judges."""
+    cluster = make_cluster(size=1).start()
+    cluster.wait_healthy()
+    second = Path(cluster.directory, "second.cfg")
+    second.write_text(printed_file(cluster).replace(":5000\n", ":5010\n").replace(":5001\n", ":5011\n"))
+    with haproxy(cluster, program=program):
+        refused = subprocess.run([program, "-db", "-f", second], capture_output=True, text=True, timeout=10 * PATIENCE)
+        assert refused.returncode == 1 and "127.0.0.1:5002" in refused.stderr
+        with haproxy(cluster, text=second.read_text().replace("5002", "5012"), program=program):
+            assert query(cluster.nodes[0].dsn(port=5010, connect_timeout=20), "select 1") == [(1,)]
+
+
+@contextlib.contextmanager
+def name_server(addresses):
+    """Answers from the dictionary, as a container engine does: a stopped container has no name."""
+    class Handler(socketserver.BaseRequestHandler):
+        def handle(self):
+            asked, sock = self.request
+            question = asked[12:asked.index(0, 12) + 5]
+            address = addresses.get(question[1:1 + question[0]].decode())
+            found = address is not None and question.endswith(b"\0\1\0\1")
+            answer = b"\xc0\x0c\0\1\0\1\0\0\0\0\0\4" + socket.inet_aton(address) if found else b""
+            head = asked[:2] + struct.pack("!5H", 0x8180 if address else 0x8183, 1, found, 0, 0)
+            sock.sendto(head + question + answer, self.client_address)
+
+    with socketserver.UDPServer(("127.0.0.1", 0), Handler) as server, ThreadPoolExecutor(1) as thread:
+        thread.submit(server.serve_forever)
+        try:
+            yield server.server_address[1]
+        finally:
+            server.shutdown()
+
+
+def test_the_file_of_compose(cluster, program):
+    """With the lab's ports and name server. tests/deploy runs it unchanged."""
+    nodes = {f"pg{number}": node for number, node in enumerate(cluster.nodes, 1)}
+    addresses = {}
+    primary = cluster.settle()
+    (name,) = (name for name, node in nodes.items() if node is primary)
+    text = (Path(__file__).parents[2] / "deploy/compose/haproxy.cfg").read_text()
+    for old, new in (("bind :5432", PRIMARY_PORT), ("bind :5433", STANDBYS_PORT), ("bind :8008", 5003)):
+        text = text.replace(old, f"bind 127.0.0.1:{new}")
+    for each, node in nodes.items():
+        text = text.replace(f"{each}:5432", f"{each}:{node.pg_port}")
+        text = text.replace(f"{each}:8008", f"{each}:{node.rest_port}")
+    with name_server(addresses) as port:
+        text = text.replace("parse-resolv-conf", f"nameserver lab 127.0.0.1:{port}")
+        with haproxy(cluster, text=text, program=program):
+            addresses.update({each: node.address for each, node in nodes.items()})
+            wait_for(lambda: leads_to(cluster) == primary.address != leads_to(cluster, STANDBYS_PORT), "both ports")
+            with session(cluster) as writer:
+                with silent_rest_ports(*cluster.nodes, only_for=OUR_ADDRESS):
+                    writer.cursor().execute("insert into writes select now() from pg_sleep(%s)", (LONGER_THAN_TTL,))
+                primary.machine.pull_cable()
+                del addresses[name]
+                successor = leads_to(cluster)
+                assert successor != primary.address and has_ended(writer)
+            command("ip", "link", "set", primary.machine.port, "master", "lab")
+            addresses[name] = primary.address
+            wait_for(lambda: leads_to(cluster, STANDBYS_PORT) == primary.address, "the former primary as a standby")
+            assert leads_to(cluster) == successor
+            with urllib.request.urlopen("http://127.0.0.1:5003/dashboard", timeout=10 * PATIENCE) as dashboard:
+                assert dashboard.status == 200
+
+
+def test_the_file_of_compose_has_the_logic_of_the_sample():
+    root = Path(__file__).parents[2]
+    sample = (root / "conf/haproxy.cfg").read_text().replace("*:5000", ":5432").replace("*:5001", ":5433")
+    logic = re.sub(r"(node|10\.0\.0\.)(?=\d)", "pg", sample[sample.index("\nlisten primary"):])
+    assert logic in (root / "deploy/compose/haproxy.cfg").read_text()

@@ -169,6 +169,8 @@ static void write_head(struct buf *out, int ttl_s)
                     "    maxconn 2100\n"
                     "    # After a reload, the former process checks nothing, so its sessions must not stay for ever.\n"
                     "    hard-stop-after 30m\n"
+                    "    # Otherwise a second HAProxy could share a port, and mix two clusters' clients or checks.\n"
+                    "    noreuseport\n"
                     "    max-spread-checks 50ms\n"
                     "    set-var proc.checks int(0)\n"
                     "    # systemd starts HAProxy as root.\n"

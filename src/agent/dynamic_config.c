@@ -12,6 +12,7 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/trace.h"
+#include "pgquorum/config/cluster_vip.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/raft/dcs.h"
 
@@ -188,6 +189,9 @@ void agent_load_founding(struct agent *a)
     a->dynconf.pause = false;
     if (a->settings.founding_found) {
         (void)json_object_del(a->dynconf.document, "pause");
+        if (!a->cfg.own_data && json_object_del(a->dynconf.document, CLUSTER_VIP_KEY) == 0)
+            log_warning(a->cfg.log, "the virtual IP of patroni.dynamic.json is not used, because this data may be a "
+                                    "copy whose original still has that address; `pgquorum vip set` sets one");
         log_info(a->cfg.log, "the first dynamic configuration is that of patroni.dynamic.json in the data "
                              "directory; bootstrap.dcs is not used");
     } else if (errmsg[0] != 0) {

@@ -33,3 +33,12 @@ unsigned known_members_read(const char *path, const char *scope, const char *nam
     }
     return n;
 }
+
+bool known_members_lists(const char *path, const char *scope, const char *namespace_, const char *name,
+                         const char *address)
+{
+    json_auto_t *all = json_load_file(path, 0, NULL);
+
+    return member_is(all, "scope", scope) && member_is(all, "namespace", namespace_) &&
+           member_is(json_object_get(all, "members"), name, address);
+}

@@ -750,6 +750,18 @@ static void node_remember_members(struct node *n)
                     other, path);
 }
 
+/* Likewise. */
+static bool node_has_own_data(const struct node *n)
+{
+    const struct config *c = n->config;
+    char path[PATH_MAX];
+
+    if (c->witness || dcs_identity(n->dcs)->joined)
+        return false;
+    snprintf(path, sizeof(path), "%s/%s", c->postgresql.data_dir, pg_file_names[PG_FILE_MEMBERS]);
+    return known_members_lists(path, c->scope, c->namespace_, c->name, c->raft.self_addr);
+}
+
 static json_t *node_needs(void *ctx, bool afresh)
 {
     struct node *n = ctx;
@@ -862,6 +874,7 @@ static int node_open(struct node *n, char *errmsg)
     change_log_open(&n->changes);
     n->local.changes = n->changes.changes;
     node_remember_members(n);
+    agent_cfg.own_data = node_has_own_data(n);
     pg_cfg.trace = n->trace;
     rv = c->witness ? 0 : pg_new(&pg_cfg, &pg_hooks, &n->pg, errmsg);
     if (rv != 0)

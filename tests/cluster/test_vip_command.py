@@ -3,6 +3,8 @@
 import contextlib
 import functools
 import os
+import shutil
+from pathlib import Path
 
 import pytest
 
@@ -121,3 +123,29 @@ def test_an_older_member_would_ignore_it(make):
     releases.use(standby, releases.install(cluster, "0.5.0"))
     wait_for(lambda: cluster.members(primary)["n2"]["pgquorum"]["version"] == "0.5.0", "its version to be recorded")
     assert "n2 does not run pgquorum 0.6.0" in refused(cluster, "set", IPV4)
+
+
+def test_a_copy_of_the_data_does_not_bring_the_address(make):
+    """Both found a cluster from patroni.dynamic.json: the member that has lost its Raft log, and a copy of its data."""
+    cluster = init_cluster(make, size=1, options=("--ttl", 20), host_type=CabledHost)
+    (node,) = cluster.nodes
+    cluster.cli("vip", "set", IPV4)
+    wait_for(lambda: IPV4 in Path(node.data, "patroni.dynamic.json").read_text(), "the copy of the settings")
+    node.edit({"raft": {"initial_primary": node.name}}, reload=False)
+
+    def found_again():
+        for path in Path(node.raft).iterdir():
+            if path.name != "secrets":
+                shutil.rmtree(path) if path.is_dir() else path.unlink()
+        node.start()
+        cluster.settle()
+        return node.rest("/config")[1].get("virtual_ip")
+
+    assert node.stop() == 0
+    assert found_again() == {"address": IPV4}
+    wait_for(lambda: cluster.holders() == [node], "the address")
+
+    assert node.stop() == 0
+    node.edit({"scope": "staging"}, reload=False)
+    assert found_again() is None and cluster.holders() == []
+    assert "`pgquorum vip set`" in node.log()

@@ -52,6 +52,9 @@ static void test_voters_but_oneself(void **unused)
     assert_int_equal(known_members_read(path, "demo", "/service/", "restored", found), 3);
     assert_int_equal(known_members_read(path, "other", "/service/", "n1", found), 0);
     assert_int_equal(known_members_read(path, "demo", "/other/", "n1", found), 0);
+    assert_true(known_members_lists(path, "demo", "/service/", "n1", "n1:7008"));
+    assert_false(known_members_lists(path, "demo", "/service/", "n1", "copy:7008"));
+    assert_false(known_members_lists(path, "other", "/service/", "n1", "n1:7008"));
     free(text);
     free(s);
 }

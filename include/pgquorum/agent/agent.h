@@ -44,6 +44,7 @@ struct agent_config {
     bool contained;       /* as in ha_config */
     bool starts_postgres; /* even in pause: it is the first agent of its container */
     bool uses_ips;        /* every member's PostgreSQL listens on all its addresses, so peer_info.ip reaches it */
+    bool own_data;        /* the Raft directory is new, but the data directory was this very member's, and is no copy */
     struct log *log;
     struct trace *trace;
     /* Something that API clients wait for changed (lock, config, members, reason, request). */

@@ -13,5 +13,8 @@ char *known_members_text(const struct state *s, const char *scope, const char *n
  * nobody else is in it. */
 unsigned known_members_read(const char *path, const char *scope, const char *namespace_, const char *name,
                             char ret[VOTERS_MAX][ADDR_LEN]);
+/* Blocking. Whether the file lists this member at this Raft address. In a copy for another cluster it does not. */
+bool known_members_lists(const char *path, const char *scope, const char *namespace_, const char *name,
+                         const char *address);
 
 #endif

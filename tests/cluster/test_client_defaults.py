@@ -15,6 +15,7 @@ from lab.backends.vip import CabledHost, Machine, VipCluster, command
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.major_upgrade import old_cluster
+from lab.features.slots import slots
 from lab.host import init_cluster
 from lab.plain_postgres import bin_dir
 from lab.processes import wait_for
@@ -124,3 +125,32 @@ def test_a_delayed_standby_holds_nothing_back(make_cluster):
     wait_for(lambda: standby.value("show recovery_min_apply_delay") == "1h", "the delay")
     wait_for(lambda: held_xid(primary) is None, "the end of the feedback")
     assert "vacuum_held_back" not in {code for code, _, _ in in_api(primary)}
+
+
+def test_a_former_primary_keeps_the_wal_of_a_member_that_is_down(make_cluster):
+    """Its slots have an xmin, which only dropping them removes. That has to wait until the member is back."""
+    cluster = init_cluster(make_cluster, options=("--ttl", "30"))
+    first, (second, down) = cluster.primary(), cluster.standbys()
+    configure(cluster, "-p", "wal_keep_size=16MB", "-p", "max_slot_wal_keep_size=1GB")
+    wait_for(lambda: slots(first, "xmin")[down.name] != (None,), "the feedback")
+    assert down.stop() == 0
+    (needed,) = slots(first, "pg_walfile_name(restart_lsn)")[down.name]
+
+    def write_segments(primary):
+        for _ in range(3):
+            primary.sql("select pg_logical_emit_message(true, '', ''); select pg_switch_wal(); checkpoint")
+
+    def switch_over(old, new):
+        write_segments(old)
+        cluster.cli("switchover", "--force", "--candidate", new.name, node=old)
+        wait_for(lambda: slots(old, "xmin").get(new.name) == (None,), f"{old} to recreate the new primary's slot")
+
+    switch_over(first, second)
+    switch_over(second, first)
+    write_segments(first)
+    assert (needed,) in first.sql("select name from pg_ls_waldir()")
+    switch_over(first, second)
+    down.start()
+    cluster.settle()
+    second.sql("select txid_current()")
+    wait_for(lambda: held_xid(second) == 0, "the former primary to hold nothing back")

@@ -664,6 +664,48 @@ static void test_promoted_without_copy(void **state)
     free(r);
 }
 
+/* Between two primaries nobody says what a member needs. Its slot moves only if the WAL goes on without a word. */
+static void test_a_handover_moves_no_member_slot(void **state)
+{
+    struct rig *r = rig(false);
+
+    (void)state;
+    have(r, "n2")->restart_lsn = 500 * MB;
+    r->view.primary = NULL;
+    plan(r);
+    assert_null(find_step(r, SLOT_ADVANCE, "n2"));
+    r->pg.replayed_lsn += 64 * MB;
+    plan(r);
+    assert_true(find_step(r, SLOT_ADVANCE, "n2")->lsn == 1000 * MB);
+    free(r);
+}
+
+/* A former primary's slot has an xmin, but a new slot would not keep the WAL that its member has missed. */
+static void test_xmin_stays_while_its_member_is_behind(void **state)
+{
+    struct rig *r = rig(false);
+    struct pg_slot *n2 = have(r, "n2");
+
+    (void)state;
+    n2->has_xmin = true;
+    r->pg.checkpoint.redo_lsn = 999 * MB;
+    r->theirs[0] = (struct slot_status){.name = "n2", .restart_lsn = n2->restart_lsn};
+    plan(r);
+    assert_null(find_step(r, SLOT_DROP, "n2"));
+    r->view.primary = NULL;
+    plan(r);
+    assert_null(find_step(r, SLOT_DROP, "n2"));
+    r->view.primary = &r->primary;
+    n2->catalog_xmin = 700;
+    plan(r);
+    assert_non_null(find_step(r, SLOT_DROP, "n2"));
+    n2->catalog_xmin = 0;
+    r->theirs[0].restart_lsn = 999 * MB;
+    plan(r);
+    assert_non_null(find_step(r, SLOT_DROP, "n2"));
+    free(r);
+}
+
 /* 8: nothing is left on a standby that blocks somebody; `ignore_slots`, pause and clients are respected. */
 static void test_hygiene(void **state)
 {
@@ -1713,6 +1755,8 @@ int main(void)
         cmocka_unit_test(test_promoted_unready),
         cmocka_unit_test(test_promoted_unseen),
         cmocka_unit_test(test_promoted_without_copy),
+        cmocka_unit_test(test_xmin_stays_while_its_member_is_behind),
+        cmocka_unit_test(test_a_handover_moves_no_member_slot),
         cmocka_unit_test(test_hygiene),
         cmocka_unit_test(test_elsewhere),
         cmocka_unit_test(test_gone_at_once),

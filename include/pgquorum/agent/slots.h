@@ -99,6 +99,7 @@ struct slots_memory { /* zeroed at first; kept between calls */
     bool suspect; /* slots_unseen(): a copy may have become invalid, and only SQL could drop it before a promotion */
     bool sync_stuck; /* the standby was restarted for slots_plan.sync_stuck: the agent advances all copies from then on */
     uint32_t unverified_below; /* slots_unseen(): copies last verified on an earlier timeline are not served */
+    uint64_t unheard_lsn; /* a standby's replay when it began to plan without the primary's word; 0 while it has that */
     unsigned nr;
     struct slot_proof proofs[SERVER_SLOTS_MAX];
 };

@@ -497,6 +497,16 @@ static bool of_the_primary(const struct planner *p, const struct slot_want *want
     return strcmp(name, want->name) == 0;
 }
 
+/* Only dropping a slot removes its xmin, and a new one keeps the WAL from the last restart point on. So a member that
+ * needs older WAL keeps its slot, as on the primary. One with a catalog_xmin never stays: see the proof of clause 4. */
+static bool member_needs_old_wal(const struct planner *p, const struct slot_want *want, const struct pg_slot *slot,
+                                 const struct slot_status *theirs)
+{
+    uint64_t needed = p->v->primary == NULL ? slot->restart_lsn : theirs != NULL ? theirs->restart_lsn : 0;
+
+    return !want->declared && slot->catalog_xmin == 0 && needed != 0 && needed < p->v->pg->checkpoint.redo_lsn;
+}
+
 static enum slot_condition follow_physical(struct planner *p, const struct slot_want *want, const struct pg_slot *slot)
 {
     const struct pg_facts *pg = p->v->pg;
@@ -510,7 +520,7 @@ static enum slot_condition follow_physical(struct planner *p, const struct slot_
     }
     if (unusable(p, want, slot, &condition))
         return condition;
-    if (stops_vacuum(slot)) {
+    if (stops_vacuum(slot) && !member_needs_old_wal(p, want, slot, theirs)) {
         drop(p, slot, "it is left from when this member was the primary, and would stop vacuum there");
         return SLOT_ABSENT;
     }
@@ -518,6 +528,8 @@ static enum slot_condition follow_physical(struct planner *p, const struct slot_
         target = theirs->restart_lsn;
     else if (!want->declared && primary_idle(p) && of_the_primary(p, want))
         target = pg->replayed_lsn;
+    else if (p->v->primary == NULL && pg->replayed_lsn < p->memory->unheard_lsn + MEMBER_KEEP)
+        target = 0; /* as during a handover: a member that is down must not lose its WAL to a short silence */
     else /* the primary's own, or nothing is known */
         target = want->declared || pg->replayed_lsn < MEMBER_KEEP ? 0 : pg->replayed_lsn - MEMBER_KEEP;
     target = MIN(target, pg->replayed_lsn);
@@ -921,6 +933,10 @@ static void begin(struct planner *p)
     p->unverified_below = memory->unverified_below;
     memory->unverified_below = 0;
     memory->suspect = false;
+    if (p->v->holder || p->v->primary != NULL)
+        memory->unheard_lsn = 0;
+    else if (memory->unheard_lsn == 0)
+        memory->unheard_lsn = p->v->pg->replayed_lsn;
     if (memory->nr == SERVER_SLOTS_MAX)
         memory->nr = 0; /* names of old configurations among them: what counts is found again */
     if (memory->epoch == p->v->epoch)

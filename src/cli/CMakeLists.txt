@@ -14,6 +14,7 @@ add_library(cli STATIC
   backup/backup_verb.c
   backup/restore_find.c
   backup/restore_sql.c
+  backup/sql_shown.c
   backup/table_advice.c
   backup/table_compare.c
   backup/table_load.c

@@ -451,6 +451,49 @@ def test_old_rows_never_go_to_new_rows_with_their_keys(make_cluster):
         assert orders("emptied") == 0
 
 
+NAMED = r'''U&"a\001B[2J\000A  b\009B\\'""c"'''
+CARTS = """create table carts (id serial primary key); create table items (cart int references carts, item text);
+insert into carts select from generate_series(1, 5); insert into items select id, 'tea' from carts"""
+
+
+def test_the_history_of_a_table_and_its_name(make_cluster):
+    cluster, app = shop(make_cluster)
+    app.sql(CARTS + "".join(";" + CUSTOMERS.format(name) for name in ("packed", "busy", "seeded")))
+    app.sql(f'create table {NAMED} (U&"i\\0007d" serial primary key); insert into {NAMED} default values')
+    ((oid,),) = app.sql(f"select tableoid from {NAMED}")
+    target = now(app)
+    query(app.dsn(), "update packed set name = 'renamed'; delete from packed_orders", "vacuum full packed",
+          "truncate busy cascade", "truncate seeded cascade; insert into seeded values (1, 'new')",
+          f"truncate carts, {NAMED} restart identity cascade; insert into carts default values")
+    restore(cluster, "--to", target, "--force")
+
+    with step("updates and VACUUM FULL are no reason to refuse, if a referring table shows that nothing was emptied"):
+        put_back(app, table(cluster, "packed_orders"))
+        assert app.sql("select count(*) from packed_orders") == [(5,)]
+
+    with step("a refusal that may be wrong says so, before it suggests deleting rows"):
+        assert re.search("(?s)merely updated.*Delete the newer", table(cluster, "seeded"))
+
+    with step("rows that have only a restarted key are not taken for the old ones"):
+        put_back(app, table(cluster, "carts", "items"))
+        assert app.sql("table items") == []
+        app.sql("update carts set id = default")
+        put_back(app, table(cluster, "carts", "items"))
+        assert app.sql("select count(*) from items") == [(5,)]
+
+    with step("the application goes on writing if its sequence has continued"), closing(connect(app.dsn())) as session:
+        session.cursor().execute(printed_statement(table(cluster, "busy", "busy_orders")).replace("COMMIT;", ""))
+        app.sql(f"set lock_timeout = 1; {NEW.format('busy', 1)}")
+        session.cursor().execute("commit")
+        assert app.sql("select count(*) from busy") == [(6,)]
+
+    with step("control characters in names do not reach the terminal"):
+        said = table(cluster, str(oid))
+        assert not re.search("[\x00-\x09\x0b-\x1f\x7f-\x9f]|^  b", said, re.M)
+        put_back(app, said)
+        assert app.sql(f"insert into {NAMED} default values returning *") == [(2,)]
+
+
 def test_a_large_table_is_compared_by_a_sample(make_cluster):
     cluster, app = shop(make_cluster)
     app.sql("create table large as select generate_series(1, 4300000) n")

@@ -8,7 +8,7 @@ from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.procedures import application, assert_rows, base_backups, fail_over, ids, postmasters
 from lab.features.restore import beside, insert, prepare, refused, restore, rows
 from lab.features.rotation import login_refused
-from lab.features.rows_back import restored_name
+from lab.features.rows_back import printed_statement, restored_name
 from lab.processes import wait_for
 from lab.story import step
 
@@ -128,19 +128,26 @@ def test_restore_in_a_new_directory(make_cluster):
             primary.sql("create database other")
             label = backup_json(cluster, "now")["result"]["label"]
             insert(cluster, 1, 2)
+            primary.sql("create table teams as select 1 id; alter table teams add primary key (id);"
+                        "create table people (team int references teams on delete cascade);"
+                        "insert into people values (1)")
             _, kept = moment(primary, writers, "select pg_create_restore_point('then'); drop table t")
+            primary.sql("delete from teams")
             primary.sql("alter system set work_mem = '7MB'")
 
         with step("the primary prepares a copy beside its data"):
             assert f"backup {label} on member {primary}" in restore(cluster, "--to-point", "then", "--force").stdout
             assert restore(cluster, "psql", "--", "-Atc", "select sum(n) from t", node=primary).stdout == "3\n"
 
-        with step("the drop is found, the copy gives the rows back to their owner alone, and a cancel removes it"):
+        with step("the drop is found, the copy gives three tables back to their owner alone, and is removed"):
             assert "| public.t | drop " in restore(cluster, "find", "--since=yesterday").stdout
             primary.sql("alter default privileges grant select on tables to app")
-            name = restored_name(restore(cluster, "table", "t", "--dbname=postgres", node=primary).stdout)
+            said = restore(cluster, "table", "t", "people", "teams", "--dbname=postgres", node=primary).stdout
+            name = restored_name(said)
             assert primary.sql(f"select sum(n), has_table_privilege('app', %s, 'select') from {name}", name) == [
                 (3, False)]
+            primary.sql(printed_statement(said))
+            assert primary.sql("select team, sum(n) from people, t group by team") == [(1, 3)]
             restore(cluster, "cancel")
             assert not beside(primary)
 

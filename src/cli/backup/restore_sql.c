@@ -1,5 +1,6 @@
 #include "restore_sql.h"
 
+#include "cli/backup/sql_shown.h"
 #include "cli/client/superuser.h"
 #include "jobs/backup/copy.h"
 #include "os/clock.h"
@@ -22,8 +23,10 @@ enum { PROGRESS_MS = 5000 };
 void restore_print_error(const struct cli *cli, const PGconn *conn)
 {
     const char *text = PQerrorMessage(conn);
+    char line[SQL_SHOWN_LEN];
 
-    cli_error(cli, "%.*s", (int)strcspn(text, "\n"), text); /* further lines may quote a row */
+    snprintf(line, sizeof(line), "%.*s", (int)strcspn(text, "\n"), text); /* further lines may quote a row */
+    cli_error(cli, "%s", SQL_SHOWN(line));
 }
 
 /* Connects to the restored copy, or to the primary if `copy` is NULL. A NULL parameter comes from libpq's environment

@@ -73,6 +73,8 @@ struct comparison {
     bool estimated;
     bool restarted; /* new rows may get the keys of old ones */
     bool reused;    /* and the changed rows are likely to be such new ones */
+    bool contested; /* the application may be about to give out an old key */
+    bool only_keys; /* the sequence has started again, and no other column tells a new row from an old one */
     struct buf setvals;
 };
 

@@ -4,6 +4,7 @@
 #include "table.h"
 
 #include "cli/backup/restore_sql.h"
+#include "cli/backup/sql_shown.h"
 #include "jobs/backup/copy.h"
 #include "jobs/common/query.h"
 #include "os/fs.h"
@@ -30,6 +31,8 @@ static void describe_counts(const struct table *t, struct buf *out)
     if (table_has_key(t))
         buf_printf(out, ", %" PRIu64 " with the same key and other contents", c->changed);
     buf_printf(out, ".\n");
+    if (c->only_keys && c->changed > 0)
+        buf_printf(out, "Only the key can be compared, and it has started again, so no row counts as equal.\n");
 }
 
 static void describe_table(const struct table *t, const char *time, struct buf *out)
@@ -62,9 +65,12 @@ static void explain_choice(const struct tables *set, struct buf *out)
         }
     }
     buf_printf(out, "An INSERT would skip the old rows whose keys are taken, and attach what referred to them to the "
-                    "newer rows. Choose:\n"
+                    "newer rows.\n"
+                    "Look at those rows first: after VACUUM FULL or the like, they may be merely updated. "
+                    "If they are newer, choose:\n"
                     "- Delete the newer rows, or give them unused keys. Then repeat this command.\n"
                     "- Leave the newer rows as they are, and insert the old ones with new keys.\n"
+                    "A table that refers to them WITHOUT A FOREIGN KEY is not held back; leave out its INSERT.\n"
                     "See " KEYS_USED_AGAIN ".\n\n");
 }
 
@@ -92,10 +98,10 @@ static bool add_owner(const struct tables *set, const struct table *t, json_t *o
         return true;
     buf_printf(out, "%s belongs to %s, but the live table to %s.\n"
                     "If that role may read the old rows, first run this with ",
-               t->name, t->owner, owner);
+               SQL_SHOWN(t->name), SQL_SHOWN(t->owner), SQL_SHOWN(owner));
     write_psql(set, out);
-    buf_printf(out, ":\nALTER SCHEMA %s OWNER TO %s; ALTER TABLE %s OWNER TO %s;\n\n", set->schema, owner, t->name,
-               owner);
+    buf_printf(out, ":\nALTER SCHEMA %s OWNER TO %s; ALTER TABLE %s OWNER TO %s;\n\n", set->schema, SQL_SHOWN(owner),
+               SQL_SHOWN(t->name), SQL_SHOWN(owner));
     return true;
 }
 
@@ -172,23 +178,26 @@ static bool explain_login(const struct tables *set, struct buf *out)
 
 bool tables_advise(const struct tables *set, uint64_t commit_us, struct buf *out)
 {
-    buf_auto sql = {.max = FILE_LEN_MAX}, notes = {.max = FILE_LEN_MAX};
+    buf_auto head = {.max = FILE_LEN_MAX}, sql = {.max = FILE_LEN_MAX}, notes = {.max = FILE_LEN_MAX};
     char time[COPY_TIME_LEN];
 
     EACH_TABLE(set, t)
     {
-        describe_table(t, copy_time_text(commit_us, time), out);
+        describe_table(t, copy_time_text(commit_us, time), &head);
     }
-    buf_append(out, set->remarks.bytes, set->remarks.len);
-    buf_printf(out, "\n");
+    buf_append(&head, set->remarks.bytes, set->remarks.len);
+    buf_printf(&head, "\n");
     if (ANY_OF(set->all, set->nr, t, t->held_by != NULL))
-        explain_choice(set, out);
+        explain_choice(set, &head);
+    sql_show(out, buf_cstr(&head));
     if (!tables_statement(set, &sql, &notes) || (sql.len > 0 && !explain_login(set, out)))
         return false;
     if (sql.len > 0)
-        buf_printf(out, "%s\n", buf_cstr(&sql));
-    buf_printf(out, "%sWhen you are done: DROP SCHEMA %s CASCADE;\n", buf_cstr(&notes), set->schema);
-    if (!sql.failed && !out->failed)
+        buf_printf(&sql, "\n");
+    sql_show(out, buf_cstr(&sql));
+    sql_show(out, buf_cstr(&notes));
+    buf_printf(out, "When you are done: DROP SCHEMA %s CASCADE;\n", set->schema);
+    if (!head.failed && !sql.failed && !out->failed)
         return true;
     cli_error(set->cli, "the statements would be too long; name fewer tables");
     return false;

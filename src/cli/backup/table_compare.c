@@ -5,6 +5,7 @@
 #include "table.h"
 
 #include "cli/backup/restore_sql.h"
+#include "cli/backup/sql_shown.h"
 #include "jobs/common/query.h"
 #include "os/fs.h"
 #include "pgquorum/base/array.h"
@@ -46,6 +47,7 @@ struct comparer {
     const struct tables *set;
     struct comparison *result;
     int key_columns;
+    bool never_emptied; /* since the target; false if that is unknown */
     PGresult *live_parts, *live_sequences;
     struct sequence *sequences;
     int sequences_nr;
@@ -108,6 +110,28 @@ static PGresult *query_sequences(const struct tables *set, const struct table *t
     return RESTORE_QUERY(set->cli, set->primary, live_sql, table_live(t, TABLE_OID), result_text(former, 0, 0));
 }
 
+/* Identifies each foreign key to the table $1, together with the file of the table that has it. */
+#define REFERRERS                                                                                                  \
+    "WITH referrers AS (SELECT concat(k.oid, ' ', c.relfilenode) AS id FROM pg_constraint k"                       \
+    " JOIN pg_class c ON c.oid = conrelid JOIN pg_class p ON p.oid = confrelid WHERE contype = 'f' AND p.oid = $1" \
+    " AND c.relkind = 'r' AND p.relkind = 'r') "
+
+/* TRUNCATE must also empty each table with a foreign key to this one. So one that still has both its foreign key and
+ * its file proves that there was none. */
+static bool find_unemptied_referrer(struct comparer *c, const struct table *t)
+{
+    static const char former_sql[] = REFERRERS "SELECT ARRAY(TABLE referrers)";
+    static const char live_sql[] = REFERRERS "SELECT ARRAY(TABLE referrers) && $2::text[]";
+    result_auto *former = RESTORE_QUERY(c->set->cli, c->set->copy, former_sql, table_former(t, TABLE_OID));
+    result_auto *live = NULL;
+
+    if (former == NULL)
+        return false;
+    live = RESTORE_QUERY(c->set->cli, c->set->primary, live_sql, table_live(t, TABLE_OID), result_text(former, 0, 0));
+    c->never_emptied = result_flag(live, 0, 0);
+    return live != NULL;
+}
+
 static int number_column(const PGresult *columns, const char *name)
 {
     for (int row = 0; row < PQntuples(columns); row++) {
@@ -144,7 +168,7 @@ static bool prepare(struct comparer *c, const struct table *t)
         c->key_columns++;
     c->live_parts = RESTORE_QUERY(c->set->cli, c->set->primary, parts_sql, table_live(t, TABLE_OID));
     c->live_sequences = c->live_parts != NULL ? query_sequences(c->set, t) : NULL;
-    if (c->live_sequences == NULL)
+    if (c->live_sequences == NULL || !find_unemptied_referrer(c, t))
         return false;
     c->sequences_nr = PQntuples(c->live_sequences);
     c->sequences = calloc((size_t)c->sequences_nr + 1, sizeof(*c->sequences));
@@ -274,7 +298,7 @@ static bool count_rows(struct comparer *c, const struct table *t)
     const struct tables *set = c->set;
     buf_auto columns = {.max = FILE_LEN_MAX};
 
-    cli_say(set->cli, "Comparing %s with the live table.", table_former(t, TABLE_FULL_NAME));
+    cli_say(set->cli, "Comparing %s with the live table.", SQL_SHOWN(table_former(t, TABLE_FULL_NAME)));
     fflush(set->cli->io.out);
     for (int row = 0; row < PQntuples(c->result->columns); row++)
         buf_printf(&columns, "%s%s", row > 0 ? ", " : "", result_text(c->result->columns, row, COMPARED_NAME));
@@ -358,6 +382,17 @@ static void write_setvals(struct comparer *c)
     }
 }
 
+static bool key_has_sequence(const struct comparer *c)
+{
+    return ANY_OF(c->sequences, c->sequences_nr, s, fills_key(c, s));
+}
+
+/* As with max(id) + 1. */
+static bool application_counts_keys(const struct comparer *c)
+{
+    return !key_has_sequence(c) && result_flag(c->result->columns, 0, COMPARED_IS_NUMBER);
+}
+
 /* A row with an old key and other contents looks the same whether it was updated or is a new one, so the table's
  * history decides. A sequence that has gone back is proof enough, and so are new files of both the table and its
  * sequence. One new file has harmless causes too, and counts only if no more rows are equal than changed.
@@ -367,9 +402,17 @@ static void judge(struct comparer *c, const struct table *t)
 {
     struct comparison *r = c->result;
     bool new_table = files_replaced(c, t), new_sequence = key_sequence_replaced(c);
-    bool files_show_it = (new_table && new_sequence) || ((new_table || new_sequence) && r->equal <= r->changed);
+    bool both_new = new_table && new_sequence, behind = key_sequence_behind(c);
+    bool one_new = (new_table && !c->never_emptied) || new_sequence;
+    bool files_show_it = both_new || (one_new && r->equal <= r->changed);
 
-    r->restarted = c->key_columns > 0 && (files_show_it || key_sequence_behind(c));
+    r->only_keys = (both_new || behind) && c->key_columns == 1 && PQntuples(r->columns) == 1;
+    if (r->only_keys) {
+        r->changed += r->equal;
+        r->equal = 0;
+    }
+    r->restarted = c->key_columns > 0 && (files_show_it || behind);
+    r->contested = r->restarted && (behind || new_sequence || application_counts_keys(c));
     r->reused = r->restarted && r->changed > 0;
     if (!r->reused || files_show_it)
         write_setvals(c);

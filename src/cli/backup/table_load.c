@@ -3,6 +3,7 @@
 #include "table.h"
 
 #include "cli/backup/restore_sql.h"
+#include "cli/backup/sql_shown.h"
 #include "cli/client/room.h"
 #include "cli/internal.h"
 #include "jobs/common/query.h"
@@ -275,7 +276,7 @@ static bool load_table(struct load *l, struct table *t)
 {
     const struct tables *set = &l->set;
 
-    cli_say(set->cli, "Loading %s into a new schema on the primary.", table_former(t, TABLE_FULL_NAME));
+    cli_say(set->cli, "Loading %s into a new schema on the primary.", SQL_SHOWN(table_former(t, TABLE_FULL_NAME)));
     fflush(set->cli->io.out);
     l->table = t;
     return choose_names(set, t) && create_table(set, t) && begin_copy(l) &&

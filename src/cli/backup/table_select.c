@@ -3,6 +3,7 @@
 #include "table.h"
 
 #include "cli/backup/restore_sql.h"
+#include "cli/backup/sql_shown.h"
 #include "jobs/common/query.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
@@ -30,8 +31,8 @@ PGresult *tables_find(const struct cli *cli, PGconn *conn, const char *name)
 
     if (PQntuples(tables) <= 1)
         return tables;
-    cli_error(cli, "several schemas have that table; write it as %s or %s", result_text(tables, 0, TABLE_FULL_NAME),
-              result_text(tables, 1, TABLE_FULL_NAME));
+    cli_error(cli, "several schemas have that table; write it as %s or %s",
+              SQL_SHOWN(result_text(tables, 0, TABLE_FULL_NAME)), SQL_SHOWN(result_text(tables, 1, TABLE_FULL_NAME)));
     PQclear(tables);
     return NULL;
 }
@@ -106,7 +107,7 @@ static bool list_parts(const struct tables *set, struct table *t)
 bool table_check_readable(const struct tables *set, const struct table *t)
 {
     if (PQntuples(t->obstacles) > 0)
-        cli_error(set->cli, "%s %s", result_text(t->obstacles, 0, 0), result_text(t->obstacles, 0, 1));
+        cli_error(set->cli, "%s %s", SQL_SHOWN(result_text(t->obstacles, 0, 0)), result_text(t->obstacles, 0, 1));
     return PQntuples(t->obstacles) == 0;
 }
 
@@ -128,7 +129,7 @@ static bool list_columns(const struct tables *set, struct table *t)
 
     t->columns = RESTORE_QUERY(set->cli, set->copy, sql, table_former(t, TABLE_OID));
     if (t->columns != NULL && result_text(t->columns, 0, COLUMNS_NAMES)[0] == '\0')
-        cli_error(set->cli, "%s had no columns at the target", table_former(t, TABLE_FULL_NAME));
+        cli_error(set->cli, "%s had no columns at the target", SQL_SHOWN(table_former(t, TABLE_FULL_NAME)));
     return result_text(t->columns, 0, COLUMNS_NAMES)[0] != '\0';
 }
 

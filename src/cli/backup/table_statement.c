@@ -393,18 +393,20 @@ static void write_block(struct buf *out, struct buf *body)
     buf_printf(out, "  DO %s %s %s;\n", quote, buf_cstr(body), quote);
 }
 
-/* The application may give an old key to a new row between the comparison and this transaction. */
+/* The application may give an old key to a new row between the comparison and this transaction. The lock stops its
+ * writes until the commit, so it is taken only where the next new row would do that. */
 static void write_guard(const struct writer *w, const struct target *t)
 {
     buf_auto body = {.max = FILE_LEN_MAX};
 
-    buf_printf(w->out, "  LOCK TABLE %s IN SHARE ROW EXCLUSIVE MODE;\n", fact(t, LIVE_ROWS));
+    if (t->table->comparison.contested)
+        buf_printf(w->out, "  LOCK TABLE %s IN SHARE ROW EXCLUSIVE MODE;\n", fact(t, LIVE_ROWS));
     buf_printf(&body,
                "BEGIN IF EXISTS (SELECT FROM %s old JOIN %s live ON %s\n    WHERE %s)\n"
                "    THEN RAISE 'a newer row of %% has taken an old key; see " KEYS_USED_AGAIN "',"
                " %s::regclass; END IF; END",
-               t->table->name, fact(t, LIVE_ROWS), fact(t, SAME_KEY), fact(t, OTHER_CONTENTS),
-               table_live(t->table, TABLE_OID));
+               t->table->name, fact(t, LIVE_ROWS), fact(t, SAME_KEY),
+               t->table->comparison.only_keys ? "true" : fact(t, OTHER_CONTENTS), table_live(t->table, TABLE_OID));
     write_block(w->out, &body);
 }
 
@@ -516,9 +518,10 @@ static void explain_target(const struct target *t, struct buf *notes)
         buf_printf(notes, "%s has no key, so a row that was updated since then comes back as a SECOND row.\n",
                    live_name(t));
     }
-    if (t->table->comparison.restarted) {
+    if (t->table->comparison.contested) {
         buf_printf(notes,
-                   "New rows of %s may get old keys. The transaction locks it, and fails if that has happened.\n",
+                   "New rows of %s may get old keys. The transaction fails if that has happened, and BLOCKS WRITES to "
+                   "that table until it ends.\n",
                    live_name(t));
     }
     if (is_true(t, LIVE_IS_PARTITIONED)) {

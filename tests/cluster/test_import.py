@@ -18,7 +18,7 @@ from lab.host import init_cluster
 from lab.plain_postgres import PlainPostgres, bin_dir, major
 from lab.ports import free_ports
 from lab.postgres_versions import programs_of
-from lab.processes import popen_user, run, wait_for
+from lab.processes import environment, popen_user, run, wait_for
 from lab.sql import query
 from lab.story import with_long_lease
 
@@ -335,7 +335,8 @@ def test_the_check_and_the_import_agree(make_cluster):
         for name, (sql, login, works, text) in SCHEMAS.items():
             add_database(old, name, sql)
             words, before = ("import", uri(old, login, name)), catalogs(node)
-            database(node, *words, "--check", code=int(not works), input="of shop\n")
+            checked = database(node, *words, "--check", code=int(not works), input="of shop\n")
+            assert ("may silently see fewer rows" in checked["text"]) == (name == "forced")
             assert catalogs(node) == before, name
             assert text in database(node, *words, code=int(not works), input="of shop\n")["text"], name
         node.sql("CREATE ROLE judge LOGIN SUPERUSER PASSWORD 'x'")
@@ -345,6 +346,8 @@ def test_the_check_and_the_import_agree(make_cluster):
                                      " WHERE relname = 'people'"),
                           ("postgis", "SELECT st_x(place), srid, current_setting('search_path'),"
                                       " (SELECT name FROM topology) FROM shops, spatial_ref_sys WHERE srid = 990000"),
+                          ("postgis", "SELECT initprivs::text FROM pg_init_privs"
+                                      " WHERE objoid = 'topology'::regnamespace"),
                           ("partman", "TABLE partman.part_config")):
             assert as_role(node, "judge", "x", sql, name) == query(old.dsn(dbname=name), sql), name
         parts_are_left_out(node, old)
@@ -363,6 +366,7 @@ def parts_are_left_out(node, old):
         assert sorted(query(node.dsn(dbname=f"part{number}"), schemas)) == [("Zoe",), ("partman",)]
         assert "left_out_file" not in made and "unrelated" not in made["text"]
     assert "no schema vendr" in refusal(node, uri(old), "--dbname=bad", "--exclude-schema=vendr")
+    assert "no schema vendor" in refusal(node, *sources[3], "--dbname=bad", "--exclude-schema=vendor")
     assert "no database absent" in refusal(node, sources[3][0], "--source-dbname=absent")
 
 
@@ -395,7 +399,22 @@ def test_the_source_is_spared_and_values_keep_their_meaning(make_cluster):
         made = database(node, "import", dump_file(old, "bytes"), "--dbname=bytes")
         assert "TimeZone = " in made["text"] and query(made["uri"], "SELECT name FROM people WHERE id = 2",
                                                        password="of shop", client_encoding="LATIN1") == [("Müller",)]
+        a_directory_names_no_file_outside(node, old)
     a_dump_gets_no_rights(node)
+
+
+def a_directory_names_no_file_outside(node, old):
+    add_database(old, "climbs", "SELECT lo_from_bytea(7, 'x')")
+    temporary = Path(old.directory)
+    (temporary / "decoy").write_text("2\tdecoy\n")
+    for listing, name in (("toc.dat", rb"\x08\0\0\0\d{4}\.dat"), ("blobs*.toc", rb"blob_7\.dat")):
+        for climb in (b"../decoy", *(b"../" * levels + bytes(temporary / "decoy") for levels in (250, 400))):
+            directory = dump_file(old, "climbs", "-Fd", "-Z0")
+            (path,) = directory.glob(listing)
+            length = len(climb).to_bytes(4, "little") if listing == "toc.dat" else b""
+            path.write_bytes(re.sub(name, length + climb, path.read_bytes(), count=1))
+            assert "pg_restore" in refusal(node, directory, env={**environment(), "TMPDIR": str(temporary)})
+    assert not list(temporary.glob("pgquorum-import-*"))
 
 
 def a_dump_gets_no_rights(node):
@@ -480,6 +499,22 @@ def test_interruptions(cluster):
     assert as_role(cluster.switchover(), "shop", "of shop", "SELECT count(*) FROM orders") == [(100,)]
 
 
+def test_a_failed_import_leaves_the_roles_that_another_uses(make_cluster):
+    (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
+    with old_server(node.cluster) as old:
+        add_database(old, "fast", "GRANT SELECT ON people TO readers")
+        add_database(old, "slow", """GRANT SELECT ON people TO readers, legacy;
+            CREATE FUNCTION waits() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+            WHILE EXISTS (SELECT FROM pg_roles WHERE rolname = 'barrier') LOOP PERFORM pg_sleep(0.05); END LOOP;
+            RETURN true; END $$; ALTER TABLE people ADD CHECK (waits())""")
+        with half_loaded(node, node, uri(old, name="slow"), "slow") as process:
+            database(node, "import", uri(old, name="fast"))
+            process.send_signal(signal.SIGINT)
+            assert "Nothing was imported" in outcome(process, 1)
+    assert as_role(node, "web", "of web", "SELECT name FROM people", "fast") == [("Zoe",)]
+    assert not node.sql("SELECT 1 FROM pg_roles WHERE rolname = 'legacy'")
+
+
 def test_roles_that_a_dump_has_changed(make_cluster):
     cluster = with_long_lease(init_cluster(make_cluster, size=2))
     primary, standby = cluster.nodes
@@ -515,3 +550,12 @@ def test_scheduled_jobs_arrive_turned_off(make_cluster):
         ("tidy", "store", "store_admin", False)]
     node.sql("SELECT cron.alter_job(1, schedule := '* * * * *', active := true)")
     wait_for(lambda: not query(node.dsn(dbname="store"), "TABLE public.cache"), "the job", limit=90)
+
+    cluster.cli("edit-config", "--force", "-p", "cron.database_name=home")
+    cluster.cli("restart", node.name, "--force")
+    cluster.settle()
+    query(node.dsn(), "SET allow_in_place_tablespaces = on", "CREATE TABLESPACE spare LOCATION ''")
+    path = file_with(cluster, "CREATE EXTENSION pg_cron; ALTER DATABASE home SET default_tablespace TO 'spare';")
+    database(node, "import", path, "--dbname=home")
+    assert query(node.dsn(dbname="home"), "SELECT reltablespace, current_setting('default_tablespace') FROM pg_class"
+                                          " WHERE oid = 'cron.job'::regclass") == [(0, "spare")]

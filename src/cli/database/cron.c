@@ -58,6 +58,21 @@ static void schedule_job(struct db *db, const json_t *job)
         setup_warn(db->setup, "pg_cron has a job %s already, which was left as it is", member_text(job, "jobname"));
 }
 
+/* pg_cron's database may be the imported one, whose settings the dump has chosen. This session begins with the control
+ * session's value for each of them. */
+static void open_home(struct import *im, struct db *db, const char *home)
+{
+    result_auto *settings =
+        DB_ROWS(&im->control,
+                ("SELECT name, current_setting(name) FROM pg_settings WHERE name = 'synchronous_commit' OR name IN ("
+                 " SELECT split_part(unnest(setconfig), '=', 1) FROM pg_db_role_setting"
+                 " JOIN pg_database d ON d.oid = setdatabase WHERE datname = $1 AND setrole = 0)"
+                 " AND context IN ('user', 'superuser')"),
+                home);
+
+    import_open_again(db, &im->control, home, settings);
+}
+
 void cron_schedule_jobs(struct import *im)
 {
     db_auto db = {.setup = im->setup, .purpose = "add pg_cron's jobs, though the database is complete"};
@@ -66,7 +81,7 @@ void cron_schedule_jobs(struct import *im)
     if (im->cron_jobs == NULL)
         return;
     home = DB_ROWS(&im->control, "SHOW cron.database_name");
-    import_open_session(im, &db, result_text(home, 0, 0));
+    open_home(im, &db, result_text(home, 0, 0));
     extension_create(&db, "pg_cron", "pg_catalog");
     EACH_ITEM(im->cron_jobs, job)
         schedule_job(&db, job);

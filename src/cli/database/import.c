@@ -182,6 +182,7 @@ static const import_step checking[] = {
     load_forced_security,
     stage_close_to_code,
     handover_try,
+    roles_foresee_hidden_rows,
     stage_discard,
     report_check,
     NULL,

@@ -19,7 +19,9 @@
 #include "statement.h"
 
 #define STAGE_PREFIX "pgquorum_import_"
-/* Until the last commit, the roles that an import has created have its stage, $1, as their comment. */
+#define STAGE_PATTERN "'^" STAGE_PREFIX "[0-9a-f]{12}$'"
+/* The roles that an import has created have its stage, $1, as their comment, until its last commit or until another
+ * import uses them. */
 #define NEW_ROLES "FROM pg_roles WHERE shobj_description(oid, 'pg_authid') = $1"
 #define URI_FORM "postgresql://USER@HOST:PORT/DATABASE"
 #define PG_DUMP \
@@ -123,6 +125,8 @@ bool tool_finish(struct import *im, struct tool *tool);
 bool tool_wait(struct import *im, struct tool tool);
 /* The path of a temporary file. Returns `ret`. */
 const char *temporary_path(struct import *im, const char *name, char ret[PG_PATH_LEN]);
+/* Makes a temporary directory out of which no file name in a dump can lead pg_restore. */
+void temporary_make_closed(struct import *im, const char *name);
 /* Writes the rest of `from` to the temporary file `name`. */
 void temporary_store(struct import *im, const char *name, FILE *from);
 void temporary_remove_all(struct import *im);
@@ -208,8 +212,8 @@ void meanings_apply(struct import *im);
 
 /* Opens a superuser's session on the leader, in which a statement may take any time. */
 void import_open_session(struct import *im, struct db *db, const char *database);
-/* Opens a session like `model`, with further options for the server's command line. */
-void import_open_again(struct db *db, const struct db *model, const char *options);
+/* Opens a session like `model` in `database`. `settings` has rows of a name and a value, with which it begins. */
+void import_open_again(struct db *db, const struct db *model, const char *database, const PGresult *settings);
 /* Turns the session's timeouts off, because an import may take hours. */
 void lift_time_limits(struct db *db);
 /* Drops the databases and roles that interrupted imports have left. */
@@ -250,6 +254,8 @@ const char *roles_map_to_loader(void *import, enum name_use use, const char *nam
 const char *roles_map(void *import, enum name_use use, const char *name);
 /* After the handover: names the functions and views that row-level security binds here, but did not at the source. */
 void roles_warn_of_hidden_rows(struct import *im);
+/* For a check: says that there may be such. */
+void roles_foresee_hidden_rows(struct import *im);
 /* Inside the last transaction: the new roles stay, and a new owner gets a password if it needs one. */
 void roles_keep(struct import *im);
 void roles_report(struct import *im);

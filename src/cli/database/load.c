@@ -174,14 +174,18 @@ static void run_statement(struct script *script, const char *sql)
 /* ---- extensions ---- */
 
 /* The loader may add rows to the tables whose contents pg_dump writes, such as PostGIS's spatial_ref_sys. It gets
- * the schemas that a script has made for users, such as tiger_data. */
+ * the extensions' schemas, those that a script has made for users, such as tiger_data, and before PostgreSQL 15 also
+ * public.
+ *
+ * It must not own them earlier. A script's GRANT would store the loader in pg_init_privs for good, and later dumps and
+ * upgrades would name a role that does not exist. */
 static const char extension_grants_sql[] =
     "SELECT format('GRANT %s ON %s TO %I', CASE relkind WHEN 'S' THEN 'UPDATE' ELSE 'SELECT, INSERT' END,"
     "  c.oid::regclass, current_database()) FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig)"
     " UNION ALL SELECT format('GRANT USAGE ON FOREIGN DATA WRAPPER %I TO %I', fdwname, current_database())"
     "  FROM pg_foreign_data_wrapper"
     " UNION ALL SELECT format('ALTER SCHEMA %I OWNER TO %I', nspname, current_database()) FROM pg_namespace n"
-    "  WHERE oid >= 16384 AND nspname !~ '^pg_' AND NOT EXISTS ("
+    "  WHERE (oid >= 16384 OR nspname = 'public' AND nspowner = 10) AND nspname !~ '^pg_' AND NOT EXISTS ("
     "  SELECT FROM pg_depend WHERE classid = n.tableoid AND objid = n.oid AND deptype = 'e')";
 
 /* The extension belongs to the superuser that initdb made (OID 10), as if created with `pgquorum psql`, and not to the
@@ -196,15 +200,15 @@ void extension_create(struct db *db, const char *name, const char *schema)
  * in the database. So this session begins with the default one, and the schemas of the required extensions. */
 static void open_for_extension(struct import *im, struct db *db, const char *name)
 {
-    result_auto *options = DB_ROWS(
+    result_auto *settings = DB_ROWS(
         &im->superuser,
-        ("SELECT '-c search_path=' || regexp_replace(concat_ws(', ', '\"$user\", public',"
-         "  string_agg(DISTINCT extnamespace::regnamespace::text, ', ')), '[\\s\\\\]', '\\\\\\&', 'g')"
+        ("SELECT 'synchronous_commit', 'off' UNION ALL SELECT 'search_path',"
+         "  concat_ws(', ', '\"$user\", public', string_agg(DISTINCT extnamespace::regnamespace::text, ', '))"
          " FROM pg_extension WHERE extnamespace::regnamespace::text NOT IN ('public', 'pg_catalog')"
          " AND extname IN (SELECT unnest(requires) FROM pg_available_extension_versions WHERE name = $1)"),
         name);
 
-    import_open_again(db, &im->superuser, result_text(options, 0, 0));
+    import_open_again(db, &im->superuser, im->stage, settings);
 }
 
 /* An extension's script looks up names in its schema, so it would call a function that the dump had put there. */
@@ -222,7 +226,7 @@ void load_extensions(struct import *im)
         if (!db_failed(im->setup))
             setup_say(im->setup, "    creating the extension %s", name);
         DB_EXECUTE(&im->superuser,
-                   ("SELECT format('CREATE SCHEMA %I AUTHORIZATION %I', $1::text, current_database())"
+                   ("SELECT format('CREATE SCHEMA %I AUTHORIZATION %I', $1::text, pg_get_userbyid(10))"
                     " WHERE to_regnamespace(quote_ident($1)) IS NULL"),
                    schema);
         open_for_extension(im, &db, name);

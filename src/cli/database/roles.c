@@ -210,6 +210,18 @@ static void copy_role(struct import *im, const char *name, json_t *role)
     copy_members(im, name);
 }
 
+/* Another import may have just created the role, and would drop it and its members if it fails. */
+static void keep_from_other_imports(struct import *im, const char *name)
+{
+    DB_EXECUTE(&im->control,
+               ("WITH RECURSIVE used (role) AS (SELECT oid FROM pg_roles WHERE rolname = $1"
+                "  UNION SELECT member FROM pg_auth_members JOIN used ON roleid = role)"
+                " SELECT format('COMMENT ON ROLE %s IS NULL', role::regrole)"
+                " FROM used, shobj_description(role, 'pg_authid') stage"
+                " WHERE stage ~ " STAGE_PATTERN " AND stage <> $2"),
+               name, im->stage);
+}
+
 static json_t *find_or_create(struct import *im, const char *name)
 {
     json_t *role = json_object_get(im->roles, name);
@@ -224,6 +236,7 @@ static json_t *find_or_create(struct import *im, const char *name)
     if (member_flag(role, "powerful") && !member_flag(role, "replaced"))
         return role;
     if (member_flag(role, "replaced") || DB_ANY(db, "SELECT FROM pg_roles WHERE rolname = $1", name)) {
+        keep_from_other_imports(im, name);
         if (im->source.kind == SOURCE_SERVER)
             copy_settings(im, name, false);
         return role;
@@ -325,6 +338,36 @@ void roles_warn_of_hidden_rows(struct import *im)
     }
     if (inherits)
         warn_of_hidden_rows(im, im->heir);
+}
+
+static bool sees_all_rows_at_source(struct import *im, const char *name)
+{
+    return im->source.kind == SOURCE_SERVER &&
+           DB_ANY(&im->source.server,
+                  "SELECT 1 FROM pg_roles r WHERE rolname = $1 AND (rolsuper OR to_json(r)->>'rolbypassrls' = 'true')",
+                  name);
+}
+
+/* In a check the loader owns everything, so this cannot tell whose functions and views they are. */
+void roles_foresee_hidden_rows(struct import *im)
+{
+    result_auto *tables = DB_ROWS(
+        &im->superuser,
+        ("SELECT count(*), min(oid::regclass::text) FROM pg_class WHERE relrowsecurity AND relforcerowsecurity"
+         " AND EXISTS (SELECT FROM pg_proc WHERE proowner = $1::regrole AND prosecdef"
+         "  UNION ALL SELECT FROM pg_class WHERE relowner = $1::regrole AND relkind IN ('v', 'm'))"),
+        im->stage);
+
+    if (result_number(tables, 0, 0) == 0)
+        return;
+    EACH_KEY(im->contents.roles, name) {
+        if (member_flag(im->contents.roles, name) && (is_powerful(im, name) || sees_all_rows_at_source(im, name))) {
+            setup_warn(im->setup, "%s table(s) force row-level security, such as %s. If %s has views or SECURITY "
+                                  "DEFINER functions, they may silently see fewer rows here. The import will name "
+                                  "them; see \"Row-level security\" in the manual's tasks/import.md",
+                       result_text(tables, 0, 0), result_text(tables, 0, 1), name);
+        }
+    }
 }
 
 void roles_keep(struct import *im)

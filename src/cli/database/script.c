@@ -187,7 +187,8 @@ static void read_comment(struct script *script, const char *line)
     if (starts_with(line, VERSION_COMMENT)) {
         script->major = (unsigned)strtoul(line + strlen(VERSION_COMMENT), NULL, 10);
     } else if (starts_with(line, "-- Name: ") || starts_with(line, "-- Data for Name: ")) {
-        script->in_excluded_schema = heading_is_excluded(im->excluded_schemas, strchr(line, ':') + strlen(": "));
+        script->in_excluded_schema =
+            !script->in_other_database && heading_is_excluded(im->excluded_schemas, strchr(line, ':') + strlen(": "));
     } else if (starts_with(line, FIRST_COMMENT)) {
         script->awaits_end = strstr(line, "complete") == NULL;
         script->in_other_database |= script->of_server && !script->awaits_end;

@@ -18,6 +18,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#define COPY_NAME "archive"
+
 enum {
     HEAD_LEN = 512,
     TAR_MAGIC_AT = 257,
@@ -46,9 +48,9 @@ struct tool source_read_file(struct import *im)
     return tool_start(im, (const char *[]){source->decompressor, "-dc", NULL}, NULL, source->fd);
 }
 
-static void announce_copy(struct import *im, const char *name, uint64_t bytes)
+static void announce_copy(struct import *im, uint64_t bytes)
 {
-    (void)temporary_path(im, name, im->source.archive);
+    (void)temporary_path(im, COPY_NAME, im->source.archive);
     if (!disk_has_room(im->directory, bytes))
         db_fail(im->setup, "%s has no room for a copy of the dump. " OTHER_TMPDIR, im->directory);
     if (!db_failed(im->setup))
@@ -59,6 +61,7 @@ static void copy_entry(struct import *im, const char *name)
 {
     int fd = openat(im->source.fd, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     FILE *file = fd >= 0 ? fdopen(fd, "r") : NULL;
+    char copy[PG_PATH_LEN];
     struct stat st;
 
     if (file == NULL && errno != ELOOP)
@@ -66,7 +69,7 @@ static void copy_entry(struct import *im, const char *name)
     else if (file == NULL || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode))
         db_fail(im->setup, "%s in the dump is not a regular file, and pg_dump writes no other", name);
     else
-        temporary_store(im, name, file);
+        temporary_store(im, path_join(copy, COPY_NAME, name), file);
     if (file != NULL)
         fclose(file);
 }
@@ -84,7 +87,8 @@ static void open_directory(struct import *im)
         db_fail(im->setup, "%s has no toc.dat, so it is not a directory of pg_dump", source->archive);
     if (db_failed(im->setup))
         return;
-    announce_copy(im, ".", bytes);
+    announce_copy(im, bytes);
+    temporary_make_closed(im, COPY_NAME);
     while (!db_failed(im->setup)) {
         const char *name = directory_next(directory);
 
@@ -125,9 +129,9 @@ static void open_regular_file(struct import *im, uint64_t bytes)
     if (source->kind == SOURCE_PLAIN || (compression == NULL && account_can(im->setup, "-r", source->archive)))
         return;
     /* pg_restore runs as the agent's user, who often cannot read the operator's files. */
-    announce_copy(im, "archive", bytes);
+    announce_copy(im, bytes);
     tool = source_read_file(im);
-    temporary_store(im, "archive", tool.output);
+    temporary_store(im, COPY_NAME, tool.output);
     tool_finish(im, &tool);
 }
 

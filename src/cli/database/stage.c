@@ -47,7 +47,17 @@ void import_open_session(struct import *im, struct db *db, const char *database)
                " set_config('tcp_keepalives_idle', '10', false), set_config('tcp_keepalives_interval', '10', false)");
 }
 
-void import_open_again(struct db *db, const struct db *model, const char *options)
+static void append_option(struct buf *options, const char *name, const char *value)
+{
+    buf_printf(options, " -c %s=", name);
+    for (const char *at = value; *at != '\0'; at++) {
+        if (strchr(" \t\n\v\f\r\\", *at) != NULL)
+            buf_u8(options, '\\');
+        buf_append(options, at, 1);
+    }
+}
+
+void import_open_again(struct db *db, const struct db *model, const char *database, const PGresult *settings)
 {
     const char *keys[KEYWORDS_MAX + 1] = {0}, *values[KEYWORDS_MAX + 1] = {0};
     buf_auto all = {.max = STATEMENT_MAX};
@@ -56,18 +66,22 @@ void import_open_again(struct db *db, const struct db *model, const char *option
 
     if (db_failed(db->setup) || account_require(db->setup, &scope) != 0)
         return;
-    buf_printf(&all, "%s %s", PQoptions(model->conn), options);
+    buf_printf(&all, "%s", PQoptions(model->conn));
+    for (int i = 0; i < PQntuples(settings); i++)
+        append_option(&all, PQgetvalue(settings, i, 0), PQgetvalue(settings, i, 1));
     login = PQconninfo(model->conn);
     for (size_t i = 0; login != NULL && login[i].keyword != NULL; i++) {
         assert(i < KEYWORDS_MAX);
         keys[i] = login[i].keyword;
         values[i] = same_text(keys[i], "options") ? buf_cstr(&all) : login[i].val;
+        if (same_text(keys[i], "dbname"))
+            values[i] = database;
     }
     db_attach(db, login != NULL ? PQconnectdbParams(keys, values, 0) : NULL);
     PQconninfoFree(login);
     lift_time_limits(db);
     DB_RUN(db, "SET client_encoding = 'SQL_ASCII'");
-    DB_RUN(db, "SET synchronous_commit = off");
+    db_stop_logging(db);
 }
 
 /* ---- removal ---- */
@@ -82,7 +96,7 @@ static bool is_stage_name(const char *name)
 /* A role that the import has created stays if something else uses it by now. */
 static bool drop_stage(struct db *db, const char *stage)
 {
-    result_auto *roles = DB_TRY(db, "SELECT oid::regrole " NEW_ROLES, stage);
+    result_auto *roles = NULL;
 
     assert(is_stage_name(stage));
     PQclear(DB_TRY(db, END_SESSIONS "$1 IN (datname, usename)", stage));
@@ -91,6 +105,7 @@ static bool drop_stage(struct db *db, const char *stage)
                         stage) ||
         !DB_TRY_EXECUTE(db, "SELECT format('DROP DATABASE IF EXISTS %I', $1::text)", stage))
         return false;
+    roles = DB_TRY(db, "SELECT oid::regrole " NEW_ROLES, stage);
     for (int i = 0; i < PQntuples(roles); i++)
         (void)DB_TRY_EXECUTE(db, "SELECT 'DROP ROLE ' || $1", PQgetvalue(roles, i, 0));
     return DB_TRY_EXECUTE(db, "SELECT format('DROP ROLE IF EXISTS %I', $1::text)", stage);
@@ -106,7 +121,7 @@ static void remove_abandoned(struct import *im, const char *stage)
 void stage_remove_abandoned(struct import *im)
 {
     struct db *db = &im->control;
-    result_auto *stages = DB_ROWS(db, "SELECT rolname FROM pg_roles WHERE rolname ~ '^" STAGE_PREFIX "[0-9a-f]{12}$'");
+    result_auto *stages = DB_ROWS(db, "SELECT rolname FROM pg_roles WHERE rolname ~ " STAGE_PATTERN);
 
     for (int i = 0; i < PQntuples(stages); i++) {
         const char *stage = PQgetvalue(stages, i, 0);
@@ -242,9 +257,6 @@ void stage_create(struct import *im)
                im->stage);
     import_open_session(im, &im->superuser, im->stage);
     DB_RUN(&im->superuser, "SET synchronous_commit = off");
-    /* Before PostgreSQL 15, this schema does not belong to the database's owner. */
-    DB_EXECUTE(&im->superuser, "SELECT format('ALTER SCHEMA public OWNER TO %I', current_database())"
-                               " FROM pg_namespace WHERE nspname = 'public' AND nspowner = 10");
     if (im->contents.has_system_collations) /* template0 knows only the locales that initdb has found */
         DB_RUN(&im->superuser, "SELECT pg_import_system_collations('pg_catalog')");
     open_loader(im);

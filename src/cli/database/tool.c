@@ -35,6 +35,8 @@ enum {
     POLL_MS = 500,
     ERRORS_LEN = 2000,
     ARGUMENTS_MAX = 1000,
+    TOOL_PATH_MAX = 1024, /* PostgreSQL's MAXPGPATH */
+    CLOSED_DEPTH = TOOL_PATH_MAX / (sizeof("../") - 1),
 };
 
 /* ---- programs ---- */
@@ -199,6 +201,25 @@ static int lock_directory(const char *path)
     return -1;
 }
 
+/* The directory that lies `depth` levels below `top`; see temporary_make_closed. */
+static const char *nested_path(const char *top, unsigned depth, char ret[PATH_MAX])
+{
+    snprintf(ret, PATH_MAX, "%s", top);
+    for (unsigned i = 0; i < depth; i++)
+        text_append(ret, PATH_MAX, "/d");
+    return ret;
+}
+
+/* It begins at the bottom, because directory_unlink refuses so deep a tree. */
+static bool remove_directory(const char *top)
+{
+    char path[PATH_MAX];
+
+    for (unsigned depth = CLOSED_DEPTH; depth > 0; depth--)
+        (void)directory_unlink(&(struct job){0}, nested_path(top, depth, path));
+    return directory_unlink(&(struct job){0}, top) == 0;
+}
+
 /* Removes the copies of the data that killed imports have left. An empty directory stays, because a running import may
  * be about to lock it. */
 static void remove_abandoned(const char *parent)
@@ -211,7 +232,7 @@ static void remove_abandoned(const char *parent)
         fd_auto lock = made_by_us && directory_empty(path_join(path, parent, name)) == 0 ? lock_directory(path) : -1;
 
         if (lock >= 0)
-            (void)directory_unlink(&(struct job){0}, path);
+            (void)remove_directory(path);
     }
 }
 
@@ -233,6 +254,24 @@ const char *temporary_path(struct import *im, const char *name, char ret[PG_PATH
         }
     }
     return path_join(ret, im->directory, name);
+}
+
+/* A directory dump names its own files, in lists whose format and compression depend on the version, and pg_restore
+ * follows a "../" in them. But it opens no path above TOOL_PATH_MAX. So `name` is a link to a directory that lies
+ * deeper than such a path can climb. */
+void temporary_make_closed(struct import *im, const char *name)
+{
+    char link[PG_PATH_LEN], path[PATH_MAX];
+    account_auto scope = {0};
+    bool made = true;
+
+    (void)temporary_path(im, name, link);
+    if (db_failed(im->setup) || account_require(im->setup, &scope) != 0)
+        return;
+    for (unsigned depth = 1; made && depth <= CLOSED_DEPTH; depth++)
+        made = mkdir(nested_path(im->directory, depth, path), 0700) == 0;
+    if (!made || symlink(nested_path(".", CLOSED_DEPTH, path), link) != 0)
+        db_fail(im->setup, "cannot write to %s: %s. " OTHER_TMPDIR, im->directory, strerror(errno));
 }
 
 void temporary_store(struct import *im, const char *name, FILE *from)
@@ -262,7 +301,7 @@ void temporary_remove_all(struct import *im)
 
     if (im->directory[0] == '\0')
         return;
-    if (!account_enter(im->setup, &scope) || directory_unlink(&(struct job){0}, im->directory) != 0)
+    if (!account_enter(im->setup, &scope) || !remove_directory(im->directory))
         setup_warn(im->setup, "cannot remove %s, which may hold a copy of the data", im->directory);
     close(im->directory_lock);
 }
@@ -282,6 +321,13 @@ uint64_t directory_size(int fd)
 
 /* ---- progress ---- */
 
+static uint64_t dumped_bytes(const struct import *im)
+{
+    fd_auto directory = open(im->source.archive, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+    return directory_size(directory >= 0 ? directory : im->directory_lock);
+}
+
 void import_progress(struct import *im)
 {
     result_auto *size = NULL;
@@ -295,6 +341,6 @@ void import_progress(struct import *im)
     if (im->created_any)
         setup_say(im->setup, "    %s MB are loaded", result_text(size, 0, 0));
     else if (im->directory[0] != '\0')
-        setup_say(im->setup, "    the dump has %llu MB", (unsigned long long)directory_size(im->directory_lock) >> 20);
+        setup_say(im->setup, "    the dump has %llu MB", (unsigned long long)dumped_bytes(im) >> 20);
     im->progress_ms = monotonic_ms();
 }

@@ -153,8 +153,8 @@ def test_it_archives_nothing(make_cluster):
     cluster = backed_up_cluster(make_cluster, size=2, witness=True)
     primary, stray = cluster.primary(), cluster.standbys()[0]
     write_without_the_signal_file(stray, primary)
-    assert_restorable(make_cluster, cluster, cluster.repository, ledger=rows)
     assert "pgquorum has not promoted this server" in Path(stray.directory, "by-hand.log").read_text()
+    assert_restorable(make_cluster, cluster, cluster.repository, ledger=rows)
 
     stray.start()
     seen_everywhere(primary, "rejoin_refused", "wrong", stray)

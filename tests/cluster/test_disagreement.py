@@ -1,6 +1,7 @@
 """A database that was copied file by file survives a standby's crash (S145). If one member has more than two that
 agree, nobody is blamed (S146), and `reinit` keeps the files that differ (S147)."""
 
+import contextlib
 import os
 import shutil
 from pathlib import Path
@@ -13,7 +14,7 @@ from lab.features.damaged_pages import (PAGE, codes, compare_files, file_of, fil
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import old_cluster
 from lab.host import init_cluster
-from lab.processes import wait_for
+from lab.processes import Timeout, wait_for
 from lab.sql import query
 
 ROWS = 5000
@@ -58,7 +59,9 @@ def crash(cluster, standby):
 
 def wait_restartpoint(primary, standby):
     redo = primary.value(REDO)
-    wait_for(lambda: standby.value(REDO) == redo, f"a restartpoint of {standby}")
+    with contextlib.suppress(Timeout):  # a mutant must fail an assertion
+        wait_for(lambda: standby.value(REDO) == redo, f"a restartpoint of {standby}")
+    assert standby.value(REDO) == redo
 
 
 def kept(node):

@@ -10,8 +10,8 @@
 /* Precedes a standby's archive_command (S151). PostgreSQL runs the command in the data directory. */
 #define STANDBY_GUARD "test -e standby.signal || { echo pgquorum has not promoted this server >&2; exit 1; }; "
 
-/* The command without STANDBY_GUARD. The agent archives a former primary's files in any role, and a change of role is no
- * change of the command. */
+/* The command without STANDBY_GUARD. The agent archives a former primary's files in any role, and a change of role is
+ * no change of the command. */
 const char *archive_command_unguarded(const char *setting);
 
 /* As PostgreSQL does it: %p path, relative to the data directory, %f name, %r restart segment, %% percent sign. */

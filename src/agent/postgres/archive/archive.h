@@ -39,8 +39,9 @@ bool archive_can_fetch(const struct pg *pg);
 /* Runs that command, without the filter. `path` is relative to the data directory. */
 int archive_fetch_start(struct pg *pg, const char *name, const char *path, child_cb cb, struct child **ret,
                         char *errmsg);
-/* Changes the archive_command of `backup setup` in a standby's parameters so that it fails once the server is no standby.
- * Started or promoted by hand, it would archive its own WAL under the primary's names (S151). False without memory. */
+/* Changes the archive_command of `backup setup` in a standby's parameters so that it fails once the server is no
+ * standby. Started or promoted by hand, it would archive its own WAL under the primary's names (S151). False without
+ * memory. */
 bool archive_add_standby_guard(json_t *parameters);
 void archive_set_command(struct pg *pg, const char *setting);
 void archive_set_mode(struct pg *pg, const char *mode);

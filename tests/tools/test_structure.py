@@ -93,7 +93,7 @@ def test_other_processes_do_not_use_the_postgres_port():
 def test_one_function_deletes_data():
     """Any other file may remove only these directories, which its own process or job has made for its working files."""
     scratch = {
-        "cli/database/tool.c": {"path", "im->directory"},  # an import's dump
+        "cli/database/tool.c": {"nested_path(top, depth, path)", "top"},  # an import's dump
         "cli/setup/from_backup.c": {"r->home"},
         "jobs/backup/copy.c": {"path"},  # copy_remove_scratch() itself
         "jobs/backup/copy_archive.c": {"a->scratch", 'path_join(a->scratch, c->home, "plan")'},

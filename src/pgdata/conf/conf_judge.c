@@ -151,9 +151,7 @@ static enum program_result try_values(struct round *round, const json_t *values)
 
 static bool is_changed(const struct round *round, const char *name)
 {
-    const char *value = own_text(round->values, name), *previous = own_text(round->previous, name);
-
-    return value == NULL || previous == NULL ? value != previous : strcmp(value, previous) != 0;
+    return !same_text(own_text(round->values, name), own_text(round->previous, name));
 }
 
 /* Records that the parameter keeps its previous value. If that is the refused value, the parameter is left out. */

@@ -44,8 +44,8 @@ MANUAL = "docs/ *.md"
 # Needs
 VERSIONS = "pg12 pg13 pg15 pg17 pg18 pg19"
 UPGRADE = "pg15 pg17 pg18"  # the scenario goes to 18 from the version of Debian 12 or 13
-NODES = ("models released 0.4.0 0.3.0 0.2.0 oldest minio node-postgres drivers haproxy13 --browser --drivers "
-         f"--extensions {VERSIONS}")
+NODES = ("models released 0.4.0 0.3.0 0.2.0 oldest minio node-postgres drivers haproxy13 pgbackrest13 "
+         f"--browser --drivers --extensions {VERSIONS}")
 HOSTS = "program --packages minio"
 
 # The files of tests/cluster by feature. Each is in the first group that names it, and the last group has the rest.

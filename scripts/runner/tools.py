@@ -38,6 +38,7 @@ TOOLS = {
     "node-postgres": Tool("", "PGQUORUM_TEST_NODE_MODULES", "{cache}/node-postgres"),
     "drivers": Tool("", "PGQUORUM_TEST_DRIVERS", "{cache}/drivers"),
     "haproxy13": Tool("", "PGQUORUM_TEST_HAPROXY13", "{cache}/haproxy13/haproxy"),
+    "pgbackrest13": Tool("", "PGQUORUM_TEST_PGBACKREST13", "{cache}/pgbackrest13/pgbackrest"),
     "kubernetes": Tool(
         "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 kubernetes-helm coredns etcd",
         "PATH",

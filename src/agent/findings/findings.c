@@ -114,6 +114,7 @@ void finding_import(struct judgement *j, const json_t *finding, unsigned known_n
     COPY(f->what, member_text(finding, "what"));
     COPY(f->advice, member_text(finding, "advice"));
     COPY(f->runbook, member_text(finding, "runbook"));
+    COPY(f->quote, member_text(finding, "quote"));
 }
 
 json_t *finding_json(const struct finding *f)
@@ -121,6 +122,14 @@ json_t *finding_json(const struct finding *f)
     return json_pack("{s:s, s:s, s:s?, s:s, s:s, s:s}", "code", f->code, "level", finding_level_name(f->level),
                      "member", f->member[0] != 0 ? f->member : NULL, "what", f->what, "advice", f->advice, "runbook",
                      f->runbook);
+}
+
+json_t *finding_json_quoted(const struct finding *f)
+{
+    json_t *finding = finding_json(f);
+
+    json_add_text(finding, "quote", f->quote);
+    return finding;
 }
 
 void judgement_pass(struct judgement *j, const char *member, const char *format, ...)

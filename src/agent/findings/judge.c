@@ -139,7 +139,7 @@ char *judge_own_text(const struct judgement *j)
     size_t len = 0;
 
     for (unsigned i = 0; i < j->nr && published != NULL; i++) {
-        json_auto_t *finding = j->list[i].own ? finding_json(&j->list[i]) : NULL;
+        json_auto_t *finding = j->list[i].own ? finding_json_quoted(&j->list[i]) : NULL;
 
         if (finding == NULL)
             continue;

@@ -66,6 +66,9 @@ static bool write_route(struct bundle *b, const char *name, const char *base, co
     }
     answered = call.err == 0;
     answer = json_loads(buf_cstr(&call.answer), 0, NULL);
+    EACH_ITEM(json_object_get(answer, "findings"), finding) {
+        json_object_del(finding, "quote");
+    }
     text = json_dumps(answer, JSON_INDENT(1));
     if (!answered || (logs && call.status != 200)) {
         const char *why = !answered ? call.errmsg : answer != NULL ? "its agent is too old"

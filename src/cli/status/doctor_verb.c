@@ -130,6 +130,8 @@ static void print_pretty(const struct cli *cli, const struct judgement *j)
 {
     EACH_OF(j->list, j->nr, f) {
         print_line(cli, finding_level_name(f->level), colours[f->level], f->what);
+        if (f->quote[0] != '\0' && cli_text(cli, "bundle") == NULL)
+            cli_say(cli, "       %s", f->quote);
         cli_say(cli, "       -> %s\n          %s: %s", f->advice, f->code, f->runbook);
     }
     for (size_t i = 0; i < json_array_size(j->passed); i++)

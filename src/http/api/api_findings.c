@@ -68,7 +68,7 @@ void api_findings(struct http_request *r)
         json_t *list = json_array();
 
         for (unsigned i = 0; i < j.nr; i++)
-            json_array_append_new(list, finding_json(&j.list[i]));
+            json_array_append_new(list, finding_json_quoted(&j.list[i]));
         document = json_pack("{s:s, s:s, s:s, s:o, s:o}", "verdict", verdict, "summary", summary, "node",
                              r->http->config->name, "findings", list, "passed",
                              j.passed != NULL ? json_incref(j.passed) : json_array());

@@ -133,6 +133,8 @@ static json_t *conceal_value(const char *key, json_t *value, const json_t *param
 
     if (text_listed(public_fields, key))
         return json_incref(value);
+    if (strcmp(key, "quote") == 0) /* a client's text (findings.h) */
+        return json_string(TEXT_CONCEALED);
     if (strcmp(key, "pending_restart_reason") == 0)
         return conceal_pending(value, parameters);
     copy = json_is_object(value) ? json_object() : json_is_array(value) ? json_array()

@@ -37,6 +37,9 @@ struct finding {
     char member[NAME_LEN]; /* "" if it is about the cluster */
     char what[FINDING_TEXT_LEN], advice[FINDING_TEXT_LEN];
     char runbook[REASON_LEN];
+    /* Text that a client has chosen, or that may hold a row's values; "" none. Only callers with a login get it. It
+     * never reaches a notification, the agent's log, the bundle or an older member's answers. */
+    char quote[FINDING_TEXT_LEN];
     /* Set by a rule if this may be an ordinary transition: the level is one lower until it has lasted so long. */
     uint32_t grace_ms;
     bool own; /* from facts that only this node has */
@@ -73,6 +76,7 @@ void judgement_sort(struct judgement *j);
 enum finding_level judgement_level(const struct judgement *j);
 
 const char *finding_level_name(enum finding_level level);
-json_t *finding_json(const struct finding *f);
+json_t *finding_json(const struct finding *f); /* without its quote */
+json_t *finding_json_quoted(const struct finding *f);
 
 #endif

@@ -24,6 +24,7 @@ add_library(jobs STATIC
   common/lock_table.c
   common/pgbackrest.c
   common/query.c
+  common/rate_limit.c
   compare/archived_segment.c
   compare/compare.c
   compare/compare_wal.c

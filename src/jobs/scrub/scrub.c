@@ -6,6 +6,7 @@
 
 #include "jobs/backup/copy_private.h"
 #include "jobs/common/job.h"
+#include "jobs/common/rate_limit.h"
 #include "jobs/compare/compare.h"
 #include "keep_files.h"
 #include "old_data.h"
@@ -43,8 +44,9 @@ struct scrub {
     struct backup_job *job;
     struct controldata control;
     uint8_t *buffer;
-    uint64_t rate, began_ms, total, done; /* bytes */
-    struct suspects bad;                  /* single pages, at most SUSPECTS_MAX */
+    struct rate_limit limit;
+    uint64_t total, done; /* bytes */
+    struct suspects bad;  /* single pages, at most SUSPECTS_MAX */
     bool overflow;
     struct suspects zeroes;
 };
@@ -81,16 +83,10 @@ static bool check_page(struct scrub *s, const struct relation_path *file, uint8_
 
 static void advance(struct scrub *s, uint64_t bytes)
 {
-    uint64_t due_ms, now_ms = monotonic_ms();
-
     s->done += bytes;
     s->total = s->done > s->total ? s->done : s->total;
     job_progress(s->job, "the scrub is at %" PRIu64 " %% of %" PRIu64 " MB", s->done * 100 / s->total, s->total >> 20);
-    due_ms = s->rate != 0 ? s->began_ms + s->done * 1000 / s->rate : 0;
-    if (due_ms > now_ms)
-        poll(NULL, 0, (int)(due_ms - now_ms));
-    else if (due_ms != 0) /* no burst makes up for a slow phase */
-        s->began_ms += now_ms - due_ms;
+    poll(NULL, 0, (int)rate_limit_pause_ms(&s->limit, bytes, monotonic_ms()));
 }
 
 /* The server may drop, truncate or extend the file meanwhile. A read error makes the whole chunk suspect. */
@@ -99,7 +95,7 @@ static bool read_file(void *ctx, const struct relation_path *path, uint64_t byte
     struct scrub *s = ctx;
     const char *file = path->text;
     off_t size = (off_t)bytes;
-    size_t page = s->control.block_size, chunk = s->rate != 0 ? CHUNK / 8 : CHUNK;
+    size_t page = s->control.block_size, chunk = s->limit.rate != 0 ? CHUNK / 8 : CHUNK;
     struct aiocb next = {.aio_fildes = open_uncached(file),
                          .aio_buf = s->buffer,
                          .aio_sigevent.sigev_notify = SIGEV_NONE};
@@ -261,7 +257,7 @@ json_t *job_scrub(struct backup_job *job)
     struct copy c;
     bool clean;
 
-    s = (struct scrub){job, .buffer = aligned_alloc(CHUNK, BUFFER), .rate = member_count(job->arguments, "rate")};
+    s = (struct scrub){job, .buffer = aligned_alloc(CHUNK, BUFFER)};
     (void)setpriority(PRIO_PROCESS, 0, NICE); /* the I/O priority follows it */
     copy_for_job(job, &c);
     if (!copy_control(&c, &s.control))
@@ -271,7 +267,7 @@ json_t *job_scrub(struct backup_job *job)
     (void)madvise(s.buffer, BUFFER, MADV_HUGEPAGE); /* direct I/O then needs far fewer requests */
     if (!relations_walk(job, add_size, &s))
         return NULL;
-    s.began_ms = monotonic_ms();
+    s.limit = (struct rate_limit){member_count(job->arguments, "rate"), (double)monotonic_ms()};
     if (!relations_walk(job, read_file, &s))
         return NULL;
     if (s.bad.nr > 0) {

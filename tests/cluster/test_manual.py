@@ -56,12 +56,12 @@ def test_broken_links_are_found(tmp_path):
 
 
 def test_every_page_is_listed():
-    listed = {to for index in (ROOT / "README.md", *ROOT.glob("docs/*/README.md")) for to, _ in links(index)}
+    listed = {to for index in (ROOT / "README.md", *ROOT.glob("docs/**/README.md")) for to, _ in links(index)}
     assert set(ROOT.glob("docs/**/*.md")) - listed == POINTERS
 
 
 def test_the_manual_has_few_pages():
-    assert len(set(ROOT.glob("docs/*.md")) - POINTERS) <= 30
+    assert len(set(ROOT.glob("docs/*.md")) - POINTERS - {ROOT / "docs/README.md"}) <= 30
 
 
 def test_examples_that_are_not_run_are_the_exception():

@@ -113,7 +113,10 @@ def test_find(make_cluster):
         app.sql(f"create table {name} (n int primary key, note text); {FILL.format(name)}")
     app.sql(f"{PARTITIONED}; {FILL.format('parts')}; create schema side; create table side.t (n int)")
     app.sql("alter table kept alter note set storage external; update kept set note = repeat('x', 99999) where n = 30")
-    app.sql(f"create table packed (n int); {FILL.format('packed')}")  # no update of pg_class will show its name
+    methods = primary.value("select enumvals from pg_settings where name = 'wal_compression'") or ["on", "off"]
+    methods = [method for method in methods if method != "on" or "pglz" not in methods]  # it is shown as pglz
+    for name in (f"packed_{method}" for method in methods):  # no update of pg_class will show these names
+        app.sql(f"create table {name} (n int); {FILL.format(name)}")
     primary.sql("checkpoint")
 
     with step("each kind of change is named and counted, and harmless ones are left out"):
@@ -151,15 +154,20 @@ def test_find(make_cluster):
         (found,) = find(cluster, later)
         assert "the 30 rows" in table(cluster, found["Table"], "--to", found["Target"])
 
-    with step("with compressed page images, the OID is known"):
-        configure(cluster, "-p", "wal_compression=on")
-        wait_for(lambda: primary.value("show wal_compression") != "off", "the setting")
-        app.sql("vacuum full pg_class")  # its rows leave the places that earlier images have shown
-        ((oid,),), later = app.sql("select 'packed'::regclass::oid"), now(app)
-        app.sql("drop table packed")
-        found = find(cluster, later)[0]
-        assert changes([found]) == [("drop?", f"OID {oid}", None)]
-        assert "30 rows that public.packed had" in table(cluster, str(oid), "--to", found["Target"])
+    for method in methods:
+        with step(f"with wal_compression={method}, a dropped table has its name, or else its OID"):
+            configure(cluster, "-p", f"wal_compression={method}")
+            wait_for(lambda method=method: primary.value("show wal_compression") == method, "the setting")
+            app.sql("vacuum full pg_class")  # its rows leave the places that earlier images have shown
+            name = f"packed_{method}"
+            ((oid,),), later = app.sql(f"select '{name}'::regclass::oid"), now(app)
+            app.sql(f"drop table {name}")
+            found = find(cluster, later)[0]
+            if method == "zstd":
+                assert changes([found]) == [("drop?", f"OID {oid}", None)]
+                assert f"30 rows that public.{name} had" in table(cluster, str(oid), "--to", found["Target"])
+            else:
+                assert changes([found]) == [("drop", f"public.{name}", None)]
 
     with step("a gap is reported, and the search goes on behind it"):
         app.sql("delete from parts")

@@ -3,6 +3,7 @@
 #include "wal_classes.h"
 
 #include "pgdata/wal/wal_format.h"
+#include "pgdata/wal/wal_image.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/scoped.h"
@@ -142,46 +143,44 @@ static struct class_row remember(struct wal_classes *c, uint32_t database, json_
 /* ---- page images ---- */
 
 /* The data of the tuple that a line pointer names, or NULL. The image lacks `hole_len` bytes before all tuples. */
-static json_t *tuple_in_image(const struct wal_block *block, uint32_t item, size_t hole_len)
+static json_t *tuple_in_image(const struct wal_image *image, uint32_t item, size_t hole_len)
 {
     size_t at = item & 0x7FFF, state = item >> 15 & 3, len = item >> 17, data_at;
     const uint8_t *tuple;
 
-    if (state != ITEM_NORMAL || at < hole_len || at - hole_len + len > block->image_len || len < TUPLE_HEADER_LEN)
+    if (state != ITEM_NORMAL || at < hole_len || at - hole_len + len > image->len || len < TUPLE_HEADER_LEN)
         return NULL;
-    tuple = block->image + (at - hole_len);
+    tuple = image->bytes + (at - hole_len);
     data_at = tuple[TUPLE_HEADER_LEN - 1];
     return data_at <= len ? json_stringn_nocheck((const char *)tuple + data_at, len - data_at) : NULL;
 }
 
 static void read_image(struct wal_classes *c, const struct wal_block *block)
 {
+    struct wal_image image;
     size_t lower, upper;
     struct reader r;
 
-    reader_init(&r, block->image, block->image_len);
+    if (!wal_image_read(block, &image))
+        return;
+    reader_init(&r, image.bytes, image.len);
     (void)reader_bytes(&r, PAGE_LOWER_AT);
     lower = reader_u16(&r);
     upper = reader_u16(&r);
-    if (lower < PAGE_HEADER_LEN || lower > upper || lower > block->image_len)
+    if (lower < PAGE_HEADER_LEN || lower > upper || lower > image.len)
         return;
-    reader_init(&r, block->image + PAGE_HEADER_LEN, lower - PAGE_HEADER_LEN);
+    reader_init(&r, image.bytes + PAGE_HEADER_LEN, lower - PAGE_HEADER_LEN);
     for (uint32_t offset = 1; r.left >= sizeof(uint32_t); offset++) {
-        json_auto_t *tuple = tuple_in_image(block, reader_u32(&r), block->has_hole ? upper - lower : 0);
+        json_auto_t *tuple = tuple_in_image(&image, reader_u32(&r), block->has_hole ? upper - lower : 0);
 
         put(c->by_place, place_key(block, offset), tuple);
     }
 }
 
-static bool has_readable_image(const struct wal_block *block)
-{
-    return block->image_len > 0 && !block->compressed;
-}
-
 void wal_classes_read_images(struct wal_classes *c, const struct wal_parts *parts)
 {
     EACH_OF(parts->blocks, parts->blocks_nr, block) {
-        if (has_readable_image(block) && wal_classes_owns(c, block))
+        if (wal_image_is_readable(block) && wal_classes_owns(c, block))
             read_image(c, block);
     }
 }
@@ -214,7 +213,7 @@ static json_t *tuple_in_record(const struct wal_block *block, uint8_t flags, con
 static struct class_row add_tuple(struct wal_classes *c, const struct wal_block *block, uint16_t offset, uint8_t flags,
                                   const json_t *old)
 {
-    if (!has_readable_image(block)) {
+    if (!wal_image_is_readable(block)) {
         json_auto_t *tuple = tuple_in_record(block, flags, old);
 
         put(c->by_place, place_key(block, offset), tuple);

@@ -8,9 +8,22 @@ enum {
     BLOCK_WILL_INIT = 0x40,
     BLOCK_SAME_RELATION = 0x80,
     IMAGE_HAS_HOLE = 0x01,
-    IMAGE_COMPRESSED_BEFORE_15 = 0x02,
-    IMAGE_COMPRESSED = 0x1C,
+    IMAGE_PGLZ_BEFORE_15 = 0x02,
+    IMAGE_PGLZ = 0x04,
+    IMAGE_LZ4 = 0x08,
+    IMAGE_ZSTD = 0x10,
 };
+
+static enum wal_compression compression_of(uint8_t flags, unsigned major)
+{
+    if (major < 15)
+        return (flags & IMAGE_PGLZ_BEFORE_15) != 0 ? WAL_PGLZ : WAL_UNCOMPRESSED;
+    if ((flags & IMAGE_PGLZ) != 0)
+        return WAL_PGLZ;
+    if ((flags & IMAGE_LZ4) != 0)
+        return WAL_LZ4;
+    return (flags & IMAGE_ZSTD) != 0 ? WAL_ZSTD : WAL_UNCOMPRESSED;
+}
 
 static void read_image_header(struct reader *r, unsigned major, struct wal_block *block)
 {
@@ -20,8 +33,8 @@ static void read_image_header(struct reader *r, unsigned major, struct wal_block
     (void)reader_u16(r); /* where the hole begins */
     flags = reader_u8(r);
     block->has_hole = (flags & IMAGE_HAS_HOLE) != 0;
-    block->compressed = (flags & (major < 15 ? IMAGE_COMPRESSED_BEFORE_15 : IMAGE_COMPRESSED)) != 0;
-    if (block->has_hole && block->compressed)
+    block->compression = compression_of(flags, major);
+    if (block->has_hole && block->compression != WAL_UNCOMPRESSED)
         (void)reader_u16(r); /* its length */
 }
 

@@ -11,12 +11,20 @@ struct relation_id { /* as in WAL records */
     uint32_t tablespace, database, node;
 };
 
+enum wal_compression {
+    WAL_UNCOMPRESSED,
+    WAL_PGLZ,
+    WAL_LZ4,
+    WAL_ZSTD,
+};
+
 struct wal_block {
     uint8_t id;
     struct relation_id relation;
     uint32_t number;
     bool main_fork, will_init;
-    bool has_hole, compressed; /* of the image */
+    bool has_hole; /* in the image */
+    enum wal_compression compression;
     uint16_t image_len, data_len;
     const uint8_t *image, *data; /* only from wal_decode() */
 };

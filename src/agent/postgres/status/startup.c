@@ -56,6 +56,13 @@ static bool promoting(const struct pg *pg)
     return pg->facts.order == PG_ORDER_PROMOTE && pg->op.result.may_open && !pg->op.ended;
 }
 
+/* A restarted standby replays all WAL since its last restartpoint before it opens, which can take minutes. */
+static bool restarts_standby(const struct pg *pg)
+{
+    return pg->facts.order == PG_ORDER_RESTART && pg->facts.run == PG_RUN_STARTING && pg->facts.standby_signal &&
+           !pg->op.ended;
+}
+
 /* ---- readers ---- */
 
 static void terminate_run(struct job *job)
@@ -293,7 +300,7 @@ static void sample_done(struct pg *pg, struct job *job)
         watch->empty_restores = 0;
         watch->worked_ms = pg_now_ms(pg);
         advance_note_recovery(pg);
-        if (promoting(pg))
+        if (promoting(pg) || restarts_standby(pg))
             op_limit(pg, pg_ctl_timeout_ms(pg));
     }
     if (promoting(pg) && sample->runs_command && sample->restore.pid == 0)

@@ -186,6 +186,7 @@ LAYERS = [
     Layer("bench-outage", RELEASE, ALONE, "root models", BENCH, benchmarks("slow-link", "power-cut")),
     Layer("bench-writes", RELEASE, ALONE, "root models", BENCH, benchmarks("writes --minutes 5")),
     Layer("bench-warm", RELEASE, ALONE, "models", BENCH, benchmarks("warm")),
+    Layer("bench-wal-size", RELEASE, ALONE, "root models minio", BENCH, benchmarks("wal-size")),
     Layer("bench-idle", RELEASE, ALONE, "models released-optimised", BENCH, benchmarks("idle --repeat 1")),
     Layer("bench-upgrade", RELEASE, ALONE, "models pg15 pg17", BENCH, benchmarks("upgrade --repeat 1")),
     Layer("bench-network", RELEASE, ALONE, "root models node-postgres --drivers", BENCH, benchmarks(

@@ -121,6 +121,7 @@ add_library(cli STATIC
   setup/existing.c
   setup/files.c
   setup/from_backup.c
+  setup/hardware.c
   setup/host.c
   setup/init.c
   setup/memory.c
@@ -132,6 +133,7 @@ add_library(cli STATIC
   setup/rules.c
   setup/service.c
   setup/setup.c
+  setup/sizing.c
   setup/write.c
   status/doctor_bundle.c
   status/doctor_essentials.c

@@ -162,6 +162,28 @@ static bool has_locale(const struct check *c, const char *name, char ret[REASON_
     return false;
 }
 
+/* ---- compression ---- */
+
+bool needs_try_compression(const struct needs_host *host, const char *method, struct buf *output)
+{
+    char option[REASON_LEN];
+    const char *const argv[] = {host->program, "-C", "port", "-D", "/", "--config-file=/dev/null", option, NULL};
+
+    snprintf(option, sizeof(option), "--wal_compression=%s", method);
+    return host->run(host->ctx, argv, output);
+}
+
+/* A server that was built without the method cannot replay the primary's WAL. */
+static bool has_compression(const struct check *c, const char *name, char ret[REASON_LEN])
+{
+    buf_auto output = {0};
+
+    if (needs_try_compression(c->host, name, &output) || strstr(buf_cstr(&output), "wal_compression") == NULL)
+        return true;
+    snprintf(ret, REASON_LEN, "wal_compression needs a build of PostgreSQL with %.100s", name);
+    return false;
+}
+
 /* ---- all of them ---- */
 
 static const struct kind {
@@ -172,6 +194,7 @@ static const struct kind {
     {"preloaded", has_library},
     {"libraries", has_library},
     {"extensions", has_extension},
+    {"compressions", has_compression},
 };
 
 bool needs_is_kind(const char *key)

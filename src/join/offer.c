@@ -1,4 +1,5 @@
 /* Builds the "offer": the settings and secrets that a member sends to a joining host whose token was accepted. */
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/config/cluster_description.h"
 #include "pgquorum/join/authority.h"
@@ -52,12 +53,16 @@ json_t *join_offer_programs(const json_t *offer)
 
 void join_offer_needs(const json_t *offer, const json_t *dynamic, json_t *facts)
 {
+    static const char *const sizes[] = {"shared_buffers", "max_wal_size"};
     const json_t *config = json_object_get(offer, "config");
     const json_t *own = json_object_get(json_object_get(config, "postgresql"), "parameters");
-    const json_t *size = json_given(own, "shared_buffers");
 
-    size = size != NULL ? size : json_given(json_object_get(dynamic, "parameters"), "shared_buffers");
-    json_add(facts, "shared_buffers", json_deep_copy(size));
+    EACH_OF(sizes, LENGTH_OF(sizes), name) {
+        const json_t *size = json_given(own, *name);
+
+        size = size != NULL ? size : json_given(json_object_get(dynamic, "parameters"), *name);
+        json_add(facts, *name, json_deep_copy(size));
+    }
     json_add(facts, "pgbouncer", json_copy(json_object_get(json_object_get(config, "pgbouncer"), "manage_access")));
 }
 

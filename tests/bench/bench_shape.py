@@ -109,9 +109,9 @@ FAULTS = {
 
 
 @contextlib.contextmanager
-def running_cluster(program, options, **more):
+def running_cluster(program, options, options_of_init=(), **more):
     with empty_cluster(program, ShapedCluster) as cluster:
-        yield shaped_cluster(lambda *_, **__: cluster, options=[f"--ttl={options.ttl}"], **more)
+        yield shaped_cluster(lambda *_, **__: cluster, options=[f"--ttl={options.ttl}", *options_of_init], **more)
 
 
 @contextlib.contextmanager

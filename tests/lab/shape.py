@@ -68,7 +68,7 @@ class DistantBucket(s3.Server):
 
 # ---- batch jobs ----
 
-ITEM = "0123456789abcdef" * 30  # just too short for an index to compress it
+ITEM_BYTES = 240  # random, so that wal_compression gains nothing; in hex just too short for an index to compress it
 ROWS_IN_MEGABYTE = 2000
 JOBS = ("index", "update", "copy")  # the last one also removes the dead rows of the second
 
@@ -81,7 +81,8 @@ class Batch:
     """
 
     def __init__(self, dsn, megabytes=JOB_MEGABYTES, rest=0.1):
-        self.rows = "".join(f"{number}\t{ITEM}\n" for number in range(megabytes * ROWS_IN_MEGABYTE)).encode()
+        items = (os.urandom(ITEM_BYTES).hex() for _ in range(megabytes * ROWS_IN_MEGABYTE))
+        self.rows = "".join(f"{number}\t{item}\n" for number, item in enumerate(items)).encode()
         self.session, self.rest = Session(dsn, limit=0), rest
         self.turns, self.job = itertools.cycle(JOBS), None  # the newest
         self.committed, self.error = [], None  # the jobs, and why the last one failed

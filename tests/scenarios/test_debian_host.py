@@ -1,6 +1,7 @@
 """`pgquorum init` as root, with the default paths, on a Debian host whose package has started a server."""
 
 import json
+import os
 import pwd
 import re
 
@@ -40,6 +41,7 @@ def init_stops_it_and_creates_a_cluster(host, etc):
     assert host.psql("show max_slot_wal_keep_size").endswith("GB")
     shown = sh(host.binary, "show-config").stdout
     assert "synchronous_mode: quorum" in shown and "use_pg_rewind: true" in shown
+    assert "max_wal_size: " in shown and 1 <= int(host.psql("show max_parallel_workers")) <= os.cpu_count()
     return result
 
 

@@ -2,8 +2,8 @@
  * check of itself, `join`, and POST /check-needs. Blocking.
  *
  * The needs are an object, as the trials "server" and "databases" give it. Each of its keys "locales", "preloaded",
- * "libraries" and "extensions" has an object whose keys are names. A locale's value says whose it is: "database shop".
- * The keys "libdir", "sharedir", "library_path" and "extension_path" say where the server looks. */
+ * "libraries", "extensions" and "compressions" has an object whose keys are names. A locale's value says whose it is:
+ * "database shop". The keys "libdir", "sharedir", "library_path" and "extension_path" say where the server looks. */
 #ifndef PGQUORUM_NEEDS_H
 #define PGQUORUM_NEEDS_H
 
@@ -20,9 +20,11 @@ struct needs_host {
 
 /* The agent's implementation of needs_host.run. */
 bool needs_run_in_agent(const void *ctx, const char *const *argv, struct buf *output);
+/* Whether the server's program accepts this value of wal_compression. Initializes `output`. */
+bool needs_try_compression(const struct needs_host *host, const char *method, struct buf *output);
 /* Adds a copy of `more`, which may be NULL. */
 void needs_add(json_t *needs, const json_t *more);
-/* Whether this is one of the four keys. */
+/* Whether this is one of the five keys. */
 bool needs_is_kind(const char *key);
 /* A new array with {"kind", "name", "error"} for each need that the host does not meet, in the order above. What cannot
  * be inspected counts as present. */

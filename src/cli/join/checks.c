@@ -5,6 +5,7 @@
 #include "cli/internal.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
+#include "cli/setup/sizing.h"
 #include "os/tcp.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/file_head.h"
@@ -217,6 +218,10 @@ static int check_disks(const struct checks *checks)
 
         rv = check_space(setup, &demands, "tablespace", member_text(tablespace, "path"),
                          member_count(tablespace, "bytes"));
+    }
+    if (rv == 0) {
+        sizing_check_wal(setup, json_object_get(checks->largest, "max_wal_size"),
+                         member_count(checks->largest, "data_bytes"));
     }
     return rv;
 }

@@ -77,11 +77,6 @@ static json_t *follow_walk(struct joiner *joiner, const json_t *member, char err
     }
 }
 
-static bool run_as_account(const void *setup, const char *const *argv, struct buf *output)
-{
-    return setup_run(setup, &(struct setup_command){.argv = argv, .as_account = true}, output);
-}
-
 static json_t *unmet_here(const struct setup *setup, const json_t *answer)
 {
     json_auto_t *needs = json_object();
@@ -92,10 +87,10 @@ static json_t *unmet_here(const struct setup *setup, const json_t *answer)
     needs_add(needs, json_object_get(answer, "server"));
     json_object_del(needs, "libdir");
     snprintf(program, sizeof(program), "%s/pg_config", setup->bin_dir);
-    if (run_as_account(setup, (const char *[]){program, "--pkglibdir", NULL}, &libdir))
+    if (setup_run_as_account(setup, (const char *[]){program, "--pkglibdir", NULL}, &libdir))
         json_add_text(needs, "libdir", buf_cstr(&libdir));
     snprintf(program, sizeof(program), "%s/postgres", setup->bin_dir);
-    return needs_unmet(&(struct needs_host){program, run_as_account, setup}, needs);
+    return needs_unmet(&(struct needs_host){program, setup_run_as_account, setup}, needs);
 }
 
 /* A missing locale or preloaded library is an error, because the server would not start or would refuse clients.

@@ -7,6 +7,7 @@
 #include "cli/internal.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
+#include "cli/setup/sizing.h"
 #include "pgquorum/agent/sync.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -195,7 +196,7 @@ static void keep_consumers(struct adoption *a)
         setup_warn(a->s, "these replication slots are kept, but survive a failover only once you declare them: %s",
                    slots);
     } else if (setting(a, "max_slot_wal_keep_size", NULL) == NULL) {
-        defaults_bound_slots(a->s, section_at(a->dynamic, "parameters"));
+        sizing_bound_slots(a->s, section_at(a->dynamic, "parameters"));
     }
     if (sync_names[0] != '\0' && strcmp(sync_names, SYNC_BLOCK) != 0) {
         json_object_del(section_at(a->description, "config.bootstrap.dcs"), "synchronous_mode");

@@ -3,8 +3,10 @@
 #include "init.h"
 
 #include "cli/internal.h"
+#include "cli/setup/hardware.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
+#include "cli/setup/sizing.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -15,23 +17,16 @@
 
 #include <arpa/inet.h>
 #include <langinfo.h>
-#include <libgen.h>
 #include <limits.h>
-#include <linux/magic.h>
 #include <locale.h>
 #include <openssl/rand.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 
 enum { SECRET_BYTES = 24,
-       SLOT_BOUND_SINCE = 13,
-       SLOT_SHARE = 4, /* of the free space */
-       SLOT_MIN_GB = 1,
-       SLOT_MAX_GB = 100,
        RESERVE_SHARE = 100, /* of the disk */
        RESERVE_MIN_MB = 64,
        RESERVE_MAX_MB = 1024,
@@ -225,24 +220,12 @@ static json_t *new_login(const char *username)
     return json_pack("{s:s, s:o}", "username", username, "password", new_secret());
 }
 
-/* The data directory need not exist yet. */
-static struct statfs data_file_system(const struct setup *s)
-{
-    char path[SETUP_PATH_LEN], *at = path;
-    struct statfs fs = {0};
-
-    snprintf(path, sizeof(path), "%s", s->data_dir);
-    while (statfs(at, &fs) != 0 && strlen(at) > 1)
-        at = dirname(at);
-    return fs;
-}
-
 /* The default of disk_reserve is a share of the disk. A tmpfs gets the minimum, because the reserve costs memory
  * there. */
 static json_t *default_reserve(const struct setup *s)
 {
-    struct statfs fs = data_file_system(s);
-    uint64_t mb = fs.f_type == TMPFS_MAGIC ? 0 : (fs.f_blocks * (uint64_t)fs.f_frsize / RESERVE_SHARE) >> 20;
+    struct hardware_disk disk = hardware_disk(s->data_dir);
+    uint64_t mb = disk.in_memory ? 0 : disk.size_mb / RESERVE_SHARE;
 
     mb = MAX(mb, RESERVE_MIN_MB);
     return json_sprintf("%uMB", (unsigned)MIN(mb, RESERVE_MAX_MB));
@@ -309,21 +292,6 @@ void defaults_add_allowed(const struct setup *s, const char *type, json_t *rules
 {
     for (unsigned i = 0; allowed_network(s, i) != NULL; i++)
         json_array_append_new(rules, json_sprintf("%s all all %s " INIT_METHOD, type, allowed_network(s, i)));
-}
-
-void defaults_bound_slots(struct setup *s, json_t *parameters)
-{
-    struct statfs fs = data_file_system(s);
-    uint64_t gb;
-
-    if (s->major < SLOT_BOUND_SINCE) {
-        setup_warn(s, "PostgreSQL %u cannot limit the WAL that replication slots keep; monitor the disk", s->major);
-        return;
-    }
-    gb = ((uint64_t)fs.f_bavail * (uint64_t)fs.f_frsize / SLOT_SHARE) >> 30;
-    gb = gb < SLOT_MIN_GB ? SLOT_MIN_GB : gb;
-    gb = gb > SLOT_MAX_GB ? SLOT_MAX_GB : gb;
-    json_object_set_new(parameters, "max_slot_wal_keep_size", json_sprintf("%uGB", (unsigned)gb));
 }
 
 /* ---- a new cluster ---- */
@@ -415,7 +383,7 @@ json_t *defaults_new_cluster(struct setup *s, uint64_t memory_mb)
     json_object_set_new(parameters, "log_min_duration_statement", json_string("1s"));
     add_statistics(s, parameters);
     add_keepalives(parameters);
-    defaults_bound_slots(s, parameters);
     memory_size(s, memory_mb, parameters);
+    sizing_add(s, parameters);
     return description;
 }

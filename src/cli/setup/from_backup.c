@@ -9,6 +9,7 @@
 #include "cli/internal.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
+#include "cli/setup/sizing.h"
 #include "jobs/backup/copy.h"
 #include "jobs/common/pgbackrest.h"
 #include "os/fs.h"
@@ -291,6 +292,7 @@ static int describe(struct recovery *r)
         setup_warn(r->s, "the backup has no dynamic configuration, so the cluster gets the defaults");
     config = section_at(r->description, "config.bootstrap.dcs");
     memory_fit(r->s, section_at(config, "postgresql.parameters"));
+    sizing_check_wal(r->s, json_object_get(section_at(config, "postgresql.parameters"), "max_wal_size"), 0);
     json_object_del(config, "pause");
     json_object_del(config, "standby_cluster");
     if (json_object_del(config, "notify") == 0)

@@ -28,7 +28,6 @@ void defaults_add_tls(json_t *description);
 json_t *defaults_own_rules(const char *type, const char *replicator);
 /* Appends a rule of pg_hba.conf for each --allow; `type` is host or hostssl. */
 void defaults_add_allowed(const struct setup *s, const char *type, json_t *rules);
-void defaults_bound_slots(struct setup *s, json_t *parameters);
 /* Everything for a cluster that initdb creates. NULL on failure. */
 json_t *defaults_new_cluster(struct setup *s, uint64_t memory_mb);
 /* A random password; NULL on failure. */

@@ -3,7 +3,9 @@
 #include "private.h"
 
 #include "cli/internal.h"
+#include "cli/setup/hardware.h"
 #include "cli/setup/setup.h"
+#include "cli/setup/sizing.h"
 #include "os/procfs.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
@@ -11,34 +13,7 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/config/dynconf.h"
 
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-
 enum { STEP_MB = 128 }; /* PostgreSQL's default shared_buffers */
-
-static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
-{
-    return value < least ? least : (value > most ? most : value);
-}
-
-/* Lowers `mb` to the limits of the control group at `label` in /proc/self/cgroup, and of those above it. */
-static uint64_t within_group(uint64_t mb, const char *label, const char *root, const char *file)
-{
-    char groups[4096], group[PATH_MAX / 2], path[PATH_MAX], limit[32];
-    const char *at = file_head("/proc/self/cgroup", groups, sizeof(groups)) ? strstr(groups, label) : NULL;
-
-    if (at == NULL)
-        return mb;
-    snprintf(group, sizeof(group), "%.*s/", (int)strcspn(at + strlen(label), "\n"), at + strlen(label));
-    for (char *slash = strrchr(group, '/'); slash != NULL; slash = strrchr(group, '/')) {
-        *slash = '\0';
-        snprintf(path, sizeof(path), "%s%s/%s", root, group, file);
-        if (file_head(path, limit, sizeof(limit)) && strtoull(limit, NULL, 10) != 0) /* or "max" */
-            mb = clamp(strtoull(limit, NULL, 10) >> 20, 0, mb);
-    }
-    return mb;
-}
 
 int memory_available(struct setup *s, uint64_t *ret_mb)
 {
@@ -56,8 +31,7 @@ int memory_available(struct setup *s, uint64_t *ret_mb)
     }
     if (!file_head("/proc/meminfo", text, sizeof(text)) || number_after(text, "MemAvailable:", 10) == 0)
         return setup_fail(s, SETUP_FAILED, "/proc/meminfo does not show the available memory; give it with --memory");
-    *ret_mb = within_group(number_after(text, "MemAvailable:", 10) >> 10, "0::", "/sys/fs/cgroup", "memory.max");
-    *ret_mb = within_group(*ret_mb, ":memory:", "/sys/fs/cgroup/memory", "memory.limit_in_bytes");
+    *ret_mb = hardware_limit_memory("", number_after(text, "MemAvailable:", 10) << 10) >> 20;
     return 0;
 }
 
@@ -104,8 +78,7 @@ void memory_size(struct setup *s, uint64_t mb, json_t *parameters)
 
     setup_say(s, "Sized for %llu MB of memory; change that with --memory, or later with `pgquorum edit-config`:",
               (unsigned long long)mb);
-    EACH_PAIR(chosen, name, size)
-        setup_say(s, "    %s = %s", name, json_string_value(size));
+    sizing_show(s, chosen);
     json_object_update(parameters, chosen);
     json_object_set_new(s->result, "memory", chosen);
 }

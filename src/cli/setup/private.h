@@ -56,7 +56,9 @@ void append_shell_words(struct buf *out, const char *const *words);
 /* Runs a program without a shell, in the C locale. True if it exits with 0. Standard output and error are in *output,
  * which the caller closes in any case. */
 bool setup_run(const struct setup *s, const struct setup_command *program, struct buf *output);
-/* The same; a failure is recorded with the program's output. */
+/* The same as the agent's user, in the form of needs_host.run. */
+bool setup_run_as_account(const void *setup, const char *const *argv, struct buf *output);
+/* As setup_run; a failure is recorded with the program's output. */
 int program_require(struct setup *s, const struct setup_command *program);
 bool program_succeeds(const struct setup *s, const char *const *argv, bool as_account);
 /* program_require for systemctl; the arguments may be NULL. */

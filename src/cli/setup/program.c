@@ -54,6 +54,11 @@ bool setup_run(const struct setup *s, const struct setup_command *command, struc
     return status == 0 && !output->failed;
 }
 
+bool setup_run_as_account(const void *setup, const char *const *argv, struct buf *output)
+{
+    return setup_run(setup, &(struct setup_command){.argv = argv, .as_account = true}, output);
+}
+
 int program_require(struct setup *s, const struct setup_command *program)
 {
     buf_auto output = {0}, command = {.max = OUTPUT_MAX};

@@ -22,6 +22,7 @@ add_library(jobs STATIC
   backup/window_start.c
   common/job.c
   common/lock_table.c
+  common/pace.c
   common/pgbackrest.c
   common/query.c
   common/rate_limit.c

@@ -278,7 +278,7 @@ def test_a_slow_scrub_shows_progress_and_survives_a_failover(cluster):
     configure(cluster, "-s", "scrub_rate=100kB")
     primary, observer = cluster.settle(), standbys(cluster)[0]
     with terminal(observer, "scrub") as command:
-        wait_for(lambda: "the scrub is at 1 % of" in procedures(observer)[-1]["waiting"], "progress")
+        wait_for(lambda: "the scrub is at 1% of" in procedures(observer)[-1]["waiting"], "progress")
         primary.kill_all()
         cluster.wait_primary(other_than=primary)
         configure(cluster, "-s", "scrub_rate=0")

@@ -162,24 +162,6 @@ static void set_environment(const json_t *login)
     free(path);
 }
 
-const char *pace_text(struct pace *p, double percent, double total_bytes)
-{
-    int len = snprintf(p->text, sizeof(p->text), "%d%% of %.0f MB", (int)percent, total_bytes / (1 << 20) + 0.49);
-    double seconds;
-
-    if (p->first_ms == 0) {
-        p->first_ms = monotonic_ms();
-        p->first_percent = percent;
-    }
-    seconds = (double)(monotonic_ms() - p->first_ms) / 1000;
-    if (seconds >= 2 && percent > p->first_percent && percent < 100) { /* an earlier estimate would be noise */
-        seconds *= (100 - percent) / (percent - p->first_percent);
-        snprintf(p->text + len, sizeof(p->text) - (size_t)len, ", about %u %s left",
-                 (unsigned)(seconds < 120 ? seconds : seconds / 60) + 1, seconds < 120 ? "s" : "min");
-    }
-    return p->text;
-}
-
 struct command_run {
     const struct pgbackrest *b;
     struct buf *output;

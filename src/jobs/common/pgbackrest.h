@@ -3,6 +3,7 @@
 #define PGQUORUM_BACKUP_PGBACKREST_H
 
 #include "os/fs.h"
+#include "pace.h"
 #include "pgquorum/config/backup.h"
 
 #define PGBACKREST_PEER "pgbackrest"  /* the common name in every member's certificate */
@@ -12,14 +13,6 @@ enum { PGBACKREST_OTHER_DATABASE = 28, /* status of stanza-create */
        PGBACKREST_LATER_LABEL = 106 }; /* of backup */
 
 #define PGBACKREST_HTTP_ERROR "HTTP request failed with " /* in a message, if an S3 server has answered */
-
-struct pace { /* starts zeroed */
-    uint64_t first_ms;
-    double first_percent;
-    char text[NAME_LEN];
-};
-/* Formats progress, such as "45% of 1200 MB, about 3 min left", by the speed since the first call. */
-const char *pace_text(struct pace *p, double percent, double total_bytes);
 
 struct pgbackrest { /* starts zeroed */
     char config[PG_PATH_LEN], stanza[NAME_LEN];

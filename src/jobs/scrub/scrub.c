@@ -6,6 +6,7 @@
 
 #include "jobs/backup/copy_private.h"
 #include "jobs/common/job.h"
+#include "jobs/common/pace.h"
 #include "jobs/common/rate_limit.h"
 #include "jobs/compare/compare.h"
 #include "keep_files.h"
@@ -45,6 +46,7 @@ struct scrub {
     struct controldata control;
     uint8_t *buffer;
     struct rate_limit limit;
+    struct pace pace;
     uint64_t total, done; /* bytes */
     struct suspects bad;  /* single pages, at most SUSPECTS_MAX */
     bool overflow;
@@ -85,7 +87,8 @@ static void advance(struct scrub *s, uint64_t bytes)
 {
     s->done += bytes;
     s->total = s->done > s->total ? s->done : s->total;
-    job_progress(s->job, "the scrub is at %" PRIu64 " %% of %" PRIu64 " MB", s->done * 100 / s->total, s->total >> 20);
+    job_progress(s->job, "the scrub is at %s",
+                 pace_text(&s->pace, 100 * (double)s->done / (double)s->total, (double)s->total));
     poll(NULL, 0, (int)rate_limit_pause_ms(&s->limit, bytes, monotonic_ms()));
 }
 

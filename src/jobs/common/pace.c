@@ -1,0 +1,34 @@
+#include "pace.h"
+
+#include "os/clock.h"
+#include "pgquorum/base/text.h"
+
+#include <stdio.h>
+
+enum { MINUTE_S = 60,
+       HOUR_S = 3600 };
+
+static void append_time_left(char text[NAME_LEN], double seconds)
+{
+    if (seconds < 2 * MINUTE_S)
+        text_append(text, NAME_LEN, ", about %u s left", (unsigned)seconds + 1);
+    else if (seconds < 3 * HOUR_S)
+        text_append(text, NAME_LEN, ", about %u min left", (unsigned)(seconds / MINUTE_S) + 1);
+    else
+        text_append(text, NAME_LEN, ", about %.0f hours left", seconds / HOUR_S);
+}
+
+const char *pace_text(struct pace *p, double percent, double total_bytes)
+{
+    double seconds;
+
+    snprintf(p->text, sizeof(p->text), "%d%% of %.0f MB", (int)percent, total_bytes / (1 << 20) + 0.49);
+    if (p->first_ms == 0 || percent < p->first_percent) { /* the work may begin again */
+        p->first_ms = monotonic_ms();
+        p->first_percent = percent;
+    }
+    seconds = (double)(monotonic_ms() - p->first_ms) / 1000;
+    if (seconds >= 2 && percent > p->first_percent && percent < 100) /* an earlier estimate would be noise */
+        append_time_left(p->text, seconds * (100 - percent) / (percent - p->first_percent));
+    return p->text;
+}

@@ -1,0 +1,17 @@
+/* Formats the progress of long work, with an estimate of the time left. */
+#ifndef PGQUORUM_JOBS_PACE_H
+#define PGQUORUM_JOBS_PACE_H
+
+#include "pgquorum/base/limits.h"
+
+#include <stdint.h>
+
+struct pace { /* starts zeroed */
+    uint64_t first_ms;
+    double first_percent;
+    char text[NAME_LEN];
+};
+/* Formats progress, such as "45% of 1200 MB, about 3 min left", by the speed since the first call. */
+const char *pace_text(struct pace *p, double percent, double total_bytes);
+
+#endif

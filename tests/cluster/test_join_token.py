@@ -68,6 +68,7 @@ def test_two_hosts_join_at_once_and_show_their_progress(founder):
         results = list(pool.map(lambda host: host.join(text), hosts))
     for result in results:
         assert re.search(r"base backup: \d+%, \d+ of \d+ MB", result["stderr"]), result
+    assert any(re.search(r" MB, about \d+ \w+ left", result["stderr"]) for result in results), results
     wait_for(lambda: voters(founder) == ["n1", "n2", "n3"], "three voters")
     expect_refusal(Host(cluster, "n4"), REFUSED, "used up", text)
 

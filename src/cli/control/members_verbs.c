@@ -1,9 +1,11 @@
 #include "restart_sequence.h"
 
+#include "jobs/common/pace.h"
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 /* reload, reinit, flush: one request per member, one after the other. Exit 1 when one of
  * them was refused. */
@@ -56,14 +58,15 @@ int reload_verb(struct cli *cli)
 
 /* ---- reinit ---- */
 
-/* On a terminal one line that is written over: "n3: 42%". */
-static void reinit_progress(const struct cli *cli, const json_t *member, const json_t *status)
+/* On a terminal one line that is written over: "n3: 42%, about 3 min left". */
+static void reinit_progress(const struct cli *cli, const json_t *member, const json_t *status, struct pace *pace)
 {
     const json_t *percent = json_object_get(json_object_get(status, "pgquorum"), "task_percent");
 
     if (!cli->terminal || !json_is_integer(percent))
         return;
-    fprintf(cli->io.out, "\r%s: %d%%\033[K\r", member_text(member, "name"), (int)json_integer_value(percent));
+    fprintf(cli->io.out, "\r%s: %d%%%s\033[K\r", member_text(member, "name"), (int)json_integer_value(percent),
+            pace_time_left(pace, (double)json_integer_value(percent)));
     fflush(cli->io.out);
 }
 
@@ -73,11 +76,11 @@ enum reinit_outcome { REINIT_RUNS,
 
 /* The order is carried out a moment later: what runs until then is the old copy, known by its start. A member before
  * 0.6.0 does not say that it has dropped the order. */
-static enum reinit_outcome reinit_outcome(const struct cli *cli, const json_t *member)
+static enum reinit_outcome reinit_outcome(const struct cli *cli, const json_t *member, struct pace *pace)
 {
     json_auto_t *status = member_get_json(cli, member, "/patroni");
 
-    reinit_progress(cli, member, status);
+    reinit_progress(cli, member, status, pace);
     if (member_flag(json_object_get(status, "pgquorum"), "reinit_dropped"))
         return REINIT_DROPPED;
     if (member_is(status, "state", "running") && !member_is(status, "postmaster_start_time", member_text(member, "old_start")))
@@ -88,16 +91,17 @@ static enum reinit_outcome reinit_outcome(const struct cli *cli, const json_t *m
 static int reinit_wait(const struct cli *cli, json_t *members)
 {
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
+    struct pace paces[MEMBERS_MAX + 1] = {0};
     int rv = 0;
 
     members_names(members, names, sizeof(names));
     cli_say(cli, "Waiting for reinitialize to complete on: %s", names);
     while (json_array_size(members) > 0) {
         cli_sleep_ms(REINIT_POLL_MS);
-        for (size_t i = json_array_size(members); i-- > 0;) {
+        for (size_t i = MIN(json_array_size(members), MEMBERS_MAX); i-- > 0;) {
             json_t *member = json_array_get(members, i);
             const char *name = member_text(member, "name");
-            enum reinit_outcome outcome = reinit_outcome(cli, member);
+            enum reinit_outcome outcome = reinit_outcome(cli, member, &paces[i]);
 
             if (outcome == REINIT_RUNS)
                 continue;
@@ -106,6 +110,7 @@ static int reinit_wait(const struct cli *cli, json_t *members)
             else
                 rv = cli_error(cli, "%s has dropped the request, and keeps its data. Its log says why.", name);
             json_array_remove(members, i);
+            memmove(&paces[i], &paces[i + 1], (MEMBERS_MAX - i) * sizeof(*paces));
         }
     }
     return rv;

@@ -5,12 +5,14 @@
 #include "cli/control/certificate_files.h"
 #include "cli/internal.h"
 #include "cli/setup/setup.h"
+#include "jobs/common/pace.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/join/authority.h"
 #include "pgquorum/raft/votes.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -91,15 +93,25 @@ static bool awaits_synchronous_set(const struct setup *setup, const struct stand
     return mode != NULL && value_parse_bool(mode, &on) && on && standing->synchronous == 0;
 }
 
-static void describe_progress(const json_t *own, char progress[CLI_TEXT_LEN])
+struct copying { /* starts zeroed */
+    struct pace pace;
+    uint64_t mb;
+    const char *left;
+};
+
+/* A new message counts as progress, so the time left changes only with the megabytes. */
+static void describe_progress(const json_t *own, struct copying *copying, char progress[CLI_TEXT_LEN])
 {
     const json_t *percent = json_object_get(own, "task_percent");
     const char *reason = member_text(own, "reason");
+    uint64_t mb = member_count(own, "task_bytes") >> 20, total_mb = member_count(own, "task_total_bytes") >> 20;
 
     if (json_is_integer(percent)) {
-        snprintf(progress, CLI_TEXT_LEN, "base backup: %d%%, %lld of %lld MB", (int)json_integer_value(percent),
-                 json_integer_value(json_object_get(own, "task_bytes")) >> 20,
-                 json_integer_value(json_object_get(own, "task_total_bytes")) >> 20);
+        if (copying->left == NULL || mb != copying->mb)
+            copying->left = pace_time_left(&copying->pace, total_mb != 0 ? 100 * (double)mb / (double)total_mb : 0);
+        copying->mb = mb;
+        snprintf(progress, CLI_TEXT_LEN, "base backup: %d%%, %" PRIu64 " of %" PRIu64 " MB%s",
+                 (int)json_integer_value(percent), mb, total_mb, copying->left);
     } else if (reason[0] != 0) {
         snprintf(progress, CLI_TEXT_LEN, "%s", reason);
     }
@@ -141,13 +153,12 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
     const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft);
     int rv = SETUP_WAITING;
 
-    (void)ctx;
     if (json_is_true(json_object_get(raft, "admission_refused")) || strstr(refused, TEXT_REFUSED_BY) != NULL)
         snprintf(progress, CLI_TEXT_LEN, "%s", refused);
     else if (waiting[0] != 0 || !json_is_true(json_object_get(cluster, "quorum")) || state == NULL)
         snprintf(progress, CLI_TEXT_LEN, "contacting the members");
     else if (!is_ready(standing.own))
-        describe_progress(standing.own, progress);
+        describe_progress(standing.own, ctx, progress);
     else if (!is_settled(setup, &standing, cluster))
         snprintf(progress, CLI_TEXT_LEN, "%s", member_text(cluster, "membership"));
     else if (awaits_synchronous_set(setup, &standing, json_object_get(state, "config")))
@@ -165,5 +176,5 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
 
 int join_follow(struct setup *setup)
 {
-    return setup_wait(setup, look, NULL);
+    return setup_wait(setup, look, &(struct copying){0});
 }

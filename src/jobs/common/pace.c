@@ -8,27 +8,30 @@
 enum { MINUTE_S = 60,
        HOUR_S = 3600 };
 
-static void append_time_left(char text[NAME_LEN], double seconds)
-{
-    if (seconds < 2 * MINUTE_S)
-        text_append(text, NAME_LEN, ", about %u s left", (unsigned)seconds + 1);
-    else if (seconds < 3 * HOUR_S)
-        text_append(text, NAME_LEN, ", about %u min left", (unsigned)(seconds / MINUTE_S) + 1);
-    else
-        text_append(text, NAME_LEN, ", about %.0f hours left", seconds / HOUR_S);
-}
-
-const char *pace_text(struct pace *p, double percent, double total_bytes)
+const char *pace_time_left(struct pace *p, double percent)
 {
     double seconds;
 
-    snprintf(p->text, sizeof(p->text), "%d%% of %.0f MB", (int)percent, total_bytes / (1 << 20) + 0.49);
     if (p->first_ms == 0 || percent < p->first_percent) { /* the work may begin again */
         p->first_ms = monotonic_ms();
         p->first_percent = percent;
     }
     seconds = (double)(monotonic_ms() - p->first_ms) / 1000;
-    if (seconds >= 2 && percent > p->first_percent && percent < 100) /* an earlier estimate would be noise */
-        append_time_left(p->text, seconds * (100 - percent) / (percent - p->first_percent));
+    if (seconds < 2 || percent <= p->first_percent || percent >= 100) /* an earlier estimate would be noise */
+        return "";
+    seconds *= (100 - percent) / (percent - p->first_percent);
+    if (seconds < 2 * MINUTE_S)
+        snprintf(p->left, sizeof(p->left), ", about %u s left", (unsigned)seconds + 1);
+    else if (seconds < 3 * HOUR_S)
+        snprintf(p->left, sizeof(p->left), ", about %u min left", (unsigned)(seconds / MINUTE_S) + 1);
+    else
+        snprintf(p->left, sizeof(p->left), ", about %.0f hours left", seconds / HOUR_S);
+    return p->left;
+}
+
+const char *pace_text(struct pace *p, double percent, double total_bytes)
+{
+    snprintf(p->text, sizeof(p->text), "%d%% of %.0f MB", (int)percent, total_bytes / (1 << 20) + 0.49);
+    text_append(p->text, sizeof(p->text), "%s", pace_time_left(p, percent));
     return p->text;
 }

@@ -9,9 +9,11 @@
 struct pace { /* starts zeroed */
     uint64_t first_ms;
     double first_percent;
-    char text[NAME_LEN];
+    char text[NAME_LEN], left[NAME_LEN];
 };
 /* Formats progress, such as "45% of 1200 MB, about 3 min left", by the speed since the first call. */
 const char *pace_text(struct pace *p, double percent, double total_bytes);
+/* Only the end of that, from the comma; "" while there is no estimate. */
+const char *pace_time_left(struct pace *p, double percent);
 
 #endif

@@ -59,7 +59,7 @@ for feature, patterns in {
     "batch_jobs promoted_outside orderly_stop *_ttl watchdog storage*",
     "replication": "*slot* consumers_* archive* *timeline* history_files damage* rejoin replicas auto_reinit salvage "
     "recovery_past_fork standby_cluster legal_settings clone_retries data_directory used_data scrub warm "
-    "foreign_standby missing_pages no_false_difference",
+    "long_work foreign_standby missing_pages no_false_difference",
     "members": "init* join* *bootstrap member* replace recover *cluster* reset container* migration refusals",
     "operation": "*",
 }.items():

@@ -80,6 +80,7 @@ target_sources(core PRIVATE
   procedures/backup_verify.c
   procedures/conflicts.c
   procedures/kinds.c
+  procedures/long_work.c
   procedures/maintenance_window.c
   procedures/procedure.c
   procedures/reboot.c

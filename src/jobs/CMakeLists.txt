@@ -20,6 +20,7 @@ add_library(jobs STATIC
   backup/setup.c
   backup/survivor.c
   backup/window_start.c
+  common/heartbeat.c
   common/job.c
   common/lock_table.c
   common/pace.c
@@ -35,6 +36,7 @@ add_library(jobs STATIC
   runner.c
   scrub/keep_files.c
   scrub/old_data.c
+  scrub/place.c
   scrub/scrub.c
   upgrade/after.c
   upgrade/build.c

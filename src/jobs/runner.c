@@ -96,8 +96,9 @@ int job_main(const char *name)
     read_input(&job);
     session_export(SESSION_SUPERUSER, job.major, NULL);
     job_progress(&job, "starting");
-    /* A procedure's job has arguments. It waits for one that an earlier agent has left. */
-    if ((job.arguments == NULL || job_lock(&job, "job.lock") >= 0) &&
+    /* A procedure's job has arguments. It waits for one that an earlier agent has left. A proof may run beside a
+     * backup, and has a lock of its own. */
+    if ((job.arguments == NULL || kind->run == job_prove || job_lock(&job, "job.lock") >= 0) &&
         (!kind->needs_repository || job_configure(&job)))
         result = kind->run(&job);
     if (result != NULL)

@@ -9,7 +9,8 @@ from pathlib import Path
 from lab.features.backups import archive, backup, backup_json, failed_proof, new_directory, proof_copies
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.features.procedures import application, assert_rows, fail_over
+from lab.features.long_work import SLOW, place_of
+from lab.features.procedures import application, assert_rows, fail_over, terminal
 from lab.processes import environment, preload, wait_for
 from lab.story import step
 
@@ -57,8 +58,15 @@ def test_backup_and_proof(cluster):
             seen_everywhere(primary, "backup_proof_failed", "wrong")
             primary.sql("drop table t")
             cluster.wait_caught_up()
-            cluster.cli("scrub", "--fast")
-            label = backup_json(cluster, "now", "--full")["result"]["label"]
+
+        with step("a scrub gives way to a backup, and goes on from its place"):
+            configure(cluster, "-s", f"scrub_rate={SLOW}")
+            with terminal(primary, "scrub") as command:
+                wait_for(place_of(cluster.nodes[0]).exists, "the scrub's place")
+                configure(cluster, "-s", "scrub_rate=0")  # from its next job on
+                label = backup_json(cluster, "now", "--full")["result"]["label"]
+                said = command.stdout.read()
+            assert "has gone on from there" in said and said.count(" is clean") == 3, said
             wait_listed(cluster, "type", ["full", "incr", "full"])
 
         with step("the proof replays across a failover, up to the newest commit"):

@@ -75,7 +75,6 @@ void sim_scrub_step(struct sim_node *n)
     d->news.wall_us = wall_us(n);
     d->news.failure = "";
     d->news.replacing = agent_facts(n->agent)->order == PG_ORDER_CLONE && self->data_empty;
-    d->news.scrubbing = n->job.due_ms != 0 && !n->job.canceled && same_text(n->job.kind, "scrub");
     d->record = damage_advance(before, &d->news);
     if (d->news.clone != before.clone)
         d->known = d->reported = true;
@@ -130,6 +129,7 @@ void sim_scrub_begin(struct sim_node *n)
     n->damage.found = n->pg.data.pages != SIM_PAGES_CLEAN;
     n->damage.patience_ms = 0;
     n->damage.reported = false;
+    n->damage.reported_us = n->damage.record.reported_us;
 }
 
 static bool awaits_checkpoint(struct sim_node *n)
@@ -153,6 +153,7 @@ json_t *sim_scrub_end(struct sim_node *n)
         return NULL;
     d->scrubs++;
     d->news.scrub = (struct scrub_result){.ended_us = wall_us(n), .pages = bad, .what = "one", .obstacle = ""};
+    d->news.scrub.reported_us = d->reported_us;
     if (bad && (d->kept || n->pg.one_directory))
         d->news.scrub.obstacle = "its data cannot be kept beside a new copy";
     d->kept = d->kept && (bad || d->incomplete);

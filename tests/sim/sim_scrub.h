@@ -27,6 +27,7 @@ struct sim_damage { /* of one node */
     bool found;           /* the running scrub has passed a bad page, ... */
     uint64_t checkpoints; /* ... and waits until there are more than these, ... */
     uint64_t patience_ms; /* ... at most until then; 0: it does not wait yet */
+    uint64_t reported_us; /* of the record, when that scrub began */
     unsigned scrubs, heals;
     json_t *comparison; /* what its scrubs report; borrowed from the test */
     /* What the checks know, apart from the record. */

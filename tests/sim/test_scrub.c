@@ -432,7 +432,7 @@ static void test_only_one_handover(void **state)
 static bool scrubs_standby(struct sim *s)
 {
     (void)s;
-    return standby->damage.news.scrubbing;
+    return standby->job.due_ms != 0 && !standby->job.canceled && strcmp(standby->job.kind, "scrub") == 0;
 }
 
 static void test_damage_ends_only_by_a_later_scrub(void **state)

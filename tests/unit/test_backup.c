@@ -384,7 +384,7 @@ static void expect_due(int hour, int minute, const char *type)
     assert_int_equal(procedure_due(&view, &schedule, &record), type[0] != '\0');
     arguments = json_from_text(record.arguments);
     assert_string_equal(member_text(arguments, "type"), type);
-    assert_int_equal(procedure_yield(&record, &(struct state_procedure){0}), type[0] != '\0');
+    assert_int_equal(member_flag(arguments, "scheduled"), type[0] != '\0');
     json_decref(arguments);
     state_procedure_close(&record);
 }
@@ -604,6 +604,146 @@ static void test_a_gap_starts_one_backup(void **unused)
     expect_due(21, 0, "");
     expect_due(21, 1, "incr");
 }
+
+/* ---- long work ---- */
+
+static const struct state_procedure *begin_long_work(const char *kind, const char *at, const char *arguments)
+{
+    struct state_procedure p = {.member = "n1", .arguments = strdup(arguments)};
+
+    assert_true(asprintf(&p.data, "{\"began_us\": %" PRIu64 "}", view.wall_us) > 0);
+    snprintf(p.kind, sizeof(p.kind), "%s", kind);
+    snprintf(p.step, sizeof(p.step), "%s", at);
+    apply(&p);
+    state_procedure_close(&p);
+    return newest();
+}
+
+static void yield_to(const char *kind)
+{
+    struct state_procedure record;
+
+    assert_true(procedure_yield(&state, kind, &record));
+    apply(&record);
+}
+
+/* Applies what the schedule proposes after this time, if anything. */
+static bool schedule_acts(uint64_t ms)
+{
+    struct state_procedure record = {0};
+    bool due;
+
+    view.now_ms += ms;
+    view.wall_us += ms * 1000;
+    if (state_running_procedure(&state.procedures) != NULL) {
+        due = procedure_suspension_due(&view, &schedule, &record);
+        if (due)
+            apply(&record);
+        return due;
+    }
+    due = procedure_due(&view, &schedule, &record);
+    if (due)
+        apply(&record);
+    state_procedure_close(&record);
+    return due;
+}
+
+static void end_newest(void)
+{
+    struct state_procedure record = *newest();
+
+    record.state = PROCEDURE_SUCCEEDED;
+    apply(&record);
+}
+
+static void test_long_work_gives_way_to_the_backup_for_a_gap(void **unused)
+{
+    static const char *const long_work[][2] = {
+        {PROCEDURE_SCRUB, "read"}, {PROCEDURE_SCRUB, "catch_up"}, {PROCEDURE_BACKUP_VERIFY, "prove"}};
+
+    for (unsigned i = 0; i < 6; i++) {
+        const struct state_procedure *p;
+
+        view.wall_us = (SUNDAY_S + 4 * HOUR_S) * UINT64_C(1000000);
+        p = begin_long_work(long_work[i / 2][0], long_work[i / 2][1], i % 2 ? "{\"scheduled\": true}" : "{}");
+        seen(3, 3);
+        assert_false(schedule_acts(0));
+        seen_with_gap();
+        assert_true(schedule_acts(30000));
+        assert_ptr_equal(procedure_suspended(&state.procedures), p);
+        assert_int_equal(procedure_beside(&view), i / 2 == 2 ? p->id : 0);
+        assert_false(schedule_acts(0) || schedule_acts(60000)); /* the primary's report is from before */
+        seen_with_gap();
+        assert_true(schedule_acts(0));
+        assert_string_equal(newest()->kind, PROCEDURE_BACKUP);
+        end_newest();
+        seen(3, 4);
+        assert_false(schedule_acts(0));
+        assert_true(schedule_acts(5000));
+        assert_ptr_equal(state_running_procedure(&state.procedures), p);
+        assert_string_equal(p->step, long_work[i / 2][1]);
+        teardown(unused);
+        setup(unused);
+    }
+}
+
+static void test_nothing_is_suspended_beside_an_older_release(void **unused)
+{
+    struct state_procedure record;
+
+    (void)unused;
+    begin_long_work(PROCEDURE_SCRUB, "read", "{}");
+    assert_false(procedure_yield(&state, PROCEDURE_ROLLING_RESTART, &record));
+    assert_true(procedure_yield(&state, PROCEDURE_BACKUP, &record));
+    state.members_nr = 1;
+    strcpy(state.members[0].version, "0.5.0");
+    assert_false(procedure_yield(&state, PROCEDURE_BACKUP, &record));
+}
+
+/* The members that it has found clean may have other data by now. */
+static void test_suspended_work_ends_after_any_other_procedure(void **unused)
+{
+    const struct state_procedure *p = begin_long_work(PROCEDURE_BACKUP_VERIFY, "prove", "{}");
+
+    (void)unused;
+    yield_to(PROCEDURE_BACKUP);
+    add(PROCEDURE_RESTORE, PROCEDURE_RUNNING, "{}");
+    assert_int_equal(procedure_beside(&view), 0);
+    end_newest();
+    assert_true(schedule_acts(0) || schedule_acts(5000));
+    assert_int_equal(p->state, PROCEDURE_CANCELED);
+    assert_non_null(strstr(p->log, "another procedure (restore)"));
+
+    p = begin_long_work(PROCEDURE_SCRUB, "read", "{\"scheduled\": true}");
+    yield_to(PROCEDURE_BACKUP);
+    yield_to(PROCEDURE_SCRUB);
+    assert_int_equal(p->state, PROCEDURE_CANCELED);
+}
+
+static void test_the_backup_that_a_long_proof_restores_does_not_expire(void **unused)
+{
+    (void)unused;
+    json_object_set_new(json_object_get(config, "backup"), "keep", json_string("2d"));
+    view.wall_us = SUNDAY_S * UINT64_C(1000000);
+    begin_long_work(PROCEDURE_BACKUP_VERIFY, "prove", "{}");
+    yield_to(PROCEDURE_BACKUP);
+    begin_backup();
+    assert_true(member_flag(step.job.arguments, "expire"));
+    view.wall_us += DAY_S * UINT64_C(1000000);
+    after(0);
+    assert_false(member_flag(step.job.arguments, "expire"));
+}
+
+static void test_a_stalled_backup_says_so(void **unused)
+{
+    (void)unused;
+    begin_backup();
+    report(1, "backup", "\"running\": true, \"progress\": \"at 5%\", \"stalled\": true");
+    assert_string_equal(after(0), "backup");
+    assert_string_equal(step.waiting, "member n1: no progress for over ten minutes (at 5%)");
+}
+
+/* ---- proofs ---- */
 
 static void test_a_proof_belongs_to_one_repository(void **unused)
 {
@@ -839,6 +979,11 @@ int main(int argc, char **argv)
         TEST(test_nothing_expires_during_a_restore),
         TEST(test_nothing_expires_during_an_upgrade),
         TEST(test_a_gap_starts_one_backup),
+        TEST(test_long_work_gives_way_to_the_backup_for_a_gap),
+        TEST(test_nothing_is_suspended_beside_an_older_release),
+        TEST(test_suspended_work_ends_after_any_other_procedure),
+        TEST(test_the_backup_that_a_long_proof_restores_does_not_expire),
+        TEST(test_a_stalled_backup_says_so),
         TEST(test_a_proof_belongs_to_one_repository),
         TEST(test_backups_are_proven_during_an_upgrade),
         TEST(test_a_proof_without_a_standby_has_not_failed),

@@ -129,13 +129,18 @@ static void begin(void)
     assert_int_equal(advance(), DAMAGE_NONE);
 }
 
+/* A scrub ends that began after the report of `reported_us`. */
+static enum damage_state end_scrub(uint64_t pages, uint64_t reported_us)
+{
+    advance();
+    news.scrub = (struct scrub_result){
+        .ended_us = news.wall_us, .reported_us = reported_us, .pages = pages, .what = pages != 0 ? "table t" : ""};
+    return advance();
+}
+
 static enum damage_state scrub(uint64_t pages)
 {
-    news.scrubbing = true;
-    advance();
-    news.scrubbing = false;
-    news.scrub = (struct scrub_result){.ended_us = news.wall_us, .pages = pages, .what = pages != 0 ? "table t" : ""};
-    return advance();
+    return end_scrub(pages, record.reported_us);
 }
 
 static enum damage_state replace(void)
@@ -199,10 +204,9 @@ static void test_a_report_during_a_scrub_needs_another(void **state)
 {
     (void)state;
     begin();
-    news.scrubbing = true;
     news.backup = 1;
     advance();
-    assert_int_equal(scrub(0), DAMAGE_SUSPECTED);
+    assert_int_equal(end_scrub(0, 0), DAMAGE_SUSPECTED);
     assert_int_equal(scrub(0), DAMAGE_NONE);
 }
 

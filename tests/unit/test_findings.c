@@ -112,8 +112,17 @@ static void procedure_that_waits_or_has_failed(void **state)
     expect(t, "procedure_waiting", "n1", FINDING_NOTE, "waits for member n1: it does not stream");
     lasts(t, 61);
     expect(t, "procedure_waiting", "n1", FINDING_RISK, "rolling_restart");
+    t->s[0].job = t->s[1].job = (char[]){"{\"running\": true}"};
+    expect_none(t, "procedure_waiting");
+    t->s[1].job = (char[]){"{\"running\": true, \"stalled\": true}"};
+    lasts(t, 61);
+    expect(t, "procedure_waiting", "n1", FINDING_RISK, "rolling_restart");
+    t->s[0].job = t->s[1].job = NULL;
     p->state = PROCEDURE_FAILED;
     expect_none(t, "procedure_waiting");
+    expect(t, "procedure_failed", "n1", FINDING_NOTE, "rolling_restart has failed");
+    t->state.procedures.list[t->state.procedures.nr++] = /* for which it was suspended */
+        (struct state_procedure){.kind = "backup", .state = PROCEDURE_SUCCEEDED, .changed_us = p->changed_us - 1};
     expect(t, "procedure_failed", "n1", FINDING_NOTE, "rolling_restart has failed");
     t->f.view.wall_us += UINT64_C(86400000000);
     expect_none(t, "procedure_failed");

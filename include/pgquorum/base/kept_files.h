@@ -7,6 +7,7 @@
 #define KEPT_UPGRADED_FILE "pgquorum.upgraded" /* the data comes from `pgquorum upgrade` */
 #define KEPT_MEMBERS_FILE "pgsql_tmp.pgquorum-members"
 #define KEPT_PROVENANCE_FILE "pgsql_tmp.pgquorum-provenance"
+#define KEPT_SCRUB_FILE "pgsql_tmp.pgquorum-scrub" /* where an interrupted scrub goes on */
 #define KEPT_STARTS_FILE "pgsql_tmp.pgquorum-starts"
 /* A hard link to pg_control, made when a restore in place is planned. A restore removes pg_control before it changes
  * anything else, so the data is untouched as long as the two are one file. No backup includes this name. */

@@ -6,6 +6,8 @@
 
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/procedures/procedure.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/state_procedures.h"
 #include "pgquorum/raft/state_transition.h"
@@ -15,15 +17,32 @@
 
 static const uint64_t failure_shown_us = UINT64_C(86400000000);
 
-/* Whether any member runs a job. Waiting for one is no finding: a job reports progress, and has its own deadline. */
-static bool job_runs(const struct judge_input *in)
+/* Whether members run jobs, none of which has stalled. Waiting for those is no finding. */
+static bool jobs_advance(const struct judge_input *in)
 {
+    bool running = false;
+
     EACH_MEMBER(in, m)
     {
-        if (judge_present(m) && procedure_job_runs(m->shown.status))
-            return true;
+        json_auto_t *job = judge_present(m) ? json_from_text(m->shown.status->job) : NULL;
+
+        if (member_flag(job, "stalled"))
+            return false;
+        running = running || member_flag(job, "running");
     }
-    return false;
+    return running;
+}
+
+/* A procedure that was suspended for a backup ends after that newer one. */
+static const struct state_procedure *last_to_run(const struct state_procedures *all, uint64_t wall_us)
+{
+    const struct state_procedure *last = all->list + all->nr - (all->nr > 0), *before = last;
+
+    while (before > all->list && same_text(before->kind, PROCEDURE_BACKUP))
+        before--;
+    if (before->state == PROCEDURE_FAILED && procedure_changed_us(before, wall_us) > last->changed_us)
+        return before;
+    return last;
 }
 
 static const char *lost_keeper(const struct judge_input *in)
@@ -104,11 +123,12 @@ static void judge_upgrade(struct judgement *j, const struct judge_input *in)
 void judge_procedures(struct judgement *j, const struct judge_input *in)
 {
     const struct state_procedures *all = &in->state->procedures;
-    const struct state_procedure *p = state_running_procedure(all), *last = all->list + all->nr - (all->nr > 0);
+    const struct state_procedure *p = state_running_procedure(all);
     const struct state_procedure *replaced = procedure_newest(all, PROCEDURE_SESSION_SWITCHOVER, true);
     uint64_t wall_us = in->forecast->view.wall_us;
+    const struct state_procedure *last = last_to_run(all, wall_us);
 
-    if (p != NULL && in->procedure_wait != NULL && in->procedure_wait[0] != '\0' && !job_runs(in))
+    if (p != NULL && in->procedure_wait != NULL && in->procedure_wait[0] != '\0' && !jobs_advance(in))
         FINDING_ADD(j, procedure_waiting, p->member, p->kind, in->procedure_wait)->grace_ms = GRACE_OPERATION_MS;
     judge_restore(j, in);
     judge_upgrade(j, in);

@@ -35,6 +35,7 @@ enum { POLL_MS = 500,
        SERVER_PAUSE_MS = 2000,
        ROOM_PAUSE_MS = 60000,
        RECHECK_S = 10, /* at the latest, after an error, a gap or a promotion */
+       BACKUP_STALL_MS = 600000,
        JOB_SILENCE_MS = 3600000,
        CHECK_SILENCE_MS = 120000 };
 
@@ -50,8 +51,11 @@ struct jobs {
     struct jobs_config cfg;
     unsigned open_handles;
     uint64_t now_ms, poll_ms;
-    uint64_t idle_version; /* the procedures' version at the last moment when none was running */
-    struct run job, check, server, warm, compare, room;
+    uint64_t idle_version; /* the procedures' version at the last moment when none could take a backup */
+    uint64_t scrubbed_us, reported_us; /* as in struct damage_record */
+    uint64_t restarted_version;        /* of the last scrub that a report of damage has restarted */
+    struct run *job, *beside;          /* of the running procedure, and of a suspended one; they point into `pair` */
+    struct run pair[2], check, server, warm, compare, room;
     struct warm_schedule schedule;
     unsigned standbys; /* how many standbys could warm their caches when the round began */
     struct comparison_schedule comparisons;
@@ -242,6 +246,10 @@ static json_t *host_json(const struct jobs *j, const struct job_request *request
     json_add(host, "timeline", json_integer(s->lock.timeline));
     if (strcmp(request->kind, "check") == 0)
         json_add(host, "abandoned", abandoned_timelines(s));
+    if (strcmp(request->kind, "scrub") == 0) {
+        json_add(host, "scrubbed_us", json_integer((json_int_t)j->scrubbed_us));
+        json_add(host, "reported_us", json_integer((json_int_t)j->reported_us));
+    }
     json_add_text(host, "configured_bin_dir", c->postgresql.bin_dir);
     json_add_true(host, "standby_cluster", agent_dynconf(j->cfg.agent)->standby_cluster != NULL);
     if (secrets_of(request->kind) == ROLE_SECRETS)
@@ -320,9 +328,15 @@ json_t *jobs_take_comparison(struct jobs *j)
     return result;
 }
 
+void jobs_note_damage(struct jobs *j, struct damage_record record)
+{
+    j->scrubbed_us = record.scrubbed_us;
+    j->reported_us = record.reported_us;
+}
+
 static void reported(struct run *r)
 {
-    if (r == &r->jobs->job)
+    if (r == r->jobs->job)
         publish(r->jobs, r->report, agent_publish_job);
     else if (r == &r->jobs->warm && r->child == NULL)
         note_warm(r->jobs);
@@ -349,6 +363,8 @@ static void line_read(void *ctx, bool is_error, const char *line)
     json_t *news = is_error ? NULL : json_loads(line, 0, NULL);
 
     r->heard_ms = r->jobs->now_ms;
+    if (news != NULL)
+        json_object_del(r->report, "stalled");
     if (json_object_update_new(r->report, news) == 0)
         reported(r);
     else
@@ -363,9 +379,10 @@ static void ended(void *ctx, const struct child_result *result)
     r->heard_ms = r->jobs->now_ms;
     json_object_del(r->report, "running");
     json_object_del(r->report, "progress");
+    json_object_del(r->report, "stalled");
     set_error(r, result->err != 0 ? result->errmsg : "the job has ended without a result");
-    if ((r == &r->jobs->job || r == &r->jobs->server || r == &r->jobs->room) && r->input != NULL &&
-        json_given(r->report, "error") != NULL)
+    if ((r == r->jobs->job || r == r->jobs->beside || r == &r->jobs->server || r == &r->jobs->room) &&
+        r->input != NULL && json_given(r->report, "error") != NULL)
         log_warning(r->jobs->cfg.log, "job %s: %s", member_text(r->report, "kind"), member_text(r->report, "error"));
     reported(r);
 }
@@ -416,18 +433,80 @@ static void end_if_silent(struct run *r, uint64_t limit_ms, const char *error)
 
 /* ---- which ones run ---- */
 
+static bool is_of(const struct run *r, uint64_t procedure)
+{
+    return r->input != NULL && procedure != 0 && member_count(r->report, "procedure") == procedure;
+}
+
+static void swap_jobs(struct jobs *j)
+{
+    struct run *job = j->job;
+
+    j->job = j->beside;
+    j->beside = job;
+}
+
+/* The job of a suspended procedure goes on unseen, so that the backup can have a job on this member too. */
+static void keep_beside(struct jobs *j, const struct job_request *wanted)
+{
+    uint64_t suspended = agent_procedure_beside(j->cfg.agent);
+    bool returns = is_of(j->beside, wanted->procedure) && member_is(j->beside->report, "kind", wanted->kind);
+
+    if (!is_of(j->beside, suspended) && !returns)
+        cancel(j->beside);
+    if (is_of(j->job, suspended) && j->job->child != NULL && j->beside->child == NULL) {
+        swap_jobs(j);
+        cancel(j->job);
+        json_replace(&j->job->report, NULL);
+        agent_publish_job(j->cfg.agent, NULL);
+    } else if (returns && j->job->child == NULL) {
+        swap_jobs(j);
+        cancel(j->beside);
+        json_object_set_new(j->job->report, "version", json_integer((json_int_t)wanted->version));
+        reported(j->job);
+    }
+}
+
+/* The job that follows begins again (place.h). Further reports would keep it from ever reaching the damaged page. */
+static void restart_scrub_after_report(struct jobs *j)
+{
+    uint64_t version = member_count(j->job->report, "version");
+
+    if (j->job->child == NULL || j->job->input == NULL || !member_is(j->job->report, "kind", "scrub") ||
+        member_count(j->job->input, "reported_us") == j->reported_us || version == j->restarted_version)
+        return;
+    j->restarted_version = version;
+    cancel(j->job);
+    reported(j->job);
+}
+
+static void note_stalled_backup(struct run *r)
+{
+    if (r->child == NULL || r->jobs->now_ms < r->heard_ms + BACKUP_STALL_MS ||
+        !member_is(r->report, "kind", "backup") || member_flag(r->report, "stalled"))
+        return;
+    log_warning(r->jobs->cfg.log, "job backup: no progress for ten minutes");
+    json_add_true(r->report, "stalled", true);
+    reported(r);
+}
+
 static void run_job(struct jobs *j)
 {
+    static const char silent[] = "the job has made no progress for an hour";
     const struct job_request *wanted = agent_wanted_job(j->cfg.agent);
-    struct run *r = &j->job;
-    bool same = wanted->version != 0 && member_count(r->report, "version") == wanted->version &&
-                strcmp(member_text(r->report, "kind"), wanted->kind) == 0;
+    bool same;
 
-    if (!same && r->child != NULL)
-        cancel(r);
+    keep_beside(j, wanted);
+    restart_scrub_after_report(j);
+    same = wanted->version != 0 && member_count(j->job->report, "version") == wanted->version &&
+           member_is(j->job->report, "kind", wanted->kind);
+    if (!same && j->job->child != NULL)
+        cancel(j->job);
     else if (!same && wanted->version != 0)
-        start(r, wanted, host_json(j, wanted));
-    end_if_silent(r, JOB_SILENCE_MS, "the job has made no progress for an hour");
+        start(j->job, wanted, host_json(j, wanted));
+    note_stalled_backup(j->job);
+    end_if_silent(j->job, JOB_SILENCE_MS, silent);
+    end_if_silent(j->beside, JOB_SILENCE_MS, silent);
 }
 
 /* Keeps a job running, or repeats it after a pause, with the current input. */
@@ -444,6 +523,7 @@ static void repeat(struct run *r, const struct job_request *request, uint64_t pa
 static void run_repository(struct jobs *j)
 {
     const struct state_procedures *procedures = &agent_state(j->cfg.agent)->procedures;
+    const struct state_procedure *running = state_running_procedure(procedures);
     const struct dynconf *dynconf = agent_dynconf(j->cfg.agent);
     struct backup_settings settings;
     bool configured = backup_configured(dynconf->document, &settings);
@@ -452,7 +532,7 @@ static void run_repository(struct jobs *j)
 
     if (dynconf->provisional)
         return;
-    if (state_running_procedure(procedures) == NULL)
+    if (running == NULL || procedure_is_long(running))
         j->idle_version = procedures->version;
     if (holds)
         repeat(&j->server, &(struct job_request){.kind = "serve"}, SERVER_PAUSE_MS);
@@ -595,7 +675,10 @@ struct jobs *jobs_new(const struct jobs_config *cfg)
 
     if (j != NULL) {
         *j = (struct jobs){.cfg = *cfg};
-        j->job.jobs = j->check.jobs = j->server.jobs = j->warm.jobs = j->compare.jobs = j->room.jobs = j;
+        j->job = &j->pair[0];
+        j->beside = &j->pair[1];
+        j->job->jobs = j->beside->jobs = j;
+        j->check.jobs = j->server.jobs = j->warm.jobs = j->compare.jobs = j->room.jobs = j;
     }
     return j;
 }
@@ -612,7 +695,8 @@ void jobs_close(struct jobs *j)
 {
     if (j == NULL)
         return;
-    run_close(&j->job);
+    run_close(j->job);
+    run_close(j->beside);
     run_close(&j->check);
     run_close(&j->server);
     run_close(&j->warm);

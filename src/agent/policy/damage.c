@@ -5,9 +5,9 @@
 #include <assert.h>
 #include <string.h>
 
-static void take_report(struct damage_record *d, const char *what)
+static void take_report(struct damage_record *d, const char *what, uint64_t wall_us)
 {
-    d->reported = true;
+    d->reported_us = wall_us > d->reported_us ? wall_us : d->reported_us + 1;
     if (d->state == DAMAGE_NONE || d->state == DAMAGE_SUSPECTED) {
         d->state = DAMAGE_SUSPECTED;
         d->what = what;
@@ -60,7 +60,7 @@ static void take_scrub(struct damage_record *d, const struct scrub_result *scrub
         d->healed_us = scrub->ended_us;
     /* Damage that was reported during the scrub stays suspected, because the scrub may have read that page before it
      * was damaged. */
-    d->state = d->reported && d->state != DAMAGE_NONE ? DAMAGE_SUSPECTED : DAMAGE_NONE;
+    d->state = d->reported_us != scrub->reported_us && d->state != DAMAGE_NONE ? DAMAGE_SUSPECTED : DAMAGE_NONE;
 }
 
 struct damage_record damage_advance(struct damage_record known, const struct damage_news *news)
@@ -74,17 +74,17 @@ struct damage_record damage_advance(struct damage_record known, const struct dam
         d.scrubbed_us = news->wall_us;
     if (news->failure[0] != '\0' && strcmp(news->failure, d.failure) != 0) {
         d.failure = news->failure;
-        take_report(&d, news->failure);
+        take_report(&d, news->failure, news->wall_us);
     }
     if (news->read_error != NULL)
-        take_report(&d, news->read_error);
+        take_report(&d, news->read_error, news->wall_us);
     if (news->backup != 0 && news->backup != d.backup) {
         d.backup = news->backup;
-        take_report(&d, "a backup found wrong checksums");
+        take_report(&d, "a backup found wrong checksums", news->wall_us);
     }
     if (news->clone != 0 && news->clone != d.clone) {
         d.clone = news->clone;
-        take_report(&d, "a base backup for another member found a wrong checksum");
+        take_report(&d, "a base backup for another member found a wrong checksum", news->wall_us);
     }
     take_comparison(&d, news->files, false);
     if (compared) {
@@ -97,7 +97,6 @@ struct damage_record damage_advance(struct damage_record known, const struct dam
         set_completeness(&d, DATA_UNCOMPARED);
     if (news->replacing && d.state != DAMAGE_NONE)
         d.state = DAMAGE_REPLACED;
-    d.reported = d.reported && news->scrubbing;
     /* Only a clean scrub ends known damage (S73). */
     assert(d.state != DAMAGE_NONE || known.state == DAMAGE_NONE || (scrubbed && news->scrub.pages == 0));
     assert(d.completeness == DATA_INCOMPLETE || known.completeness != DATA_INCOMPLETE || compared || news->replacing);

@@ -175,11 +175,24 @@ bool clocks_trusted(const struct procedure_view *v)
     return !clock_doubted(self) && !clock_doubted(procedure_primary(v));
 }
 
+/* A proof restores the backup that was the newest at its start. That can expire once a later one is older than `keep`.
+ * Expiry follows a backup that takes hours, so it stops when the proof has run for half of that time. */
+static bool proof_needs_old_backup(const struct procedure_view *v)
+{
+    const struct state_procedure *p = procedure_suspended(v->procedures);
+    json_auto_t *data = p != NULL && procedure_at(p) == PROOF_PROVE ? json_from_text(p->data) : NULL;
+    struct backup_settings settings;
+
+    return data != NULL && backup_configured(v->config, &settings) &&
+           v->wall_us / 1000000 >= proof_data_of(data).began_us / 1000000 + (uint64_t)settings.keep_s / 2;
+}
+
 /* No backup expires during a restore or an upgrade, since the restore or a rollback may need any of them. None expires
  * by a clock that is in doubt either (S41). */
 static bool may_expire(const struct procedure_view *v)
 {
-    return !restore_is_open(v) && v->state->transition.phase == TRANSITION_NONE && clocks_trusted(v);
+    return !restore_is_open(v) && v->state->transition.phase == TRANSITION_NONE && clocks_trusted(v) &&
+           !proof_needs_old_backup(v);
 }
 
 static bool await_backup(struct procedure_call *c, const char *type)

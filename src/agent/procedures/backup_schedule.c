@@ -16,6 +16,8 @@ enum { RETRY_S = 600,
        RETRY_MAX_S = 6 * 3600,
        BACKLOG_S = 30, /* for a former primary to archive its last WAL */
        PROOF_RETRY_S = 6 * 3600,
+       LINGER_MS = 5000,    /* for the command to which a procedure has given way, or which reads its last error */
+       REPORT_MS = 600000, /* for the primary's report on the repository */
        FIRST_SUNDAY_S = 3 * DAY_S };
 
 /* Whether a new interval has begun since `last_s`. The intervals are aligned so that one of them begins at start_time
@@ -143,7 +145,8 @@ static bool proof_due(const struct procedure_view *v, const struct backup_settin
     return !resting(v, PROCEDURE_BACKUP_VERIFY, PROOF_RETRY_S, s->verify_every_s);
 }
 
-static bool backup_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret)
+static bool backup_due(const struct procedure_view *v, struct schedule_clock *clock, bool or_proof,
+                       struct state_procedure *ret)
 {
     const struct procedure_member *primary = procedure_primary(v);
     struct backup_settings settings;
@@ -152,14 +155,16 @@ static bool backup_due(const struct procedure_view *v, struct schedule_clock *cl
 
     if (primary == NULL || v->request_due || !clocks_trusted(v) || !backup_configured(v->config, &settings))
         return false;
-    if (clock->timeline != primary->status->timeline)
-        *clock = (struct schedule_clock){primary->status->timeline, v->now_ms};
+    if (clock->timeline != primary->status->timeline) {
+        clock->timeline = primary->status->timeline;
+        clock->since_ms = v->now_ms;
+    }
     report = json_from_text(primary->status->repository);
     /* A report from before the last procedure lacks the backup that it made, which would be taken twice (L15). */
     if (report == NULL || member_count(report, "version") != v->version || json_given(report, "error") != NULL)
         return false;
     wanted.type = type_due(v, &settings, report, primary->status, v->now_ms - clock->since_ms);
-    if (wanted.type == NULL && !proof_due(v, &settings, report))
+    if (wanted.type == NULL && !(or_proof && proof_due(v, &settings, report)))
         return false;
     if (wanted.type != NULL && json_given(report, "unprotected") != NULL)
         wanted.gap_on = primary->status->timeline;
@@ -169,15 +174,54 @@ static bool backup_due(const struct procedure_view *v, struct schedule_clock *cl
     return ret->arguments != NULL;
 }
 
+bool procedure_suspension_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret)
+{
+    struct state_procedure urgent = {0};
+    bool due;
+
+    if (!procedure_may_suspend(v->state, state_running_procedure(v->procedures)) || procedure_primary(v) == NULL ||
+        procedure_reserve_released(v))
+        return false;
+    due = session_switchover_due(v, &urgent) || backup_due(v, clock, false, &urgent);
+    state_procedure_close(&urgent);
+    return due && procedure_yield(v->state, PROCEDURE_BACKUP, ret);
+}
+
+/* Whether the schedule cannot tell yet if a backup is due. */
+static bool report_awaited(const struct procedure_view *v)
+{
+    const struct procedure_member *primary = procedure_primary(v);
+    json_auto_t *report = primary != NULL ? json_from_text(primary->status->repository) : NULL;
+
+    return report != NULL && member_count(report, "version") != v->version;
+}
+
+/* While a procedure is suspended, only backups begin. With the reserve released, its own next step deals with that. */
+static bool backup_or_resumption_due(const struct procedure_view *v, struct schedule_clock *clock,
+                                     const struct state_procedure *suspended, struct state_procedure *ret)
+{
+    if (clock->version != v->version) {
+        clock->version = v->version;
+        clock->changed_ms = v->now_ms;
+    }
+    if (!procedure_reserve_released(v) && backup_due(v, clock, false, ret))
+        return true;
+    return v->now_ms >= clock->changed_ms + (report_awaited(v) ? REPORT_MS : LINGER_MS) &&
+           procedure_resume(v, suspended, ret);
+}
+
 bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret)
 {
+    const struct state_procedure *suspended = procedure_suspended(v->procedures);
     bool primary = procedure_primary(v) != NULL;
 
     if (primary && (session_switchover_due(v, ret) || upgrade_due(v, ret)))
         return true;
+    if (suspended != NULL)
+        return backup_or_resumption_due(v, clock, suspended, ret);
     if (procedure_reserve_released(v))
         return false;
-    if (window_restart_due(v, ret) || backup_due(v, clock, ret))
+    if (window_restart_due(v, ret) || backup_due(v, clock, true, ret))
         return true;
     return (primary || v->dynconf->standby_cluster != NULL) && scrub_due(v, ret);
 }

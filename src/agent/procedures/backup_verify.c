@@ -178,6 +178,8 @@ void backup_verify_next(struct procedure_call *c)
 
     if (c->proof.place == NULL && backup_configured(c->view->config, &settings))
         c->proof.place = procedure_own(c, REPOSITORY_OF(&settings));
+    if (c->proof.began_us == 0)
+        c->proof.began_us = c->view->wall_us;
     if (c->request == CANCEL_REQUEST) {
         procedure_end(c, PROCEDURE_CANCELED, c->turn.name);
         return;

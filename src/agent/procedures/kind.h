@@ -103,6 +103,11 @@ uint32_t procedure_timeout_ms(const json_t *arguments); /* 0 none, or not valid 
 /* Why the state of the other procedures excludes this request, with the way forward; NULL if it does not. */
 const char *procedure_conflict(const struct state *s, const char *kind, enum procedure_request request, bool scheduled);
 
+/* ---- long_work.c ---- */
+
+/* The next record of the suspended procedure, to be closed. False without memory. */
+bool procedure_resume(const struct procedure_view *v, const struct state_procedure *p, struct state_procedure *ret);
+
 /* ---- procedure.c ---- */
 
 void procedure_require(struct procedure_call *c, bool holds, const char *condition);

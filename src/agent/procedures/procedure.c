@@ -58,18 +58,6 @@ bool member_refuses_rejoin(const struct member_status *status)
     return ANY_OF(reasons, LENGTH_OF(reasons), reason, same_text(status->reason_code, reason_name(*reason)));
 }
 
-bool procedure_yield(const struct state_procedure *p, struct state_procedure *ret)
-{
-    json_auto_t *arguments = p != NULL ? json_from_text(p->arguments) : NULL;
-    bool scheduled = p != NULL && backup_arguments_of(arguments).scheduled;
-
-    if (scheduled) {
-        *ret = *p;
-        ret->state = PROCEDURE_CANCELED;
-    }
-    return scheduled;
-}
-
 /* ---- for the kinds ---- */
 
 void procedure_require(struct procedure_call *c, bool holds, const char *condition)
@@ -235,6 +223,11 @@ struct job_report procedure_job(struct procedure_call *c, const struct procedure
     json_decref(arguments);
     if (member_count(report, "version") == c->view->version && member_is(report, "kind", kind)) {
         ret.progress = member_text(report, "progress");
+        if (member_flag(report, "stalled")) {
+            ret.progress = json_string_value(
+                procedure_own(c, json_sprintf("no progress for over ten minutes (%s)", ret.progress)));
+            ret.progress = ret.progress != NULL ? ret.progress : "no progress";
+        }
         ret.result = member_flag(report, "running") ? NULL : json_object_get(report, "result");
         ret.error = json_string_value(json_object_get(report, "error"));
     }

@@ -145,6 +145,8 @@ static void propose(struct agent *a, const struct state_procedure *record, const
         return;
     if (step[0] == '\0')
         step = record->state != PROCEDURE_RUNNING ? "ending" : "next step";
+    else if (record->state == PROCEDURE_PARKED && procedure_is_long(record))
+        step = "suspended on";
     log_info(a->cfg.log, "procedure %s: %s %s", record->kind, step, record->member);
 }
 
@@ -167,6 +169,23 @@ static void propose_config(struct agent *a, const struct state_procedure *p, con
 const struct job_request *agent_wanted_job(const struct agent *a)
 {
     return &a->jobs.wanted;
+}
+
+uint64_t agent_procedure_beside(const struct agent *a)
+{
+    return a->jobs.beside;
+}
+
+static void note_suspended(struct agent *a)
+{
+    struct agent_member members[MEMBERS_MAX];
+    struct procedure_view view;
+
+    a->jobs.beside = 0;
+    if (procedure_suspended(&agent_state(a)->procedures) == NULL)
+        return;
+    gather(a, members, &view);
+    a->jobs.beside = procedure_beside(&view);
 }
 
 /* Records which job this member should run. The previous choice stays while a new record is being committed, and during
@@ -237,7 +256,7 @@ bool agent_must_heal(const struct agent *a)
 }
 
 /* On the Raft leader, ends a member's turn to reboot once it is over. If no procedure runs (`idle`), starts one that is
- * due. */
+ * due. Otherwise long work may have to give way to it. */
 static void propose_if_due(struct agent *a, bool idle)
 {
     struct agent_member members[MEMBERS_MAX];
@@ -254,6 +273,8 @@ static void propose_if_due(struct agent *a, bool idle)
     if (reboot_over(&view, &record) || (idle && procedure_due(&view, &a->jobs.schedule, &record))) {
         propose(a, &record, NULL);
         state_procedure_close(&record);
+    } else if (!idle && procedure_suspension_due(&view, &a->jobs.schedule, &record)) {
+        propose(a, &record, NULL);
     }
 }
 
@@ -267,6 +288,7 @@ void agent_run_procedure(struct agent *a)
 
     if (leads && a->view.raft.quorum)
         propose_if_due(a, p == NULL);
+    note_suspended(a);
     if (p == NULL) {
         want_job(a, NULL);
         a->procedure.clock.version = 0; /* time without a majority does not count */
@@ -300,7 +322,7 @@ bool agent_take_turn(struct agent *a, bool scheduled)
         return true;
     }
     if (running != NULL) {
-        if (procedure_yield(running, &record))
+        if (procedure_yield(s, PROCEDURE_SINGLE_RESTART, &record))
             propose(a, &record, NULL);
         if (scheduled && strcmp(running->kind, PROCEDURE_SINGLE_RESTART) == 0 &&
             strcmp(running->member, a->view.name) == 0)

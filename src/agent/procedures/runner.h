@@ -19,6 +19,7 @@ struct agent_procedure {
 
 struct agent_jobs {
     struct job_request wanted;
+    uint64_t beside;    /* procedure_beside() */
     uint64_t quorum_ms; /* when this node last had a majority */
     struct clock_watch clock;
     struct schedule_clock schedule;

@@ -31,7 +31,7 @@ enum { MEMBER_MS = 60000, /* for a member that reboots, and for a successor */
        /* A scheduled scrub waits this long after any procedure, whose command may still be reading an error from a
         * member's last job. */
        LINGER_S = 5,
-       REST_S = 600,         /* between the runs that nobody has asked for, so that backups get their turn */
+       REST_S = 600,         /* between the runs that nobody has asked for, so that other work gets its turn */
        RETRY_S = 6 * 3600 }; /* before a healing that was not possible is tried again */
 
 const char *scrub_refusal(const struct state *s, json_t *arguments)
@@ -188,8 +188,8 @@ static const char *obstacle(const struct procedure_call *c, const struct procedu
 
 /* ---- when it is due ---- */
 
-/* Whether another scrub could heal this member. It reads all members, and backups wait for it. So after an obstacle
- * that only a scrub can see, the next attempt is the regular one. */
+/* Whether another scrub could heal this member. It reads all members. So after an obstacle that only a scrub can see,
+ * the next attempt is the regular one. */
 static bool may_be_healed(const struct procedure_view *v, const struct state_procedure *last,
                           const struct procedure_member *m)
 {
@@ -259,7 +259,7 @@ bool scrub_due(const struct procedure_view *v, struct state_procedure *ret)
 {
     const struct state_procedure *last = procedure_newest(v->procedures, PROCEDURE_SCRUB, false);
     uint64_t every_s = v->dynconf->scrub_every_ms / 1000, rest_s = every_s != 0 && every_s < REST_S ? every_s : REST_S;
-    const struct procedure_member *m = most_due(v, last != NULL ? last->member : "");
+    const struct procedure_member *m = most_due(v, last != NULL && last->state == PROCEDURE_FAILED ? last->member : "");
 
     if (m == NULL || v->pause || v->request_due ||
         !clocks_trusted(v) || !state_all_run(v->state, "0.4.0") ||
@@ -367,6 +367,10 @@ static void say_result(struct procedure_call *c, const struct procedure_member *
     {
         if (!same_text(other->name, m->name) && left_out(result, other))
             text_append_item(uncompared, sizeof(uncompared), ", ", other->name);
+    }
+    if (found.resumed_from_us != 0) {
+        procedure_say(c, "The scrub of member %s was interrupted, and has gone on from there; it began at %s", m->name,
+                      json_string_value(procedure_own(c, json_time(found.resumed_from_us / 1000000 * 1000000, 'T'))));
     }
     if (found.reset != 0) {
         procedure_say(c, "Member %s had damaged pages in free-space maps, which hold no data: %" PRIu64 " reset",

@@ -35,7 +35,7 @@ void progress_show(const struct cli *cli, struct progress *shown, const json_t *
     fflush(cli->io.out);
 }
 
-/* Returns the procedure with this ID. ID 0 means the one that runs, or else the newest. Returns NULL if the node at
+/* Returns the procedure with this ID. ID 0 means the newest that runs, or else the newest. Returns NULL if the node at
  * `base` does not answer, has no majority, or knows no such procedure. */
 static json_t *procedure_get(const struct cli *cli, const char *base, uint64_t id)
 {
@@ -44,7 +44,7 @@ static json_t *procedure_get(const struct cli *cli, const char *base, uint64_t i
 
     EACH_ITEM(json_object_get(document, "procedures"), row) {
         if (member_flag(document, "quorum") && (id == 0 || member_count(row, "id") == id) &&
-            !member_is(found, "state", "running"))
+            (member_is(row, "state", "running") || !member_is(found, "state", "running")))
             found = row;
     }
     return json_incref(found);
@@ -60,8 +60,10 @@ static unsigned poll_ms(uint64_t begun_ms)
     return share_ms < POLL_MIN_MS ? POLL_MIN_MS : (unsigned)share_ms;
 }
 
-/* Any node may be lost meanwhile, so another member is asked when one fails to answer. */
-enum procedure_outcome procedure_follow(const struct cli *cli, const struct cluster *c, uint64_t id, json_t **ret_last)
+/* Any node may be lost meanwhile, so another member is asked when one fails to answer. With `for_backup`, it is enough
+ * that the procedure gives way to one. */
+static enum procedure_outcome follow(const struct cli *cli, const struct cluster *c, uint64_t id, bool for_backup,
+                                     json_t **ret_last)
 {
     const json_t *members = cluster_members(c);
     uint64_t begun_ms = monotonic_ms(), answered_ms = begun_ms;
@@ -80,6 +82,8 @@ enum procedure_outcome procedure_follow(const struct cli *cli, const struct clus
         }
         answered_ms = monotonic_ms();
         progress_show(cli, &shown, json_object_get(p, "log"), member_text(p, "waiting"));
+        if (for_backup && member_flag(p, "gives_way"))
+            return OUTCOME_SUCCEEDED;
         if (member_is(p, "state", "running"))
             continue;
         if (ret_last != NULL)
@@ -89,6 +93,11 @@ enum procedure_outcome procedure_follow(const struct cli *cli, const struct clus
     }
     cli_error(cli, "no member with a majority answers; the procedure may go on: see `pgquorum procedure attach`");
     return OUTCOME_LOST;
+}
+
+enum procedure_outcome procedure_follow(const struct cli *cli, const struct cluster *c, uint64_t id, json_t **ret_last)
+{
+    return follow(cli, c, id, false, ret_last);
 }
 
 /* Sends one request, and returns its status; 0 without an answer. */
@@ -103,17 +112,26 @@ static int send_request(const struct cli *cli, const struct cluster *c, const ch
     return status;
 }
 
-/* Waits for a procedure that is already running, and returns false if it does not succeed. The outcome of a member's
- * own restart is ignored. A scheduled procedure is not awaited, because it gives way. */
-static bool await_other(const struct cli *cli, const struct cluster *c)
+/* Waits for the running and the suspended procedure, and returns false if one does not succeed. The outcome of a
+ * member's own restart is ignored. One that gives way to this kind is not awaited. */
+static bool await_others(const struct cli *cli, const struct cluster *c, const char *kind)
 {
-    json_auto_t *other = procedure_get(cli, c->base, 0);
+    json_auto_t *document = cli_get_json(cli, c->base, "/procedures");
+    bool for_backup = same_text(kind, PROCEDURE_BACKUP);
 
-    if (!member_is(other, "state", "running") || member_flag(json_object_get(other, "arguments"), "scheduled"))
-        return true;
-    cli_say(cli, "Waiting for the %s that %s has started", member_text(other, "kind"), member_text(other, "author"));
-    return procedure_follow(cli, c, member_count(other, "id"), NULL) == OUTCOME_SUCCEEDED ||
-           member_is(other, "kind", PROCEDURE_SINGLE_RESTART);
+    EACH_ITEM(json_object_get(document, "procedures"), other) {
+        bool gives_way = member_flag(json_object_get(other, "arguments"), "scheduled") ||
+                         (for_backup && member_flag(other, "gives_way"));
+
+        if (!member_flag(document, "quorum") || !member_is(other, "state", "running") || gives_way)
+            continue;
+        cli_say(cli, "Waiting for the %s that %s has started", member_text(other, "kind"),
+                member_text(other, "author"));
+        if (follow(cli, c, member_count(other, "id"), for_backup, NULL) != OUTCOME_SUCCEEDED &&
+            !member_is(other, "kind", PROCEDURE_SINGLE_RESTART))
+            return false;
+    }
+    return true;
 }
 
 int procedure_run(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
@@ -132,7 +150,7 @@ int procedure_run_for(const struct cli *cli, const struct cluster *c, const char
     enum procedure_outcome end;
 
     for (unsigned i = 0; status == 409 && i < ATTEMPTS; i++) {
-        if (!await_other(cli, c))
+        if (!await_others(cli, c, kind))
             break;
         status = send_request(cli, c, "POST", "/procedures", body, text);
     }
@@ -159,7 +177,7 @@ int procedure_steer(const struct cli *cli, const struct cluster *c, const json_t
     snprintf(body, sizeof(body), "{\"request\": \"%s\"}", request);
     for (unsigned i = 0; status == 409 && i < ATTEMPTS; i++) {
         if (member_is(procedure, "state", "parked"))
-            (void)await_other(cli, c);
+            (void)await_others(cli, c, member_text(procedure, "kind"));
         status = send_request(cli, c, "PATCH", path, body, text);
     }
     if (status != 202)

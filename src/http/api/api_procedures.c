@@ -17,11 +17,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* A suspended procedure is shown as running, because clients take a parked one to wait for the operator. */
 static json_t *procedure_json(struct http *h, const struct state_procedure *p)
 {
     static const char *const states[] = {"running", "parked", "succeeded", "failed", "canceled"};
     const struct member_status *status = NULL;
-    json_t *row = json_pack("{s:I, s:s}", "id", (json_int_t)p->id, "state", states[p->state]);
+    bool suspended = p == procedure_suspended(&agent_state(h->agent)->procedures);
+    json_t *row = json_pack("{s:I, s:s}", "id", (json_int_t)p->id, "state",
+                            states[suspended ? PROCEDURE_RUNNING : p->state]);
     json_auto_t *data = json_from_text(p->data);
 
     EACH_AGENT_MEMBER(h->agent, m)
@@ -36,6 +39,9 @@ static json_t *procedure_json(struct http *h, const struct state_procedure *p)
     json_add_text(row, "member", p->member);
     json_add_text(row, "request", p->request);
     json_add_text(row, "waiting", p->state == PROCEDURE_RUNNING ? agent_procedure_wait(h->agent) : NULL);
+    json_add_text(row, "waiting", suspended ? "the cluster: a backup goes first" : NULL);
+    json_add_true(row, "suspended", suspended);
+    json_add_true(row, "gives_way", suspended || procedure_may_suspend(agent_state(h->agent), p));
     json_object_set(row, "result", json_object_get(data, "result"));
     json_add(row, "log", procedure_log(p, status));
     return row;
@@ -94,7 +100,7 @@ static void yielded(void *ctx, int err, uint64_t index, const char *reason)
 {
     (void)index;
     if (op_committed(ctx, err, reason))
-        op_reply(ctx, 409, "a scheduled procedure was running and has been canceled; repeat the request");
+        op_reply(ctx, 409, "another procedure has given way; repeat the request");
 }
 
 static void start(struct http_request *r, const char *kind, json_t *arguments)
@@ -104,7 +110,7 @@ static void start(struct http_request *r, const char *kind, json_t *arguments)
     struct state_procedure *p = &c.procedure.record;
     const char *refusal = procedure_refusal(s, kind, arguments);
     struct command cancel = c;
-    bool yields = procedure_yield(state_running_procedure(&s->procedures), &cancel.procedure.record);
+    bool yields = procedure_yield(s, kind, &cancel.procedure.record);
     char why_not[REASON_LEN];
     struct http_op *op = NULL;
 
@@ -158,14 +164,17 @@ static void steer(struct http_request *r, const char *request)
     struct command c = {.type = COMMAND_PROCEDURE, .procedure.expected_version = s->procedures.version};
     struct state_procedure *next = &c.procedure.record;
     struct http_op *op;
-    bool yields;
+    bool suspended = p == procedure_suspended(&s->procedures), yields;
 
     if (p == NULL || refusal != NULL) {
         reply_text(r, p == NULL ? 404 : 400, p == NULL ? "no procedure with this ID is in progress" : refusal);
         return;
     }
-    yields = p->state == PROCEDURE_PARKED && procedure_yield(state_running_procedure(&s->procedures), next);
-    if (!yields) {
+    yields = p->state == PROCEDURE_PARKED && !suspended && procedure_yield(s, p->kind, next);
+    if (suspended) { /* it can only be canceled, which needs no step, so the backup goes on */
+        *next = *p;
+        next->state = PROCEDURE_CANCELED;
+    } else if (!yields) {
         *next = *p; /* its texts are borrowed */
         snprintf(next->request, sizeof(next->request), "%s", request);
         next->state = PROCEDURE_RUNNING;

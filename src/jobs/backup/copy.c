@@ -3,9 +3,9 @@
 
 #include "copy_private.h"
 
+#include "jobs/common/heartbeat.h"
 #include "os/child.h"
 #include "os/fs.h"
-#include "os/procfs.h"
 #include "os/program.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -27,9 +27,6 @@
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
-
-enum { HEARTBEAT_S = 30,
-       HEARTBEAT_BYTES = 4 << 20 }; /* more than its own reading of /proc */
 
 bool copy_fail(struct copy *c, const char *format, ...)
 {
@@ -93,32 +90,21 @@ static bool use_c_locale(const void *ctx)
     return setenv("LC_ALL", "C", 1) == 0;
 }
 
-/* Starts a process that reports progress while our descendants read or write, since a silent job is canceled. */
-static pid_t start_heartbeat(struct copy *c, const char *program)
+struct running {
+    struct copy *copy;
+    const char *program;
+};
+
+static void say_running(void *ctx)
 {
-    pid_t parent = getpid(), pid = fork();
-    uint64_t before = 0;
+    const struct running *r = ctx;
 
-    if (pid != 0)
-        return pid;
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
-    sleep(HEARTBEAT_S);
-    while (getppid() == parent) {
-        struct procfs_work work = {0};
-
-        procfs_add_descendants(parent, &work);
-        if (work.io_bytes - before > HEARTBEAT_BYTES)
-            copy_say(c, "running %s", program);
-        before = work.io_bytes;
-        sleep(HEARTBEAT_S);
-    }
-    _exit(0);
+    copy_say(r->copy, "running %s", r->program);
 }
 
-static void stop_heartbeat(pid_t pid)
+static pid_t start_heartbeat(struct copy *c, const char *program)
 {
-    if (pid > 0 && kill(pid, SIGKILL) == 0)
-        (void)waitpid(pid, NULL, 0);
+    return heartbeat_start(say_running, &(struct running){c, program});
 }
 
 bool copy_run(struct copy *c, const char *const *argv, const char *input, struct buf *output)
@@ -136,7 +122,7 @@ bool copy_run(struct copy *c, const char *const *argv, const char *input, struct
     buf_init(output, 64 << 20);
     status = program_run(&program, output);
     error = errno;
-    stop_heartbeat(heartbeat);
+    heartbeat_stop(heartbeat);
     if (status < 0)
         return copy_fail(c, "cannot run %s: %s", path, strerror(error));
     text = buf_cstr(output);
@@ -164,7 +150,7 @@ bool copy_verify(struct copy *c, const json_t *plan)
     snprintf(valid, sizeof(valid), "backup: %s, status: valid", label);
     copy_say(c, "checking the files of the backup %s", label);
     ran = pgbackrest_run(c->repository, (const char *[]){"verify", set, "--output=text", "--verbose", NULL}, &text);
-    stop_heartbeat(heartbeat);
+    heartbeat_stop(heartbeat);
     if (!ran)
         return false;
     if (strstr(buf_cstr(&text), valid) != NULL)

@@ -5,6 +5,7 @@
 #include "chain.h"
 #include "copy_private.h"
 #include "expiry.h"
+#include "jobs/common/heartbeat.h"
 #include "jobs/common/job.h"
 #include "window_start.h"
 
@@ -271,13 +272,24 @@ static bool take_and_expire(struct backup_job *job, bool *ret_held)
     return true;
 }
 
+/* pgBackRest prints a line only when a file is done, which can take long on a slow link. */
+static void say_alive(void *unused)
+{
+    (void)unused;
+    job_print("alive", json_true());
+}
+
 json_t *job_backup(struct backup_job *job)
 {
     json_t *backups, *row, *before;
-    bool expiry_held = false;
+    bool expiry_held = false, taken;
+    pid_t heartbeat;
 
     (void)setpriority(PRIO_PROCESS, 0, NICENESS);
-    if (!take_and_expire(job, &expiry_held)) {
+    heartbeat = heartbeat_start(say_alive, NULL);
+    taken = take_and_expire(job, &expiry_held);
+    heartbeat_stop(heartbeat);
+    if (!taken) {
         bucket_suspect(job);
         return NULL;
     }

@@ -2,7 +2,9 @@
  * its server runs.
  *
  * A base backup would let the server do that, but it reads from the cache, and it skips a page whose overwritten header
- * shows a high LSN or a page that looks new. */
+ * shows a high LSN or a page that looks new.
+ *
+ * The job ends with any interruption. The next one goes on from its place (place.h). */
 
 #include "jobs/backup/copy_private.h"
 #include "jobs/common/job.h"
@@ -11,17 +13,22 @@
 #include "jobs/compare/compare.h"
 #include "keep_files.h"
 #include "old_data.h"
+#include "place.h"
 
 #include "jobs/compare/relations.h"
 #include "os/clock.h"
 #include "pgdata/files/kept_data.h"
 #include "pgquorum/agent/policy/comparison.h"
+#include "pgquorum/base/array.h"
+#include "pgquorum/base/err.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/matched_texts.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgparse.h"
 
 #include <aio.h>
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -30,6 +37,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/param.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -39,7 +47,21 @@ enum { CHUNK = 2 << 20,
        NICE = 10,
        CHECKPOINT_MS = 60000,
        POLL_MS = 100,
+       SAVE_MS = 3000,
+       SAVE_SHARE = 50, /* a long list of zeroes is saved less often */
        REREADS = 3 };
+
+struct listed_file {
+    struct relation_path path;
+    uint64_t size;         /* without a partial page */
+    const char *directory; /* place_directory_of() */
+};
+
+struct listing { /* lives as long as the process */
+    struct scrub *scrub;
+    struct listed_file *files;
+    size_t nr, room;
+};
 
 struct scrub {
     struct backup_job *job;
@@ -48,9 +70,10 @@ struct scrub {
     struct rate_limit limit;
     struct pace pace;
     uint64_t total, done; /* bytes */
-    struct suspects bad;  /* single pages, at most SUSPECTS_MAX */
-    bool overflow;
-    struct suspects zeroes;
+    struct place place;   /* with at most SUSPECTS_MAX bad pages */
+    bool resumed;         /* an earlier job has stored it */
+    uint64_t save_ms;     /* when it is next saved */
+    bool unsaved;         /* the last attempt has failed */
 };
 
 /* ---- reading ---- */
@@ -67,48 +90,70 @@ static bool intact(const struct scrub *s, const struct relation_path *file, uint
 /* `page` is NULL if it could not be read. Whether zeroes are right, only another member can tell. */
 static bool check_page(struct scrub *s, const struct relation_path *file, uint8_t *page, uint32_t block)
 {
-    struct suspect *last = s->zeroes.nr > 0 ? &s->zeroes.all[s->zeroes.nr - 1] : NULL;
+    struct suspect *last = s->place.zeroes.nr > 0 ? &s->place.zeroes.all[s->place.zeroes.nr - 1] : NULL;
     struct page_header header;
 
     if (page == NULL || (s->control.control.checksums && !intact(s, file, page, block))) {
-        s->overflow = s->bad.nr == SUSPECTS_MAX;
-        return s->overflow || suspects_add(s->job, &s->bad, (struct suspect){*file, block, .blocks = 1});
+        s->place.overflow = s->place.bad.nr == SUSPECTS_MAX;
+        return s->place.overflow || suspects_add(s->job, &s->place.bad, (struct suspect){*file, block, .blocks = 1});
     }
     memcpy(&header, page, sizeof(header));
     if (header.upper != 0 || file->fork != RELATION_MAIN)
         return true;
     if (last == NULL || last->block + last->blocks != block || strcmp(last->file.text, file->text) != 0)
-        return suspects_add(s->job, &s->zeroes, (struct suspect){*file, block, .blocks = 1});
+        return suspects_add(s->job, &s->place.zeroes, (struct suspect){*file, block, .blocks = 1});
     last->blocks++;
     return true;
 }
 
-static void advance(struct scrub *s, uint64_t bytes)
+/* Without room for its place a scrub still works, but would begin again. */
+static void save_place(struct scrub *s)
 {
+    uint64_t began_ms = monotonic_ms();
+    bool saved = place_save(s->job, &s->place, realtime_us());
+
+    if (!saved && !s->unsaved)
+        fprintf(stderr, "an interruption would lose the scrub's place: %s\n", s->job->repository.errmsg);
+    s->unsaved = !saved;
+    s->save_ms = monotonic_ms() + MAX(SAVE_MS, SAVE_SHARE * (monotonic_ms() - began_ms));
+}
+
+/* The file has been checked up to `end`, the last `bytes` just now. */
+static void advance(struct scrub *s, const struct listed_file *file, uint64_t end, uint64_t bytes)
+{
+    place_move(&s->place, file->directory, &file->path, end);
+    if (monotonic_ms() >= s->save_ms)
+        save_place(s);
     s->done += bytes;
-    s->total = s->done > s->total ? s->done : s->total;
     job_progress(s->job, "the scrub is at %s",
                  pace_text(&s->pace, 100 * (double)s->done / (double)s->total, (double)s->total));
     poll(NULL, 0, (int)rate_limit_pause_ms(&s->limit, bytes, monotonic_ms()));
 }
 
 /* The server may drop, truncate or extend the file meanwhile. A read error makes the whole chunk suspect. */
-static bool read_file(void *ctx, const struct relation_path *path, uint64_t bytes)
+static bool read_file(struct scrub *s, const struct listed_file *listed, off_t from)
 {
-    struct scrub *s = ctx;
-    const char *file = path->text;
-    off_t size = (off_t)bytes;
-    size_t page = s->control.block_size, chunk = s->limit.rate != 0 ? CHUNK / 8 : CHUNK;
+    const char *file = listed->path.text;
+    off_t size = (off_t)listed->size;
+    size_t page = s->control.block_size, chunk = MIN(s->limit.rate != 0 ? CHUNK / 8 : CHUNK, (size_t)(size - from));
     struct aiocb next = {.aio_fildes = open_uncached(file),
+                         .aio_offset = from,
                          .aio_buf = s->buffer,
                          .aio_sigevent.sigev_notify = SIGEV_NONE};
 
-    if ((size_t)size < chunk)
-        chunk = (size_t)size / page * page;
+    assert(from < size && (size_t)from % page == 0);
+    if (next.aio_fildes < 0 && errno == ENOENT) {
+        s->done += (uint64_t)(size - from);
+        place_move(&s->place, listed->directory, &listed->path, listed->size);
+        return true;
+    }
     next.aio_nbytes = chunk;
-    if (next.aio_fildes < 0 || (chunk > 0 && aio_read(&next) != 0))
-        return errno == ENOENT || job_fail(s->job, "cannot read %s: %s", file, strerror(errno)) != NULL;
-    for (off_t at = 0; chunk > 0 && at < size; at += (off_t)chunk) {
+    if (next.aio_fildes < 0 || aio_read(&next) != 0) {
+        job_fail(s->job, "cannot read %s: %s", file, strerror(errno));
+        return false;
+    }
+    for (off_t at = from; at < size; at += (off_t)chunk) {
+        size_t wanted = MIN(chunk, (size_t)(size - at));
         uint8_t *pages = (uint8_t *)next.aio_buf;
         size_t pages_nr;
         ssize_t got;
@@ -122,27 +167,101 @@ static bool read_file(void *ctx, const struct relation_path *path, uint64_t byte
             job_fail(s->job, "cannot read %s: %s", file, strerror(errno));
             return false;
         }
-        pages_nr = (got < 0 ? chunk : (size_t)got) / page;
+        pages_nr = (got < 0 ? wanted : MIN((size_t)got, wanted)) / page;
         for (size_t i = 0; i < pages_nr; i++) {
             uint32_t block = (uint32_t)((size_t)at / page + i);
 
-            if (!check_page(s, path, got >= 0 ? pages + i * page : NULL, block))
+            if (!check_page(s, &listed->path, got >= 0 ? pages + i * page : NULL, block))
                 return false;
         }
-        if (got > 0)
-            advance(s, (uint64_t)got);
+        advance(s, listed, (uint64_t)at + wanted, wanted);
     }
     close(next.aio_fildes);
     return true;
 }
 
-static bool add_size(void *ctx, const struct relation_path *file, uint64_t size)
+static bool list_file(void *ctx, const struct relation_path *path, uint64_t size)
 {
-    struct scrub *s = ctx;
+    struct listing *list = ctx;
+    const struct scrub *s = list->scrub;
 
-    (void)file;
-    s->total += size;
+    if (list->nr == list->room) {
+        list->room = 2 * list->room + 1;
+        list->files = reallocarray(list->files, list->room, sizeof(*list->files));
+    }
+    if (list->files == NULL) {
+        job_fail(s->job, "%s", err_text(ERR_NOMEM));
+        return false;
+    }
+    list->files[list->nr++] = (struct listed_file){*path, .size = size - size % s->control.block_size};
     return true;
+}
+
+static int by_path(const void *first, const void *second)
+{
+    const struct listed_file *a = first, *b = second;
+
+    return strcmp(a->path.text, b->path.text);
+}
+
+/* Lists the files in the order in which they are read. With `only_new`, those in directories that were not entered. */
+static bool list_files(struct scrub *s, bool only_new, struct listing *ret)
+{
+    const char *directory = NULL;
+    size_t kept = 0;
+
+    *ret = (struct listing){.scrub = s};
+    if (!relations_walk(s->job, list_file, ret))
+        return false;
+    if (ret->nr > 0)
+        qsort(ret->files, ret->nr, sizeof(*ret->files), by_path);
+    EACH_OF(ret->files, ret->nr, file) {
+        char name[PLACE_DIRECTORY_LEN];
+
+        place_directory_of(&file->path, name);
+        if (!same_text(name, directory))
+            directory = strdup(name);
+        if (directory == NULL) {
+            job_fail(s->job, "%s", err_text(ERR_NOMEM));
+            return false;
+        }
+        if (!only_new || !place_has_entered(&s->place, directory))
+            ret->files[kept++] = (struct listed_file){file->path, file->size, directory};
+    }
+    ret->nr = kept;
+    return true;
+}
+
+static uint64_t passed(const struct scrub *s, const struct listed_file *file)
+{
+    return place_passed(&s->place, file->directory, &file->path, file->size);
+}
+
+static bool read_files(struct scrub *s, bool only_new)
+{
+    struct listing list;
+
+    if (!list_files(s, only_new, &list))
+        return false;
+    EACH_OF(list.files, list.nr, file) {
+        s->total += file->size;
+        s->done += passed(s, file);
+    }
+    s->limit = (struct rate_limit){member_count(s->job->arguments, "rate"), (double)monotonic_ms()};
+    EACH_OF(list.files, list.nr, file) {
+        if (passed(s, file) < file->size && !read_file(s, file, (off_t)passed(s, file)))
+            return false;
+    }
+    assert(s->done == s->total && !ANY_OF(list.files, list.nr, file, passed(s, file) < file->size)); /* S160 */
+    free(list.files);
+    return true;
+}
+
+/* A database that is moved or copied meanwhile takes its bad pages to a new directory, so that is read too. */
+static bool read_all(struct scrub *s)
+{
+    s->save_ms = monotonic_ms() + SAVE_MS;
+    return read_files(s, false) && read_files(s, true);
 }
 
 /* ---- the second read ---- */
@@ -181,7 +300,7 @@ static void reread(struct scrub *s)
     ssize_t size = s->control.block_size;
 
     poll(NULL, 0, POLL_MS);
-    EACH_SUSPECT(&s->bad, p) {
+    EACH_SUSPECT(&s->place.bad, p) {
         fd_auto fd = open_uncached(p->file.text);
         ssize_t got;
 
@@ -192,7 +311,7 @@ static void reread(struct scrub *s)
         got = pread(fd, s->buffer, (size_t)size, (off_t)p->block * size);
         p->dismissed = got >= 0 && (got < size || intact(s, &p->file, s->buffer, p->block));
     }
-    suspects_sweep(&s->bad);
+    suspects_sweep(&s->place.bad);
 }
 
 /* A free-space map has only hints, and PostgreSQL reads a bad page of it as zeroes. But it may never write that page,
@@ -203,7 +322,7 @@ static unsigned reset_free_space_maps(struct scrub *s)
     unsigned written = 0;
 
     memset(s->buffer, 0, (size_t)size);
-    EACH_SUSPECT(&s->bad, p) {
+    EACH_SUSPECT(&s->place.bad, p) {
         fd_auto fd = p->file.fork == RELATION_FSM ? open(p->file.text, O_WRONLY | O_DSYNC | O_CLOEXEC) : -1;
 
         if (fd >= 0 && pwrite(fd, s->buffer, (size_t)size, (off_t)p->block * size) == size) {
@@ -222,10 +341,10 @@ static void describe_damage(struct scrub *s, PGconn *conn, char ret[REASON_LEN])
 {
     char prefix[NAME_LEN];
 
-    EACH_SUSPECT(&s->bad, p)
+    EACH_SUSPECT(&s->place.bad, p)
         fprintf(stderr, "block %u of %s is damaged\n", p->block, p->file.text);
-    snprintf(prefix, sizeof(prefix), "%s%zu in ", s->overflow ? "more than " : "", s->bad.nr);
-    suspects_describe(&(struct catalog){s->job, s->job->login, conn, NULL}, &s->bad, prefix, ret);
+    snprintf(prefix, sizeof(prefix), "%s%zu in ", s->place.overflow ? "more than " : "", s->place.bad.nr);
+    suspects_describe(&(struct catalog){s->job, s->job->login, conn, NULL}, &s->place.bad, prefix, ret);
 }
 
 /* A new page is zeroes on the disk until a checkpoint writes it. */
@@ -238,10 +357,10 @@ static bool remove_old_data(struct scrub *s)
     kept_find(s->job->data_dir, kept);
     if (old_dir[0] == '\0')
         return true;
-    if (zeroes_with_old_contents(&s->zeroes, old_dir, s->control.block_size) > 0)
+    if (zeroes_with_old_contents(&s->place.zeroes, old_dir, s->control.block_size) > 0)
         await_checkpoint(s, job_connect(s->job));
-    if (zeroes_with_old_contents(&s->zeroes, old_dir, s->control.block_size) > 0 &&
-        !keep_zeroed_files(s->job, &s->zeroes, old_dir, s->control.control.redo_lsn))
+    if (zeroes_with_old_contents(&s->place.zeroes, old_dir, s->control.block_size) > 0 &&
+        !keep_zeroed_files(s->job, &s->place.zeroes, old_dir, s->control.control.redo_lsn))
         return false;
     if (kept_remove_old_data(&removal, s->job->data_dir, PROOF_CLEAN) == 0)
         return true;
@@ -249,16 +368,81 @@ static bool remove_old_data(struct scrub *s)
     return false;
 }
 
-json_t *job_scrub(struct backup_job *job)
+static bool data_is_the_same(const struct scrub *s)
 {
-    static struct scrub s;
+    char identity[PLACE_IDENTITY_LEN];
+
+    place_identify(&s->control.control, member_count(s->job->host, "scrubbed_us"), identity);
+    return strcmp(identity, s->place.identity) == 0;
+}
+
+static void find_place(struct scrub *s)
+{
+    char identity[PLACE_IDENTITY_LEN];
+    const char *why;
+
+    place_identify(&s->control.control, member_count(s->job->host, "scrubbed_us"), identity);
+    s->place = place_load(s->job, identity, member_count(s->job->host, "reported_us"), realtime_us(), &why);
+    s->resumed = json_object_size(s->place.directories) > 0;
+    if (why != NULL)
+        fprintf(stderr, "the scrub begins again: %s\n", why);
+    else if (s->resumed)
+        fputs("the scrub goes on where it was interrupted\n", stderr);
+}
+
+/* Settles what the first read has left in doubt, and returns the job's result. */
+static json_t *conclude(struct scrub *s)
+{
+    struct backup_job *job = s->job;
     char what[REASON_LEN] = "";
     const char *obstacle;
     struct comparison compared;
     json_t *comparison;
     unsigned reset = 0;
-    struct copy c;
     bool clean;
+
+    if (s->place.bad.nr > 0) {
+        PGconn *conn = job_connect(job);
+
+        await_checkpoint(s, conn);
+        for (unsigned i = 0; i < REREADS; i++)
+            reread(s);
+        if (member_flag(job->arguments, "may_repair"))
+            reset = reset_free_space_maps(s);
+        describe_damage(s, conn, what);
+    }
+    if (s->place.bad.nr == 0 && s->place.overflow)
+        return job_fail(job, "too many pages were being written to read them all again; repeat the scrub");
+    if (s->place.bad.nr == 0 && s->place.reported_us != member_count(job->host, "reported_us"))
+        return job_fail(job, "damage was reported again, perhaps on pages that were read before; repeat the scrub");
+    comparison = compare_with_members(job, &s->place.zeroes);
+    if (!data_is_the_same(s))
+        return job_fail(job, "the data was replaced meanwhile; repeat the scrub");
+    compared = comparison_of(comparison);
+    clean = s->control.control.checksums && s->place.bad.nr == 0 && comparison_frees_old_data(&compared, job->host);
+    if (clean && !remove_old_data(s)) /* old data stays until the new copy is clean (S75, S98) */
+        return NULL;
+    obstacle = s->place.bad.nr > 0 ? old_data_obstacle(job->data_dir) : NULL;
+    if (obstacle != NULL)
+        obstacle = json_string_value(json_sprintf("its data cannot be kept beside a new copy: %s", obstacle));
+    return scrub_result_json((struct scrub_result){
+        .no_checksums = !s->control.control.checksums,
+        .ended_us = realtime_us(),
+        .reported_us = s->place.reported_us,
+        .resumed_from_us = s->resumed ? s->place.began_us : 0,
+        .bytes = s->done,
+        .pages = s->place.bad.nr,
+        .what = what,
+        .reset = reset,
+        .comparison = comparison,
+        .obstacle = obstacle});
+}
+
+json_t *job_scrub(struct backup_job *job)
+{
+    static struct scrub s;
+    json_t *result;
+    struct copy c;
 
     s = (struct scrub){job, .buffer = aligned_alloc(CHUNK, BUFFER)};
     (void)setpriority(PRIO_PROCESS, 0, NICE); /* the I/O priority follows it */
@@ -268,40 +452,10 @@ json_t *job_scrub(struct backup_job *job)
     if (s.buffer == NULL || s.control.block_size == 0 || chdir(job->data_dir) != 0)
         return job_fail(job, "cannot read %s: %s", job->data_dir, strerror(errno));
     (void)madvise(s.buffer, BUFFER, MADV_HUGEPAGE); /* direct I/O then needs far fewer requests */
-    if (!relations_walk(job, add_size, &s))
-        return NULL;
-    s.limit = (struct rate_limit){member_count(job->arguments, "rate"), (double)monotonic_ms()};
-    if (!relations_walk(job, read_file, &s))
-        return NULL;
-    if (s.bad.nr > 0) {
-        PGconn *conn = job_connect(job);
-
-        await_checkpoint(&s, conn);
-        for (unsigned i = 0; i < REREADS; i++)
-            reread(&s);
-        if (member_flag(job->arguments, "may_repair"))
-            reset = reset_free_space_maps(&s);
-        describe_damage(&s, conn, what);
-    }
-    if (s.bad.nr == 0 && s.overflow)
-        return job_fail(job, "too many pages were being written to read them all again; repeat the scrub");
-    comparison = compare_with_members(job, &s.zeroes);
-    compared = comparison_of(comparison);
-    clean = s.control.control.checksums && s.bad.nr == 0 && comparison_frees_old_data(&compared, job->host);
-    if (clean && !remove_old_data(&s)) /* old data stays until the new copy is clean (S75, S98) */
-        return NULL;
-    obstacle = s.bad.nr > 0 ? old_data_obstacle(job->data_dir) : NULL;
-    if (obstacle != NULL)
-        obstacle = json_string_value(json_sprintf("its data cannot be kept beside a new copy: %s", obstacle));
-    return scrub_result_json((struct scrub_result){
-        .no_checksums = !s.control.control.checksums,
-        .ended_us = realtime_us(),
-        .bytes = s.done,
-        .pages = s.bad.nr,
-        .what = what,
-        .reset = reset,
-        .comparison = comparison,
-        .obstacle = obstacle});
+    find_place(&s);
+    result = read_all(&s) ? conclude(&s) : NULL;
+    place_forget(); /* also after an error, whose retries would keep an old place alive */
+    return result;
 }
 
 json_t *job_checkpoint(struct backup_job *job)

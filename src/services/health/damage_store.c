@@ -118,7 +118,6 @@ static void advance(struct damage_store *s, const json_t *comparison, uint64_t w
                                      .clone = clone_with_errors(s->agent),
                                      .replacing = agent_facts(s->agent)->order == PG_ORDER_CLONE && self->data_empty,
                                      .files = comparison_of(comparison),
-                                     .scrubbing = scrub && member_flag(job, "running"),
                                      .scrub = scrub_result_of(scrub ? json_object_get(job, "result") : NULL)};
 
     s->read_errors = agent_facts(s->agent)->read_errors;
@@ -146,6 +145,7 @@ void damage_store_run(struct damage_store *s, struct jobs *jobs, uint64_t now_ms
     comparison = jobs_take_comparison(jobs);
     if (sources_changed(s, wall_us) || comparison != NULL)
         advance(s, comparison, wall_us);
+    jobs_note_damage(jobs, damage_record_of(s->record));
     if (!s->unsaved || s->saving || now_ms < s->retry_ms)
         return;
     w = job_new(sizeof(*w), save);

@@ -25,7 +25,7 @@ enum { DAMAGE_RETURN_DAYS = 30 };
     X(FLAG, disputes) /* another member lacks that too, so the holder may be the one that is wrong */ \
     X(U64, compared_us) /* the end of the newest scrub's comparison that it has taken */ \
     X(TEXT, failure) X(U64, backup) X(U64, clone) /* the newest reports that it has taken, ... */ \
-    X(FLAG, reported) /* ... and whether one came after the running scrub began */
+    X(U64, reported_us) /* ... and when the last came; each report changes this */
 JSON_STRUCT(damage_record, DAMAGE_RECORD)
 /* clang-format on */
 
@@ -36,7 +36,6 @@ struct damage_news {
     uint64_t backup;        /* the ID of the newest procedure whose backup has read bad pages here; 0 none */
     uint64_t clone;         /* identifies another member's base backup that has read bad pages here; 0 none */
     bool replacing;         /* a base backup is being written in place of the data */
-    bool scrubbing;
     struct scrub_result scrub; /* of this member's newest scrub; ended_us 0: none */
     struct comparison files;   /* of a job "compare" that has ended since the last news; likewise */
 };

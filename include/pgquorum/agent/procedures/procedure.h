@@ -112,16 +112,28 @@ uint64_t procedure_changed_us(const struct state_procedure *p, uint64_t wall_us)
 bool procedure_job_runs(const struct member_status *status);
 /* Whether this member stays out of the cluster until the operator acts, so that waiting for it is in vain. */
 bool member_refuses_rejoin(const struct member_status *status);
-/* A procedure that the schedule has started gives way to any other. For such a one, *ret is its canceled record, which
- * borrows the texts. */
-bool procedure_yield(const struct state_procedure *p, struct state_procedure *ret);
-/* Since when one node has seen the primary on its timeline. Starts zeroed. */
+/* Whether the running procedure, or else a suspended one, gives way to one of this kind (long_work.c). Then *ret is its
+ * canceled or suspended record, which borrows the texts. */
+bool procedure_yield(const struct state *s, const char *kind, struct state_procedure *ret);
+/* Whether it is a scrub or a proof, at a step that can take hours. */
+bool procedure_is_long(const struct state_procedure *p);
+/* Whether `p`, which may be NULL, would now be suspended for a backup. */
+bool procedure_may_suspend(const struct state *s, const struct state_procedure *p);
+const struct state_procedure *procedure_suspended(const struct state_procedures *all); /* NULL none */
+/* The ID of the suspended procedure if its job goes on beside the backup; else 0. */
+uint64_t procedure_beside(const struct procedure_view *v);
+/* Since when one node has seen the primary on its timeline, and the records unchanged. Starts zeroed. */
 struct schedule_clock {
     uint32_t timeline;
     uint64_t since_ms;
+    uint64_t version, changed_ms;
 };
-/* While none runs: whether a backup, a proof, a scrub, a restart or a switchover is due, or a parked upgrade has work.
- * Then *ret is its next record, to be closed. */
+/* While one runs: whether it is to be suspended, because a backup or a switchover is due. *ret as for
+ * procedure_yield(). */
+bool procedure_suspension_due(const struct procedure_view *v, struct schedule_clock *clock,
+                              struct state_procedure *ret);
+/* While none runs: whether a backup, a proof, a scrub, a restart or a switchover is due, a parked upgrade has work, or
+ * a suspended procedure goes on. Then *ret is its next record, to be closed. */
 bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret);
 /* The turn to reboot that runs or is parked; NULL none. */
 const struct state_procedure *reboot_turn(const struct state_procedures *all);

@@ -82,6 +82,7 @@ JSON_STRUCT(setup_data, SETUP_DATA)
 
 #define PROOF_DATA(X) \
     X(JSON, place) /* repository and stanza */ \
+    X(U64, began_us) /* 0 before 0.6.0 */ \
     X(JSON, tried) /* a key for each member */ \
     X(FLAG, no_room) /* on one of those */ \
     X(JSON, result)
@@ -96,6 +97,8 @@ JSON_STRUCT(scrub_arguments, SCRUB_ARGUMENTS)
 JSON_STRUCT(scrub_data, SCRUB_DATA)
 #define SCRUB_RESULT(X) \
     X(FLAG, no_checksums) X(U64, ended_us) X(U64, bytes) \
+    X(U64, reported_us) /* the newest report of damage before it read its first page (damage.h) */ \
+    X(U64, resumed_from_us) /* when it read that page, if it was interrupted since */ \
     X(U64, pages) X(TEXT, what) /* the damaged ones */ \
     X(U64, reset) /* damaged pages of free-space maps that it has overwritten */ \
     X(JSON, comparison) /* comparison.h; NULL before 0.5.0 */ \

@@ -164,6 +164,8 @@ static const struct cli_option backup_options[] = {
     {0, "verify-every", "TIME", "setup: the interval of proofs; default 7d, 0 never"},
     {0, "start-time", "HH:MM", "setup: when these intervals begin, in UTC; default 02:00"},
     {0, "processes", "NUMBER", "setup: how many processes copy files; default 2"},
+    {0, "blocks", NULL, "setup: store only changed blocks; default for a new repository, if pgBackRest can"},
+    {0, "no-blocks", NULL, "setup: store whole files, which an older pgBackRest can restore"},
     {0, "encrypt", NULL, "setup: encrypt a new repository with a generated passphrase"},
     {0, "no-encrypt", NULL, "setup: do not encrypt a new repository, although the former one is"},
     {0, "replace-archive-command", NULL, "setup: end the archiving that is configured now"},

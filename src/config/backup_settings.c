@@ -136,6 +136,9 @@ int backup_settings_parse(const json_t *section, struct backup_settings *ret, ch
         return errmsg_fail(ERR_INVALID, errmsg, "backup.%s: expected %s", key->name,
                            key->expected != NULL ? key->expected : "one line");
     }
+    if (json_given(section, "blocks") != NULL && !json_is_boolean(json_given(section, "blocks")))
+        return errmsg_fail(ERR_INVALID, errmsg, "backup.blocks: expected true or false");
+    ret->blocks = member_flag(section, "blocks");
     wrong = derive(ret);
     if (wrong != NULL)
         errmsg_set(errmsg, "backup.%s", wrong);
@@ -145,6 +148,15 @@ int backup_settings_parse(const json_t *section, struct backup_settings *ret, ch
 bool backup_configured(const json_t *config, struct backup_settings *ret)
 {
     return backup_settings_parse(json_object_get(config, "backup"), ret, NULL) == 0;
+}
+
+bool backup_blocks_allowed(const char *version, char *errmsg)
+{
+    if (strverscmp(version, BACKUP_BLOCKS_VERSION) >= 0)
+        return true;
+    errmsg_set(errmsg, "pgBackRest %s is too old for block-level backups, which need %s or later", version,
+               BACKUP_BLOCKS_VERSION);
+    return false;
 }
 
 /* Appends a path as one shell word. Percent signs are doubled, because PostgreSQL expands them first. */

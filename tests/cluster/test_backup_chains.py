@@ -9,85 +9,18 @@ import pytest
 import yaml
 
 from lab.cluster import ROOT
-from lab.features.backups import INIT, UNSCHEDULED, archive, backup, new_directory
-from lab.features.chains import backup_around, contents, listed, moment_after_backup, spoiled_cluster
+from lab.features.backups import INIT, archive, backup, new_directory
+from lab.features.chains import WARNING, contents, ddl_chain, listed, restore_each, restored, spoiled_cluster
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.releases import use
 from lab.features.restore import restore
-from lab.host import Host, init_cluster
-from lab.plain_postgres import bin_dir
-from lab.processes import environment, run, wait_for
-from lab.sql import query
-
-WARNING = "may lack rows"
-
-
-class HostWithDisk(Host):
-    """Each host has a disk of its own at the same path, as a tablespace needs."""
-
-    @property
-    def launcher(self):
-        disk, place = new_directory(self.cluster, f"disk-{self.name}"), new_directory(self.cluster, "space")
-        return ("unshare", "--mount", "sh", "-c", f'mount --bind {disk} {place} && exec "$@"', "sh",
-                "setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups")
-
-
-def restored(make_cluster, cluster, *options):
-    """The contents of a new host that has restored the repository, and its warnings."""
-    host = Host(make_cluster(size=0), "spare")
-    result = host.setup(*INIT, cluster.repository, *options)
-    assert result["ok"], result
-    host.complete(*INIT, cluster.repository, *options, changed=False)
-    found = contents(host)
-    run([f"{bin_dir()}/pg_amcheck", "--all", "--install-missing", "--heapallindexed", "--maintenance-db",
-         host.dsn(connect_timeout=30)])
-    host.stop()
-    return found, str(result["warnings"])
-
-
-def change_schema(node, number):
-    rows = "SELECT n, repeat(md5(n::text), 5) AS words FROM generate_series(1, 500) n"
-    for statement in (
-        f"CREATE TABLE rewritten_{number} WITH (autovacuum_enabled = off) AS {rows}",
-        f"VACUUM FULL rewritten_{number}",
-        f"CREATE INDEX ON rewritten_{number} (n)",
-        f"CREATE TABLE moved_{number} AS {rows}",
-        f"ALTER TABLE moved_{number} SET TABLESPACE space",
-        f"TRUNCATE refilled; INSERT INTO refilled SELECT generate_series({number}, 300)",
-        f"CREATE DATABASE database_{number}",
-    ):
-        node.sql(statement)
-    query(node.dsn(dbname=f"database_{number}", connect_timeout=30), f"CREATE TABLE t AS {rows}", "VACUUM FULL t")
+from lab.host import Host
+from lab.processes import environment, wait_for
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
 def test_ddl_during_a_chain_from_a_standby(make_cluster):
-    cluster = init_cluster(make_cluster, size=2, options=["--ttl", "30"], host_type=HostWithDisk)
-    cluster.repository, space = new_directory(cluster), Path(cluster.directory, "space")
-    cluster.primary().sql(f"CREATE TABLESPACE space LOCATION '{space}'")
-    cluster.primary().sql("CREATE TABLE refilled AS SELECT 0 AS n")
-    backup(cluster, "setup", "--repository", str(cluster.repository), *UNSCHEDULED)
-    points = []
-
-    def note_point():
-        points.append((listed(cluster)[-1]["label"], moment_after_backup(cluster), contents(cluster.primary())))
-
-    cluster.settle()
-    note_point()
-    for number in (1, 2):
-        backup_around(cluster, lambda: change_schema(cluster.primary(), number))
-        note_point()
-        backup(cluster, "now")
-        note_point()
-        if number == 1:
-            cluster.switchover()
-    assert [row["type"] for row in listed(cluster)] == ["full"] + ["incr"] * 4
-
-    for label, moment, expected in points:
-        found, warnings = restored(make_cluster, cluster, f"--backup={label}", f"--to={moment}")
-        assert found == expected and WARNING not in warnings, label
-        for directory in space.iterdir():
-            shutil.rmtree(directory)
+    restore_each(make_cluster, *ddl_chain(make_cluster, "--no-blocks"))
 
 
 def test_a_spoiled_chain_is_restored_whole(make_cluster):

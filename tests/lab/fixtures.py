@@ -9,7 +9,8 @@ from lab.cluster import BINARY, Cluster
 from lab.host import init_cluster
 
 pytest_plugins = [
-    "lab.isolation", "lab.backends.debian", "lab.features.dashboard", "lab.features.releases", "lab.postgres_versions"
+    "lab.isolation", "lab.backends.debian", "lab.features.blocks", "lab.features.dashboard", "lab.features.releases",
+    "lab.postgres_versions",
 ]
 
 

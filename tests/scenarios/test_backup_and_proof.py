@@ -7,6 +7,7 @@ from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 from lab.features.backups import archive, backup, backup_json, failed_proof, new_directory, proof_copies
+from lab.features.blocks import kinds, knows_blocks
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.long_work import SLOW, place_of
@@ -40,6 +41,7 @@ def test_backup_and_proof(cluster):
             wait_for(lambda: "last_proof" in primary.rest("/backups")[1], "the first proof")
             cluster.wait_applied()
             wait_listed(cluster, "type", ["full"])
+            assert kinds(cluster) == [("full", knows_blocks())]
             assert re.search(r"\| full \|.*Restorable from.*Last proven at", backup(cluster, "list").stdout, re.S)
             assert cluster.cli("doctor").returncode == 0
 

@@ -184,6 +184,21 @@ static void test_settings(void **unused)
     assert_int_equal(parse("{\"keep\": 14}", &settings), ERR_INVALID);          /* it would mean seconds */
 }
 
+static void test_the_versions_for_blocks(void **unused)
+{
+    struct backup_settings settings;
+
+    (void)unused;
+    assert_int_equal(parse("{\"blocks\": \"perhaps\"}", &settings), ERR_INVALID);
+    assert_false(backup_blocks_allowed("", NULL));
+    assert_false(backup_blocks_allowed("2.9", NULL));
+    assert_false(backup_blocks_allowed("2.54.2", NULL));
+    assert_true(backup_blocks_allowed("2.55", NULL));
+    assert_true(backup_blocks_allowed("2.55.1", NULL));
+    assert_true(backup_blocks_allowed("2.100", NULL));
+    assert_true(backup_blocks_allowed("3.0", NULL));
+}
+
 static void test_a_path_stays_one_word(void **unused)
 {
     struct buf text;
@@ -966,6 +981,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         TEST(test_settings),
+        TEST(test_the_versions_for_blocks),
         TEST(test_a_path_stays_one_word),
         TEST(test_the_archive_command_looks_for_the_id),
         TEST(test_the_authority_changes_once_all_have_it),

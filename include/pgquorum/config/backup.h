@@ -14,6 +14,9 @@
 #define BACKUP_MARK "archive/%s/pgquorum.mark"   /* in a directory, by the stanza; it holds repository_id */
 #define BACKUP_ENDED "true # backups have ended" /* archive_command, until a restart turns archive_mode off */
 
+/* The first pgBackRest that may write or read block-level backups. docs/pgbackrest.md has the reasons. */
+#define BACKUP_BLOCKS_VERSION "2.55"
+
 enum { DAY_S = 86400 };
 enum repository_type { REPOSITORY_DIRECTORY,
                        REPOSITORY_S3,
@@ -25,6 +28,7 @@ struct backup_settings { /* texts are borrowed from the section; "" if not given
     const char *s3_endpoint, *s3_region, *s3_ca_file, *s3_uri_style;
     int64_t keep_s, check_every_s, processes;
     int64_t full_every_s, incremental_every_s, verify_every_s; /* 0 never */
+    bool blocks;                                               /* backups are block-level */
     /* Derived: */
     enum repository_type type;
     bool encrypted;
@@ -37,6 +41,8 @@ struct backup_settings { /* texts are borrowed from the section; "" if not given
 int backup_settings_parse(const json_t *section, struct backup_settings *ret, char *errmsg);
 /* Whether this dynamic configuration has a valid section. */
 bool backup_configured(const json_t *config, struct backup_settings *ret);
+/* Whether this version of pgBackRest, such as "2.55.1", may use block-level backups. If not, with a message. */
+bool backup_blocks_allowed(const char *version, char *errmsg);
 
 /* A shell command for PostgreSQL, which runs pgBackRest with the file in this absolute directory. */
 void backup_command(const char *directory, const char *stanza, const char *action, struct buf *out);

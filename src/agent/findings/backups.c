@@ -129,6 +129,8 @@ static void judge_repository(struct judgement *j, const struct judge_input *in, 
             FINDING_ADD(j, repository_unusable, m->shown.name, m->shown.name, member_text(report, "error"))->grace_ms =
                 GRACE_MOMENT_MS;
         }
+        if (json_given(report, "outdated") != NULL)
+            FINDING_ADD(j, pgbackrest_outdated, m->shown.name, m->shown.name, member_text(report, "outdated"));
         if (json_given(report, "refusal") != NULL)
             FINDING_ADD(j, bucket_refuses, m->shown.name, m->shown.name, member_text(report, "refusal"));
         if (report != NULL && m->shown.leader && !follows)

@@ -9,6 +9,7 @@
 
 #include "kind.h"
 
+#include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/json_struct.h"
 #include "pgquorum/base/matched_texts.h"
@@ -82,6 +83,55 @@ static json_t *job_arguments(const struct procedure_call *c)
     return arguments;
 }
 
+/* Whether every host that may restore is known to read block-level backups. `version` is the pgBackRest of all that
+ * run. If not, with a message. */
+static bool blocks_possible(const struct procedure_call *c, const char *version, char errmsg[ERRMSG_LEN])
+{
+    EACH_MEMBER(c, m)
+    {
+        if (m->status == NULL) {
+            errmsg_set(errmsg, "member %s does not answer, so its pgBackRest is not known", m->name);
+            return false;
+        }
+    }
+    if (!state_all_run(c->view->state, "0.6.0")) {
+        errmsg_set(errmsg, "not every member runs pgquorum 0.6.0 or later");
+        return false;
+    }
+    return backup_blocks_allowed(version, errmsg);
+}
+
+static bool asks_for_blocks(const struct procedure_call *c)
+{
+    return member_flag(c->given.setup.settings, "blocks") &&
+           (is_fresh(c) || !member_flag(json_object_get(c->view->config, "backup"), "blocks"));
+}
+
+/* Without a request, a stanza gets block-level backups only if it is new, or has them already. `stanza` is the result
+ * of the job "create". */
+static void choose_blocks(struct procedure_call *c, const json_t *stanza)
+{
+    json_t *section = c->given.setup.settings;
+    bool by_default = json_given(section, "blocks") == NULL && !is_known(c) &&
+                      (member_count(stanza, "count") == 0 || member_flag(stanza, "blocks"));
+    char errmsg[ERRMSG_LEN];
+
+    if (by_default && !blocks_possible(c, member_text(stanza, "version"), errmsg)) {
+        procedure_say(c, "Incremental backups store each changed file whole, because %s. To change that later, run "
+                         "`pgquorum backup setup --blocks`",
+                      errmsg);
+    } else if (by_default || asks_for_blocks(c)) {
+        json_add_true(section, "blocks", true);
+        procedure_say(c, "Incremental backups store only changed blocks. Any host that is to restore them needs "
+                         "pgBackRest " BACKUP_BLOCKS_VERSION " or later");
+    }
+    if (member_flag(stanza, "blocks") && !member_flag(section, "blocks")) {
+        procedure_say(c, "A full backup ends the block-level ones. Until those expire, a restore to an earlier time "
+                         "needs pgBackRest " BACKUP_BLOCKS_VERSION " or later");
+        c->setup.count = 0; /* there is none to build on */
+    }
+}
+
 /* The member's result; NULL while it is awaited, or if the procedure has failed. */
 static json_t *result_of(struct procedure_call *c, const struct procedure_member *m, const char *kind)
 {
@@ -109,6 +159,7 @@ static void inspect(struct procedure_call *c, const struct procedure_member *hol
     const struct procedure_member *first = NULL, *end = c->view->members + c->view->members_nr;
     const char *version = NULL;
     json_t *probes = procedure_own(c, json_object());
+    char errmsg[ERRMSG_LEN];
     bool all = true;
 
     for (const struct procedure_member *m = c->view->members; m < end + c->view->witnesses_nr; m++) {
@@ -128,6 +179,11 @@ static void inspect(struct procedure_call *c, const struct procedure_member *hol
     }
     if (!all || c->step->changed)
         return;
+    if (asks_for_blocks(c) && !blocks_possible(c, version, errmsg)) {
+        procedure_say(c, "Failed: %s; nothing was changed", errmsg);
+        procedure_end(c, PROCEDURE_FAILED, "");
+        return;
+    }
     if (!c->given.setup.check_new)
         procedure_say(c, "Every running host has pgBackRest %s", version);
     c->setup.probes = probes;
@@ -189,6 +245,7 @@ static void create(struct procedure_call *c, const struct backup_settings *setti
     else if (settings->type == REPOSITORY_DIRECTORY || !is_known(c))
         json_add_text(c->given.setup.settings, "repository_id", c->setup.mark);
     keep_existing(c, settings, fresh ? member_count(result, "oldest") : 0);
+    choose_blocks(c, result);
     enter(c, REACH);
 }
 

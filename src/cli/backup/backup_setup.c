@@ -96,6 +96,18 @@ static bool gets_new_holder(const char *repository, const char *before)
     return starts_with(repository, "member:") && (len != strcspn(before, "/") || strncmp(repository, before, len) != 0);
 }
 
+/* Without an option, the members decide anew for another stanza, unless the owner has turned blocks off. */
+static void set_blocks(const struct cli *cli, const json_t *stored, json_t *section)
+{
+    bool same_stanza = member_is(stored, "repository", member_text(section, "repository")) &&
+                       member_is(stored, "stanza", member_text(section, "stanza"));
+
+    if (cli_flag(cli, "blocks") || cli_flag(cli, "no-blocks"))
+        json_add(section, "blocks", json_boolean(cli_flag(cli, "blocks")));
+    else if (!same_stanza && member_flag(section, "blocks"))
+        json_object_del(section, "blocks");
+}
+
 /* Builds the new section `backup`. A change of repository keeps the schedule, and drops all that belonged to the former
  * repository. */
 static json_t *new_section(const struct cli *cli, const struct cluster *c, const json_t *stored)
@@ -115,6 +127,7 @@ static json_t *new_section(const struct cli *cli, const struct cluster *c, const
     if (repository != NULL) /* only a repository that is named may be empty */
         json_object_set_new(section, "repository_id", json_null());
     repository_options(cli, member_text(c->document, "scope"), section);
+    set_blocks(cli, stored, section);
     return section;
 }
 
@@ -170,15 +183,22 @@ int backup_setup_run(const struct cli *cli, const struct cluster *c, json_t *sec
     return backup_follow(cli, c, PROCEDURE_BACKUP_SETUP, arguments_for(cli, section, take_over));
 }
 
+static bool all_run(const struct cluster *c, const char *release)
+{
+    EACH_ITEM(cluster_members(c), member) {
+        if (strverscmp(member_text(json_object_get(member, "pgquorum"), "version"), release) < 0)
+            return false;
+    }
+    return true;
+}
+
 /* Runs the checks of the setup, and changes nothing. A member of an earlier release cannot do that. */
 static int check_new_stanza(const struct cli *cli, const struct cluster *c, json_t *section)
 {
     json_t *arguments;
 
-    EACH_ITEM(cluster_members(c), member) {
-        if (strverscmp(member_text(json_object_get(member, "pgquorum"), "version"), "0.5.0") < 0)
-            return 0;
-    }
+    if (!all_run(c, "0.5.0"))
+        return 0;
     arguments = arguments_for(cli, section, false);
     json_add_true(arguments, "check_new", true);
     return backup_follow(cli, c, PROCEDURE_BACKUP_SETUP, arguments);
@@ -230,8 +250,12 @@ int backup_setup(const struct cli *cli, const struct cluster *c)
     json_t *stored;
     int rv;
 
+    if (cli_flag(cli, "blocks") && cli_flag(cli, "no-blocks"))
+        return cli_usage_error(cli, "--blocks and --no-blocks exclude each other.");
     if (cluster_need_quorum(cli, c) != 0)
         return 1;
+    if (cli_flag(cli, "blocks") && !all_run(c, "0.6.0")) /* an earlier Raft leader would store it without any check */
+        return cli_error(cli, "--blocks needs every member running, with pgquorum 0.6.0 or later");
     config = request_read(cli, c, "/config", JSON_OBJECT, "the configuration");
     if (config == NULL)
         return 1;

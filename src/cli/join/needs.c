@@ -130,7 +130,15 @@ static int check_backups(struct setup *setup, const json_t *answer)
         return 0;
     if (pgbackrest_version(&job.repository, setup->major) == 0)
         return setup_fail(setup, JOIN_CHECK_FAILED, "%s. Install the members' version and " REPEAT, errmsg);
-    if (!backup_configured(answer, &job.settings) || job.settings.type != REPOSITORY_DIRECTORY)
+    if (!backup_configured(answer, &job.settings))
+        return 0;
+    if (job.settings.blocks && !pgbackrest_knows_blocks(&job.repository)) {
+        return setup_fail(setup, JOIN_CHECK_FAILED,
+                          "this host could not restore the cluster's backups: %s. Install the members' version "
+                          "and " REPEAT,
+                          errmsg);
+    }
+    if (job.settings.type != REPOSITORY_DIRECTORY)
         return 0;
     if (!account_can(setup, "-w", job.settings.path)) { /* with a time limit, since a mount can hang */
         return setup_fail(setup, JOIN_CHECK_FAILED,

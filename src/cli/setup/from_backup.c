@@ -196,7 +196,7 @@ static json_t *run_step(struct recovery *r, json_t *(*step)(struct recovery *r))
 /* Nothing may lead the new cluster to the original's archive. The schedule is kept for from_backup_take_over(). */
 static void detach_from_archive(const struct recovery *r, json_t *config)
 {
-    static const char *const of_repository[] = {"repository", "secret", "cipher_secret", "authority"};
+    static const char *const of_repository[] = {"repository", "secret", "cipher_secret", "authority", "blocks"};
     static const char *const parameters[] = {"archive_command", "archive_library", "archive_cleanup_command",
                                              "archive_mode", "restore_command"};
     json_t *postgresql = section_at(config, "postgresql");

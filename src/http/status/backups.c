@@ -90,6 +90,7 @@ json_t *backups_document(struct http *h)
     to_s = ended_s != 0 && to_s > ended_s ? to_s : ended_s;
     document = json_pack("{s:s, s:s, s:b}", "repository", settings.repository, "stanza", settings.stanza, "encrypted",
                          settings.encrypted);
+    json_add(document, "blocks", json_boolean(settings.blocks));
     if (gaps != NULL || json_given(window, "unprotected") == NULL) {
         json_add(document, "restorable_from", time_of(from_s != 0 ? from_s : member_count(report, "oldest")));
         json_add(document, "restorable_to",

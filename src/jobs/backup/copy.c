@@ -12,6 +12,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/status.h"
 
@@ -137,6 +138,19 @@ bool copy_run(struct copy *c, const char *const *argv, const char *input, struct
     return true;
 }
 
+/* pgBackRest calls a block-level backup valid even if an earlier one, which holds most of its blocks, is damaged. It
+ * lists those backups too. */
+static bool all_are_valid(const char *report)
+{
+    static const char status[] = ", status: ";
+
+    for (const char *at = strstr(report, status); at != NULL; at = strstr(at + 1, status)) {
+        if (!starts_with(at + strlen(status), "valid"))
+            return false;
+    }
+    return true;
+}
+
 /* The output of `pgbackrest verify` is parsed, because its exit status does not tell whether the backup is good. */
 bool copy_verify(struct copy *c, const json_t *plan)
 {
@@ -153,7 +167,7 @@ bool copy_verify(struct copy *c, const json_t *plan)
     heartbeat_stop(heartbeat);
     if (!ran)
         return false;
-    if (strstr(buf_cstr(&text), valid) != NULL)
+    if (strstr(buf_cstr(&text), valid) != NULL && (!member_flag(plan, "blocks") || all_are_valid(buf_cstr(&text))))
         return true;
     return copy_fail(c, "files of the backup %s are missing or damaged, so nothing was overwritten; name an "
                         "older one with --backup LABEL",

@@ -57,6 +57,7 @@ json_t *copy_info(struct copy *c);
  *   top_timeline   the highest ID in the archive
  *   bytes          size of the backup
  *   page_errors    the backup has damaged pages
+ *   blocks         the backup is block-level
  *   doubtful       the backup may lack rows (chain.h), of which the caller must warn
  *   planned_us     tells plans apart */
 json_t *copy_plan(struct copy *c, const struct copy_target *target);

@@ -288,6 +288,8 @@ static bool read_sizes(struct archive *a)
         a->segment_size = sizes[0];
         a->block_size = sizes[1];
     }
+    if (a->failed) /* a version that does not know this PostgreSQL replaces the message */
+        (void)pgbackrest_version(a->copy->repository, (unsigned)member_count(a->info, "major"));
     return a->segment_size != 0 || (!a->failed && copy_fail(a->copy, "the archive has no readable WAL"));
 }
 

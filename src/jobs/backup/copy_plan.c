@@ -292,6 +292,13 @@ static bool is_doubtful(const struct search *s, const json_t *backup)
                               member_text(backup, "label"));
 }
 
+static bool can_read(struct copy *c, const json_t *backup)
+{
+    return !member_flag(backup, "blocks") || pgbackrest_knows_blocks(c->repository) ||
+           copy_fail(c, "this host cannot restore the backup %s: %.300s. Install that here, or use another host",
+                     member_text(backup, "label"), c->repository->errmsg);
+}
+
 /* Returns the newest backup that ends before the target. Its time is known only to the second, so the WAL decides. */
 static const json_t *newest_backup(struct search *s, bool allow_doubtful)
 {
@@ -314,7 +321,7 @@ static const json_t *newest_backup(struct search *s, bool allow_doubtful)
                 s->passed_doubtful = member_text(backup, "label");
             continue;
         }
-        if (!find_cut(s, backup))
+        if (!can_read(s->archive.copy, backup) || !find_cut(s, backup))
             return NULL;
         if (s->cut_lsn == 0 || s->cut_lsn >= s->stop_lsn)
             return backup;
@@ -409,6 +416,7 @@ json_t *copy_plan(struct copy *c, const struct copy_target *target)
                          "bytes", json_object_get(backup, "size"), "planned_us",
                          (json_int_t)now.tv_sec * SECOND_US + now.tv_usec);
         json_add_true(plan, "page_errors", member_flag(backup, "error"));
+        json_add_true(plan, "blocks", member_flag(backup, "blocks"));
         json_add_true(plan, "doubtful", is_doubtful(&s, backup));
     }
     free(s.path.lines);

@@ -33,6 +33,7 @@
 
 enum { NICENESS = 10 };
 enum { SLOW_S = 10 };
+enum { WORDS_MAX = 8 };
 enum { FIRST_ERROR_MAX = 200 }; /* of two in one message */
 enum { WAL_RESERVE_MB = 256 };
 enum { LISTED_MAX = 150,
@@ -152,6 +153,8 @@ json_t *job_check(struct backup_job *job)
         json_add(result, "size", json_integer((json_int_t)fs.f_blocks * (json_int_t)fs.f_frsize));
         json_add(result, "free", json_integer((json_int_t)fs.f_bavail * (json_int_t)fs.f_frsize));
     }
+    if ((job->settings.blocks || member_flag(info, "blocks")) && !pgbackrest_knows_blocks(&job->repository))
+        json_add_text(result, "outdated", job->repository.errmsg);
     conn = job->login != NULL ? job_connect(job) : NULL;
     if (conn != NULL) { /* a server that is down has its own finding */
         if (!job_owns_archiving(job, conn, OVERRIDE_NOTHING) && PQstatus(conn) == CONNECTION_OK)
@@ -193,24 +196,52 @@ static bool full_fits(struct backup_job *job)
     return free_mb >= needed_mb;
 }
 
+/* A host whose pgBackRest was downgraded goes on with backups of whole files. That is why the option is not in the
+ * configuration file. */
+static bool writes_blocks(const struct backup_job *job)
+{
+    struct pgbackrest asker = job->repository; /* the job's error message stays */
+
+    asker.progress = NULL;
+    return job->settings.blocks && pgbackrest_knows_blocks(&asker);
+}
+
 /* pgBackRest ends a backup only when the WAL that it needs is in the repository. Labels must increase, and begin with
  * the date of the full backup, so only a full one can follow an incremental one from the future. */
 static bool take(struct backup_job *job, bool full, bool room)
 {
-    const char *words[] = {"backup", full ? "--type=full" : "--type=incr", "--no-expire-auto",
-                           member_flag(job->arguments, "standby") ? "--backup-standby" : NULL, NULL};
+    const char *words[WORDS_MAX] = {"backup", full ? "--type=full" : "--type=incr", "--no-expire-auto"};
+    unsigned n = 3;
 
+    if (member_flag(job->arguments, "standby"))
+        words[n++] = "--backup-standby";
+    if (writes_blocks(job)) {
+        words[n++] = "--repo1-block";
+        /* Before 2.59.2, a file outside a bundle that is truncated to nothing during a backup gets a block map on which
+         * all later incremental backups fail. So every file of a table goes into a bundle. */
+        words[n++] = "--repo1-bundle-limit=1GiB";
+    }
     if (full && !room && !full_fits(job))
         return false;
     return pgbackrest_run(&job->repository, words, NULL) ||
            (!full && job->repository.code == PGBACKREST_LATER_LABEL && take(job, true, room));
 }
 
+/* A backup without blocks must not build on block-level ones: its purpose is that an older pgBackRest can restore it,
+ * and that one would not carry their maps over. */
+static bool ends_blocks(struct backup_job *job)
+{
+    json_auto_t *info = writes_blocks(job) ? NULL : pgbackrest_info(&job->repository);
+
+    return member_flag(info, "blocks");
+}
+
 /* A chain that may lack rows (chain.h) is ended by a full backup, so that it can expire. Without room for that, an
  * incremental backup is still sound, because it reads every file. */
 static bool wants_full(struct backup_job *job)
 {
-    return member_is(job->arguments, "type", "full") || (chain_is_doubtful(&job->repository) && full_fits(job));
+    return member_is(job->arguments, "type", "full") || ends_blocks(job) ||
+           (chain_is_doubtful(&job->repository) && full_fits(job));
 }
 
 /* Whether the repository has refused this member or the primary's archiver, so that another member would fail too. A

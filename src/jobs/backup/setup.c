@@ -142,6 +142,7 @@ json_t *job_inspect(struct backup_job *job)
     unsigned version = pgbackrest_version(&job->repository, job->major);
     enum override may = member_flag(job->arguments, "replace") ? OVERRIDE_COMMAND : OVERRIDE_UNUSED;
     json_t *probe = job->settings.type == REPOSITORY_DIRECTORY ? json_id(monotonic_ms()) : NULL;
+    char text[NAME_LEN];
     PGconn *conn;
 
     if (version == 0 || (member_flag(job->arguments, "known") && !job_sees_repository(job)) ||
@@ -152,9 +153,7 @@ json_t *job_inspect(struct backup_job *job)
         return NULL;
     if (probe != NULL && !leave_mark(job, job->name, json_string_value(probe)))
         return NULL;
-    return json_pack("{s:o*, s:o}", "probe", probe, "version",
-                     json_sprintf(version % 100 != 0 ? "%u.%u.%u" : "%u.%u", version / 10000, version / 100 % 100,
-                                  version % 100));
+    return json_pack("{s:o*, s:s}", "probe", probe, "version", pgbackrest_version_text(version, text));
 }
 
 #define OTHER_STANZA "choose another name with --stanza"
@@ -213,7 +212,7 @@ static json_t *create_stanza(struct backup_job *job)
 {
     const char *mark = member_text(job->arguments, "mark");
     json_t *probes = json_object_get(job->arguments, "probes"), *info, *backups;
-    char path[PG_PATH_LEN], found[NAME_LEN];
+    char path[PG_PATH_LEN], found[NAME_LEN], version[NAME_LEN];
     enum bucket_answer bucket;
 
     job_progress(job, "creating the stanza");
@@ -244,10 +243,12 @@ static json_t *create_stanza(struct backup_job *job)
     if (info == NULL)
         return NULL;
     backups = json_object_get(info, "backups");
-    return json_pack("{s:i, s:b, s:O*, s:s, s:b, s:b}", "count", (int)json_array_size(backups), "used",
+    return json_pack("{s:i, s:b, s:O*, s:s, s:b, s:b, s:b, s:s}", "count", (int)json_array_size(backups), "used",
                      json_given(info, "wal_max") != NULL, "oldest",
                      json_object_get(json_array_get(backups, 0), "stop"), "mark", mark,
-                     "bucket_refuses", bucket == BUCKET_REFUSES, "bucket_untested", bucket == BUCKET_UNTESTED);
+                     "bucket_refuses", bucket == BUCKET_REFUSES, "bucket_untested", bucket == BUCKET_UNTESTED,
+                     "blocks", member_flag(info, "blocks"), "version",
+                     pgbackrest_version_text(pgbackrest_version(&job->repository, 0), version));
 }
 
 /* The hosts' files stay for a repetition of this job, unless the procedure ends now. */

@@ -183,7 +183,8 @@ static bool prepare(const void *ctx)
     return true;
 }
 
-/* A line about a file has "(8KB, 12.34%)", perhaps with its bundle before the size. Any line is a sign of life. */
+/* A line about a file has "(8KB, 12.34%)". Before the size may stand its bundle, and the size of the blocks that were
+ * copied with a slash. Any line is a sign of life. */
 static void read_line(const void *ctx, const char *line, size_t len)
 {
     static const char units[] = "BKMGT";
@@ -192,7 +193,7 @@ static void read_line(const void *ctx, const char *line, size_t len)
     char unit[3];
 
     for (const char *at = strstr(line, "%)"); at != NULL && at > line; at--) {
-        if (strchr(" (", at[-1]) == NULL || sscanf(at, "%lf%2[BKMGT], %lf", &size, unit, &percent) != 3)
+        if (strchr(" (/", at[-1]) == NULL || sscanf(at, "%lf%2[BKMGT], %lf", &size, unit, &percent) != 3)
             continue;
         r->bytes += size * (double)(UINT64_C(1) << 10 * (strchr(units, unit[0]) - units));
         r->total_bytes = (int)percent > (int)r->percent ? r->bytes * 100 / percent : r->total_bytes;
@@ -323,6 +324,22 @@ unsigned pgbackrest_version(struct pgbackrest *b, unsigned major)
     return 0;
 }
 
+const char *pgbackrest_version_text(unsigned version, char ret[NAME_LEN])
+{
+    snprintf(ret, NAME_LEN, "%u.%u", version / 10000, version / 100 % 100);
+    if (version % 100 != 0)
+        text_append(ret, NAME_LEN, ".%u", version % 100);
+    return ret;
+}
+
+bool pgbackrest_knows_blocks(struct pgbackrest *b)
+{
+    unsigned version = pgbackrest_version(b, 0);
+    char text[NAME_LEN];
+
+    return version != 0 && backup_blocks_allowed(pgbackrest_version_text(version, text), b->errmsg);
+}
+
 bool pgbackrest_manifest(struct pgbackrest *b, const char *label, struct buf *ret)
 {
     void (*progress)(void *ctx, const char *text) = b->progress;
@@ -377,6 +394,20 @@ static json_t *choose_database(const struct pgbackrest *b, const json_t *stanza)
     return database;
 }
 
+/* Appends a backup to the list. `info` shows block maps only for a backup that has written some, but an incremental one
+ * without them still refers to the blocks of those before it. */
+static void add_backup(json_t *info, const json_t *row)
+{
+    const json_t *stored = at(row, "info", "repository");
+    json_t *backup = backup_json(row);
+
+    if (member_is(row, "type", "full"))
+        json_object_del(info, "blocks");
+    json_add_true(info, "blocks", json_given(stored, "size-map") != NULL);
+    json_add_true(backup, "blocks", member_flag(info, "blocks"));
+    json_array_append_new(json_object_get(info, "backups"), backup);
+}
+
 static json_t *stanza_json(const struct pgbackrest *b, const json_t *stanza)
 {
     json_t *database = choose_database(b, stanza), *all = json_object_get(stanza, "backup"), *info;
@@ -392,7 +423,7 @@ static json_t *stanza_json(const struct pgbackrest *b, const json_t *stanza)
     }
     EACH_ITEM(all, row) {
         if (json_equal(at(row, "database", "id"), json_object_get(database, "id")))
-            json_array_append_new(json_object_get(info, "backups"), backup_json(row));
+            add_backup(info, row);
         else
             json_add(info, "former", json_integer((json_int_t)member_count(info, "former") + 1));
     }

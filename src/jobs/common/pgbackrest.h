@@ -55,9 +55,14 @@ void login_export(const json_t *login);
 /* Returns pgBackRest's version, as 24500 for 2.45 and 25501 for 2.55.1. 0 if it is missing, or too old for this
  * PostgreSQL (0: any). */
 unsigned pgbackrest_version(struct pgbackrest *b, unsigned major);
+/* Writes such a version as pgBackRest does, "2.45" or "2.55.1". Returns `ret`. */
+const char *pgbackrest_version_text(unsigned version, char ret[NAME_LEN]);
+/* Whether this host's pgBackRest may write and read block-level backups. */
+bool pgbackrest_knows_blocks(struct pgbackrest *b);
 /* A new object, or NULL: {"system_id" (text), "major", "wal_min", "wal_max", "backups"} of the stanza's current
  * database. The backups are oldest first: {"label", "type", "start", "stop" (Unix time), "timeline", "wal_start",
  * "wal_stop", "lsn_start", "lsn_stop", "size", "stored" (bytes that it added), "error" (a page checksum was wrong)}.
+ * A backup has "blocks" if it, or one that it builds on, is block-level; so has the object if its newest backup has.
  * "id" is the database's number in the stanza, and "former" counts the backups of the others. */
 json_t *pgbackrest_info(struct pgbackrest *b);
 /* The text of a backup's manifest. Close *ret in any case. */

@@ -71,6 +71,7 @@ CORE = pytest_files("cluster", "bootstrap failover interfaces refusals storage s
 ON_EVERY_VERSION = pytest_files("scenarios", "crashes lost_hosts replication")
 BY_VERSION = pytest_files("cluster", "slot_copies slot_positions")  # with branches for PostgreSQL 17 and newer
 HISTORY = pytest_files("cluster", "history_files")
+BLOCKS = pytest_files("cluster", "backup_blocks")
 MAJOR_UPGRADE = pytest_files("scenarios", "upgrade_major")
 PACKAGE_FILES = pytest_files("packages", "files host quick_start")
 PACKAGE_DATA = pytest_files("packages", "backups major_upgrade")
@@ -82,6 +83,7 @@ WORKERS = "-n $((CORES + 2))"  # they wait for much of their time
 SHORT = "PGQUORUM_TEST_SHORT=1"
 ON = {major: f"PGQUORUM_TEST_BIN_DIR=$TOOL_PG{major}/bin" for major in range(12, 20)}
 ON[19] += " PGQUORUM_TEST_PATH=$TOOL_PG19/pgbackrest"
+WITH_BLOCKS = "PGQUORUM_TEST_PATH=$(dirname $PGQUORUM_TEST_PGBACKREST13)"  # new repositories are then block-level
 LIVES = [("one", "directory", "backups", "plain"), ("two", "s3", "hosts", "production"),
          ("two-and-witness", "member", "disks", "plain"), ("three", "directory", "upgrade", "plain"),
          ("five", "s3", "restores", "production"), ("two-sites", "s3", "hosts", "production")]
@@ -105,8 +107,8 @@ LAYERS = [
             pytest(tests, f"{WORKERS} -m 'not gate'", "PGQUORUM_HEALTHY_SECONDS=60"))
       for feature, tests in FEATURES.items()),
     Layer("postgresql-12", FULL, FRONT, "models pg12", SCENARIOS, pytest(ON_EVERY_VERSION, WORKERS, ON[12])),
-    Layer("postgresql-18", FULL, FRONT, "models pg18 pg19", f"{SCENARIOS} {CLUSTER}",
-          pytest(ON_EVERY_VERSION + BY_VERSION + MAJOR_UPGRADE, WORKERS, ON[18])),
+    Layer("postgresql-18", FULL, FRONT, "models pg18 pg19 pgbackrest13", f"{SCENARIOS} {CLUSTER}",
+          pytest(ON_EVERY_VERSION + BY_VERSION + MAJOR_UPGRADE + BLOCKS, WORKERS, ON[18])),
     Layer("postgresql-19", FULL, FRONT, "models released pg19", f"{SCENARIOS} {CLUSTER}",
           pytest(pytest_files("scenarios", without=MAJOR_UPGRADE) + BY_VERSION + HISTORY, WORKERS, ON[19])),
     Layer("acceptance", FULL, FRONT, "models", f"{LAB} tests/acceptance/",
@@ -115,11 +117,11 @@ LAYERS = [
           pytest(pytest_files("acceptance", "05_*"), "", ON[18])),
     Layer("jepsen-life", FULL, FRONT, "root models pg13 minio", JEPSEN,
           counted("jepsen/run --profile life --seed 1 --time 180 --ttl 5 --shape plain")),
-    Layer("jepsen-life-shape", FULL, FRONT, "root models pg13 minio", JEPSEN,
-          counted("jepsen/run --profile life --seed 1 --time 180 --ttl 5 --shape production --topology three "
-                  "--step 'lost primary'")),
+    Layer("jepsen-life-shape", FULL, FRONT, "root models pg13 minio pgbackrest13", JEPSEN,
+          counted(f"{WITH_BLOCKS} jepsen/run --profile life --seed 1 --time 180 --ttl 5 --shape production "
+                  "--topology three --step 'lost primary'")),
     Layer("unit-long", FULL, FRONT, "gcc", UNIT, ctest("build", "-LE '^model(-large)?$'")),
-    Layer("mutants-postgresql", FULL, FRONT, "models",
+    Layer("mutants-postgresql", FULL, FRONT, "models pgbackrest13",
           f"{CLUSTER} tests/cluster/test_copy.py tests/cluster/test_promoted_outside.py tests/mutants/",
           counted("tests/mutants/run --build build --with-postgresql")),
     Layer("mutants", FULL, BACK, "models", f"{C_TESTS} tests/mutants/",
@@ -139,6 +141,9 @@ LAYERS = [
             counted(f"jepsen/run --profile life --seed 2 --time 300 --ttl 5 --topology {topology} "
                     f"--repository {repository} --theme {theme} --shape {shape}"))
       for topology, repository, theme, shape in LIVES),
+    Layer("jepsen-life-blocks", RELEASE, FRONT, "root models pg13 minio pgbackrest13", JEPSEN,
+          counted(f"{WITH_BLOCKS} jepsen/run --profile life --seed 3 --time 300 --ttl 5 --topology three "
+                  "--repository directory --theme restores --shape plain")),
     Layer("sanitize", RELEASE, FRONT, "models sanitize", CLUSTER,
           pytest(CORE, "-n $((CORES + 1))", "PGQUORUM_BINARY=$PWD/build-sanitize/src/pgquorum "
                  "PGQUORUM_TEST_PATIENCE=${PGQUORUM_TEST_PATIENCE:-4}")),
@@ -182,7 +187,8 @@ LAYERS = [
     Layer("bench-failover", RELEASE, ALONE, "root models minio", BENCH, benchmarks(
         "failover --only all --repeat 2 --faults 8 --idle-minutes 1 --json build/test-results/bench.json",
         "archive --repeat 5", "pgbouncer --calm-seconds 10")),
-    Layer("bench-backup", RELEASE, ALONE, "models 0.4.0", BENCH, benchmarks("backup", "rejoin", "scrub", "import")),
+    Layer("bench-backup", RELEASE, ALONE, "models released 0.4.0 pgbackrest13", BENCH,
+          benchmarks("backup --released", "backup --by-hand", "rejoin", "scrub", "import")),
     Layer("bench-outage", RELEASE, ALONE, "root models", BENCH, benchmarks("slow-link", "power-cut")),
     Layer("bench-writes", RELEASE, ALONE, "root models", BENCH, benchmarks("writes --minutes 5")),
     Layer("bench-warm", RELEASE, ALONE, "models", BENCH, benchmarks("warm")),

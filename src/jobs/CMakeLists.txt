@@ -7,10 +7,12 @@ add_library(jobs STATIC
   backup/configure.c
   backup/copy.c
   backup/copy_archive.c
+  backup/copy_parts.c
   backup/copy_plan.c
   backup/copy_promote.c
   backup/copy_restore.c
   backup/copy_server.c
+  backup/copy_watch.c
   backup/expiry.c
   backup/proof.c
   backup/proof_pages.c

@@ -269,22 +269,30 @@ void procfs_add_work(int pid, bool thread, struct procfs_work *sum)
     sum->cpu_ticks += stat_sum(read_stat(pid, text), STAT_UTIME, 4);
 }
 
-void procfs_add_descendants(int ancestor, struct procfs_work *sum)
+unsigned procfs_descendants(int ancestor, int *ret, unsigned max)
 {
-    int found[WORKERS_MAX] = {ancestor};
-    unsigned n = 1;
+    unsigned n = 0;
 
-    for (unsigned i = 0; i < n; i++) {
-        children_auto children = children_open(found[i]);
+    for (unsigned i = 0; i <= n; i++) {
+        children_auto children = children_open(i == 0 ? ancestor : ret[i - 1]);
 
-        while (n < WORKERS_MAX) {
-            found[n] = children_next(&children);
-            if (found[n] == 0)
+        while (n < max) {
+            ret[n] = children_next(&children);
+            if (ret[n] == 0)
                 break;
-            procfs_add_work(found[n], false, sum);
             n++;
         }
     }
+    return n;
+}
+
+void procfs_add_descendants(int ancestor, struct procfs_work *sum)
+{
+    int found[WORKERS_MAX];
+    unsigned n = procfs_descendants(ancestor, found, WORKERS_MAX);
+
+    for (unsigned i = 0; i < n; i++)
+        procfs_add_work(found[i], false, sum);
 }
 
 /* What follows the client's "HOST(PORT)" or "[local]"; NULL for a process without a client. */

@@ -40,6 +40,8 @@ struct procfs_work {
 };
 /* Adds the counters of one process, or of one thread, to *sum. */
 void procfs_add_work(int pid, bool thread, struct procfs_work *sum);
+/* Lists up to `max` descendants of a process, parents before their children. Returns their number. */
+unsigned procfs_descendants(int ancestor, int *ret, unsigned max);
 /* Adds the counters of all descendants of a process, but not its own. */
 void procfs_add_descendants(int ancestor, struct procfs_work *sum);
 

@@ -6,7 +6,7 @@ from lab.features.backups import archive, backed_up_cluster, backup, backup_json
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.procedures import application, assert_rows, base_backups, fail_over, ids, postmasters
-from lab.features.restore import beside, insert, prepare, refused, restore, rows
+from lab.features.restore import beside, insert, prepare, record, refused, restore, rows
 from lab.features.rotation import login_refused
 from lab.features.rows_back import printed_statement, restored_name
 from lab.processes import wait_for
@@ -150,6 +150,12 @@ def test_restore_in_a_new_directory(make_cluster):
             assert primary.sql("select team, sum(n) from people, t group by team") == [(1, 3)]
             restore(cluster, "cancel")
             assert not beside(primary)
+
+        with step("a copy that is made for a table lacks the other database"):
+            said = restore(cluster, "table", "t", "--dbname=postgres", "--to-point=then", "--force", node=primary).stdout
+            assert primary.value(f"select sum(n) from {restored_name(said)}") == 3 and not beside(primary)
+            other = primary.value("select oid::text from pg_database where datname = 'other'")
+            assert other not in record(cluster)["data"]["plan"]["only"]
 
         with step("the switch exchanges the directories, and the member keeps its settings"):
             restore(cluster, "--to-point", "then", "--force", "--switch")

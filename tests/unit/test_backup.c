@@ -792,9 +792,58 @@ static void test_a_proof_without_a_standby_has_not_failed(void **unused)
     add(PROCEDURE_BACKUP_VERIFY, PROCEDURE_RUNNING, "{}");
     report(0, "flush", "\"result\": {}");
     assert_string_equal(after(0), "prove");
-    report(1, "prove", "\"result\": {\"no_room\": true}");
+}
+
+static void lack_room(unsigned member, const char *result)
+{
+    assert_string_equal(newest()->member, names[member]);
+    report(member, "prove", result);
     after(0);
+}
+
+static void test_a_proof_without_room_verifies_the_files(void **unused)
+{
+    json_auto_t *seen = json_pack("{s:i, s:i}", "count", 1, "full_ended", 50);
+    struct backup_settings settings = {.repository = "/r", .stanza = "main"};
+    struct state_procedure failed = {.kind = PROCEDURE_BACKUP_VERIFY, .state = PROCEDURE_FAILED, .member = "n1"};
+    static struct state_procedures all = {.nr = 2};
+
+    (void)unused;
+    s[2].volumes[VOLUME_DATA].free = 1;
+    add(PROCEDURE_BACKUP_VERIFY, PROCEDURE_RUNNING, "{}");
+    report(0, "flush", "\"result\": {}");
+    after(0);
+    lack_room(2, "\"result\": {\"no_room\": true, \"needed\": 5000000}");
+    lack_room(1, "\"result\": {\"no_room\": true}");
+    expect_said("Restoring the newest backup on member n0");
+    lack_room(0, "\"result\": {\"no_room\": true, \"needed\": 9000000}");
+    expect_said("Verifying the checksums in the repository on member n2");
+    lack_room(2, "\"result\": {\"no_room\": true, \"verified\": \"F\"}");
     assert_int_equal(newest()->state, PROCEDURE_FAILED);
+    assert_non_null(strstr(newest()->log, "needs at least 5 MB free"));
+    assert_null(backup_proof(&state.procedures, &settings, seen, true));
+    assert_null(backup_failed_proof(&state.procedures, &settings, seen));
+    assert_non_null(backup_proof_without_room(&state.procedures, &settings, seen));
+
+    failed.changed_us = 100 * UINT64_C(1000000); /* an earlier failure stays until there is a newer full backup */
+    all.list[0] = failed;
+    all.list[1] = *newest();
+    assert_ptr_equal(backup_failed_proof(&all, &settings, seen), &all.list[0]);
+    json_add(seen, "full_ended", json_integer(200));
+    assert_null(backup_failed_proof(&all, &settings, seen));
+}
+
+static void test_a_partial_copy_is_never_switched_to(void **unused)
+{
+    struct state_procedure p = {.kind = PROCEDURE_RESTORE, .state = PROCEDURE_PARKED, .step = "ready"};
+
+    (void)unused;
+    p.data = (char[]){"{\"plan\": {\"backup\": \"F\"}}"};
+    assert_null(procedure_request_refusal(&state, &p, "switch"));
+    p.data = (char[]){"{\"plan\": {\"backup\": \"F\", \"only\": {\"1\": true}}}"};
+    assert_non_null(procedure_request_refusal(&state, &p, "switch"));
+    assert_null(procedure_request_refusal(&state, &p, "inspect"));
+    assert_null(procedure_request_refusal(&state, &p, "cancel"));
 }
 
 static void test_a_proof_waits_for_the_former_primary(void **unused)
@@ -1003,6 +1052,8 @@ int main(int argc, char **argv)
         TEST(test_a_proof_belongs_to_one_repository),
         TEST(test_backups_are_proven_during_an_upgrade),
         TEST(test_a_proof_without_a_standby_has_not_failed),
+        TEST(test_a_proof_without_room_verifies_the_files),
+        TEST(test_a_partial_copy_is_never_switched_to),
         TEST(test_a_proof_waits_for_the_former_primary),
         TEST(test_schedule),
         TEST(test_no_backup_uses_the_released_reserve),

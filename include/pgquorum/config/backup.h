@@ -56,9 +56,15 @@ struct state_procedures;
  * another repository than `report`. */
 const struct state_procedure *backup_proof(const struct state_procedures *all, const struct backup_settings *settings,
                                            const json_t *report, bool succeeded);
-/* Likewise the newest proof that has failed, until one succeeds. One that runs or was canceled changes nothing. */
+/* Likewise the newest proof that has failed, until one succeeds. One that runs or was canceled changes nothing,
+ * and a lack of room is no failure. */
 const struct state_procedure *backup_failed_proof(const struct state_procedures *all,
                                                   const struct backup_settings *settings, const json_t *report);
+/* Likewise the newest proof that has ended, if no member had room for it. */
+const struct state_procedure *backup_proof_without_room(const struct state_procedures *all,
+                                                        const struct backup_settings *settings, const json_t *report);
+/* Explains that to people, with the bytes that a member needs, 0 if unknown. Returns `ret`. */
+const char *backup_room_text(uint64_t needed, char ret[REASON_LEN]);
 /* How many backups have failed since the last that succeeded, as far as their records are kept. */
 unsigned backup_failures(const struct state_procedures *all);
 

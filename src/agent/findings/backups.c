@@ -11,6 +11,7 @@
 #include "pgquorum/raft/state_procedures.h"
 #include "pgquorum/raft/status.h"
 
+#include <stdio.h>
 #include <string.h>
 
 enum { SLACK_S = 60,
@@ -32,11 +33,22 @@ static bool overdue(const struct judge_input *in, uint64_t last_s, int64_t every
     return every_s != 0 && in->forecast->view.wall_us / 1000000 > last_s + 2 * (uint64_t)every_s + SLACK_S;
 }
 
+static void report_lack_of_room(struct judgement *j, const struct state_procedure *proof, uint64_t proven_s)
+{
+    json_auto_t *data = json_from_text(proof->data);
+    char date[32], room[REASON_LEN], text[2 * REASON_LEN];
+
+    snprintf(text, sizeof(text), "%s: %s", judge_date((int64_t)proven_s, date),
+             backup_room_text(proof_data_of(data).needed, room));
+    FINDING_ADD(j, backup_unproven, NULL, text);
+}
+
 static void judge_ages(struct judgement *j, const struct judge_input *in, const struct backup_settings *s,
                        const json_t *report)
 {
     const struct state_procedure *proof = backup_proof(&in->state->procedures, s, report, true);
     const struct state_procedure *failed = backup_failed_proof(&in->state->procedures, s, report);
+    const struct state_procedure *cramped = backup_proof_without_room(&in->state->procedures, s, report);
     uint64_t ended_s = member_count(report, "ended"), full_s = member_count(report, "full_ended");
     uint64_t wall_us = in->forecast->view.wall_us, proven_s = procedure_changed_us(proof, wall_us) / 1000000;
     uint64_t latest_s = ended_s > full_s ? ended_s : full_s;
@@ -61,6 +73,8 @@ static void judge_ages(struct judgement *j, const struct judge_input *in, const 
         FINDING_ADD(j, backup_page_errors, NULL, judge_date((int64_t)ended_s, date));
     if (failed != NULL)
         FINDING_ADD(j, backup_proof_failed, NULL, judge_date((int64_t)(failed->changed_us / 1000000), date));
+    else if (cramped != NULL)
+        report_lack_of_room(j, cramped, proven_s);
     else if (overdue(in, proven_s, s->verify_every_s))
         FINDING_ADD(j, backup_unproven, NULL, judge_date((int64_t)proven_s, date));
 }

@@ -86,8 +86,8 @@ static bool full_has_failed(const struct procedure_view *v)
     return same_text(backup_arguments_of(arguments).type, "full");
 }
 
-/* Whether this failed proof has found a fault since the last full backup. A proof that only lacked room names no
- * member, and says nothing about the backup. */
+/* Whether this failed proof has found a fault since the last full backup. One that names no member says nothing
+ * about the backup. */
 static bool disproven(const struct state_procedure *p, uint64_t full_s)
 {
     return p != NULL && p->member[0] != '\0' && p->changed_us / 1000000 > full_s;
@@ -130,9 +130,11 @@ static const char *type_due(const struct procedure_view *v, const struct backup_
     return disproven(backup_failed_proof(v->procedures, s, report), full_s) ? "full" : "incr";
 }
 
+/* An attempt without room has read the whole backup, so it is not repeated before the next interval either. */
 static bool proof_due(const struct procedure_view *v, const struct backup_settings *s, const json_t *report)
 {
-    const struct state_procedure *proof = backup_proof(v->procedures, s, report, true);
+    const struct state_procedure *cramped = backup_proof_without_room(v->procedures, s, report);
+    const struct state_procedure *proof = cramped != NULL ? cramped : backup_proof(v->procedures, s, report, true);
     uint64_t proven_s = procedure_changed_us(proof, v->wall_us) / 1000000;
 
     if (member_count(report, "count") == 0 ||

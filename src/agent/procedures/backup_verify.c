@@ -1,6 +1,7 @@
 /* The procedure that proves the newest backup by restoring it on a member (jobs/backup/proof.c). First the primary
  * archives its current segment, and a former primary its last ones. Then the standbys are tried in turn until one has
- * room for the copy. */
+ * room, and last the primary. If none has, a standby verifies the checksums of the backup's files. That is no proof,
+ * so the procedure fails, but it names no member. */
 
 #include "kind.h"
 
@@ -10,6 +11,8 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/raft/status.h"
+
+#include <inttypes.h>
 
 enum { BACKLOG_MS = 180000 }; /* for a former primary to archive its last WAL */
 
@@ -44,20 +47,58 @@ const struct state_procedure *backup_proof(const struct state_procedures *all, c
     return is_of_repository(p, settings, report) ? p : NULL;
 }
 
+static bool lacked_room(const struct state_procedure *p)
+{
+    json_auto_t *data = json_from_text(p->data);
+
+    return p->state == PROCEDURE_FAILED && p->member[0] == '\0' && proof_data_of(data).no_room;
+}
+
+static bool verified_files(const struct state_procedure *p)
+{
+    json_auto_t *data = json_from_text(p->data);
+
+    return proof_data_of(data).verified[0] != '\0';
+}
+
+/* Checksums cannot refute what a restore has found, so they end a failure only together with a newer full backup. */
 const struct state_procedure *backup_failed_proof(const struct state_procedures *all,
                                                   const struct backup_settings *settings, const json_t *report)
 {
     const struct state_procedure *failed = NULL;
 
     EACH_OF(all->list, all->nr, p) {
+        bool replaced = failed != NULL && failed->changed_us / 1000000 < member_count(report, "full_ended");
+
         if (!same_text(p->kind, PROCEDURE_BACKUP_VERIFY))
             continue;
-        if (p->state == PROCEDURE_FAILED)
+        if (p->state == PROCEDURE_FAILED && !lacked_room(p))
             failed = p;
-        else if (p->state == PROCEDURE_SUCCEEDED)
+        else if (p->state == PROCEDURE_SUCCEEDED || (replaced && verified_files(p)))
             failed = NULL;
     }
     return is_of_repository(failed, settings, report) ? failed : NULL;
+}
+
+const struct state_procedure *backup_proof_without_room(const struct state_procedures *all,
+                                                        const struct backup_settings *settings, const json_t *report)
+{
+    const struct state_procedure *last = NULL;
+
+    EACH_OF(all->list, all->nr, p) {
+        if (same_text(p->kind, PROCEDURE_BACKUP_VERIFY) &&
+            (p->state == PROCEDURE_FAILED || p->state == PROCEDURE_SUCCEEDED))
+            last = p;
+    }
+    return is_of_repository(last, settings, report) && lacked_room(last) ? last : NULL;
+}
+
+const char *backup_room_text(uint64_t needed, char ret[REASON_LEN])
+{
+    snprintf(ret, REASON_LEN, "no restore was tried to its end, because no member has room for the largest database");
+    if (needed != 0)
+        text_append(ret, REASON_LEN, "; that needs at least %" PRIu64 " MB free", (needed >> 20) + 1);
+    return ret;
 }
 
 /* Whether the cluster has a standby. The member that keeps the former data of an upgrade or a restore does not count,
@@ -67,14 +108,10 @@ static bool has_standbys(const struct procedure_view *v)
     return v->members_nr > 2 || (v->members_nr == 2 && !v->members[0].set_aside && !v->members[1].set_aside);
 }
 
-static bool can_prove(const struct procedure_view *v, const struct procedure_member *m)
+/* The primary is spared, unless the standbys lack room. */
+static bool can_prove(const struct procedure_call *c, const struct procedure_member *m)
 {
-    return member_runs(m) && (!m->leader || !has_standbys(v));
-}
-
-static bool untried(const struct procedure_call *c, const struct procedure_member *m)
-{
-    return can_prove(c->view, m) && !member_flag(c->proof.tried, m->name);
+    return !m->leader || !has_standbys(c->view) || c->proof.no_room;
 }
 
 /* Whether this member's data is current and complete, so that the restored copy can be compared with it. */
@@ -83,26 +120,76 @@ static bool can_compare(const struct member_status *s)
     return s->streaming && !s->replay_delayed && !s->replay_paused && member_status_completeness(s) != DATA_INCOMPLETE;
 }
 
+static unsigned rank(const struct procedure_member *m)
+{
+    if (m->leader)
+        return 0;
+    return can_compare(m->status) ? 2 : 1;
+}
+
+/* More room means fewer turns. */
+static bool is_better(const struct procedure_member *m, const struct procedure_member *other)
+{
+    if (rank(m) != rank(other))
+        return rank(m) > rank(other);
+    return m->status->volumes[VOLUME_DATA].free > other->status->volumes[VOLUME_DATA].free;
+}
+
+/* `tried` has a key for each member to pass over. NULL none. */
+static const struct procedure_member *best_member(const struct procedure_call *c, const json_t *tried)
+{
+    const struct procedure_member *best = NULL;
+
+    EACH_MEMBER(c, m)
+    {
+        if (member_runs(m) && can_prove(c, m) && !member_flag(tried, m->name) && (best == NULL || is_better(m, best)))
+            best = m;
+    }
+    return best;
+}
+
+static void end_without_room(struct procedure_call *c)
+{
+    char text[REASON_LEN];
+
+    if (c->proof.verified[0] != '\0')
+        procedure_say(c, "The files of the backup %s and its WAL have the right checksums", c->proof.verified);
+    procedure_say(c, "Not proven: %s", backup_room_text(c->proof.needed, text));
+    procedure_end(c, PROCEDURE_FAILED, "");
+}
+
 static void choose_member(struct procedure_call *c)
 {
-    const struct procedure_view *v = c->view;
-    const struct procedure_member *m;
+    const struct procedure_member *m = best_member(c, c->proof.tried);
 
-    if (c->proof.tried == NULL)
-        c->proof.tried = procedure_own(c, json_object());
-    m = FIRST_OF(v->members, v->members_nr, each, untried(c, each) && can_compare(each->status));
-    if (m == NULL)
-        m = FIRST_OF(v->members, v->members_nr, each, untried(c, each));
-    if (m != NULL) {
+    if (m != NULL && !c->proof.files_only) {
+        if (c->proof.tried == NULL)
+            c->proof.tried = procedure_own(c, json_object());
         json_object_set_new(c->proof.tried, m->name, json_true());
         procedure_say(c, "Restoring the newest backup on member %s", m->name);
         procedure_go(c, PROOF_PROVE, m->name);
         return;
     }
-    /* Without a standby nothing is known about the backup, and the schedule tries again soon. */
-    procedure_say(c, c->proof.no_room ? "Failed: no running standby has room for a second copy of the database"
-                                      : "Canceled: no standby runs that could restore the backup");
-    procedure_end(c, c->proof.no_room ? PROCEDURE_FAILED : PROCEDURE_CANCELED, "");
+    m = c->proof.no_room ? best_member(c, NULL) : NULL;
+    if (m != NULL) {
+        c->proof.files_only = true;
+        procedure_say(c, "Verifying the checksums in the repository on member %s", m->name);
+        procedure_go(c, PROOF_PROVE, m->name);
+        return;
+    }
+    /* Nothing is known about the backup, and the schedule tries again soon. */
+    procedure_say(c, "Canceled: no standby runs that could restore the backup");
+    procedure_end(c, PROCEDURE_CANCELED, "");
+}
+
+static void note_lack_of_room(struct procedure_call *c, const json_t *result)
+{
+    uint64_t needed = member_count(result, "needed");
+
+    procedure_say(c, "Member %s has too little room for the copy", c->turn.name);
+    c->proof.no_room = true;
+    if (needed != 0 && (c->proof.needed == 0 || needed < c->proof.needed))
+        c->proof.needed = needed;
 }
 
 static void say_result(struct procedure_call *c, const json_t *result)
@@ -111,6 +198,10 @@ static void say_result(struct procedure_call *c, const json_t *result)
 
     if (member_flag(result, "doubtful"))
         procedure_say(c, "Warning: " BACKUP_DOUBTFUL_WARNING, member_text(result, "backup"));
+    if (member_count(result, "turns") > 1) {
+        procedure_say(c, "Member %s lacks room for a whole copy, and has taken the databases in %u turns", c->turn.name,
+                      (unsigned)member_count(result, "turns"));
+    }
     if (member_flag(result, "compared"))
         procedure_say(c, "The copy has the pages that member %s had then", c->turn.name);
     else
@@ -129,18 +220,22 @@ static void prove(struct procedure_call *c)
     const struct procedure_member *leader = procedure_primary(c->view), *m = &c->turn;
     struct job_report r;
 
-    if (m->status == NULL || (m->leader && has_standbys(c->view))) {
+    if (m->status == NULL || !can_prove(c, m)) {
         procedure_say(c, "Member %s %s", m->name, m->leader ? "has become the primary" : "does not answer");
         procedure_go(c, FIRST_STEP, "");
         return;
     }
     r = procedure_job(c, m, "prove",
-                      json_pack("{s:I}", "timeline", (json_int_t)(leader != NULL ? leader : m)->status->timeline));
+                      json_pack("{s:I, s:I, s:b}", "timeline",
+                                (json_int_t)(leader != NULL ? leader : m)->status->timeline, "rate",
+                                (json_int_t)c->view->dynconf->scrub_rate, "files_only", c->proof.files_only));
     if (r.error != NULL) {
         procedure_job_failed(c, m, "the proof");
+    } else if (member_flag(r.result, "no_room") && c->proof.files_only) {
+        c->proof.verified = member_text(r.result, "verified");
+        end_without_room(c);
     } else if (member_flag(r.result, "no_room")) {
-        procedure_say(c, "Member %s has too little room for the copy", m->name);
-        c->proof.no_room = true;
+        note_lack_of_room(c, r.result);
         choose_member(c);
     } else if (r.result != NULL) {
         c->proof.result = r.result;

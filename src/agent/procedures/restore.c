@@ -27,7 +27,9 @@
 const char *restore_refusal(const struct state *s, json_t *arguments)
 {
     struct restore_arguments a = restore_arguments_of(arguments);
-    size_t targets = json_object_size(arguments) - 2 - (json_object_get(arguments, "backup") != NULL);
+    bool for_database = a.database[0] != '\0' && a.database_oid != 0;
+    size_t others = (for_database ? 4U : 2U) + (json_object_get(arguments, "backup") != NULL);
+    size_t targets = json_object_size(arguments) - others;
     const struct state_member *m = state_find_member(s, a.worker);
 
     if (!json_struct_fit(restore_arguments_keys(), 2, arguments) || targets > 1 ||
@@ -37,7 +39,16 @@ const char *restore_refusal(const struct state *s, json_t *arguments)
         return "expected {\"worker\": NAME, \"place\": \"standby\" or \"beside\" or \"overwrite\"}, at most one of "
                "\"time_us\", \"lsn\" and \"name\", and perhaps \"backup\": LABEL";
     }
+    if (for_database && (!same_text(a.place, PLACE_BESIDE) || !state_all_run(s, "0.6.0")))
+        return "a copy of one database needs the place \"beside\", and pgquorum 0.6.0 or later on every member";
     return m == NULL || m->role == MEMBER_WITNESS ? "the worker must be a member that has a PostgreSQL" : NULL;
+}
+
+static bool has_partial_copy(const struct state_procedure *p)
+{
+    json_auto_t *data = json_from_text(p->data);
+
+    return json_object_get(restore_data_of(data).plan, "only") != NULL;
 }
 
 const char *restore_request_refusal(const struct state *s, const struct state_procedure *p,
@@ -51,6 +62,8 @@ const char *restore_request_refusal(const struct state *s, const struct state_pr
     if (request == SWITCH_REQUEST || request == INSPECT_REQUEST) {
         if (request == INSPECT_REQUEST && ready && t->reserved != 0)
             return "a switch has begun to change the copy; repeat it, or cancel the restore";
+        if (request == SWITCH_REQUEST && has_partial_copy(p))
+            return "the copy was made for `restore table`, and lacks the other databases; cancel it, and restore again";
         return ready ? NULL : "no copy is ready; see `pgquorum restore status`";
     }
     if (request != UNDO_REQUEST && request != FINISH_REQUEST)
@@ -469,6 +482,8 @@ static void check_invariant(struct procedure_call *c)
     INVARIANT(c, action != TRANSITION_BEGIN_FORCED || (has_place(c, PLACE_OVERWRITE) && c->restore.plan != NULL));
     INVARIANT(c, action != TRANSITION_BEGIN || (!has_place(c, PLACE_BESIDE) && c->restore.plan != NULL));
     INVARIANT(c, action != TRANSITION_SWITCH || (is_ready(c) && change->lsn != 0));
+    INVARIANT(c, json_object_get(c->restore.plan, "only") == NULL ||
+                     (has_place(c, PLACE_BESIDE) && action != TRANSITION_SWITCH));
     INVARIANT(c, action != TRANSITION_UNDO || change->lsn != 0);
     INVARIANT(c, action != TRANSITION_FINISH || c->request == FINISH_REQUEST);
 }

@@ -22,8 +22,8 @@ struct table_request {
     unsigned names_nr;
 };
 
-/* Checks what can be checked before the copy is restored, which may take hours. */
-int table_check(const struct cli *cli, const struct cluster *c, const struct table_request *request);
+/* Checks what can be checked before the copy is restored, which may take hours. *ret_oid is the database's. */
+int table_check(const struct cli *cli, const struct cluster *c, const struct table_request *request, uint64_t *ret_oid);
 /* Creates a schema with the tables, in one transaction. `advice` gets the text that says how to go on. *ret_undecided
  * is set if the operator must choose what becomes of a table, and may then need the copy again. */
 int table_load(const struct cli *cli, const struct cluster *c, const struct restore_data *copy,

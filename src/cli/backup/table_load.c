@@ -69,9 +69,9 @@ static bool check_room_for_tables(const struct tables *set, const struct cluster
     return check_room(set->cli, c, bytes);
 }
 
-static bool check_database(const struct cli *cli, const char *name)
+static bool check_database(const struct cli *cli, const char *name, uint64_t *ret_oid)
 {
-    static const char sql[] = "SELECT FROM pg_database WHERE datname = $1";
+    static const char sql[] = "SELECT oid FROM pg_database WHERE datname = $1";
     conn_auto *primary = restore_connect_primary(cli, NULL);
     result_auto *res = primary != NULL ? RESTORE_QUERY(cli, primary, sql, name) : NULL;
 
@@ -79,12 +79,13 @@ static bool check_database(const struct cli *cli, const char *name)
         cli_error(cli, "there is no database '%s'. If it was dropped, see docs/tasks/rows-back.md#a-dropped-database",
                   name);
     }
+    *ret_oid = result_number(res, 0, 0);
     return PQntuples(res) > 0;
 }
 
-int table_check(const struct cli *cli, const struct cluster *c, const struct table_request *request)
+int table_check(const struct cli *cli, const struct cluster *c, const struct table_request *request, uint64_t *ret_oid)
 {
-    bool exists = restore_use_primary(cli, c) && check_database(cli, request->database);
+    bool exists = restore_use_primary(cli, c) && check_database(cli, request->database, ret_oid);
     conn_auto *primary = exists ? restore_connect_primary(cli, request->database) : NULL;
 
     if (primary == NULL || !check_publications(cli, primary) || !check_room(cli, c, 0))
@@ -312,6 +313,10 @@ int table_load(const struct cli *cli, const struct cluster *c, const struct rest
                      .cluster = c};
     bool ok;
 
+    if (source == NULL && primary != NULL && json_given(copy->plan, "only") != NULL) {
+        return cli_error(cli, "the copy has only some databases. Cancel it, and repeat the command with a target, or "
+                              "make a whole copy: pgquorum restore --to TARGET --member NAME --new-directory");
+    }
     if (source == NULL)
         return 1;
     l.set.all = calloc(TABLES_MAX, sizeof(*l.set.all));

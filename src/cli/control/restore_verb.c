@@ -45,6 +45,14 @@ static struct restore_data data(const struct restore *r)
     return restore_data_of(json_object_get(r->procedure, "data"));
 }
 
+/* The database for which `restore table` has made the copy, if that lacks others; else NULL. */
+static const char *only_database(const struct restore *r)
+{
+    if (json_given(data(r).plan, "only") == NULL)
+        return NULL;
+    return restore_arguments_of(json_object_get(r->procedure, "arguments")).database;
+}
+
 static bool is_at(const struct restore *r, enum step_id step)
 {
     return member_is(r->procedure, "step", step_name(step));
@@ -159,6 +167,13 @@ static int status(struct restore *r)
         cli_say(r->cli, "A restore is in progress on %s; follow it: pgquorum procedure attach", worker(r));
     } else if (!member_is(r->procedure, "state", "parked")) {
         cli_say(r->cli, "No restore is in progress.");
+    } else if (is_at(r, RESTORE_READY) && only_database(r) != NULL) {
+        cli_say(r->cli,
+                "%s has a copy of only the database %s, up to the commit of %s.\n"
+                "Inspect it on that host: pgquorum restore psql, or pgquorum restore dump --table NAME\n"
+                "Get a table's rows from it there: pgquorum restore table NAME --dbname DATABASE\n"
+                "Then: pgquorum restore cancel",
+                worker(r), only_database(r), last_commit(r, time));
     } else if (is_at(r, RESTORE_READY)) {
         cli_say(r->cli,
                 "%s has a copy of the data up to the commit of %s.\n"
@@ -226,6 +241,8 @@ static int switch_over(struct restore *r)
 {
     if (!is_at(r, RESTORE_READY))
         return cli_error(r->cli, "no copy is ready; see `pgquorum restore status`");
+    if (only_database(r) != NULL) /* the cluster refuses it, and says why */
+        return request(r, SWITCH_REQUEST, NULL);
     explain_caveat(r);
     explain_switch(r);
     return request(r, SWITCH_REQUEST, "Switch?") != 0 ? 1 : status(r);
@@ -358,6 +375,7 @@ static int run_client(struct restore *r)
     const struct cli *cli = r->cli;
     bool dumps = strcmp(cli->args.texts[0], "dump") == 0;
     static const char *argv[WORDS_MAX + CLI_ARGS_MAX];
+    char usual[NAME_LEN];
     unsigned n = 1;
 
     if (reach_copy(r) != 0 || become_agent_user(cli) != 0)
@@ -367,10 +385,11 @@ static int run_client(struct restore *r)
               "Use `pgquorum restore table` there.\n",
               cli->io.err);
     }
+    snprintf(usual, sizeof(usual), "%s", only_database(r) != NULL ? only_database(r) : "postgres");
     setenv("PGHOST", data(r).socket, 1);
     setenv("PGPORT", COPY_PORT, 1);
     setenv("PGUSER", data(r).user, 1);
-    setenv("PGDATABASE", cli_text(cli, "dbname") != NULL ? cli_text(cli, "dbname") : "postgres", 1);
+    setenv("PGDATABASE", cli_text(cli, "dbname") != NULL ? cli_text(cli, "dbname") : usual, 1);
     if (getenv("PGOPTIONS") == NULL)
         session_export(SESSION_OPERATOR, data_major(cli->config->postgresql.data_dir), "-c " COPY_LOCK_TIMEOUT);
     argv[0] = dumps ? "pg_dump" : "psql";
@@ -553,9 +572,14 @@ static int find(struct restore *r)
     return restore_find(r->cli, &r->cluster);
 }
 
+static bool lacks_partial_copies(const json_t *member)
+{
+    return strverscmp(member_text(json_object_get(member, "pgquorum"), "version"), "0.6.0") < 0;
+}
+
 /* The copy takes only local connections, so it is made on this host. Restoring one table never overwrites the primary
- * or the only standby. */
-static int prepare_for_table(struct restore *r, json_t *arguments)
+ * or the only standby. A standby that is overwritten goes on from the copy, and so needs all databases. */
+static int prepare_for_table(struct restore *r, json_t *arguments, uint64_t database_oid)
 {
     const json_t *own = cluster_member(&r->cluster, r->cli->config->name);
     unsigned other_standbys = count(r, member_is_ready) - (own != NULL && member_is_ready(own));
@@ -567,6 +591,10 @@ static int prepare_for_table(struct restore *r, json_t *arguments)
         return cli_error(r->cli, "--in-place would overwrite the %s. Run it on one of two standbys, or see "
                                  "docs/tasks/rows-back.md#where-the-copy-is-made",
                          member_is_leader(own) ? "primary" : "only standby");
+    }
+    if (!in_place && count(r, lacks_partial_copies) == 0) {
+        json_add_text(arguments, "database", cli_text(r->cli, "dbname"));
+        json_add(arguments, "database_oid", json_integer((json_int_t)database_oid));
     }
     return prepare(r, arguments, r->cli->config->name, in_place) != 0 ? 1 : refresh(r);
 }
@@ -604,6 +632,7 @@ static int restore_table(struct restore *r)
     buf_auto advice = {.max = FILE_LEN_MAX};
     bool makes_copy = !in_progress(r), undecided = false;
     bool needs_target = makes_copy || cli_flag(cli, "backup");
+    uint64_t database_oid;
     int rv;
 
     if (tables.names_nr == 0 || tables.database == NULL || (needs_target && !has_target(cli)))
@@ -617,7 +646,8 @@ static int restore_table(struct restore *r)
         return cli_error(cli, "a restore with another target or backup has not ended; see `pgquorum restore status`. "
                               "To use its copy, leave out the target and --backup");
     }
-    if (table_check(cli, &r->cluster, &tables) != 0 || (makes_copy && prepare_for_table(r, arguments) != 0))
+    if (table_check(cli, &r->cluster, &tables, &database_oid) != 0 ||
+        (makes_copy && prepare_for_table(r, arguments, database_oid) != 0))
         return 1;
     rv = reach_copy(r) != 0 ? 1 : load_table(r, &tables, &advice, &undecided);
     if (rv == 0 && makes_copy && !undecided) {

@@ -85,7 +85,7 @@ json_t *backups_document(struct http *h)
     if (!backup_configured(agent_dynconf(h->agent)->document, &settings))
         return NULL;
     proof = backup_failed_proof(&agent_state(h->agent)->procedures, &settings, report);
-    if (proof != NULL && proof->member[0] == '\0') /* no member had room for the test restore */
+    if (proof != NULL && proof->member[0] == '\0') /* it has not got as far as a member */
         proof = NULL;
     to_s = ended_s != 0 && to_s > ended_s ? to_s : ended_s;
     document = json_pack("{s:s, s:s, s:b}", "repository", settings.repository, "stanza", settings.stanza, "encrypted",

@@ -25,7 +25,7 @@ enum { FIRST_MAJOR_WITH_HEAP_CHECK = 14 };
 
 /* A name may hold any byte. A limit of -2 marks a database that was being dropped. */
 static const char list_databases[] =
-    "SELECT encode(namesend(datname), 'hex') AS answer FROM pg_database"
+    "SELECT concat(oid, ' ', encode(namesend(datname), 'hex')) AS answer FROM pg_database"
     " WHERE datconnlimit <> -2 AND EXISTS (SELECT FROM pg_available_extensions WHERE name = 'amcheck')";
 
 /* An extension that is installed already may be outdated, or in a schema where others can create functions. */
@@ -119,7 +119,7 @@ static bool abort_prepared_transactions(struct copy *c)
            (mkdir(path, 0700) == 0 || copy_fail(c, "cannot create %s", path));
 }
 
-bool amcheck_copy(struct copy *c, json_t *result)
+bool amcheck_copy(struct copy *c, const json_t *left_out, json_t *result)
 {
     buf_auto databases = {0};
     struct controldata data;
@@ -131,15 +131,19 @@ bool amcheck_copy(struct copy *c, json_t *result)
         !run_in(c, &data, "template1", list_databases, &databases))
         return false;
     answer = next_answer(buf_cstr(&databases));
-    json_add(result, "amcheck", json_boolean(answer != NULL));
+    if (!json_is_false(json_object_get(result, "amcheck")))
+        json_add(result, "amcheck", json_boolean(answer != NULL));
     if (answer == NULL)
         json_add_text(result, "amcheck_limit", "install PostgreSQL's contrib modules");
     else if (data_major(c->data_dir) < FIRST_MAJOR_WITH_HEAP_CHECK)
         json_add_text(result, "amcheck_limit", "indexes only, before PostgreSQL 14");
     for (; answer != NULL; answer = next_answer(answer)) {
+        size_t digits = strspn(answer, "0123456789");
         char database[NAME_LEN];
 
-        decode_name(answer, database);
+        if (json_object_getn(left_out, answer, digits) != NULL)
+            continue;
+        decode_name(answer + digits + 1, database);
         copy_say(c, "running amcheck in database number %u", ++number);
         if (!check_database(c, &data, database, result))
             return false;

@@ -152,7 +152,7 @@ static bool all_are_valid(const char *report)
 }
 
 /* The output of `pgbackrest verify` is parsed, because its exit status does not tell whether the backup is good. */
-bool copy_verify(struct copy *c, const json_t *plan)
+bool copy_verify(struct copy *c, const json_t *plan, const char *advice)
 {
     const char *label = member_text(plan, "backup");
     char set[2 * NAME_LEN], valid[2 * NAME_LEN];
@@ -169,9 +169,7 @@ bool copy_verify(struct copy *c, const json_t *plan)
         return false;
     if (strstr(buf_cstr(&text), valid) != NULL && (!member_flag(plan, "blocks") || all_are_valid(buf_cstr(&text))))
         return true;
-    return copy_fail(c, "files of the backup %s are missing or damaged, so nothing was overwritten; name an "
-                        "older one with --backup LABEL",
-                     label);
+    return copy_fail(c, "files of the backup %s are missing or damaged%s", label, advice);
 }
 
 bool copy_control(struct copy *c, struct controldata *ret)
@@ -189,16 +187,22 @@ bool copy_has_promoted(const struct copy *c, const struct controldata *data)
            !has_file(c->data_dir, "backup_label");
 }
 
-bool copy_has_room(struct copy *c, uint64_t bytes)
+uint64_t copy_free_bytes(const struct copy *c, uint64_t *ret_reserve)
 {
     char path[PG_PATH_LEN], *at = path_join(path, "", c->data_dir);
     struct statvfs fs = {0};
-    uint64_t space;
 
     while (statvfs(at, &fs) != 0 && strlen(at) > 1)
         at = dirname(at);
-    space = (uint64_t)fs.f_bavail * fs.f_frsize;
-    bytes += c->beside ? volume_low_bytes((uint64_t)fs.f_blocks * fs.f_frsize) : 0;
+    *ret_reserve = c->beside ? volume_low_bytes((uint64_t)fs.f_blocks * fs.f_frsize) : 0;
+    return (uint64_t)fs.f_bavail * fs.f_frsize;
+}
+
+bool copy_has_room(struct copy *c, uint64_t bytes)
+{
+    uint64_t reserve, space = copy_free_bytes(c, &reserve);
+
+    bytes += reserve;
     c->lacks_room = space < bytes;
     if (space >= bytes)
         return true;

@@ -36,6 +36,7 @@ struct copy {
     uint64_t tablespace_lsn; /* a tablespace is created there */
 };
 
+struct copy_parts;
 struct copy_target { /* without one of the first three: the end of the archive */
     uint64_t time_us, lsn;
     const char *name;   /* of a restore point; the newest of that name counts */
@@ -43,6 +44,8 @@ struct copy_target { /* without one of the first three: the end of the archive *
     uint32_t timeline;  /* the cluster's; 0: the archive must leave no doubt about it */
     uint64_t system_id; /* 0 any */
     bool complete;      /* the archive has all commits up to now */
+    /* Unless NULL, the plan fills this in, and leaves the test for room to copy_parts_choose() (copy_parts.h). */
+    struct copy_parts *parts;
 };
 
 /* pgbackrest_info(), which fails if there is no backup. */
@@ -59,7 +62,9 @@ json_t *copy_info(struct copy *c);
  *   page_errors    the backup has damaged pages
  *   blocks         the backup is block-level
  *   doubtful       the backup may lack rows (chain.h), of which the caller must warn
- *   planned_us     tells plans apart */
+ *   planned_us     tells plans apart
+ *   only           after copy_parts_choose(), if the copy is partial: a key for the OID of each database that it
+ *                  takes from the backup */
 json_t *copy_plan(struct copy *c, const struct copy_target *target);
 /* What copy_plan() can reach, judged by the names of the files. `archived` is the primary's last archived file. A new
  * object: "unprotected", why the newest commits cannot be restored; "cost", in thousands of names and in segments read;
@@ -81,8 +86,9 @@ bool copy_read_wal(struct copy *c, const struct copy_target *target, const struc
 /* The highest timeline ID in the archive; 0 after an error. */
 uint32_t copy_top_timeline(struct copy *c);
 
-/* Reads the files of the plan's backup, and compares their checksums. pgBackRest before 2.55 reads all backups. */
-bool copy_verify(struct copy *c, const json_t *plan);
+/* Reads the files of the plan's backup, and compares their checksums. pgBackRest before 2.55 reads all backups.
+ * `advice` ends the message if they are damaged. */
+bool copy_verify(struct copy *c, const json_t *plan, const char *advice);
 /* Overwrites data_dir, unless that holds the copy of this plan already. The member's own server must be stopped. */
 bool copy_restore(struct copy *c, const json_t *plan);
 /* Leaves a server that has paused at the target. It takes connections only at a socket in `home`, with COPY_PORT.
@@ -97,6 +103,7 @@ struct copy_promotion {
     uint32_t replaces; /* the timeline that the cluster gives up; 0 none */
     const char *sql;   /* further statements, on one line; NULL none */
     bool no_workers;   /* its next server will run with max_worker_processes = 0 */
+    bool disposable;   /* no server will run on it; only such a copy may be partial */
 };
 /* Ends recovery in single-user mode at the plan's target or, without a plan, at the end of pg_wal. Disables all
  * subscriptions (S42) and shuts down. The data must not be started until this has succeeded. It may be repeated with a

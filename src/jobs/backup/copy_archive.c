@@ -12,14 +12,17 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/raft/timeline.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 enum { LIST_MAX = 1 << 30,
+       KEPT_SEGMENT_MAX = 16 << 20, /* of larger ones, only the last is kept */
        CONTROL_LEN = 8192,
        SIZES_AT = 32 }; /* of xlp_seg_size and xlp_xlog_blcksz in a segment */
 
@@ -154,44 +157,58 @@ static bool make_scratch(struct archive *a)
                   copy_fail(c, "cannot prepare %s", path));
 }
 
+/* The segment goes into a file in memory, which pgBackRest inherits. A search may read the whole archive, and `home` is
+ * on the disk for whose writes Raft waits. */
 static int fetch(struct archive *a, const char *name)
 {
-    char path[PG_PATH_LEN], option[PG_PATH_LEN + 16];
+    char path[64], option[PG_PATH_LEN + 16];
     struct pgbackrest *b = a->copy->repository;
     int fd;
 
-    if (a->failed || json_object_get(a->files, name) == NULL)
+    if (a->scratch[0] == '\0' && !make_scratch(a))
         return -1;
-    if (a->scratch[0] == '\0' && !make_scratch(a)) {
-        a->failed = true;
+    fd = memfd_create("wal", 0);
+    if (fd < 0) {
+        copy_fail(a->copy, "cannot create a file in memory: %s", strerror(errno));
         return -1;
     }
     copy_say(a->copy, "reading the archive: %s", name);
     snprintf(option, sizeof(option), "--pg1-path=%s", a->scratch);
-    path_join(path, a->scratch, "fetched");
-    fd = pgbackrest_run(b, (const char *[]){"archive-get", option, name, path, NULL}, NULL)
-             ? open(path, O_RDONLY | O_CLOEXEC)
-             : -1;
-    (void)unlink(path);
-    if (fd < 0)
-        a->failed = !copy_fail(a->copy, "cannot read %s from the archive: %s", name, b->errmsg);
-    return fd;
+    snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
+    if (pgbackrest_run(b, (const char *[]){"archive-get", option, name, path, NULL}, NULL)) {
+        (void)fcntl(fd, F_SETFD, FD_CLOEXEC);
+        return fd;
+    }
+    close(fd);
+    copy_fail(a->copy, "cannot read %s from the archive: %s", name, b->errmsg);
+    return -1;
+}
+
+static void forget_segment(struct archive *a, unsigned i)
+{
+    if (a->kept[i].name[0] != '\0')
+        close(a->kept[i].fd);
+    a->kept[i].name[0] = '\0';
 }
 
 int archived_fetch(struct archive *a, const char *name)
 {
-    unsigned next = a->fetched_nr % KEPT_SEGMENTS;
+    unsigned next = a->segment_size > KEPT_SEGMENT_MAX ? 0 : a->fetched_nr % KEPT_SEGMENTS;
     int fd;
 
-    for (unsigned i = 0; i < KEPT_SEGMENTS && i < a->fetched_nr; i++) {
+    if (json_object_get(a->files, name) == NULL)
+        return -1;
+    for (unsigned i = 0; i < KEPT_SEGMENTS; i++) {
         if (strcmp(a->kept[i].name, name) == 0)
             return fcntl(a->kept[i].fd, F_DUPFD_CLOEXEC, 0);
     }
-    fd = fetch(a, name);
-    if (fd < 0)
+    if (a->failed)
         return -1;
-    if (a->fetched_nr >= KEPT_SEGMENTS)
-        close(a->kept[next].fd);
+    forget_segment(a, next);
+    fd = fetch(a, name);
+    a->failed = fd < 0;
+    if (a->failed)
+        return -1;
     a->fetched_nr++;
     snprintf(a->kept[next].name, WAL_NAME_LEN, "%s", name);
     a->kept[next].fd = fd;
@@ -348,8 +365,8 @@ void archived_close(struct archive *a)
 {
     struct job io = {0};
 
-    for (unsigned i = 0; i < KEPT_SEGMENTS && i < a->fetched_nr; i++)
-        close(a->kept[i].fd);
+    for (unsigned i = 0; i < KEPT_SEGMENTS; i++)
+        forget_segment(a, i);
     if (a->scratch[0] != '\0')
         (void)directory_clear(&io, a->scratch, false);
     json_decref(a->info);

@@ -10,6 +10,7 @@
 #include "copy_private.h"
 
 #include "chain.h"
+#include "copy_parts.h"
 #include "jobs/backup/ancestry.h"
 #include "jobs/backup/copy.h"
 #include "jobs/backup/survivor.h"
@@ -29,6 +30,7 @@
 
 #include <assert.h>
 #include <inttypes.h>
+#include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -36,6 +38,7 @@
 
 enum { SECOND_US = 1000000,
        DISORDER_US = SECOND_US, /* commit times are assumed to be in order apart from this */
+       SPARE_SEGMENTS = 3,      /* the unused parts of the first and the last, and that of a new timeline */
        WAL_ROOM_MAX = 1 << 30 };
 
 struct search {
@@ -48,7 +51,9 @@ struct search {
     /* What a walk has found: */
     struct wal_record last; /* to replay */
     uint64_t commit_us, tablespace_lsn;
-    uint64_t cut_lsn; /* the first record after the target, 0 none */
+    uint64_t cut_lsn;    /* the first record after the target, 0 none */
+    json_t *file_copies; /* as for copy_parts_find(); NULL if the caller wants no parts */
+    bool lacks_images;   /* replay could not pass over the holes of a partial copy */
 };
 
 /* ---- records ---- */
@@ -87,6 +92,23 @@ static bool creates_foreign_tablespace(const struct copy *c, const struct wal_re
 
     return r->rmgr == RM_TABLESPACE && r->info == TABLESPACE_CREATE &&
            (c->beside || (c->fresh && (strnlen(location, room) == room || directory_empty(location) == 0)));
+}
+
+/* Notes what decides whether a copy can do without some databases (copy_parts.h). */
+static void note_for_parts(struct search *s, const struct wal_record *r)
+{
+    uint32_t oids[3];
+
+    if (r->rmgr == RM_DATABASE && r->info == DATABASE_FILE_COPY) {
+        memcpy(oids, wal_main_data(r), sizeof(oids));
+        json_array_append_new(s->file_copies, json_pack("[I, I]", (json_int_t)oids[0], (json_int_t)oids[2]));
+    } else if (r->rmgr == RM_XLOG && (r->info == XLOG_CHECKPOINT_SHUTDOWN || r->info == XLOG_CHECKPOINT_ONLINE)) {
+        s->lacks_images |= wal_main_data(r)[FULL_PAGE_WRITES_AT] == 0;
+    } else if (r->rmgr == RM_XLOG && r->info == XLOG_FPW_CHANGE) {
+        s->lacks_images |= wal_main_data(r)[0] == 0;
+    } else if (r->rmgr == RM_HASH && r->info >= HASH_MOVE && r->info <= HASH_DELETE) {
+        s->lacks_images |= member_count(s->archive.info, "major") < 13; /* it has no ignore_invalid_pages */
+    }
 }
 
 static bool after_target(const struct search *s, const struct wal_record *r, uint64_t margin_us)
@@ -133,6 +155,8 @@ static uint64_t walk(struct search *s, uint64_t segment, bool (*visit)(void *ctx
     struct wal_source source = {s->archive.segment_size, s->archive.block_size, open_segment, visit, s};
 
     s->last.lsn = s->commit_us = s->tablespace_lsn = s->cut_lsn = 0;
+    s->lacks_images = false;
+    json_array_clear(s->file_copies);
     return wal_walk(&source, segment);
 }
 
@@ -169,6 +193,8 @@ static bool to_target(void *ctx, const struct wal_record *r)
         s->last = *r;
     if (r->lsn >= s->start_lsn && s->tablespace_lsn == 0 && creates_foreign_tablespace(s->archive.copy, r))
         s->tablespace_lsn = r->lsn;
+    if (r->lsn >= s->start_lsn && s->file_copies != NULL)
+        note_for_parts(s, r);
     return true;
 }
 
@@ -367,12 +393,34 @@ static bool check_tablespaces(struct search *s)
                      lsn);
 }
 
+static uint64_t room_for_wal(const struct search *s)
+{
+    uint64_t wal = s->last.end - s->start_lsn;
+
+    return wal < WAL_ROOM_MAX ? wal : WAL_ROOM_MAX;
+}
+
+/* Without checksums and wal_log_hints, the record that marks a page as all-visible has no image of it. */
+static bool find_parts(struct search *s, const json_t *backup)
+{
+    struct copy *c = s->archive.copy, member = *c;
+    struct controldata data;
+    bool images;
+
+    assert(c->beside && c->own_wal != NULL); /* so the walk has read all of the WAL */
+    member.data_dir = dirname(path_join((char[PG_PATH_LEN]){0}, "", c->own_wal));
+    images = !s->lacks_images && copy_control(&member, &data) && (data.control.checksums || data.control.wal_log_hints);
+    if (!copy_parts_find(c, member_text(backup, "label"), s->file_copies, images, s->target.parts))
+        return false;
+    s->target.parts->common_bytes += room_for_wal(s) + (uint64_t)SPARE_SEGMENTS * s->archive.segment_size;
+    return true;
+}
+
 /* What is overwritten makes room. The size of tablespaces, which have disks of their own, is not known. */
 static bool check_room(struct search *s, const json_t *backup)
 {
     struct copy *c = s->archive.copy;
-    uint64_t wal = s->last.end - s->start_lsn, used = 0;
-    uint64_t bytes = member_count(backup, "size") + (wal < WAL_ROOM_MAX ? wal : WAL_ROOM_MAX);
+    uint64_t bytes = member_count(backup, "size") + room_for_wal(s), used = 0;
     struct program du = {.argv = (const char *[]){"du", "-skD", c->data_dir, NULL},
                          .capture = CAPTURE_STDOUT | CAPTURE_STDERR};
     json_auto_t *tablespaces = NULL;
@@ -395,7 +443,8 @@ static bool check_room(struct search *s, const json_t *backup)
 
 json_t *copy_plan(struct copy *c, const struct copy_target *target)
 {
-    struct search s = {.target = *target};
+    json_auto_t *file_copies = target->parts != NULL ? json_array() : NULL;
+    struct search s = {.target = *target, .file_copies = file_copies};
     const json_t *backup = NULL;
     json_t *plan = NULL;
     struct timeval now;
@@ -405,7 +454,8 @@ json_t *copy_plan(struct copy *c, const struct copy_target *target)
     if (archived_open(&s.archive, c, target->timeline, NULL) && choose_timeline(&s) &&
         (target->name == NULL || find_restore_point(&s)))
         backup = choose_backup(&s);
-    if (backup != NULL && check_tablespaces(&s) && check_room(&s, backup)) {
+    if (backup != NULL && check_tablespaces(&s) &&
+        (target->parts != NULL ? find_parts(&s, backup) : check_room(&s, backup))) {
         uint64_t size = s.archive.segment_size;
 
         plan = json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:O, s:I}", "backup", member_text(backup, "label"),

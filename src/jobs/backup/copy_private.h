@@ -30,7 +30,9 @@ bool copy_remove_scratch(struct copy *c, const char *path);
 /* Runs one of PostgreSQL's programs, argv[0]. All that it prints is in *output, to be closed in any case. */
 bool copy_run(struct copy *c, const char *const *argv, const char *input, struct buf *output);
 bool copy_control(struct copy *c, struct controldata *ret);
-/* The disk of data_dir has room for this much, and for a live server's reserve if the copy is `beside`. */
+/* The free space on the disk of data_dir. *ret_reserve is the share of it that a copy `beside` a live server leaves. */
+uint64_t copy_free_bytes(const struct copy *c, uint64_t *ret_reserve);
+/* That disk has room for this much and for the reserve. */
 bool copy_has_room(struct copy *c, uint64_t bytes);
 /* The marker file in data_dir, {"plan", "timeline"}: written after a restore, and before a promotion to that timeline.
  * A new reference, NULL none. */
@@ -53,7 +55,7 @@ struct archive {
     struct {
         char name[WAL_NAME_LEN];
         int fd;
-    } kept[KEPT_SEGMENTS]; /* those fetched last, since a search reads some again */
+    } kept[KEPT_SEGMENTS]; /* those fetched last, in memory, since a search reads some again */
     unsigned fetched_nr;
 };
 /* Fails unless there is a backup. Close it in any case. `timeline` is the cluster's, 0 unknown. It reads the newest

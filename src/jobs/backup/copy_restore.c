@@ -3,6 +3,7 @@
 
 #include "copy_private.h"
 
+#include "copy_parts.h"
 #include "jobs/backup/copy.h"
 #include "jobs/common/pgbackrest.h"
 #include "os/child.h"
@@ -17,6 +18,7 @@
 
 #include <assert.h>
 #include <dirent.h>
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -130,16 +132,52 @@ static void restore_progress(void *ctx, const char *text)
     copy_say(ctx, "restoring the backup: %s", text);
 }
 
+/* The list may be too long for a command line, so pgBackRest gets it as a further configuration file. */
+static bool exclude_databases(struct copy *c, const json_t *oids, struct options *o)
+{
+    buf_auto text = {.max = FILE_LEN_MAX};
+    char directory[PG_PATH_LEN];
+
+    if (json_object_size(oids) == 0)
+        return true;
+    assert(c->beside);
+    buf_printf(&text, "[global:restore]\n");
+    EACH_KEY(oids, oid) {
+        buf_printf(&text, "db-exclude=%s\n", oid);
+    }
+    (void)mkdir(c->home, 0700);
+    (void)mkdir(path_join(directory, c->home, "conf.d"), 0700);
+    ADD_OPTION(o, "--config-include-path=%s", directory);
+    return copy_write(c, directory, "excluded.conf", buf_cstr(&text));
+}
+
+/* Replay can repair enough of such a database's catalogs for a session, which would then find its tables empty. Without
+ * PG_VERSION, PostgreSQL refuses to open it, and any database that is created from its files. */
+static bool bar_databases(struct copy *c, const json_t *oids)
+{
+    json_auto_t *directories = copy_directories_of(c, oids);
+    char path[PG_PATH_LEN];
+
+    EACH_ITEM(directories, directory) {
+        path_join(path, json_string_value(directory), "PG_VERSION");
+        if (unlink(path) != 0 && errno != ENOENT)
+            return copy_fail(c, "cannot remove %s: %s", path, strerror(errno));
+        (void)sync_parent(path);
+    }
+    return true;
+}
+
 static bool restore(struct copy *c, const json_t *plan)
 {
     /* Without a timeline, as with --type=none, pgBackRest 2.55 refuses a backup that the latest one lacks. */
     const char *argv[PG_ARGV_MAX] = {"restore", "--target-timeline=current"}, *label = member_text(plan, "backup");
     struct pgbackrest b = *c->repository;
     struct options o = {.words.max = FILE_LEN_MAX};
+    json_auto_t *left_out = copy_plan_left_out(c, plan);
     char path[PG_PATH_LEN];
-    bool ok;
+    bool ok = left_out != NULL && exclude_databases(c, left_out, &o);
 
-    ok = c->beside ? remove_copy(c, plan) : keep_links(c, label, &o);
+    ok = ok && (c->beside ? remove_copy(c, plan) : keep_links(c, label, &o));
     ADD_OPTION(&o, "--set=%s", label);
     ADD_OPTION(&o, "--pg1-path=%s", c->data_dir);
     if (c->beside) /* it must not write into the live tablespaces (S43); pg_wal becomes a plain directory */
@@ -153,7 +191,7 @@ static bool restore(struct copy *c, const json_t *plan)
     if (ok && !pgbackrest_run(&b, argv, NULL))
         ok = copy_fail(c, "cannot restore the backup %s: %s", label, b.errmsg);
     buf_close(&o.words);
-    return ok;
+    return ok && bar_databases(c, left_out);
 }
 
 static bool drop_recovery_settings(struct copy *c, const char *name)

@@ -3,6 +3,7 @@
 
 #include "copy_private.h"
 
+#include "copy_parts.h"
 #include "jobs/backup/copy.h"
 #include "jobs/common/lock_table.h"
 #include "jobs/common/pgbackrest.h"
@@ -101,6 +102,9 @@ void server_options(const struct copy *c, const json_t *plan, const struct contr
         ADD_OPTION(ret, "--recovery_target_timeline=current");
         return;
     }
+    /* The vacuum of a hash index names a page without an image of it. read_line() judges the warnings. */
+    if (json_object_get(plan, "only") != NULL && data_major(c->data_dir) >= 13)
+        ADD_OPTION(ret, "--ignore_invalid_pages=on");
     lsn_text(member_count(plan, "lsn"), lsn);
     ADD_OPTION(ret, "--recovery_target_lsn=%s", lsn);
     ADD_OPTION(ret, "--recovery_target_inclusive=on");
@@ -148,7 +152,8 @@ struct replay {
     uint64_t end_lsn, segment_size; /* of the WAL to replay */
     double total;                   /* its bytes */
     struct pace pace;
-    bool open, paused, shut_down, failed;
+    bool partial; /* the copy lacks some databases */
+    bool open, paused, shut_down, failed, misses_page;
     char complaint[ERRMSG_LEN];
 };
 
@@ -171,6 +176,7 @@ static bool start(struct copy *c, const json_t *plan, const struct controldata *
     argv_append(argv, 4, &o.words, o.n);
     *ret = (struct replay){.log = fopen(path, "re"), .pid = -1, .segment_size = limits->control.wal_segment_size};
     ret->end_lsn = member_count(plan, "end_lsn");
+    ret->partial = json_object_get(plan, "only") != NULL;
     if (log >= 0 && ret->log != NULL)
         ret->pid = fork();
     if (ret->pid == 0) {
@@ -193,6 +199,7 @@ static bool start(struct copy *c, const json_t *plan, const struct controldata *
 
 static void read_line(struct copy *c, struct replay *r, const char *line)
 {
+    bool misses_page = r->partial && copy_misses_page(c, line);
     size_t len = strlen(r->complaint);
     uint64_t segment;
     char word[32];
@@ -208,10 +215,11 @@ static void read_line(struct copy *c, struct replay *r, const char *line)
         (void)lsn_parse(word, &r->stopped_lsn);
     r->open |= strstr(line, "ready to accept read") != NULL;
     r->paused |= strstr(line, "Execute pg_wal_replay_resume()") != NULL;
-    r->failed |= strstr(line, "insufficient parameter settings") != NULL;
+    r->misses_page |= misses_page;
+    r->failed |= misses_page || strstr(line, "insufficient parameter settings") != NULL;
     r->shut_down |= strstr(line, "database system is shut down") != NULL;
     if (strstr(line, "ERROR: ") != NULL || strstr(line, "FATAL: ") != NULL || strstr(line, "PANIC: ") != NULL ||
-        (len > 0 && strstr(line, "HINT: ") != NULL)) {
+        misses_page || (len > 0 && strstr(line, "HINT: ") != NULL)) {
         snprintf(r->complaint + len, sizeof(r->complaint) - len, "%s%.*s", len > 0 ? "; " : "",
                  (int)strcspn(line, "\n"), line);
     }
@@ -232,7 +240,7 @@ static bool watch(struct copy *c, const json_t *plan, struct replay *r)
         poll(NULL, 0, POLL_MS);
     }
     lsn_text(r->stopped_lsn, lsn);
-    if (r->failed && (r->open || !r->shut_down || r->stopped_lsn == 0))
+    if (r->failed && (r->misses_page || r->open || !r->shut_down || r->stopped_lsn == 0))
         return copy_fail(c, "the copy cannot replay to its target: %s", *r->complaint ? r->complaint : "it has ended");
     if (!r->open) {
         snprintf(c->caveat, sizeof(c->caveat), "A transaction with more than 64 subtransactions was open at the "
@@ -335,6 +343,8 @@ bool copy_replay(struct copy *c, const json_t *plan)
         paused = start(c, plan, &limits, lock_workers, &r) && watch(c, plan, &r);
         if (r.log != NULL)
             fclose(r.log);
+        if (r.misses_page) /* a further attempt might begin behind that record */
+            return false;
         if (paused && !grow_lock_table(c, &limits, &lock_workers)) {
             find_user(c);
             return true;

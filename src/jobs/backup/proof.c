@@ -1,8 +1,13 @@
 /* A "proof" is a test restore of the newest backup: a copy beside the member's data is restored, replayed, checked and
- * removed. No client can write to it, and it archives nothing. */
+ * removed. No client can write to it, and it archives nothing.
+ *
+ * Without room for a whole copy, this is done in turns with partial ones (copy_parts.h). All follow one plan, so every
+ * database is checked as of the same backup and commit. */
 
 #include "amcheck.h"
+#include "copy_parts.h"
 #include "copy_private.h"
+#include "copy_watch.h"
 #include "jobs/common/job.h"
 #include "proof_pages.h"
 
@@ -14,6 +19,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 
+#include <assert.h>
 #include <fcntl.h>
 #include <libgen.h>
 #include <limits.h>
@@ -21,6 +27,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/param.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -31,6 +38,10 @@ enum { NICE = 10,
 struct proof {
     struct copy copy;
     char home[PG_PATH_LEN], root[PG_PATH_LEN], data_dir[PG_PATH_LEN];
+    uint64_t rate;
+    json_t *plan;
+    struct copy_parts parts;
+    uint64_t needed; /* after a lack of room: the free space that it takes at least */
 };
 
 static void report(void *ctx, const char *line)
@@ -58,6 +69,7 @@ static void proof_init(struct backup_job *job, struct proof *p)
 {
     char parent[PG_PATH_LEN];
 
+    *p = (struct proof){.rate = member_count(job->arguments, "rate")};
     copy_for_job(job, &p->copy);
     p->copy.beside = p->copy.attached = true;
     p->copy.home = path_join(p->home, job->directory, "proof");
@@ -110,7 +122,7 @@ void proof_sweep(struct backup_job *job)
  * installed. */
 static bool end_recovery(struct copy *c, const json_t *plan)
 {
-    struct copy_promotion promotion = {.timeline = (uint32_t)member_count(plan, "timeline") + 1};
+    struct copy_promotion promotion = {.timeline = (uint32_t)member_count(plan, "timeline") + 1, .disposable = true};
 
     return copy_promote(c, plan, &promotion) != 0;
 }
@@ -130,42 +142,117 @@ static bool run_checksums(struct copy *c, json_t *result)
     return copy_run(c, argv, NULL, &output);
 }
 
-/* amcheck comes last, because it changes the catalogs of every database. */
-static bool restore_and_check(struct backup_job *job, struct copy *c, const json_t *plan, json_t *result)
+/* pg_checksums would read their holes. */
+static bool remove_databases(struct copy *c, const json_t *oids)
 {
-    if (!copy_restore(c, plan) || !copy_replay(c, plan) || !end_recovery(c, plan))
-        return false;
-    return run_checksums(c, result) && proof_compare_pages(job, c, plan, result) && amcheck_copy(c, result);
+    json_auto_t *directories = copy_directories_of(c, oids);
+
+    EACH_ITEM(directories, directory) {
+        if (!copy_delete(c, json_string_value(directory), PROOF_RELEASED))
+            return false;
+    }
+    return true;
 }
 
+/* amcheck comes last, because it changes the catalogs of every database. */
+static bool restore_and_check(struct backup_job *job, struct copy *c, const json_t *plan, const json_t *left_out,
+                              json_t *result)
+{
+    if (!copy_restore(c, plan) || !copy_replay(c, plan) || !end_recovery(c, plan) || !remove_databases(c, left_out))
+        return false;
+    return run_checksums(c, result) && proof_compare_pages(job, c, plan, left_out, result) &&
+           amcheck_copy(c, left_out, result);
+}
+
+/* Checks one copy with the chosen parts, and removes it. */
+static bool take_turn(struct backup_job *job, struct proof *p, const json_t *chosen, json_t *result)
+{
+    json_auto_t *left_out = copy_parts_left_out(&p->parts, chosen);
+    pid_t watcher;
+    bool ok;
+
+    if (!copy_parts_choose(&p->copy, &p->parts, chosen, p->plan))
+        return false;
+    watcher = copy_watch_start(&p->copy, p->rate, WATCH_DISK);
+    if (watcher < 0)
+        return false;
+    ok = restore_and_check(job, &p->copy, p->plan, left_out, result);
+    ok = copy_watch_stop(&p->copy, watcher) && ok;
+    return proof_remove(p) && ok;
+}
+
+/* Replay adds to a copy, also to the databases that it lacks, and so may the live server. After a turn that has run out
+ * of room, the later ones are therefore half as large. */
+static bool check_all_parts(struct backup_job *job, struct proof *p, json_t *result)
+{
+    json_auto_t *done = json_object();
+    uint64_t limit = UINT64_MAX;
+    unsigned turns = 0;
+
+    while (turns == 0 || json_object_size(done) < json_object_size(p->parts.bytes)) {
+        uint64_t reserve, space = copy_free_bytes(&p->copy, &reserve), room = space > reserve ? space - reserve : 0;
+        json_auto_t *chosen = copy_parts_next(&p->parts, done, MIN(room, limit));
+        uint64_t bytes = copy_parts_bytes(&p->parts, chosen);
+
+        if (take_turn(job, p, chosen, result)) {
+            json_object_update(done, chosen);
+            turns++;
+        } else if (p->copy.lacks_room && json_object_size(chosen) > 1) {
+            limit = p->parts.common_bytes + (bytes - p->parts.common_bytes) / 2;
+        } else {
+            p->needed = MAX(bytes + reserve, space);
+            return false;
+        }
+    }
+    EACH_KEY(p->parts.bytes, part) {
+        assert(member_flag(done, part));
+    }
+    json_object_set_new(result, "turns", json_integer(turns));
+    return true;
+}
+
+/* Reads the WAL since the backup, and with `verify_files` also the backup. */
+static bool read_repository(struct backup_job *job, struct proof *p, bool verify_files)
+{
+    struct copy_target target = {.timeline = (uint32_t)member_count(job->arguments, "timeline"), .parts = &p->parts};
+    pid_t watcher = copy_watch_start(&p->copy, p->rate, WATCH_READS);
+    bool ok;
+
+    if (watcher < 0)
+        return false;
+    p->plan = copy_plan(&p->copy, &target);
+    if (p->plan == NULL && p->copy.tablespace_lsn != 0) { /* as far as is possible on this host */
+        target.lsn = p->copy.tablespace_lsn;
+        p->plan = copy_plan(&p->copy, &target);
+    }
+    ok = p->plan != NULL && (!verify_files || copy_verify(&p->copy, p->plan, "; run `pgquorum backup now --full`"));
+    return copy_watch_stop(&p->copy, watcher) && ok;
+}
+
+/* With the argument "files_only", nothing is restored. Its result has "no_room" too, so that no release takes it for a
+ * proof. */
 json_t *job_prove(struct backup_job *job)
 {
-    struct copy_target target = {.timeline = (uint32_t)member_count(job->arguments, "timeline")};
+    static struct proof p; /* what it holds lives as long as the process */
+    bool files_only = member_flag(job->arguments, "files_only");
     uint64_t began_ms = monotonic_ms(), seconds;
-    json_auto_t *plan = NULL;
     json_auto_t *result = json_object();
-    struct proof p;
-    bool ok;
 
     proof_init(job, &p);
     (void)setpriority(PRIO_PROCESS, 0, NICE);
     (void)proof_lock(job, UINT_MAX); /* until this process ends */
-    if (proof_remove(&p))
-        plan = copy_plan(&p.copy, &target);
-    if (plan == NULL && p.copy.tablespace_lsn != 0) { /* as far as is possible on this host */
-        target.lsn = p.copy.tablespace_lsn;
-        plan = copy_plan(&p.copy, &target);
-    }
-    ok = plan != NULL && restore_and_check(job, &p.copy, plan, result);
+    if (!proof_remove(&p) || !read_repository(job, &p, files_only))
+        return NULL;
+    if (files_only)
+        return json_pack("{s:b, s:O}", "no_room", true, "verified", json_object_get(p.plan, "backup"));
+    if (!check_all_parts(job, &p, result))
+        return p.copy.lacks_room ? json_pack("{s:b, s:I}", "no_room", true, "needed", (json_int_t)p.needed) : NULL;
     seconds = (monotonic_ms() - began_ms + 999) / 1000;
-    json_object_update_new(result, json_pack("{s:O, s:o, s:I}", "backup", json_object_get(plan, "backup"), "commit",
-                                             json_time(member_count(plan, "commit_us"), 'T'), "seconds",
+    json_object_update_new(result, json_pack("{s:O, s:o, s:I}", "backup", json_object_get(p.plan, "backup"), "commit",
+                                             json_time(member_count(p.plan, "commit_us"), 'T'), "seconds",
                                              (json_int_t)seconds));
-    json_add_true(result, "doubtful", member_flag(plan, "doubtful"));
-    json_decref(p.copy.config);
-    if (proof_remove(&p) && ok)
-        return json_incref(result);
-    return p.copy.lacks_room ? json_pack("{s:b}", "no_room", true) : NULL;
+    json_add_true(result, "doubtful", member_flag(p.plan, "doubtful"));
+    return json_incref(result);
 }
 
 /* This job runs on the primary, and returns once the archive has all commits up to now. */

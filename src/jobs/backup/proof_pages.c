@@ -28,9 +28,11 @@ enum { CHUNK = 1 << 20,
 
 struct proof_pages {
     struct backup_job *job;
+    struct copy *copy;
     struct catalog member;
     struct controldata control; /* the member's */
     int copy_fd;                /* of its data directory */
+    const json_t *left_out;
     uint64_t end_lsn, bytes;
     struct suspects suspects; /* the first page of each file */
 };
@@ -114,7 +116,8 @@ static bool compare_file(void *ctx, const struct relation_path *file, uint64_t s
     fd_auto own_fd = -1;
     fd_auto copied_fd = -1;
 
-    if (file->fork != RELATION_MAIN || size == 0 || relation_is_unlogged(file))
+    if (file->fork != RELATION_MAIN || size == 0 || member_flag(p->left_out, NUMBER_TEXT(file->database)) ||
+        relation_is_unlogged(file))
         return true;
     copied_fd = openat(p->copy_fd, file->text, O_RDONLY | O_CLOEXEC);
     if (copied_fd < 0 && directory_is_newer(p, file))
@@ -137,6 +140,8 @@ static bool compare_file(void *ctx, const struct relation_path *file, uint64_t s
             if (copy_lacks(p, own + i * page, copied + i * page, file->segment * p->control.segment_blocks + block))
                 return suspects_add(p->job, &p->suspects, (struct suspect){*file, block, .blocks = 1});
         }
+        if (!copy_has_room(p->copy, 0)) /* the member has grown, and needs the copy's room */
+            return false;
         p->bytes += (uint64_t)got;
         job_progress(p->job, "comparing the copy with this member's pages, at %" PRIu64 " GB", p->bytes >> 30);
     }
@@ -159,18 +164,22 @@ static bool find_differences(struct proof_pages *p)
     return relations_walk(p->job, compare_file, p) && (p->suspects.nr == 0 || (ask_catalog(p) && await_member(p)));
 }
 
-bool proof_compare_pages(struct backup_job *job, struct copy *c, const json_t *plan, json_t *result)
+bool proof_compare_pages(struct backup_job *job, struct copy *c, const json_t *plan, const json_t *left_out,
+                         json_t *result)
 {
     conn_auto *conn = job_connect(job);
     fd_auto copy_fd = open(c->data_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     struct proof_pages p = {.job = job,
+                            .copy = c,
                             .member = {job, job->login, conn, NULL},
                             .copy_fd = copy_fd,
+                            .left_out = left_out,
                             .end_lsn = member_count(plan, "end_lsn")};
     bool compared = find_differences(&p), differs = p.suspects.nr > 0;
     char what[REASON_LEN];
 
-    json_add(result, "compared", json_boolean(compared));
+    if (!json_is_false(json_object_get(result, "compared")))
+        json_add(result, "compared", json_boolean(compared));
     if (!compared)
         fprintf(stderr, "the copy was not compared with this member: %s\n", job->repository.errmsg);
     if (differs) {
@@ -180,5 +189,5 @@ bool proof_compare_pages(struct backup_job *job, struct copy *c, const json_t *p
                  member_text(plan, "backup"), compared ? "lacks" : "may lack", what);
     }
     free(p.suspects.all);
-    return !differs;
+    return !differs && !c->lacks_room;
 }

@@ -1,7 +1,9 @@
 /* The jobs that agent/procedures/restore.c runs for a restore: choose a backup, restore and replay it into a "copy",
  * and then promote or remove that copy. Once the copy is ready, no job needs the repository. */
 
+#include "copy_parts.h"
 #include "copy_private.h"
+#include "copy_watch.h"
 #include "jobs/backup/copy.h"
 #include "jobs/common/job.h"
 #include "os/fs.h"
@@ -73,6 +75,21 @@ static void mark_untouched(const char *data_dir, bool counts)
     (void)directory_synced(data_dir);
 }
 
+/* Plans a copy that has only the database which the arguments name. */
+static json_t *plan_for_database(struct copy *c, struct copy_target target, const struct restore_arguments *given)
+{
+    struct copy_parts parts = {0};
+    json_auto_t *plan = NULL, *chosen = NULL;
+    bool ok;
+
+    target.parts = &parts;
+    plan = copy_plan(c, &target);
+    chosen = copy_parts_with_database(&parts, given->database_oid, given->database);
+    ok = plan != NULL && copy_parts_choose(c, &parts, chosen, plan);
+    copy_parts_close(&parts);
+    return ok ? json_incref(plan) : NULL;
+}
+
 json_t *job_restore_plan(struct backup_job *job)
 {
     struct restore_job a = restore_job_of(job->arguments);
@@ -105,12 +122,13 @@ json_t *job_restore_plan(struct backup_job *job)
         target.timeline = (uint32_t)a.instead;
         target.complete = false;
     }
-    plan = copy_plan(&c, &target);
+    plan = given.database_oid != 0 ? plan_for_database(&c, target, &given) : copy_plan(&c, &target);
     if (plan == NULL && a.tentative && !c.lacks_room && job->repository.code != -1)
         return restore_result_json((struct restore_result){.again = true});
     if (plan == NULL && c.beside && c.lacks_room)
         job_fail(job, "%s; make room, or use --in-place", job->repository.errmsg);
-    if (plan != NULL && c.only_copy && !copy_verify(&c, plan))
+    if (plan != NULL && c.only_copy &&
+        !copy_verify(&c, plan, ", so nothing was overwritten; name an older one with --backup LABEL"))
         return NULL;
     return plan;
 }
@@ -166,6 +184,8 @@ static bool carry_settings(struct copy *c, const char *from, const char *to)
 static bool restore_files(struct backup_job *job, struct copy *c, const json_t *plan)
 {
     char saved[PG_PATH_LEN], stamp[NAME_LEN];
+    pid_t watcher;
+    bool restored;
 
     snprintf(stamp, sizeof(stamp), "%llu", (unsigned long long)member_count(plan, "planned_us"));
     path_join(saved, job->directory, "own-files");
@@ -177,7 +197,13 @@ static bool restore_files(struct backup_job *job, struct copy *c, const json_t *
         if (!carry_settings(c, job->data_dir, saved) || !copy_write(c, saved, stamp, ""))
             return false;
     }
-    if (!copy_restore(c, plan)) {
+    watcher = copy_watch_start(c, 0, WATCH_DISK);
+    if (watcher < 0)
+        return false;
+    restored = copy_restore(c, plan);
+    if (!copy_watch_stop(c, watcher))
+        return false;
+    if (!restored) {
         return copy_fail(c, "%.300s; if that backup is damaged, name an older one with --backup LABEL",
                          job->repository.errmsg);
     }

@@ -16,8 +16,11 @@ enum {
 
     RM_XLOG = 0,
     XLOG_CHECKPOINT_SHUTDOWN = 0x00,
+    XLOG_CHECKPOINT_ONLINE = 0x10,
     XLOG_SWITCH = 0x40,
     XLOG_RESTORE_POINT = 0x70,
+    XLOG_FPW_CHANGE = 0x80,
+    FULL_PAGE_WRITES_AT = 16, /* the offset of that setting in the record of a checkpoint */
 
     RM_XACT = 1,
     XACT_MASK = 0x70,
@@ -27,6 +30,9 @@ enum {
     XACT_COMMIT_PREPARED = 0x30,
     XACT_ABORT_PREPARED = 0x40,
     PREPARED_AT = 16, /* the offset of the time in the record of PREPARE TRANSACTION */
+
+    RM_DATABASE = 4,
+    DATABASE_FILE_COPY = 0x00, /* with the OIDs of the new database, its tablespace, the source and its tablespace */
 
     RM_TABLESPACE = 5,
     TABLESPACE_CREATE = 0x00,
@@ -38,6 +44,9 @@ enum {
     HEAP_UPDATE = 0x20,
     HEAP_HOT_UPDATE = 0x40,
 
+    RM_HASH = 12,
+    HASH_MOVE = 0x70, /* the first and the last of three kinds that refer to a page without an image of it */
+    HASH_DELETE = 0x90,
 };
 
 #define POSTGRES_EPOCH_US UINT64_C(946684800000000)

@@ -85,6 +85,9 @@ JSON_STRUCT(setup_data, SETUP_DATA)
     X(U64, began_us) /* 0 before 0.6.0 */ \
     X(JSON, tried) /* a key for each member */ \
     X(FLAG, no_room) /* on one of those */ \
+    X(U64, needed) /* the least free space that one of them has asked for; 0 unknown */ \
+    X(FLAG, files_only) /* none has room, so only the checksums in the repository are verified */ \
+    X(TEXT, verified) /* the label of the backup that has passed that */ \
     X(JSON, result)
 JSON_STRUCT(proof_data, PROOF_DATA)
 
@@ -116,7 +119,8 @@ JSON_STRUCT(reboot_data, REBOOT_DATA)
 #define RESTORE_ARGUMENTS(X) \
     X(TEXT, worker) X(TEXT, place) \
     X(U64, time_us) X(U64, lsn) X(TEXT, name) /* at most one of these targets */ \
-    X(TEXT, backup) /* a label */
+    X(TEXT, backup) /* a label */ \
+    X(TEXT, database) X(U64, database_oid) /* a copy beside the data needs no other; from 0.6.0 */
 JSON_STRUCT(restore_arguments, RESTORE_ARGUMENTS)
 #define RESTORE_DATA(X) \
     X(BOOL, tentative) /* the plan is tried before the primary archives */ \

@@ -21,7 +21,7 @@ from lab.story import step
 pytestmark = [pytest.mark.test_build, pytest.mark.skipif(os.geteuid() != 0, reason="a small disk needs root")]
 
 DISK_MB, RESERVE_MB = 600, 60
-FOR_ONE_MB, FOR_NONE_MB = 105, 50  # beyond the reserve; a large database has 60 MB, and every copy 25 MB and the WAL
+FOR_ONE_MB, FOR_NONE_MB = 105, 50  # beyond the reserve; a large database has 60 MB, and every copy 10 MB and the WAL
 
 
 def run_in(node, database, *statements):

@@ -114,7 +114,7 @@ static bool is_in_every_copy(const struct manifest *m, const char *oid)
 
     if (number == member_count(m->oids, "postgres"))
         return member_count(m->bytes, oid) < UNUSED_DATABASE_BYTES;
-    return number == member_count(m->oids, "template0") || number == member_count(m->oids, "template1");
+    return number == member_count(m->oids, "template1");
 }
 
 bool copy_parts_find(struct copy *c, const char *label, const json_t *file_copies, bool page_images,

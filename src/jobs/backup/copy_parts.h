@@ -3,8 +3,8 @@
  * pgBackRest restores the files of the other databases as holes. Replay can pass over those, because the WAL has a whole
  * image of each page before its first change. The exception is a database that is created by copying another one's
  * files: it is sound only if that one is. So the databases are grouped into parts, which are restored whole or not at
- * all. A part has the name of one of its databases' OIDs. Every copy has the shared catalogs, the templates, and the
- * databases that were created from those or from the WAL alone. */
+ * all. A part has the name of one of its databases' OIDs. Every copy has the shared catalogs, template1, and the
+ * databases that were created from that or from the WAL alone. */
 #ifndef PGQUORUM_BACKUP_COPY_PARTS_H
 #define PGQUORUM_BACKUP_COPY_PARTS_H
 

@@ -1,7 +1,8 @@
 """What the proof, `restore table` and `restore find` cost in room and reads, and the proof in commit time.
 
-rows() takes a cluster with pgbench's tables in `postgres`, a backup, and nothing scheduled. It adds a small database and
-a backup. The proof on a small disk runs on a further host with as much data in two databases, on a tmpfs, and needs root.
+rows() takes a cluster with pgbench's tables in `postgres`, a backup, and nothing scheduled. It adds a small database
+and a backup. The proof on a small disk runs on a further host with as much data in two databases, on a tmpfs, and
+needs root.
 """
 
 import contextlib

@@ -152,7 +152,8 @@ def test_restore_in_a_new_directory(make_cluster):
             assert not beside(primary)
 
         with step("a copy that is made for a table lacks the other database"):
-            said = restore(cluster, "table", "t", "--dbname=postgres", "--to-point=then", "--force", node=primary).stdout
+            said = restore(cluster, "table", "t", "--dbname=postgres", "--to-point=then", "--force",
+                           node=primary).stdout
             assert primary.value(f"select sum(n) from {restored_name(said)}") == 3 and not beside(primary)
             other = primary.value("select oid::text from pg_database where datname = 'other'")
             assert other not in record(cluster)["data"]["plan"]["only"]

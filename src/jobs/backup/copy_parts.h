@@ -1,20 +1,20 @@
 /* Partial copies, which have only some of a backup's databases (docs/internals/architecture.md, "Restored copies").
  *
- * pgBackRest restores the files of the other databases as holes. Replay can pass over those, because the WAL has a whole
- * image of each page before its first change. The exception is a database that is created by copying another one's
- * files: it is sound only if that one is. So the databases are grouped into parts, which are restored whole or not at
- * all. A part has the name of one of its databases' OIDs. Every copy has the shared catalogs, template1, and the
- * databases that were created from that or from the WAL alone. */
+ * pgBackRest restores the files of the other databases as holes. Replay can pass over those, because the WAL has an
+ * image of each page before its first change. A database that is created by copying another one's files is sound only
+ * if that one is. So the databases are grouped into parts, which are restored whole or not at all. A part is named by
+ * the OID of one of its databases. Every copy has the shared catalogs, template1, and the databases that were created
+ * from that or from the WAL alone. */
 #ifndef PGQUORUM_BACKUP_COPY_PARTS_H
 #define PGQUORUM_BACKUP_COPY_PARTS_H
 
 #include "copy.h"
 
-struct copy_parts {   /* starts zeroed, and is filled by copy_plan() */
-    json_t *part_of;  /* by a database's OID; "" or none if every copy has it */
-    json_t *bytes;    /* by part */
-    json_t *in_backup; /* a key for each OID that the backup has */
-    json_t *oids;     /* by the names that the databases have in the backup */
+struct copy_parts {        /* starts zeroed, and is filled by copy_plan() */
+    json_t *part_of;       /* by a database's OID; "" or none if every copy has it */
+    json_t *bytes;         /* by part */
+    json_t *in_backup;     /* a key for each OID that the backup has */
+    json_t *oids;          /* by the names that the databases have in the backup */
     uint64_t common_bytes; /* of every copy, with its WAL */
 };
 void copy_parts_close(struct copy_parts *parts);

@@ -22,8 +22,9 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { BUSY_MS = 2,  /* between two inspections while the work is ahead of the rate, which keeps its bursts short */
-       IDLE_MS = 20, /* otherwise */
+enum { BUSY_MS = 2, /* between two inspections while the work is ahead of the rate, which keeps its bursts short */
+       USUAL_MS = 20,
+       IDLE_MS = 100,        /* while no bytes move; the heartbeat would take more reading of /proc for progress */
        PAUSE_MAX_MS = 10000, /* well below the time limits of pgBackRest's connections */
        PROCESSES_MAX = 256,
        EXIT_NO_ROOM = 3 };
@@ -119,18 +120,22 @@ static bool pause_work(const struct watch *w, uint64_t ms)
 static int watch(struct watch *w, struct copy *c, uint64_t rate)
 {
     struct rate_limit limit = {rate, (double)monotonic_ms()};
-    uint64_t paid = inspect(w), pause_ms = 0;
+    uint64_t paid = inspect(w), rest_ms = USUAL_MS;
     int status = 0;
 
-    while (rest(w, pause_ms > 0 ? BUSY_MS : IDLE_MS)) {
+    while (rest(w, rest_ms)) {
         uint64_t seen = inspect(w), bytes = MAX(seen, paid);
+        uint64_t pause_ms = rate_limit_pause_ms(&limit, bytes - paid, monotonic_ms());
 
-        pause_ms = rate_limit_pause_ms(&limit, bytes - paid, monotonic_ms());
+        if (pause_ms > 0)
+            rest_ms = BUSY_MS;
+        else
+            rest_ms = bytes > paid ? USUAL_MS : IDLE_MS;
         paid = bytes;
         if (status != 0 || (c->beside && access(c->data_dir, F_OK) == 0 && !copy_has_room(c, 0))) {
             status = EXIT_NO_ROOM;
             signal_descendants(w, SIGINT);
-        } else if (pause_ms >= IDLE_MS && !pause_work(w, pause_ms)) {
+        } else if (pause_ms >= USUAL_MS && !pause_work(w, pause_ms)) {
             break;
         }
     }

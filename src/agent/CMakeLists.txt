@@ -1,6 +1,8 @@
 target_sources(core PRIVATE
   primary_change.c
   findings/alarms.c
+  findings/application_failure.c
+  findings/applications.c
   findings/arrival.c
   findings/backup_history.c
   findings/backups.c
@@ -23,6 +25,7 @@ target_sources(core PRIVATE
   findings/settings.c
   findings/sites.c
   findings/slots.c
+  findings/sqlstates.c
   findings/trial_history.c
   findings/trials.c
   findings/writes.c
@@ -175,6 +178,7 @@ add_library(agent STATIC
   postgres/wal/summarizer.c
   postgres/status/startup.c
   postgres/status/advance.c
+  postgres/status/log_follow.c
   postgres/status/log_tail.c
   postgres/status/read_errors.c
   postgres/status/streaming_error.c

@@ -422,7 +422,7 @@ static const struct cli_verb verbs[] = {
      list_options},
     {WATCH, "doctor", "Report problems and risks, with advice", "[OPTIONS] [CLUSTER_NAME]", "doctor", doctor_verb,
      doctor_options},
-    {WATCH, "activity", "Show why the database is slow: connections, locks and statements", "[OPTIONS]",
+    {WATCH, "activity", "Show why clients wait or fail: connections, locks, statements and errors", "[OPTIONS]",
      "activity --member node2", activity_verb, activity_options},
     {WATCH, "explain", "Explain why there is a leader or none, and what a loss would mean", "[OPTIONS] [CLUSTER_NAME]",
      "explain", explain_verb, report_options},

@@ -3,6 +3,7 @@ add_library(http STATIC
   api/api_config.c
   api/api_config_report.c
   api/api_findings.c
+  api/api_clients.c
   api/api_logs.c
   api/api_member_action.c
   api/api_members.c

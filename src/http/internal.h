@@ -342,6 +342,7 @@ struct activity {
 void activity_note(struct http *h, const struct judgement *j); /* call about once a second */
 void activity_close(struct activity *a);
 void api_activity(struct http_request *r);
+void api_clients(struct http_request *r);
 
 /* ---- api_findings.c ---- */
 void findings_metrics(struct http *h, const char *labels, struct buf *out);

@@ -198,6 +198,39 @@ bool process_signal_child(int parent, int pid, int signo)
     return pidfd >= 0 && process_parent(pid) == parent && syscall(SYS_pidfd_send_signal, pidfd, signo, NULL, 0) == 0;
 }
 
+/* The link's text, such as "pipe:[123]". Unlike stat(), this touches no file system that could hang. */
+static void read_descriptor(int pid, int fd, char ret[64])
+{
+    char path[64];
+    ssize_t len;
+
+    snprintf(path, sizeof(path), "/proc/%d/fd/%d", pid, fd);
+    len = readlink(path, ret, 63);
+    ret[len > 0 ? len : 0] = '\0';
+}
+
+int procfs_stderr_reader(int writer, const char *words)
+{
+    dir_auto *all = opendir("/proc");
+    char wanted[64], input[64];
+
+    read_descriptor(writer, STDERR_FILENO, wanted);
+    if (strncmp(wanted, "pipe:", strlen("pipe:")) != 0)
+        return 0;
+    for (const char *name = directory_next(all); name != NULL; name = directory_next(all)) {
+        int pid = (int)strtol(name, NULL, 10);
+        char command[PROCFS_TITLE_LEN] = "";
+
+        read_descriptor(pid, STDIN_FILENO, input);
+        if (strcmp(input, wanted) != 0)
+            continue;
+        read_text(pid, "cmdline", command, sizeof(command));
+        if (memmem(command, sizeof(command), words, strlen(words)) != NULL)
+            return pid;
+    }
+    return 0;
+}
+
 /* ---- children ---- */
 
 struct children {

@@ -54,6 +54,9 @@ int procfs_auxiliary(int postmaster, const char *kind);
 bool procfs_has_walsender(int postmaster);
 /* Gets the file name of a shared library that the process has loaded and an update has since replaced, or "". */
 void procfs_replaced_library(int pid, char *ret, size_t size);
+/* A process that has `words` in its command line, and the pipe that is the standard error of `writer` as its standard
+ * input. 0 none. */
+int procfs_stderr_reader(int writer, const char *words);
 int procfs_first_child(int parent); /* 0 none */
 /* The process has received every SIGHUP sent so far and sleeps again, and not on a lock. */
 bool procfs_reloaded(int pid);

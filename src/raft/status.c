@@ -269,6 +269,7 @@ static const struct field fields[] = {
     URGENT(foreign_senders, FIELD_OBJECT),
     URGENT(damage.disputes, FIELD_UTF8),
     URGENT(start_unverified, FIELD_BOOL),
+    FIELD(applications, FIELD_OBJECT),
     {.kind = FIELD_END},
 };
 

@@ -33,6 +33,34 @@ def with_password(cluster):
     return cluster
 
 
+def test_errors_and_a_statement_to_copy(make_cluster, page):
+    cluster = make_cluster(size=1)
+    node = cluster.nodes[0]
+    node.extra = {
+        "postgresql": {"parameters": {"log_line_prefix": "%m [%p] %q%e %u@%d "}},
+        "restapi": {"authentication": {"username": "admin", "password": "dashboard secret"}},
+    }
+    node.write_config()
+    cluster.start().wait_primary()
+    node.sql('create database "a`b"')
+    node.sql('alter database "a`b" set default_transaction_read_only = on')
+    page.open(node)
+    page.shows("#databases", "a`b")
+    with contextlib.suppress(psycopg2.Error):
+        node.sql(f"select $${HOSTILE}$$::int")
+    page.shows("#databases", "1 × a value is invalid (22P02)")
+    page.shows("#databases button", "Log in")
+    assert HOSTILE not in page.read("#databases")[0]
+    page.authorize()
+    page.shows("#databases", HOSTILE)
+    assert page.read("img") == []
+
+    wait_for(lambda: page.read("[data-finding=read_only] .statement"), "the statement", 90)
+    page.driver.find_element("css selector", "[data-finding=read_only] button").click()
+    node.sql(page.driver.execute_script("return getSelection().toString()"))
+    assert node.value("select count(*) from pg_db_role_setting where setdatabase <> 0") == 0
+
+
 def test_healthy_cluster_and_its_buttons(make_cluster, page):
     cluster = with_password(make_cluster(ttl=10))
     first, (second, third) = cluster.primary(), cluster.standbys()
@@ -45,6 +73,9 @@ def test_healthy_cluster_and_its_buttons(make_cluster, page):
     page.shows("#facts", "a second, 0 sessions waiting")
     page.shows(row(third), "% used")
     page.shows(row(third), f"rack: {HOSTILE}")
+    page.shows("#slots summary", "internal slots")
+    assert third.name not in page.read("#slots")[0]
+    page.driver.find_element("css selector", "#slots summary").click()
     page.shows("#slots", third.name)
     assert page.read("img") == []
     with contextlib.closing(psycopg2.connect(page.read("#uri")[0], user="postgres", password=PASSWORD)) as client:

@@ -1,7 +1,10 @@
 """Processes crash, hang and stop while their hosts stay up. No step waits for the end of a lease."""
 
+import contextlib
 import os
 import signal
+
+import psycopg2.errors
 
 from lab import processes, steps
 from lab.features.configuration import configure
@@ -84,3 +87,11 @@ def killed_agents_adopt_their_servers(cluster, leader, writers):
                 node.start()
     assert (postmasters(cluster), leader.guard()) == before
     assert cluster.cli("history", "--phases").stdout == history
+
+    def an_error_is_counted():
+        with contextlib.suppress(psycopg2.errors.UndefinedTable):
+            leader.sql("select from missing")
+        errors = cluster.standbys()[0].rest("/clients")[1]["errors"]
+        return (leader.name, "42P01", "[hidden]") in [(row["member"], row["sqlstate"], row["quote"]) for row in errors]
+
+    wait_for(an_error_is_counted, "the new agent to read its server's log")

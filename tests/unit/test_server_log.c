@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -26,6 +27,7 @@ static const struct {
      "10:42:40.042 [43] FATAL:  das Datenbanksystem startet\n"
      "10:42:41.000 [40] LOG:  Startprozess (PID 42) wurde von Signal 6 beendet\n",
      "PANIK: kein Checkpoint"},
+    {"[40] FATAL:  no memory\n[41] 40P01 40@db FATAL:  no such role\n", "FATAL: no memory"},
     {"[40] ВАЖНО:  нет файла\n", "ВАЖНО: нет файла"},
     {"t,,,40,,0,FATAL,F0000,\"file \"\"a\"\", b\",,\"hint\"\n", "FATAL: file \"a\", b"},
     {"{\"pid\":40,\"error_severity\":\"FATAL\",\"message\":\"file \\\"a\\\"\",\"hint\":\"b\"}\n",
@@ -148,6 +150,67 @@ static void test_blocks(void **state)
     assert_false(server_log_blocks("base/1/2", &blocks));
 }
 
+#define NOW "2027-01-01 10:00:00.000 UTC"
+#define NEW_PREFIX "%m [%p] %q%e %u@%d "
+
+static void test_errors_of_clients(void **state)
+{
+    static const struct {
+        const char *prefix, *line, *found; /* role|database|sqlstate|fatal|message */
+    } errors[] = {
+        {NEW_PREFIX, NOW " [7] 42501 web@shop ERROR:  denied: a", "web|shop|42501|0|denied: a"},
+        {NEW_PREFIX, NOW " [7] 28P01 a@b.org@my db FATAL:  no", "a@b.org|my db|28P01|1|no"},
+        {NEW_PREFIX, NOW " [7] 42501 web@shop FEHLER:  nein\033[2J", "web|shop|42501|0|nein?[2J"},
+        {NEW_PREFIX, NOW " [7] 28000 web@shop 致命错误:  x", "web|shop|28000|1|x"},
+        {"%m [%p] %q%u@%d ", NOW " [7] web@shop ERROR:  22003: verbose", "web|shop|22003|0|verbose"},
+        {"%m [%p] ", NOW " [7] ERROR:  plain", "|||0|plain"},
+        {"%t [%p]: [%l-1] user=%u,db=%d,app=%a ", NOW " [7]: [1-1] user=web,db=shop,app=a b ERROR:  x",
+         "web|shop||0|x"},
+        {"%t %-8u|%8d|%% %", NOW " web     |    shop|% ERROR:  x", "web|shop||0|x"},
+        {"", NOW ",\"web\",\"sh,op\",7,\"[local]\",a.b,1,\"INSERT\"," NOW ",3/4,0,ERROR,23502,\"a \"\"b\"\"\",,",
+         "web|sh,op|23502|0|a \"b\""},
+        {"", "{\"timestamp\":\"" NOW "\",\"user\":\"web\",\"dbname\":\"shop\",\"error_severity\":\"FATAL\","
+             "\"state_code\":\"28P01\",\"message\":\"for \\\"web\\\"\"}",
+         "web|shop|28P01|1|for \"web\""},
+        /* What a client can put into a statement, or raise. */
+        {NEW_PREFIX, NOW " [7] ERROR:  of autovacuum", NULL},
+        {NEW_PREFIX, "\t" NOW " [7] 42501 web@shop ERROR:  x", NULL},
+        {NEW_PREFIX, NOW " [7] 01000 eve@eve WARNING:  42501 web@shop ERROR:  x", NULL},
+        {NEW_PREFIX, NOW " [7] 42601 eve@eve STATEMENT:  ,\"web\",\"shop\",,,,,,,,,ERROR,42501,x", NULL},
+        {NEW_PREFIX, NOW ",\"\"web\"\",\"\"shop\"\",,,,,,,,,ERROR,42501,x", NULL},
+        {"", "{\"timestamp\":\"\",\"user\":\"eve\",\"error_severity\":\"LOG\",\"message\":\"ERROR:  x\"}", NULL},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(errors) / sizeof(errors[0]); i++) {
+        struct logged_error e;
+        char found[2 * REASON_LEN];
+
+        if (server_log_error(errors[i].line, errors[i].prefix, &e) != (errors[i].found != NULL))
+            fail_msg("%s", errors[i].line);
+        snprintf(found, sizeof(found), "%s|%s|%s|%d|%s", e.role, e.database, e.sqlstate, e.fatal, e.message);
+        if (errors[i].found != NULL)
+            assert_string_equal(found, errors[i].found);
+    }
+}
+
+static void test_lines_from_pieces(void **state)
+{
+    struct log_lines lines = {0};
+    const char *piece = "one\ntw";
+
+    (void)state;
+    assert_string_equal(server_log_next_line(&lines, &piece), "one");
+    assert_null(server_log_next_line(&lines, &piece));
+    piece = "o\nth";
+    assert_string_equal(server_log_next_line(&lines, &piece), "two");
+    assert_null(server_log_next_line(&lines, &piece));
+    lines.torn = true;
+    piece = "forged\nfour\n";
+    assert_string_equal(server_log_next_line(&lines, &piece), "");
+    assert_string_equal(server_log_next_line(&lines, &piece), "four");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -157,6 +220,8 @@ int main(void)
         cmocka_unit_test(test_long_line),
         cmocka_unit_test(test_streaming_errors),
         cmocka_unit_test(test_blocks),
+        cmocka_unit_test(test_errors_of_clients),
+        cmocka_unit_test(test_lines_from_pieces),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -94,6 +94,7 @@ static void fill(struct member_status *s)
     s->clients = (struct client_figures){.connections = 5, .limit = 97, .waiting = 1, .commits_per_second = 40};
     strcpy(s->streams_from, "n1");
     s->start_unverified = true;
+    s->applications = strdup("{\"errors\":[]}");
     s->foreign_senders = strdup("{\"n2\":\"10.0.0.9\"}");
     s->settings_loading = true;
     strcpy(s->procedure_error, "it has failed");
@@ -161,6 +162,7 @@ static void test_round_trip(void **state)
     assert_string_equal(t.pgbouncer, s.pgbouncer);
     assert_string_equal(t.subscriptions, s.subscriptions);
     assert_string_equal(t.streams_from, s.streams_from);
+    assert_string_equal(t.applications, s.applications);
     assert_string_equal(t.foreign_senders, s.foreign_senders);
     assert_string_equal(t.damage.disputes, "n3");
     assert_string_equal(t.findings, s.findings);

@@ -274,6 +274,8 @@ struct pg_facts {
     char *disabled_subscriptions; /* by a restore, likewise: [{"name", "database"}] */
     struct client_figures clients;
     const struct client_watch *client_watch; /* clients.h; NULL before the first sample */
+    const struct application_watch *application_watch; /* applications.h; likewise */
+    char *applications;                                /* application_watch_text(); owned by the port */
     char local_commits[NAME_LEN * 2]; /* where synchronous_commit is off or local: "the server, role x"; may be cut */
     bool commits_checked;             /* `subscriptions` and `local_commits` have been read since this server became a primary */
     uint64_t epoch_loaded; /* pgquorum.epoch as the server has it, 0 none */

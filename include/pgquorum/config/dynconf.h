@@ -32,6 +32,7 @@ struct dynconf {
     /* Ours: how long each of these faults lasts before it is wrong; 0 = it is not reported. */
     uint32_t alarm_full_after_ms, alarm_blocked_after_ms, alarm_api_after_ms;
     uint32_t alarm_vacuum_after_ms; /* likewise, before it is a risk */
+    uint32_t alarm_failing_after_ms; /* likewise; it stays a note unless the configuration names this key */
     bool read_only_intended; /* ours: read-only or closed databases are only a note */
     enum sync_mode sync_mode;    /* off in a standby cluster, whatever is set */
     bool sync_strict;

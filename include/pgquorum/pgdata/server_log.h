@@ -1,9 +1,11 @@
-/* Extracts errors from PostgreSQL's log, so that the agent can report why a start, streaming or a read has failed. */
+/* Extracts errors from PostgreSQL's log, so that the agent can report why a start, streaming, a read or a client has
+ * failed. */
 #ifndef PGQUORUM_SERVER_LOG_H
 #define PGQUORUM_SERVER_LOG_H
 
 #include "pgquorum/base/limits.h"
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 /* Find the message that ended a start of PostgreSQL in its log, which may be in the stderr, csvlog
@@ -26,5 +28,32 @@ struct logged_blocks {
 /* The blocks in the newest message of the form `could not read block 7 in file "base/5/16384"`. It goes by the file and
  * the number beside it, so it knows every language, and also finds other messages about blocks. */
 bool server_log_blocks(const char *log, struct logged_blocks *ret);
+
+enum { LOG_LINE_LEN = 2048,
+       SQLSTATE_LEN = 6 };
+
+/* Cuts a log that arrives in pieces into lines. Starts zeroed. */
+struct log_lines {
+    char line[LOG_LINE_LEN]; /* a longer one is cut */
+    size_t len;
+    bool torn; /* set it after a gap: the rest of this line is dropped, since a client may have chosen it */
+};
+
+/* Moves *piece past the next end of a line, and returns that line. NULL if the piece is used up. */
+const char *server_log_next_line(struct log_lines *lines, const char **piece);
+
+/* A text is "" if the log does not offer it. All are valid UTF-8 without control characters. */
+struct logged_error {
+    char database[NAME_LEN], role[NAME_LEN]; /* of a refused login, these are a stranger's text */
+    char sqlstate[SQLSTATE_LEN];
+    char message[REASON_LEN];
+    bool fatal;
+};
+
+/* Whether the line begins an ERROR or FATAL message of a session, in any format and language. `prefix` is
+ * log_line_prefix. PostgreSQL indents or quotes the further lines of a message, so no statement can pass for one. */
+bool server_log_error(const char *line, const char *prefix, struct logged_error *ret);
+/* Whether log_line_prefix has this escape, such as 'u' for %u. */
+bool server_log_prefix_has(const char *prefix, char escape);
 
 #endif

@@ -324,6 +324,7 @@ struct member_status {
     char streams_from[NAME_LEN]; /* `upstream`, once its WAL receiver streams from that address; else "" */
     char *foreign_senders;       /* a primary's; JSON object text or NULL; owned: member's name -> addresses, for people */
     bool start_unverified;       /* hand_start_is_marked() */
+    char *applications;          /* JSON object text (applications.h) or NULL; owned. It has clients' texts */
 };
 
 void member_status_init(struct member_status *s);

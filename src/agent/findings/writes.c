@@ -1,5 +1,5 @@
-/* Rules about what keeps a running primary from accepting writes: wraparound, and settings. They read the result of
- * the trial `writes`. */
+/* Rules about what keeps a running primary from accepting writes: wraparound, settings, and the end of a sequence. They
+ * read the results of the trials `writes` and `databases`. */
 
 #include "pgquorum/agent/findings/trials.h"
 
@@ -143,4 +143,27 @@ void judge_writes(struct judgement *j, const struct judge_input *in, const struc
     if (s->server_version < 190000)
         judge_age(j, s, result, "members", "multixact member space", (uint64_t)WRAP_AGE * 2 / 3);
     judge_refusals(j, s->name, result, in->forecast->view.dynconf->read_only_intended);
+}
+
+void judge_sequences(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
+{
+    const struct member_status *s = m->shown.status;
+    json_auto_t *result = NULL;
+    const json_t *sequence;
+    const char *column;
+
+    (void)in;
+    /* The search of the text spares most calls the parsing. */
+    if (s->state != PG_RUNNING || s->role != ROLE_PRIMARY || s->trials == NULL || !strstr(s->trials, "\"sequence\""))
+        return;
+    result = trial_result(s, TRIAL_databases);
+    sequence = json_given(result, "sequence");
+    column = member_text(sequence, "column");
+    if (sequence == NULL)
+        return;
+    FINDING_ADD(j, sequence_ending, s->name, s->name, member_text(sequence, "name"), member_text(sequence, "database"),
+                (unsigned)member_count(sequence, "percent"), column[0] != '\0' ? "the range of column " : "its range",
+                column,
+                column[0] != '\0' ? "change that column to bigint, which rewrites its table"
+                                  : "change the sequence and the columns that it fills to bigint, or raise its limit");
 }

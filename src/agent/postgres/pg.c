@@ -72,6 +72,8 @@ static void kick_cb(uv_timer_t *timer)
     advance_check(pg);
     history_fetch_check(pg);
     streaming_error_check(pg);
+    start_log_check(pg);
+    log_follow_check(pg);
     read_errors_check(pg);
     leftovers_check(pg);
     salvage_check(pg);
@@ -391,6 +393,7 @@ void pg_close(struct pg *pg, void (*cb)(void *ctx), void *ctx)
     process_close(pg);
     liveness_reset(pg);
     start_log_close(pg);
+    client_sampler_reset(pg);
     unopened_forget(pg);
     each_timer(pg, timer_close);
     pg_kick(pg);

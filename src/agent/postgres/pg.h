@@ -36,6 +36,7 @@
 #include "agent/postgres/status/file_status.h"
 #include "agent/postgres/status/kept_watch.h"
 #include "agent/postgres/status/liveness.h"
+#include "agent/postgres/status/log_follow.h"
 #include "agent/postgres/status/monitor.h"
 #include "agent/postgres/status/probe.h"
 #include "agent/postgres/status/read_errors.h"
@@ -109,7 +110,7 @@ enum pg_event {
  * status/read_errors.c       read_errors read_error
  * status/streaming_error.c   streaming_error
  * status/subscriptions.c     subscriptions disabled_subscriptions local_commits commits_checked
- * status/client_sampler.c    clients client_watch
+ * status/client_sampler.c    clients client_watch application_watch applications
  * conf/settings.c            reloads pending_restart pending_restart_reason recovery_stale
  * conf/conf_check.c          config_refused
  * conf/fallback.c            config_fallback
@@ -197,6 +198,7 @@ struct pg {
     struct subscriptions subscriptions;
     struct client_sampler client_sampler;
     struct streaming_error streaming_error;
+    struct log_follow log_follow;
     struct read_errors read_errors;
     struct senders senders;
     struct callback callbacks[CALLBACKS];

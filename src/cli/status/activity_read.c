@@ -99,6 +99,7 @@ static const char tables_sql[] =
 struct reading {
     const struct cli *cli;
     const json_t *member;
+    const json_t *errors;
     PGconn *conn;
     json_t *notes;
 };
@@ -257,6 +258,17 @@ static void keep_largest(json_t *largest, const json_t *tables)
     }
 }
 
+/* Whether the agent waits to see if this database's application can log in again. It would take our login for that. */
+static bool awaits_login(const struct reading *r, const char *database)
+{
+    EACH_ITEM(r->errors, error) {
+        if (member_flag(error, "awaits_login") && member_is(error, "database", database) &&
+            member_is(error, "member", member_text(r->member, "name")))
+            return true;
+    }
+    return false;
+}
+
 /* Visits the databases from the largest down, until the next one is too small to matter. */
 static json_t *read_tables(struct reading *r)
 {
@@ -273,6 +285,11 @@ static json_t *read_tables(struct reading *r)
                                                          DATABASES_MAX, json_array_size(databases)));
             break;
         }
+        if (awaits_login(r, name)) {
+            json_array_append_new(r->notes,
+                                  json_sprintf("The tables of database %s are left out while it refuses logins", name));
+            continue;
+        }
         snprintf(subject, sizeof(subject), "the tables of database %s", name);
         if (log_in(r, name))
             tables = read_json(r, subject, tables_sql);
@@ -283,10 +300,10 @@ static json_t *read_tables(struct reading *r)
     return largest;
 }
 
-json_t *activity_read(const struct cli *cli, const json_t *member)
+json_t *activity_read(const struct cli *cli, const json_t *member, const json_t *errors)
 {
     json_auto_t *notes = json_array();
-    struct reading r = {.cli = cli, .member = member, .notes = notes};
+    struct reading r = {.cli = cli, .member = member, .errors = errors, .notes = notes};
     json_t *activity = NULL;
 
     if (log_in(&r, NULL)) {

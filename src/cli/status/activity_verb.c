@@ -1,5 +1,5 @@
 /* `pgquorum activity` shows why a server may be slow: its connections, lock waits, old transactions, costly statements
- * and large tables. This file prints what activity_read.c has read. */
+ * and large tables, which activity_read.c reads. The databases' commits and errors come from the agents. */
 
 #include "activity.h"
 
@@ -16,7 +16,9 @@
 #include <string.h>
 
 enum {
-    COLUMNS_MAX = 6,
+    COLUMNS_MAX = 7,
+    ERRORS_SHOWN = 10,
+    MESSAGE_WIDTH = 100,
     CELL_WIDTH = 24,
     QUERY_WIDTH = 48,
     LINE_WIDTH = 1000,
@@ -35,6 +37,10 @@ static const struct section {
     {"transactions", " Oldest transactions ", {"pid", "application", "client", "seconds", "state", "query"}},
     {"statements", " Costliest statements ", {"database", "calls", "total_ms", "mean_ms", "query"}},
     {"tables", " Largest tables ", {"database", "table", "size"}},
+    {"databases", " Databases, on all members ", {"database", "commits", "commits_per_second", "errors"}},
+    {"errors",
+     " Recent errors, on all members ",
+     {"member", "database", "role", "sqlstate", "count", "seconds_ago", "message"}},
 };
 
 /* Clients choose these texts, so no control character of theirs may reach the terminal. */
@@ -61,6 +67,8 @@ static json_t *cell_of(const json_t *row, const char *key)
     text_auto *list = json_is_array(value) ? json_dumps(value, JSON_EMBED) : NULL;
     bool is_long = same_text(key, "query") || same_text(key, "table");
 
+    if (same_text(key, "message"))
+        return printable(member_text(row, key), MESSAGE_WIDTH);
     if (json_is_integer(value))
         return json_incref(value);
     if (json_is_real(value))
@@ -151,12 +159,51 @@ static void add_old_transaction(json_t *problems, const json_t *transaction)
                           json_pack("{s:o, s:s, s:s}", "what", what, "advice", advice, "statement", statement));
 }
 
-static int show_member(const struct cli *cli, const json_t *member, enum format format)
+/* NULL if the agent does not answer, or is too old. */
+static json_t *read_clients(const struct cli *cli, const struct cluster *c)
 {
-    json_auto_t *activity = superuser_assume(cli) == 0 ? activity_read(cli, member) : NULL;
+    call_auto call = {0};
+    bool answered = cli_call(cli, c->base, "GET", "/clients", NULL, CLI_CALL_MS, &call) && call.status == 200;
+    json_auto_t *clients = answered ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
+
+    return json_is_array(json_object_get(clients, "errors")) ? json_incref(clients) : NULL;
+}
+
+/* An error shows our own words if its quote is hidden. */
+static void add_clients(json_t *activity, const json_t *clients, enum format format)
+{
+    json_t *notes = json_object_get(activity, "notes"), *errors = json_object_get(clients, "errors");
+    size_t nr = json_array_size(errors);
+
+    if (clients == NULL)
+        json_array_append_new(notes, json_string("Cannot read the recent errors: no agent of 0.6.0 or later answers"));
+    EACH_PAIR(json_object_get(clients, "unwatched"), member, why) {
+        json_array_append_new(notes, json_sprintf("Failing applications are not watched on %s: %s", member,
+                                                  json_is_string(why) ? json_string_value(why) : ""));
+    }
+    EACH_ITEM(errors, error) {
+        json_add_text(error, "message", member_text(error, "meaning"));
+        (void)json_object_update(error, json_object_get(error, "quote"));
+        json_object_del(error, "quote");
+    }
+    if (format == FORMAT_PRETTY && nr > ERRORS_SHOWN) {
+        json_array_append_new(notes, json_sprintf("%zu more errors are shown with -f json", nr - ERRORS_SHOWN));
+        while (json_array_size(errors) > ERRORS_SHOWN)
+            json_array_remove(errors, ERRORS_SHOWN);
+    }
+    json_add(activity, "databases", json_incref(json_object_get(clients, "databases")));
+    json_add(activity, "errors", json_incref(errors));
+}
+
+static int show_member(const struct cli *cli, const struct cluster *c, const json_t *member, enum format format)
+{
+    json_auto_t *clients = read_clients(cli, c);
+    json_auto_t *activity =
+        superuser_assume(cli) == 0 ? activity_read(cli, member, json_object_get(clients, "errors")) : NULL;
 
     if (activity == NULL)
         return 1;
+    add_clients(activity, clients, format);
     EACH_ITEM(json_object_get(activity, "transactions"), transaction) {
         add_old_transaction(json_object_get(activity, "problems"), transaction);
     }
@@ -184,7 +231,7 @@ int activity_verb(struct cli *cli)
     cluster_say_quorum(cli, &c);
     member = name != NULL ? cluster_member(&c, name) : cluster_leader(&c);
     if (member_text(member, "host")[0] != '\0' && !foreign_at_member(cli, member))
-        return show_member(cli, member, format);
+        return show_member(cli, &c, member, format);
     if (name != NULL)
         return cli_error(cli, "the cluster has no database member %s; see `pgquorum list`", name);
     return cli_error(cli, "the cluster has no primary now; see `pgquorum status`, or name a member with --member");

@@ -34,6 +34,8 @@ static json_t *slots_json(const struct member_status *s)
                                                    slot->logical ? "logical" : "physical", "active", slot->active,
                                                    "retained_bytes", (json_int_t)member_status_retained(s, slot),
                                                    "wal_status", slot->wal != 0 ? slot_wal_text(slot->wal) : NULL));
+            if (slot->generation == SLOT_MEMBER)
+                json_add(json_array_get(slots, json_array_size(slots) - 1), "internal", json_true());
         }
     }
     return slots;

@@ -1,4 +1,5 @@
-/* Picks the cause of a failed start or of a WAL receiver's exit, and unreadable blocks, from PostgreSQL's log.
+/* Picks the cause of a failed start or of a WAL receiver's exit, unreadable blocks, and the clients' errors from
+ * PostgreSQL's log.
  *
  * Refused clients and the WAL receiver log FATAL lines too. A start fails in the postmaster or
  * in the child whose exit the postmaster reports, so a line with one of these PIDs wins. If
@@ -14,8 +15,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { LINE_LEN = 2048 };
 
 /* FATAL and PANIC in PostgreSQL's message catalogs. */
 static const char *const severities[] = {
@@ -59,18 +58,28 @@ static const struct format {
     {"\",", "\"message\":\"", '\\'}, /* jsonlog */
 };
 
-static void copy_message(const char *severity, const char *at, char escape, char ret[REASON_LEN])
+/* Copies a text up to its closing quote, and returns the position of that. */
+static const char *copy_quoted(const char *at, char escape, char *ret, size_t size)
 {
-    size_t len = (size_t)snprintf(ret, REASON_LEN, "%s: ", severity);
+    size_t len = 0;
 
-    for (; *at != '\0' && len < REASON_LEN - 1; at++) {
+    for (; *at != '\0'; at++) {
         if (*at == escape && (at[1] == '"' || at[1] == escape))
             at++;
         else if (escape != 0 && *at == '"')
             break;
-        ret[len++] = *at;
+        if (len < size - 1)
+            ret[len++] = *at;
     }
     ret[len] = '\0';
+    return at;
+}
+
+static void copy_message(const char *severity, const char *at, char escape, char ret[REASON_LEN])
+{
+    size_t len = (size_t)snprintf(ret, REASON_LEN, "%s: ", severity);
+
+    (void)copy_quoted(at, escape, ret + len, REASON_LEN - len);
 }
 
 static size_t quote_length(const char *at)
@@ -136,9 +145,14 @@ static const char *parse_line(const char *line, char ret[REASON_LEN])
 }
 
 /* Whether the line's prefix contains this PID. Digits within a timestamp or a name are skipped, because a PID in a
- * container can be just as small. */
+ * container can be just as small. After the usual "[PID]" no other number counts: it may be a SQLSTATE or a role. */
 static bool prefix_has_pid(const char *line, const char *end, long pid)
 {
+    const char *bracket = memchr(line, '[', (size_t)(end - line));
+    size_t digits = bracket != NULL ? strspn(bracket + 1, "0123456789") : 0;
+
+    if (digits > 0 && bracket[1 + digits] == ']')
+        return strtol(bracket + 1, NULL, 10) == pid;
     for (const char *at = line; at < end && pid > 0; at++) {
         char *next;
 
@@ -165,12 +179,12 @@ static long exited_child(const char *log)
 }
 
 /* Copies the first line of *log, and moves on. False at the end. */
-static bool take_line(const char **log, char ret[LINE_LEN])
+static bool take_line(const char **log, char ret[LOG_LINE_LEN])
 {
     size_t len = strcspn(*log, "\n");
     bool found = **log != '\0';
 
-    snprintf(ret, LINE_LEN, "%.*s", (int)len, *log);
+    snprintf(ret, LOG_LINE_LEN, "%.*s", (int)len, *log);
     *log += len + ((*log)[len] == '\n');
     return found;
 }
@@ -179,7 +193,7 @@ bool server_log_fatal(const char *log, int postmaster, char ret[REASON_LEN])
 {
     long child = exited_child(log);
     bool found = false, found_by_pid = false;
-    char line[LINE_LEN];
+    char line[LOG_LINE_LEN];
 
     while (take_line(&log, line)) {
         char message[REASON_LEN];
@@ -203,7 +217,7 @@ bool server_log_fatal(const char *log, int postmaster, char ret[REASON_LEN])
 bool server_log_last_words(const char *log, char ret[REASON_LEN])
 {
     bool found = false;
-    char line[LINE_LEN];
+    char line[LOG_LINE_LEN];
 
     while (take_line(&log, line)) {
         const char *message = strstr(line, ":  ");
@@ -273,7 +287,7 @@ static bool is_of_receiver(const char *message)
 bool server_log_streaming_error(const char *log, char ret[REASON_LEN])
 {
     bool found = false;
-    char line[LINE_LEN];
+    char line[LOG_LINE_LEN];
 
     while (take_line(&log, line)) {
         char message[REASON_LEN];
@@ -338,7 +352,7 @@ bool server_log_blocks(const char *log, struct logged_blocks *ret)
 {
     static const char *const directories[] = {"base/", "global/", "pg_tblspc/", NULL};
     bool found = false;
-    char line[LINE_LEN];
+    char line[LOG_LINE_LEN];
 
     if (!contains_any(log, directories))
         return false;
@@ -351,4 +365,243 @@ bool server_log_blocks(const char *log, struct logged_blocks *ret)
         }
     }
     return found;
+}
+
+/* ---- the clients' errors ---- */
+
+/* ERROR in PostgreSQL's message catalogs. */
+static const char *const error_severities[] = {
+    "ERROR", "FEHLER", "ERREUR", "ERRORE", "ERRO", "FEL", "BŁĄD", "HATA", "CHYBA", "ΣΦΑΛΜΑ", "ОШИБКА", "ПОМИЛКА",
+    "오류", "错误", "錯誤", "エラー", "შეცდომა"};
+
+enum { CSV_ROLE = 1,
+       CSV_DATABASE = 2,
+       CSV_SEVERITY = 11,
+       CSV_SQLSTATE = 12,
+       CSV_MESSAGE = 13 };
+
+const char *server_log_next_line(struct log_lines *lines, const char **piece)
+{
+    size_t len = strcspn(*piece, "\n"), room = sizeof(lines->line) - 1 - lines->len;
+    size_t kept = len < room ? len : room;
+
+    memcpy(lines->line + lines->len, *piece, kept);
+    lines->len += kept;
+    *piece += len;
+    if (**piece == '\0')
+        return NULL;
+    (*piece)++;
+    lines->line[lines->torn ? 0 : lines->len] = '\0';
+    lines->len = 0;
+    lines->torn = false;
+    return lines->line;
+}
+
+static size_t ending_length(const char *text, size_t len, const char *const *words, size_t nr)
+{
+    EACH_OF(words, nr, word) {
+        size_t word_len = strlen(*word);
+
+        if (word_len <= len && memcmp(text + len - word_len, *word, word_len) == 0)
+            return word_len;
+    }
+    return 0;
+}
+
+/* The length of the severity at the end of the text; 0 if it is below ERROR. */
+static size_t take_severity(const char *text, size_t len, struct logged_error *ret)
+{
+    size_t fatal_len = ending_length(text, len, severities, LENGTH_OF(severities));
+
+    ret->fatal = fatal_len > 0;
+    return ret->fatal ? fatal_len : ending_length(text, len, error_severities, LENGTH_OF(error_severities));
+}
+
+static bool take_sqlstate(const char *text, size_t len, struct logged_error *ret)
+{
+    if (len != SQLSTATE_LEN - 1 || strspn(text, "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ") < len)
+        return false;
+    snprintf(ret->sqlstate, sizeof(ret->sqlstate), "%.*s", (int)len, text);
+    return true;
+}
+
+/* Reads the literal text of log_line_prefix up to its next escape. Returns that escape's letter; 0 at the end. */
+static char next_escape(const char **prefix, char literal[NAME_LEN])
+{
+    size_t len = 0;
+    char escape = 0;
+
+    while (**prefix != '\0' && escape == 0) {
+        const char *at = *prefix;
+
+        if (at[0] == '%' && at[1] != '%') {
+            at += 1 + strspn(at + 1, "-0123456789"); /* its padding */
+            escape = *at != 'q' ? *at : 0;           /* in a session, %q has no effect */
+        } else {
+            at += at[0] == '%';
+            if (len < NAME_LEN - 1)
+                literal[len++] = *at;
+        }
+        *prefix = at + (*at != '\0');
+    }
+    literal[len] = '\0';
+    return escape;
+}
+
+bool server_log_prefix_has(const char *prefix, char escape)
+{
+    char literal[NAME_LEN], found;
+
+    do {
+        found = next_escape(&prefix, literal);
+    } while (found != 0 && found != escape);
+    return found != 0;
+}
+
+/* Where the value of an escape ends, given the literal text after it. NULL if that does not follow. */
+static const char *value_end(const char *at, char escape, const char *literal, bool last)
+{
+    size_t len = strlen(at), literal_len = strlen(literal);
+
+    if (last)
+        return len >= literal_len && strcmp(at + len - literal_len, literal) == 0 ? at + len - literal_len : NULL;
+    if (escape == 'u' && strcmp(literal, "@") == 0) /* a role may be named like a mail address */
+        return strrchr(at, '@');
+    for (int blanks = strchr("mts", escape) != NULL ? 2 : 0; blanks > 0 && strchr(at, ' ') != NULL; blanks--)
+        at = strchr(at, ' ') + 1; /* a time has a date and a zone */
+    return strstr(at, literal);
+}
+
+static void take_value(char escape, const char *at, const char *end, struct logged_error *ret)
+{
+    while (at < end && *at == ' ')
+        at++;
+    while (at < end && end[-1] == ' ')
+        end--;
+    if (escape == 'u')
+        snprintf(ret->role, sizeof(ret->role), "%.*s", (int)(end - at), at);
+    else if (escape == 'd')
+        snprintf(ret->database, sizeof(ret->database), "%.*s", (int)(end - at), at);
+    else if (escape == 'e')
+        (void)take_sqlstate(at, (size_t)(end - at), ret);
+}
+
+/* `at` is what precedes the severity. */
+static bool match_prefix(const char *at, const char *prefix, struct logged_error *ret)
+{
+    char literal[NAME_LEN];
+    char escape = next_escape(&prefix, literal);
+
+    if (!starts_with(at, literal))
+        return false;
+    at += strlen(literal);
+    while (escape != 0) {
+        char next = next_escape(&prefix, literal);
+        const char *end = value_end(at, escape, literal, next == 0);
+
+        if (end == NULL)
+            return false;
+        take_value(escape, at, end, ret);
+        at = end + strlen(literal);
+        escape = next;
+    }
+    return *at == '\0';
+}
+
+static bool error_of_stderr(const char *line, const char *prefix, struct logged_error *ret)
+{
+    const char *colon = strstr(line, ":  "), *message;
+    size_t severity_len = colon != NULL ? take_severity(line, (size_t)(colon - line), ret) : 0;
+    char head[LOG_LINE_LEN];
+
+    if (severity_len == 0)
+        return false;
+    snprintf(head, sizeof(head), "%.*s", (int)((size_t)(colon - line) - severity_len), line);
+    message = colon + strlen(":  ");
+    if (strstr(message, ": ") == message + SQLSTATE_LEN - 1 && take_sqlstate(message, SQLSTATE_LEN - 1, ret))
+        message += SQLSTATE_LEN + 1; /* log_error_verbosity = verbose */
+    snprintf(ret->message, sizeof(ret->message), "%s", message);
+    return match_prefix(head, prefix, ret) && (ret->role[0] != '\0' || !server_log_prefix_has(prefix, 'u'));
+}
+
+/* A session's record has its role in quotes after the time. Within a quoted field, a quote is doubled or ends it. */
+static bool begins_csv_record(const char *line)
+{
+    const char *comma = line + strcspn(line, ",\"");
+
+    return isdigit((unsigned char)line[0]) && comma - line < NAME_LEN && starts_with(comma, ",\"") &&
+           strchr("\",", comma[2]) == NULL && memmem(line, (size_t)(comma - line), ":  ", 3) == NULL;
+}
+
+static bool error_of_csv(const char *at, struct logged_error *ret)
+{
+    static const char escapes[CSV_MESSAGE + 1] = {[CSV_ROLE] = 'u', [CSV_DATABASE] = 'd', [CSV_SQLSTATE] = 'e'};
+    char field[REASON_LEN];
+
+    for (unsigned i = 0; i <= CSV_MESSAGE; i++) {
+        if (*at == '"')
+            at = copy_quoted(at + 1, '"', field, sizeof(field));
+        else
+            snprintf(field, sizeof(field), "%.*s", (int)strcspn(at, ","), at);
+        take_value(escapes[i], field, field + strlen(field), ret);
+        if (i == CSV_SEVERITY && take_severity(field, strlen(field), ret) == 0)
+            return false;
+        at += strcspn(at, ",");
+        at += *at == ',';
+    }
+    memcpy(ret->message, field, sizeof(field));
+    return true;
+}
+
+/* The line may be cut, so it is not parsed as a whole. `key` has its quotes, which are escaped within any value. */
+static void copy_json_value(const char *line, const char *key, char *ret, size_t size)
+{
+    const char *at = strstr(line, key);
+
+    (void)copy_quoted(at != NULL ? at + strlen(key) : "", '\\', ret, size);
+}
+
+static bool error_of_json(const char *line, struct logged_error *ret)
+{
+    char word[NAME_LEN];
+
+    copy_json_value(line, ",\"error_severity\":\"", word, sizeof(word));
+    if (take_severity(word, strlen(word), ret) == 0)
+        return false;
+    copy_json_value(line, ",\"state_code\":\"", word, sizeof(word));
+    (void)take_sqlstate(word, strlen(word), ret);
+    copy_json_value(line, ",\"user\":\"", ret->role, sizeof(ret->role));
+    copy_json_value(line, ",\"dbname\":\"", ret->database, sizeof(ret->database));
+    copy_json_value(line, ",\"message\":\"", ret->message, sizeof(ret->message));
+    return ret->role[0] != '\0';
+}
+
+static void make_printable(char *text)
+{
+    for (unsigned char *at = (unsigned char *)text; *at != '\0'; at++) {
+        if (*at < ' ' || *at == 0x7f || (at[0] == 0xc2 && at[1] >= 0x80 && at[1] < 0xa0))
+            *at = '?';
+    }
+    utf8_sanitize(text, strlen(text));
+}
+
+bool server_log_error(const char *line, const char *prefix, struct logged_error *ret)
+{
+    bool found;
+
+    *ret = (struct logged_error){0};
+    if (line[0] == '\t')
+        return false;
+    if (starts_with(line, "{\"timestamp\":"))
+        found = error_of_json(line, ret);
+    else if (begins_csv_record(line))
+        found = error_of_csv(line, ret);
+    else
+        found = error_of_stderr(line, prefix, ret);
+    if (!found)
+        return false;
+    make_printable(ret->database);
+    make_printable(ret->role);
+    make_printable(ret->message);
+    return true;
 }

@@ -28,6 +28,7 @@
  *   waiting              the clients that wait for a lock or a standby
  *   commits              a counter. Before PostgreSQL 15 a reader of statistics would wait for the collector, so it
  *                        counts transaction IDs there
+ *   xid                  the next transaction ID
  *   full                 the connection limits that are reached, each with its largest group of sessions
  *   sessions             by process ID: those that have waited longest for a lock, and one "blocker" of each. Process 0
  *                        stands for the prepared transactions, as in pg_blocking_pids()
@@ -62,7 +63,7 @@
     " SELECT json_build_object('connections', used, 'limit', allowed, 'waiting', waiting,"                            \
     " 'commits', CASE WHEN current_setting('server_version_num')::int >= 150000"                                      \
     "  THEN (SELECT sum(pg_stat_get_db_xact_commit(oid))::bigint FROM pg_database)"                                   \
-    "  ELSE txid_snapshot_xmax(txid_current_snapshot()) END,"                                                         \
+    "  ELSE txid_snapshot_xmax(txid_current_snapshot()) END, 'xid', txid_snapshot_xmax(txid_current_snapshot()),"     \
     " 'full', (SELECT json_agg(f) FROM (SELECT kind, name, allowed, g.*,"                                             \
     "   EXISTS (SELECT FROM pg_database WHERE datdba = id) AS owns_database,"                                         \
     "   format('usename = %L AND application_name = %L AND state = %L', role, application, state)"                    \
@@ -116,5 +117,69 @@
     "    OR (dbid, roleid) IN (SELECT datid, usesysid FROM pg_stat_get_activity(NULL))) IS TRUE AS urgent"             \
     "  FROM logins) r WHERE urgent OR cause = 'password_expired' OR is_owner AND cause IS NOT NULL"                    \
     " ORDER BY urgent DESC, cause = 'password_expired' DESC, is_owner DESC, database, role LIMIT 1)"
+
+/* One JSON object, for applications.h. $1 is the "xid" of the previous one. This is a format, whose argument is the
+ * expression for a database's number of sessions.
+ *
+ *   committed   whether one of the transactions since then has committed a write
+ *   databases   their counters, which are NULL if reading them would wait for the collector
+ *   sessions    by database and role, when the newest began. The agent's and a local superuser's are left out
+ *   roles       those that were altered last
+ *   rules       a digest of pg_hba.conf
+ *
+ * The other keys are the log's settings. */
+#define APPLICATIONS_QUERY                                                                                       \
+    "SELECT json_build_object('xid', xid, 'primary', NOT pg_is_in_recovery(),"                                   \
+    " 'committed', CASE WHEN $1 > 0 AND NOT pg_is_in_recovery() THEN EXISTS (SELECT"                             \
+    "  FROM generate_series(xid - 1, greatest($1, xid - 10000), -1) x WHERE txid_status(x) = 'committed') END,"  \
+    " 'databases', (SELECT json_agg(d) FROM (SELECT datname AS name, datname = current_database() AS is_agents," \
+    "   (SELECT rolname FROM pg_authid a WHERE a.oid = datdba AND NOT rolsuper) AS owner,"                       \
+    "   CASE WHEN counts THEN pg_stat_get_db_xact_commit(oid) END AS commits,"                                   \
+    "   CASE WHEN counts THEN pg_stat_get_db_tuples_inserted(oid) + pg_stat_get_db_tuples_updated(oid)"          \
+    "    + pg_stat_get_db_tuples_deleted(oid) END AS rows, CASE WHEN counts THEN %s END AS sessions"             \
+    "  FROM pg_database WHERE NOT datistemplate ORDER BY oid LIMIT 500) d),"                                     \
+    " 'sessions', (SELECT json_agg(s) FROM (SELECT datname AS database, rolname AS role,"                        \
+    "   (extract(epoch FROM max(backend_start)) * 1e6)::bigint AS start FROM pg_stat_get_activity(NULL)"         \
+    "   JOIN pg_database d ON d.oid = datid JOIN pg_authid a ON a.oid = usesysid"                                \
+    "  WHERE backend_type = 'client backend' AND state <> 'starting' AND application_name NOT LIKE 'pgquorum%%'" \
+    "   AND NOT (rolsuper AND client_addr IS NULL) GROUP BY 1, 2 ORDER BY count(*) DESC LIMIT 250) s),"          \
+    " 'roles', (SELECT json_agg(r) FROM (SELECT rolname AS name, xmin::text::bigint AS version,"                 \
+    "   NOT rolcanlogin OR (rolvaliduntil < now()) IS TRUE AS retired FROM pg_authid"                            \
+    "  ORDER BY age(xmin), oid LIMIT 8) r),"                                                                     \
+    " 'rules', encode(sha256(pg_read_binary_file(current_setting('hba_file'), 0, 1000000, true)), 'hex'),"       \
+    " 'prefix', current_setting('log_line_prefix'), 'destination', lower(current_setting('log_destination')),"   \
+    " 'collector', current_setting('logging_collector')::bool, 'level', current_setting('log_min_messages'))"    \
+    " FROM txid_snapshot_xmax(txid_current_snapshot()) AS xid, CAST(current_setting('track_counts')::bool"       \
+    "  AND current_setting('server_version_num')::int >= 150000 AS bool) AS counts"
+
+/* For the trial `databases`: the sequence that is nearest to its end, if it has used 80 percent of its range. That
+ * range ends earlier if the sequence fills a column of a smaller type, which is then named.
+ *
+ * The column's default is recognized in its stored form, as nextval() with a cast to integer or smallint, since
+ * printing it would lock the table. Reading a sequence takes the same lock as nextval() until the query ends. So it
+ * skips those that are being altered, and reads only the 1000 with the smallest ranges and the largest tables. */
+#define CLIENTS_SEQUENCE_QUERY                                                                                        \
+    "CASE WHEN NOT pg_is_in_recovery() THEN (WITH filled AS MATERIALIZED (SELECT DISTINCT ON (id) id, attrelid,"      \
+    "  attname, CASE atttypid WHEN 21 THEN 32767 ELSE 2147483647 END AS top FROM ("                                   \
+    "   SELECT objid, refobjid, refobjsubid FROM pg_depend WHERE classid = 1259 AND refclassid = 1259"                \
+    "    AND objid IN (SELECT seqrelid FROM pg_sequence) AND deptype IN ('a', 'i')"                                   \
+    "   UNION ALL SELECT refobjid, adrelid, adnum FROM pg_attrdef a JOIN pg_depend ON classid = 2604"                 \
+    "    AND objid = a.oid AND refobjsubid = 0"                                                                       \
+    "    WHERE adbin::text ~ '^.FUNCEXPR :funcid (480|714) [^{]*.FUNCEXPR :funcid 1574 ') AS f(id, rel, num)"         \
+    "  JOIN pg_attribute ON attrelid = rel AND attnum = num AND atttypid IN (21, 23) ORDER BY id, top),"              \
+    " ranges AS MATERIALIZED (SELECT seqrelid, seqstart::numeric, own, bound, attrelid, attname"                      \
+    "  FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid LEFT JOIN filled ON id = seqrelid,"                       \
+    "  LATERAL (SELECT CASE WHEN seqincrement > 0 THEN seqmax ELSE seqmin END AS own,"                                \
+    "   CASE WHEN seqincrement > 0 THEN least(seqmax, top) ELSE greatest(seqmin, -top - 1) END AS bound) b"           \
+    "  WHERE relpersistence <> 't' AND bound <> seqstart AND (NOT seqcycle OR bound <> own) AND seqrelid NOT IN"      \
+    "   (SELECT relation FROM pg_locks WHERE locktype = 'relation' AND mode ~ '^(ShareRow|Access)?Exclusive'"         \
+    "    AND relation IS NOT NULL)"                                                                                   \
+    "  ORDER BY abs(bound::numeric - seqstart), (SELECT relpages FROM pg_class WHERE oid = attrelid) DESC NULLS LAST" \
+    "  LIMIT 1000)"                                                                                                   \
+    " SELECT json_build_object('database', current_database(), 'name', seqrelid::regclass::text,"                     \
+    "  'percent', least(floor(used), 100)::int,"                                                                      \
+    "  'column', CASE WHEN attname IS NULL OR bound = own THEN '' ELSE attrelid::regclass || '.' || attname END)"     \
+    " FROM (SELECT *, 100 * (pg_sequence_last_value(seqrelid) - seqstart) / (bound - seqstart) AS used"               \
+    "  FROM ranges OFFSET 0) r WHERE used >= 80 ORDER BY used DESC LIMIT 1) END"
 
 #endif

@@ -3,28 +3,81 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/rows.h"
 #include "pgquorum/agent/findings/clients_query.h"
+#include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
-enum { EVERY_MS = 5000 };
+enum {
+    EVERY_MS = 5000,
+    IDLE_EVERY_MS = 60000,
+    PARSED_PER_SECOND = 1 << 20, /* of a flood, the counts are too low, and the event loop stays free */
+    QUERY_MAX = 1 << 15,
+};
 
 /* The timeouts are short, because the next status query has to wait for the sample. */
 #define BRIEFLY "SET LOCAL statement_timeout = 500; SET LOCAL lock_timeout = 50; "
-#define EXECUTE_SAMPLE "EXECUTE pgquorum_clients"
+#define PREPARE_SAMPLES                                     \
+    "PREPARE pgquorum_clients AS " CLIENTS_SAMPLE_QUERY ";" \
+    " PREPARE pgquorum_applications(bigint) AS SELECT (" CLIENTS_SAMPLE_QUERY "), ("
 
-const char *client_sampler_query(struct pg *pg, bool prepared)
+static bool log_is_readable(const struct pg *pg)
+{
+    return !pg->client_sampler.lacks_collector || pg->log_follow.has_pipe || pg->log_follow.stderr_is_file;
+}
+
+static bool has_recent_errors(const struct application_watch *watch)
+{
+    return ANY_OF(watch->errors, watch->errors_nr, e, e->last_ms + ERROR_PAUSE_MS >= watch->sampled_ms);
+}
+
+/* An idle server is spared the larger query most of the time. Its counters lose nothing meanwhile. */
+static bool applications_due(const struct pg *pg)
+{
+    const struct client_sampler *s = &pg->client_sampler;
+    const struct application_watch *watch = &s->applications;
+
+    return s->xid == 0 || s->is_busy || s->was_readable != log_is_readable(pg) ||
+           pg_now_ms(pg) >= watch->sampled_ms + IDLE_EVERY_MS || has_recent_errors(watch);
+}
+
+char *client_sampler_query(struct pg *pg, bool prepared)
 {
     struct client_sampler *s = &pg->client_sampler;
+    buf_auto text = {.max = QUERY_MAX};
 
     s->own_commits++;
     if (pg_now_ms(pg) < s->due_ms || pg->op.running || pg->monitor.again)
         return NULL;
     s->due_ms = pg_now_ms(pg) + EVERY_MS;
     s->own_commits++;
-    if (prepared)
-        return BRIEFLY EXECUTE_SAMPLE;
-    return BRIEFLY "PREPARE pgquorum_clients AS " CLIENTS_SAMPLE_QUERY "; " EXECUTE_SAMPLE;
+    buf_printf(&text, BRIEFLY);
+    if (!prepared) {
+        buf_printf(&text, "%s" APPLICATIONS_QUERY "); ", PREPARE_SAMPLES,
+                   pg->major >= 15 ? "pg_stat_get_db_sessions(oid)" : "0");
+    }
+    if (applications_due(pg))
+        buf_printf(&text, "SET LOCAL plan_cache_mode = force_generic_plan; EXECUTE pgquorum_applications(%" PRIu64 ")",
+                   s->xid);
+    else
+        buf_printf(&text, "EXECUTE pgquorum_clients");
+    return text.failed ? NULL : strdup(buf_cstr(&text));
+}
+
+static void take_applications(struct pg *pg, const char *text)
+{
+    struct client_sampler *s = &pg->client_sampler;
+    json_auto_t *sample = rows_parse(text);
+
+    if (sample == NULL)
+        return;
+    s->xid = member_count(sample, "xid");
+    s->lacks_collector = !member_flag(sample, "collector");
+    s->was_readable = log_is_readable(pg);
+    application_watch_advance(&s->applications, sample, s->was_readable, pg_now_ms(pg));
+    pg->facts.application_watch = &s->applications;
+    text_replace(&pg->facts.applications, application_watch_text(&s->applications));
 }
 
 static uint32_t commits_per_second(const struct pg *pg, uint64_t commits, uint64_t now_ms)
@@ -42,6 +95,7 @@ void client_sampler_answered(struct pg *pg, const PGresult *res, const char *err
     struct client_sampler *s = &pg->client_sampler;
     json_auto_t *sample = PQntuples(res) == 1 ? rows_parse(PQgetvalue(res, 0, 0)) : NULL;
     uint64_t now_ms = pg_now_ms(pg), commits = member_count(sample, "commits");
+    uint32_t connections = pg->facts.clients.connections;
 
     pg->facts.clients = (struct client_figures){.connections = (uint32_t)member_count(sample, "connections"),
                                                 .limit = (uint32_t)member_count(sample, "limit"),
@@ -52,11 +106,42 @@ void client_sampler_answered(struct pg *pg, const PGresult *res, const char *err
     snprintf(s->watch.error, sizeof(s->watch.error), "%s", error);
     client_watch_advance(&s->watch, sample, now_ms);
     pg->facts.client_watch = &s->watch;
+    s->is_busy = pg->facts.clients.connections != connections || pg->facts.clients.commits_per_second > 0 ||
+                 member_count(sample, "xid") != s->xid;
+    if (!s->is_busy && connections == 1 && !has_recent_errors(&s->applications)) /* it has only the agent's session */
+        s->due_ms += EVERY_MS;
+    if (sample != NULL && PQnfields(res) == 2)
+        take_applications(pg, PQgetvalue(res, 0, 1));
+}
+
+void client_sampler_logged(struct pg *pg, const char *piece, bool torn)
+{
+    struct client_sampler *s = &pg->client_sampler;
+    uint64_t now_ms = pg_now_ms(pg);
+    const char *line;
+
+    if (s->second != now_ms / 1000) {
+        s->second = now_ms / 1000;
+        s->second_bytes = 0;
+    }
+    s->lines.torn |= torn || s->second_bytes >= PARSED_PER_SECOND;
+    if (s->second_bytes >= PARSED_PER_SECOND)
+        return;
+    s->second_bytes += strlen(piece);
+    while ((line = server_log_next_line(&s->lines, &piece)) != NULL)
+        application_watch_log(&s->applications, line, now_ms);
 }
 
 void client_sampler_reset(struct pg *pg)
 {
-    pg->client_sampler = (struct client_sampler){0};
+    struct client_sampler *s = &pg->client_sampler;
+
+    s->watch = (struct client_watch){0};
+    s->due_ms = s->commits = s->xid = 0;
+    s->own_commits = 0;
+    s->lacks_collector = false;
     pg->facts.clients = (struct client_figures){0};
     pg->facts.client_watch = NULL;
+    pg->facts.application_watch = NULL;
+    text_replace(&pg->facts.applications, NULL);
 }

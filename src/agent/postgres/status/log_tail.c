@@ -12,13 +12,14 @@
 #include <unistd.h>
 
 /* A server that the agent has started writes into a pipe, which ends in the agent's standard error. */
-static int open_stderr(int postmaster)
+static int open_stderr(struct log_task *log)
 {
     char path[64];
     int fd;
 
-    snprintf(path, sizeof(path), "/proc/%d/fd/2", postmaster);
+    snprintf(path, sizeof(path), "/proc/%d/fd/2", log->postmaster);
     fd = open_regular(path);
+    log->of_postmaster = fd >= 0;
     return fd >= 0 ? fd : open_regular("/proc/self/fd/2");
 }
 
@@ -29,15 +30,16 @@ static void log_task_run(struct job *job)
     struct stat file;
 
     if (fd < 0 && log->postmaster != 0)
-        fd = open_stderr(log->postmaster);
+        fd = open_stderr(log);
     if (fd >= 0 && fstat(fd, &file) == 0) {
         bool appended = file.st_ino == log->from.inode && file.st_size >= log->from.size;
         off_t from = appended ? log->from.size : 0;
         ssize_t len;
 
-        if (file.st_size - from > TAIL_BYTES)
+        log->torn = file.st_size - from > TAIL_BYTES;
+        if (log->torn)
             from = file.st_size - TAIL_BYTES;
-        len = pread(fd, log->text, TAIL_BYTES, from);
+        len = pread(fd, log->text, (size_t)(file.st_size - from), from);
         for (ssize_t i = 0; i < len; i++) {
             if (log->text[i] == '\0') /* left by a power cut */
                 log->text[i] = '\n';

@@ -20,6 +20,8 @@ struct log_task {
     char data_dir[PG_PATH_LEN];
     int postmaster; /* 0: only the collector's file is read */
     struct log_position from, end;
+    bool torn;          /* there was more than fits, so `text` may begin within a line */
+    bool of_postmaster; /* the file is the server's own standard error */
     char text[TAIL_BYTES + 1];
 };
 

@@ -554,7 +554,7 @@ static void sample_cb(void *ctx, int err, const PGresult *res)
 static bool sample_clients(struct pg *pg)
 {
     struct monitor *monitor = &pg->monitor;
-    const char *text = monitor->sql != NULL ? client_sampler_query(pg, monitor->sample_prepared) : NULL;
+    text_auto *text = monitor->sql != NULL ? client_sampler_query(pg, monitor->sample_prepared) : NULL;
 
     if (text == NULL || sql_query(monitor->sql, text, QUERY_MS, sample_cb, pg) != 0)
         return false;

@@ -68,24 +68,6 @@ static void reread_done(struct pg *pg, struct job *job)
     pg_changed(pg);
 }
 
-static void log_read(struct pg *pg, struct job *job)
-{
-    const struct log_task *log = (const struct log_task *)(void *)job;
-    struct read_errors *watch = &pg->read_errors;
-    struct reread r = {
-        .job.run = reread_run, .block_size = pg->control.block_size, .segment_blocks = pg->control.segment_blocks};
-
-    watch->busy = false;
-    watch->position = log->end;
-    read_errors_search(pg, log->text);
-    if (pg->closing || watch->suspect.file[0] == '\0' || r.segment_blocks == 0 || r.block_size > BLOCK_SIZE_MAX)
-        return;
-    r.blocks = watch->suspect;
-    path_join(r.path, pg->data_dir, r.blocks.file);
-    watch->suspect.file[0] = '\0';
-    watch->busy = job_submit(pg, JOB_COPY(r), reread_done) == 0;
-}
-
 void read_errors_search(struct pg *pg, const char *log)
 {
     (void)server_log_blocks(log, &pg->read_errors.suspect);
@@ -94,9 +76,17 @@ void read_errors_search(struct pg *pg, const char *log)
 void read_errors_check(struct pg *pg)
 {
     struct read_errors *watch = &pg->read_errors;
+    struct reread r;
 
-    if (watch->busy || pg->facts.run != PG_RUN_UP || pg_now_ms(pg) < watch->due_ms)
+    if (watch->suspect.file[0] == '\0' || watch->busy || pg->facts.run != PG_RUN_UP || pg_now_ms(pg) < watch->due_ms ||
+        pg->control.segment_blocks == 0 || pg->control.block_size > BLOCK_SIZE_MAX)
         return;
+    r = (struct reread){.job.run = reread_run,
+                        .blocks = watch->suspect,
+                        .block_size = pg->control.block_size,
+                        .segment_blocks = pg->control.segment_blocks};
+    path_join(r.path, pg->data_dir, r.blocks.file);
+    watch->suspect.file[0] = '\0';
     watch->due_ms = pg_now_ms(pg) + EVERY_MS;
-    watch->busy = job_submit(pg, log_task_new(pg, &watch->position, pg->facts.adopted), log_read) == 0;
+    watch->busy = job_submit(pg, JOB_COPY(r), reread_done) == 0;
 }

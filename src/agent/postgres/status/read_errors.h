@@ -2,13 +2,11 @@
 #ifndef PGQUORUM_READ_ERRORS_H
 #define PGQUORUM_READ_ERRORS_H
 
-#include "agent/postgres/status/log_tail.h"
 #include "pgquorum/pgdata/server_log.h"
 
 struct pg;
 
 struct read_errors {
-    struct log_position position; /* up to which the log file was searched */
     struct logged_blocks suspect; /* not read again yet; file "" none */
     uint64_t due_ms;
     bool busy;

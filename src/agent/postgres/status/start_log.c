@@ -1,9 +1,10 @@
 /* Captures what PostgreSQL logs during a start, to quote the cause if the start fails, and afterwards for
- * log_remember() and read_errors.c.
+ * log_remember() and log_follow.c.
  *
  * The postmaster can outlive the agent, so its stderr must not depend on the agent. It goes through
  * tee(1), which writes to the agent's stderr and to a pipe that this agent
- * reads. tee exits with the last process of the server.
+ * reads. tee exits with the last process of the server. An agent that finds the server running replaces the former
+ * agent's tee with its own.
  *
  * Once the logging collector runs, messages go to the file that current_logfiles names. The collector
  * keeps the original stderr open, so the end of the pipe also shows that the file is complete. */
@@ -14,9 +15,10 @@
 #include "agent/postgres/io/submit.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/failure.h"
+#include "agent/postgres/status/log_follow.h"
 #include "agent/postgres/status/log_tail.h"
-#include "agent/postgres/status/read_errors.h"
 #include "os/child.h"
+#include "os/procfs.h"
 #include "pgdata/conf/conf_messages.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -26,6 +28,8 @@
 #include "pgquorum/pgdata/server_log.h"
 
 #include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -34,6 +38,8 @@ enum { PIPE_BYTES = 1 << 20,
        STEP_MS = 500,
        REST_MS = 20,
        LAST_BYTES = 8192 };
+
+#define TEE_COMMAND "tee /proc/self/fd/3"
 
 struct start_log {
     struct pg *pg;
@@ -121,9 +127,11 @@ bool start_log_collect(struct pg *pg, void (*done)(struct pg *pg))
 {
     struct start_log *log = pg->start_log;
 
-    if (log != NULL && log->over && pg->facts.recovery && pg->upstream.host[0] != '\0' && !pg->config->tags.nostream)
+    if (log == NULL || pg->facts.adopted)
+        return false;
+    if (log->over && pg->facts.recovery && pg->upstream.host[0] != '\0' && !pg->config->tags.nostream)
         read_replay_error(log);
-    if (log == NULL || log->over || pg->facts.adopted)
+    if (log->over)
         return false;
     log->done = done;
     uv_timer_start(&log->timer, drained_cb, log->reading ? STEP_MS : 0, 0);
@@ -156,7 +164,7 @@ static void read_cb(uv_stream_t *stream, ssize_t len, const uv_buf_t *chunk)
     if (len > 0) {
         log_remember(log->pg->cfg.log, LOG_OF_POSTGRES, chunk->base, (size_t)len);
         chunk->base[len] = '\0';
-        read_errors_search(log->pg, chunk->base);
+        log_follow_take(log->pg, chunk->base);
     }
     if (len >= 0 && log->over) { /* a server that logs every statement must not wake the loop for each */
         uv_read_stop(stream);
@@ -171,6 +179,7 @@ static void read_cb(uv_stream_t *stream, ssize_t len, const uv_buf_t *chunk)
     }
     uv_read_stop(stream);
     log->reading = false;
+    log->pg->log_follow.has_pipe = false;
     if (log->done != NULL)
         uv_timer_start(&log->timer, drained_cb, 0, 0);
 }
@@ -189,7 +198,7 @@ static void shell_exit_cb(uv_process_t *shell, int64_t status, int signal)
 static bool tee_start(struct pg *pg, int input, int copy)
 {
     static char script[] = "trap '' PIPE HUP INT TERM;"
-                           " (tee /proc/self/fd/3; exec 3>&-; until cat; do sleep 0.1; done) <&4 &";
+                           " (" TEE_COMMAND "; exec 3>&-; until cat; do sleep 0.1; done) <&4 &";
     static char name[] = "sh", option[] = "-c", path[] = "PATH=/usr/bin:/bin";
     char *argv[] = {name, option, script, NULL}, *env[] = {path, NULL};
     uv_stdio_container_t stdio[] = {
@@ -219,7 +228,8 @@ static bool tee_start(struct pg *pg, int input, int copy)
     shell->data = pg;
     pg->open_handles++;
     child_close_fds();
-    if (uv_spawn(pg->loop, shell, &options) == 0)
+    pg->log_follow.has_pipe = uv_spawn(pg->loop, shell, &options) == 0;
+    if (pg->log_follow.has_pipe)
         return true;
     uv_close((uv_handle_t *)shell, pg_handle_freed);
     return false;
@@ -267,17 +277,15 @@ static void position_read(struct pg *pg, int err)
     op_return(pg, err);
 }
 
-void seq_start_log(struct pg *pg, op_next after)
+/* False when out of memory. */
+static bool begin_capture(struct pg *pg)
 {
     struct start_log *log = calloc(1, sizeof(*log));
 
     start_log_close(pg);
-    if (log == NULL) {
-        op_job(pg, NULL, after);
-        return;
-    }
+    if (log == NULL)
+        return false;
     log->pg = pg;
-    op_enter(pg, NULL, after);
     buf_init(&log->text, (size_t)2 * TAIL_BYTES);
     uv_pipe_init(pg->loop, &log->pipe, 0);
     uv_timer_init(pg->loop, &log->timer);
@@ -285,7 +293,66 @@ void seq_start_log(struct pg *pg, op_next after)
     log->handles = 2;
     pg->open_handles++;
     pg->start_log = log;
-    op_job(pg, log_task_new(pg, &log->position, false), position_read);
+    return true;
+}
+
+void seq_start_log(struct pg *pg, op_next after)
+{
+    if (!begin_capture(pg)) {
+        op_job(pg, NULL, after);
+        return;
+    }
+    op_enter(pg, NULL, after);
+    op_job(pg, log_task_new(pg, &pg->start_log->position, false), position_read);
+}
+
+struct tee_search {
+    struct job job;
+    int postmaster;
+    int shell; /* of tee_start(), which reads the postmaster's standard error; 0 none */
+    uint64_t shell_ticks;
+};
+
+static void tee_search_run(struct job *job)
+{
+    struct tee_search *search = (struct tee_search *)(void *)job;
+
+    search->shell = procfs_stderr_reader(search->postmaster, TEE_COMMAND);
+    search->shell_ticks = process_start_ticks(search->shell);
+}
+
+/* The new tee starts before the former one ends, so the pipe never lacks a reader. The former shell has a process group
+ * of its own. */
+static void replace_tee(struct pg *pg, struct job *job)
+{
+    const struct tee_search *search = (const struct tee_search *)(void *)job;
+    fd_auto input = -1;
+    fd_auto copy = -1;
+    char path[64];
+    pid_t group;
+
+    if (pg->closing || pg->process.pid != search->postmaster || pg->facts.run != PG_RUN_UP ||
+        search->shell_ticks == 0 || process_start_ticks(search->shell) != search->shell_ticks)
+        return;
+    group = getpgid(search->shell);
+    snprintf(path, sizeof(path), "/proc/%d/fd/0", search->shell);
+    input = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    if (group <= 1 || input < 0 || fcntl(input, F_SETFL, 0) != 0 || !begin_capture(pg))
+        return;
+    pg->start_log->over = true;
+    copy = copy_open(pg->start_log);
+    if (copy >= 0 && tee_start(pg, input, copy))
+        (void)kill(-group, SIGKILL);
+}
+
+void start_log_check(struct pg *pg)
+{
+    struct tee_search search = {.job.run = tee_search_run, .postmaster = pg->process.pid};
+
+    if (!pg->facts.adopted || pg->facts.run != PG_RUN_UP || pg->log_follow.searched_pid == pg->process.pid)
+        return;
+    pg->log_follow.searched_pid = pg->process.pid;
+    (void)job_submit(pg, JOB_COPY(search), replace_tee);
 }
 
 void start_log_run_changed(struct pg *pg)
@@ -321,6 +388,7 @@ void start_log_close(struct pg *pg)
     if (log == NULL)
         return;
     pg->start_log = NULL;
+    pg->log_follow.has_pipe = false;
     uv_close((uv_handle_t *)&log->pipe, closed_cb);
     uv_close((uv_handle_t *)&log->timer, closed_cb);
 }

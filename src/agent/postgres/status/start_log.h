@@ -12,6 +12,8 @@ int start_log_open(struct pg *pg);
 /* The postmaster has exited. If it was still starting: return true, put the cause into
  * facts.failure, and call `done` within a second unless start_log_close() comes first. */
 bool start_log_collect(struct pg *pg, void (*done)(struct pg *pg));
+/* Call regularly: captures the log of a server that a former agent has started. */
+void start_log_check(struct pg *pg);
 /* After a change of facts.run: note whether the start is over. */
 void start_log_run_changed(struct pg *pg);
 /* End the capture, if there is one. */

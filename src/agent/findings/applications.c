@@ -1,0 +1,411 @@
+/* Collects the errors and the evidence of success (applications.h), within fixed bounds. */
+
+#include "pgquorum/agent/findings/applications.h"
+
+#include "pgquorum/base/array.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/text.h"
+
+#include <stdio.h>
+#include <sys/param.h>
+
+enum {
+    REGULAR_MS = 60000, /* the agent's trial of a database comes only every two minutes */
+    ERRORS_KEPT_MS = 900000,
+    PAUSE_SLACK_MS = 2000,
+    PUBLISHED_DATABASES_MAX = 40,
+    PUBLISHED_LIST_LEN = 7000, /* two lists stay below the limit of an object in a status */
+};
+
+static const char translated[] = "log_line_prefix lacks the SQLSTATE, and the messages are not in English";
+
+#define COPY(field, text) snprintf(field, sizeof(field), "%s", text)
+
+const struct watched_database *watched_database(const struct application_watch *watch, const char *name)
+{
+    return FIND_NAMED(watch->databases, watch->databases_nr, name);
+}
+
+const struct watched_login *watched_login(const struct application_watch *watch, const struct logged_error *error)
+{
+    return FIRST_OF(watch->logins, watch->logins_nr, login,
+                    same_text(login->role, error->role) && same_text(login->database, error->database));
+}
+
+const struct watched_role *watched_role(const struct application_watch *watch, const char *name)
+{
+    return FIND_NAMED(watch->roles, watch->roles_nr, name);
+}
+
+/* ---- samples ---- */
+
+/* When the table is full, the database that was dropped first makes room. */
+static struct watched_database *add_database(struct application_watch *watch, const char *name)
+{
+    struct watched_database *db = watch->databases;
+
+    if (watch->databases_nr < WATCHED_DATABASES_MAX) {
+        db += watch->databases_nr++;
+    } else {
+        for (unsigned i = 1; i < watch->databases_nr; i++)
+            db = watch->databases[i].listed_ms < db->listed_ms ? &watch->databases[i] : db;
+    }
+    *db = (struct watched_database){0};
+    COPY(db->name, name);
+    return db;
+}
+
+/* A counter that was reset says nothing. */
+static uint64_t advance_counter(uint64_t *counter, const json_t *row, const char *key)
+{
+    uint64_t before = *counter;
+
+    *counter = member_count(row, key);
+    return *counter > before ? *counter - before : 0;
+}
+
+static void push_time(uint64_t *times, size_t nr, uint64_t now_ms)
+{
+    memmove(times + 1, times, (nr - 1) * sizeof(*times));
+    times[0] = now_ms;
+}
+
+static void note_logins(struct watched_database *db, uint64_t logins, uint64_t now_ms)
+{
+    size_t nr = LENGTH_OF(db->login_ms);
+
+    for (size_t i = 0; i < MIN(logins, nr); i++)
+        push_time(db->login_ms, nr, now_ms);
+    if (db->login_ms[nr - 1] != 0 && db->login_ms[0] - db->login_ms[nr - 1] <= REGULAR_MS)
+        db->logins_ms = db->login_ms[nr - 1];
+}
+
+/* The counter of rows includes those that were rolled back, so some transaction must have committed too, since the
+ * database's last write. Without that counter, a commit anywhere counts for each database. */
+static bool has_written(const struct application_watch *watch, const struct watched_database *db, bool may_have_rows,
+                        uint64_t now_ms)
+{
+    return watch->primary && may_have_rows && watch->committed_ms > db->write_ms[0] &&
+           now_ms - watch->committed_ms <= EVIDENCE_LAG_MS;
+}
+
+static void take_database(struct application_watch *watch, const json_t *row, bool inherited, uint64_t now_ms)
+{
+    const char *name = member_text(row, "name");
+    struct watched_database *db = FIND_NAMED(watch->databases, watch->databases_nr, name);
+    uint64_t commits, rows, logins;
+
+    db = db != NULL ? db : add_database(watch, name);
+    commits = advance_counter(&db->commits, row, "commits");
+    rows = advance_counter(&db->rows, row, "rows");
+    logins = advance_counter(&db->sessions, row, "sessions");
+    COPY(db->owner, member_text(row, "owner"));
+    db->is_agents = member_flag(row, "is_agents");
+    db->counts_logins = json_given(row, "sessions") != NULL && !db->is_agents;
+    db->listed_ms = now_ms;
+    if (inherited)
+        db->inherited_ms = now_ms;
+    if (watch->sampled_ms == 0 || now_ms <= watch->sampled_ms)
+        return;
+    db->commits_per_second = (uint32_t)(commits * 1000 / (now_ms - watch->sampled_ms));
+    if (has_written(watch, db, rows > 0 || json_given(row, "rows") == NULL, now_ms))
+        push_time(db->write_ms, LENGTH_OF(db->write_ms), now_ms);
+    note_logins(db, db->counts_logins ? logins : 0, now_ms);
+    db->used_ms = MAX(db->used_ms, MAX(db->logins_ms, db->write_ms[1]));
+}
+
+static struct watched_login *add_login(struct application_watch *watch, const char *database, const char *role)
+{
+    struct watched_login *login = watch->logins;
+
+    if (watch->logins_nr < WATCHED_LOGINS_MAX) {
+        login += watch->logins_nr++;
+    } else {
+        for (unsigned i = 1; i < watch->logins_nr; i++)
+            login = watch->logins[i].seen_ms < login->seen_ms ? &watch->logins[i] : login;
+    }
+    *login = (struct watched_login){0};
+    COPY(login->database, database);
+    COPY(login->role, role);
+    return login;
+}
+
+static void take_sessions(struct application_watch *watch, const json_t *row, uint64_t now_ms)
+{
+    const char *database = member_text(row, "database"), *role = member_text(row, "role");
+    struct watched_database *db = FIND_NAMED(watch->databases, watch->databases_nr, database);
+    struct watched_login *login =
+        FIRST_OF(watch->logins, watch->logins_nr, l, same_text(l->role, role) && same_text(l->database, database));
+
+    login = login != NULL ? login : add_login(watch, database, role);
+    if (member_count(row, "start") > login->newest_start) {
+        login->newest_start = member_count(row, "start");
+        login->login_ms = now_ms;
+    }
+    login->seen_ms = now_ms;
+    if (db != NULL)
+        db->used_ms = now_ms;
+}
+
+static void take_roles(struct application_watch *watch, const json_t *rows, uint64_t now_ms)
+{
+    struct watched_role roles[WATCHED_ROLES_MAX] = {0};
+    unsigned nr = (unsigned)MIN(json_array_size(rows), WATCHED_ROLES_MAX);
+
+    for (unsigned i = 0; i < nr; i++) {
+        const json_t *row = json_array_get(rows, i);
+        const struct watched_role *before = watched_role(watch, member_text(row, "name"));
+
+        COPY(roles[i].name, member_text(row, "name"));
+        roles[i].version = member_count(row, "version");
+        roles[i].retired = member_flag(row, "retired");
+        if (before != NULL && before->version == roles[i].version)
+            roles[i].changed_ms = before->changed_ms;
+        else if (watch->sampled_ms != 0)
+            roles[i].changed_ms = now_ms;
+    }
+    memcpy(watch->roles, roles, sizeof(roles));
+    watch->roles_nr = nr;
+}
+
+/* The agent reads the first of the collector's files, which is that of stderr if there is one. */
+static const char *why_unwatched(const struct application_watch *watch, const json_t *sample, bool readable)
+{
+    static const char *const too_high[] = {"log", "fatal", "panic", NULL};
+    const char *destination = member_text(sample, "destination"), *prefix = member_text(sample, "prefix");
+    bool structured = strstr(destination, "csvlog") != NULL || strstr(destination, "jsonlog") != NULL;
+    bool plain = strstr(destination, "stderr") != NULL || (structured && !member_flag(sample, "collector"));
+
+    if (!plain && !structured)
+        return "log_destination has neither stderr, csvlog nor jsonlog";
+    if (text_listed(too_high, member_text(sample, "level")))
+        return "log_min_messages keeps errors out of the log";
+    if (!readable)
+        return "the agent cannot read the server's standard error; restart PostgreSQL, or set logging_collector";
+    if (plain && !(server_log_prefix_has(prefix, 'u') && server_log_prefix_has(prefix, 'd')))
+        return "log_line_prefix lacks the role or the database";
+    if (plain && !server_log_prefix_has(prefix, 'e') && watch->unwatched == translated)
+        return translated;
+    return NULL;
+}
+
+/* When the database last did what this error's client cannot. */
+static uint64_t worked_ms(const struct application_watch *watch, const struct counted_error *e)
+{
+    const struct watched_database *db = watched_database(watch, e->last.database);
+
+    if (db == NULL)
+        return 0;
+    return e->kind == ERROR_LOGIN ? db->used_ms : db->write_ms[0];
+}
+
+static bool is_known(const struct application_watch *watch, const struct counted_error *e)
+{
+    const struct watched_database *db = watched_database(watch, e->last.database);
+
+    if (db == NULL)
+        return false;
+    return !e->last.fatal || same_text(db->owner, e->last.role) || watched_role(watch, e->last.role) != NULL ||
+           watched_login(watch, &e->last) != NULL;
+}
+
+static void age_errors(struct application_watch *watch, uint64_t now_ms)
+{
+    unsigned kept = 0;
+
+    for (unsigned i = 0; i < watch->errors_nr; i++) {
+        struct counted_error *e = &watch->errors[i];
+        uint64_t ms = worked_ms(watch, e);
+
+        e->known = is_known(watch, e);
+        if (ms > e->streak.since_ms + EVIDENCE_LAG_MS && ms != e->streak.worked_ms)
+            e->streak.survived++;
+        e->streak.worked_ms = ms;
+        if (e->last_ms + ERRORS_KEPT_MS > now_ms)
+            watch->errors[kept++] = *e;
+    }
+    watch->errors_nr = kept;
+}
+
+void application_watch_advance(struct application_watch *watch, const json_t *sample, bool readable, uint64_t now_ms)
+{
+    bool inherited = member_flag(sample, "primary") && !watch->primary;
+
+    watch->primary = member_flag(sample, "primary");
+    if (member_flag(sample, "committed"))
+        watch->committed_ms = now_ms;
+    if (watch->sampled_ms != 0 && !member_is(sample, "rules", watch->rules))
+        watch->rules_changed_ms = now_ms;
+    COPY(watch->rules, member_text(sample, "rules"));
+    COPY(watch->prefix, member_text(sample, "prefix"));
+    watch->unwatched = why_unwatched(watch, sample, readable);
+    EACH_ITEM(json_object_get(sample, "databases"), row) {
+        take_database(watch, row, inherited, now_ms);
+    }
+    EACH_ITEM(json_object_get(sample, "sessions"), row) {
+        take_sessions(watch, row, now_ms);
+    }
+    take_roles(watch, json_object_get(sample, "roles"), now_ms);
+    age_errors(watch, now_ms);
+    watch->sampled_ms = now_ms;
+}
+
+/* ---- the log ---- */
+
+/* Strangers' errors go first, and then single ones, so that a client with many different errors displaces no streak. */
+static bool matters_less(const struct counted_error *a, const struct counted_error *b)
+{
+    if (a->known != b->known)
+        return b->known;
+    if ((a->count > 1) != (b->count > 1))
+        return b->count > 1;
+    return a->last_ms < b->last_ms;
+}
+
+/* NULL if the table is full of errors that matter more. */
+static struct counted_error *add_error(struct application_watch *watch, const struct logged_error *logged)
+{
+    struct counted_error added = {.last = *logged, .kind = sqlstate_kind(logged->sqlstate, logged->fatal)};
+    struct counted_error *e = watch->errors;
+
+    added.known = is_known(watch, &added);
+    if (watch->errors_nr < COUNTED_ERRORS_MAX) {
+        e += watch->errors_nr++;
+    } else {
+        for (unsigned i = 1; i < watch->errors_nr; i++)
+            e = matters_less(&watch->errors[i], e) ? &watch->errors[i] : e;
+        if (e->known && !added.known)
+            return NULL;
+    }
+    *e = added;
+    return e;
+}
+
+/* A streak ends with a long pause. It also ends with an unusual one in which the database has worked: that was a
+ * repair, and the same error is now a new fault. */
+static bool streak_has_ended(const struct application_watch *watch, const struct counted_error *e, uint64_t pause_ms)
+{
+    bool unusual = e->last_ms - e->streak.since_ms >= EVIDENCE_LAG_MS &&
+                   pause_ms > 2 * e->streak.longest_pause_ms + PAUSE_SLACK_MS;
+
+    return pause_ms > ERROR_PAUSE_MS || (unusual && worked_ms(watch, e) > e->last_ms);
+}
+
+static bool same_error(const struct logged_error *a, const struct logged_error *b)
+{
+    return a->fatal == b->fatal && same_text(a->role, b->role) && same_text(a->sqlstate, b->sqlstate) &&
+           same_text(a->database, b->database);
+}
+
+/* The agent's sessions have their own lc_messages, so only the log shows the clients' language. */
+static void guess_sqlstate(struct application_watch *watch, const char *line, struct logged_error *logged)
+{
+    COPY(logged->sqlstate, sqlstate_of_message(logged->message));
+    if (watch->unwatched == NULL && strstr(line, logged->fatal ? "FATAL:  " : "ERROR:  ") == NULL)
+        watch->unwatched = translated;
+}
+
+void application_watch_log(struct application_watch *watch, const char *line, uint64_t now_ms)
+{
+    struct logged_error logged;
+    struct counted_error *e;
+
+    if (watch->sampled_ms == 0 || !server_log_error(line, watch->prefix, &logged))
+        return;
+    if (logged.sqlstate[0] == '\0')
+        guess_sqlstate(watch, line, &logged);
+    if (same_text(logged.sqlstate, "57P03")) /* the server starts or stops, and the agent itself keeps asking */
+        return;
+    e = FIRST_OF(watch->errors, watch->errors_nr, each, same_error(&each->last, &logged));
+    e = e != NULL ? e : add_error(watch, &logged);
+    if (e == NULL)
+        return;
+    if (e->count == 0 || streak_has_ended(watch, e, now_ms - e->last_ms))
+        e->streak = (struct streak){.since_ms = now_ms};
+    else
+        e->streak.longest_pause_ms = MAX(e->streak.longest_pause_ms, now_ms - e->last_ms);
+    e->streak.count++;
+    e->count++;
+    e->last = logged;
+    e->last_ms = now_ms;
+}
+
+/* ---- what is published ---- */
+
+/* Takes `row`. */
+static void append_if_room(json_t *list, json_t *row, size_t *len)
+{
+    *len += json_dumpb(row, NULL, 0, JSON_COMPACT) + 1;
+    if (*len <= PUBLISHED_LIST_LEN)
+        json_array_append(list, row);
+    json_decref(row);
+}
+
+/* Those that clients use come first. */
+static json_t *databases_json(const struct application_watch *watch)
+{
+    json_t *list = json_array();
+    size_t len = 0;
+
+    for (int used = 1; used >= 0; used--) {
+        EACH_OF(watch->databases, watch->databases_nr, db) {
+            bool is_used = db->used_ms != 0 && db->used_ms + ERRORS_KEPT_MS > watch->sampled_ms;
+
+            if (is_used != used || (db->is_agents && !is_used) || db->listed_ms != watch->sampled_ms ||
+                json_array_size(list) == PUBLISHED_DATABASES_MAX)
+                continue;
+            append_if_room(list,
+                           json_pack("{s:s, s:I, s:I}", "database", db->name, "commits", (json_int_t)db->commits,
+                                     "commits_per_second", (json_int_t)db->commits_per_second),
+                           &len);
+        }
+    }
+    return list;
+}
+
+/* Only a database that the server has is named outside the quote. */
+static json_t *error_json(const struct application_watch *watch, const struct counted_error *e)
+{
+    const struct logged_error *last = &e->last;
+    uint64_t age_ms = watch->sampled_ms - MIN(e->last_ms, watch->sampled_ms);
+    json_t *row = json_pack("{s:s?, s:s?, s:s, s:I, s:I, s:{s:s, s:s, s:s}}", "database",
+                            watched_database(watch, last->database) != NULL ? last->database : NULL, "sqlstate",
+                            last->sqlstate[0] != '\0' ? last->sqlstate : NULL, "meaning",
+                            sqlstate_meaning(last->sqlstate), "count", (json_int_t)e->count, "seconds_ago",
+                            (json_int_t)(age_ms / 1000), "quote", "database", last->database, "role", last->role,
+                            "message", last->message);
+
+    if (e->known && e->kind == ERROR_LOGIN && age_ms <= ERROR_PAUSE_MS)
+        json_add_true(row, "awaits_login", e->streak.survived < SURVIVED_ENOUGH);
+    return row;
+}
+
+static json_t *errors_json(const struct application_watch *watch)
+{
+    const struct counted_error *sorted[COUNTED_ERRORS_MAX];
+    json_t *list = json_array();
+    size_t len = 0;
+
+    for (unsigned i = 0; i < watch->errors_nr; i++) {
+        unsigned at = i;
+
+        while (at > 0 && matters_less(sorted[at - 1], &watch->errors[i])) {
+            sorted[at] = sorted[at - 1];
+            at--;
+        }
+        sorted[at] = &watch->errors[i];
+    }
+    for (unsigned i = 0; i < watch->errors_nr && len <= PUBLISHED_LIST_LEN; i++)
+        append_if_room(list, error_json(watch, sorted[i]), &len);
+    return list;
+}
+
+char *application_watch_text(const struct application_watch *watch)
+{
+    json_t *databases = databases_json(watch);
+    bool is_empty = json_array_size(databases) == 0 && watch->errors_nr == 0 && watch->unwatched == NULL;
+    json_auto_t *published = json_pack("{s:o, s:o, s:s*}", "databases", databases, "errors", errors_json(watch),
+                                       "unwatched", watch->unwatched);
+
+    return is_empty ? NULL : json_dumps(published, JSON_COMPACT);
+}

@@ -1,0 +1,324 @@
+/* Which errors belong to a failing application (agent/findings/applications.c and application_failure.c). */
+
+#include "judge_scene.h"
+#include "pgquorum/agent/findings/applications.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
+
+#define FAILING "application_failing"
+
+static struct application_watch watch;
+
+/* A server with the database shop, which the role shop owns. */
+static struct server {
+    uint64_t now_ms;
+    int rows, sessions, shop_version, rules;
+    bool standby, old; /* old: before PostgreSQL 15 */
+    const char *prefix, *destination;
+} server;
+
+/* What happens between two samples. */
+struct story {
+    bool writes, logins, rolls_back;
+    const char *pool;                       /* the role of a session that stays open */
+    const char *role, *severity, *sqlstate; /* of an error in each second */
+};
+
+#define FAILS(state) .role = "shop", .severity = "ERROR", .sqlstate = (state)
+#define REFUSED(name, state) .role = (name), .severity = "FATAL", .sqlstate = (state)
+#define GOES_ON(seconds, ...) goes_on(seconds, (struct story){__VA_ARGS__})
+
+static void log_error_of(const char *role, const char *severity, const char *sqlstate)
+{
+    char line[200];
+
+    snprintf(line, sizeof(line), "2027-01-01 10:00:00.000 UTC [7] %s %s@shop %s:  card 4111", sqlstate, role, severity);
+    application_watch_log(&watch, line, server.now_ms);
+}
+
+static void sample(const struct story *story)
+{
+    json_t *database = json_pack("{s:s, s:s}", "name", "shop", "owner", "shop");
+    json_auto_t *answer = json_pack(
+        "{s:b, s:b, s:s, s:s, s:o, s:[o], s:[{s:s, s:i}, {s:s, s:i, s:b}]}", "primary", !server.standby, "committed",
+        story->writes, "prefix", server.prefix, "destination", server.destination, "rules",
+        json_sprintf("%d", server.rules), "databases", database, "roles", "name", "shop", "version",
+        server.shop_version, "name", "former", "version", server.shop_version, "retired", true);
+
+    if (!server.old) {
+        json_add(database, "rows", json_integer(server.rows));
+        json_add(database, "sessions", json_integer(server.sessions));
+    }
+    if (story->pool != NULL)
+        json_add(answer, "sessions",
+                 json_pack("[{s:s, s:s, s:i}]", "database", "shop", "role", story->pool, "start", 1));
+    application_watch_advance(&watch, answer, true, server.now_ms);
+}
+
+static void goes_on(unsigned seconds, struct story story)
+{
+    for (unsigned i = 1; i <= seconds; i++) {
+        server.now_ms += 1000;
+        server.rows += story.writes || story.rolls_back;
+        server.sessions += story.logins + (server.now_ms % 120000 == 0); /* the agent's trial */
+        if (story.sqlstate != NULL)
+            log_error_of(story.role, story.severity, story.sqlstate);
+        if (i % 5 == 0)
+            sample(&story);
+    }
+}
+
+/* The agent has watched an idle database for two hours. */
+static struct judge_scene *watching(void **state)
+{
+    struct judge_scene *t = *state;
+
+    memset(&watch, 0, sizeof(watch));
+    server = (struct server){.prefix = "%m [%p] %q%e %u@%d ", .destination = "stderr"};
+    t->scene.pg.application_watch = &watch;
+    t->scene.pg.run = PG_RUN_UP;
+    t->scene.dynconf.alarm_failing_after_ms = 120000;
+    json_add(t->scene.dynconf.document, "alarm_failing_after", json_integer(120));
+    GOES_ON(7200, .writes = false);
+    return t;
+}
+
+static void failing_writes_are_wrong_until_writes_succeed(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(5, .writes = true, .logins = true);
+    for (int round = 0; round < 4; round++) {
+        GOES_ON(115, .logins = true, .rolls_back = true, FAILS("2200H"));
+        expect_none(t, FAILING);
+        GOES_ON(10, .logins = true, .rolls_back = true, FAILS("2200H"));
+        expect(t, FAILING, "n3", FINDING_WRONG, "database shop has had errors and no committed write");
+        GOES_ON(10, .writes = true, .logins = true);
+        expect_none(t, FAILING);
+    }
+}
+
+static void only_the_quote_has_the_message(void **state)
+{
+    struct judge_scene *t = watching(state);
+    const struct finding *f;
+    json_auto_t *public = NULL;
+    text_auto *text = NULL;
+
+    GOES_ON(10, .writes = true);
+    GOES_ON(125, FAILS("22P02"));
+    f = expect(t, FAILING, "n3", FINDING_WRONG, "a value is invalid (SQLSTATE 22P02)");
+    assert_string_equal(f->quote, "PostgreSQL tells role shop: card 4111");
+    public = finding_json(f);
+    text = json_dumps(public, 0);
+    assert_null(strstr(text, "4111"));
+}
+
+static void it_is_a_note_in_an_existing_cluster_and_can_be_off(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(10, .writes = true);
+    GOES_ON(125, FAILS("42501"));
+    json_object_del(t->scene.dynconf.document, "alarm_failing_after");
+    expect(t, FAILING, "n3", FINDING_NOTE, "a privilege is missing");
+    t->scene.dynconf.alarm_failing_after_ms = 0;
+    expect_none(t, FAILING);
+}
+
+static void autovacuum_hides_nothing_and_a_stopped_application_is_no_finding(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(60, .writes = true);
+    GOES_ON(55, .rolls_back = true, FAILS("42703"));
+    GOES_ON(5, .writes = true, FAILS("42703"));
+    GOES_ON(65, .rolls_back = true, FAILS("42703"));
+    expect(t, FAILING, "n3", FINDING_WRONG, "");
+    GOES_ON(7200, FAILS("42703"));
+    expect(t, FAILING, "n3", FINDING_WRONG, "");
+    GOES_ON(75, .writes = false);
+    expect_none(t, FAILING);
+}
+
+static void routine_errors_and_background_noise_are_harmless(void **state)
+{
+    static const char *const routine[] = {"23505", "40001", "40P01", "25P02", "55P03"};
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(300, FAILS("42501")); /* it has never written */
+    expect_none(t, FAILING);
+    for (size_t i = 0; i < LENGTH_OF(routine); i++) {
+        GOES_ON(10, .writes = true);
+        GOES_ON(300, FAILS(routine[i]));
+        expect_none(t, FAILING);
+    }
+    GOES_ON(180, .writes = true, FAILS("42P01"));
+    expect_none(t, FAILING);
+    GOES_ON(300, FAILS("42P01"));
+    expect_none(t, FAILING);
+}
+
+static void refused_logins_of_short_sessions(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(10, .logins = true);
+    GOES_ON(125, REFUSED("shop", "28P01"));
+    expect(t, FAILING, "n3", FINDING_WRONG, "no login");
+    GOES_ON(600, REFUSED("shop", "28P01"));
+    expect(t, FAILING, "n3", FINDING_WRONG, "no login");
+    GOES_ON(5, .logins = true);
+    expect_none(t, FAILING);
+}
+
+static void a_pool_that_lives_on_needs_a_cause(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(10, .writes = true, .pool = "shop");
+    server.rules++;
+    GOES_ON(300, .writes = true, .pool = "shop", REFUSED("shop", "28P01"));
+    expect_none(t, FAILING);
+    GOES_ON(125, .writes = true, .pool = "shop", REFUSED("shop", "28000"));
+    expect(t, FAILING, "n3", FINDING_WRONG, "no access rule");
+    GOES_ON(75, .writes = true, .pool = "shop");
+    server.shop_version++;
+    GOES_ON(125, .writes = true, .pool = "shop", REFUSED("shop", "28P01"));
+    expect(t, FAILING, "n3", FINDING_WRONG, "the password is wrong");
+}
+
+static void strangers_and_retired_roles_are_harmless(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(300, REFUSED("shop", "28P01")); /* only the agent's trials have logged in */
+    expect_none(t, FAILING);
+    GOES_ON(75, .writes = true, .pool = "former");
+    server.shop_version++;
+    GOES_ON(300, .pool = "shop", REFUSED("former", "28000"));
+    expect_none(t, FAILING);
+    GOES_ON(300, REFUSED("admin", "28P01"));
+    expect_none(t, FAILING);
+    GOES_ON(180, .logins = true, REFUSED("shop", "28P01"));
+    expect_none(t, FAILING);
+    GOES_ON(300, REFUSED("shop", "28P01")); /* the application was switched off */
+    expect_none(t, FAILING);
+}
+
+static void a_person_who_mistypes_is_harmless(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(10, .writes = true, .logins = true);
+    for (int i = 0; i < 6; i++) {
+        log_error_of("shop", "FATAL", "28P01");
+        GOES_ON(30, .writes = false);
+        expect_none(t, FAILING);
+    }
+}
+
+static void a_scanner_displaces_no_count(void **state)
+{
+    struct judge_scene *t = watching(state);
+    text_auto *text = NULL;
+    char role[NAME_LEN];
+
+    GOES_ON(10, .logins = true);
+    for (int round = 0; round < 25; round++) {
+        GOES_ON(5, REFUSED("shop", "28P01"));
+        for (int i = 0; i < 1000; i++) {
+            snprintf(role, sizeof(role), "\"\\%d", i / 2);
+            log_error_of(role, "FATAL", "28P01");
+        }
+    }
+    expect(t, FAILING, "n3", FINDING_WRONG, "");
+    text = application_watch_text(&watch);
+    assert_true(strlen(text) < 16384);
+    assert_non_null(strstr(text, "\"count\":125,"));
+}
+
+static void a_failover_or_an_agents_restart_forgets_no_failure(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    memset(&watch, 0, sizeof(watch));
+    GOES_ON(130, FAILS("2200H"));
+    expect(t, FAILING, "n3", FINDING_WRONG, "");
+
+    memset(&watch, 0, sizeof(watch));
+    server.standby = true;
+    GOES_ON(300, REFUSED("shop", "28000"));
+    expect_none(t, FAILING);
+    server.standby = false;
+    GOES_ON(5, REFUSED("shop", "28000"));
+    expect(t, FAILING, "n3", FINDING_WRONG, "");
+}
+
+static void a_former_primary_reports_only_writes(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(10, .writes = true);
+    server.standby = true;
+    GOES_ON(130, FAILS("42P01"));
+    expect_none(t, FAILING);
+    GOES_ON(130, FAILS("25006"));
+    expect(t, FAILING, "n3", FINDING_WRONG, "read-only");
+}
+
+static void an_old_server_with_the_old_prefix(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    server.old = true;
+    server.prefix = "[%p] %q%u@%d ";
+    GOES_ON(10, .writes = true);
+    for (int i = 0; i < 26; i++) {
+        application_watch_log(&watch, "[7] shop@shop ERROR:  duplicate key value violates", server.now_ms);
+        application_watch_log(&watch, "[7] shop@shop ERROR:  permission denied for table t", server.now_ms);
+        GOES_ON(5, .writes = false);
+    }
+    expect(t, FAILING, "n3", FINDING_WRONG, "42501");
+}
+
+static void it_says_what_is_not_watched(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(10, .writes = true);
+    expect_none(t, "not_tried");
+    server.prefix = "[%p] %q%u@%d ";
+    GOES_ON(5, .writes = true);
+    application_watch_log(&watch, "[7] shop@shop FEHLER:  keine Berechtigung", server.now_ms);
+    GOES_ON(5, .writes = true);
+    expect(t, "not_tried", "n3", FINDING_NOTE, "not in English");
+    server.prefix = "%m [%p] ";
+    GOES_ON(5, .writes = true);
+    expect(t, "not_tried", "n3", FINDING_NOTE, "not watched: log_line_prefix lacks the role");
+    server.destination = "syslog";
+    GOES_ON(5, .writes = true);
+    expect(t, "not_tried", "n3", FINDING_NOTE, "not watched: log_destination");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        JUDGE_TEST(failing_writes_are_wrong_until_writes_succeed),
+        JUDGE_TEST(only_the_quote_has_the_message),
+        JUDGE_TEST(it_is_a_note_in_an_existing_cluster_and_can_be_off),
+        JUDGE_TEST(autovacuum_hides_nothing_and_a_stopped_application_is_no_finding),
+        JUDGE_TEST(routine_errors_and_background_noise_are_harmless),
+        JUDGE_TEST(refused_logins_of_short_sessions),
+        JUDGE_TEST(a_pool_that_lives_on_needs_a_cause),
+        JUDGE_TEST(strangers_and_retired_roles_are_harmless),
+        JUDGE_TEST(a_person_who_mistypes_is_harmless),
+        JUDGE_TEST(a_scanner_displaces_no_count),
+        JUDGE_TEST(a_failover_or_an_agents_restart_forgets_no_failure),
+        JUDGE_TEST(a_former_primary_reports_only_writes),
+        JUDGE_TEST(an_old_server_with_the_old_prefix),
+        JUDGE_TEST(it_says_what_is_not_watched),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -51,7 +51,7 @@ struct jobs {
     struct jobs_config cfg;
     unsigned open_handles;
     uint64_t now_ms, poll_ms;
-    uint64_t idle_version; /* the procedures' version at the last moment when none could take a backup */
+    uint64_t idle_version;             /* the procedures' version at the last moment when none could take a backup */
     uint64_t scrubbed_us, reported_us; /* as in struct damage_record */
     uint64_t restarted_version;        /* of the last scrub that a report of damage has restarted */
     struct run *job, *beside;          /* of the running procedure, and of a suspended one; they point into `pair` */

@@ -16,7 +16,7 @@ enum { RETRY_S = 600,
        RETRY_MAX_S = 6 * 3600,
        BACKLOG_S = 30, /* for a former primary to archive its last WAL */
        PROOF_RETRY_S = 6 * 3600,
-       LINGER_MS = 5000,    /* for the command to which a procedure has given way, or which reads its last error */
+       LINGER_MS = 5000,   /* for the command to which a procedure has given way, or which reads its last error */
        REPORT_MS = 600000, /* for the primary's report on the repository */
        FIRST_SUNDAY_S = 3 * DAY_S };
 

@@ -203,7 +203,8 @@ static void reinit_warn(const struct cli *cli, const json_t *primary)
         if (member_is(finding, "member", member_text(primary, "name")) &&
             text_listed(codes, member_text(finding, "code")))
             fprintf(cli->io.err, "Warning: %s. That is the primary, so reinit may delete the last good copy of these rows. "
-                              "See `pgquorum doctor`.\n", member_text(finding, "what"));
+                                 "See `pgquorum doctor`.\n",
+                    member_text(finding, "what"));
     }
 }
 

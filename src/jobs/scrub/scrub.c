@@ -57,10 +57,11 @@ struct listed_file {
     const char *directory; /* place_directory_of() */
 };
 
-struct listing { /* lives as long as the process */
+struct listing { /* what it holds lives as long as the process */
     struct scrub *scrub;
     struct listed_file *files;
     size_t nr, room;
+    json_t *directories; /* owns their names */
 };
 
 struct scrub {
@@ -210,7 +211,7 @@ static bool list_files(struct scrub *s, bool only_new, struct listing *ret)
     const char *directory = NULL;
     size_t kept = 0;
 
-    *ret = (struct listing){.scrub = s};
+    *ret = (struct listing){.scrub = s, .directories = json_array()};
     if (!relations_walk(s->job, list_file, ret))
         return false;
     if (ret->nr > 0)
@@ -219,12 +220,11 @@ static bool list_files(struct scrub *s, bool only_new, struct listing *ret)
         char name[PLACE_DIRECTORY_LEN];
 
         place_directory_of(&file->path, name);
-        if (!same_text(name, directory))
-            directory = strdup(name);
-        if (directory == NULL) {
+        if (!same_text(name, directory) && json_array_append_new(ret->directories, json_string(name)) != 0) {
             job_fail(s->job, "%s", err_text(ERR_NOMEM));
             return false;
         }
+        directory = json_string_value(json_array_get(ret->directories, json_array_size(ret->directories) - 1));
         if (!only_new || !place_has_entered(&s->place, directory))
             ret->files[kept++] = (struct listed_file){file->path, file->size, directory};
     }
@@ -253,7 +253,6 @@ static bool read_files(struct scrub *s, bool only_new)
             return false;
     }
     assert(s->done == s->total && !ANY_OF(list.files, list.nr, file, passed(s, file) < file->size)); /* S160 */
-    free(list.files);
     return true;
 }
 

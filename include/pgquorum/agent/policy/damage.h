@@ -31,11 +31,11 @@ JSON_STRUCT(damage_record, DAMAGE_RECORD)
 
 struct damage_news {
     uint64_t wall_us;
-    const char *failure;    /* CHECKSUM_FAILURE_QUERY; "" none or unknown */
-    const char *read_error; /* a read error that was not in earlier news; NULL none */
-    uint64_t backup;        /* the ID of the newest procedure whose backup has read bad pages here; 0 none */
-    uint64_t clone;         /* identifies another member's base backup that has read bad pages here; 0 none */
-    bool replacing;         /* a base backup is being written in place of the data */
+    const char *failure;       /* CHECKSUM_FAILURE_QUERY; "" none or unknown */
+    const char *read_error;    /* a read error that was not in earlier news; NULL none */
+    uint64_t backup;           /* the ID of the newest procedure whose backup has read bad pages here; 0 none */
+    uint64_t clone;            /* identifies another member's base backup that has read bad pages here; 0 none */
+    bool replacing;            /* a base backup is being written in place of the data */
     struct scrub_result scrub; /* of this member's newest scrub; ended_us 0: none */
     struct comparison files;   /* of a job "compare" that has ended since the last news; likewise */
 };

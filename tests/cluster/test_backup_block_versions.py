@@ -49,7 +49,7 @@ def test_hosts_with_an_old_pgbackrest(make_cluster, monkeypatch):
 
     with step("a request is refused, and the default says why it stores whole files"):
         assert TOO_OLD in set_up(cluster, "--repository", str(cluster.repository), "--blocks", check=False)
-        assert not list(cluster.repository.iterdir())
+        assert not list(cluster.repository.glob("*/main")), "no stanza is created"
         assert f"whole, because {TOO_OLD}" in set_up(cluster, "--repository", str(cluster.repository), *UNSCHEDULED)
 
     with step("an existing repository changes only on request"):

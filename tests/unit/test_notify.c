@@ -1,6 +1,7 @@
 /* Which findings raise an alarm, and which node sends what, on three nodes with a virtual clock. */
 
 #include "judge_scene.h"
+#include "pgquorum/agent/findings/clients_query.h"
 #include "pgquorum/agent/findings/notify.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/json.h"
@@ -255,6 +256,46 @@ static void a_finding_that_comes_and_goes_is_one_alarm(void **state)
     }
 }
 
+static void an_alarm_ends_below_its_level(void **state)
+{
+    struct site *s = *state;
+    struct finding *f = FINDING_ADD(&s->t->j, disk_full, "n0", "n0");
+
+    for (unsigned outage = 0; outage < 2; outage++) {
+        f->level = FINDING_WRONG;
+        RECEIVES(s, 10, "");
+        RECEIVES(s, 60, "n1: began disk_full; ");
+        f->level = FINDING_NOTE;
+        RECEIVES(s, 20, "");
+        f->level = FINDING_WRONG;
+        RECEIVES(s, 60, "");
+        f->level = FINDING_NOTE;
+        RECEIVES(s, 3600, "n1: ended disk_full; ");
+    }
+    f->level = FINDING_WRONG;
+    RECEIVES(s, 3600, "n1: began disk_full; ");
+    f->level = FINDING_RISK;
+    RECEIVES(s, 3600, "n1: ended disk_full; n1: began disk_full; ");
+    assert_non_null(strstr(s->text, "risk: disk_full"));
+    f->level = FINDING_WRONG;
+    RECEIVES(s, 60, "n1: began disk_full; ");
+
+    restart(s, &s->nodes[1]);
+    f->level = FINDING_RISK;
+    f->in_grace = true;
+    RECEIVES(s, 300, "");
+}
+
+static void an_alarm_has_the_text_of_its_worst_finding(void **state)
+{
+    struct site *s = *state;
+
+    FINDING_ADD(&s->t->j, database_closed, "n0", "n0", "shop", "", "");
+    FINDING_ADD(&s->t->j, database_closed, "n0", "n0", "retired", "", "")->level = FINDING_NOTE;
+    RECEIVES(s, 60, "n1: began database_closed; ");
+    assert_non_null(strstr(s->text, "database shop"));
+}
+
 static void losing_a_member_does_not_end_its_alarms(void **state)
 {
     struct site *s = *state;
@@ -430,6 +471,34 @@ static void a_name_does_not_become_markup(void **state)
     assert_null(strchr(s->text, '`'));
 }
 
+static void a_chat_gets_no_statement_and_no_changed_advice(void **state)
+{
+    static const struct {
+        const char *advice, *shown;
+    } cases[] = {
+        {"end it: " CLIENTS_TERMINATE "application_name = 'a`; DROP ROLE b; --'",
+         "What to do: end it: the statement from `sudo pgquorum activity --member m0` ("},
+        {"undo it: BEGIN READ WRITE; ALTER DATABASE \"a@b\" RESET ALL",
+         "What to do: undo it: the statement from `sudo pgquorum doctor` ("},
+        {"run `rm -r '/data/a`b'`", "What to do: run `rm -r '/data/a`b'` ("},
+        {"run `rm -r '/data/a```b'`", "What to do: see sudo pgquorum doctor ("},
+        {"run `rm -r /data/a@b`", "What to do: see sudo pgquorum doctor ("},
+    };
+    struct site *s = *state;
+
+    for (size_t i = 0; i < 2 * sizeof(cases) / sizeof(cases[0]); i++) {
+        bool chat = i % 2 == 0;
+
+        repair(s);
+        use(s, chat ? CHANNEL_URL : CHANNEL_COMMAND);
+        for (struct node *n = s->nodes; n < s->nodes + NODES; n++)
+            json_replace(&n->report, NULL);
+        strcpy(fill_disk(s, 0)->advice, cases[i / 2].advice);
+        run(s, 60);
+        assert_non_null(strstr(s->text, chat ? cases[i / 2].shown : cases[i / 2].advice));
+    }
+}
+
 static void a_refused_message_is_sent_as_subjects(void **state)
 {
     struct site *s = *state;
@@ -593,6 +662,8 @@ int main(int argc, char **argv)
         TEST(risks_wait_and_chosen_ones_are_never_sent),
         TEST(planned_work_is_silent_until_a_member_stays_away),
         TEST(a_finding_that_comes_and_goes_is_one_alarm),
+        TEST(an_alarm_ends_below_its_level),
+        TEST(an_alarm_has_the_text_of_its_worst_finding),
         TEST(losing_a_member_does_not_end_its_alarms),
         TEST(another_node_takes_over_and_repeats_nothing),
         TEST(a_node_without_a_majority_reports_only_that),
@@ -603,6 +674,7 @@ int main(int argc, char **argv)
         TEST(alarms_of_one_cause_share_a_message),
         TEST(a_long_message_is_split),
         TEST(a_name_does_not_become_markup),
+        TEST(a_chat_gets_no_statement_and_no_changed_advice),
         TEST(a_refused_message_is_sent_as_subjects),
         TEST(an_event_that_always_fails_holds_back_no_other),
         TEST(an_event_that_is_always_refused_is_given_up),

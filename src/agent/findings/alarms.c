@@ -9,6 +9,7 @@
 #include "pgquorum/raft/state_procedures.h"
 #include "rules.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -27,6 +28,8 @@ static const char *const accepted[] = {
     "asynchronous", "local_commits", "own_synchronous_names", "slow_failover", "default_missing", "slot_wal_unlimited",
     "too_few_voters", "even_voters", "no_standby", "watchdog_nowayout", "no_spare_voter", "catching_up",
     "pgbouncer_rule_inexact", NULL};
+/* Risks that are as urgent as a failover. */
+static const char *const urgent[] = {"session_switchover", "damage_healed", NULL};
 /* Risks that are a part of planned work, until somebody forgets to finish it. */
 static const char *const unfinished[] = {
     "paused", "pending_restart", "agent_restart_needed", "versions_differ", "restore_unfinished", "upgrade_unfinished",
@@ -65,7 +68,7 @@ static enum finding_level level_due(const struct alarm *a)
 {
     if (a->unexplained_ms >= WRONG_MS || a->wrong_ms >= PLANNED_MS)
         return FINDING_WRONG;
-    if (same_text(a->code, "session_switchover") || same_text(a->code, "damage_healed")) /* as urgent as a failover */
+    if (text_listed(urgent, a->code) && !alarm_is_over(a, FINDING_RISK))
         return FINDING_RISK;
     if (text_listed(accepted, a->code))
         return FINDING_NOTE;
@@ -112,6 +115,31 @@ static void note_absent(struct alarm *a, uint64_t step_ms)
     }
 }
 
+bool alarm_is_over(const struct alarm *a, enum finding_level level)
+{
+    assert(level <= FINDING_WRONG);
+    return a == NULL || a->below_ms[level] >= ALARM_FORGOTTEN_MS;
+}
+
+/* Ends the alarm of a finding that stays at a lower level, so that its next rise is a new alarm. `f` is NULL if the
+ * finding is absent. A grace ends nothing: it begins again when this node restarts. */
+static void note_level(struct alarm *a, const struct finding *f, uint64_t step_ms)
+{
+    for (enum finding_level level = FINDING_RISK; level <= FINDING_WRONG; level++) {
+        bool reached = f != NULL && f->level + f->in_grace >= level;
+
+        a->below_ms[level] = reached ? 0 : a->below_ms[level] + step_ms;
+    }
+    if (alarm_is_over(a, FINDING_WRONG)) {
+        a->wrong_ms = 0;
+        a->unexplained_ms = 0;
+    }
+    if (alarm_is_over(a, FINDING_RISK))
+        a->risk_ms = 0;
+    if (alarm_is_over(a, a->level))
+        a->level = level_due(a);
+}
+
 bool alarms_member_unknown(const struct judgement *j, const char *member)
 {
     return member[0] != 0 && (judgement_find(j, "member_unreachable", member) != NULL ||
@@ -156,15 +184,17 @@ void alarms_advance(struct alarms *all, const struct judge_input *in, const stru
     for (unsigned i = 0; i < all->nr; i++) {
         struct alarm *a = &all->list[i];
         const struct finding *f = judgement_find(j, a->code, a->member);
+        bool known = all->informed && !alarms_member_unknown(j, a->member);
 
         a->change = ALARM_SAME;
+        note_level(a, f, known ? step_ms : 0);
         if (f != NULL) {
             note_seen(a, in, f, step_ms);
             all->begins_soon |= raised_soon(a, in, f);
-        } else if (all->informed && !alarms_member_unknown(j, a->member)) {
+        } else if (known) {
             note_absent(a, step_ms);
-            all->ends_soon |= a->level > FINDING_NOTE && a->absent_ms < ALARM_FORGOTTEN_MS;
         }
+        all->ends_soon |= known && a->below_ms[a->level] > 0;
         if (a->absent_ms < ALARM_FORGOTTEN_MS)
             all->list[kept++] = *a;
     }

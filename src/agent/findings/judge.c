@@ -103,7 +103,8 @@ static void apply_grace(struct judgement *j, struct judge_memory *memory, uint64
         if (seen == NULL || f->grace_ms == 0)
             continue;
         seen->grace_ms = f->grace_ms > seen->grace_ms ? f->grace_ms : seen->grace_ms;
-        if (now_ms < seen->since_ms + seen->grace_ms && f->level > FINDING_NOTE)
+        f->in_grace = now_ms < seen->since_ms + seen->grace_ms && f->level > FINDING_NOTE;
+        if (f->in_grace)
             f->level--;
     }
 }

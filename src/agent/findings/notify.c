@@ -124,6 +124,8 @@ static void add_alarms(json_t *events, struct channel *c, const struct notify_vi
         snprintf(key, sizeof(key), "%s %s", f->code, f->member);
         if (a == NULL || a->level <= member_count(told, key) || is_own_isolation(c, f->code, f->member) != alone)
             continue;
+        if (f != judgement_find(j, f->code, f->member)) /* the alarm is about the first, which is the worst */
+            continue;
         event = finding_json(f);
         json_add_text(event, "level", finding_level_name(a->level));
         json_object_set_new(c->owed, key, event);
@@ -137,9 +139,10 @@ static void add_alarms(json_t *events, struct channel *c, const struct notify_vi
     EACH_KEY(told, known) {
         size_t len = strcspn(known, " ");
         const char *member = known + len + (known[len] != 0);
+        enum finding_level level = member_count(told, known) >= FINDING_WRONG ? FINDING_WRONG : FINDING_RISK;
 
         snprintf(code, sizeof(code), "%.*s", (int)len, known);
-        if (alarms_find(v->alarms, code, member) == NULL && !alarms_member_unknown(j, member)) {
+        if (alarm_is_over(alarms_find(v->alarms, code, member), level) && !alarms_member_unknown(j, member)) {
             add_event(events, "ended",
                       json_pack("{s:s, s:s?}", "code", code, "member", member[0] != 0 ? member : NULL));
         }

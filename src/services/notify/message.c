@@ -1,6 +1,8 @@
 #include "message.h"
 
 #include "http/internal.h"
+#include "pgquorum/agent/findings/clients_query.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -41,11 +43,11 @@ static bool is_plain(const char *text)
 
 /* Returns a look-alike for a character that could end a code block, or make a link or a mention even within one, and
  * NULL for any other. No escape works in every chat. */
-static const char *substitute(char c)
+static const char *substitute(const char *text, const char *at)
 {
-    switch (c) {
+    switch (*at) {
     case '`':
-        return "'";
+        return at[1] == '`' || (at > text && at[-1] == '`') ? "'" : NULL;
     case '<':
         return "\uff1c";
     case '@':
@@ -58,20 +60,55 @@ static const char *substitute(char c)
 /* Appends a paragraph, as a code block if a chat might find markup in it. False if it was cut at the limit. */
 static bool append_paragraph(struct buf *out, enum channel_kind kind, const char *text)
 {
+    const char *at = text;
     bool block = kind == CHANNEL_URL && !is_plain(text);
     size_t limit = (kind == CHANNEL_URL ? MESSAGE_CHAT_MAX : MESSAGE_TEXT_MAX) - strlen(ELLIPSIS "\n" FENCE);
 
     buf_printf(out, "%s%s", out->len > 0 ? "\n" : "", block ? FENCE "\n" : "");
-    for (; *text != '\0'; text++) {
-        const char *other = block ? substitute(*text) : NULL;
+    for (; *at != '\0'; at++) {
+        const char *other = block ? substitute(text, at) : NULL;
         size_t len = other != NULL ? strlen(other) : 1;
 
         if (out->len + len > limit)
             break;
-        buf_append(out, other != NULL ? other : text, len);
+        buf_append(out, other != NULL ? other : at, len);
     }
-    buf_printf(out, "%s%s", *text != '\0' ? ELLIPSIS : "", block ? "\n" FENCE : "");
-    return *text == '\0';
+    buf_printf(out, "%s%s", *at != '\0' ? ELLIPSIS : "", block ? "\n" FENCE : "");
+    return *at == '\0';
+}
+
+/* The number of bytes before the first SQL statement; all if there is none. */
+static size_t before_statement(const char *advice)
+{
+    static const char *const keywords[] = {"SELECT ", "ALTER ", "BEGIN ", "GRANT ", "COMMIT PREPARED "};
+    size_t len = strlen(advice);
+
+    EACH_OF(keywords, LENGTH_OF(keywords), keyword) {
+        const char *found = strstr(advice, *keyword);
+
+        if (found != NULL && found < advice + len)
+            len = (size_t)(found - advice);
+    }
+    return len;
+}
+
+/* Advice gets pasted, and one changed character could turn a name in it into a command. So a chat gets it unchanged or
+ * not at all. It never gets SQL, whose names the clients choose: chats and their bridges replace characters too. */
+static void append_chat_advice(struct buf *out, const char *advice, const char *member)
+{
+    size_t len = before_statement(advice);
+
+    for (size_t i = 0; i < len; i++) {
+        if (substitute(advice, advice + i) != NULL) {
+            buf_printf(out, "see sudo pgquorum doctor");
+            return;
+        }
+    }
+    buf_append(out, advice, len);
+    if (starts_with(advice + len, CLIENTS_TERMINATE))
+        buf_printf(out, "the statement from `sudo pgquorum activity --member %s`", member);
+    else if (advice[len] != '\0')
+        buf_printf(out, "the statement from `sudo pgquorum doctor`");
 }
 
 /* ---- the message ---- */
@@ -86,8 +123,18 @@ static void describe(const json_t *event, bool whole, struct buf *out)
         buf_printf(out, ": %s%s%s", member_text(event, "code"), member[0] != 0 ? " on " : "", member);
     if (json_given(event, "what") != NULL && (whole || !about_finding))
         buf_printf(out, ": %s", member_text(event, "what"));
-    if (whole && json_given(event, "advice") != NULL)
-        buf_printf(out, "\n  What to do: %s (%s)", member_text(event, "advice"), member_text(event, "runbook"));
+}
+
+static void advise(const json_t *event, enum channel_kind kind, struct buf *out)
+{
+    if (json_given(event, "advice") == NULL)
+        return;
+    buf_printf(out, "\n  What to do: ");
+    if (kind == CHANNEL_URL)
+        append_chat_advice(out, member_text(event, "advice"), member_text(event, "member"));
+    else
+        buf_printf(out, "%s", member_text(event, "advice"));
+    buf_printf(out, " (%s)", member_text(event, "runbook"));
 }
 
 /* Stores the text as one line, so that a line break in a name cannot pass for another event. */
@@ -139,6 +186,7 @@ static json_t *write_text(const struct channel *c, const char *scope, const char
 
         buf_clear(&paragraph);
         describe(event, true, &paragraph);
+        advise(event, c->kind, &paragraph);
         if (!append_paragraph(out, c->kind, buf_cstr(&paragraph)) && i > 0) {
             out->len = before;
             break;

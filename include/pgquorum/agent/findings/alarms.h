@@ -2,8 +2,8 @@
  *
  *   (seen) --> began --> alarm --> ended --> (forgotten)
  *
- * The log gets `began` and `ended`. Messages (notify.h) follow the alarm, which stands until the finding is forgotten,
- * so a finding that comes and goes makes one alarm. */
+ * The log gets `began` and `ended`. Messages (notify.h) follow the alarm. That stands until the finding has been absent
+ * or below the alarm's level for ALARM_FORGOTTEN_MS, so a finding that comes and goes makes one alarm. */
 #ifndef PGQUORUM_ALARMS_H
 #define PGQUORUM_ALARMS_H
 
@@ -24,6 +24,7 @@ struct alarm {
     bool begun;
     uint64_t seen_ms, absent_ms;                /* in total; since it was last seen */
     uint64_t risk_ms, wrong_ms, unexplained_ms; /* a risk or worse; wrong; wrong, and not because of planned work */
+    uint64_t below_ms[FINDING_WRONG + 1];       /* by level: since it was last seen at that level or a worse one */
 };
 
 /* Starts zeroed. */
@@ -40,6 +41,8 @@ struct alarms {
 void alarms_advance(struct alarms *all, const struct judge_input *in, const struct judgement *j);
 /* Whether the member is out of contact. The absence of a finding about it means nothing then. */
 bool alarms_member_unknown(const struct judgement *j, const char *member);
+/* Whether an alarm that was raised at this level, perhaps by another node, is over. `a` may be NULL. */
+bool alarm_is_over(const struct alarm *a, enum finding_level level);
 /* NULL if the finding is forgotten. */
 const struct alarm *alarms_find(const struct alarms *all, const char *code, const char *member);
 

@@ -109,6 +109,19 @@ def test_generated_rules(host):
     assert {(True, True), (False, False)} <= outcomes
 
 
+def test_rules_that_a_reload_could_not_read_are_loaded_again(host):
+    def admits():
+        return asks_password(host.pooler_port, "127.0.0.1", True, "postgres", host.superuser()["username"])
+
+    wait_for(admits, "the rules")
+    rules = Path(host.file()["pgbouncer"]["include_file"]).with_name("pgbouncer-hba.conf")
+    rules.chmod(0)
+    host.pooler.send_signal(signal.SIGHUP)
+    wait_for(lambda: not admits(), "PgBouncer to be without rules")
+    rules.chmod(0o600)
+    wait_for(admits, "the agent's next trial, and its reload", 120)
+
+
 def test_a_database_that_sets_a_role(host):
     host.sql("create role bob login password 'secret'")
     host.sql("create role former login password 'secret' valid until '2001-01-01'")

@@ -3,10 +3,13 @@
 
 #include "driver.h"
 
+#include "access.h"
+#include "pgquorum/agent/findings/trials.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/base/vip_address.h"
 
@@ -15,10 +18,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { DISK_TIMEOUT_MS = 2000,
        THOROUGH_EVERY_MS = 20000,
-       ASTRAY_MS = 4000 };
+       ASTRAY_MS = 4000,
+       RULES_PAUSE_MIN_MS = 10000,
+       RULES_PAUSE_MAX_MS = 600000 };
 
 /* A database name that no configuration has, so that only a `*` line matches it. */
 #define WILDCARD_PROBE "pgquorum_wildcard"
@@ -331,7 +337,7 @@ static void asked_wildcard(struct driver *d, int err)
         fail(d, err);
 }
 
-static void inspect(struct driver *d)
+static void inspect_databases(struct driver *d)
 {
     d->thorough = d->machine.state == POOLER_ACTIVE && d->machine.request == 0 && driver_now(d) >= d->thorough_ms;
     if (d->thorough)
@@ -341,6 +347,50 @@ static void inspect(struct driver *d)
         send_query(d, "SHOW DATABASES", got_databases);
     else
         send_command(d, "RECONNECT " WILDCARD_PROBE, asked_wildcard);
+}
+
+/* Rules of the operator's own may reject the agent on purpose. */
+static void got_config(struct driver *d, const PGresult *rows)
+{
+    for (int row = 0; row < PQntuples(rows); row++) {
+        const char *file = strrchr(console_value(rows, row, "value"), '/');
+
+        if (has_value(rows, row, "key", "auth_hba_file") && same_text(file, "/" ACCESS_RULES)) {
+            log_warning(d->context->log, "PgBouncer at %s admits no trial login, and may have failed to read its "
+                                         "rules: reloading it",
+                        d->address);
+            d->result.doubted = true;
+        }
+    }
+    inspect_databases(d);
+}
+
+/* A PgBouncer that cannot open its rules in a reload goes on without any, reports success, and rejects every login. Only
+ * the trial's login shows that. If reloads do not help, they become rarer. */
+static bool rules_in_doubt(struct driver *d)
+{
+    json_auto_t *trials = json_from_text(agent_self(d->context->agent)->trials);
+    const json_t *trial = json_object_get(trials, trial_rows[TRIAL_pgbouncer].name);
+
+    if (member_count(trial, "passed") > 0)
+        d->rules_pause_ms = 0;
+    if (member_count(trial, "postponed") == 0 && json_object_get(trial, "failed") == NULL)
+        return false;
+    if (d->rules_pause_ms != 0 && driver_now(d) < d->rules_doubted_ms + d->rules_pause_ms)
+        return false;
+    d->rules_doubted_ms = driver_now(d);
+    d->rules_pause_ms = MIN(MAX(2 * d->rules_pause_ms, RULES_PAUSE_MIN_MS), RULES_PAUSE_MAX_MS);
+    return true;
+}
+
+static void inspect(struct driver *d)
+{
+    bool idle = d->machine.state == POOLER_ACTIVE && d->machine.request == 0 && d->machine.route == ROUTE_LOADED;
+
+    if (idle && d->written.access != NULL && !d->retired && rules_in_doubt(d))
+        send_query(d, "SHOW CONFIG", got_config);
+    else
+        inspect_databases(d);
 }
 
 /* The next inspection judges the effect, so that a refusal cannot hold up RESUME. */

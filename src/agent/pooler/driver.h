@@ -56,6 +56,8 @@ struct driver {
     bool wildcard_asked;     /* the running inspection has made a database from `*` */
     bool thorough;           /* the running inspection may leave a line in PgBouncer's log, ... */
     uint64_t thorough_ms;    /* ... and the next one that may */
+    /* When it was last suspected of having no rules, and how long it is not suspected again; 0 if it admits logins. */
+    uint64_t rules_doubted_ms, rules_pause_ms;
     char problems[PROBLEMS][REASON_LEN];
     /* for poolers.c */
     bool retired;            /* no longer configured; kept until it is resumed */

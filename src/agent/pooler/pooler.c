@@ -204,7 +204,7 @@ static void inspected_route(struct pooler *p, const struct pooler_result *r, uin
     if (r->elsewhere)
         p->sweep = SWEEP_DUE;
     if (!r->outdated) {
-        p->route = ROUTE_LOADED;
+        p->route = r->doubted ? ROUTE_OUTDATED : ROUTE_LOADED;
     } else if (p->route != ROUTE_RELOADED) {
         p->route = ROUTE_OUTDATED;
     } else {

@@ -122,6 +122,7 @@ struct pooler_result {
     enum pooler_record record; /* STEP_READ_RECORD */
     bool paused;               /* STEP_INSPECT */
     bool outdated;             /* STEP_INSPECT: the written include file is not in effect */
+    bool doubted;              /* STEP_INSPECT: the access rules may not be in effect */
     bool elsewhere;            /* STEP_INSPECT: the one in effect names another server */
     unsigned count;            /* STEP_COUNT_LOGINS, STEP_FIND_STALE */
 };

@@ -132,7 +132,9 @@ def test_logins_behind_a_lock_do_not_pile_up(make_cluster):
         holder.cursor().execute("begin; alter database shop rename to busy")
         cluster.cli("reload", "--force")
         seen_everywhere(node, "comparison_failed", "risk", node, "in database shop fails: no connection in time")
-        assert node.value("select count(*) from pg_locks where locktype = 'object' and not granted") == 1
+        # An autovacuum worker may wait too. It takes none of max_connections, and only its title tells it apart.
+        waiting = node.sql("select pid from pg_locks where locktype = 'object' and not granted")
+        assert sum("autovacuum" not in Path(f"/proc/{pid}/cmdline").read_text() for pid, in waiting) == 1
         assert "only 2 of 3 databases" in str(Host(cluster, "n2").setup("join", cluster.token)["warnings"])
     wait_tried(node, "in all 3 databases")
 

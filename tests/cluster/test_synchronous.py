@@ -36,7 +36,7 @@ def test_alter_system_cannot_switch_it_off(sync):
     wait_for(lambda: record(cluster)[1] and names(leader) == record(cluster)[1][0], "a synchronous standby")
     leader.sql("ALTER SYSTEM SET synchronous_standby_names = ''")
     leader.sql("SELECT pg_reload_conf()")
-    wait_for(lambda: "as synchronous mode needs it" in leader.log(), "the agent to notice")
+    wait_for(lambda: "something else has changed synchronous_standby_names" in leader.log(), "the agent to notice")
     wait_for(lambda: record(cluster)[1] and names(leader) == record(cluster)[1][0], "commits to wait again")
     assert leader.value("SELECT sync_state FROM pg_stat_replication WHERE application_name = %s", names(leader)) == "sync"
 

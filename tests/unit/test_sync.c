@@ -462,6 +462,32 @@ static void test_returning_standby_leaves_a_successor(void **unused)
     expect_keep(&s);
 }
 
+static void test_foreign_value_empties_the_record(void **unused)
+{
+    struct scene s;
+
+    (void)unused;
+    scene_init(&s, SYNC_QUORUM);
+    scene_peer(&s, "n2", "quorum");
+    scene_peer(&s, "n3", "quorum");
+    scene_loaded(&s, "ANY 1 (n2,n3)");
+    scene_listed(&s, "n2", "n3", 1);
+    s.v.loaded = "n2"; /* every election still hears of each commit */
+    assert_false(sync_lapsed(&s.v, &s.record));
+    s.v.loaded = "ANY 1 (n2,outsider)";
+    assert_true(sync_lapsed(&s.v, &s.record));
+    s.v.loaded = "";
+    assert_true(sync_lapsed(&s.v, &s.record));
+    s.v.loading = true; /* as after a start */
+    assert_false(sync_lapsed(&s.v, &s.record));
+
+    s.v.loading = false;
+    s.v.lapsed = true;
+    s.record.standbys_nr = 0;
+    s.record.quorum = 0;
+    expect_publish(&s, "", 0);
+}
+
 static void test_leaving_standby_leaves_a_successor(void **unused)
 {
     struct scene s;
@@ -1368,6 +1394,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_stand_in_gives_its_place_back),
         cmocka_unit_test(test_quorum),
         cmocka_unit_test(test_returning_standby_leaves_a_successor),
+        cmocka_unit_test(test_foreign_value_empties_the_record),
         cmocka_unit_test(test_leaving_standby_leaves_a_successor),
         cmocka_unit_test(test_unknown_outcome),
         cmocka_unit_test(test_off),

@@ -26,6 +26,9 @@
  *  - PostgreSQL's value is changed only while the applied record is one that this agent published in
  *    this epoch and no other can still take effect (fenced).
  *
+ * Another program can make PostgreSQL load a value that breaks S13 (a lapse). Once that is seen, the record loses all
+ * standbys, and each has to be confirmed again.
+ *
  * Invariant S82, with SITES_SYNCHRONOUS: a value is ordered only if the standbys in the primary's site cannot satisfy it
  * alone, unless no remote standby counts and none is required. */
 
@@ -108,6 +111,7 @@ struct sync_view {
     unsigned confirming; /* standbys, members or not, that stream and count under `loaded` */
     unsigned unreported; /* those of them whose agent has not reported yet */
     bool loading;        /* PostgreSQL shows a value that the checkpointer may not have read yet */
+    bool lapsed;         /* sync_lapsed() of the applied record; `record` then has no standbys */
     bool settling;       /* standbys are being adopted just now, and may reconnect for it */
     unsigned peers_nr;
     struct sync_peer peers[MEMBERS_MAX];
@@ -130,6 +134,8 @@ struct sync_step {
     char reason[REASON_LEN]; /* of an action, or why it is waited; "" nothing to say */
 };
 
+/* Whether the primary uses a value that was not ordered, and under which the record's standbys may lack a commit. */
+bool sync_lapsed(const struct sync_view *v, const struct state_sync *record);
 /* One step of the running primary. */
 void sync_decide(const struct sync_view *v, struct sync_step *ret);
 /* One step of the holder before its PostgreSQL opens: its own record is applied, and PostgreSQL has the

@@ -603,6 +603,16 @@ static void keep_inherited(const struct sync_view *v, const struct state_sync *b
         say(step, "keeping synchronous_standby_names = '%.100s' until pgquorum manages those standbys", v->loaded);
 }
 
+bool sync_lapsed(const struct sync_view *v, const struct state_sync *record)
+{
+    struct sync_rule loaded;
+
+    if (v->wanted == NULL || v->loading || strcmp(v->wanted, v->loaded) == 0 || strcmp(v->loaded, SYNC_BLOCK) == 0)
+        return false;
+    sync_rule_parse(v->loaded, &loaded);
+    return record->active && strcmp(record->primary, v->name) == 0 && !sync_agree(record, &loaded);
+}
+
 void sync_decide(const struct sync_view *v, struct sync_step *ret)
 {
     struct state_sync base, next;
@@ -623,6 +633,12 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
     if (!deferred && (!v->record->active || strcmp(v->record->primary, v->name) != 0)) {
         publish(ret, &base);
         say(ret, "Enabled synchronous replication");
+        return;
+    }
+    if (v->lapsed) {
+        assert(base.standbys_nr == 0);
+        publish(ret, &base);
+        say(ret, "something else has changed synchronous_standby_names: no standby is synchronous until it has caught up");
         return;
     }
     if (v->wanted != NULL && strcmp(v->wanted, v->loaded) != 0) {

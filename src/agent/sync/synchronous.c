@@ -216,6 +216,23 @@ static void view_link(const struct ha_view *v, struct sync_view *s)
     }
 }
 
+/* Commits that were acknowledged in a lapse may be on no standby. So a record that was proposed before its end proves
+ * nothing about them, even if the right value is back by now. */
+static void view_lapse(struct agent *a, const struct ha_view *v, struct sync_view *s)
+{
+    struct agent_sync *sync = &a->sync;
+    bool current = s->open && !v->pg->query_failing && v->pg->query_ms > sync->wanted_ms;
+
+    s->lapsed = current && sync_lapsed(s, &dcs_state(a->cfg.dcs)->sync);
+    sync->lapses += s->lapsed;
+    if (sync->lapses == sync->published_lapses || strcmp(sync->trusted.primary, v->name) != 0)
+        return;
+    memset(sync->trusted.standbys, 0, sizeof(sync->trusted.standbys));
+    sync->trusted.standbys_nr = 0;
+    sync->trusted.quorum = 0;
+    s->fenced = false;
+}
+
 static void view_init(struct agent *a, const struct ha_view *v, bool open, struct sync_view *s)
 {
     struct agent_sync *sync = &a->sync;
@@ -246,6 +263,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
     s->fenced = !s->out && !sync->unsettled && sync->published != 0 && sync->published == state->sync.version &&
                 sync->published_epoch == v->lock.epoch && !outdated;
     s->reopen = !open && strcmp(state->sync.primary, v->name) == 0 && sync->reopen_epoch == v->lock.epoch;
+    view_lapse(a, v, s);
     view_sites(a, v, open, s);
     if (open) {
         view_peers(a, v, s);
@@ -430,6 +448,7 @@ static void proposed(struct agent *a, int err, uint64_t index)
         sync->published = index;
         sync->published_epoch = sync->proposed_epoch;
         sync->published_from = sync->proposed_from;
+        sync->published_lapses = sync->proposed_lapses;
         sync->unsettled = false;
         trace_published(a->cfg.trace, &dcs_state(a->cfg.dcs)->sync);
     } else if (err != ERR_REJECTED && err != ERR_TIMEOUT) {
@@ -452,6 +471,7 @@ static void propose(struct agent *a, const struct ha_view *v)
     if (!agent_propose_then(a, PROPOSAL_SYNC, &c, proposed))
         return;
     a->sync.proposed_epoch = v->lock.epoch;
+    a->sync.proposed_lapses = a->sync.lapses;
     a->sync.proposed_from = dcs_state(a->cfg.dcs)->index;
     log_info(a->cfg.log, "%s", a->sync.step.reason);
 }

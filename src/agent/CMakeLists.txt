@@ -190,6 +190,7 @@ add_library(agent STATIC
   postgres/conf/conf_check.c
   postgres/conf/conf_report.c
   postgres/conf/in_effect.c
+  postgres/conf/own_files.c
   postgres/conf/fallback.c
   postgres/ops/look.c
   postgres/ops/start.c

@@ -313,8 +313,7 @@ def test_a_delayed_standby_does_not_keep_the_old_data(make_cluster):
     primary, (healed, delayed) = cluster.primary(), standbys(cluster)
     primary.sql("create materialized view report as select generate_series(1, 1000)")
     fill(cluster)
-    delayed.sql("alter system set recovery_min_apply_delay = '1h'")
-    delayed.sql("select pg_reload_conf()")
+    delayed.edit({"postgresql": {"recovery_conf": {"recovery_min_apply_delay": "1h"}}})
     for node in (primary, healed):
         wait_for(lambda: cluster.members(node)[delayed.name].get("replay_held"), "the delay to be known")
     primary.sql("refresh materialized view report")  # the delayed standby keeps a file that the others have dropped

@@ -38,6 +38,7 @@ def test_operation(cluster):
         monitoring_asks_every_member,
         edit_config_reports_each_setting,
         a_bad_local_file_is_not_loaded,
+        another_program_overwrites_the_files,
         a_standby_lacks_a_library,
         a_damaged_standby_is_healed,
         the_standbys_stay_warm,
@@ -191,6 +192,15 @@ def called(node, *expected):
     wait_for(lambda: lines()[-1] == expected[-1], f"{expected} on {node}")
     assert tuple(lines()) == expected
     calls(node).unlink()
+
+
+def another_program_overwrites_the_files(cluster, leader, writers):
+    conf = Path(leader.data, "postgresql.conf")
+    conf.write_text(foreign := conf.read_text() + "geqo = off\n")
+    leader.sql("select pg_reload_conf()")
+    seen_everywhere(leader, "config_overwritten", "note", leader, "postgresql.conf")
+    wait_for(lambda: leader.value("show geqo") == "on", "the agent's settings")
+    assert Path(leader.raft, "foreign-postgresql.conf").read_text() == foreign
 
 
 def a_standby_lacks_a_library(cluster, leader, writers):

@@ -102,6 +102,21 @@ struct pg_tls { /* the server's certificate files, as last seen; all empty while
     char cert_file[PG_TLS_FILE_LEN], ca_file[PG_TLS_FILE_LEN];
 };
 
+/* Generated files in which the agent has found foreign text. It keeps that text in raft.data_dir, under this prefix. */
+#define FOREIGN_PREFIX "foreign-"
+struct pg_overwritten {
+    unsigned count; /* each of these followed the one before while that was recent */
+    uint64_t last_ms;
+    char files[NAME_LEN]; /* at the last time */
+    bool remains;         /* the agent could not replace them */
+};
+
+/* Long enough to span two hourly runs of a configuration management. */
+static inline bool pg_overwritten_recently(const struct pg_overwritten *overwritten, uint64_t now_ms)
+{
+    return overwritten->count > 0 && now_ms < overwritten->last_ms + UINT64_C(2) * 3600 * 1000;
+}
+
 /* The archiving of a stopped primary's WAL, since want_last_wal(). */
 enum last_wal {
     LAST_WAL_UNKNOWN,    /* not wanted */
@@ -257,6 +272,7 @@ struct pg_facts {
     char *pending_restart_reason; /* JSON object text or NULL; owned by the port */
     char config_refused[REASON_LEN];  /* settings that PostgreSQL refuses, and why; "" none */
     char config_fallback[REASON_LEN]; /* why the server runs with the last working configuration; "" if it does not */
+    struct pg_overwritten overwritten;
     enum pg_summaries summaries;
     char sync_names[SYNC_NAMES_LEN]; /* synchronous_standby_names as all of the server uses it */
     bool sync_names_loading;         /* it is set, but empty above until the checkpointer is known to have read it */

@@ -146,6 +146,20 @@ void judge_certificate(struct judgement *j, const struct judge_input *in, const 
         FINDING_ADD(j, certificate_expired, name, name, "`pgquorum certificate`", judge_date(end_s, date));
 }
 
+/* A single program may write twice in one run, so only the third time is a risk. */
+static void judge_overwritten(struct judgement *j, const struct ha_view *v)
+{
+    const struct pg_overwritten *overwritten = &v->pg->overwritten;
+    struct finding *f;
+
+    if (!pg_overwritten_recently(overwritten, v->now_ms))
+        return;
+    f = FINDING_ADD(j, config_overwritten, v->name, v->name, overwritten->files, overwritten->count,
+                    overwritten->remains ? "cannot put" : "has put", FOREIGN_PREFIX);
+    if (!overwritten->remains)
+        f->level = overwritten->count >= 3 ? FINDING_RISK : FINDING_NOTE;
+}
+
 void judge_own_file(struct judgement *j, const struct judge_input *in)
 {
     const struct local_status *local = in->local;
@@ -161,6 +175,7 @@ void judge_own_file(struct judgement *j, const struct judge_input *in)
         else if (end_s != 0 && local->expiry[use].warn_s <= now_s)
             FINDING_ADD(j, certificate_expires, name, name, certificate_settings[use], judge_date(end_s, date));
     }
+    judge_overwritten(j, &in->forecast->view);
     if (local->peer_problem[0] != 0)
         FINDING_ADD(j, raft_credentials_failing, name, name, local->peer_problem);
     if (local->names_flaw != NULL)

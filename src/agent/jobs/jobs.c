@@ -244,8 +244,11 @@ static json_t *host_json(const struct jobs *j, const struct job_request *request
     }
     json_object_set(host, "dynamic", json_object_get(agent_dynconf(j->cfg.agent)->document, "postgresql"));
     json_add(host, "timeline", json_integer(s->lock.timeline));
-    if (strcmp(request->kind, "check") == 0)
+    if (strcmp(request->kind, "check") == 0) {
         json_add(host, "abandoned", abandoned_timelines(s));
+        /* Another archive_command may have discarded WAL, so a change repeats the check at once. */
+        json_add(host, "command_changes", json_integer(pg != NULL ? pg->archive.command_changes : 0));
+    }
     if (strcmp(request->kind, "scrub") == 0) {
         json_add(host, "scrubbed_us", json_integer((json_int_t)j->scrubbed_us));
         json_add(host, "reported_us", json_integer((json_int_t)j->reported_us));

@@ -113,6 +113,7 @@ enum pg_event {
  * status/client_sampler.c    clients client_watch application_watch applications
  * conf/settings.c            reloads pending_restart pending_restart_reason recovery_stale
  * conf/conf_check.c          config_refused
+ * conf/own_files.c           overwritten
  * conf/fallback.c            config_fallback
  * wal/summarizer.c           summaries
  * wal/history_files.c        timelines.timeline timelines.skipped timelines.skipped_nr timelines.stopped

@@ -92,8 +92,8 @@ static json_t *window_of(struct backup_job *job, PGconn *conn, json_t *backups)
     copy_for_job(job, &c);
     c.home = path_join(home, job->directory, "check");
     c.abandoned = json_object_get(job->host, "abandoned");
-    key = json_pack("[O, s, O, O?, i]", backups, PQgetvalue(res, 0, 0), json_object_get(job->host, "settings"),
-                    c.abandoned, hour);
+    key = json_pack("[O, s, O, O?, O?, i]", backups, PQgetvalue(res, 0, 0), json_object_get(job->host, "settings"),
+                    c.abandoned, json_object_get(job->host, "command_changes"), hour);
     window = json_load_file(path_join(path, job->directory, "gaps.json"), 0, NULL);
     if (!json_equal(key, json_object_get(window, "key")))
         json_replace(&window, NULL);

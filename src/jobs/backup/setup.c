@@ -24,9 +24,10 @@
 
 /* ---- archiving that the operator has configured ---- */
 
-static bool in_own_file(const struct backup_job *job, const char *name)
+/* `section` is "postgresql" for the member's file, or "dynamic". */
+static bool is_set_in(const struct backup_job *job, const char *section, const char *name)
 {
-    EACH_PAIR(json_object_get(job->host, "postgresql"), map, parameters) {
+    EACH_PAIR(json_object_get(job->host, section), map, parameters) {
         if (starts_with(map, "parameters") && json_given_any_case(parameters, name) != NULL)
             return true;
     }
@@ -45,11 +46,15 @@ static bool may_override(struct backup_job *job, const char *name, const char *v
         job_fail(job, "%s is set by ALTER SYSTEM; if pgquorum is to archive instead, run ALTER SYSTEM RESET %s on that "
                       "member",
                  name, name);
-    else if (in_own_file(job, name))
+    else if (is_set_in(job, "postgresql", name))
         job_fail(job, "%s is set in this member's file; if pgquorum is to archive instead, remove it there and reload",
                  name);
     else if (library)
         job_fail(job, "archive_library is set; if pgquorum is to archive instead, remove it");
+    else if (may == OVERRIDE_NOTHING && !is_set_in(job, "dynamic", name))
+        job_fail(job, "something else has set %s in postgresql.conf, so WAL does not reach the repository; pgquorum "
+                      "writes that file again unless the cluster is paused",
+                 name);
     else if (may == OVERRIDE_NOTHING)
         job_fail(job, "%s is set in the dynamic configuration, so WAL does not reach the repository; remove it", name);
     else if (command && value[0] != '\0' && may != OVERRIDE_COMMAND)

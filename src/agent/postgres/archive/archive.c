@@ -57,8 +57,10 @@ void archive_set_command(struct pg *pg, const char *setting)
 
     if (archive->command != NULL && strcmp(archive->command, command) == 0)
         return;
-    if (archive->command != NULL)
+    if (archive->command != NULL) {
+        archive->command_changes++;
         history_archive_moved(pg);
+    }
     text_replace(&archive->command, strdup(command));
 }
 

@@ -19,6 +19,7 @@ enum archive_mode { ARCHIVE_UNKNOWN,
 struct archive {
     enum archive_mode mode;
     char *command;                 /* archive_command, NULL not known yet */
+    unsigned command_changes;      /* each may have left a gap in the archive */
     bool own;                      /* that command is from `backup setup`, and no library takes its place */
     bool library;                  /* archive_library is set */
     char failed[BACKLOG_NAME_LEN]; /* the archiver's last attempt failed on this file, "" not so */

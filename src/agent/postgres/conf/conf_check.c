@@ -2,6 +2,7 @@
  * The verdict is cached under a hash of the configuration, since a test runs the server program. */
 #include "conf_check.h"
 
+#include "agent/postgres/conf/own_files.h"
 #include "agent/postgres/configured.h"
 #include "agent/postgres/io/files.h"
 #include "agent/postgres/pg.h"
@@ -133,17 +134,17 @@ int conf_check_write_parameters(struct files *files, const struct file_action *a
     int rv;
 
     if (files->judge == NULL)
-        return files_write(files, a, false);
+        return own_files_write(files, a);
     rv = conf_judge_parameters(files->judge, &files->job, a->path, a->text, &text);
     accepted.text = (char *)(uintptr_t)buf_cstr(&text);
-    return rv != 0 ? rv : files_write(files, &accepted, false);
+    return rv != 0 ? rv : own_files_write(files, &accepted);
 }
 
 int conf_check_write_access(struct files *files, const struct file_action *a)
 {
     if (files->judge != NULL && !conf_judge_access(files->judge, a->other, a->path, a->text))
-        return 0;
-    return files_write(files, a, false);
+        return own_files_keep(files, a);
+    return own_files_write(files, a);
 }
 
 bool conf_check_written(struct pg *pg, const struct files *files)

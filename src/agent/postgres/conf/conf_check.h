@@ -27,7 +27,7 @@ void conf_check_operation_begins(struct pg *pg);
  * will judge it when they are written. */
 void conf_check_plan(struct pg *pg, const struct pgconf_in *in, json_t *parameters, json_t *recovery,
                      struct files *files);
-/* Whether "pg_hba" or "pg_ident" is known to be refused, so that `files` must leave its file alone. */
+/* Whether "pg_hba" or "pg_ident" is known to be refused, so that `files` must keep its file's last text. */
 bool conf_check_keeps(const struct pg *pg, const struct files *files, const char *setting);
 /* File actions. In postgresql.conf, what the server would refuse keeps its value. The file of the list `other`, pg_hba
  * or pg_ident, is not written if the server would refuse it. */

@@ -77,9 +77,11 @@ static void add_lines(struct pg *pg, struct files *files, const json_t *paramete
     buf_auto text = {.max = TEXT_MAX};
     char path[PG_PATH_LEN];
 
+    path_join(path, pg->config_dir, file);
+    if (json_object_get(parameters, parameter) != NULL || json_array_size(list) == 0)
+        files_add_call(files, own_files_release, path, NULL, NULL);
     if (json_object_get(parameters, parameter) != NULL)
         return;
-    path_join(path, pg->config_dir, file);
     if (json_array_size(list) == 0) {
         /* A copy of the data directory does not bring what is elsewhere: there each node makes its own. */
         if (strcmp(setting, "pg_hba") == 0)
@@ -91,7 +93,9 @@ static void add_lines(struct pg *pg, struct files *files, const json_t *paramete
         restricted = member_rules_keep_out(pg->config, pg->dynamic, list, pg->settings.rejections);
     settings_access_text(pg, pg->dynamic, setting, restricted != NULL ? restricted : list, &text);
     files->failed |= text.failed;
-    if (!conf_check_keeps(pg, files, setting))
+    if (conf_check_keeps(pg, files, setting))
+        files_add_call(files, own_files_keep, path, NULL, NULL);
+    else
         files_add_call(files, conf_check_write_access, path, setting, buf_cstr(&text));
 }
 
@@ -213,6 +217,7 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
     };
     json_t *parameters, *recovery;
 
+    files->own = &pg->settings.own_files;
     if (follows) {
         settings_conninfo(pg, &pg->config->postgresql.replication, &pg->upstream, true, &conninfo);
         in.primary_conninfo = buf_cstr(&conninfo);
@@ -438,6 +443,7 @@ static void applied(struct pg *pg, struct job *job)
     if (pg->closing)
         return;
     (void)conf_check_written(pg, files);
+    own_files_written(pg, files);
     if (job->err != 0) {
         log_error(pg->cfg.log, "PostgreSQL's configuration is not written: %s", job->errmsg);
     } else if (pg->process.pid != 0 && (files->changed || settings->reload_forced)) {
@@ -468,6 +474,7 @@ void settings_apply(struct pg *pg)
     if (files == NULL)
         return;
     json_decref(settings_files(pg, standby, files));
+    own_files_watch(pg, files);
     settings->running = job_submit(pg, &files->job, applied) == 0;
 }
 

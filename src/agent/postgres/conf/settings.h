@@ -2,6 +2,7 @@
 #ifndef PGQUORUM_POSTGRES_SETTINGS_H
 #define PGQUORUM_POSTGRES_SETTINGS_H
 
+#include "agent/postgres/conf/own_files.h"
 #include "agent/postgres/io/files.h"
 #include "agent/postgres/ops/op.h"
 #include "os/sqlrun.h"
@@ -27,6 +28,7 @@ struct settings {
     uv_timer_t timer;     /* pending restarts are asked for a while after a reload */
     struct sql *sql;
     uint64_t warned_hash;
+    struct own_files own_files;
 };
 /* Add everything that has to be written for a server in this role. Parameters as used for the
  * command line are returned as a new reference. */

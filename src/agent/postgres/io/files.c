@@ -27,6 +27,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+/* A failure must not count as a change: that causes a reload, and each reload another attempt (own_files.h). */
+static int replace(struct files *files, const char *path, const char *text, int mode, bool sync)
+{
+    int rv = write_atomically(&files->job, path, text, mode, sync);
+
+    files->changed |= rv == 0;
+    return rv;
+}
+
 int files_write(struct files *files, const struct file_action *a, bool sync)
 {
     size_t len;
@@ -38,8 +47,7 @@ int files_write(struct files *files, const struct file_action *a, bool sync)
 
     if (same && !sync)
         return 0;
-    files->changed = true;
-    return write_atomically(&files->job, a->path, a->text, a->mode, sync);
+    return replace(files, a->path, a->text, a->mode, sync);
 }
 
 static int do_ensure(struct files *files, const struct file_action *a, int flags)
@@ -79,8 +87,7 @@ static int do_auto(struct files *files, const struct file_action *a)
         return 0; /* none yet: initdb makes it */
     if (!pgconf_filter_auto(text, a->text, &out) || out.failed)
         return 0;
-    files->changed = true;
-    return write_atomically(&files->job, a->path, buf_cstr(&out), 0600, false);
+    return replace(files, a->path, buf_cstr(&out), 0600, false);
 }
 
 static int do_append(struct files *files, const struct file_action *a)

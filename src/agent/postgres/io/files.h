@@ -56,6 +56,9 @@ struct files {
     bool changed;             /* an action has written, appended to or replaced a file */
     struct conf_judge *judge; /* owned; lets PostgreSQL check new configuration texts. NULL: no check is due */
     void (*judge_free)(struct conf_judge *judge);
+    struct own_files *own;         /* these three for conf/own_files.h */
+    char foreign_dir[PG_PATH_LEN]; /* where foreign text is kept; "" if it is not watched for */
+    char foreign[NAME_LEN];        /* the names of the files that had some */
     char waldir[PG_PATH_LEN]; /* where initdb or a copy is told to put the WAL, "" inside the data directory */
 };
 /* NULL when out of memory. Whatever adds to a list accepts that, and op_files() reports it. */

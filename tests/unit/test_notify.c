@@ -493,7 +493,7 @@ static void a_chat_gets_no_statement_and_no_changed_advice(void **state)
         use(s, chat ? CHANNEL_URL : CHANNEL_COMMAND);
         for (struct node *n = s->nodes; n < s->nodes + NODES; n++)
             json_replace(&n->report, NULL);
-        strcpy(fill_disk(s, 0)->advice, cases[i / 2].advice);
+        snprintf(fill_disk(s, 0)->advice, FINDING_TEXT_LEN, "%s", cases[i / 2].advice);
         run(s, 60);
         assert_non_null(strstr(s->text, chat ? cases[i / 2].shown : cases[i / 2].advice));
     }

@@ -365,8 +365,8 @@ static void got_config(struct driver *d, const PGresult *rows)
     inspect_databases(d);
 }
 
-/* A PgBouncer that cannot open its rules in a reload goes on without any, reports success, and rejects every login. Only
- * the trial's login shows that. If reloads do not help, they become rarer. */
+/* A PgBouncer that cannot open its rules in a reload goes on without any, reports success, and rejects every login.
+ * Only the trial's login shows that. If reloads do not help, they become rarer. */
 static bool rules_in_doubt(struct driver *d)
 {
     json_auto_t *trials = json_from_text(agent_self(d->context->agent)->trials);

@@ -17,10 +17,10 @@ struct agent_sync {
     uint64_t published_from, proposed_from; /* applied index when that record was proposed */
     struct state_sync trusted;              /* the applied record without members that were admitted again */
     uint64_t readmission, readmission_ms;   /* log index of the newest such admission, and when it was seen */
-    uint64_t lapses;                        /* the views so far in which sync_lapsed() was true, ... */
-    uint64_t published_lapses, proposed_lapses; /* ... and their number when that record was proposed */
     uint64_t reopen_epoch;                  /* the epoch in which a start of the primary is not its first */
     bool unsettled;                         /* a proposal with an unknown outcome may still take effect */
+    /* The views in which sync_lapsed() was true: so far, and when each of those two records was proposed. */
+    uint64_t lapses, published_lapses, proposed_lapses;
     bool wanted_known, wanted_user;
     char wanted[SYNC_NAMES_LEN]; /* the synchronous_standby_names that was last requested */
     uint64_t wanted_ms;

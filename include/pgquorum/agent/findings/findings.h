@@ -43,7 +43,7 @@ struct finding {
     /* Set by a rule if this may be an ordinary transition: the level is one lower until it has lasted so long. */
     uint32_t grace_ms;
     bool in_grace; /* its level is one lower for that reason */
-    bool own; /* from facts that only this node has */
+    bool own;      /* from facts that only this node has */
 };
 
 /* Starts zeroed. */

@@ -59,7 +59,7 @@ struct files {
     struct own_files *own;         /* these three for conf/own_files.h */
     char foreign_dir[PG_PATH_LEN]; /* where foreign text is kept; "" if it is not watched for */
     char foreign[NAME_LEN];        /* the names of the files that had some */
-    char waldir[PG_PATH_LEN]; /* where initdb or a copy is told to put the WAL, "" inside the data directory */
+    char waldir[PG_PATH_LEN];      /* where initdb or a copy is told to put the WAL, "" inside the data directory */
 };
 /* NULL when out of memory. Whatever adds to a list accepts that, and op_files() reports it. */
 struct files *files_new(void);

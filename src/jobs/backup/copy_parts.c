@@ -28,7 +28,7 @@ struct manifest {
 
 static void add_count(json_t *counts, const char *key, uint64_t more)
 {
-    json_add(counts, key, json_integer((json_int_t)(member_count(counts, key) + more)));
+    json_add(counts, key, json_integer((json_int_t)member_count(counts, key) + (json_int_t)more));
 }
 
 /* A file's line is PATH={..."size":N...}, and a database's is NAME={"db-id":OID...}. */

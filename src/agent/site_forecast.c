@@ -37,7 +37,7 @@ static enum site_loss predict(const struct forecast *f, const struct site_foreca
         voters += m->connected_voter;
         confirming += forecast_may_confirm(f, m);
     }
-    if (site->home && !forecast_takeover(f, site->name, &survivor))
+    if (site->home && !forecast_promises_takeover(f, site->name, &survivor))
         return SITE_LOSS_writes_stop;
     if (!site->home && voters < f->voters_needed)
         return SITE_LOSS_writes_stop;

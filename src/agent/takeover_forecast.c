@@ -97,6 +97,11 @@ bool forecast_takeover(const struct forecast *f, const char *lost_site, struct t
     return takeover_eligible(ret);
 }
 
+bool forecast_promises_takeover(const struct forecast *f, const char *lost_site, struct takeover_candidate *ret)
+{
+    return forecast_takeover(f, lost_site, ret) && ret->peer.lsn != 0;
+}
+
 /* Faults are sent by name, because their bits follow their ranking, which a release may change. */
 static const struct fault_name {
     enum unfit fault;

@@ -48,6 +48,9 @@ static void test_the_votes_and_the_synchronous_set_decide(void **state)
     t->p[2].obstacles = OBSTACLE_BIT(OBSTACLE_WRONG_DATA);
     assert_int_equal(loss(t, "a"), SITE_LOSS_writes_stop);
     t->p[2].obstacles = 0;
+    t->p[2].running = false; /* its base backup has not become consistent yet */
+    assert_int_equal(loss(t, "a"), SITE_LOSS_writes_stop);
+    t->p[2].running = true;
     place(t, "abb", SITES_LABELS);
     assert_int_equal(loss(t, "a"), SITE_LOSS_failover);
     assert_int_equal(loss(t, "b"), SITE_LOSS_writes_stop);

@@ -26,6 +26,9 @@ bool takeover_ranks_before(const struct takeover_candidate *a, const struct take
 /* Finds the best member with data, without a leader that runs and without `lost_site`, which may be NULL. False if it
  * has an obstacle, or if there is none; `has_data` tells which. */
 bool forecast_takeover(const struct forecast *f, const char *lost_site, struct takeover_candidate *ret);
+/* The same, to tell the owner of a running cluster what to count on. A member whose WAL position is unknown does not
+ * count: a new base backup is of no use until it has become consistent. */
+bool forecast_promises_takeover(const struct forecast *f, const char *lost_site, struct takeover_candidate *ret);
 
 /* Each member describes itself to the commands in this form, since the survivors may not reach each other. */
 json_t *takeover_candidate_json(const struct takeover_candidate *c);

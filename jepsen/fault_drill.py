@@ -1,5 +1,6 @@
 """A fault that ends only when the cluster has failed over."""
 
+import re
 import time
 from contextlib import suppress
 
@@ -19,7 +20,7 @@ class FailoverDrill(Partition):
 
     def doctor_passes(self) -> bool:
         doctor = self.lab.cli("doctor", check=False)
-        return doctor.returncode == 0 and "of the others could take over" in doctor.stdout
+        return doctor.returncode == 0 and re.search(r"ok +\d.* could take over", doctor.stdout) is not None
 
     def begin(self) -> str:
         if len(self.lab.hosts) < 3:

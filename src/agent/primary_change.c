@@ -1,5 +1,7 @@
 #include "pgquorum/agent/primary_change.h"
 
+#include "pgquorum/base/array.h"
+
 #include <assert.h>
 #include <string.h>
 
@@ -12,11 +14,28 @@ const char *change_phase_name(enum change_phase phase)
     return names[phase];
 }
 
+/* In the order of enum change_cause. */
+static const struct cause {
+    const char *name, *text;
+} causes[] = {
+    {"switchover", "switchover"},
+    {"manual_failover", "manual failover"},
+    {"crash", "the primary crashed"},
+    {"stop", "the primary was stopped"},
+    {"lease_expired", "the primary was lost or cut off"},
+    {"restore", "restore or rollback"},
+};
+
 const char *change_cause_name(enum change_cause cause)
 {
-    static const char *const names[] = {"switchover", "manual_failover", "crash", "stop", "lease_expired", "restore"};
+    return causes[cause].name;
+}
 
-    return names[cause];
+const char *change_cause_text(const char *name)
+{
+    const struct cause *cause = FIND_NAMED(causes, LENGTH_OF(causes), name);
+
+    return cause != NULL ? cause->text : name;
 }
 
 static bool serves(const struct change_input *in)

@@ -143,7 +143,6 @@ add_library(cli STATIC
   status/activity_read.c
   status/activity_verb.c
   status/health_verb.c
-  status/history_phases.c
   status/history_verb.c
   status/list.c
   status/logs_verb.c

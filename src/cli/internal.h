@@ -265,7 +265,6 @@ int config_change(struct cli *cli, config_changer change, void *ctx);
 int allow_verb(struct cli *cli);
 int vip_verb(struct cli *cli);
 int history_verb(struct cli *cli);
-int history_phases(const struct cli *cli, const struct cluster *c, enum format format);
 int explain_verb(struct cli *cli);
 int activity_verb(struct cli *cli);
 int health_verb(struct cli *cli);

@@ -414,7 +414,7 @@ static const struct cli_verb verbs[] = {
      "[OPTIONS] [TOKEN]...", "join --token-file token.txt", join_verb, join_options},
     {START, "token", "Create, list or revoke join tokens", "[OPTIONS] {create|list|revoke ID}", "token create --uses 2",
      token_verb, token_options},
-    {WATCH, "status", "Show on one screen whether all is well, the members and the last backup", "", "status",
+    {WATCH, "status", "Show on one screen whether all is well, the members, their addresses and the last backup", "", "status",
      doctor_verb, NULL},
     {WATCH, "logs", "Print the logs of this host's agent and PostgreSQL", "[OPTIONS]", "logs -f", logs_verb,
      logs_options},

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 from pathlib import Path
 
@@ -30,6 +31,8 @@ def status_and_psql(primary, standby, witness):
     for node in (standby, witness):
         text = say(node, "status")
         assert text.startswith("The cluster main is healthy") and "Last backup: none" in text, text
+        addresses = re.search(r"^Clients connect to: (\S+)", text, re.M)[1]
+        assert f"{addresses}/" in say(node, "dsn", "-f", "uri") and f":{primary.pg_port}" in addresses, text
         assert "| w1" in text and len(text.splitlines()) < 24, text
     facts = "SELECT current_user, inet_server_port(), current_setting('synchronous_commit'), count(*) FROM pg_database"
     assert say(standby, "psql", "-At", "-c", facts) == f"postgres|{primary.pg_port}|on|3\n"

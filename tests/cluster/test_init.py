@@ -255,7 +255,7 @@ def test_root_works_on_the_raft_directory_as_its_owner(host):
     closed = Path("/var/lib/closed")
     closed.mkdir(mode=0o700)
     said = sh(host.binary, "readdress")
-    assert "The cluster knows" in said.stdout and "Outdated now" in said.stderr
+    assert "The cluster knows" in said.stdout and "are now outdated" in said.stderr
     sh(host.binary, "raft", "inspect")
     link(home / "saved.tmp", closed / "target", "postgres")
     link(home / "link", closed, "postgres")

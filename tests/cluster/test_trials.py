@@ -24,7 +24,7 @@ def may_stop(node):
 
 def wait_tried(node, words):
     wait_for(lambda: any(words in row["what"] for row in node.rest("/findings")[1]["passed"]
-                         if row["member"] == node.name), f"{node} to have tried {words}")
+                         if row["what"].startswith(f"{node.name} has checked")), f"{node} to have tried {words}")
 
 
 def test_one_switchover_an_hour(cluster):
@@ -86,7 +86,7 @@ def test_the_last_walsender_is_left_alone(make_cluster):
     cluster = init_cluster(make_cluster, size=2, witness=True)
     primary = cluster.settle()
     standby, = (node for node in cluster.databases() if node is not primary)
-    wait_tried(standby, "the replication login")
+    wait_tried(standby, "replication")
     with contextlib.ExitStack() as stack:
         for _ in range(int(primary.value("show max_wal_senders")) - 2):
             stack.callback(wait_for(lambda: primary.connect(replication="database"), "a walsender").close)
@@ -149,7 +149,7 @@ def test_a_session_through_pgbouncer(make_cluster):
     cluster = init_cluster(make_cluster, size=1, options=["--pgbouncer"], host_type=Pooled)
     node, = cluster.nodes
     node.start_pooler()
-    wait_tried(node, "through PgBouncer")
+    wait_tried(node, "PgBouncer")
 
     ini, rules = Path(node.directory, "pgbouncer.ini"), Path(node.directory, "own-rules.conf")
     original = ini.read_text()
@@ -178,7 +178,7 @@ def test_pgbouncer_keeps_no_session_of_ours_in_a_users_database(make_cluster):
     include_file = Path(node.file()["pgbouncer"]["include_file"])
     wait_for(lambda: "pool_size=40" in include_file.read_text(), "the list of databases")
     node.start_pooler()
-    wait_tried(node, "through PgBouncer")
+    wait_tried(node, "PgBouncer")
     node.sql("create database shop_copy template shop")
 
     login = {"port": node.pooler_port, "user": "shop", "password": "secret"}

@@ -60,7 +60,7 @@ def a_second_host_joins_without_a_vote(cluster, leader, writers):
     with unnoticed(leader, writers):
         result = Host(cluster, "n2").join(cluster.token)
     assert (result["voter"], result["failures_tolerated"]) == (False, 0)
-    assert "No failure is tolerated yet" in result["stderr"] and voters(leader) == ["n1"]
+    assert "cannot spare a host yet" in result["stderr"] and voters(leader) == ["n1"]
 
 
 def the_second_host_takes_over(cluster, leader, writers):

@@ -73,7 +73,7 @@ def the_owner_inspects_the_cluster(cluster, leader, writers):
     assert explained.startswith(f"main: {leader} is the leader\n3 of 3 voters answer, 2 are needed\n")
     assert f"takes over in about {state['config']['ttl'] + 1} s" in explained
     wait_for(lambda: cli(cluster, "doctor")[0] == 0, "doctor to find nothing wrong")
-    tried = r"has tried a new session.*replication login at 2 member.*rewind login at 2 member"
+    tried = r"has checked logins, .*replication, pg_rewind"
     wait_for(lambda: len(re.findall(tried, cli(cluster, "doctor")[1])) == 3, "doctor to list each member's trials")
     assert set(re.findall(r"^\w+", cli(cluster, "doctor", "--quiet")[1], re.M)) == {"risk"}, "the long lease is one"
     cluster.cli("doctor", "--bundle", "bundle.txt")

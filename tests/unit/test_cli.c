@@ -1263,21 +1263,15 @@ static void history_table(void **state)
        "[[1, 83886640, \"no recovery target specified\", \"2030-01-01T00:00:00+00:00\", \"n2\"], "
        "[2, 100663296, \"no recovery target specified\"]]",
        NULL);
-    assert_run(
-        f, 0, "", "history",
-        "+----+-----------+------------------------------+---------------------------+----------"
-        "--+\n"
-        "| TL |       LSN | Reason                       | Timestamp                 | New "
-        "Leader |\n"
-        "+----+-----------+------------------------------+---------------------------+----------"
-        "--+\n"
-        "|  1 |  83886640 | no recovery target specified | 2030-01-01T00:00:00+00:00 | n2       "
-        "  |\n"
-        "|  2 | 100663296 | no recovery target specified |                           |          "
-        "  |\n"
-        "+----+-----------+------------------------------+---------------------------+----------"
-        "--+\n",
-        "");
+    on(f, "GET", "/changes", 200, "[{\"from_timeline\": 1, \"timeline\": 2, \"cause\": \"switchover\"}]", NULL);
+    assert_run(f, 0, "", "history",
+               "+----+-----------+------------+---------------------------+------------+\n"
+               "| TL |       LSN | Reason     | Timestamp                 | New Leader |\n"
+               "+----+-----------+------------+---------------------------+------------+\n"
+               "|  1 |  83886640 | switchover | 2030-01-01T00:00:00+00:00 | n2         |\n"
+               "|  2 | 100663296 | promotion  |                           |            |\n"
+               "+----+-----------+------------+---------------------------+------------+\n",
+               "");
     assert_int_equal(run(f, "", "history -f tsv"), 0);
     assert_memory_equal(f->out, "TL\tLSN\tReason\tTimestamp\tNew Leader\n1\t83886640\t", 46);
     assert_int_equal(run(f, "", "history -f json"), 0);

@@ -260,7 +260,7 @@ static void crash_is_wrong_at_once(void **state)
     t->in.leader_ready = false;
     set_state(t, 0, PG_CRASHED);
     expect(t, "no_primary", "", FINDING_WRONG, "the summary");
-    expect(t, "postgres_down", "n0", FINDING_WRONG, "n0 is crashed");
+    expect(t, "postgres_down", "n0", FINDING_WRONG, "on n0 does not run (crashed)");
 }
 
 static void restart_of_the_only_successor(void **state)

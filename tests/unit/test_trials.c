@@ -42,7 +42,7 @@ static void test_ok_says_what_was_tried(void **state)
     struct judge_scene *t = *state;
 
     publish(t, "{" SESSION ",\"replication\":{\"passed\":2}}"); /* the rewind is off */
-    assert_string_equal(passed(t), "n1 has tried a new session, the replication login at 2 member(s)");
+    assert_string_equal(passed(t), "n1 has checked logins, replication");
     assert_int_equal(t->j.nr, 0);
     expect_stop(t, NULL);
 }
@@ -53,7 +53,7 @@ static void test_failure(void **state)
 
     publish(t, "{" SESSION ",\"rewind\":{\"passed\":1,\"failed\":\"n2\",\"error\":\"the cause\"}}");
     expect(t, "login_refused", "n1", FINDING_WRONG, "n1: the rewind login at n2 fails: the cause");
-    assert_string_equal(passed(t), "n1 has tried a new session");
+    assert_string_equal(passed(t), "n1 has checked logins");
     expect_none(t, "not_eligible");
     expect_stop(t, "at n2 fails: the cause");
     strcpy(t->s[1].task, "running pg_rewind");
@@ -76,7 +76,7 @@ static void test_missing_result(void **state)
     struct judge_scene *t = *state;
 
     publish(t, "{" SESSION ",\"replication\":{\"passed\":1}}"); /* it has not noticed n2 yet */
-    assert_string_equal(passed(t), "n1 has tried a new session");
+    assert_string_equal(passed(t), "n1 has checked logins");
     assert_int_equal(t->j.nr, 0);
     expect_stop(t, "the replication login has not succeeded yet");
     t->s[2].nofailover = true;

@@ -70,5 +70,7 @@ bool change_watch_step(struct change_watch *w, const struct change_input *in, st
 
 const char *change_phase_name(enum change_phase phase);
 const char *change_cause_name(enum change_cause cause);
+/* For people. The name of a newer release's cause is returned as it is. */
+const char *change_cause_text(const char *name);
 
 #endif

@@ -104,8 +104,8 @@ static void add_unreachable(struct judgement *j, const struct judge_input *in, c
     struct finding *f;
 
     if (delays_logins(in, m)) {
-        cost = "; while its host is off, each login with the printed list of hosts waits 2 s for it";
-        way_out = "; until then, put it last in that list, or connect through HAProxy (`pgquorum dsn -f haproxy`)";
+        cost = "; while its host is off, a client that lists it first waits 2 s at each login";
+        way_out = "; until then, put it last in the clients' lists of hosts, or connect through HAProxy (`pgquorum dsn -f haproxy`)";
     }
     f = FINDING_ADD(j, member_unreachable, name, name, stopped ? ": its agent was stopped" : "", cost, way_out,
                     replaced ? "; if it is lost for good: pgquorum remove " : "", replaced ? name : "");

@@ -42,7 +42,8 @@ void judge_own_fencing(struct judgement *j, const struct judge_input *in)
     else if (strcmp(w->state, "failed") == 0)
         FINDING_ADD(j, watchdog_failed, v->name, v->name, w->error);
     else if (v->lock.ours)
-        judgement_pass(j, v->name, "%s: no watchdog is armed (%s); the guard alone fences", v->name, w->state);
+        judgement_pass(j, v->name, "%s uses no watchdog (%s); a guard process stops PostgreSQL if the agent fails",
+                       v->name, w->state);
     judge_doubling(j, v, w);
     if (w->nowayout)
         FINDING_ADD(j, watchdog_nowayout, v->name, v->name);

@@ -4,6 +4,7 @@
 
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/primary_change.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/timestamp.h"
 #include "pgquorum/raft/state_procedures.h"
@@ -73,7 +74,8 @@ static void judge_last_change(struct judgement *j, const struct judge_input *in)
 
     if (judge_is_failover(cause) && timestamp_parse(time, &(struct timestamp){0}, &us) &&
         (int64_t)(in->forecast->view.wall_us / 1000000) < us / 1000000 + RECENT_S)
-        FINDING_ADD(j, recent_failover, NULL, member_text(change, "to"), member_text(change, "from"), cause);
+        FINDING_ADD(j, recent_failover, NULL, member_text(change, "to"), member_text(change, "from"),
+                    change_cause_text(cause));
 }
 
 /* Whether the leader reports waiting commits. They have waited for seconds by then, so the finding needs no grace. */
@@ -135,13 +137,13 @@ void judge_successors(struct judgement *j, const struct judge_input *in)
         elsewhere = elsewhere || (m->candidate.standby_site && !m->candidate.witness);
         if (!is_standby(m))
             continue;
-        standbys++;
+        standbys += strcmp(m->shown.name, v->lock.holder) != 0; /* a primary that is down is still no standby */
         successors += eligible_for(v, &m->candidate, LEAD_ELECTION);
         if (judge_in_transition(m))
             grace_ms = GRACE_OPERATION_MS;
     }
     if (successors > 0)
-        judgement_pass(j, NULL, "%u of the others could take over", successors);
+        judgement_pass(j, NULL, "%u standby%s could take over", successors, successors > 1 ? "s" : "");
     else if (standbys > 0)
         FINDING_ADD(j, no_successor, NULL)->grace_ms = grace_ms;
     else if (elsewhere)

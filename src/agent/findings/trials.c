@@ -136,12 +136,25 @@ static bool stops_host_lists(enum trial trial, const json_t *outcome)
 
 static void append_passed(char list[FINDING_TEXT_LEN], const struct trial_row *row, const json_t *outcome)
 {
+    /* The default collations are left out, since the next trial has the same subject. */
+    static const char *const subjects[TRIALS] = {
+        [TRIAL_session] = "logins",
+        [TRIAL_pgbouncer] = "PgBouncer",
+        [TRIAL_replication] = "replication",
+        [TRIAL_rewind] = "pg_rewind",
+        [TRIAL_server] = "libraries",
+        [TRIAL_databases] = "collations",
+        [TRIAL_writes] = "wraparound",
+    };
+    const char *subject = subjects[row - trial_rows];
     uint64_t passed = member_count(outcome, "passed"), targets = member_count(outcome, "targets");
 
-    text_append_item(list, FINDING_TEXT_LEN, ", ", row->what);
+    if (subject == NULL)
+        return;
+    text_append_item(list, FINDING_TEXT_LEN, ", ", subject);
     if (trial_between_members(row))
-        text_append(list, FINDING_TEXT_LEN, " at %" PRIu64 " member(s)", passed);
-    else if (passed < targets)
+        return;
+    if (passed < targets)
         text_append(list, FINDING_TEXT_LEN, " in %" PRIu64 " of %" PRIu64 " databases so far", passed, targets);
     else if (targets > 1)
         text_append(list, FINDING_TEXT_LEN, " in all %" PRIu64 " databases", targets);
@@ -203,5 +216,5 @@ void judge_trials(struct judgement *j, const struct judge_input *in, const struc
     }
     judge_roles(j, name, all, grace_ms);
     if (passed[0] != 0)
-        judgement_pass(j, name, "%s has tried %s", name, passed);
+        judgement_pass(j, name, "%s has checked %s", name, passed);
 }

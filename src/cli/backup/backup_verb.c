@@ -133,7 +133,7 @@ static void print_list(const struct cli *cli, const json_t *list)
                 (unsigned)member_count(list, "former"));
     }
     if (json_given(list, "last_proof") != NULL) {
-        cli_say(cli, "Last proven at %s (took %.0f s).", member_text(list, "last_proof"),
+        cli_say(cli, "Last proven at %s, by a test restore that took %.0f s.", member_text(list, "last_proof"),
                 json_number_value(json_object_get(proof, "seconds")));
     } else {
         cli_say(cli, "No backup has been proven yet; see `pgquorum backup verify`.");

@@ -39,6 +39,11 @@ const char *cluster_vip(const struct cluster *c)
     return site_vip(c, NULL);
 }
 
+enum connection_route connection_usual_route(const struct cluster *c)
+{
+    return cluster_vip(c)[0] != '\0' ? VIA_VIP : VIA_MEMBERS;
+}
+
 size_t cluster_vips_nr(const struct cluster *c)
 {
     json_auto_t *addresses = json_object();
@@ -163,6 +168,15 @@ static void write_servers(struct buf *out, const json_t *servers)
         buf_printf(out, strchr(host, ':') != NULL ? "%s[%s]:%d" : "%s%s:%d", i > 0 ? "," : "", host,
                    (int)member_count(server, "port"));
     }
+}
+
+void connection_write_addresses(const struct cli *cli, const struct cluster *c, const struct connection *how,
+                                struct buf *out)
+{
+    json_auto_t *servers = list_servers(cli, c, how);
+
+    use_certificate_names(cli, c, how, servers);
+    write_servers(out, servers);
 }
 
 /* Whether the driver is to choose among the servers by their role. PgBouncer would answer from its cache, right or

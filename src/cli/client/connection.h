@@ -36,6 +36,11 @@ size_t cluster_vips_nr(const struct cluster *c);
 bool cluster_uses_tls(const struct cli *cli, const struct cluster *c);
 /* 0 if the member has no PgBouncer of its own. */
 int pooler_port(const json_t *member);
+/* The route for a driver that is not given a list of hosts by default. */
+enum connection_route connection_usual_route(const struct cluster *c);
+/* Appends the route's addresses as HOST:PORT,..., which are those of its connection string. There may be none. */
+void connection_write_addresses(const struct cli *cli, const struct cluster *c, const struct connection *how,
+                                struct buf *out);
 /* How many addresses the route has. FOR_ANY needs exactly one. */
 size_t connection_addresses_nr(const struct cli *cli, const struct cluster *c, const struct connection *how);
 /* A URI, or for node-postgres its configuration as JSON. False if no member offers that route. */

@@ -7,13 +7,11 @@ void outdated_say(FILE *out, const struct cluster *c, const char *added, const c
 {
     if (added == NULL && removed == NULL)
         return;
-    fputs("\nOutdated now: connection strings that name members, also their PgBouncers, and files of "
-          "`pgquorum dsn -f haproxy`,\n",
-          out);
+    fputs("\nConnection strings that list the hosts, and files of `pgquorum dsn -f haproxy`, are now outdated\n", out);
     if (added != NULL)
-        fprintf(out, "  - if they lack %s. They work until it becomes the primary, and then find none.\n", added);
+        fprintf(out, "  - if they lack %s: they stop working when that host becomes the primary.\n", added);
     if (removed != NULL)
-        fprintf(out, "  - if they have %s. Logins may wait for that host, or read old data there.\n", removed);
+        fprintf(out, "  - if they have %s: logins may wait for that host, or read old data there.\n", removed);
     fputs("Print them again with `pgquorum dsn`, give them to the applications, and reload HAProxy.\n", out);
     if (c != NULL && cluster_vips_nr(c) == 1)
         fputs("Strings with the virtual IP stay valid.\n", out);

@@ -19,6 +19,7 @@
 struct standing {
     const json_t *own; /* this node's row of /cluster, or NULL */
     unsigned voters, voters_up;
+    unsigned voting_members;        /* fewer than the voters while a removed member still has its vote */
     unsigned candidates;            /* members that are ready and want a vote, including the voters */
     unsigned standbys, synchronous; /* that stream; those of them that are in the synchronous set */
     bool votes, standby_cluster, in_standby_site, has_standby_site;
@@ -55,6 +56,7 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
             standing.in_standby_site = remote;
         }
         standing.has_standby_site |= remote;
+        standing.voting_members += json_has_text(voters, name);
         standing.voters_up += json_has_text(voters, name) && strcmp(member_text(member, "state"), "unreachable") != 0;
         standing.candidates += is_ready(member) && !member_is(record, "raft_role", "nonvoter") &&
                                !member_flag(member, "vote_withheld");
@@ -72,6 +74,8 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
 static bool is_settled(const struct setup *setup, const struct standing *standing, const json_t *cluster)
 {
     if (strcmp(member_text(json_object_get(cluster, "replacing"), "new"), setup->name) == 0)
+        return false;
+    if (cli_flag(setup->cli, "replace") && standing->voting_members < standing->voters)
         return false;
     if (standing->voters < 3 && standing->candidates >= 3)
         return false;
@@ -134,12 +138,13 @@ static void report(struct setup *setup, const struct standing *standing, const j
     if (tolerated > 0) {
         setup_say(setup, "The cluster has %u voters and tolerates the loss of %u.", standing->voters, tolerated);
     } else if (standing->voters < 3) {
-        setup_say(setup, "No failure is tolerated yet. Join %s, or a witness (`pgquorum token create "
+        setup_say(setup, "The cluster cannot spare a host yet. Join %s, or a witness (`pgquorum token create "
                          "--witness`); then all three vote.%s",
                   standing->has_standby_site ? "hosts until the primary's site has three" : "a third host",
                   standing->standbys == 1 ? "\n" TEXT_TWO_HOSTS "." : "");
     } else {
-        setup_say(setup, "No failure is tolerated: %u of %u voters are reachable, and %u standbys stream.",
+        setup_say(setup, "The cluster cannot spare a host now: %u of %u voters answer, and %u standbys stream. See "
+                         "`pgquorum doctor`.",
                   standing->voters_up, standing->voters, standing->standbys);
     }
     sites_print(cluster, setup->json ? setup->cli->io.err : setup->cli->io.out);

@@ -245,7 +245,7 @@ static int finish(struct setup *s, json_t *secret)
     setup_say(s, "To be told of a failure or a failover: sudo pgquorum notify url, or see `pgquorum notify --help`");
     if (members >= TOLERANT_MEMBERS)
         return 0;
-    setup_say(s, "\nNo failure is tolerated until the cluster has three members.");
+    setup_say(s, "\nThere is no automatic failover until the cluster has three members.");
     rv = account_require(s, &scope);
     if (rv == 0)
         show_join_command(s, (unsigned)(TOLERANT_MEMBERS - members));

@@ -40,7 +40,7 @@ static void check_successors(struct judgement *j, const json_t *rows)
         successors += member_flag(row, "may_take_over");
     }
     if (successors > 0)
-        judgement_pass(j, NULL, "%u of the others could take over", successors);
+        judgement_pass(j, NULL, "%u standby%s could take over", successors, successors > 1 ? "s" : "");
     else if (standbys > 0)
         FINDING_ADD(j, no_successor, NULL);
     else

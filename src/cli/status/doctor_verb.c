@@ -1,6 +1,7 @@
 /* doctor: prints the agents' findings (GET /findings), and those that only a client can make. Exits 1 if one is wrong.
- * status: the same judgement in short, with the members and the last backup. */
+ * status: the same judgement in short, with the members, where clients connect, and the last backup. */
 
+#include "cli/client/connection.h"
 #include "cli/client/foreign.h"
 #include "cli/config/validate.h"
 #include "doctor.h"
@@ -10,7 +11,8 @@
 
 #include <string.h>
 
-enum { STATUS_FINDINGS = 5 };
+enum { STATUS_FINDINGS = 5,
+       ADDRESSES_MAX = 1 << 16 };
 
 static const char *const colours[] = {[FINDING_NOTE] = "36", [FINDING_RISK] = "33", [FINDING_WRONG] = "31"};
 
@@ -26,6 +28,14 @@ static bool is_about(const json_t *entry, const char *member)
     return member == NULL || strcmp(member_text(entry, "member"), member) == 0;
 }
 
+static void forget_passed(struct judgement *j, const char *member)
+{
+    for (size_t i = json_array_size(j->passed); i > 0; i--) {
+        if (member_is(json_array_get(j->passed, i - 1), "member", member))
+            json_array_remove(j->passed, i - 1);
+    }
+}
+
 static bool has_passed(const struct judgement *j, const char *what)
 {
     EACH_ITEM(j->passed, entry) {
@@ -35,7 +45,8 @@ static bool has_passed(const struct judgement *j, const char *what)
     return false;
 }
 
-/* Takes what the answer says about `member`, or everything if that is NULL. */
+/* Takes what the answer says about `member`, or everything if that is NULL. A member's own list of passed checks
+ * replaces what another node has heard of them. */
 static void take_answer(struct judgement *j, const json_t *answer, const char *member)
 {
     unsigned known_nr = j->nr;
@@ -44,9 +55,11 @@ static void take_answer(struct judgement *j, const json_t *answer, const char *m
         if (is_about(entry, member))
             finding_import(j, entry, known_nr);
     }
+    if (member != NULL && member[0] != '\0')
+        forget_passed(j, member);
     EACH_ITEM(json_object_get(answer, "passed"), entry) {
         if (is_about(entry, member) && !has_passed(j, member_text(entry, "what")))
-            judgement_pass(j, NULL, "%s", member_text(entry, "what"));
+            judgement_pass(j, json_string_value(json_object_get(entry, "member")), "%s", member_text(entry, "what"));
     }
 }
 
@@ -62,16 +75,21 @@ static int ask_node(struct doctor *d, const char *base, unsigned timeout_ms, boo
     return status;
 }
 
-/* The agents judge the port of a member that they hear from: it may be closed to this host on purpose. */
+/* The agents judge the port of a member that they hear from: it may be closed to this host on purpose. If they miss
+ * the member too, its port is not the cause, and their finding needs no more grace. */
 static void add_unreachable(struct doctor *d, const json_t *member)
 {
     const char *name = member_text(member, "name");
-    bool is_heard = d->judged && judgement_find(&d->judgement, "member_unreachable", name) == NULL &&
-                    !member_is(member, "state", "unreachable");
+    struct judgement *j = &d->judgement;
+    const struct finding *missed = judgement_find(j, "member_unreachable", name);
+    bool is_heard = d->judged && !member_is(member, "state", "unreachable");
 
-    if (judgement_find(&d->judgement, "api_unreachable", name) == NULL)
-        FINDING_ADD(&d->judgement, api_unreachable, name, name, member_text(member, "api_url"), "this host")->level =
+    if (missed != NULL) {
+        j->list[missed - j->list].level = FINDING_WRONG;
+    } else if (judgement_find(j, "api_unreachable", name) == NULL) {
+        FINDING_ADD(j, api_unreachable, name, name, member_text(member, "api_url"), "this host")->level =
             is_heard ? FINDING_NOTE : FINDING_WRONG;
+    }
 }
 
 static void ask_members(struct doctor *d)
@@ -171,6 +189,18 @@ static void list_kept_data(const struct judgement *j, struct buf *out)
     }
 }
 
+static void print_route(const struct cli *cli, const struct cluster *c, enum connection_route route)
+{
+    static const char *const remarks[] = {[VIA_MEMBERS] = "connection strings: pgquorum dsn -f uri",
+                                          [VIA_VIP] = "virtual IP; pgquorum dsn -f uri --via vip",
+                                          [VIA_PGBOUNCER] = "PgBouncer; pgquorum dsn -f uri --via pgbouncer"};
+    buf_auto addresses = {.max = ADDRESSES_MAX};
+
+    connection_write_addresses(cli, c, &(struct connection){.driver = FOR_ANY, .route = route}, &addresses);
+    if (addresses.len > 0)
+        cli_say(cli, "Clients connect to: %s (%s)", buf_cstr(&addresses), remarks[route]);
+}
+
 /* `j` has only what needs action. */
 static void print_status(const struct cli *cli, const struct cluster *c, const struct judgement *j, const char *kept)
 {
@@ -186,11 +216,13 @@ static void print_status(const struct cli *cli, const struct cluster *c, const s
     if (j->nr > STATUS_FINDINGS)
         cli_say(cli, "       and %u more", j->nr - STATUS_FINDINGS);
     cluster_print(cli, c, FORMAT_PRETTY, false);
+    print_route(cli, c, connection_usual_route(c));
+    print_route(cli, c, VIA_PGBOUNCER);
     if (kept[0] != '\0')
         cli_say(cli, "%s", kept);
     if (json_given(backups, "last_backup") != NULL)
         cli_say(cli, "Last backup: %s, in %s", member_text(backups, "last_backup"), member_text(backups, "repository"));
-    else if (!member_is(cluster_leader(c), "role", "standby_leader")) /* it takes no backups */
+    else if (c->quorum && !member_is(cluster_leader(c), "role", "standby_leader")) /* that takes no backups */
         cli_say(cli, "Last backup: none by pgquorum; run `pgquorum backup %s`", backups != NULL ? "now" : "setup");
 }
 

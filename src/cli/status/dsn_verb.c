@@ -108,9 +108,8 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
     buf_auto text = {.max = 1 << 16};
     size_t addresses_nr;
 
-    if (!cli_flag(cli, "via") && !lists_by_default && how->only == NULL && !how->prefer_standby &&
-        cluster_vip(c)[0] != '\0')
-        how->route = VIA_VIP;
+    if (!cli_flag(cli, "via") && !lists_by_default && how->only == NULL && !how->prefer_standby)
+        how->route = connection_usual_route(c);
     if ((how->route != VIA_MEMBERS && how->prefer_standby) || (how->route == VIA_VIP && how->only != NULL))
         return cli_usage_error(cli, "--via %s always leads to the leader", cli_text(cli, "via"));
     addresses_nr = connection_addresses_nr(cli, c, how);

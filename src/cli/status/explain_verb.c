@@ -35,11 +35,13 @@ static void explain_print(const struct cli *cli, const struct cluster *c, const 
 {
     const json_t *members = json_object_get(answer, "members");
     const json_t *voters = json_object_get(answer, "voters");
+    unsigned needed = (unsigned)member_count(voters, "needed");
 
     cli_say(cli, "%s: %s", member_text(answer, "scope"), member_text(answer, "summary"));
-    cli_say(cli, "%d of %d voters answer, %d are needed", (int)json_integer_value(json_object_get(voters, "reachable")),
-            (int)json_integer_value(json_object_get(voters, "all")),
-            (int)json_integer_value(json_object_get(voters, "needed")));
+    if (member_count(voters, "all") > 0) {
+        cli_say(cli, "%u of %u voters answer, %u %s needed", (unsigned)member_count(voters, "reachable"),
+                (unsigned)member_count(voters, "all"), needed, needed == 1 ? "is" : "are");
+    }
     sites_print(answer, cli->io.out);
     refusals_print(c, cli->io.out);
     remedies_print(cli, json_object_get(answer, "remedies"));

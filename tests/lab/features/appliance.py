@@ -89,7 +89,7 @@ def application(primary, databases, eager=False):
 
 def wait_settled(databases, witnesses=()):
     wait_streaming(databases, witnesses)
-    wait_for(lambda: "of the others could take over" in databases[0].run("pgquorum doctor", check=False).stdout,
+    wait_for(lambda: re.search(r"ok +\d.* could take over", databases[0].run("pgquorum doctor", check=False).stdout),
              "a standby that could take over")
     return wait_streaming(databases, witnesses)
 

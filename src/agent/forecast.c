@@ -10,6 +10,7 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/backup.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/engine.h"
@@ -103,6 +104,7 @@ static void gather_last_known(struct agent *agent, struct forecast *f)
     f->needs_recover = takeover_unavailable(s, d);
     dynconf_close(&stored);
     memcpy(f->last_primary, s->lock.holder, NAME_LEN);
+    f->knows_cluster = s->cluster.system_id != 0;
     for (struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
         uint64_t system_id = m->shown.status != NULL ? m->shown.status->system_id : 0;
 
@@ -119,6 +121,7 @@ struct forecast *forecast_new(struct agent *agent)
     const struct state *s = agent_state(agent);
     uint32_t ttl_ms = dynconf_lease_ms(agent_dynconf(agent), s->fractional_ttl);
     struct forecast *f = calloc(1, sizeof(*f));
+    struct backup_settings backups;
 
     if (f == NULL)
         return NULL;
@@ -129,6 +132,7 @@ struct forecast *forecast_new(struct agent *agent)
     f->votes_moving = dcs_votes_moving(agent_dcs(agent));
     f->pair = dcs_votes(agent_dcs(agent)).pair;
     f->reboot = reboot_turn(&s->procedures);
+    f->has_backups = backup_configured(agent_dynconf(agent)->document, &backups);
     f->sync_standbys = s->sync.standbys_nr;
     /* A lowered ttl applies once the lock record has followed it. */
     f->ttl_ms = s->lock.ttl_ms > ttl_ms ? s->lock.ttl_ms : ttl_ms;

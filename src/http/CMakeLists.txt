@@ -24,7 +24,6 @@ add_library(http STATIC
   dashboard/activity.c
   dashboard/events.c
   explain/explain.c
-  explain/remedy.c
   explain/sites.c
   explain/timeline_gaps.c
   relay/relay.c

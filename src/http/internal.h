@@ -349,14 +349,6 @@ void findings_metrics(struct http *h, const char *labels, struct buf *out);
 void api_findings(struct http_request *r);
 void api_verdict(struct http_request *r);
 
-/* ---- remedy.c ---- */
-/* The commands that end an outage, as an array of {code, command, run_on, condition, loses}; it may be empty. */
-json_t *remedies_json(const struct forecast *f);
-/* Those that fit, for the advice of a finding; each ends in "; ". Returns ret. */
-const char *remedies_text(const struct forecast *f, char ret[EXPLAIN_LEN]);
-/* The primary runs, but synchronous_mode_strict keeps its commits waiting for a standby. */
-bool remedy_commits_wait(const struct forecast *f);
-
 /* ---- may_stop.c ---- */
 /* forecast_stop() says yes, and no host has the turn to reboot. The text says why not. */
 bool may_stop(const struct forecast *f, char ret[EXPLAIN_LEN]);

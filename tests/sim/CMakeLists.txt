@@ -1,4 +1,5 @@
 add_library(sim STATIC
+  sim_advice.c
   sim_check.c
   sim_client.c
   sim_command.c
@@ -60,7 +61,7 @@ function(sim_test name source)
 endfunction()
 sim_test(test_sim test_sim.c)
 sim_test(test_sim_pg test_sim_pg.c)
-foreach(topic arrival fork membership failsafe ttl histories formats format_switch procedure reinit scrub restore upgrade stop hang sessions yield damage serving takeover)
+foreach(topic advice arrival fork membership failsafe ttl histories formats format_switch procedure reinit scrub restore upgrade stop hang sessions yield damage serving takeover)
   sim_test(test_sim_${topic} test_${topic}.c)
 endforeach()
 sim_test(test_sim_provenance test_provenance.c)

@@ -133,6 +133,7 @@ struct sim_data {
     char sync_names[SYNC_NAMES_LEN];
     char provenance[PROVENANCE_LEN], start_record[START_RECORD_LEN];
     uint64_t started_ns; /* of postmaster.opts */
+    const char *start_error; /* every start fails with this message; NULL none */
     bool other_records;  /* its WAL differs from the cluster's, although no position or timeline shows that */
 };
 

@@ -4,6 +4,7 @@
 #include "pgquorum/agent/slots.h"
 #include "pgquorum/agent/sync.h"
 #include "pgquorum/agent/policy/view.h"
+#include "pgquorum/base/matched_texts.h"
 
 #include <assert.h>
 #include <stdarg.h>
@@ -584,7 +585,11 @@ static void step_start(struct sim_pg *pg, bool standby)
             pg->catch_up_lsn = 0;
             f->maybe_short = (f->maybe_short || f->crashed) && pg->data.state != PG_CONTROL_SHUTDOWN;
         }
-        if (!pg_server_start(pg, standby)) {
+        if (pg->data.start_error != NULL)
+            snprintf(f->failure, sizeof(f->failure), TEXT_START_FAILED "%s", pg->data.start_error);
+        else
+            f->failure[0] = '\0';
+        if (pg->data.start_error != NULL || !pg_server_start(pg, standby)) {
             f->crashed = true;
             start_failed(pg);
             return;

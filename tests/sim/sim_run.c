@@ -1,5 +1,6 @@
 #include "sim_run.h"
 
+#include "sim_advice.h"
 #include "sim_check.h"
 #include "sim_command.h"
 #include "sim_forecast.h"
@@ -460,13 +461,19 @@ static void check_stuck(struct sim *s)
     sim_stuck_check(s, sim_recovery_bound_ms(s), dispensable);
 }
 
-/* L11. Only where all running agents hear each other, since a forecast is made from what a node hears. */
+/* L11. Only where all running agents hear each other, since a forecast is made from what a node hears. If nobody has
+ * taken over, the operator follows the advice (L29, S152). */
 static void check_forecast(struct sim *s)
 {
     bool connected = s->setup.end != SIM_END_CORE && s->setup.end != SIM_END_ONE_WAY && s->setup.loss_permille == 0;
+    uint64_t recovery_ms = sim_recovery_bound_ms(s), epoch;
 
-    if (s->failure[0] == 0 && connected && settled(s))
-        sim_forecast_check(s, sim_recovery_bound_ms(s));
+    if (s->failure[0] != 0 || !connected || !settled(s))
+        return;
+    epoch = sim_check_epoch(s);
+    sim_forecast_check(s, recovery_ms);
+    if (sim_check_epoch(s) == epoch)
+        sim_advice_check(s, &(struct sim_outage){0}, recovery_ms);
 }
 
 void sim_run_plan(const struct sim_plan *plan, bool trace, struct sim_outcome *ret)

@@ -2,6 +2,7 @@
 
 #include "http_rig.h"
 #include "pgquorum/agent/policy/fitness.h"
+#include "pgquorum/agent/remedy.h"
 #include "pgquorum/agent/takeover_forecast.h"
 #include "scene.h"
 
@@ -24,6 +25,7 @@ static void healthy(void)
     scene_init(&scene);
     f = (struct forecast){.voters = 3, .voters_reachable = 3, .voters_needed = 2, .sync_standbys = 2};
     f.members_nr = MEMBERS;
+    f.knows_cluster = true;
     for (unsigned i = 0; i < MEMBERS; i++) {
         struct forecast_member *m = &f.members[i];
 
@@ -167,6 +169,10 @@ static void expect_remedies(const char *expected)
 
 #define REMEDY(change, expected) (healthy(), (void)(change), expect_remedies(expected))
 #define START(host) host ": systemctl start pgquorum (nothing); "
+#define START_ASYNC(host)                                                                                  \
+    host ": systemctl start pgquorum (nothing, but a standby can then take over without the last commits " \
+         "(asynchronous replication)); "
+#define REPAIR(host) host ": systemctl restart pgquorum (nothing); "
 #define FAILOVER(name, more) \
     "pgquorum failover --candidate " name more " (any commits that " name " has not received); "
 
@@ -186,7 +192,9 @@ static void test_remedies(void **state)
 {
     (void)state;
     REMEDY((leader_lost(), p[1].fresh = false), START("n0") START("n1") FAILOVER("n2", ""));
-    REMEDY((leader_lost(), one_synchronous_standby(SYNC_ON), p[1].running = p[2].fresh = false), START("n0"));
+    REMEDY((leader_lost(), one_synchronous_standby(SYNC_ON), p[1].running = p[2].fresh = false),
+           START("n0") START("n2"));
+    REMEDY((leader_lost(), asynchronous(), p[1].fresh = p[2].running = false), START("n0") START_ASYNC("n1"));
     REMEDY((leader_lost(), asynchronous(), f.leader_lsn = f.view.lock.holder_lsn = 2 * MB, p[2].lsn = 1152),
            START("n0") "pgquorum failover --candidate n2 (the commits that n2 lacks, at least 2096000 bytes of WAL); ");
     REMEDY((leader_lost(), scene.dynconf.slots_strict = p[1].slots_missing = p[2].slots_missing = true),
@@ -203,15 +211,81 @@ static void test_remedies(void **state)
            "pgquorum restart n0 --force (nothing); pgquorum resume (what an automatic failover would); "
            "pgquorum failover --candidate n1 (any commits that n1 has not received); ");
     REMEDY((p[0].fresh = false, f.view.lock.unenforced = true), START("n0") FAILOVER("n1", " --unfenced n0"));
-    REMEDY(s[0].state = PG_START_FAILED, FAILOVER("n1", ""));
+    REMEDY(s[0].state = PG_START_FAILED, REPAIR("n0") FAILOVER("n1", ""));
     REMEDY((s[0].state = PG_START_FAILED, p[1].obstacles = p[2].obstacles = OBSTACLE_BIT(OBSTACLE_DISK_FULL),
             s[1].reserve.held = MB),
-           "pgquorum reserve release (no data, but keeps the applications out until you have freed room); ");
+           "pgquorum reserve release (no data, but keeps the applications out until you have freed room); " REPAIR(
+               "n0, n1, n2"));
     REMEDY((scene.dynconf.sync_strict = true, p[1].fresh = p[2].streaming = false,
             strcpy(s[2].reason_code, "rewind_interrupted")),
            START("n1") "pgquorum reinit n2 (the data directory of n2); "
                        "pgquorum edit-config -s synchronous_mode_strict=false "
                        "(later commits, if n0 is lost before a standby has them); ");
+}
+
+static void expect_codes(const char *expected)
+{
+    json_auto_t *list = remedies_json(forecast());
+    char codes[EXPLAIN_LEN] = "";
+
+    EACH_ITEM(list, row)
+        text_append_item(codes, sizeof(codes), " ", member_text(row, "code"));
+    assert_string_equal(codes, expected);
+}
+
+static void all_empty(void)
+{
+    f.view.lock.phase = LOCK_FREE;
+    f.has_backups = true;
+    for (unsigned i = 0; i < 3; i++) {
+        s[i].state = PG_STOPPED;
+        s[i].data_empty = true;
+        p[i].running = p[i].primary = false;
+    }
+}
+
+static void has_data(unsigned i, const char *code, const char *reason)
+{
+    s[i].data_empty = false;
+    strcpy(s[i].reason_code, code);
+    strcpy(s[i].reason, reason);
+}
+
+#define LAST_STEPS(change, expected) (healthy(), all_empty(), (void)(change), expect_codes(expected))
+#define BAD_CHECKPOINT "PostgreSQL did not start: PANIC: could not locate a valid checkpoint record"
+
+/* A restore is advised only if every member answers and none has usable data (S152). */
+static void test_the_last_steps(void **state)
+{
+    char text[EXPLAIN_LEN];
+
+    (void)state;
+    LAST_STEPS(0, "mount_data restore");
+    LAST_STEPS(p[3].fresh = false, "mount_data restore"); /* the witness */
+    LAST_STEPS(has_data(1, "data_unusable", "its data was there a moment ago"), "mount_data restore");
+    LAST_STEPS(f.has_backups = false, "mount_data start_over");
+    LAST_STEPS(p[2].fresh = false, "start mount_data start_over");
+    LAST_STEPS(has_data(1, "data_unusable", "no permission"), "mount_data repair start_over");
+    LAST_STEPS(has_data(1, "in_progress", "PostgreSQL did not start: FATAL: no port"), "mount_data repair start_over");
+    LAST_STEPS(has_data(1, "system_id_mismatch", ""), "mount_data keep_upgrade start_over");
+    LAST_STEPS(has_data(1, "in_progress", "crash recovery"), "mount_data");
+    LAST_STEPS(f.view.transition.phase = TRANSITION_TRIAL, "mount_data end_restore");
+    LAST_STEPS(has_data(0, "start_failed", BAD_CHECKPOINT), "mount_data repair restore reset_wal");
+    assert_non_null(strstr(remedies_text(&f, text), "`pgquorum restore --to latest --switch`"));
+    LAST_STEPS((f.knows_cluster = false, scene.pg.data = PG_DATA_USED, scene.pg.run = PG_RUN_NONE), "rebuild");
+}
+
+static void test_a_failover_gives_up_an_upgrade_by_hand(void **state)
+{
+    (void)state;
+    healthy();
+    f.view.lock.phase = LOCK_FREE;
+    p[0].running = p[0].primary = p[1].in_sync = p[2].in_sync = false;
+    has_data(0, "system_id_mismatch", "");
+    s[1].server_version = 130021;
+    expect_remedies(REPAIR("n0") "follow docs/runbooks/upgrade-by-hand.md#if-pg_upgrade-has-already-run (the commits "
+                                 "that n0 lacked then); pgquorum failover --candidate n1 (any commits that n1 has not "
+                                 "received, and any pg_upgrade on n0: the cluster stays on PostgreSQL 13); ");
 }
 
 static void majority_lost(void)
@@ -257,7 +331,9 @@ static void test_takeover_needs_usable_data(void **state)
 
     (void)state;
     TAKEOVER(f.members[1].last_known.foreign_data = true, "n2");
-    REMEDY((majority_lost(), p[1].obstacles = p[2].obstacles = OBSTACLE_BIT(OBSTACLE_WRONG_DATA)), START("n0"));
+    REMEDY((majority_lost(), p[1].obstacles = p[2].obstacles = OBSTACLE_BIT(OBSTACLE_WRONG_DATA)),
+           START("n0") REPAIR("n1, n2") "follow docs/recovery.md#4-no-member-has-usable-data (all commits that no "
+                                        "backup has); ");
     healthy();
     f.pair = true;
     f.voters = f.voters_reachable = f.voters_needed = 1;
@@ -299,7 +375,7 @@ static void test_names_stay_one_word_in_a_shell(void **state)
 {
     (void)state;
     REMEDY((s[0].state = PG_START_FAILED, strcpy(p[1].name, "a;b $c"), strcpy(f.members[1].shown.name, "a;b $c")),
-           "pgquorum failover --candidate a\\;b\\ \\$c (any commits that a;b $c has not received); ");
+           REPAIR("n0") "pgquorum failover --candidate a\\;b\\ \\$c (any commits that a;b $c has not received); ");
 }
 
 int main(void)
@@ -309,6 +385,8 @@ int main(void)
         cmocka_unit_test(test_may_stop_needs_a_settled_set),
         cmocka_unit_test(test_no_remedy_without_an_outage),
         cmocka_unit_test(test_remedies),
+        cmocka_unit_test(test_the_last_steps),
+        cmocka_unit_test(test_a_failover_gives_up_an_upgrade_by_hand),
         cmocka_unit_test(test_takeover_ranks_as_an_election),
         cmocka_unit_test(test_takeover_needs_usable_data),
         cmocka_unit_test(test_no_remedy_for_a_refusal),

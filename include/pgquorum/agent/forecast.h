@@ -36,6 +36,8 @@ struct forecast {
     char waiting[REASON_LEN];    /* before the cluster is formed: for whom; otherwise "" */
     char last_primary[NAME_LEN]; /* this and the next come from the whole Raft log, like `last_known` */
     const char *needs_recover;   /* takeover_unavailable() */
+    bool knows_cluster;          /* that log has the cluster's system identifier */
+    bool has_backups;            /* `backup setup` has been run */
     uint32_t ttl_ms;
     uint64_t leader_lsn;
     unsigned members_nr;

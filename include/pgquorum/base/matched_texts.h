@@ -29,6 +29,8 @@
 #define TEXT_NO_SPARE "this cluster cannot spare a member: " /* begins GET /may-stop for STOP_NEVER_SAFE */
 
 #define TEXT_REPLAY_FAILED "PostgreSQL ended during WAL replay: " /* begins pg_facts.failure */
+#define TEXT_START_FAILED "PostgreSQL did not start: "            /* likewise */
+#define TEXT_DATA_VANISHED "its data was there a moment ago"      /* begins pg_facts.data_errmsg */
 
 #define TEXT_SERVING "serving " /* the progress of the job "serve", followed by the data directory */
 

@@ -105,7 +105,8 @@ static void add_unreachable(struct judgement *j, const struct judge_input *in, c
 
     if (delays_logins(in, m)) {
         cost = "; while its host is off, a client that lists it first waits 2 s at each login";
-        way_out = "; until then, put it last in the clients' lists of hosts, or connect through HAProxy (`pgquorum dsn -f haproxy`)";
+        way_out = "; until then, put it last in the clients' lists of hosts, or connect through HAProxy "
+                  "(`pgquorum dsn -f haproxy`)";
     }
     f = FINDING_ADD(j, member_unreachable, name, name, stopped ? ": its agent was stopped" : "", cost, way_out,
                     replaced ? "; if it is lost for good: pgquorum remove " : "", replaced ? name : "");

@@ -6,6 +6,7 @@
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/findings/judge.h"
 #include "pgquorum/agent/forecast.h"
+#include "pgquorum/agent/remedy.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/raft/dcs.h"

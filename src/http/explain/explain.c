@@ -1,4 +1,5 @@
 #include "http/internal.h"
+#include "pgquorum/agent/remedy.h"
 #include "pgquorum/agent/takeover_forecast.h"
 
 #include <inttypes.h>
@@ -85,7 +86,7 @@ static void only_voter_lost(const struct forecast *f, char ret[EXPLAIN_LEN])
     struct takeover_candidate next;
 
     snprintf(ret, EXPLAIN_LEN, "it has the only vote: writes stop until it is back");
-    if (forecast_takeover(f, NULL, &next))
+    if (forecast_promises_takeover(f, NULL, &next))
         text_append(ret, EXPLAIN_LEN, ", or until you run `pgquorum %s` on %s",
                     f->needs_recover != NULL ? "recover" : "takeover", next.peer.name);
     else
@@ -103,9 +104,8 @@ void explain_loss(const struct forecast *f, const struct forecast_member *lost, 
     } else if (left < f->voters_needed && f->pair && lost == forecast_holder(f)) {
         only_voter_lost(f, ret);
     } else if (left < f->voters_needed) {
-        snprintf(ret, EXPLAIN_LEN, "%u of %u voters would be left, %u are needed: no node could be the leader, writes "
-                                "stop until one is back",
-                 left, f->voters, f->voters_needed);
+        snprintf(ret, EXPLAIN_LEN, "%u of %u voters would be left, %u %s needed: writes stop until one is back", left,
+                 f->voters, f->voters_needed, f->voters_needed == 1 ? "is" : "are");
     } else if (lost == forecast_holder(f)) {
         leader_lost(f, lost, ret);
     } else if (v->lock.phase != LOCK_HELD) {

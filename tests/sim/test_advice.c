@@ -62,11 +62,11 @@ static void end(const enum sim_plight *plights)
     sim_close(&sim);
 }
 
-#define STORY(mode, has_backups, last_step, ...)                                                  \
-    do {                                                                                          \
-        begin(1, LENGTH_OF(((enum sim_plight[]){__VA_ARGS__})), mode, has_backups);               \
-        end((enum sim_plight[]){__VA_ARGS__});                                                    \
-        assert_string_equal(outage.taken, last_step);                                             \
+#define STORY(mode, has_backups, last_step, ...)                                    \
+    do {                                                                            \
+        begin(1, LENGTH_OF(((enum sim_plight[]){__VA_ARGS__})), mode, has_backups); \
+        end((enum sim_plight[]){__VA_ARGS__});                                      \
+        assert_string_equal(outage.taken, last_step);                               \
     } while (0)
 
 static void test_the_last_steps(void **state)
@@ -89,7 +89,8 @@ static void test_any_plights(void **state)
     static const enum sync_mode modes[] = {SYNC_OFF, SYNC_QUORUM, SYNC_OFF, SYNC_ON};
     const char *only = getenv("ADVICE_SEED"), *many = getenv("ADVICE_SEEDS");
     uint64_t first = only != NULL ? strtoull(only, NULL, 10) : 1;
-    uint64_t last = only != NULL ? first : many != NULL ? strtoull(many, NULL, 10) : effort(STORIES);
+    uint64_t last = only != NULL ? first : many != NULL ? strtoull(many, NULL, 10)
+                                                        : effort(STORIES);
 
     (void)state;
     for (uint64_t seed = first; seed <= last; seed++) {

@@ -247,8 +247,8 @@ static void all_empty(void)
 static void has_data(unsigned i, const char *code, const char *reason)
 {
     s[i].data_empty = false;
-    strcpy(s[i].reason_code, code);
-    strcpy(s[i].reason, reason);
+    snprintf(s[i].reason_code, NAME_LEN, "%s", code);
+    snprintf(s[i].reason, REASON_LEN, "%s", reason);
 }
 
 #define LAST_STEPS(change, expected) (healthy(), all_empty(), (void)(change), expect_codes(expected))

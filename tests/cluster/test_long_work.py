@@ -6,9 +6,10 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from lab.features.backups import backed_up_cluster, backup, proof_copies
+from lab.features.backups import archive, backed_up_cluster, backup, proof_copies
 from lab.features.configuration import configure
 from lab.features.damaged_pages import CONTENTS, damage, file_of, fill, scrub, standbys, zero
+from lab.features.divergence import diverge
 from lab.features.long_work import SLOW, job_processes, newest, place_of, wait_passed, wait_scrub_at
 from lab.features.procedures import procedures, terminal
 from lab.host import init_cluster
@@ -73,6 +74,24 @@ def test_a_base_backup_restarts_a_scrub(make_cluster):
     assert "the scrub begins again: the data has been replaced" in node.log()
 
 
+def test_a_rewind_restarts_a_scrub(make_cluster):
+    cluster = init_cluster(make_cluster, size=2, witness=True)
+    configure(cluster, *BY_HAND)
+    fill_and_pad(cluster)
+    node = cluster.nodes[0]
+    interrupt_behind(node)
+    stored = place_of(node).read_bytes()
+    assert diverge(cluster)[0] is node
+    node.start()
+    cluster.settle()
+    assert "pg_rewind" in node.log() and "trying to bootstrap from" not in node.log()
+    place_of(node).write_bytes(stored)  # whether or not this version of pg_rewind removes it
+    damage(node)
+    said = scrub(cluster, succeeds=False)
+    assert f"Member {node} has damaged pages" in said and GONE_ON not in said, said
+    assert "the scrub begins again: the data has been replaced" in node.log()
+
+
 def test_a_report_of_damage_restarts_a_scrub(make_cluster):
     cluster = init_cluster(make_cluster, size=1)
     configure(cluster, *BY_HAND, "-s", "scrub_rate=1MB")
@@ -128,6 +147,41 @@ def test_a_scrub_gives_way_to_the_schedule_and_survives_a_failover(make_cluster)
         said = command.stdout.read()
         assert command.wait() == 0, said
     assert f"member {node} {GONE_ON}" in said and said.count(" is clean") == 3, said
+
+
+def test_a_scrub_gives_way_to_the_backup_that_closes_a_gap(make_cluster):
+    cluster = backed_up_cluster(make_cluster, size=1)
+    node = cluster.nodes[0]
+    configure(cluster, "-s", f"scrub_rate={SLOW}", "-s", "backup.incremental_every=7d", "-s", "backup.check_every=1s")
+    with terminal(node, "scrub") as command:
+        wait_for(place_of(node).exists, "a stored place")
+        node.sql("create table lost ()")
+        lost = archive(cluster)
+        node.sql("create table later ()")
+        archive(cluster)
+        for path in cluster.repository.rglob(f"{lost}-*"):
+            path.unlink()
+        wait_for(lambda: newest(node, "backup").get("state") == "succeeded", "the backup", 120)
+        assert newest(node, "backup")["arguments"]["gap_on"] == 1 and newest(node, "scrub")["state"] == "running"
+        configure(cluster, "-s", "scrub_rate=0")
+        said = command.stdout.read()
+        assert command.wait() == 0 and GONE_ON in said, said
+
+
+def test_damage_does_not_wait_for_a_scheduled_proof(make_cluster):
+    cluster = backed_up_cluster(make_cluster, size=1)
+    node = cluster.nodes[0]
+    fill(cluster)
+    cluster.cli("restart", node.name, "--force")  # empties shared_buffers
+    cluster.settle()
+    configure(cluster, "-s", f"scrub_rate={SLOW}", "-s", "backup.verify_every=7d")
+    wait_for(lambda: proof_copies(cluster), "the copy")
+    damage(node)
+    with pytest.raises(psycopg2.Error, match="invalid page"):
+        node.value(CONTENTS)
+    wait_for(lambda: newest(node, "scrub"), "the scrub")
+    assert newest(node, "backup_verify")["state"] == "canceled"
+    wait_for(lambda: not proof_copies(cluster), "the removal of the copy")
 
 
 def test_a_proof_goes_on_beside_backups(make_cluster):

@@ -25,7 +25,7 @@ static struct procedure_clock watch;
 static struct schedule_clock schedule;
 static struct procedure_step step;
 static json_t *config;
-static const struct dynconf dynconf;
+static struct dynconf dynconf;
 
 static void lead(unsigned member)
 {
@@ -47,6 +47,7 @@ static int setup(void **unused)
     view = (struct procedure_view){
         .now_ms = 1000, .members_nr = MEMBERS, .self = "n1", .config = config, .procedures = &state.procedures};
     view.state = &state;
+    dynconf = (struct dynconf){0};
     view.dynconf = &dynconf;
     watch = (struct procedure_clock){0};
     schedule = (struct schedule_clock){0};
@@ -702,6 +703,57 @@ static void test_long_work_gives_way_to_the_backup_for_a_gap(void **unused)
     }
 }
 
+static const struct state_procedure *begin_scheduled_proof(void)
+{
+    view.wall_us += DAY_S * UINT64_C(1000000);
+    return begin_long_work(PROCEDURE_BACKUP_VERIFY, "prove", "{\"scheduled\": true}");
+}
+
+static void test_damage_does_not_wait_for_a_scheduled_proof(void **unused)
+{
+    const struct state_procedure *p = begin_scheduled_proof();
+    struct state_procedure failed;
+
+    (void)unused;
+    dynconf.scrub_every_ms = 1000;
+    s[2].damage.scrubbed_us = 1;
+    strcpy(s[2].traits.of[TRAIT_CHECKSUMS], "on");
+    assert_false(schedule_acts(5000)); /* a regular scrub waits */
+    s[2].damage.state = DAMAGE_SUSPECTED;
+    assert_true(schedule_acts(0));
+    assert_int_equal(p->state, PROCEDURE_CANCELED);
+    assert_true(schedule_acts(5000));
+    assert_string_equal(newest()->kind, PROCEDURE_SCRUB);
+
+    failed = *newest(); /* the retries of a scrub must not end every proof */
+    failed.state = PROCEDURE_FAILED;
+    apply(&failed);
+    begin_scheduled_proof();
+    assert_false(schedule_acts(5000));
+}
+
+static void test_a_maintenance_window_does_not_wait_for_a_scheduled_proof(void **unused)
+{
+    const struct state_procedure *p = begin_scheduled_proof();
+
+    (void)unused;
+    view.stop = STOP_SAFE;
+    dynconf.window.length_s = HOUR_S;
+    assert_false(schedule_acts(0));
+    s[2].pending_restart = true;
+    assert_true(schedule_acts(0));
+    assert_int_equal(p->state, PROCEDURE_CANCELED);
+    assert_true(schedule_acts(0));
+    assert_string_equal(newest()->kind, PROCEDURE_ROLLING_RESTART);
+    end_newest();
+
+    begin_scheduled_proof(); /* a restart in every window must not end every proof */
+    assert_false(schedule_acts(0));
+    assert_true(schedule_acts(DAY_S * UINT64_C(6000)));
+    begin_long_work(PROCEDURE_BACKUP_VERIFY, "prove", "{}"); /* an operator's */
+    assert_false(schedule_acts(0));
+}
+
 static void test_nothing_is_suspended_beside_an_older_release(void **unused)
 {
     struct state_procedure record;
@@ -1045,6 +1097,8 @@ int main(int argc, char **argv)
         TEST(test_nothing_expires_during_an_upgrade),
         TEST(test_a_gap_starts_one_backup),
         TEST(test_long_work_gives_way_to_the_backup_for_a_gap),
+        TEST(test_damage_does_not_wait_for_a_scheduled_proof),
+        TEST(test_a_maintenance_window_does_not_wait_for_a_scheduled_proof),
         TEST(test_nothing_is_suspended_beside_an_older_release),
         TEST(test_suspended_work_ends_after_any_other_procedure),
         TEST(test_the_backup_that_a_long_proof_restores_does_not_expire),

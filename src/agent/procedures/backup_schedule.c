@@ -18,6 +18,7 @@ enum { RETRY_S = 600,
        PROOF_RETRY_S = 6 * 3600,
        LINGER_MS = 5000,   /* for the command to which a procedure has given way, or which reads its last error */
        REPORT_MS = 600000, /* for the primary's report on the repository */
+       WINDOW_REST_S = 6 * DAY_S,
        FIRST_SUNDAY_S = 3 * DAY_S };
 
 /* Whether a new interval has begun since `last_s`. The intervals are aligned so that one of them begins at start_time
@@ -176,14 +177,39 @@ static bool backup_due(const struct procedure_view *v, struct schedule_clock *cl
     return ret->arguments != NULL;
 }
 
+/* A weekly proof can cover every weekly window. But a canceled proof begins again from zero, so a daily window must not
+ * cancel it every day. */
+static bool window_is_urgent(const struct procedure_view *v)
+{
+    const struct state_procedure *last = procedure_newest(v->procedures, PROCEDURE_ROLLING_RESTART, false);
+    struct state_procedure restart = {0};
+    bool due = window_restart_due(v, &restart);
+
+    state_procedure_close(&restart);
+    return due && (last == NULL || !same_text(last->author, AUTHOR_WINDOW) ||
+                   v->wall_us / 1000000 >= procedure_changed_us(last, v->wall_us) / 1000000 + WINDOW_REST_S);
+}
+
+/* The kind of procedure that cannot wait for days until a proof has ended; NULL none. */
+static const char *due_before_proof(const struct procedure_view *v)
+{
+    if (scrub_is_urgent(v))
+        return PROCEDURE_SCRUB;
+    return window_is_urgent(v) ? PROCEDURE_ROLLING_RESTART : NULL;
+}
+
 bool procedure_suspension_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret)
 {
+    const struct state_procedure *p = state_running_procedure(v->procedures);
     struct state_procedure urgent = {0};
+    const char *instead;
     bool due;
 
-    if (!procedure_may_suspend(v->state, state_running_procedure(v->procedures)) || procedure_primary(v) == NULL ||
-        procedure_reserve_released(v))
+    if (!procedure_may_suspend(v->state, p) || procedure_primary(v) == NULL || procedure_reserve_released(v))
         return false;
+    instead = procedure_at(p) == PROOF_PROVE ? due_before_proof(v) : NULL;
+    if (instead != NULL && procedure_yield(v->state, instead, ret))
+        return true;
     due = session_switchover_due(v, &urgent) || backup_due(v, clock, false, &urgent);
     state_procedure_close(&urgent);
     return due && procedure_yield(v->state, PROCEDURE_BACKUP, ret);

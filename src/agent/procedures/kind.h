@@ -167,6 +167,7 @@ void scrub_next(struct procedure_call *c);
 const char *scrub_refusal(const struct state *s, json_t *arguments);
 void scrub_give_up(struct procedure_call *c, const char *member);
 bool scrub_due(const struct procedure_view *v, struct state_procedure *ret); /* as procedure_due() */
+bool scrub_is_urgent(const struct procedure_view *v);                        /* one is due for a damaged member */
 void reboot_next(struct procedure_call *c);
 const char *reboot_refusal(const struct state *s, json_t *arguments);
 bool window_restart_due(const struct procedure_view *v, struct state_procedure *ret); /* as procedure_due() */

@@ -278,6 +278,19 @@ bool scrub_due(const struct procedure_view *v, struct state_procedure *ret)
     return ret->arguments != NULL;
 }
 
+/* A retry is not urgent, or a member that cannot be scrubbed or healed would end every proof. */
+bool scrub_is_urgent(const struct procedure_view *v)
+{
+    const struct state_procedure *last = procedure_newest(v->procedures, PROCEDURE_SCRUB, false);
+    struct state_procedure due = {0};
+    const struct procedure_member *m = scrub_due(v, &due) ? procedure_find(v, due.member) : NULL;
+
+    state_procedure_close(&due);
+    if (m == NULL || m->status->damage.state == DAMAGE_NONE)
+        return false;
+    return last == NULL || last->state != PROCEDURE_FAILED || !(confirmed(m) || same_text(last->member, m->name));
+}
+
 /* ---- the steps ---- */
 
 static void finish(struct procedure_call *c)

@@ -128,8 +128,8 @@ struct schedule_clock {
     uint64_t since_ms;
     uint64_t version, changed_ms;
 };
-/* While one runs: whether it is to be suspended, because a backup or a switchover is due. *ret as for
- * procedure_yield(). */
+/* While one runs: whether it is to be suspended for a backup or a switchover, or canceled for a scrub or a restart.
+ * *ret as for procedure_yield(). */
 bool procedure_suspension_due(const struct procedure_view *v, struct schedule_clock *clock,
                               struct state_procedure *ret);
 /* While none runs: whether a backup, a proof, a scrub, a restart or a switchover is due, a parked upgrade has work, or

@@ -58,10 +58,15 @@ def test_a_large_host_and_a_small_one(make_cluster):
     assert result["code"] == 0 and "max_wal_size" not in result["stderr"]
 
 
-def test_a_build_without_lz4(make_cluster):
+def build_without_lz4():
     programs = programs_of(major())
     if not has_lz4(bin_dir()) or has_lz4(programs):
         pytest.skip("needs one version of PostgreSQL with lz4 and without, such as Debian's 15 and conda-forge's")
+    return programs
+
+
+def test_a_build_without_lz4(make_cluster):
+    programs = build_without_lz4()
     result = Host(make_cluster(size=0), "m1").setup(*NEW, "--bin-dir", programs)
     assert "wal_compression" not in result["sizing"] and "wal_compression stays off" in result["stderr"]
 
@@ -73,6 +78,13 @@ def test_a_build_without_lz4(make_cluster):
     configure(cluster, "-p", "wal_compression=off")
     second.complete(*join)
     cluster.wait_caught_up()
+
+
+def test_a_restore_is_warned_of_a_build_without_lz4(make_cluster):
+    programs = build_without_lz4()
+    original = backed_up_cluster(make_cluster, size=1)
+    said = Host(make_cluster(size=0), "m1").setup(*INIT, original.repository, "--bin-dir", programs)["stderr"]
+    assert "built without lz4" in said.partition("Restoring the backup")[0], said
 
 
 def test_a_backup_keeps_its_settings_on_a_small_disk(make_cluster):

@@ -381,6 +381,7 @@ static int restore(struct recovery *r)
     json_auto_t *promoted = NULL;
     int rv;
 
+    sizing_check_compression(s);
     r->plan = run_step(r, plan);
     if (r->plan == NULL)
         return SETUP_FAILED;

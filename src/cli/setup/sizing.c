@@ -28,6 +28,7 @@ enum {
     WAL_SHARE_TOO_LARGE = 4,   /* a standby can hold twice max_wal_size */
     WAL_DEFAULT_MB = GIGABYTE, /* PostgreSQL's */
     WAL_MAX_MB = 8 * GIGABYTE, /* a crash recovery may have to replay all of it */
+    LZ4_SINCE = 15,
     SLOT_BOUND_SINCE = 13,
     SLOT_SHARE = 4,
     SLOT_MIN_MB = 256, /* twice wal_keep_size */
@@ -183,4 +184,13 @@ void sizing_check_wal(struct setup *s, const json_t *max_wal_size, uint64_t comi
                " MB beside the data. To fit it: sudo pgquorum edit-config -p max_wal_size=%s%s%s",
                mb, room_mb, json_string_value(wal), bounds_slots ? " -p max_slot_wal_keep_size=" : "",
                bounds_slots ? json_string_value(slot) : "");
+}
+
+/* This is no error, because a backup's settings are known only once it has been restored. */
+void sizing_check_compression(struct setup *s)
+{
+    if (s->major >= LZ4_SINCE && !has_lz4(s)) {
+        setup_warn(s, "this PostgreSQL was built without lz4. If the original cluster has wal_compression=lz4, as "
+                      "`init` sets it, the restore will fail at its end; choose another build with --bin-dir");
+    }
 }

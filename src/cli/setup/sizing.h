@@ -24,5 +24,7 @@ void sizing_show(const struct setup *s, json_t *chosen);
 /* Warns if an existing cluster's max_wal_size (NULL: not set) is too large for this host's disk, once that has got
  * `coming_bytes` of data. */
 void sizing_check_wal(struct setup *s, const json_t *max_wal_size, uint64_t coming_bytes);
+/* Warns if this build of PostgreSQL could not replay the WAL of a cluster that `init` has sized. */
+void sizing_check_compression(struct setup *s);
 
 #endif

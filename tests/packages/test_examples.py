@@ -12,7 +12,7 @@ import yaml
 
 from lab.backends.systemd import Site, boot, output, wait_streaming
 from lab.features.appliance import ADD_DBA, HOME, as_dba
-from lab.features.examples import PAGES, examples
+from lab.features.examples import PAGES, examples, not_printed
 from lab.processes import wait_for
 
 FIRST = ["tutorial.md", "install.md"]  # they install the packages
@@ -83,6 +83,7 @@ class Reader:
                 print(report, flush=True)
                 assert result.returncode in ((0, 1) if example.may_fail else (0,)), report
                 assert (example.prints or "") in result.stdout, report
+                assert not_printed(example.shown, result.stdout) == [], report
                 if token := re.search(r"\bpgq1_\S+", result.stdout):
                     self.placeholders["TOKEN"] = token[0]
                 if targets := re.findall(r"public\.orders .*\| (\w+/\w+) ", result.stdout):

@@ -8,6 +8,7 @@ from pathlib import Path
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 PAGES = sorted(str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md") if page.parent.name != "internals")
 BLOCK = re.compile(r"^(?: *<!-- ([^\n]*) -->\n)? *```(sh|console)\n(.*?)^ *```", re.M | re.S)
+OUTPUT = re.compile(r"\n\n```output\n(.*?)^```", re.M | re.S)
 MARKER = re.compile(r'run on ([\w ]+)(?:; given ([^;]+))?(?:; declines "([^"]+)")?(?:; prints "([^"]+)")?'
                     r"(?:; may fail: (.+))?|not run: (.+)")
 
@@ -23,6 +24,7 @@ class Example:
     prints: str | None
     may_fail: str | None
     not_run: str | None
+    shown: list  # the lines of an `output` block that follows
 
 
 def typed(transcript):
@@ -47,7 +49,22 @@ def parse(text):
         if not commands:
             raise ValueError(f"line {line}: no command; use ```text for output")
         *_, heading = "", *re.findall(r"^#+ (.*)", text[:block.start()], re.M)
-        yield Example(line, heading, commands, (marker[1] or "").split(), *marker.groups()[1:])
+        output = OUTPUT.match(text, block.end())
+        shown = output[1].splitlines() if output else []
+        yield Example(line, heading, commands, (marker[1] or "").split(), *marker.groups()[1:], shown)
+
+
+def outline(line):
+    """Without what differs between runs: colours, numbers, positions in the WAL, the token and the widths of columns."""
+    line = re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", line)
+    line = re.sub(r"pgq1_\S+|\b[0-9A-F]+/[0-9A-F]+\b|\d+(\.\d+)?", "0", line)
+    return re.sub(r"-+", "-", " ".join(line.split()))
+
+
+def not_printed(shown, output):
+    """The lines that a page shows, but the command has not printed. `...` stands for lines that the page leaves out."""
+    printed = {outline(line) for line in output.splitlines()}
+    return [line for line in shown if line.strip() not in ("", "...") and outline(line) not in printed]
 
 
 def examples(page):

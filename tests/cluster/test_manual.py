@@ -78,6 +78,18 @@ def test_markers_of_examples():
         list(examples.parse("<!-- not run -->\n```sh\na\n```\n"))
 
 
+def test_shown_output_is_compared():
+    (example,) = examples.parse("```sh\na\n```\n\n```output\n| node2 | 0/A0 |\n...\ntook 3.1 s\nis well\n```\n")
+    assert examples.not_printed(example.shown, "| node3   | 1/5F00 |\r\ntook 12 s\r\nis ill\r\n") == ["is well"]
+
+
+def test_the_readme_shows_the_session_of_the_tutorial():
+    """The tutorial is run, and its output compared."""
+    session = re.search(r"```console\n(.*?)```", (ROOT / "README.md").read_text(), re.S)[1].splitlines()
+    lines = [line.removeprefix("$ ") for line in session if not line.startswith("#")]
+    assert lines and set(lines) - set((ROOT / "docs/tutorial.md").read_text().splitlines()) == set()
+
+
 def test_pages_cited_by_the_sources_exist():
     files = [path for top in ("src", "include", "conf", "scripts", "packaging") for path in (ROOT / top).rglob("*")]
     text = "".join(path.read_text(errors="replace") for path in files if path.is_file())

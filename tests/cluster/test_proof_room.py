@@ -151,10 +151,9 @@ def test_without_room_for_one_database_the_checksums_are_verified(node):
         seen_everywhere(node, "backup_proof_failed", "wrong")
 
 
-def test_a_restore_gives_its_room_to_a_growing_database(node):
-    """The first restore goes on until it is interrupted, like one of a large backup."""
-    cluster = node.cluster
-    script = new_directory(cluster, "bin") / "pgbackrest"
+def prolong_first_restore(node):
+    """It goes on until it is interrupted, like one of a large backup. Returns a file that exists once all is copied."""
+    script = new_directory(node.cluster, "bin") / "pgbackrest"
     slow, real = script.with_name("slow"), shutil.which("pgbackrest", path=environment()["PATH"])
     script.write_text(f'#!/bin/sh\ncase " $* " in *" restore "*)\n'
                       f'  [ -e {slow} ] || {{ {real} "$@" && touch {slow} && exec sleep 600; }};;\nesac\n'
@@ -163,7 +162,26 @@ def test_a_restore_gives_its_room_to_a_growing_database(node):
     node.kill_agent()
     node.environ = {"PATH": f"{script.parent}:/usr/bin:/bin"}
     node.start()
-    cluster.settle()
+    node.cluster.settle()
+    return slow
+
+
+def test_restore_table_gets_the_room_of_a_scheduled_proof(node):
+    cluster = node.cluster
+    slow = prolong_first_restore(node)
+    leave_room(node, FOR_ONE_MB)
+    backup(cluster, "setup", "--verify-every=7d")
+    wait_for(slow.exists, "the proof's copy")
+    (copy,) = proof_copies(cluster)
+    for number in range(50000):  # a large copy takes a while to remove
+        (copy / "data" / f"{number}").touch()
+    said = restore(cluster, "table", "orders", "--dbname=shop", "--to=latest", "--force").stdout
+    assert "now has the 100 rows" in said and not proof_copies(cluster), said
+
+
+def test_a_restore_gives_its_room_to_a_growing_database(node):
+    cluster = node.cluster
+    slow = prolong_first_restore(node)
     with ThreadPoolExecutor() as pool:
         command = pool.submit(backup_json, cluster, "verify")
         wait_for(slow.exists, "the whole copy")

@@ -33,6 +33,7 @@
 
 enum { NICE = 10,
        LOCK_TRIES = 30,
+       REMOVAL_TRIES = 6000,
        LOCK_RETRY_MS = 100 };
 
 struct proof {
@@ -102,7 +103,7 @@ static bool proof_remove(struct proof *p)
     return copy_stop(&p->copy) && copy_delete(&p->copy, p->root, PROOF_RELEASED);
 }
 
-void proof_sweep(struct backup_job *job)
+void proof_sweep(struct backup_job *job, bool must_end)
 {
     struct proof p;
     int lock;
@@ -110,7 +111,7 @@ void proof_sweep(struct backup_job *job)
     proof_init(job, &p);
     if (job->data_dir[0] == '\0' || access(p.root, F_OK) != 0)
         return;
-    lock = proof_lock(job, LOCK_TRIES);
+    lock = proof_lock(job, must_end ? REMOVAL_TRIES : LOCK_TRIES);
     if (lock < 0)
         return;
     (void)proof_remove(&p);

@@ -129,7 +129,7 @@ json_t *job_check(struct backup_job *job)
     struct statvfs fs;
     PGconn *conn;
 
-    proof_sweep(job);
+    proof_sweep(job, false);
     info = watched_info(job);
     backups = json_object_get(info, "backups");
     if (info == NULL || !job_sees_repository(job))

@@ -105,6 +105,7 @@ json_t *job_restore_plan(struct backup_job *job)
     struct copy c;
     json_t *plan;
 
+    proof_sweep(job, true); /* a proof that has given way to this restore may still have the room */
     open_copy(job, &c);
     c.only_copy = strcmp(given.place, PLACE_OVERWRITE) == 0 && has_file(c.data_dir, "global/pg_control");
     mark_untouched(job->data_dir, !c.beside && a.counts);

@@ -59,7 +59,8 @@ bool job_certify(struct backup_job *job, const json_t *authority, const char *ho
 /* Initializes a copy (copy.h) in the member's own data directory, which reports its progress. */
 struct copy;
 void copy_for_job(struct backup_job *job, struct copy *ret);
-/* Removes what an interrupted proof has left. */
-void proof_sweep(struct backup_job *job);
+/* Removes what an interrupted proof has left. `must_end`: no proof may go on, so this waits for its job, and for
+ * another job that is removing the copy. */
+void proof_sweep(struct backup_job *job, bool must_end);
 
 #endif

@@ -190,6 +190,20 @@ def test_a_restore_gives_its_room_to_a_growing_database(node):
     assert not proof_copies(cluster)
 
 
+def test_replay_of_a_copied_database_does_not_fill_the_disk(node):
+    """One record copies all of its files, with zeros for their holes."""
+    cluster = node.cluster
+    run_in(node, "shop", "INSERT INTO history SELECT n, repeat('x', 600) FROM generate_series(10001, 22000) n")
+    backup(cluster, "now")
+    by_files = "STRATEGY file_copy" if int(node.value("SHOW server_version_num")) >= 150000 else ""
+    node.sql(f"CREATE DATABASE clone TEMPLATE shop {by_files}")
+    node.sql("DROP DATABASE clone")
+    leave_room(node, FOR_ONE_MB)
+    assert "too little room" in refused(cluster, "table", "orders", "--dbname=postgres", "--to=latest", "--force")
+    assert "No space left" not in Path(node.raft, "backup/copy/postgresql.log").read_text()
+    wait_for(lambda: not beside(node), "the removal of the copy")
+
+
 def stopped_processes():
     states = run(["ps", "-eo", "state="]).stdout
     return states.split().count("T")

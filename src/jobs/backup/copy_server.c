@@ -235,8 +235,11 @@ static bool watch(struct copy *c, const json_t *plan, struct replay *r)
         clearerr(r->log);
         while (fgets(line, sizeof(line), r->log) != NULL)
             read_line(c, r, line);
-        if (c->beside && !copy_has_room(c, 0))
+        if (c->beside && !copy_has_room(c, 0)) {
+            if (!r->failed) /* an orderly shutdown would first finish a record, which can copy a whole database */
+                kill(r->pid, SIGQUIT);
             return false;
+        }
         poll(NULL, 0, POLL_MS);
     }
     lsn_text(r->stopped_lsn, lsn);

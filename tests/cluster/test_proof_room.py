@@ -137,7 +137,7 @@ def test_without_room_for_one_database_the_checksums_are_verified(node):
     assert "No backup has been proven" in backup(cluster, "list").stdout
 
     with step("the room that it names is enough"):
-        leave_room(node, int(re.search(r"at least (\d+) MB free", said)[1]) - RESERVE_MB + 3)  # for the newer WAL
+        leave_room(node, int(re.search(r"at least (\d+) MB free", said)[1]) - RESERVE_MB)
         backup(cluster, "verify")
         gone_everywhere(node, "backup_unproven")
 
@@ -186,7 +186,7 @@ def test_a_restore_gives_its_room_to_a_growing_database(node):
         command = pool.submit(backup_json, cluster, "verify")
         wait_for(slow.exists, "the whole copy")
         leave_room(node, -5)
-        assert command.result()["result"]["turns"] == 2
+        assert command.result()["result"]["turns"] > 1  # template0 may take one of its own
     assert not proof_copies(cluster)
 
 

@@ -32,6 +32,7 @@
 #include <unistd.h>
 
 enum { NICE = 10,
+       REPLAY_SHARE = 10, /* advice about room allows for this part more, since replay and amcheck add to a copy */
        LOCK_TRIES = 30,
        REMOVAL_TRIES = 6000,
        LOCK_RETRY_MS = 100 };
@@ -42,7 +43,7 @@ struct proof {
     uint64_t rate;
     json_t *plan;
     struct copy_parts parts;
-    uint64_t needed; /* after a lack of room: the free space that it takes at least */
+    uint64_t needed; /* after a lack of room: the free space to ask for */
 };
 
 static void report(void *ctx, const char *line)
@@ -201,7 +202,7 @@ static bool check_all_parts(struct backup_job *job, struct proof *p, json_t *res
         } else if (p->copy.lacks_room && json_object_size(chosen) > 1) {
             limit = p->parts.common_bytes + (bytes - p->parts.common_bytes) / 2;
         } else {
-            p->needed = MAX(bytes + reserve, space);
+            p->needed = MAX(bytes + reserve, space) + bytes / REPLAY_SHARE;
             return false;
         }
     }

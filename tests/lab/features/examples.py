@@ -28,10 +28,10 @@ class Example:
 
 
 def typed(transcript):
-    """The lines after a prompt, with those that continue a quotation."""
+    """The lines after a prompt, with those that continue a quotation or follow a backslash."""
     commands = []
     for line in transcript.splitlines():
-        if commands and commands[-1].count('"') % 2:
+        if commands and (commands[-1].count('"') % 2 or commands[-1].endswith("\\")):
             commands[-1] += f"\n{line}"
         elif line.startswith("$ "):
             commands.append(line[2:])

@@ -151,6 +151,15 @@ static enum damage_state replace(void)
     return advance();
 }
 
+static void test_a_report_that_0_5_0_has_stored_counts(void **state)
+{
+    (void)state;
+    begin();
+    record = (struct damage_record){.state = DAMAGE_SUSPECTED, .what = "a read error", .failure = "", .reported = true};
+    assert_int_equal(end_scrub(0, 0), DAMAGE_SUSPECTED);
+    assert_int_equal(scrub(0), DAMAGE_NONE);
+}
+
 static void test_the_schedule_counts_from_the_first_look(void **state)
 {
     (void)state;
@@ -412,6 +421,7 @@ int main(void)
         cmocka_unit_test(test_a_real_page_is_intact_only_in_its_place),
         cmocka_unit_test(test_a_flipped_bit_is_found),
         cmocka_unit_test(test_only_a_whole_page_of_zeroes_is_new),
+        cmocka_unit_test(test_a_report_that_0_5_0_has_stored_counts),
         cmocka_unit_test(test_the_schedule_counts_from_the_first_look),
         cmocka_unit_test(test_each_report_counts_once),
         cmocka_unit_test(test_damage_outlasts_its_report_and_a_restart),

@@ -72,6 +72,9 @@ struct damage_record damage_advance(struct damage_record known, const struct dam
 
     if (d.scrubbed_us == 0) /* the schedule counts from here */
         d.scrubbed_us = news->wall_us;
+    if (d.reported)
+        take_report(&d, d.what, news->wall_us);
+    d.reported = false;
     if (news->failure[0] != '\0' && strcmp(news->failure, d.failure) != 0) {
         d.failure = news->failure;
         take_report(&d, news->failure, news->wall_us);

@@ -25,7 +25,8 @@ enum { DAMAGE_RETURN_DAYS = 30 };
     X(FLAG, disputes) /* another member lacks that too, so the holder may be the one that is wrong */ \
     X(U64, compared_us) /* the end of the newest scrub's comparison that it has taken */ \
     X(TEXT, failure) X(U64, backup) X(U64, clone) /* the newest reports that it has taken, ... */ \
-    X(U64, reported_us) /* ... and when the last came; each report changes this */
+    X(U64, reported_us) /* ... and when the last came; each report changes this */ \
+    X(FLAG, reported) /* in place of that time before 0.6.0: one has come during a scrub */
 JSON_STRUCT(damage_record, DAMAGE_RECORD)
 /* clang-format on */
 

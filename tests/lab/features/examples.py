@@ -55,7 +55,7 @@ def parse(text):
 
 
 def outline(line):
-    """Without what differs between runs: colours, numbers, positions in the WAL, the token and the widths of columns."""
+    """Without what differs between runs: colours, numbers, WAL positions, the token and the widths of columns."""
     line = re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", line)
     line = re.sub(r"pgq1_\S+|\b[0-9A-F]+/[0-9A-F]+\b|\d+(\.\d+)?", "0", line)
     return re.sub(r"-+", "-", " ".join(line.split()))

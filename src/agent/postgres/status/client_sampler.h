@@ -17,10 +17,10 @@ struct client_sampler {
     unsigned own_commits; /* of this connection since then */
     /* This outlasts the server, so that a former primary knows which applications wrote to it. */
     struct application_watch applications;
-    uint64_t xid;          /* of its last sample */
-    bool is_busy;          /* the last sample has shown sessions or writes */
-    bool lacks_collector;  /* known to be off */
-    bool was_readable;     /* the log, at that time */
+    uint64_t xid;         /* of its last sample */
+    bool is_busy;         /* the last sample has shown sessions or writes */
+    bool lacks_collector; /* known to be off */
+    bool was_readable;    /* the log, at that time */
     struct log_lines lines;
     uint64_t second, second_bytes; /* how much of the log was parsed in which second */
 };

@@ -13,11 +13,31 @@ jobs:
       fail-fast: false
       matrix:
         layer:
-          - cluster-procedures
-          - cluster-failover
-          - cluster-replication
-          - cluster-members
-          - cluster-operation
+          - cluster-archive
+          - cluster-backup
+          - cluster-clients
+          - cluster-config
+          - cluster-container
+          - cluster-database
+          - cluster-fencing
+          - cluster-findings
+          - cluster-harness
+          - cluster-http
+          - cluster-membership
+          - cluster-node
+          - cluster-policy
+          - cluster-pooler
+          - cluster-postgres
+          - cluster-raft
+          - cluster-releases
+          - cluster-restore
+          - cluster-scrub
+          - cluster-secrets
+          - cluster-setup
+          - cluster-sites
+          - cluster-slots
+          - cluster-sync
+          - cluster-upgrade
           - postgresql-12
           - postgresql-18
           - postgresql-19

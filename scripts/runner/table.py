@@ -48,30 +48,19 @@ NODES = ("models released 0.4.0 0.3.0 0.2.0 oldest minio node-postgres drivers h
          f"--browser --drivers --extensions {VERSIONS}")
 HOSTS = "program --packages minio"
 
-# The files of tests/cluster by feature. Each is in the first group that names it, and the last group has the rest.
-LONG = pytest_files("cluster", "endurance large_data")
-CHURN = pytest_files("cluster", "no_false_difference")
-OVERLOAD = pytest_files("cluster", "overload")
-FEATURES: dict[str, tuple[str, ...]] = {}
-for feature, patterns in {
-    "procedures": "*backup* restore* proof copy pgbackrest *upgrade* release* rotat* procedures reboot",
-    "failover": "fail* switchover fencing freeze hang yield unfenced quorum synchronous pause promotion_obstacles "
-    "batch_jobs promoted_outside orderly_stop *_ttl watchdog storage*",
-    "replication": "*slot* consumers_* archive* *timeline* history_files damage* rejoin replicas auto_reinit salvage "
-    "recovery_past_fork standby_cluster legal_settings clone_retries data_directory used_data scrub warm "
-    "long_work foreign_standby missing_pages no_false_difference",
-    "members": "init* join* *bootstrap member* replace recover *cluster* reset container* migration refusals",
-    "operation": "*",
-}.items():
-    FEATURES[feature] = pytest_files("cluster", patterns, without=sum(FEATURES.values(), LONG + OVERLOAD))
+# Each folder of tests/cluster is a layer of --full, except that the tests of endurance/ wait for a release.
+FEATURES = sorted({path.split("/")[2] for path in pytest_files("cluster/*")} - {"endurance"})
+LONG = pytest_files("cluster/endurance", "endurance large_data")
+OVERLOAD = pytest_files("cluster/endurance", "overload")
+CHURN = pytest_files("cluster/scrub", "no_false_difference")
 
-STANDALONE = tuple(path for path in pytest_files("cluster") if "pytest.mark.gate" in (ROOT / path).read_text())
+STANDALONE = tuple(path for path in pytest_files("cluster/*") if "pytest.mark.gate" in (ROOT / path).read_text())
 HARNESS = pytest_files("check") + pytest_files("tools")
-CORE = pytest_files("cluster", "bootstrap failover interfaces refusals storage switchover")
+CORE = pytest_files("cluster/*", "bootstrap failover interfaces refusals storage switchover")
 ON_EVERY_VERSION = pytest_files("scenarios", "crashes lost_hosts replication")
-BY_VERSION = pytest_files("cluster", "slot_copies slot_positions")  # with branches for PostgreSQL 17 and newer
-HISTORY = pytest_files("cluster", "history_files")
-BLOCKS = pytest_files("cluster", "backup_blocks")
+BY_VERSION = pytest_files("cluster/slots", "slot_copies slot_positions")  # with branches for PostgreSQL 17 and newer
+HISTORY = pytest_files("cluster/archive", "history_files")
+BLOCKS = pytest_files("cluster/backup", "backup_blocks")
 MAJOR_UPGRADE = pytest_files("scenarios", "upgrade_major")
 PACKAGE_FILES = pytest_files("packages", "files host quick_start")
 PACKAGE_DATA = pytest_files("packages", "backups major_upgrade")
@@ -104,8 +93,8 @@ LAYERS = [
     Layer("simulation", GATE, BACK, "models", C_TESTS, counted("build/tests/sim/sim --seeds 1-100")),
 
     *(Layer(f"cluster-{feature}", FULL, FRONT, NODES, CLUSTER,
-            pytest(tests, f"{WORKERS} -m 'not gate'", "PGQUORUM_HEALTHY_SECONDS=60"))
-      for feature, tests in FEATURES.items()),
+            pytest(pytest_files(f"cluster/{feature}"), f"{WORKERS} -m 'not gate'", "PGQUORUM_HEALTHY_SECONDS=60"))
+      for feature in FEATURES),
     Layer("postgresql-12", FULL, FRONT, "models pg12", SCENARIOS, pytest(ON_EVERY_VERSION, WORKERS, ON[12])),
     Layer("postgresql-18", FULL, FRONT, "models pg18 pg19 pgbackrest13", f"{SCENARIOS} {CLUSTER}",
           pytest(ON_EVERY_VERSION + BY_VERSION + MAJOR_UPGRADE + BLOCKS, WORKERS, ON[18])),
@@ -122,7 +111,7 @@ LAYERS = [
                   "--topology three --step 'lost primary'")),
     Layer("unit-long", FULL, FRONT, "gcc", UNIT, ctest("build", "-LE '^model(-large)?$'")),
     Layer("mutants-postgresql", FULL, FRONT, "models pgbackrest13",
-          f"{CLUSTER} tests/cluster/test_copy.py tests/cluster/test_promoted_outside.py tests/mutants/",
+          f"{CLUSTER} tests/cluster/* tests/mutants/",
           counted("tests/mutants/run --build build --with-postgresql")),
     Layer("mutants", FULL, BACK, "models", f"{C_TESTS} tests/mutants/",
           counted("tests/mutants/run --build build --without-postgresql")),
@@ -154,7 +143,7 @@ LAYERS = [
     Layer("mutants-procedures", RELEASE, FRONT, f"models {UPGRADE}", f"{SCENARIOS} tests/scenarios/* tests/mutants/",
           counted("tests/mutants/run --build build --list tests/mutants/procedures")),
     Layer("healthy", RELEASE, FRONT, "models --browser", CLUSTER,
-          pytest(pytest_files("cluster", "findings"), "-k healthy")),
+          pytest(pytest_files("cluster/findings", "findings"), "-k healthy")),
     Layer("lint-deepest", RELEASE, BACK, "models", "*.c *.h *.def .clang-tidy .lint-exempt scripts/lint",
           counted("scripts/lint")),
     Layer("workflows", RELEASE, BACK, "actionlint", ".github/",

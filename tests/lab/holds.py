@@ -19,7 +19,7 @@ def beside(program):
 
 def wanted(item):
     """Whether the clusters of this test get the test build."""
-    listed = item.path.parent.name == "cluster" and item.path.stem.removeprefix("test_") in WITHOUT_LAG
+    listed = item.path.parents[1].name == "cluster" and item.path.stem.removeprefix("test_") in WITHOUT_LAG
     return not listed or item.get_closest_marker("test_build") is not None
 
 

@@ -176,7 +176,7 @@ static void restore(const struct call *c)
 static const struct step {
     const char *name; /* its code */
     bool (*applies)(const struct call *c);
-    void (*take)(const struct call *c); /* NULL: a runbook, which tests/cluster/test_ways_out.py follows */
+    void (*take)(const struct call *c); /* NULL: a runbook, which tests/cluster/findings/test_ways_out.py follows */
 } steps[] = {
     {"start", is_startable, start},
     {"mount_data", is_unmounted, mount},

@@ -1,5 +1,5 @@
 /* Which segments the agent gives an archive status, before a promotion and after a refusal (S138).
- * tests/cluster/test_archive_unmarked.py uses real servers. */
+ * tests/cluster/archive/test_archive_unmarked.py uses real servers. */
 
 #include "os/fs.h"
 #include "pgdata/wal/archive_status.h"

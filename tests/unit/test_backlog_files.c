@@ -1,4 +1,4 @@
-/* Where unarchived WAL is kept, and which files count. tests/cluster/test_archive_backlog.py uses real servers. */
+/* Where unarchived WAL is kept, and which files count. test_archive_backlog.py uses real servers. */
 
 #include "pgdata/wal/backlog_files.h"
 

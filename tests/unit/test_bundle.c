@@ -1,5 +1,5 @@
 /* An upgrade's three checks, and the choice between a host's two directories, on small imitations of data directories.
- * tests/cluster/test_upgrade_jobs.py uses real servers. */
+ * tests/cluster/upgrade/test_upgrade_jobs.py uses real servers. */
 
 #include "jobs/upgrade/bundle.h"
 #include "jobs/upgrade/tree.h"

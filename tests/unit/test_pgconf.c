@@ -746,7 +746,7 @@ static void node_program(const struct node *node, const char *name)
     assert_int_equal(chmod(path, 0700), 0);
 }
 
-/* The programs are scripts and there is no server, so the checks against it pass here. tests/cluster/test_rejoin.py
+/* The programs are scripts and there is no server, so the checks against it pass here. test_rejoin.py
  * runs the real ones. */
 void __wrap_seq_rewind_check(struct pg *pg, struct rewind_check *ret, op_next after)
 {

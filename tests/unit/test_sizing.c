@@ -1,4 +1,4 @@
-/* What `init` chooses for hosts that this machine is not. tests/cluster/test_sizing.py runs it on real ones. */
+/* What `init` chooses for hosts that this machine is not. tests/cluster/setup/test_sizing.py runs it on real ones. */
 
 #include "cli/setup/hardware.h"
 #include "cli/setup/sizing.h"

@@ -1,4 +1,4 @@
-/* Records that no server would write. tests/cluster/test_rows_back.py reads real WAL. */
+/* Records that no server would write. tests/cluster/restore/test_rows_back.py reads real WAL. */
 
 #include "pgdata/wal/wal_changes.h"
 #include "pgdata/wal/wal_format.h"

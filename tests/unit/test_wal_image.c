@@ -1,4 +1,4 @@
-/* Images that no server would write. tests/cluster/test_rows_back.py reads real ones. */
+/* Images that no server would write. tests/cluster/restore/test_rows_back.py reads real ones. */
 
 #include "pgdata/wal/wal_image.h"
 

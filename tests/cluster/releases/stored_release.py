@@ -3,7 +3,7 @@ later log entries), a `raft backup` file, and the release's own answers to GET /
 since 0.3.0 to GET /procedures. Since 0.4.0, COMMIT-incidents.tar.xz has the same for a cluster in two sites, after a
 scrub that found damage and a takeover. Never rewrite an archive. To add those of a new release:
 
-    PYTHONPATH=tests PGQUORUM_BINARY=PROGRAM /usr/bin/python3 tests/cluster/stored_release.py COMMIT
+    PYTHONPATH=tests PGQUORUM_BINARY=PROGRAM /usr/bin/python3 tests/cluster/releases/stored_release.py COMMIT
 """
 
 import json

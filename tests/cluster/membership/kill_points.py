@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Kill -9 at every step of join, replace, remove and recover, of every node that takes part (kill_point.c).
 
-    PYTHONPATH=tests tests/cluster/kill_points.py [--only join] [--whom new] [--by 3] [--databases]
+    PYTHONPATH=tests tests/cluster/membership/kill_points.py [--only join] [--whom new] [--by 3] [--databases]
 
 Whoever dies is started again, as systemd would. The operation must go on by itself or be as if it had never begun; there
 are never fewer voters than before, and everyone that is shown as a voter knows that it is one. All the time clients

@@ -98,7 +98,7 @@ def test_pages_cited_by_the_sources_exist():
 
 
 def test_links_that_releases_print_lead_somewhere():
-    lines = (ROOT / "tests/cluster/stored/links.txt").read_text().splitlines()
+    lines = (ROOT / "tests/cluster/releases/stored/links.txt").read_text().splitlines()
     printed = [line.partition("#") for line in lines if not line.startswith("#")]
     assert printed and missing((ROOT / page, anchor) for page, _, anchor in printed) == []
 

@@ -1,5 +1,5 @@
 """The life of a data directory that plain PostgreSQL has made: adopted, copied, switched over, diverged and rewound, diverged
-and copied anew. More data: PGQUORUM_DATA_MB=1024 pytest -s tests/cluster/test_large_data.py"""
+and copied anew. More data: PGQUORUM_DATA_MB=1024 pytest -s tests/cluster/endurance/test_large_data.py"""
 
 import os
 import time

@@ -1,5 +1,6 @@
 """Many switchovers and failovers in a row under write load: nothing is lost beyond what the mode permits, every node comes
-back each time, and nothing piles up. More rounds: PGQUORUM_ENDURANCE=100 pytest -s tests/cluster/test_endurance.py"""
+back each time, and nothing piles up.
+More rounds: PGQUORUM_ENDURANCE=100 pytest -s tests/cluster/endurance/test_endurance.py"""
 
 import os
 import time

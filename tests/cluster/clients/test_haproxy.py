@@ -320,7 +320,7 @@ def test_the_file_of_compose(cluster, program):
     addresses = {}
     primary = cluster.settle()
     (name,) = (name for name, node in nodes.items() if node is primary)
-    text = (Path(__file__).parents[2] / "deploy/compose/haproxy.cfg").read_text()
+    text = (Path(__file__).parents[3] / "deploy/compose/haproxy.cfg").read_text()
     for old, new in (("bind :5432", PRIMARY_PORT), ("bind :5433", STANDBYS_PORT), ("bind :8008", 5003)):
         text = text.replace(old, f"bind 127.0.0.1:{new}")
     for each, node in nodes.items():
@@ -347,7 +347,7 @@ def test_the_file_of_compose(cluster, program):
 
 
 def test_the_file_of_compose_has_the_logic_of_the_sample():
-    root = Path(__file__).parents[2]
+    root = Path(__file__).parents[3]
     sample = (root / "conf/haproxy.cfg").read_text().replace("*:5000", ":5432").replace("*:5001", ":5433")
     logic = re.sub(r"(node|10\.0\.0\.)(?=\d)", "pg", sample[sample.index("\nlisten primary"):])
     assert logic in (root / "deploy/compose/haproxy.cfg").read_text()

@@ -117,7 +117,7 @@ kill(server.pids)
             return {line.split()[1] for line in file}
 
     before = segments()
-    subprocess.run(["/usr/bin/python3", "-c", code], cwd=os.path.dirname(os.path.dirname(__file__)), check=True)
+    subprocess.run(["/usr/bin/python3", "-c", code], cwd=os.path.dirname(__file__) + "/../..", check=True)
     assert segments() <= before
 
 

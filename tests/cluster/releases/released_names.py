@@ -2,7 +2,8 @@
 and finding codes. stored/names.txt lists those that were released. To add the names of a new release, run this in
 its tree:
 
-    PYTHONPATH=tests /usr/bin/python3 tests/cluster/released_names.py VERSION >>tests/cluster/stored/names.txt
+    PYTHONPATH=tests /usr/bin/python3 tests/cluster/releases/released_names.py VERSION \\
+        >>tests/cluster/releases/stored/names.txt
 """
 
 import re

@@ -34,7 +34,7 @@ def test_6_2_no_logical_slots_behind_it(batman):
 def test_6_3_slots_in_the_status(batman):
     def known():
         found = set(batman.key("status")["slots"])
-        if not {"postgres_0", "test_logical"} <= found or "postgres_1" in found:
+        if not {"postgres_0", "postgres_2", "test_logical"} <= found or "postgres_1" in found:
             raise ValueError(found)
         return True
 

@@ -1609,7 +1609,14 @@ static void test_given_up_slot_waits_for_its_member(void **state)
     plan(r);
     assert_int_equal(r->plan.steps_nr, 0);
     assert_int_equal(condition(r, "n2"), SLOT_GIVEN_UP);
-    r->wanted[0].resumes = true;
+    r->wanted[0].unused = true; /* it cascades */
+    r->wanted[0].member_lsn = 1000 * MB;
+    plan(r);
+    assert_int_equal(condition(r, "n2"), SLOT_GIVEN_UP);
+    r->wanted[0].member_lsn = r->pg.flush_lsn - MB;
+    plan(r);
+    assert_int_equal(condition(r, "n2"), SLOT_LOST);
+    r->wanted[0] = (struct slot_want){.name = "n2", .resumes = true};
     plan(r);
     assert_non_null(find_step(r, SLOT_DROP, "n2"));
     r->pg.slots_nr = 0;

@@ -73,8 +73,7 @@ static bool cascades(const struct ha_view *v, const struct ha_peer *p, const str
     return upstream != NULL && upstream->fresh && !promoting && st->timeline >= v->pg->timeline;
 }
 
-/* A member that streams from another one, or from nobody, would never move its slot here: it would keep WAL for
- * ever. */
+/* A member that streams from another one, or from nobody, never moves its slot here. */
 static bool streams_elsewhere(const struct agent *a, const struct ha_peer *p, const struct member_status *st)
 {
     return p != NULL && (p->nostream || (a->view.lock.ours && st != NULL && cascades(&a->view, p, st)));
@@ -127,6 +126,8 @@ static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned
         const struct ha_peer *p = ha_view_peer(&a->view, m->name);
         bool keeper = keeps_old_version(&s->transition, m->name), kept;
         bool unused = !keeper && streams_elsewhere(a, p, st);
+        /* A cascading member streams from the primary when its upstream dies, so the primary moves its slot for it. */
+        bool useless = unused && (p->nostream || a->view.pg->recovery);
         struct slot_want *want;
 
         if (followers && (p == NULL || strcmp(p->replicatefrom, a->view.name) != 0))
@@ -134,7 +135,7 @@ static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned
         slot_name(m->name, name); /* nothing else than [a-z0-9_] goes into a statement */
         kept = permanent(a, name);
         if (strcmp(m->name, a->view.name) == 0 ||
-            (!kept && !keeper && (!may_have_postgres(a, m, name) || expired(a, peer, a->slots.since_ms) || unused)))
+            (!kept && !keeper && (!may_have_postgres(a, m, name) || expired(a, peer, a->slots.since_ms) || useless)))
             continue;
         want = name[0] != 0 ? add(a, wants, name) : NULL;
         if (want == NULL)

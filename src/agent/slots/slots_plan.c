@@ -270,13 +270,14 @@ static bool give_up(struct planner *p, const struct slot_want *want, const struc
     uint64_t end = v->holder ? v->pg->flush_lsn : v->pg->replayed_lsn;
     uint64_t kept = slot != NULL && slot->restart_lsn != 0 && end > slot->restart_lsn ? end - slot->restart_lsn : 0;
     bool needless = want->needs_backup || (theirs != NULL && theirs->condition == SLOT_GIVEN_UP);
+    bool caught_up = want->member_lsn != 0 && end < want->member_lsn + GIVE_UP_MIN; /* through another standby */
     unsigned steps_nr = p->plan->steps_nr;
     struct slot_step *to;
 
     if (want->declared || want->permanent || (slot != NULL && (slot->active || slot->logical)))
         return false;
     if (slot != NULL && slot->generation == SLOT_MEMBER && slot->restart_lsn == 0 && slot->wal != SLOT_WAL_LOST)
-        return needless || (v->protect_disk && !want->resumes);
+        return needless || (v->protect_disk && !want->resumes && !caught_up);
     if (!needless && !endangers_disk(v, kept))
         return false;
     if (slot != NULL)

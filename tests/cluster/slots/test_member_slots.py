@@ -13,6 +13,7 @@ from lab.backends.disks import Disk
 from lab.cluster import PASSWORD
 from lab.features.blows import node_frozen
 from lab.features.member_slots import findings, slots
+from lab.features.replicas import arrives, follows, receivers_frozen, tag
 from lab.processes import thaw, wait_for
 
 FROZEN_ROUNDS = int(os.environ.get("PGQUORUM_FROZEN_ROUNDS", "2"))
@@ -37,7 +38,9 @@ def test_standby_of_the_former_primary_keeps_its_slot(shared, tagged):
     assert late.name in slots(new)
     thaw(frozen)
     if tagged:
-        wait_for(lambda: late.name not in slots(new), f"{new} to drop the slot once {late} cascades from {old}")
+        follows(late, old)
+        write(new)
+        wait_for(lambda: slots(new)[late.name] == slots(new)[old.name], f"{new} to move the slot of {late}")
     else:
         shared.wait_healthy()
 
@@ -123,6 +126,35 @@ def test_slots_declared_under_the_names_of_members(make_cluster):
 
     cluster.cli("remove", leaf.name, "--force", node=primary)
     wait_for(lambda: primary.rest("/slots")[1]["slots"][leaf.name]["generation"] > 3, "an ordinary declared slot")
+
+
+def test_a_lagging_cascade_outlives_its_upstream(make_cluster):
+    """The primary keeps the member's WAL from its position on, and no rows."""
+    parameters = {"wal_keep_size": "16MB", "hot_standby_feedback": "on"}
+    cluster = make_cluster(dcs={"postgresql": {"parameters": parameters}}).start()
+    primary = cluster.wait_healthy()
+    upstream, leaf = cluster.standbys()
+    xmin = f"select xmin from pg_replication_slots where slot_name = '{leaf.name}'"
+    wait_for(lambda: primary.value(xmin), "the feedback of the direct standby")
+    tag(leaf, replicatefrom=upstream.name)
+    follows(leaf, upstream)
+    write(primary)
+    wait_at_the_primary(primary, {primary: {upstream, leaf}})
+    wait_for(lambda: primary.sql(xmin) == [(None,)], "the slot to hold back no rows")
+    assert {code for code, _ in findings(primary) if "slot" in code} <= {"slot_wal_unlimited"}
+
+    data = os.stat(f"{leaf.data}/PG_VERSION").st_ctime_ns
+    with receivers_frozen([leaf]):
+        for _ in range(5):
+            write(primary)
+            primary.sql("select pg_switch_wal()")
+        arrives(primary, upstream, "the newest")
+        primary.sql("checkpoint")
+        primary.sql("checkpoint")
+        upstream.kill_all()
+    follows(leaf, primary)
+    arrives(primary, leaf, "past the upstream")
+    assert os.stat(f"{leaf.data}/PG_VERSION").st_ctime_ns == data
 
 
 def test_empty_value_declares_a_physical_slot(make_cluster):

@@ -50,7 +50,8 @@ struct tls_file_facts tls_file_read(const char *path)
 {
     struct tls_file_facts facts = {0};
     fd_auto fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* a FIFO must not block the thread */
-    BIO *bio = fd >= 0 ? BIO_new_fd(fd, BIO_NOCLOSE) : NULL;
+    BIO *file = fd >= 0 ? BIO_new_fd(fd, BIO_NOCLOSE) : NULL;
+    BIO *bio = file != NULL ? BIO_push(BIO_new(BIO_f_buffer()), file) : NULL; /* else each byte takes a system call */
     unsigned count = 0;
 
     while (bio != NULL) {
@@ -64,7 +65,7 @@ struct tls_file_facts tls_file_read(const char *path)
     }
     if (count > PRIVATE_BUNDLE_MAX)
         facts.expiry = (struct tls_expiry){0};
-    BIO_free(bio);
+    BIO_free_all(bio);
     ERR_clear_error();
     return facts;
 }

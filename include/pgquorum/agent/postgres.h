@@ -60,7 +60,7 @@ struct slot_want {
     char name[NAME_LEN];
     bool declared; /* in `slots` of the configuration; else of another member */
     bool permanent; /* of a member, and named in `slots` too */
-    bool unused;    /* permanent, but its member does not stream from here; ... */
+    bool unused;    /* its member does not stream from here; ... */
     uint64_t member_lsn; /* ... it has this server's WAL up to here, 0 unknown */
     bool resumes;   /* of a member that takes a base backup or, as seen by a standby, has WAL coming in */
     bool needs_backup; /* of a member that no WAL helps until it takes a base backup */

@@ -152,6 +152,8 @@ static bool applies(const struct trials *t, const struct trial_row *row, const s
 
     if (row->against == AGAINST_SELF_15)
         return agent_self(t->agent)->server_version >= 150000;
+    if (row->against == AGAINST_PRIMARY)
+        return agent_self(t->agent)->role == ROLE_PRIMARY;
     if (row->against == AGAINST_REWIND)
         return pgconf_setting_bool(config->postgresql.settings, agent_dynconf(t->agent)->postgresql, "use_pg_rewind",
                                    false);

@@ -24,6 +24,7 @@ enum trial {
 enum trial_against {
     AGAINST_SELF,        /* the member's own PostgreSQL, as the superuser */
     AGAINST_SELF_15,     /* likewise, from PostgreSQL 15 */
+    AGAINST_PRIMARY,     /* likewise, while it is the primary */
     AGAINST_DATABASES,   /* likewise, in each database but the templates */
     AGAINST_PGBOUNCER,   /* its PgBouncer, if that is active and the agent manages its logins */
     AGAINST_REPLICATION, /* each member of trial_reaches(), as the replication role */

@@ -37,6 +37,7 @@ target_sources(core PRIVATE
   takeover_forecast.c
   wal_age.c
   policy/view.c
+  policy/view_facts.c
   policy/wall_clock.c
   policy/comparison.c
   policy/warm.c
@@ -90,6 +91,7 @@ target_sources(core PRIVATE
   procedures/reboot.c
   procedures/restore.c
   procedures/upgrade.c
+  procedures/upgrade_jobs.c
   procedures/upgrade_trial.c
   procedures/rolling_restart.c
   procedures/rotate.c

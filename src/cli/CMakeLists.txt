@@ -29,6 +29,7 @@ add_library(cli STATIC
   client/find.c
   client/foreign.c
   client/haproxy.c
+  client/local.c
   client/member_args.c
   client/members.c
   client/outdated.c
@@ -92,7 +93,6 @@ add_library(cli STATIC
   join/join_token_verb.c
   join/token_verb.c
   membership/join_verbs.c
-  membership/local.c
   membership/raft_inspect.c
   membership/raft_verb.c
   membership/readdress_verb.c
@@ -114,7 +114,6 @@ add_library(cli STATIC
   setup/adopt.c
   setup/application.c
   setup/application_show.c
-  setup/callers.c
   setup/db.c
   setup/debian.c
   setup/defaults.c
@@ -124,6 +123,7 @@ add_library(cli STATIC
   setup/hardware.c
   setup/host.c
   setup/init.c
+  setup/init_checks.c
   setup/memory.c
   setup/output.c
   setup/pgbouncer.c

@@ -6,10 +6,39 @@ import re
 import subprocess
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).resolve().parents[2]
-LAYERS = re.findall(r"^\| `([a-z/]+/)` \|", (ROOT / "docs/internals/architecture.md").read_text(), re.M)
-LARGEST_CYCLE = 8
+ARCHITECTURE = (ROOT / "docs/internals/architecture.md").read_text()
+LAYERS = re.findall(r"^\| `([a-z/]+/)` \|", ARCHITECTURE, re.M)
 PORT = ROOT / "src/agent/postgres"
+# Each names the functions of all subcommands, rules or kinds, and those may look into it again.
+TABLES = {"cli/verbs.c", "agent/findings/judge.c", "agent/procedures/kinds.c"}
+# The exceptions that remain. Remove what you have undone, and add nothing.
+CIRCLES = [
+    ("agent/", "callbacks forecast gather members observe publish requests procedures/runner slots/slots "
+               "slots/slots_handover sync/synchronous vip/vip_agent"),
+    ("agent/policy/", "own_wal race"),
+    ("agent/postgres/", "archive/archive archive/history_archive conf/conf_check conf/in_effect conf/own_files "
+                        "conf/restore_command conf/settings status/startup"),
+    ("cli/", "common client/cluster_ids client/find client/foreign client/local client/request client/request_local "
+             "config/config_owner container/hold container/variables setup/account setup/output status/health_verb "
+             "terminal/prompt"),
+    ("cli/setup/", "pgbouncer service"),
+]
+CALLED_FROM_BELOW = {
+    "agent/slots/slots_plan.c": {"policy"},
+    "agent/vip/vip_thread.c": {"fencing"},
+    "cli/backup/backup_setup.c": {"setup"},
+    "cli/client/find.c": {"terminal"},
+    "cli/control/certificate_files.c": {"client", "join"},
+    "cli/control/procedure_verb.c": {"backup"},
+    "cli/join/token_verb.c": {"setup"},
+    "cli/migrate/migrate_postgres.c": {"client"},
+    "cli/setup/account.c": {"client", "config"},
+    "cli/setup/defaults.c": {"config"},
+    "cli/status/list.c": {"client"},
+}
 
 
 @functools.cache
@@ -32,8 +61,8 @@ def calls():
     return {source: {defined[symbol] for symbol in used[source] if symbol in defined} for source in used}
 
 
-def largest_cycle(graph):
-    """The most files that all reach each other."""
+def circles(graph):
+    """Each largest set of two or more files that all reach each other."""
     reached = {}
     for start in graph:
         reached[start], pending = {start}, [start]
@@ -41,7 +70,8 @@ def largest_cycle(graph):
             found = (graph[pending.pop()] & graph.keys()) - reached[start]
             reached[start] |= found
             pending += found
-    return max((sorted(other for other in reached[start] if start in reached[other]) for start in graph), key=len)
+    groups = {tuple(sorted(other for other in reached[start] if start in reached[other])) for start in graph}
+    return sorted(list(group) for group in groups if len(group) > 1)
 
 
 @functools.cache
@@ -68,15 +98,30 @@ def layer(source):
     return LAYERS.index(max(folders, key=len))
 
 
-def test_a_cycle_is_found():
-    assert largest_cycle({"a": {"b"}, "b": {"c", "d"}, "c": {"a"}, "d": {"outside"}}) == ["a", "b", "c"]
+def test_circles_are_found():
+    graph = {"a": {"b"}, "b": {"c", "d"}, "c": {"a"}, "d": {"outside", "e"}, "e": {"f"}, "f": {"e"}}
+    assert circles(graph) == [["a", "b", "c"], ["e", "f"]]
 
 
-def test_the_postgres_port_has_no_large_cycle():
-    graph = {source: called for source, called in calls().items() if source.startswith("agent/postgres/")}
+def test_files_do_not_call_each_other_in_a_circle():
+    """Move what both need into the lower file. In agent/postgres/, replace a call upwards by an event (pg.h)."""
+    graph = {source: called for source, called in calls().items()
+             if source.startswith(("agent/", "cli/", "jobs/")) and source not in TABLES}
     assert "agent/postgres/ops/dispatch.c" in graph["agent/postgres/pg.c"]
-    cycle = largest_cycle(graph)
-    assert len(cycle) <= LARGEST_CYCLE, f"replace a call to a higher module by an event (pg.h): {cycle}"
+    assert circles(graph) == sorted(sorted(f"{top}{name}.c" for name in names.split()) for top, names in CIRCLES)
+
+
+@pytest.mark.parametrize("top", ["agent/", "cli/"])
+def test_no_subfolder_calls_a_later_one(top):
+    order = re.findall(r"`(\w+)`", re.search(f"- In `{top}`:([^-#]*?)\n[-\n]", ARCHITECTURE)[1])
+    folder = {source: source.split("/")[1] for source in calls() if source.startswith(top) and source.count("/") > 1}
+    assert sorted(order) == sorted(set(folder.values())), "architecture.md must name each subfolder"
+    upwards = {}
+    for source in folder:
+        for to in calls()[source] & folder.keys():
+            if order.index(folder[to]) > order.index(folder[source]):
+                upwards.setdefault(to, set()).add(folder[source])
+    assert upwards == {to: callers for to, callers in CALLED_FROM_BELOW.items() if to.startswith(top)}
 
 
 def test_no_layer_uses_a_higher_one():

@@ -17,6 +17,29 @@ enum {
     RECENT_S = 600,
 };
 
+bool judge_in_transition(const struct forecast_member *m)
+{
+    const struct member_status *s = m->shown.status;
+
+    if (!judge_has_postgres(m))
+        return false;
+    switch (s->state) {
+    case PG_INITDB:
+    case PG_CUSTOM_BOOTSTRAP:
+    case PG_CREATING_REPLICA:
+    case PG_STARTING:
+    case PG_BOOTSTRAP_STARTING:
+    case PG_RESTARTING:
+    case PG_STOPPING:
+        return true;
+    case PG_RUNNING:
+    case PG_STOPPED:
+        return s->task[0] != 0;
+    default:
+        return false;
+    }
+}
+
 bool judge_leader_changing(const struct judge_input *in)
 {
     const struct ha_view *v = &in->forecast->view;

@@ -20,29 +20,6 @@ enum {
     ARCHIVE_BEHIND_S = 60,
 };
 
-bool judge_in_transition(const struct forecast_member *m)
-{
-    const struct member_status *s = m->shown.status;
-
-    if (!judge_has_postgres(m))
-        return false;
-    switch (s->state) {
-    case PG_INITDB:
-    case PG_CUSTOM_BOOTSTRAP:
-    case PG_CREATING_REPLICA:
-    case PG_STARTING:
-    case PG_BOOTSTRAP_STARTING:
-    case PG_RESTARTING:
-    case PG_STOPPING:
-        return true;
-    case PG_RUNNING:
-    case PG_STOPPED:
-        return s->task[0] != 0;
-    default:
-        return false;
-    }
-}
-
 /* Returns how long PostgreSQL may be down as an ordinary transition. A stopped member gets a moment even if it reports
  * no work, since it may be between two steps of an operation. */
 static uint32_t down_grace_ms(const struct judge_input *in, const struct forecast_member *m)

@@ -16,21 +16,6 @@ enum { OVERDUE_MS = 2000 }; /* a reading is due every loop_wait, and stale this 
 
 _Static_assert(OBSTACLE_LOCAL_END < 32, "local obstacles are the bits of a 32-bit field");
 
-bool decide_other_timeline(uint32_t a, uint32_t b)
-{
-    return a != b && a != 0 && b != 0;
-}
-
-bool decide_failover_ordered(const struct ha_view *v)
-{
-    return v->cluster.request_due && v->request.kind == REQUEST_FAILOVER && strcmp(v->request.candidate, v->name) == 0;
-}
-
-uint64_t decide_own_lsn(const struct pg_facts *pg)
-{
-    return pg->received_lsn > pg->replayed_lsn ? pg->received_lsn : pg->replayed_lsn;
-}
-
 static bool overdue(const struct ha_view *v, uint64_t read_ms)
 {
     return v->now_ms > read_ms + v->dynconf->loop_wait_ms + OVERDUE_MS;

@@ -21,7 +21,7 @@ bool decide_detach(const struct ha_view *v, struct ha_plan *plan);
 /* The same for a running standby that has stayed on an old timeline, although the plan has it follow the new one. */
 bool decide_detach_late(const struct ha_view *v, struct ha_plan *plan);
 
-/* ---- view.c, candidate.c ---- */
+/* ---- view.c, view_facts.c ---- */
 
 bool decide_left_alone(const struct ha_view *v);
 uint64_t decide_own_lsn(const struct pg_facts *pg);

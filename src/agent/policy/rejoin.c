@@ -148,13 +148,6 @@ static const struct ha_peer *clone_leader(const struct ha_view *v)
     return v->lock.ours ? ha_origin(v) : ha_view_peer(v, v->lock.holder);
 }
 
-/* Whether a base backup may replace the data after a failed rewind. Either remove_data_directory_on_* setting allows
- * that. */
-bool rejoin_may_replace_rewound(const struct ha_view *v)
-{
-    return v->config.replace_on_rewind_failure || v->config.replace_on_diverged;
-}
-
 /* Call this before giving a reason that advises `reinit`. If the source is damaged, that command could delete the only
  * good copy of a table, so the damage is the reason instead. Returns whether it is. */
 static bool warn_of_source(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *from)

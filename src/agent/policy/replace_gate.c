@@ -16,6 +16,13 @@
 
 #include <assert.h>
 
+/* Whether a base backup may replace the data after a failed rewind. Either remove_data_directory_on_* setting allows
+ * that. */
+bool rejoin_may_replace_rewound(const struct ha_view *v)
+{
+    return v->config.replace_on_rewind_failure || v->config.replace_on_diverged;
+}
+
 /* Whether another standby has an undamaged copy and streams. A standby that lacks WAL also streams for a moment at each
  * of its attempts, so its position is checked too. With `scrubbed`, one that keeps old data does not count. */
 static bool clean_standby_streams(const struct ha_view *v, uint32_t timeline, uint64_t beyond_lsn, bool scrubbed)

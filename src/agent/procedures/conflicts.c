@@ -11,6 +11,14 @@
 #include "pgquorum/raft/state_rotation.h"
 #include "pgquorum/raft/state_transition.h"
 
+bool upgrade_stanza_due(const struct state_procedures *all)
+{
+    const struct state_procedure *p = procedure_newest(all, PROCEDURE_UPGRADE, false);
+    json_auto_t *data = p != NULL ? json_from_text(p->data) : NULL;
+
+    return upgrade_data_of(data).stanza_due;
+}
+
 /* Each row has a situation's name, its condition and the message for the operator. The first that applies is
  * reported. */
 #define SITUATIONS(X)                                                                                                \

@@ -31,7 +31,6 @@ enum {
     LAG_BYTES = 16 << 20, /* a standby's largest lag before the stop; it replays that during the pause */
     PENDING_FILES = 2,    /* the most WAL files that may await archiving before the stop */
     LAG_WAIT_MS = 30000,  /* for a standby that the commit does not need */
-    LOG_BYTES = PROCEDURE_JSON_MAX - 6000,
 };
 
 const char *upgrade_refusal(const struct state *s, json_t *arguments)
@@ -87,20 +86,6 @@ const char *upgrade_request_refusal(const struct state *s, const struct state_pr
 }
 
 /* ---- what is known ---- */
-
-struct job_report upgrade_job(struct procedure_call *c, const struct procedure_member *m, const char *kind,
-                              struct upgrade_job arguments)
-{
-    arguments.to = c->given.upgrade.to;
-    arguments.bin_dir = c->given.upgrade.bin_dir;
-    arguments.new_archive = c->given.upgrade.new_archive;
-    arguments.origins = c->upgrade.origins;
-    arguments.other_icu = c->upgrade.other_icu;
-    arguments.user = c->upgrade.user;
-    arguments.slots_lost = c->upgrade.slots_lost;
-    arguments.system_id = c->upgrade.old_system_id;
-    return procedure_job(c, m, kind, upgrade_job_json(arguments));
-}
 
 static const char *keeper(const struct procedure_call *c)
 {
@@ -268,40 +253,6 @@ static void start(struct procedure_call *c)
     c->upgrade.epoch = c->view->state->lock.epoch;
     if (may_go_on(c))
         procedure_go(c, UPGRADE_CHECK, c->view->state->lock.holder);
-}
-
-static bool has_line(const json_t *result, const json_t *line)
-{
-    EACH_ITEM(upgrade_result_of(result).lines, other) {
-        if (json_equal(other, line))
-            return true;
-    }
-    return false;
-}
-
-bool upgrade_say_results(struct procedure_call *c, json_t *const results[MEMBERS_MAX])
-{
-    const struct procedure_view *v = c->view;
-    bool passed = true;
-
-    for (unsigned i = 0; i < v->members_nr + v->witnesses_nr; i++) {
-        struct upgrade_result result = upgrade_result_of(results[i]);
-
-        EACH_ITEM(result.lines, line) {
-            bool shared = i < v->members_nr, first = true;
-
-            for (unsigned other = 0; other < v->members_nr; other++) {
-                shared = shared && (results[other] == NULL || has_line(results[other], line));
-                first = first && (other >= i || results[other] == NULL);
-            }
-            if ((!shared || first) && json_dumpb(c->log, NULL, 0, JSON_COMPACT) < LOG_BYTES) {
-                procedure_say(c, "%-7s %s%s%s", member_text(line, "level"), shared ? "" : v->members[i].name,
-                              shared ? "" : ": ", member_text(line, "text"));
-            }
-        }
-        passed = passed && result.refused[0] == '\0';
-    }
-    return passed;
 }
 
 /* Whether every member's data has the primary's format. It must, because an upgraded standby uses its own files with

@@ -424,14 +424,6 @@ void upgrade_trial_next(struct procedure_call *c)
 
 /* ---- while it is parked ---- */
 
-bool upgrade_stanza_due(const struct state_procedures *all)
-{
-    const struct state_procedure *p = procedure_newest(all, PROCEDURE_UPGRADE, false);
-    json_auto_t *data = p != NULL ? json_from_text(p->data) : NULL;
-
-    return upgrade_data_of(data).stanza_due;
-}
-
 bool upgrade_due(const struct procedure_view *v, struct state_procedure *ret)
 {
     const struct state_procedure *p = procedure_newest(v->procedures, PROCEDURE_UPGRADE, false);

@@ -5,6 +5,8 @@
 #include "cli/internal.h"
 #include "pgquorum/config/backup.h"
 
+#include <string.h>
+
 /* The options that say how to open a repository. */
 /* clang-format off */
 #define REPOSITORY_OPTIONS \
@@ -24,6 +26,11 @@ void repository_options(const struct cli *cli, const char *scope, json_t *sectio
  * `need_keys` it asks for missing S3 keys. Invisible characters are refused, except in a passphrase that may be
  * `in_use`. 0 or the exit code. */
 int repository_secrets(const struct cli *cli, bool need_keys, bool in_use, json_t *secret);
+
+static inline bool wants_json(const struct cli *cli)
+{
+    return cli_text(cli, "format") != NULL && strcmp(cli_text(cli, "format"), "json") == 0;
+}
 
 /* Runs a procedure and shows its progress. With -f json that goes to stderr, and the record to stdout. Takes the
  * arguments. Returns the exit code. */

@@ -175,6 +175,23 @@ static json_t *arguments_for(const struct cli *cli, json_t *section, bool take_o
                      "take_over", take_over, "extend_keep", extend_keep);
 }
 
+int backup_follow(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments)
+{
+    bool only_check = member_flag(arguments, "check_new"); /* if it passes, the setup's own record follows */
+    struct cli quiet = *cli;
+    json_auto_t *last = NULL;
+    int rv;
+
+    quiet.io.out = wants_json(cli) ? cli->io.err : cli->io.out;
+    rv = procedure_run_for(&quiet, c, kind, arguments, "the procedure has not succeeded", &last);
+    json_decref(arguments);
+    if (rv == PROCEDURE_UNAVAILABLE)
+        return cli_error(cli, "this needs pgquorum 0.3.0 or later on every member, and root or the API's password");
+    if (last != NULL && wants_json(cli) && (rv != 0 || !only_check))
+        objects_print(cli->io.out, FORMAT_JSON, json_incref(last));
+    return rv;
+}
+
 int backup_setup_run(const struct cli *cli, const struct cluster *c, json_t *section, const json_t *secret,
                      bool take_over)
 {

@@ -11,28 +11,6 @@
 
 #include <string.h>
 
-static bool wants_json(const struct cli *cli)
-{
-    return cli_text(cli, "format") != NULL && strcmp(cli_text(cli, "format"), "json") == 0;
-}
-
-int backup_follow(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments)
-{
-    bool only_check = member_flag(arguments, "check_new"); /* if it passes, the setup's own record follows */
-    struct cli quiet = *cli;
-    json_auto_t *last = NULL;
-    int rv;
-
-    quiet.io.out = wants_json(cli) ? cli->io.err : cli->io.out;
-    rv = procedure_run_for(&quiet, c, kind, arguments, "the procedure has not succeeded", &last);
-    json_decref(arguments);
-    if (rv == PROCEDURE_UNAVAILABLE)
-        return cli_error(cli, "this needs pgquorum 0.3.0 or later on every member, and root or the API's password");
-    if (last != NULL && wants_json(cli) && (rv != 0 || !only_check))
-        objects_print(cli->io.out, FORMAT_JSON, json_incref(last));
-    return rv;
-}
-
 static int backup_now(const struct cli *cli, const struct cluster *c)
 {
     return backup_follow(cli, c, PROCEDURE_BACKUP, json_pack("{s:s}", "type", cli_flag(cli, "full") ? "full" : "incr"));

@@ -129,12 +129,12 @@ PGresult *tables_find(const struct cli *cli, PGconn *conn, const char *name); /*
 /* Fills the set with the named tables, and with those that they refer to and whose keys may be used again. Compares
  * each with the live one, and decides which get no statement. */
 bool tables_select(struct tables *set, const struct table_request *request);
-bool table_check_readable(const struct tables *set, const struct table *t);
 bool table_refers_now(const struct table *t, const struct table *parent);
 void table_close(struct table *t);
 
 /* ---- table_compare.c ---- */
 
+bool table_check_readable(const struct tables *set, const struct table *t);
 /* Fills t->comparison. The rows of a table that was not named are read only if its keys may have started again. */
 bool table_compare(const struct tables *set, struct table *t);
 

@@ -58,6 +58,13 @@ struct comparer {
 
 /* ---- the catalogs ---- */
 
+bool table_check_readable(const struct tables *set, const struct table *t)
+{
+    if (PQntuples(t->obstacles) > 0)
+        cli_error(set->cli, "%s %s", SQL_SHOWN(result_text(t->obstacles, 0, 0)), result_text(t->obstacles, 0, 1));
+    return PQntuples(t->obstacles) == 0;
+}
+
 /* The key is the primary key, or else a unique index without nulls, if the old rows have all its columns. Another
  * column is left out if a change of its type may have changed how its values are written. */
 static bool choose_columns(const struct tables *set, struct table *t)

@@ -104,13 +104,6 @@ static bool list_parts(const struct tables *set, struct table *t)
     return t->parts != NULL;
 }
 
-bool table_check_readable(const struct tables *set, const struct table *t)
-{
-    if (PQntuples(t->obstacles) > 0)
-        cli_error(set->cli, "%s %s", SQL_SHOWN(result_text(t->obstacles, 0, 0)), result_text(t->obstacles, 0, 1));
-    return PQntuples(t->obstacles) == 0;
-}
-
 /* Lists the table's columns, with domains resolved to their base types. Generated columns are listed apart, because
  * COPY cannot read them. */
 static bool list_columns(const struct tables *set, struct table *t)

@@ -1,6 +1,6 @@
 #include "cluster_ids.h"
 
-#include "cli/membership/local.h"
+#include "cli/client/local.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/raft/cluster_identity.h"
 #include "pgquorum/raft/state.h"

@@ -1,6 +1,6 @@
 #include "superuser.h"
 
-#include "cli/membership/local.h"
+#include "cli/client/local.h"
 #include "cli/migrate/migrate.h"
 #include "cli/setup/account.h"
 #include "pgquorum/base/json.h"

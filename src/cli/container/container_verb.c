@@ -2,8 +2,8 @@
 
 #include "container.h"
 
+#include "cli/client/local.h"
 #include "cli/internal.h"
-#include "cli/membership/local.h"
 #include "cli/setup/private.h"
 #include "os/init.h"
 #include "pgquorum/base/buf.h"

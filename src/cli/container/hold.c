@@ -3,9 +3,9 @@
 
 #include "container.h"
 
+#include "cli/client/local.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
-#include "cli/membership/local.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"

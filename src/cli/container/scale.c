@@ -4,9 +4,9 @@
 
 #include "container.h"
 
+#include "cli/client/local.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
-#include "cli/membership/local.h"
 #include "cli/setup/init.h"
 #include "os/clock.h"
 #include "pgquorum/base/buf.h"

@@ -2,8 +2,8 @@
  * it and locks the applications out; `admit` lets them in again. The command asks each member directly, since on full
  * disks there may be neither a majority nor a PostgreSQL. */
 
+#include "cli/client/local.h"
 #include "cli/internal.h"
-#include "cli/membership/local.h"
 #include "cli/setup/account.h"
 #include "os/clock.h"
 #include "pgdata/files/reserve_files.h"

@@ -98,11 +98,6 @@ static const char *note_role(void *roles, enum name_use use, const char *name)
     return name;
 }
 
-bool is_excluded(json_t *excluded, const char *name)
-{
-    return json_object_get(excluded, name) != NULL && json_object_set_new_nocheck(excluded, name, json_true()) == 0;
-}
-
 static void read_extension(struct import *im, const char *sql)
 {
     char name[NAME_LEN], schema[NAME_LEN];
@@ -354,17 +349,4 @@ void check_room(struct import *im)
     if (!cli_flag(im->setup->cli, "ignore-disk-space") &&
         members_need_room(im->setup->cli, im->cluster, im->source.bytes) != 0)
         db_fail(im->setup, "a member lacks room. Make some, or use --ignore-disk-space if the estimate is too high");
-}
-
-void check_reserve(struct import *im)
-{
-    cluster_auto now = {.document = setup_get(im->setup, "/cluster")};
-    cluster_auto known = {.document = json_pack("{s:[]}", "members")};
-
-    EACH_ITEM(cluster_members(&now), member) {
-        if (json_given(json_object_get(member, "pgquorum"), "disks") != NULL)
-            json_array_append(json_object_get(known.document, "members"), member);
-    }
-    if (members_need_room(im->setup->cli, &known, 0) != 0)
-        db_fail(im->setup, "the import was stopped before it fills a member's disk");
 }

@@ -156,6 +156,8 @@ struct script {
 
 /* Reads the tool's output. */
 struct script script_open(struct import *im, struct tool tool);
+/* Whether `name` is in im->excluded_schemas or im->excluded_extensions. It then counts as found. */
+bool is_excluded(json_t *excluded, const char *name);
 /* The next statement that the operator has not excluded, valid until the next call. NULL at the end and after an
  * error. */
 const char *script_next(struct script *script);
@@ -185,8 +187,6 @@ void source_warn_of_writes(struct import *im);
 
 /* ---- checks.c ---- */
 
-/* Whether `name` is in im->excluded_schemas or im->excluded_extensions. It then counts as found. */
-bool is_excluded(json_t *excluded, const char *name);
 void contents_read(struct import *im);
 void contents_choose_locale(struct import *im);
 /* Checks that every member has the locales and extensions of im->contents. */
@@ -194,8 +194,6 @@ void check_members(struct import *im);
 /* The same for the locale of `database create`. */
 void check_members_locale(struct setup *s, const struct cluster *c, const char *locale);
 void check_room(struct import *im);
-/* The size of a dump's database is only an estimate. This ends the import before it fills a member's disk. */
-void check_reserve(struct import *im);
 
 /* ---- meanings.c ---- */
 
@@ -227,6 +225,7 @@ void stage_close_to_code(struct import *im);
 void stage_publish(struct import *im);
 /* Drops the stage and the new roles, after an error or a check. */
 void stage_discard(struct import *im);
+void extension_create(struct db *db, const char *name, const char *schema);
 
 /* ---- load.c ---- */
 
@@ -235,7 +234,6 @@ void load_extensions(struct import *im);
 void load_dump(struct import *im);
 /* Runs im->forced, when the loader need read no more rows. */
 void load_forced_security(struct import *im);
-void extension_create(struct db *db, const char *name, const char *schema);
 /* Keeps a statement for the operator to review and run. */
 void leave_out(struct import *im, const char *sql);
 /* Runs a statement as the loader. False if that lacks a right or an object for it; other errors are recorded. */

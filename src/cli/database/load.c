@@ -188,14 +188,6 @@ static const char extension_grants_sql[] =
     "  WHERE (oid >= 16384 OR nspname = 'public' AND nspowner = 10) AND nspname !~ '^pg_' AND NOT EXISTS ("
     "  SELECT FROM pg_depend WHERE classid = n.tableoid AND objid = n.oid AND deptype = 'e')";
 
-/* The extension belongs to the superuser that initdb made (OID 10), as if created with `pgquorum psql`, and not to the
- * agent's role. */
-void extension_create(struct db *db, const char *name, const char *schema)
-{
-    DB_RUN(db, "SELECT set_config('role', pg_get_userbyid(10), false)");
-    DB_EXECUTE(db, "SELECT format('CREATE EXTENSION IF NOT EXISTS %I SCHEMA %I', $1::text, $2::text)", name, schema);
-}
-
 /* Some scripts, such as postgis_topology's, go back to the search_path with which the session began, and even store it
  * in the database. So this session begins with the default one, and the schemas of the required extensions. */
 static void open_for_extension(struct import *im, struct db *db, const char *name)

@@ -24,6 +24,11 @@
 
 enum { FIRST_LINE_SIZE = 1 << 12 };
 
+bool is_excluded(json_t *excluded, const char *name)
+{
+    return json_object_get(excluded, name) != NULL && json_object_set_new_nocheck(excluded, name, json_true()) == 0;
+}
+
 struct script script_open(struct import *im, struct tool tool)
 {
     return (struct script){.import = im, .tool = tool, .pending.max = STATEMENT_MAX, .statement.max = STATEMENT_MAX};

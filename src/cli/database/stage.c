@@ -345,3 +345,11 @@ void stage_publish(struct import *im)
     if (replaces)
         drop_if_empty(im, aside);
 }
+
+/* The extension belongs to the superuser that initdb made (OID 10), as if created with `pgquorum psql`, and not to the
+ * agent's role. */
+void extension_create(struct db *db, const char *name, const char *schema)
+{
+    DB_RUN(db, "SELECT set_config('role', pg_get_userbyid(10), false)");
+    DB_EXECUTE(db, "SELECT format('CREATE EXTENSION IF NOT EXISTS %I SCHEMA %I', $1::text, $2::text)", name, schema);
+}

@@ -2,6 +2,7 @@
  * temporary directory, and prints its progress. */
 #include "import.h"
 
+#include "cli/client/room.h"
 #include "cli/internal.h"
 #include "cli/setup/account.h"
 #include "cli/setup/db.h"
@@ -326,6 +327,20 @@ static uint64_t dumped_bytes(const struct import *im)
     fd_auto directory = open(im->source.archive, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
     return directory_size(directory >= 0 ? directory : im->directory_lock);
+}
+
+/* The size of a dump's database is only an estimate. This ends the import before it fills a member's disk. */
+static void check_reserve(struct import *im)
+{
+    cluster_auto now = {.document = setup_get(im->setup, "/cluster")};
+    cluster_auto known = {.document = json_pack("{s:[]}", "members")};
+
+    EACH_ITEM(cluster_members(&now), member) {
+        if (json_given(json_object_get(member, "pgquorum"), "disks") != NULL)
+            json_array_append(json_object_get(known.document, "members"), member);
+    }
+    if (members_need_room(im->setup->cli, &known, 0) != 0)
+        db_fail(im->setup, "the import was stopped before it fills a member's disk");
 }
 
 void import_progress(struct import *im)

@@ -25,6 +25,23 @@ struct standing {
     bool votes, standby_cluster, in_standby_site, has_standby_site;
 };
 
+const char *join_refusal(const json_t *raft)
+{
+    const char *waiting = member_text(raft, "waiting"), *words = "";
+
+    if (json_is_true(json_object_get(raft, "admission_refused")))
+        return waiting;
+    EACH_ITEM(json_object_get(raft, "peers"), peer) {
+        if (json_is_true(json_object_get(peer, "connected")))
+            return "";
+        if (waiting[0] != '\0' && strstr(member_text(peer, "refused"), TEXT_SECRET_KEY) == NULL)
+            return ""; /* not there yet, or new like this one */
+        if (words[0] == '\0')
+            words = member_text(peer, "refused");
+    }
+    return words;
+}
+
 static bool is_ready(const json_t *member)
 {
     bool without_upstream = member_is_leader(member) || member_is(member, "role", "witness");

@@ -20,10 +20,6 @@ struct joiner {
     json_t *facts; /* the first member's answer to JOIN_ASK; owned */
 };
 
-/* ../join_verbs.c */
-/* From the answer of /raft: why the members do not let this node in, or "". */
-const char *join_refusal(const json_t *raft);
-
 /* join_token_verb.c */
 int join_by_token(struct cli *cli);
 
@@ -58,6 +54,8 @@ int join_choose_for_site(struct joiner *joiner);
 
 /* ---- follow.c ---- */
 
+/* From the answer of /raft: why the members do not let this node in, or "". */
+const char *join_refusal(const json_t *raft);
 /* Waits until this node streams and has the vote that it can get, then reports the cluster's fault tolerance. */
 int join_follow(struct setup *setup);
 

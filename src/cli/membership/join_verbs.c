@@ -2,7 +2,6 @@
 #include "cli/client/request.h"
 #include "cli/internal.h"
 #include "cli/join/joiner.h"
-#include "pgquorum/base/matched_texts.h"
 
 #include <string.h>
 
@@ -28,24 +27,6 @@ static void follow_say(struct follower *f, const char *words)
 }
 
 /* ---- join ---- */
-
-/* Why this node is not let in, or nobody talks to this member any more; "" neither. */
-const char *join_refusal(const json_t *raft)
-{
-    const char *waiting = member_text(raft, "waiting"), *words = "";
-
-    if (json_is_true(json_object_get(raft, "admission_refused")))
-        return waiting;
-    EACH_ITEM(json_object_get(raft, "peers"), peer) {
-        if (json_is_true(json_object_get(peer, "connected")))
-            return "";
-        if (waiting[0] != '\0' && strstr(member_text(peer, "refused"), TEXT_SECRET_KEY) == NULL)
-            return ""; /* not there yet, or new like this one */
-        if (words[0] == '\0')
-            words = member_text(peer, "refused");
-    }
-    return words;
-}
 
 /* One look at the own node: -1 goes on, else the exit code. */
 static int join_look(struct follower *f, const char *base)

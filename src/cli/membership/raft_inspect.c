@@ -1,5 +1,5 @@
 #include "cli/client/request.h"
-#include "local.h"
+#include "cli/client/local.h"
 
 #include "pgquorum/raft/recovery.h"
 #include "pgquorum/base/uv_ports.h"

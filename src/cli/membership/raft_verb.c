@@ -1,4 +1,4 @@
-#include "local.h"
+#include "cli/client/local.h"
 
 #include "cli/container/container.h"
 #include "cli/setup/account.h"

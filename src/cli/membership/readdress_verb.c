@@ -1,4 +1,4 @@
-#include "local.h"
+#include "cli/client/local.h"
 
 #include "cli/client/outdated.h"
 #include "pgquorum/raft/peer.h"

@@ -2,7 +2,7 @@
 #define PGQUORUM_CLI_RECOVER_H
 
 #include "cli/client/cluster_ids.h"
-#include "local.h"
+#include "cli/client/local.h"
 #include "pgquorum/raft/recovery.h"
 #include "pgquorum/agent/takeover_forecast.h"
 

@@ -4,8 +4,8 @@
 
 #include "recover.h"
 
+#include "cli/client/local.h"
 #include "cli/internal.h"
-#include "cli/membership/local.h"
 #include "os/clock.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/takeover_forecast.h"

@@ -3,9 +3,9 @@
 
 #include "reset.h"
 
+#include "cli/client/local.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
-#include "cli/membership/local.h"
 #include "cli/setup/account.h"
 #include "os/fs.h"
 #include "pgquorum/base/buf.h"

@@ -2,7 +2,7 @@
  * checks that the installed program accepts the configuration before it kills the running one. */
 #include "agent_process.h"
 
-#include "cli/membership/local.h"
+#include "cli/client/local.h"
 #include "os/procfs.h"
 #include "os/program.h"
 #include "pgquorum/base/buf.h"

@@ -5,8 +5,8 @@
  * be fenced, so everything that its start depends on is checked first. */
 
 #include "agent_process.h"
+#include "cli/client/local.h"
 #include "cli/internal.h"
-#include "cli/membership/local.h"
 #include "os/clock.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"

@@ -9,15 +9,12 @@
 #include "cli/join/token_verb.h"
 #include "cli/migrate/migrate.h"
 #include "cli/setup/setup.h"
-#include "pgquorum/agent/vip.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/vip_address.h"
 #include "pgquorum/join/join_protocol.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/votes.h"
 
-#include <arpa/inet.h>
 #include <libpq-fe.h>
 #include <stdio.h>
 #include <string.h>
@@ -25,67 +22,6 @@
 enum { TOLERANT_MEMBERS = 3 };
 
 /* ---- the first run ---- */
-
-int setup_check_vip(struct setup *s)
-{
-    const char *text = cli_text(s->cli, "vip");
-    char shown[VIP_TEXT_LEN], owner[VIP_TEXT_LEN];
-    struct vip_address vip;
-    uint8_t own[sizeof(vip.bytes)] = {0};
-    int error;
-
-    if (text == NULL)
-        return 0;
-    if (vip_address_parse(text, &vip) != NULL)
-        return setup_fail(s, SETUP_USAGE, "--vip: expected %s", vip_address_parse(text, &vip));
-    if (strcmp(vip_address_text(&vip, shown), s->ip) == 0)
-        return setup_fail(s, SETUP_USAGE, "--vip: %s is this host's own address; choose an unused one", shown);
-    if (inet_pton((int)vip.family, s->ip, own) != 1 || !vip_address_matches(&vip, own, vip.prefix)) {
-        setup_warn(s, "%s is outside this host's subnet %s; admit its clients with --allow, and see `pgquorum doctor`",
-                   text, s->subnet);
-    }
-    error = vip_probe(&vip, owner);
-    if (error != 0)
-        setup_warn(s, "cannot check whether another machine has %s: %s", shown, strerror(error));
-    if (owner[0] != '\0') {
-        return setup_fail(s, SETUP_FAILED, "--vip: another machine (%s) has %s, so nothing was changed; choose an "
-                                           "unused address",
-                          owner, shown);
-    }
-    return 0;
-}
-
-int init_choose_address(struct setup *s)
-{
-    int rv = setup_choose_address(s, NULL);
-
-    return rv != 0 ? rv : setup_check_vip(s);
-}
-
-int init_check_last(struct setup *s)
-{
-    int rv = init_check_callers(s);
-
-    return rv == 0 && cli_flag(s->cli, "pgbouncer") ? pgbouncer_check(s) : rv;
-}
-
-int init_check_host(struct setup *s, unsigned major)
-{
-    int rv;
-
-    rv = setup_find_postgres(s, major);
-    if (rv == 0)
-        rv = init_choose_address(s);
-    if (rv == 0)
-        rv = defaults_check_locale(s);
-    if (rv == 0)
-        rv = setup_check_certificates(s, FILES_POSTGRES | FILES_AUTHORITY | FILES_API);
-    if (rv == 0)
-        rv = setup_check_host(s);
-    if (rv != 0)
-        return rv;
-    return init_check_last(s);
-}
 
 static int create(struct setup *s)
 {

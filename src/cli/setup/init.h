@@ -67,7 +67,7 @@ void existing_restore(struct setup *s, const struct existing *e);
 /* Removes the marker file of existing_stop, once the server is adopted or runs again. */
 void existing_forget(const struct setup *s);
 
-/* ---- init.c ---- */
+/* ---- init_checks.c ---- */
 
 /* Whether --vip fits this host's address and is unused. */
 int setup_check_vip(struct setup *s);
@@ -86,11 +86,6 @@ int init_check_host(struct setup *s, unsigned major);
 int from_backup(struct setup *s, json_t *secret);
 /* For --original-gone, once the cluster runs: its backups continue in the original's stanza. */
 int from_backup_take_over(struct setup *s, json_t *secret);
-
-/* ---- callers.c ---- */
-
-/* Fails if a cluster calls this host's Raft port, unless --ignore-callers is given. Takes some seconds. */
-int init_check_callers(struct setup *s);
 
 /* ---- adopt.c ---- */
 

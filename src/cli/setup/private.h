@@ -66,6 +66,7 @@ int systemctl(struct setup *s, const char *action, const char *first, const char
 /* test(1), such as "-w", as the agent's user. */
 bool account_can(const struct setup *s, const char *test, const char *path);
 bool systemd_runs(void);
+const char *setup_socket_dir(const struct setup *s);
 
 /* ---- files.c: paths are absolute, and root follows only its own symbolic links (account.h) ---- */
 
@@ -155,7 +156,6 @@ int pgbouncer_stop(struct setup *s);
 
 /* ---- write.c ---- */
 
-const char *setup_socket_dir(const struct setup *s);
 /* Stores the text of a configuration file at `path`, and checks that the agent could run with it. */
 int setup_write_draft(struct setup *s, struct buf *text, const char *path, mode_t mode);
 /* Excludes another init, join or reset until setup_close. It creates the directory of the configuration file. */

@@ -12,6 +12,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#define SOCKET_DIR "/var/run/postgresql"
+
 enum { QUICK_MS = 120 * 1000,
        PATIENT_MS = 3600 * 1000,
        OUTPUT_MAX = 16 << 20,
@@ -87,4 +89,9 @@ int systemctl(struct setup *s, const char *action, const char *first, const char
     const char *const argv[] = {"systemctl", action, first, second, NULL};
 
     return program_require(s, &(struct setup_command){.argv = argv, .patient = true});
+}
+
+const char *setup_socket_dir(const struct setup *s)
+{
+    return account_can(s, "-w", SOCKET_DIR) ? SOCKET_DIR : "/tmp";
 }

@@ -27,8 +27,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define SOCKET_DIR "/var/run/postgresql"
-
 enum { OWN_NAMES = 6, /* in a certificate */
        NAMES_MAX = 64 };
 
@@ -183,11 +181,6 @@ static void adapt_postgresql(const struct setup *s, json_t *section)
         json_object_del(section, "use_unix_socket"); /* peer authentication would fail */
     if (json_object_get(parameters, "data_directory") != NULL)
         json_object_set_new(parameters, "data_directory", json_string(s->data_dir));
-}
-
-const char *setup_socket_dir(const struct setup *s)
-{
-    return account_can(s, "-w", SOCKET_DIR) ? SOCKET_DIR : "/tmp";
 }
 
 static void add_host(const struct setup *s, json_t *document)

@@ -1,9 +1,9 @@
 /* doctor --bundle: writes the findings, and each member's state and logs, into one text file without secrets. A part
  * that cannot be read is named in the file, and the others are still written. */
 
+#include "cli/client/local.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
-#include "cli/membership/local.h"
 #include "doctor.h"
 #include "os/clock.h"
 #include "os/program.h"

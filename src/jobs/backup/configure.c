@@ -1,18 +1,29 @@
-/* Gives a job its repository: gathers the settings, secrets and hosts, and writes pgBackRest's configuration. */
+/* Gives a job its repository: gathers the settings, secrets and hosts, and writes pgBackRest's configuration. It
+ * also prepares the copy through which a job reads that repository. */
 
+#include "jobs/backup/copy.h"
 #include "jobs/common/job.h"
 #include "jobs/common/pgbackrest.h"
 #include "os/clock.h"
+#include "os/fs.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/secrets.h"
 #include "pgquorum/config/backup.h"
 
 #include <poll.h>
+#include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 enum { POLL_MS = 100,
        SECRET_MS = 20000 };
+
+bool job_has_repository(const struct backup_job *job)
+{
+    return job->settings.type == REPOSITORY_DIRECTORY ||
+           (job->settings.type == REPOSITORY_MEMBER && strcmp(job->settings.place, job->name) == 0);
+}
 
 /* Merges the secret with this ID ("" none) into the object. It may still be on its way from another member. */
 static bool add_secret(struct backup_job *job, const char *id, json_t *all)
@@ -78,4 +89,24 @@ bool job_configure(struct backup_job *job)
     ok = add_peers(job, &site) && pgbackrest_configure(&job->repository, &site);
     close(fd);
     return ok;
+}
+
+static void report(void *ctx, const char *line)
+{
+    job_progress(ctx, "%s", line);
+}
+
+void copy_for_job(struct backup_job *job, struct copy *ret)
+{
+    static char home[PG_PATH_LEN], wal[PG_PATH_LEN];
+
+    *ret = (struct copy){.repository = &job->repository,
+                         .data_dir = job->data_dir,
+                         .member_dir = job->data_dir,
+                         .bin_dir = job->bin_dir,
+                         .home = path_join(home, job->directory, "copy"),
+                         .own_wal = path_join(wal, job->data_dir, "pg_wal"),
+                         .progress = report,
+                         .ctx = job};
+    snprintf(ret->user, sizeof(ret->user), "%s", member_text(job->login, "user"));
 }

@@ -46,26 +46,6 @@ struct proof {
     uint64_t needed; /* after a lack of room: the free space to ask for */
 };
 
-static void report(void *ctx, const char *line)
-{
-    job_progress(ctx, "%s", line);
-}
-
-void copy_for_job(struct backup_job *job, struct copy *ret)
-{
-    static char home[PG_PATH_LEN], wal[PG_PATH_LEN];
-
-    *ret = (struct copy){.repository = &job->repository,
-                         .data_dir = job->data_dir,
-                         .member_dir = job->data_dir,
-                         .bin_dir = job->bin_dir,
-                         .home = path_join(home, job->directory, "copy"),
-                         .own_wal = path_join(wal, job->data_dir, "pg_wal"),
-                         .progress = report,
-                         .ctx = job};
-    snprintf(ret->user, sizeof(ret->user), "%s", member_text(job->login, "user"));
-}
-
 /* The copy goes beside the data directory, whose disk is meant for a database, if a directory can be made there. */
 static void proof_init(struct backup_job *job, struct proof *p)
 {

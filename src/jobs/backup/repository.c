@@ -39,12 +39,6 @@ enum { WAL_RESERVE_MB = 256 };
 enum { LISTED_MAX = 150,
        GAPS_MAX = 10 }; /* what fits into a line of the job's output */
 
-bool job_has_repository(const struct backup_job *job)
-{
-    return job->settings.type == REPOSITORY_DIRECTORY ||
-           (job->settings.type == REPOSITORY_MEMBER && strcmp(job->settings.place, job->name) == 0);
-}
-
 static char marker[PG_PATH_LEN];
 
 static void mark_down(int unused)

@@ -1,4 +1,6 @@
-/* Keeps `init` from creating a second cluster on a host that an existing cluster still expects, as after a
+/* The checks that `init` makes for a new database, an adopted one and a backup alike.
+ *
+ * One keeps `init` from creating a second cluster on a host that an existing cluster still expects, as after a
  * reinstallation. Such a cluster keeps connecting to the Raft port, so `init` first listens there for a few seconds.
  * This host has no secret, so it recognizes a member's call by its first bytes and answers nothing. */
 
@@ -7,8 +9,11 @@
 #include "cli/setup/setup.h"
 #include "init.h"
 #include "os/clock.h"
+#include "pgquorum/agent/vip.h"
 #include "pgquorum/base/file_head.h"
+#include "pgquorum/base/vip_address.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <netdb.h>
 #include <poll.h>
@@ -85,7 +90,8 @@ static bool wait_for_call(int listener, char ret_caller[SETUP_HOST_LEN])
     return called;
 }
 
-int init_check_callers(struct setup *s)
+/* Fails if a cluster calls this host's Raft port, unless --ignore-callers is given. Takes some seconds. */
+static int check_callers(struct setup *s)
 {
     char address[ADDR_LEN], caller[SETUP_HOST_LEN];
     fd_auto listener = -1;
@@ -109,4 +115,65 @@ int init_check_callers(struct setup *s)
                       "for good, first run `pgquorum takeover` on a surviving member.\n"
                       "To create a separate cluster anyway, repeat the command with --ignore-callers",
                       address, caller);
+}
+
+int setup_check_vip(struct setup *s)
+{
+    const char *text = cli_text(s->cli, "vip");
+    char shown[VIP_TEXT_LEN], owner[VIP_TEXT_LEN];
+    struct vip_address vip;
+    uint8_t own[sizeof(vip.bytes)] = {0};
+    int error;
+
+    if (text == NULL)
+        return 0;
+    if (vip_address_parse(text, &vip) != NULL)
+        return setup_fail(s, SETUP_USAGE, "--vip: expected %s", vip_address_parse(text, &vip));
+    if (strcmp(vip_address_text(&vip, shown), s->ip) == 0)
+        return setup_fail(s, SETUP_USAGE, "--vip: %s is this host's own address; choose an unused one", shown);
+    if (inet_pton((int)vip.family, s->ip, own) != 1 || !vip_address_matches(&vip, own, vip.prefix)) {
+        setup_warn(s, "%s is outside this host's subnet %s; admit its clients with --allow, and see `pgquorum doctor`",
+                   text, s->subnet);
+    }
+    error = vip_probe(&vip, owner);
+    if (error != 0)
+        setup_warn(s, "cannot check whether another machine has %s: %s", shown, strerror(error));
+    if (owner[0] != '\0') {
+        return setup_fail(s, SETUP_FAILED, "--vip: another machine (%s) has %s, so nothing was changed; choose an "
+                                           "unused address",
+                          owner, shown);
+    }
+    return 0;
+}
+
+int init_choose_address(struct setup *s)
+{
+    int rv = setup_choose_address(s, NULL);
+
+    return rv != 0 ? rv : setup_check_vip(s);
+}
+
+int init_check_last(struct setup *s)
+{
+    int rv = check_callers(s);
+
+    return rv == 0 && cli_flag(s->cli, "pgbouncer") ? pgbouncer_check(s) : rv;
+}
+
+int init_check_host(struct setup *s, unsigned major)
+{
+    int rv;
+
+    rv = setup_find_postgres(s, major);
+    if (rv == 0)
+        rv = init_choose_address(s);
+    if (rv == 0)
+        rv = defaults_check_locale(s);
+    if (rv == 0)
+        rv = setup_check_certificates(s, FILES_POSTGRES | FILES_AUTHORITY | FILES_API);
+    if (rv == 0)
+        rv = setup_check_host(s);
+    if (rv != 0)
+        return rv;
+    return init_check_last(s);
 }

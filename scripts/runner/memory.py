@@ -11,7 +11,7 @@ from pathlib import Path
 
 from .layer import ROOT, Layer, git
 from .results import Result
-from .tools import Tools, cache
+from .tools import TOOLS, Tools, cache, recipe
 
 # The variables that change what a test does. Those that name a tool's place count only for the layers that need it.
 SETTINGS = r"(?!PGQUORUM_TEST_(PATIENCE|KEEP|CACHE|VERSIONS|MINIO|NODE_MODULES|DRIVERS|HAPROXY13)$)"
@@ -38,8 +38,9 @@ def key(layer: Layer, tools: Tools) -> str:
         files = {"HEAD": [git("rev-parse", "HEAD^{tree}") or os.urandom(16).hex()]}
     settings = {name: value for name, value in os.environ.items() if re.fullmatch(SETTINGS, name)}
     places = {name: tools.places.get(name) for name in layer.needs.split()}
+    recipes = [recipe(name) for name in layer.needs.split() if name in TOOLS]
     system = [packages("base-files", "gcc-[0-9]*", "postgresql-[0-9]*", "libraft-dev"), os.geteuid() == 0]
-    return digest([layer.name, layer.command.text, files, settings, places, system])
+    return digest([layer.name, layer.command.text, files, settings, places, recipes, system])
 
 
 def equipment() -> str:

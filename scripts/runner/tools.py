@@ -1,9 +1,10 @@
 """Programs that Debian does not have, or not in the version that the tests need.
 
-They are installed once, into a cache outside the clone.
+They are installed into a cache outside the clone, and again when their recipe changes.
 """
 
 import fcntl
+import hashlib
 import os
 import shutil
 import subprocess
@@ -20,12 +21,16 @@ class Tool:
     packages: str  # of conda-forge; without any, scripts/dev/NAME fills the directory
     variable: str  # tells the tests where it is; if the user has set it, nothing is installed
     value: str
+    reads: str = ""  # patterns of the files that decide what its script installs, beside scripts/dev/NAME.*
 
 
 # The newest minor release of each version that the tests use. pg_upgrade accepts any pair of these.
 # A later one can dump what only equally late releases of other versions restore, as 15.20 does with pg_attver.
 # Raise them together, when conda-forge has them all, and then delete the cache.
 NEWEST_MINOR = {12: 22, 13: 23, 14: 23, 15: 18, 16: 14, 17: 10, 18: 6}
+
+WRITERS = "tests/lab/features/writers"
+UNPACKER = "scripts/dev/debian13-program"
 
 TOOLS = {
     **{
@@ -35,10 +40,15 @@ TOOLS = {
     "pg19": Tool("", "PGQUORUM_TEST_VERSIONS", "{cache}"),
     "minio": Tool("minio-server", "PGQUORUM_TEST_MINIO", "{cache}/minio/bin/minio"),
     "actionlint": Tool("actionlint", "PGQUORUM_TEST_ACTIONLINT", "{cache}/actionlint"),
-    "node-postgres": Tool("", "PGQUORUM_TEST_NODE_MODULES", "{cache}/node-postgres"),
-    "drivers": Tool("", "PGQUORUM_TEST_DRIVERS", "{cache}/drivers"),
-    "haproxy13": Tool("", "PGQUORUM_TEST_HAPROXY13", "{cache}/haproxy13/haproxy"),
-    "pgbackrest13": Tool("", "PGQUORUM_TEST_PGBACKREST13", "{cache}/pgbackrest13/pgbackrest"),
+    "node-postgres": Tool("", "PGQUORUM_TEST_NODE_MODULES", "{cache}/node-postgres", f"{WRITERS}/node-postgres/*"),
+    "drivers": Tool(
+        "",
+        "PGQUORUM_TEST_DRIVERS",
+        "{cache}/drivers",
+        f"{WRITERS}/go/* {WRITERS}/postgres.js/* {WRITERS}/hikari/* {WRITERS}/requirements.txt",
+    ),
+    "haproxy13": Tool("", "PGQUORUM_TEST_HAPROXY13", "{cache}/haproxy13/haproxy", UNPACKER),
+    "pgbackrest13": Tool("", "PGQUORUM_TEST_PGBACKREST13", "{cache}/pgbackrest13/pgbackrest", UNPACKER),
     "kubernetes": Tool(
         "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 kubernetes-helm coredns etcd",
         "PATH",
@@ -71,15 +81,23 @@ def substitute(name: str) -> str | None:
     return place if os.path.exists(f"{place}/bin/postgres") else None
 
 
+def recipe(name: str) -> str:
+    """The checksums of the files by which a script fills the tool's directory."""
+    patterns = [f"scripts/dev/{name}", f"scripts/dev/{name}.*", *TOOLS[name].reads.split()]
+    files = sorted(path for pattern in patterns for path in ROOT.glob(pattern) if path.is_file())
+    return "".join(f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.relative_to(ROOT)}\n" for path in files)
+
+
 def install(name: str) -> str | None:
     """Returns why it could not."""
     directory, packages = cache() / name, TOOLS[name].packages.split()
     command = ["micromamba", "create", "-y", "-q", "-p", str(directory), "-c", "conda-forge", *packages]
     if not packages:
         command = [f"{ROOT}/scripts/dev/{name}", str(directory)]
+    marker, wanted = directory / ".complete", recipe(name)
     with open(cache() / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if (directory / ".complete").exists():
+        if marker.exists() and marker.read_text() == wanted:
             return None
         if not shutil.which(command[0]):
             return f"it comes from conda-forge, and {command[0]} is not on the PATH"
@@ -90,7 +108,7 @@ def install(name: str) -> str | None:
         done = subprocess.run(command, env=variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         if done.returncode != 0:
             return f"its installation exited with {done.returncode}: {''.join(done.stdout.strip().splitlines()[-1:])}"
-        (directory / ".complete").touch()
+        marker.write_text(wanted)
     return None
 
 

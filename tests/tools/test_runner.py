@@ -40,7 +40,7 @@ class Project:
         self.variables = {"PATH": f"{root}/bin", "PGQUORUM_TEST_CACHE": f"{root}/build/cache"}
 
     def write(self, path, text):
-        (self.root / path).parent.mkdir(exist_ok=True)
+        (self.root / path).parent.mkdir(parents=True, exist_ok=True)
         (self.root / path).write_text(text)
         (self.root / path).chmod(0o755)
 
@@ -114,6 +114,20 @@ def test_a_layer_with_skips_is_repeated_once_more_is_installed(project):
     assert project.run("--full") == "b"
     (project.root / "micromamba").rename(project.root / "bin/micromamba")
     assert project.run("--full", "b") == "b micromamba"
+
+
+def test_a_tool_is_installed_again_when_its_script_or_pins_change(project):
+    project.write("scripts/runner/table.py", TABLE + 'LAYERS = [layer("b", Level.FULL, "drivers")]')
+    script, pins = '#!/bin/sh\necho installed >>ran; mkdir "$1"', "tests/lab/features/writers/requirements.txt"
+    project.write("scripts/dev/drivers", script)
+    project.write(pins, "asyncpg==1")
+    assert project.run("--full") == "b installed"
+    assert project.run("--full") == ""
+    project.write("scripts/dev/drivers", f"{script} # with one more driver")
+    assert project.run("--full") == "b installed"
+    project.write(pins, "asyncpg==2")
+    assert project.run("--full") == "b installed"
+    assert project.run("b") == "b"
 
 
 def test_the_systems_postgresql_serves_only_without_micromamba(project):

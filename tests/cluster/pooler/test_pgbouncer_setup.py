@@ -3,11 +3,13 @@
 import contextlib
 import json
 import os
+import re
 from pathlib import Path
 
 import psycopg2
 import pytest
 
+from lab.features.certificates import SHARED, Company
 from lab.features.drivers import LoopbackPooledHost
 from lab.features.releases import install, use
 from lab.features.reset import reset
@@ -50,10 +52,31 @@ def test_a_login_as_the_agents_next_role_does_not_end_pgbouncer(make_cluster):
     host.sql("create role pgquorum_alt superuser login password 'new'")
     assert host.ask() == host.pg_port
     refused(host, "FATAL", user="pgquorum_alt", password="wrong")
+    refused(host, "FATAL", user="pgquorum_alt", password="new")
     host.sql("drop role pgquorum_alt")
     cluster.cli("rotate", "--force", "--now")
     assert host.superuser()["username"] == "pgquorum_alt"
     assert host.ask() == host.pg_port and host.pooler.poll() is None
+
+
+@pytest.mark.postgresql("channel_binding")
+def test_psql_through_pgbouncer_as_security_md_says(make_cluster):
+    cluster = created(make_cluster, ("n1",), "--pgbouncer")
+    (host,) = cluster.nodes
+    host.start_pooler()
+    cluster.cli("certificate", "install", "--name", SHARED, *Company(cluster, "public").issue(SHARED))
+    page = (Path(__file__).parents[3] / "docs/security.md").read_text()
+    advice = re.search(r'`-d "(port=6432 .*)"`', page)[1].replace("6432", str(host.pooler_port))
+
+    def psql(words):
+        done = cluster.cli("psql", "-d", words, "-Atc", "select current_user", check=False)
+        return (done.stdout + done.stderr).strip()
+
+    wait_for(lambda: "channel binding" in psql(advice.replace("channel_binding=prefer", "")), "the requirement")
+    assert "unsupported startup parameter" in psql(advice.replace("options=''", ""))
+    assert psql(advice) == "pgquorum"
+    assert psql("dbname=postgres") == "postgres"
+    assert "channel binding" in psql(f"host={host.value('show unix_socket_directories')}")
 
 
 def test_every_host_serves_through_a_switchover_and_a_rotation(make_cluster):

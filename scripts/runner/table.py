@@ -34,7 +34,7 @@ C_TESTS = f"{PROGRAM} tests/CMakeLists.txt tests/unit/ tests/sim/ tests/fuzz/ te
 UNIT = f"{C_TESTS} scripts/compatibility tests/compatibility.md"
 LAB = f"{PROGRAM} pytest.ini tests/conftest.py tests/lab/"
 SCENARIOS = f"{LAB} tests/scenarios/ docs/reference/methods.md"
-CLUSTER = f"{LAB} tests/cluster/ tests/rules/ docs/reference/methods.md docs/migration.md"
+CLUSTER = f"{LAB} tests/cluster/ tests/rules/ docs/reference/methods.md docs/migration.md docs/clients.md"
 JEPSEN = f"{LAB} jepsen/ tests/check/ tests/mutants/run docs/reference/methods.md"
 PACKAGES = f"{LAB} packaging/ scripts/package scripts/install-dependencies scripts/dev/ tests/packages/"
 DEPLOY = f"{PACKAGES} deploy/ docs/deploy.md tests/deploy/"
@@ -184,8 +184,9 @@ LAYERS = [
     Layer("bench-wal-size", RELEASE, ALONE, "root models minio", BENCH, benchmarks("wal-size")),
     Layer("bench-idle", RELEASE, ALONE, "models released-optimised", BENCH, benchmarks("idle --repeat 1")),
     Layer("bench-upgrade", RELEASE, ALONE, "models pg15 pg17", BENCH, benchmarks("upgrade --repeat 1")),
-    Layer("bench-network", RELEASE, ALONE, "root models node-postgres --drivers", BENCH, benchmarks(
-        "vip --repeat 2", "vip --ttl 0.5", "false-failovers --minutes 0.5", "clients --repeat 2", "sites")),
+    Layer("bench-network", RELEASE, ALONE, "root models node-postgres drivers --drivers", BENCH, benchmarks(
+        "vip --repeat 2", "vip --ttl 0.5", "false-failovers --minutes 0.5", "clients --repeat 2",
+        "clients --others --repeat 1", "sites")),
     Layer("bench-hosts", RELEASE, ALONE, f"root models {HOSTS} --deploy kubernetes", BENCH, benchmarks(
         "setup --repeat 1", "reboot --repeat 1", "members --repeat 1", "chart --repeat 2")),
     # It tests the last commit, not the working tree.

@@ -85,7 +85,7 @@ static void show_routes(struct setup *s, const char *name, const char *role, boo
     if (show_route(s, &c, &how, prefix, "pgbouncer_uri", "PgBouncer"))
         say_more(s, "This too is only for libpq.");
     if (!reads)
-        say_more(s, "psql, psycopg and Ruby's pg use libpq. For Java, Go, Node.js and asyncpg: `pgquorum help dsn`");
+        say_more(s, "psql and psycopg use libpq. For Java, Go, Node.js and asyncpg: `pgquorum help dsn`");
 }
 
 void application_show(struct setup *s, const char *name)

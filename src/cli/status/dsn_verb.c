@@ -74,8 +74,6 @@ static void say_limits(const struct cli *cli, const struct connection *how, size
         say_note(cli, "A list of hosts needs pgx, or lib/pq 1.11 or later.");
     if (how->driver == FOR_ASYNCPG && addresses_nr > 1)
         say_note(cli, "A list of hosts needs asyncpg 0.28 or later, whose logins can fail while one host is silent.");
-    if (how->driver != FOR_POSTGRES_JS && how->route == VIA_PGBOUNCER)
-        say_note(cli, "Before PgBouncer 1.21, turn off the driver's prepared statements; see docs/clients.md#drivers");
     if (how->driver == FOR_ANY)
         say_note(cli, "node-postgres needs sslmode=no-verify in place of sslmode=require.");
 }
@@ -95,6 +93,17 @@ static void say_cost(const struct cli *cli, const struct connection *how)
         cost = "To notice a lost host in the middle of a long statement, pgJDBC needs --answer-timeout, or low values "
                "of net.ipv4.tcp_keepalive_time and tcp_keepalive_intvl on its host.";
     say_note(cli, cost);
+}
+
+/* What the application must set itself, because no string can. */
+static void say_settings(const struct cli *cli, const struct connection *how, size_t addresses_nr)
+{
+    bool unprepared = how->driver == FOR_JDBC || how->driver == FOR_POSTGRES_JS || how->driver == FOR_NODE;
+
+    if (how->route == VIA_PGBOUNCER && !unprepared)
+        say_note(cli, "Before PgBouncer 1.21, turn off the driver's prepared statements; see docs/clients.md#drivers");
+    if (how->driver == FOR_JDBC && (how->route != VIA_VIP || addresses_nr > 1))
+        say_note(cli, "With HikariCP, set validationTimeout=250, or each idle connection to a lost host costs 10 s.");
 }
 
 static int print_connection(const struct cli *cli, const struct cluster *c, struct connection *how)
@@ -127,6 +136,7 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
         say_cost(cli, how);
     else
         say_limits(cli, how, addresses_nr);
+    say_settings(cli, how, addresses_nr);
     return 0;
 }
 

@@ -24,7 +24,7 @@ from lab.story import step
 PAGE = (Path(__file__).parents[3] / "docs/clients.md").read_text()
 # The page's name of each driver, and the lab's.
 APPLICATIONS = {"libpq": "libpq", "pgx": "pgx", "lib/pq": "lib/pq", "asyncpg": "asyncpg", "postgres.js": "postgres.js",
-                "node-postgres": "npm", "pgJDBC": "jdbc"}
+                "node-postgres": "npm", "pgJDBC": "jdbc", "psycopg 3": "psycopg 3", "HikariCP": "HikariCP"}
 
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces"),
@@ -41,7 +41,7 @@ def on_page(pattern):
 class Application(Client):
     def __init__(self, name):
         super().__init__(APPLICATIONS[name], modes=("busy",))
-        self.name, self.url = name, on_page(rf"\| [^|]*{re.escape(name)}[^|]* \| `(\S+://\S+)` \|")
+        self.name, self.url = name, on_page(rf"\| [^|]*{re.escape(name)}[^|]* \| `(\S+127\.0\.0\.1\S+)` \|")
 
     def string(self, cluster, form):
         return json.dumps({"connectionString": self.url}) if form == "node" else self.url

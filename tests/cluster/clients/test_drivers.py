@@ -11,9 +11,8 @@ import psycopg2
 import pytest
 
 from lab import isolation
-from lab.backends.vip import Machine
-from lab.features.drivers import (BUSY_DRIVERS, DRIVERS, JDBC, NODE_MODULES, Client, application_cluster, jdbc_clients,
-                                  libpq_clients, node_clients, printed, pull_cable, write_through)
+from lab.features.drivers import (JDBC, NODE_MODULES, Client, application_cluster, jdbc_clients, libpq_clients,
+                                  node_clients, printed, pull_cable, write_through)
 from lab.processes import wait_for
 
 HAS_JDBC = os.path.exists(JDBC) and shutil.which("javac")
@@ -51,26 +50,6 @@ def test_logical_stream_follows_the_virtual_ip(cluster):
 @pytest.mark.skipif(NODE_MODULES is None, reason="PGQUORUM_TEST_NODE_MODULES is not set")
 def test_node_postgres_writes_again_after_a_pulled_cable(cluster):
     pull_cable(cluster, node_clients())
-
-
-@pytest.mark.skipif(DRIVERS is None, reason="PGQUORUM_TEST_DRIVERS is not set")
-def test_go_asyncpg_and_postgres_js_use_their_forms(cluster):
-    """A list of hosts follows a switchover, and the virtual IP a pulled cable."""
-    def busy(driver, *options, **more):
-        return Client(driver, *options, modes=("busy",), **more)
-
-    unprepared = {"pgx": "&default_query_exec_mode=exec", "lib/pq": "&binary_parameters=yes",
-                  "asyncpg": " statement_cache_size=0"}  # docs/clients.md, for an old PgBouncer
-    with_lists = [driver for driver in BUSY_DRIVERS if driver != "Debian's asyncpg"]
-    with contextlib.closing(Machine(cluster.network, 99)) as machine:
-        for reader in (busy(driver, "--role=replica") for driver in with_lists):
-            with reader.running(cluster, machine):
-                assert "read-only transaction" in wait_for(lambda: reader.errors("busy"), f"{reader} to be refused")[0]
-    lists = [busy(driver, "--via=members") for driver in with_lists]
-    pooled = [busy(driver, "--via=pgbouncer", override=unprepared.get(driver, "")) for driver in with_lists]
-    write_through(cluster, lists + pooled, cluster.settle(), cluster.switchover)
-    assert not any(client.errors("busy") for client in pooled)
-    pull_cable(cluster, [busy(driver) for driver in BUSY_DRIVERS])
 
 
 def test_clients_leave_the_pooler_of_a_member_that_is_cut_off(cluster):

@@ -31,17 +31,27 @@ MODES = ("busy", "idle", "waiting")
 JDBC = "/usr/share/java/postgresql.jar"
 # scripts/dev/node-postgres fills it: debian/ and npm/, each with node_modules/.
 NODE_MODULES = os.environ.get("PGQUORUM_TEST_NODE_MODULES")
-# scripts/dev/drivers fills it. These drivers have only the mode `busy`; each has its form of `dsn`, and its program.
-DRIVERS = os.environ.get("PGQUORUM_TEST_DRIVERS")
-BUSY_DRIVERS = {
+DRIVERS = os.environ.get("PGQUORUM_TEST_DRIVERS")  # scripts/dev/drivers fills it
+HIKARI = f"{DRIVERS}/jars/*"
+PYPI = ["env", f"PYTHONPATH={DRIVERS}/python", sys.executable]
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]
+# Each driver's form of `dsn`, and its program. libpq is Debian's psycopg2; debian and npm are node-postgres.
+WRITER_OF = {
+    "libpq": ("uri", [sys.executable, WRITERS / "writer.py", "psycopg2"]),
+    "psycopg 3": ("uri", [*PYPI, WRITERS / "writer.py", "psycopg"]),
+    "jdbc": ("jdbc", [*JAVA, "-cp", f"{JDBC}:.", "Writer"]),
+    "HikariCP": ("jdbc", [*JAVA, "-cp", f"{HIKARI}:.", "HikariWriter"]),
     "pgx": ("go", [f"{DRIVERS}/go-writer", "pgx"]),
-    "lib/pq": ("go", [f"{DRIVERS}/go-writer", "postgres"]),
-    "asyncpg": ("asyncpg", ["env", f"PYTHONPATH={DRIVERS}/python", sys.executable, WRITERS / "writer_asyncpg.py"]),
+    "lib/pq": ("go", [f"{DRIVERS}/go-writer", "lib/pq"]),
+    "asyncpg": ("asyncpg", [*PYPI, WRITERS / "writer_asyncpg.py"]),
     "Debian's asyncpg": ("asyncpg", [sys.executable, WRITERS / "writer_asyncpg.py"]),
+    **{name: ("node", ["env", f"NODE_PATH={NODE_MODULES}/{name}/node_modules", "node", WRITERS / "writer.js"])
+       for name in ("debian", "npm")},
     **{name: ("postgres.js",
               ["node", WRITERS / "writer_postgres.js", f"{DRIVERS}/npm/node_modules/{module}/src/index.js"])
        for name, module in {"postgres.js": "postgres4", "postgres.js 3": "postgres3"}.items()},
 }
+JAVA_SOURCES = {"jdbc": (JDBC, WRITERS / "Writer.java"), "HikariCP": (HIKARI, WRITERS / "hikari/HikariWriter.java")}
 STATEMENTS = {"INSERT": "insert into writes default values returning current_setting('pgquorum.epoch')::int as epoch",
               "WAIT": "select pg_sleep(3600)"}
 SHORT_KEEPALIVES = ("net.ipv4.tcp_keepalive_time=1", "net.ipv4.tcp_keepalive_intvl=1")
@@ -106,40 +116,33 @@ def printed(cluster, *options):
 
 
 class Client:
-    """`driver` is in BUSY_DRIVERS, or is libpq, jdbc, debian or npm; the last two are node-postgres. `sysctl` are
-    settings of its host. `override` is appended to the string of libpq or of such a driver."""
+    """`driver` is in WRITER_OF, and `options` are those of `dsn`. `sysctl` are settings of its host. `override` is
+    appended to the string, and `arguments` are the NAME=VALUE that the application passes beside it."""
 
-    def __init__(self, driver, *options, modes=MODES, sysctl=(), override=""):
+    def __init__(self, driver, *options, modes=MODES, sysctl=(), override="", arguments=()):
         self.driver, self.options, self.modes, self.sysctl = driver, options, modes, sysctl
-        self.override = override
+        self.override, self.arguments = override, arguments
         self.ledgers = {}  # by mode; the programs report only the first commit of each epoch
 
     def __repr__(self):
-        return " ".join((self.driver, *self.options, *self.sysctl, self.override)).strip()
+        return " ".join((self.driver, *self.options, *self.sysctl, *self.arguments, self.override)).strip()
 
     def string(self, cluster, form):
         return printed(cluster, "-f", form, *self.options)
 
     def command(self, cluster):
-        if self.driver in BUSY_DRIVERS:
-            form, program = BUSY_DRIVERS[self.driver]
-            return [*program, *(self.string(cluster, form) + self.override).split()]
-        if self.driver == "libpq":
-            return [sys.executable, WRITERS / "writer.py", self.string(cluster, "uri") + self.override]
-        if self.driver == "jdbc":
-            if not Path(cluster.directory, "Writer.class").exists():
-                command("javac", "-J-XX:TieredStopAtLevel=1", "-cp", JDBC, "-d", cluster.directory,
-                        WRITERS / "Writer.java")
-            return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp",
-                    f"{JDBC}:{cluster.directory}", "Writer", self.string(cluster, "jdbc")]
-        return ["node", WRITERS / "writer.js", self.string(cluster, "node")]
+        form, program = WRITER_OF[self.driver]
+        if self.driver in JAVA_SOURCES:
+            jars, source = JAVA_SOURCES[self.driver]
+            if not Path(cluster.directory, f"{source.stem}.class").exists():
+                command("javac", "-J-XX:TieredStopAtLevel=1", "-cp", jars, "-d", cluster.directory, source)
+        return [*program, self.string(cluster, form) + self.override, *self.arguments]
 
     @contextlib.contextmanager
     def running(self, cluster, machine):
         if self.sysctl:
             command(*machine.enter, "sysctl", "-w", *self.sysctl)
-        variables = environment(PGPASSWORD=cluster.password, MODES=" ".join(self.modes), **STATEMENTS,
-                                NODE_PATH=f"{NODE_MODULES}/{self.driver}/node_modules")
+        variables = environment(PGPASSWORD=cluster.password, MODES=" ".join(self.modes), **STATEMENTS)
         self.ledgers = {mode: Ledger() for mode in self.modes}
         self.log = Path(cluster.directory, f"client-{machine.address}-{id(self)}.log")
         with open(self.log, "w") as log, subprocess.Popen([*machine.enter, *self.command(cluster)], env=variables,
@@ -242,3 +245,11 @@ def jdbc_clients():
 
 def node_clients():
     return [Client("debian"), Client("npm")]
+
+
+def other_clients():
+    """As printed, asyncpg and pgJDBC do not notice the loss while they wait for an answer."""
+    return [Client("psycopg 3"), Client("psycopg 3", "--via=vip"), Client("pgx"), Client("lib/pq"),
+            Client("postgres.js"), Client("asyncpg", modes=("idle",)), Client("HikariCP", "--via=vip", modes=("idle",)),
+            Client("HikariCP", "--via=vip", sysctl=SHORT_KEEPALIVES),
+            Client("HikariCP", "--answer-timeout=2", arguments=["validationTimeout=250"])]

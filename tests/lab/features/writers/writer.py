@@ -1,13 +1,15 @@
-"""The libpq client of drivers.py."""
+"""The libpq clients of drivers.py: writer.py psycopg2|psycopg URL [OPTION=VALUE]..."""
 
+import ast
 import contextlib
+import importlib
 import os
 import sys
 import threading
 import time
 
-import psycopg2
-
+driver = importlib.import_module(sys.argv[1])
+options = {name: ast.literal_eval(value) for name, value in (word.split("=") for word in sys.argv[3:])}
 wake = threading.Event()
 
 
@@ -15,7 +17,7 @@ def write(mode):
     last = None
     while True:
         try:
-            with contextlib.closing(psycopg2.connect(sys.argv[1])) as connection:
+            with contextlib.closing(driver.connect(sys.argv[2], **options)) as connection:
                 connection.autocommit = True
                 cursor = connection.cursor()
                 while True:
@@ -29,7 +31,7 @@ def write(mode):
                     if first and mode == "waiting":
                         cursor.execute(os.environ["WAIT"])
                     time.sleep(0.1)
-        except psycopg2.Error as error:
+        except driver.Error as error:
             print(f"{mode}: {error}", file=sys.stderr)
             time.sleep(0.1)
 

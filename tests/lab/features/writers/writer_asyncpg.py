@@ -1,4 +1,4 @@
-"""The asyncpg client of drivers.py: writer_asyncpg.py URL [OPTION=NUMBER]... It has only the mode `busy`."""
+"""The asyncpg client of drivers.py: writer_asyncpg.py URL [OPTION=NUMBER]..."""
 
 import asyncio
 import os
@@ -7,19 +7,28 @@ import sys
 import asyncpg
 
 
-async def write():
+async def write(mode, wake):
     last = None
     options = {name: int(value) for name, value in (word.split("=") for word in sys.argv[2:])}
     async with asyncpg.create_pool(sys.argv[1], min_size=0, **options) as pool:
         while True:
             try:
-                epoch = await pool.fetchval(os.environ["INSERT"])
+                epoch, first = await pool.fetchval(os.environ["INSERT"]), last is None
                 if epoch != last:
-                    print("busy", epoch, flush=True)
+                    print(mode, epoch, flush=True)
                 last = epoch
+                if first and mode == "idle":
+                    await wake
+                if first and mode == "waiting":
+                    await pool.execute(os.environ["WAIT"])
             except (OSError, asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError) as error:
-                print(f"busy: {error!r}", file=sys.stderr)
+                print(f"{mode}: {error!r}", file=sys.stderr)
             await asyncio.sleep(0.1)
 
 
-asyncio.run(write())
+async def main():
+    wake = asyncio.create_task(asyncio.to_thread(sys.stdin.readline))
+    await asyncio.gather(*(write(mode, wake) for mode in os.environ["MODES"].split()))
+
+
+asyncio.run(main())

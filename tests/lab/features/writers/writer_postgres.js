@@ -1,17 +1,22 @@
-// The postgres.js client of drivers.py: writer_postgres.js MODULE URL. It has only the mode `busy`.
+// The postgres.js client of drivers.py: writer_postgres.js MODULE URL
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+const wake = new Promise((resolve) => process.stdin.once("data", resolve));
 
-async function write() {
+async function write(mode) {
   const { default: postgres } = await import(process.argv[2]);
   const sql = postgres(process.argv[3]);
   for (let last = null; ; await sleep(100)) {
     try {
-      const [{ epoch }] = await sql.unsafe(process.env.INSERT);
-      if (epoch !== last) console.log(`busy ${last = epoch}`);
+      // Prepared, as a tagged template is, unless the string turns that off.
+      const [{ epoch }] = await sql.unsafe(process.env.INSERT, [], { prepare: true, simple: false });
+      const first = last === null;
+      if (epoch !== last) console.log(`${mode} ${last = epoch}`);
+      if (first && mode === "idle") await wake;
+      if (first && mode === "waiting") await sql.unsafe(process.env.WAIT);
     } catch (error) {
-      console.error(`busy: ${error}`);
+      console.error(`${mode}: ${error}`);
     }
   }
 }
 
-write();
+process.env.MODES.split(" ").forEach(write);

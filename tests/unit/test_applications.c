@@ -12,16 +12,17 @@ static struct application_watch watch;
 /* A server with the database shop, which the role shop owns. */
 static struct server {
     uint64_t now_ms;
-    int rows, sessions, shop_version, rules;
+    int commits, rows, sessions, shop_version, rules;
     bool standby, old; /* old: before PostgreSQL 15 */
     const char *prefix, *destination;
 } server;
 
 /* What happens between two samples. */
 struct story {
-    bool writes, logins, rolls_back;
+    bool writes, reads, logins, rolls_back;
     const char *pool;                       /* the role of a session that stays open */
     const char *role, *severity, *sqlstate; /* of an error in each second */
+    const char *statement[2];               /* the lines of the statement that fails, if the log has them */
 };
 
 #define FAILS(state) .role = "shop", .severity = "ERROR", .sqlstate = (state)
@@ -36,6 +37,16 @@ static void log_error_of(const char *role, const char *severity, const char *sql
     application_watch_log(&watch, line, server.now_ms);
 }
 
+static void log_statement(const char *const lines[2])
+{
+    char line[200];
+
+    snprintf(line, sizeof(line), "2027-01-01 10:00:00.000 UTC [7] 42703 shop@shop STATEMENT:  %s", lines[0]);
+    application_watch_log(&watch, line, server.now_ms);
+    if (lines[1] != NULL)
+        application_watch_log(&watch, lines[1], server.now_ms);
+}
+
 static void sample(const struct story *story)
 {
     json_t *database = json_pack("{s:s, s:s}", "name", "shop", "owner", "shop");
@@ -46,6 +57,7 @@ static void sample(const struct story *story)
         server.shop_version, "name", "former", "version", server.shop_version, "retired", true);
 
     if (!server.old) {
+        json_add(database, "commits", json_integer(server.commits + server.sessions)); /* a login commits too */
         json_add(database, "rows", json_integer(server.rows));
         json_add(database, "sessions", json_integer(server.sessions));
     }
@@ -61,8 +73,12 @@ static void goes_on(unsigned seconds, struct story story)
         server.now_ms += 1000;
         server.rows += story.writes || story.rolls_back;
         server.sessions += story.logins + (server.now_ms % 120000 == 0); /* the agent's trial */
+        server.commits += story.writes || story.reads;
+        server.commits += server.now_ms % 60000 == 10000 || server.now_ms % 120000 == 0; /* autovacuum, the trial */
         if (story.sqlstate != NULL)
             log_error_of(story.role, story.severity, story.sqlstate);
+        if (story.statement[0] != NULL)
+            log_statement(story.statement);
         if (i % 5 == 0)
             sample(&story);
     }
@@ -157,6 +173,44 @@ static void routine_errors_and_background_noise_are_harmless(void **state)
     expect_none(t, FAILING);
     GOES_ON(300, FAILS("42P01"));
     expect_none(t, FAILING);
+}
+
+static void a_failing_query_among_good_ones_is_harmless_where_writes_are_rare(void **state)
+{
+    static const char *const sqlstates[] = {"42601", "42P01", "42501", "57014"};
+    struct judge_scene *t = watching(state);
+
+    for (size_t i = 0; i < LENGTH_OF(sqlstates); i++) {
+        GOES_ON(40, .writes = true);
+        for (int round = 0; round < 30; round++) {
+            GOES_ON(10, .reads = true, FAILS(sqlstates[i]), .statement = {"SELECT updated_at", "\tFROM last_update"});
+            expect_none(t, FAILING);
+        }
+    }
+    GOES_ON(180, FAILS("42601"), .statement = {"selec 1"});
+    expect_none(t, FAILING);
+}
+
+static void a_failing_write_is_wrong_although_reads_succeed(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(10, .writes = true);
+    GOES_ON(125, .reads = true, FAILS("42703"), .statement = {"/* orders */", "\tInsert into t (v) values (1)"});
+    expect(t, FAILING, "n3", FINDING_WRONG, "a column does not exist");
+}
+
+static void a_failing_query_is_wrong_if_all_fail_or_steady_writes_end(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(10, .writes = true);
+    GOES_ON(125, .logins = true, FAILS("42703"), .statement = {"SELECT v FROM t"});
+    expect(t, FAILING, "n3", FINDING_WRONG, "a column does not exist");
+    GOES_ON(660, .writes = true);
+    expect_none(t, FAILING);
+    GOES_ON(125, .reads = true, FAILS("42703"), .statement = {"SELECT v FROM t"});
+    expect(t, FAILING, "n3", FINDING_WRONG, "a column does not exist");
 }
 
 static void refused_logins_of_short_sessions(void **state)
@@ -309,6 +363,9 @@ int main(void)
         JUDGE_TEST(it_is_a_note_in_an_existing_cluster_and_can_be_off),
         JUDGE_TEST(autovacuum_hides_nothing_and_a_stopped_application_is_no_finding),
         JUDGE_TEST(routine_errors_and_background_noise_are_harmless),
+        JUDGE_TEST(a_failing_query_among_good_ones_is_harmless_where_writes_are_rare),
+        JUDGE_TEST(a_failing_write_is_wrong_although_reads_succeed),
+        JUDGE_TEST(a_failing_query_is_wrong_if_all_fail_or_steady_writes_end),
         JUDGE_TEST(refused_logins_of_short_sessions),
         JUDGE_TEST(a_pool_that_lives_on_needs_a_cause),
         JUDGE_TEST(strangers_and_retired_roles_are_harmless),

@@ -53,6 +53,10 @@ struct logged_error {
 /* Whether the line begins an ERROR or FATAL message of a session, in any format and language. `prefix` is
  * log_line_prefix. PostgreSQL indents or quotes the further lines of a message, so no statement can pass for one. */
 bool server_log_error(const char *line, const char *prefix, struct logged_error *ret);
+/* Whether the line begins the statement of the message before it. Only an English log in the format stderr has such. */
+bool server_log_begins_statement(const char *line);
+/* Whether the line has a keyword of SQL's writing commands, such as INSERT. */
+bool server_log_names_write(const char *line);
 /* Whether log_line_prefix has this escape, such as 'u' for %u. */
 bool server_log_prefix_has(const char *prefix, char escape);
 

@@ -6,9 +6,10 @@
 #include "pgquorum/base/text.h"
 
 enum {
-    STREAK_MIN = 8,       /* more than a person tries by hand */
-    RECENT_MS = 3600000,  /* an application was succeeding if it did so within this time before its errors began */
-    INHERITED_MS = 60000, /* errors that begin so soon after a failover or the agent's start may have begun before */
+    STREAK_MIN = 8,           /* more than a person tries by hand */
+    RECENT_MS = 3600000,      /* an application was succeeding if it did so within this time before its errors began */
+    INHERITED_MS = 60000,     /* errors that begin so soon after a failover or the agent's start may have begun before */
+    COMMITS_APART_MS = 20000, /* autovacuum and the agent's trials together commit more rarely */
 };
 
 static bool is_sustained(const struct application_watch *watch, const struct counted_error *e, uint32_t limit_ms)
@@ -32,6 +33,20 @@ static bool none_since(uint64_t ms, const struct application_watch *watch, uint3
     return ms == 0 || ms + limit_ms <= watch->sampled_ms;
 }
 
+/* A report, or a person's query, fails among others that succeed, and the database need not have anything to write. */
+static bool only_some_queries_fail(const struct application_watch *watch, const struct counted_error *e)
+{
+    const struct streak *streak = &e->streak;
+    bool may_be_query = e->kind == ERROR_STATEMENT || same_text(e->last.sqlstate, "42501");
+    uint64_t covered_ms = EVIDENCE_LAG_MS + (uint64_t)streak->commits * COMMITS_APART_MS;
+
+    if (!may_be_query || !streak->has_statement || streak->has_write || streak->ended_writes)
+        return false;
+    if (same_text(e->last.sqlstate, "42601")) /* a syntax error is a person's, whose successes may be too few to show */
+        return true;
+    return streak->commits > 0 && streak->since_ms + covered_ms >= watch->sampled_ms;
+}
+
 /* One write is tolerated: autovacuum analyzes a table up to a minute after the application's last. On a standby, only
  * an application that still takes it for the primary fails to write. */
 static bool writes_fail(const struct application_watch *watch, const struct watched_database *db,
@@ -39,7 +54,7 @@ static bool writes_fail(const struct application_watch *watch, const struct watc
 {
     bool had_writes = was_recent(db->write_ms[0], e) || (e->kind == ERROR_WRITE && is_inherited(db, e));
 
-    if (!watch->primary && !same_text(e->last.sqlstate, "25006"))
+    if ((!watch->primary && !same_text(e->last.sqlstate, "25006")) || only_some_queries_fail(watch, e))
         return false;
     return had_writes && none_since(db->write_ms[1], watch, limit_ms) && e->streak.survived < SURVIVED_ENOUGH;
 }

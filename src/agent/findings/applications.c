@@ -11,6 +11,7 @@
 
 enum {
     REGULAR_MS = 60000, /* the agent's trial of a database comes only every two minutes */
+    STEADY_MS = 600000,
     ERRORS_KEPT_MS = 900000,
     PAUSE_SLACK_MS = 2000,
     PUBLISHED_DATABASES_MAX = 40,
@@ -80,6 +81,18 @@ static void note_logins(struct watched_database *db, uint64_t logins, uint64_t n
         db->logins_ms = db->login_ms[nr - 1];
 }
 
+static bool is_being_written(const struct watched_database *db, uint64_t now_ms)
+{
+    return db->write_ms[0] != 0 && db->write_ms[0] + ERROR_PAUSE_MS >= now_ms;
+}
+
+static void note_write(struct watched_database *db, uint64_t now_ms)
+{
+    if (!is_being_written(db, now_ms))
+        db->writing_ms = now_ms;
+    push_time(db->write_ms, LENGTH_OF(db->write_ms), now_ms);
+}
+
 /* The counter of rows includes those that were rolled back, so some transaction must have committed too, since the
  * database's last write. Without that counter, a commit anywhere counts for each database. */
 static bool has_written(const struct application_watch *watch, const struct watched_database *db, bool may_have_rows,
@@ -108,8 +121,10 @@ static void take_database(struct application_watch *watch, const json_t *row, bo
     if (watch->sampled_ms == 0 || now_ms <= watch->sampled_ms)
         return;
     db->commits_per_second = (uint32_t)(commits * 1000 / (now_ms - watch->sampled_ms));
+    if (commits > logins)
+        db->commit_ms = now_ms;
     if (has_written(watch, db, rows > 0 || json_given(row, "rows") == NULL, now_ms))
-        push_time(db->write_ms, LENGTH_OF(db->write_ms), now_ms);
+        note_write(db, now_ms);
     note_logins(db, db->counts_logins ? logins : 0, now_ms);
     db->used_ms = MAX(db->used_ms, MAX(db->logins_ms, db->write_ms[1]));
 }
@@ -215,16 +230,20 @@ static void age_errors(struct application_watch *watch, uint64_t now_ms)
 
     for (unsigned i = 0; i < watch->errors_nr; i++) {
         struct counted_error *e = &watch->errors[i];
+        const struct watched_database *db = watched_database(watch, e->last.database);
         uint64_t ms = worked_ms(watch, e);
 
         e->known = is_known(watch, e);
         if (ms > e->streak.since_ms + EVIDENCE_LAG_MS && ms != e->streak.worked_ms)
             e->streak.survived++;
         e->streak.worked_ms = ms;
+        if (db != NULL && db->commit_ms == now_ms && now_ms > e->streak.since_ms + EVIDENCE_LAG_MS)
+            e->streak.commits++;
         if (e->last_ms + ERRORS_KEPT_MS > now_ms)
             watch->errors[kept++] = *e;
     }
     watch->errors_nr = kept;
+    watch->open_error = 0;
 }
 
 void application_watch_advance(struct application_watch *watch, const json_t *sample, bool readable, uint64_t now_ms)
@@ -305,13 +324,40 @@ static void guess_sqlstate(struct application_watch *watch, const char *line, st
         watch->unwatched = translated;
 }
 
+static void begin_streak(const struct application_watch *watch, struct counted_error *e, uint64_t now_ms)
+{
+    const struct watched_database *db = watched_database(watch, e->last.database);
+    bool steady = db != NULL && is_being_written(db, now_ms) && db->writing_ms + STEADY_MS <= now_ms;
+
+    e->streak = (struct streak){.since_ms = now_ms, .ended_writes = steady};
+}
+
+/* An error's lines end with its statement. The context before that shows a write within a function. */
+static void take_further_line(struct application_watch *watch, const char *line)
+{
+    struct streak *streak;
+
+    if (watch->in_statement && line[0] != '\t')
+        watch->open_error = 0;
+    if (watch->open_error == 0)
+        return;
+    streak = &watch->errors[watch->open_error - 1].streak;
+    watch->in_statement |= server_log_begins_statement(line);
+    streak->has_statement |= watch->in_statement;
+    streak->has_write = streak->has_write || server_log_names_write(line);
+}
+
 void application_watch_log(struct application_watch *watch, const char *line, uint64_t now_ms)
 {
     struct logged_error logged;
     struct counted_error *e;
 
-    if (watch->sampled_ms == 0 || !server_log_error(line, watch->prefix, &logged))
+    if (watch->sampled_ms == 0 || !server_log_error(line, watch->prefix, &logged)) {
+        take_further_line(watch, line);
         return;
+    }
+    watch->open_error = 0;
+    watch->in_statement = false;
     if (logged.sqlstate[0] == '\0')
         guess_sqlstate(watch, line, &logged);
     if (same_text(logged.sqlstate, "57P03")) /* the server starts or stops, and the agent itself keeps asking */
@@ -321,13 +367,15 @@ void application_watch_log(struct application_watch *watch, const char *line, ui
     if (e == NULL)
         return;
     if (e->count == 0 || streak_has_ended(watch, e, now_ms - e->last_ms))
-        e->streak = (struct streak){.since_ms = now_ms};
+        begin_streak(watch, e, now_ms);
     else
         e->streak.longest_pause_ms = MAX(e->streak.longest_pause_ms, now_ms - e->last_ms);
     e->streak.count++;
     e->count++;
     e->last = logged;
     e->last_ms = now_ms;
+    if (!logged.fatal)
+        watch->open_error = (unsigned)(e - watch->errors) + 1;
 }
 
 /* ---- what is published ---- */

@@ -605,3 +605,27 @@ bool server_log_error(const char *line, const char *prefix, struct logged_error 
     make_printable(ret->message);
     return true;
 }
+
+bool server_log_begins_statement(const char *line)
+{
+    static const char *const label[] = {"STATEMENT"};
+    const char *colon = strstr(line, ":  ");
+
+    return line[0] != '\t' && colon != NULL && ending_length(line, (size_t)(colon - line), label, 1) > 0;
+}
+
+bool server_log_names_write(const char *line)
+{
+    static const char *const keywords[] = {"INSERT", "UPDATE", "DELETE", "MERGE", "COPY", "CALL"};
+
+    for (const char *at = line; *at != '\0'; at += *at != '\0') {
+        size_t len = 0;
+
+        while (isalnum((unsigned char)at[len]) || at[len] == '_')
+            len++;
+        if (ANY_OF(keywords, LENGTH_OF(keywords), word, strlen(*word) == len && strncasecmp(at, *word, len) == 0))
+            return true;
+        at += len;
+    }
+    return false;
+}

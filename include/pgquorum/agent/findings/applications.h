@@ -34,6 +34,8 @@ struct watched_database {
     uint64_t inherited_ms;
     /* The counters include the agent's trials and autovacuum, so a single event proves nothing. */
     uint64_t write_ms[2]; /* the newest samples with committed writes, newest first */
+    uint64_t writing_ms;  /* since when it has had those without a pause */
+    uint64_t commit_ms;   /* the newest sample with a commit other than that of a login */
     uint64_t login_ms[3]; /* the newest logins, likewise */
     uint64_t logins_ms;   /* when it last had logins regularly */
     uint64_t used_ms;     /* when it last had those, or writes regularly, or an open session */
@@ -63,6 +65,10 @@ struct counted_error {
         uint64_t since_ms, count, longest_pause_ms;
         unsigned survived;  /* the samples in which the database has worked all the same */
         uint64_t worked_ms; /* the newest of them */
+        unsigned commits;   /* the samples in which the database has committed anything */
+        bool has_statement; /* the log has shown a statement that failed so, ... */
+        bool has_write;     /* ... and one that writes */
+        bool ended_writes;  /* the database was written steadily until the streak began */
     } streak;
 };
 
@@ -75,6 +81,8 @@ struct application_watch {
     uint64_t rules_changed_ms;
     char prefix[REASON_LEN];
     const char *unwatched; /* why failing applications cannot be noticed; NULL if they can */
+    unsigned open_error;   /* 1 + the index of the error whose further lines may follow in the log; 0 none */
+    bool in_statement;     /* those lines have reached its statement */
     unsigned databases_nr, logins_nr, roles_nr, errors_nr;
     struct watched_database databases[WATCHED_DATABASES_MAX];
     struct watched_login logins[WATCHED_LOGINS_MAX];

@@ -71,6 +71,18 @@ def test_each_overwriting_is_undone_and_reported(make_cluster):
     assert Path(node.data, "pg_hba.conf").read_text().endswith("# mine\n")
 
 
+def test_rules_are_put_back_although_postgresql_refuses_the_other_file(make_cluster):
+    """PostgreSQL then loads pg_hba.conf, but does not show that it has reloaded."""
+    cluster = init_cluster(make_cluster, size=1)
+    node, = cluster.nodes
+    rules = Path(node.data, "pg_hba.conf").read_text()
+    with thawing(freeze(lambda: [node.process.pid])):
+        overwrite(node, "postgresql.conf", appending("no_such_parameter = 1"))
+        overwrite(node, "pg_hba.conf", lambda text: f"host shop all all reject\n{text}")
+    wait_for(lambda: Path(node.data, "pg_hba.conf").read_text() == rules, "the agent's rules", 90)
+    seen_everywhere(node, "config_overwritten", "note", node, "pg_hba.conf, postgresql.conf")
+
+
 def test_a_standby_streams_and_is_blocked_again(make_cluster):
     cluster = init_cluster(make_cluster, size=2)
     standby, = cluster.standbys()

@@ -14,6 +14,7 @@
 
 enum {
     RETRY_MS = 2000,
+    UNSEEN_MS = 60000, /* a reload that refuses postgresql.conf does not show, but loads the access rules */
     LOG_EVERY_MS = 60000,
 };
 
@@ -82,11 +83,12 @@ void own_files_check(struct pg *pg)
     bool reloaded = own->login_settings != pg->facts.login_settings;
     /* Foreign access rules may keep the agent from seeing the reload. */
     bool lasting = pg->facts.overwritten.remains || pg->facts.login_rejected;
+    bool due = pg_now_ms(pg) >= own->checked_ms + (lasting ? RETRY_MS : UNSEEN_MS);
 
-    if (pg->paused || pg->facts.run != PG_RUN_UP || !(reloaded || (lasting && pg_now_ms(pg) >= own->retry_ms)))
+    if (pg->paused || pg->facts.run != PG_RUN_UP || !(reloaded || due))
         return;
     own->login_settings = pg->facts.login_settings;
-    own->retry_ms = pg_now_ms(pg) + RETRY_MS;
+    own->checked_ms = pg_now_ms(pg);
     settings_apply(pg);
 }
 

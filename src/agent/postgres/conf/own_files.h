@@ -1,7 +1,7 @@
 /* Keeps the generated configuration files the agent's. Another program, such as a former HA manager or a configuration
  * management, may overwrite them and have PostgreSQL load them. Commits may then wait for no standby, and WAL may be
- * discarded. So each reload has the settings applied again, except in a pause, however often that happens. The foreign
- * text is kept in raft.data_dir, and reported. */
+ * discarded. So the settings are applied again after each reload, however often that happens, and once a minute, except
+ * in a pause. The foreign text is kept in raft.data_dir, and reported. */
 #ifndef PGQUORUM_OWN_FILES_H
 #define PGQUORUM_OWN_FILES_H
 
@@ -19,7 +19,7 @@ struct own_files {
     /* What this agent has last written; NULL nothing. Only file actions use these, and they run in turn. */
     char *texts[OWN_FILES];
     uint64_t login_settings; /* pg_facts.login_settings when the files were last checked; it changes with each reload */
-    uint64_t retry_ms;       /* the earliest next check for a reason that lasts */
+    uint64_t checked_ms;
     struct log_once said;
 };
 

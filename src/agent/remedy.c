@@ -254,6 +254,18 @@ static void append_lost_upgrade(const struct forecast *f, const char *member, st
         buf_printf(out, ": the cluster stays on PostgreSQL %d", heir->shown.status->server_version / 10000);
 }
 
+static void append_unheard(const struct forecast *f, struct buf *out)
+{
+    char names[NAMES_LEN] = "";
+
+    EACH_OF(f->members, f->members_nr, m) {
+        if (data_of(f, m) == DATA_UNHEARD)
+            text_append_item(names, sizeof(names), ", ", m->shown.name);
+    }
+    if (names[0] != '\0')
+        buf_printf(out, ", although %s may still have them", names);
+}
+
 /* Whether a step on these members can let a standby win an election without the last primary's commits. Only a
  * synchronous set prevents that. */
 static bool can_elect_with_loss(const struct forecast *f, const char *members)
@@ -278,6 +290,8 @@ static json_t *loss_of(const struct forecast *f, enum step step, const char *mem
         buf_printf(&out, ", but a standby can then take over without the last commits (asynchronous replication)");
     if (steps[step].loses == NULL)
         append_lost_upgrade(f, member, &out);
+    if (step == START_OVER)
+        append_unheard(f, &out);
     return json_string(buf_cstr(&out));
 }
 

@@ -265,6 +265,7 @@ static void test_the_last_steps(void **state)
     LAST_STEPS(has_data(1, "data_unusable", "its data was there a moment ago"), "mount_data restore");
     LAST_STEPS(f.has_backups = false, "mount_data start_over");
     LAST_STEPS(p[2].fresh = false, "start mount_data start_over");
+    assert_non_null(strstr(remedies_text(&f, text), "no backup has, although n2 may still have them"));
     LAST_STEPS(has_data(1, "data_unusable", "no permission"), "mount_data repair start_over");
     LAST_STEPS(has_data(1, "in_progress", "PostgreSQL did not start: FATAL: no port"), "mount_data repair start_over");
     LAST_STEPS(has_data(1, "system_id_mismatch", ""), "mount_data keep_upgrade start_over");
@@ -333,7 +334,7 @@ static void test_takeover_needs_usable_data(void **state)
     TAKEOVER(f.members[1].last_known.foreign_data = true, "n2");
     REMEDY((majority_lost(), p[1].obstacles = p[2].obstacles = OBSTACLE_BIT(OBSTACLE_WRONG_DATA)),
            START("n0") REPAIR("n1, n2") "follow docs/recovery.md#4-no-member-has-usable-data (all commits that no "
-                                        "backup has); ");
+                                        "backup has, although n0 may still have them); ");
     healthy();
     f.pair = true;
     f.voters = f.voters_reachable = f.voters_needed = 1;

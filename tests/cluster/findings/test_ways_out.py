@@ -8,6 +8,7 @@ from pathlib import Path
 
 from lab.features.backups import archive, backed_up_cluster
 from lab.features.findings import seen_everywhere
+from lab.features.major_upgrade import assert_version, keeper_of, old_cluster, to, upgrade
 from lab.host import init_cluster
 from lab.plain_postgres import bin_dir
 from lab.processes import run, wait_for
@@ -163,4 +164,23 @@ def test_every_raft_directory_is_lost_and_then_an_upgrade_by_hand(make_cluster):
     for node in standbys:
         os.rename(node.data, f"{node.data}.old")
     build_again(cluster, primary)
+    assert_rows_everywhere(cluster)
+
+
+def test_the_upgraded_data_is_lost_before_the_finish(make_cluster):
+    cluster = old_cluster(make_cluster, 15)
+    fill(cluster.primary())
+    upgrade(cluster, *to(17), "--yes")
+    keeper = keeper_of(cluster)
+    upgraded = [node for node in cluster.nodes if node is not keeper]
+    for node in upgraded:
+        node.kill_all()
+    for node in upgraded:
+        empty(node.data)
+        node.start()
+    assert advised(keeper, "mount_data", "end_upgrade")["end_upgrade"]["command"] == "pgquorum upgrade status"
+    assert "upgrade rollback" in upgrade(cluster, "status").stdout
+    assert upgrade(cluster, "finish", "--yes", check=False).returncode != 0  # it would delete the last copy
+    upgrade(cluster, "rollback", "--yes")
+    assert assert_version(cluster, 15) is keeper
     assert_rows_everywhere(cluster)

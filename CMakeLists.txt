@@ -4,6 +4,7 @@ project(pgquorum VERSION 0.6.0 LANGUAGES C)
 option(PGQUORUM_SANITIZE "Build with ASan and UBSan" OFF)
 option(PGQUORUM_FUZZ "Build the libFuzzer targets (clang only)" OFF)
 option(PGQUORUM_COVERAGE "Build with coverage counters" OFF)
+option(PGQUORUM_RECORD "Build programs that record which functions they call (scripts/test --record)" OFF)
 set(PGQUORUM_RAFT_SOURCE "" CACHE PATH "Sources of libraft 0.22.1 to build with assertions (scripts/build assert)")
 
 set(CMAKE_C_STANDARD 11)
@@ -44,6 +45,14 @@ if(NOT PGQUORUM_SANITIZE AND NOT PGQUORUM_COVERAGE)
 endif()
 
 include(cmake/dependencies.cmake)
+
+if(PGQUORUM_RECORD)
+  add_library(calls STATIC tests/map/calls.c)
+  target_compile_options(calls PRIVATE -O2)
+  # The C library has empty hooks, so the linker must be told to take ours.
+  link_libraries("$<LINK_LIBRARY:WHOLE_ARCHIVE,calls>")
+  add_compile_options(-finstrument-functions -finstrument-functions-exclude-file-list=/usr/,tests/)
+endif()
 
 include_directories(include src)
 # Each folder lists its files, and uses only the folders before it (docs/internals/architecture.md).

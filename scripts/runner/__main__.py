@@ -1,5 +1,6 @@
 """Installs, builds and tests. Without arguments it runs the CI gate. docs/internals/testing.md describes the layers.
 
+--changed lints what has changed since BASE (default main), and runs three minutes of the tests that exercise it.
 --full and --release do not repeat a layer that has passed with the same inputs. PYTEST_ARGS is passed on to pytest.
 The last line is "N passed, N failed", with ", N skipped" if there are any. A layer that finds no test fails.
 """
@@ -7,6 +8,7 @@ The last line is "N passed, N failed", with ", N skipped" if there are any. A la
 import argparse
 import os
 import platform
+import shlex
 import signal
 import subprocess
 import sys
@@ -15,15 +17,16 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from . import memory, process
-from .layer import ROOT, Command, Counts, Lane, Layer, Level
+from . import changed, memory, process, progress, record, single
+from .layer import RESULTS, ROOT, Command, Counts, Lane, Layer, Level
 from .results import Result, count_junit, count_last_line, never_run, quote
 from .table import LAYERS
-from .tools import TOOLS, Tools
+from .testmap import TestMap
+from .tools import TOOLS, Tools, is_installed
 
-RESULTS = ROOT / "build/test-results"
 LIMIT_MINUTES = {Level.GATE: 25, Level.FULL: 60, Level.RELEASE: 60}  # these only end a layer that is stuck
 FAILED_LOG_LINES = 3000
+CORES = min(len(os.sched_getaffinity(0)), 8)
 PYTEST_FOUND_NOTHING = "exited with 5"
 
 
@@ -31,11 +34,18 @@ def needs_of(layers: list[Layer]) -> list[str]:
     return list(dict.fromkeys(word for layer in layers for word in layer.needs.split()))
 
 
+def builds_of(layers: list[Layer]) -> list[str]:
+    return [word for word in needs_of(layers) if not (word in TOOLS or word.startswith("--") or word == "root")]
+
+
 def build_of(kind: str) -> Layer:
     """Status 3 means that the clone lacks a release's commit. The tests that need it report that as a skip."""
     excuse = " || [[ $? -eq 3 ]]" if kind in ("released", "0.4.0", "0.3.0", "0.2.0", "oldest") else ""
-    command = Command(f"scripts/build {kind}{excuse}", Counts.STATUS)
-    return Layer(f"build-{kind}", Level.GATE, Lane.FRONT, "", "", command)
+    return step(f"build-{kind}", f"scripts/build {kind}{excuse}")
+
+
+def step(name: str, text: str, needs: str = "") -> Layer:
+    return Layer(name, Level.GATE, Lane.FRONT, needs, "", Command(text, Counts.STATUS))
 
 
 class Run:
@@ -47,6 +57,11 @@ class Run:
         self.keys = {layer: memory.key(layer, self.tools) for layer in layers if remembers and not self.partial}
         self.results: list[Result] = []
         self.front_is_done = threading.Event()
+        self.built: set[str] = set()
+        self.given_up = False
+
+    def goes_on(self) -> bool:
+        return not (self.given_up or process.interrupted.is_set())
 
     def report(self, name: str, result: Result, words: str) -> None:
         self.results.append(result)
@@ -59,12 +74,12 @@ class Run:
         return f"it needs {lacking[0]}" if lacking else None
 
     def execute(self, layer: Layer) -> tuple[Result, float]:
-        log, junit = RESULTS / f"{layer.name}.log", RESULTS / f"{layer.name}.xml"
+        log, junit = layer.log, layer.log.with_suffix(".xml")
         log.write_text("")
         junit.unlink(missing_ok=True)
         variables = {"UBSAN_OPTIONS": "print_stacktrace=1", **os.environ, **self.tools.environment(layer.needs.split())}
         variables |= {"JUNIT": str(junit), "PYTEST_DEBUG_TEMPROOT": self.scratch}
-        variables["CORES"] = str(min(len(os.sched_getaffinity(0)), 8))
+        variables["CORES"] = str(CORES)
         limit = 60 * LIMIT_MINUTES[layer.level] * float(os.environ.get("PGQUORUM_TEST_PATIENCE", 1))
         back, counts = layer.lane is Lane.BACK, layer.command.counts
         result, cpu = Result(), 0.0
@@ -91,10 +106,13 @@ class Run:
         return result, cpu
 
     def run_layer(self, layer: Layer) -> Result:
-        print(f"==== {layer.name}: {RESULTS.relative_to(ROOT)}/{layer.name}.log\n", end="")
+        print(f"==== {layer.name}: {layer.log.relative_to(ROOT)}\n", end="")
         started, reason = time.monotonic(), self.obstacle(layer)
-        result, cpu = (Result().skip(layer.name, reason), 0.0) if reason else self.execute(layer)
+        with progress.running(layer):
+            result, cpu = (Result().skip(layer.name, reason), 0.0) if reason else self.execute(layer)
         words = f"{time.monotonic() - started:.0f} s" + (f", {cpu:.0f} s of CPU" if layer.lane is Lane.BACK else "")
+        if record.directory_of(layer).exists():
+            words += f", {record.merge(record.directory_of(layer))} tests recorded"
         self.report(layer.name, result, words)
         if layer in self.keys and not process.interrupted.is_set():
             if result.failed or self.keys[layer] == memory.key(layer, self.tools):  # no input was edited meanwhile
@@ -103,10 +121,18 @@ class Run:
             memory.remember(memory.key(layer, self.tools), result)
         return result
 
+    def build_for(self, layers: list[Layer]) -> None:
+        for kind in builds_of([layer for layer in layers if not self.obstacle(layer)]):
+            if kind not in self.built and self.goes_on():
+                self.built.add(kind)
+                self.given_up = self.run_layer(build_of(kind)).failed > 0
+
     def run_lane(self, layers: list[Layer], lane: Lane) -> None:
         for layer in layers:
-            if layer.lane is lane and not process.interrupted.is_set():
-                self.run_layer(layer)
+            if layer.lane is lane:
+                self.build_for([layer])
+                if self.goes_on():
+                    self.run_layer(layer)
 
     def run(self) -> None:
         pending = []
@@ -115,9 +141,9 @@ class Run:
                 self.report(layer.name, result, "remembered")
             else:
                 pending.append(layer)
-        for word in needs_of([layer for layer in pending if not self.obstacle(layer)]):
-            if not (word in TOOLS or word.startswith("--") or word == "root") and self.run_layer(build_of(word)).failed:
-                return
+        # The gate's front lane builds as it goes, so that its first tests run early. A long run builds first, so that
+        # later edits do not get into it.
+        self.build_for([layer for layer in pending if layer.level is not Level.GATE or layer.lane is not Lane.FRONT])
         with ThreadPoolExecutor() as pool:
             back = pool.submit(self.run_lane, pending, Lane.BACK)
             try:
@@ -128,6 +154,31 @@ class Run:
         self.run_lane(pending, Lane.ALONE)
         if self.partial and not any(result.passed_tests or result.skipped or result.failed for result in self.results):
             self.results.append(Result().fail("PYTEST_ARGS selects no test"))
+
+    def run_changed(self, changes: dict[str, set[int]], base: str) -> None:
+        """Its first layer configures the build, without which ctest knows no test."""
+        if self.run_layer(self.layers[0]).failed:
+            return
+        plan = changed.Planner(TestMap.read()).plan(changes, CORES + 2)
+        print(f"==== {len(changes)} files have changed since {base}; {len(plan.chosen)} tests take about "
+              f"{plan.duration} s after the build")
+        targets = " ".join(sorted({target for test in plan.chosen for target in single.targets(test)}))
+        if targets and self.run_layer(step("build-tests", f"cmake --build build --target {targets}")).failed:
+            return
+        begun = []
+
+        def run_test(test: str) -> None:
+            if self.goes_on():
+                begun.append(test)
+                command = single.command(test, changed.BUILD)
+                if self.run_layer(Layer(test, Level.GATE, Lane.FRONT, self.layers[0].needs, "", command)).failed:
+                    self.given_up = True
+
+        with ThreadPoolExecutor() as back, ThreadPoolExecutor(CORES + 2) as front:
+            lint = back.submit(self.run_layer, step("lint", f"LINT_DEPTH=shallow scripts/lint {shlex.join(changes)}"))
+            list(front.map(run_test, plan.chosen))
+            lint.result()
+        print(plan.omissions(begun, RESULTS / "left-out.txt"))
 
     def audit_skips(self) -> None:
         """No test may be skipped in every configuration. Only root on Debian 12, with every tool, can run them all."""
@@ -160,10 +211,27 @@ def main() -> int:
     parser.set_defaults(level=Level.GATE)
     parser.add_argument("--full", dest="level", action="store_const", const=Level.FULL, help="also the long tests")
     parser.add_argument("--release", dest="level", action="store_const", const=Level.RELEASE, help="everything")
+    parser.add_argument("--changed", metavar="BASE", nargs="?", const="main", help="only what a change needs")
+    parser.add_argument("--record", action="store_true", help="also update the map that --changed uses")
     parser.add_argument("names", metavar="LAYER", nargs="*", help="only these; `cluster` stands for all `cluster-*`")
     arguments = parser.parse_intermixed_args()
     layers, started = choose(parser, arguments.level, arguments.names), time.monotonic()
     os.chdir(ROOT)
+    changes = None
+    if arguments.changed is not None:
+        if arguments.names or arguments.record or arguments.level is not Level.GATE:
+            parser.error("--changed chooses the tests itself, and takes no layer or other option")
+        if (changes := changed.changed_lines(arguments.changed)) is None:
+            parser.error(f"Git finds no commit that HEAD shares with '{arguments.changed}'")
+        if not changes:
+            parser.error(f"nothing has changed since {arguments.changed}; name an earlier commit, such as HEAD~1")
+        # A download would take too long. A test that lacks its tool skips itself.
+        layers = [step("build-program", "scripts/build program", " ".join(filter(is_installed, TOOLS)))]
+    elif arguments.record:
+        layers = [record.recording(layer) for layer in layers]
+    elif arguments.level is Level.GATE:
+        print(progress.forecast(layers, builds_of(layers), CORES), end="")
+    progress.begin()
     options = [word for word in needs_of(layers) if word.startswith("--")]
     if subprocess.run(["scripts/install-dependencies", "--tests", *options]).returncode != 0:
         print("0 passed, 1 failed")
@@ -177,7 +245,10 @@ def main() -> int:
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             if signal.getsignal(number) is not signal.SIG_IGN or number is signal.SIGINT:
                 signal.signal(number, lambda *_: process.interrupted.set())
-        run.run()
+        if changes:
+            run.run_changed(changes, arguments.changed)
+        else:
+            run.run()
     if process.interrupted.is_set():
         run.results.append(Result().fail("the run was interrupted"))
     elif recalls and not (arguments.names or run.partial or any(result.failed for result in run.results)):

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+RESULTS = ROOT / "build/test-results"
 UNMATCHED: list[str] = []  # the patterns for which pytest_files() has found nothing; a test looks at them
 
 
@@ -47,6 +48,10 @@ class Layer:
     needs: str  # kinds of scripts/build, options of scripts/install-dependencies, tools of tools.py, and "root"
     inputs: str  # patterns, or "HEAD"; a directory, written with its slash, stands for all in it but the pytest files
     command: Command
+
+    @property
+    def log(self) -> Path:
+        return RESULTS / (re.sub(r"[^\w-]+", "-", self.name.removeprefix("tests/"))[:200] + ".log")
 
     def input_files(self) -> list[str]:
         patterns = self.inputs.split()

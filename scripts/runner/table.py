@@ -81,13 +81,13 @@ FUZZ_COUNTS = """awk '$2 { print "FAILED: build-fuzz/" $1 ".log"; f++ }
     END { print NR - f " passed, " f + 0 " failed, " }'"""
 
 LAYERS = [
+    Layer("standalone", GATE, FRONT, "models", "*", pytest(STANDALONE, "-n $CORES -m gate")),
+    Layer("harness", GATE, FRONT, "models", "*", pytest(HARNESS, "-n $CORES")),
     Layer("unit", GATE, FRONT, "sanitize", f"{UNIT} tests/*/test_*.py",  # compatibility.md names those
           ctest("build-sanitize", "-LE '^(model|exploration)'", SHORT)),
     Layer("scenarios", GATE, FRONT, f"models released {UPGRADE}", SCENARIOS,
           pytest(pytest_files("scenarios"), WORKERS)),
     Layer("jepsen", GATE, FRONT, "root models", JEPSEN, counted("jepsen/suite smoke")),
-    Layer("standalone", GATE, FRONT, "models", "*", pytest(STANDALONE, "-n $CORES -m gate")),
-    Layer("harness", GATE, FRONT, "models", "*", pytest(HARNESS, "-n $CORES")),
     Layer("lint", GATE, BACK, "models", "*", counted("LINT_DEPTH=shallow scripts/lint")),
     Layer("explorations", GATE, BACK, "models", C_TESTS, ctest("build", "-L '^(exploration|model)$'", SHORT)),
     Layer("simulation", GATE, BACK, "models", C_TESTS, counted("build/tests/sim/sim --seeds 1-100")),
@@ -142,6 +142,7 @@ LAYERS = [
       for major in (13, 15, 18)),
     Layer("mutants-procedures", RELEASE, FRONT, f"models {UPGRADE}", f"{SCENARIOS} tests/scenarios/* tests/mutants/",
           counted("tests/mutants/run --build build --list tests/mutants/procedures")),
+    Layer("mutants-changed", RELEASE, FRONT, "", "HEAD", each("tests/mutants/changed")),
     Layer("healthy", RELEASE, FRONT, "models --browser", CLUSTER,
           pytest(pytest_files("cluster/findings", "findings"), "-k healthy")),
     Layer("lint-deepest", RELEASE, BACK, "models", "*.c *.h *.def .clang-tidy .lint-exempt scripts/lint",

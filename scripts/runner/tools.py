@@ -88,16 +88,21 @@ def recipe(name: str) -> str:
     return "".join(f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.relative_to(ROOT)}\n" for path in files)
 
 
+def is_installed(name: str) -> bool:
+    marker = cache() / name / ".complete"
+    return marker.exists() and marker.read_text() == recipe(name)
+
+
 def install(name: str) -> str | None:
     """Returns why it could not."""
     directory, packages = cache() / name, TOOLS[name].packages.split()
     command = ["micromamba", "create", "-y", "-q", "-p", str(directory), "-c", "conda-forge", *packages]
     if not packages:
         command = [f"{ROOT}/scripts/dev/{name}", str(directory)]
-    marker, wanted = directory / ".complete", recipe(name)
+    wanted = recipe(name)
     with open(cache() / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if marker.exists() and marker.read_text() == wanted:
+        if is_installed(name):
             return None
         if not shutil.which(command[0]):
             return f"it comes from conda-forge, and {command[0]} is not on the PATH"
@@ -108,7 +113,7 @@ def install(name: str) -> str | None:
         done = subprocess.run(command, env=variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         if done.returncode != 0:
             return f"its installation exited with {done.returncode}: {''.join(done.stdout.strip().splitlines()[-1:])}"
-        marker.write_text(wanted)
+        (directory / ".complete").write_text(wanted)
     return None
 
 

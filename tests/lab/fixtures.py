@@ -10,7 +10,7 @@ from lab.host import init_cluster
 
 pytest_plugins = [
     "lab.isolation", "lab.backends.debian", "lab.features.blocks", "lab.features.dashboard", "lab.features.releases",
-    "lab.postgres_versions",
+    "lab.postgres_versions", "lab.calls",
 ]
 
 

@@ -22,7 +22,7 @@ import pytest
 from _pytest.runner import runtestprotocol
 
 CLONE_NEWNS, CLONE_NEWIPC, CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 1 << 17, 1 << 27, 1 << 28, 1 << 29, 1 << 30
-MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REC, MS_PRIVATE = 2, 4, 8, 1 << 14, 1 << 18
+MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_BIND, MS_REC, MS_PRIVATE = 2, 4, 8, 1 << 12, 1 << 14, 1 << 18
 PR_SET_PDEATHSIG = 1
 SIOCSIFFLAGS, IFF_UP = 0x8914, 1
 # A test's directories are in memory, so that it does not wait for the syncs of the other tests. The stated size is
@@ -41,6 +41,10 @@ def _libc(name, *arguments):
 
 def _mount(kind, target, flags, options=None):
     _libc("mount", kind.encode(), target.encode(), kind.encode(), ctypes.c_ulong(flags), options)
+
+
+def bind(source, target):
+    _mount(source, target, MS_BIND)
 
 
 def _unshare():

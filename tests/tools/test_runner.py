@@ -103,6 +103,24 @@ def test_a_failed_build_ends_the_run(project):
     assert "no such type" in project.output.partition("==== summary")[2]
 
 
+def test_the_gate_tests_before_it_builds_for_later_layers(project):
+    project.write("scripts/runner/table.py", TABLE + 'LAYERS[1:] = [layer("c", Level.GATE, "sanitize")]')
+    project.write("scripts/build", "#!/bin/sh\necho $1 >>ran")
+    project.run()
+    assert (project.root / "ran").read_text().split() == ["program", "a", "sanitize", "c"]
+
+
+def test_a_run_reports_its_progress(project):
+    progress = project.root / "scripts/runner/progress.py"
+    progress.write_text(progress.read_text() + "INTERVAL_SECONDS = 0.1\n")
+    project.write("tests/test_a.py", junit(a="") + "echo 3 of 7; exec tail -f /dev/null")
+    with subprocess.Popen([project.root / "scripts/test"], env=project.variables, stdout=subprocess.PIPE) as process:
+        found = any(line.startswith(b".... ") and line.endswith(b" s: a (3 of 7)\n") for line in process.stdout)
+        process.terminate()
+        process.communicate()
+    assert found
+
+
 def test_a_layer_with_skips_is_repeated_once_more_is_installed(project):
     project.write("tests/test_b.py", junit(b="", bucket="<skipped/>"))
     (project.root / "bin/micromamba").rename(project.root / "micromamba")
@@ -177,6 +195,18 @@ def test_the_table_leaves_no_test_file_out(runner):
     assert listed == {path for path in files if Path(path).match("test_*.py")}
     inputs = {pattern for layer in runner.table.LAYERS for pattern in layer.inputs.split() if "*" not in pattern}
     assert [pattern for pattern in inputs - {"HEAD"} if not (ROOT / pattern).exists()] == []
+
+
+def test_the_gate_knows_its_time(runner, monkeypatch, tmp_path):
+    main, minutes = __import__("runner.__main__").__main__, []
+    gate = [layer for layer in runner.table.LAYERS if layer.level is runner.layer.Level.GATE]
+    monkeypatch.setenv("PGQUORUM_CACHE", str(tmp_path))
+    for state in ("cold", "warm"):
+        line = main.progress.forecast(gate, main.builds_of(gate), cores=2)
+        assert f"the linter's cache is {state}" in line
+        minutes.append(int(line.split()[2]))
+        (tmp_path / "lint").mkdir(exist_ok=True)
+    assert minutes[0] > minutes[1]
 
 
 def test_the_manual_names_every_layer(runner):

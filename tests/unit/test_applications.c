@@ -14,7 +14,7 @@ static struct server {
     uint64_t now_ms;
     int commits, rows, sessions, shop_version, rules;
     bool standby, old; /* old: before PostgreSQL 15 */
-    const char *prefix, *destination;
+    const char *prefix, *destination, *message;
 } server;
 
 /* What happens between two samples. */
@@ -31,9 +31,10 @@ struct story {
 
 static void log_error_of(const char *role, const char *severity, const char *sqlstate)
 {
+    const char *message = server.message != NULL ? server.message : "card 4111";
     char line[200];
 
-    snprintf(line, sizeof(line), "2027-01-01 10:00:00.000 UTC [7] %s %s@shop %s:  card 4111", sqlstate, role, severity);
+    snprintf(line, sizeof(line), "2027-01-01 10:00:00.000 UTC [7] %s %s@shop %s:  %s", sqlstate, role, severity, message);
     application_watch_log(&watch, line, server.now_ms);
 }
 
@@ -198,6 +199,23 @@ static void a_failing_write_is_wrong_although_reads_succeed(void **state)
     GOES_ON(10, .writes = true);
     GOES_ON(125, .reads = true, FAILS("42703"), .statement = {"/* orders */", "\tInsert into t (v) values (1)"});
     expect(t, FAILING, "n3", FINDING_WRONG, "a column does not exist");
+}
+
+static void only_writes_that_wait_in_vain_for_a_lock_are_wrong(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(10, .writes = true);
+    server.message = "could not obtain lock on row in relation \"t\"";
+    GOES_ON(125, FAILS("55P03"), .statement = {"SELECT * FROM t FOR UPDATE NOWAIT"});
+    expect_none(t, FAILING);
+    GOES_ON(120, .writes = true);
+    server.message = "canceling statement due to lock timeout";
+    GOES_ON(125, FAILS("55P03"), .statement = {"ALTER TABLE t ADD v int"});
+    expect_none(t, FAILING);
+    GOES_ON(120, .writes = true);
+    GOES_ON(125, FAILS("55P03"), .statement = {"UPDATE t SET v = 1"});
+    expect(t, FAILING, "n3", FINDING_WRONG, "a lock was not available");
 }
 
 static void a_failing_query_is_wrong_if_all_fail_or_steady_writes_end(void **state)
@@ -365,6 +383,7 @@ int main(void)
         JUDGE_TEST(routine_errors_and_background_noise_are_harmless),
         JUDGE_TEST(a_failing_query_among_good_ones_is_harmless_where_writes_are_rare),
         JUDGE_TEST(a_failing_write_is_wrong_although_reads_succeed),
+        JUDGE_TEST(only_writes_that_wait_in_vain_for_a_lock_are_wrong),
         JUDGE_TEST(a_failing_query_is_wrong_if_all_fail_or_steady_writes_end),
         JUDGE_TEST(refused_logins_of_short_sessions),
         JUDGE_TEST(a_pool_that_lives_on_needs_a_cause),

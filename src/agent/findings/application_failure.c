@@ -96,11 +96,19 @@ static bool role_is_locked_out(const struct application_watch *watch, const stru
     return role_altered || rules_altered || was_authenticated;
 }
 
+/* Pollers with NOWAIT and migrations expect to be refused a lock. A write that waits for one in vain does not. */
+static bool is_routine(const struct counted_error *e)
+{
+    bool lock_timed_out = same_text(sqlstate_of_message(e->last.message), "55P03");
+
+    return e->kind == ERROR_ROUTINE && !(lock_timed_out && e->streak.has_write);
+}
+
 bool application_fails(const struct application_watch *watch, const struct counted_error *e, uint32_t limit_ms)
 {
     const struct watched_database *db;
 
-    if (e->kind == ERROR_ROUTINE || !is_sustained(watch, e, limit_ms))
+    if (is_routine(e) || !is_sustained(watch, e, limit_ms))
         return false;
     db = watched_database(watch, e->last.database);
     if (db == NULL)

@@ -82,6 +82,7 @@ static const struct message {
     {"sorry, too many clients", "", "53300"},
     {"remaining connection slots", "", "53300"},
     {"database ", "not currently accepting", "55000"},
+    {"canceling statement due to lock timeout", "", "55P03"},
     {"canceling statement due to statement timeout", "", "57014"},
     {"terminating connection due to administrator", "", "57P01"},
     {"the database system is ", "", "57P03"},

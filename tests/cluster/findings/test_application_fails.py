@@ -67,20 +67,23 @@ def test_failing_applications_are_named_and_their_values_stay_private(make_clust
     primary, standby = cluster.primary(), cluster.standbys()[0]
     cluster.cli("edit-config", "--force", "-s", "alarm_failing_after=30")
     order = "insert into orders default values"
-    statements = dict.fromkeys(("shop", "blog", "wiki"), order)
+    statements = dict.fromkeys(("shop", "blog", "wiki", "jobs"), order)
     for name in statements:
         create(primary, name)
 
     with running(primary, statements), Receiver() as receiver:
         receiver.subscribe(cluster)
         wait_for(lambda: sum(row["commits"] > 25 for row in standby.rest("/clients")[1]["databases"]
-                             if row["database"] in statements and row["commits"]) == 3 or
+                             if row["database"] in statements and row["commits"]) == 4 or
                  primary.value("show server_version_num") < "15", "the commits", 60)
         statements["shop"] = f"insert into orders (card) values ('{SECRET}')"
         statements["wiki"] = "insert into orders values (1)"
         primary.sql("alter role blog password 'changed'")
+        statements["jobs"] = f"set lock_timeout = 50; {order}"
         assert error_of(standby, "shop", "", user="nobody", dbname="<stranger>")
-        wait_for(lambda: failing(standby) == ["blog", "shop"], "both findings", 120)
+        with contextlib.closing(primary.connect(dbname="jobs")) as forgotten:
+            forgotten.cursor().execute("begin; lock orders")
+            wait_for(lambda: failing(standby) == ["blog", "jobs", "shop"], "the three findings", 120)
         assert f'"{SECRET}"' in cluster.cli("doctor", check=False).stdout
         assert cluster.cli("status", check=False).returncode == 1
         counted = errors(cluster)

@@ -234,11 +234,3 @@ json_t *backup_parameters(const struct backup_settings *settings, const char *di
     return json_pack("{s:s, s:s, s:s, s:s}", "archive_mode", "on", "archive_timeout", "60s", "archive_command",
                      buf_cstr(&push), "restore_command", buf_cstr(&get));
 }
-
-void backup_keep_newer(json_t **best, json_t *report)
-{
-    bool newer = member_count(report, "checked") > member_count(*best, "checked");
-
-    json_decref(newer ? *best : report);
-    *best = newer ? report : *best;
-}

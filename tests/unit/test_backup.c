@@ -1,10 +1,12 @@
 /* The settings, procedures, schedule and findings of backups. */
 
 #include "judge_scene.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/config/backup.h"
 
 #include <string.h>
@@ -812,6 +814,32 @@ static void test_a_stalled_backup_says_so(void **unused)
 
 /* ---- proofs ---- */
 
+#define EXPECT_SAME(tag, text)                                \
+    do {                                                      \
+        json_auto_t *given = json_from_text(text);            \
+        json_auto_t *again = tag##_json(tag##_of(given));     \
+        text_auto *written = json_dumps(again, JSON_COMPACT); \
+        assert_string_equal(written, text);                   \
+    } while (0)
+
+/* These are stored or shown. As in 0.5.0, some keys are there even if they are 0 or false. */
+static void test_results_keep_their_released_keys(void **unused)
+{
+    (void)unused;
+    EXPECT_SAME(job_status, "{\"procedure\":0,\"version\":0,\"kind\":\"check\",\"error\":\"\"}");
+    EXPECT_SAME(backup_row, "{\"label\":\"F\",\"type\":\"full\",\"start\":1,\"stop\":2,\"timeline\":0,"
+                            "\"wal_start\":\"A\",\"wal_stop\":\"B\",\"lsn_start\":\"0/1\",\"lsn_stop\":\"0/2\","
+                            "\"size\":3,\"stored\":0,\"error\":false}");
+    EXPECT_SAME(window_gap, "{\"segment\":\"A\",\"from\":1}");
+    EXPECT_SAME(newest_backup, "{\"ended\":1,\"page_errors\":false,\"timeline\":1}");
+    EXPECT_SAME(repository_space, "{\"size\":1,\"free\":0}");
+    EXPECT_SAME(restorable_window, "{\"from\":1,\"gaps\":[],\"cost\":0,\"until\":2}");
+    EXPECT_SAME(proof_result, "{\"checksums\":false,\"compared\":false,\"amcheck\":false,\"turns\":1,\"backup\":\"F\","
+                              "\"commit\":\"T\",\"seconds\":1}");
+    EXPECT_SAME(restore_plan, "{\"backup\":\"F\",\"timeline\":1,\"lsn\":2,\"end_lsn\":3,\"commit_us\":4,\"head\":0,"
+                              "\"top_timeline\":1,\"bytes\":5,\"planned_us\":6,\"doubtful\":true}");
+}
+
 static void test_a_proof_belongs_to_one_repository(void **unused)
 {
     struct state_procedure proof = {.kind = PROCEDURE_BACKUP_VERIFY, .state = PROCEDURE_SUCCEEDED};
@@ -1103,6 +1131,7 @@ int main(int argc, char **argv)
         TEST(test_suspended_work_ends_after_any_other_procedure),
         TEST(test_the_backup_that_a_long_proof_restores_does_not_expire),
         TEST(test_a_stalled_backup_says_so),
+        TEST(test_results_keep_their_released_keys),
         TEST(test_a_proof_belongs_to_one_repository),
         TEST(test_backups_are_proven_during_an_upgrade),
         TEST(test_a_proof_without_a_standby_has_not_failed),

@@ -3,6 +3,7 @@
 #include "rules.h"
 
 #include "pgquorum/agent/findings/findings.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/json.h"
@@ -49,16 +50,17 @@ static void judge_ages(struct judgement *j, const struct judge_input *in, const 
     const struct state_procedure *proof = backup_proof(&in->state->procedures, s, report, true);
     const struct state_procedure *failed = backup_failed_proof(&in->state->procedures, s, report);
     const struct state_procedure *cramped = backup_proof_without_room(&in->state->procedures, s, report);
-    uint64_t ended_s = member_count(report, "ended"), full_s = member_count(report, "full_ended");
+    struct repository_report seen = repository_report_of(report);
+    uint64_t ended_s = seen.ended, full_s = seen.full_ended;
     uint64_t wall_us = in->forecast->view.wall_us, proven_s = procedure_changed_us(proof, wall_us) / 1000000;
     uint64_t latest_s = ended_s > full_s ? ended_s : full_s;
     char date[32], today[32];
 
-    if (member_count(report, "count") == 0) {
+    if (seen.count == 0) {
         FINDING_ADD(j, backup_missing, NULL, s->repository)->grace_ms = GRACE_OPERATION_MS;
         return;
     }
-    proven_s = proven_s != 0 ? proven_s : member_count(report, "oldest");
+    proven_s = proven_s != 0 ? proven_s : seen.oldest;
     if (clock_in_future(latest_s, wall_us)) {
         FINDING_ADD(j, backup_in_future, NULL, judge_date((int64_t)latest_s, date), in->forecast->view.name, s->stanza,
                     judge_date((int64_t)(wall_us / 1000000), today));
@@ -69,7 +71,7 @@ static void judge_ages(struct judgement *j, const struct judge_input *in, const 
     } else {
         judgement_pass(j, NULL, "the last backup ended at %s", judge_date((int64_t)ended_s, date));
     }
-    if (json_is_true(json_object_get(report, "page_errors")))
+    if (seen.page_errors)
         FINDING_ADD(j, backup_page_errors, NULL, judge_date((int64_t)ended_s, date));
     if (failed != NULL)
         FINDING_ADD(j, backup_proof_failed, NULL, judge_date((int64_t)(failed->changed_us / 1000000), date));
@@ -101,27 +103,26 @@ static bool judge_clocks(struct judgement *j, const struct judge_input *in)
 }
 
 /* A change of primary can leave a gap, which the former primary or the next backup closes without the operator. */
-static void judge_window(struct judgement *j, const struct judge_input *in, const json_t *report, uint32_t timeline)
+static void judge_window(struct judgement *j, const struct judge_input *in, struct repository_report seen,
+                         uint32_t timeline)
 {
     const struct state_procedure *backup = procedure_newest(&in->state->procedures, PROCEDURE_BACKUP, false);
-    const json_t *gaps = json_object_get(report, "gaps"), *gap = json_array_get(gaps, json_array_size(gaps) - 1);
-    const json_t *lost = json_object_get(report, "lost");
-    bool changed = member_count(report, "timeline") != timeline;
-    bool closing = backup != NULL && backup->id > member_count(report, "version");
+    struct window_gap gap = window_gap_of(json_array_get(seen.gaps, json_array_size(seen.gaps) - 1));
+    struct window_gap lost = window_gap_of(seen.lost);
+    bool changed = seen.timeline != timeline;
+    bool closing = backup != NULL && backup->id > seen.version;
     char from[32], to[32];
     struct finding *f;
 
-    if (lost != NULL) {
-        FINDING_ADD(j, backup_window_shrunk, NULL, judge_date((int64_t)member_count(lost, "from"), from),
-                    judge_date((int64_t)member_count(lost, "to"), to));
+    if (seen.lost != NULL) {
+        FINDING_ADD(j, backup_window_shrunk, NULL, judge_date((int64_t)lost.from, from),
+                    judge_date((int64_t)lost.to, to));
     }
-    if (json_given(gap, "to") != NULL) {
-        FINDING_ADD(j, backup_window_gap, NULL, judge_date((int64_t)member_count(gap, "from"), from),
-                    judge_date((int64_t)member_count(gap, "to"), to));
-    }
-    if (json_given(report, "unprotected") == NULL || member_count(report, "count") == 0)
+    if (gap.to != 0)
+        FINDING_ADD(j, backup_window_gap, NULL, judge_date((int64_t)gap.from, from), judge_date((int64_t)gap.to, to));
+    if (seen.unprotected[0] == '\0' || seen.count == 0)
         return;
-    f = FINDING_ADD(j, backup_unrestorable, NULL, member_text(report, "unprotected"));
+    f = FINDING_ADD(j, backup_unrestorable, NULL, seen.unprotected);
     f->grace_ms = changed ? GRACE_OPERATION_MS : 3 * GRACE_MOMENT_MS;
     f->level = changed && closing ? FINDING_RISK : f->level;
 }
@@ -131,35 +132,31 @@ static void judge_repository(struct judgement *j, const struct judge_input *in, 
 {
     json_auto_t *newest = NULL, *measured = NULL;
     unsigned failures = backup_failures(&in->state->procedures);
-    uint64_t free_bytes, size;
+    struct repository_report disk;
 
     if (failures > FAILURES_TOLERATED && !follows)
         FINDING_ADD(j, backup_failing, NULL, failures);
     EACH_MEMBER(in, m)
     {
         json_t *report = judge_present(m) ? json_from_text(m->shown.status->repository) : NULL;
+        struct repository_report seen = repository_report_of(report);
 
-        if (json_given(report, "error") != NULL) {
-            FINDING_ADD(j, repository_unusable, m->shown.name, m->shown.name, member_text(report, "error"))->grace_ms =
-                GRACE_MOMENT_MS;
-        }
-        if (json_given(report, "outdated") != NULL)
-            FINDING_ADD(j, pgbackrest_outdated, m->shown.name, m->shown.name, member_text(report, "outdated"));
-        if (json_given(report, "refusal") != NULL)
-            FINDING_ADD(j, bucket_refuses, m->shown.name, m->shown.name, member_text(report, "refusal"));
+        if (seen.error[0] != '\0')
+            FINDING_ADD(j, repository_unusable, m->shown.name, m->shown.name, seen.error)->grace_ms = GRACE_MOMENT_MS;
+        if (seen.outdated[0] != '\0')
+            FINDING_ADD(j, pgbackrest_outdated, m->shown.name, m->shown.name, seen.outdated);
+        if (seen.refusal[0] != '\0')
+            FINDING_ADD(j, bucket_refuses, m->shown.name, m->shown.name, seen.refusal);
         if (report != NULL && m->shown.leader && !follows)
-            judge_window(j, in, report, m->shown.status->timeline);
-        backup_keep_newer(&measured, json_given(report, "size") != NULL ? json_incref(report) : NULL);
+            judge_window(j, in, seen, m->shown.status->timeline);
+        backup_keep_newer(&measured, seen.size != 0 ? json_incref(report) : NULL);
         backup_keep_newer(&newest, report);
     }
     if (s->type == REPOSITORY_DIRECTORY && s->repository_id[0] == '\0' && !follows && state_all_run(in->state, "0.4.0"))
         FINDING_ADD(j, repository_unmarked, NULL, s->repository);
-    free_bytes = member_count(measured, "free");
-    size = member_count(measured, "size");
-    if (size != 0 && (free_bytes < volume_low_bytes(size) || free_bytes < member_count(measured, "full_bytes"))) {
-        FINDING_ADD(j, repository_low, NULL, s->repository, free_bytes >> 20, size >> 20,
-                    member_count(measured, "full_bytes") >> 20);
-    }
+    disk = repository_report_of(measured);
+    if (disk.size != 0 && (disk.free < volume_low_bytes(disk.size) || disk.free < disk.full_bytes))
+        FINDING_ADD(j, repository_low, NULL, s->repository, disk.free >> 20, disk.size >> 20, disk.full_bytes >> 20);
     if (!follows && judge_clocks(j, in) && newest != NULL)
         judge_ages(j, in, s, newest);
 }

@@ -1,6 +1,7 @@
 /* Rules about procedures, such as a restore, upgrade, reboot or rotation, that wait, have failed or were left
  * unfinished. */
 
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/procedures/rotation.h"
 #include "rules.h"
 
@@ -26,9 +27,9 @@ static bool jobs_advance(const struct judge_input *in)
     {
         json_auto_t *job = judge_present(m) ? json_from_text(m->shown.status->job) : NULL;
 
-        if (member_flag(job, "stalled"))
+        if (job_status_of(job).stalled)
             return false;
-        running = running || member_flag(job, "running");
+        running = running || job_status_of(job).running;
     }
     return running;
 }

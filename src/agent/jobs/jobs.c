@@ -13,6 +13,7 @@
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/agent/findings/trials.h"
 #include "pgquorum/agent/forecast.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/policy/comparison.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/replace_gate.h"
@@ -22,6 +23,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/matched_texts.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/raft/state_procedures.h"
@@ -43,7 +45,7 @@ struct run {
     struct jobs *jobs;
     struct child *child; /* NULL: none runs */
     json_t *input;       /* NULL: none was started, or it was canceled */
-    json_t *report;      /* see member_status.job */
+    json_t *report;      /* a job_status */
     uint64_t heard_ms;
 };
 
@@ -275,10 +277,10 @@ static void publish(struct jobs *j, json_t *report, void (*to)(struct agent *a, 
 
 static void publish_check(struct jobs *j)
 {
-    const char *error = member_text(j->check.report, "error");
-    json_t *result = json_object_get(j->check.report, "result"), *summary;
+    const char *error = job_error_of(j->check.report);
+    json_t *result = job_status_of(j->check.report).result, *summary;
 
-    if (error[0] != '\0' && strcmp(error, member_text(j->cfg.local->repository, "error")) != 0)
+    if (error[0] != '\0' && strcmp(error, repository_report_of(j->cfg.local->repository).error) != 0)
         log_warning(j->cfg.log, "backups: %s", error);
     /* After an error, the backups that were last seen stay. */
     if (result != NULL || j->cfg.local->repository == NULL) {
@@ -295,14 +297,14 @@ static void publish_check(struct jobs *j)
 /* A cold standby is no fault, so an error is only logged, and only when it changes. */
 static void note_warm(struct jobs *j)
 {
-    json_t *given = json_given(j->warm.report, "result");
+    json_t *given = job_status_of(j->warm.report).result;
     struct warm_result result = warm_result_of(given);
-    const char *error = member_text(j->warm.report, "error");
+    const char *error = job_error_of(j->warm.report);
 
     warm_ended(&j->schedule, given != NULL ? &result : NULL, j->standbys, j->now_ms);
     if (j->warm.input == NULL)
         return;
-    if (given == NULL && !member_is(j->cfg.local->warm, "error", error))
+    if (given == NULL && !same_text(job_error_of(j->cfg.local->warm), error))
         log_info(j->cfg.log, "warm_standbys: %s", error);
     json_replace(&j->cfg.local->warm, json_incref(j->warm.report));
 }
@@ -310,13 +312,13 @@ static void note_warm(struct jobs *j)
 /* A busy or restarting server makes a comparison fail now and then, so only a lasting error is passed on. */
 static void note_comparison(struct jobs *j)
 {
-    json_t *given = json_given(j->compare.report, "result");
+    json_t *given = job_status_of(j->compare.report).result;
     struct comparison result = comparison_of(given);
 
     if (j->compare.input == NULL)
         return;
     if (given == NULL)
-        log_info(j->cfg.log, "job compare: %s", member_text(j->compare.report, "error"));
+        log_info(j->cfg.log, "job compare: %s", job_error_of(j->compare.report));
     comparison_ended(&j->comparisons, given != NULL ? &result : NULL, j->now_ms);
     if (j->comparisons.failures < COMPARISON_FAILURES)
         json_object_del(given, "error");
@@ -345,17 +347,18 @@ static void reported(struct run *r)
         note_warm(r->jobs);
     else if (r == &r->jobs->compare && r->child == NULL)
         note_comparison(r->jobs);
-    else if (r == &r->jobs->check && r->input != NULL && (r->child == NULL || json_given(r->report, "error") != NULL))
+    else if (r == &r->jobs->check && r->input != NULL && (r->child == NULL || job_status_of(r->report).error != NULL))
         publish_check(r->jobs);
 }
 
 static void set_error(struct run *r, const char *error)
 {
+    struct job_status status = job_status_of(r->report);
     char text[ERRMSG_LEN];
 
     snprintf(text, sizeof(text), "%s", error);
     utf8_sanitize(text, strlen(text));
-    if (json_given(r->report, "result") == NULL && json_given(r->report, "error") == NULL)
+    if (status.result == NULL && status.error == NULL)
         json_add_text(r->report, "error", text);
 }
 
@@ -371,22 +374,23 @@ static void line_read(void *ctx, bool is_error, const char *line)
     if (json_object_update_new(r->report, news) == 0)
         reported(r);
     else
-        log_info(r->jobs->cfg.log, "job %s: %s", member_text(r->report, "kind"), line);
+        log_info(r->jobs->cfg.log, "job %s: %s", job_status_of(r->report).kind, line);
 }
 
 static void ended(void *ctx, const struct child_result *result)
 {
     struct run *r = ctx;
+    struct job_status status = job_status_of(r->report);
 
     r->child = NULL;
     r->heard_ms = r->jobs->now_ms;
-    json_object_del(r->report, "running");
-    json_object_del(r->report, "progress");
-    json_object_del(r->report, "stalled");
+    status.running = status.stalled = false;
+    status.progress = NULL;
+    json_struct_write(job_status_keys(), &status, r->report);
     set_error(r, result->err != 0 ? result->errmsg : "the job has ended without a result");
     if ((r == r->jobs->job || r == r->jobs->beside || r == &r->jobs->server || r == &r->jobs->room) &&
-        r->input != NULL && json_given(r->report, "error") != NULL)
-        log_warning(r->jobs->cfg.log, "job %s: %s", member_text(r->report, "kind"), member_text(r->report, "error"));
+        r->input != NULL && job_status_of(r->report).error != NULL)
+        log_warning(r->jobs->cfg.log, "job %s: %s", job_status_of(r->report).kind, job_error_of(r->report));
     reported(r);
 }
 
@@ -403,8 +407,8 @@ static void start(struct run *r, const struct job_request *request, json_t *inpu
     json_decref(r->input);
     json_decref(r->report);
     r->input = input;
-    r->report = json_pack("{s:I, s:I, s:s, s:b}", "procedure", (json_int_t)request->procedure, "version",
-                          (json_int_t)request->version, "kind", request->kind, "running", true);
+    r->report = job_status_json((struct job_status){
+        .procedure = request->procedure, .version = request->version, .kind = request->kind, .running = true});
     r->heard_ms = r->jobs->now_ms;
     failure.err = child_start(r->jobs->cfg.loop, &r->jobs->open_handles, &options, ended, r, &r->child, failure.errmsg);
     if (failure.err != 0)
@@ -419,7 +423,7 @@ static void cancel(struct run *r)
     r->input = NULL;
     if (r->child == NULL)
         return;
-    if (json_given(r->report, "error") == NULL) /* the job's further output answers no request */
+    if (job_status_of(r->report).error == NULL) /* the job's further output answers no request */
         json_object_set_new(r->report, "version", json_integer(0));
     child_cancel(r->child);
 }
@@ -438,7 +442,7 @@ static void end_if_silent(struct run *r, uint64_t limit_ms, const char *error)
 
 static bool is_of(const struct run *r, uint64_t procedure)
 {
-    return r->input != NULL && procedure != 0 && member_count(r->report, "procedure") == procedure;
+    return r->input != NULL && procedure != 0 && job_status_of(r->report).procedure == procedure;
 }
 
 static void swap_jobs(struct jobs *j)
@@ -453,7 +457,8 @@ static void swap_jobs(struct jobs *j)
 static void keep_beside(struct jobs *j, const struct job_request *wanted)
 {
     uint64_t suspended = agent_procedure_beside(j->cfg.agent);
-    bool returns = is_of(j->beside, wanted->procedure) && member_is(j->beside->report, "kind", wanted->kind);
+    struct job_status beside = job_status_of(j->beside->report);
+    bool returns = is_of(j->beside, wanted->procedure) && same_text(beside.kind, wanted->kind);
 
     if (!is_of(j->beside, suspended) && !returns)
         cancel(j->beside);
@@ -465,7 +470,8 @@ static void keep_beside(struct jobs *j, const struct job_request *wanted)
     } else if (returns && j->job->child == NULL) {
         swap_jobs(j);
         cancel(j->beside);
-        json_object_set_new(j->job->report, "version", json_integer((json_int_t)wanted->version));
+        beside.version = wanted->version;
+        json_struct_write(job_status_keys(), &beside, j->job->report);
         reported(j->job);
     }
 }
@@ -473,23 +479,26 @@ static void keep_beside(struct jobs *j, const struct job_request *wanted)
 /* The job that follows begins again (place.h). Further reports would keep it from ever reaching the damaged page. */
 static void restart_scrub_after_report(struct jobs *j)
 {
-    uint64_t version = member_count(j->job->report, "version");
+    struct job_status status = job_status_of(j->job->report);
 
-    if (j->job->child == NULL || j->job->input == NULL || !member_is(j->job->report, "kind", "scrub") ||
-        member_count(j->job->input, "reported_us") == j->reported_us || version == j->restarted_version)
+    if (j->job->child == NULL || j->job->input == NULL || !same_text(status.kind, "scrub") ||
+        member_count(j->job->input, "reported_us") == j->reported_us || status.version == j->restarted_version)
         return;
-    j->restarted_version = version;
+    j->restarted_version = status.version;
     cancel(j->job);
     reported(j->job);
 }
 
 static void note_stalled_backup(struct run *r)
 {
-    if (r->child == NULL || r->jobs->now_ms < r->heard_ms + BACKUP_STALL_MS ||
-        !member_is(r->report, "kind", "backup") || member_flag(r->report, "stalled"))
+    struct job_status status = job_status_of(r->report);
+
+    if (r->child == NULL || r->jobs->now_ms < r->heard_ms + BACKUP_STALL_MS || !same_text(status.kind, "backup") ||
+        status.stalled)
         return;
     log_warning(r->jobs->cfg.log, "job backup: no progress for ten minutes");
-    json_add_true(r->report, "stalled", true);
+    status.stalled = true;
+    json_struct_write(job_status_keys(), &status, r->report);
     reported(r);
 }
 
@@ -501,8 +510,8 @@ static void run_job(struct jobs *j)
 
     keep_beside(j, wanted);
     restart_scrub_after_report(j);
-    same = wanted->version != 0 && member_count(j->job->report, "version") == wanted->version &&
-           member_is(j->job->report, "kind", wanted->kind);
+    same = wanted->version != 0 && job_status_of(j->job->report).version == wanted->version &&
+           same_text(job_status_of(j->job->report).kind, wanted->kind);
     if (!same && j->job->child != NULL)
         cancel(j->job);
     else if (!same && wanted->version != 0)
@@ -517,7 +526,7 @@ static void repeat(struct run *r, const struct job_request *request, uint64_t pa
 {
     json_auto_t *input = host_json(r->jobs, request);
 
-    if (!json_equal(input, r->input) || member_count(r->report, "version") != request->version)
+    if (!json_equal(input, r->input) || job_status_of(r->report).version != request->version)
         cancel(r);
     if (r->child == NULL && (r->input == NULL || r->jobs->now_ms >= r->heard_ms + pause_ms))
         start(r, request, json_incref(input));
@@ -542,11 +551,10 @@ static void run_repository(struct jobs *j)
     else
         cancel(&j->server);
     if (configured && (j->cfg.pg != NULL || holds)) {
-        const json_t *seen = j->cfg.local->repository;
+        struct repository_report seen = repository_report_of(j->cfg.local->repository);
         bool primary = j->cfg.pg != NULL && j->cfg.pg->facts.run == PG_RUN_UP && !j->cfg.pg->facts.recovery;
         bool soon = settings.check_every_s > RECHECK_S &&
-                    (json_given(seen, "error") != NULL || json_given(seen, "unprotected") != NULL ||
-                     (primary && json_given(seen, "gaps") == NULL));
+                    (seen.error[0] != '\0' || seen.unprotected[0] != '\0' || (primary && seen.gaps == NULL));
 
         repeat(&j->check, &(struct job_request){.kind = "check", .version = j->idle_version},
                (uint64_t)(soon ? RECHECK_S : settings.check_every_s) * 1000);

@@ -9,6 +9,7 @@
 
 #include "kind.h"
 
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/policy/fitness.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/json.h"
@@ -218,12 +219,12 @@ static bool await_backup(struct procedure_call *c, const char *type)
     if (report.result == NULL)
         return false;
     c->backup.result = report.result;
-    if (member_flag(report.result, "expiry_held")) {
+    if (backup_row_of(report.result).expiry_held) {
         procedure_say(c, "Nothing expires yet, because the repository has backups of another history; see "
                          "docs/runbooks/second-writer.md#backups-expire-later");
     }
     procedure_say(c, "Backup %s is complete, and its WAL has arrived in the repository (%" PRIu64 " MB stored)",
-                  member_text(report.result, "label"), (member_count(report.result, "stored") + (1 << 20) - 1) >> 20);
+                  backup_row_of(report.result).label, (backup_row_of(report.result).stored + (1 << 20) - 1) >> 20);
     return true;
 }
 

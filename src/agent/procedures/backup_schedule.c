@@ -4,6 +4,7 @@
 
 #include "kind.h"
 
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/policy/fitness.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/json.h"
@@ -96,12 +97,12 @@ static bool disproven(const struct state_procedure *p, uint64_t full_s)
 
 /* Whether a gap in the archive calls for a backup. A gap may return after each backup, so it does not if the last
  * backup was already taken for a gap on this timeline. */
-static bool gap_needs_backup(const struct procedure_view *v, const json_t *report, uint32_t timeline)
+static bool gap_needs_backup(const struct procedure_view *v, uint32_t timeline)
 {
     const struct state_procedure *p = procedure_newest(v->procedures, PROCEDURE_BACKUP, true);
     json_auto_t *arguments = p != NULL ? json_from_text(p->arguments) : NULL;
 
-    return json_given(report, "unprotected") != NULL && backup_arguments_of(arguments).gap_on != timeline;
+    return backup_arguments_of(arguments).gap_on != timeline;
 }
 
 /* Returns the type of backup that is due, or NULL. A new timeline or a gap makes one due before its interval: WAL that
@@ -110,14 +111,15 @@ static bool gap_needs_backup(const struct procedure_view *v, const json_t *repor
 static const char *type_due(const struct procedure_view *v, const struct backup_settings *s, const json_t *report,
                             const struct member_status *primary, uint64_t steady_ms)
 {
-    uint64_t now_s = v->wall_us / 1000000, full_s = member_count(report, "full_ended");
+    struct repository_report seen = repository_report_of(report);
+    uint64_t now_s = v->wall_us / 1000000, full_s = seen.full_ended;
     int64_t every_s = s->incremental_every_s != 0 ? s->incremental_every_s : s->full_every_s;
-    bool new_timeline = every_s != 0 && member_count(report, "timeline") != primary->timeline &&
+    bool new_timeline = every_s != 0 && seen.timeline != primary->timeline &&
                         (steady_ms >= at_most(RETRY_S, every_s) * 1000 ||
                          primary->timeline == v->state->transition.floor); /* after a restore, at once */
     bool gap = every_s != 0 && steady_ms >= at_most(BACKLOG_S, every_s) * 1000 &&
-               gap_needs_backup(v, report, primary->timeline);
-    bool any = new_timeline || gap || interval_begun(s, s->incremental_every_s, member_count(report, "ended"), now_s);
+               seen.unprotected[0] != '\0' && gap_needs_backup(v, primary->timeline);
+    bool any = new_timeline || gap || interval_begun(s, s->incremental_every_s, seen.ended, now_s);
 
     if (any && full_has_failed(v))
         return "incr";
@@ -126,7 +128,7 @@ static const char *type_due(const struct procedure_view *v, const struct backup_
     if (!any || backups_rest(v, every_s))
         return NULL;
     /* An incremental backup would keep the bad pages. */
-    if (member_flag(report, "page_errors") && (member_unfitness(primary) & UNFIT_PAGES) == 0)
+    if (seen.page_errors && (member_unfitness(primary) & UNFIT_PAGES) == 0)
         return "full";
     return disproven(backup_failed_proof(v->procedures, s, report), full_s) ? "full" : "incr";
 }
@@ -138,7 +140,7 @@ static bool proof_due(const struct procedure_view *v, const struct backup_settin
     const struct state_procedure *proof = cramped != NULL ? cramped : backup_proof(v->procedures, s, report, true);
     uint64_t proven_s = procedure_changed_us(proof, v->wall_us) / 1000000;
 
-    if (member_count(report, "count") == 0 ||
+    if (repository_report_of(report).count == 0 ||
         procedure_conflict(v->state, PROCEDURE_BACKUP_VERIFY, NO_REQUEST, true) != NULL)
         return false;
     if (!interval_begun(s, s->verify_every_s, proven_s, v->wall_us / 1000000))
@@ -155,6 +157,7 @@ static bool backup_due(const struct procedure_view *v, struct schedule_clock *cl
     struct backup_settings settings;
     json_auto_t *report = NULL, *arguments = NULL;
     struct backup_arguments wanted = {.scheduled = true};
+    struct repository_report seen;
 
     if (primary == NULL || v->request_due || !clocks_trusted(v) || !backup_configured(v->config, &settings))
         return false;
@@ -163,13 +166,14 @@ static bool backup_due(const struct procedure_view *v, struct schedule_clock *cl
         clock->since_ms = v->now_ms;
     }
     report = json_from_text(primary->status->repository);
+    seen = repository_report_of(report);
     /* A report from before the last procedure lacks the backup that it made, which would be taken twice (L15). */
-    if (report == NULL || member_count(report, "version") != v->version || json_given(report, "error") != NULL)
+    if (report == NULL || seen.version != v->version || seen.error[0] != '\0')
         return false;
     wanted.type = type_due(v, &settings, report, primary->status, v->now_ms - clock->since_ms);
     if (wanted.type == NULL && !(or_proof && proof_due(v, &settings, report)))
         return false;
-    if (wanted.type != NULL && json_given(report, "unprotected") != NULL)
+    if (wanted.type != NULL && seen.unprotected[0] != '\0')
         wanted.gap_on = primary->status->timeline;
     arguments = backup_arguments_json(wanted);
     *ret = (struct state_procedure){.author = "schedule", .arguments = json_dumps(arguments, JSON_COMPACT)};
@@ -221,7 +225,7 @@ static bool report_awaited(const struct procedure_view *v)
     const struct procedure_member *primary = procedure_primary(v);
     json_auto_t *report = primary != NULL ? json_from_text(primary->status->repository) : NULL;
 
-    return report != NULL && member_count(report, "version") != v->version;
+    return report != NULL && repository_report_of(report).version != v->version;
 }
 
 /* While a procedure is suspended, only backups begin. With the reserve released, its own next step deals with that. */

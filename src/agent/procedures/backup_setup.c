@@ -9,6 +9,7 @@
 
 #include "kind.h"
 
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/json_struct.h"
@@ -107,16 +108,14 @@ static bool asks_for_blocks(const struct procedure_call *c)
            (is_fresh(c) || !member_flag(json_object_get(c->view->config, "backup"), "blocks"));
 }
 
-/* Without a request, a stanza gets block-level backups only if it is new, or has them already. `stanza` is the result
- * of the job "create". */
-static void choose_blocks(struct procedure_call *c, const json_t *stanza)
+/* Without a request, a stanza gets block-level backups only if it is new, or has them already. */
+static void choose_blocks(struct procedure_call *c, struct create_result stanza)
 {
     json_t *section = c->given.setup.settings;
-    bool by_default = json_given(section, "blocks") == NULL && !is_known(c) &&
-                      (member_count(stanza, "count") == 0 || member_flag(stanza, "blocks"));
+    bool by_default = json_given(section, "blocks") == NULL && !is_known(c) && (stanza.count == 0 || stanza.blocks);
     char errmsg[ERRMSG_LEN];
 
-    if (by_default && !blocks_possible(c, member_text(stanza, "version"), errmsg)) {
+    if (by_default && !blocks_possible(c, stanza.version, errmsg)) {
         procedure_say(c, "Incremental backups store each changed file whole, because %s. To change that later, run "
                          "`pgquorum backup setup --blocks`",
                       errmsg);
@@ -125,7 +124,7 @@ static void choose_blocks(struct procedure_call *c, const json_t *stanza)
         procedure_say(c, "Incremental backups store only changed blocks. Any host that is to restore them needs "
                          "pgBackRest " BACKUP_BLOCKS_VERSION " or later");
     }
-    if (member_flag(stanza, "blocks") && !member_flag(section, "blocks")) {
+    if (stanza.blocks && !member_flag(section, "blocks")) {
         procedure_say(c, "A full backup ends the block-level ones. Until those expire, a restore to an earlier time "
                          "needs pgBackRest " BACKUP_BLOCKS_VERSION " or later");
         c->setup.count = 0; /* there is none to build on */
@@ -165,15 +164,16 @@ static void inspect(struct procedure_call *c, const struct procedure_member *hol
     for (const struct procedure_member *m = c->view->members; m < end + c->view->witnesses_nr; m++) {
         bool asked = m == holder || (m < end && m->status != NULL);
         json_t *result = asked ? result_of(c, m, "inspect") : NULL;
+        struct inspect_result host = inspect_result_of(result);
 
         all = all && (result != NULL || !asked);
-        json_object_set(probes, m->name, json_object_get(result, "probe"));
+        json_object_set(probes, m->name, host.probe);
         if (result != NULL && first == NULL) {
             first = m;
-            version = member_text(result, "version");
-        } else if (result != NULL && strcmp(version, member_text(result, "version")) != 0) {
+            version = host.version;
+        } else if (result != NULL && strcmp(version, host.version) != 0) {
             procedure_say(c, "Failed: member %s has pgBackRest %s, but %s has %s; install the same version on both",
-                          first->name, version, m->name, member_text(result, "version"));
+                          first->name, version, m->name, host.version);
             procedure_end(c, PROCEDURE_FAILED, m->name);
         }
     }
@@ -213,6 +213,7 @@ static void create(struct procedure_call *c, const struct backup_settings *setti
 {
     const struct procedure_member *primary = procedure_primary(c->view);
     bool fresh = is_fresh(c);
+    struct create_result stanza;
     json_t *result;
 
     assert(primary != NULL);
@@ -221,31 +222,32 @@ static void create(struct procedure_call *c, const struct backup_settings *setti
     result = result_of(c, primary, "create");
     if (result == NULL)
         return;
+    stanza = create_result_of(result);
     if (c->given.setup.check_new) {
         procedure_say(c, "The stanza %s is free in %s", settings->stanza, settings->repository);
         procedure_end(c, PROCEDURE_SUCCEEDED, "");
         return;
     }
-    if (member_flag(result, "bucket_refuses"))
+    if (stanza.bucket_refuses)
         procedure_say(c, "Warning: the bucket refuses to write, read or delete; `pgquorum doctor` has its reason");
-    if (member_flag(result, "bucket_untested"))
+    if (stanza.bucket_untested)
         procedure_say(c, "Warning: the key's rights were not tested, which needs a recent curl on the members");
-    if (must_be_unused(c) && member_flag(result, "used")) {
+    if (must_be_unused(c) && stanza.used) {
         procedure_say(c, "Failed: the stanza %s is in use, perhaps by the cluster that this one was copied from. "
                          "Choose another with --stanza or, if nothing else archives there, add --take-over-stanza",
                       settings->stanza);
         procedure_end(c, PROCEDURE_FAILED, "");
         return;
     }
-    c->setup.count = member_count(result, "count");
+    c->setup.count = stanza.count;
     c->setup.fresh = fresh;
-    c->setup.mark = json_given(result, "mark") != NULL ? member_text(result, "mark") : c->setup.mark;
+    c->setup.mark = stanza.mark[0] != '\0' ? stanza.mark : c->setup.mark;
     if (!state_all_run(c->view->state, "0.4.0")) /* a later setup by 0.3.0 would replace the mark, and keep the ID */
         json_object_del(c->given.setup.settings, "repository_id");
     else if (settings->type == REPOSITORY_DIRECTORY || !is_known(c))
         json_add_text(c->given.setup.settings, "repository_id", c->setup.mark);
-    keep_existing(c, settings, fresh ? member_count(result, "oldest") : 0);
-    choose_blocks(c, result);
+    keep_existing(c, settings, fresh ? stanza.oldest : 0);
+    choose_blocks(c, stanza);
     enter(c, REACH);
 }
 
@@ -319,7 +321,7 @@ static void load(struct procedure_call *c)
         if (!procedure_ready(c, m, NEED_SERVER))
             return;
         json_array_append_new(c->setup.members, json_string(m->name));
-        unprotected = unprotected || json_given(report, "unprotected") != NULL;
+        unprotected = unprotected || repository_report_of(report).unprotected[0] != '\0';
         pending = pending || (m->status->pending_restart_reason != NULL &&
                               strstr(m->status->pending_restart_reason, "\"archive_mode\"") != NULL);
     }

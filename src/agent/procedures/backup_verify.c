@@ -5,6 +5,7 @@
 
 #include "kind.h"
 
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
@@ -24,6 +25,14 @@ const char *backup_verify_refusal(const struct state *s, json_t *arguments)
 
 #define REPOSITORY_OF(settings) json_pack("[s, s]", (settings)->repository, (settings)->stanza)
 
+void backup_keep_newer(json_t **best, json_t *report)
+{
+    bool newer = repository_report_of(report).checked > repository_report_of(*best).checked;
+
+    json_decref(newer ? *best : report);
+    *best = newer ? report : *best;
+}
+
 /* Whether the proof was made on the present repository. The recorded place is not enough: release 0.3.0 recorded none,
  * and a repository can be emptied. Any expiry leaves a backup that is older than `keep`, so a repository is new if
  * all its backups are younger than both that and the proof. A backup dated in the future does not count as young. */
@@ -31,10 +40,10 @@ static bool is_of_repository(const struct state_procedure *p, const struct backu
                              const json_t *report)
 {
     json_auto_t *data = p != NULL ? json_from_text(p->data) : NULL, *place = REPOSITORY_OF(settings);
-    uint64_t oldest_s = member_count(report, "oldest");
+    struct repository_report seen = repository_report_of(report);
 
-    if (p == NULL || (report != NULL && member_count(report, "count") == 0) ||
-        (p->changed_us / 1000000 < oldest_s && member_count(report, "checked") - oldest_s < (uint64_t)settings->keep_s))
+    if (p == NULL || (report != NULL && seen.count == 0) ||
+        (p->changed_us / 1000000 < seen.oldest && seen.checked - seen.oldest < (uint64_t)settings->keep_s))
         return false;
     return proof_data_of(data).place == NULL || json_equal(proof_data_of(data).place, place);
 }
@@ -68,7 +77,7 @@ const struct state_procedure *backup_failed_proof(const struct state_procedures 
     const struct state_procedure *failed = NULL;
 
     EACH_OF(all->list, all->nr, p) {
-        bool replaced = failed != NULL && failed->changed_us / 1000000 < member_count(report, "full_ended");
+        bool replaced = failed != NULL && failed->changed_us / 1000000 < repository_report_of(report).full_ended;
 
         if (!same_text(p->kind, PROCEDURE_BACKUP_VERIFY))
             continue;
@@ -182,42 +191,38 @@ static void choose_member(struct procedure_call *c)
     procedure_end(c, PROCEDURE_CANCELED, "");
 }
 
-static void note_lack_of_room(struct procedure_call *c, const json_t *result)
+static void note_lack_of_room(struct procedure_call *c, uint64_t needed)
 {
-    uint64_t needed = member_count(result, "needed");
-
     procedure_say(c, "Member %s has too little room for the copy", c->turn.name);
     c->proof.no_room = true;
     if (needed != 0 && (c->proof.needed == 0 || needed < c->proof.needed))
         c->proof.needed = needed;
 }
 
-static void say_result(struct procedure_call *c, const json_t *result)
+static void say_result(struct procedure_call *c, struct proof_result result)
 {
-    const char *limit = member_text(result, "amcheck_limit");
-
-    if (member_flag(result, "doubtful"))
-        procedure_say(c, "Warning: " BACKUP_DOUBTFUL_WARNING, member_text(result, "backup"));
-    if (member_count(result, "turns") > 1) {
+    if (result.doubtful)
+        procedure_say(c, "Warning: " BACKUP_DOUBTFUL_WARNING, result.backup);
+    if (result.turns > 1) {
         procedure_say(c, "Member %s lacks room for a whole copy, and has taken the databases in %u turns", c->turn.name,
-                      (unsigned)member_count(result, "turns"));
+                      (unsigned)result.turns);
     }
-    if (member_flag(result, "compared"))
+    if (result.compared)
         procedure_say(c, "The copy has the pages that member %s had then", c->turn.name);
     else
         procedure_say(c, "The copy could not be compared with member %s; see its log", c->turn.name);
     procedure_say(c, "The backup %s was restored and replayed up to the commit of %s in %u s; pg_checksums %s, "
                      "amcheck %s%s%s",
-                  member_text(result, "backup"), member_text(result, "commit"),
-                  (unsigned)member_count(result, "seconds"),
-                  member_flag(result, "checksums") ? "has passed" : "was not run (checksums are off)",
-                  member_flag(result, "amcheck") ? "has passed" : "has not checked every database",
-                  limit[0] != '\0' ? ": " : "", limit);
+                  result.backup, result.commit, (unsigned)result.seconds,
+                  result.checksums ? "has passed" : "was not run (checksums are off)",
+                  result.amcheck ? "has passed" : "has not checked every database",
+                  result.amcheck_limit[0] != '\0' ? ": " : "", result.amcheck_limit);
 }
 
 static void prove(struct procedure_call *c)
 {
     const struct procedure_member *leader = procedure_primary(c->view), *m = &c->turn;
+    struct proof_lack lack;
     struct job_report r;
 
     if (m->status == NULL || !can_prove(c, m)) {
@@ -229,17 +234,18 @@ static void prove(struct procedure_call *c)
                       json_pack("{s:I, s:I, s:b}", "timeline",
                                 (json_int_t)(leader != NULL ? leader : m)->status->timeline, "rate",
                                 (json_int_t)c->view->dynconf->scrub_rate, "files_only", c->proof.files_only));
+    lack = proof_lack_of(r.result);
     if (r.error != NULL) {
         procedure_job_failed(c, m, "the proof");
-    } else if (member_flag(r.result, "no_room") && c->proof.files_only) {
-        c->proof.verified = member_text(r.result, "verified");
+    } else if (lack.no_room && c->proof.files_only) {
+        c->proof.verified = lack.verified;
         end_without_room(c);
-    } else if (member_flag(r.result, "no_room")) {
-        note_lack_of_room(c, r.result);
+    } else if (lack.no_room) {
+        note_lack_of_room(c, lack.needed);
         choose_member(c);
     } else if (r.result != NULL) {
         c->proof.result = r.result;
-        say_result(c, r.result);
+        say_result(c, proof_result_of(r.result));
         procedure_end(c, PROCEDURE_SUCCEEDED, m->name);
     }
 }

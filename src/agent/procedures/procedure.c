@@ -3,6 +3,7 @@
 
 #include "pgquorum/agent/procedures/procedure.h"
 #include "kind.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/policy/reason.h"
 #include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/procedure_data.h"
@@ -48,7 +49,7 @@ bool procedure_job_runs(const struct member_status *status)
 {
     json_auto_t *job = json_from_text(status->job);
 
-    return member_flag(job, "running");
+    return job_status_of(job).running;
 }
 
 bool member_refuses_rejoin(const struct member_status *status)
@@ -213,7 +214,7 @@ bool procedure_restarted(const struct procedure_call *c, const struct member_sta
 struct job_report procedure_job(struct procedure_call *c, const struct procedure_member *m, const char *kind,
                                 json_t *arguments)
 {
-    json_t *report = m->status != NULL ? procedure_own(c, json_from_text(m->status->job)) : NULL;
+    struct job_status job = job_status_of(m->status != NULL ? procedure_own(c, json_from_text(m->status->job)) : NULL);
     struct job_report ret = {.progress = ""};
 
     if (c->view->self != NULL && strcmp(c->view->self, m->name) == 0 && c->step->job.version == 0) {
@@ -221,15 +222,15 @@ struct job_report procedure_job(struct procedure_call *c, const struct procedure
                                             arguments != NULL ? json_incref(arguments) : json_object()};
     }
     json_decref(arguments);
-    if (member_count(report, "version") == c->view->version && member_is(report, "kind", kind)) {
-        ret.progress = member_text(report, "progress");
-        if (member_flag(report, "stalled")) {
+    if (job.version == c->view->version && same_text(job.kind, kind)) {
+        ret.progress = job.progress;
+        if (job.stalled) {
             ret.progress = json_string_value(
                 procedure_own(c, json_sprintf("no progress for over ten minutes (%s)", ret.progress)));
             ret.progress = ret.progress != NULL ? ret.progress : "no progress";
         }
-        ret.result = member_flag(report, "running") ? NULL : json_object_get(report, "result");
-        ret.error = json_string_value(json_object_get(report, "error"));
+        ret.result = job.running ? NULL : job.result;
+        ret.error = json_string_value(job.error);
     }
     if (ret.result != NULL || ret.error != NULL || c->failing)
         return ret;
@@ -436,14 +437,14 @@ json_t *procedure_log(const struct state_procedure *p, const struct member_statu
     json_t *log = parse(p->log, "[]");
     const char *last = json_string_value(json_array_get(log, json_array_size(log) - 1));
     const char *gap = last != NULL && status != NULL ? strstr(last, TEXT_CONCEALED) : NULL, *cause;
-    json_auto_t *job = gap != NULL ? json_from_text(status->job) : NULL;
+    json_auto_t *report = gap != NULL ? json_from_text(status->job) : NULL;
+    struct job_status job = job_status_of(report);
 
     if (gap == NULL)
         return log;
     cause = status->procedure_error[0] != '\0' ? status->procedure_error : status->config_fallback;
-    if (member_count(job, "procedure") == p->id && member_count(job, "version") != 0 &&
-        json_given(job, "error") != NULL)
-        cause = member_text(job, "error");
+    if (job.procedure == p->id && job.version != 0 && json_is_string(job.error))
+        cause = json_string_value(job.error);
     if (cause[0] != '\0') {
         json_array_set_new(log, json_array_size(log) - 1,
                            json_sprintf("%.*s%s%s", (int)(gap - last), last, cause, gap + strlen(TEXT_CONCEALED)));

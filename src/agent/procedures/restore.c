@@ -9,6 +9,7 @@
 
 #include "kind.h"
 
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/agent/procedures/procedure_data.h"
 #include "pgquorum/base/array.h"
@@ -48,7 +49,7 @@ static bool has_partial_copy(const struct state_procedure *p)
 {
     json_auto_t *data = json_from_text(p->data);
 
-    return json_object_get(restore_data_of(data).plan, "only") != NULL;
+    return restore_plan_of(restore_data_of(data).plan).only != NULL;
 }
 
 const char *restore_request_refusal(const struct state *s, const struct state_procedure *p,
@@ -266,12 +267,12 @@ static void archive(struct procedure_call *c)
 
 static void begin(struct procedure_call *c, enum transition_action action)
 {
-    procedure_say(c, "Restoring backup %s on member %s", member_text(c->restore.plan, "backup"),
+    procedure_say(c, "Restoring backup %s on member %s", restore_plan_of(c->restore.plan).backup,
                   worker(c));
-    if (member_flag(c->restore.plan, "page_errors"))
+    if (restore_plan_of(c->restore.plan).page_errors)
         procedure_say(c, "Warning: that backup has pages with a wrong checksum; --backup chooses another");
-    if (member_flag(c->restore.plan, "doubtful"))
-        procedure_say(c, "Warning: " BACKUP_DOUBTFUL_WARNING, member_text(c->restore.plan, "backup"));
+    if (restore_plan_of(c->restore.plan).doubtful)
+        procedure_say(c, "Warning: " BACKUP_DOUBTFUL_WARNING, restore_plan_of(c->restore.plan).backup);
     change(c, action);
     procedure_go(c, RESTORE_COPY, worker(c));
 }
@@ -419,7 +420,7 @@ static void promote(struct procedure_call *c)
     }
     procedure_say(c, "Switching to the %s data on member %s, timeline %u", undo ? "former" : "restored", c->turn.name,
                   t->reserved);
-    c->step->transition.timeline = (uint32_t)member_count(c->restore.plan, "timeline");
+    c->step->transition.timeline = (uint32_t)restore_plan_of(c->restore.plan).timeline;
     c->step->transition.lsn = promoted.lsn;
     c->restore.switched_us = c->view->wall_us;
     change(c, undo ? TRANSITION_UNDO : TRANSITION_SWITCH);
@@ -482,7 +483,7 @@ static void check_invariant(struct procedure_call *c)
     INVARIANT(c, action != TRANSITION_BEGIN_FORCED || (has_place(c, PLACE_OVERWRITE) && c->restore.plan != NULL));
     INVARIANT(c, action != TRANSITION_BEGIN || (!has_place(c, PLACE_BESIDE) && c->restore.plan != NULL));
     INVARIANT(c, action != TRANSITION_SWITCH || (is_ready(c) && change->lsn != 0));
-    INVARIANT(c, json_object_get(c->restore.plan, "only") == NULL ||
+    INVARIANT(c, restore_plan_of(c->restore.plan).only == NULL ||
                      (has_place(c, PLACE_BESIDE) && action != TRANSITION_SWITCH));
     INVARIANT(c, action != TRANSITION_UNDO || change->lsn != 0);
     INVARIANT(c, action != TRANSITION_FINISH || c->request == FINISH_REQUEST);

@@ -9,8 +9,8 @@
 #include "jobs/common/query.h"
 #include "os/clock.h"
 #include "os/fs.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
-#include "pgquorum/base/json.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -313,7 +313,7 @@ int table_load(const struct cli *cli, const struct cluster *c, const struct rest
                      .cluster = c};
     bool ok;
 
-    if (source == NULL && primary != NULL && json_given(copy->plan, "only") != NULL) {
+    if (source == NULL && primary != NULL && restore_plan_of(copy->plan).only != NULL) {
         return cli_error(cli, "the copy has only some databases. Cancel it, and repeat the command with a target, or "
                               "make a whole copy: pgquorum restore --to TARGET --member NAME --new-directory");
     }
@@ -322,7 +322,7 @@ int table_load(const struct cli *cli, const struct cluster *c, const struct rest
     l.set.all = calloc(TABLES_MAX, sizeof(*l.set.all));
     if (l.set.all == NULL)
         return cli_error(cli, "out of memory");
-    ok = tables_select(&l.set, request) && load(&l, member_count(copy->plan, "commit_us"), advice);
+    ok = tables_select(&l.set, request) && load(&l, restore_plan_of(copy->plan).commit_us, advice);
     *ret_undecided = false;
     EACH_TABLE(&l.set, t)
     {

@@ -8,6 +8,7 @@
 #include "cli/internal.h"
 #include "jobs/backup/copy.h"
 #include "os/session.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/agent/procedures/procedure_data.h"
 #include "pgquorum/base/array.h"
@@ -48,7 +49,7 @@ static struct restore_data data(const struct restore *r)
 /* The database for which `restore table` has made the copy, if that lacks others; else NULL. */
 static const char *only_database(const struct restore *r)
 {
-    if (json_given(data(r).plan, "only") == NULL)
+    if (restore_plan_of(data(r).plan).only == NULL)
         return NULL;
     return restore_arguments_of(json_object_get(r->procedure, "arguments")).database;
 }
@@ -81,7 +82,7 @@ static const char *last_holder(const struct restore *r)
 
 static const char *last_commit(const struct restore *r, char ret[COPY_TIME_LEN])
 {
-    return copy_time_text(member_count(data(r).plan, "commit_us"), ret);
+    return copy_time_text(restore_plan_of(data(r).plan).commit_us, ret);
 }
 
 static int refresh(struct restore *r)

@@ -14,6 +14,7 @@
 #include "jobs/common/pgbackrest.h"
 #include "os/fs.h"
 #include "pgdata/conf/role_sql.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
@@ -100,11 +101,11 @@ static json_t *replay(struct recovery *r)
 static json_t *promote(struct recovery *r)
 {
     static const char *const roles[][2] = {{"superuser", "SUPERUSER LOGIN"}, {"replication", "REPLICATION LOGIN"}};
-    struct copy_promotion promotion = {.timeline = (uint32_t)member_count(r->plan, "top_timeline") + 1};
+    struct copy_promotion promotion = {.timeline = (uint32_t)restore_plan_of(r->plan).top_timeline + 1};
     buf_auto sql = {.max = 1 << 16};
 
     if (cli_flag(r->s->cli, "original-gone"))
-        promotion.replaces = (uint32_t)member_count(r->plan, "head");
+        promotion.replaces = (uint32_t)restore_plan_of(r->plan).head;
     promotion.no_workers = !cli_flag(r->s->cli, "original-gone");
     for (size_t i = 0; i < sizeof(roles) / sizeof(roles[0]); i++) {
         json_t *login = json_object_get(section_at(r->description, "config.postgresql.authentication"), roles[i][0]);
@@ -386,13 +387,13 @@ static int restore(struct recovery *r)
     if (r->plan == NULL)
         return SETUP_FAILED;
     setup_say(s, "Restoring the backup %s into %s, up to %s. The last commit is that of %s%s.",
-              member_text(r->plan, "backup"), s->data_dir,
+              restore_plan_of(r->plan).backup, s->data_dir,
               r->target.time_us != 0 ? copy_time_text(r->target.time_us, target) : "the end of the archive",
-              copy_time_text(member_count(r->plan, "commit_us"), commit),
+              copy_time_text(restore_plan_of(r->plan).commit_us, commit),
               r->target.time_us != 0 ? "" : "; any later ones were not archived, and are missing");
-    if (member_flag(r->plan, "doubtful"))
-        setup_warn(s, BACKUP_DOUBTFUL_WARNING, member_text(r->plan, "backup"));
-    json_object_set_new(s->result, "last_commit", json_time(member_count(r->plan, "commit_us"), 'T'));
+    if (restore_plan_of(r->plan).doubtful)
+        setup_warn(s, BACKUP_DOUBTFUL_WARNING, restore_plan_of(r->plan).backup);
+    json_object_set_new(s->result, "last_commit", json_time(restore_plan_of(r->plan).commit_us, 'T'));
     rv = setup_lock(s);
     if (rv == 0)
         rv = directory_make(s, s->data_dir, true);

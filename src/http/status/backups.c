@@ -4,6 +4,7 @@
 
 #include "http/internal.h"
 #include "pgquorum/agent/agent.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/config/backup.h"
@@ -65,7 +66,7 @@ static bool is_current(struct http *h, const json_t *report)
 {
     const struct state_procedures *all = &agent_state(h->agent)->procedures;
     const struct state_procedure *backup = procedure_newest(all, PROCEDURE_BACKUP, true);
-    uint64_t version = member_count(report, "version");
+    uint64_t version = repository_report_of(report).version;
 
     return report != NULL &&
            (state_running_procedure(all) != NULL ? backup == NULL || version > backup->id : version == all->version);
@@ -74,10 +75,10 @@ static bool is_current(struct http *h, const json_t *report)
 json_t *backups_document(struct http *h)
 {
     json_auto_t *report = backups_report(h);
-    const json_t *window = json_object_get(report, "window"), *gaps = json_object_get(window, "gaps");
-    const json_t *last = json_array_get(gaps, json_array_size(gaps) - 1);
-    uint64_t ended_s = member_count(report, "ended"), to_s = member_count(report, "archived");
-    uint64_t from_s = member_count(window, "from");
+    const json_t *leaders = json_object_get(report, "window");
+    struct repository_report newest = repository_report_of(report), window = repository_report_of(leaders);
+    const json_t *last = json_array_get(window.gaps, json_array_size(window.gaps) - 1);
+    uint64_t ended_s = newest.ended, to_s = member_count(report, "archived");
     const struct state_procedure *proof;
     struct backup_settings settings;
     json_t *document;
@@ -91,15 +92,14 @@ json_t *backups_document(struct http *h)
     document = json_pack("{s:s, s:s, s:b}", "repository", settings.repository, "stanza", settings.stanza, "encrypted",
                          settings.encrypted);
     json_add(document, "blocks", json_boolean(settings.blocks));
-    if (gaps != NULL || json_given(window, "unprotected") == NULL) {
-        json_add(document, "restorable_from", time_of(from_s != 0 ? from_s : member_count(report, "oldest")));
+    if (window.gaps != NULL || window.unprotected[0] == '\0') {
+        json_add(document, "restorable_from", time_of(window.from != 0 ? window.from : newest.oldest));
         json_add(document, "restorable_to",
-                 time_of(last != NULL && json_given(last, "to") == NULL ? member_count(last, "from") : to_s));
+                 time_of(last != NULL && window_gap_of(last).to == 0 ? window_gap_of(last).from : to_s));
     }
-    json_add(document, "gaps", with_times(gaps, "from", "to"));
-    json_object_set(document, "unprotected", json_object_get(window, "unprotected"));
-    json_add_true(document, "window_checked",
-                  is_current(h, window) && json_given(window, "cost") != NULL && json_given(window, "error") == NULL);
+    json_add(document, "gaps", with_times(window.gaps, "from", "to"));
+    json_add_text(document, "unprotected", window.unprotected);
+    json_add_true(document, "window_checked", is_current(h, leaders) && window.cost != NULL && window.error[0] == '\0');
     json_add(document, "last_backup", time_of(ended_s));
     json_add(document, "last_proof", time_of(member_count(report, "proven")));
     if (proof != NULL && proof->changed_us / 1000000 >= ended_s)
@@ -112,6 +112,7 @@ void api_backups(struct http_request *r)
     const struct state_procedures *all = &agent_state(r->http->agent)->procedures;
     const struct state_procedure *proof = procedure_newest(all, PROCEDURE_BACKUP_VERIFY, true);
     const json_t *own = r->http->local != NULL ? r->http->local->repository : NULL;
+    struct repository_report seen = repository_report_of(own);
     json_t *document = backups_document(r->http);
     json_auto_t *data = proof != NULL && json_given(document, "last_proof") ? json_from_text(proof->data) : NULL;
 
@@ -119,13 +120,13 @@ void api_backups(struct http_request *r)
         reply_text(r, 404, "backups are not set up; run `pgquorum backup setup`");
         return;
     }
-    json_object_set(document, "proof", json_object_get(data, "result"));
-    json_add(document, "checked", time_of(member_count(own, "checked")));
+    json_object_set(document, "proof", proof_data_of(data).result);
+    json_add(document, "checked", time_of(seen.checked));
     json_add(document, "version", json_integer((json_int_t)all->version));
     json_add_true(document, "current", is_current(r->http, own));
-    json_add_text(document, "error", member_text(own, "error"));
-    json_object_set(document, "count", json_object_get(own, "count"));
-    json_add(document, "backups", with_times(json_object_get(own, "backups"), "start", "stop"));
-    json_object_set(document, "former", json_object_get(own, "former"));
+    json_add_text(document, "error", seen.error);
+    json_add(document, "count", seen.checked != 0 ? json_integer((json_int_t)seen.count) : NULL);
+    json_add(document, "backups", with_times(seen.backups, "start", "stop"));
+    json_add(document, "former", seen.former != 0 ? json_integer((json_int_t)seen.former) : NULL);
     reply_json(r, 200, NULL, document);
 }

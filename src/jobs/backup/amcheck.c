@@ -8,9 +8,9 @@
 #include "os/child.h"
 #include "os/fs.h"
 #include "os/session.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
-#include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 
 #include <assert.h>
@@ -85,7 +85,8 @@ static void decode_name(const char *hex, char ret[NAME_LEN])
     ret[len] = '\0';
 }
 
-static bool check_database(struct copy *c, const struct controldata *limits, const char *database, json_t *result)
+static bool check_database(struct copy *c, const struct controldata *limits, const char *database,
+                           struct proof_result *result)
 {
     bool with_tables = data_major(c->data_dir) >= FIRST_MAJOR_WITH_HEAP_CHECK;
     buf_auto sql = {.max = FILE_LEN_MAX};
@@ -105,8 +106,8 @@ static bool check_database(struct copy *c, const struct controldata *limits, con
     if (strstr(c->repository->errmsg, "shared_preload_libraries") == NULL)
         return copy_fail(c, "amcheck in the database %s: %s", database, c->repository->errmsg);
     /* An operator class needs a library that the copy does not preload. That says nothing against the backup. */
-    json_add(result, "amcheck", json_false());
-    json_add_text(result, "amcheck_limit", "an index needs a preloaded library");
+    result->amcheck = false;
+    result->amcheck_limit = "an index needs a preloaded library";
     return true;
 }
 
@@ -119,7 +120,7 @@ static bool abort_prepared_transactions(struct copy *c)
            (mkdir(path, 0700) == 0 || copy_fail(c, "cannot create %s", path));
 }
 
-bool amcheck_copy(struct copy *c, const json_t *left_out, json_t *result)
+bool amcheck_copy(struct copy *c, const json_t *left_out, struct proof_result *result)
 {
     buf_auto databases = {0};
     struct controldata data;
@@ -131,12 +132,11 @@ bool amcheck_copy(struct copy *c, const json_t *left_out, json_t *result)
         !run_in(c, &data, "template1", list_databases, &databases))
         return false;
     answer = next_answer(buf_cstr(&databases));
-    if (!json_is_false(json_object_get(result, "amcheck")))
-        json_add(result, "amcheck", json_boolean(answer != NULL));
+    result->amcheck = result->amcheck && answer != NULL;
     if (answer == NULL)
-        json_add_text(result, "amcheck_limit", "install PostgreSQL's contrib modules");
+        result->amcheck_limit = "install PostgreSQL's contrib modules";
     else if (data_major(c->data_dir) < FIRST_MAJOR_WITH_HEAP_CHECK)
-        json_add_text(result, "amcheck_limit", "indexes only, before PostgreSQL 14");
+        result->amcheck_limit = "indexes only, before PostgreSQL 14";
     for (; answer != NULL; answer = next_answer(answer)) {
         size_t digits = strspn(answer, "0123456789");
         char database[NAME_LEN];

@@ -1,6 +1,7 @@
 #include "ancestry.h"
 
 #include "pgdata/wal/segment.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/matched_texts.h"
@@ -59,8 +60,8 @@ bool ancestry_has_backup(const struct ancestry *a, const json_t *backup)
 {
     uint64_t stop_lsn;
 
-    return lsn_parse(member_text(backup, "lsn_stop"), &stop_lsn) &&
-           ancestry_owner(a, stop_lsn) == member_count(backup, "timeline");
+    return lsn_parse(backup_row_of(backup).lsn_stop, &stop_lsn) &&
+           ancestry_owner(a, stop_lsn) == backup_row_of(backup).timeline;
 }
 
 void history_of_restore(const char *text, uint64_t end_lsn, uint32_t replaces, uint64_t now_us, struct buf *out)

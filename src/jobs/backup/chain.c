@@ -1,15 +1,17 @@
 #include "chain.h"
 
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
 
 #include <string.h>
 
 static json_t *find_backup(json_t *backups, const char *label)
 {
     EACH_ITEM(backups, backup) {
-        if (member_is(backup, "label", label))
+        if (same_text(backup_row_of(backup).label, label))
             return backup;
     }
     return NULL;
@@ -27,7 +29,7 @@ static const json_t *options_of(const struct pgbackrest *b, json_t *backup)
     if (options != NULL)
         return options;
     options = json_object();
-    if (pgbackrest_manifest(&reader, member_text(backup, "label"), &manifest)) {
+    if (pgbackrest_manifest(&reader, backup_row_of(backup).label, &manifest)) {
         text = buf_cstr(&manifest);
         json_add_true(options, "from_primary", strstr(text, "\noption-backup-standby=false\n") != NULL);
         json_add_true(options, "delta", strstr(text, "\noption-delta=true\n") != NULL);
@@ -44,7 +46,7 @@ static const json_t *options_of(const struct pgbackrest *b, json_t *backup)
 /* Whether the backup has read every file from its server, and so owes nothing to a modification time. */
 static bool has_read_all(const struct pgbackrest *b, json_t *backup)
 {
-    return member_is(backup, "type", "full") || member_flag(options_of(b, backup), "delta");
+    return same_text(backup_row_of(backup).type, "full") || member_flag(options_of(b, backup), "delta");
 }
 
 /* The backup that this one builds on, or NULL. Labels increase along a chain, so a walk always ends. */
@@ -52,7 +54,7 @@ static json_t *prior_of(const struct pgbackrest *b, json_t *backups, json_t *bac
 {
     const char *label = member_text(options_of(b, backup), "prior");
 
-    return strcmp(label, member_text(backup, "label")) < 0 ? find_backup(backups, label) : NULL;
+    return strcmp(label, backup_row_of(backup).label) < 0 ? find_backup(backups, label) : NULL;
 }
 
 bool backup_is_doubtful(const struct pgbackrest *b, json_t *backups, const char *label)
@@ -73,8 +75,8 @@ bool chain_is_doubtful(struct pgbackrest *b)
     json_t *backups = json_object_get(info, "backups");
     json_t *backup = json_array_get(backups, json_array_size(backups) - 1);
 
-    while (backup != NULL && !member_is(backup, "type", "full")) {
-        if (backup_is_doubtful(b, backups, member_text(backup, "label")))
+    while (backup != NULL && !same_text(backup_row_of(backup).type, "full")) {
+        if (backup_is_doubtful(b, backups, backup_row_of(backup).label))
             return true;
         backup = prior_of(b, backups, backup);
     }

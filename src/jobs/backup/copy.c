@@ -7,9 +7,9 @@
 #include "os/child.h"
 #include "os/fs.h"
 #include "os/program.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
-#include "pgquorum/base/json.h"
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
@@ -154,7 +154,7 @@ static bool all_are_valid(const char *report)
 /* The output of `pgbackrest verify` is parsed, because its exit status does not tell whether the backup is good. */
 bool copy_verify(struct copy *c, const json_t *plan, const char *advice)
 {
-    const char *label = member_text(plan, "backup");
+    const char *label = restore_plan_of(plan).backup;
     char set[2 * NAME_LEN], valid[2 * NAME_LEN];
     pid_t heartbeat = start_heartbeat(c, "pgbackrest verify");
     buf_auto text = {.max = FILE_LEN_MAX};
@@ -167,7 +167,7 @@ bool copy_verify(struct copy *c, const json_t *plan, const char *advice)
     heartbeat_stop(heartbeat);
     if (!ran)
         return false;
-    if (strstr(buf_cstr(&text), valid) != NULL && (!member_flag(plan, "blocks") || all_are_valid(buf_cstr(&text))))
+    if (strstr(buf_cstr(&text), valid) != NULL && (!restore_plan_of(plan).blocks || all_are_valid(buf_cstr(&text))))
         return true;
     return copy_fail(c, "files of the backup %s are missing or damaged%s", label, advice);
 }

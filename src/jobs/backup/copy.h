@@ -50,29 +50,10 @@ struct copy_target { /* without one of the first three: the end of the archive *
 
 /* pgbackrest_info(), which fails if there is no backup. */
 json_t *copy_info(struct copy *c);
-/* Changes nothing outside `home`, but archives missing history files of `own_wal`. A new object, or NULL:
- *
- *   backup         its label
- *   timeline       to recover along
- *   lsn, end_lsn   start and end of the last record to replay
- *   commit_us      time of the last commit that is kept; the backup's end if there is none since its start
- *   head           the cluster's timeline
- *   top_timeline   the highest ID in the archive
- *   bytes          size of the backup
- *   page_errors    the backup has damaged pages
- *   blocks         the backup is block-level
- *   doubtful       the backup may lack rows (chain.h), of which the caller must warn
- *   planned_us     tells plans apart
- *   only           after copy_parts_choose(), if the copy is partial: a key for the OID of each database that it
- *                  takes from the backup */
+/* Changes nothing outside `home`, but archives missing history files of `own_wal`. A new restore_plan, or NULL. */
 json_t *copy_plan(struct copy *c, const struct copy_target *target);
 /* What copy_plan() can reach, judged by the names of the files. `archived` is the primary's last archived file. A new
- * object: "unprotected", why the newest commits cannot be restored; "cost", in thousands of names and in segments read;
- * and unless no plan is possible "from", the end of the oldest usable backup, and "gaps": {"segment", "from" (the last
- * reachable commit), "to" (the end of the next backup, if there is one)}. Times are Unix time. "doubtful" is the
- * label of the newest backup, if that may lack rows (chain.h). "foreign_backup" and "outranked_by" are a label and a
- * timeline of another history that writes into the repository (survivor.h). "sizes" may be passed to a later call,
- * which then does not read the same newest segment again. */
+ * restorable_window. Its `sizes` may be passed to a later call, which then does not read the same segment again. */
 json_t *copy_window(struct copy *c, const struct copy_target *target, const char *archived, const json_t *sizes);
 struct wal_record;
 struct wal_visitor {

@@ -5,6 +5,7 @@
 #include "jobs/common/pgbackrest.h"
 #include "os/fs.h"
 #include "pgdata/wal/history_io.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
@@ -95,9 +96,12 @@ static bool mark_broken(struct archive *a)
     if (!list_tree(a->copy, "backup", "--filter=/backup[.]manifest$", &text))
         return false;
     EACH_ITEM(json_object_get(a->info, "backups"), backup) {
-        broken = (broken && !same_text(member_text(backup, "type"), "full")) ||
-                 strstr(buf_cstr(&text), path_join(path, member_text(backup, "label"), "backup.manifest")) == NULL;
-        json_add_true(backup, "broken", broken);
+        struct backup_row row = backup_row_of(backup);
+
+        broken = (broken && !same_text(row.type, "full")) ||
+                 strstr(buf_cstr(&text), path_join(path, row.label, "backup.manifest")) == NULL;
+        row.broken = broken;
+        json_struct_write(backup_row_keys(), &row, backup);
     }
     return true;
 }
@@ -283,8 +287,8 @@ static bool read_histories(struct archive *a, uint32_t own_timeline)
     uint32_t oldest = UINT32_MAX;
 
     EACH_ITEM(json_object_get(a->info, "backups"), backup) {
-        if (member_count(backup, "timeline") < oldest)
-            oldest = (uint32_t)member_count(backup, "timeline");
+        if (backup_row_of(backup).timeline < oldest)
+            oldest = (uint32_t)backup_row_of(backup).timeline;
     }
     for (uint32_t id = oldest; a->copy->own_wal != NULL && id <= own_timeline; id++)
         add_history(a, id);

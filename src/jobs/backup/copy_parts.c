@@ -4,6 +4,7 @@
 #include "jobs/common/pgbackrest.h"
 #include "jobs/common/query.h"
 #include "os/fs.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -220,14 +221,14 @@ json_t *copy_parts_left_out(const struct copy_parts *parts, const json_t *chosen
 bool copy_parts_choose(struct copy *c, const struct copy_parts *parts, const json_t *chosen, json_t *plan)
 {
     json_auto_t *left_out = copy_parts_left_out(parts, chosen), *only = json_object();
+    struct restore_plan changed = restore_plan_of(plan);
 
     assert(c->beside);
     EACH_KEY(parts->in_backup, oid) {
         json_add_true(only, oid, !member_flag(left_out, oid));
     }
-    (void)json_object_del(plan, "only");
-    if (json_object_size(left_out) > 0)
-        json_object_set(plan, "only", only);
+    changed.only = json_object_size(left_out) > 0 ? only : NULL;
+    json_struct_write(restore_plan_keys(), &changed, plan);
     return copy_has_room(c, copy_parts_bytes(parts, chosen));
 }
 
@@ -235,13 +236,13 @@ bool copy_parts_choose(struct copy *c, const struct copy_parts *parts, const jso
 
 json_t *copy_plan_left_out(struct copy *c, const json_t *plan)
 {
-    const json_t *only = json_object_get(plan, "only");
+    const json_t *only = restore_plan_of(plan).only;
     struct manifest m;
     json_t *oids = NULL;
 
     if (only == NULL)
         return json_object();
-    if (manifest_read(c, member_text(plan, "backup"), &m))
+    if (manifest_read(c, restore_plan_of(plan).backup, &m))
         oids = json_object();
     EACH_KEY(m.separable, oid) {
         json_add_true(oids, oid, !member_flag(only, oid));

@@ -21,6 +21,7 @@
 #include "pgdata/wal/segment.h"
 #include "pgdata/wal/wal_end.h"
 #include "pgdata/wal/wal_format.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -287,12 +288,12 @@ static bool find_cut(struct search *s, const json_t *backup)
     if (end >= s->stop_lsn && (s->target.time_us != 0 ? s->commit_us == s->target.time_us
                                                       : s->target.lsn != 0 && end >= s->target.lsn))
         return true;
-    copy_time_text(s->commit_us != 0 ? s->commit_us : member_count(backup, "stop") * SECOND_US, time);
+    copy_time_text(s->commit_us != 0 ? s->commit_us : backup_row_of(backup).stop * SECOND_US, time);
     lsn_text(end, lsn);
     if (end < s->stop_lsn) {
         return copy_fail(c, "the backup %s is unusable: its WAL is missing or damaged at %s; the first missing segment "
                             "is %s. To start from an older backup, name it with --backup LABEL",
-                         member_text(backup, "label"), lsn, name);
+                         backup_row_of(backup).label, lsn, name);
     }
     if (gap <= newest) {
         return copy_fail(c, "the WAL segment %s is missing from the archive; the last reachable time is %s", name,
@@ -308,21 +309,21 @@ static bool find_cut(struct search *s, const json_t *backup)
 /* Sets start_lsn and stop_lsn. False for a backup of another branch. */
 static bool take_backup(struct search *s, const json_t *backup)
 {
-    return lsn_parse(member_text(backup, "lsn_start"), &s->start_lsn) &&
-           lsn_parse(member_text(backup, "lsn_stop"), &s->stop_lsn) && ancestry_has_backup(&s->path, backup);
+    return lsn_parse(backup_row_of(backup).lsn_start, &s->start_lsn) &&
+           lsn_parse(backup_row_of(backup).lsn_stop, &s->stop_lsn) && ancestry_has_backup(&s->path, backup);
 }
 
 static bool is_doubtful(const struct search *s, const json_t *backup)
 {
     return backup_is_doubtful(s->archive.copy->repository, json_object_get(s->archive.info, "backups"),
-                              member_text(backup, "label"));
+                              backup_row_of(backup).label);
 }
 
 static bool can_read(struct copy *c, const json_t *backup)
 {
-    return !member_flag(backup, "blocks") || pgbackrest_knows_blocks(c->repository) ||
+    return !backup_row_of(backup).blocks || pgbackrest_knows_blocks(c->repository) ||
            copy_fail(c, "this host cannot restore the backup %s: %.300s. Install that here, or use another host",
-                     member_text(backup, "label"), c->repository->errmsg);
+                     backup_row_of(backup).label, c->repository->errmsg);
 }
 
 /* Returns the newest backup that ends before the target. Its time is known only to the second, so the WAL decides. */
@@ -334,17 +335,17 @@ static const json_t *newest_backup(struct search *s, bool allow_doubtful)
     for (size_t i = json_array_size(backups); i > 0; i--) {
         const json_t *backup = json_array_get(backups, i - 1);
 
-        if ((s->target.backup != NULL ? strcmp(s->target.backup, member_text(backup, "label")) != 0
-                                      : json_given(backup, "broken") != NULL) ||
+        if ((s->target.backup != NULL ? strcmp(s->target.backup, backup_row_of(backup).label) != 0
+                                      : backup_row_of(backup).broken) ||
             !take_backup(s, backup))
             continue;
         oldest = backup;
-        if (s->target.time_us != 0 ? s->target.time_us < member_count(backup, "stop") * SECOND_US
+        if (s->target.time_us != 0 ? s->target.time_us < backup_row_of(backup).stop * SECOND_US
                                    : s->target.lsn != 0 && s->target.lsn < s->stop_lsn)
             continue;
         if (!allow_doubtful && is_doubtful(s, backup)) {
             if (s->passed_doubtful == NULL)
-                s->passed_doubtful = member_text(backup, "label");
+                s->passed_doubtful = backup_row_of(backup).label;
             continue;
         }
         if (!can_read(s->archive.copy, backup) || !find_cut(s, backup))
@@ -357,8 +358,8 @@ static const json_t *newest_backup(struct search *s, bool allow_doubtful)
                   s->target.backup != NULL ? "with that label" : "with a manifest", s->path.timeline);
     else
         copy_fail(s->archive.copy, "the target is before the restorable window, which begins at %s (%s)%s",
-                  copy_time_text((member_count(oldest, "stop") + 1) * SECOND_US, time),
-                  member_text(oldest, "lsn_stop"), json_given(s->archive.info, "former") != NULL ? FORMER_BACKUPS : "");
+                  copy_time_text((backup_row_of(oldest).stop + 1) * SECOND_US, time),
+                  backup_row_of(oldest).lsn_stop, json_given(s->archive.info, "former") != NULL ? FORMER_BACKUPS : "");
     return NULL;
 }
 
@@ -410,7 +411,7 @@ static bool find_parts(struct search *s, const json_t *backup)
     assert(c->beside && c->own_wal != NULL); /* so the walk has read all of the WAL */
     member.data_dir = dirname(path_join((char[PG_PATH_LEN]){0}, "", c->own_wal));
     images = !s->lacks_images && copy_control(&member, &data) && (data.control.checksums || data.control.wal_log_hints);
-    if (!copy_parts_find(c, member_text(backup, "label"), s->file_copies, images, s->target.parts))
+    if (!copy_parts_find(c, backup_row_of(backup).label, s->file_copies, images, s->target.parts))
         return false;
     s->target.parts->common_bytes += room_for_wal(s) + (uint64_t)SPARE_SEGMENTS * s->archive.segment_size;
     return true;
@@ -420,7 +421,7 @@ static bool find_parts(struct search *s, const json_t *backup)
 static bool check_room(struct search *s, const json_t *backup)
 {
     struct copy *c = s->archive.copy;
-    uint64_t bytes = member_count(backup, "size") + room_for_wal(s), used = 0;
+    uint64_t bytes = backup_row_of(backup).size + room_for_wal(s), used = 0;
     struct program du = {.argv = (const char *[]){"du", "-skD", c->data_dir, NULL},
                          .capture = CAPTURE_STDOUT | CAPTURE_STDERR};
     json_auto_t *tablespaces = NULL;
@@ -437,7 +438,7 @@ static bool check_room(struct search *s, const json_t *backup)
         if (*line == '\n')
             line++;
     }
-    tablespaces = c->beside ? NULL : backup_tablespaces(c, member_text(backup, "label"));
+    tablespaces = c->beside ? NULL : backup_tablespaces(c, backup_row_of(backup).label);
     return json_object_size(tablespaces) > 0 || copy_has_room(c, bytes > used ? bytes - used : 0);
 }
 
@@ -456,18 +457,22 @@ json_t *copy_plan(struct copy *c, const struct copy_target *target)
         backup = choose_backup(&s);
     if (backup != NULL && check_tablespaces(&s) &&
         (target->parts != NULL ? find_parts(&s, backup) : check_room(&s, backup))) {
+        struct backup_row row = backup_row_of(backup);
         uint64_t size = s.archive.segment_size;
 
-        plan = json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:O, s:I}", "backup", member_text(backup, "label"),
-                         "timeline", (json_int_t)ancestry_owner(&s.path, (s.last.end + size - 1) / size * size),
-                         "lsn", (json_int_t)s.last.lsn, "end_lsn", (json_int_t)s.last.end, "commit_us",
-                         (json_int_t)(s.commit_us != 0 ? s.commit_us : member_count(backup, "stop") * SECOND_US),
-                         "head", (json_int_t)s.target.timeline, "top_timeline", (json_int_t)s.archive.top_timeline,
-                         "bytes", json_object_get(backup, "size"), "planned_us",
-                         (json_int_t)now.tv_sec * SECOND_US + now.tv_usec);
-        json_add_true(plan, "page_errors", member_flag(backup, "error"));
-        json_add_true(plan, "blocks", member_flag(backup, "blocks"));
-        json_add_true(plan, "doubtful", is_doubtful(&s, backup));
+        plan = restore_plan_json(
+            (struct restore_plan){.backup = row.label,
+                                  .timeline = ancestry_owner(&s.path, (s.last.end + size - 1) / size * size),
+                                  .lsn = s.last.lsn,
+                                  .end_lsn = s.last.end,
+                                  .commit_us = s.commit_us != 0 ? s.commit_us : row.stop * SECOND_US,
+                                  .head = s.target.timeline,
+                                  .top_timeline = s.archive.top_timeline,
+                                  .bytes = row.size,
+                                  .planned_us = (uint64_t)now.tv_sec * SECOND_US + (uint64_t)now.tv_usec,
+                                  .page_errors = row.error,
+                                  .blocks = row.blocks,
+                                  .doubtful = is_doubtful(&s, backup)});
     }
     free(s.path.lines);
     archived_close(&s.archive);
@@ -476,7 +481,7 @@ json_t *copy_plan(struct copy *c, const struct copy_target *target)
 
 /* Fills `window` with the restorable times and their gaps. The archive should have all segments before `end`. Returns
  * false unless it covers the newest commits. */
-static bool find_window(struct search *s, uint64_t end, json_t *window)
+static bool find_window(struct search *s, uint64_t end, struct restorable_window *window)
 {
     const json_t *backups = json_object_get(s->archive.info, "backups"), *next = NULL;
     uint64_t size = s->archive.segment_size;
@@ -487,9 +492,9 @@ static bool find_window(struct search *s, uint64_t end, json_t *window)
 
     for (size_t i = json_array_size(backups); i > 0; i--) {
         const json_t *backup = json_array_get(backups, i - 1);
-        uint64_t stop_s = member_count(backup, "stop"), gap, from_s;
+        uint64_t stop_s = backup_row_of(backup).stop, gap, from_s;
 
-        if (json_given(backup, "broken") != NULL || !take_backup(s, backup))
+        if (backup_row_of(backup).broken || !take_backup(s, backup))
             continue;
         gap = s->start_lsn / size;
         while ((gap < end || gap * size < s->stop_lsn) && archived(s, gap, name))
@@ -499,12 +504,12 @@ static bool find_window(struct search *s, uint64_t end, json_t *window)
         if (gap < end) {
             (void)walk(s, bisect(s, s->start_lsn / size, gap - 1), to_target);
             from_s = s->commit_us / SECOND_US > stop_s ? s->commit_us / SECOND_US : stop_s;
-            json_array_insert_new(gaps, 0,
-                                  json_pack("{s:s, s:I, s:O*}", "segment", name, "from", (json_int_t)from_s, "to",
-                                            json_object_get(next, "stop")));
+            json_array_insert_new(
+                gaps, 0,
+                window_gap_json((struct window_gap){.segment = name, .from = from_s, .to = backup_row_of(next).stop}));
         }
         if (next == NULL && is_doubtful(s, backup))
-            json_add_text(window, "doubtful", member_text(backup, "label"));
+            window->doubtful = backup_row_of(backup).label;
         if (gap < end && next == NULL)
             covered = copy_fail(c, "the WAL segment %s is missing from the archive", name);
         next = backup;
@@ -512,35 +517,34 @@ static bool find_window(struct search *s, uint64_t end, json_t *window)
     }
     if (next == NULL)
         return copy_fail(c, "no backup on the cluster's timeline has both its manifest and its WAL");
-    json_object_update_new(window, json_pack("{s:O, s:O}", "from", json_object_get(next, "stop"), "gaps", gaps));
+    window->from = backup_row_of(next).stop;
+    window->gaps = json_incref(gaps);
     return covered;
 }
 
 /* The primary wrote its history file when it was promoted. Timeline 1 has none, and no other history precedes it. */
-static void find_other_writers(const struct search *s, json_t *window)
+static void find_other_writers(const struct search *s, struct restorable_window *window)
 {
     struct histories histories = archived_histories(&s->archive);
-    uint32_t own = s->path.timeline, outranking = timeline_outranking(&histories, own);
+    uint32_t own = s->path.timeline;
     const char *wal = s->archive.copy->own_wal;
     char name[HISTORY_NAME_LEN], path[PG_PATH_LEN];
     struct stat file = {0};
 
-    if (outranking != 0)
-        json_add(window, "outranked_by", json_integer(outranking));
+    window->outranked_by = timeline_outranking(&histories, own);
     history_name(own, name);
-    if (own == 1 || (wal != NULL && stat(path_join(path, wal, name), &file) == 0)) {
-        json_add_text(window, "foreign_backup",
-                      member_text(backup_of_second_writer(&histories, own, (uint64_t)file.st_mtime), "label"));
-    }
+    if (own == 1 || (wal != NULL && stat(path_join(path, wal, name), &file) == 0))
+        window->foreign_backup = backup_row_of(backup_of_second_writer(&histories, own, (uint64_t)file.st_mtime)).label;
 }
 
 json_t *copy_window(struct copy *c, const struct copy_target *target, const char *archived, const json_t *sizes)
 {
     struct search s = {.target = *target};
-    json_t *window = json_object();
+    struct restorable_window window = {0};
     bool ok = archived_open(&s.archive, c, target->timeline, sizes) && choose_timeline(&s);
     uint64_t newest = ok ? newest_segment(&s) : 0, last;
     uint32_t timeline;
+    json_t *ret;
 
     /* The archive may have lost its end. A server's statistics can be from its earlier time as the primary. */
     if (ok && segment_parse(archived, s.archive.segment_size, &timeline, &last) && timeline == target->timeline &&
@@ -548,17 +552,21 @@ json_t *copy_window(struct copy *c, const struct copy_target *target, const char
         newest = last;
     if (ok) {
         archived_note_failovers(&s.archive, &s.path);
-        find_other_writers(&s, window);
+        find_other_writers(&s, &window);
     }
-    if (!ok || !find_window(&s, newest + 1, window)) {
+    if (!ok || !find_window(&s, newest + 1, &window)) {
         utf8_sanitize(c->repository->errmsg, strlen(c->repository->errmsg));
-        json_add_text(window, "unprotected", c->repository->errmsg);
+        window.unprotected = c->repository->errmsg;
     }
-    json_add(window, "sizes", archived_sizes(&s.archive));
-    json_add(window, "cost", json_integer((json_int_t)json_object_size(s.archive.files) / 1000 + s.archive.fetched_nr));
+    window.sizes = archived_sizes(&s.archive);
+    window.cost = json_integer((json_int_t)json_object_size(s.archive.files) / 1000 + s.archive.fetched_nr);
+    ret = restorable_window_json(window);
+    json_decref(window.gaps);
+    json_decref(window.sizes);
+    json_decref(window.cost);
     free(s.path.lines);
     archived_close(&s.archive);
-    return window;
+    return ret;
 }
 
 /* ---- all records since a time ---- */

@@ -47,7 +47,7 @@ bool copy_has_promoted(const struct copy *c, const struct controldata *data);
 enum { KEPT_SEGMENTS = 4 };
 struct archive {
     struct copy *copy;
-    json_t *info;  /* pgbackrest_info(); a backup is "broken" if its manifest is missing, or one that it builds on */
+    json_t *info;  /* pgbackrest_info(), with the broken backups marked */
     json_t *files; /* as in ancestry.h */
     uint32_t top_timeline, segment_size, block_size;
     char scratch[PG_PATH_LEN];

@@ -9,6 +9,7 @@
 #include "os/fs.h"
 #include "os/session.h"
 #include "pgdata/wal/history_io.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
@@ -58,7 +59,7 @@ static bool note_restore(struct copy *c, const char *wal, uint32_t timeline, con
     buf_auto noted = {.max = FILE_LEN_MAX};
 
     if (text == NULL || !history_text_origin(text, &origin) ||
-        (plan != NULL && origin.lsn != member_count(plan, "end_lsn"))) {
+        (plan != NULL && origin.lsn != restore_plan_of(plan).end_lsn)) {
         lsn_text(origin.lsn, lsn);
         return copy_fail(c, "the copy has ended its recovery at %s, which is not its target", lsn);
     }
@@ -132,7 +133,7 @@ static bool resume(struct copy *c, const char *wal, const struct controldata *da
 
     if (tried > timeline)
         remove_timeline(wal, tried);
-    if (*plan != NULL && copy_has_promoted(c, data) && restored_at(wal, timeline, member_count(*plan, "end_lsn"))) {
+    if (*plan != NULL && copy_has_promoted(c, data) && restored_at(wal, timeline, restore_plan_of(*plan).end_lsn)) {
         *plan = NULL;
     } else if (ok && (*plan != NULL ? !json_equal(marked, *plan) || copy_has_promoted(c, data) : marked != NULL)) {
         ok = copy_fail(c, "%s does not hold the paused copy: it was promoted or replaced, and must be restored again",
@@ -147,13 +148,13 @@ uint64_t copy_promote(struct copy *c, const json_t *plan, const struct copy_prom
     struct controldata data;
     uint32_t from;
 
-    if (json_object_get(plan, "only") != NULL && !p->disposable)
+    if (restore_plan_of(plan).only != NULL && !p->disposable)
         return copy_fail(c, "the copy in %s has only some of the databases, and cannot replace the data", c->data_dir);
     path_join(wal, c->data_dir, "pg_wal");
     if (!copy_stop(c) || !copy_control(c, &data) || !resume(c, wal, &data, &plan, p->replaces) ||
         !copy_mark(c, plan, p->timeline))
         return 0;
-    from = plan != NULL ? (uint32_t)member_count(plan, "timeline") : control_timeline(&data.control);
+    from = plan != NULL ? (uint32_t)restore_plan_of(plan).timeline : control_timeline(&data.control);
     if ((plan != NULL || from != p->timeline) && !prepare_recovery(c, wal, from, p->timeline))
         return 0;
     if (p->no_workers) /* a server that starts as a standby gets as many as pg_control names */

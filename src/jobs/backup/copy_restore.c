@@ -8,6 +8,7 @@
 #include "jobs/common/pgbackrest.h"
 #include "os/child.h"
 #include "os/fs.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
@@ -106,7 +107,7 @@ static bool keep_links(struct copy *c, const char *label, struct options *o)
 static char *own_tablespaces(const struct copy *c, const json_t *plan, char ret[PG_PATH_LEN])
 {
     snprintf(ret, PG_PATH_LEN, "%.*s.tablespaces-%" PRIu64, PG_PATH_LEN - 64, c->data_dir,
-             member_count(plan, "planned_us"));
+             restore_plan_of(plan).planned_us);
     return ret;
 }
 
@@ -170,7 +171,7 @@ static bool bar_databases(struct copy *c, const json_t *oids)
 static bool restore(struct copy *c, const json_t *plan)
 {
     /* Without a timeline, as with --type=none, pgBackRest 2.55 refuses a backup that the latest one lacks. */
-    const char *argv[PG_ARGV_MAX] = {"restore", "--target-timeline=current"}, *label = member_text(plan, "backup");
+    const char *argv[PG_ARGV_MAX] = {"restore", "--target-timeline=current"}, *label = restore_plan_of(plan).backup;
     struct pgbackrest b = *c->repository;
     struct options o = {.words.max = FILE_LEN_MAX};
     json_auto_t *left_out = copy_plan_left_out(c, plan);

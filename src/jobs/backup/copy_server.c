@@ -14,11 +14,11 @@
 #include "pgdata/files/lock_file.h"
 #include "pgdata/wal/segment.h"
 #include "pgquorum/agent/guard.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/procedures/rotation.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/file_head.h"
-#include "pgquorum/base/json.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/agent_roles.h"
 #include "pgquorum/config/backup.h"
@@ -69,11 +69,11 @@ static void add_restore_command(const struct copy *c, const json_t *plan, uint64
     char name[WAL_NAME_LEN], path[PG_PATH_LEN];
 
     assert(segment_size != 0);
-    wal_name(0, (member_count(plan, "end_lsn") + segment_size - 1) / segment_size, segment_size, name);
+    wal_name(0, (restore_plan_of(plan).end_lsn + segment_size - 1) / segment_size, segment_size, name);
     buf_printf(&o->words,
                "--restore_command=case %%f in %08X.history) kill -INT $(head -n 1 postmaster.pid); sleep 60; exit 126;;"
                " *%s) exit 1;; esac; ",
-               (unsigned)member_count(plan, "timeline") + 1, name + 8); /* of any timeline */
+               (unsigned)restore_plan_of(plan).timeline + 1, name + 8); /* of any timeline */
     if (!c->replayed) {
         backup_command(dirname(path_join(path, "", c->repository->config)), c->repository->stanza,
                        "--pg1-path=\"$(pwd -P)\" archive-get %f \"%p\"", &o->words);
@@ -103,12 +103,12 @@ void server_options(const struct copy *c, const json_t *plan, const struct contr
         return;
     }
     /* The vacuum of a hash index names a page without an image of it. read_line() judges the warnings. */
-    if (json_object_get(plan, "only") != NULL && data_major(c->data_dir) >= 13)
+    if (restore_plan_of(plan).only != NULL && data_major(c->data_dir) >= 13)
         ADD_OPTION(ret, "--ignore_invalid_pages=on");
-    lsn_text(member_count(plan, "lsn"), lsn);
+    lsn_text(restore_plan_of(plan).lsn, lsn);
     ADD_OPTION(ret, "--recovery_target_lsn=%s", lsn);
     ADD_OPTION(ret, "--recovery_target_inclusive=on");
-    ADD_OPTION(ret, "--recovery_target_timeline=%u", (unsigned)member_count(plan, "timeline"));
+    ADD_OPTION(ret, "--recovery_target_timeline=%u", (unsigned)restore_plan_of(plan).timeline);
 }
 
 bool server_signal_recovery(struct copy *c)
@@ -175,8 +175,8 @@ static bool start(struct copy *c, const json_t *plan, const struct controldata *
         ADD_OPTION(&o, "--recovery_init_sync_method=syncfs");
     argv_append(argv, 4, &o.words, o.n);
     *ret = (struct replay){.log = fopen(path, "re"), .pid = -1, .segment_size = limits->control.wal_segment_size};
-    ret->end_lsn = member_count(plan, "end_lsn");
-    ret->partial = json_object_get(plan, "only") != NULL;
+    ret->end_lsn = restore_plan_of(plan).end_lsn;
+    ret->partial = restore_plan_of(plan).only != NULL;
     if (log >= 0 && ret->log != NULL)
         ret->pid = fork();
     if (ret->pid == 0) {
@@ -249,7 +249,7 @@ static bool watch(struct copy *c, const json_t *plan, struct replay *r)
         snprintf(c->caveat, sizeof(c->caveat), "A transaction with more than 64 subtransactions was open at the "
                                                "target, so the copy cannot be read before the switch");
     }
-    return r->stopped_lsn == member_count(plan, "lsn") ||
+    return r->stopped_lsn == restore_plan_of(plan).lsn ||
            copy_fail(c, "the copy has paused at %s, which is not its target", lsn);
 }
 

@@ -16,6 +16,7 @@
 #include "os/clock.h"
 #include "os/fs.h"
 #include "pgdata/files/neighbours.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 
@@ -104,12 +105,12 @@ void proof_sweep(struct backup_job *job, bool must_end)
  * installed. */
 static bool end_recovery(struct copy *c, const json_t *plan)
 {
-    struct copy_promotion promotion = {.timeline = (uint32_t)member_count(plan, "timeline") + 1, .disposable = true};
+    struct copy_promotion promotion = {.timeline = (uint32_t)restore_plan_of(plan).timeline + 1, .disposable = true};
 
     return copy_promote(c, plan, &promotion) != 0;
 }
 
-static bool run_checksums(struct copy *c, json_t *result)
+static bool run_checksums(struct copy *c, struct proof_result *result)
 {
     const char *argv[] = {"pg_checksums", "--check", "-D", c->data_dir, NULL};
     buf_auto output = {0};
@@ -117,7 +118,7 @@ static bool run_checksums(struct copy *c, json_t *result)
 
     if (!copy_control(c, &data))
         return false;
-    json_object_set_new(result, "checksums", json_boolean(data.control.checksums));
+    result->checksums = data.control.checksums;
     if (!data.control.checksums)
         return true;
     copy_say(c, "running pg_checksums");
@@ -138,7 +139,7 @@ static bool remove_databases(struct copy *c, const json_t *oids)
 
 /* amcheck comes last, because it changes the catalogs of every database. */
 static bool restore_and_check(struct backup_job *job, struct copy *c, const json_t *plan, const json_t *left_out,
-                              json_t *result)
+                              struct proof_result *result)
 {
     if (!copy_restore(c, plan) || !copy_replay(c, plan) || !end_recovery(c, plan) || !remove_databases(c, left_out))
         return false;
@@ -147,7 +148,7 @@ static bool restore_and_check(struct backup_job *job, struct copy *c, const json
 }
 
 /* Checks one copy with the chosen parts, and removes it. */
-static bool take_turn(struct backup_job *job, struct proof *p, const json_t *chosen, json_t *result)
+static bool take_turn(struct backup_job *job, struct proof *p, const json_t *chosen, struct proof_result *result)
 {
     json_auto_t *left_out = copy_parts_left_out(&p->parts, chosen);
     pid_t watcher;
@@ -165,20 +166,19 @@ static bool take_turn(struct backup_job *job, struct proof *p, const json_t *cho
 
 /* Replay adds to a copy, also to the databases that it lacks, and so may the live server. After a turn that has run out
  * of room, the later ones are therefore half as large. */
-static bool check_all_parts(struct backup_job *job, struct proof *p, json_t *result)
+static bool check_all_parts(struct backup_job *job, struct proof *p, struct proof_result *result)
 {
     json_auto_t *done = json_object();
     uint64_t limit = UINT64_MAX;
-    unsigned turns = 0;
 
-    while (turns == 0 || json_object_size(done) < json_object_size(p->parts.bytes)) {
+    while (result->turns == 0 || json_object_size(done) < json_object_size(p->parts.bytes)) {
         uint64_t reserve, space = copy_free_bytes(&p->copy, &reserve), room = space > reserve ? space - reserve : 0;
         json_auto_t *chosen = copy_parts_next(&p->parts, done, MIN(room, limit));
         uint64_t bytes = copy_parts_bytes(&p->parts, chosen);
 
         if (take_turn(job, p, chosen, result)) {
             json_object_update(done, chosen);
-            turns++;
+            result->turns++;
         } else if (p->copy.lacks_room && json_object_size(chosen) > 1) {
             limit = p->parts.common_bytes + (bytes - p->parts.common_bytes) / 2;
         } else {
@@ -189,7 +189,6 @@ static bool check_all_parts(struct backup_job *job, struct proof *p, json_t *res
     EACH_KEY(p->parts.bytes, part) {
         assert(member_flag(done, part));
     }
-    json_object_set_new(result, "turns", json_integer(turns));
     return true;
 }
 
@@ -217,8 +216,10 @@ json_t *job_prove(struct backup_job *job)
 {
     static struct proof p; /* what it holds lives as long as the process */
     bool files_only = member_flag(job->arguments, "files_only");
-    uint64_t began_ms = monotonic_ms(), seconds;
-    json_auto_t *result = json_object();
+    uint64_t began_ms = monotonic_ms();
+    struct proof_result result = {.compared = true, .amcheck = true}; /* until a turn says otherwise */
+    json_auto_t *commit = NULL;
+    struct restore_plan plan;
 
     proof_init(job, &p);
     (void)setpriority(PRIO_PROCESS, 0, NICE);
@@ -226,15 +227,16 @@ json_t *job_prove(struct backup_job *job)
     if (!proof_remove(&p) || !read_repository(job, &p, files_only))
         return NULL;
     if (files_only)
-        return json_pack("{s:b, s:O}", "no_room", true, "verified", json_object_get(p.plan, "backup"));
-    if (!check_all_parts(job, &p, result))
-        return p.copy.lacks_room ? json_pack("{s:b, s:I}", "no_room", true, "needed", (json_int_t)p.needed) : NULL;
-    seconds = (monotonic_ms() - began_ms + 999) / 1000;
-    json_object_update_new(result, json_pack("{s:O, s:o, s:I}", "backup", json_object_get(p.plan, "backup"), "commit",
-                                             json_time(member_count(p.plan, "commit_us"), 'T'), "seconds",
-                                             (json_int_t)seconds));
-    json_add_true(result, "doubtful", member_flag(p.plan, "doubtful"));
-    return json_incref(result);
+        return proof_lack_json((struct proof_lack){.no_room = true, .verified = restore_plan_of(p.plan).backup});
+    if (!check_all_parts(job, &p, &result))
+        return p.copy.lacks_room ? proof_lack_json((struct proof_lack){.no_room = true, .needed = p.needed}) : NULL;
+    plan = restore_plan_of(p.plan);
+    commit = json_time(plan.commit_us, 'T');
+    result.backup = plan.backup;
+    result.commit = json_string_value(commit);
+    result.seconds = (monotonic_ms() - began_ms + 999) / 1000;
+    result.doubtful = plan.doubtful;
+    return proof_result_json(result);
 }
 
 /* This job runs on the primary, and returns once the archive has all commits up to now. */

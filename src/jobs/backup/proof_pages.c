@@ -8,6 +8,7 @@
 #include "jobs/compare/compare.h"
 #include "jobs/compare/relations.h"
 #include "os/clock.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/pgdata/pages.h"
@@ -165,7 +166,7 @@ static bool find_differences(struct proof_pages *p)
 }
 
 bool proof_compare_pages(struct backup_job *job, struct copy *c, const json_t *plan, const json_t *left_out,
-                         json_t *result)
+                         struct proof_result *result)
 {
     conn_auto *conn = job_connect(job);
     fd_auto copy_fd = open(c->data_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -174,19 +175,18 @@ bool proof_compare_pages(struct backup_job *job, struct copy *c, const json_t *p
                             .member = {job, job->login, conn, NULL},
                             .copy_fd = copy_fd,
                             .left_out = left_out,
-                            .end_lsn = member_count(plan, "end_lsn")};
+                            .end_lsn = restore_plan_of(plan).end_lsn};
     bool compared = find_differences(&p), differs = p.suspects.nr > 0;
     char what[REASON_LEN];
 
-    if (!json_is_false(json_object_get(result, "compared")))
-        json_add(result, "compared", json_boolean(compared));
+    result->compared = result->compared && compared;
     if (!compared)
         fprintf(stderr, "the copy was not compared with this member: %s\n", job->repository.errmsg);
     if (differs) {
         suspects_describe(&p.member, &p.suspects, "", what);
         job_fail(job, "the backup %s %s data that this member has: %s; run `pgquorum scrub`, and then "
                       "`pgquorum backup now --full`",
-                 member_text(plan, "backup"), compared ? "lacks" : "may lack", what);
+                 restore_plan_of(plan).backup, compared ? "lacks" : "may lack", what);
     }
     free(p.suspects.all);
     return !differs && !c->lacks_room;

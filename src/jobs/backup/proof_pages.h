@@ -4,11 +4,12 @@
 
 #include "copy.h"
 #include "jobs/common/job.h"
+#include "pgquorum/agent/job_results.h"
 
 /* The copy has ended its recovery, and is stopped. False, with a message, if it lacks something that this member has.
- * Otherwise "compared" in `result` says whether this member could tell, also for the earlier copies. `left_out` has a
- * key for the OID of each database that this copy lacks. It changes the working directory. */
+ * It clears result->compared if this member could not tell. `left_out` has a key for the OID of each database that
+ * this copy lacks. It changes the working directory. */
 bool proof_compare_pages(struct backup_job *job, struct copy *c, const json_t *plan, const json_t *left_out,
-                         json_t *result);
+                         struct proof_result *result);
 
 #endif

@@ -12,10 +12,12 @@
 #include "jobs/backup/copy.h"
 #include "jobs/common/pgbackrest.h"
 #include "os/fs.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/matched_texts.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/backup.h"
 
@@ -69,40 +71,43 @@ static void show_progress(void *job, const char *text)
 }
 
 /* Returns copy_window(), cached in a file because reading the archive is expensive. A result is reused for one check
- * interval per unit of its "cost", or one second per unit while the newest commits cannot be restored. Returns NULL on
+ * interval per unit of its "cost", or one second per unit while the newest commits cannot be restored. It is empty on
  * a standby, which does not know what the archive should have. */
-static json_t *window_of(struct backup_job *job, PGconn *conn, json_t *backups)
+static struct restorable_window window_of(struct backup_job *job, PGconn *conn, json_t *backups)
 {
     PGresult *res = PQexec(conn, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8), last_archived_wal "
                                  "FROM pg_stat_archiver WHERE NOT pg_is_in_recovery()");
     char home[PG_PATH_LEN], path[PG_PATH_LEN];
-    json_t *key, *window, *gaps;
+    struct restorable_window window = {0};
+    json_t *key, *cached;
     int hour = (int)(time(NULL) / 3600); /* the longest that a result is kept */
     int64_t unit_s;
     struct copy c;
 
     if (PQntuples(res) != 1)
-        return NULL;
+        return window;
     copy_for_job(job, &c);
     c.home = path_join(home, job->directory, "check");
     c.abandoned = json_object_get(job->host, "abandoned");
     key = json_pack("[O, s, O, O?, O?, i]", backups, PQgetvalue(res, 0, 0), json_object_get(job->host, "settings"),
                     c.abandoned, json_object_get(job->host, "command_changes"), hour);
-    window = json_load_file(path_join(path, job->directory, "gaps.json"), 0, NULL);
-    if (!json_equal(key, json_object_get(window, "key")))
-        json_replace(&window, NULL);
-    if ((uint64_t)time(NULL) < member_count(window, "until"))
+    cached = json_load_file(path_join(path, job->directory, "gaps.json"), 0, NULL);
+    window = restorable_window_of(json_equal(key, restorable_window_of(cached).key) ? cached : NULL);
+    if ((uint64_t)time(NULL) < window.until)
         return window;
     job->repository.progress = show_progress; /* nobody reads it, but a silent check is ended */
     job->repository.ctx = job;
-    window = copy_window(&c, &(struct copy_target){.timeline = (uint32_t)strtoul(PQgetvalue(res, 0, 0), NULL, 16)},
-                         PQgetvalue(res, 0, 1), json_object_get(window, "sizes"));
-    for (gaps = json_object_get(window, "gaps"); json_array_size(gaps) > GAPS_MAX; json_array_remove(gaps, 0))
-        json_object_set(window, "from", json_object_get(json_array_get(gaps, 0), "to"));
-    unit_s = json_given(window, "unprotected") != NULL ? 1 : job->settings.check_every_s;
-    json_add(window, "until", json_integer(time(NULL) + (json_int_t)member_count(window, "cost") * unit_s));
-    json_add(window, "key", key);
-    (void)json_dump_file(window, path, 0);
+    window = restorable_window_of(
+        copy_window(&c, &(struct copy_target){.timeline = (uint32_t)strtoul(PQgetvalue(res, 0, 0), NULL, 16)},
+                    PQgetvalue(res, 0, 1), window.sizes));
+    while (json_array_size(window.gaps) > GAPS_MAX) {
+        window.from = window_gap_of(json_array_get(window.gaps, 0)).to;
+        json_array_remove(window.gaps, 0);
+    }
+    unit_s = window.unprotected[0] != '\0' ? 1 : job->settings.check_every_s;
+    window.until = (uint64_t)(time(NULL) + json_integer_value(window.cost) * unit_s);
+    window.key = key;
+    (void)json_dump_file(restorable_window_json(window), path, 0);
     return window;
 }
 
@@ -116,56 +121,70 @@ static bool archiving_fails(PGconn *conn)
     return fails;
 }
 
+/* Returns the listing, and writes what the newest backup adds to the result. */
+static struct repository_listing list_backups(const json_t *info, json_t *result)
+{
+    json_t *backups = json_object_get(info, "backups");
+    struct repository_listing listing = {.checked = (uint64_t)time(NULL),
+                                         .count = json_array_size(backups),
+                                         .backups = backups,
+                                         .former = member_count(info, "former"),
+                                         .oldest = backup_row_of(json_array_get(backups, 0)).stop};
+
+    EACH_ITEM(backups, backup) {
+        struct backup_row row = backup_row_of(backup);
+        struct newest_backup newest = {.ended = row.stop, .page_errors = row.error, .timeline = row.timeline};
+
+        json_struct_write(newest_backup_keys(), &newest, result);
+        if (same_text(row.type, "full")) {
+            listing.full_ended = row.stop;
+            listing.full_bytes = row.stored;
+        }
+    }
+    while (json_array_size(backups) > LISTED_MAX)
+        json_array_remove(backups, 0);
+    return listing;
+}
+
 /* The result is member_status.repository, with the newest backups. */
 json_t *job_check(struct backup_job *job)
 {
-    json_t *info, *backups, *result;
+    json_t *info, *result = json_object();
+    char outdated[ERRMSG_LEN], error[ERRMSG_LEN];
+    struct restorable_window window = {0};
+    struct repository_listing listing;
     struct statvfs fs;
     PGconn *conn;
 
     proof_sweep(job, false);
     info = watched_info(job);
-    backups = json_object_get(info, "backups");
     if (info == NULL || !job_sees_repository(job))
         return NULL;
-    result = json_pack("{s:I, s:I, s:O}", "checked", (json_int_t)time(NULL), "count",
-                       (json_int_t)json_array_size(backups), "backups", backups);
-    json_object_set(result, "former", json_object_get(info, "former"));
-    json_object_set(result, "oldest", json_object_get(json_array_get(backups, 0), "stop"));
-    EACH_ITEM(backups, row) {
-        json_object_set(result, "ended", json_object_get(row, "stop"));
-        json_object_set(result, "page_errors", json_object_get(row, "error"));
-        json_object_set(result, "timeline", json_object_get(row, "timeline"));
-        if (strcmp(member_text(row, "type"), "full") == 0) {
-            json_object_set(result, "full_ended", json_object_get(row, "stop"));
-            json_object_set(result, "full_bytes", json_object_get(row, "stored"));
-        }
-    }
-    while (json_array_size(backups) > LISTED_MAX)
-        json_array_remove(backups, 0);
+    listing = list_backups(info, result);
     if (job_has_repository(job) && statvfs(job->settings.path, &fs) == 0) {
-        json_add(result, "size", json_integer((json_int_t)fs.f_blocks * (json_int_t)fs.f_frsize));
-        json_add(result, "free", json_integer((json_int_t)fs.f_bavail * (json_int_t)fs.f_frsize));
+        struct repository_space space = {.size = fs.f_blocks * fs.f_frsize, .free = fs.f_bavail * fs.f_frsize};
+
+        json_struct_write(repository_space_keys(), &space, result);
     }
     if ((job->settings.blocks || member_flag(info, "blocks")) && !pgbackrest_knows_blocks(&job->repository))
-        json_add_text(result, "outdated", job->repository.errmsg);
+        listing.outdated = memcpy(outdated, job->repository.errmsg, ERRMSG_LEN);
     conn = job->login != NULL ? job_connect(job) : NULL;
     if (conn != NULL) { /* a server that is down has its own finding */
         if (!job_owns_archiving(job, conn, OVERRIDE_NOTHING) && PQstatus(conn) == CONNECTION_OK)
-            json_add_text(result, "error", job->repository.errmsg);
-        json_object_update(result, window_of(job, conn, backups));
-        json_object_del(result, "key");
-        json_object_del(result, "sizes");
+            listing.error = memcpy(error, job->repository.errmsg, ERRMSG_LEN);
+        window = window_of(job, conn, listing.backups);
+        window.key = window.sizes = NULL;
         if (archiving_fails(conn))
             bucket_suspect(job);
         PQfinish(conn);
     }
-    window_start_watch(job, info, result);
+    listing.lost = window_start_watch(job, info, MAX(window.from, listing.oldest), listing.checked);
     if (!bucket_recheck(job)) { /* no "error", since the backups can still be listed and restored */
         utf8_sanitize(job->repository.errmsg, strlen(job->repository.errmsg));
-        json_add_text(result, "refusal", job->repository.errmsg);
+        listing.refusal = job->repository.errmsg;
     }
-    return result;
+    json_struct_write(restorable_window_keys(), &window, result);
+    return json_struct_write(repository_listing_keys(), &listing, result);
 }
 
 #define FULL_DOES_NOT_FIT " MB free, but a full backup and its WAL need "
@@ -182,8 +201,8 @@ static bool full_fits(struct backup_job *job)
     free_mb = (uint64_t)fs.f_bavail * fs.f_frsize >> 20;
     backups = json_object_get(pgbackrest_info(&job->repository), "backups");
     EACH_ITEM(backups, row) {
-        if (strcmp(member_text(row, "type"), "full") == 0)
-            needed_mb = WAL_RESERVE_MB + (member_count(row, "stored") >> 20);
+        if (strcmp(backup_row_of(row).type, "full") == 0)
+            needed_mb = WAL_RESERVE_MB + (backup_row_of(row).stored >> 20);
     }
     if (free_mb < needed_mb)
         job_fail(job, "the repository has %" PRIu64 FULL_DOES_NOT_FIT "%" PRIu64 " MB", free_mb, needed_mb);
@@ -306,7 +325,8 @@ static void say_alive(void *unused)
 
 json_t *job_backup(struct backup_job *job)
 {
-    json_t *backups, *row, *before;
+    struct backup_row row, before;
+    json_t *backups;
     bool expiry_held = false, taken;
     pid_t heartbeat;
 
@@ -320,10 +340,12 @@ json_t *job_backup(struct backup_job *job)
     }
     job->repository.progress = NULL;
     backups = json_object_get(pgbackrest_info(&job->repository), "backups");
-    row = json_array_get(backups, json_array_size(backups) - 1);
+    if (json_array_size(backups) == 0)
+        return NULL;
+    row = backup_row_of(json_array_get(backups, json_array_size(backups) - 1));
     /* An incremental backup inherits the errors of its predecessor. */
-    before = member_is(row, "type", "full") ? NULL : json_array_get(backups, json_array_size(backups) - 2);
-    json_add_true(row, "new_page_errors", member_flag(row, "error") && !member_flag(before, "error"));
-    json_add_true(row, "expiry_held", expiry_held);
-    return row;
+    before = backup_row_of(same_text(row.type, "full") ? NULL : json_array_get(backups, json_array_size(backups) - 2));
+    row.new_page_errors = row.error && !before.error;
+    row.expiry_held = expiry_held;
+    return backup_row_json(row);
 }

@@ -10,6 +10,7 @@
 #include "pgdata/conf/role_sql.h"
 #include "pgdata/files/kept_data.h"
 #include "pgdata/files/neighbours.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/procedures/procedure_data.h"
 #include "pgquorum/agent/procedures/rotation.h"
 #include "pgquorum/base/buf.h"
@@ -188,7 +189,7 @@ static bool restore_files(struct backup_job *job, struct copy *c, const json_t *
     pid_t watcher;
     bool restored;
 
-    snprintf(stamp, sizeof(stamp), "%llu", (unsigned long long)member_count(plan, "planned_us"));
+    snprintf(stamp, sizeof(stamp), "%llu", (unsigned long long)restore_plan_of(plan).planned_us);
     path_join(saved, job->directory, "own-files");
     if (!has_file(saved, stamp)) {
         if (!copy_remove_scratch(c, saved))
@@ -296,7 +297,7 @@ json_t *job_restore_promote(struct backup_job *job)
         return job_fail(job, "the data is no longer in %s", c.data_dir);
     job->repository.prepare = limit_time;
     top = job_configure(job) ? copy_top_timeline(&c) : 0;
-    top = top != 0 ? top : (uint32_t)member_count(plan, "top_timeline");
+    top = top != 0 ? top : (uint32_t)restore_plan_of(plan).top_timeline;
     if (top >= restore_job_of(job->arguments).timeline)
         return restore_result_json((struct restore_result){.taken = top});
     return promote(job, &c, plan);

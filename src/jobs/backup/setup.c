@@ -7,6 +7,7 @@
 #include "jobs/common/pgbackrest.h"
 #include "os/clock.h"
 #include "os/fs.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
@@ -158,7 +159,8 @@ json_t *job_inspect(struct backup_job *job)
         return NULL;
     if (probe != NULL && !leave_mark(job, job->name, json_string_value(probe)))
         return NULL;
-    return json_pack("{s:o*, s:s}", "probe", probe, "version", pgbackrest_version_text(version, text));
+    return inspect_result_json(
+        (struct inspect_result){.probe = probe, .version = pgbackrest_version_text(version, text)});
 }
 
 #define OTHER_STANZA "choose another name with --stanza"
@@ -248,19 +250,22 @@ static json_t *create_stanza(struct backup_job *job)
     if (info == NULL)
         return NULL;
     backups = json_object_get(info, "backups");
-    return json_pack("{s:i, s:b, s:O*, s:s, s:b, s:b, s:b, s:s}", "count", (int)json_array_size(backups), "used",
-                     json_given(info, "wal_max") != NULL, "oldest",
-                     json_object_get(json_array_get(backups, 0), "stop"), "mark", mark,
-                     "bucket_refuses", bucket == BUCKET_REFUSES, "bucket_untested", bucket == BUCKET_UNTESTED,
-                     "blocks", member_flag(info, "blocks"), "version",
-                     pgbackrest_version_text(pgbackrest_version(&job->repository, 0), version));
+    pgbackrest_version_text(pgbackrest_version(&job->repository, 0), version);
+    return create_result_json((struct create_result){.count = json_array_size(backups),
+                                                     .used = json_given(info, "wal_max") != NULL,
+                                                     .oldest = backup_row_of(json_array_get(backups, 0)).stop,
+                                                     .mark = mark,
+                                                     .bucket_refuses = bucket == BUCKET_REFUSES,
+                                                     .bucket_untested = bucket == BUCKET_UNTESTED,
+                                                     .blocks = member_flag(info, "blocks"),
+                                                     .version = version});
 }
 
 /* The hosts' files stay for a repetition of this job, unless the procedure ends now. */
 json_t *job_create(struct backup_job *job)
 {
     json_t *result = create_stanza(job);
-    bool refused = member_flag(result, "used") && member_flag(job->arguments, "must_be_unused");
+    bool refused = create_result_of(result).used && member_flag(job->arguments, "must_be_unused");
     char path[PG_PATH_LEN];
 
     EACH_KEY(json_object_get(job->arguments, "probes"), member) {

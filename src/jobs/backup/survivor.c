@@ -1,10 +1,12 @@
 #include "survivor.h"
 
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/raft/timeline.h"
 
 #include <assert.h>
@@ -89,7 +91,7 @@ static uint32_t last_restore_with_backup(const struct histories *h, uint32_t tim
     (void)ancestry_read(h->files, timeline, &path);
     EACH_ITEM(h->backups, backup) {
         if (ancestry_has_backup(&path, backup))
-            backed_up = (uint32_t)member_count(backup, "timeline");
+            backed_up = (uint32_t)backup_row_of(backup).timeline;
     }
     for (unsigned i = 0; i < path.n && ancestry_child(&path, i) <= backed_up; i++) {
         if (restore_entry(&path.lines[i], &replaced, &us))
@@ -193,8 +195,8 @@ static void describe(const struct branch *branch, struct buf *out)
     const struct ancestry *path = &branch->path;
 
     buf_printf(out, "%s%" PRIu32 " (", out->len > 0 ? ", " : "", path->timeline);
-    if (path->n == 0 || member_count(branch->newest_backup, "timeline") == path->timeline)
-        buf_printf(out, "of the backup %s)", member_text(branch->newest_backup, "label"));
+    if (path->n == 0 || backup_row_of(branch->newest_backup).timeline == path->timeline)
+        buf_printf(out, "of the backup %s)", backup_row_of(branch->newest_backup).label);
     else
         buf_printf(out, "%s)", path->lines[path->n - 1].reason);
 }
@@ -211,7 +213,7 @@ uint32_t timeline_head(const struct histories *h, uint32_t segment_size, char *e
         return 0;
     }
     EACH_ITEM(h->backups, backup)
-        add_branch(&b, h, (uint32_t)member_count(backup, "timeline"));
+        add_branch(&b, h, (uint32_t)backup_row_of(backup).timeline);
     EACH_KEY(h->files, name) {
         uint32_t id = ancestry_file_id(h->files, name);
 
@@ -260,9 +262,9 @@ const json_t *backup_of_second_writer(const struct histories *h, uint32_t timeli
     EACH_ITEM(h->backups, backup) {
         bool own = is_own(h, timeline, backup);
 
-        if (own && member_is(backup, "type", "full"))
+        if (own && same_text(backup_row_of(backup).type, "full"))
             found = NULL;
-        else if (!own && member_count(backup, "stop") > began_s)
+        else if (!own && backup_row_of(backup).stop > began_s)
             found = backup;
     }
     return found;
@@ -277,7 +279,7 @@ bool expiry_spares_survivor(const struct histories *h, uint32_t timeline, uint64
     size_t kept = 0;
 
     EACH_ITEM_AT(h->backups, i, backup) {
-        if (member_is(backup, "type", "full") && member_count(backup, "stop") < before_s)
+        if (same_text(backup_row_of(backup).type, "full") && backup_row_of(backup).stop < before_s)
             kept = i;
     }
     if (kept == 0) /* no backup of this database is due */
@@ -286,7 +288,7 @@ bool expiry_spares_survivor(const struct histories *h, uint32_t timeline, uint64
         return false;
     for (size_t i = kept; i < json_array_size(h->backups); i++) {
         const json_t *backup = json_array_get(h->backups, i);
-        uint32_t other = (uint32_t)member_count(backup, "timeline");
+        uint32_t other = (uint32_t)backup_row_of(backup).timeline;
 
         if (!is_own(h, timeline, backup) && !outranks(own, recoveries_of(h, other)))
             return false;

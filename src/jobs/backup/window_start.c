@@ -1,6 +1,7 @@
 #include "window_start.h"
 
 #include "os/fs.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/json.h"
 
 #include <sys/param.h>
@@ -14,11 +15,9 @@ static bool expiry_explains(const struct backup_job *job, const json_t *known, u
     return start_s + keep_s / DAY_S * DAY_S <= now_s;
 }
 
-void window_start_watch(const struct backup_job *job, const json_t *info, json_t *report)
+json_t *window_start_watch(const struct backup_job *job, const json_t *info, uint64_t start_s, uint64_t now_s)
 {
     const struct backup_settings *s = &job->settings;
-    /* Only the primary has checked the files, and reports "from". */
-    uint64_t start_s = MAX(member_count(report, "from"), member_count(report, "oldest"));
     char path[PG_PATH_LEN];
     json_auto_t *known = json_load_file(path_join(path, job->directory, "window-start.json"), 0, NULL);
     json_auto_t *current = json_pack("{s:[s, s, s, O?], s:I, s:I}", "place", s->repository, s->repository_id, s->stanza,
@@ -27,12 +26,9 @@ void window_start_watch(const struct backup_job *job, const json_t *info, json_t
     bool same_place = json_equal(json_object_get(known, "place"), json_object_get(current, "place"));
 
     if (start_s == 0 || json_equal(known, current))
-        return;
-    if (same_place && start_s > member_count(known, "start") &&
-        !expiry_explains(job, known, start_s, member_count(report, "checked"))) {
-        json_add(report, "lost",
-                 json_pack("{s:O, s:I}", "from", json_object_get(known, "start"), "to", (json_int_t)start_s));
-    } else {
-        (void)json_dump_file(current, path, 0);
-    }
+        return NULL;
+    if (same_place && start_s > member_count(known, "start") && !expiry_explains(job, known, start_s, now_s))
+        return window_gap_json((struct window_gap){.from = member_count(known, "start"), .to = start_s});
+    (void)json_dump_file(current, path, 0);
+    return NULL;
 }

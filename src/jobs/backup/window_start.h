@@ -5,8 +5,8 @@
 
 #include "jobs/common/job.h"
 
-/* `info` is pgbackrest_info(), and `report` the result of the job "check". That gets "lost": {"from", "to"}, in Unix
- * time, until the window is as long as `keep` again. */
-void window_start_watch(const struct backup_job *job, const json_t *info, json_t *report);
+/* `info` is pgbackrest_info(), and `start_s` the window's present start. Returns the times that were lost as a new
+ * window_gap, until the window is as long as `keep` again; otherwise NULL. */
+json_t *window_start_watch(const struct backup_job *job, const json_t *info, uint64_t start_s, uint64_t now_s);
 
 #endif

@@ -2,6 +2,7 @@
 
 #include "os/clock.h"
 #include "os/program.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -361,19 +362,25 @@ static json_t *at(const json_t *object, const char *key, const char *inner)
     return json_object_get(json_object_get(object, key), inner);
 }
 
-static json_t *backup_json(const json_t *row)
+static json_t *backup_json(const json_t *row, bool blocks)
 {
-    const json_t *info = json_object_get(row, "info");
+    const json_t *info = json_object_get(row, "info"), *times = json_object_get(row, "timestamp");
     unsigned timeline = 0;
 
     (void)sscanf(member_text(json_object_get(row, "archive"), "stop"), "%8X", &timeline);
-    return json_pack("{s:s, s:s, s:O*, s:O*, s:I, s:O*, s:O*, s:O*, s:O*, s:O*, s:O*, s:b}", "label",
-                     member_text(row, "label"), "type", member_text(row, "type"), "start",
-                     at(row, "timestamp", "start"), "stop", at(row, "timestamp", "stop"), "timeline",
-                     (json_int_t)timeline, "wal_start", at(row, "archive", "start"), "wal_stop",
-                     at(row, "archive", "stop"), "lsn_start", at(row, "lsn", "start"), "lsn_stop",
-                     at(row, "lsn", "stop"), "size", json_object_get(info, "size"), "stored",
-                     at(info, "repository", "delta"), "error", json_is_true(json_object_get(row, "error")));
+    return backup_row_json((struct backup_row){.label = member_text(row, "label"),
+                                               .type = member_text(row, "type"),
+                                               .start = member_count(times, "start"),
+                                               .stop = member_count(times, "stop"),
+                                               .timeline = timeline,
+                                               .wal_start = at(row, "archive", "start"),
+                                               .wal_stop = at(row, "archive", "stop"),
+                                               .lsn_start = json_string_value(at(row, "lsn", "start")),
+                                               .lsn_stop = json_string_value(at(row, "lsn", "stop")),
+                                               .size = member_count(info, "size"),
+                                               .stored = member_count(json_object_get(info, "repository"), "delta"),
+                                               .error = member_flag(row, "error"),
+                                               .blocks = blocks});
 }
 
 /* A stanza also lists the databases from before a major upgrade. The current one has the highest ID. */
@@ -399,13 +406,11 @@ static json_t *choose_database(const struct pgbackrest *b, const json_t *stanza)
 static void add_backup(json_t *info, const json_t *row)
 {
     const json_t *stored = at(row, "info", "repository");
-    json_t *backup = backup_json(row);
 
     if (member_is(row, "type", "full"))
         json_object_del(info, "blocks");
     json_add_true(info, "blocks", json_given(stored, "size-map") != NULL);
-    json_add_true(backup, "blocks", member_flag(info, "blocks"));
-    json_array_append_new(json_object_get(info, "backups"), backup);
+    json_array_append_new(json_object_get(info, "backups"), backup_json(row, member_flag(info, "blocks")));
 }
 
 static json_t *stanza_json(const struct pgbackrest *b, const json_t *stanza)

@@ -60,9 +60,7 @@ const char *pgbackrest_version_text(unsigned version, char ret[NAME_LEN]);
 /* Whether this host's pgBackRest may write and read block-level backups. */
 bool pgbackrest_knows_blocks(struct pgbackrest *b);
 /* A new object, or NULL: {"system_id" (text), "major", "wal_min", "wal_max", "backups"} of the stanza's current
- * database. The backups are oldest first: {"label", "type", "start", "stop" (Unix time), "timeline", "wal_start",
- * "wal_stop", "lsn_start", "lsn_stop", "size", "stored" (bytes that it added), "error" (a page checksum was wrong)}.
- * A backup has "blocks" if it, or one that it builds on, is block-level; so has the object if its newest backup has.
+ * database. The backups are backup_rows, oldest first. It has "blocks" if the newest of them has.
  * "id" is the database's number in the stanza, and "former" counts the backups of the others. */
 json_t *pgbackrest_info(struct pgbackrest *b);
 /* The text of a backup's manifest. Close *ret in any case. */

@@ -6,6 +6,7 @@
 #include "jobs/common/query.h"
 #include "pgdata/wal/segment.h"
 #include "pgdata/wal/wal_compare.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/json.h"
 
 #include <errno.h>
@@ -77,7 +78,7 @@ static int open_segment(void *ctx, uint64_t segment, uint64_t first_lsn)
 
 static json_t *result_of(enum wal_agreement agreement, uint64_t lsn)
 {
-    return json_pack("{s:i, s:I}", "agreement", (int)agreement, "lsn", (json_int_t)lsn);
+    return compare_wal_result_json((struct compare_wal_result){.agreement = agreement, .lsn = lsn});
 }
 
 json_t *job_compare_wal(struct backup_job *job)

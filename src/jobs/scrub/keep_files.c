@@ -14,6 +14,7 @@
 #include "os/fs.h"
 #include "pgdata/files/kept_data.h"
 #include "pgdata/files/neighbours.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/loss_note.h"
@@ -153,6 +154,7 @@ static int keep_all(const struct lost_files *lost, const char *note, uint64_t *r
 json_t *job_keep_files(struct backup_job *job)
 {
     static struct lost_files lost;
+    struct keep_files_result result = {0};
     char note[REASON_LEN], refusal[2 * REASON_LEN];
     uint64_t bytes;
     struct copy own;
@@ -167,8 +169,10 @@ json_t *job_keep_files(struct backup_job *job)
         return NULL;
     if (lost.control.block_size == 0 || lost.control.segment_blocks == 0 || chdir(job->data_dir) != 0)
         return job_fail(job, "cannot read %s", job->data_dir);
-    if (!lost_files_connect(&lost))
-        return lost.busy ? NULL : json_pack("{s:s}", "no_login", printable(job->repository.errmsg));
+    if (!lost_files_connect(&lost)) {
+        result.no_login = printable(job->repository.errmsg);
+        return lost.busy ? NULL : keep_files_result_json(result);
+    }
     if (!lost_files_find(&lost))
         return NULL;
     PQfinish(lost.source);
@@ -184,7 +188,9 @@ json_t *job_keep_files(struct backup_job *job)
     if (lost.differences == NULL)
         text_append(refusal, sizeof(refusal), ", and %s", note);
     refusal[REASON_LEN - 1] = '\0';
-    return json_pack("{s:s, s:b}", "no_room", printable(refusal), "certain", loss_of_note(note) == LOSS_CERTAIN);
+    result.no_room = printable(refusal);
+    result.certain = loss_of_note(note) == LOSS_CERTAIN;
+    return keep_files_result_json(result);
 }
 
 /* ---- after the base backup ---- */

@@ -2,6 +2,7 @@
 
 #include "os/job.h"
 #include "pgquorum/agent/findings/trials.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/policy/damage.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
@@ -69,7 +70,7 @@ static uint64_t backup_with_errors(const struct state_procedures *all, const cha
         json_auto_t *data = json_from_text(all->list[i].data);
         struct backup_data b = backup_data_of(data);
 
-        if (member_flag(b.result, "new_page_errors") && same_text(b.standby[0] != '\0' ? b.standby : b.primary, name))
+        if (backup_row_of(b.result).new_page_errors && same_text(b.standby[0] != '\0' ? b.standby : b.primary, name))
             return all->list[i].id;
     }
     return 0;
@@ -109,7 +110,7 @@ static void advance(struct damage_store *s, const json_t *comparison, uint64_t w
     const char *failure = agent_facts(s->agent)->checksum_failure;
     json_auto_t *job = json_from_text(self->job), *next = NULL;
     json_auto_t *server = self->server_version < 150000 ? trial_result(self, TRIAL_server) : NULL;
-    bool scrub = member_is(job, "kind", "scrub") && member_count(job, "version") != 0;
+    bool scrub = same_text(job_status_of(job).kind, "scrub") && job_status_of(job).version != 0;
     bool unreadable = agent_facts(s->agent)->read_errors != s->read_errors;
     const struct damage_news news = {.wall_us = wall_us,
                                      .failure = server != NULL ? member_text(server, "checksum_failure") : failure,
@@ -118,7 +119,7 @@ static void advance(struct damage_store *s, const json_t *comparison, uint64_t w
                                      .clone = clone_with_errors(s->agent),
                                      .replacing = agent_facts(s->agent)->order == PG_ORDER_CLONE && self->data_empty,
                                      .files = comparison_of(comparison),
-                                     .scrub = scrub_result_of(scrub ? json_object_get(job, "result") : NULL)};
+                                     .scrub = scrub_result_of(scrub ? job_status_of(job).result : NULL)};
 
     s->read_errors = agent_facts(s->agent)->read_errors;
     next = damage_record_json(damage_advance(damage_record_of(s->record), &news));

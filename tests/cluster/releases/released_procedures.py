@@ -17,6 +17,7 @@ from lab.cluster import ROOT
 LIST = Path(__file__).parent / "stored" / "procedures.txt"
 KINDS = "src/agent/procedures"
 TABLES = "include/pgquorum/agent/procedures/procedure_data.h"
+RESULTS = "include/pgquorum/agent/job_results.h"
 STEPS = "include/pgquorum/agent/procedures/procedure_steps.def"
 DAMAGE = "include/pgquorum/agent/policy/damage.h"  # what a member stores about its last scrub
 COMPARISON = "include/pgquorum/agent/policy/comparison.h"  # a part of a scrub's result
@@ -34,12 +35,8 @@ LOOKUP = r"\b(?:member_\w+|at|json_object_get)\([^()]*\)"  # of a value, in anot
 PLACES = [
     ("any", "name", "include/pgquorum/agent/procedures/procedure.h", r'#define PROCEDURE_\w+ ("\w+")'),
     ("backup", "type", f"{KINDS}/backup.c", r'strcmp\(type, ("\w+")'),
-    ("backup", "result", "src/jobs/common/pgbackrest.c", r'json_pack\(("[^"]*", "label",)([^;]*);'),
     ("backup_setup", "phase", f"{KINDS}/backup_setup.c", r"phases\[\] = (.*)"),
-    ("backup_verify", "result", "src/jobs/backup/proof.c", r"json_object_(?:set|update)_new\(result, ([^;]*);"),
-    ("backup_verify", "result", "src/jobs/backup/amcheck.c", r'json_add\(result, ("\w+")'),
     ("restore", "place", TABLES, r'#define PLACE_\w+ ("\w+")'),
-    ("restore", "plan", "src/jobs/backup/copy_plan.c", r"plan = json_pack\(([^;]*);"),
     ("rotate", "argument", "include/pgquorum/agent/procedures/rotation.h", r"rotation_parts\[ROTATION_PARTS\] = (.*)"),
     ("rotate", "nested", f"{KINDS}/rotate.c", r'\(rotated, ([^;]*?)\)|json_pack\(([^;]*);'),
     *((kind, "request", f"{KINDS}/kinds.c", r'_REQUEST\] = ("\w+")') for kind in ("restore", "upgrade")),
@@ -68,6 +65,9 @@ def present(read=Path.read_text):
     found |= {("scrub", "result", name) for name in keys(text, "SCRUB_RESULT")}
     found |= {("scrub", "damage", name) for name in keys(read(Path(ROOT, DAMAGE)), "DAMAGE_RECORD")}
     found |= {("scrub", "comparison", name) for name in keys(read(Path(ROOT, COMPARISON)), "COMPARISON")}
+    for kind, role, table in [("backup", "result", "BACKUP_ROW"), ("backup_verify", "result", "PROOF_RESULT"),
+                              ("restore", "plan", "RESTORE_PLAN")]:
+        found |= {(kind, role, name) for name in keys(read(Path(ROOT, RESULTS)), table)}
     for kind, machines in MACHINES.items():
         own = machines.upper().split()
         found |= {(kind, "argument", name) for name in keys(text, f"{own[0]}_ARGUMENTS")}

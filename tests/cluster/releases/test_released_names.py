@@ -47,5 +47,5 @@ def test_a_renamed_name_in_a_procedure_is_noticed():
         return released_procedures.released() - present
 
     assert missing('"ready"', '"prepared"') == {("restore", "step", "ready"), ("upgrade", "step", "ready")}
-    assert missing('"planned_us"', '"stamp"') == {("restore", "plan", "planned_us")}
+    assert missing("X(COUNT, planned_us)", "X(COUNT, stamp)") == {("restore", "plan", "planned_us")}
     assert missing("X(JSON, plan)", "X(JSON, route)") == {("restore", "data", "plan")}

@@ -3,6 +3,7 @@
 #include "agent/postgres/ops/op.h"
 #include "agent/postgres/ops/upstream_job.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/pgdata/pgparse.h"
@@ -28,9 +29,9 @@ static void compared(struct pg *pg, int err)
 
     if (op_return_if_error(pg, err))
         return;
-    pg->op.result.records = (enum wal_agreement)member_count(self(pg)->result, "agreement");
+    pg->op.result.records = (enum wal_agreement)compare_wal_result_of(self(pg)->result).agreement;
     lsn_text(self(pg)->from_lsn, from);
-    lsn_text(member_count(self(pg)->result, "lsn"), lsn);
+    lsn_text(compare_wal_result_of(self(pg)->result).lsn, lsn);
     if (pg->op.result.records == WAL_DIFFERS)
         log_error(pg->cfg.log, "the WAL here differs from that of %s at %s, on a shared timeline", primary, lsn);
     else if (pg->op.result.records == WAL_AGREES)

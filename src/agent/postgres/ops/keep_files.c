@@ -4,9 +4,9 @@
 
 #include "agent/postgres/ops/upstream_job.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/err.h"
-#include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/pgdata/pgparse.h"
 
@@ -27,7 +27,7 @@ OP_STATE(struct keeping, keeping_close);
 static int take_result(struct pg *pg, const json_t *result)
 {
     const char *source = pg->op.order.upstream.name;
-    const char *no_login = member_text(result, "no_login"), *no_room = member_text(result, "no_room");
+    const char *no_login = keep_files_result_of(result).no_login, *no_room = keep_files_result_of(result).no_room;
 
     if (no_login[0] != '\0' && pg->op.order.kind == PG_ORDER_REWIND)
         return errmsg_fail(ERR_CONN, pg->op.result.errmsg, "cannot rewind from %s: %s", source, login_error(no_login));
@@ -41,7 +41,7 @@ static int take_result(struct pg *pg, const json_t *result)
         return 0;
     /* A certain loss stops the operation even if another clean standby streams. That standby may be a copy of the
      * source, and then looks clean without these files (S97). */
-    if (pg->op.order.keep.files == KEEP_FILES_OR_FAIL || no_login[0] != '\0' || member_flag(result, "certain"))
+    if (pg->op.order.keep.files == KEEP_FILES_OR_FAIL || no_login[0] != '\0' || keep_files_result_of(result).certain)
         return errmsg_fail(ERR_NOSPACE, pg->op.result.errmsg, "%s", pg->facts.files_without_room);
     log_warning(pg->cfg.log, "%s; going on, since another clean standby streams", pg->facts.files_without_room);
     pg->facts.files_without_room[0] = '\0';
@@ -56,10 +56,10 @@ static bool is_for_reinit(const struct pg *pg)
 /* The operator's request waits for nothing: whatever the obstacle is, it fails or goes on (S147). */
 static int take_for_reinit(struct pg *pg, const json_t *result)
 {
-    const char *no_room = member_text(result, "no_room");
+    const char *no_room = keep_files_result_of(result).no_room;
     char why[ERRMSG_LEN];
 
-    errmsg_set(why, "%s", no_room[0] != '\0' ? no_room : member_text(result, "no_login"));
+    errmsg_set(why, "%s", no_room[0] != '\0' ? no_room : keep_files_result_of(result).no_login);
     if (result == NULL)
         errmsg_set(why, "%s", pg->op.result.errmsg);
     pg->op.result.errmsg[0] = '\0';

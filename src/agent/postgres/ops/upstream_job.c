@@ -6,6 +6,7 @@
 #include "agent/postgres/ops/op.h"
 #include "agent/postgres/pg.h"
 #include "os/sqlrun.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
@@ -37,8 +38,8 @@ static void line_read(struct pg *pg, bool is_error, const char *line)
 
 static void job_ended(struct pg *pg, int err)
 {
-    json_t *result = json_object_get(self(pg)->report, "result");
-    const char *error = member_text(self(pg)->report, "error");
+    json_t *result = job_status_of(self(pg)->report).result;
+    const char *error = job_error_of(self(pg)->report);
 
     if (op_return_if_error(pg, pg->op.abort_err))
         return;

@@ -49,8 +49,7 @@ include(cmake/dependencies.cmake)
 if(PGQUORUM_RECORD)
   add_library(calls STATIC tests/map/calls.c)
   target_compile_options(calls PRIVATE -O2)
-  # The C library has empty hooks, so the linker must be told to take ours.
-  link_libraries("$<LINK_LIBRARY:WHOLE_ARCHIVE,calls>")
+  link_libraries(calls)
   add_compile_options(-finstrument-functions -finstrument-functions-exclude-file-list=/usr/,tests/)
 endif()
 

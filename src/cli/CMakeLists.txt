@@ -24,6 +24,7 @@ add_library(cli STATIC
   manual.c
   options.c
   verbs.c
+  wait.c
   client/cluster_ids.c
   client/connection.c
   client/find.c

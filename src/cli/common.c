@@ -214,13 +214,6 @@ void cli_timestamp(const struct cli *cli, int digits, char *ret, size_t len)
              copy_time_text(cli_wall_us(cli), text));
 }
 
-void cli_sleep_ms(unsigned ms)
-{
-    struct timespec pause = {.tv_sec = ms / 1000, .tv_nsec = (long)(ms % 1000) * 1000000};
-
-    nanosleep(&pause, NULL);
-}
-
 char *cli_ask_secret(const struct cli *cli, const char *question, FILE *out)
 {
     bool terminal = fileno(cli->io.in) >= 0 && isatty(fileno(cli->io.in));

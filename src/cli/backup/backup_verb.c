@@ -4,7 +4,7 @@
 #include "backup.h"
 
 #include "cli/internal.h"
-#include "os/clock.h"
+#include "cli/wait.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
@@ -43,10 +43,10 @@ static json_t *fetch_list(const struct cli *cli, const struct cluster *c)
 {
     int enough = cluster_leader(c) != NULL ? LIST_CHECKED : LIST_READ;
     json_t *best = NULL;
-    uint64_t end_ms = monotonic_ms() + CLI_CALL_MS;
+    struct wait wait = wait_begin(cli, "the list of backups", CLI_CALL_MS, PROCEDURE_POLL_MS);
     char base[URL_LEN];
 
-    while (monotonic_ms() < end_ms) {
+    do {
         EACH_ITEM(cluster_members(c), member) {
             bool asked = strcmp(member_text(member, "state"), "unreachable") != 0 && member_base(member, base);
             json_auto_t *list = asked ? cli_get_json(cli, base, "/backups") : NULL;
@@ -57,8 +57,7 @@ static json_t *fetch_list(const struct cli *cli, const struct cluster *c)
         }
         if (worth(best) >= enough || (worth(best) == LIST_FAILED && member_flag(best, "current")))
             break;
-        cli_sleep_ms(PROCEDURE_POLL_MS);
-    }
+    } while (wait_again(&wait));
     return best;
 }
 

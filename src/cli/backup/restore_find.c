@@ -4,9 +4,9 @@
 
 #include "restore_find.h"
 
+#include "cli/wait.h"
 #include "jobs/backup/copy.h"
 #include "jobs/common/query.h"
-#include "os/clock.h"
 #include "os/fs.h"
 #include "pgdata/wal/wal_changes.h"
 #include "pgdata/wal/wal_classes.h"
@@ -113,17 +113,16 @@ static bool archive_newest_wal(struct finder *f, PGconn *primary)
     static const char waits_sql[] = "SELECT FROM pg_ls_archive_statusdir()"
                                     " WHERE name LIKE '%.ready' AND left(name, 24) COLLATE \"C\" <= $1";
     result_auto *last = RESTORE_QUERY(f->cli, primary, "SELECT pg_walfile_name(pg_switch_wal())");
-    uint64_t end_ms = monotonic_ms() + ARCHIVER_MS;
+    struct wait wait = wait_begin(f->cli, "the newest WAL to be archived", ARCHIVER_MS, PROCEDURE_POLL_MS);
 
     if (last == NULL || sscanf(result_text(last, 0, 0), "%8" SCNx32, &f->timeline) != 1)
         return false;
-    while (monotonic_ms() < end_ms) {
+    do {
         result_auto *waits = RESTORE_QUERY(f->cli, primary, waits_sql, result_text(last, 0, 0));
 
         if (PQntuples(waits) == 0)
             return waits != NULL;
-        cli_sleep_ms(PROCEDURE_POLL_MS);
-    }
+    } while (wait_again(&wait));
     cli_error(f->cli, "the newest commits are not archived, and are not searched; see `pgquorum doctor`");
     f->incomplete = true;
     return true;
@@ -164,7 +163,7 @@ static void show_progress(void *ctx, const char *line)
 {
     struct finder *f = ctx;
 
-    if (restore_progress_due(&f->progress_ms))
+    if (progress_due(&f->progress_ms, WORK_PROGRESS_MS))
         fprintf(f->cli->io.err, "Reading the archive: %s\n", line);
 }
 

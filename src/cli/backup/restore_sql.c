@@ -3,7 +3,6 @@
 #include "cli/backup/sql_shown.h"
 #include "cli/client/superuser.h"
 #include "jobs/backup/copy.h"
-#include "os/clock.h"
 #include "os/session.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
@@ -12,8 +11,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { PROGRESS_MS = 5000 };
 
 /* A database's own settings must not change how a value is written or read. */
 #define VALUE_SETTINGS                                                                                          \
@@ -158,14 +155,4 @@ bool restore_read_rows(const struct cli *cli, PGconn *conn, const PGresult *tabl
         ok = ok && restore_copy_succeeded(cli, conn);
     }
     return ok;
-}
-
-bool restore_progress_due(uint64_t *shown_ms)
-{
-    uint64_t now_ms = monotonic_ms();
-    bool due = *shown_ms != 0 && now_ms >= *shown_ms + PROGRESS_MS;
-
-    if (due || *shown_ms == 0)
-        *shown_ms = now_ms;
-    return due;
 }

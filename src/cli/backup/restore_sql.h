@@ -28,7 +28,4 @@ bool restore_read_rows(const struct cli *cli, PGconn *conn, const PGresult *tabl
 /* Whether the COPY that has just ended was complete. */
 bool restore_copy_succeeded(const struct cli *cli, PGconn *conn);
 
-/* Whether a line of progress is due. *shown_ms starts as 0. */
-bool restore_progress_due(uint64_t *shown_ms);
-
 #endif

@@ -6,8 +6,8 @@
 #include "cli/backup/sql_shown.h"
 #include "cli/client/room.h"
 #include "cli/internal.h"
+#include "cli/wait.h"
 #include "jobs/common/query.h"
-#include "os/clock.h"
 #include "os/fs.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
@@ -217,8 +217,8 @@ static bool await_standbys(struct load *l)
 {
     static const char sql[] = "SELECT application_name FROM pg_stat_replication"
                               " WHERE pg_current_wal_insert_lsn() - flush_lsn > $1";
-    uint64_t end_ms = monotonic_ms() + STANDBY_MS;
     const struct cli *cli = l->set.cli;
+    struct wait wait = wait_begin(cli, NULL, STANDBY_MS, PROCEDURE_POLL_MS);
 
     for (;;) {
         result_auto *fresh = RESTORE_QUERY(cli, l->set.primary, "SELECT pg_stat_clear_snapshot()");
@@ -231,13 +231,12 @@ static bool await_standbys(struct load *l)
         }
         if (member == NULL)
             return behind != NULL;
-        if (monotonic_ms() > end_ms) {
+        if (!wait_again(&wait)) {
             cli_error(cli, "%s does not keep up with the primary. " USE_DUMP, member);
             return false;
         }
-        if (restore_progress_due(&l->progress_ms))
+        if (progress_due(&l->progress_ms, WORK_PROGRESS_MS))
             fprintf(cli->io.err, "Waiting for %s to catch up\n", member);
-        cli_sleep_ms(PROCEDURE_POLL_MS);
     }
 }
 
@@ -266,7 +265,7 @@ static bool send_row(void *ctx, const char *row, size_t len)
     if (l->batch_bytes < BATCH_BYTES)
         return true;
     l->batch_bytes = 0;
-    if (restore_progress_due(&l->progress_ms))
+    if (progress_due(&l->progress_ms, WORK_PROGRESS_MS))
         fprintf(l->set.cli->io.err, "Loaded %" PRIu64 " rows\n", l->table->rows);
     return end_copy(l) && await_standbys(l) && begin_copy(l);
 }

@@ -3,6 +3,7 @@
 #include "request.h"
 
 #include "cli/internal.h"
+#include "cli/wait.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
@@ -17,7 +18,7 @@
 enum {
     REQUEST_MS = 30000,
     RETRY_MS = 200,
-    RETRIES = 25,
+    EARLY_MS = 6000,
 };
 
 /* A member that has just started needs a moment until every record shows the command format. */
@@ -29,6 +30,7 @@ static bool is_too_early(struct http_call *call)
 json_t *request_local(const struct cli *cli, const char *method, const char *path, const char *body,
                       char errmsg[ERRMSG_LEN])
 {
+    struct wait wait = wait_begin(cli, NULL, EARLY_MS, RETRY_MS);
     char base[URL_LEN], url[2 * URL_LEN];
     call_auto call = {0};
     json_t *document = NULL;
@@ -36,14 +38,11 @@ json_t *request_local(const struct cli *cli, const char *method, const char *pat
     if (cli->config->raft.data_dir == NULL || !cluster_own_base(cli, base))
         return errmsg_fail(NULL, errmsg, "run this command on a member, as root; name its configuration file with -c");
     snprintf(url, sizeof(url), "%s%s", base, path);
-    for (int i = 0;; i++) {
+    do {
+        http_call_close(&call);
         call = (struct http_call){.url = url, .method = method, .body = body, .socket_dir = cli->config->raft.data_dir};
         http_client_run(cli->http, &call, 1, REQUEST_MS, NULL, NULL);
-        if (i == RETRIES || !is_too_early(&call))
-            break;
-        http_call_close(&call);
-        cli_sleep_ms(RETRY_MS);
-    }
+    } while (is_too_early(&call) && wait_again(&wait));
     if (call.err == 0 && call.status == 200)
         document = json_loads(buf_cstr(&call.answer), 0, NULL);
     if (call.err != 0)

@@ -1,5 +1,6 @@
 #include "config_outcome.h"
 
+#include "cli/wait.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
@@ -13,7 +14,7 @@
 #include <string.h>
 
 enum { POLL_MS = 100,
-       POLLS = 150,
+       MEMBER_WAIT_MS = 30000 /* outlasts the check of another edit */,
        CHECK_MS = 16000,
        REPORT_MAX = 1 << 18 };
 
@@ -168,14 +169,14 @@ static json_t *check_on(struct config_outcome *outcome, const json_t *member, co
 {
     text_auto *text = calloc(1, REPORT_MAX);
     json_t *report;
-    int status = 429; /* the member's answer while it checks another edit */
+    struct wait wait = wait_begin(outcome->cli, member_text(member, "name"), MEMBER_WAIT_MS, POLL_MS);
+    int status;
 
     if (text == NULL)
         return NULL;
-    for (unsigned i = 0; i < POLLS && status == 429; i++) {
-        cli_sleep_ms(i > 0 ? POLL_MS : 0);
+    do {
         status = member_call(outcome->cli, member, "POST", "/check-config", body, CHECK_MS, text, REPORT_MAX);
-    }
+    } while (status == 429 && wait_again(&wait)); /* it checks another edit */
     report = status == 200 ? json_loads(text, 0, NULL) : NULL;
     outcome->invalid = status == 400 || status == 413; /* as PUT /config would answer */
     outcome->rejected = outcome->invalid ? status : 0;
@@ -220,15 +221,16 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
 
 static json_t *loaded_on(struct config_outcome *outcome, const json_t *member, uint64_t version)
 {
-    for (unsigned i = 0; i < POLLS; i++) {
+    struct wait wait = wait_begin(outcome->cli, member_text(member, "name"), MEMBER_WAIT_MS, POLL_MS);
+
+    do {
         json_auto_t *report = member_get_json(outcome->cli, member, "/config-status");
 
         if (report == NULL)
             break;
         if (member_flag(report, "loaded") && member_count(report, "version") >= version)
             return json_incref(report);
-        cli_sleep_ms(POLL_MS);
-    }
+    } while (wait_again(&wait));
     note(outcome, json_sprintf("not confirmed by %s: `pgquorum list` shows its result", member_text(member, "name")));
     return NULL;
 }

@@ -3,7 +3,7 @@
  * the next failover. */
 
 #include "cli/internal.h"
-#include "os/clock.h"
+#include "cli/wait.h"
 #include "pgquorum/agent/vip.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
@@ -226,9 +226,11 @@ static bool has_succeeded(const struct request *r, const json_t *member)
 /* Returns the member's own row of /cluster once that shows a result, or NULL. */
 static json_t *await_result(const struct cli *cli, const struct request *r, const json_t *member)
 {
-    uint64_t until_ms = monotonic_ms() + MEMBER_WAIT_MS;
+    struct wait wait = wait_begin(cli, member_text(member, "name"), MEMBER_WAIT_MS, POLL_MS);
 
-    while (!member_is(member, "state", "unreachable") && monotonic_ms() < until_ms) {
+    if (member_is(member, "state", "unreachable"))
+        return NULL;
+    do {
         cluster_auto seen = {.document = member_get_json(cli, member, "/cluster")};
         const json_t *own = cluster_member(&seen, member_text(member, "name"));
 
@@ -236,8 +238,7 @@ static json_t *await_result(const struct cli *cli, const struct request *r, cons
             break;
         if (has_failed(r, own) || has_succeeded(r, own))
             return json_deep_copy(own);
-        cli_sleep_ms(POLL_MS);
-    }
+    } while (wait_again(&wait));
     return NULL;
 }
 

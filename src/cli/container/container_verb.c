@@ -5,6 +5,7 @@
 #include "cli/client/local.h"
 #include "cli/internal.h"
 #include "cli/setup/private.h"
+#include "cli/wait.h"
 #include "os/init.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/text.h"
@@ -27,7 +28,7 @@ static int start_agent(struct cli *cli, const char *file, int code)
 
     signal(SIGINT, SIG_DFL);
     if (code != 0)
-        cli_sleep_ms(code > 128 ? AFTER_STOP_MS : AFTER_ERROR_MS);
+        wait_once(code > 128 ? AFTER_STOP_MS : AFTER_ERROR_MS);
     (void)container_held(cli, true);
     if (code == EXIT_REMOVED && !container_may_return(cli))
         return EXIT_REMOVED;

@@ -6,6 +6,7 @@
 #include "cli/client/local.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
+#include "cli/wait.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
@@ -50,6 +51,7 @@ static const char *obstacle(const struct cli *cli)
 
 int container_hold(const struct cli *cli)
 {
+    struct wait wait = wait_begin(cli, "the agent to stop", WAIT_FOREVER, POLL_MS); /* until the alarm */
     const char *why;
     pid_t agent;
 
@@ -69,6 +71,6 @@ int container_hold(const struct cli *cli)
     fflush(cli->io.out);
     (void)kill(agent, SIGTERM);
     while (local_agent_pid(cli) != 0)
-        cli_sleep_ms(POLL_MS);
+        (void)wait_again(&wait);
     return 0;
 }

@@ -8,7 +8,7 @@
 #include "cli/client/request.h"
 #include "cli/internal.h"
 #include "cli/setup/init.h"
-#include "os/clock.h"
+#include "cli/wait.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -182,11 +182,12 @@ static int step(struct scaling *s, const struct cluster *c)
     return rv;
 }
 
-static int scale(struct scaling *s, uint64_t deadline_ms)
+static int scale(struct scaling *s, uint64_t timeout_ms)
 {
+    struct wait wait = wait_begin(s->cli, "the members", timeout_ms, POLL_MS);
     char shown[CLI_TEXT_LEN] = "";
 
-    while (monotonic_ms() < deadline_ms) {
+    do {
         cluster_auto c = {0};
         int rv = UNFINISHED;
 
@@ -199,10 +200,8 @@ static int scale(struct scaling *s, uint64_t deadline_ms)
             return rv;
         if (strcmp(shown, s->waiting) != 0)
             cli_say(s->cli, "%s", s->waiting);
-        fflush(s->cli->io.out);
         memcpy(shown, s->waiting, sizeof(shown));
-        cli_sleep_ms(POLL_MS);
-    }
+    } while (wait_again(&wait));
     return cli_error(s->cli, "the command has not finished, so keep all containers running and repeat it");
 }
 
@@ -219,7 +218,7 @@ int container_scale(struct container *c)
         return cli_usage_error(s.cli, "--timeout: expected a number of seconds");
     rv = open_client(c, file, &nodes);
     if (rv == 0)
-        rv = scale(&s, monotonic_ms() + (uint64_t)seconds * 1000);
+        rv = scale(&s, (uint64_t)seconds * 1000);
     s.cli->config_file = s.cli->nodes = NULL;
     return rv;
 }

@@ -19,6 +19,7 @@
 #include "cli/setup/init.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
+#include "cli/wait.h"
 #include "os/fs.h"
 #include "pgdata/conf/role_sql.h"
 #include "pgquorum/base/array.h"
@@ -45,7 +46,7 @@
 #define SAVED_RULES "config/new-secret-pg_hba.conf"
 
 enum { POLL_MS = 500,
-       REPORT_EVERY = 60, /* polls */
+       REPORT_MS = 30000,
        CONFIG_MAX = 4 << 20 };
 
 /* ---- the fingerprints ---- */
@@ -262,16 +263,16 @@ static void await_passwords(struct container *c, const char *usual, pid_t superv
 {
     const struct cli *cli = c->setup.cli;
     char path[PG_PATH_LEN], errmsg[ERRMSG_LEN];
-    unsigned polls = 0;
+    struct wait wait = wait_begin(cli, NULL, WAIT_FOREVER, POLL_MS);
+    uint64_t reported_ms = 0;
 
     while (!try_passwords(cli, errmsg) || !restore_configuration(c, usual, errmsg)) {
-        polls++;
-        if (polls % REPORT_EVERY == 0) {
+        if (progress_due(&reported_ms, REPORT_MS)) {
             setup_warn(&c->setup, "this member admits no clients until the primary has set the passwords of the new "
                                   "secret, and they have arrived here. The last attempt: %s",
                        errmsg);
         }
-        cli_sleep_ms(POLL_MS);
+        (void)wait_again(&wait);
     }
     (void)kill(supervisor, SIGHUP); /* it passes the signal on, and the agent reloads its file and PostgreSQL */
     (void)file_remove(&c->setup, volume_path(c, SAVED_RULES, path));

@@ -6,7 +6,7 @@
 #include "cli/client/connection.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
-#include "os/clock.h"
+#include "cli/wait.h"
 #include "os/fs.h"
 #include "os/tcp.h"
 #include "pgquorum/base/err.h"
@@ -140,16 +140,17 @@ static void observe(struct change *change)
  * failure may be what the change is to repair. After a timeout it returns true, and show() reports change->late. */
 static bool await_servers(struct change *change)
 {
-    uint64_t until_ms = monotonic_ms() + WAIT_MS;
+    struct wait wait = wait_begin(change->cli, "the servers to load the certificate", WAIT_MS, POLL_MS);
 
-    do {
+    while (wait_again(&wait)) {
         bool worked = change->failure[0] == '\0';
 
-        cli_sleep_ms(POLL_MS);
         observe(change);
         if (worked && change->failure[0] != '\0')
             return false;
-    } while (change->late != NULL && monotonic_ms() < until_ms);
+        if (change->late == NULL)
+            break;
+    }
     return true;
 }
 

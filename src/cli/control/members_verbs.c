@@ -1,5 +1,6 @@
 #include "restart_sequence.h"
 
+#include "cli/wait.h"
 #include "jobs/common/pace.h"
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
@@ -91,13 +92,13 @@ static enum reinit_outcome reinit_outcome(const struct cli *cli, const json_t *m
 static int reinit_wait(const struct cli *cli, json_t *members)
 {
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
+    struct wait wait = wait_begin(cli, cli->terminal ? NULL : "the reinitialization", WAIT_FOREVER, REINIT_POLL_MS);
     struct pace paces[MEMBERS_MAX + 1] = {0};
     int rv = 0;
 
     members_names(members, names, sizeof(names));
     cli_say(cli, "Waiting for reinitialize to complete on: %s", names);
-    while (json_array_size(members) > 0) {
-        cli_sleep_ms(REINIT_POLL_MS);
+    while (json_array_size(members) > 0 && wait_again(&wait)) {
         for (size_t i = MIN(json_array_size(members), MEMBERS_MAX); i-- > 0;) {
             json_t *member = json_array_get(members, i);
             const char *name = member_text(member, "name");
@@ -128,9 +129,10 @@ static bool text_ends(const char *text, const char *end)
 static bool reinit_refused(const struct cli *cli, const json_t *member)
 {
     const char *name = member_text(member, "name");
+    struct wait wait = wait_begin(cli, name, KEEPING_MS, REINIT_POLL_MS);
 
     cli_say(cli, "A difference between the members is reported, so %s first keeps its files that differ", name);
-    for (unsigned waited_ms = 0; waited_ms < KEEPING_MS; waited_ms += REINIT_POLL_MS) {
+    do {
         json_auto_t *status = member_get_json(cli, member, "/patroni");
         const json_t *ours = json_object_get(status, "pgquorum");
 
@@ -140,8 +142,7 @@ static bool reinit_refused(const struct cli *cli, const json_t *member)
         }
         if (status != NULL && !member_flag(ours, "reinit_keeps_files"))
             return false;
-        cli_sleep_ms(REINIT_POLL_MS);
-    }
+    } while (wait_again(&wait));
     cli_say(cli, "%s has not finished that yet. If it fails, the member keeps its data, and its log says why.", name);
     return false;
 }

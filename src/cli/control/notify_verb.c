@@ -4,6 +4,7 @@
 
 #include "cli/client/request.h"
 #include "cli/internal.h"
+#include "cli/wait.h"
 #include "pgquorum/agent/findings/notify.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -19,7 +20,7 @@
 
 /* The wait for a test allows for four deliveries, because mail goes to one recipient after another. */
 enum { POLL_MS = 200,
-       POLLS = 600 };
+       TEST_MS = 120000 };
 
 /* Prints the error if it returns NULL. */
 static json_t *ask(const struct cli *cli, const char *method, const char *path, const json_t *body)
@@ -89,6 +90,7 @@ static int show(const struct cli *cli, const json_t *section)
 static int test(const struct cli *cli, const char *channel, const char *candidate)
 {
     const char *state = candidate[0] != 0 ? "the former set-up stays, because" : "it is set up, but";
+    struct wait wait = wait_begin(cli, "the test message", TEST_MS, POLL_MS);
     json_auto_t *started = NULL;
     char path[URL_LEN];
 
@@ -98,7 +100,7 @@ static int test(const struct cli *cli, const char *channel, const char *candidat
         return 1;
     if (strcmp(member_text(started, "candidate"), candidate) != 0)
         return cli_error(cli, "%s: %s this host's agent is too old; run `pgquorum restart-agent`", channel, state);
-    for (unsigned i = 0; i < POLLS; i++) {
+    do {
         json_auto_t *reports = ask(cli, "GET", "/notify", NULL);
         const json_t *report = json_object_get(json_object_get(reports, cli->config->name), channel);
 
@@ -106,17 +108,15 @@ static int test(const struct cli *cli, const char *channel, const char *candidat
             return 1;
         if (candidate[0] != 0)
             report = json_object_get(report, "candidate");
-        if (member_count(report, "tested") < member_count(started, "test")) {
-            cli_sleep_ms(POLL_MS);
+        if (member_count(report, "tested") < member_count(started, "test"))
             continue;
-        }
         if (candidate[0] != 0 && !member_is(report, "id", candidate))
             return cli_error(cli, "%s: another command is setting it up", channel);
         if (member_flag(report, "test_failed"))
             return cli_error(cli, "%s: %s the test failed: %s", channel, state, member_text(report, "error"));
         cli_say(cli, "%s: the test was delivered by %s", channel, cli->config->name);
         return 0;
-    }
+    } while (wait_again(&wait));
     return cli_error(cli, "%s: %s the test has not ended; see `pgquorum notify` later", channel, state);
 }
 

@@ -1,5 +1,6 @@
 #include "cli/client/request.h"
 #include "cli/internal.h"
+#include "cli/wait.h"
 
 /* pause and resume. */
 
@@ -22,19 +23,19 @@ static bool member_settled(const struct cli *cli, const json_t *member, bool pau
 static void pause_wait(const struct cli *cli, const struct cluster *c, bool pause)
 {
     int64_t seconds = cluster_setting(c, "loop_wait", 1) + 1;
+    /* A busy member may miss several of our short requests. */
+    struct wait wait = wait_begin(cli, NULL, (uint64_t)seconds * 1000 + CLI_PATIENT_MS, PAUSE_POLL_MS);
     json_auto_t *left = json_copy((json_t *)(uintptr_t)cluster_members(c));
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
 
     cli_say(cli, "'%s' request sent, waiting until it is recognized by all nodes",
             pause ? "pause" : "resume");
     fflush(cli->io.out);
-    for (int64_t ms = 0; ms < seconds * 1000 && json_array_size(left) > 0; ms += PAUSE_POLL_MS) {
+    do {
         for (size_t i = json_array_size(left); i-- > 0;)
             if (member_settled(cli, json_array_get(left, i), pause))
                 json_array_remove(left, i);
-        if (json_array_size(left) > 0)
-            cli_sleep_ms(PAUSE_POLL_MS);
-    }
+    } while (json_array_size(left) > 0 && wait_again(&wait));
     members_names(left, names, sizeof(names));
     if (json_array_size(left) > 0)
         cli_say(cli, "%s members didn't recognized pause state after %d seconds", names,

@@ -2,6 +2,7 @@
  * the cluster, so it goes on if the command is interrupted. */
 
 #include "cli/internal.h"
+#include "cli/wait.h"
 #include "os/clock.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/buf.h"
@@ -66,21 +67,24 @@ static enum procedure_outcome follow(const struct cli *cli, const struct cluster
                                      json_t **ret_last)
 {
     const json_t *members = cluster_members(c);
-    uint64_t begun_ms = monotonic_ms(), answered_ms = begun_ms;
+    struct wait wait = wait_begin(cli, "a member with a majority to answer", SILENCE_MS, POLL_MIN_MS);
+    uint64_t begun_ms = monotonic_ms();
     struct progress shown = {0};
     char base[URL_LEN];
+    size_t next = 0;
 
     memcpy(base, c->base, sizeof(base));
-    for (size_t next = 0; monotonic_ms() < answered_ms + SILENCE_MS; cli_sleep_ms(poll_ms(begun_ms))) {
+    do {
         json_auto_t *p = procedure_get(cli, base, id);
 
+        wait.pause_ms = poll_ms(begun_ms);
         if (p == NULL) {
             next = (next + 1) % (json_array_size(members) + 1);
             if (!member_base(json_array_get(members, next), base))
                 memcpy(base, c->base, sizeof(base));
             continue;
         }
-        answered_ms = monotonic_ms();
+        wait_renew(&wait);
         progress_show(cli, &shown, json_object_get(p, "log"), member_text(p, "waiting"));
         if (for_backup && member_flag(p, "gives_way"))
             return OUTCOME_SUCCEEDED;
@@ -90,7 +94,7 @@ static enum procedure_outcome follow(const struct cli *cli, const struct cluster
             *ret_last = json_incref(p);
         return member_is(p, "state", "succeeded") || member_is(p, "state", "parked") ? OUTCOME_SUCCEEDED
                                                                                      : OUTCOME_STOPPED;
-    }
+    } while (wait_again(&wait));
     cli_error(cli, "no member with a majority answers; the procedure may go on: see `pgquorum procedure attach`");
     return OUTCOME_LOST;
 }
@@ -108,7 +112,8 @@ static int send_request(const struct cli *cli, const struct cluster *c, const ch
     int status = cluster_call(cli, c, NULL, method, path, body, 2 * CLI_CALL_MS, &call) ? call.status : 0;
 
     snprintf(ret_text, CLI_TEXT_LEN, "%s", status != 0 ? buf_cstr(&call.answer) : call.errmsg);
-    cli_sleep_ms(status == 409 ? PROCEDURE_POLL_MS : 0); /* the caller tries again */
+    if (status == 409) /* the caller counts attempts, not time, since it waits for other procedures in between */
+        wait_once(PROCEDURE_POLL_MS);
     return status;
 }
 

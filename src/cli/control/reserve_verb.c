@@ -5,7 +5,7 @@
 #include "cli/client/local.h"
 #include "cli/internal.h"
 #include "cli/setup/account.h"
-#include "os/clock.h"
+#include "cli/wait.h"
 #include "pgdata/files/reserve_files.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
@@ -55,15 +55,14 @@ static bool may_admit(const json_t *reserve)
 /* The member's answer to GET /reserve once it meets the condition; NULL if it does not in time. */
 static json_t *await(const struct cli *cli, const json_t *member, bool (*condition)(const json_t *), unsigned limit_ms)
 {
-    uint64_t deadline_ms = monotonic_ms() + limit_ms;
+    struct wait wait = wait_begin(cli, member_text(member, "name"), limit_ms, POLL_MS);
 
-    while (monotonic_ms() < deadline_ms) {
+    do {
         json_auto_t *reserve = member_get_json(cli, member, "/reserve");
 
         if (condition(reserve))
             return json_incref(reserve);
-        cli_sleep_ms(POLL_MS);
-    }
+    } while (wait_again(&wait));
     return NULL;
 }
 

@@ -4,6 +4,7 @@
 
 #include "restart_sequence.h"
 
+#include "cli/wait.h"
 #include "os/clock.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/buf.h"
@@ -107,16 +108,13 @@ static enum outcome request_restart(const struct cli *cli, const json_t *member,
 /* Status 412 means that no standby is eligible yet: one that has just restarted has to catch up first. */
 static bool request_switchover(const struct cli *cli, const json_t *leader, const char *body)
 {
-    uint64_t until_ms = monotonic_ms() + CANDIDATE_MS;
+    struct wait wait = wait_begin(cli, "a standby that can take over", CANDIDATE_MS, 5 * PROCEDURE_POLL_MS);
     char text[CLI_TEXT_LEN];
     int status;
 
-    for (;;) {
+    do {
         status = member_call(cli, leader, "POST", "/switchover", body, RESTART_MS, text, sizeof(text));
-        if (status != 412 || strstr(text, TEXT_LEADER_MISMATCH) != NULL || monotonic_ms() >= until_ms)
-            break;
-        cli_sleep_ms(5 * PROCEDURE_POLL_MS);
-    }
+    } while (status == 412 && strstr(text, TEXT_LEADER_MISMATCH) == NULL && wait_again(&wait));
     if (status == 200 || strstr(text, TEXT_STATUS_UNKNOWN) != NULL) /* the checkpoint can take long */
         return true;
     cli_say(cli, "Failed: %s", text);
@@ -142,6 +140,7 @@ static bool drive(const struct cli *cli, const json_t *rows, struct state_proced
 {
     struct sequence q = {cli, rows, strcmp(p.kind, PROCEDURE_ROLLING_RESTART) == 0,
                          .view = {.version = 1, .successor = true, .members_nr = (unsigned)json_array_size(rows)}};
+    struct wait wait = wait_begin(cli, NULL, WAIT_FOREVER, PROCEDURE_POLL_MS); /* the procedure has the deadlines */
     struct procedure_clock clock = {0};
     struct progress shown = {0};
     uint64_t performed = 0;
@@ -168,7 +167,7 @@ static bool drive(const struct cli *cli, const json_t *rows, struct state_proced
             p.state = perform(&q, turn, step.task) ? PROCEDURE_RUNNING : PROCEDURE_FAILED;
             clock.version = 0; /* the wait for the member begins now */
         } else if (!step.changed) {
-            cli_sleep_ms(PROCEDURE_POLL_MS);
+            (void)wait_again(&wait);
         }
     }
     for (unsigned i = 0; i < MEMBERS_MAX; i++)

@@ -6,6 +6,7 @@
 #include "cli/client/request.h"
 #include "cli/client/superuser.h"
 #include "cli/internal.h"
+#include "cli/wait.h"
 #include "jobs/backup/copy.h"
 #include "os/session.h"
 #include "pgquorum/agent/job_results.h"
@@ -686,20 +687,21 @@ static int configure_workers(struct restore *r)
 {
     static const char patch[] = "{\"postgresql\": {\"background_workers\": null}}";
     call_auto call = {0};
+    struct wait wait;
 
     if (!request_order(r->cli, &r->cluster, "PATCH", "/config", patch, CLI_CALL_MS, &call))
         return 1;
     if (call.status != 200)
         return cli_error(r->cli, "the cluster refuses the change: %s", buf_cstr(&call.answer));
-    for (unsigned ms = 0; ms < RELOAD_MS; ms += PROCEDURE_POLL_MS) {
+    wait = wait_begin(r->cli, "the members to load the change", RELOAD_MS, PROCEDURE_POLL_MS);
+    do {
         json_t *document = cli_get_json(r->cli, r->cluster.base, "/cluster");
 
         if (document != NULL)
             json_replace(&r->cluster.document, document);
         if (count(r, has_not_reloaded) == 0)
             return 0;
-        cli_sleep_ms(PROCEDURE_POLL_MS);
-    }
+    } while (wait_again(&wait));
     return cli_error(r->cli, "not every member has loaded the change; see `pgquorum doctor`, and repeat the command");
 }
 

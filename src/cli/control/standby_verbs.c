@@ -1,5 +1,6 @@
 #include "cli/internal.h"
 #include "cli/migrate/migrate.h"
+#include "cli/wait.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/pgdata/pgparse.h"
 
@@ -11,7 +12,7 @@
  * cluster is rewound to what the promoted one has, so both commands compare the WAL of the two. */
 
 enum { STANDBY_POLL_MS = 1000,
-       CATCH_UP_POLLS = 10 };
+       CATCH_UP_MS = 20000 };
 
 struct site {
     uint64_t system_id; /* 0: no server answers */
@@ -59,17 +60,19 @@ static struct site site_read(const struct cli *cli, const json_t *where)
 /* Why the standby `where`, last seen as `site`, may lack WAL up to `end`, or NULL. It gets some time to receive that. */
 static const char *site_lack(const struct cli *cli, const json_t *where, struct site site, struct site end)
 {
-    for (unsigned polls = 0; polls < CATCH_UP_POLLS; polls++) {
+    struct wait wait = wait_begin(cli, "the standby cluster to receive all WAL", CATCH_UP_MS, STANDBY_POLL_MS);
+
+    for (;;) {
         if (site.system_id == 0 || end.system_id == 0)
             return "the two clusters cannot be compared, because a server does not answer the replication role";
         if (site.system_id != end.system_id)
             return "the two clusters have different system identifiers";
         if (!site.primary && site.timeline == end.timeline && site.lsn >= end.lsn)
             return NULL;
-        cli_sleep_ms(STANDBY_POLL_MS);
+        if (!wait_again(&wait))
+            return "the standby cluster has not received all WAL";
         site = site_read(cli, where);
     }
-    return "the standby cluster has not received all WAL";
 }
 
 /* Returns the exit code. A promotion must work when the other site is lost, so it refuses only a loss that it can see. */
@@ -100,14 +103,15 @@ static bool state_is_good(const json_t *member, bool standby)
 /* Until the leader has the role that was asked for, and the one before runs again. Interrupting the wait changes nothing. */
 static void standby_wait(struct cli *cli, const char *name, bool demote, const char *before)
 {
+    struct wait wait = wait_begin(cli, NULL, WAIT_FOREVER, STANDBY_POLL_MS);
     char stamp[64];
+    bool done = false;
 
-    for (bool done = false; !done;) {
+    while (!done && wait_again(&wait)) {
         cluster_auto c = {0};
         const json_t *leader, *previous;
         char more[96] = "";
 
-        cli_sleep_ms(STANDBY_POLL_MS);
         if (cluster_find(cli, name, &c) != 0)
             continue;
         leader = cluster_leader(&c);
@@ -121,7 +125,6 @@ static void standby_wait(struct cli *cli, const char *name, bool demote, const c
         cli_say(cli, "%s cluster is unlocked: %s, leader role: %s, leader state: %s%s", stamp,
                 leader == NULL ? "True" : "False", member_is(leader, "role", "leader") ? "primary" : member_text(leader, "role"),
                 member_text(leader, "state"), more);
-        fflush(cli->io.out);
         if (done) {
             cli_say(cli, "%s cluster is successfully %s", stamp, demote ? "demoted" : "promoted");
             cluster_print(cli, &c, FORMAT_PRETTY, false);

@@ -9,6 +9,7 @@
 #include "cli/internal.h"
 #include "cli/setup/db.h"
 #include "cli/setup/setup.h"
+#include "cli/wait.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -21,7 +22,7 @@
 
 enum {
     VALUE_LEN = 4096,
-    ASK_TRIES = 30,
+    ASK_MS = 20000,
     ASK_PAUSE_MS = 500,
 };
 
@@ -264,9 +265,10 @@ void contents_choose_locale(struct import *im)
  * import, and checks itself when it returns. */
 static json_t *unmet_needs(struct setup *s, const json_t *member, const char *needs)
 {
+    struct wait wait = wait_begin(s->cli, "a member to check its locales and extensions", ASK_MS, ASK_PAUSE_MS);
     char base[URL_LEN];
 
-    for (unsigned tries = 0; tries < ASK_TRIES; tries++) {
+    do {
         call_auto call = {0};
 
         if (db_failed(s) || !member_base(member, base))
@@ -277,8 +279,7 @@ static json_t *unmet_needs(struct setup *s, const json_t *member, const char *ne
             return json_from_text(buf_cstr(&call.answer));
         if (call.status != 503 && call.status != 429) /* its PostgreSQL has just started, or another check runs */
             break;
-        cli_sleep_ms(ASK_PAUSE_MS);
-    }
+    } while (wait_again(&wait));
     setup_warn(s, "the locales and extensions of %s were not checked, because it is down or has an older "
                   "pgquorum. Run `pgquorum doctor` when it is back",
                member_text(member, "name"));

@@ -11,6 +11,7 @@
 #include "cli/setup/db.h"
 #include "cli/setup/init.h"
 #include "cli/setup/setup.h"
+#include "cli/wait.h"
 #include "jobs/common/query.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -22,7 +23,7 @@
 
 enum {
     RENAME_TRIES = 5,
-    SESSIONS_END_MS = 30000,
+    SESSIONS_END_MS = 60000,
     POLL_MS = 20,
     STAGE_DIGITS = 12,
     KEYWORDS_MAX = 128, /* of libpq */
@@ -269,7 +270,7 @@ void stage_close_to_code(struct import *im)
 {
     int encoding = PQclientEncoding(im->loader.conn);
     struct db *db = &im->control;
-    unsigned waited_ms = 0;
+    struct wait wait;
 
     open_loader(im);
     DB_RUN(&im->loader, "SELECT set_config('client_encoding', $1, false)", pg_encoding_to_char(encoding));
@@ -277,11 +278,10 @@ void stage_close_to_code(struct import *im)
     DB_EXECUTE(db, "SELECT format('ALTER ROLE %I NOLOGIN', $1::text)", im->stage);
     DB_EXECUTE(db, "SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS false', $1::text)", im->stage);
     DB_EXECUTE(db, "SELECT format('GRANT CONNECT ON DATABASE %I TO PUBLIC', $1::text)", im->stage);
+    wait = wait_begin(im->setup->cli, "the dump's sessions to end", SESSIONS_END_MS, POLL_MS);
     while (DB_ANY(db, END_SESSIONS "usename = $1 AND pid <> $2", im->stage,
                   NUMBER_TEXT((uint64_t)PQbackendPID(im->loader.conn)))) {
-        cli_sleep_ms(POLL_MS);
-        waited_ms += POLL_MS;
-        if (waited_ms > SESSIONS_END_MS)
+        if (!wait_again(&wait))
             db_fail(im->setup, "a session of the role %s does not end", im->stage);
     }
 }

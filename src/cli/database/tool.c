@@ -7,6 +7,7 @@
 #include "cli/setup/account.h"
 #include "cli/setup/db.h"
 #include "cli/setup/setup.h"
+#include "cli/wait.h"
 #include "jobs/common/query.h"
 #include "os/clock.h"
 #include "os/fs.h"
@@ -32,7 +33,7 @@
 #define DIRECTORY_PREFIX "pgquorum-import-"
 
 enum {
-    PROGRESS_MS = 5000,
+    CANCEL_MS = 5000,
     POLL_MS = 500,
     ERRORS_LEN = 2000,
     ARGUMENTS_MAX = 1000,
@@ -157,16 +158,18 @@ static void report_end(struct import *im, const struct tool *tool, int status)
 bool tool_finish(struct import *im, struct tool *tool)
 {
     bool complete = tool->output != NULL && feof(tool->output);
+    struct wait wait = wait_begin(im->setup->cli, NULL, complete ? WAIT_FOREVER : CANCEL_MS, 1);
     int status = 0;
 
     if (tool->pid > 0 && !complete)
         kill(tool->pid, SIGTERM);
     if (tool->output != NULL)
         fclose(tool->output);
-    for (unsigned waited_ms = 0; tool->pid > 0 && waitpid(tool->pid, &status, WNOHANG) == 0; waited_ms++) {
-        if (!complete && waited_ms == PROGRESS_MS) /* the server that should cancel may be gone */
+    while (tool->pid > 0 && waitpid(tool->pid, &status, WNOHANG) == 0) {
+        if (!wait_again(&wait)) { /* the server that should cancel may be gone */
             kill(-tool->pid, SIGKILL);
-        cli_sleep_ms(1);
+            wait_renew(&wait);
+        }
     }
     if (complete && !(tool->may_fail && WIFEXITED(status)))
         report_end(im, tool, status);
@@ -347,7 +350,7 @@ void import_progress(struct import *im)
 {
     result_auto *size = NULL;
 
-    if (monotonic_ms() < im->progress_ms + PROGRESS_MS)
+    if (!progress_due(&im->progress_ms, WORK_PROGRESS_MS))
         return;
     size = DB_ROWS(&im->control, "SELECT pg_database_size(oid) >> 20 FROM pg_database WHERE datname = $1", im->stage);
     check_reserve(im);

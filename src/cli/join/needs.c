@@ -6,9 +6,9 @@
 #include "cli/setup/account.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
+#include "cli/wait.h"
 #include "jobs/common/job.h"
 #include "jobs/common/pgbackrest.h"
-#include "os/clock.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
@@ -25,7 +25,6 @@
 
 enum {
     POLL_MS = 100,
-    SAY_MS = 5000,
     STALLED_MS = 30000,
 };
 
@@ -51,7 +50,8 @@ static const json_t *member_to_ask(const struct joiner *joiner)
 static json_t *follow_walk(struct joiner *joiner, const json_t *member, char errmsg[ERRMSG_LEN])
 {
     bool has_begun = member_is(joiner->facts, "member", member_text(member, "name"));
-    uint64_t advanced_ms = monotonic_ms(), said_ms = advanced_ms, seen = 0;
+    struct wait wait = wait_begin(joiner->setup.cli, NULL, STALLED_MS, POLL_MS);
+    uint64_t said_ms = 0, seen = 0;
     enum join_step step = has_begun ? JOIN_PROBE : JOIN_ASK;
 
     for (;;) {
@@ -64,16 +64,14 @@ static json_t *follow_walk(struct joiner *joiner, const json_t *member, char err
         walk = json_object_get(answer, "walk");
         if (member_count(walk, "seen") > seen) {
             seen = member_count(walk, "seen");
-            advanced_ms = monotonic_ms();
+            wait_renew(&wait);
         }
-        if (member_count(walk, "awaited") == 0 || monotonic_ms() >= advanced_ms + STALLED_MS)
+        if (member_count(walk, "awaited") == 0 || !wait_again(&wait))
             return json_incref(answer);
-        if (monotonic_ms() >= said_ms + SAY_MS) {
+        if (progress_due(&said_ms, WORK_PROGRESS_MS)) {
             setup_say(&joiner->setup, "Reading what the databases need: %" PRIu64 " of %" PRIu64 ".",
                       member_count(walk, "seen"), member_count(walk, "databases"));
-            said_ms = monotonic_ms();
         }
-        cli_sleep_ms(POLL_MS);
     }
 }
 

@@ -2,6 +2,7 @@
 #include "cli/client/request.h"
 #include "cli/internal.h"
 #include "cli/join/joiner.h"
+#include "cli/wait.h"
 
 #include <string.h>
 
@@ -73,6 +74,7 @@ static bool has_token_options(const struct cli *cli)
 
 int join_verb(struct cli *cli)
 {
+    struct wait wait = wait_begin(cli, NULL, WAIT_FOREVER, FOLLOW_MS);
     struct follower f = {.cli = cli};
     char base[URL_LEN];
     int rv;
@@ -85,8 +87,9 @@ int join_verb(struct cli *cli)
     if (cli->config->name == NULL || cli->config->scope == NULL || !cluster_own_base(cli, base))
         return cli_error(cli, "join is for the node of a configuration file that has name, scope and restapi: name "
                               "the file with -c");
-    while ((rv = join_look(&f, base)) < 0)
-        cli_sleep_ms(FOLLOW_MS);
+    do {
+        rv = join_look(&f, base);
+    } while (rv < 0 && wait_again(&wait));
     fflush(cli->io.out);
     if (rv == 0)
         outdated_say(cli->io.err, NULL, cli->config->postgresql.connect_address, NULL);
@@ -108,13 +111,13 @@ static int replace_call(const struct cli *cli, const struct cluster *c, const ch
 /* Until the order has ended, by the removal of the old member or because it was taken back. */
 static int replace_follow(struct cli *cli, const char *scope, const char *old_name)
 {
+    struct wait wait = wait_begin(cli, "the replacement", WAIT_FOREVER, FOLLOW_MS);
     struct follower f = {.cli = cli};
     bool under_way = true, member = true;
 
-    while (under_way) {
+    while (under_way && wait_again(&wait)) {
         cluster_auto c = {0};
 
-        cli_sleep_ms(FOLLOW_MS);
         if (cluster_find(cli, scope, &c) != 0)
             continue; /* it goes on without us, and we look again */
         under_way = !c.quorum || c.base[0] == '\0' || json_object_get(c.document, "replacing") != NULL;

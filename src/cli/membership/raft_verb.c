@@ -2,7 +2,7 @@
 
 #include "cli/container/container.h"
 #include "cli/setup/account.h"
-#include "os/clock.h"
+#include "cli/wait.h"
 #include "os/fs.h"
 #include "pgquorum/base/nearest.h"
 #include "pgquorum/raft/recovery.h"
@@ -27,7 +27,7 @@
 static const char *const reseed_files[] = {"identity", "snapshot", "log"};
 
 #define AUTOMATIC_ASIDE "aside-automatic"
-enum { RESEED_FILES = sizeof(reseed_files) / sizeof(reseed_files[0]), LOOKS = 20, LOOK_AGAIN_MS = 50 };
+enum { RESEED_FILES = sizeof(reseed_files) / sizeof(reseed_files[0]), SETTLE_MS = 3000, LOOK_AGAIN_MS = 50 };
 
 /* "http://host:port,..." of the members that the directory knows; "" when it cannot be read. */
 static void known_nodes(const struct cli *cli, const struct port_fs *fs, char *ret, size_t len)
@@ -74,17 +74,15 @@ static bool others_have_majority(const struct cli *cli, const struct cluster *c)
 {
     enum { ELECTION_MS = 10000,
            POLL_MS = 250 };
-    uint64_t deadline_ms = monotonic_ms() + ELECTION_MS;
+    struct wait wait = wait_begin(cli, "the other voters to elect a leader", ELECTION_MS, POLL_MS);
 
-    for (;;) {
+    do {
         call_auto call = {0};
 
         if (cli_call(cli, c->base, "GET", "/cluster?consistent=true", NULL, CLI_PATIENT_MS, &call) && call.status == 200)
             return true;
-        if (monotonic_ms() >= deadline_ms)
-            return false;
-        cli_sleep_ms(POLL_MS);
-    }
+    } while (wait_again(&wait));
+    return false;
 }
 
 static bool has_other_primary(const struct cli *cli, const struct cluster *c)
@@ -224,19 +222,18 @@ static int reseed(struct cli *cli)
 /* ---- backup ---- */
 
 /* The agent may replace its files while they are read: then a moment later they fit together. */
-static int look_again(const struct port_fs *fs, struct buf *out, char *errmsg)
+static int look_again(const struct cli *cli, const struct port_fs *fs, struct buf *out, char *errmsg)
 {
     struct storage_look look;
-    int rv = ERR_CORRUPT;
+    struct wait wait = wait_begin(cli, NULL, SETTLE_MS, LOOK_AGAIN_MS);
+    int rv;
 
-    for (int i = 0; i < LOOKS && rv == ERR_CORRUPT; i++) {
-        if (i > 0)
-            cli_sleep_ms(LOOK_AGAIN_MS);
+    do {
         buf_clear(out);
         storage_look(fs, &look);
         rv = backup_encode(&look, out, errmsg);
         storage_look_close(&look);
-    }
+    } while (rv == ERR_CORRUPT && wait_again(&wait));
     return rv;
 }
 
@@ -278,7 +275,7 @@ static int backup(struct cli *cli, const char *path)
         account_leave(&scope);
         return rv;
     }
-    err = look_again(&fs, &bytes, errmsg);
+    err = look_again(cli, &fs, &bytes, errmsg);
     account_leave(&scope);
     if (err != 0)
         rv = cli_error(cli, "%s: %s", cli->config->raft.data_dir, errmsg[0] != 0 ? errmsg : err_text(err));

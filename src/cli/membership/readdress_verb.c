@@ -1,6 +1,7 @@
 #include "cli/client/local.h"
 
 #include "cli/client/outdated.h"
+#include "cli/wait.h"
 #include "pgquorum/raft/peer.h"
 #include "pgquorum/raft/recovery.h"
 #include "pgquorum/base/uv_ports.h"
@@ -15,7 +16,7 @@
  * them. Without one, as in a rack that moved, nothing has to be done to the Raft directory: the agents find each other
  * at their start where the files say (docs/membership.md), so this says whom the file does not find. */
 
-enum { LOOK_EVERY_MS = 500, LOOKS = 60 };
+enum { LOOK_EVERY_MS = 500, READDRESS_MS = 45000 };
 
 /* ---- with an agent ---- */
 
@@ -33,14 +34,14 @@ static void known_address(const struct cli *cli, const char *base, char ret[ADDR
 static int readdress_running(const struct cli *cli, pid_t agent, const char *address)
 {
     const char *name = cli->config->name;
+    struct wait wait = wait_begin(cli, "the cluster to learn the address", READDRESS_MS, LOOK_EVERY_MS);
     char base[URL_LEN], known[ADDR_LEN] = "";
 
     if (!cluster_own_base(cli, base))
         return cli_error(cli, "restapi is missing in the configuration file");
     if (kill(agent, SIGHUP) != 0)
         return cli_error(cli, "pgquorum (process %ld) cannot be signaled: %s", (long)agent, strerror(errno));
-    for (int i = 0; i < LOOKS; i++) {
-        cli_sleep_ms(LOOK_EVERY_MS); /* it reads the file first */
+    while (wait_again(&wait)) { /* it reads the file first */
         known_address(cli, base, known);
         if (strcmp(known, address) == 0)
             return cli_say(cli, "The cluster knows %s at %s. Update the other members' files later "

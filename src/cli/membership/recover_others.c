@@ -1,7 +1,7 @@
 #include "recover.h"
 
 #include "cli/client/foreign.h"
-#include "os/clock.h"
+#include "cli/wait.h"
 #include "pgquorum/raft/sites.h"
 
 #include <stdlib.h>
@@ -234,13 +234,11 @@ static bool is_reading_wal(const struct recover *r)
 
 void others_ask_positions(struct recover *r)
 {
-    uint64_t deadline_ms = monotonic_ms() + READ_MS;
+    struct wait wait = wait_begin(r->cli, "the members to read their WAL", READ_MS, POLL_MS);
 
-    others_ask(r);
-    while (is_reading_wal(r) && monotonic_ms() < deadline_ms) {
-        cli_sleep_ms(POLL_MS);
+    do {
         others_ask(r);
-    }
+    } while (is_reading_wal(r) && wait_again(&wait));
 }
 
 void others_disregard_emptied(struct recover *r)

@@ -6,6 +6,7 @@
 
 #include "cli/client/local.h"
 #include "cli/internal.h"
+#include "cli/wait.h"
 #include "os/clock.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/takeover_forecast.h"
@@ -211,7 +212,7 @@ static int say_done(const struct cli *cli, const char *leader, const char *base)
 
 static int follow(const struct recover *r, const struct other *chosen)
 {
-    uint64_t deadline_ms = monotonic_ms() + r->replay->state.lock.ttl_ms + WAIT_MS;
+    struct wait wait = wait_begin(r->cli, "the members", r->replay->state.lock.ttl_ms + WAIT_MS, POLL_MS);
 
     cli_say(r->cli, "Waiting for the primary, and for the other members to follow it.");
     fflush(r->cli->io.out);
@@ -221,11 +222,10 @@ static int follow(const struct recover *r, const struct other *chosen)
 
         if (name == NULL)
             return say_done(r->cli, member_text(cluster_leader(&c), "name"), chosen->base);
-        if (monotonic_ms() >= deadline_ms) {
+        if (!wait_again(&wait)) {
             return cli_error(r->cli, "%s is not ready yet, but its agent goes on: %s", name,
                              member_text(cluster_member(&c, name), "reason"));
         }
-        cli_sleep_ms(POLL_MS);
     }
 }
 

@@ -5,7 +5,7 @@
 
 #include "agent_process.h"
 #include "cli/internal.h"
-#include "os/clock.h"
+#include "cli/wait.h"
 #include "os/program.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/buf.h"
@@ -47,12 +47,13 @@ static int ask_for_turn(const struct cli *cli, const struct cluster *c, bool *ag
 }
 
 /* Returns 0 once this host may reboot (the procedure is "parked"), or the exit code with the error printed. */
-static int take_turn(const struct cli *cli, const struct cluster *c, uint64_t deadline_ms)
+static int take_turn(const struct cli *cli, const struct cluster *c, uint64_t timeout_ms)
 {
+    struct wait wait = wait_begin(cli, "the turn to reboot", timeout_ms, POLL_MS);
     char why[CLI_TEXT_LEN], shown[CLI_TEXT_LEN] = "";
     bool agreed = cli_flag(cli, "force");
 
-    for (;;) {
+    do {
         call_auto call = {0};
         int status = ask_for_turn(cli, c, &agreed, &call);
         const char *text = call.err != 0 ? call.errmsg : buf_cstr(&call.answer);
@@ -63,14 +64,13 @@ static int take_turn(const struct cli *cli, const struct cluster *c, uint64_t de
             return member_is(turn, "state", "parked") ? 0 : cli_error(cli, "this host was not rebooted");
         }
         snprintf(why, sizeof(why), "%.*s", (int)strcspn(text, "\n"), text);
-        if (status != 409 || monotonic_ms() >= deadline_ms)
-            return cli_error(cli, "this host was not rebooted: %s", why);
+        if (status != 409 || timeout_ms == 0)
+            break;
         if (strcmp(why, shown) != 0)
             cli_say(cli, "Waiting: %s", why);
         memcpy(shown, why, sizeof(shown));
-        fflush(cli->io.out);
-        cli_sleep_ms(POLL_MS);
-    }
+    } while (wait_again(&wait));
+    return cli_error(cli, "this host was not rebooted: %s", why);
 }
 
 int reboot_verb(struct cli *cli)
@@ -97,7 +97,7 @@ int reboot_verb(struct cli *cli)
         return open ? procedure_steer(cli, &c, turn, PROCEDURE_CANCEL) : 0;
     if (open && member_is(turn, "member", cli->config->name))
         return cli_error(cli, "this host has the turn already; if it is not rebooting, run `pgquorum reboot --cancel`");
-    if (take_turn(cli, &c, monotonic_ms() + timeout_ms) != 0)
+    if (take_turn(cli, &c, timeout_ms) != 0)
         return 1;
     cli_say(cli, "Rebooting %s", cli->config->name);
     fflush(cli->io.out);

@@ -7,7 +7,7 @@
 #include "agent_process.h"
 #include "cli/client/local.h"
 #include "cli/internal.h"
-#include "os/clock.h"
+#include "cli/wait.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/http/http_client.h"
@@ -81,24 +81,19 @@ static struct report ask(const struct restart *r)
  * that hangs is not waited for. */
 static int wait_until_idle(struct restart *r)
 {
-    uint64_t deadline_ms = monotonic_ms() + r->timeout_ms;
+    struct wait wait = wait_begin(r->cli, "the agent's operation to end", r->timeout_ms, POLL_MS);
     bool announced = false;
 
-    for (;;) {
+    do {
         r->before = ask(r);
         if (r->before.task[0] == '\0' || cli_flag(r->cli, "force"))
             return 0;
-        if (monotonic_ms() >= deadline_ms) {
-            return cli_error(r->cli, "the agent was not restarted, because it is busy (%s): try again, or add --force",
-                             r->before.task);
-        }
-        if (!announced) {
+        if (!announced && r->timeout_ms > 0)
             cli_say(r->cli, "Waiting for the agent's operation to end: %s", r->before.task);
-            fflush(r->cli->io.out);
-            announced = true;
-        }
-        cli_sleep_ms(POLL_MS);
-    }
+        announced = true;
+    } while (wait_again(&wait));
+    return cli_error(r->cli, "the agent was not restarted, because it is busy (%s): try again, or add --force",
+                     r->before.task);
 }
 
 /* Waits until all voters are reachable, because restarting two agents at once can cost the majority. The wait is short,
@@ -106,10 +101,10 @@ static int wait_until_idle(struct restart *r)
  * same voter do not go on together. */
 static void wait_for_voters(const struct restart *r)
 {
-    uint64_t deadline_ms = monotonic_ms() + VOTERS_MS;
+    struct wait wait = wait_begin(r->cli, NULL, VOTERS_MS, POLL_MS);
     bool announced = false;
 
-    while (monotonic_ms() < deadline_ms) {
+    do {
         json_auto_t *explained = cli_get_json(r->cli, r->base, "/explain");
         const json_t *voters = json_object_get(explained, "voters");
 
@@ -118,8 +113,8 @@ static void wait_for_voters(const struct restart *r)
         if (!announced)
             cli_say(r->cli, "Waiting up to %d s for another voter, which is down", VOTERS_MS / 1000);
         announced = true;
-        cli_sleep_ms(POLL_MS + (unsigned)(cli_wall_us(r->cli) % 1000));
-    }
+        wait.pause_ms = POLL_MS + (unsigned)(cli_wall_us(r->cli) % 1000);
+    } while (wait_again(&wait));
 }
 
 /* The first thing that the old agent had and the new one lacks; NULL if there is none. */
@@ -156,7 +151,7 @@ static int conclude(const struct restart *r, const struct report *now)
 
 static int wait_for_successor(const struct restart *r)
 {
-    uint64_t deadline_ms = monotonic_ms() + r->timeout_ms;
+    struct wait wait = wait_begin(r->cli, "the new agent", r->timeout_ms, POLL_MS);
 
     for (;;) {
         pid_t pid = local_agent_pid(r->cli);
@@ -169,9 +164,8 @@ static int wait_for_successor(const struct restart *r)
         }
         if (problem == NULL)
             return conclude(r, &now);
-        if (monotonic_ms() >= deadline_ms)
+        if (!wait_again(&wait))
             return cli_error(r->cli, "the old agent has ended, but the new one %s; see its log", problem);
-        cli_sleep_ms(POLL_MS);
     }
 }
 

@@ -10,6 +10,7 @@
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
 #include "cli/setup/sizing.h"
+#include "cli/wait.h"
 #include "jobs/backup/copy.h"
 #include "jobs/common/pgbackrest.h"
 #include "os/fs.h"
@@ -34,7 +35,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { STEP_KILLS = 100,
+enum { STEP_END_MS = 3000,
        STEP_KILL_MS = 20 };
 
 struct recovery {
@@ -157,6 +158,7 @@ static json_t *run_step(struct recovery *r, json_t *(*step)(struct recovery *r))
     FILE *file = tmpfile();
     struct account_scope scope;
     json_auto_t *result = NULL;
+    struct wait wait;
 
     fflush(NULL);
     running_step = file != NULL ? fork() : -1;
@@ -176,10 +178,10 @@ static json_t *run_step(struct recovery *r, json_t *(*step)(struct recovery *r))
     if (running_step > 0 && waitpid(running_step, NULL, 0) > 0 && fseek(file, 0, SEEK_SET) == 0)
         result = json_loadf(file, JSON_DECODE_ANY, NULL);
     /* The step's programs must not write during the cleanup, so wait until its process group is gone. */
-    for (unsigned i = 0; running_step > 0 && i < STEP_KILLS; i++) {
-        if (kill(-running_step, SIGKILL) != 0)
+    wait = wait_begin(r->s->cli, NULL, STEP_END_MS, STEP_KILL_MS);
+    while (running_step > 0 && kill(-running_step, SIGKILL) == 0) {
+        if (!wait_again(&wait))
             break;
-        cli_sleep_ms(STEP_KILL_MS);
     }
     for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++)
         signal(signals[i], SIG_DFL);

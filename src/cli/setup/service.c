@@ -3,7 +3,7 @@
 #include "account.h"
 #include "cli/internal.h"
 #include "cli/setup/setup.h"
-#include "os/clock.h"
+#include "cli/wait.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/scoped.h"
 #include "private.h"
@@ -176,9 +176,9 @@ static int poll_until_done(struct setup *s, setup_check check, void *ctx)
 {
     json_auto_t *seen = json_object();
     char shown[CLI_TEXT_LEN] = "";
-    uint64_t since = monotonic_ms() / 1000;
+    struct wait wait = wait_begin(s->cli, s->quiet ? NULL : "the agent", s->timeout_s * UINT64_C(1000), POLL_MS);
 
-    for (;;) {
+    do {
         char progress[CLI_TEXT_LEN] = "";
         int rv = check(s, ctx, progress);
 
@@ -188,16 +188,13 @@ static int poll_until_done(struct setup *s, setup_check check, void *ctx)
             json_object_set_new_nocheck(seen, progress, json_true());
             memcpy(shown, progress, sizeof(shown));
             setup_say(s, "  %s", shown);
-            since = monotonic_ms() / 1000;
+            wait_renew(&wait);
         }
-        if (monotonic_ms() / 1000 - since > s->timeout_s) {
-            return setup_fail(s, SETUP_TIMEOUT,
-                              "no progress for %u s: %s. The agent keeps trying; see its log (journalctl -u pgquorum), "
-                              "and repeat this command to go on waiting",
-                              s->timeout_s, shown[0] != '\0' ? shown : "the agent does not answer");
-        }
-        cli_sleep_ms(POLL_MS);
-    }
+    } while (wait_again(&wait));
+    return setup_fail(s, SETUP_TIMEOUT,
+                      "no progress for %u s: %s. The agent keeps trying; see its log (journalctl -u pgquorum), "
+                      "and repeat this command to go on waiting",
+                      s->timeout_s, shown[0] != '\0' ? shown : "the agent does not answer");
 }
 
 int setup_wait(struct setup *s, setup_check check, void *ctx)

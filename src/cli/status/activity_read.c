@@ -4,6 +4,7 @@
 
 #include "cli/internal.h"
 #include "cli/migrate/migrate.h"
+#include "cli/wait.h"
 #include "pgquorum/agent/findings/clients.h"
 #include "pgquorum/agent/findings/clients_query.h"
 #include "pgquorum/agent/support.h"
@@ -192,7 +193,7 @@ static void read_problems(struct reading *r, json_t *activity)
 
     client_watch_advance(&watch, sample, 0);
     if (ANY_OF(watch.list, watch.nr, b, b->kind != BOTTLENECK_VACUUM)) {
-        cli_sleep_ms(SAMPLES_APART_MS);
+        wait_once(SAMPLES_APART_MS);
         json_replace(&sample, read_json(r, "the sessions", CLIENTS_SAMPLE_QUERY));
         client_watch_advance(&watch, sample, SAMPLES_APART_MS);
     }

@@ -1,4 +1,5 @@
 #include "cli/internal.h"
+#include "cli/wait.h"
 #include "pgquorum/config/dynconf.h"
 
 #include <ctype.h>
@@ -513,23 +514,22 @@ static void list_repaint(struct cli *cli, enum format format)
 
 static int list_run(struct cli *cli, enum format format)
 {
-    unsigned watch_ms;
-    int rv = watch_get(cli, &watch_ms);
+    struct wait wait = wait_begin(cli, NULL, WAIT_FOREVER, 0);
+    int rv = watch_get(cli, &wait.pause_ms);
 
     if (rv != 0)
         return rv;
-    if (watch_ms == 0)
+    if (wait.pause_ms == 0)
         return list_once(cli, format);
     if (cli->terminal)
         fputs("\033[2J", cli->io.out);
-    for (;;) { /* a failed look is not the end of watching */
+    do { /* a failed look is not the end of watching */
         if (cli->terminal)
             list_repaint(cli, format);
         else
             (void)list_once(cli, format);
-        fflush(cli->io.out);
-        cli_sleep_ms(watch_ms);
-    }
+    } while (wait_again(&wait));
+    return 0;
 }
 
 int list_verb(struct cli *cli)

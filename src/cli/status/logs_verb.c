@@ -3,6 +3,7 @@
 
 #include "cli/client/request.h"
 #include "cli/internal.h"
+#include "cli/wait.h"
 #include "jobs/backup/copy.h"
 #include "os/program.h"
 #include "pgquorum/agent/support.h"
@@ -122,6 +123,7 @@ int logs_verb(struct cli *cli)
 {
     json_auto_t *shown = json_object();
     struct logs l = {.cli = cli, .lines = LINES_DEFAULT, .shown = shown};
+    struct wait wait = wait_begin(cli, NULL, WAIT_FOREVER, FOLLOW_MS);
     const char *lines = cli_text(cli, "lines");
     char errmsg[ERRMSG_LEN] = "";
     int rv;
@@ -133,9 +135,7 @@ int logs_verb(struct cli *cli)
         return rv;
     if (!print_logs(&l, errmsg))
         return cli_error(cli, "the journal has no line of pgquorum that this user may read, and: %s", errmsg);
-    while (cli_flag(cli, "follow") && fflush(cli->io.out) == 0) {
-        cli_sleep_ms(FOLLOW_MS);
+    while (cli_flag(cli, "follow") && fflush(cli->io.out) == 0 && wait_again(&wait))
         (void)print_logs(&l, errmsg);
-    }
     return 0;
 }

@@ -1,5 +1,6 @@
 #include "cli/client/foreign.h"
 #include "cli/client/superuser.h"
+#include "cli/wait.h"
 #include "pgquorum/base/text.h"
 
 #include <errno.h>
@@ -212,10 +213,11 @@ int query_verb(struct cli *cli)
         rv = query_options(&q);
     if (rv == 0)
         rv = query_once(&q);
-    while (watch_ms > 0 && q.sql != NULL) {
-        fflush(cli->io.out);
-        cli_sleep_ms(watch_ms);
-        rv = query_once(&q);
+    if (watch_ms > 0 && q.sql != NULL) {
+        struct wait wait = wait_begin(cli, NULL, WAIT_FOREVER, watch_ms);
+
+        while (wait_again(&wait))
+            rv = query_once(&q);
     }
     PQfinish(q.conn);
     free(q.sql);

@@ -1,6 +1,7 @@
 #include "cli/client/request.h"
 #include "cli/internal.h"
 
+#include "cli/wait.h"
 #include "pgquorum/pgdata/pgparse.h"
 
 #include <stdlib.h>
@@ -265,10 +266,11 @@ static void missing(const char *name, const json_t *slot, char ret[REASON_LEN])
 static int wait_ready(const struct cli *cli, const struct cluster *c)
 {
     const char *only = cli->args.texts_nr > 1 ? cli->args.texts[1] : NULL, *text = cli_text(cli, "timeout");
-    unsigned long left_ms = 1000 * (text != NULL ? strtoul(text, NULL, 10) : WAIT_S);
+    unsigned long seconds = text != NULL ? strtoul(text, NULL, 10) : WAIT_S;
+    struct wait wait = wait_begin(cli, "the slots", 1000 * seconds, WAIT_MS);
     char words[REASON_LEN];
 
-    for (;;) {
+    do {
         json_auto_t *answer = slots_get(cli, c);
         json_t *slots = json_object_get(answer, "slots");
 
@@ -286,23 +288,19 @@ static int wait_ready(const struct cli *cli, const struct cluster *c)
             say_takeover(cli, answer);
             return 0;
         }
-        if (left_ms < WAIT_MS)
-            return cli_error(cli, "%s", words);
-        left_ms -= WAIT_MS;
-        cli_sleep_ms(WAIT_MS);
-    }
+    } while (wait_again(&wait));
+    return cli_error(cli, "%s", words);
 }
 
 /* What the primary tells of itself may be a second old: a consumer that is up to date has read more than that. */
 static json_t *slots_get_told(const struct cli *cli, const struct cluster *c)
 {
-    json_t *answer = slots_get(cli, c);
+    struct wait wait = wait_begin(cli, NULL, TOLD_MS, WAIT_MS);
+    json_t *answer = NULL;
 
-    for (unsigned ms = 0; ms < TOLD_MS && answer != NULL && undone(cli, json_object_get(answer, "slots")); ms += WAIT_MS) {
-        json_decref(answer);
-        cli_sleep_ms(WAIT_MS);
-        answer = slots_get(cli, c);
-    }
+    do {
+        json_replace(&answer, slots_get(cli, c));
+    } while (answer != NULL && undone(cli, json_object_get(answer, "slots")) && wait_again(&wait));
     return answer;
 }
 

@@ -14,7 +14,6 @@ add_library(cli STATIC
   backup/backup_verb.c
   backup/restore_find.c
   backup/restore_sql.c
-  backup/sql_shown.c
   backup/table_advice.c
   backup/table_compare.c
   backup/table_load.c
@@ -31,6 +30,7 @@ add_library(cli STATIC
   client/foreign.c
   client/haproxy.c
   client/local.c
+  client/login.c
   client/member_args.c
   client/members.c
   client/outdated.c
@@ -150,6 +150,7 @@ add_library(cli STATIC
   status/query_verb.c
   status/slots_verb.c
   status/state_verb.c
+  terminal/controls.c
   terminal/diff.c
   terminal/prompt.c
   terminal/table.c

@@ -83,7 +83,6 @@ void cli_close(struct cli *cli);
 uint64_t cli_wall_us(const struct cli *cli);
 /* "YYYY-MM-DD HH:MM:SS" and digits of the fraction (0: none), local time. */
 void cli_timestamp(const struct cli *cli, int digits, char *ret, size_t len);
-void cli_sleep_ms(unsigned ms);
 /* Asks on `out`; not shown while it is typed. Warns of invisible characters. Of the heap, NULL: none came. */
 char *cli_ask_secret(const struct cli *cli, const char *question, FILE *out);
 

@@ -1,5 +1,6 @@
 target_sources(core PRIVATE session.c)
 add_library(os STATIC
+  blocking_sql.c
   child.c
   curl_config.c
   data_sync.c

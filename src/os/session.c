@@ -1,5 +1,6 @@
 #include "session.h"
 
+#include "os/session_pins.h"
 #include "pgquorum/base/array.h"
 
 #include <assert.h>
@@ -9,11 +10,7 @@
 
 enum { SINGLE_USER_INPUT_MAX = 4 << 20 };
 
-static const struct pin {
-    const char *name, *value; /* a value has at most one space */
-    enum session_kind kind;
-    unsigned since; /* first major version that accepts it; 0: all */
-} pinned[] = {
+const struct pin session_pins[] = {
     /* The agent has its own deadlines, and a copy takes as long as it takes. */
     {"statement_timeout", "0", SESSION_REPLICATION, 0},
     {"lock_timeout", "0", SESSION_REPLICATION, 0},
@@ -47,13 +44,14 @@ static const struct pin {
     /* A login trigger that writes fails on every standby. */
     {"event_triggers", "off", SESSION_SUPERUSER, 17},
 };
+const size_t session_pins_nr = LENGTH_OF(session_pins);
 
 void session_options(enum session_kind kind, unsigned major, const char *overrides,
                      char ret[SESSION_OPTIONS_LEN])
 {
     size_t len = 0;
 
-    EACH_OF(pinned, LENGTH_OF(pinned), p) {
+    EACH_OF(session_pins, session_pins_nr, p) {
         int word = (int)strcspn(p->value, " ");
 
         if (kind < p->kind || major < p->since)
@@ -79,7 +77,7 @@ void session_export(enum session_kind kind, unsigned major, const char *override
  * server's command line chooses exit_on_error. */
 static void append_settings(unsigned major, struct buf *out)
 {
-    EACH_OF(pinned, LENGTH_OF(pinned), p) {
+    EACH_OF(session_pins, session_pins_nr, p) {
         if (major >= p->since && strcmp(p->name, "post_auth_delay") != 0 && strcmp(p->name, "exit_on_error") != 0)
             buf_printf(out, "SET %s = '%s'; ", p->name, p->value);
     }

@@ -4,9 +4,10 @@
 
 #include "restore_find.h"
 
+#include "cli/terminal/controls.h"
 #include "cli/wait.h"
 #include "jobs/backup/copy.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "pgdata/wal/wal_changes.h"
 #include "pgdata/wal/wal_classes.h"
@@ -21,7 +22,6 @@
 #include "pgquorum/pgdata/pgparse.h"
 #include "restore_sql.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -40,6 +40,7 @@ enum { DEFAULT_MIN_ROWS = 10,
 
 struct finder {
     const struct cli *cli;
+    const struct cluster *cluster;
     struct wal_changes wal;
     uint32_t timeline;
     json_t *databases; /* their names, by OID */
@@ -61,10 +62,7 @@ static json_t *printable(const char *name)
 
     snprintf(text, sizeof(text), "%s", name);
     utf8_sanitize(text, strlen(text));
-    for (char *at = text; *at != '\0'; at++) {
-        if (iscntrl((unsigned char)*at))
-            *at = '?';
-    }
+    controls_hide(text, strlen(text), "");
     return json_string(text);
 }
 
@@ -76,8 +74,10 @@ static const char *database_name(const struct finder *f, uint32_t oid)
 static bool use_database(struct finder *f, uint32_t oid)
 {
     if (f->connected != oid) {
+        const char *name = database_name(f, oid);
+
         PQfinish(f->conn);
-        f->conn = database_name(f, oid) != NULL ? restore_connect_primary(f->cli, database_name(f, oid)) : NULL;
+        f->conn = name != NULL ? restore_connect_primary(f->cli, f->cluster, name) : NULL;
         f->connected = oid;
     }
     return f->conn != NULL;
@@ -130,7 +130,7 @@ static bool archive_newest_wal(struct finder *f, PGconn *primary)
 
 static bool ask_primary(struct finder *f)
 {
-    conn_auto *primary = restore_connect_primary(f->cli, NULL);
+    conn_auto *primary = restore_connect_primary(f->cli, f->cluster, NULL);
 
     if (primary == NULL)
         return false;
@@ -478,7 +478,7 @@ int restore_find(const struct cli *cli, const struct cluster *c)
 {
     json_auto_t *databases = json_object(), *relations = json_object(), *gaps = json_array();
     json_auto_t *offers = json_array();
-    struct finder f = {.cli = cli, .databases = databases, .relations = relations, .gaps = gaps, .offers = offers};
+    struct finder f = {.cli = cli, .cluster = c, .databases = databases, .relations = relations, .gaps = gaps, .offers = offers};
     struct backup_settings settings;
     enum format format;
     bool ok;

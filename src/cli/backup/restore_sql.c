@@ -1,10 +1,10 @@
 #include "restore_sql.h"
 
-#include "cli/backup/sql_shown.h"
+#include "cli/client/login.h"
 #include "cli/client/superuser.h"
+#include "cli/terminal/controls.h"
 #include "jobs/backup/copy.h"
-#include "os/session.h"
-#include "pgquorum/base/array.h"
+#include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
 
 #include <stdarg.h>
@@ -13,48 +13,25 @@
 #include <string.h>
 
 /* A database's own settings must not change how a value is written or read. */
-#define VALUE_SETTINGS                                                                                          \
-    "-c extra_float_digits=3 -c IntervalStyle=postgres -c lc_monetary=C -c xmloption=content -c array_nulls=on" \
-    " -c TimeZone=GMT" /* which needs no time zone files */
+static const char options[] =
+    "-c " COPY_LOCK_TIMEOUT " -c quote_all_identifiers=off -c extra_float_digits=3 -c IntervalStyle=postgres"
+    " -c lc_monetary=C -c xmloption=content -c array_nulls=on -c TimeZone=GMT"; /* which needs no time zone files */
+
+static const char *const keywords[] = {
+    "options", options,
+    "client_encoding", "UTF8",
+    "application_name", "pgquorum restore",
+    "connect_timeout", "10",
+    "tcp_user_timeout", "120000",
+    NULL};
 
 void restore_print_error(const struct cli *cli, const PGconn *conn)
 {
-    const char *text = PQerrorMessage(conn);
-    char line[SQL_SHOWN_LEN];
-
-    snprintf(line, sizeof(line), "%.*s", (int)strcspn(text, "\n"), text); /* further lines may quote a row */
-    cli_error(cli, "%s", SQL_SHOWN(line));
+    cli_error(cli, "%s", SQL_SHOWN(SQL_ERROR(conn)));
 }
 
-/* Connects to the restored copy, or to the primary if `copy` is NULL. A NULL parameter comes from libpq's environment
- * variables. The keepalives end the wait for a lost host. */
-static PGconn *log_in(const struct cli *cli, const struct restore_data *copy, const char *database, unsigned major)
+static PGconn *checked(const struct cli *cli, PGconn *conn)
 {
-    char options[SESSION_OPTIONS_LEN];
-    const char *const pairs[][2] = {
-        {"host", copy != NULL ? copy->socket : NULL},
-        {"port", copy != NULL ? COPY_PORT : NULL},
-        {"user", copy != NULL ? copy->user : NULL},
-        {"channel_binding", copy != NULL ? "disable" : NULL},
-        {"dbname", database},
-        {"options", options},
-        {"client_encoding", "UTF8"},
-        {"application_name", "pgquorum restore"},
-        {"connect_timeout", "10"},
-        {"keepalives_idle", "10"},
-        {"keepalives_interval", "5"},
-        {"tcp_user_timeout", "120000"},
-    };
-    const char *keys[LENGTH_OF(pairs) + 1] = {NULL}, *values[LENGTH_OF(pairs) + 1] = {NULL};
-    PGconn *conn;
-
-    session_options(SESSION_SUPERUSER, major, "-c " COPY_LOCK_TIMEOUT " -c quote_all_identifiers=off " VALUE_SETTINGS,
-                    options);
-    for (size_t i = 0; i < LENGTH_OF(pairs); i++) {
-        keys[i] = pairs[i][0];
-        values[i] = pairs[i][1];
-    }
-    conn = PQconnectdbParams(keys, values, 0);
     if (PQstatus(conn) == CONNECTION_OK)
         return conn;
     restore_print_error(cli, conn);
@@ -65,41 +42,35 @@ static PGconn *log_in(const struct cli *cli, const struct restore_data *copy, co
 bool restore_use_primary(const struct cli *cli, const struct cluster *c)
 {
     if (member_is(cluster_leader(c), "state", "running"))
-        return superuser_export(cli, cluster_leader(c)) == 0;
+        return superuser_assume(cli) == 0;
     cli_error(cli, "the cluster has no primary; see `pgquorum explain`");
     return false;
 }
 
-static unsigned major_of(const PGconn *conn)
+/* Login triggers can be turned off only if the server's version is known. This member's data has the primary's. */
+PGconn *restore_connect_primary(const struct cli *cli, const struct cluster *c, const char *database)
 {
-    return (unsigned)PQserverVersion(conn) / 10000;
-}
+    struct login login = {.member = cluster_leader(c),
+                          .database = database,
+                          .pins_superuser = true,
+                          .major = data_major(cli->config->postgresql.data_dir),
+                          .more = keywords};
 
-/* Some time limits, and login triggers, can only be turned off once the server's version is known. So a first session
- * asks for that, in the agent's database. */
-PGconn *restore_connect_primary(const struct cli *cli, const char *database)
-{
-    conn_auto *first = log_in(cli, NULL, NULL, 0);
-
-    return first != NULL ? log_in(cli, NULL, database, major_of(first)) : NULL;
+    return checked(cli, connect_as(cli->config, login));
 }
 
 PGconn *restore_connect_copy(const struct cli *cli, const struct restore_data *copy, const PGconn *primary)
 {
-    return log_in(cli, copy, PQdb(primary), major_of(primary));
+    const char *const *login = SQL_WORDS("host", copy->socket, "port", COPY_PORT, "user", copy->user,
+                                         "dbname", PQdb(primary), "channel_binding", "disable");
+
+    return checked(cli, sql_connect(SESSION_SUPERUSER, (unsigned)PQserverVersion(primary) / 10000, login, keywords));
 }
 
 PGresult *restore_query(const struct cli *cli, PGconn *conn, const char *const *words)
 {
-    int parameters = 0;
-    PGresult *result;
+    PGresult *result = words[1] != NULL ? sql_try(conn, words) : PQexec(conn, words[0]);
 
-    while (words[1 + parameters] != NULL)
-        parameters++;
-    if (parameters > 0)
-        result = PQexecParams(conn, words[0], parameters, NULL, words + 1, NULL, NULL, 0);
-    else
-        result = PQexec(conn, words[0]);
     if (PQresultStatus(result) != PGRES_FATAL_ERROR && PQresultStatus(result) != PGRES_BAD_RESPONSE)
         return result;
     restore_print_error(cli, conn);

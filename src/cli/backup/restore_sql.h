@@ -4,16 +4,17 @@
 #define PGQUORUM_CLI_RESTORE_SQL_H
 
 #include "cli/internal.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 
-/* Directs the next function to the cluster's primary. Root becomes the agent's user for good. */
+/* Call this before the next function. Root becomes the agent's user for good. */
 bool restore_use_primary(const struct cli *cli, const struct cluster *c);
-PGconn *restore_connect_primary(const struct cli *cli, const char *database); /* NULL: the agent's database */
+/* `database` NULL is the agent's. */
+PGconn *restore_connect_primary(const struct cli *cli, const struct cluster *c, const char *database);
 /* Connects to the database that `primary` is connected to. */
 PGconn *restore_connect_copy(const struct cli *cli, const struct restore_data *copy, const PGconn *primary);
 
 /* RESTORE_QUERY(cli, conn, statement, parameters...). Without parameters, there may be several statements. */
-#define RESTORE_QUERY(cli, conn, ...) restore_query(cli, conn, (const char *[]){__VA_ARGS__, NULL})
+#define RESTORE_QUERY(cli, conn, ...) restore_query(cli, conn, SQL_WORDS(__VA_ARGS__))
 PGresult *restore_query(const struct cli *cli, PGconn *conn, const char *const *words);
 bool restore_execute(const struct cli *cli, PGconn *conn, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

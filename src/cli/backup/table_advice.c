@@ -4,9 +4,9 @@
 #include "table.h"
 
 #include "cli/backup/restore_sql.h"
-#include "cli/backup/sql_shown.h"
+#include "cli/terminal/controls.h"
 #include "jobs/backup/copy.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"

@@ -3,11 +3,11 @@
 #include "table.h"
 
 #include "cli/backup/restore_sql.h"
-#include "cli/backup/sql_shown.h"
 #include "cli/client/room.h"
 #include "cli/internal.h"
+#include "cli/terminal/controls.h"
 #include "cli/wait.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
@@ -69,10 +69,10 @@ static bool check_room_for_tables(const struct tables *set, const struct cluster
     return check_room(set->cli, c, bytes);
 }
 
-static bool check_database(const struct cli *cli, const char *name, uint64_t *ret_oid)
+static bool check_database(const struct cli *cli, const struct cluster *c, const char *name, uint64_t *ret_oid)
 {
     static const char sql[] = "SELECT oid FROM pg_database WHERE datname = $1";
-    conn_auto *primary = restore_connect_primary(cli, NULL);
+    conn_auto *primary = restore_connect_primary(cli, c, NULL);
     result_auto *res = primary != NULL ? RESTORE_QUERY(cli, primary, sql, name) : NULL;
 
     if (res != NULL && PQntuples(res) == 0) {
@@ -85,8 +85,8 @@ static bool check_database(const struct cli *cli, const char *name, uint64_t *re
 
 int table_check(const struct cli *cli, const struct cluster *c, const struct table_request *request, uint64_t *ret_oid)
 {
-    bool exists = restore_use_primary(cli, c) && check_database(cli, request->database, ret_oid);
-    conn_auto *primary = exists ? restore_connect_primary(cli, request->database) : NULL;
+    bool exists = restore_use_primary(cli, c) && check_database(cli, c, request->database, ret_oid);
+    conn_auto *primary = exists ? restore_connect_primary(cli, c, request->database) : NULL;
 
     if (primary == NULL || !check_publications(cli, primary) || !check_room(cli, c, 0))
         return 1;
@@ -306,7 +306,7 @@ static bool load(struct load *l, uint64_t commit_us, struct buf *advice)
 int table_load(const struct cli *cli, const struct cluster *c, const struct restore_data *copy,
                const struct table_request *request, struct buf *advice, bool *ret_undecided)
 {
-    conn_auto *primary = restore_use_primary(cli, c) ? restore_connect_primary(cli, request->database) : NULL;
+    conn_auto *primary = restore_use_primary(cli, c) ? restore_connect_primary(cli, c, request->database) : NULL;
     conn_auto *source = primary != NULL ? restore_connect_copy(cli, copy, primary) : NULL;
     struct load l = {.set = {.cli = cli, .copy = source, .primary = primary, .remarks.max = FILE_LEN_MAX},
                      .cluster = c};

@@ -3,8 +3,8 @@
 #include "table.h"
 
 #include "cli/backup/restore_sql.h"
-#include "cli/backup/sql_shown.h"
-#include "jobs/common/query.h"
+#include "cli/terminal/controls.h"
+#include "os/blocking_sql.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"

@@ -8,7 +8,7 @@
 #include "table.h"
 
 #include "cli/backup/restore_sql.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"

@@ -1,7 +1,7 @@
 #include "superuser.h"
 
 #include "cli/client/local.h"
-#include "cli/migrate/migrate.h"
+#include "cli/client/login.h"
 #include "cli/setup/account.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
@@ -42,22 +42,19 @@ int superuser_export(const struct cli *cli, const json_t *member)
 {
     static const char role_sql[] = "SELECT format('-c role=%s %s', regexp_replace(rolname, '[\\\\ ]', '\\\\\\&', 'g'),"
                                    " $1::text) FROM pg_roles WHERE oid = 10";
-    static const char *const left_out[] = {"options", "application_name", NULL};
+    static const char *const left_out[] = {"options", "application_name", "client_encoding", NULL};
     static const char *const callers_choice[] = {"dbname", "channel_binding", NULL};
-    const struct config *config = cli->config;
     const char *given = getenv("PGOPTIONS");
     PQconninfoOption *login;
-    PGresult *role = NULL;
+    PGresult *role;
     PGconn *conn;
     int rv;
 
     rv = superuser_assume(cli);
     if (rv != 0)
         return rv;
-    conn = connect_as(config, &config->postgresql.superuser, member_text(member, "host"),
-                      (int)member_count(member, "port"));
-    if (PQstatus(conn) == CONNECTION_OK) /* a query would replace the login's error */
-        role = PQexecParams(conn, role_sql, 1, NULL, &given, NULL, NULL, 0);
+    conn = connect_as(cli->config, (struct login){.member = member});
+    role = sql_try(conn, SQL_WORDS(role_sql, given != NULL ? given : ""));
     login = PQntuples(role) == 1 ? PQconninfo(conn) : NULL;
     if (login == NULL)
         rv = cli_error(cli, "cannot log in to %s: %s", member_text(member, "name"), PQerrorMessage(conn));

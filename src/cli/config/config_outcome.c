@@ -14,7 +14,7 @@
 #include <string.h>
 
 enum { POLL_MS = 100,
-       MEMBER_WAIT_MS = 30000 /* outlasts the check of another edit */,
+       MEMBER_WAIT_MS = 30000, /* outlasts the check of another edit */
        CHECK_MS = 16000,
        REPORT_MAX = 1 << 18 };
 

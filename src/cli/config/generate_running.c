@@ -1,4 +1,5 @@
 #include "generate.h"
+#include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "os/procfs.h"
 #include "pgquorum/base/scoped.h"
@@ -35,10 +36,9 @@ bool generate_keeps_local(const char *parameter)
 /* "" when the server has none. */
 static void setting_get(PGconn *conn, const char *name, char *ret, size_t len)
 {
-    PGresult *result = PQexecParams(conn, "SELECT pg_catalog.current_setting($1, true)", 1, NULL, &name, NULL, NULL, 0);
+    result_auto *result = sql_try(conn, SQL_WORDS("SELECT pg_catalog.current_setting($1, true)", name));
 
-    snprintf(ret, len, "%s", PQntuples(result) == 1 ? PQgetvalue(result, 0, 0) : "");
-    PQclear(result);
+    snprintf(ret, len, "%s", result_text(result, 0, 0));
 }
 
 static void parameters_read(PGconn *conn, json_t *dynamic, json_t *local)
@@ -122,14 +122,12 @@ static PGconn *running_connect(const struct cli *cli)
 {
     const char *dsn = cli_text(cli, "dsn");
     char superuser[8], *password = NULL;
-    PGconn *conn = PQconnectdb(dsn != NULL ? dsn : "");
+    PGconn *conn = sql_connect_unpinned(SQL_WORDS("dbname", dsn), true); /* pins would hide the server's settings */
 
     if (PQstatus(conn) != CONNECTION_OK && PQconnectionNeedsPassword(conn) &&
         (password = cli_ask_secret(cli, "Password: ", cli->io.err)) != NULL) {
-        const char *keys[] = {"dbname", "password", NULL}, *values[] = {dsn != NULL ? dsn : "", password, NULL};
-
         PQfinish(conn);
-        conn = PQconnectdbParams(keys, values, 1);
+        conn = sql_connect_unpinned(SQL_WORDS("dbname", dsn, "password", password), true);
         free(password);
     }
     if (PQstatus(conn) != CONNECTION_OK) {

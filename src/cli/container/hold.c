@@ -68,7 +68,6 @@ int container_hold(const struct cli *cli)
         return 0;
     cli_say(cli, "Stopping this container's agent. It starts again when this command ends, in %d minutes at most.",
             HOLD_S / 60);
-    fflush(cli->io.out);
     (void)kill(agent, SIGTERM);
     while (local_agent_pid(cli) != 0)
         (void)wait_again(&wait);

@@ -13,9 +13,9 @@
 
 #include "container.h"
 
+#include "cli/client/login.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
-#include "cli/migrate/migrate.h"
 #include "cli/setup/init.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
@@ -194,21 +194,17 @@ static int save_rules(struct container *c)
 /* Ends the session, and returns `succeeded`. After a failure `errmsg` has the session's error. */
 static bool finish_session(PGconn *conn, bool succeeded, char errmsg[ERRMSG_LEN])
 {
-    const char *error = PQerrorMessage(conn);
-
     if (!succeeded)
-        errmsg_set(errmsg, "%.*s", (int)strcspn(error, "\n"), error);
+        errmsg_set(errmsg, "%s", SQL_ERROR(conn));
     PQfinish(conn);
     return succeeded;
 }
 
 static bool execute(PGconn *conn, const char *sql)
 {
-    PGresult *result = PQstatus(conn) == CONNECTION_OK ? PQexec(conn, sql) : NULL;
-    bool succeeded = PQresultStatus(result) == PGRES_COMMAND_OK;
+    result_auto *result = PQstatus(conn) == CONNECTION_OK ? PQexec(conn, sql) : NULL;
 
-    PQclear(result);
-    return succeeded;
+    return result_ok(result);
 }
 
 /* Sets both roles' passwords in one transaction. Like all of the agent's own, it waits for no standby; none could log

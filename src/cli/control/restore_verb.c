@@ -8,6 +8,7 @@
 #include "cli/internal.h"
 #include "cli/wait.h"
 #include "jobs/backup/copy.h"
+#include "os/blocking_sql.h"
 #include "os/session.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/procedures/procedure.h"
@@ -297,10 +298,10 @@ static int cancel(struct restore *r)
 
 static bool copy_answers(const struct restore *r)
 {
-    const char *keys[] = {"host", "port", "user", "dbname", NULL};
-    const char *values[] = {data(r).socket, COPY_PORT, data(r).user, "template1", NULL};
+    const struct restore_data copy = data(r);
 
-    return PQpingParams(keys, values, 0) == PQPING_OK;
+    return sql_ping(SQL_WORDS("host", copy.socket, "port", COPY_PORT, "user", copy.user, "dbname", "template1")) ==
+           PQPING_OK;
 }
 
 /* The partitions and inheritance children of the tables that match $1, which pg_dump leaves out. The pattern becomes
@@ -327,7 +328,7 @@ static const char prepare_sql[] =
 /* Appends pg_dump's options to argv. The query results are not freed, because argv points into them until the exec. */
 static int add_dump_options(const struct cli *cli, const char **argv, unsigned *n)
 {
-    PGconn *conn = PQconnectdb("");
+    PGconn *conn = sql_connect_unpinned(NULL, false); /* as pg_dump will log in */
 
     if (PQresultStatus(PQexec(conn, prepare_sql)) != PGRES_COMMAND_OK)
         return cli_error(cli, "cannot read the copy: %s", PQerrorMessage(conn));
@@ -342,7 +343,7 @@ static int add_dump_options(const struct cli *cli, const char **argv, unsigned *
 
         if (cli->args.options[i].option->letter != 't')
             continue;
-        res = PQexecParams(conn, children_sql, 1, NULL, &pattern, NULL, NULL, 0);
+        res = sql_try(conn, SQL_WORDS(children_sql, pattern));
         if (PQresultStatus(res) != PGRES_TUPLES_OK || *n + 2 + (unsigned)PQntuples(res) >= WORDS_MAX)
             return cli_error(cli, "--table %s is not valid, or matches too much. %s", pattern, PQerrorMessage(conn));
         argv[(*n)++] = "--table";

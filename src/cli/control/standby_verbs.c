@@ -1,5 +1,5 @@
+#include "cli/client/login.h"
 #include "cli/internal.h"
-#include "cli/migrate/migrate.h"
 #include "cli/wait.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/pgdata/pgparse.h"
@@ -32,27 +32,24 @@ static struct site site_read(const struct cli *cli, const json_t *where)
     json_auto_t *number = json_sprintf("%d", given != NULL ? (int)json_integer_value(given) : 5432);
     const char *ports = json_string_value(json_is_string(given) ? given : number);
     const struct config_role *role = &cli->config->postgresql.replication;
-    bool is_member = json_given(where, "name") != NULL;
+    enum server_kind server = json_given(where, "name") != NULL ? SERVER_MEMBER : SERVER_REMOTE;
     char host[ADDR_LEN], port[PORT_LEN];
     struct site best = {0}, site;
 
     for (unsigned i = 0; !best.primary && conninfo_host(member_text(where, "host"), ports, i, host, port); i++) {
-        PGconn *conn = is_member ? connect_as(cli->config, role, host, atoi(port))
-                                 : connect_to_remote(cli->config, role, host, atoi(port));
-        PGresult *mode, *id;
+        struct login login = {.role = role, .host = host, .port = atoi(port), .server = server};
+        conn_auto *conn = connect_as(cli->config, login);
+        result_auto *mode = NULL, *id = NULL;
 
         fputs(PQerrorMessage(conn), cli->io.err);
         mode = PQexec(conn, "SHOW transaction_read_only"); /* only on a standby, since the login turns the default off */
         id = PQexec(conn, "IDENTIFY_SYSTEM");
         if (PQntuples(mode) == 1 && PQntuples(id) == 1 && PQnfields(id) > 2 && lsn_parse(PQgetvalue(id, 0, 2), &site.lsn)) {
-            site.system_id = strtoull(PQgetvalue(id, 0, 0), NULL, 10);
-            site.timeline = strtoull(PQgetvalue(id, 0, 1), NULL, 10);
+            site.system_id = result_number(id, 0, 0);
+            site.timeline = result_number(id, 0, 1);
             site.primary = strcmp(PQgetvalue(mode, 0, 0), "off") == 0;
             best = site.primary || is_behind(best, site) ? site : best;
         }
-        PQclear(mode);
-        PQclear(id);
-        PQfinish(conn);
     }
     return best;
 }

@@ -6,7 +6,7 @@
 
 #include "cli/setup/db.h"
 #include "cli/setup/setup.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "pgquorum/base/json.h"
 
 void cron_create_tables(struct import *im)

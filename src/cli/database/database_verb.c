@@ -3,14 +3,14 @@
 
 #include "import.h"
 
+#include "cli/client/login.h"
 #include "cli/internal.h"
-#include "cli/migrate/migrate.h"
 #include "cli/setup/account.h"
 #include "cli/setup/application.h"
 #include "cli/setup/db.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -65,7 +65,7 @@ static int list(struct setup *s, const struct cluster *c, const char *unused)
     result_auto *found = NULL;
 
     (void)unused;
-    db_open_leader(&db, c, NULL);
+    db_open_leader(&db, c, NULL, DB_TIME_LIMIT);
     found = DB_ROWS(&db,
                     "SELECT json_agg(d),"
                     " json_agg(json_build_array(name, owner, pg_size_pretty(bytes), encoding, locale, sessions)) FROM ("
@@ -105,7 +105,7 @@ static int password(struct setup *s, const struct cluster *c, const char *role)
         if (chosen == NULL || chosen[0] == '\0' || strlen(chosen) > PASSWORD_LEN_MAX)
             return setup_fail(s, SETUP_USAGE, "expected a password of 1 to %d bytes", PASSWORD_LEN_MAX);
     }
-    db_open_leader(&db, c, NULL);
+    db_open_leader(&db, c, NULL, DB_TIME_LIMIT);
     found = DB_ROWS(&db, "SELECT rolcanlogin, rolvaliduntil < now() FROM pg_roles WHERE rolname = $1", role);
     if (PQntuples(found) == 0)
         db_fail(s, "there is no role %s; `pgquorum database list` shows the databases' owners", role);
@@ -134,7 +134,7 @@ static void open_any_superuser(struct db *db, const struct cluster *c)
     result_auto *as_agent = NULL, *as_user = NULL;
     account_auto scope = {0};
 
-    db_attach(db, db_connect(s, cluster_leader(c), NULL, NULL));
+    db_attach(db, db_connect(s, (struct login){.member = cluster_leader(c)}));
     as_agent = DB_TRY(db, usable);
     if (PQntuples(as_agent) > 0 || account_require(s, &scope) != 0)
         return;

@@ -6,7 +6,7 @@
 #include "cli/setup/db.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "os/clock.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"

@@ -212,8 +212,6 @@ void meanings_apply(struct import *im);
 void import_open_session(struct import *im, struct db *db, const char *database);
 /* Opens a session like `model` in `database`. `settings` has rows of a name and a value, with which it begins. */
 void import_open_again(struct db *db, const struct db *model, const char *database, const PGresult *settings);
-/* Turns the session's timeouts off, because an import may take hours. */
-void lift_time_limits(struct db *db);
 /* Drops the databases and roles that interrupted imports have left. */
 void stage_remove_abandoned(struct import *im);
 /* Refuses a database of the wanted name that has objects. An empty one supplies the owner and the locale. */

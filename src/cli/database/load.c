@@ -7,7 +7,7 @@
 #include "cli/database/statement.h"
 #include "cli/setup/db.h"
 #include "cli/setup/setup.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"

@@ -9,7 +9,7 @@
 #include "cli/internal.h"
 #include "cli/setup/db.h"
 #include "cli/setup/setup.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"

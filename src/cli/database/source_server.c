@@ -9,7 +9,7 @@
 #include "cli/setup/account.h"
 #include "cli/setup/db.h"
 #include "cli/setup/setup.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
@@ -41,12 +41,12 @@ bool source_is_server(const char *source)
  * pooler would pass on to other clients. */
 static void log_in(struct db *db, const char *uri, const char *password)
 {
-    const char *const keys[] = {"connect_timeout", "dbname", "password", NULL};
-    const char *const values[] = {"20", uri, password, NULL};
+    const char *const *login = SQL_WORDS("connect_timeout", "20", "keepalives_idle", "5", "keepalives_interval", "5",
+                                         "dbname", uri, "password", password);
     account_auto scope = {0};
 
     if (account_require(db->setup, &scope) == 0)
-        db_attach(db, PQconnectdbParams(keys, values, 1));
+        db_attach(db, sql_connect_unpinned(login, true));
 }
 
 /* Checks the URI's syntax without showing libpq's message, which would repeat the password. If there is a password,
@@ -146,7 +146,7 @@ void source_open_server(struct import *im, const char *argument)
                    " WHERE name = 'application_name' AND setting = ''");
     if (db_failed(im->setup))
         return;
-    lift_time_limits(server);
+    sql_pin(server->conn, SESSION_REPLICATION); /* no time limits; the login's role and read-only default stay */
     exclude_from_dump(im);
     size = DB_ROWS(server, "SELECT pg_database_size(current_database())");
     im->source.bytes = result_number(size, 0, 0);

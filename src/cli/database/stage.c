@@ -12,10 +12,11 @@
 #include "cli/setup/init.h"
 #include "cli/setup/setup.h"
 #include "cli/wait.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/member_login.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -26,24 +27,17 @@ enum {
     SESSIONS_END_MS = 60000,
     POLL_MS = 20,
     STAGE_DIGITS = 12,
-    KEYWORDS_MAX = 128, /* of libpq */
+    KEYWORDS_MAX = 100, /* of libpq */
 };
 
 #define REPLACED_PREFIX "pgquorum_replaced_"
 #define STAGE_LOCK "(hashtext('" STAGE_PREFIX "'), hashtext($1))"
 #define END_SESSIONS "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE "
 
-void lift_time_limits(struct db *db)
-{
-    PQclear(DB_TRY(db, "SELECT set_config(name, '0', false) FROM pg_settings WHERE name IN ('statement_timeout',"
-                       " 'transaction_timeout', 'idle_session_timeout', 'idle_in_transaction_session_timeout')"));
-}
-
 /* With keepalives, the server frees our lock if this host is lost. */
 void import_open_session(struct import *im, struct db *db, const char *database)
 {
-    db_open_leader(db, im->cluster, database);
-    lift_time_limits(db);
+    db_open_leader(db, im->cluster, database, NO_TIME_LIMIT);
     DB_RUN(db, "SELECT set_config('client_encoding', 'SQL_ASCII', false),"
                " set_config('tcp_keepalives_idle', '10', false), set_config('tcp_keepalives_interval', '10', false)");
 }
@@ -60,28 +54,26 @@ static void append_option(struct buf *options, const char *name, const char *val
 
 void import_open_again(struct db *db, const struct db *model, const char *database, const PGresult *settings)
 {
-    const char *keys[KEYWORDS_MAX + 1] = {0}, *values[KEYWORDS_MAX + 1] = {0};
+    const char *words[2 * KEYWORDS_MAX + 1] = {0};
     buf_auto all = {.max = STATEMENT_MAX};
     account_auto scope = {0};
     PQconninfoOption *login;
+    PGconn *conn = NULL;
 
     if (db_failed(db->setup) || account_require(db->setup, &scope) != 0)
         return;
-    buf_printf(&all, "%s", PQoptions(model->conn));
     for (int i = 0; i < PQntuples(settings); i++)
         append_option(&all, PQgetvalue(settings, i, 0), PQgetvalue(settings, i, 1));
     login = PQconninfo(model->conn);
     for (size_t i = 0; login != NULL && login[i].keyword != NULL; i++) {
         assert(i < KEYWORDS_MAX);
-        keys[i] = login[i].keyword;
-        values[i] = same_text(keys[i], "options") ? buf_cstr(&all) : login[i].val;
-        if (same_text(keys[i], "dbname"))
-            values[i] = database;
+        words[2 * i] = login[i].keyword;
+        words[2 * i + 1] = login[i].val;
     }
-    db_attach(db, login != NULL ? PQconnectdbParams(keys, values, 0) : NULL);
+    if (login != NULL)
+        conn = sql_connect(SESSION_SQL, 0, words, SQL_WORDS("dbname", database, "options", buf_cstr(&all)));
+    db_attach(db, conn);
     PQconninfoFree(login);
-    lift_time_limits(db);
-    DB_RUN(db, "SET client_encoding = 'SQL_ASCII'");
     db_stop_logging(db);
 }
 
@@ -147,9 +139,9 @@ void stage_discard(struct import *im)
     db_close(&im->superuser);
     db_close(&im->control);
     now.document = setup_get(s, "/cluster");
-    db_attach(&im->control, db_connect(s, cluster_leader(&now), NULL, NULL));
-    locked = DB_TRY(&im->control, "SELECT pg_advisory_lock" STAGE_LOCK, im->stage);
-    lift_time_limits(&im->control);
+    db_attach(&im->control, db_connect(s, (struct login){.member = cluster_leader(&now), .time_limit = NO_TIME_LIMIT}));
+    locked = DB_TRY(&im->control, "SELECT pg_advisory_lock" STAGE_LOCK " FROM set_config('lock_timeout', '5s', true)",
+                    im->stage);
     if (!result_ok(locked) || !drop_stage(&im->control, im->stage))
         setup_say(s, "The next import removes what is left of the unfinished database %s.", im->stage);
     im->stage[0] = '\0';
@@ -213,18 +205,22 @@ void stage_check_name(struct import *im)
 
 static void open_loader(struct import *im)
 {
-    const struct config_role login = {.username = im->stage,
-                                      .password = (char *)json_string_value(im->loader_password)};
+    const struct config *config = im->setup->cli->config;
+    struct config_role role = config->postgresql.superuser; /* for its TLS settings */
+    struct login login = {
+        .role = &role, .member = cluster_leader(im->cluster), .database = im->stage, .time_limit = NO_TIME_LIMIT};
 
     if (db_failed(im->setup))
         return;
-    db_attach(&im->loader, db_connect(im->setup, cluster_leader(im->cluster), im->stage, &login));
+    role.username = im->stage;
+    role.password = (char *)json_string_value(im->loader_password);
+    role.channel_binding = (char *)member_channel_binding(config, &config->postgresql.superuser);
+    db_attach(&im->loader, db_connect(im->setup, login));
     if (PQstatus(im->loader.conn) != CONNECTION_OK) {
         db_fail(im->setup, "%sThe import logs in with a temporary role. If an access rule is missing, admit this host "
                            "with `sudo pgquorum allow ADDRESS`",
                 PQerrorMessage(im->loader.conn));
     }
-    lift_time_limits(&im->loader);
     DB_RUN(&im->loader, "SET synchronous_commit = off"); /* the last commit waits for all earlier WAL */
 }
 

@@ -8,7 +8,7 @@
 #include "cli/setup/db.h"
 #include "cli/setup/setup.h"
 #include "cli/wait.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "os/clock.h"
 #include "os/fs.h"
 #include "os/program.h"

@@ -7,6 +7,7 @@
 #include "cli/client/local.h"
 #include "cli/internal.h"
 #include "cli/wait.h"
+#include "os/blocking_sql.h"
 #include "os/clock.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/takeover_forecast.h"
@@ -89,12 +90,10 @@ static const struct other *choose(const struct recover *r)
 static int check_stopped(const struct recover *r, const char *last_primary)
 {
     const struct state_member *old = state_find_member(&r->replay->state, last_primary);
-    char url[URL_LEN + 32];
 
     if (old == NULL || old->conn_url[0] == '\0' || survivor_named(r, old->name) != NULL)
         return 0;
-    snprintf(url, sizeof(url), "%s?connect_timeout=3", old->conn_url);
-    if (PQping(url) <= PQPING_REJECT)
+    if (sql_ping(SQL_WORDS("dbname", old->conn_url, "connect_timeout", "3")) <= PQPING_REJECT)
         return cli_error(r->cli, "PostgreSQL of the last primary, %s, answers: stop it first", old->name);
     return 0;
 }

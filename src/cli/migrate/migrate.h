@@ -42,15 +42,6 @@ bool migrate_write(struct migration *m, const char *passfile);
 
 /* ---- migrate_postgres.c ---- */
 
-/* A connection to a member with one of the agent's roles; the caller checks its status. */
-struct pg_conn *connect_as(const struct config *config, const struct config_role *role, const char *host, int port);
-/* The same to a server of another cluster. */
-struct pg_conn *connect_to_remote(const struct config *config, const struct config_role *role, const char *host,
-                                  int port);
-/* Likewise, through the PgBouncer of the configuration. */
-struct pg_conn *connect_to_pooler(const struct config *config, const struct config_role *role, const char *host);
-/* Likewise, to this member's server by the same route as the agent. */
-struct pg_conn *connect_locally(const struct config *config, const struct config_role *role);
 /* The password file that the local standby's WAL receiver uses; "" if there is none or it is unknown. */
 void migrate_passfile(const struct config *config, char ret[CLI_TEXT_LEN]);
 /* Tries the agent's logins, and reports what the agent would change in the local server. */

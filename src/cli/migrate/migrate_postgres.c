@@ -1,11 +1,10 @@
 /* The checks of `migrate` against PostgreSQL. They try the agent's logins, and compare the local server's files with
- * those that the agent would write, so that no setting changes unnoticed. Other commands use connect_as() and its
- * variants too. */
+ * those that the agent would write, so that no setting changes unnoticed. */
 
 #include "migrate.h"
 
+#include "cli/client/login.h"
 #include "cli/config/validate.h"
-#include "os/session.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
@@ -23,95 +22,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- connections ---- */
-
-enum server_kind {
-    SERVER_MEMBER,
-    SERVER_POOLER,
-    SERVER_REMOTE,
-};
-
-/* PgBouncer refuses `replication` and `options`. */
-static PGconn *log_in(const struct config *config, const struct config_role *role, const char *host, int port,
-                      enum server_kind kind)
-{
-    bool pooled = kind == SERVER_POOLER;
-    bool can_bind = !pooled && host[0] != '/' && host[0] != '\0'; /* a Unix socket has no TLS */
-    const char *binding = kind == SERVER_MEMBER ? member_channel_binding(config, role) : role->channel_binding;
-    bool replicates = role == &config->postgresql.replication;
-    char port_text[PORT_LEN], options[SESSION_OPTIONS_LEN];
-    const char *const pairs[][2] = {
-        {"host", host},
-        {"port", port_text},
-        {"dbname", config->postgresql.database},
-        {"replication", replicates && !pooled ? "true" : NULL},
-        {"user", role->username},
-        {"password", role->password},
-        {"sslmode", role->sslmode},
-        {"sslcert", role->sslcert},
-        {"sslkey", role->sslkey},
-        {"sslpassword", role->sslpassword},
-        {"sslrootcert", role->sslrootcert},
-        {"sslcrl", role->sslcrl},
-        {"sslcrldir", role->sslcrldir},
-        {"gssencmode", role->gssencmode},
-        {"channel_binding", can_bind ? binding : NULL},
-        {"krbsrvname", config->postgresql.krbsrvname},
-        {"application_name", "pgquorum check"},
-        {"connect_timeout", "5"},
-        {"options", pooled ? NULL : options},
-    };
-    enum { PAIRS = sizeof(pairs) / sizeof(pairs[0]) };
-    const char *keys[PAIRS + 1] = {NULL}, *values[PAIRS + 1] = {NULL};
-
-    snprintf(port_text, sizeof(port_text), "%d", port);
-    session_options(replicates ? SESSION_REPLICATION : SESSION_SQL, 0,
-                    "-c statement_timeout=5000 -c default_transaction_read_only=off", options);
-    for (size_t i = 0; i < PAIRS; i++) {
-        keys[i] = pairs[i][0];
-        values[i] = pairs[i][1];
-    }
-    return PQconnectdbParams(keys, values, 0);
-}
-
-PGconn *connect_as(const struct config *config, const struct config_role *role, const char *host, int port)
-{
-    return log_in(config, role, host, port, SERVER_MEMBER);
-}
-
-PGconn *connect_to_remote(const struct config *config, const struct config_role *role, const char *host, int port)
-{
-    return log_in(config, role, host, port, SERVER_REMOTE);
-}
-
-PGconn *connect_to_pooler(const struct config *config, const struct config_role *role, const char *host)
-{
-    return log_in(config, role, host, config->pgbouncer.port, SERVER_POOLER);
-}
-
-PGconn *connect_locally(const struct config *config, const struct config_role *role)
-{
-    const struct config_postgresql *pg = &config->postgresql;
-    char listen[ADDR_LEN], host[ADDR_LEN];
-    struct adopted found;
-    int port;
-
-    if (pg->listen == NULL || config_split_address(pg->listen, 5432, listen, sizeof(listen), &port) != 0)
-        return NULL;
-    conninfo_local_host(listen, host);
-    adopted_read(pg->data_dir, "", &found);
-    if (pg->use_unix_socket && found.socket_dir[0] != '\0')
-        return connect_as(config, role, found.socket_dir, port);
-    return connect_as(config, role, host, port);
-}
-
-static const char *failure(const PGconn *conn, char ret[CLI_TEXT_LEN])
-{
-    const char *text = login_error(PQerrorMessage(conn));
-
-    snprintf(ret, CLI_TEXT_LEN, "%.*s", (int)strcspn(text, "\n"), text);
-    return ret;
-}
+/* ---- logins ---- */
 
 void migrate_passfile(const struct config *config, char ret[CLI_TEXT_LEN])
 {
@@ -135,24 +46,22 @@ static void check_logins(struct migration *m, const struct config *config, const
 {
     const struct config_postgresql *pg = &config->postgresql;
     const char *name = member_text(member, "name"), *host = member_text(member, "host");
-    int port = (int)json_integer_value(json_object_get(member, "port"));
-    char why[CLI_TEXT_LEN];
     PGconn *conn;
 
     if (member == m->self || host[0] == '\0')
         return;
-    conn = connect_as(config, &pg->replication, host, port);
+    conn = connect_as(config, (struct login){.role = &pg->replication, .member = member});
     if (PQstatus(conn) != CONNECTION_OK) {
         finding_error(&m->findings, "postgresql.authentication.replication cannot log in to %s from here: %s", name,
-                      failure(conn, why));
+                      login_error(SQL_ERROR(conn)));
     }
     PQfinish(conn);
     if (!pgconf_setting_bool(pg->settings, m->dynconf.postgresql, "use_pg_rewind", false))
         return;
-    conn = connect_as(config, &pg->rewind, host, port);
+    conn = connect_as(config, (struct login){.role = &pg->rewind, .member = member});
     if (PQstatus(conn) != CONNECTION_OK) {
         finding_warning(&m->findings, "pg_rewind from %s would fail, because %s cannot log in there: %s", name,
-                        pg->rewind.username, failure(conn, why));
+                        pg->rewind.username, login_error(SQL_ERROR(conn)));
     }
     PQfinish(conn);
 }
@@ -162,12 +71,11 @@ static json_t *query_pairs(struct migration *m, PGconn *conn, const char *sql)
 {
     PGresult *result = PQexec(conn, sql);
     json_t *pairs = NULL;
-    char why[CLI_TEXT_LEN];
 
     if (PQresultStatus(result) == PGRES_TUPLES_OK)
         pairs = json_object();
     else
-        finding_error(&m->findings, "cannot inspect the local PostgreSQL: %s", failure(conn, why));
+        finding_error(&m->findings, "cannot inspect the local PostgreSQL: %s", login_error(SQL_ERROR(conn)));
     for (int i = 0; i < PQntuples(result); i++)
         json_object_set_new_nocheck(pairs, PQgetvalue(result, i, 0), json_string_nocheck(PQgetvalue(result, i, 1)));
     PQclear(result);
@@ -348,11 +256,10 @@ static void check_server(struct migration *m, const struct config *config, PGcon
 void migrate_check_postgres(struct migration *m, const struct config *config)
 {
     PGconn *conn = connect_locally(config, &config->postgresql.superuser);
-    char why[CLI_TEXT_LEN];
 
     if (PQstatus(conn) != CONNECTION_OK) {
         finding_error(&m->findings, "postgresql.authentication.superuser cannot log in to the local server: %s",
-                      failure(conn, why));
+                      login_error(SQL_ERROR(conn)));
     } else if (PQserverVersion(conn) < PG_OLDEST_MAJOR * 10000) {
         finding_error(&m->findings, "pgquorum needs PostgreSQL %d or newer", PG_OLDEST_MAJOR);
     } else {

@@ -64,7 +64,7 @@ static int take_turn(const struct cli *cli, const struct cluster *c, uint64_t ti
             return member_is(turn, "state", "parked") ? 0 : cli_error(cli, "this host was not rebooted");
         }
         snprintf(why, sizeof(why), "%.*s", (int)strcspn(text, "\n"), text);
-        if (status != 409 || timeout_ms == 0)
+        if (status != 409)
             break;
         if (strcmp(why, shown) != 0)
             cli_say(cli, "Waiting: %s", why);

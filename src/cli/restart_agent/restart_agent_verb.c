@@ -88,7 +88,7 @@ static int wait_until_idle(struct restart *r)
         r->before = ask(r);
         if (r->before.task[0] == '\0' || cli_flag(r->cli, "force"))
             return 0;
-        if (!announced && r->timeout_ms > 0)
+        if (!announced)
             cli_say(r->cli, "Waiting for the agent's operation to end: %s", r->before.task);
         announced = true;
     } while (wait_again(&wait));

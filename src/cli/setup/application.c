@@ -6,7 +6,7 @@
 
 #include "cli/internal.h"
 #include "cli/setup/setup.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -172,7 +172,7 @@ static void create_reader(struct creation *creation, const struct cluster *c, co
 {
     bool grants = !creation->dry_run && !creation->read_only;
 
-    db_open_leader(&creation->db, c, database);
+    db_open_leader(&creation->db, c, database, DB_TIME_LIMIT);
     create_role(creation, reader);
     if (database == NULL || !is_reader(&creation->db, reader, owner))
         grants = may_create(creation, "the privileges of", reader);
@@ -242,7 +242,7 @@ int application_create(struct setup *s, const char *name, const json_t *options)
     int failure = SETUP_FAILED;
     char path[PATH_MAX];
 
-    db_open_leader(db, &c, NULL);
+    db_open_leader(db, &c, NULL, DB_TIME_LIMIT);
     found = DB_ROWS(db, "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = $1", name);
     present = PQntuples(found) > 0 ? PQgetvalue(found, 0, 0) : NULL;
     if (owner == NULL)

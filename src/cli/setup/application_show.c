@@ -5,7 +5,7 @@
 #include "cli/client/connection.h"
 #include "cli/internal.h"
 #include "cli/setup/setup.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -19,13 +19,11 @@
 /* The only database that has its owner's name; "" if there is none, or several. */
 static void find_application(struct setup *s, const struct cluster *c, char ret[NAME_LEN])
 {
-    PGconn *conn = db_connect(s, cluster_leader(c), NULL, NULL);
-    PGresult *rows = PQexec(conn, "SELECT datname FROM pg_database WHERE datname = pg_get_userbyid(datdba) "
-                                  "AND datname <> 'postgres'");
+    conn_auto *conn = db_connect(s, (struct login){.member = cluster_leader(c)});
+    result_auto *rows = PQexec(conn, "SELECT datname FROM pg_database WHERE datname = pg_get_userbyid(datdba) "
+                                     "AND datname <> 'postgres'");
 
     snprintf(ret, NAME_LEN, "%s", PQntuples(rows) == 1 ? PQgetvalue(rows, 0, 0) : "");
-    PQclear(rows);
-    PQfinish(conn);
 }
 
 /* Prints the string and sets that field of the result. False if the cluster has no such route. */

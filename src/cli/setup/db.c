@@ -4,14 +4,11 @@
 
 #include "account.h"
 #include "cli/internal.h"
-#include "cli/migrate/migrate.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 
 #include <assert.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -19,7 +16,6 @@
 enum {
     SESSIONS_MAX = 8,
     MESSAGE_LEN = 4096,
-    KEEPALIVE_S = 5,
 };
 
 /* ---- errors and signals ---- */
@@ -76,29 +72,20 @@ void db_fail(struct setup *s, const char *fmt, ...)
 
 void db_report(const struct db *db)
 {
-    const char *error = db->conn != NULL ? PQerrorMessage(db->conn) : "the cluster has no primary now";
-
-    db_fail(db->setup, "cannot %s: %.*s", db->purpose, (int)strcspn(error, "\n"), error);
+    db_fail(db->setup, "cannot %s: %s", db->purpose,
+            db->conn != NULL ? SQL_ERROR(db->conn) : "the cluster has no primary now");
 }
 
 /* ---- connections ---- */
 
 /* Connects as the agent's operating system user, because libpq reads files that the configuration names. */
-PGconn *db_connect(const struct setup *s, const json_t *member, const char *database, const struct config_role *login)
+PGconn *db_connect(const struct setup *s, struct login login)
 {
-    struct config config = *s->cli->config;
     account_auto scope = {0};
 
-    if (database != NULL)
-        config.postgresql.database = (char *)database;
-    if (login != NULL) {
-        config.postgresql.superuser.username = login->username;
-        config.postgresql.superuser.password = login->password;
-    }
-    if (member == NULL || !account_enter(s, &scope))
+    if (login.member == NULL || !account_enter(s, &scope))
         return NULL;
-    return connect_as(&config, &config.postgresql.superuser, member_text(member, "host"),
-                      (int)member_count(member, "port"));
+    return connect_as(s->cli->config, login);
 }
 
 static void ignore_notice(void *ctx, const char *message)
@@ -107,10 +94,8 @@ static void ignore_notice(void *ctx, const char *message)
     (void)message;
 }
 
-/* A statement may take hours, so keepalives must end the wait for a host that is gone. */
 void db_attach(struct db *db, PGconn *conn)
 {
-    const int seconds = KEEPALIVE_S;
     size_t unused = 0;
 
     db_close(db);
@@ -118,8 +103,6 @@ void db_attach(struct db *db, PGconn *conn)
     if (PQstatus(conn) != CONNECTION_OK)
         return;
     PQsetNoticeProcessor(conn, ignore_notice, NULL);
-    (void)setsockopt(PQsocket(conn), IPPROTO_TCP, TCP_KEEPIDLE, &seconds, sizeof(seconds));
-    (void)setsockopt(PQsocket(conn), IPPROTO_TCP, TCP_KEEPINTVL, &seconds, sizeof(seconds));
     while (sessions[unused].conn != NULL) {
         unused++;
         assert(unused < SESSIONS_MAX);
@@ -137,13 +120,13 @@ void db_stop_logging(struct db *db)
 
 /* Commits wait for the synchronous standbys, unless the cluster has only one member. In strict mode that member would
  * wait forever, because the first standby needs the token that `init` prints later. */
-void db_open_leader(struct db *db, const struct cluster *c, const char *database)
+void db_open_leader(struct db *db, const struct cluster *c, const char *database, const char *time_limit)
 {
-    db_attach(db, db_connect(db->setup, cluster_leader(c), database, NULL));
+    struct login login = {.member = cluster_leader(c), .database = database, .time_limit = time_limit};
+
+    db_attach(db, db_connect(db->setup, login));
     db_stop_logging(db);
-    DB_RUN(db,
-           "SELECT set_config('synchronous_commit', $1, false), set_config('client_encoding', 'UTF8', false),"
-           " set_config('statement_timeout', '2min', false)",
+    DB_RUN(db, "SELECT set_config('synchronous_commit', $1, false), set_config('client_encoding', 'UTF8', false)",
            json_array_size(cluster_members(c)) == 1 ? "local" : "on");
 }
 
@@ -159,27 +142,9 @@ void db_close(struct db *db)
 
 /* ---- statements ---- */
 
-bool result_ok(const PGresult *result)
-{
-    return PQresultStatus(result) == PGRES_TUPLES_OK || PQresultStatus(result) == PGRES_COMMAND_OK;
-}
-
-/* `words` holds the statement, its parameters and a final NULL.
- * With the extended protocol, the server refuses a text of several statements. */
-PGresult *db_try(struct db *db, const char *const *words)
-{
-    int parameters = 0;
-
-    if (PQstatus(db->conn) != CONNECTION_OK) /* a query would replace the login's error */
-        return NULL;
-    while (words[1 + parameters] != NULL)
-        parameters++;
-    return PQexecParams(db->conn, words[0], parameters, NULL, words + 1, NULL, NULL, 0);
-}
-
 bool db_try_execute(struct db *db, const char *const *words)
 {
-    result_auto *statements = db_try(db, words);
+    result_auto *statements = sql_try(db->conn, words);
     bool ok = result_ok(statements);
 
     for (int i = 0; ok && i < PQntuples(statements); i++) {
@@ -192,7 +157,7 @@ bool db_try_execute(struct db *db, const char *const *words)
 
 PGresult *db_rows(struct db *db, const char *const *words)
 {
-    PGresult *result = db_failed(db->setup) ? NULL : db_try(db, words);
+    PGresult *result = db_failed(db->setup) ? NULL : sql_try(db->conn, words);
 
     if (result_ok(result))
         return result;

@@ -5,8 +5,8 @@
 #ifndef PGQUORUM_CLI_SETUP_DB_H
 #define PGQUORUM_CLI_SETUP_DB_H
 
+#include "cli/client/login.h"
 #include "cli/setup/setup.h"
-#include "jobs/common/query.h"
 
 struct db {
     struct setup *setup;
@@ -14,12 +14,13 @@ struct db {
     PGconn *conn;
 };
 
-/* `member` is an item of cluster_members. NULL stands for the agent's `database` and its superuser's `login`. */
-PGconn *db_connect(const struct setup *s, const json_t *member, const char *database, const struct config_role *login);
+/* connect_as() with the login's `member`. NULL if there is none. */
+PGconn *db_connect(const struct setup *s, struct login login);
 /* Takes a connection, which may have failed, in place of the former one. */
 void db_attach(struct db *db, PGconn *conn);
-/* A superuser's session for changes on the leader. */
-void db_open_leader(struct db *db, const struct cluster *c, const char *database);
+/* A superuser's session for changes on the leader. `time_limit` is that of a statement. */
+#define DB_TIME_LIMIT "2min"
+void db_open_leader(struct db *db, const struct cluster *c, const char *database, const char *time_limit);
 /* A slow or failed CREATE ROLE must not bring its verifier into the log. Needs a superuser. */
 void db_stop_logging(struct db *db);
 void db_close(struct db *db);
@@ -35,22 +36,19 @@ void db_report(const struct db *db);
 void db_catch_signals(void);
 
 /* Each takes one statement and its parameters. DB_ROWS returns NULL after an error. */
-#define DB_WORDS(...) ((const char *[]){__VA_ARGS__, NULL})
-#define DB_ROWS(db, ...) db_rows(db, DB_WORDS(__VA_ARGS__))
+#define DB_ROWS(db, ...) db_rows(db, SQL_WORDS(__VA_ARGS__))
 #define DB_RUN(db, ...) PQclear(DB_ROWS(db, __VA_ARGS__))
 /* Whether the query returns a row. */
-#define DB_ANY(db, ...) db_any(db, DB_WORDS(__VA_ARGS__))
+#define DB_ANY(db, ...) db_any(db, SQL_WORDS(__VA_ARGS__))
 /* Runs the statements that the query returns. So the server quotes the names. */
-#define DB_EXECUTE(db, ...) db_execute(db, DB_WORDS(__VA_ARGS__))
+#define DB_EXECUTE(db, ...) db_execute(db, SQL_WORDS(__VA_ARGS__))
 /* These two run also after an error, and record none. */
-#define DB_TRY(db, ...) db_try(db, DB_WORDS(__VA_ARGS__))
-#define DB_TRY_EXECUTE(db, ...) db_try_execute(db, DB_WORDS(__VA_ARGS__))
+#define DB_TRY(db, ...) sql_try((db)->conn, SQL_WORDS(__VA_ARGS__))
+#define DB_TRY_EXECUTE(db, ...) db_try_execute(db, SQL_WORDS(__VA_ARGS__))
 
 PGresult *db_rows(struct db *db, const char *const *words);
 bool db_any(struct db *db, const char *const *words);
 void db_execute(struct db *db, const char *const *words);
-PGresult *db_try(struct db *db, const char *const *words);
 bool db_try_execute(struct db *db, const char *const *words);
-bool result_ok(const PGresult *result);
 
 #endif

@@ -5,9 +5,9 @@
 #include "init.h"
 
 #include "account.h"
+#include "cli/client/login.h"
 #include "cli/internal.h"
 #include "cli/join/token_verb.h"
-#include "cli/migrate/migrate.h"
 #include "cli/setup/setup.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
@@ -87,14 +87,11 @@ static const json_t *running_leader(const json_t *cluster)
 static bool admits_standby(const struct setup *s, const json_t *leader, char progress[CLI_TEXT_LEN])
 {
     const struct config *config = s->cli->config;
-    PGconn *conn = connect_as(config, &config->postgresql.replication, member_text(leader, "host"),
-                              (int)json_integer_value(json_object_get(leader, "port")));
-    const char *error = login_error(PQerrorMessage(conn));
+    conn_auto *conn = connect_as(config, (struct login){.role = &config->postgresql.replication, .member = leader});
     bool ok = PQstatus(conn) == CONNECTION_OK;
 
     if (!ok)
-        snprintf(progress, CLI_TEXT_LEN, "waiting for a replication login: %.*s", (int)strcspn(error, "\n"), error);
-    PQfinish(conn);
+        snprintf(progress, CLI_TEXT_LEN, "waiting for a replication login: %s", login_error(SQL_ERROR(conn)));
     return ok;
 }
 

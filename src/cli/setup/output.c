@@ -3,23 +3,13 @@
 #include "private.h"
 
 #include "cli/internal.h"
+#include "cli/terminal/controls.h"
 #include "pgquorum/base/utf8.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-/* Names from a dump or another server must not steer the terminal. In UTF-8, 0xc2 begins the controls above 0x7f. */
-static void hide_controls(unsigned char *text)
-{
-    for (; *text != '\0'; text++) {
-        if (text[0] == 0xc2 && text[1] < 0xa0)
-            text[0] = text[1] = '?';
-        else if ((*text < ' ' && *text != '\n' && *text != '\t') || *text == 0x7f)
-            *text = '?';
-    }
-}
 
 /* A JSON string, whatever bytes a path or a program has contributed. */
 __attribute__((format(printf, 1, 0))) static json_t *format_text(const char *fmt, va_list args)
@@ -30,7 +20,7 @@ __attribute__((format(printf, 1, 0))) static json_t *format_text(const char *fmt
     if (vasprintf(&text, fmt, args) < 0)
         return json_string("out of memory");
     utf8_sanitize(text, strlen(text));
-    hide_controls((unsigned char *)text);
+    controls_hide(text, strlen(text), "\n\t"); /* of names from a dump or another server */
     value = json_string(text);
     free(text);
     return value;

@@ -5,9 +5,9 @@
 #include "account.h"
 #include "init.h"
 
+#include "cli/client/login.h"
 #include "cli/config/validate.h"
 #include "cli/internal.h"
-#include "cli/migrate/migrate.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
 #include "pgquorum/base/buf.h"
@@ -221,7 +221,8 @@ static int check_login(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
     json_auto_t *node = setup_get(s, "/patroni");
     const json_t *pooler = json_array_get(json_object_get(json_object_get(node, "pgquorum"), "pgbouncer"), 0);
     bool active = member_is(pooler, "state", "active") && json_object_get(pooler, "error") == NULL;
-    PGconn *conn = active ? connect_to_pooler(config, role, s->address) : NULL;
+    struct login login = {.role = role, .host = s->address, .port = config->pgbouncer.port, .server = SERVER_POOLER};
+    PGconn *conn = active ? connect_as(config, login) : NULL;
     const char *error = active ? login_error(PQerrorMessage(conn)) : member_text(pooler, "error");
     unsigned *failures = ctx;
     bool done = PQstatus(conn) == CONNECTION_OK;

@@ -2,8 +2,8 @@
 
 #include "activity.h"
 
+#include "cli/client/login.h"
 #include "cli/internal.h"
-#include "cli/migrate/migrate.h"
 #include "cli/wait.h"
 #include "pgquorum/agent/findings/clients.h"
 #include "pgquorum/agent/findings/clients_query.h"
@@ -126,16 +126,8 @@ static void note_error(struct reading *r, const char *subject)
 /* One session at a time, since a full server has only a few left for superusers. `database` NULL is the agent's. */
 static bool log_in(struct reading *r, const char *database)
 {
-    struct config config = *r->cli->config;
-    char name[NAME_LEN];
-
-    if (database != NULL) {
-        snprintf(name, sizeof(name), "%s", database);
-        config.postgresql.database = name;
-    }
     PQfinish(r->conn);
-    r->conn = connect_as(&config, &config.postgresql.superuser, member_text(r->member, "host"),
-                         (int)member_count(r->member, "port"));
+    r->conn = connect_as(r->cli->config, (struct login){.member = r->member, .database = database});
     if (PQstatus(r->conn) != CONNECTION_OK)
         return false;
     PQclear(PQexec(r->conn, session_sql));

@@ -6,6 +6,7 @@
 #include "cli/client/foreign.h"
 #include "cli/client/superuser.h"
 #include "cli/internal.h"
+#include "cli/terminal/controls.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
@@ -49,15 +50,15 @@ static json_t *printable(const char *text, size_t width)
     buf_auto out = {.max = 8 * (size_t)LINE_WIDTH};
 
     for (size_t shown = 0; *text != '\0' && shown < width; shown++) {
-        uint32_t code;
-        size_t len = utf8_decode(text, strlen(text), &code);
+        size_t len = utf8_decode(text, strlen(text), &(uint32_t){0});
 
-        if (len == 0 || code < ' ' || (code >= 0x7f && code < 0xa0))
+        if (len == 0)
             buf_append(&out, "?", 1);
         else
             buf_append(&out, text, len);
         text += len > 0 ? len : 1;
     }
+    controls_hide(out.bytes, out.len, "");
     return json_sprintf("%s%s", buf_cstr(&out), *text != '\0' ? "..." : "");
 }
 

@@ -3,6 +3,7 @@
 
 #include "cli/client/request.h"
 #include "cli/internal.h"
+#include "cli/terminal/controls.h"
 #include "cli/wait.h"
 #include "jobs/backup/copy.h"
 #include "os/program.h"
@@ -14,7 +15,6 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/dynconf.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -34,10 +34,11 @@ struct logs {
 /* Clients choose parts of PostgreSQL's lines, so no control character reaches the terminal. */
 static void print_line(const struct logs *l, const char *source, const char *before, const char *text, size_t len)
 {
-    fprintf(l->cli->io.out, "%-8s | %s", source, before);
-    for (size_t i = 0; i < len; i++)
-        fputc(iscntrl((unsigned char)text[i]) && text[i] != '\t' ? '?' : text[i], l->cli->io.out);
-    fputc('\n', l->cli->io.out);
+    buf_auto line = {.max = len + 1};
+
+    buf_append(&line, text, len);
+    controls_hide(line.bytes, line.len, "\t");
+    fprintf(l->cli->io.out, "%-8s | %s%s\n", source, before, buf_cstr(&line));
 }
 
 /* PostgreSQL's lines pass through tee (start_log.c), and have their own time and level. */

@@ -1,6 +1,7 @@
 #include "cli/client/foreign.h"
 #include "cli/client/superuser.h"
 #include "cli/wait.h"
+#include "os/blocking_sql.h"
 #include "pgquorum/base/text.h"
 
 #include <errno.h>
@@ -36,21 +37,18 @@ static char *sql_read(const struct cli *cli, const char *path)
 
 static PGconn *member_connect(const struct query *q, const json_t *member)
 {
-    char port[16];
-    const char *keys[] = {"host", "port", "dbname", "user", "password", "connect_timeout",
-                          "fallback_application_name", NULL};
-    const char *values[] = {member_text(member, "host"), port, cli_text(q->cli, "dbname"),
-                            cli_text(q->cli, "username"), q->password, "5", "Patroni ctl", NULL};
-    PGconn *conn;
+    const char *const *login =
+        SQL_WORDS("host", member_text(member, "host"), "port", NUMBER_TEXT(member_count(member, "port")),
+                  "dbname", cli_text(q->cli, "dbname"), "user", cli_text(q->cli, "username"), "password", q->password,
+                  "connect_timeout", "5", "fallback_application_name", "Patroni ctl");
+    PGconn *conn = sql_connect_unpinned(login, false);
 
-    snprintf(port, sizeof(port), "%d", (int)member_count(member, "port"));
-    conn = PQconnectdbParams(keys, values, 0);
     /* A member's superuser stands in only if the caller has chosen no login. */
     if (PQstatus(conn) == CONNECTION_OK || cli_flag(q->cli, "username") || getenv("PGUSER") != NULL ||
         PQpass(conn)[0] != '\0' || q->cli->config->raft.data_dir == NULL || superuser_export(q->cli, member) != 0)
         return conn;
     PQfinish(conn);
-    return PQconnectdbParams(keys, values, 0);
+    return sql_connect_unpinned(login, false);
 }
 
 /* What a member was a moment ago it need not be now. */
@@ -164,7 +162,7 @@ static int query_once(struct query *q)
     if (q->conn == NULL)
         return query_failed(q, "No connection to role '", q->role, "' is available");
     result = PQexec(q->conn, q->sql);
-    if (PQresultStatus(result) == PGRES_TUPLES_OK || PQresultStatus(result) == PGRES_COMMAND_OK) {
+    if (result_ok(result)) {
         result_print(q, result);
     } else {
         state = PQresultErrorField(result, PG_DIAG_SQLSTATE);

@@ -7,10 +7,10 @@
 #include "jobs/backup/copy.h"
 #include "jobs/common/lock_table.h"
 #include "jobs/common/pgbackrest.h"
+#include "os/blocking_sql.h"
 #include "os/child.h"
 #include "os/fs.h"
 #include "os/procfs.h"
-#include "os/session.h"
 #include "pgdata/files/lock_file.h"
 #include "pgdata/wal/segment.h"
 #include "pgquorum/agent/guard.h"
@@ -302,16 +302,15 @@ static void find_caveat(struct copy *c, PGconn *conn)
  * names. */
 static void find_user(struct copy *c)
 {
-    char given[NAME_LEN], twin[NAME_LEN], options[SESSION_OPTIONS_LEN];
-    const char *const keys[] = {"host", "port", "user", "dbname", "connect_timeout", "options", NULL};
+    char given[NAME_LEN], twin[NAME_LEN];
+    const char *const *login =
+        SQL_WORDS("host", c->home, "port", COPY_PORT, "dbname", "template1", "options", ("-c " COPY_LOCK_TIMEOUT));
     const char *const users[] = {given, rotation_other_role(c->user, false, twin), "postgres"};
 
     memcpy(given, c->user, NAME_LEN);
     c->user[0] = '\0';
-    session_options(SESSION_SUPERUSER, data_major(c->data_dir), "-c " COPY_LOCK_TIMEOUT, options);
     for (size_t i = 0; i < sizeof(users) / sizeof(users[0]) && c->user[0] == '\0'; i++) {
-        const char *const values[] = {c->home, COPY_PORT, users[i], "template1", "10", options, NULL};
-        PGconn *conn = PQconnectdbParams(keys, values, 0);
+        PGconn *conn = sql_connect(SESSION_SUPERUSER, data_major(c->data_dir), login, SQL_WORDS("user", users[i]));
 
         if (PQstatus(conn) == CONNECTION_OK) {
             snprintf(c->user, sizeof(c->user), "%s", PQuser(conn));

@@ -1,5 +1,6 @@
 #include "job.h"
 
+#include "os/blocking_sql.h"
 #include "os/clock.h"
 #include "os/sqlrun.h"
 #include "pgquorum/base/err.h"
@@ -7,6 +8,7 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -63,24 +65,19 @@ PGconn *job_connect(struct backup_job *job)
 
 PGconn *job_connect_to(struct backup_job *job, const json_t *login, const char *database)
 {
-    const char *keys[PG_PARAMS_MAX + 2] = {"connect_timeout"}, *values[PG_PARAMS_MAX + 2] = {"10"}, *key;
-    unsigned n = 1;
-    json_t *value;
+    const char *words[2 * PG_PARAMS_MAX + 1] = {NULL};
+    unsigned n = 0;
     PGconn *conn;
 
-    json_object_foreach((json_t *)(uintptr_t)login, key, value)
-    {
-        keys[n] = key;
-        values[n] = json_string_value(value);
-        if (n < PG_PARAMS_MAX)
-            n++;
+    EACH_PAIR(login, key, value) {
+        assert(n < 2 * PG_PARAMS_MAX);
+        words[n++] = key;
+        words[n++] = json_string_value(value);
     }
-    keys[n] = "dbname"; /* libpq takes the last one that is not NULL */
-    values[n] = database;
-    conn = PQconnectdbParams(keys, values, 0);
+    conn = sql_connect(SESSION_SQL, 0, words, SQL_WORDS("dbname", database)); /* the agent's options add the rest */
     if (PQstatus(conn) == CONNECTION_OK)
         return conn;
-    job_fail(job, "cannot connect to PostgreSQL: %.*s", (int)strcspn(PQerrorMessage(conn), "\n"), PQerrorMessage(conn));
+    job_fail(job, "cannot connect to PostgreSQL: %s", SQL_ERROR(conn));
     PQfinish(conn);
     return NULL;
 }

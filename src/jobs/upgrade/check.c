@@ -6,6 +6,7 @@
 #include "jobs/backup/copy_private.h"
 #include "jobs/common/job.h"
 #include "jobs/common/pgbackrest.h"
+#include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "pgdata/files/debian_clusters.h"
 #include "pgdata/files/upgrade_files.h"
@@ -86,7 +87,9 @@ static bool check_libraries(struct report *r)
 
     if (statements == NULL || !scratch_start(r))
         return false;
-    conn = PQsetdbLogin(r->paths.work, SCRATCH_PORT, NULL, NULL, "template1", member_text(r->facts, "user"), NULL);
+    conn = sql_connect(SESSION_SUPERUSER, r->to,
+                       SQL_WORDS("host", r->paths.work, "port", SCRATCH_PORT, "dbname", "template1"),
+                       SQL_WORDS("user", member_text(r->facts, "user")));
     EACH_KEY(statements, statement) {
         const PGresult *res = PQexec(conn, statement);
         const char *error = PQresultErrorField(res, PG_DIAG_MESSAGE_PRIMARY);

@@ -6,6 +6,7 @@
 
 #include "jobs/common/job.h"
 
+#include "os/blocking_sql.h"
 #include "os/clock.h"
 #include "os/procfs.h"
 #include "pgquorum/agent/policy/warm.h"
@@ -104,11 +105,9 @@ struct warm {
 
 static bool has_row(PGconn *conn, const char *query)
 {
-    PGresult *res = PQexec(conn, query);
-    bool found = PQntuples(res) > 0;
+    result_auto *res = PQexec(conn, query);
 
-    PQclear(res);
-    return found;
+    return PQntuples(res) > 0;
 }
 
 static const json_t *quiet_login(struct backup_job *job, const char *key)
@@ -161,12 +160,10 @@ static bool load(struct warm *w, const PGresult *list, int row)
                             PQgetvalue(list, row, FORK), PQgetvalue(list, row, WORDS), PQgetvalue(list, row, BITS),
                             w->result.serves_reads ? "false" : "true"};
     uint64_t began_ms = monotonic_ms();
-    PGresult *res = PQexecPrepared(w->conn, "", LENGTH_OF(values), values, NULL, NULL, 0);
+    result_auto *res = PQexecPrepared(w->conn, "", LENGTH_OF(values), values, NULL, NULL, 0);
     bool ok = PQntuples(res) == 1;
-    uint64_t buffers = ok ? strtoull(PQgetvalue(res, 0, 0), NULL, 10) : 0;
-    uint64_t files = ok ? strtoull(PQgetvalue(res, 0, 1), NULL, 10) : 0;
+    uint64_t buffers = result_number(res, 0, 0), files = result_number(res, 0, 1);
 
-    PQclear(res);
     w->result.buffers += buffers;
     w->result.files += files;
     w->result.skipped += !ok;

@@ -1,4 +1,4 @@
-#include "sql_shown.h"
+#include "controls.h"
 
 #include "os/fs.h"
 #include "pgquorum/base/scoped.h"
@@ -19,6 +19,20 @@ static size_t decode(const char *at, const char *end, uint32_t *ret_code)
 static bool is_control(uint32_t code)
 {
     return code < 0x20 || (code >= 0x7f && code < 0xa0);
+}
+
+void controls_hide(void *text, size_t len, const char *kept)
+{
+    char *bytes = text;
+
+    for (size_t at = 0; at < len;) {
+        uint32_t code;
+        size_t size = utf8_decode(bytes + at, len - at, &code);
+
+        if (is_control(code) && (code == 0 || strchr(kept, (int)code) == NULL))
+            memset(bytes + at, '?', size);
+        at += size > 0 ? size : 1;
+    }
 }
 
 static bool has_control(const char *at, const char *end)
@@ -81,15 +95,15 @@ static void append_quoted(struct buf *out, const char *start, const char *end, b
 void sql_show(struct buf *out, const char *text)
 {
     for (const char *at = text, *end; *at != '\0'; at = end) {
-        if (*at == '\n') {
-            end = at + 1;
-            buf_printf(out, "\n");
-        } else if (*at == '"' || *at == '\'') {
+        if (*at == '"' || *at == '\'') {
             end = quoted_end(at);
             append_quoted(out, at, end, at > text && at[-1] == 'E');
         } else {
-            end = at + strcspn(at, "\n\"'");
-            append_escaped(out, at, end, "\\", false);
+            size_t start = out->len;
+
+            end = at + strcspn(at, "\"'");
+            buf_append(out, at, (size_t)(end - at));
+            controls_hide(out->bytes + start, out->len - start, "\n");
         }
     }
 }

@@ -34,7 +34,6 @@ CALLED_FROM_BELOW = {
     "cli/control/certificate_files.c": {"client", "join"},
     "cli/control/procedure_verb.c": {"backup"},
     "cli/join/token_verb.c": {"setup"},
-    "cli/migrate/migrate_postgres.c": {"client"},
     "cli/setup/account.c": {"client", "config"},
     "cli/setup/defaults.c": {"config"},
     "cli/status/list.c": {"client"},
@@ -133,6 +132,34 @@ def test_other_processes_do_not_use_the_postgres_port():
     users = {source for source, to in uses() if to.startswith("agent/postgres/")}
     assert "node/node.c" in users
     assert [source for source in users if source.startswith(("jobs/", "cli/"))] == []
+
+
+def callers(functions, top=""):
+    """The files under src/TOP that call a function whose name matches."""
+    call = re.compile(rf"\b(?:{functions})\(")
+    return {str(path.relative_to(ROOT / "src")) for path in (ROOT / "src" / top).rglob("*.[ch]")
+            if call.search(re.sub(r'"(?:\\.|[^"\\\n])*"|/\*.*?\*/', "", path.read_text(), flags=re.S))}
+
+
+def test_the_cli_has_one_wait():
+    assert callers(r"(?:u|nano|clock_nano|uv_)?sleep|pause|p?select|p?poll(?=\(NULL)", "cli") == {"cli/wait.c"}
+    # A loop around wait_once() would have no deadline.
+    assert callers("wait_once", "cli") == {
+        "cli/wait.c", "cli/wait.h", "cli/container/container_verb.c", "cli/control/procedure_verb.c",
+        "cli/status/activity_read.c"}
+
+
+def test_one_module_makes_the_blocking_logins():
+    assert callers(r"PQ(?:connectdb|setdb|ping|reset|execParams)\w*") == {"os/blocking_sql.c"}
+    assert callers("PQconnectPoll") == {"os/sqlrun.c"}  # the agent's loop
+    assert callers("sql_connect_unpinned") == {
+        "os/blocking_sql.c", "os/blocking_sql.h",
+        "cli/client/login.c",  # PgBouncer
+        "cli/config/generate_running.c",  # reads the server's own settings
+        "cli/control/restore_verb.c",  # has the settings that pg_dump gets
+        "cli/database/source_server.c",  # may be a pooler, and is pinned afterwards
+        "cli/status/query_verb.c",  # the user's session
+    }
 
 
 def test_one_function_deletes_data():

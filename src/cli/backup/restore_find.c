@@ -478,7 +478,8 @@ int restore_find(const struct cli *cli, const struct cluster *c)
 {
     json_auto_t *databases = json_object(), *relations = json_object(), *gaps = json_array();
     json_auto_t *offers = json_array();
-    struct finder f = {.cli = cli, .cluster = c, .databases = databases, .relations = relations, .gaps = gaps, .offers = offers};
+    struct finder f = {
+        .cli = cli, .cluster = c, .databases = databases, .relations = relations, .gaps = gaps, .offers = offers};
     struct backup_settings settings;
     enum format format;
     bool ok;

@@ -5,6 +5,7 @@
 
 #include "cli/internal.h"
 #include "os/blocking_sql.h"
+#include "pgquorum/agent/procedures/procedure_data.h"
 
 /* Call this before the next function. Root becomes the agent's user for good. */
 bool restore_use_primary(const struct cli *cli, const struct cluster *c);

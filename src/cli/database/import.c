@@ -146,7 +146,7 @@ static void report(struct import *im)
 
     if (im->left_out.len > 0) {
         json_object_set_new(s->result, "left_out_file", json_string(left_out_path(im, path)));
-        append_shell_words(&command, DB_WORDS("sudo", "pgquorum", "psql", "-d", im->name, "-v", "ON_ERROR_STOP=1"));
+        append_shell_words(&command, SQL_WORDS("sudo", "pgquorum", "psql", "-d", im->name, "-v", "ON_ERROR_STOP=1"));
         setup_warn(s, "some statements were left out, because they need a superuser or have failed. Read them in %s, "
                       "and run those that you want and trust with `%s`",
                    path, buf_cstr(&command));

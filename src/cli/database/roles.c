@@ -202,7 +202,7 @@ static void copy_role(struct import *im, const char *name, json_t *role)
                result_text(found, 0, 3));
     if (result_text(found, 0, 4)[0] != '\0')
         setup_warn(im->setup, "the role %s is created without its attributes %s", name, result_text(found, 0, 4));
-    json_add_true(role, "saw_all_rows", contains_any(result_text(found, 0, 4), DB_WORDS("SUPER", "BYPASSRLS")));
+    json_add_true(role, "saw_all_rows", contains_any(result_text(found, 0, 4), SQL_WORDS("SUPER", "BYPASSRLS")));
     if (result_flag(found, 0, 0))
         copy_password(im, name, role);
     json_add_true(role, "no_login", !result_flag(found, 0, 0));
@@ -432,7 +432,7 @@ static void report_role(struct import *im, const char *name, const json_t *role)
         setup_say(s, "The role %s was here before, and keeps its password. Its new objects act with its rights.", name);
     }
     if (reason[0] != '\0' && !same_text(name, im->owner)) {
-        append_shell_words(&command, DB_WORDS("sudo", "pgquorum", "database", "password", name, "--prompt"));
+        append_shell_words(&command, SQL_WORDS("sudo", "pgquorum", "database", "password", name, "--prompt"));
         setup_warn(s, "the password of %s was not carried over: %s. If that role must log in, run `%s`", name, reason,
                    buf_cstr(&command));
     }

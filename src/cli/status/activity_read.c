@@ -29,9 +29,6 @@ enum {
 
 #define ROWS(query) "SELECT coalesce(json_agg(r), '[]') FROM (" query " LIMIT 5) r"
 
-static const char session_sql[] = "SET pg_stat_statements.track = none; SET lock_timeout = '1s';"
-                                  " SET application_name = 'pgquorum activity'";
-
 static const char applications_sql[] =
     ROWS("SELECT application_name AS application, usename AS role, datname AS database, count(*) AS connections,"
          " count(*) FILTER (WHERE state = 'active') AS active,"
@@ -126,12 +123,13 @@ static void note_error(struct reading *r, const char *subject)
 /* One session at a time, since a full server has only a few left for superusers. `database` NULL is the agent's. */
 static bool log_in(struct reading *r, const char *database)
 {
+    const char *const *more = SQL_WORDS("application_name", "pgquorum activity",
+                                        "options", "-c statement_timeout=5s -c lock_timeout=1s");
+    struct login login = {.member = r->member, .database = database, .pins_superuser = true, .more = more};
+
     PQfinish(r->conn);
-    r->conn = connect_as(r->cli->config, (struct login){.member = r->member, .database = database});
-    if (PQstatus(r->conn) != CONNECTION_OK)
-        return false;
-    PQclear(PQexec(r->conn, session_sql));
-    return true;
+    r->conn = connect_as(r->cli->config, login);
+    return PQstatus(r->conn) == CONNECTION_OK;
 }
 
 /* Returns the query on one line, cut before its first literal and redacted as in the support bundle. */

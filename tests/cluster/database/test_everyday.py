@@ -37,6 +37,9 @@ def status_and_psql(primary, standby, witness):
     facts = "SELECT current_user, inet_server_port(), current_setting('synchronous_commit'), count(*) FROM pg_database"
     assert say(standby, "psql", "-At", "-c", facts) == f"postgres|{primary.pg_port}|on|3\n"
     assert say(standby, "query", "-c", facts).splitlines()[1] == f"postgres\t{primary.pg_port}\ton\t3"
+    own = "SELECT current_setting('client_encoding'), current_setting('statement_timeout'), current_schema"
+    assert say(standby, "psql", "-Atc", own) == "UTF8|0|public\n"
+    assert say(standby, "query", "-c", own).splitlines()[1] == "UTF8\t0\tpublic"
     assert "True" in say(primary, "query", "-r", "replica", "-c", "SELECT pg_is_in_recovery()")
     assert "no password supplied" in say(primary, "query", "-U", "postgres", "-c", "SELECT 1", code=1)
     assert "database host" in say(witness, "psql", code=1)

@@ -260,6 +260,20 @@ def test_a_dump_from_windows_and_a_source_that_was_made_read_only(make_cluster):
     assert query(made["uri"], "TABLE notes", password="of shop") == expected and "from writing" not in made["text"]
 
 
+def test_time_limits_do_not_apply(make_cluster):
+    cluster = with_long_lease(init_cluster(make_cluster, size=1))
+    (node,) = cluster.nodes
+    limits = "SELECT name, setting FROM pg_settings WHERE name ~ '^(statement|lock|transaction|idle_.*)_timeout$'"
+    for name, _ in node.sql(limits):
+        node.sql(f"ALTER ROLE ALL SET {name} = '1h'")
+    database(node, "import", file_with(cluster, f"CREATE TABLE public.seen AS {limits};\n"), "--dbname=limits")
+    assert query(node.dsn(dbname="limits"), "SELECT DISTINCT setting FROM public.seen") == [("0",)]
+
+    with old_server(cluster) as old:
+        query(old.dsn(), "ALTER ROLE ALL SET idle_in_transaction_session_timeout = 20")  # ours idles during the dump
+        assert database(node, "import", uri(old))["rows"] > 0
+
+
 PEOPLE = "CREATE TABLE people (id int PRIMARY KEY, name text); INSERT INTO people VALUES (1, 'Zoe');"
 PLAIN = "CREATE FUNCTION plain(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT lower(unaccent($1))';"
 FORCED = """CREATE POLICY own ON people USING (id = current_setting('shop.tenant', true)::int);

@@ -557,6 +557,15 @@ def test_logins_limits_and_a_dropped_database(make_cluster):
             primary.sql(f"alter database app set {name} = 1")
         assert "the 30 rows" in table(cluster, "one")
 
+    with step("no login only asks for the version"):
+        primary.sql("alter system set log_connections = on")
+        primary.sql("select pg_reload_conf()")
+        wait_for(lambda: primary.value("show log_connections") == "on", "the reload")
+        table(cluster, "one")
+        # Whether the database exists, whether the table does, and the load.
+        assert re.findall(r"database=(\w+) application_name=pgquorum restore", primary.log()) == [
+            "postgres", "app", "app"]
+
     with step("a dropped database comes back as the manual says"):
         restore(cluster, "cancel")
         primary.sql("alter database app reset all")

@@ -38,6 +38,7 @@ jobs:
           - cluster-slots
           - cluster-sync
           - cluster-upgrade
+          - cluster-debezium
           - postgresql-12
           - postgresql-18
           - postgresql-19

@@ -49,7 +49,8 @@ NODES = ("models released 0.4.0 0.3.0 0.2.0 oldest minio node-postgres drivers h
 HOSTS = "program --packages minio"
 
 # Each folder of tests/cluster is a layer of --full, except that the tests of endurance/ wait for a release.
-FEATURES = sorted({path.split("/")[2] for path in pytest_files("cluster/*")} - {"endurance"})
+# That of debezium/ has other needs.
+FEATURES = sorted({path.split("/")[2] for path in pytest_files("cluster/*")} - {"endurance", "debezium"})
 LONG = pytest_files("cluster/endurance", "endurance large_data")
 OVERLOAD = pytest_files("cluster/endurance", "overload")
 CHURN = pytest_files("cluster/scrub", "no_false_difference")
@@ -95,6 +96,8 @@ LAYERS = [
     *(Layer(f"cluster-{feature}", FULL, FRONT, NODES, CLUSTER,
             pytest(pytest_files(f"cluster/{feature}"), f"{WORKERS} -m 'not gate'", "PGQUORUM_HEALTHY_SECONDS=60"))
       for feature in FEATURES),
+    Layer("cluster-debezium", FULL, FRONT, f"root models debezium wal2json --drivers {UPGRADE}",
+          f"{CLUSTER} docs/tasks/debezium.md", pytest(pytest_files("cluster/debezium"), "-n $CORES")),
     Layer("postgresql-12", FULL, FRONT, "models pg12", SCENARIOS, pytest(ON_EVERY_VERSION, WORKERS, ON[12])),
     Layer("postgresql-18", FULL, FRONT, "models pg18 pg19 pgbackrest13", f"{SCENARIOS} {CLUSTER}",
           pytest(ON_EVERY_VERSION + BY_VERSION + MAJOR_UPGRADE + BLOCKS, WORKERS, ON[18])),

@@ -47,6 +47,8 @@ TOOLS = {
         "{cache}/drivers",
         f"{WRITERS}/go/* {WRITERS}/postgres.js/* {WRITERS}/hikari/* {WRITERS}/requirements.txt",
     ),
+    "debezium": Tool("", "PGQUORUM_TEST_DEBEZIUM", "{cache}/debezium"),
+    "wal2json": Tool("", "PGQUORUM_TEST_WAL2JSON", "{cache}/wal2json"),
     "haproxy13": Tool("", "PGQUORUM_TEST_HAPROXY13", "{cache}/haproxy13/haproxy", UNPACKER),
     "pgbackrest13": Tool("", "PGQUORUM_TEST_PGBACKREST13", "{cache}/pgbackrest13/pgbackrest", UNPACKER),
     "kubernetes": Tool(

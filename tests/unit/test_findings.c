@@ -453,12 +453,45 @@ static void watchdog_that_doubles_its_timeout(void **state)
     expect_none(t, "watchdog_late");
 }
 
+static void unlisted_output_plugin(void **state)
+{
+    struct judge_scene *t = *state;
+    struct pg_facts *pg = &t->scene.pg;
+    json_auto_t *slots = json_pack("{s:{s:s}, s:{s:s, s:s}, s:{s:s, s:s}}", "wal", "type", "physical", "cdc", "type",
+                                   "logical", "plugin", "wal2json", "own", "type", "logical", "plugin", "pgoutput");
+    json_auto_t *postgresql = json_pack("{s:{s:s}}", "parameters", "output_plugin_libraries", "pgoutput,\"wal2json\"");
+    const struct finding *f;
+
+    t->scene.dynconf.use_slots = true;
+    t->scene.dynconf.slots = slots;
+    pg->run = PG_RUN_UP;
+    pg->query_ms = 1;
+    pg->recovery = false;
+    pg->server_version = 130023;
+    expect_none(t, "slot_plugin_unlisted");
+    pg->server_version = 150018;
+    f = expect(t, "slot_plugin_unlisted", "n3", FINDING_RISK, "next minor update");
+    assert_non_null(strstr(f->advice, "=pgoutput, test_decoding, wal2json'"));
+    t->scene.dynconf.postgresql = postgresql;
+    expect_none(t, "slot_plugin_unlisted");
+
+    pg->has_plugin_list = true;
+    strcpy(pg->plugin_list, "wal2json_old");
+    f = expect(t, "slot_plugin_unlisted", "n3", FINDING_WRONG, "cdc cannot be read on n3: its plugin wal2json");
+    assert_non_null(strstr(f->advice, "=wal2json_old, wal2json, pgoutput'"));
+    pg->recovery = true;
+    expect(t, "slot_plugin_unlisted", "n3", FINDING_RISK, "wal2json");
+    strcpy(pg->plugin_list, "wal2json, pgoutput");
+    expect_none(t, "slot_plugin_unlisted");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         JUDGE_TEST(healthy_cluster_has_no_finding),
         JUDGE_TEST(worst_comes_first),
         JUDGE_TEST(texts_stay_text),
+        JUDGE_TEST(unlisted_output_plugin),
         JUDGE_TEST(hung_primary),
         JUDGE_TEST(wal_that_does_not_arrive),
         JUDGE_TEST(procedure_that_waits_or_has_failed),

@@ -988,6 +988,33 @@ static void test_a_promotion_behind_the_consumer(void **state)
     free(r);
 }
 
+/* S91 */
+static void test_a_consumer_that_resumes_beyond_the_wal(void **state)
+{
+    struct rig *r = rig(true);
+    struct pg_slot *cdc = have_all(r);
+    struct pg_sender *sender = &r->pg.senders[r->pg.senders_nr++];
+
+    (void)state;
+    r->view.granted_index = GENERATION + 1;
+    r->pg.insert_lsn = 900 * MB;
+    cdc->active = true;
+    cdc->active_pid = 77;
+    *sender = (struct pg_sender){.pid = 77, .sent_lsn = 800 * MB, .write_lsn = 900 * MB + 100};
+    assert_false(renews(r));
+    sender->write_lsn = 901 * MB;
+    assert_true(renews(r));
+    sender->sent_lsn = 901 * MB; /* written while the status query ran */
+    assert_false(renews(r));
+    sender->sent_lsn = 800 * MB;
+    sender->pid = 78;
+    assert_false(renews(r));
+    sender->pid = 77;
+    r->view.granted_index = GENERATION;
+    assert_false(renews(r));
+    free(r);
+}
+
 struct awaiting {
     struct pg_facts pg;
     struct slot_want wanted[2];
@@ -1797,6 +1824,7 @@ int main(void)
         cmocka_unit_test(test_restart_due),
         cmocka_unit_test(test_a_recovery_starts_new_generations),
         cmocka_unit_test(test_a_promotion_behind_the_consumer),
+        cmocka_unit_test(test_a_consumer_that_resumes_beyond_the_wal),
         cmocka_unit_test(test_awaited),
         cmocka_unit_test(test_awaited_walk),
     };

@@ -279,11 +279,14 @@ struct pg_facts {
     bool sync_names_set;             /* it was neither empty nor SYNC_BLOCK when last read, perhaps before a restart */
     bool commits_blocked;            /* the last status query has shown a primary with SYNC_BLOCK */
     uint64_t sender_timeout_ms;      /* wal_sender_timeout, 0 off */
+    uint64_t insert_lsn;             /* of a primary, read before `senders` */
     unsigned senders_nr;
     struct pg_sender senders[MEMBERS_MAX];
     unsigned slots_nr;
     struct pg_slot slots[SERVER_SLOTS_MAX];
     char awaited_slots[AWAITED_LEN]; /* synchronized_standby_slots as the server uses it, "" before 17 */
+    bool has_plugin_list;            /* the running release has PGCONF_PLUGIN_LIST, ... */
+    char plugin_list[REASON_LEN];    /* ... with this value; may be cut */
     /* The primary's enabled subscriptions whose commits wait for no standby, as JSON text: {"count": N, "list":
      * [{"name", "database", "synchronous_commit"}]}. The list may be cut. NULL none; owned by the port. */
     char *subscriptions;

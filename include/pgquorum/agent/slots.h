@@ -27,6 +27,7 @@ struct slots_view {
     bool holder;               /* it is the primary, with the lease */
     bool paused;               /* nothing is dropped */
     uint64_t epoch;
+    uint64_t granted_index;    /* of this epoch's lock: no generation of an earlier primary is as great */
     uint32_t timeline_top;     /* the newest that a promotion was given */
     const char *self;          /* name of this member's own slot on the others */
     bool logical;              /* wal_level allows logical slots */

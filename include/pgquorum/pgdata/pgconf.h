@@ -17,6 +17,10 @@ const json_t *pgconf_setting(const json_t *local, const json_t *dynamic, const c
 const char *pgconf_setting_text(const json_t *local, const json_t *dynamic, const char *key);
 bool pgconf_setting_bool(const json_t *local, const json_t *dynamic, const char *key, bool def);
 
+/* A minor update has brought this parameter, and consumers need it from the first start after that update. So it may be
+ * configured in advance, and is left out for a server that lacks it. */
+#define PGCONF_PLUGIN_LIST "output_plugin_libraries"
+
 struct pgconf_in {
     const json_t *local, *dynamic; /* `postgresql` sections, either may be NULL */
     const json_t *standby_cluster; /* NULL or the active section */
@@ -35,6 +39,7 @@ struct pgconf_in {
     bool paused;                  /* nobody would start it again */
     bool archive_only;            /* a standby that has not streamed for a while, and has a restore_command */
     bool remote;                  /* ... as the leader of a standby cluster */
+    bool lacks_plugin_list;       /* the running server does; the installed program may already be newer */
     bool logical_slots;           /* standbys hold copies of logical slots */
     bool no_feedback;             /* ... and say for now that these need no rows */
     bool no_slot_sync;            /* ... but PostgreSQL does not synchronise them here */

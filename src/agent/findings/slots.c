@@ -5,8 +5,17 @@
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/slots_members.h"
 #include "pgquorum/base/array.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/text.h"
+#include "pgquorum/pgdata/pgconf.h"
 
-enum { GAP_SHOWN_US = 600 * 1000 * 1000 };
+#include <stdio.h>
+#include <string.h>
+
+enum { GAP_SHOWN_US = 600 * 1000 * 1000,
+       PLUGIN_LIST_SINCE = 140000 }; /* earlier versions had no more updates */
+
+static const char default_plugins[] = "pgoutput, test_decoding";
 
 void judge_slots(struct judgement *j, const struct judge_input *in)
 {
@@ -33,4 +42,63 @@ void judge_slots(struct judgement *j, const struct judge_input *in)
                 FINDING_ADD(j, slot_consumer_missing, m->shown.name, slot->name);
         }
     }
+}
+
+static bool lists_plugin(const char *list, const char *plugin)
+{
+    static const char separators[] = ", \t\"";
+
+    while (*list != '\0') {
+        size_t len = strcspn(list, separators);
+
+        if (len == strlen(plugin) && strncmp(list, plugin, len) == 0)
+            return true;
+        list += len;
+        list += strspn(list, separators);
+    }
+    return false;
+}
+
+/* The plugins that this member's server allows, or will allow after its minor update. */
+static const char *allowed_plugins(const struct ha_view *v)
+{
+    const json_t *parameters = json_object_get(v->dynconf->postgresql, "parameters");
+    const char *configured = json_string_value(json_object_get(parameters, PGCONF_PLUGIN_LIST));
+
+    if (v->pg->has_plugin_list)
+        return v->pg->plugin_list;
+    return configured != NULL ? configured : default_plugins;
+}
+
+/* Reports a declared slot whose plugin PostgreSQL refuses, while there is still time: before the update that brings the
+ * list, and on the standbys. The advice adds all missing plugins at once. */
+void judge_own_plugins(struct judgement *j, const struct judge_input *in)
+{
+    const struct ha_view *v = &in->forecast->view;
+    const char *allowed = allowed_plugins(v), *first = NULL, *first_plugin = NULL;
+    bool may_be_cut = strlen(allowed) >= sizeof(v->pg->plugin_list) - 1;
+    char wanted[2 * REASON_LEN];
+    struct finding *f;
+
+    if (v->pg->run != PG_RUN_UP || v->pg->query_ms == 0 || !v->dynconf->use_slots || may_be_cut)
+        return;
+    if (!v->pg->has_plugin_list && v->pg->server_version < PLUGIN_LIST_SINCE)
+        return;
+    snprintf(wanted, sizeof(wanted), "%s", allowed);
+    EACH_PAIR(v->dynconf->slots, name, slot) {
+        const char *plugin = member_text(slot, "plugin");
+
+        if (!member_is(slot, "type", "logical") || lists_plugin(wanted, plugin))
+            continue;
+        text_append_item(wanted, sizeof(wanted), ", ", plugin);
+        if (first == NULL) {
+            first = name;
+            first_plugin = plugin;
+        }
+    }
+    if (first == NULL)
+        return;
+    f = FINDING_ADD(j, slot_plugin_unlisted, v->name, first, v->name,
+                    v->pg->has_plugin_list ? "" : " after PostgreSQL's next minor update", first_plugin, wanted);
+    f->level = v->pg->has_plugin_list && !v->pg->recovery ? FINDING_WRONG : FINDING_RISK;
 }

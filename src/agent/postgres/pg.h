@@ -94,7 +94,7 @@ enum pg_event {
  * status/monitor.c           recovery timeline flush_lsn received_lsn replayed_lsn replayed_us replay_paused
  *                            receiver_streaming receiver_host receiver_port latest_end_lsn archive_recovery detached
  *                            senders senders_nr slots slots_nr awaited_slots slot_wal_limit wal_logical tls
- *                            sender_timeout_ms upstream_silent
+ *                            sender_timeout_ms upstream_silent insert_lsn has_plugin_list plugin_list
  *                            server_version postmaster_start_us epoch_loaded query_ms query_failing login_rejected
  *                            problem replay_delayed login_settings logs_connections checksum_failure cache_intake
  * status/catch_up.c          maybe_short

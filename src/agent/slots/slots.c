@@ -824,6 +824,7 @@ bool agent_run_slots(struct agent *a)
                               .holder = holder,
                               .paused = a->dynconf.pause || v->rejoin.phase == REJOIN_UNVERIFIED, /* a demotion may be taken back */
                               .epoch = v->lock.epoch,
+                              .granted_index = s->lock.granted_index,
                               .now_ms = v->now_ms,
                               .status = &s->status,
                               .unsettled = !status_settled(a),

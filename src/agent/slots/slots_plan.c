@@ -17,6 +17,7 @@ enum {
     RESTART_AGAIN_MS = 10000, /* a restart that brought no copy is repeated after this, and then after twice as long, ... */
     RESTART_DOUBLED = 6,      /* ... so often */
     CONFIRMED_MS = 800,        /* between two looks at what consumers have confirmed */
+    OVERSHOOT_BYTES = 1024,    /* some consumers report a position plus the length of their last message */
 };
 
 /* In the marker of a synchronized copy, which SQL cannot drop on a standby: it is older than every generation, so the copy
@@ -316,6 +317,18 @@ static bool promoted_behind_consumer(const struct slots_view *v, const struct pg
            (heard != NULL && heard->confirmed_lsn > promotion->lsn);
 }
 
+/* S91. The consumer has resumed from a position of its own that this primary's WAL has not reached, so it has read that
+ * position from a former one. The status query reads the end of the WAL first, and more may have been sent since. */
+static bool resumed_beyond_wal(const struct slots_view *v, const struct pg_slot *slot,
+                               const struct state_slot *recorded)
+{
+    const struct pg_sender *sender = FIRST_OF(v->pg->senders, v->pg->senders_nr, each, each->pid == slot->active_pid);
+
+    /* A generation that began under this primary has already reported it. */
+    return slot->logical && slot->active && sender != NULL && recorded->generation < v->granted_index &&
+           sender->write_lsn > MAX(v->pg->insert_lsn, sender->sent_lsn) + OVERSHOOT_BYTES;
+}
+
 /* Clause 5: a consumer that may have read undone changes learns of that by a new generation. The slot stays, so that one
  * that was not ahead can go on. True if the slot gets one. */
 static bool renew(struct planner *p, const struct pg_slot *slot, const struct state_slot *recorded)
@@ -324,7 +337,7 @@ static bool renew(struct planner *p, const struct pg_slot *slot, const struct st
     uint64_t generation;
 
     assert(slot->generation <= recorded->generation);
-    if (!recovered && !promoted_behind_consumer(p->v, slot))
+    if (!recovered && !promoted_behind_consumer(p->v, slot) && !resumed_beyond_wal(p->v, slot, recorded))
         return false;
     generation = next_generation(p, remember(p->memory, slot->name));
     note(p, slot, MAX(generation, recorded->generation + 1));

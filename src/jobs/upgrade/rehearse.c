@@ -36,6 +36,7 @@ static void check_replication(struct report *r)
     bool carried = r->job->major >= CARRIES_SLOTS;
     json_t *subscriptions = report_values(r, "SELECT subname FROM pg_subscription"), *lost = json_array();
     json_t *slots = report_values(r, carried ? LOGICAL_SLOTS " AND NOT active" : LOGICAL_SLOTS);
+    json_t *connected = carried ? report_values(r, LOGICAL_SLOTS " AND active") : NULL;
 
     if (!carried && json_object_size(subscriptions) > 0) {
         report_line(r, "refused", "from PostgreSQL %u, subscriptions would lose their position; drop them, and create "
@@ -49,6 +50,12 @@ static void check_replication(struct report *r)
         report_line(r, "risk", "logical slots cannot be carried over %s: %s. A declared one gets a new generation; "
                                "their consumers must copy the data again",
                     carried ? "without a connected consumer" : "from a version before 17", report_list(slots));
+    }
+    if (json_object_size(connected) > 0) {
+        report_line(r, "risk", "the upgrade is canceled unless the consumers of these logical slots have confirmed "
+                               "every change when the primary stops: %s. For one that confirms only now and then, "
+                               "as Debezium does, stop the application's writes first",
+                    report_list(connected));
     }
 }
 

@@ -154,14 +154,15 @@ static bool is_changed(const struct round *round, const char *name)
     return !same_text(own_text(round->values, name), own_text(round->previous, name));
 }
 
-/* Records that the parameter keeps its previous value. If that is the refused value, the parameter is left out. */
+/* Records that the parameter keeps its previous value. If that is the refused value, the parameter is left out.
+ * Without an `error`, the refusal is not reported. */
 static void refuse(struct round *round, const char *name, const char *error)
 {
     json_t *refusal = json_object_get(round->judge->refused, name);
     json_t *kept = is_changed(round, name) ? json_object_get(round->previous, name) : NULL;
 
     if (refusal == NULL)
-        json_object_set_new(round->judge->refused, name, json_pack("{s:s}", "error", error));
+        json_object_set_new(round->judge->refused, name, json_pack("{s:s*}", "error", error));
     json_object_set_new(json_object_get(round->judge->refused, name), "kept",
                         kept != NULL ? json_incref(kept) : json_null());
 }
@@ -193,7 +194,7 @@ static bool refuse_bad_values(struct round *round)
     /* Each pass changes one value to the previous one, or removes it. */
     while (result == PROGRAM_FAILED) {
         char name[128], error[REASON_LEN];
-        bool named;
+        bool named, awaits_update;
 
         conf_parameter_error(buf_cstr(&round->log), error);
         named = pgconf_bad_parameter(error, name, sizeof(name)) && json_object_get(round->values, name) != NULL;
@@ -203,7 +204,8 @@ static bool refuse_bad_values(struct round *round)
         }
         if (strncmp(name, "recovery_target", 15) == 0) /* without it, a restore would run past its target */
             return false;
-        refuse(round, name, error);
+        awaits_update = strcmp(name, PGCONF_PLUGIN_LIST) == 0 && starts_with(error, "unrecognized");
+        refuse(round, name, awaits_update ? NULL : error);
         conf_judge_apply(round->judge->refused, round->values, NULL);
         if (json_object_get(round->judge->refused, name) == NULL) /* out of memory */
             return false;

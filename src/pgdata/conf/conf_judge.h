@@ -21,7 +21,8 @@ struct conf_judge {
     bool hba_changes;                                   /* the pg_hba.conf on disk is going to be replaced */
     uint64_t hash;                                      /* of the input, for the caller's cache */
     /* Name of a parameter, "pg_hba", "pg_ident" or "postgresql.conf": {"error": text, "kept": value}. "kept" is what
-     * the parameter is written as instead; null leaves it out, and without "kept" it is written as generated. */
+     * the parameter is written as instead; null leaves it out, and without "kept" it is written as generated. A
+     * refusal without "error" is no fault: see PGCONF_PLUGIN_LIST. */
     json_t *refused;
 };
 

@@ -521,6 +521,8 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
         if (in->major >= 17 && in->awaited_slots != NULL && in->awaited_slots[0] != '\0')
             rv |= put_default(out, "synchronized_standby_slots", in->awaited_slots);
     }
+    if (in->lacks_plugin_list)
+        (void)json_object_del(out, PGCONF_PLUGIN_LIST);
     if (in->sync_names != NULL) {
         if (in->sync_names[0] == '\0')
             (void)json_object_del(out, "synchronous_standby_names");

@@ -156,7 +156,7 @@ bool conf_check_written(struct pg *pg, const struct files *files)
     if (judge == NULL || files->job.err != 0)
         return false;
     EACH_PAIR(judge->refused, name, refusal) {
-        if (!json_equal(refusal, json_object_get(check->refused, name))) {
+        if (json_given(refusal, "error") != NULL && !json_equal(refusal, json_object_get(check->refused, name))) {
             log_warning(pg->cfg.log, "PostgreSQL refuses %s as configured, so the change is not applied: %s", name,
                         json_string_value(json_object_get(refusal, "error")));
         }
@@ -181,10 +181,17 @@ json_t *conf_check_errors(const struct pg *pg)
 {
     json_t *errors = json_object();
 
-    EACH_PAIR(pg->conf_check.refused, name, refusal)
-        json_object_set(errors, name, json_object_get(refusal, "error"));
+    EACH_PAIR(pg->conf_check.refused, name, refusal) {
+        if (json_given(refusal, "error") != NULL)
+            json_object_set(errors, name, json_object_get(refusal, "error"));
+    }
     json_object_update_missing(errors, pg->in_effect.errors);
     return errors;
+}
+
+bool conf_check_lacks_plugin_list(const struct pg *pg)
+{
+    return pg->facts.run == PG_RUN_UP && pg->facts.query_ms != 0 && !pg->facts.has_plugin_list;
 }
 
 void conf_check_publish(struct pg *pg)

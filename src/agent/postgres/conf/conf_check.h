@@ -39,6 +39,9 @@ bool conf_check_written(struct pg *pg, const struct files *files);
 void conf_check_again(struct pg *pg);
 /* Everything that PostgreSQL refuses, in our files or the operator's, as a new object of name: error. */
 json_t *conf_check_errors(const struct pg *pg);
+/* Whether the running server is known to lack PGCONF_PLUGIN_LIST. */
+bool conf_check_lacks_plugin_list(const struct pg *pg);
+
 /* Updates facts.config_refused. */
 void conf_check_publish(struct pg *pg);
 

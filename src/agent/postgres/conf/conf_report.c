@@ -47,6 +47,8 @@ static json_t *overridden_settings(const struct pg *pg, bool sync_mode)
         override(overridden, "synchronous_standby_names", "synchronous_mode");
     if (pg->slots.logical)
         override(overridden, "hot_standby_feedback", "a declared logical slot");
+    if (conf_check_lacks_plugin_list(pg))
+        override(overridden, PGCONF_PLUGIN_LIST, "this minor release of PostgreSQL; it applies after the update");
     return overridden;
 }
 
@@ -149,6 +151,7 @@ int conf_report_check(struct pg *pg, const struct dynconf *candidate, void (*cb)
         .port = pg->port,
         .config_dir = pg->config_dir,
         .include = include,
+        .lacks_plugin_list = conf_check_lacks_plugin_list(pg),
         .refused = refused,
     };
 

@@ -207,6 +207,7 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
         .paused = pg->paused,
         .archive_only = pg->wal_retry.relaxed,
         .remote = standby && pg->upstream.remote,
+        .lacks_plugin_list = conf_check_lacks_plugin_list(pg),
         .logical_slots = pg->slots.logical || pg->slots.route.relay || pg->slots.route.synced,
         .no_slot_sync = !(pg->slots.logical || pg->slots.route.synced) || pg->slots.route.no_sync,
         .no_feedback = pg->slots.no_feedback,

@@ -105,6 +105,7 @@ static void ask(struct pg *pg);
     " current_setting('wal_level'),"                                                               \
     " (SELECT redo_lsn FROM pg_control_checkpoint()),"                                             \
     " current_setting('synchronized_standby_slots', true),"                                        \
+    " current_setting('" PGCONF_PLUGIN_LIST "', true),"                                            \
     " current_setting('max_slot_wal_keep_size', true),"                                            \
     " (SELECT sum(xmin::text::bigint) FROM pg_authid WHERE rolsuper OR rolreplication),"           \
     " current_setting('log_connections') NOT IN ('off', ''),"                                      \
@@ -329,6 +330,7 @@ static void read_status(struct pg *pg)
     pg->summarizer.failing = monitor_bool(pg, COL_SUMMARIZER_FAILING);
     facts->archive_recovery = facts->recovery && !facts->receiver_streaming && monitor_text(pg, COL_RESTORE)[0] != '\0';
     facts->server_version = sql_server_version(pg->monitor.sql);
+    facts->insert_lsn = monitor_lsn(pg, COL_INSERT);
     read_senders(pg);
     read_slots(pg);
     facts->slot_wal_limit = slot_wal_limit(text_or_null(pg, COL_SLOT_WAL_LIMIT));
@@ -340,6 +342,9 @@ static void read_status(struct pg *pg)
     facts->cache_intake = monitor_number(pg, COL_CACHE_INTAKE);
     facts->wal_logical = pg_allows_logical_slots(pg, monitor_text(pg, COL_WAL_LEVEL));
     snprintf(facts->awaited_slots, sizeof(facts->awaited_slots), "%s", monitor_text(pg, COL_AWAITED));
+    facts->has_plugin_list = text_or_null(pg, COL_PLUGIN_LIST) != NULL;
+    snprintf(facts->plugin_list, sizeof(facts->plugin_list), "%s", monitor_text(pg, COL_PLUGIN_LIST));
+    utf8_sanitize(facts->plugin_list, strlen(facts->plugin_list));
     pg_notify(pg, PG_EVENT_STATUS_READ);
     facts->query_ms = pg_now_ms(pg);
     facts->query_failing = false;

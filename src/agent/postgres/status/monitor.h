@@ -44,6 +44,7 @@ enum status_column {
     COL_WAL_LEVEL,
     COL_REDO,
     COL_AWAITED,
+    COL_PLUGIN_LIST,
     COL_SLOT_WAL_LIMIT,
     COL_ROLES,
     COL_LOGS_CONNECTIONS,

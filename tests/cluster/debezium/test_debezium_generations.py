@@ -1,0 +1,203 @@
+"""What the real Debezium does when its slot has a new generation, and the manual's way back."""
+
+import contextlib
+
+from lab.features.backups import UNSCHEDULED, backup, new_directory
+from lab.features.debezium import (Debezium, application, debezium_cluster, declare, generation, in_app, needs_debezium,
+                                   wait_slots)
+from lab.features.findings import seen_everywhere
+from lab.features.major_upgrade import to, upgrade
+from lab.features.restore import restore
+from lab.processes import freeze, wait_for
+
+pytestmark = needs_debezium
+UNDONE, SKIPPED, LATER = range(1_000_000, 1_000_003)
+NEXT_SEGMENT = "select pg_logical_emit_message(false, 'heartbeat', ''), pg_switch_wal()"
+
+
+@contextlib.contextmanager
+def both_postures(cluster):
+    declare(cluster, "by_offset", "by_slot")
+    with Debezium(cluster, "by_offset", "offset") as by_offset, Debezium(cluster, "by_slot", "slot") as by_slot:
+        consumers = by_offset, by_slot
+        with application(cluster) as writers:
+            for consumer in consumers:
+                consumer.wait_streaming()
+                consumer.generation = generation(cluster, consumer.slot)
+            wait_slots(cluster)
+            writers.wait_writes()
+        yield writers, consumers
+
+
+def insert(cluster, number):
+    in_app(cluster, f"insert into events values ({number})")
+    return [number]
+
+
+def rows(cluster):
+    return {number for (number,) in in_app(cluster, "select id from events")}
+
+
+def get_ahead(session, consumers):
+    """They deliver the row UNDONE, and store an offset that is several segments further."""
+    session.execute("set synchronous_commit = local")
+    for _ in range(3):
+        session.execute(NEXT_SEGMENT)
+    session.execute(f"insert into events values ({UNDONE})")
+    for consumer in consumers:
+        consumer.wait_for([UNDONE])
+        wait_for(lambda: consumer.offset()["lsn_commit"] > consumer.changes[-1].lsn, f"the offset of {consumer}")
+
+
+def check(cluster, consumer, *options):
+    result = cluster.cli("slots", "check", consumer.slot, *options, node=cluster.wait_primary(), check=False)
+    print(result.stdout, result.stderr)
+    return result.returncode == 0
+
+
+def wait_new_generation(cluster, consumers):
+    for consumer in consumers:
+        wait_for(lambda: generation(cluster, consumer.slot) > consumer.generation, f"a new generation for {consumer}")
+        assert not check(cluster, consumer, "--generation", str(consumer.generation))
+    seen_everywhere(cluster.wait_primary(), "slot_gap", "wrong")
+
+
+def assert_skips(cluster, consumers):
+    """Debezium goes on without an error, and ignores the new primary's commits until its WAL has passed the offset."""
+    insert(cluster, SKIPPED)
+    offset = max(consumer.offset()["lsn"] for consumer in consumers)
+    while in_app(cluster, NEXT_SEGMENT, "select pg_current_wal_lsn() - '0/0'")[0][0] <= offset:
+        pass
+    later = insert(cluster, LATER)
+    for consumer in consumers:
+        consumer.wait_for(later)
+        assert UNDONE in consumer.ids() - rows(cluster) and SKIPPED not in consumer.ids(), consumer
+
+
+def resynchronize(cluster, writers, consumers):
+    """As runbooks/slot-gap.md says, while the application writes."""
+    with writers:
+        for consumer in consumers:
+            consumer.stop()
+            before = generation(cluster, consumer.slot)
+            in_app(cluster, f"select pg_catalog.pg_drop_replication_slot('{consumer.slot}')")
+            wait_for(lambda: generation(cluster, consumer.slot) > before, "the recreated slot")
+            consumer.start_over()
+        for consumer in consumers:
+            consumer.wait_streaming()
+        writers.wait_writes()
+    present = rows(cluster)
+    for consumer in consumers:
+        consumer.wait_for(present)
+        assert consumer.ids() == present
+
+
+def test_failover_behind_debezium():
+    """Up to PostgreSQL 16. The standbys hear nothing of it, so only the position at which Debezium resumes shows it."""
+    with debezium_cluster(15, "--ttl", "20") as cluster, both_postures(cluster) as (writers, consumers):
+        old = cluster.settle()
+        session = old.connect(dbname="app").cursor()
+        senders = old.sql("select pid from pg_stat_replication where usename <> 'debezium'")
+        freeze(lambda: [old.process.pid, *(pid for (pid,) in senders)])
+        get_ahead(session, consumers)
+        old.kill_all()
+        cluster.wait_primary(other_than=old)
+        wait_new_generation(cluster, consumers)
+        assert_skips(cluster, consumers)
+        resynchronize(cluster, writers, consumers)
+
+
+def test_takeover():
+    with debezium_cluster(18) as cluster, both_postures(cluster) as (writers, consumers):
+        declare(cluster, "in_time")
+        with Debezium(cluster, "in_time") as in_time:
+            with writers:
+                in_time.wait_streaming()
+                old = wait_slots(cluster)
+            in_time.wait_for(op.id for op in writers.ok())
+            in_time.stop()
+            survivor, other = cluster.standbys()
+            cluster.wait_caught_up()
+            survivor.stop()
+            get_ahead(old.connect(dbname="app").cursor(), consumers)
+            for consumer in consumers:
+                consumer.stop()
+            old.kill_all()
+            other.kill_all()
+            survivor.start()
+            seen_everywhere(survivor, "no_majority", "wrong", survivor)
+            cluster.cli("takeover", f"--lost={old.name}", f"--lost={other.name}", node=survivor)
+            wait_new_generation(cluster, consumers)
+
+            assert not any(check(cluster, consumer, "--lsn", consumer.position()) for consumer in consumers)
+            assert check(cluster, in_time, "--lsn", in_time.position())
+            for consumer in (in_time, *consumers):
+                consumer.start()
+            assert_skips(cluster, consumers)
+            in_time.wait_for([LATER])
+            assert in_time.ids() == rows(cluster)
+        resynchronize(cluster, writers, consumers)
+
+
+def test_restore():
+    """The WAL goes back, so the recreated slot begins before the offset, and Debezium sees no gap."""
+    with debezium_cluster(15) as cluster, both_postures(cluster) as (writers, consumers):
+        backup(cluster, "setup", "--repository", str(new_directory(cluster)), *UNSCHEDULED)
+        primary = wait_slots(cluster)
+        insert(cluster, 999_999)
+        target = primary.value("select clock_timestamp()::text")
+        get_ahead(primary.connect(dbname="app").cursor(), consumers)
+        restore(cluster, "--to", target, "--switch", "--force")
+        restore(cluster, "finish", "--force")
+        wait_new_generation(cluster, consumers)
+        assert not any(check(cluster, consumer, "--lsn", consumer.position()) for consumer in consumers)
+        assert_skips(cluster, consumers)
+        resynchronize(cluster, writers, consumers)
+
+
+def test_upgrade_from_15():
+    """The slots are recreated. The changes that Debezium has not stored by then are lost."""
+    with debezium_cluster(15) as cluster, both_postures(cluster) as (writers, consumers):
+        by_offset, by_slot = consumers
+        by_slot.stop()
+        unread, = insert(cluster, SKIPPED)
+        with writers:
+            assert "cannot be carried over" in upgrade(cluster, *to(18), "--force").stdout
+            writers.wait_writes()
+        upgrade(cluster, "finish", "--force")
+        wait_new_generation(cluster, consumers)
+        by_offset.wait_refusal()
+        assert not check(cluster, by_offset, "--lsn", by_offset.position())
+        by_slot.start()
+        by_slot.wait_for(insert(cluster, LATER))
+        assert unread not in by_slot.ids()
+        resynchronize(cluster, writers, consumers)
+
+
+def test_upgrade_from_17():
+    """The slots survive if Debezium has confirmed everything. The new ones begin after its offset."""
+    with debezium_cluster(17) as cluster, both_postures(cluster) as (writers, consumers):
+        by_offset, by_slot = consumers
+        with writers:
+            canceled = upgrade(cluster, *to(18), "--force", check=False)
+            assert canceled.returncode == 1 and "as Debezium does, stop the application's writes" in canceled.stdout
+            writers.wait_writes()
+            wait_slots(cluster)
+        for consumer in consumers:
+            consumer.wait_for(op.id for op in writers.ok())
+        # A heartbeat may be on its way, and the manual says to try again.
+        assert any(upgrade(cluster, *to(18), "--force", check=False).returncode == 0 for _ in range(5))
+        upgrade(cluster, "finish", "--force")
+        with writers:
+            by_offset.wait_refusal()
+            assert all(check(cluster, consumer, "--generation", str(consumer.generation)) for consumer in consumers)
+            by_offset.log.write_text("")
+            by_offset.settings = {"offset.mismatch.strategy": "trust_slot"}
+            by_offset.start()
+            by_offset.wait_stored()
+            by_offset.stop()
+            by_offset.settings = {}
+            by_offset.start()
+            by_offset.wait_stored()
+        for consumer in (by_offset, by_slot):
+            consumer.wait_for(op.id for op in writers.ok())

@@ -34,13 +34,14 @@
 #include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <sys/time.h>
 
 enum { SECOND_US = 1000000,
        DISORDER_US = SECOND_US, /* commit times are assumed to be in order apart from this */
        SPARE_SEGMENTS = 3,      /* the unused parts of the first and the last, and that of a new timeline */
-       WAL_ROOM_MAX = 1 << 30 };
+       COPY_MAX_WAL_SIZE = 1 << 30 /* PostgreSQL's default */ };
 
 struct search {
     struct archive archive;
@@ -55,6 +56,8 @@ struct search {
     uint64_t cut_lsn;    /* the first record after the target, 0 none */
     json_t *file_copies; /* as for copy_parts_find(); NULL if the caller wants no parts */
     bool lacks_images;   /* replay could not pass over the holes of a partial copy */
+    uint64_t redo_lsn;   /* of the last checkpoint, or where the walk has begun */
+    uint64_t kept_wal;   /* the most bytes that lay between such a position and a later record */
 };
 
 /* ---- records ---- */
@@ -65,6 +68,11 @@ static bool is_commit(const struct wal_record *r)
 
     return r->rmgr == RM_XACT &&
            (kind == XACT_COMMIT || kind == XACT_PREPARE || kind == XACT_COMMIT_PREPARED || kind == XACT_ABORT_PREPARED);
+}
+
+static bool is_checkpoint(const struct wal_record *r)
+{
+    return r->rmgr == RM_XLOG && (r->info == XLOG_CHECKPOINT_SHUTDOWN || r->info == XLOG_CHECKPOINT_ONLINE);
 }
 
 static bool is_restore_point(const struct wal_record *r)
@@ -103,13 +111,23 @@ static void note_for_parts(struct search *s, const struct wal_record *r)
     if (r->rmgr == RM_DATABASE && r->info == DATABASE_FILE_COPY) {
         memcpy(oids, wal_main_data(r), sizeof(oids));
         json_array_append_new(s->file_copies, json_pack("[I, I]", (json_int_t)oids[0], (json_int_t)oids[2]));
-    } else if (r->rmgr == RM_XLOG && (r->info == XLOG_CHECKPOINT_SHUTDOWN || r->info == XLOG_CHECKPOINT_ONLINE)) {
+    } else if (is_checkpoint(r)) {
         s->lacks_images |= wal_main_data(r)[FULL_PAGE_WRITES_AT] == 0;
     } else if (r->rmgr == RM_XLOG && r->info == XLOG_FPW_CHANGE) {
         s->lacks_images |= wal_main_data(r)[0] == 0;
     } else if (r->rmgr == RM_HASH && r->info >= HASH_MOVE && r->info <= HASH_DELETE) {
         s->lacks_images |= member_count(s->archive.info, "major") < 13; /* it has no ignore_invalid_pages */
     }
+}
+
+/* Replay can remove WAL only up to the last checkpoint that it has read. So the primary's max_wal_size decides. */
+static void note_kept_wal(struct search *s, const struct wal_record *r)
+{
+    if (s->redo_lsn == 0)
+        s->redo_lsn = r->lsn;
+    s->kept_wal = MAX(s->kept_wal, r->end - s->redo_lsn);
+    if (is_checkpoint(r))
+        memcpy(&s->redo_lsn, wal_main_data(r), sizeof(s->redo_lsn));
 }
 
 static bool after_target(const struct search *s, const struct wal_record *r, uint64_t margin_us)
@@ -155,7 +173,7 @@ static uint64_t walk(struct search *s, uint64_t segment, bool (*visit)(void *ctx
 {
     struct wal_source source = {s->archive.segment_size, s->archive.block_size, open_segment, visit, s};
 
-    s->last.lsn = s->commit_us = s->tablespace_lsn = s->cut_lsn = 0;
+    s->last.lsn = s->commit_us = s->tablespace_lsn = s->cut_lsn = s->redo_lsn = s->kept_wal = 0;
     s->lacks_images = false;
     json_array_clear(s->file_copies);
     return wal_walk(&source, segment);
@@ -196,6 +214,7 @@ static bool to_target(void *ctx, const struct wal_record *r)
         s->tablespace_lsn = r->lsn;
     if (r->lsn >= s->start_lsn && s->file_copies != NULL)
         note_for_parts(s, r);
+    note_kept_wal(s, r);
     return true;
 }
 
@@ -396,9 +415,7 @@ static bool check_tablespaces(struct search *s)
 
 static uint64_t room_for_wal(const struct search *s)
 {
-    uint64_t wal = s->last.end - s->start_lsn;
-
-    return wal < WAL_ROOM_MAX ? wal : WAL_ROOM_MAX;
+    return MIN(s->last.end - s->start_lsn, MAX(s->kept_wal, COPY_MAX_WAL_SIZE));
 }
 
 /* Without checksums and wal_log_hints, the record that marks a page as all-visible has no image of it. */

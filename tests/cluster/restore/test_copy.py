@@ -441,6 +441,28 @@ def test_too_little_room_and_a_disk_that_fills_up(site):
         subprocess.run(["umount", "--lazy", disk], check=True)
 
 
+@pytest.mark.parametrize("checkpoint_every, fits", [(20, True), (80, False)])
+def test_room_for_the_wal_between_two_checkpoints(site, checkpoint_every, fits):
+    """A copy can remove WAL only at the primary's checkpoints, however small its own max_wal_size is."""
+    if isolation.obstacle() or os.geteuid() != 0:
+        pytest.skip("a small file system needs root and a mount namespace")
+    primary = site.begin("max_wal_size=8GB", "checkpoint_timeout=1h")
+    for segment in range(1, 81):  # of 16 MB
+        primary.sql(f"INSERT INTO t VALUES ({segment})", "SELECT pg_switch_wal()")
+        if segment % checkpoint_every == 0:
+            primary.sql("CHECKPOINT")
+    primary.insert(0)
+    primary.archive()
+    copy, disk = Copy(site, "copy", beside=True), site.directory("disk")
+    copy.data = str(disk / "data.restore-1")
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1280m", "tmpfs", disk], check=True)
+    try:
+        planned = copy.step("plan")
+        assert "error" not in planned if fits else "too little room" in planned.get("error", ""), planned
+    finally:
+        subprocess.run(["umount", "--lazy", disk], check=True)
+
+
 def test_a_wrong_key(site):
     plain = site.config.read_text()
     site.config.write_text(plain + "repo1-cipher-type=aes-256-cbc\nrepo1-cipher-pass=right\n")

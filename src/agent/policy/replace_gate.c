@@ -23,20 +23,14 @@ bool rejoin_may_replace_rewound(const struct ha_view *v)
     return v->config.replace_on_rewind_failure || v->config.replace_on_diverged;
 }
 
-/* Whether another standby has an undamaged copy and streams. A standby that lacks WAL also streams for a moment at each
- * of its attempts, so its position is checked too. With `scrubbed`, one that keeps old data does not count. */
-static bool clean_standby_streams(const struct ha_view *v, uint32_t timeline, uint64_t beyond_lsn, bool scrubbed)
+/* Whether `p` is a standby that has an undamaged copy and streams. A standby that lacks WAL also streams for a moment
+ * at each of its attempts, so its position is checked too. */
+static bool is_clean_standby(const struct ha_view *v, const struct ha_peer *p, uint32_t timeline, uint64_t beyond_lsn)
 {
-    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+    bool streams = p != ha_view_peer(v, v->lock.holder) && p->fresh && p->streaming && !p->restoring &&
+                   p->timeline == timeline && p->lsn > beyond_lsn;
 
-    EACH_OF(v->peers, v->peers_nr, p) {
-        bool streams = p != holder && p->fresh && p->streaming && !p->restoring && p->timeline == timeline &&
-                       p->lsn > beyond_lsn;
-
-        if (streams && (p->unfit & UNFIT_DATA) == 0 && !(scrubbed && p->keeps_old_data))
-            return true;
-    }
-    return false;
+    return streams && (p->unfit & UNFIT_DATA) == 0;
 }
 
 /* Whether the old data may be deleted before the base backup is complete. Usable data normally needs a spare standby
@@ -53,7 +47,8 @@ struct replace_verdict replace_gate(const struct ha_view *v, const struct ha_pee
 {
     bool has_data = v->pg->data == PG_DATA_USED || v->pg->half_rewound;
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
-    bool spare = holder != NULL && clean_standby_streams(v, holder->timeline, v->reinit.lsn, false);
+    bool spare = holder != NULL &&
+                 ANY_OF(v->peers, v->peers_nr, p, is_clean_standby(v, p, holder->timeline, v->reinit.lsn));
     struct replace_verdict verdict = {0};
 
     if (v->asked.reinit && has_data && source != NULL) /* S147 */
@@ -82,6 +77,7 @@ bool old_data_gives_way(const struct ha_view *v)
     enum { BEHIND_MAX = 256 << 20 }; /* the other standby's published position is older than our own */
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
     uint64_t lsn = pg_role_known(v->pg) ? decide_own_lsn(v->pg) : 0;
+    uint64_t near_lsn = lsn > BEHIND_MAX ? lsn - BEHIND_MAX : 0;
     bool follows_clean = holder != NULL && holder->fresh && (holder->unfit & UNFIT_DATA) == 0 &&
                          v->pg->receiver_streaming && v->pg->timeline == holder->timeline;
 
@@ -89,7 +85,7 @@ bool old_data_gives_way(const struct ha_view *v)
         return false;
     if ((v->local.unfit & UNFIT_DATA) != 0 || !(follows_clean || same_text(v->lock.holder, v->name)))
         return false;
-    return clean_standby_streams(v, v->pg->timeline, lsn > BEHIND_MAX ? lsn - BEHIND_MAX : 0, true);
+    return ANY_OF(v->peers, v->peers_nr, p, is_clean_standby(v, p, v->pg->timeline, near_lsn) && !p->keeps_old_data);
 }
 
 bool decide_replace(const struct ha_view *v, struct ha_plan *plan, enum ha_role_action role,

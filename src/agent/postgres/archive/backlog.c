@@ -75,7 +75,9 @@ static void task_run(struct job *job)
 
 static bool archives_last_wal(const struct pg *pg)
 {
-    return pg->facts.last_wal >= LAST_WAL_PENDING;
+    enum last_wal state = pg->facts.last_wal;
+
+    return state == LAST_WAL_PENDING || state == LAST_WAL_FAILING || state == LAST_WAL_ARCHIVED;
 }
 
 /* Whether the agent must archive the pending files in pg_wal, because PostgreSQL's archiver will not. */

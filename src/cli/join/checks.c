@@ -34,7 +34,7 @@ static const char *const port_names[JOIN_PORTS] = {"Raft", "REST API", "PostgreS
 
 struct checks {
     struct joiner *joiner;
-    int listeners[JOIN_PORTS]; /* stand in for the agent and PostgreSQL; -1 none */
+    int listeners[JOIN_PORTS]; /* stand in for the agent and PostgreSQL; negative none */
     json_t *platform;          /* this host's */
     json_t *largest;           /* the answer of the member with the most data; owned */
     unsigned certificates;     /* the FILES_* that this host will get */

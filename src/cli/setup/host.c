@@ -5,12 +5,14 @@
 #include "cli/config/validate.h"
 #include "cli/setup/setup.h"
 #include "os/fs.h"
+#include "pgquorum/base/acceptor.h"
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/config/config.h"
 #include "pgquorum/config/names.h"
 #include "pgquorum/raft/storage.h"
 
+#include <errno.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <string.h>
@@ -21,17 +23,12 @@ int tcp_listen(const char *host, unsigned port)
 {
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICHOST | AI_NUMERICSERV}, *local;
     char service[16];
-    int fd, on = 1;
+    int fd;
 
     snprintf(service, sizeof(service), "%u", port);
     if (port == 0 || getaddrinfo(host, service, &hints, &local) != 0)
-        return -1;
-    fd = socket(local->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd >= 0 && (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) != 0 ||
-                    bind(fd, local->ai_addr, local->ai_addrlen) != 0 || listen(fd, SOMAXCONN) != 0)) {
-        close(fd);
-        fd = -1;
-    }
+        return -EINVAL;
+    fd = acceptor_listen(local->ai_addr, SOMAXCONN, 0);
     freeaddrinfo(local);
     return fd;
 }

@@ -14,7 +14,6 @@
 #include "pgquorum/base/vip_address.h"
 
 #include <arpa/inet.h>
-#include <errno.h>
 #include <netdb.h>
 #include <poll.h>
 #include <string.h>
@@ -101,7 +100,7 @@ static int check_callers(struct setup *s)
     setup_endpoint(s, s->raft_port, address);
     listener = tcp_listen(s->ip, (unsigned)s->raft_port);
     if (listener < 0)
-        return setup_fail(s, SETUP_FAILED, "cannot listen on %s: %s", address, strerror(errno));
+        return setup_fail(s, SETUP_FAILED, "cannot listen on %s: %s", address, strerror(-listener));
     setup_say(s, "Checking for %d s that no existing cluster contacts %s.", LISTEN_MS / 1000, address);
     if (!wait_for_call(listener, caller))
         return 0;

@@ -111,7 +111,7 @@ int debian_control(struct setup *s, const struct debian_cluster *cluster, const 
 
 /* ---- host.c ---- */
 
-/* A non-blocking socket at a numeric address, or -1. */
+/* A non-blocking socket at a numeric address, or a negative errno. */
 int tcp_listen(const char *host, unsigned port);
 /* The part of setup_check_host for ports. `own_server`: the server that is being adopted listens on s->port. */
 int setup_check_ports(struct setup *s, bool own_server);

@@ -5,10 +5,10 @@
 #include "pgquorum/base/address.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/percent.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
-#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -153,10 +153,7 @@ static void write_escaped(struct buf *out, const char *before, const char *text,
     if (text == NULL)
         return;
     buf_printf(out, "%s", before);
-    for (; *text != '\0'; text++) {
-        buf_printf(out, isalnum((unsigned char)*text) || strchr("-._~", *text) != NULL ? "%c" : "%%%02X",
-                   (unsigned char)*text);
-    }
+    percent_encode(out, text, "-._~");
     buf_printf(out, "%s", after);
 }
 

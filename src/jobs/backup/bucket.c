@@ -9,10 +9,10 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/percent.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
-#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -37,17 +37,15 @@ static void object_url(const struct backup_settings *s, const char *caller, stru
 {
     const char *endpoint = s->s3_endpoint + (starts_with(s->s3_endpoint, "https://") ? strlen("https://") : 0);
     int endpoint_len = (int)strcspn(endpoint, "/");
+    bool ends_in_slash = same_text(strrchr(s->path, '/'), "/");
 
     if (strcmp(s->s3_uri_style, "host") == 0)
         buf_printf(out, "https://%s.%.*s", s->place, endpoint_len, endpoint);
     else
         buf_printf(out, "https://%.*s/%s", endpoint_len, endpoint, s->place);
-    for (const char *at = s->path; *at != '\0' && strcmp(at, "/") != 0; at++) {
-        unsigned char byte = (unsigned char)*at;
-
-        buf_printf(out, isalnum(byte) || strchr("-._~/", byte) != NULL ? "%c" : "%%%02X", byte);
-    }
-    buf_printf(out, "/backup/%s/pgquorum-probe-%08x", s->stanza, crc32c(0, caller, strlen(caller)));
+    percent_encode(out, s->path, "-._~/");
+    buf_printf(out, "%sbackup/%s/pgquorum-probe-%08x", ends_in_slash ? "" : "/", s->stanza,
+               crc32c(0, caller, strlen(caller)));
 }
 
 /* Like pgBackRest, it uses no proxy. curl prints the status behind the body. */

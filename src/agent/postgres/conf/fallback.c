@@ -14,11 +14,11 @@
 #include "pgdata/conf/server_program.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
+#include "pgquorum/base/percent.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -143,12 +143,7 @@ static void append_marker(const struct fallback *fallback, struct buf *out)
         separator = ",";
     }
     buf_append(out, ":", 1);
-    for (const unsigned char *at = (const unsigned char *)fallback->error; *at != '\0'; at++) {
-        if (isalnum(*at) || strchr(" :._/-", *at) != NULL)
-            buf_append(out, at, 1);
-        else
-            buf_printf(out, "%%%02X", *at);
-    }
+    percent_encode(out, fallback->error, " :._/-");
 }
 
 unsigned fallback_arguments(struct pg *pg, struct buf *out)

@@ -27,7 +27,7 @@ from .tools import TOOLS, Tools, is_installed
 LIMIT_MINUTES = {Level.GATE: 25, Level.FULL: 60, Level.RELEASE: 60}  # these only end a layer that is stuck
 FAILED_LOG_LINES = 3000
 CORES = min(len(os.sched_getaffinity(0)), 8)
-PYTEST_FOUND_NOTHING = "exited with 5"
+PYTEST_FOUND_NOTHING = 5
 
 
 def needs_of(layers: list[Layer]) -> list[str]:
@@ -86,9 +86,12 @@ class Run:
         for text in layer.command.text.splitlines() if counts is Counts.STATUS else [layer.command.text]:
             command = ["nice", "-n", "19" if back else "0", "bash", "-o", "pipefail", "-c", text]
             start = log.stat().st_size
-            failure, used = process.run(command, variables, log, limit, lambda: not back or self.front_is_done.is_set())
+            stopped, status, used = process.run(
+                command, variables, log, limit, lambda: not back or self.front_is_done.is_set()
+            )
+            failure = stopped or (f"exited with {status}" if status else None)
             output, cpu = log.read_bytes()[start:].decode(errors="replace"), cpu + used
-            if self.partial and layer.command.tests and failure == PYTEST_FOUND_NOTHING:
+            if self.partial and layer.command.tests and not stopped and status == PYTEST_FOUND_NOTHING:
                 return result, cpu
             if counts is Counts.JUNIT:
                 count_junit(layer.name, junit, result)
@@ -97,7 +100,7 @@ class Run:
             elif not failure:
                 result.passed += 1
             # Failed tests explain an exit status, but not that the remaining tests never ran.
-            if failure and (counts is Counts.STATUS or not result.failed or not failure.startswith("exited")):
+            if failure and (counts is Counts.STATUS or not result.failed or stopped):
                 result.fail(f"{layer.name}: {text if counts is Counts.STATUS else 'it'} {failure}", *quote(output))
         if not (result.passed or result.failed or result.skipped):
             result.fail(f"{layer.name}: it ran no test")

@@ -19,8 +19,11 @@ interrupted = threading.Event()
 
 def run(
     command: list[str], variables: dict[str, str], log: Path, limit: float, counting: Callable[[], bool]
-) -> tuple[str | None, float]:
-    """Returns how it failed, and its CPU seconds. Time counts towards the limit only while counting() holds."""
+) -> tuple[str | None, int, float]:
+    """Returns why it was stopped, if it was, its exit status and its CPU seconds.
+
+    Time counts towards the limit only while counting() holds.
+    """
     with open(log, "a") as file:
         child = subprocess.Popen(
             command, cwd=ROOT, env=variables, stdin=subprocess.DEVNULL, stdout=file, stderr=file, process_group=0
@@ -40,5 +43,4 @@ def run(
         with contextlib.suppress(ProcessLookupError):
             os.killpg(child.pid, signal.SIGKILL)
     child.returncode = os.waitstatus_to_exitcode(ended[1])
-    failure = stopped or (f"exited with {child.returncode}" if child.returncode else None)
-    return failure, ended[2].ru_utime + ended[2].ru_stime
+    return stopped, child.returncode, ended[2].ru_utime + ended[2].ru_stime

@@ -14,7 +14,7 @@ from .results import Result
 from .tools import TOOLS, Tools, cache, recipe
 
 # The variables that change what a test does. Those that name a tool's place count only for the layers that need it.
-SETTINGS = r"(?!PGQUORUM_TEST_(PATIENCE|KEEP|CACHE|VERSIONS|MINIO|NODE_MODULES|DRIVERS|HAPROXY13)$)"
+SETTINGS = r"(?!PGQUORUM_TEST_(PATIENCE|KEEP|CACHE|VERSIONS|MINIO|NODE_MODULES|DRIVERS|WAL_E|HAPROXY13)$)"
 SETTINGS += r"(PGQUORUM|SIM|LINT)_.*|.*_SEEDS?|HISTORY|POWER_CUTS|.*SAN_OPTIONS"
 
 

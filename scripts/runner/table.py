@@ -45,7 +45,7 @@ MANUAL = "docs/ *.md"
 VERSIONS = "pg12 pg13 pg15 pg17 pg18 pg19"
 UPGRADE = "pg15 pg17 pg18"  # the scenario goes to 18 from the version of Debian 12 or 13
 NODES = ("models released 0.4.0 0.3.0 0.2.0 oldest minio node-postgres drivers haproxy13 pgbackrest13 "
-         f"--browser --drivers --extensions {VERSIONS}")
+         f"--browser --drivers --extensions --wal-e wal-e {VERSIONS}")
 HOSTS = "program --packages minio"
 
 # Each folder of tests/cluster is a layer of --full, except that the tests of endurance/ wait for a release.

@@ -12,6 +12,7 @@ FEATURES = {
     "channel_binding": (15, 13, 14, 16, 17, 18, 19),
     "definitions_as_in_13": (15, 13, 14),  # later ones print views differently, so dumps cannot be compared
     "faked_wal_writer": (17, 16, 18, 19),  # earlier ones fork it in a signal handler, where libfaketime is off
+    "exclusive_backups": (13, 12, 14),
     "failover_slots": (17, 18, 19),
     "logical_on_demand": (19,),
     "no_conflict_slot": (15, 12, 13, 14, 16, 17, 18),

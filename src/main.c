@@ -1,4 +1,5 @@
 #include "pgdata/wal/longer_segment.h"
+#include "pgdata/wal/prefetch.h"
 #include "jobs/common/job.h"
 #include "node/run.h"
 #include "pgquorum/cli/cli.h"
@@ -55,6 +56,10 @@ int main(int argc, char **argv)
         return job_main(argv[2]);
     if (argc == 4 && strcmp(first, LONGER_SEGMENT_VERB) == 0)
         return segment_is_longer(argv[2], argv[3]) ? 0 : 1;
+    if (argc == 3 && strcmp(first, END_PREFETCH_VERB) == 0) {
+        prefetch_end(argv[2]);
+        return 0;
+    }
     option = agent_option(patroni || argc < 2 ? argc : 2, argv);
     if (option != 0) { /* a verb comes first */
         char *verb = argv[option] + 2;

@@ -25,6 +25,7 @@ add_library(pgdata STATIC
   conf/conf_test.c
   conf/role_sql.c
   conf/server_program.c
+  files/backup_label.c
   files/claim.c
   files/debian_clusters.c
   files/kept_data.c
@@ -36,6 +37,7 @@ add_library(pgdata STATIC
   wal/backlog_files.c
   wal/history_io.c
   wal/longer_segment.c
+  wal/prefetch.c
   wal/segment.c
   wal/segment_tail.c
   wal/unmarked_segments.c

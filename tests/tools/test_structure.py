@@ -172,6 +172,7 @@ def test_one_function_deletes_data():
         "jobs/backup/restore_jobs.c": {"saved"},  # copies of configuration files
         "jobs/upgrade/way_back.c": {"empty"},  # for a test of the settings
         "pgdata/conf/server_program.c": {"directory"},  # likewise
+        "pgdata/wal/prefetch.c": {"cache"},  # what our restore_command has prefetched
     }
     call = r"(?:directory_clear|directory_unlink|copy_remove_scratch)\((?!struct)[^,]+, ((?:[^(),]|\([^()]*\))+)"
     texts = {str(path.relative_to(ROOT / "src")): path.read_text() for path in (ROOT / "src").rglob("*.[ch]")}

@@ -130,6 +130,9 @@ static void test_overwritten_segment_is_not_archived(void **state)
     put_segment(2, 9, NULL);
     put_segment(3, 9, NULL);
     assert_false(scan("").next_damaged);
+    assert_false(backlog_would_overwrite(&node, scan("").next_dir, SEGMENT(2), false));
+    assert_true(exists(KEPT "archive_status/" SEGMENT(2) ".ready"));
+    assert_false(exists(KEPT "archive_status/" SEGMENT(3) ".ready")); /* WAL-E would archive it along with the other */
     assert_true(scan(SEGMENT(2)).next_damaged);
     assert_int_equal(backlog_unshare(node.data_dir, NULL, errmsg), 0);
     assert_true(exists("data/pg_wal/" SEGMENT(2)));

@@ -23,6 +23,9 @@
 /* Append `command` behind the filter. It acts only on a standby in data_dir, on a host that has raft_dir, because
  * backups contain the setting and their recovery needs the history files. Both paths are absolute. */
 void restore_filter_add(const char *command, const char *data_dir, const char *raft_dir, struct buf *out);
+/* Appends the operator's command behind a trap. One with exec, cd or trap gets a subshell. It would otherwise keep the
+ * trap from running, or from finding pg_wal. */
+void restore_command_append(struct buf *out, const char *command);
 /* The operator's command in a setting: `setting` itself if it has no filter. */
 const char *restore_filter_strip(const char *setting);
 

@@ -2,6 +2,7 @@
 #include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "os/procfs.h"
+#include "pgdata/wal/archive_command.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/timeline_archive.h"
@@ -52,6 +53,8 @@ static void parameters_read(PGconn *conn, json_t *dynamic, json_t *local)
 
         if (strcmp(name, "restore_command") == 0)
             value = restore_filter_strip(value);
+        if (strcmp(name, "archive_command") == 0)
+            value = archive_command_unguarded(value);
         if (generate_omits(name) || value[0] == '\0')
             continue;
         json_object_set_new(generate_keeps_local(name) ? local : dynamic, name, json_string(value));

@@ -10,7 +10,9 @@
 #include "os/fs.h"
 #include "os/group_access.h"
 #include "pgdata/files/neighbours.h"
+#include "pgdata/wal/prefetch.h"
 #include "pgdata/wal/segment.h"
+#include "pgdata/wal/segment_tail.h"
 #include "pgdata/wal/wal_end.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
@@ -270,6 +272,47 @@ int backlog_scan(const struct backlog_node *node, const char *after, bool with_p
     else
         relative_path(node->data_dir, scan.next_dir, ret->next_dir);
     return err;
+}
+
+/* ---- the archive's copy ---- */
+
+/* A command that uploads in parallel would also take the other files that are marked. */
+static void mark_only(const char *dir, const char *name)
+{
+    char path[FILE_PATH_LEN], other[BACKLOG_NAME_LEN];
+    dir_auto *list = opendir(file_path(path, dir, "archive_status"));
+
+    while (next_name(list, ".ready", other))
+        (void)unlink(status_path(path, dir, other, "ready"));
+    (void)set_status(dir, name, "ready");
+}
+
+static bool copy_has_more(const struct backlog_node *node, const char *dir, const char *name)
+{
+    char path[FILE_PATH_LEN];
+    fd_auto own = open(file_path(path, dir, name), O_RDONLY | O_CLOEXEC);
+    fd_auto fd = open(file_path(path, dir, BACKLOG_COPY), O_RDONLY | O_CLOEXEC);
+    struct open_segment copy = {fd, 0, node->control.control.wal_segment_size, node->control.wal_block_size};
+    uint32_t timeline;
+
+    if (own < 0) /* the data directory, through which the path leads, is being replaced */
+        return true;
+    if (fd < 0 || copy.block_size == 0 || !segment_parse(name, copy.size, &timeline, &copy.number))
+        return false;
+    return segment_compare(&copy, own) == COPY_LACKS_RECORDS; /* with the roles exchanged */
+}
+
+bool backlog_would_overwrite(const struct backlog_node *node, const char *dir, const char *name, bool fetched)
+{
+    char path[FILE_PATH_LEN], place[PG_PATH_LEN];
+    bool overwrites;
+
+    path_join(place, node->data_dir, dir);
+    overwrites = fetched && wal_is_segment(name) && copy_has_more(node, place, name);
+    (void)unlink(file_path(path, place, BACKLOG_COPY));
+    prefetch_end(place);
+    mark_only(place, name);
+    return overwrites;
 }
 
 /* ---- keep ---- */

@@ -11,6 +11,9 @@
 enum { BACKLOG_PATH_LEN = 1100,
        BACKLOG_NAME_LEN = 48 };
 
+/* The archive's copy of a segment, while it is compared. In pg_wal, PostgreSQL removes such a file after a crash. */
+#define BACKLOG_COPY "xlogtemp.pgquorum-copy"
+
 struct backlog_node {
     char data_dir[BACKLOG_PATH_LEN];
     char raft_dir[BACKLOG_PATH_LEN]; /* "" none */
@@ -34,6 +37,10 @@ struct backlog_scan {
  * `with_pending`. Returns 0 or ERR_IO. */
 int backlog_scan(const struct backlog_node *node, const char *after, bool with_pending, struct backlog_scan *ret,
                  char *errmsg);
+
+/* Whether BACKLOG_COPY in `dir` was `fetched`, and has records that the kept file `name` there lacks. Removes that
+ * copy, and the marks by which a command could archive other kept files unchecked. `dir` is as in the scan. */
+bool backlog_would_overwrite(const struct backlog_node *node, const char *dir, const char *name, bool fetched);
 
 /* Why no recovery of the cluster's history needs this file from this member, as static text; NULL if one may. Such a
  * file is given up when archiving it fails, because the archive may have another file of that name (S131). `segments`

@@ -35,9 +35,7 @@ static void append_path(struct buf *out, const char *path)
     }
 }
 
-/* A command with exec, cd or trap gets a subshell. It would otherwise keep the filter's trap from running, or from
- * finding pg_wal. */
-static void append_command(struct buf *out, const char *command)
+void restore_command_append(struct buf *out, const char *command)
 {
     static const char subshell[] = "(eval '";
 
@@ -64,7 +62,7 @@ void restore_filter_add(const char *command, const char *data_dir, const char *r
     buf_printf(out, "%s", filter_skip_begin);
     append_path(out, raft_dir);
     buf_printf(out, "%s%s%s", filter_skip_end, filter_middle, filter_end);
-    append_command(out, restore_filter_strip(command));
+    restore_command_append(out, restore_filter_strip(command));
 }
 
 const char *restore_filter_strip(const char *setting)

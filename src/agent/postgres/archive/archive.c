@@ -2,11 +2,14 @@
  * history_archive.c), and whether its own archiver fails. */
 
 #include "archive.h"
+#include "agent/postgres/conf/restore_command.h"
 #include "agent/postgres/pg.h"
 #include "pgdata/wal/archive_command.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/backup.h"
+#include "pgquorum/pgdata/timeline_archive.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -15,12 +18,19 @@
 
 enum { FAILURE_EVERY_MS = 5000,
        FAILURE_QUERY_MS = 3000,
-       FETCH_MS = 60000 };
+       FETCH_MS = 60000,
+       EXPANDED_MAX = 1023 }; /* up to 15, PostgreSQL silently cuts the expanded command there */
 
 bool archive_has_command(const struct archive *archive)
 {
     return archive->command != NULL && archive->command[0] != '\0' && strcmp(archive->command, "(disabled)") != 0 &&
            !archive->library;
+}
+
+bool archive_may_overwrite(const struct archive *archive)
+{
+    assert(archive_has_command(archive));
+    return strstr(archive->command, "pgbackrest") == NULL;
 }
 
 /* With archive_mode off, the server does not show its command, so the agent's settings are asked. */
@@ -43,11 +53,19 @@ bool archive_has_ended(const struct pg *pg)
 
 bool archive_add_standby_guard(json_t *parameters)
 {
-    const char *command = member_text(parameters, "archive_command");
+    static const char path[] = "pg_wal/000000000000000000000000.00000000.backup"; /* the longest */
+    const char *command = archive_command_unguarded(member_text(parameters, "archive_command"));
+    buf_auto guarded = {.max = 1 << 16};
 
-    if (!backup_is_own_command(command))
+    buf_printf(&guarded, STANDBY_GUARD);
+    archive_command_expand(command, path, path + strlen("pg_wal/"), NULL, &guarded);
+    /* An empty command keeps the WAL, and the guard alone would discard it. */
+    if (command[0] == '\0' || guarded.len > EXPANDED_MAX)
         return true;
-    return json_object_set_new(parameters, "archive_command", json_sprintf(STANDBY_GUARD "%s", command)) == 0;
+    buf_clear(&guarded);
+    buf_printf(&guarded, STANDBY_GUARD "%s", command);
+    return !guarded.failed &&
+           json_object_set_new(parameters, "archive_command", json_string_nocheck(buf_cstr(&guarded))) == 0;
 }
 
 void archive_set_command(struct pg *pg, const char *setting)
@@ -101,25 +119,39 @@ const char *archive_parameter(struct pg *pg)
     return buf_cstr(output);
 }
 
-int archive_command_start(struct pg *pg, const char *dir, const char *name, child_cb cb, struct child **ret, char *errmsg)
+struct file_command {
+    const char *text;
+    const char *dir, *file; /* for %p; the directory is relative to the data directory */
+    const char *name, *restart;
+    uint64_t timeout_ms;
+};
+
+static int start(struct pg *pg, struct file_command what, child_cb cb, struct child **ret, char *errmsg)
 {
     static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._+-/";
     const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
-    struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = ARCHIVE_COMMAND_MS};
+    struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = what.timeout_ms};
     char cwd[PG_PATH_LEN + BACKLOG_PATH_LEN], path[PG_PATH_LEN + BACKLOG_PATH_LEN];
     buf_auto command = {.max = 1 << 16};
 
-    if (dir[strspn(dir, plain)] != '\0') { /* commands do not quote %p */
-        snprintf(cwd, sizeof(cwd), "%s/%s", pg->data_dir, dir);
+    if (what.dir[strspn(what.dir, plain)] != '\0') { /* commands do not quote %p */
+        snprintf(cwd, sizeof(cwd), "%s/%s", pg->data_dir, what.dir);
         options.cwd = cwd;
-        dir = ".";
+        what.dir = ".";
     }
-    snprintf(path, sizeof(path), "%s/%s", dir, name);
-    archive_command_expand(pg->archive.command, path, name, NULL, &command);
+    snprintf(path, sizeof(path), "%s/%s", what.dir, what.file);
+    archive_command_expand(what.text, path, what.name, what.restart, &command);
     argv[2] = buf_cstr(&command);
     if (command.failed)
         return errmsg_fail(ERR_NOMEM, errmsg, "the command is too long");
     return child_start(pg->loop, &pg->open_handles, &options, cb, pg, ret, errmsg);
+}
+
+int archive_command_start(struct pg *pg, const char *dir, const char *name, child_cb cb, struct child **ret, char *errmsg)
+{
+    struct file_command what = {pg->archive.command, dir, name, name, NULL, ARCHIVE_COMMAND_MS};
+
+    return start(pg, what, cb, ret, errmsg);
 }
 
 /* In a standby cluster, restore_command reads the other cluster's archive. */
@@ -128,19 +160,25 @@ bool archive_can_fetch(const struct pg *pg)
     return pg->history_archive.restore_command != NULL && pg->standby_cluster == NULL;
 }
 
-int archive_fetch_start(struct pg *pg, const char *name, const char *path, child_cb cb, struct child **ret,
+int archive_fetch_start(struct pg *pg, const char *name, const char *file, child_cb cb, struct child **ret,
                         char *errmsg)
 {
-    const char *argv[] = {"/bin/sh", "-c", NULL, NULL};
-    struct child_options options = {.argv = argv, .cwd = pg->data_dir, .timeout_ms = FETCH_MS};
-    buf_auto command = {.max = 1 << 16};
+    struct file_command what = {pg->history_archive.restore_command, "pg_wal", file, name, NO_CLEANUP, FETCH_MS};
 
     assert(archive_can_fetch(pg));
-    archive_command_expand(pg->history_archive.restore_command, path, name, NO_CLEANUP, &command);
-    argv[2] = buf_cstr(&command);
-    if (command.failed)
-        return errmsg_fail(ERR_NOMEM, errmsg, "the command is too long");
-    return child_start(pg->loop, &pg->open_handles, &options, cb, pg, ret, errmsg);
+    return start(pg, what, cb, ret, errmsg);
+}
+
+bool archive_copy_start(struct pg *pg, const char *dir, const char *name, child_cb cb, struct child **ret)
+{
+    text_auto *command = restore_command_as_standby(pg);
+    struct file_command what = {NULL, dir, BACKLOG_COPY, name, NO_CLEANUP, FETCH_MS};
+    char errmsg[ERRMSG_LEN];
+
+    if (!restore_command_needs_filter(pg, command))
+        return false;
+    what.text = restore_filter_strip(command);
+    return start(pg, what, cb, ret, errmsg) == 0;
 }
 
 /* ---- pg_stat_archiver ---- */

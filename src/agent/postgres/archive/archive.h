@@ -29,6 +29,8 @@ struct archive {
     unsigned asks_left; /* queries of pg_stat_archiver that are still due */
 };
 bool archive_has_command(const struct archive *archive);
+/* False only for pgBackRest, which is known to refuse a different segment of the same name. */
+bool archive_may_overwrite(const struct archive *archive);
 /* Whether the server runs with archive_mode off, and neither backups nor a command are configured. A missing command
  * alone does not end archiving: PostgreSQL then keeps its WAL for the next one. */
 bool archive_has_ended(const struct pg *pg);
@@ -37,12 +39,14 @@ int archive_command_start(struct pg *pg, const char *dir, const char *name, chil
                           char *errmsg);
 /* Whether the server has a restore_command that reads this cluster's archive. */
 bool archive_can_fetch(const struct pg *pg);
-/* Runs that command, without the filter. `path` is relative to the data directory. */
-int archive_fetch_start(struct pg *pg, const char *name, const char *path, child_cb cb, struct child **ret,
+/* Runs that command, without the filter. It writes `file` in pg_wal. */
+int archive_fetch_start(struct pg *pg, const char *name, const char *file, child_cb cb, struct child **ret,
                         char *errmsg);
-/* Changes the archive_command of `backup setup` in a standby's parameters so that it fails once the server is no
- * standby. Started or promoted by hand, it would archive its own WAL under the primary's names (S151). False without
- * memory. */
+/* Fetches the archive's copy of a file in `dir` as BACKLOG_COPY there, also while no server runs. False if there is no
+ * way to. */
+bool archive_copy_start(struct pg *pg, const char *dir, const char *name, child_cb cb, struct child **ret);
+/* Changes the archive_command in a standby's parameters so that it fails once the server is no standby. Started or
+ * promoted by hand, it would archive its own WAL under the primary's names (S151). False without memory. */
 bool archive_add_standby_guard(json_t *parameters);
 void archive_set_command(struct pg *pg, const char *setting);
 void archive_set_mode(struct pg *pg, const char *mode);

@@ -4,6 +4,9 @@
  * base backup remove them in any mode. So they are kept (backlog_files.c) before any of these, and given to
  * archive_command from there, one at a time, beside everything else.
  *
+ * Some archives overwrite a file, and a host that was reverted to a snapshot has other WAL under names that the archive
+ * has. So a kept segment is first compared with the archive's copy (S171).
+ *
  * Recycling a segment would overwrite its kept hard link. settings.c turns wal_recycle off while facts.archive counts
  * kept files, and all tasks here run in turn, so that this count is never older than the files. */
 
@@ -52,6 +55,9 @@ struct backlog_task {
     bool last_wal; /* the task began after the primary's shutdown, and so sees the last segment */
     struct backlog_keep how;
     struct backlog_scan scan;
+    char copied[BACKLOG_NAME_LEN]; /* the archive was asked for this file just now; "" for none */
+    char copy_dir[BACKLOG_PATH_LEN];
+    bool fetched, would_overwrite;
 };
 
 static void task_run(struct job *job)
@@ -60,6 +66,8 @@ static void task_run(struct job *job)
     char errmsg[ERRMSG_LEN];
     int err;
 
+    if (b->copied[0] != '\0')
+        b->would_overwrite = backlog_would_overwrite(&b->node, b->copy_dir, b->copied, b->fetched);
     if (b->remove)
         job->err = backlog_remove(&b->node, b->name, job->errmsg);
     if (b->remove && b->postmaster != 0 && (b->refused || wal_is_partial(b->name)))
@@ -298,12 +306,52 @@ static bool may_archive(struct pg *pg)
            (order != PG_ORDER_START_STANDBY || pg->backlog.drain_ms != 0) && !archiver_orphan_runs(pg);
 }
 
+static void compare_copy(struct pg *pg, bool fetched)
+{
+    struct backlog_task b = backlog_task_of(pg);
+
+    pg->backlog.child = NULL;
+    b.fetched = fetched;
+    memcpy(b.copied, pg->backlog.copied, sizeof(b.copied));
+    memcpy(b.copy_dir, pg->backlog.dir, sizeof(b.copy_dir));
+    job_submit(pg, JOB_COPY(b), scanned);
+}
+
+static void copy_fetched(void *ctx, const struct child_result *result)
+{
+    compare_copy(ctx, result->err == 0);
+}
+
+static void archive_next(struct pg *pg, const struct backlog_task *b)
+{
+    const struct backlog_scan *scan = &b->scan;
+    struct backlog *backlog = &pg->backlog;
+    bool compared = strcmp(b->copied, scan->next) == 0, is_kept = strcmp(scan->next_dir, "pg_wal") != 0;
+    char errmsg[ERRMSG_LEN];
+
+    memcpy(backlog->dir, scan->next_dir, sizeof(backlog->dir));
+    if (!compared && is_kept && !scan->next_damaged && archive_may_overwrite(&pg->archive)) {
+        memcpy(backlog->copied, scan->next, sizeof(backlog->copied));
+        if (!archive_copy_start(pg, scan->next_dir, scan->next, copy_fetched, &backlog->child))
+            compare_copy(pg, false);
+        return;
+    }
+    memcpy(backlog->name, scan->next, sizeof(backlog->name));
+    if (scan->next_damaged) {
+        failed(pg, "the file is damaged; remove it and take a new base backup", "");
+    } else if (compared && b->would_overwrite) {
+        failed(pg, "the archive has another file of that name", "");
+        refused_segment_check(pg, backlog->dir, backlog->name, withdraw_refused);
+    } else if (archive_command_start(pg, scan->next_dir, scan->next, command_done, &backlog->child, errmsg) != 0) {
+        failed(pg, "archive_command cannot be started", errmsg);
+    }
+}
+
 static void scanned(struct pg *pg, struct job *job)
 {
     const struct backlog_task *b = (const struct backlog_task *)(void *)job;
     const struct backlog_scan *scan = &b->scan;
     struct backlog *backlog = &pg->backlog;
-    char errmsg[ERRMSG_LEN];
 
     if (closed(pg))
         return;
@@ -334,14 +382,8 @@ static void scanned(struct pg *pg, struct job *job)
         discard(pg, scan->next);
         return;
     }
-    if (!may_archive(pg))
-        return;
-    memcpy(backlog->name, scan->next, sizeof(backlog->name));
-    memcpy(backlog->dir, scan->next_dir, sizeof(backlog->dir));
-    if (scan->next_damaged)
-        failed(pg, "the file is damaged; remove it and take a new base backup", "");
-    else if (archive_command_start(pg, scan->next_dir, scan->next, command_done, &backlog->child, errmsg) != 0)
-        failed(pg, "archive_command cannot be started", errmsg);
+    if (may_archive(pg))
+        archive_next(pg, b);
 }
 
 static void submit(struct pg *pg, bool remove)

@@ -20,8 +20,9 @@ struct backlog {
     uint64_t ran_system_id; /* of the data that last ran here; 0 unknown */
     uv_timer_t timer;
     struct child *child;
-    char name[BACKLOG_NAME_LEN]; /* the file that was last given to the command, ... */
-    char dir[BACKLOG_PATH_LEN];  /* ... and where it is, relative to the data directory */
+    char name[BACKLOG_NAME_LEN];   /* the file that was last given to the command, ... */
+    char dir[BACKLOG_PATH_LEN];    /* ... and where it is, relative to the data directory */
+    char copied[BACKLOG_NAME_LEN]; /* the kept file whose copy in the archive was last fetched */
     unsigned segments;
     uint64_t retry_ms, pause_ms; /* after a failure */
     char error[REASON_LEN];      /* of the last run of the command */

@@ -225,7 +225,7 @@ static void run_step(struct pg *pg, enum history_step step)
     if (pass_goes_on(pg) && push && archive_has_command(&pg->archive))
         err = archive_command_start(pg, "pg_wal", name, command_ended, &h->child, errmsg);
     else if (pass_goes_on(pg) && !push && archive_can_fetch(pg))
-        err = archive_fetch_start(pg, name, "pg_wal/" FETCHED, command_ended, &h->child, errmsg);
+        err = archive_fetch_start(pg, name, FETCHED, command_ended, &h->child, errmsg);
     if (err != 0) {
         h->child = NULL;
         file_end(pg, false);

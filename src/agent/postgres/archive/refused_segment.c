@@ -23,8 +23,6 @@ enum {
     PAUSE_MAX_MS = 5 * 60 * 1000,
 };
 
-#define FETCHED "pg_wal/xlogtemp.pgquorum-copy" /* PostgreSQL removes such a file after a crash */
-
 struct compare_task {
     struct job job;
     char own[PG_PATH_LEN + BACKLOG_PATH_LEN + BACKLOG_NAME_LEN], copy[PG_PATH_LEN];
@@ -98,7 +96,7 @@ static void fetch_ended(void *ctx, const struct child_result *result)
     task.fetched = result->err == 0 && segment->block_size != 0 &&
                    segment_parse(refused->name, segment->size, &timeline, &segment->number);
     snprintf(task.own, sizeof(task.own), "%s/%s/%s", pg->data_dir, refused->dir, refused->name);
-    pg_data_path(pg, FETCHED, task.copy);
+    pg_data_path(pg, "pg_wal/" BACKLOG_COPY, task.copy);
     if (job_submit(pg, JOB_COPY(task), compared) != 0)
         check_later(pg);
 }
@@ -118,7 +116,7 @@ void refused_segment_check(struct pg *pg, const char *dir, const char *name, ref
     snprintf(refused->name, sizeof(refused->name), "%s", name);
     refused->copy_suffices = copy_suffices;
     refused->busy = true;
-    if (archive_fetch_start(pg, name, FETCHED, fetch_ended, &refused->child, errmsg) != 0) {
+    if (archive_fetch_start(pg, name, BACKLOG_COPY, fetch_ended, &refused->child, errmsg) != 0) {
         refused->child = NULL;
         check_later(pg);
     }

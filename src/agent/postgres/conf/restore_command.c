@@ -14,6 +14,7 @@
 #include "agent/postgres/status/monitor.h"
 #include "os/fs.h"
 #include "pgdata/conf/server_program.h"
+#include "pgdata/wal/prefetch.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
@@ -26,7 +27,8 @@
 #include <unistd.h>
 
 enum { COMMAND_LEN = 1 << 16,
-       EXPANDED_LEN_12 = 1023 }; /* PostgreSQL 12 cuts the expanded command there */
+       REWIND_SETTING_LEN = 1022, /* pg_rewind silently cuts the setting there */
+       EXPANDED_LEN_12 = 1023 };  /* PostgreSQL 12 cuts the expanded command there */
 
 #define COMMAND_FILE "pgquorum.restore_command" /* in the data directory, so that backups have it */
 
@@ -58,11 +60,23 @@ static const char *fit_for_12(struct pg *pg, const char *filtered, struct files 
     return text.failed ? NULL : filtered;
 }
 
-/* pg_rewind silently cuts the setting at 1023 bytes. It fetches only segments that pg_wal lacks, so it needs no filter,
- * and the next start writes the setting again. */
 static bool is_for_pg_rewind(const struct pg *pg)
 {
     return pg->facts.order == PG_ORDER_REWIND && pg->facts.data == PG_DATA_HALF;
+}
+
+/* pg_rewind fetches only segments that pg_wal lacks, so it needs no filter, but it must not meet prefetched files. The
+ * next start writes the setting again. */
+static bool set_for_pg_rewind(json_t *recovery, const char *command)
+{
+    buf_auto setting = {.max = COMMAND_LEN};
+
+    buf_printf(&setting, "trap '\"$" OWN_PROGRAM_VARIABLE "\" " END_PREFETCH_VERB " \"$" WAL_DIR_VARIABLE "\"' EXIT; ");
+    restore_command_append(&setting, restore_filter_strip(command));
+    if (setting.len > REWIND_SETTING_LEN)
+        return true;
+    return !setting.failed &&
+           json_object_set_new(recovery, "restore_command", json_string_nocheck(buf_cstr(&setting))) == 0;
 }
 
 bool restore_command_filter(struct pg *pg, bool standby, json_t *recovery, struct files *files)
@@ -73,8 +87,10 @@ bool restore_command_filter(struct pg *pg, bool standby, json_t *recovery, struc
 
     if (command == NULL && standby)
         command = pg->restore_command.included;
-    if (!restore_command_needs_filter(pg, command) || pg->config->raft.data_dir == NULL || is_for_pg_rewind(pg))
+    if (!restore_command_needs_filter(pg, command) || pg->config->raft.data_dir == NULL)
         return true;
+    if (is_for_pg_rewind(pg))
+        return set_for_pg_rewind(recovery, command);
     absolute_path(pg->data_dir, data_dir);
     absolute_path(pg->config->raft.data_dir, raft_dir);
     restore_filter_add(command, data_dir, raft_dir, &filtered);

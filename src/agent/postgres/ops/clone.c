@@ -317,6 +317,35 @@ static bool is_foreign(struct pg *pg, const struct clone_result *result)
     return true;
 }
 
+/* Whether the standby would lack the owner's rules, and could lock clients out once it is promoted. WAL-E's backups leave
+ * pg_hba.conf out. */
+static bool lacks_access_rules(struct pg *pg, const struct clone_result *result)
+{
+    const char *role = pg->op.order.upstream.remote ? "standby_leader" : "replica";
+
+    if (result->has_hba || self(pg)->by_basebackup || strcmp(pg->config_dir, pg->data_dir) != 0)
+        return false;
+    return json_array_size(settings_access_list(pg, "pg_hba", role)) == 0 &&
+           json_given_any_case(json_object_get(pg->config->postgresql.settings, "parameters"), "hba_file") == NULL &&
+           json_given_any_case(json_object_get(pg->dynamic, "parameters"), "hba_file") == NULL;
+}
+
+/* Such a copy is accepted only if no other method is left. */
+static int check_access_rules(struct pg *pg, const struct clone_result *result)
+{
+    unsigned next = self(pg)->method + 1;
+    char problem[ERRMSG_LEN];
+
+    if (!lacks_access_rules(pg, result))
+        return 0;
+    errmsg_set(problem, "replica method %.64s delivered no pg_hba.conf; put your rules into postgresql.pg_hba",
+               method_name(pg, self(pg)->method));
+    if (usable_method(pg, &next) != NULL)
+        return errmsg_fail(ERR_CHILD, pg->op.result.errmsg, "%s", problem);
+    log_warning(pg->cfg.log, "%s", problem);
+    return 0;
+}
+
 /* Some scripts need an empty data_dir, others create it: `mkdir` then fails, and `cp -a` copies to a subdirectory. */
 static void method_inspected(struct pg *pg, int err)
 {
@@ -335,6 +364,8 @@ static void method_inspected(struct pg *pg, int err)
     }
     if (err == 0 && is_foreign(pg, &result))
         err = ERR_CHILD;
+    if (err == 0)
+        err = check_access_rules(pg, &result);
     if (err != 0 && result.removable && !self(pg)->without_directory &&
         (result.empty || (misplaced && !keeps_data(pg, name)))) {
         log_warning(pg->cfg.log, "clone failed: %s; trying again without the data directory, in case the method creates it",

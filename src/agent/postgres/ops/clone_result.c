@@ -37,6 +37,7 @@ static void inspect_run(struct job *job)
     snprintf(control, sizeof(control), "%s/global/pg_control", work->data_dir);
     work->result.has_cluster = access(control, F_OK) == 0;
     (void)file_read_at(control, 0, &work->result.system_id, sizeof(work->result.system_id)); /* its first field */
+    work->result.has_hba = has_file(work->data_dir, "pg_hba.conf");
     work->result.major = data_major(work->data_dir);
     work->result.empty = directory_empty(work->data_dir) > 0;
     work->result.removable = statx(AT_FDCWD, work->data_dir, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &st) == 0 &&

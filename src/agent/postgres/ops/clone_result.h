@@ -11,6 +11,7 @@ struct clone_result {
     uint64_t system_id; /* 0 unknown */
     unsigned major;     /* from PG_VERSION; 0 unknown */
     bool has_cluster;   /* there is a data directory */
+    bool has_hba;       /* ... with a pg_hba.conf */
     bool empty;
     bool removable; /* data_dir exists, and is neither a mount point nor a symbolic link */
 };

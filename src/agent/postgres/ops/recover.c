@@ -7,6 +7,7 @@
 #include "agent/postgres/io/files.h"
 #include "agent/postgres/ops/keep_wal.h"
 #include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/ops/repair.h"
 #include "agent/postgres/ops/tablespace_check.h"
 #include "agent/postgres/pg.h"
 #include "os/session.h"
@@ -65,6 +66,7 @@ static void recover_prepare(struct pg *pg, int err)
     }
     files = files_new();
     files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
+    repair_add_label(files, pg);
     json_decref(settings_files(pg, false, files));
     /* "standby mode is not supported by single-user servers" */
     files_add_in(files, pg, FILE_REMOVE, "standby.signal");

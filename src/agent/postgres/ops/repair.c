@@ -4,10 +4,12 @@
 #include "repair.h"
 
 #include "agent/postgres/configured.h"
+#include "agent/postgres/io/files.h"
 #include "agent/postgres/io/submit.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
 #include "os/fs.h"
+#include "pgdata/files/backup_label.h"
 #include "pgdata/wal/segment.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
@@ -236,4 +238,14 @@ void seq_repair(struct pg *pg, op_next after)
         seq_parameter(pg, "unix_socket_directories", socket_dirs_read);
     else
         repair_submit(pg, "");
+}
+
+static int cancel_backup(struct files *files, const struct file_action *action)
+{
+    return backup_label_cancel(&files->job, action->path);
+}
+
+void repair_add_label(struct files *files, const struct pg *pg)
+{
+    files_add_call(files, cancel_backup, pg->data_dir, NULL, NULL);
 }

@@ -16,11 +16,15 @@
 #include "agent/postgres/ops/sync_copy.h"
 #include "agent/postgres/pg.h"
 #include "dispatch.h"
+#include "os/procfs.h"
+#include "pgdata/wal/prefetch.h"
+#include "pgquorum/pgdata/timeline_archive.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 static const char *const rewind_forbidden[] = {"target-pgdata",
                                                "source-pgdata",
@@ -148,7 +152,11 @@ static void rewind_run(struct pg *pg, int err)
 {
     char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32], directory[PG_PATH_LEN + 32];
     const char *argv[PG_ARGV_MAX] = {pg_bin(pg, "pg_rewind", program), directory, "--progress"};
-    struct child_options options = {.argv = argv, .extra = settings_service(pg), .passfile = pg->pgpass, .c_locale = true};
+    char own[sizeof(OWN_PROGRAM_VARIABLE) + PG_PATH_LEN] = OWN_PROGRAM_VARIABLE "=";
+    char wal_dir[sizeof(WAL_DIR_VARIABLE "=/pg_wal") + PG_PATH_LEN];
+    const char *const *service = settings_service(pg);
+    const char *variables[] = {own, wal_dir, service != NULL ? service[0] : NULL, NULL};
+    struct child_options options = {.argv = argv, .extra = variables, .passfile = pg->pgpass, .c_locale = true};
     bool restore = err == 0 && strcspn(buf_cstr(&pg->op.output), "\n") > 0;
     const char *base = pg->config->postgresql.config_base_name;
     buf_auto conninfo = {.max = 1 << 16}, words = {.max = 1 << 16};
@@ -159,6 +167,8 @@ static void rewind_run(struct pg *pg, int err)
         return;
     }
     pg->op.result.errmsg[0] = '\0'; /* without an answer it is tried without the archive */
+    (void)process_program(getpid(), own + strlen(own), PG_PATH_LEN); /* both for restore_command */
+    snprintf(wal_dir, sizeof(wal_dir), WAL_DIR_VARIABLE "=%s/pg_wal", pg->data_dir);
     snprintf(directory, sizeof(directory), "--target-pgdata=%s", pg->data_dir);
     buf_printf(&conninfo, "--source-server=");
     settings_program_conninfo(pg, settings_rewind_role(pg), SESSION_SQL, &conninfo);
@@ -194,8 +204,16 @@ static void rewind_marked(struct pg *pg, int err)
         seq_hold_wal(pg, &self(pg)->held, self(pg)->check.wal_fits, rewind_held);
 }
 
+static int end_prefetch(struct files *files, const struct file_action *action)
+{
+    (void)files;
+    prefetch_end(action->path);
+    return 0;
+}
+
 static void rewind_mark(struct pg *pg, int err)
 {
+    char wal_dir[PG_PATH_LEN];
     struct files *files;
 
     if (err != 0) {
@@ -205,6 +223,7 @@ static void rewind_mark(struct pg *pg, int err)
     pg->upstream = pg->op.order.upstream; /* for the password file; the next start names the one to follow */
     files = files_new();
     files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
+    files_add_call(files, end_prefetch, path_join(wal_dir, pg->data_dir, "pg_wal"), NULL, NULL);
     data_set(pg, PG_DATA_HALF, true); /* first: the settings for pg_rewind depend on it (restore_command.c) */
     json_decref(settings_files(pg, true, files)); /* restore_command, for one, may be newer than the last start */
     files_add_markers(files, pg, FILE_MARK, NULL, "rewind\n");

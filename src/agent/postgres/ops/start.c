@@ -122,6 +122,7 @@ static void write_files(struct pg *pg, op_next next)
     history_files_prepare(pg);
     if (files != NULL) {
         files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
+        repair_add_label(files, pg);
         parameters = settings_files(pg, start->standby, files);
         keep_wal_level(pg, logical, parameters);
         buf_clear(&start->arguments);

@@ -127,6 +127,7 @@ add_library(cli STATIC
   setup/init_checks.c
   setup/memory.c
   setup/output.c
+  setup/own_agent.c
   setup/pgbouncer.c
   setup/pgbouncer_verb.c
   setup/postgres.c

@@ -24,7 +24,6 @@ CIRCLES = [
     ("cli/", "common client/cluster_ids client/find client/foreign client/local client/request client/request_local "
              "config/config_owner container/hold container/variables setup/account setup/output status/health_verb "
              "terminal/prompt"),
-    ("cli/setup/", "pgbouncer service"),
 ]
 CALLED_FROM_BELOW = {
     "agent/slots/slots_plan.c": {"policy"},

@@ -114,7 +114,7 @@ int setup_write(struct setup *s, const json_t *description);
 /* Only the certificates and the file, in place of earlier ones. */
 int setup_rewrite(struct setup *s, const json_t *description);
 
-/* ---- service.c ---- */
+/* ---- service.c and own_agent.c ---- */
 
 /* Enables and starts pgquorum.service. Without systemd, or with --no-start, prints the command to run instead. */
 int setup_start(struct setup *s);

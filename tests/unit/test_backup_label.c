@@ -43,6 +43,15 @@ static void test_a_copy_keeps_its_label(void **state)
     assert_false(label_is_left_over(&with_times));
 }
 
+static void test_snapshots_of_several_volumes_keep_their_label(void **state)
+{
+    struct label_evidence snapshots = crashed;
+
+    (void)state;
+    snapshots.has_tablespaces = true;
+    assert_false(label_is_left_over(&snapshots));
+}
+
 static void test_a_recovery_keeps_its_label(void **state)
 {
     struct label_evidence snapshot = crashed, rewound = crashed, older_than_the_start = crashed;
@@ -61,6 +70,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_crashed_primary_loses_its_label),
         cmocka_unit_test(test_a_copy_keeps_its_label),
+        cmocka_unit_test(test_snapshots_of_several_volumes_keep_their_label),
         cmocka_unit_test(test_a_recovery_keeps_its_label),
     };
 

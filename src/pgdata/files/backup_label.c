@@ -18,6 +18,9 @@ bool label_is_left_over(const struct label_evidence *evidence)
 {
     if (!evidence->exclusive || evidence->has_signal)
         return false;
+    /* Snapshots of file systems keep all times. Those of several volumes differ in age, and need the label. */
+    if (evidence->has_tablespaces)
+        return false;
     /* A copy gets its pg_control later than the server has written it. */
     if (llabs(evidence->control_changed - evidence->control_stamp) > WRITE_SECONDS)
         return false;
@@ -39,6 +42,7 @@ static struct label_evidence gather(const char *data_dir, const char *label_path
         return evidence;
     evidence.exclusive = strstr(text, "\nBACKUP METHOD: pg_start_backup\n") != NULL;
     evidence.has_signal = has_file(data_dir, "standby.signal") || has_file(data_dir, "recovery.signal");
+    evidence.has_tablespaces = has_file(data_dir, "tablespace_map");
     evidence.label_as_written = label.st_ctim.tv_sec == label.st_mtim.tv_sec &&
                                 label.st_ctim.tv_nsec == label.st_mtim.tv_nsec;
     evidence.label_changed = label.st_ctime;

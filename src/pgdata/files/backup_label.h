@@ -14,6 +14,7 @@
 struct label_evidence {
     bool exclusive;          /* the label is that of pg_start_backup() */
     bool has_signal;         /* standby.signal or recovery.signal */
+    bool has_tablespaces;    /* tablespace_map */
     bool label_as_written;   /* its ctime equals its mtime */
     int64_t started;         /* the ctime of postmaster.opts; 0 if there is none, as in most backups */
     int64_t label_changed;   /* the label's ctime */

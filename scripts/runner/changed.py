@@ -2,14 +2,14 @@
 
 import math
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import dataclass
 from pathlib import Path
 
 from . import single
 from .layer import ROOT, git, project_files
 from .sources import functions, product_files
-from .testmap import TestMap, kinship
+from .testmap import TestMap, kinship, without_parameters
 
 BUILD = "build"
 BUDGET_SECONDS = 150  # of each worker; the rest of three minutes is for the build
@@ -65,11 +65,16 @@ class Planner:
     def __init__(self, testmap: TestMap) -> None:
         self.map = testmap
         self.map.forget({test for test in testmap.seconds if not single.exists(test, BUILD)})
-        self.test_files = [path for path in project_files() if path.startswith(NEARBY) and "/test_" in path]
+        self.test_files = [path for path in project_files()
+                           if path.startswith(NEARBY) and "/test_" in path and "/endurance/" not in path]
+        self.totals: Counter[str] = Counter()  # the seconds of a test with all its parameters
+        for test, seconds in testmap.seconds.items():
+            self.totals[without_parameters(test)] += seconds
         self.guessed: list[str] = []
 
     def seconds(self, test: str) -> int:
-        return self.map.seconds.get(test, 45 if "::" in test and not test.startswith(QUICK) else 3)
+        usual = 45 if "::" in test and not test.startswith(QUICK) else 3
+        return self.map.seconds.get(test) or self.totals[test] or usual
 
     def of_file(self, path: str) -> Worth:
         """A test is specific to a file if it calls the functions there that few others call."""
@@ -88,7 +93,7 @@ class Planner:
             if Path(file).stem in (f"test_{stem}", f"test_{folder}") or (file == MANUAL and path.endswith(".md")):
                 worth |= dict.fromkeys(single.pytests(file), 1.0)
             elif path.startswith(("src/", "include/")) and file.startswith(f"tests/cluster/{folder}/"):
-                worth |= {test: GUESS * kinship(test, path) for test in single.pytests(file)}
+                worth |= {test: GUESS / 2 * kinship(test, path) for test in single.pytests(file)}
         return worth
 
     def guess(self, path: str) -> Worth:
@@ -117,7 +122,8 @@ class Planner:
                 found.append({test: GUESS * value for test, value in whole.items()} | self.by_name(path))
         if lines.difference(*(function.lines for function in touched)) or not touched:  # a table, a type, a comment
             found.append(self.guess(path) if path.endswith(".h") else whole)
-        return found
+        named = self.by_name(path)  # a test that is newer than the map
+        return [*found, {test: value for test, value in named.items() if value >= 1 and test not in self.totals}]
 
     def of_test(self, path: str, lines: set[int]) -> list[Worth]:
         """A changed test comes before all others."""

@@ -8,6 +8,7 @@ import subprocess
 from typing import Any
 
 from .layer import ROOT, Command, Counts
+from .testmap import without_parameters
 
 SEEDS = [f"seeds-{first}-{first + 9}" for first in range(1, 100, 10)]
 
@@ -30,7 +31,7 @@ def pytests(path: str) -> list[str]:
 
 def exists(test: str, directory: str) -> bool:
     if "::" in test:
-        return test.partition("[")[0] in pytests(test.partition("::")[0])
+        return without_parameters(test) in pytests(test.partition("::")[0])
     return test in SEEDS or test in ctests(directory)
 
 
@@ -45,8 +46,10 @@ def targets(test: str) -> list[str]:
 
 def command(test: str, directory: str) -> Command:
     if "::" in test:
-        text = f'PGQUORUM_HEALTHY_SECONDS=60 /usr/bin/python3 -m pytest -q --junitxml="$JUNIT" {shlex.quote(test)}'
-        return Command(text, Counts.JUNIT)
+        pytest = 'PGQUORUM_HEALTHY_SECONDS=60 /usr/bin/python3 -m pytest -q --junitxml="$JUNIT"'
+        # Status 4 means that the test no longer has these parameters.
+        again = f"{{ test $? = 4 && {pytest} {shlex.quote(without_parameters(test))}; }}"
+        return Command(f"{pytest} {shlex.quote(test)} || {again}", Counts.JUNIT)
     if test in SEEDS:
         return Command(f"{directory}/tests/sim/sim --jobs 1 --seeds {test.removeprefix('seeds-')}", Counts.LAST_LINE)
     options = f"--output-on-failure --no-tests=error -R '^{test}$'"

@@ -31,8 +31,12 @@ def kind_of(test: str) -> str:
     return next(kind for kind in KINDS if test.startswith(kind))
 
 
+def without_parameters(test: str) -> str:
+    return test.partition("[")[0]
+
+
 def short_id(test: str) -> str:
-    return hashlib.sha256(test.encode()).hexdigest()[:6]
+    return hashlib.sha256(test.encode()).hexdigest()[:8]
 
 
 def kinship(test: str, path: str) -> float:
@@ -71,6 +75,7 @@ class TestMap:
         return self.files.setdefault(path, {}).setdefault(function, set())
 
     def forget(self, tests: set[str]) -> None:
+        self.seconds = {test: seconds for test, seconds in self.seconds.items() if test not in tests}
         for calls in self.files.values():
             for callers in calls.values():
                 callers -= tests
@@ -78,10 +83,11 @@ class TestMap:
     def merge(self, recorded: dict[str, tuple[float, set[tuple[str, str]]]]) -> None:
         """`recorded` has each test's seconds, and the files and functions that it has called."""
         before = {path: set().union(*calls.values()) for path, calls in self.files.items()}
-        self.forget(set(recorded))
+        earlier, renewed = self.seconds, {without_parameters(test) for test in recorded}
+        self.forget({test for test in earlier if without_parameters(test) in renewed})
         for test, (seconds, called) in recorded.items():
-            if test not in self.seconds or not 0.6 < max(seconds, 1) / self.seconds[test] < 1.7:
-                self.seconds[test] = min(SECONDS, key=lambda step: abs(step - seconds))
+            similar = test in earlier and 0.6 < max(seconds, 1) / earlier[test] < 1.7
+            self.seconds[test] = earlier[test] if similar else min(SECONDS, key=lambda step: abs(step - seconds))
             for path, function in called if self.seconds[test] <= LONGEST else ():
                 self.callers(path, function).add(test)
         for path, calls in self.files.items():
@@ -107,7 +113,8 @@ class TestMap:
         return taken
 
     def write(self) -> None:
-        used, lines = set(), []
+        assert len(set(map(short_id, self.seconds))) == len(self.seconds), "two tests have one ID"
+        lines = []
         for path, calls in sorted(self.files.items()):
             tests, groups = sorted(set().union(*calls.values())), dict[str, list[str]]()
             for function in sorted(function for function in calls if calls[function]):
@@ -115,6 +122,5 @@ class TestMap:
             if tests:
                 lines.append(" ".join(["file", path, *map(short_id, tests)]))
                 lines += [" ".join([marks, *names]) for marks, names in groups.items()]
-                used.update(tests)
-        head = [f"test {short_id(test)} {self.seconds[test]} {test}" for test in sorted(used)]
+        head = [f"test {short_id(test)} {seconds} {test}" for test, seconds in sorted(self.seconds.items())]
         PATH.write_text(HEAD + "".join(f"{line}\n" for line in head + lines))

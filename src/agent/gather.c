@@ -3,12 +3,12 @@
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/fitness.h"
 #include "pgquorum/config/managed.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/pgdata/pgconf.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/agent/procedures/rotation.h"
 #include "pgquorum/raft/sites.h"
 #include "pgquorum/agent/policy/upstream.h"
+#include "pgquorum/base/text_code.h"
 
 #include <limits.h>
 #include <stddef.h>
@@ -291,8 +291,7 @@ static void gather_cluster(const struct agent *a, struct ha_view *v)
     v->cluster.initialized = s->cluster.system_id != 0;
     v->cluster.system_id = s->cluster.system_id;
     v->cluster.config_version = s->config.version;
-    v->cluster.config_bootstrapping =
-        strncmp(state_first_config(s)->author, TEXT_AUTHOR_BOOTSTRAP, strlen(TEXT_AUTHOR_BOOTSTRAP)) == 0;
+    v->cluster.config_bootstrapping = text_code_of(IN_AUTHOR, "", state_first_config(s)->author) == CODE_BOOTSTRAPPED;
     v->dynconf = &a->dynconf;
     v->cluster.site_mode = sites_mode(s, &a->dynconf);
     snprintf(v->cluster.home, sizeof(v->cluster.home), "%s", sites_home(s));

@@ -85,8 +85,10 @@ unsigned agent_members(const struct agent *a, struct agent_member *ret, unsigned
         for (unsigned k = 0; k < peers_nr && m->status == NULL; k++) {
             if (peers[k].info->id != s->members[i].node_id)
                 continue;
-            if (peer_is_refused(peers[k].info) && peers[k].info->dispute.standing != STANDING_SELF_STALE)
+            if (peer_is_refused(peers[k].info) && peers[k].info->dispute.standing != STANDING_SELF_STALE) {
                 m->refusal = peers[k].info->refusal;
+                m->refusal_code = peers[k].info->refusal_code;
+            }
             if (peers[k].status == NULL)
                 continue;
             m->status = peers[k].status;

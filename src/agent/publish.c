@@ -17,6 +17,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/base/traits.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/config.h"
@@ -333,6 +334,7 @@ static bool agent_make_status(struct agent *a)
     s->task_total_bytes = pg->progress_total;
     snprintf(s->reason, sizeof(s->reason), "%s", a->shown.reason);
     snprintf(s->reason_code, sizeof(s->reason_code), "%s", reason_name(a->shown.code));
+    snprintf(s->reason_cause, sizeof(s->reason_cause), "%s", text_code_name(a->shown.cause));
     status_streams_from(a, s);
     status_foreign_senders(a, s);
     s->start_unverified = hand_start_is_marked(&v->hand_start);
@@ -392,12 +394,24 @@ void agent_forget_known(struct agent *a)
     memset(a->shown.start_told, 0, sizeof(a->shown.start_told));
 }
 
+/* The code of the error that the shown reason quotes. */
+static enum text_code cause_of(enum reason reason, const struct pg_facts *pg)
+{
+    bool about_data = reason == REASON_data_unusable || reason == REASON_leader_data_unusable ||
+                      reason == REASON_released_data_unusable;
+
+    if (about_data && pg->data_code != CODE_NONE)
+        return pg->data_code;
+    return pg->problem[0] == 0 ? pg->failure_code : CODE_NONE;
+}
+
 void agent_say(struct agent *a, const struct ha_plan *plan)
 {
     const char *problem = a->view.pg->problem[0] != 0 ? a->view.pg->problem : a->view.pg->failure;
     char text[REASON_LEN], shown[2 * REASON_LEN + 2];
 
     a->shown.code = plan->code;
+    a->shown.cause = cause_of(plan->code, a->view.pg);
     if (problem[0] == 0 && strcmp(plan->reason, a->shown.reason) == 0)
         return; /* the reason is already shown and logged */
     if (a->view.pg->order != PG_ORDER_NONE && plan->code == REASON_in_progress) {

@@ -16,6 +16,7 @@ struct agent_shown {
     struct damage_status damage;
     struct foreign_senders foreign_senders;
     enum reason code;
+    enum text_code cause;
     char reason[REASON_LEN];
     struct log_once reason_once;
     struct log_once start_told[START_TEXTS];       /* logged since a start failed: it may be retried for ever */

@@ -13,9 +13,9 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/base/text_code.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -27,8 +27,6 @@ enum {
     NAMES_LEN = MEMBERS_MAX * (NAME_LEN + 2),
     TEXT_MAX = 4 * NAMES_LEN,
 };
-
-#define FOLLOW "follow " /* begins a step that is a page of the manual */
 
 enum step { RESERVE,
             START,
@@ -183,6 +181,11 @@ static bool has_reason(const struct member_status *s, enum reason reason)
     return same_text(s->reason_code, reason_name(reason));
 }
 
+static enum text_code cause_of(const struct member_status *s)
+{
+    return text_code_of(IN_REASON, s->reason_cause, s->reason);
+}
+
 static bool is_full(const struct ha_peer *p)
 {
     return (p->obstacles & OBSTACLE_BIT(OBSTACLE_DISK_FULL)) != 0;
@@ -193,7 +196,7 @@ static bool fails_to_start(const struct member_status *s)
 {
     if (s->state == PG_STARTING && s->task_idle_ms > STALLED_MS)
         return true;
-    return s->state == PG_START_FAILED || starts_with(s->reason, TEXT_START_FAILED);
+    return s->state == PG_START_FAILED || cause_of(s) == CODE_START_FAILED;
 }
 
 /* An error that is missing here, or is not in English, only keeps us from advising a restore directly. */
@@ -217,7 +220,7 @@ static enum data data_of(const struct forecast *f, const struct forecast_member 
         return DATA_USABLE;
     if (has_reason(s, REASON_restore_awaits_primary))
         return DATA_NONE;
-    if (s->data_empty || strstr(s->reason, TEXT_DATA_VANISHED) != NULL)
+    if (s->data_empty || cause_of(s) == CODE_DATA_VANISHED)
         return DATA_GONE;
     if (has_reason(s, REASON_system_id_mismatch) || has_reason(s, REASON_paused_system_id_mismatch))
         return DATA_FOREIGN;
@@ -303,7 +306,7 @@ static void add(const struct search *s, enum step step, const char *member)
 
     json_add_text(row, "code", steps[step].code);
     if (steps[step].runbook != NULL)
-        json_add(row, "command", json_sprintf(FOLLOW "%s", steps[step].runbook));
+        json_add(row, "command", json_sprintf("follow %s", steps[step].runbook));
     else
         json_add(row, "command", expand(steps[step].command, member, holder, true));
     json_add_text(row, "run_on", steps[step].local ? member : NULL);
@@ -556,12 +559,12 @@ const char *remedies_text(const struct forecast *f, char ret[EXPLAIN_LEN])
     ret[0] = '\0';
     EACH_ITEM(list, row) {
         const char *command = "", *condition = "", *loses = "", *host = NULL;
-        const char *quote;
+        bool is_page = ANY_OF(steps, LENGTH_OF(steps), one, one->runbook != NULL && member_is(row, "code", one->code));
+        const char *quote = is_page ? "" : "`";
         int len;
 
         (void)json_unpack(row, "{s:s, s:s, s:s, s?s}", "command", &command, "condition", &condition, "loses", &loses,
                           "run_on", &host);
-        quote = starts_with(command, FOLLOW) ? "" : "`";
         len = snprintf(ret + at, EXPLAIN_LEN - at, "%s%s%s%s%s: %s%s%s, which loses %s; ", at > 0 ? "or " : "",
                        host != NULL ? "on " : "", host != NULL ? host : "", host != NULL ? ", " : "",
                        condition, quote, command, quote, loses);

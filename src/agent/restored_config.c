@@ -12,6 +12,7 @@
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/config/cluster_vip.h"
 #include "pgquorum/config/config.h"
 #include "pgquorum/config/dynconf.h"
@@ -24,8 +25,9 @@
 bool agent_awaits_restored_config(const struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    bool stored = starts_with(s->config.author, TEXT_AUTHOR_RESTORE) ||
-                  ANY_OF(s->config_old, s->config_old_nr, old, starts_with(old->author, TEXT_AUTHOR_RESTORE));
+    bool stored = text_code_of(IN_AUTHOR, "", s->config.author) == CODE_RESTORED ||
+                  ANY_OF(s->config_old, s->config_old_nr, old,
+                         text_code_of(IN_AUTHOR, "", old->author) == CODE_RESTORED);
     return s->cluster.system_id == 0 && !stored && config_bootstrap_method(a->config) != NULL;
 }
 

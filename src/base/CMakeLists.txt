@@ -6,6 +6,7 @@ add_library(core STATIC
   json.c
   json_struct.c
   text.c
+  text_code.c
   utf8.c
   nearest.c
   timestamp.c

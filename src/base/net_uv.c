@@ -5,7 +5,6 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/hand_over.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/rate.h"
 
 #include <arpa/inet.h>
@@ -284,13 +283,15 @@ static bool ended_by(ssize_t status)
 /* Only from callbacks of the loop. */
 static void conn_fail(struct net_conn *c, const char *reason)
 {
+    enum net_end end = c->tls != NULL ? tls_end(c->tls) : NET_LOST;
+
     if (c->closing)
         return;
     if (c->inbound && c->state == CONN_HANDSHAKE)
         log_stranger(c->net, c->abandoned, c->remote, reason);
     conn_close(c);
     if (c->has_user)
-        c->user.closed(c->user.ctx, c, c->ended, reason); /* the memory lives until the handles are closed */
+        c->user.closed(c->user.ctx, c, c->ended ? NET_CLOSED : end, reason); /* c lives until its handles are closed */
 }
 
 static bool connect_to_known(struct net_conn *c);
@@ -523,7 +524,7 @@ static bool conn_handed_over(struct net_conn *c, const void *bytes, ssize_t len)
         hand_over(fd);
     conn_close(c); /* conn_fail() would log it as a stranger's */
     if (c->has_user)
-        c->user.closed(c->user.ctx, c, false, "it is for a job");
+        c->user.closed(c->user.ctx, c, NET_LOST, "it is for a job");
     return true;
 }
 
@@ -628,7 +629,7 @@ static void conn_accepted(struct net_conn *c, int fd)
         return;
     }
     if (net->tls == NULL && !is_loopback((struct sockaddr *)&remote)) {
-        conn_fail(c, "without " TEXT_SECRET_KEY " or raft.certfile only loopback addresses may connect");
+        conn_fail(c, "without raft.password or raft.certfile only loopback addresses may connect");
         return;
     }
     if (net->half_open > NET_HALF_OPEN_MAX)

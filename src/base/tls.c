@@ -69,6 +69,7 @@ struct tls {
     uint64_t guest_id;
     char peer_name[256];
     char errmsg[ERRMSG_LEN];
+    enum net_end end;
 };
 
 /* ---- the BIO ---- */
@@ -601,6 +602,8 @@ static const char *not_tls_text(const struct tls *tls)
                : "the other end does not speak TLS";
 }
 
+#define SECRET_DIFFERS "the peer refuses us: its shared secret (" TEXT_SECRET_KEY ") or scope differs, "
+
 /* Say what went wrong in the operator's words. */
 static int tls_fail(struct tls *tls)
 {
@@ -609,6 +612,7 @@ static int tls_fail(struct tls *tls)
     bool alert = reason >= SSL_AD_REASON_OFFSET && reason < SSL_AD_REASON_OFFSET + 256;
     const char *text = ERR_reason_error_string(error);
     long verify = SSL_get_verify_result(tls->ssl);
+    enum net_end end = NET_SECRET_REFUSED;
     int rv = ERR_AUTH;
 
     if (tls->failed)
@@ -618,26 +622,25 @@ static int tls_fail(struct tls *tls)
         text = "connection damaged";
     if (tls->in.failed || tls->out.failed) {
         rv = errmsg_fail(ERR_NOMEM, tls->errmsg, "out of memory");
+        end = NET_LOST;
     } else if (tls->established && !alert) {
         rv = errmsg_fail(ERR_MALFORMED, tls->errmsg, "damaged TLS stream: %s", text);
+        end = NET_LOST;
     } else if (reason == SSL_R_WRONG_VERSION_NUMBER || reason == SSL_R_HTTP_REQUEST ||
                reason == SSL_R_UNSUPPORTED_PROTOCOL || reason == SSL_R_HTTPS_PROXY_REQUEST ||
                reason == SSL_R_UNKNOWN_PROTOCOL || reason == SSL_R_BAD_RECORD_TYPE) {
         rv = errmsg_fail(ERR_MALFORMED, tls->errmsg, "%s", not_tls_text(tls));
     } else if (tls->guest) {
         errmsg_set(tls->errmsg, "its join token is not one of this cluster");
+        end = NET_LOST;
     } else if (tls->context->kind == TLS_PSK && reason == SSL_R_TLSV1_ALERT_ACCESS_DENIED) {
-        errmsg_set(tls->errmsg,
-                   "the peer refuses us: its shared secret (" TEXT_SECRET_KEY ") or scope differs, " TEXT_HAS_MAJORITY);
+        errmsg_set(tls->errmsg, SECRET_DIFFERS "and it has a majority without this node");
+        end = NET_HAS_MAJORITY;
     } else if (tls->context->kind == TLS_PSK && reason == SSL_R_TLSV1_UNRECOGNIZED_NAME) {
-        errmsg_set(tls->errmsg,
-                   "the peer refuses us: its shared secret (" TEXT_SECRET_KEY ") or scope differs, " TEXT_NO_CLUSTER);
+        errmsg_set(tls->errmsg, SECRET_DIFFERS "and it belongs to no cluster");
+        end = NET_NO_CLUSTER;
     } else if (tls->context->kind == TLS_PSK && alert) {
-        errmsg_set(
-            tls->errmsg,
-            "the peer refuses us: its shared secret (" TEXT_SECRET_KEY ") or scope differs, or it uses "
-            "certificates (%s)",
-            text);
+        errmsg_set(tls->errmsg, SECRET_DIFFERS "or it uses certificates (%s)", text);
     } else if (tls->context->kind == TLS_PSK &&
                (reason == SSL_R_BINDER_DOES_NOT_VERIFY || reason == SSL_R_CALLBACK_FAILED ||
                 reason == SSL_R_NO_SUITABLE_SIGNATURE_ALGORITHM ||
@@ -648,13 +651,18 @@ static int tls_fail(struct tls *tls)
     } else if (reason == SSL_R_CERTIFICATE_VERIFY_FAILED) {
         errmsg_set(tls->errmsg, "the certificate of the other end is not accepted: %s",
                    X509_verify_cert_error_string(verify));
+        end = NET_TLS_REFUSED;
     } else if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE) {
         errmsg_set(tls->errmsg, "the other end shows no certificate");
+        end = NET_TLS_REFUSED;
     } else if (alert) {
-        errmsg_set(tls->errmsg, TEXT_TLS_ALERT ": %s", text);
+        errmsg_set(tls->errmsg, "the other end refuses the connection: %s", text);
+        end = NET_TLS_REFUSED;
     } else {
-        rv = errmsg_fail(ERR_MALFORMED, tls->errmsg, TEXT_TLS_FAILED ": %s", text);
+        rv = errmsg_fail(ERR_MALFORMED, tls->errmsg, "TLS handshake failed: %s", text);
+        end = NET_TLS_REFUSED;
     }
+    tls->end = end;
     ERR_clear_error();
     return rv;
 }
@@ -667,6 +675,7 @@ static int tls_handshake(struct tls *tls)
         return SSL_get_error(tls->ssl, rv) == SSL_ERROR_WANT_READ ? 0 : tls_fail(tls);
     if (tls->context->kind == TLS_PSK && !SSL_session_reused(tls->ssl)) {
         tls->failed = true;
+        tls->end = NET_SECRET_REFUSED;
         return errmsg_fail(ERR_AUTH, tls->errmsg, "peer does not know the shared secret (" TEXT_SECRET_KEY ")");
     }
     tls->established = true;
@@ -766,4 +775,9 @@ const char *tls_peer_name(const struct tls *tls)
 const char *tls_errmsg(const struct tls *tls)
 {
     return tls->errmsg;
+}
+
+enum net_end tls_end(const struct tls *tls)
+{
+    return tls->end;
 }

@@ -164,7 +164,8 @@ int members_confirm(const struct cli *cli, const json_t *members, const char *ac
 void members_names(const json_t *members, char *ret, size_t len); /* "a, b" */
 /* One request to one member: its status code, 0 when there was no answer. */
 int member_call(const struct cli *cli, const json_t *member, const char *method, const char *path,
-                const char *body, unsigned timeout_ms, char *ret_text, size_t len);
+                const char *body, unsigned timeout_ms, char *ret_text, size_t len,
+                enum text_code *ret_code); /* ret_code may be NULL */
 
 /* members_verbs.c */
 int witnesses_leave(const struct cli *cli, json_t *members);

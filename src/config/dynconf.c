@@ -10,7 +10,6 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/limits.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/config/cluster_vip.h"
 
 #include <assert.h>
@@ -447,7 +446,7 @@ static int parse_postgresql(struct dynconf *d, struct buf *warnings, char *errms
     for (size_t i = 0; (key = config_key_at(i)) != NULL; i++) {
         if ((key->flags & KEY_LOCAL) != 0 && json_object_del(d->postgresql, key->path + strlen("postgresql.")) == 0 &&
             warnings != NULL)
-            buf_printf(warnings, "%s: " TEXT_LOCAL_KEY "; ignored\n", key->path);
+            buf_printf(warnings, "%s: belongs in the local configuration file; ignored\n", key->path);
     }
     return 0;
 }

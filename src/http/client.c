@@ -4,6 +4,7 @@
 #include "pgquorum/base/api_socket.h"
 #include "pgquorum/join/authority.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text_code.h"
 
 #include <arpa/inet.h>
 #include <assert.h>
@@ -266,6 +267,8 @@ static int header_complete_cb(llhttp_t *parser)
 
     if (strcasecmp(x->field, "etag") == 0)
         snprintf(x->req->etag, sizeof(x->req->etag), "%s", x->value);
+    if (strcasecmp(x->field, TEXT_CODE_HEADER) == 0)
+        snprintf(x->req->code_name, sizeof(x->req->code_name), "%s", x->value);
     x->field[0] = x->value[0] = '\0';
     return 0;
 }
@@ -594,7 +597,7 @@ static void exchange_start(struct exchange *x, const struct http_client *c, stru
     x->fd = -1;
     req->done = false;
     req->err = 0;
-    req->errmsg[0] = req->etag[0] = '\0';
+    req->errmsg[0] = req->etag[0] = req->code_name[0] = '\0';
     req->status = 0;
     req->sent = req->connected = false;
     buf_init(&req->answer, HTTP_BODY_MAX);
@@ -691,6 +694,11 @@ void http_client_run(const struct http_client *c, struct http_call *calls, size_
 out:
     free(exchanges);
     free(fds);
+}
+
+enum text_code http_call_code(struct http_call *req)
+{
+    return text_code_of(IN_ANSWER, req->code_name, buf_cstr(&req->answer));
 }
 
 void http_call_close(struct http_call *req)

@@ -11,6 +11,7 @@
 #include "pgquorum/agent/findings/notify.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/base/text_code.h"
 
 #include <llhttp.h>
 #include <netinet/in.h>
@@ -91,6 +92,7 @@ struct http_request {
     bool forwarded;     /* from the network, but through another member */
     bool tls, peer_certificate;
     bool keep_alive, old; /* old: HTTP/1.0 */
+    enum text_code answer_code; /* a handler may set it, just before it answers with a text */
 };
 
 /* ---- reply.c: every request is answered by exactly one of these ---- */
@@ -351,7 +353,7 @@ void api_verdict(struct http_request *r);
 
 /* ---- may_stop.c ---- */
 /* forecast_stop() says yes, and no host has the turn to reboot. The text says why not. */
-bool may_stop(const struct forecast *f, char ret[EXPLAIN_LEN]);
+enum stop_verdict may_stop(const struct forecast *f, char ret[EXPLAIN_LEN]);
 bool has_settled(struct http *h, bool leader, char ret[EXPLAIN_LEN]);
 
 /* ---- shell_settings.c ---- */

@@ -104,6 +104,6 @@ int job_main(const char *name)
     if (result != NULL)
         job_print("result", result);
     else
-        job_print_text("error", job.repository.errmsg);
+        job_print_text("error", job.error_code, job.repository.errmsg);
     _exit(result == NULL); /* no job frees what it holds */
 }

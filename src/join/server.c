@@ -365,12 +365,12 @@ static void received(void *ctx, struct net_conn *conn, const void *bytes, size_t
 
 /* ---- connections ---- */
 
-static void closed(void *ctx, struct net_conn *conn, bool ended, const char *reason)
+static void closed(void *ctx, struct net_conn *conn, enum net_end end, const char *reason)
 {
     struct session *session = ctx;
 
     (void)conn;
-    (void)ended;
+    (void)end;
     (void)reason;
     session->conn = NULL;
     cancel_probes(session);

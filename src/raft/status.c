@@ -270,6 +270,8 @@ static const struct field fields[] = {
     URGENT(damage.disputes, FIELD_UTF8),
     URGENT(start_unverified, FIELD_BOOL),
     FIELD(applications, FIELD_OBJECT),
+    FIELD(reason_cause, FIELD_UTF8),
+    FIELD(vip.taken, FIELD_UTF8),
     {.kind = FIELD_END},
 };
 

@@ -589,6 +589,7 @@ static void step_start(struct sim_pg *pg, bool standby)
             snprintf(f->failure, sizeof(f->failure), TEXT_START_FAILED "%s", pg->data.start_error);
         else
             f->failure[0] = '\0';
+        f->failure_code = pg->data.start_error != NULL ? CODE_START_FAILED : CODE_NONE;
         if (pg->data.start_error != NULL || !pg_server_start(pg, standby)) {
             f->crashed = true;
             start_failed(pg);

@@ -1,7 +1,6 @@
 #include "fake_net.h"
 
 #include "pgquorum/base/err.h"
-#include "pgquorum/base/matched_texts.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -171,10 +170,10 @@ static int net_connect(void *ctx, const char *address, uint64_t timeout_ms,
     return 0;
 }
 
-static const char *const refusal_texts[] = {
-    [REFUSAL_PLAIN] = TEXT_SECRET_KEY " differs",
-    [REFUSAL_HAS_MAJORITY] = TEXT_SECRET_KEY " differs, " TEXT_HAS_MAJORITY,
-    [REFUSAL_NO_CLUSTER] = TEXT_SECRET_KEY " differs, " TEXT_NO_CLUSTER,
+static const enum net_end refusal_ends[] = {
+    [REFUSAL_PLAIN] = NET_SECRET_REFUSED,
+    [REFUSAL_HAS_MAJORITY] = NET_HAS_MAJORITY,
+    [REFUSAL_NO_CLUSTER] = NET_NO_CLUSTER,
 };
 
 static void net_set_refusal(void *ctx, enum secret_refusal refusal)
@@ -407,14 +406,14 @@ uint64_t fake_due_ms(const struct fake_world *w)
     return w->events_nr == 0 ? UINT64_MAX : w->events[0].due_ms;
 }
 
-static void fail(struct net_conn *c, bool ended, const char *reason)
+static void fail(struct net_conn *c, enum net_end end, const char *reason)
 {
     if (c->closed)
         return;
     conn_end(c);
     c->node->called = true;
     if (c->has_user)
-        c->user.closed(c->user.ctx, c, ended, reason);
+        c->user.closed(c->user.ctx, c, end, reason);
 }
 
 static void syn(struct net_conn *c)
@@ -425,7 +424,7 @@ static void syn(struct net_conn *c)
     if (c->closed)
         return;
     if (w->now_ms >= c->deadline_ms) {
-        fail(c, false, "no answer in time");
+        fail(c, NET_LOST, "no answer in time");
         return;
     }
     if (w->links[c->node->index][c->remote->index].blocked ||
@@ -475,7 +474,7 @@ static void deliver(struct net_conn *c)
         c->last = NULL;
     c->on_the_way -= chunk->len;
     if (chunk->len == 0) {
-        fail(c, true, "the other end closed the connection");
+        fail(c, NET_CLOSED, "the other end closed the connection");
     } else if (c->other != NULL && !c->other->closed && c->other->full &&
                c->on_the_way <= w->window) {
         c->other->full = false;
@@ -521,10 +520,10 @@ static void happen(struct fake_world *w, const struct fake_event *e)
         deliver(c);
         break;
     case EVENT_FAIL:
-        fail(c, c->opened, c->opened ? "connection reset" : "connection refused");
+        fail(c, c->opened ? NET_CLOSED : NET_LOST, c->opened ? "connection reset" : "connection refused");
         break;
     case EVENT_WRONG_SECRET:
-        fail(c, false, refusal_texts[c->remote->refusal]);
+        fail(c, refusal_ends[c->remote->refusal], "the secret differs");
         break;
     case EVENT_DRAINED:
         if (!c->closed && net_queued(NULL, c) == 0) {

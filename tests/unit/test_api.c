@@ -1667,6 +1667,17 @@ static void restart(struct rig *rig, const char *body, int err, const char *word
     finish(rig, &c, code, text);
 }
 
+static void expect_code(struct rig *rig, const char *path, const char *body, const char *code)
+{
+    struct reply reply;
+    char value[256];
+
+    rig_ask(rig, "POST", path, NULL, body, &reply);
+    assert_non_null(reply_header(&reply, "X-Pgquorum-Code", value));
+    assert_string_equal(value, code);
+    reply_close(&reply);
+}
+
 static void test_restart(void **state)
 {
     struct rig rig;
@@ -1690,6 +1701,8 @@ static void test_restart(void **state)
     restart(&rig, NULL, ERR_CHILD, NULL, 503, "restart failed");
     restart(&rig, NULL, ERR_CHILD, "out of disk", 503, "restart failed: out of disk");
     restart(&rig, NULL, ERR_BUSY, NULL, 503, "another operation already in progress");
+    expect_code(&rig, "/restart", "{\"role\": \"replica\"}", "restart_unfit");
+    expect_code(&rig, "/switchover", "{\"leader\": \"nobody\"}", "leader_mismatch");
 
     rig_begin(&rig, &c, "POST", "/restart",
               "{\"timeout\": 5}"); /* the answer does not wait longer */

@@ -333,6 +333,7 @@ static void refuse(struct judge_scene *t, unsigned i)
     lose(t, i);
     strcpy(t->links[i].refusal, "cannot connect: its shared secret (raft.password) differs");
     t->f.members[i].shown.refusal = t->links[i].refusal;
+    t->f.members[i].shown.refusal_code = t->links[i].refusal_code = CODE_SECRET_REFUSED;
 }
 
 static void refusal_is_named_on_both_sides(void **state)

@@ -16,7 +16,7 @@ enum { PLENTY_MS = 60000 };
 static const struct stub_route routes[] = {
     {"GET", "/cluster", 200, "{\"members\": []}",
      "X-Pgquorum-Quorum: true\r\nX-Pgquorum-Age: 17\r\n"},
-    {"GET", "/config", 200, "{\"ttl\": 3}", "ETag: \"42\"\r\n"},
+    {"GET", "/config", 200, "{\"ttl\": 3}", "ETag: \"42\"\r\nX-Pgquorum-Code: busy\r\n"},
     {"GET", "/silent", STUB_SILENT, "", NULL},
     {"GET", "/closed", STUB_CLOSE, "", NULL},
     {"GET", "/old", STUB_RAW, "HTTP/1.0 200 OK\r\nServer: x\r\n\r\nuntil the end", NULL},
@@ -148,6 +148,7 @@ static void headers_go_both_ways(void **state)
     req = (struct http_call){0};
     run_one(f, &req, "/config", PLENTY_MS);
     assert_string_equal(req.etag, "\"42\"");
+    assert_int_equal(http_call_code(&req), CODE_BUSY);
     http_call_close(&req);
     req = (struct http_call){0};
     run_one(f, &req, "/cluster", PLENTY_MS);

@@ -31,7 +31,8 @@ struct side { /* what happened to one connection */
     struct rig *rig;
     const struct port_net *net;
     struct net_conn *conn;
-    bool opened, closed, ended, close_when_opened;
+    bool opened, closed, close_when_opened;
+    enum net_end end;
     char cert_name[64], reason[256];
     size_t received, drained;
     uint64_t sum;
@@ -81,11 +82,11 @@ static void received(void *ctx, struct net_conn *conn, const void *bytes, size_t
     s->received += len;
 }
 
-static void closed(void *ctx, struct net_conn *conn, bool ended, const char *reason)
+static void closed(void *ctx, struct net_conn *conn, enum net_end end, const char *reason)
 {
     struct side *s = ctx;
 
-    s->ended = ended;
+    s->end = end;
     assert_ptr_equal(s->conn, conn);
     assert_false(s->closed);
     s->closed = true;
@@ -245,7 +246,7 @@ static void expect_works(struct rig *r, const char *address)
     s.net->close(s.net->ctx, s.conn);
     wait_for(r, a->closed);
     assert_non_null(strstr(a->reason, "closed the connection"));
-    assert_true(a->ended);
+    assert_int_equal(a->end, NET_CLOSED);
     assert_false(s.closed); /* its own close is not told */
 }
 
@@ -458,6 +459,7 @@ static void wrong_secret(void **state)
     wait_for(&r, s.closed);
     assert_false(s.opened);
     assert_non_null(strstr(s.reason, "raft.password"));
+    assert_int_equal(s.end, NET_SECRET_REFUSED);
     wait_for(&r, net_uv_counts(r.server).dropped == 1);
     assert_int_equal(net_uv_counts(r.server).half_open, 0);
     assert_int_equal(r.accepted_nr, 0);
@@ -616,7 +618,7 @@ static void silent_server(void **state)
     assert_int_equal(r.client_port.connect(r.client_port.ctx, address, 50, &user, &s.conn), 0);
     wait_for(&r, s.closed);
     assert_string_equal(s.reason, "no TLS handshake in time");
-    assert_false(s.ended);
+    assert_int_equal(s.end, NET_LOST);
     rig_free(&r);
     close(fd);
     tls_context_free(c);
@@ -741,7 +743,7 @@ static void send_to_a_dead_peer(void **state)
         assert_false(s.closed);
         uv_run(&r.loop, UV_RUN_ONCE);
     }
-    assert_true(s.ended);
+    assert_int_equal(s.end, NET_CLOSED);
     rig_free(&r);
     tls_context_free(c);
 }
@@ -795,6 +797,7 @@ static void certificates(void **state)
     wait_for(&r, s.closed);
     assert_false(s.opened);
     assert_non_null(strstr(s.reason, "certificate"));
+    assert_int_equal(s.end, NET_TLS_REFUSED);
     wait_for(&r, net_uv_counts(r.server).dropped == 1);
     assert_int_equal(r.accepted_nr, 0);
     rig_free(&r);

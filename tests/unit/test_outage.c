@@ -78,7 +78,7 @@ static void asynchronous(void)
 static void expect_stop(const char *words)
 {
     char text[EXPLAIN_LEN];
-    bool yes = may_stop(forecast(), text);
+    bool yes = may_stop(forecast(), text) == STOP_SAFE;
 
     if (yes != (words == NULL) || (words != NULL && strstr(text, words) == NULL))
         fail_msg("expected %s, got: %s", words != NULL ? words : "yes", text);
@@ -263,6 +263,8 @@ static void test_the_last_steps(void **state)
     LAST_STEPS(0, "mount_data restore");
     LAST_STEPS(p[3].fresh = false, "mount_data restore"); /* the witness */
     LAST_STEPS(has_data(1, "data_unusable", "its data was there a moment ago"), "mount_data restore");
+    LAST_STEPS((has_data(1, "data_unusable", "other words"), strcpy(s[1].reason_cause, "data_vanished")),
+               "mount_data restore");
     LAST_STEPS(f.has_backups = false, "mount_data start_over");
     LAST_STEPS(p[2].fresh = false, "start mount_data start_over");
     assert_non_null(strstr(remedies_text(&f, text), "no backup has, although n2 may still have them"));

@@ -1354,12 +1354,12 @@ static void raw_received(void *ctx, struct net_conn *conn, const void *bytes, si
         raw->bytes[raw->len++] = ((const uint8_t *)bytes)[i];
 }
 
-static void raw_closed(void *ctx, struct net_conn *conn, bool ended, const char *reason)
+static void raw_closed(void *ctx, struct net_conn *conn, enum net_end end, const char *reason)
 {
     struct raw *raw = ctx;
 
     (void)conn;
-    (void)ended;
+    (void)end;
     (void)reason;
     raw->closed = true;
 }

@@ -11,7 +11,6 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/kept_files.h"
-#include "pgquorum/base/loss_note.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/raft/timeline.h"
 #include "scene.h"
@@ -173,11 +172,32 @@ static void test_kept_directories(void **unused)
     }
 }
 
-static void test_notes_of_kept_files(void **unused)
+static struct kept_data kept_now(enum kept_kind kind)
+{
+    struct kept_data found[KEPT_KINDS] = {0};
+
+    kept_find("./data", found);
+    return found[kind];
+}
+
+/* A released note has no code. Where there is one, it decides, and it is no part of the text. */
+static void test_notes_of_kept_data(void **unused)
 {
     (void)unused;
-    assert_int_equal(loss_of_note("most likely VACUUM has shortened 1 file(s) on n2"), LOSS_UNLIKELY);
-    assert_int_equal(loss_of_note("perhaps the source of its base backup has lost pages"), LOSS_POSSIBLE);
+    assert_int_equal(mkdir("data.pgquorum-files-1", 0700), 0);
+    assert_int_equal(kept_now(KEPT_FILES).code, CODE_LOSS_CERTAIN);
+    put("data.pgquorum-files-1/pgquorum.salvage", "most likely VACUUM has shortened 1 file(s) on n2");
+    assert_int_equal(kept_now(KEPT_FILES).code, CODE_LOSS_UNLIKELY);
+    assert_int_equal(mkdir("data.pgquorum-files-2", 0700), 0);
+    assert_int_equal(kept_write_note(&(struct job){0}, "data.pgquorum-files-2", "other words", CODE_LOSS_POSSIBLE), 0);
+    assert_int_equal(kept_now(KEPT_FILES).code, CODE_LOSS_POSSIBLE);
+    assert_string_equal(kept_now(KEPT_FILES).note, "other words");
+
+    assert_int_equal(mkdir("data.salvage-7", 0700), 0);
+    put("data.salvage-7/pgquorum.salvage", "2 commits; it was promoted by hand");
+    assert_int_equal(kept_now(KEPT_COMMITS).code, CODE_COMMITS_DOUBTED);
+    assert_int_equal(kept_write_note(&(struct job){0}, "data.salvage-7", "a; b", CODE_COMMITS_PROMISED), 0);
+    assert_int_equal(kept_now(KEPT_COMMITS).code, CODE_COMMITS_PROMISED);
 }
 
 static void test_reserve(void **unused)
@@ -204,7 +224,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_members, enter_directory, remove_directory),
         cmocka_unit_test(test_history_mark),
         cmocka_unit_test_setup_teardown(test_kept_directories, enter_directory, remove_directory),
-        cmocka_unit_test(test_notes_of_kept_files),
+        cmocka_unit_test_setup_teardown(test_notes_of_kept_data, enter_directory, remove_directory),
         cmocka_unit_test_setup_teardown(test_reserve, enter_directory, remove_directory),
     };
 

@@ -41,6 +41,7 @@ static void fill(struct member_status *s)
     s->task_total_bytes = 100 << 20;
     memset(s->reason, 'r', sizeof(s->reason) - 1);
     strcpy(s->reason_code, "following");
+    strcpy(s->reason_cause, "start_failed");
     s->pending_restart_reason = strdup("{\"max_connections\": {\"old_value\": \"100\"}}");
     s->scheduled_restart = strdup("{\"schedule\": \"x\"}");
     s->pgbouncer = strdup("{\"request\": 7}");
@@ -111,7 +112,7 @@ static void fill(struct member_status *s)
     s->lag_reference_lsn = 18;
     strcpy(s->query_error, "too many clients");
     s->query_age_ms = 19;
-    s->vip = (struct vip_status){"10.0.0.9/24", "eth0", true, "no carrier", "02:00:00:00:00:01"};
+    s->vip = (struct vip_status){"10.0.0.9/24", "eth0", true, "no carrier", "02:00:00:00:00:01", "10.0.0.8"};
     s->slots_nr = 2;
     s->slots = calloc(2, sizeof(*s->slots));
     s->slots[0] = (struct slot_status){.name = "node2", .active = true, .restart_lsn = 9, .generation = SLOT_MEMBER};
@@ -158,6 +159,7 @@ static void test_round_trip(void **state)
     assert_int_equal(t.failover_priority, -3);
     assert_int_equal(strlen(t.reason), REASON_LEN - 1);
     assert_string_equal(t.reason_code, "following");
+    assert_string_equal(t.reason_cause, "start_failed");
     assert_string_equal(t.pending_restart_reason, s.pending_restart_reason);
     assert_string_equal(t.pgbouncer, s.pgbouncer);
     assert_string_equal(t.subscriptions, s.subscriptions);

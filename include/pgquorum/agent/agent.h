@@ -9,6 +9,7 @@
 #include "pgquorum/agent/policy/restart.h"
 #include "pgquorum/base/trace.h"
 #include "pgquorum/agent/vip.h"
+#include "pgquorum/base/text_code.h"
 
 /* The PostgreSQL manager: gathers a view, decides (decide.h, pure), carries the plan out through ports.
  * One per process. The accessors below are what the HTTP API and the CLI's answers are made of: all
@@ -99,6 +100,7 @@ struct agent_member {          /* record overlaid with the newest status (decisi
     bool self;
     bool absent;            /* not connected, or silent: its status is no news */
     const char *refusal;    /* why it and this node refuse each other; NULL if they do not */
+    enum text_code refusal_code;
     char state[NAME_LEN];   /* text as the API shows it: "running", "streaming", "stopped", "unreachable"... */
     char role[32];          /* "leader", "standby_leader", "sync_standby", "quorum_standby", "replica" */
     char host[ADDR_LEN];    /* of conn_url */

@@ -10,6 +10,7 @@
 #define JOB_STATUS(X) \
     X(COUNT, procedure) X(COUNT, version) /* of the request; 0 once the job answers none */ \
     X(TEXT, kind) X(FLAG, running) X(TEXT, progress) X(FLAG, stalled) X(JSON, result) \
+    X(TEXT, code) /* text_code_name() of the newest progress or error */ X(TEXT, serves) /* a data directory */ \
     X(JSON, error) /* a text, which may be empty */
 JSON_STRUCT(job_status, JOB_STATUS)
 

@@ -5,6 +5,7 @@
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/limits.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/raft/status.h"
 #include "pgquorum/raft/timeline.h"
 #include <stdbool.h>
@@ -198,6 +199,7 @@ struct pg_facts {
     struct pg_tls tls;
     enum pg_data data;
     char data_errmsg[REASON_LEN];
+    enum text_code data_code;
     bool replaceable; /* of PG_DATA_UNREADABLE: the directory can be listed and the binaries run, so a clone would help */
     char *dynamic_json; /* patroni.dynamic.json as it was found by the last LOOK, NULL none; owned by the port */
     char dynamic_errmsg[REASON_LEN]; /* why there is none although there is a file, "" there is no file */
@@ -314,8 +316,10 @@ struct pg_facts {
     struct archive_status archive;
     enum last_wal last_wal;
     char failure[REASON_LEN]; /* why the last start, initdb, timeline comparison or rewind failed; "" once that is over */
+    enum text_code failure_code;
     struct kept_data kept[KEPT_KINDS];
     char salvage_pending[REASON_LEN];    /* commits that still wait for their copy, in words; "" none */
+    enum text_code salvage_code;         /* of that text, if there is one */
     char files_without_room[REASON_LEN]; /* why the last operation with KEEP_FILES_OR_FAIL has failed; "" it has not */
     char discarded[REASON_LEN]; /* the last rewind or base backup of this agent that discarded commits, ... */
     uint64_t discarded_ms;      /* ... and when; 0 none */

@@ -82,9 +82,8 @@ struct net_user {
     /* handshake finished; cert_name: common name of the peer's certificate, "" without one */
     void (*opened)(void *ctx, struct net_conn *conn, const char *cert_name);
     void (*received)(void *ctx, struct net_conn *conn, const void *bytes, size_t len);
-    /* ended: by the other end, whose process has closed it or is gone; false: the network or a deadline. reason: static or
-     * valid during the call only */
-    void (*closed)(void *ctx, struct net_conn *conn, bool ended, const char *reason);
+    /* reason: static or valid during the call only */
+    void (*closed)(void *ctx, struct net_conn *conn, enum net_end end, const char *reason);
     /* everything queued was handed to the kernel */
     void (*drained)(void *ctx, struct net_conn *conn);
 };

@@ -105,5 +105,6 @@ void tls_sent(struct tls *tls, size_t len);
 bool tls_peer_verified(const struct tls *tls);
 const char *tls_peer_name(const struct tls *tls);
 const char *tls_errmsg(const struct tls *tls);
+enum net_end tls_end(const struct tls *tls); /* what that error means for a peer; NET_LOST if it is no refusal */
 
 #endif

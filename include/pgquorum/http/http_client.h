@@ -4,6 +4,7 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/limits.h"
+#include "pgquorum/base/text_code.h"
 #include <stdbool.h>
 #include <stddef.h>
 
@@ -43,7 +44,7 @@ struct http_call {
     bool sent; /* the whole request left: after a failure its outcome is unknown */
     int status;
     struct buf answer;
-    char etag[HTTP_VALUE_LEN];
+    char etag[HTTP_VALUE_LEN], code_name[HTTP_VALUE_LEN];
 };
 
 /* Run n requests at once; every one is `done` afterwards. `enough` (may be NULL) is called after
@@ -52,5 +53,6 @@ void http_client_run(const struct http_client *c, struct http_call *calls, size_
                      unsigned timeout_ms, bool (*enough)(void *ctx, struct http_call *req),
                      void *ctx);
 void http_call_close(struct http_call *req);
+enum text_code http_call_code(struct http_call *req); /* of an answer in plain text */
 
 #endif

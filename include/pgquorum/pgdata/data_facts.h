@@ -4,6 +4,7 @@
 #define PGQUORUM_DATA_FACTS_H
 
 #include "pgquorum/base/limits.h"
+#include "pgquorum/base/text_code.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -87,6 +88,7 @@ enum { KEPT_DIR_LEN = 1024 };
 struct kept_data {
     char dir[KEPT_DIR_LEN]; /* one of that kind; "" none */
     char note[REASON_LEN];  /* what it holds that the cluster lacks */
+    enum text_code code;    /* of the note */
     uint64_t bytes;
 };
 

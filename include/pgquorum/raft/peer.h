@@ -3,8 +3,8 @@
 
 #include "pgquorum/raft/dispute.h"
 #include "pgquorum/base/log.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/ports.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/raft/storage.h"
 
 #include <string.h>
@@ -94,21 +94,15 @@ struct peer_info { /* one known peer */
     uint64_t heard_ms;     /* last frame, 0 never */
     enum hello_verdict refused; /* last verdict received from or given to it, HELLO_OK none */
     char refusal[REASON_LEN];   /* why it is not connected: that verdict, or what the network said */
+    enum text_code refusal_code;
     struct commit_point committed; /* by its last hello, if that was accepted */
     struct dispute dispute;
 };
 
-/* By the network port's reason for closing a connection. A closed port or a timeout is no such failure. */
-static inline bool peer_tls_failed(const char *reason)
-{
-    return strstr(reason, TEXT_SECRET_KEY) != NULL || strstr(reason, TEXT_CERTIFICATE) != NULL ||
-           strstr(reason, TEXT_TLS_ALERT) != NULL || strstr(reason, TEXT_TLS_FAILED) != NULL;
-}
-
 /* It answers, but one of the two nodes refuses the other's hello, secret or certificate. */
 static inline bool peer_is_refused(const struct peer_info *info)
 {
-    return !info->connected && (strstr(info->refusal, TEXT_REFUSED_BY) != NULL || peer_tls_failed(info->refusal));
+    return !info->connected && info->refusal_code != CODE_NONE;
 }
 
 enum peer_scope { SCOPE_UNSTATED, SCOPE_SAME, SCOPE_OTHER };

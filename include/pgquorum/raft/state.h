@@ -113,7 +113,6 @@ struct state_replace { /* one member takes the place of another; at most one suc
     char old_name[NAME_LEN], new_name[NAME_LEN]; /* "" no order */
 };
 
-#define REQUEST_GRANTED "done: " /* begins last_reason if the request has ended with a grant of the lock */
 
 struct state_request {
     uint64_t id; /* 0 = none pending */

@@ -5,6 +5,7 @@
 #include "pgquorum/raft/command.h"
 #include "pgquorum/base/limits.h"
 #include "pgquorum/base/tablespace_set.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/base/traits.h"
 #include "pgquorum/base/vip_address.h"
 #include <jansson.h>
@@ -158,6 +159,7 @@ struct vip_status {
     bool held;
     char error[REASON_LEN];      /* why this member cannot set, announce or remove it; "" none */
     char conflict[VIP_TEXT_LEN]; /* link-layer address of another machine that answers for it; "" none */
+    char taken[VIP_TEXT_LEN];    /* since 0.6.0: a new address that `error` finds in use, without a prefix; "" none */
 };
 bool vip_status_differs(const struct vip_status *x, const struct vip_status *y);
 
@@ -325,6 +327,7 @@ struct member_status {
     char *foreign_senders;       /* a primary's; JSON object text or NULL; owned: member's name -> addresses, for people */
     bool start_unverified;       /* hand_start_is_marked() */
     char *applications;          /* JSON object text (applications.h) or NULL; owned. It has clients' texts */
+    char reason_cause[NAME_LEN]; /* text_code_name() of the error that `reason` quotes */
 };
 
 void member_status_init(struct member_status *s);

@@ -6,20 +6,20 @@
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/other_side.h"
 #include "pgquorum/base/array.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/raft/peer.h"
 #include "pgquorum/raft/votes.h"
 
 #include <string.h>
 
-static struct finding *add_refusal(struct judgement *j, const char *name, const char *cause, bool stale)
+static struct finding *add_refusal(struct judgement *j, const char *name, const char *cause, enum text_code code,
+                                   bool stale)
 {
     const char *advice = "the network is not the cause: follow the message, on that host";
 
     if (stale) {
         advice = "stop pgquorum on that host. If another member is the primary, run `pgquorum raft reseed` on the "
                  "stopped host; if the others have no majority, run `pgquorum takeover` on one of them. Then start it";
-    } else if (strstr(cause, TEXT_SECRET_KEY) != NULL) {
+    } else if (code == CODE_SECRET_REFUSED) {
         advice = "run `pgquorum list` there: if it is a primary after a takeover, stop this side. Otherwise give it "
                  "the same raft.password and scope as the other members, and reload it";
     }
@@ -27,8 +27,8 @@ static struct finding *add_refusal(struct judgement *j, const char *name, const 
 }
 
 /* Returns why the cluster refuses this node. Returns NULL if there is no refusal, or if the fault is more likely the
- * refusing peer's. */
-static const char *own_refusal(const struct judge_input *in)
+ * refusing peer's. A peer's refusal also sets `code`. */
+static const char *own_refusal(const struct judge_input *in, enum text_code *code)
 {
     const struct forecast *f = in->forecast;
     const char *cause = NULL;
@@ -45,6 +45,7 @@ static const char *own_refusal(const struct judge_input *in)
     for (unsigned i = 0; i < in->peers_nr; i++) {
         if (peer_is_refused(in->peers[i].info) && in->peers[i].info->dispute.standing != STANDING_PEER_STALE) {
             cause = in->peers[i].info->refusal;
+            *code = in->peers[i].info->refusal_code;
             refusing++;
         }
     }
@@ -54,13 +55,14 @@ static const char *own_refusal(const struct judge_input *in)
 void judge_contact(struct judgement *j, const struct judge_input *in)
 {
     const struct forecast *f = in->forecast;
-    const char *name = f->view.name, *refusal = own_refusal(in);
+    enum text_code code = CODE_NONE;
+    const char *name = f->view.name, *refusal = own_refusal(in, &code);
     bool stale = f->view.raft.dispute.standing == STANDING_SELF_STALE;
 
     if (f->view.other_side.phase == OTHER_SIDE_REFUSED && !stale) {
         FINDING_ADD(j, start_refused, name, name, f->view.other_side.cause, name);
     } else if (refusal != NULL) {
-        add_refusal(j, name, refusal, stale);
+        add_refusal(j, name, refusal, code, stale);
     } else if (f->waiting[0] != 0) {
         FINDING_ADD(j, no_cluster, name, name, f->waiting)->grace_ms = GRACE_MOMENT_MS;
     } else if (!f->view.raft.quorum) {
@@ -116,7 +118,7 @@ static void add_unreachable(struct judgement *j, const struct judge_input *in, c
 /* A node without a majority cannot tell whether a member is down or only out of its own reach. */
 void judge_absent_members(struct judgement *j, const struct judge_input *in)
 {
-    if (own_refusal(in) != NULL || other_side_objects(&in->forecast->view.other_side))
+    if (own_refusal(in, &(enum text_code){0}) != NULL || other_side_objects(&in->forecast->view.other_side))
         return;
     EACH_MEMBER(in, m)
     {
@@ -127,7 +129,7 @@ void judge_absent_members(struct judgement *j, const struct judge_input *in)
         if (judge_present(m))
             continue;
         if (m->shown.refusal != NULL)
-            add_refusal(j, name, m->shown.refusal, stale)->grace_ms = GRACE_MOMENT_MS;
+            add_refusal(j, name, m->shown.refusal, m->shown.refusal_code, stale)->grace_ms = GRACE_MOMENT_MS;
         else if (judge_informed(in))
             add_unreachable(j, in, m);
         if (s != NULL && s->archive.pending_files + s->archive.kept_files > 0)

@@ -5,7 +5,6 @@
 #include "pgquorum/agent/policy/reason.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/traits.h"
 #include "pgquorum/raft/state_transition.h"
@@ -204,7 +203,7 @@ void judge_own_postgres(struct judgement *j, const struct judge_input *in)
 
     if (v->rejoin.wal_gone_lsn != 0)
         FINDING_ADD(j, wal_gone, v->name, v->name, v->name)->grace_ms = GRACE_MOMENT_MS;
-    if (starts_with(v->pg->failure, TEXT_REPLAY_FAILED))
+    if (v->pg->failure_code == CODE_REPLAY_FAILED)
         FINDING_ADD(j, replay_fails, v->name, v->name, v->pg->failure, v->name)->grace_ms = GRACE_MOMENT_MS;
     if (v->pg->purge_deletes_data)
         FINDING_ADD(j, purge_deletes_data, v->name, v->name);

@@ -6,8 +6,6 @@
 #include "pgquorum/agent/policy/reason.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/agent/procedures/procedure.h"
-#include "pgquorum/base/loss_note.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/status.h"
@@ -18,7 +16,7 @@
 
 static const uint64_t repair_shown_us = UINT64_C(86400000000);
 static const enum finding_level loss_levels[] = {
-    [LOSS_UNLIKELY] = FINDING_NOTE, [LOSS_POSSIBLE] = FINDING_RISK, [LOSS_CERTAIN] = FINDING_WRONG};
+    [CODE_LOSS_UNLIKELY] = FINDING_NOTE, [CODE_LOSS_POSSIBLE] = FINDING_RISK, [CODE_LOSS_CERTAIN] = FINDING_WRONG};
 
 /* The slots of a member without data are given up routinely, and nothing is lost by that. */
 static void judge_given_up(struct judgement *j, const struct forecast_member *m, const struct forecast_member *owner)
@@ -90,7 +88,7 @@ void judge_own_kept_data(struct judgement *j, const struct judge_input *in)
     const char *name = in->forecast->view.name;
     char text[FINDING_TEXT_LEN];
 
-    if (commits->dir[0] != '\0' && strstr(commits->note, TEXT_BEFORE_DOUBT) != NULL) {
+    if (commits->dir[0] != '\0' && commits->code == CODE_COMMITS_DOUBTED) {
         FINDING_ADD(j, commits_kept, name, name, commits->note, "recover those that you need from ",
                     kept_text(commits, name, text));
     } else if (commits->dir[0] != '\0') {
@@ -99,7 +97,7 @@ void judge_own_kept_data(struct judgement *j, const struct judge_input *in)
     if (files->dir[0] != '\0') {
         struct finding *f = FINDING_ADD(j, files_kept, name, name, files->note, kept_text(files, name, text));
 
-        f->level = loss_levels[loss_of_note(files->note)];
+        f->level = loss_levels[files->code];
     }
     if (pg_keeps_old_data(pg))
         FINDING_ADD(j, old_copy_kept, name, name, kept_text(&pg->kept[KEPT_OLD_DATA], name, text));
@@ -116,7 +114,7 @@ void judge_own_commits(struct judgement *j, const struct judge_input *in)
     const struct provenance *provenance = &v->salvage.provenance;
     const char *progress = pg->failure[0] != 0 ? pg->failure : "it is copying";
 
-    if (strstr(pg->salvage_pending, TEXT_BEFORE_DOUBT) != NULL) {
+    if (pg->salvage_pending[0] != 0 && pg->salvage_code == CODE_COMMITS_DOUBTED) {
         FINDING_ADD(j, commits_kept, v->name, v->name, pg->salvage_pending,
                     "it stays stopped until it has a copy of its data, or `pgquorum reinit` gives them up: ", progress);
     } else if (pg->salvage_pending[0] != 0) {

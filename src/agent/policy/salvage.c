@@ -11,6 +11,7 @@
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/matched_texts.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/raft/state_transition.h"
@@ -62,12 +63,13 @@ void promise_record(char reason[REASON_LEN], uint64_t promised_lsn, uint64_t for
 
 static uint64_t promised_lsn(const char *reason)
 {
+    const char *rest = text_code_rest(CODE_ELECTED_WITH, reason);
     char text[LSN_LEN];
     uint64_t lsn;
 
-    if (strncmp(reason, TEXT_ELECTED_WITH_ALL, strlen(TEXT_ELECTED_WITH_ALL)) == 0)
+    if (text_code_of(IN_HISTORY, "", reason) == CODE_ELECTED_WITH_ALL)
         return PROMISED_ALL;
-    return sscanf(reason, TEXT_ELECTED_WITH "%17[^;]", text) == 1 && lsn_parse(text, &lsn) ? lsn : 0;
+    return rest != NULL && sscanf(rest, "%17[^;]", text) == 1 && lsn_parse(text, &lsn) ? lsn : 0;
 }
 
 /* The position that a history record promises to the member `name`; 0 if none. A promise of all WAL does not apply to

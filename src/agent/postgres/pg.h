@@ -84,9 +84,9 @@ enum pg_event {
  *
  * process.c                  run pid start_ticks crashed shut_down adopted
  * ops/op.c                   order order_started_ms progress_percent progress_bytes progress_total
- * ops/look.c                 data data_errmsg replaceable half_rewound dynamic_json dynamic_errmsg reinits
+ * ops/look.c                 data data_errmsg data_code replaceable half_rewound dynamic_json dynamic_errmsg reinits
  *                            standby_signal recovery_signal lent untouched provenance new_copy start_record
- * ops/salvage.c              salvage_pending
+ * ops/salvage.c              salvage_pending salvage_code
  * ops/keep_files.c           files_without_room
  * status/kept_watch.c        kept
  * ops/discard.c              discarded discarded_ms
@@ -106,7 +106,7 @@ enum pg_event {
  * status/liveness.c          liveness
  * status/unopened.c          open_server
  * status/probe.c             storage_ok storage_ms agent_shortage disk_low disk_full
- * status/failure.c           failure
+ * status/failure.c           failure failure_code
  * status/read_errors.c       read_errors read_error
  * status/streaming_error.c   streaming_error
  * status/subscriptions.c     subscriptions disabled_subscriptions local_commits commits_checked

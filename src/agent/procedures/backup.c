@@ -139,7 +139,7 @@ static bool goes_on(struct procedure_call *c, const struct procedure_member *m, 
 {
     if (m->status != NULL && report->error == NULL)
         return true;
-    if (report->error != NULL && starts_with(report->error, TEXT_REPOSITORY_ERROR))
+    if (report->code == CODE_REPOSITORY_ERROR)
         return procedure_job_failed(c, m, "the backup");
     procedure_say(c, "The backup was interrupted on member %s: %s", m->name,
                   m->status != NULL ? TEXT_CONCEALED : "it does not answer");
@@ -156,9 +156,9 @@ static bool served(struct procedure_call *c, const char *name, json_t *hosts)
     if (m == NULL || strcmp(name, c->turn.name) == 0)
         return true;
     report = procedure_job(c, m, "serve", NULL);
-    if (c->step->changed || !goes_on(c, m, &report) || !starts_with(report.progress, TEXT_SERVING))
+    if (c->step->changed || !goes_on(c, m, &report) || report.serves == NULL)
         return false;
-    json_array_append_new(hosts, json_pack("{s:s, s:s}", "name", name, "path", report.progress + strlen(TEXT_SERVING)));
+    json_array_append_new(hosts, json_pack("{s:s, s:s}", "name", name, "path", report.serves));
     return true;
 }
 

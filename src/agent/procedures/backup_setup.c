@@ -13,7 +13,6 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/json_struct.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/config/dynconf.h"
@@ -149,8 +148,7 @@ static bool holder_serves(struct procedure_call *c, const struct procedure_membe
     if (holder == NULL)
         return true;
     report = procedure_job(c, holder, "serve", job_arguments(c));
-    return report.error != NULL ? procedure_job_failed(c, holder, "the repository's server")
-                                : starts_with(report.progress, TEXT_SERVING);
+    return report.error != NULL ? procedure_job_failed(c, holder, "the repository's server") : report.serves != NULL;
 }
 
 static void inspect(struct procedure_call *c, const struct procedure_member *holder)

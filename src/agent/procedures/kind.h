@@ -8,6 +8,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/config/dynconf.h"
 
 #include <assert.h>
@@ -87,6 +88,8 @@ struct job_report {       /* borrowed for the call */
     json_t *result;       /* NULL until it has succeeded */
     const char *error;    /* NULL unless it has failed; not for the record */
     const char *progress; /* "" none */
+    enum text_code code;  /* of the error, or else of the progress */
+    const char *serves;   /* the data directory, while the job "serve" accepts connections; else NULL */
 };
 
 enum need { NEED_SERVER,

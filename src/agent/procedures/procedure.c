@@ -12,6 +12,7 @@
 #include "pgquorum/base/json_struct.h"
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/raft/state_procedures.h"
 #include "pgquorum/raft/status.h"
@@ -228,9 +229,14 @@ struct job_report procedure_job(struct procedure_call *c, const struct procedure
             ret.progress = json_string_value(
                 procedure_own(c, json_sprintf("no progress for over ten minutes (%s)", ret.progress)));
             ret.progress = ret.progress != NULL ? ret.progress : "no progress";
+        } else if (ret.progress[0] != '\0') {
+            ret.code = text_code_of(IN_JOB_PROGRESS, job.code, ret.progress);
+            ret.serves = job.serves[0] != '\0' ? job.serves : text_code_rest(CODE_SERVING, ret.progress);
         }
         ret.result = job.running ? NULL : job.result;
         ret.error = json_string_value(job.error);
+        if (ret.error != NULL)
+            ret.code = text_code_of(IN_JOB_ERROR, job.code, ret.error);
     }
     if (ret.result != NULL || ret.error != NULL || c->failing)
         return ret;

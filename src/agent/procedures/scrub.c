@@ -16,7 +16,6 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/json_struct.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/raft/status.h"
@@ -445,7 +444,7 @@ static void read_member(struct procedure_call *c)
     }
     report = procedure_job(c, m, "scrub", json_pack("{s:I, s:b}", "rate", rate, "may_repair", barred(c->view) == NULL));
     found = scrub_result_of(report.result);
-    if (primary != NULL && !m->leader && same_text(report.progress, TEXT_AWAITS_CHECKPOINT)) {
+    if (primary != NULL && !m->leader && report.code == CODE_AWAITS_CHECKPOINT) {
         (void)procedure_job(c, primary, "checkpoint", NULL);
     } else if (report.error != NULL) {
         procedure_say(c, "Member %s could not be scrubbed", m->name);

@@ -92,12 +92,15 @@ int members_confirm(const struct cli *cli, const json_t *members, const char *ac
 }
 
 int member_call(const struct cli *cli, const json_t *member, const char *method, const char *path,
-                const char *body, unsigned timeout_ms, char *ret_text, size_t len)
+                const char *body, unsigned timeout_ms, char *ret_text, size_t len, enum text_code *ret_code)
 {
     call_auto call = {.errmsg = "it has no api_url"};
     char base[URL_LEN];
+    bool answered = member_base(member, base) && cli_call(cli, base, method, path, body, timeout_ms, &call);
 
-    if (member_base(member, base) && cli_call(cli, base, method, path, body, timeout_ms, &call)) {
+    if (ret_code != NULL)
+        *ret_code = answered ? http_call_code(&call) : CODE_NONE;
+    if (answered) {
         snprintf(ret_text, len, "%s", buf_cstr(&call.answer));
         return call.status;
     }

@@ -7,7 +7,6 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/secrets.h"
 #include "pgquorum/http/http_client.h"
@@ -24,7 +23,7 @@ enum {
 /* A member that has just started needs a moment until every record shows the command format. */
 static bool is_too_early(struct http_call *call)
 {
-    return call->err == 0 && call->status == 503 && strstr(buf_cstr(&call->answer), TEXT_FORMAT_LACKING) != NULL;
+    return call->err == 0 && call->status == 503 && http_call_code(call) == CODE_FORMAT_LACKING;
 }
 
 json_t *request_local(const struct cli *cli, const char *method, const char *path, const char *body,

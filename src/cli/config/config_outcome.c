@@ -4,7 +4,6 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/nearest.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/config/config_changes.h"
@@ -77,7 +76,8 @@ static void judge_document(struct config_outcome *outcome, const json_t *before,
         note(outcome, json_sprintf("refused: %s", errmsg));
     for (char *line = strtok_r((char *)buf_cstr(&warnings), "\n", &rest); line != NULL && !warnings.failed;
          line = strtok_r(NULL, "\n", &rest)) {
-        if (strstr(buf_cstr(&old_warnings), line) == NULL && strstr(line, TEXT_LOCAL_KEY) == NULL)
+        /* A warning begins with its key. Under `postgresql` it is about a local key, which is reported as a change. */
+        if (strstr(buf_cstr(&old_warnings), line) == NULL && !starts_with(line, "postgresql."))
             note(outcome, json_sprintf("note: %s", line));
     }
 }
@@ -175,7 +175,7 @@ static json_t *check_on(struct config_outcome *outcome, const json_t *member, co
     if (text == NULL)
         return NULL;
     do {
-        status = member_call(outcome->cli, member, "POST", "/check-config", body, CHECK_MS, text, REPORT_MAX);
+        status = member_call(outcome->cli, member, "POST", "/check-config", body, CHECK_MS, text, REPORT_MAX, NULL);
     } while (status == 429 && wait_again(&wait)); /* it checks another edit */
     report = status == 200 ? json_loads(text, 0, NULL) : NULL;
     outcome->invalid = status == 400 || status == 413; /* as PUT /config would answer */

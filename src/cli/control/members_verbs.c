@@ -2,7 +2,6 @@
 
 #include "cli/wait.h"
 #include "jobs/common/pace.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 
 #include <string.h>
@@ -29,7 +28,7 @@ static int reload_member(const struct cli *cli, const struct cluster *c, const j
 {
     const char *name = member_text(member, "name");
     char text[CLI_TEXT_LEN];
-    int status = member_call(cli, member, "POST", "/reload", "{}", CLI_CALL_MS, text, sizeof(text));
+    int status = member_call(cli, member, "POST", "/reload", "{}", CLI_CALL_MS, text, sizeof(text), NULL);
 
     if (status == 202)
         cli_say(cli,
@@ -117,13 +116,6 @@ static int reinit_wait(const struct cli *cli, json_t *members)
     return rv;
 }
 
-static bool text_ends(const char *text, const char *end)
-{
-    size_t len = strlen(text), end_len = strlen(end);
-
-    return len >= end_len && strcmp(text + len - end_len, end) == 0;
-}
-
 /* Waits while the member copies the files of a reported difference. True, with a message, if it could not, and has
  * dropped the request. */
 static bool reinit_refused(const struct cli *cli, const json_t *member)
@@ -152,6 +144,7 @@ static int reinit_member(const struct cli *cli, const json_t *member)
     const char *name = member_text(member, "name");
     bool force = cli_flag(cli, "force"), again;
     char text[CLI_TEXT_LEN], body[96];
+    enum text_code code;
     int status;
 
     for (;;) {
@@ -159,13 +152,12 @@ static int reinit_member(const struct cli *cli, const json_t *member)
 
         snprintf(body, sizeof(body), "{\"force\": %s, \"from_leader\": %s}",
                  force ? "true" : "false", cli_flag(cli, "from-leader") ? "true" : "false");
-        status = member_call(cli, member, "POST", "/reinitialize", body, CLI_CALL_MS, text,
-                             sizeof(text));
+        status = member_call(cli, member, "POST", "/reinitialize", body, CLI_CALL_MS, text, sizeof(text), &code);
         if (status != 200) {
             cli_say(cli, "Failed: reinitialize for member %s, status code=%d, (%s)", name, status, text);
-            if (!text_ends(text, "already in progress"))
+            if (code != CODE_BUSY)
                 return 1;
-        } else if (text_ends(text, TEXT_KEEPS_FIRST) && reinit_refused(cli, member)) {
+        } else if (code == CODE_KEEPS_FIRST && reinit_refused(cli, member)) {
             question = "They may be the only right copy. Do you want to delete them and reinitialize anyway?";
         } else {
             return cli_say(cli, "Success: reinitialize for member %s", name);
@@ -260,7 +252,7 @@ bool restart_is_scheduled(const json_t *member)
 bool restart_flush(const struct cli *cli, const json_t *member)
 {
     char text[CLI_TEXT_LEN];
-    int status = member_call(cli, member, "DELETE", "/restart", NULL, CLI_CALL_MS, text, sizeof(text));
+    int status = member_call(cli, member, "DELETE", "/restart", NULL, CLI_CALL_MS, text, sizeof(text), NULL);
 
     if (status != 200)
         cli_say(cli, "Failed: flush scheduled restart for member %s, status code=%d, (%s)",

@@ -72,7 +72,7 @@ static int change_member(const struct cli *cli, const json_t *member, bool relea
     const char *body = release ? "{\"action\": \"release\"}" : "{\"action\": \"admit\"}";
     json_auto_t *before = member_get_json(cli, member, "/reserve"), *after = NULL;
     char text[CLI_TEXT_LEN];
-    int status = member_call(cli, member, "POST", "/reserve", body, CLI_CALL_MS, text, sizeof(text));
+    int status = member_call(cli, member, "POST", "/reserve", body, CLI_CALL_MS, text, sizeof(text), NULL);
 
     if (status == 0) {
         return cli_error(cli, "%s does not answer: %s. %s", name, text,

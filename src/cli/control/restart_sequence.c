@@ -9,7 +9,6 @@
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/raft/state_procedures.h"
 #include "pgquorum/raft/status.h"
@@ -84,25 +83,27 @@ enum outcome { RESTARTED,
                SKIPPED,
                FAILED };
 
-bool restart_request(const struct cli *cli, const json_t *member, const char *body, int wanted, char ret[CLI_TEXT_LEN])
+bool restart_request(const struct cli *cli, const json_t *member, const char *body, int wanted,
+                     enum text_code *ret_code)
 {
     const char *name = member_text(member, "name");
-    int status = member_call(cli, member, "POST", "/restart", body, RESTART_MS, ret, CLI_TEXT_LEN);
+    char text[CLI_TEXT_LEN];
+    int status = member_call(cli, member, "POST", "/restart", body, RESTART_MS, text, sizeof(text), ret_code);
 
     if (status == 409)
         cli_say(cli, "Failed: another restart is already scheduled on member %s", name);
     else if (status != wanted)
-        cli_say(cli, "Failed: restart for member %s, status code=%d, (%s)", name, status, ret);
+        cli_say(cli, "Failed: restart for member %s, status code=%d, (%s)", name, status, text);
     return status == wanted;
 }
 
 static enum outcome request_restart(const struct cli *cli, const json_t *member, const char *body)
 {
-    char text[CLI_TEXT_LEN];
+    enum text_code code;
 
-    if (restart_request(cli, member, body, 200, text))
+    if (restart_request(cli, member, body, 200, &code))
         return RESTARTED;
-    return strcmp(text, TEXT_RESTART_UNFIT) == 0 ? SKIPPED : FAILED;
+    return code == CODE_RESTART_UNFIT ? SKIPPED : FAILED;
 }
 
 /* Status 412 means that no standby is eligible yet: one that has just restarted has to catch up first. */
@@ -110,12 +111,13 @@ static bool request_switchover(const struct cli *cli, const json_t *leader, cons
 {
     struct wait wait = wait_begin(cli, "a standby that can take over", CANDIDATE_MS, 5 * PROCEDURE_POLL_MS);
     char text[CLI_TEXT_LEN];
+    enum text_code code;
     int status;
 
     do {
-        status = member_call(cli, leader, "POST", "/switchover", body, RESTART_MS, text, sizeof(text));
-    } while (status == 412 && strstr(text, TEXT_LEADER_MISMATCH) == NULL && wait_again(&wait));
-    if (status == 200 || strstr(text, TEXT_STATUS_UNKNOWN) != NULL) /* the checkpoint can take long */
+        status = member_call(cli, leader, "POST", "/switchover", body, RESTART_MS, text, sizeof(text), &code);
+    } while (status == 412 && code != CODE_LEADER_MISMATCH && wait_again(&wait));
+    if (status == 200 || code == CODE_IN_PROGRESS) /* the checkpoint can take long */
         return true;
     cli_say(cli, "Failed: %s", text);
     return false;

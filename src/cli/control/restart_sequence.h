@@ -7,7 +7,8 @@
 enum { RESTART_MS = 3600 * 1000 };
 
 /* POST and DELETE /restart at one member. Both print a failure, and then return false. `wanted`: the good status. */
-bool restart_request(const struct cli *cli, const json_t *member, const char *body, int wanted, char ret[CLI_TEXT_LEN]);
+bool restart_request(const struct cli *cli, const json_t *member, const char *body, int wanted,
+                     enum text_code *ret_code);
 bool restart_flush(const struct cli *cli, const json_t *member);
 
 /* Both take rows of /cluster and return the exit code. */

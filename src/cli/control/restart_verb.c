@@ -86,11 +86,9 @@ static char *restart_body(const struct cli *cli, const char *scheduled, const ch
 
 static int restart_schedule(const struct cli *cli, const json_t *member, const char *body)
 {
-    char text[CLI_TEXT_LEN];
-
     if (cli_flag(cli, "force") && restart_is_scheduled(member))
         (void)restart_flush(cli, member);
-    if (!restart_request(cli, member, body, 202, text))
+    if (!restart_request(cli, member, body, 202, NULL))
         return 1;
     cli_say(cli, "Success: restart scheduled on member %s", member_text(member, "name"));
     return 0;

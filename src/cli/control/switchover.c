@@ -1,5 +1,4 @@
 #include "cli/internal.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/agent/procedures/procedure.h"
 
 #include <string.h>
@@ -217,8 +216,7 @@ static int order_send(const struct cli *cli, const struct cluster *c, const stru
         cli_timestamp(cli, 5, stamp, sizeof(stamp));
         cli_say(cli, "%s %s", stamp, buf_cstr(&call.answer));
     } else {
-        bool unknown = strstr(buf_cstr(&call.answer), TEXT_STATUS_UNKNOWN) != NULL ||
-                       strstr(buf_cstr(&call.answer), err_text(ERR_UNKNOWN)) != NULL;
+        bool unknown = http_call_code(&call) == CODE_IN_PROGRESS || http_call_code(&call) == CODE_OUTCOME_UNKNOWN;
 
         cli_say(cli, "%s %s, details: %d, %s", title_case(o), unknown ? "result unknown" : "failed",
                 call.status, buf_cstr(&call.answer));

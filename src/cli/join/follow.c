@@ -7,7 +7,7 @@
 #include "cli/setup/setup.h"
 #include "jobs/common/pace.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/join/authority.h"
 #include "pgquorum/raft/votes.h"
@@ -25,20 +25,27 @@ struct standing {
     bool votes, standby_cluster, in_standby_site, has_standby_site;
 };
 
-const char *join_refusal(const json_t *raft)
+const char *join_refusal(const json_t *raft, enum text_code *ret_code)
 {
     const char *waiting = member_text(raft, "waiting"), *words = "";
+    enum text_code first = CODE_NONE;
 
+    *ret_code = CODE_NONE;
     if (json_is_true(json_object_get(raft, "admission_refused")))
         return waiting;
     EACH_ITEM(json_object_get(raft, "peers"), peer) {
+        enum text_code code = text_code_of(IN_REFUSAL, member_text(peer, "refused_code"), member_text(peer, "refused"));
+
         if (json_is_true(json_object_get(peer, "connected")))
             return "";
-        if (waiting[0] != '\0' && strstr(member_text(peer, "refused"), TEXT_SECRET_KEY) == NULL)
+        if (waiting[0] != '\0' && code != CODE_SECRET_REFUSED)
             return ""; /* not there yet, or new like this one */
-        if (words[0] == '\0')
+        if (words[0] == '\0') {
             words = member_text(peer, "refused");
+            first = code;
+        }
     }
+    *ret_code = first;
     return words;
 }
 
@@ -172,10 +179,11 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
     json_auto_t *raft = setup_get(setup, "/raft"), *cluster = setup_get(setup, "/cluster");
     json_auto_t *state = setup_get(setup, "/state"), *installed = NULL;
     struct standing standing = read_standing(setup, cluster, state);
-    const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft);
+    enum text_code code;
+    const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft, &code);
     int rv = SETUP_WAITING;
 
-    if (json_is_true(json_object_get(raft, "admission_refused")) || strstr(refused, TEXT_REFUSED_BY) != NULL)
+    if (json_is_true(json_object_get(raft, "admission_refused")) || code == CODE_HELLO_REFUSED)
         snprintf(progress, CLI_TEXT_LEN, "%s", refused);
     else if (waiting[0] != 0 || !json_is_true(json_object_get(cluster, "quorum")) || state == NULL)
         snprintf(progress, CLI_TEXT_LEN, "contacting the members");

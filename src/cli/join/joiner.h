@@ -5,6 +5,7 @@
 
 #include "cli/setup/setup.h"
 #include "os/tcp.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/join/join_protocol.h"
 
 enum join_exit {
@@ -55,7 +56,7 @@ int join_choose_for_site(struct joiner *joiner);
 /* ---- follow.c ---- */
 
 /* From the answer of /raft: why the members do not let this node in, or "". */
-const char *join_refusal(const json_t *raft);
+const char *join_refusal(const json_t *raft, enum text_code *ret_code);
 /* Waits until this node streams and has the vote that it can get, then reports the cluster's fault tolerance. */
 int join_follow(struct setup *setup);
 

@@ -34,7 +34,7 @@ static int join_look(struct follower *f, const char *base)
 {
     const struct config *config = f->cli->config;
     json_auto_t *raft = cli_get_json(f->cli, base, "/raft"), *cluster = NULL;
-    const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft);
+    const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft, &(enum text_code){0});
     int rv = -1;
 
     if ((raft == NULL || refused[0] != '\0') && ++f->vain < VAIN_LOOKS)

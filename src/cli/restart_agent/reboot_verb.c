@@ -10,7 +10,6 @@
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/http/http_client.h"
@@ -30,7 +29,7 @@ static int ask_for_turn(const struct cli *cli, const struct cluster *c, bool *ag
     bool yes = cli_call(cli, c->base, "GET", "/may-stop", NULL, CLI_CALL_MS, call) && call->status == 200;
     const char *why = buf_cstr(&call->answer);
 
-    if (!yes && !starts_with(why, TEXT_NO_SPARE))
+    if (!yes && http_call_code(call) != CODE_NO_SPARE)
         return 409;
     if (!yes && !*agreed) {
         (void)prompt_confirm(cli, agreed, "Writes may stop until this host is back, because %.*s. Reboot it anyway?",

@@ -73,7 +73,7 @@ static json_t *inspect(struct recovery *r)
     json_t *info = pgbackrest_configure(&r->repository, &site) ? copy_info(&r->copy) : NULL;
     const char *given = member_text(r->secret, "cipher");
 
-    if (info == NULL && r->settings.encrypted && strstr(r->repository.errmsg, "passphrase") != NULL) {
+    if (info == NULL && r->settings.encrypted && r->copy.wrong_passphrase) {
         json_add(r->secret, "cipher",
                  starts_with(given, BYTE_ORDER_MARK) ? json_string(given + strlen(BYTE_ORDER_MARK))
                                                      : json_sprintf(BYTE_ORDER_MARK "%s", given));

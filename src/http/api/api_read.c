@@ -1,5 +1,6 @@
 #include "http/internal.h"
 #include "pgquorum/base/matched_texts.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/raft/sites.h"
 
 #include <assert.h>
@@ -263,8 +264,8 @@ void api_cluster(struct http_request *r)
 
 static json_t *history_row(const struct state_history *line)
 {
-    const char *number = strstr(line->reason, TEXT_RESTORED_AT); /* is for programs; the row has a time */
-    size_t len = number != NULL ? (size_t)(number - line->reason) : strlen(line->reason);
+    const char *number = text_code_rest(CODE_RESTORED_AT, line->reason); /* is for programs; the row has a time */
+    size_t len = number != NULL ? (size_t)(number - line->reason) - strlen(TEXT_RESTORED_AT) : strlen(line->reason);
     json_t *row = json_array();
 
     json_array_append_new(row, json_integer(line->timeline));
@@ -458,6 +459,7 @@ static json_t *raft_peers(struct http *h)
         if (info->heard_ms != 0 && info->heard_ms <= now_ms)
             json_add(row, "silent_ms", json_integer((json_int_t)(now_ms - info->heard_ms)));
         json_add_text(row, "refused", info->refusal);
+        json_add_text(row, "refused_code", text_code_name(info->refusal_code));
         json_array_append_new(list, row);
     }
     return list;

@@ -47,16 +47,19 @@ static bool considered(struct http *h, const struct order *o, const struct agent
 }
 
 /* NULL when possible, else the text to be filled with the action. */
-static const char *impossible(struct http *h, const struct order *o, const struct forecast *f)
+static const char *impossible(struct http_request *r, const struct order *o, const struct forecast *f)
 {
+    struct http *h = r->http;
     bool sync_on = agent_dynconf(h->agent)->sync_mode == SYNC_ON;
     unsigned considered_nr = 0;
     bool good = false;
     struct ha_peer named;
 
     if (o->leader[0] != 0 &&
-        (lock_of(h)->phase == LOCK_FREE || strcmp(lock_of(h)->holder, o->leader) != 0))
+        (lock_of(h)->phase == LOCK_FREE || strcmp(lock_of(h)->holder, o->leader) != 0)) {
+        r->answer_code = CODE_LEADER_MISMATCH;
         return TEXT_LEADER_MISMATCH;
+    }
     if (o->unfenced[0] != 0 && !lock_of(h)->unenforced && agent_state(h->agent)->failsafe.ids_nr == 0)
         return "unfenced is not needed: the holder of the lock stops its PostgreSQL by itself when its "
                "lease ends; repeat without it";
@@ -89,7 +92,7 @@ static const char *impossible(struct http *h, const struct order *o, const struc
 static bool check_possible(struct http_request *r, const struct order *o)
 {
     struct forecast *f = forecast_new(r->http->agent);
-    const char *text = f != NULL ? impossible(r->http, o, f) : NULL;
+    const char *text = f != NULL ? impossible(r, o, f) : NULL;
     bool possible = f != NULL && text == NULL;
 
     if (f == NULL)
@@ -203,6 +206,7 @@ static void answer_expired(struct switchover_op *s, const struct forecast *f)
     pending_end(&s->op);
     snprintf(what, sizeof what, "%s " TEXT_STATUS_UNKNOWN " after %u seconds; operation may still be in progress%s",
              ended.order.failover ? "Failover" : "Switchover", ended.wait_s, cause[0] != 0 ? "; " : "");
+    ended.op.request->answer_code = CODE_IN_PROGRESS;
     reply_failure(ended.op.request, 503, what, cause);
 }
 

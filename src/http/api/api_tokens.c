@@ -86,6 +86,7 @@ static void propose(struct http_request *request, const struct command *command,
     struct token_op *pending;
 
     if (!dcs_supports(dcs, command->type, why_not)) {
+        request->answer_code = CODE_FORMAT_LACKING;
         reply_textf(request, 503, "no token was changed: %s", why_not);
         return;
     }

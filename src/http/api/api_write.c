@@ -100,18 +100,22 @@ static void restart_step(struct http_op *op, bool expired)
         op_reply(op, 503, "postgres is still starting");
 }
 
-/* What keeps the agent busy, for "<action> already in progress". */
-static const char *task_in_progress(struct http *h)
+/* `errmsg` may be "". */
+static void reply_busy(struct http_request *r, const char *errmsg)
 {
-    const char *task = agent_self(h->agent)->task;
+    const char *task = agent_self(r->http->agent)->task;
 
-    return task[0] != 0 ? task : "another operation";
+    r->answer_code = CODE_BUSY;
+    if (errmsg[0] != 0)
+        reply_text(r, 503, errmsg);
+    else
+        reply_textf(r, 503, "%s " TEXT_BUSY, task[0] != 0 ? task : "another operation");
 }
 
 static void reply_restart_refused(struct http_request *r, int err, const char *words)
 {
     if (err == ERR_BUSY)
-        reply_textf(r, 503, "%s already in progress", task_in_progress(r->http));
+        reply_busy(r, "");
     else if (err == ERR_TIMEOUT)
         reply_text(r, 503, "postgres is still starting");
     else if (err == ERR_INVALID && words == NULL)
@@ -149,6 +153,7 @@ static void restart_start(struct http_request *r, const struct restart_order *or
     int rv;
 
     if (!restart_fits(order, agent_self(h->agent))) {
+        r->answer_code = CODE_RESTART_UNFIT;
         reply_text(r, 503, TEXT_RESTART_UNFIT);
         return;
     }
@@ -235,6 +240,12 @@ static bool get_flag(const json_t *body, const char *key, bool *ret)
     return value == NULL || json_is_null(value) || value_parse_bool(value, ret);
 }
 
+static void reply_reinit_started(struct http_request *r, bool keeps_first)
+{
+    r->answer_code = keeps_first ? CODE_KEEPS_FIRST : CODE_NONE;
+    reply_textf(r, 200, "reinitialize started%s", keeps_first ? TEXT_KEEPS_FIRST : "");
+}
+
 void api_reinitialize(struct http_request *r)
 {
     struct http *h = r->http;
@@ -253,9 +264,9 @@ void api_reinitialize(struct http_request *r)
     else if (strcmp(lock->holder, h->config->name) == 0)
         reply_text(r, 503, "I am the leader, can not reinitialize");
     else if ((rv = agent_reinitialize(h->agent, force, from_leader, errmsg)) == 0)
-        reply_textf(r, 200, "reinitialize started%s", agent_reinitialize_may_refuse(h->agent) ? TEXT_KEEPS_FIRST : "");
-    else if (rv == ERR_BUSY && errmsg[0] == 0)
-        reply_textf(r, 503, "%s already in progress", task_in_progress(h));
+        reply_reinit_started(r, agent_reinitialize_may_refuse(h->agent));
+    else if (rv == ERR_BUSY)
+        reply_busy(r, errmsg);
     else
         reply_text(r, 503, errmsg[0] != 0 ? errmsg : err_text(rv));
 }

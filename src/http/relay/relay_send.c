@@ -22,6 +22,7 @@ struct relay_op {
 
 static void give_up(struct relay_op *relay)
 {
+    relay->op.request->answer_code = CODE_OUTCOME_UNKNOWN;
     op_reply(&relay->op, 503, "the request was forwarded to %s, which did not answer it: %s", relay->member,
              err_text(ERR_UNKNOWN));
 }

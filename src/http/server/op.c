@@ -154,10 +154,12 @@ void op_reply_error(struct http_op *op, int code, const char *message)
 void op_reply_failed(struct http_op *op, int code, const char *what, int err, const char *reason)
 {
     assert(err != 0);
-    if (err == ERR_UNKNOWN)
+    if (err == ERR_UNKNOWN) {
+        op->request->answer_code = CODE_OUTCOME_UNKNOWN;
         op_reply(op, 503, "%s", err_text(ERR_UNKNOWN));
-    else
+    } else {
         op_reply(op, code, "%s: %.*s", what, REASON_LEN - 1, reason != NULL && reason[0] != 0 ? reason : err_text(err));
+    }
 }
 
 void op_propose(struct http_op *op, const struct command *command, const char *failure,

@@ -1,5 +1,7 @@
 #include "http/internal.h"
 
+#include "pgquorum/base/text_code.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -51,6 +53,9 @@ void reply_body(struct http_request *r, int code, const char *content_type, cons
     buf_printf(out, "HTTP/1.1 %d %s\r\nDate: %s\r\nContent-Type: %s\r\nContent-Length: %zu\r\n%s", code,
                reply_reason(code), http_date(r->http), content_type, len, connection_line(r));
     buf_append(out, r->http->headers.bytes, r->http->headers.len);
+    if (r->answer_code != CODE_NONE)
+        buf_printf(out, TEXT_CODE_HEADER ": %s\r\n", text_code_name(r->answer_code));
+    r->answer_code = CODE_NONE;
     buf_printf(out, "%s\r\n", extra != NULL ? extra : "");
     buf_append(out, body, len);
     connection_answered(r, code);

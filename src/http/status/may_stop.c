@@ -9,19 +9,20 @@
 #include <stdlib.h>
 #include <string.h>
 
-bool may_stop(const struct forecast *f, char ret[EXPLAIN_LEN])
+enum stop_verdict may_stop(const struct forecast *f, char ret[EXPLAIN_LEN])
 {
-    bool yes = forecast_stop(f, ret) == STOP_SAFE;
+    enum stop_verdict verdict = forecast_stop(f, ret);
+    bool yes = verdict == STOP_SAFE;
     char cause[EXPLAIN_LEN];
 
     if (!f->view.raft.quorum || !forecast_leader_ready(f))
         explain_leader(f, ret);
     if (f->reboot == NULL)
-        return yes;
+        return verdict;
     memcpy(cause, ret, sizeof(cause));
     snprintf(ret, EXPLAIN_LEN, "%s has the turn to reboot%s%.500s",
              f->reboot->member[0] != '\0' ? f->reboot->member : "a member", yes ? "" : "; ", yes ? "" : cause);
-    return false;
+    return STOP_NOT_NOW;
 }
 
 /* A readiness probe both paces a rolling update and routes clients. So a member waits for may_stop() only once, and
@@ -30,7 +31,7 @@ bool has_settled(struct http *h, bool leader, char ret[EXPLAIN_LEN])
 {
     struct forecast *f = h->settled || leader ? NULL : forecast_new(h->agent);
 
-    h->settled = h->settled || leader || (f != NULL && (f->voters <= f->voters_needed || may_stop(f, ret)));
+    h->settled |= leader || (f != NULL && (f->voters <= f->voters_needed || may_stop(f, ret) == STOP_SAFE));
     free(f);
     return h->settled;
 }
@@ -39,8 +40,9 @@ void api_may_stop(struct http_request *r)
 {
     struct forecast *f = forecast_new(r->http->agent);
     char text[EXPLAIN_LEN] = "out of memory";
-    bool yes = f != NULL && may_stop(f, text);
+    enum stop_verdict verdict = f != NULL ? may_stop(f, text) : STOP_NOT_NOW;
 
     free(f);
-    reply_verdict(r, yes, text);
+    r->answer_code = verdict == STOP_NEVER_SAFE ? CODE_NO_SPARE : CODE_NONE;
+    reply_verdict(r, verdict == STOP_SAFE, text);
 }

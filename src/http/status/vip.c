@@ -15,5 +15,6 @@ json_t *vip_document(const struct vip_status *status)
     json_add(vip, "held", json_boolean(status->held));
     json_add_text(vip, "error", status->error);
     json_add_text(vip, "conflict", status->conflict);
+    json_add_text(vip, "taken", status->taken);
     return vip;
 }

@@ -32,7 +32,7 @@ struct copy {
     /* After copy_replay(): what a transaction that is open at the target makes unusable, for people; "" nothing. */
     char caveat[REASON_LEN];
     /* Why a step has failed: */
-    bool lacks_room;
+    bool lacks_room, wrong_passphrase;
     uint64_t tablespace_lsn; /* a tablespace is created there */
 };
 

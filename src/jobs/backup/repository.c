@@ -187,8 +187,6 @@ json_t *job_check(struct backup_job *job)
     return json_struct_write(repository_listing_keys(), &listing, result);
 }
 
-#define FULL_DOES_NOT_FIT " MB free, but a full backup and its WAL need "
-
 /* In a full repository archiving fails too, and then the primary's disk fills. The last full backup is the estimate. */
 static bool full_fits(struct backup_job *job)
 {
@@ -204,8 +202,10 @@ static bool full_fits(struct backup_job *job)
         if (strcmp(backup_row_of(row).type, "full") == 0)
             needed_mb = WAL_RESERVE_MB + (backup_row_of(row).stored >> 20);
     }
-    if (free_mb < needed_mb)
-        job_fail(job, "the repository has %" PRIu64 FULL_DOES_NOT_FIT "%" PRIu64 " MB", free_mb, needed_mb);
+    if (free_mb < needed_mb) {
+        job_fail(job, "the repository has %" PRIu64 " MB free, but a full backup and its WAL need %" PRIu64 " MB",
+                 free_mb, needed_mb);
+    }
     return free_mb >= needed_mb;
 }
 
@@ -234,8 +234,10 @@ static bool take(struct backup_job *job, bool full, bool room)
          * all later incremental backups fail. So every file of a table goes into a bundle. */
         words[n++] = "--repo1-bundle-limit=1GiB";
     }
-    if (full && !room && !full_fits(job))
+    if (full && !room && !full_fits(job)) {
+        job->error_code = CODE_REPOSITORY_ERROR;
         return false;
+    }
     return pgbackrest_run(&job->repository, words, NULL) ||
            (!full && job->repository.code == PGBACKREST_LATER_LABEL && take(job, true, room));
 }
@@ -261,8 +263,8 @@ static bool wants_full(struct backup_job *job)
  * missing mount or route may be this host's alone. */
 static bool repository_has_refused(const char *errmsg)
 {
-    static const char *const signs[] = {PGBACKREST_HTTP_ERROR, FULL_DOES_NOT_FIT, "No space left on device",
-                                        "Disk quota exceeded", "was not archived before"};
+    static const char *const signs[] = {PGBACKREST_HTTP_ERROR, "No space left on device", "Disk quota exceeded",
+                                        "was not archived before"};
 
     return ANY_OF(signs, LENGTH_OF(signs), sign, strstr(errmsg, *sign) != NULL);
 }
@@ -279,20 +281,21 @@ static bool can_read_repository(const struct backup_job *job)
 /* `expiry_error` is of the expiry that was to make room; "" none. pgBackRest writes backup.info before it deletes. */
 static void explain_failure(struct backup_job *job, const char *expiry_error)
 {
+    static const char advice[] = " (if the repository is full, first enlarge it or raise its quota)";
     const char *errmsg = job->repository.errmsg;
     bool readable = can_read_repository(job);
-    const char *prefix = readable && repository_has_refused(errmsg) ? TEXT_REPOSITORY_ERROR : "";
+    bool refused = readable && (job->error_code == CODE_REPOSITORY_ERROR || repository_has_refused(errmsg));
+    const char *prefix = refused ? TEXT_REPOSITORY_ERROR : "";
     const char *hint = strstr(errmsg, " HINT: ");
     int len = (int)(hint != NULL ? (size_t)(hint - errmsg) : strlen(errmsg));
 
     if (expiry_error[0] == '\0' || !readable) {
         job_fail(job, "%s%s", prefix, errmsg);
-        return;
+    } else {
+        job_fail(job, "%s%.*s; old backups cannot expire either%s: %s", prefix, MIN(len, FIRST_ERROR_MAX), errmsg,
+                 repository_has_refused(expiry_error) ? advice : "", expiry_error);
     }
-    job_fail(job, "%s%.*s; old backups cannot expire either%s: %s", prefix, MIN(len, FIRST_ERROR_MAX), errmsg,
-             repository_has_refused(expiry_error) ? " (if the repository is full, first enlarge it or raise its quota)"
-                                                  : "",
-             expiry_error);
+    job->error_code = refused ? CODE_REPOSITORY_ERROR : CODE_NONE;
 }
 
 static bool take_and_expire(struct backup_job *job, bool *ret_held)
@@ -311,6 +314,7 @@ static bool take_and_expire(struct backup_job *job, bool *ret_held)
     if (expiry_allowed(job) && !expiry_run(job, ret_held)) {
         job_fail(job, TEXT_REPOSITORY_ERROR "the backup is complete, but old backups cannot expire: %s",
                  job->repository.errmsg);
+        job->error_code = CODE_REPOSITORY_ERROR;
         return false;
     }
     return true;

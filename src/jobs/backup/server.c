@@ -78,6 +78,7 @@ static _Noreturn void announce(struct backup_job *job, const json_t *endpoint)
 {
     while (!listens(endpoint))
         poll(NULL, 0, POLL_MS);
+    job_print("serves", json_string(job->data_dir));
     for (;;) {
         job_progress(job, TEXT_SERVING "%s", job->data_dir);
         poll(NULL, 0, REPEAT_MS);

@@ -6,6 +6,7 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/base/utf8.h"
 
 #include <assert.h>
@@ -19,19 +20,26 @@
 
 enum { REPEAT_MS = 10000 };
 
-void job_print(const char *key, json_t *value)
+static void print_line(json_t *line)
 {
-    json_auto_t *line = json_pack("{s:o}", key, value);
-
     json_dumpf(line, stdout, JSON_COMPACT);
     putchar('\n');
     fflush(stdout);
+    json_decref(line);
 }
 
-void job_print_text(const char *key, char *text)
+void job_print(const char *key, json_t *value)
 {
-    utf8_sanitize(text, strlen(text));
-    job_print(key, json_string(text));
+    print_line(json_pack("{s:o}", key, value));
+}
+
+void job_print_text(const char *key, enum text_code code, const char *text)
+{
+    char valid[ERRMSG_LEN];
+
+    snprintf(valid, sizeof(valid), "%s", text);
+    utf8_sanitize(valid, strlen(valid));
+    print_line(json_pack("{s:s, s:s}", key, valid, "code", text_code_name(code)));
 }
 
 json_t *job_fail(struct backup_job *job, const char *format, ...)
@@ -40,22 +48,29 @@ json_t *job_fail(struct backup_job *job, const char *format, ...)
 
     FORMAT_ARGUMENTS(text, sizeof(text), format);
     memcpy(job->repository.errmsg, text, sizeof(text));
+    job->error_code = CODE_NONE;
     return NULL;
 }
 
 void job_progress(struct backup_job *job, const char *format, ...)
 {
-    static char said[REASON_LEN];
-    static uint64_t said_ms;
     char text[REASON_LEN];
 
     (void)job;
     FORMAT_ARGUMENTS(text, sizeof(text), format);
+    job_progress_with(CODE_NONE, text);
+}
+
+void job_progress_with(enum text_code code, const char *text)
+{
+    static char said[REASON_LEN];
+    static uint64_t said_ms;
+
     if (strcmp(text, said) == 0 && monotonic_ms() < said_ms + REPEAT_MS)
         return;
-    memcpy(said, text, sizeof(said));
+    snprintf(said, sizeof(said), "%s", text);
     said_ms = monotonic_ms();
-    job_print_text("progress", text);
+    job_print_text("progress", code, text);
 }
 
 PGconn *job_connect(struct backup_job *job)

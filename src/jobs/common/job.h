@@ -6,6 +6,7 @@
 
 #include "pgbackrest.h"
 #include "pgquorum/agent/procedures/procedure_data.h"
+#include "pgquorum/base/text_code.h"
 
 #include <libpq-fe.h>
 
@@ -20,6 +21,7 @@ struct backup_job {
     struct backup_settings settings;   /* the cluster's, unless the arguments have "settings" */
     const json_t *secret;              /* of those settings, as in struct pgbackrest_site */
     struct pgbackrest repository;      /* configured for them; its errmsg is the job's */
+    enum text_code error_code;         /* of that message; job_fail() clears it */
 };
 
 /* Each returns its result, an object of at most 12 kB, or job_fail(). */
@@ -28,9 +30,9 @@ struct backup_job {
 #undef JOB
 
 int job_main(const char *kind);
-/* Prints one line for the agent. The first takes ownership of `value`, and the second mends invalid UTF-8 in place. */
+/* Prints one line for the agent. The first takes ownership of `value`, and the second mends invalid UTF-8. */
 void job_print(const char *key, json_t *value);
-void job_print_text(const char *key, char *text);
+void job_print_text(const char *key, enum text_code code, const char *text);
 /* Waits for the lock on this file in job->directory. Returns its descriptor, or -1 with a message. */
 int job_lock(struct backup_job *job, const char *name);
 /* Sets job->settings and job->repository. The runner calls this for each job that jobs.def says needs the
@@ -39,6 +41,7 @@ bool job_configure(struct backup_job *job);
 json_t *job_fail(struct backup_job *job, const char *format, ...) __attribute__((format(printf, 2, 3))); /* NULL */
 /* Reports progress to the operator. A job that reports nothing for an hour is canceled; it may repeat the same line. */
 void job_progress(struct backup_job *job, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void job_progress_with(enum text_code code, const char *text);
 /* Connects to the member's own server. Returns NULL with a message if that fails. */
 PGconn *job_connect(struct backup_job *job);
 /* The same with any login, and unless it is NULL, another database. */

@@ -17,7 +17,7 @@
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/loss_note.h"
+#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/pgdata/pages.h"
@@ -45,22 +45,22 @@ static char *printable(char *text)
 
 /* Only the source's WAL proves a truncation. A table can lose its end and be vacuumed afterwards, so without that WAL
  * the file is kept whatever the statistics say. They only decide whether it is worth an alarm. */
-static enum loss judge_loss(const struct lost_files *lost, const struct lost_file *file)
+static enum text_code judge_loss(const struct lost_files *lost, const struct lost_file *file)
 {
     if (file->explained)
-        return LOSS_UNLIKELY;
+        return CODE_LOSS_UNLIKELY;
     if (file->relation == NULL || lost->differences != NULL) /* the operator has taken the source for right */
-        return LOSS_POSSIBLE;
+        return CODE_LOSS_POSSIBLE;
     if (!lost->wal_gone || (file->absent && file->segment == 0) || !file->truncation_fits)
-        return LOSS_CERTAIN;
-    return file->vacuumed_since ? LOSS_UNLIKELY : LOSS_POSSIBLE;
+        return CODE_LOSS_CERTAIN;
+    return file->vacuumed_since ? CODE_LOSS_UNLIKELY : CODE_LOSS_POSSIBLE;
 }
 
-static void describe(const struct lost_files *lost, char ret[REASON_LEN])
+static enum text_code describe(const struct lost_files *lost, char ret[REASON_LEN])
 {
     const char *source = member_text(lost->job->host, "source"), *example;
     const struct lost_file *worst = lost->list;
-    enum loss loss;
+    enum text_code loss;
 
     EACH_OF(lost->list, lost->nr, file) {
         if (judge_loss(lost, file) > judge_loss(lost, worst))
@@ -71,14 +71,15 @@ static void describe(const struct lost_files *lost, char ret[REASON_LEN])
     if (worst->explained) {
         snprintf(ret, REASON_LEN, TEXT_LOSS_NONE "%zu file(s) that differed from those of %s, such as %.140s", lost->nr,
                  source, example);
-    } else if (loss == LOSS_UNLIKELY) {
+    } else if (loss == CODE_LOSS_UNLIKELY) {
         snprintf(ret, REASON_LEN, TEXT_LOSS_UNLIKELY "has shortened %zu file(s) on %s, such as %.140s", lost->nr,
                  source, example);
     } else {
         snprintf(ret, REASON_LEN, "%s%s has lost pages of %zu file(s), such as %.140s",
-                 loss == LOSS_POSSIBLE ? TEXT_LOSS_POSSIBLE : "", source, lost->nr, example);
+                 loss == CODE_LOSS_POSSIBLE ? TEXT_LOSS_POSSIBLE : "", source, lost->nr, example);
     }
     printable(ret);
+    return loss;
 }
 
 static void directory_path(const struct backup_job *job, uint64_t lsn, char ret[PG_PATH_LEN])
@@ -130,9 +131,9 @@ static int keep_file(const char *directory, const struct lost_file *file)
 }
 
 /* Returns 0 or an errno value. */
-static int keep_all(const struct lost_files *lost, const char *note, uint64_t *ret_bytes)
+static int keep_all(const struct lost_files *lost, const char *note, enum text_code loss, uint64_t *ret_bytes)
 {
-    char directory[PG_PATH_LEN], path[PG_PATH_LEN];
+    char directory[PG_PATH_LEN];
     int error = 0;
 
     /* A repeated attempt finds what the one before it has copied. */
@@ -147,7 +148,7 @@ static int keep_all(const struct lost_files *lost, const char *note, uint64_t *r
     for (size_t i = 0; error == 0 && i < lost->nr; i++)
         error = keep_file(directory, &lost->list[i]);
     if (error == 0) /* the directory is reported without its note, too */
-        (void)write_atomically(&(struct job){0}, path_join(path, directory, KEPT_NOTE_FILE), note, 0600, true);
+        (void)kept_write_note(&(struct job){0}, directory, note, loss);
     return error;
 }
 
@@ -156,6 +157,7 @@ json_t *job_keep_files(struct backup_job *job)
     static struct lost_files lost;
     struct keep_files_result result = {0};
     char note[REASON_LEN], refusal[2 * REASON_LEN];
+    enum text_code loss;
     uint64_t bytes;
     struct copy own;
     int error;
@@ -179,8 +181,8 @@ json_t *job_keep_files(struct backup_job *job)
     if (lost.nr == 0)
         return json_object();
 
-    describe(&lost, note);
-    error = keep_all(&lost, note, &bytes);
+    loss = describe(&lost, note);
+    error = keep_all(&lost, note, loss, &bytes);
     if (error == 0)
         return json_object();
     snprintf(refusal, sizeof(refusal), "cannot keep %" PRIu64 " MB beside the data directory (%s)", (bytes >> 20) + 1,
@@ -189,7 +191,7 @@ json_t *job_keep_files(struct backup_job *job)
         text_append(refusal, sizeof(refusal), ", and %s", note);
     refusal[REASON_LEN - 1] = '\0';
     result.no_room = printable(refusal);
-    result.certain = loss_of_note(note) == LOSS_CERTAIN;
+    result.certain = loss == CODE_LOSS_CERTAIN;
     return keep_files_result_json(result);
 }
 
@@ -239,6 +241,6 @@ bool keep_zeroed_files(struct backup_job *job, const struct suspects *zeroes, co
         }
         fprintf(stderr, "kept %s: it has pages that are zeroes in the new copy\n", to);
     }
-    (void)write_atomically(&(struct job){0}, path_join(to, directory, KEPT_NOTE_FILE), note, 0600, true);
+    (void)kept_write_note(&(struct job){0}, directory, note, CODE_LOSS_POSSIBLE);
     return true;
 }

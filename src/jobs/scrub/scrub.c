@@ -275,7 +275,7 @@ static const char *value(PGconn *conn, const char *query)
 
 /* After a crash or a base backup, replay repairs torn pages only in memory. A standby writes them at a restartpoint,
  * which needs a new checkpoint on the primary; the procedure asks for one. */
-static void await_checkpoint(struct scrub *s, PGconn *conn)
+static void await_checkpoint(PGconn *conn)
 {
     static const char query[] = "SELECT checkpoint_lsn FROM pg_control_checkpoint()";
     const char *before;
@@ -288,7 +288,7 @@ static void await_checkpoint(struct scrub *s, PGconn *conn)
         (void)value(conn, "CHECKPOINT");
         if (strcmp(value(conn, query), before) != 0)
             return;
-        job_progress(s->job, TEXT_AWAITS_CHECKPOINT);
+        job_progress_with(CODE_AWAITS_CHECKPOINT, TEXT_AWAITS_CHECKPOINT);
         poll(NULL, 0, 5 * POLL_MS);
     }
 }
@@ -357,7 +357,7 @@ static bool remove_old_data(struct scrub *s)
     if (old_dir[0] == '\0')
         return true;
     if (zeroes_with_old_contents(&s->place.zeroes, old_dir, s->control.block_size) > 0)
-        await_checkpoint(s, job_connect(s->job));
+        await_checkpoint(job_connect(s->job));
     if (zeroes_with_old_contents(&s->place.zeroes, old_dir, s->control.block_size) > 0 &&
         !keep_zeroed_files(s->job, &s->place.zeroes, old_dir, s->control.control.redo_lsn))
         return false;
@@ -403,7 +403,7 @@ static json_t *conclude(struct scrub *s)
     if (s->place.bad.nr > 0) {
         PGconn *conn = job_connect(job);
 
-        await_checkpoint(s, conn);
+        await_checkpoint(conn);
         for (unsigned i = 0; i < REREADS; i++)
             reread(s);
         if (member_flag(job->arguments, "may_repair"))

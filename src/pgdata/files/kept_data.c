@@ -1,8 +1,8 @@
 #include "kept_data.h"
 
 #include "pgquorum/base/file_head.h"
-#include "pgquorum/base/loss_note.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/raft/status.h"
 
 #include <dirent.h>
@@ -40,18 +40,29 @@ bool kept_fits(const char *path)
     return statvfs(path, &disk) != 0 || disk_has_room(path, volume_low_bytes((uint64_t)disk.f_blocks * disk.f_frsize));
 }
 
+int kept_write_note(struct job *job, const char *directory, const char *note, enum text_code code)
+{
+    char path[PG_PATH_LEN], text[REASON_LEN + NAME_LEN];
+
+    snprintf(text, sizeof(text), "%s\n%s", note, text_code_name(code));
+    return write_atomically(job, path_join(path, directory, KEPT_NOTE_FILE), text, 0600, true);
+}
+
 /* Chooses the directory to report for a kind: the first one found, unless a later one's note shows a more certain loss
  * of data. */
 static void consider(void *kept, const struct neighbour *row, const char *directory)
 {
     struct kept_data found = {0}, *shown = (struct kept_data *)kept + row->shown;
-    char path[PG_PATH_LEN];
+    char path[PG_PATH_LEN], text[REASON_LEN + NAME_LEN], *name = text;
 
     if (row->shown == KEPT_KINDS)
         return;
-    if (!file_head(path_join(path, directory, KEPT_NOTE_FILE), found.note, sizeof(found.note)))
-        snprintf(found.note, sizeof(found.note), "%s", no_note);
-    if (shown->dir[0] != '\0' && loss_of_note(found.note) <= loss_of_note(shown->note))
+    if (!file_head(path_join(path, directory, KEPT_NOTE_FILE), text, sizeof(text)))
+        snprintf(text, sizeof(text), "%s", no_note);
+    snprintf(found.note, sizeof(found.note), "%.*s", REASON_LEN - 1, strsep(&name, "\n"));
+    found.code = text_code_of(row->shown == KEPT_FILES ? IN_FILES_NOTE : IN_COMMITS_NOTE, name != NULL ? name : "",
+                              found.note);
+    if (shown->dir[0] != '\0' && (row->shown != KEPT_FILES || found.code <= shown->code))
         return;
     snprintf(found.dir, sizeof(found.dir), "%s", directory);
     found.bytes = kept_tree_bytes(directory, true);

@@ -7,13 +7,15 @@
 
 /* The directories beside the data directory in which the agent keeps data (enum kept_kind). Everything here blocks. */
 
-#define KEPT_NOTE_FILE "pgquorum.salvage" /* in KEPT_FILES and KEPT_COMMITS: what they hold, in one line */
+#define KEPT_NOTE_FILE "pgquorum.salvage" /* in KEPT_FILES and KEPT_COMMITS: what they hold, and its code on line 2 */
 
 /* The space that the files below `directory` take. Blocks count, for file systems that compress. */
 uint64_t kept_tree_bytes(const char *directory, bool with_wal);
 /* Whether the file system of `path` still has enough free space not to count as low. */
 bool kept_fits(const char *path);
 
+/* Returns 0, or job->err with a message. */
+int kept_write_note(struct job *job, const char *directory, const char *note, enum text_code code);
 /* Finds one directory of each kind. Those that `kept` names already are not measured again. */
 void kept_find(const char *data_dir, struct kept_data kept[KEPT_KINDS]);
 /* Whether the old data of an earlier base backup still waits for a clean scrub. */

@@ -1,8 +1,8 @@
 #include "formation.h"
 
 #include "pgquorum/base/address.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/raft/cluster_identity.h"
-#include "pgquorum/base/matched_texts.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -156,7 +156,7 @@ bool formation_ran_initdb(const struct founding *founding, const struct state *s
     bool older = system_id != 0 && system_id >> 32 < first->wall_us / 1000000;
 
     return !founding->restores && !older && state->transition.upgrade.committed == 0 &&
-           strncmp(first->author, TEXT_AUTHOR_BOOTSTRAP, strlen(TEXT_AUTHOR_BOOTSTRAP)) == 0;
+           text_code_of(IN_AUTHOR, "", first->author) == CODE_BOOTSTRAPPED;
 }
 
 void formation_configuration(const struct formation *f, struct engine_configuration *ret)

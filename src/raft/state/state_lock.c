@@ -1,5 +1,7 @@
 #include "state_private.h"
 
+#include "pgquorum/base/matched_texts.h"
+
 #include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -152,7 +154,7 @@ unsigned state_rule_grant(struct state *s, struct command *c, struct state_resul
     s->transition.heir[0] = '\0';
     if (c->grant.request_id == 0)
         return STATE_LOCK;
-    state_end_request(s, REQUEST_GRANTED "%s has the lock in epoch %" PRIu64, c->grant.name, c->grant.epoch);
+    state_end_request(s, TEXT_GRANTED "%s has the lock in epoch %" PRIu64, c->grant.name, c->grant.epoch);
     return STATE_LOCK | STATE_REQUEST;
 }
 

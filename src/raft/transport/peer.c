@@ -237,7 +237,7 @@ static void dial(struct peers *p, struct peer *peer)
     rv = p->net->connect(p->net->ctx, elsewhere ? passed : info->address, 0, &l->user, &l->conn);
     if (rv != 0) {
         l->conn = NULL;
-        link_end(l, false, err_text(rv));
+        link_end(l, NET_LOST, err_text(rv));
     }
 }
 
@@ -314,7 +314,7 @@ void peers_ping(struct peers *p)
 static void run_peer(struct peers *p, struct peer *peer, uint64_t now)
 {
     if (peer->current != NULL && now >= silence_due_ms(p, peer)) {
-        link_end(peer->current, false, "silent for 1500 ms");
+        link_end(peer->current, NET_LOST, "silent for 1500 ms");
         if (peer->removed)
             return;
     }
@@ -492,11 +492,11 @@ void peers_identity_changed(struct peers *p, uint64_t generation, bool fresh)
         peer_cancel_dials(p, p->peers[i]);
         p->peers[i]->backoff_ms = 0;
         if (p->peers[i]->current != NULL)
-            link_end(p->peers[i]->current, false, NULL);
+            link_end(p->peers[i]->current, NET_LOST, NULL);
     }
     for (struct link *l = p->links; l != NULL; l = l->next) {
         if (l->state == LINK_VERDICT || link_is_seed(l)) /* it was accepted under what we were */
-            link_end(l, false, NULL);
+            link_end(l, NET_LOST, NULL);
     }
     peers_leave(p);
 }
@@ -524,7 +524,7 @@ void peers_require_format(struct peers *p, uint32_t format)
     peers_enter(p);
     for (struct link *l = p->links; l != NULL; l = l->next) {
         if ((l->state == LINK_UP || l->state == LINK_VERDICT) && l->hello.format_max < format)
-            link_end(l, false, hello_verdict_text(HELLO_REFUSED_VERSION));
+            link_end(l, NET_LOST, hello_verdict_text(HELLO_REFUSED_VERSION));
     }
     peers_leave(p);
 }
@@ -546,7 +546,7 @@ void peers_judge_guests(struct peers *p)
 
         if (accepted && !l->peer->listed && h->id != 0 && p->hooks.judge != NULL &&
             p->hooks.judge(p->hooks.ctx, h->id, h->name, h->incarnation, h->turn, h->fresh, l->cert_name) != HELLO_OK)
-            link_end(l, false, "it is no longer a member");
+            link_end(l, NET_LOST, "it is no longer a member");
     }
     peers_leave(p);
 }
@@ -580,7 +580,7 @@ bool peers_renew(struct peers *p, uint64_t since_ms)
         if (l->state == LINK_UP && l->peer->listed && peers_now_ms(p) < since_ms + HELLO_MS)
             call_back(p, l->peer);
         else
-            link_end(l, false, "the Raft secret was replaced");
+            link_end(l, NET_LOST, "the Raft secret was replaced");
     }
     peers_leave(p);
     return none;

@@ -18,7 +18,7 @@ static void compare(struct link *l)
     struct peers *p = l->peers;
 
     if (link_is_comparable(l) && p->hooks.differs(p->hooks.ctx, &l->hello.claim.committed))
-        link_end(l, false, hello_verdict_text(HELLO_REFUSED_DIVERGED));
+        link_end(l, NET_LOST, hello_verdict_text(HELLO_REFUSED_DIVERGED));
 }
 
 void link_take_committed(struct link *l, const void *bytes, size_t len)

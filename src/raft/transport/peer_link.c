@@ -46,9 +46,15 @@ void link_drop(struct link *l)
     l->conn = NULL;
 }
 
-/* The current link of a peer ended. by_peer: the other end closed it. NULL reason: this node ended it to
- * connect anew as what it is now. */
-static void peer_lost(struct peers *p, struct peer *peer, bool by_peer, const char *reason)
+static const enum text_code end_codes[] = {
+    [NET_TLS_REFUSED] = CODE_TLS_REFUSED,
+    [NET_SECRET_REFUSED] = CODE_SECRET_REFUSED,
+    [NET_HAS_MAJORITY] = CODE_SECRET_REFUSED,
+    [NET_NO_CLUSTER] = CODE_SECRET_REFUSED,
+};
+
+/* The current link of a peer ended. NULL reason: this node ended it to connect anew as what it is now. */
+static void peer_lost(struct peers *p, struct peer *peer, enum net_end end, const char *reason)
 {
     struct peer_info *info = peers_info(p, peer);
     uint64_t now = peers_now_ms(p);
@@ -58,14 +64,15 @@ static void peer_lost(struct peers *p, struct peer *peer, bool by_peer, const ch
     silent = now - peer->current->heard_ms >= SILENT_DIAL_MS;
     peer->current = NULL;
     peer->lost_ms = now;
-    peer->gone = by_peer;
+    peer->gone = end == NET_CLOSED;
     peer->stalled_ms = silent ? now : 0;
     peer_clear_queues(peer);
     if (now - peer->up_ms >= STABLE_MS)
         peer->backoff_ms = 0;
     info->connected = false;
     snprintf(info->refusal, sizeof info->refusal, "%s", remade ? "reconnecting" : reason);
-    if (remade || (by_peer && info->fresh)) /* what a new node does once it is a member */
+    info->refusal_code = end_codes[end];
+    if (remade || (peer->gone && info->fresh)) /* what a new node does once it is a member */
         log_debug(p->log, "peer %s (%s): reconnecting as a member", info->name,
                   info->address);
     else
@@ -75,12 +82,12 @@ static void peer_lost(struct peers *p, struct peer *peer, bool by_peer, const ch
 }
 
 /* Anybody could have answered, so this replaces no proof that the peer's side leads. */
-static void note_tls_failure(struct peers *p, struct peer_info *info, const char *reason)
+static void note_tls_failure(struct peers *p, struct peer_info *info, enum net_end end, const char *reason)
 {
-    enum standing standing = strstr(reason, TEXT_HAS_MAJORITY) != NULL ? STANDING_SHUT_OUT : STANDING_REFUSED;
+    enum standing standing = end == NET_HAS_MAJORITY ? STANDING_SHUT_OUT : STANDING_REFUSED;
 
     /* A node that belongs to no cluster objects to nothing, whatever its predecessor at that address did (S107). */
-    if (strstr(reason, TEXT_NO_CLUSTER) != NULL) {
+    if (end == NET_NO_CLUSTER) {
         if (info->dispute.standing == STANDING_REFUSED || info->dispute.standing == STANDING_SHUT_OUT) {
             info->dispute = (struct dispute){0};
             peers_changed(p);
@@ -94,7 +101,7 @@ static void note_tls_failure(struct peers *p, struct peer_info *info, const char
     peers_changed(p);
 }
 
-void link_end(struct link *l, bool by_peer, const char *reason)
+void link_end(struct link *l, enum net_end end, const char *reason)
 {
     struct peers *p = l->peers;
     struct peer *peer = l->peer;
@@ -106,15 +113,17 @@ void link_end(struct link *l, bool by_peer, const char *reason)
     if (peer == NULL)
         return;
     if (peer->current == l) {
-        peer_lost(p, peer, by_peer, reason);
+        peer_lost(p, peer, end, reason);
         return;
     }
     /* A refusal says more than a failed call, for as long as it is repeated. */
     if (dial_failed && peer->current == NULL &&
-        (peers_info(p, peer)->refused == HELLO_OK || peers_now_ms(p) >= peer->refused_ms + REFUSAL_KEPT_MS))
+        (peers_info(p, peer)->refused == HELLO_OK || peers_now_ms(p) >= peer->refused_ms + REFUSAL_KEPT_MS)) {
         snprintf(peers_info(p, peer)->refusal, REASON_LEN, "cannot connect: %s", reason);
-    if (dial_failed && peer->current == NULL && reason != NULL && peer_tls_failed(reason))
-        note_tls_failure(p, peers_info(p, peer), reason);
+        peers_info(p, peer)->refusal_code = end_codes[end];
+    }
+    if (dial_failed && peer->current == NULL && end_codes[end] != CODE_NONE)
+        note_tls_failure(p, peers_info(p, peer), end, reason);
     peer_forget_guest(p, peer);
 }
 
@@ -275,12 +284,14 @@ static enum hello_verdict judge(struct peers *p, const struct link *l)
 }
 
 /* Note a refusal in the list. Returns true when it is news. */
-static bool note_refusal(struct peers *p, struct peer *peer, enum hello_verdict v, const char *text)
+static bool note_refusal(struct peers *p, struct peer *peer, enum hello_verdict v, enum text_code code,
+                         const char *text)
 {
     struct peer_info *info = peers_info(p, peer);
     bool news = info->refused != v || strcmp(info->refusal, text) != 0;
 
     info->refused = v;
+    info->refusal_code = code;
     peer->refused_ms = peers_now_ms(p);
     snprintf(info->refusal, sizeof info->refusal, "%s", text);
     return news;
@@ -328,7 +339,7 @@ static void link_refuse(struct link *l, enum hello_verdict v)
         log_stranger(l, text);
         return;
     }
-    if (note_refusal(p, peer, v, text)) {
+    if (note_refusal(p, peer, v, routine ? CODE_NONE : CODE_HELLO_REFUSED, text)) {
         log_write(p->log, routine ? LOG_LEVEL_DEBUG : LOG_LEVEL_WARNING, "peer %s (%s) %s", l->hello.name,
                   peers_info(p, peer)->address, text);
         peers_changed(p);
@@ -346,7 +357,8 @@ static void link_refused(struct link *l, enum hello_verdict v)
                            .fresh = l->hello.fresh,
                            .joined = l->hello.joined,
                            .generation = l->hello.generation,
-                           .refused = v};
+                           .refused = v,
+                           .refusal_code = routine || v == HELLO_REFUSED_DUPLICATE ? CODE_NONE : CODE_HELLO_REFUSED};
 
     memcpy(by.name, l->hello.name, sizeof by.name);
     memcpy(by.address, l->hello.address, sizeof by.address);
@@ -360,7 +372,7 @@ static void link_refused(struct link *l, enum hello_verdict v)
         snprintf(by.refusal, sizeof by.refusal, TEXT_REFUSED_BY " %s: %s", by.name,
                  hello_verdict_text(v));
     link_drop(l);
-    if (!mutual && peer != NULL && peer->current == NULL && note_refusal(p, peer, v, by.refusal)) {
+    if (!mutual && peer != NULL && peer->current == NULL && note_refusal(p, peer, v, by.refusal_code, by.refusal)) {
         log_write(p->log, routine ? LOG_LEVEL_DEBUG : LOG_LEVEL_WARNING, "peer %s (%s): %s", by.name,
                   peers_info(p, peer)->address, by.refusal);
         peers_changed(p);
@@ -420,7 +432,7 @@ static void link_diverged(struct link *l, const struct dispute *d)
     l->since_ms = peers_now_ms(p);
     if (peer == NULL || !peer->listed)
         log_stranger(l, d->text);
-    else if (note_refusal(p, peer, HELLO_REFUSED_DIVERGED, d->text))
+    else if (note_refusal(p, peer, HELLO_REFUSED_DIVERGED, CODE_HELLO_REFUSED, d->text))
         log_error(p->log, "%s is %s", d->standing == STANDING_PEER_STALE ? l->hello.name : p->own.name, d->text);
 }
 
@@ -509,6 +521,7 @@ static void link_up(struct link *l)
     info->dispute = (struct dispute){0};
     info->refused = HELLO_OK;
     info->refusal[0] = 0;
+    info->refusal_code = CODE_NONE;
     log_info(p->log, "peer %s (%s): %s", info->name, info->address,
              !replaced ? "connected" : silent ? "connection replaced after silence" : "connection renewed");
     peer->call_back = false;
@@ -579,7 +592,7 @@ static void link_got_hello(struct link *l)
     l->fixed_len = 0;
     if (hello_decode(l->fixed, &l->hello) != 0) {
         log_stranger(l, "its handshake is not that of a pgquorum node");
-        link_end(l, false, "the service at that address is not pgquorum");
+        link_end(l, NET_LOST, "the service at that address is not pgquorum");
         return;
     }
     l->heard_hello = true;
@@ -622,7 +635,7 @@ static void link_got_verdict(struct link *l)
     l->fixed_len = 0;
     if (verdict_decode(l->fixed, &v) != 0) {
         log_stranger(l, "malformed answer to the handshake");
-        link_end(l, false, "malformed answer to the handshake");
+        link_end(l, NET_LOST, "malformed answer to the handshake");
         return;
     }
     l->heard_verdict = true;
@@ -650,7 +663,7 @@ static size_t link_collect(struct link *l, const uint8_t *bytes, size_t len)
     l->fixed_len += take;
     if (!l->heard_hello && !hello_plausible(l->fixed, l->fixed_len)) {
         log_stranger(l, "its handshake is not that of a pgquorum node");
-        link_end(l, false, "the service at that address is not pgquorum");
+        link_end(l, NET_LOST, "the service at that address is not pgquorum");
     } else if (l->fixed_len == want && !l->heard_hello) {
         link_got_hello(l);
     } else if (l->fixed_len == want) {
@@ -699,7 +712,7 @@ static void received_cb(void *ctx, struct net_conn *conn, const void *bytes, siz
         wrong = frame_reader_feed(&l->reader, at, len, frame_cb, l);
         if (wrong != NULL && l->state == LINK_UP) {
             log_stranger(l, wrong);
-            link_end(l, false, wrong);
+            link_end(l, NET_LOST, wrong);
         }
     }
     peers_ping(p);
@@ -723,7 +736,7 @@ static void opened_cb(void *ctx, struct net_conn *conn, const char *cert_name)
     peers_leave(p);
 }
 
-static void closed_cb(void *ctx, struct net_conn *conn, bool ended, const char *reason)
+static void closed_cb(void *ctx, struct net_conn *conn, enum net_end end, const char *reason)
 {
     struct link *l = ctx;
     struct peers *p = l->peers;
@@ -731,7 +744,7 @@ static void closed_cb(void *ctx, struct net_conn *conn, bool ended, const char *
     (void)conn;
     peers_enter(p);
     l->conn = NULL; /* the port has closed it */
-    link_end(l, ended, reason);
+    link_end(l, end, reason);
     peers_leave(p);
 }
 
@@ -825,10 +838,10 @@ void link_run(struct link *l, uint64_t now)
     if (now < link_due_ms(l))
         return;
     if (l->state == LINK_REFUSING) {
-        link_end(l, false, "refused");
+        link_end(l, NET_LOST, "refused");
         return;
     }
     if (l->inbound && l->peer == NULL)
         log_stranger(l, "no handshake in time");
-    link_end(l, false, "no handshake in time");
+    link_end(l, NET_LOST, "no handshake in time");
 }

@@ -150,7 +150,7 @@ void link_free(struct link *l);
 void link_drop(struct link *l); /* close without telling anybody */
 /* A link ends: reason is for log and list; NULL: to connect anew as what this node is now. by_peer: the
  * other end has closed it. */
-void link_end(struct link *l, bool by_peer, const char *reason);
+void link_end(struct link *l, enum net_end end, const char *reason);
 void link_accept_cb(void *ctx, struct net_conn *conn, const char *cert_name);
 uint64_t link_due_ms(const struct link *l);
 void link_run(struct link *l, uint64_t now_ms);

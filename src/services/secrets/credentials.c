@@ -65,13 +65,13 @@ static void probe_drained(void *ctx, struct net_conn *conn)
     (void)conn;
 }
 
-static void probe_closed(void *ctx, struct net_conn *conn, bool ended, const char *reason)
+static void probe_closed(void *ctx, struct net_conn *conn, enum net_end end, const char *reason)
 {
     struct credentials_probe *probe = ctx;
     struct credentials_check *check = probe->check;
 
     (void)conn;
-    (void)ended;
+    (void)end;
     probe->conn = NULL;
     check->failed_ids[check->failed_nr++] = probe->id;
     if (check->problem[0] == 0)

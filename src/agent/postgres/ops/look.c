@@ -209,6 +209,7 @@ static void unreadable(struct pg *pg, const char *words)
 {
     pg->facts.data = PG_DATA_UNREADABLE;
     snprintf(pg->facts.data_errmsg, sizeof(pg->facts.data_errmsg), "%.250s", words);
+    pg->facts.data_code = CODE_NONE;
 }
 
 static void ended(struct pg *pg, int err)
@@ -301,6 +302,7 @@ static void looked(struct pg *pg, int err)
              pg->vanished ? TEXT_DATA_VANISHED ", and it is empty now: mount its volume again; or, if it is meant to "
                                                "be empty, restart pgquorum"
                           : look->words);
+    facts->data_code = pg->vanished ? CODE_DATA_VANISHED : CODE_NONE;
     data_take_dynamic_json(pg, &look->dynamic_json, look->dynamic_words);
     data_set_signals(pg, look->standby_signal, look->recovery_signal);
     snprintf(pg->real_dir, sizeof(pg->real_dir), "%s", look->real_dir);

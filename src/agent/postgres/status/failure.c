@@ -5,7 +5,7 @@
 
 #include "agent/postgres/pg.h"
 #include "pgquorum/base/err.h"
-#include "pgquorum/base/matched_texts.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 
 #include <stdio.h>
@@ -23,9 +23,10 @@ static const enum failure_step steps[] = {
     [PG_ORDER_CHECK_DIVERGENCE] = FAILURE_COMPARE,
 };
 
-static void set(struct pg *pg, enum failure_step step, const char *errmsg)
+static void set(struct pg *pg, enum failure_step step, enum text_code code, const char *errmsg)
 {
     pg->failure_step = step;
+    pg->facts.failure_code = code;
     snprintf(pg->facts.failure, sizeof(pg->facts.failure), "%.*s", REASON_LEN - 1, errmsg);
     utf8_sanitize(pg->facts.failure, strlen(pg->facts.failure));
     for (char *at = pg->facts.failure; *at != '\0'; at++) {
@@ -36,15 +37,15 @@ static void set(struct pg *pg, enum failure_step step, const char *errmsg)
 
 void failure_of_start(struct pg *pg, const char *errmsg)
 {
-    set(pg, FAILURE_START, errmsg);
+    set(pg, FAILURE_START, CODE_START_FAILED, errmsg);
 }
 
 void failure_of_replay(struct pg *pg, const char *fatal)
 {
     char errmsg[ERRMSG_LEN];
 
-    errmsg_set(errmsg, TEXT_REPLAY_FAILED "%s", fatal);
-    set(pg, FAILURE_REPLAY, errmsg);
+    errmsg_set(errmsg, "PostgreSQL ended during WAL replay: %s", fatal);
+    set(pg, FAILURE_REPLAY, CODE_REPLAY_FAILED, errmsg);
 }
 
 static void operation_ended(struct pg *pg, const struct pg_result *result)
@@ -55,9 +56,11 @@ static void operation_ended(struct pg *pg, const struct pg_result *result)
 
     if (result->err == 0) {
         if (step == pg->failure_step || step == FAILURE_DATA || result->kind == PG_ORDER_CLONE)
-            set(pg, FAILURE_NONE, "");
+            set(pg, FAILURE_NONE, CODE_NONE, "");
     } else if (step != FAILURE_NONE && result->err != ERR_CANCELED && !still_starting) {
-        set(pg, step, result->errmsg);
+        bool repeated = same_text(result->errmsg, pg->facts.failure); /* as after failure_of_start() */
+
+        set(pg, step, repeated ? pg->facts.failure_code : CODE_NONE, result->errmsg);
     }
 }
 
@@ -69,5 +72,5 @@ void failure_update(struct pg *pg)
         operation_ended(pg, &pg->op.result);
     if (facts->run == PG_RUN_UP &&
         (pg->failure_step == FAILURE_START || !facts->recovery || facts->receiver_streaming))
-        set(pg, FAILURE_NONE, "");
+        set(pg, FAILURE_NONE, CODE_NONE, "");
 }

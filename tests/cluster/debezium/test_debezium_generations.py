@@ -156,14 +156,14 @@ def test_restore():
 
 
 def test_upgrade_from_15():
-    """The slots are recreated. The changes that Debezium has not stored by then are lost."""
+    """The slots are recreated. The changes that Debezium has not read by then are lost.
+
+    Nothing writes meanwhile, or the offset could lie inside a transaction, and could not be checked."""
     with debezium_cluster(15) as cluster, both_postures(cluster) as (writers, consumers):
         by_offset, by_slot = consumers
         by_slot.stop()
         unread, = insert(cluster, SKIPPED)
-        with writers:
-            assert "cannot be carried over" in upgrade(cluster, *to(18), "--force").stdout
-            writers.wait_writes()
+        assert "cannot be carried over" in upgrade(cluster, *to(18), "--force").stdout
         upgrade(cluster, "finish", "--force")
         wait_new_generation(cluster, consumers)
         by_offset.wait_refusal()

@@ -2,22 +2,28 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
-from lab.features.debezium import Debezium, debezium_cluster, declare, in_app, needs_debezium
+from lab.features.debezium import Debezium, debezium_cluster, declare, generation, in_app, needs_debezium
 from lab.processes import wait_for
+from lab.sql import query
 
 pytestmark = needs_debezium
 
 
 def test_an_idle_database_keeps_no_wal():
-    """The control has only heartbeats, which repeat the last offset."""
+    """The control has only heartbeats, which repeat the last offset. In `app` it would get the others' messages."""
     with debezium_cluster(15, size=1) as cluster:
-        declare(cluster, "by_offset", "by_slot", "control")
+        primary = cluster.settle()
+        primary.sql("create database quiet template app")
+        cluster.cli("edit-config", "--force", "-s", "slots.control={type: logical, database: quiet, plugin: pgoutput}")
+        declare(cluster, "by_offset", "by_slot")
+        wait_for(lambda: generation(cluster, "control"), "the control's slot")
+        without_query = {"database.dbname": "quiet", "heartbeat.action.query": ""}
         with (Debezium(cluster, "by_offset", "offset") as by_offset, Debezium(cluster, "by_slot", "slot") as by_slot,
-              Debezium(cluster, "control", settings={"heartbeat.action.query": ""}) as control):
-            primary = cluster.settle()
+              Debezium(cluster, "control", settings=without_query) as control):
             for consumer in (by_offset, by_slot, control):
                 consumer.wait_streaming()
-            in_app(cluster, "insert into events values (1)")
+            for database in ("app", "quiet"):
+                query(primary.dsn(dbname=database), "insert into events values (1)")
             for consumer in (by_offset, by_slot, control):
                 consumer.wait_for([1])
 
@@ -41,7 +47,7 @@ def test_a_snapshot_misses_a_commit_that_hangs():
         cluster.cli("edit-config", "--force", "-s", "synchronous_mode_strict=true")
         wait_for(lambda: primary.value("show synchronous_standby_names"), "commits to need a standby")
         hanging = thread.submit(in_app, cluster, "insert into events values (2)")
-        wait_for(lambda: primary.sql("select from pg_stat_activity where wait_event = 'SyncRep'"), "the commit to hang")
+        wait_for(lambda: primary.sql("select 1 from pg_stat_activity where wait_event = 'SyncRep'"), "it to hang")
         with Debezium(cluster) as debezium:
             try:
                 debezium.wait_for([1])

@@ -110,10 +110,14 @@ def test_reinit_of_a_member_with_the_clusters_timeline_id(make_cluster):
 
 
 def test_runbook_after_a_standby_has_archived_under_the_clusters_timeline_id(make_cluster):
-    """The switchover comes before that member's agent returns, so no comparison sees both on one timeline."""
+    """The standby has the primary's archive_command, as up to 0.5.0. The switchover comes before that member's agent
+    returns, so no comparison sees both on one timeline."""
     cluster, primary = start(make_cluster)
     stray, successor = cluster.standbys()
     stray.stop()
+    command = primary.value("select quote_literal(current_setting('archive_command'))")
+    with Path(stray.data, "postgresql.conf").open("a", encoding="utf-8") as file:
+        file.write(f"archive_command = {command.replace(primary.directory, stray.directory)}\n")
     Path(stray.data, "standby.signal").unlink()
     pg_ctl(stray, "start")
     segment = stray.value("select pg_walfile_name(pg_switch_wal())")

@@ -180,23 +180,27 @@ static struct kept_data kept_now(enum kept_kind kind)
     return found[kind];
 }
 
-/* A released note has no code. Where there is one, it decides, and it is no part of the text. */
+/* A note is one line, whose words give its code. Released agents show all of the file. */
 static void test_notes_of_kept_data(void **unused)
 {
+    char stored[REASON_LEN];
+
     (void)unused;
     assert_int_equal(mkdir("data.pgquorum-files-1", 0700), 0);
     assert_int_equal(kept_now(KEPT_FILES).code, CODE_LOSS_CERTAIN);
     put("data.pgquorum-files-1/pgquorum.salvage", "most likely VACUUM has shortened 1 file(s) on n2");
     assert_int_equal(kept_now(KEPT_FILES).code, CODE_LOSS_UNLIKELY);
     assert_int_equal(mkdir("data.pgquorum-files-2", 0700), 0);
-    assert_int_equal(kept_write_note(&(struct job){0}, "data.pgquorum-files-2", "other words", CODE_LOSS_POSSIBLE), 0);
+    assert_int_equal(kept_write_note(&(struct job){0}, "data.pgquorum-files-2", "perhaps n2 has lost pages"), 0);
+    assert_true(file_head("data.pgquorum-files-2/pgquorum.salvage", stored, sizeof(stored)));
+    assert_string_equal(stored, "perhaps n2 has lost pages");
     assert_int_equal(kept_now(KEPT_FILES).code, CODE_LOSS_POSSIBLE);
-    assert_string_equal(kept_now(KEPT_FILES).note, "other words");
+    assert_string_equal(kept_now(KEPT_FILES).note, stored);
 
     assert_int_equal(mkdir("data.salvage-7", 0700), 0);
     put("data.salvage-7/pgquorum.salvage", "2 commits; it was promoted by hand");
     assert_int_equal(kept_now(KEPT_COMMITS).code, CODE_COMMITS_DOUBTED);
-    assert_int_equal(kept_write_note(&(struct job){0}, "data.salvage-7", "a; b", CODE_COMMITS_PROMISED), 0);
+    assert_int_equal(kept_write_note(&(struct job){0}, "data.salvage-7", "2 commits"), 0);
     assert_int_equal(kept_now(KEPT_COMMITS).code, CODE_COMMITS_PROMISED);
 }
 

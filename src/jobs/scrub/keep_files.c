@@ -131,7 +131,7 @@ static int keep_file(const char *directory, const struct lost_file *file)
 }
 
 /* Returns 0 or an errno value. */
-static int keep_all(const struct lost_files *lost, const char *note, enum text_code loss, uint64_t *ret_bytes)
+static int keep_all(const struct lost_files *lost, const char *note, uint64_t *ret_bytes)
 {
     char directory[PG_PATH_LEN];
     int error = 0;
@@ -148,7 +148,7 @@ static int keep_all(const struct lost_files *lost, const char *note, enum text_c
     for (size_t i = 0; error == 0 && i < lost->nr; i++)
         error = keep_file(directory, &lost->list[i]);
     if (error == 0) /* the directory is reported without its note, too */
-        (void)kept_write_note(&(struct job){0}, directory, note, loss);
+        (void)kept_write_note(&(struct job){0}, directory, note);
     return error;
 }
 
@@ -182,7 +182,7 @@ json_t *job_keep_files(struct backup_job *job)
         return json_object();
 
     loss = describe(&lost, note);
-    error = keep_all(&lost, note, loss, &bytes);
+    error = keep_all(&lost, note, &bytes);
     if (error == 0)
         return json_object();
     snprintf(refusal, sizeof(refusal), "cannot keep %" PRIu64 " MB beside the data directory (%s)", (bytes >> 20) + 1,
@@ -241,6 +241,6 @@ bool keep_zeroed_files(struct backup_job *job, const struct suspects *zeroes, co
         }
         fprintf(stderr, "kept %s: it has pages that are zeroes in the new copy\n", to);
     }
-    (void)kept_write_note(&(struct job){0}, directory, note, CODE_LOSS_POSSIBLE);
+    (void)kept_write_note(&(struct job){0}, directory, note);
     return true;
 }

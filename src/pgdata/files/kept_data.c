@@ -40,12 +40,11 @@ bool kept_fits(const char *path)
     return statvfs(path, &disk) != 0 || disk_has_room(path, volume_low_bytes((uint64_t)disk.f_blocks * disk.f_frsize));
 }
 
-int kept_write_note(struct job *job, const char *directory, const char *note, enum text_code code)
+int kept_write_note(struct job *job, const char *directory, const char *note)
 {
-    char path[PG_PATH_LEN], text[REASON_LEN + NAME_LEN];
+    char path[PG_PATH_LEN];
 
-    snprintf(text, sizeof(text), "%s\n%s", note, text_code_name(code));
-    return write_atomically(job, path_join(path, directory, KEPT_NOTE_FILE), text, 0600, true);
+    return write_atomically(job, path_join(path, directory, KEPT_NOTE_FILE), note, 0600, true);
 }
 
 /* Chooses the directory to report for a kind: the first one found, unless a later one's note shows a more certain loss
@@ -53,15 +52,13 @@ int kept_write_note(struct job *job, const char *directory, const char *note, en
 static void consider(void *kept, const struct neighbour *row, const char *directory)
 {
     struct kept_data found = {0}, *shown = (struct kept_data *)kept + row->shown;
-    char path[PG_PATH_LEN], text[REASON_LEN + NAME_LEN], *name = text;
+    char path[PG_PATH_LEN];
 
     if (row->shown == KEPT_KINDS)
         return;
-    if (!file_head(path_join(path, directory, KEPT_NOTE_FILE), text, sizeof(text)))
-        snprintf(text, sizeof(text), "%s", no_note);
-    snprintf(found.note, sizeof(found.note), "%.*s", REASON_LEN - 1, strsep(&name, "\n"));
-    found.code = text_code_of(row->shown == KEPT_FILES ? IN_FILES_NOTE : IN_COMMITS_NOTE, name != NULL ? name : "",
-                              found.note);
+    if (!file_head(path_join(path, directory, KEPT_NOTE_FILE), found.note, sizeof(found.note)))
+        snprintf(found.note, sizeof(found.note), "%s", no_note);
+    found.code = text_code_of(row->shown == KEPT_FILES ? IN_FILES_NOTE : IN_COMMITS_NOTE, "", found.note);
     if (shown->dir[0] != '\0' && (row->shown != KEPT_FILES || found.code <= shown->code))
         return;
     snprintf(found.dir, sizeof(found.dir), "%s", directory);

@@ -7,7 +7,9 @@
 
 /* The directories beside the data directory in which the agent keeps data (enum kept_kind). Everything here blocks. */
 
-#define KEPT_NOTE_FILE "pgquorum.salvage" /* in KEPT_FILES and KEPT_COMMITS: what they hold, and its code on line 2 */
+/* In KEPT_FILES and KEPT_COMMITS: what they hold, in one line. Releases up to 0.5.0 show all of the file, so it has no
+ * room for a code, and its words are the format (text_codes.def). */
+#define KEPT_NOTE_FILE "pgquorum.salvage"
 
 /* The space that the files below `directory` take. Blocks count, for file systems that compress. */
 uint64_t kept_tree_bytes(const char *directory, bool with_wal);
@@ -15,7 +17,7 @@ uint64_t kept_tree_bytes(const char *directory, bool with_wal);
 bool kept_fits(const char *path);
 
 /* Returns 0, or job->err with a message. */
-int kept_write_note(struct job *job, const char *directory, const char *note, enum text_code code);
+int kept_write_note(struct job *job, const char *directory, const char *note);
 /* Finds one directory of each kind. Those that `kept` names already are not measured again. */
 void kept_find(const char *data_dir, struct kept_data kept[KEPT_KINDS]);
 /* Whether the old data of an earlier base backup still waits for a clean scrub. */

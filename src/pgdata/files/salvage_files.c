@@ -132,7 +132,7 @@ static int finish(struct job *job, struct salvage_copy *copy, const char *work)
         if (is_directory(entry_at(copy, at)) && !directory_synced(path_join(path, work, entry_at(copy, at))))
             return file_failed(job, "sync", path);
     }
-    if (kept_write_note(job, work, copy->note, copy->code) != 0)
+    if (kept_write_note(job, work, copy->note) != 0)
         return job->err;
     final_path(copy, path);
     if (!directory_synced(work) || rename(work, path) != 0)

@@ -3,7 +3,6 @@
 
 #include "os/fs.h"
 #include "pgquorum/base/limits.h"
-#include "pgquorum/base/text_code.h"
 
 /* Copies a data directory, with its WAL and tablespaces, to DATA_DIR.salvage-EPOCH, so that the operator can recover
  * commits that the primary lacks. Nothing here removes a finished copy. The functions block; those that take a task
@@ -13,7 +12,6 @@ struct salvage_copy {
     char data_dir[PG_PATH_LEN]; /* without links */
     uint64_t epoch;
     char note[REASON_LEN]; /* what it holds that the cluster lacks; stored with it */
-    enum text_code code;   /* of the note */
     struct buf entries;    /* relative paths, each with its NUL; a directory ends with a slash. The caller closes it */
     size_t done;           /* offset of the next one */
     bool finished;

@@ -75,13 +75,13 @@ def test_no_change_is_missing(major):
     with debezium_cluster(major) as cluster, contextlib.ExitStack() as stack:
         consumers = [Debezium(cluster, f"{decides}_{via}", decides, via)
                      for decides in ("offset", "slot") for via in ("vip", "haproxy")]
-        declare(cluster, *(consumer.slot for consumer in consumers))
-        generations = [generation(cluster, consumer.slot) for consumer in consumers]
         writers = stack.enter_context(application(cluster))
         for consumer in consumers:
             stack.enter_context(consumer)  # its snapshot runs while the application writes
         for consumer in consumers:
             consumer.wait_streaming()
+        declare(cluster, *(consumer.slot for consumer in consumers))
+        generations = [generation(cluster, consumer.slot) for consumer in consumers]
         for fault in random_faults(major):
             primary = wait_slots(cluster)
             stored = [consumer.wait_stored() for consumer in consumers]

@@ -4,7 +4,7 @@ import contextlib
 
 from lab.features.backups import UNSCHEDULED, backup, new_directory
 from lab.features.debezium import (Debezium, application, debezium_cluster, declare, generation, in_app, needs_debezium,
-                                   wait_slots)
+                                   undeclare, wait_slots)
 from lab.features.findings import seen_everywhere
 from lab.features.major_upgrade import to, upgrade
 from lab.features.restore import restore
@@ -75,21 +75,22 @@ def assert_skips(cluster, consumers):
 
 
 def resynchronize(cluster, writers, consumers):
-    """As runbooks/slot-gap.md says, while the application writes."""
+    """As tasks/debezium.md says, while the application writes."""
     with writers:
         for consumer in consumers:
             consumer.stop()
-            before = generation(cluster, consumer.slot)
-            in_app(cluster, f"select pg_catalog.pg_drop_replication_slot('{consumer.slot}')")
-            wait_for(lambda: generation(cluster, consumer.slot) > before, "the recreated slot")
+            undeclare(cluster, consumer.slot)
             consumer.start_over()
         for consumer in consumers:
             consumer.wait_streaming()
+            declare(cluster, consumer.slot)
         writers.wait_writes()
     present = rows(cluster)
     for consumer in consumers:
         consumer.wait_for(present)
         assert consumer.ids() == present
+        copied, streamed = ({change.id for change in consumer.changes if change.operation == kind} for kind in "rc")
+        assert not copied & streamed
 
 
 def test_failover_behind_debezium():

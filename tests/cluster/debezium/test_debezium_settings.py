@@ -2,7 +2,9 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
-from lab.features.debezium import Debezium, debezium_cluster, declare, generation, in_app, needs_debezium
+from lab.features.debezium import (Debezium, debezium_cluster, declare, generation, has_slot, in_app, needs_debezium,
+                                   undeclare)
+from lab.features.findings import in_api
 from lab.processes import wait_for
 from lab.sql import query
 
@@ -38,22 +40,32 @@ def test_an_idle_database_keeps_no_wal():
             assert keeping() == [("control",)]
 
 
-def test_a_snapshot_misses_a_commit_that_hangs():
-    """The commit is in the WAL before the snapshot's position, and becomes visible only after the snapshot."""
+def test_only_a_slot_of_its_own_gives_an_exact_snapshot():
+    """A commit that hangs is in the WAL, but not yet visible. The control's slot is there before Debezium."""
     with debezium_cluster(15, size=1) as cluster, ThreadPoolExecutor(1) as thread:
-        declare(cluster, "cdc")
+        declare(cluster, "cdc", "control")
         primary = cluster.settle()
+        before = generation(cluster)
+        undeclare(cluster, "cdc")
         in_app(cluster, "insert into events values (1)")
         cluster.cli("edit-config", "--force", "-s", "synchronous_mode_strict=true")
         wait_for(lambda: primary.value("show synchronous_standby_names"), "commits to need a standby")
         hanging = thread.submit(in_app, cluster, "insert into events values (2)")
         wait_for(lambda: primary.sql("select 1 from pg_stat_activity where wait_event = 'SyncRep'"), "it to hang")
-        with Debezium(cluster) as debezium:
+        with Debezium(cluster) as debezium, Debezium(cluster, "control") as control:
             try:
-                debezium.wait_for([1])
+                control.wait_for([1])
+                wait_for(lambda: has_slot(cluster, "cdc"), "Debezium to begin its slot", 120)
             finally:
                 cluster.cli("edit-config", "--force", "-s", "synchronous_mode_strict=false")
             hanging.result()
+            debezium.wait_for([1])
             in_app(cluster, "insert into events values (3)")
-            debezium.wait_for([3])
-            assert debezium.ids() == {1, 3}
+            declare(cluster, "cdc")
+            in_app(cluster, "insert into events values (4)")
+            for consumer in (debezium, control):
+                consumer.wait_for([4])
+            assert "SET TRANSACTION SNAPSHOT" in debezium.log.read_text()
+            assert (debezium.ids(), control.ids()) == ({1, 2, 3, 4}, {1, 3, 4})
+            assert generation(cluster) > before
+            assert "slot_gap" not in {code for code, *_ in in_api(primary)}

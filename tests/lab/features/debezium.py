@@ -45,6 +45,15 @@ def declare(cluster, *slots):
     wait_for(lambda: all(generation(cluster, slot) for slot in slots), "the slots")
 
 
+def has_slot(cluster, slot):
+    return bool(cluster.wait_primary().sql("select 1 from pg_replication_slots where slot_name = %s", slot))
+
+
+def undeclare(cluster, slot):
+    cluster.cli("edit-config", "--force", "-s", f"slots.{slot}=null")
+    wait_for(lambda: not has_slot(cluster, slot), "the slot to be dropped")
+
+
 def generation(cluster, slot="cdc"):
     return cluster.wait_primary().rest("/slots")[1]["slots"][slot].get("generation")
 

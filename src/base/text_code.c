@@ -9,7 +9,11 @@
 #include <assert.h>
 #include <string.h>
 
-enum match { NEVER, BEGINS, CONTAINS, ENDS };
+enum match { NEVER,
+             BEGINS,
+             CONTAINS,
+             ENDS,
+};
 
 static const struct row {
     enum text_code code;

@@ -34,7 +34,8 @@ static void log_error_of(const char *role, const char *severity, const char *sql
     const char *message = server.message != NULL ? server.message : "card 4111";
     char line[200];
 
-    snprintf(line, sizeof(line), "2027-01-01 10:00:00.000 UTC [7] %s %s@shop %s:  %s", sqlstate, role, severity, message);
+    snprintf(line, sizeof(line), "2027-01-01 10:00:00.000 UTC [7] %s %s@shop %s:  %s", sqlstate, role, severity,
+             message);
     application_watch_log(&watch, line, server.now_ms);
 }
 

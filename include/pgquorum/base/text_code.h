@@ -5,10 +5,11 @@
 
 #define TEXT_CODE_HEADER "X-Pgquorum-Code"
 
-enum text_place { /* where a message stands */
-    IN_ANSWER,    /* of the REST API, in plain text */
-    IN_REFUSAL,   /* peer_info.refusal */
-    IN_REASON,    /* member_status.reason */
+/* Where a message stands. */
+enum text_place {
+    IN_ANSWER,  /* of the REST API, in plain text */
+    IN_REFUSAL, /* peer_info.refusal */
+    IN_REASON,  /* member_status.reason */
     IN_VIP_ERROR,
     IN_JOB_PROGRESS,
     IN_JOB_ERROR,

@@ -8,7 +8,7 @@
 enum {
     STREAK_MIN = 8,           /* more than a person tries by hand */
     RECENT_MS = 3600000,      /* an application was succeeding if it did so within this time before its errors began */
-    INHERITED_MS = 60000,     /* errors that begin so soon after a failover or the agent's start may have begun before */
+    INHERITED_MS = 60000,     /* errors so soon after a failover or the agent's start may have begun before */
     COMMITS_APART_MS = 20000, /* autovacuum and the agent's trials together commit more rarely */
 };
 

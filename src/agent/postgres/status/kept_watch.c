@@ -25,12 +25,22 @@ static void find_run(struct job *job)
     kept_find(find->data_dir, find->kept);
 }
 
+static bool same_kept(const struct kept_data *a, const struct kept_data *b)
+{
+    for (unsigned i = 0; i < KEPT_KINDS; i++) {
+        if (strcmp(a[i].dir, b[i].dir) != 0 || strcmp(a[i].note, b[i].note) != 0 || a[i].code != b[i].code ||
+            a[i].bytes != b[i].bytes)
+            return false;
+    }
+    return true;
+}
+
 static void found(struct pg *pg, struct job *job)
 {
     const struct find_task *find = (const struct find_task *)(void *)job;
 
     pg->kept_watch.busy = false;
-    if (pg->closing || (memcmp(pg->facts.kept, find->kept, sizeof(find->kept)) == 0 && !pg->kept_watch.due))
+    if (pg->closing || (same_kept(pg->facts.kept, find->kept) && !pg->kept_watch.due))
         return;
     memcpy(pg->facts.kept, find->kept, sizeof(find->kept));
     pg_changed(pg);

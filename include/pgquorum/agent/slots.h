@@ -203,6 +203,8 @@ bool slots_behind(const struct state_status *recorded, const char *slot, const c
 
 /* The status lists this slot as one that protects its member's WAL and catalog rows. */
 bool slots_promised(const struct state_status *recorded, const char *slot);
+/* It lists the slot as one that exists, if only with a position. */
+bool slots_listed(const struct state_status *recorded, const char *slot);
 /* It lists the slot without a position: the primary is giving it up, or has. */
 bool slots_given_up(const struct state_status *recorded, const char *slot);
 

@@ -372,7 +372,7 @@ static bool drop_needs_proposal(const struct agent *a)
 
     for (unsigned i = 0; i < plan->slots_nr; i++) {
         if (plan->entries[i] == ENTRY_NONE &&
-            (a->slots.status_index == 0 || slots_promised(&dcs_state(a->cfg.dcs)->status, plan->slots[i].name)))
+            (a->slots.status_index == 0 || slots_listed(&dcs_state(a->cfg.dcs)->status, plan->slots[i].name)))
             return true;
     }
     return false;

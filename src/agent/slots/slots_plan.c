@@ -93,6 +93,13 @@ bool slots_given_up(const struct state_status *recorded, const char *slot)
     return at != NULL && at->generation == 0 && at->lsn == 0;
 }
 
+bool slots_listed(const struct state_status *recorded, const char *slot)
+{
+    const struct slot_position *at = recorded != NULL ? FIND_NAMED(recorded->slots, recorded->slots_nr, slot) : NULL;
+
+    return at != NULL && (at->generation != 0 || at->lsn != 0);
+}
+
 static uint64_t position(const struct pg_slot *slot)
 {
     return slot->logical ? slot->confirmed_lsn : slot->restart_lsn;
@@ -170,7 +177,7 @@ static void drop(struct planner *p, const struct pg_slot *slot, const char *reas
     /* S19. The member trusts its copies of logical slots while the status lists its slot, so that entry goes first. */
     if (p->v->holder && slot->generation == SLOT_MEMBER) {
         p->entry = ENTRY_NONE;
-        if (p->v->unsettled || slots_promised(p->v->status, slot->name))
+        if (p->v->unsettled || slots_listed(p->v->status, slot->name))
             return;
     }
     step(p, SLOT_DROP, slot->name, reason);

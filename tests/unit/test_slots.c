@@ -1626,6 +1626,9 @@ static void test_given_up_slot_waits_for_its_member(void **state)
     r->view.status = &status;
     assert_false(gives_up(r)); /* S19 */
     assert_false(slots_given_up(&status, "n2"));
+    status.slots[1].generation = 0; /* a cascading member's slot has only a position */
+    assert_false(gives_up(r));
+    assert_false(slots_given_up(&status, "n2"));
     status.slots[1] = (struct slot_position){.name = "n2"};
     assert_true(gives_up(r));
     assert_true(slots_given_up(&status, "n2"));

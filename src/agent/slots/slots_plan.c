@@ -79,25 +79,28 @@ bool slot_superseded(const struct pg_slot *slot, const struct state_slot *record
     return recorded->previous != 0 && slot->confirmed_lsn < recorded->lsn;
 }
 
+static const struct slot_position *status_entry(const struct state_status *recorded, const char *slot)
+{
+    return recorded != NULL ? FIND_NAMED(recorded->slots, recorded->slots_nr, slot) : NULL;
+}
+
 bool slots_promised(const struct state_status *recorded, const char *slot)
 {
-    const struct slot_position *at = recorded != NULL ? FIND_NAMED(recorded->slots, recorded->slots_nr, slot) : NULL;
+    const struct slot_position *at = status_entry(recorded, slot);
 
     return at != NULL && at->generation != 0;
 }
 
-bool slots_given_up(const struct state_status *recorded, const char *slot)
-{
-    const struct slot_position *at = FIND_NAMED(recorded->slots, recorded->slots_nr, slot);
-
-    return at != NULL && at->generation == 0 && at->lsn == 0;
-}
-
 bool slots_listed(const struct state_status *recorded, const char *slot)
 {
-    const struct slot_position *at = recorded != NULL ? FIND_NAMED(recorded->slots, recorded->slots_nr, slot) : NULL;
+    const struct slot_position *at = status_entry(recorded, slot);
 
     return at != NULL && (at->generation != 0 || at->lsn != 0);
+}
+
+bool slots_given_up(const struct state_status *recorded, const char *slot)
+{
+    return status_entry(recorded, slot) != NULL && !slots_listed(recorded, slot);
 }
 
 static uint64_t position(const struct pg_slot *slot)
@@ -329,11 +332,13 @@ static bool promoted_behind_consumer(const struct slots_view *v, const struct pg
 static bool resumed_beyond_wal(const struct slots_view *v, const struct pg_slot *slot,
                                const struct state_slot *recorded)
 {
-    const struct pg_sender *sender = FIRST_OF(v->pg->senders, v->pg->senders_nr, each, each->pid == slot->active_pid);
+    const struct pg_sender *sender;
 
     /* A generation that began under this primary has already reported it. */
-    return slot->logical && slot->active && sender != NULL && recorded->generation < v->granted_index &&
-           sender->write_lsn > MAX(v->pg->insert_lsn, sender->sent_lsn) + OVERSHOOT_BYTES;
+    if (!slot->logical || !slot->active || recorded->generation >= v->granted_index)
+        return false;
+    sender = FIRST_OF(v->pg->senders, v->pg->senders_nr, each, each->pid == slot->active_pid);
+    return sender != NULL && sender->write_lsn > MAX(v->pg->insert_lsn, sender->sent_lsn) + OVERSHOOT_BYTES;
 }
 
 /* Clause 5: a consumer that may have read undone changes learns of that by a new generation. The slot stays, so that one

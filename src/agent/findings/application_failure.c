@@ -99,9 +99,9 @@ static bool role_is_locked_out(const struct application_watch *watch, const stru
 /* Pollers with NOWAIT and migrations expect to be refused a lock. A write that waits for one in vain does not. */
 static bool is_routine(const struct counted_error *e)
 {
-    bool lock_timed_out = same_text(sqlstate_of_message(e->last.message), "55P03");
-
-    return e->kind == ERROR_ROUTINE && !(lock_timed_out && e->streak.has_write);
+    if (e->kind != ERROR_ROUTINE)
+        return false;
+    return !e->streak.has_write || !same_text(sqlstate_of_message(e->last.message), "55P03");
 }
 
 bool application_fails(const struct application_watch *watch, const struct counted_error *e, uint32_t limit_ms)

@@ -26,7 +26,7 @@ class Tool:
 
 # The newest minor release of each version that the tests use. pg_upgrade accepts any pair of these.
 # A later one can dump what only equally late releases of other versions restore, as 15.20 does with pg_attver.
-# Raise them together, when conda-forge has them all, and then delete the cache.
+# Raise them together, when conda-forge has them all.
 NEWEST_MINOR = {12: 22, 13: 23, 14: 23, 15: 18, 16: 14, 17: 10, 18: 6}
 
 WRITERS = "tests/lab/features/writers"
@@ -85,7 +85,9 @@ def substitute(name: str) -> str | None:
 
 
 def recipe(name: str) -> str:
-    """The checksums of the files by which a script fills the tool's directory."""
+    """The tool's packages, or the checksums of the files by which a script fills its directory."""
+    if TOOLS[name].packages:
+        return f"{TOOLS[name].packages}\n"
     patterns = [f"scripts/dev/{name}", f"scripts/dev/{name}.*", *TOOLS[name].reads.split()]
     files = sorted(path for pattern in patterns for path in ROOT.glob(pattern) if path.is_file())
     return "".join(f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.relative_to(ROOT)}\n" for path in files)

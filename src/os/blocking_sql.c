@@ -1,7 +1,5 @@
 #include "blocking_sql.h"
 
-#include "os/session_pins.h"
-#include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/scoped.h"
 
@@ -38,31 +36,15 @@ static void add_keywords(struct keywords *k, const char *const *words)
     }
 }
 
-static bool is_among(const char *options, const char *name)
-{
-    char word[SESSION_OPTIONS_LEN];
-
-    snprintf(word, sizeof(word), "-c %s=", name);
-    return strstr(options, word) != NULL;
-}
-
-/* Makes the settings that the startup packet's options, `sent`, have not made. The query trusts no search_path. If it
- * fails, the caller's next one shows why. */
+/* Makes the settings that the startup packet's options, `sent`, have not made. If the query fails, the caller's next
+ * one shows why. */
 static void pin_the_rest(PGconn *conn, enum session_kind kind, const char *sent)
 {
-    buf_auto rows = {.max = TEXT_MAX}, sql = {.max = TEXT_MAX};
+    buf_auto sql = {.max = TEXT_MAX};
 
-    EACH_OF(session_pins, session_pins_nr, p) {
-        if (kind >= p->kind && PQserverVersion(conn) / 10000 >= (int)p->since && !is_among(sent, p->name))
-            buf_printf(&rows, "%s('%s', '%s')", rows.len > 0 ? ", " : "", p->name, p->value);
-    }
-    if (rows.len == 0)
-        return;
-    buf_printf(&sql,
-               "SELECT pg_catalog.set_config(name, value, false) FROM pg_catalog.pg_settings, (VALUES %s) p(pin, value)"
-               " WHERE name OPERATOR(pg_catalog.=) pin AND context OPERATOR(pg_catalog.<>) 'backend'",
-               buf_cstr(&rows));
-    PQclear(sql_try(conn, SQL_WORDS(buf_cstr(&sql))));
+    session_query(kind, (unsigned)PQserverVersion(conn) / 10000, sent, &sql);
+    if (sql.len > 0)
+        PQclear(sql_try(conn, SQL_WORDS(buf_cstr(&sql))));
 }
 
 PGconn *sql_connect(enum session_kind kind, unsigned major, const char *const *login, const char *const *more)

@@ -1,7 +1,7 @@
 #include "session.h"
 
-#include "os/session_pins.h"
 #include "pgquorum/base/array.h"
+#include "pgquorum/base/scoped.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -10,7 +10,11 @@
 
 enum { SINGLE_USER_INPUT_MAX = 4 << 20 };
 
-const struct pin session_pins[] = {
+static const struct pin {
+    const char *name, *value; /* a value has at most one space */
+    enum session_kind kind;
+    unsigned since; /* first major version that accepts it; 0: all */
+} pins[] = {
     /* The agent has its own deadlines, and a copy takes as long as it takes. */
     {"statement_timeout", "0", SESSION_REPLICATION, 0},
     {"lock_timeout", "0", SESSION_REPLICATION, 0},
@@ -44,14 +48,13 @@ const struct pin session_pins[] = {
     /* A login trigger that writes fails on every standby. */
     {"event_triggers", "off", SESSION_SUPERUSER, 17},
 };
-const size_t session_pins_nr = LENGTH_OF(session_pins);
 
 void session_options(enum session_kind kind, unsigned major, const char *overrides,
                      char ret[SESSION_OPTIONS_LEN])
 {
     size_t len = 0;
 
-    EACH_OF(session_pins, session_pins_nr, p) {
+    EACH_OF(pins, LENGTH_OF(pins), p) {
         int word = (int)strcspn(p->value, " ");
 
         if (kind < p->kind || major < p->since)
@@ -73,11 +76,35 @@ void session_export(enum session_kind kind, unsigned major, const char *override
     setenv("PGOPTIONS", options, 1);
 }
 
+static bool is_among(const char *options, const char *name)
+{
+    char word[SESSION_OPTIONS_LEN];
+
+    snprintf(word, sizeof(word), "-c %s=", name);
+    return strstr(options, word) != NULL;
+}
+
+void session_query(enum session_kind kind, unsigned major, const char *sent, struct buf *out)
+{
+    buf_auto rows = {.max = out->max};
+
+    EACH_OF(pins, LENGTH_OF(pins), p) {
+        if (kind >= p->kind && major >= p->since && !is_among(sent, p->name))
+            buf_printf(&rows, "%s('%s', '%s')", rows.len > 0 ? ", " : "", p->name, p->value);
+    }
+    if (rows.len == 0)
+        return;
+    buf_printf(out,
+               "SELECT pg_catalog.set_config(name, value, false) FROM pg_catalog.pg_settings, (VALUES %s) p(pin, value)"
+               " WHERE name OPERATOR(pg_catalog.=) pin AND context OPERATOR(pg_catalog.<>) 'backend'",
+               buf_cstr(&rows));
+}
+
 /* Appends the pinned settings as SET statements, with two exceptions: SET cannot change post_auth_delay, and the
  * server's command line chooses exit_on_error. */
 static void append_settings(unsigned major, struct buf *out)
 {
-    EACH_OF(session_pins, session_pins_nr, p) {
+    EACH_OF(pins, LENGTH_OF(pins), p) {
         if (major >= p->since && strcmp(p->name, "post_auth_delay") != 0 && strcmp(p->name, "exit_on_error") != 0)
             buf_printf(out, "SET %s = '%s'; ", p->name, p->value);
     }

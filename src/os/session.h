@@ -26,6 +26,8 @@ void session_options(enum session_kind kind, unsigned major, const char *overrid
                      char ret[SESSION_OPTIONS_LEN]);
 /* The same for the programs that this process starts from now on. Not for a process that has threads. */
 void session_export(enum session_kind kind, unsigned major, const char *overrides);
+/* Appends a query that makes the settings which the options `sent` lack, if any. It trusts no search_path. */
+void session_query(enum session_kind kind, unsigned major, const char *sent, struct buf *out);
 
 enum { SINGLE_USER_OPTIONS_MAX = 512 };
 

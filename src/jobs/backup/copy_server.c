@@ -286,16 +286,15 @@ static bool grow_lock_table(const struct copy *c, const struct controldata *limi
 /* Replay ends with a commit, but other transactions may be open there. */
 static void find_caveat(struct copy *c, PGconn *conn)
 {
-    PGresult *res = PQexec(
+    result_auto *res = PQexec(
         conn, "SELECT format('The database %I was being dropped at the target, and is unusable', datname)"
               " FROM pg_catalog.pg_database WHERE datconnlimit = -2 UNION ALL"
               " SELECT format('Tables in %I were locked at the target, as by an uncommitted DROP or ALTER, and cannot"
               " be read before the switch', datname) FROM pg_catalog.pg_locks"
               " JOIN pg_catalog.pg_database d ON d.oid = database WHERE mode = 'AccessExclusiveLock' LIMIT 1");
 
-    snprintf(c->caveat, sizeof(c->caveat), "%s", PQntuples(res) == 1 ? PQgetvalue(res, 0, 0) : "");
+    snprintf(c->caveat, sizeof(c->caveat), "%s", result_text(res, 0, 0));
     utf8_sanitize(c->caveat, strlen(c->caveat));
-    PQclear(res);
 }
 
 /* Finds a superuser that can log in. Roles are as they were at the target, and a rotation of secrets alternates their
@@ -310,13 +309,12 @@ static void find_user(struct copy *c)
     memcpy(given, c->user, NAME_LEN);
     c->user[0] = '\0';
     for (size_t i = 0; i < sizeof(users) / sizeof(users[0]) && c->user[0] == '\0'; i++) {
-        PGconn *conn = sql_connect(SESSION_SUPERUSER, data_major(c->data_dir), login, SQL_WORDS("user", users[i]));
+        conn_auto *conn = sql_connect(SESSION_SUPERUSER, data_major(c->data_dir), login, SQL_WORDS("user", users[i]));
 
         if (PQstatus(conn) == CONNECTION_OK) {
             snprintf(c->user, sizeof(c->user), "%s", PQuser(conn));
             find_caveat(c, conn);
         }
-        PQfinish(conn);
     }
 }
 

@@ -11,6 +11,7 @@
 
 #include "jobs/backup/copy.h"
 #include "jobs/common/pgbackrest.h"
+#include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/array.h"
@@ -113,12 +114,10 @@ static struct restorable_window window_of(struct backup_job *job, PGconn *conn, 
 
 static bool archiving_fails(PGconn *conn)
 {
-    PGresult *res = PQexec(conn, "SELECT FROM pg_stat_archiver WHERE NOT pg_is_in_recovery() "
-                                 "AND last_failed_time > coalesce(last_archived_time, '-infinity')");
-    bool fails = PQntuples(res) == 1;
+    result_auto *res = PQexec(conn, "SELECT FROM pg_stat_archiver WHERE NOT pg_is_in_recovery() "
+                                    "AND last_failed_time > coalesce(last_archived_time, '-infinity')");
 
-    PQclear(res);
-    return fails;
+    return PQntuples(res) == 1;
 }
 
 /* Returns the listing, and writes what the newest backup adds to the result. */

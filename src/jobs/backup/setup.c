@@ -5,6 +5,7 @@
 #include "jobs/common/job.h"
 
 #include "jobs/common/pgbackrest.h"
+#include "os/blocking_sql.h"
 #include "os/clock.h"
 #include "os/fs.h"
 #include "pgquorum/agent/job_results.h"
@@ -69,16 +70,15 @@ static bool may_override(struct backup_job *job, const char *name, const char *v
 /* SHOW has no command while archive_mode is off, so the files are asked. */
 bool job_owns_archiving(struct backup_job *job, PGconn *conn, enum override may)
 {
-    PGresult *res = PQexec(conn, "SELECT DISTINCT ON (1) lower(name), setting, sourcefile FROM pg_file_settings WHERE "
-                                 "lower(name) IN ('archive_command', 'archive_library', 'archive_mode') "
-                                 "ORDER BY 1, seqno DESC");
+    result_auto *res = PQexec(conn, "SELECT DISTINCT ON (1) lower(name), setting, sourcefile FROM pg_file_settings WHERE "
+                                    "lower(name) IN ('archive_command', 'archive_library', 'archive_mode') "
+                                    "ORDER BY 1, seqno DESC");
     bool ok = PQresultStatus(res) == PGRES_TUPLES_OK;
 
     if (!ok)
         job_fail(job, "cannot read PostgreSQL's settings: %s", PQerrorMessage(conn));
     for (int i = 0; ok && i < PQntuples(res); i++)
         ok = may_override(job, PQgetvalue(res, i, 0), PQgetvalue(res, i, 1), PQgetvalue(res, i, 2), may);
-    PQclear(res);
     return ok;
 }
 

@@ -78,11 +78,9 @@ static bool source_position(struct lost_files *lost, uint64_t *ret)
 {
     static const char query[] =
         "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END";
-    PGresult *res = QUERY(lost->job, lost->source, query);
-    bool ok = res != NULL && lsn_parse(PQgetvalue(res, 0, 0), ret);
+    result_auto *res = QUERY(lost->job, lost->source, query);
 
-    PQclear(res);
-    return ok;
+    return res != NULL && lsn_parse(PQgetvalue(res, 0, 0), ret);
 }
 
 /* ---- 1. sizes ---- */
@@ -134,7 +132,7 @@ static bool compare_sizes(struct lost_files *lost)
     static const char query[] = "SELECT (pg_stat_file(path, true)).size"
                                 " FROM unnest(string_to_array($1, ',')) WITH ORDINALITY f(path, n) ORDER BY n";
     buf_auto paths = {.max = LIST_BYTES_MAX};
-    PGresult *res;
+    result_auto *res = NULL;
 
     EACH_OF(lost->list, lost->nr, file)
         buf_printf(&paths, "%s%s", file > lost->list ? "," : "", file->path);
@@ -149,7 +147,6 @@ static bool compare_sizes(struct lost_files *lost)
         file->absent = PQgetisnull(res, (int)i, 0);
         file->source_size = result_number(res, (int)i, 0);
     }
-    PQclear(res);
     return true;
 }
 
@@ -397,14 +394,13 @@ static bool ask_database(struct lost_files *lost, struct lost_file *files, size_
 {
     static const char query[] = "SELECT datname FROM pg_database WHERE datconnlimit <> -2"
                                 " AND (oid = $1::oid OR $1::oid = 0 AND datname = current_database())";
-    PGresult *database, *relations = NULL;
     const char *oid = NUMBER_TEXT(files->id.database);
-    bool exists;
+    result_auto *database = QUERY(lost->job, lost->source, query, oid);
+    result_auto *relations = NULL;
+    bool exists = PQntuples(database) > 0;
 
-    database = QUERY(lost->job, lost->source, query, oid);
     if (database == NULL)
         return false;
-    exists = PQntuples(database) > 0;
     if (exists)
         relations = name_relations(lost, PQgetvalue(database, 0, 0), files, nr);
     if (exists && relations == NULL)
@@ -417,8 +413,6 @@ static bool ask_database(struct lost_files *lost, struct lost_file *files, size_
         else
             take_relation(lost, &files[i], relations, (int)i);
     }
-    PQclear(relations);
-    PQclear(database);
     return true;
 }
 

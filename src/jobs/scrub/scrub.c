@@ -16,6 +16,7 @@
 #include "place.h"
 
 #include "jobs/compare/relations.h"
+#include "os/blocking_sql.h"
 #include "os/clock.h"
 #include "pgdata/files/kept_data.h"
 #include "pgquorum/agent/policy/comparison.h"
@@ -268,9 +269,7 @@ static bool read_all(struct scrub *s)
 /* The first value of the result, which lives as long as the process; "" after an error. `conn` may be NULL. */
 static const char *value(PGconn *conn, const char *query)
 {
-    PGresult *res = PQexec(conn, query);
-
-    return PQntuples(res) > 0 ? PQgetvalue(res, 0, 0) : "";
+    return result_text(PQexec(conn, query), 0, 0);
 }
 
 /* After a crash or a base backup, replay repairs torn pages only in memory. A standby writes them at a restartpoint,

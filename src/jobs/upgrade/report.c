@@ -1,5 +1,6 @@
 #include "report.h"
 
+#include "os/blocking_sql.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
@@ -88,13 +89,11 @@ const char *report_list(json_t *values)
 
 static bool add_values(struct report *r, PGconn *conn, const char *sql, json_t *values)
 {
-    PGresult *res = PQexec(conn, sql);
-    bool ok = PQresultStatus(res) == PGRES_TUPLES_OK || PQresultStatus(res) == PGRES_COMMAND_OK ||
-              report_refuse(r, "a query has failed: %s", report_complaint(PQerrorMessage(conn)));
+    result_auto *res = PQexec(conn, sql);
+    bool ok = result_ok(res) || report_refuse(r, "a query has failed: %s", report_complaint(PQerrorMessage(conn)));
 
     for (int i = 0; ok && i < PQntuples(res); i++)
         json_object_set_nocheck(values, PQgetvalue(res, i, 0), json_true());
-    PQclear(res);
     return ok;
 }
 
@@ -113,19 +112,14 @@ json_t *report_databases(struct report *r)
 json_t *report_values_everywhere(struct report *r, const char *sql)
 {
     json_t *names = report_databases(r);
-    json_t *login = json_object_get(r->job->host, "login"), *own = json_string(PQdb(r->conn));
     json_t *values = names != NULL ? json_object() : NULL;
 
-    for (void *at = json_object_iter(names); at != NULL && values != NULL; at = json_object_iter_next(names, at)) {
-        PGconn *conn;
+    EACH_KEY(names, name) {
+        conn_auto *conn = job_connect_to(r->job, r->job->login, name);
 
-        json_object_set_new(login, "dbname", json_string_nocheck(json_object_iter_key(at)));
-        conn = job_connect(r->job);
         if (conn != NULL ? !add_values(r, conn, sql, values) : !report_refuse(r, "%s", r->job->repository.errmsg))
-            values = NULL;
-        PQfinish(conn);
+            return NULL;
     }
-    json_object_set_new(login, "dbname", own);
     return values;
 }
 

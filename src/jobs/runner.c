@@ -95,7 +95,7 @@ int job_main(const char *name)
     follow_agent();
     read_input(&job);
     session_export(SESSION_SUPERUSER, job.major, NULL);
-    job_progress(&job, "starting");
+    job_progress("starting");
     /* A procedure's job has arguments. It waits for one that an earlier agent has left. A proof may run beside a
      * backup, and has a lock of its own. */
     if ((job.arguments == NULL || kind->run == job_prove || job_lock(&job, "job.lock") >= 0) &&

@@ -93,7 +93,8 @@ bool job_configure(struct backup_job *job)
 
 static void report(void *ctx, const char *line)
 {
-    job_progress(ctx, "%s", line);
+    (void)ctx;
+    job_progress("%s", line);
 }
 
 void copy_for_job(struct backup_job *job, struct copy *ret)

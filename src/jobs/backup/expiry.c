@@ -39,7 +39,7 @@ static bool judge_histories(struct backup_job *job, bool *ret_held)
 
 bool expiry_run(struct backup_job *job, bool *ret_held)
 {
-    job_progress(job, "expiring old backups");
+    job_progress("expiring old backups");
     job->repository.progress = NULL;
     if (!judge_histories(job, ret_held))
         return false;

@@ -242,6 +242,6 @@ json_t *job_prove(struct backup_job *job)
 /* This job runs on the primary, and returns once the archive has all commits up to now. */
 json_t *job_flush(struct backup_job *job)
 {
-    job_progress(job, "switching WAL, and waiting for the archive");
+    job_progress("switching WAL, and waiting for the archive");
     return pgbackrest_run(&job->repository, (const char *[]){"check", NULL}, NULL) ? json_object() : NULL;
 }

@@ -144,7 +144,7 @@ static bool compare_file(void *ctx, const struct relation_path *file, uint64_t s
         if (!copy_has_room(p->copy, 0)) /* the member has grown, and needs the copy's room */
             return false;
         p->bytes += (uint64_t)got;
-        job_progress(p->job, "comparing the copy with this member's pages, at %" PRIu64 " GB", p->bytes >> 30);
+        job_progress("comparing the copy with this member's pages, at %" PRIu64 " GB", p->bytes >> 30);
     }
     return true;
 }

@@ -66,9 +66,10 @@ static json_t *watched_info(struct backup_job *job)
     return info;
 }
 
-static void show_progress(void *job, const char *text)
+static void show_progress(void *ctx, const char *text)
 {
-    job_progress(job, "the backup is at %s", text);
+    (void)ctx;
+    job_progress("the backup is at %s", text);
 }
 
 /* Returns copy_window(), cached in a file because reading the archive is expensive. A result is reused for one check

@@ -237,7 +237,7 @@ json_t *job_restore_release(struct backup_job *job)
     struct copy c;
     const json_t *plan = open_copy(job, &c);
 
-    job_progress(job, "removing %s", c.data_dir);
+    job_progress("removing %s", c.data_dir);
     return copy_release(&c, plan) ? json_object() : NULL;
 }
 

@@ -80,7 +80,7 @@ static _Noreturn void announce(struct backup_job *job, const json_t *endpoint)
         poll(NULL, 0, POLL_MS);
     job_print("serves", json_string(job->data_dir));
     for (;;) {
-        job_progress(job, TEXT_SERVING "%s", job->data_dir);
+        job_progress(TEXT_SERVING "%s", job->data_dir);
         poll(NULL, 0, REPEAT_MS);
     }
 }

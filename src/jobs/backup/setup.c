@@ -222,7 +222,7 @@ static json_t *create_stanza(struct backup_job *job)
     char path[PG_PATH_LEN], found[NAME_LEN], version[NAME_LEN];
     enum bucket_answer bucket;
 
-    job_progress(job, "creating the stanza");
+    job_progress("creating the stanza");
     EACH_PAIR(probes, member, probe) {
         if (!sees_mark(job, member, json_string_value(probe)))
             return NULL;

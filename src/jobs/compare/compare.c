@@ -63,7 +63,7 @@ struct pair {
 
 static void report(const struct pair *p)
 {
-    job_progress(p->job, "comparing its files with those of %s", member_text(p->member, "name"));
+    job_progress("comparing its files with those of %s", member_text(p->member, "name"));
 }
 
 /* ---- our own files ---- */

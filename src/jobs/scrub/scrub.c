@@ -127,8 +127,7 @@ static void advance(struct scrub *s, const struct listed_file *file, uint64_t en
     if (monotonic_ms() >= s->save_ms)
         save_place(s);
     s->done += bytes;
-    job_progress(s->job, "the scrub is at %s",
-                 pace_text(&s->pace, 100 * (double)s->done / (double)s->total, (double)s->total));
+    job_progress("the scrub is at %s", pace_text(&s->pace, 100 * (double)s->done / (double)s->total, (double)s->total));
     poll(NULL, 0, (int)rate_limit_pause_ms(&s->limit, bytes, monotonic_ms()));
 }
 
@@ -287,7 +286,7 @@ static void await_checkpoint(PGconn *conn)
         (void)value(conn, "CHECKPOINT");
         if (strcmp(value(conn, query), before) != 0)
             return;
-        job_progress_with(CODE_AWAITS_CHECKPOINT, TEXT_AWAITS_CHECKPOINT);
+        job_progress(TEXT_AWAITS_CHECKPOINT);
         poll(NULL, 0, 5 * POLL_MS);
     }
 }

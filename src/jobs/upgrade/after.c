@@ -110,7 +110,7 @@ json_t *job_upgrade_analyze(struct backup_job *job)
         return job_fail(job, "%s", r.found.refused);
     mark_indexes(&r);
     updates = report_values_everywhere(&r, sql);
-    job_progress(job, "rebuilding the statistics");
+    job_progress("rebuilding the statistics");
     login_export(job->login);
     if (!report_run(&r, NULL, argv)) {
         report_line(&r, "risk", "statistics are missing; run `vacuumdb --all --analyze-in-stages`: %s",

@@ -113,7 +113,7 @@ json_t *job_upgrade_receive(struct backup_job *job)
         (!a.keep && upgrade_sync(&m->io, m->paths.data) != 0)) /* while pg_upgrade runs */
         return member_result(m);
     tree_prefetch(job->data_dir);
-    job_progress(job, "waiting for the bundle from %s", b.channel.peer);
+    job_progress("waiting for the bundle from %s", b.channel.peer);
     if (!channel_accept(&b.channel))
         return job_fail(job, "%s", b.channel.errmsg);
     bundle_read(&m->io, &m->paths, !a.keep, from_primary, &b, &m->summary);
@@ -134,7 +134,7 @@ json_t *job_upgrade_build(struct backup_job *job)
     upgrade_paths(job->data_dir, &m->paths);
     if (upgrade_is_complete(&m->paths) || data_major(job->data_dir) == a.to)
         return upgrade_result_json((struct upgrade_result){.digest = a.digest});
-    job_progress(job, "building the new data directory");
+    job_progress("building the new data directory");
     if (member_begin(m, job, false, false) != 0 || open_bundle(&b, BUNDLE, "re") != 0 || start_directory(m) != 0 ||
         bundle_read(&m->io, &m->paths, true, from_file, &b, &m->summary) != 0)
         return member_result(m);

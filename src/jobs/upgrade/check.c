@@ -283,7 +283,7 @@ json_t *job_upgrade_check(struct backup_job *job)
     check_debian(&r);
     if (scratch_create(&r, false)) {
         check_room(&r);
-        job_progress(job, "checking libraries and settings");
+        job_progress("checking libraries and settings");
         (void)(check_libraries(&r) && settings_judge(&r));
     }
     if (scratch_remove(&r) && r.found.refused == NULL) {

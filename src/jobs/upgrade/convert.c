@@ -150,11 +150,11 @@ json_t *job_upgrade_convert(struct backup_job *job)
     log_time("listing the old files", &since_ms);
     call_receivers(job, &d.receivers);
     tree_prefetch(job->data_dir);
-    job_progress(job, "running pg_upgrade");
+    job_progress("running pg_upgrade");
     if (pg_upgrade_run(&m) != 0 || member_control(&m, upgrade_new_bin_dir(job), m.paths.other, &made) != 0)
         return member_result(&m);
     log_time("pg_upgrade", &since_ms);
-    job_progress(job, "sending the bundle");
+    job_progress("sending the bundle");
     m.summary.system_id = made.control.system_id;
     if (deliver_and_complete(&m, &d) != 0)
         return member_result(&m);

@@ -161,7 +161,7 @@ static bool run_check(struct report *r)
 
     if (json_object_size(report_values(r, "SELECT 1 FROM pg_roles WHERE oid = 10 AND NOT rolcanlogin")) > 0)
         return report_refuse(r, "pg_upgrade must log in as %s; give that role LOGIN", user);
-    job_progress(r->job, "running pg_upgrade --check");
+    job_progress("running pg_upgrade --check");
     if (strcmp(user, member_text(r->job->login, "user")) == 0)
         setenv("PGPASSWORD", member_text(r->job->login, "password"), 1);
     if (chdir(r->paths.work) != 0)
@@ -207,7 +207,7 @@ static bool rehearse_database(struct report *r, const char *name, const char *fi
                              is_template || strcmp(name, "postgres") == 0 ? "--clean" : NULL, NULL};
     const char *object = "the schema", *complaint;
 
-    job_progress(r->job, "rehearsing the schema of %s", name);
+    job_progress("rehearsing the schema of %s", name);
     setenv("PGDATABASE", name, 1); /* an argument would be read as a connection string */
     if (!report_run(r, "pg_dump cannot read the schema", dump))
         return false;
@@ -315,7 +315,7 @@ json_t *job_upgrade_checkpoint(struct backup_job *job)
     struct report r;
 
     report_init(&r, job);
-    job_progress(job, "writing a checkpoint");
+    job_progress("writing a checkpoint");
     if (!report_connect(&r) || report_values(&r, "CHECKPOINT") == NULL)
         return job_fail(job, "%s", r.found.refused);
     check_replication(&r);

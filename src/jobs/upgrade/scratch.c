@@ -70,7 +70,7 @@ bool scratch_create(struct report *r, bool sync)
     struct options o = {.words.max = FILE_LEN_MAX};
     struct job io = {0}; /* only receives the error message */
 
-    job_progress(r->job, "running initdb");
+    job_progress("running initdb");
     if (!scratch_remove(r))
         return false;
     /* Creates and locks the upgrade's working directory. */

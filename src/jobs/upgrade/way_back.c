@@ -76,7 +76,7 @@ json_t *job_upgrade_return(struct backup_job *job)
     in.major = judge.program.major = r.to;
     judge.refused = json_object();
     path_join(judge.program.exe, r.programs.bin_dir, "postgres");
-    job_progress(job, "checking the settings with PostgreSQL %u", r.to);
+    job_progress("checking the settings with PostgreSQL %u", r.to);
     (void)copy_remove_scratch(&r.programs, empty);
     r.found.lacks_programs = !report_run(&r, NULL, initdb) || data_major(empty) != r.to;
     if (r.found.lacks_programs) {

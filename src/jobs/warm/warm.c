@@ -147,7 +147,7 @@ static void pace(struct warm *w, uint64_t blocks, uint64_t began_ms)
     due_ms = w->rate != 0 && read > w->read ? began_ms + (read - w->read) * 1000 / w->rate : 0;
     w->read = read;
     for (; now_ms < due_ms; now_ms = monotonic_ms()) {
-        job_progress(w->job, "loading");
+        job_progress("loading");
         poll(NULL, 0, due_ms - now_ms < 1000 ? (int)(due_ms - now_ms) : 1000);
         w->slept_ms += monotonic_ms() - now_ms;
     }
@@ -167,7 +167,7 @@ static bool load(struct warm *w, const PGresult *list, int row)
     w->result.buffers += buffers;
     w->result.files += files;
     w->result.skipped += !ok;
-    job_progress(w->job, "loading");
+    job_progress("loading");
     pace(w, buffers + files, began_ms);
     return ok;
 }

@@ -22,7 +22,7 @@ static const struct row {
     enum match match;
     const char *words;
 } rows[] = {
-    {CODE_LOSS_UNLIKELY, IN_FILES_NOTE, "loss_unlikely", BEGINS, TEXT_LOSS_NONE}, /* the one code with two wordings */
+    {CODE_LOSS_UNLIKELY, IN_FILES_NOTE, "", BEGINS, TEXT_LOSS_NONE}, /* the one code with two wordings */
 #define CODE(code, ...) {CODE_##code, __VA_ARGS__},
 #include "pgquorum/base/text_codes.def"
 };

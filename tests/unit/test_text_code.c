@@ -44,12 +44,12 @@ static const struct {
      "it waits for a checkpoint, and then reads some pages again"},
     {IN_JOB_ERROR, CODE_REPOSITORY_ERROR, "repository_error", "repository error: No space left on device"},
     {IN_JOB_ERROR, CODE_NONE, "", "No space left on device"},
-    {IN_FILES_NOTE, CODE_LOSS_UNLIKELY, "loss_unlikely", "most likely VACUUM has shortened 1 file(s) on n2, such as t"},
-    {IN_FILES_NOTE, CODE_LOSS_UNLIKELY, "loss_unlikely", "`reinit` has replaced 1 file(s) that differed"},
-    {IN_FILES_NOTE, CODE_LOSS_POSSIBLE, "loss_possible", "perhaps n2 has lost pages of 1 file(s), such as t"},
-    {IN_FILES_NOTE, CODE_LOSS_CERTAIN, "loss_certain", "n2 has lost pages of 1 file(s), such as t"},
-    {IN_COMMITS_NOTE, CODE_COMMITS_DOUBTED, "commits_doubted", "an unknown number of commits; it was promoted"},
-    {IN_COMMITS_NOTE, CODE_COMMITS_PROMISED, "commits_promised", "1 commit after 0/3, and perhaps earlier ones"},
+    {IN_FILES_NOTE, CODE_LOSS_UNLIKELY, "", "most likely VACUUM has shortened 1 file(s) on n2, such as t"},
+    {IN_FILES_NOTE, CODE_LOSS_UNLIKELY, "", "`reinit` has replaced 1 file(s) that differed"},
+    {IN_FILES_NOTE, CODE_LOSS_POSSIBLE, "", "perhaps n2 has lost pages of 1 file(s), such as t"},
+    {IN_FILES_NOTE, CODE_LOSS_CERTAIN, "", "n2 has lost pages of 1 file(s), such as t"},
+    {IN_COMMITS_NOTE, CODE_COMMITS_DOUBTED, "", "an unknown number of commits; it was promoted"},
+    {IN_COMMITS_NOTE, CODE_COMMITS_PROMISED, "", "1 commit after 0/3, and perhaps earlier ones"},
     {IN_AUTHOR, CODE_BOOTSTRAPPED, "", "bootstrap:n1"},
     {IN_AUTHOR, CODE_RESTORED, "", "restore:n1"},
     {IN_AUTHOR, CODE_NONE, "", "adoption:n1"},
@@ -86,8 +86,8 @@ static void test_values_in_released_messages(void **unused)
 static void test_a_known_name_outranks_the_text(void **unused)
 {
     (void)unused;
-    assert_int_equal(text_code_of(IN_FILES_NOTE, "loss_certain", "perhaps n2 has lost pages"), CODE_LOSS_CERTAIN);
-    assert_int_equal(text_code_of(IN_FILES_NOTE, "of a later release", "perhaps n2 has"), CODE_LOSS_POSSIBLE);
+    assert_int_equal(text_code_of(IN_ANSWER, "busy", TEXT_NO_SPARE), CODE_BUSY);
+    assert_int_equal(text_code_of(IN_ANSWER, "of a later release", TEXT_NO_SPARE), CODE_NO_SPARE);
     assert_int_equal(text_code_of(IN_JOB_ERROR, "awaits_checkpoint", "the job was killed"), CODE_NONE);
 }
 

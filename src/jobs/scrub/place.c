@@ -163,13 +163,6 @@ void place_forget(void)
     (void)unlink(KEPT_SCRUB_FILE);
 }
 
-void place_free(struct place *p)
-{
-    json_decref(p->directories);
-    free(p->bad.all);
-    free(p->zeroes.all);
-}
-
 /* ---- which files ---- */
 
 void place_directory_of(const struct relation_path *file, char ret[PLACE_DIRECTORY_LEN])

@@ -36,7 +36,6 @@ struct place place_load(struct backup_job *job, const char *identity, uint64_t r
 /* False with a message. */
 bool place_save(struct backup_job *job, const struct place *p, uint64_t now_us);
 void place_forget(void);
-void place_free(struct place *p);
 
 /* Names the directory of this file. A directory that was made again, as for a moved database, gets another name. */
 void place_directory_of(const struct relation_path *file, char ret[PLACE_DIRECTORY_LEN]);

@@ -72,6 +72,16 @@ void utf8_sanitize(void *bytes, size_t len)
     }
 }
 
+char *utf8_printable(char *text)
+{
+    for (char *at = text; *at != '\0'; at++) {
+        if ((unsigned char)*at < ' ')
+            *at = ' ';
+    }
+    utf8_sanitize(text, strlen(text));
+    return text;
+}
+
 const char *utf8_trim_secret(char *text, size_t len)
 {
     /* clang-format off */

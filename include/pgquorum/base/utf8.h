@@ -12,6 +12,8 @@ size_t utf8_decode(const void *bytes, size_t left, uint32_t *ret_code);
 bool utf8_valid(const char *text);
 /* Replace each byte that is not part of a well-formed sequence with a question mark. */
 void utf8_sanitize(void *bytes, size_t len);
+/* Also turns control characters into spaces: any user may name a table, and messages reach terminals. */
+char *utf8_printable(char *text);
 
 #define BYTE_ORDER_MARK "\ufeff"
 /* Removes trailing line ends from a secret; text[len] must be NUL. Returns a description of anything invisible in it,

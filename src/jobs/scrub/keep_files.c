@@ -32,17 +32,6 @@
 
 enum { SPARE_BYTES = 64 << 20 }; /* for the WAL that follows */
 
-/* Replaces control characters, because any user may name a table, and this text reaches terminals. */
-static char *printable(char *text)
-{
-    for (char *at = text; *at != '\0'; at++) {
-        if ((unsigned char)*at < ' ')
-            *at = ' ';
-    }
-    utf8_sanitize(text, strlen(text));
-    return text;
-}
-
 /* Only the source's WAL proves a truncation. A table can lose its end and be vacuumed afterwards, so without that WAL
  * the file is kept whatever the statistics say. They only decide whether it is worth an alarm. */
 static enum text_code judge_loss(const struct lost_files *lost, const struct lost_file *file)
@@ -78,7 +67,7 @@ static enum text_code describe(const struct lost_files *lost, char ret[REASON_LE
         snprintf(ret, REASON_LEN, "%s%s has lost pages of %zu file(s), such as %.140s",
                  loss == CODE_LOSS_POSSIBLE ? TEXT_LOSS_POSSIBLE : "", source, lost->nr, example);
     }
-    printable(ret);
+    utf8_printable(ret);
     return loss;
 }
 
@@ -126,7 +115,7 @@ static int keep_file(const char *directory, const struct lost_file *file)
         text_append(line, sizeof(line), "the source lacks the page at byte %" PRIu64 " of %" PRIu64, file->source_size,
                     file->size);
     }
-    fprintf(stderr, "%s\n", printable(line));
+    fprintf(stderr, "%s\n", utf8_printable(line));
     return sync_parent(path);
 }
 
@@ -172,7 +161,7 @@ json_t *job_keep_files(struct backup_job *job)
     if (lost.control.block_size == 0 || lost.control.segment_blocks == 0 || chdir(job->data_dir) != 0)
         return job_fail(job, "cannot read %s", job->data_dir);
     if (!lost_files_connect(&lost)) {
-        result.no_login = printable(job->repository.errmsg);
+        result.no_login = utf8_printable(job->repository.errmsg);
         return lost.busy ? NULL : keep_files_result_json(result);
     }
     if (!lost_files_find(&lost))
@@ -190,7 +179,7 @@ json_t *job_keep_files(struct backup_job *job)
     if (lost.differences == NULL)
         text_append(refusal, sizeof(refusal), ", and %s", note);
     refusal[REASON_LEN - 1] = '\0';
-    result.no_room = printable(refusal);
+    result.no_room = utf8_printable(refusal);
     result.certain = loss == CODE_LOSS_CERTAIN;
     return keep_files_result_json(result);
 }

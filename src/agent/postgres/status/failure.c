@@ -28,11 +28,7 @@ static void set(struct pg *pg, enum failure_step step, enum text_code code, cons
     pg->failure_step = step;
     pg->facts.failure_code = code;
     snprintf(pg->facts.failure, sizeof(pg->facts.failure), "%.*s", REASON_LEN - 1, errmsg);
-    utf8_sanitize(pg->facts.failure, strlen(pg->facts.failure));
-    for (char *at = pg->facts.failure; *at != '\0'; at++) {
-        if ((unsigned char)*at < ' ')
-            *at = ' ';
-    }
+    utf8_printable(pg->facts.failure);
 }
 
 void failure_of_start(struct pg *pg, const char *errmsg)

@@ -56,9 +56,9 @@ bool json_has_text(const json_t *array, const char *text)
 
 json_t *json_find_named(const json_t *array, const char *name)
 {
-    for (size_t i = 0; i < json_array_size(array); i++) {
-        if (strcmp(member_text(json_array_get(array, i), "name"), name) == 0)
-            return json_array_get(array, i);
+    EACH_ITEM(array, item) {
+        if (member_is(item, "name", name))
+            return item;
     }
     return NULL;
 }

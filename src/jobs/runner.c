@@ -2,6 +2,7 @@
 
 #include "jobs/common/job.h"
 #include "os/session.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/config/backup.h"
 
@@ -81,13 +82,9 @@ static void read_input(struct backup_job *job)
 int job_main(const char *name)
 {
     static struct backup_job job; /* what it holds lives as long as the process */
-    const struct kind *kind = NULL;
+    const struct kind *kind = FIND_NAMED(kinds, LENGTH_OF(kinds), name);
     json_t *result = NULL;
 
-    for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
-        if (strcmp(kinds[i].name, name) == 0)
-            kind = &kinds[i];
-    }
     if (kind == NULL || getsid(0) != getpid()) {
         fprintf(stderr, "pgquorum: the job '%s' is unknown, or was not started by the agent\n", name);
         return 2;

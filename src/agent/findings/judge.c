@@ -115,8 +115,8 @@ static void import_published(struct judgement *j, const struct member_status *st
     const json_t *list = json_object_get(published, "list");
     unsigned known_nr = j->nr;
 
-    for (size_t i = 0; i < json_array_size(list); i++)
-        finding_import(j, json_array_get(list, i), known_nr);
+    EACH_ITEM(list, item)
+        finding_import(j, item, known_nr);
 }
 
 void judge(const struct judge_input *in, struct judge_memory *memory, struct judgement *ret)

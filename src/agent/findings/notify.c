@@ -81,7 +81,7 @@ static bool compare_with_others(struct channel *c, const struct notify_view *v)
         json_auto_t *theirs = report_of_receiver(c, json_object_get(report, channel_names[c->kind]));
         bool ahead = member_flag(theirs, "raft_leader") != v->raft_leader ? !v->raft_leader : strcmp(name, v->name) < 0;
 
-        if (strcmp(member_text(theirs, "id"), c->id) != 0)
+        if (!member_is(theirs, "id", c->id))
             continue;
         if (ahead && member_flag(theirs, "informed") && !member_flag(theirs, "failing"))
             first = false;

@@ -186,9 +186,9 @@ static bool judge_poolers_of(struct judgement *j, const struct forecast_member *
     EACH_ITEM(poolers, pooler) {
         int held = (int)json_integer_value(json_object_get(pooler, "held_databases"));
 
-        if (held > 0 && strcmp(member_text(pooler, "state"), "active") == 0)
+        if (held > 0 && member_is(pooler, "state", "active"))
             FINDING_ADD(j, pgbouncer_database_held, m->shown.name, m->shown.name, held)->grace_ms = GRACE_MOMENT_MS;
-        local = local || !json_is_true(json_object_get(pooler, "remote"));
+        local = local || !member_flag(pooler, "remote");
         *ret_any = true;
     }
     return local;

@@ -30,9 +30,7 @@ void judge_slots(struct judgement *j, const struct judge_input *in)
     {
         if (!judge_has_postgres(m))
             continue;
-        for (unsigned i = 0; i < m->shown.status->slots_nr; i++) {
-            const struct slot_status *slot = &m->shown.status->slots[i];
-
+        EACH_OF(m->shown.status->slots, m->shown.status->slots_nr, slot) {
             if (json_object_get(v->dynconf->slots, slot->name) == NULL)
                 continue;
             if (slot->condition == SLOT_LAGGING)

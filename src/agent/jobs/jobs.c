@@ -419,8 +419,7 @@ static void start(struct run *r, const struct job_request *request, json_t *inpu
 
 static void cancel(struct run *r)
 {
-    json_decref(r->input);
-    r->input = NULL;
+    json_replace(&r->input, NULL);
     if (r->child == NULL)
         return;
     if (job_status_of(r->report).error == NULL) /* the job's further output answers no request */

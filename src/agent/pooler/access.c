@@ -112,9 +112,9 @@ static bool take_names(const char **rule, bool databases, struct buf *out)
     json_auto_t *items = take_field(rule);
     bool all = false, exact = json_array_size(items) > 0;
 
-    for (size_t i = 0; i < json_array_size(items); i++) {
-        const char *name = member_text(json_array_get(items, i), "text");
-        const char *bare = member_flag(json_array_get(items, i), "quoted") ? "" : name;
+    EACH_ITEM_AT(items, i, item) {
+        const char *name = member_text(item, "text");
+        const char *bare = member_flag(item, "quoted") ? "" : name;
         const char *keyword = databases ? bare : "";
 
         all |= same_text(bare, "all");
@@ -214,9 +214,9 @@ static unsigned add_rules(struct buf *out, const struct config *config, const js
     buf_auto unused = {.max = TEXT_MAX};
 
     buf_printf(out, "#" NOTICE);
-    for (size_t i = 0; i < json_array_size(rules); i++) {
-        if (json_is_string(json_array_get(rules, i)))
-            (void)add_rule(out, json_string_value(json_array_get(rules, i)));
+    EACH_ITEM(rules, rule) {
+        if (json_is_string(rule))
+            (void)add_rule(out, json_string_value(rule));
     }
     out->failed |= rules == NULL;
     for (unsigned i = 0; i < json_array_size(list); i++) {

@@ -29,7 +29,7 @@ static const enum step_id steps[] = {ROTATE_SETTLE, ROTATE_ACCEPT, ROTATE_USE, R
 
 bool rotation_is_due(const json_t *own, const json_t *wanted)
 {
-    return wanted != NULL && (strcmp(member_text(own, "id"), member_text(wanted, "id")) != 0 ||
+    return wanted != NULL && (!member_is(own, "id", member_text(wanted, "id")) ||
                               member_count(own, "stage") < member_count(wanted, "stage"));
 }
 

@@ -118,7 +118,7 @@ json_t *job_upgrade_analyze(struct backup_job *job)
     } else if (report_values_everywhere(&r, parents) != NULL) {
         report_line(&r, "ok", "the statistics are rebuilt");
     }
-    for (void *at = json_object_iter(updates); at != NULL; at = json_object_iter_next(updates, at))
-        report_line(&r, "risk", "extensions keep their old versions; %s", json_object_iter_key(at));
+    EACH_KEY(updates, update)
+        report_line(&r, "risk", "extensions keep their old versions; %s", update);
     return upgrade_result_json(r.found);
 }

@@ -162,8 +162,8 @@ static void check_room(struct report *r)
     uint64_t needed = ((uint64_t)RESERVE_MB << 20) + 4 * strtoull(member_text(r->facts, "wal_segment_size"), NULL, 10);
     struct statvfs fs = {0};
 
-    for (void *at = json_object_iter(sizes); at != NULL; at = json_object_iter_next(sizes, at))
-        needed += 4 * strtoull(json_object_iter_key(at), NULL, 10);
+    EACH_KEY(sizes, size)
+        needed += 4 * strtoull(size, NULL, 10);
     if (statvfs(r->paths.work, &fs) != 0 || (uint64_t)fs.f_bavail * fs.f_frsize < needed) {
         report_line(r, "refused", "there is too little room beside %s: %" PRIu64 " MB are free, and %" PRIu64 " MB are "
                                   "needed",
@@ -244,7 +244,7 @@ static void check_archive(struct report *r)
 
 static bool check_versions(struct report *r)
 {
-    if (json_is_true(json_object_get(r->job->host, "standby_cluster")))
+    if (member_flag(r->job->host, "standby_cluster"))
         return report_refuse(r, "a standby cluster cannot be upgraded; upgrade its source, and then create it again");
     if (r->to <= r->job->major)
         return report_refuse(r, "PostgreSQL %u runs here; --to must name a later major version", r->job->major);

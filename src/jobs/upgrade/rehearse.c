@@ -43,8 +43,8 @@ static void check_replication(struct report *r)
                                   "them again afterwards: %s",
                     r->job->major, report_list(subscriptions));
     }
-    for (void *at = json_object_iter(slots); at != NULL; at = json_object_iter_next(slots, at))
-        json_array_append_new(lost, json_string(json_object_iter_key(at)));
+    EACH_KEY(slots, slot)
+        json_array_append_new(lost, json_string(slot));
     r->found.slots_lost = lost;
     if (json_array_size(lost) > 0) {
         report_line(r, "risk", "logical slots cannot be carried over %s: %s. A declared one gets a new generation; "

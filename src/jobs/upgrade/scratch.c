@@ -34,11 +34,11 @@ static void initdb_options(const struct report *r, struct options *o)
     }
     if (json_given(facts, "daticurules") != NULL)
         ADD_OPTION(o, "--icu-rules=%s", member_text(facts, "daticurules"));
-    if (strcmp(member_text(facts, "data_checksums"), "on") == 0)
+    if (member_is(facts, "data_checksums", "on"))
         ADD_OPTION(o, "--data-checksums");
     else if (r->to >= 18)
         ADD_OPTION(o, "--no-data-checksums");
-    if (strcmp(member_text(facts, "data_directory_mode"), "0750") == 0)
+    if (member_is(facts, "data_directory_mode", "0750"))
         ADD_OPTION(o, "--allow-group-access");
 }
 

@@ -157,13 +157,13 @@ static bool leave_out(struct carry *c, const char *path, unsigned number)
 
 /* Has the new version's `postgres -C` read the copied configuration. `extra` is NULL or one more option. With one, we
  * ask for shared_memory_size, which makes the server load its libraries too. */
-static bool ask_server(struct carry *c, const char *what, const char *extra)
+static bool ask_server(struct carry *c, const char *extra)
 {
     char conf[PG_PATH_LEN + 32], data[PG_PATH_LEN + 32];
 
     snprintf(conf, sizeof(conf), "--config-file=%s", c->conf);
     snprintf(data, sizeof(data), "--data_directory=%s", c->new_dir);
-    return report_run(c->report, what,
+    return report_run(c->report, NULL,
                       (const char *[]){"postgres", "-C", extra != NULL ? "shared_memory_size" : "port", "-D",
                                        c->new_dir, conf, data, "--lc_messages=C", "--log_min_messages=warning",
                                        "--log_line_prefix=", extra, NULL});
@@ -200,7 +200,7 @@ static bool leave_out_unknown(struct carry *c)
     bool ok = true;
     unsigned line;
 
-    if (ask_server(c, NULL, NULL))
+    if (ask_server(c, NULL))
         return true;
     for (const char *at = strstr(buf_cstr(&c->report->output), mark); at != NULL; at = strstr(at + 1, mark)) {
         if (sscanf(at + strlen(mark), "%127[^\"]\" in file \"%1023[^\"]\" line %u", name, path, &line) != 3)
@@ -289,7 +289,7 @@ bool settings_judge(struct report *r)
 
     if (!carry(&c))
         return false;
-    if (!ask_server(&c, NULL, "--ssl=off")) {
+    if (!ask_server(&c, "--ssl=off")) {
         conf_parameter_error(buf_cstr(&r->output), error);
         return report_refuse(r, "PostgreSQL %u rejects this member's settings: %s", r->to, report_complaint(error));
     }

@@ -30,8 +30,7 @@ void change_log_open(struct change_log *c)
         c->changes = json_loadb((const char *)bytes, len, 0, NULL);
     free(bytes);
     if (!json_is_array(c->changes)) {
-        json_decref(c->changes);
-        c->changes = json_array();
+        json_replace(&c->changes, json_array());
     }
     buf_init(&c->text, TEXT_MAX);
 }

@@ -46,7 +46,7 @@ static enum relevance slot_relevance(const struct pg *pg, const json_t *row)
         if (strcmp(member_slot, name) == 0)
             return RELEVANCE_NEEDED;
     }
-    return strcmp(member_text(row, "type"), "physical") == 0 ? RELEVANCE_LIKELY : RELEVANCE_NONE;
+    return member_is(row, "type", "physical") ? RELEVANCE_LIKELY : RELEVANCE_NONE;
 }
 
 static void trim(const struct pg *pg, json_t *rows, size_t max,

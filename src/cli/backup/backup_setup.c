@@ -37,7 +37,7 @@ void repository_options(const struct cli *cli, const char *scope, json_t *sectio
         *at = isalnum((unsigned char)*at) || *at == '_' ? *at : '-';
     if (json_given(section, "stanza") == NULL)
         json_object_set_new(section, "stanza", json_string(stanza));
-    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+    for (size_t i = 0; i < LENGTH_OF(keys); i++) {
         char option[NAME_LEN];
 
         snprintf(option, sizeof(option), "%s", keys[i]);

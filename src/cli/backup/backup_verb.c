@@ -44,12 +44,11 @@ static json_t *fetch_list(const struct cli *cli, const struct cluster *c)
     int enough = cluster_leader(c) != NULL ? LIST_CHECKED : LIST_READ;
     json_t *best = NULL;
     struct wait wait = wait_begin(cli, "the list of backups", CLI_CALL_MS, PROCEDURE_POLL_MS);
-    char base[URL_LEN];
 
     do {
         EACH_ITEM(cluster_members(c), member) {
-            bool asked = strcmp(member_text(member, "state"), "unreachable") != 0 && member_base(member, base);
-            json_auto_t *list = asked ? cli_get_json(cli, base, "/backups") : NULL;
+            bool asked = !member_is(member, "state", "unreachable");
+            json_auto_t *list = asked ? member_get_json(cli, member, "/backups") : NULL;
             uint64_t version = member_count(list, "version"), newest = member_count(best, "version");
 
             if (best == NULL || (version != newest ? version > newest : worth(list) > worth(best)))
@@ -85,9 +84,9 @@ static void print_list(const struct cli *cli, const json_t *list)
                                               member_text(backup, "type"), member_text(backup, "stop"),
                                               json_object_get(backup, "timeline"), megabytes(backup, "size"),
                                               megabytes(backup, "stored"),
-                                              json_is_true(json_object_get(backup, "error")) ? "yes" : ""));
+                                              member_flag(backup, "error") ? "yes" : ""));
     }
-    table_print(cli->io.out, FORMAT_PRETTY, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
+    table_print(cli->io.out, FORMAT_PRETTY, NULL, columns, LENGTH_OF(columns), rows);
     if (member_count(list, "count") > json_array_size(rows))
         cli_say(cli, "These are the newest of %u backups.", (unsigned)member_count(list, "count"));
     if (json_given(list, "restorable_from") != NULL) {

@@ -24,7 +24,7 @@ static const char *site_vip(const struct cluster *c, const char *site)
     EACH_ITEM(cluster_members(c), member) {
         const json_t *vip = json_object_get(member, "vip");
 
-        if (site != NULL && strcmp(member_text(member, "site"), site) != 0)
+        if (site != NULL && !member_is(member, "site", site))
             continue;
         if (member_is_leader(member) && json_object_get(vip, "error") != NULL)
             return ""; /* the address may be another machine's */

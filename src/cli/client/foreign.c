@@ -189,10 +189,8 @@ void foreign_probe_members(const struct cli *cli, const json_t *members)
     char base[URL_LEN];
     size_t n = 0;
 
-    for (size_t i = 0; i < json_array_size(members) && n < MEMBERS_MAX; i++) {
-        const json_t *member = json_array_get(members, i);
-
-        if (!member_is(member, "state", "unreachable") || !member_base(member, base))
+    EACH_ITEM(members, member) {
+        if (n == MEMBERS_MAX || !member_is(member, "state", "unreachable") || !member_base(member, base))
             continue;
         suspects[n] = address_add(cli, base);
         if (suspects[n]->verdict != VERDICT_NONE)

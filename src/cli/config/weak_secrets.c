@@ -40,7 +40,7 @@ void weak_secrets(const struct config *config, void (*report)(void *ctx, const c
     };
     char text[CLI_TEXT_LEN];
 
-    for (size_t i = 0; i < sizeof(secrets) / sizeof(secrets[0]); i++) {
+    for (size_t i = 0; i < LENGTH_OF(secrets); i++) {
         const char *value = secrets[i].value;
 
         if (value == NULL || value[0] == '\0')

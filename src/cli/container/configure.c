@@ -118,8 +118,8 @@ static int add_initdb_options(struct container *c, json_t *options)
 {
     json_auto_t *words = container_words(c, "POSTGRES_INITDB_ARGS", " \t\r\n");
 
-    for (size_t i = 0; i < json_array_size(words); i++) {
-        const char *word = json_string_value(json_array_get(words, i)), *equals = strchr(word, '=');
+    EACH_ITEM(words, item) {
+        const char *word = json_string_value(item), *equals = strchr(word, '=');
 
         if (!starts_with(word, "--") || word[2] == '=' || strpbrk(word, "'\"\\") != NULL) {
             return setup_fail(&c->setup, SETUP_USAGE,
@@ -174,7 +174,7 @@ static int derive_secrets(struct container *c, json_t *description)
                                               {"replication", "config.postgresql.authentication.replication"}};
     int failed = json_object_set_new(description, "api", container_authority(c));
 
-    for (size_t i = 0; i < sizeof(sections) / sizeof(sections[0]); i++) {
+    for (size_t i = 0; i < LENGTH_OF(sections); i++) {
         failed |= json_object_set_new(section_at(description, sections[i][1]), "password",
                                       container_password(c, sections[i][0]));
     }

@@ -26,7 +26,7 @@ static bool find_database(const char *top, char ret[PG_PATH_LEN])
     ret[0] = '\0';
     if (top == NULL)
         return false;
-    for (size_t i = 0; ret[0] == '\0' && i < sizeof(levels) / sizeof(levels[0]); i++) {
+    for (size_t i = 0; ret[0] == '\0' && i < LENGTH_OF(levels); i++) {
         glob_t found = {0};
 
         if (glob(path_join(pattern, top, levels[i]), 0, NULL, &found) == 0)

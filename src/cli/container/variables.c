@@ -159,7 +159,7 @@ int container_open(struct container *c, struct cli *cli)
                             .scope = container_setting(cli, "SCOPE", DEFAULT_SCOPE),
                             .variables = json_object(),
                             .members = json_object()};
-    for (size_t i = 0; rv == 0 && i < sizeof(names) / sizeof(names[0]); i++)
+    for (size_t i = 0; rv == 0 && i < LENGTH_OF(names); i++)
         rv = read_variable(c, names[i], i < SINGLE_NAMES);
     entries = container_words(c, "PGQUORUM_MEMBERS", MEMBER_SEPARATORS);
     for (size_t i = 0; rv == 0 && i < json_array_size(entries); i++)

@@ -160,7 +160,7 @@ static int show(const struct change *change)
         {.title = "Member"}, {.title = "Server"}, {.title = "First name"}, {.title = "Issuer"}, {.title = "Expires"}};
     const struct cli *cli = change->cli;
 
-    table_print(cli->io.out, FORMAT_PRETTY, NULL, columns, sizeof(columns) / sizeof(columns[0]), change->rows);
+    table_print(cli->io.out, FORMAT_PRETTY, NULL, columns, LENGTH_OF(columns), change->rows);
     EACH_ITEM(cluster_members(change->cluster), member) {
         if (change->list != NULL && member_count(member, "port") != 0 && entry_for(change->list, member) == NULL)
             cli_say(cli, "Warning: " CERTIFICATE_NEEDED, member_text(member, "name"), member_text(member, "host"));
@@ -172,11 +172,11 @@ static int show(const struct change *change)
 
 static bool is_used(const struct cluster *c, const json_t *list, const json_t *entry)
 {
-    bool used = false;
-
-    for (size_t i = 0; i < json_array_size(cluster_members(c)); i++)
-        used = used || entry_for(list, json_array_get(cluster_members(c), i)) == entry;
-    return used;
+    EACH_ITEM(cluster_members(c), member) {
+        if (entry_for(list, member) == entry)
+            return true;
+    }
+    return false;
 }
 
 /* The new certificates come first. A former one stays while it is a member's only one. */
@@ -219,10 +219,8 @@ static const char *refusal(const struct cli *cli, const struct cluster *c)
      * check, and the agent can add the new roots only to a configured sslrootcert. */
     if (same_text(role->sslmode, "verify-full") || (same_text(role->sslmode, "verify-ca") && role->sslrootcert == NULL))
         return "postgresql.authentication needs sslmode verify-ca with sslrootcert, or a mode that does not verify";
-    for (size_t i = 0; i < json_array_size(cluster_members(c)); i++) {
-        const json_t *facts = json_object_get(json_array_get(cluster_members(c), i), "pgquorum");
-
-        if (strverscmp(member_text(facts, "version"), "0.4.0") < 0)
+    EACH_ITEM(cluster_members(c), member) {
+        if (strverscmp(member_text(json_object_get(member, "pgquorum"), "version"), "0.4.0") < 0)
             return "every member must run pgquorum 0.4.0 or later";
     }
     return NULL;

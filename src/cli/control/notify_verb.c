@@ -98,7 +98,7 @@ static int test(const struct cli *cli, const char *channel, const char *candidat
     started = ask(cli, "POST", path, NULL);
     if (started == NULL)
         return 1;
-    if (strcmp(member_text(started, "candidate"), candidate) != 0)
+    if (!member_is(started, "candidate", candidate))
         return cli_error(cli, "%s: %s this host's agent is too old; run `pgquorum restart-agent`", channel, state);
     do {
         json_auto_t *reports = ask(cli, "GET", "/notify", NULL);

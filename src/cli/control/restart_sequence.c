@@ -243,8 +243,8 @@ int restart_rolling(const struct cli *cli, const struct cluster *cluster, const 
     if (cluster_paused(cluster))
         return cli_error(cli, "a rolling restart is not possible in maintenance mode: run `pgquorum resume` first");
     names = json_array();
-    for (size_t i = 0; i < json_array_size(members); i++)
-        json_array_append(names, json_object_get(json_array_get(members, i), "name"));
+    EACH_ITEM(members, member)
+        json_array_append(names, json_object_get(member, "name"));
     arguments = json_pack("{s:o, s:b, s:i, s:s*}", "members", names, "pending", cli_flag(cli, "pending"), "older_than",
                           version_number(version), "timeout", cli_text(cli, "timeout"));
     rv = procedure_run(cli, cluster, record.kind, arguments, stopped);

@@ -136,8 +136,8 @@ static int restart_members(const struct cli *cli, const struct cluster *c, json_
     body = restart_body(cli, scheduled, version);
     if (scheduled[0] == '\0')
         return restart_in_turn(cli, members, body);
-    for (size_t i = 0; i < json_array_size(members); i++)
-        rv |= restart_schedule(cli, json_array_get(members, i), body);
+    EACH_ITEM(members, member)
+        rv |= restart_schedule(cli, member, body);
     return rv;
 }
 

@@ -443,8 +443,8 @@ static unsigned count(const struct restore *r, bool (*counts)(const json_t *memb
 {
     unsigned n = 0;
 
-    for (size_t i = 0; i < json_array_size(cluster_members(&r->cluster)); i++)
-        n += counts(json_array_get(cluster_members(&r->cluster), i));
+    EACH_ITEM(cluster_members(&r->cluster), member)
+        n += counts(member);
     return n;
 }
 

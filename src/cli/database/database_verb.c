@@ -214,12 +214,12 @@ static int check_arguments(struct setup *s, const struct subcommand *chosen)
         }
     }
     EACH_OF(names, LENGTH_OF(names), flag) {
-        if (application_check_word(s, *flag, cli_text(s->cli, *flag + strlen("--"))) != 0)
+        if (setup_check_name(s, *flag, cli_text(s->cli, *flag + strlen("--"))) != 0)
             return SETUP_USAGE;
     }
     if (chosen->argument == NULL || chosen->run == import_database)
         return 0;
-    return application_check_word(s, chosen->argument, s->cli->args.texts[1]);
+    return setup_check_name(s, chosen->argument, s->cli->args.texts[1]);
 }
 
 static int run_subcommand(struct setup *s)

@@ -59,7 +59,7 @@ static void choose_name(struct import *im)
     snprintf(im->name, sizeof(im->name), "%s", given != NULL ? given : im->contents.name);
     if (im->name[0] == '\0')
         db_fail(im->setup, "this dump does not name its database; give it a name with --dbname NAME");
-    else if (application_check_word(im->setup, what, im->name) == 0)
+    else if (setup_check_name(im->setup, what, im->name) == 0)
         (void)application_check_unreserved(im->setup, what, im->name);
 }
 

@@ -23,14 +23,18 @@
 
 /* ---- statements ---- */
 
+static bool has_state(const PGresult *result, const char *state)
+{
+    return same_text(PQresultErrorField(result, PG_DIAG_SQLSTATE), state);
+}
+
 static void report_failure(struct import *im, const char *sql, const PGresult *result)
 {
     const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
-    bool denied = same_text(PQresultErrorField(result, PG_DIAG_SQLSTATE), "42501");
 
     db_fail(im->setup, "the dump fails at `%.*s`: %s%s", statement_shown_len(sql), sql,
             message != NULL ? message : PQerrorMessage(im->loader.conn),
-            denied ? ". " NO_SUPERUSER : "");
+            has_state(result, "42501") ? ". " NO_SUPERUSER : "");
 }
 
 /* The first lines make psql read the statements as we did, whatever the database's settings are. */
@@ -44,11 +48,6 @@ void leave_out(struct import *im, const char *sql)
     buf_printf(&im->left_out, "%s\n", sql);
 }
 
-static bool has_state(const PGresult *result, const char *state)
-{
-    return same_text(PQresultErrorField(result, PG_DIAG_SQLSTATE), state);
-}
-
 /* Inside the dump's own transaction, an error also undoes its other statements. A lost session is not idle either. */
 static bool is_idle(const struct import *im)
 {
@@ -58,9 +57,7 @@ static bool is_idle(const struct import *im)
 /* For a GRANT or REVOKE without the right to it, the server only warns. */
 static void note_refusal(void *refused, const PGresult *notice)
 {
-    const char *state = PQresultErrorField(notice, PG_DIAG_SQLSTATE);
-
-    if (refused != NULL && (same_text(state, "01006") || same_text(state, "01007")))
+    if (refused != NULL && (has_state(notice, "01006") || has_state(notice, "01007")))
         *(bool *)refused = true;
 }
 

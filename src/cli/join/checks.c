@@ -122,7 +122,7 @@ static int check_programs(struct setup *setup, const json_t *member, const json_
 {
     json_t *programs = json_object_get(answer, "programs");
 
-    if (json_is_true(json_object_get(answer, "backups")) && !can_run(setup, "pgbackrest")) {
+    if (member_flag(answer, "backups") && !can_run(setup, "pgbackrest")) {
         return setup_fail(setup, JOIN_CHECK_FAILED,
                           "this cluster takes backups, but pgBackRest is missing here. Install the package pgbackrest, "
                           "in the members' version, and repeat the command, or use --ignore-programs");
@@ -142,11 +142,10 @@ static int check_programs(struct setup *setup, const json_t *member, const json_
 
 static uint64_t total_bytes(const json_t *answer)
 {
-    const json_t *tablespaces = json_object_get(answer, "tablespaces");
     uint64_t bytes = member_count(answer, "data_bytes");
 
-    for (size_t i = 0; i < json_array_size(tablespaces); i++)
-        bytes += member_count(json_array_get(tablespaces, i), "bytes");
+    EACH_ITEM(json_object_get(answer, "tablespaces"), tablespace)
+        bytes += member_count(tablespace, "bytes");
     return bytes;
 }
 
@@ -254,18 +253,17 @@ static int check_with_member(struct checks *checks, const json_t *member)
     if (rv == 0 && !checks->compared && !cli_flag(setup->cli, "ignore-programs")) /* that member will send its file */
         rv = check_programs(setup, member, answer);
     if (rv == 0 && !checks->compared && !setup->witness) {
-        checks->pgbouncer = json_is_true(json_object_get(answer, "pgbouncer"));
+        checks->pgbouncer = member_flag(answer, "pgbouncer");
         rv = memory_check(setup, json_object_get(answer, "shared_buffers"));
         rv = rv == SETUP_FAILED ? JOIN_CHECK_FAILED : rv;
     }
     if (rv == 0 && json_object_get(answer, "platform") != NULL)
         rv = compare_platform(checks, member, json_object_get(answer, "platform"));
-    if (total_bytes(answer) > total_bytes(checks->largest)) {
+    if (total_bytes(answer) > total_bytes(checks->largest))
         json_replace(&checks->largest, json_incref(answer));
-    }
-    if (json_is_true(json_object_get(answer, "authority")))
+    if (member_flag(answer, "authority"))
         checks->certificates |= FILES_AUTHORITY | FILES_POSTGRES;
-    if (json_is_true(json_object_get(answer, "api_authority")))
+    if (member_flag(answer, "api_authority"))
         checks->certificates |= FILES_AUTHORITY | FILES_API;
     return rv;
 }

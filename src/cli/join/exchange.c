@@ -59,7 +59,7 @@ static enum exchange_result interpret(int rv, json_t **answer, char errmsg[ERRMS
     if (json_object_get(*answer, "error") == NULL)
         return EXCHANGE_ANSWERED;
     errmsg_set(errmsg, "%s", member_text(*answer, "error"));
-    result = json_is_true(json_object_get(*answer, "final")) ? EXCHANGE_REFUSED : EXCHANGE_FAILED;
+    result = member_flag(*answer, "final") ? EXCHANGE_REFUSED : EXCHANGE_FAILED;
     json_replace(answer, NULL);
     return result;
 }

@@ -31,12 +31,12 @@ const char *join_refusal(const json_t *raft, enum text_code *ret_code)
     enum text_code first = CODE_NONE;
 
     *ret_code = CODE_NONE;
-    if (json_is_true(json_object_get(raft, "admission_refused")))
+    if (member_flag(raft, "admission_refused"))
         return waiting;
     EACH_ITEM(json_object_get(raft, "peers"), peer) {
         enum text_code code = text_code_of(IN_REFUSAL, member_text(peer, "refused_code"), member_text(peer, "refused"));
 
-        if (json_is_true(json_object_get(peer, "connected")))
+        if (member_flag(peer, "connected"))
             return "";
         if (waiting[0] != '\0' && code != CODE_SECRET_REFUSED)
             return ""; /* not there yet, or new like this one */
@@ -81,12 +81,12 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
         }
         standing.has_standby_site |= remote;
         standing.voting_members += json_has_text(voters, name);
-        standing.voters_up += json_has_text(voters, name) && strcmp(member_text(member, "state"), "unreachable") != 0;
+        standing.voters_up += json_has_text(voters, name) && !member_is(member, "state", "unreachable");
         standing.candidates += is_ready(member) && !member_is(record, "raft_role", "nonvoter") &&
                                !member_flag(member, "vote_withheld");
         if (member_is_leader(member)) {
-            standing.standby_cluster = strcmp(member_text(member, "role"), "standby_leader") == 0;
-        } else if (strcmp(member_text(member, "state"), "streaming") == 0 && !remote) {
+            standing.standby_cluster = member_is(member, "role", "standby_leader");
+        } else if (member_is(member, "state", "streaming") && !remote) {
             standing.standbys++;
             standing.synchronous += is_synchronous(member);
         }
@@ -97,7 +97,7 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
 /* Whether the changes to the voters that this node's arrival causes are complete. */
 static bool is_settled(const struct setup *setup, const struct standing *standing, const json_t *cluster)
 {
-    if (strcmp(member_text(json_object_get(cluster, "replacing"), "new"), setup->name) == 0)
+    if (member_is(json_object_get(cluster, "replacing"), "new", setup->name))
         return false;
     if (cli_flag(setup->cli, "replace") && standing->voting_members < standing->voters)
         return false;
@@ -114,9 +114,9 @@ static bool awaits_synchronous_set(const struct setup *setup, const struct stand
     bool on = false;
 
     if (setup->witness || setup->cli->config->tags.nosync || setup->cli->config->tags.nofailover ||
-        standing->standby_cluster || standing->in_standby_site || json_is_true(json_object_get(config, "pause")))
+        standing->standby_cluster || standing->in_standby_site || member_flag(config, "pause"))
         return false;
-    if (strcmp(member_text(config, "synchronous_mode"), "quorum") == 0)
+    if (member_is(config, "synchronous_mode", "quorum"))
         return !is_synchronous(standing->own);
     return mode != NULL && value_parse_bool(mode, &on) && on && standing->synchronous == 0;
 }
@@ -183,9 +183,9 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
     const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft, &code);
     int rv = SETUP_WAITING;
 
-    if (json_is_true(json_object_get(raft, "admission_refused")) || code == CODE_HELLO_REFUSED)
+    if (member_flag(raft, "admission_refused") || code == CODE_HELLO_REFUSED)
         snprintf(progress, CLI_TEXT_LEN, "%s", refused);
-    else if (waiting[0] != 0 || !json_is_true(json_object_get(cluster, "quorum")) || state == NULL)
+    else if (waiting[0] != 0 || !member_flag(cluster, "quorum") || state == NULL)
         snprintf(progress, CLI_TEXT_LEN, "contacting the members");
     else if (!is_ready(standing.own))
         describe_progress(standing.own, ctx, progress);

@@ -225,16 +225,13 @@ static int claim(struct joiner *joiner, bool repeated, json_t **ret_answer)
 
 static bool add_partners(const struct joiner *joiner, json_t *config)
 {
-    const json_t *members = json_object_get(joiner->facts, "members");
     json_auto_t *partners = json_array();
     char own[ADDR_LEN];
 
     setup_endpoint(&joiner->setup, joiner->setup.raft_port, own);
-    for (size_t i = 0; i < json_array_size(members) && json_array_size(partners) < VOTERS_MAX - 1; i++) {
-        const json_t *member = json_array_get(members, i);
-
-        if (strcmp(member_text(member, "raft"), own) != 0 &&
-            strcmp(member_text(member, "name"), joiner->request.replaces) != 0)
+    EACH_ITEM(json_object_get(joiner->facts, "members"), member) {
+        if (json_array_size(partners) < VOTERS_MAX - 1 && !member_is(member, "raft", own) &&
+            !member_is(member, "name", joiner->request.replaces))
             json_array_append(partners, json_object_get(member, "raft"));
     }
     return json_array_size(partners) > 0 && /* else the agent would bootstrap a cluster of its own */

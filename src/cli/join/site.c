@@ -137,7 +137,7 @@ static int choose_vip(struct joiner *joiner)
 
     EACH_ITEM(json_object_get(joiner->facts, "members"), member) {
         const char *address = json_string_value(json_object_get(member, "vip"));
-        bool here = strcmp(member_text(member, "site"), s->site) == 0;
+        bool here = member_is(member, "site", s->site);
 
         vip = vip == NULL && here ? address : vip;
         elsewhere = elsewhere || (address != NULL && !here);

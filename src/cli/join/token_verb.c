@@ -74,14 +74,14 @@ static int list(struct cli *cli, enum format format)
         return 0;
     }
     rows = json_array();
-    for (size_t i = 0; i < json_array_size(tokens); i++) {
+    EACH_ITEM(tokens, token) {
         json_t *row = json_array();
 
-        for (size_t k = 0; k < sizeof(keys) / sizeof(keys[0]); k++)
-            json_array_append(row, json_object_get(json_array_get(tokens, i), keys[k]));
+        EACH_OF(keys, LENGTH_OF(keys), key)
+            json_array_append(row, json_object_get(token, *key));
         json_array_append_new(rows, row);
     }
-    table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
+    table_print(cli->io.out, format, NULL, columns, LENGTH_OF(columns), rows);
     return 0;
 }
 

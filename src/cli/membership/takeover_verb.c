@@ -168,7 +168,7 @@ static int request(const struct recover *r, const struct other *best, bool dry_r
     text_auto *text = json_dumps(body, JSON_COMPACT);
     uint64_t deadline_ms = monotonic_ms() + AGREE_MS;
 
-    for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
+    EACH_OF(r->others, r->others_nr, other) {
         if (other->answers && other != best && ask_to_agree(r, other, text) != 0)
             return 1;
     }
@@ -185,7 +185,7 @@ static const char *awaited(const struct recover *r, const struct cluster *c, con
 
     if (primary == NULL)
         return chosen->name;
-    for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
+    EACH_OF(r->others, r->others_nr, other) {
         const json_t *row = cluster_member(c, other->name);
         bool on_timeline = member_count(row, "timeline") == member_count(primary, "timeline");
 
@@ -255,7 +255,7 @@ static int take_over(struct recover *r)
     others_list(r);
     others_find(r);
     ask_survivors(r);
-    for (const struct other *other = r->others; other < r->others + r->others_nr; other++) {
+    EACH_OF(r->others, r->others_nr, other) {
         if (other->quorum)
             return meet_majority(r, other);
     }

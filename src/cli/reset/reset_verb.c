@@ -113,7 +113,7 @@ static void report(struct setup *s, const json_t *plan)
 
         reset_target(plan, directory, target);
         warn_of_backlog(s, target);
-        if (json_is_true(json_object_get(directory, "inside"))) {
+        if (member_flag(directory, "inside")) {
             setup_warn(s, "the files of the %s %s could not leave it, so it is not empty. Before the next `init` or "
                           "`join`, move %s to another disk, or use a new subdirectory such as %s/new",
                        member_text(directory, "what"), from, target, from);
@@ -123,7 +123,7 @@ static void report(struct setup *s, const json_t *plan)
         setup_say(s, "The database is stopped, in %s. To run it without pgquorum, see docs/tasks/leaving.md.",
                   member_text(plan, "standalone"));
     }
-    if (!json_is_true(json_object_get(plan, "adopted")))
+    if (!member_flag(plan, "adopted"))
         return;
     json_object_set_new(s->result, "data_dir", json_string(s->data_dir));
     setup_say(s, "The adopted database stays in %s, with its original configuration files. It is stopped, and does not "
@@ -219,7 +219,7 @@ int reset_for_join(struct setup *s)
     json_auto_t *plan = reset_plan(s, NULL);
     int rv = plan != NULL ? stop_and_move(s, &plan) : SETUP_FAILED;
 
-    if (rv == 0 && json_is_true(json_object_get(plan, "adopted")))
+    if (rv == 0 && member_flag(plan, "adopted"))
         s->data_dir[0] = '\0';
     return rv;
 }

@@ -39,7 +39,7 @@ struct inquiry {
 /* An incarnation is random, so only this node's own cluster has a record with it. */
 static bool is_own_record(const struct inquiry *inquiry, const json_t *record)
 {
-    return inquiry->incarnation[0] == '\0' || strcmp(member_text(record, "incarnation"), inquiry->incarnation) == 0;
+    return inquiry->incarnation[0] == '\0' || member_is(record, "incarnation", inquiry->incarnation);
 }
 
 /* Whether `state` is that of our own cluster, because it has a member that we know. This is needed after `recover`,
@@ -48,7 +48,7 @@ static bool shares_a_member(const struct inquiry *inquiry, const json_t *state)
 {
     EACH_PAIR(inquiry->known, key, record) {
         if (strncmp(key, "members/", strlen("members/")) == 0 &&
-            strcmp(member_text(record, "incarnation"), member_text(json_object_get(state, key), "incarnation")) == 0)
+            member_is(record, "incarnation", member_text(json_object_get(state, key), "incarnation")))
             return true;
     }
     return false;
@@ -64,9 +64,9 @@ static enum standing standing_in(struct inquiry *inquiry, const json_t *state)
     snprintf(key, sizeof(key), "members/%s", name);
     record = json_object_get(state, key);
     if (record != NULL && is_own_record(inquiry, record))
-        return strcmp(member_text(state, "leader"), name) == 0 ? STANDING_LEADER : STANDING_MEMBER;
+        return member_is(state, "leader", name) ? STANDING_LEADER : STANDING_MEMBER;
     EACH_ITEM(json_object_get(state, "removed"), former) {
-        if (strcmp(member_text(former, "name"), name) != 0 || !is_own_record(inquiry, former))
+        if (!member_is(former, "name", name) || !is_own_record(inquiry, former))
             continue;
         snprintf(inquiry->node_id, sizeof(inquiry->node_id), "%s", member_text(former, "node_id"));
         removed = true;
@@ -92,7 +92,7 @@ static enum standing standing_of_removed(const struct inquiry *inquiry, const st
     enum standing standing = servers != NULL ? STANDING_REMOVED : STANDING_UNKNOWN;
 
     EACH_ITEM(servers, server) {
-        if (strcmp(member_text(server, "id"), inquiry->node_id) == 0)
+        if (member_is(server, "id", inquiry->node_id))
             standing = STANDING_LEAVING;
     }
     return standing;

@@ -61,7 +61,7 @@ const char *service_unit_objection(const char *properties, pid_t agent)
     snprintf(main_pid, sizeof(main_pid), "MainPID=%d", (int)agent);
     if (!has_line(properties, main_pid))
         return "does not have the agent as its main process";
-    for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]); i++) {
+    for (size_t i = 0; i < LENGTH_OF(rules); i++) {
         if (!has_line(properties, rules[i].wanted))
             return rules[i].objection;
     }

@@ -56,7 +56,7 @@ static int check_layout(struct adoption *a)
     }
     if (!account_can(a->s, "-w", a->config_dir))
         return setup_fail(a->s, SETUP_FAILED, "the user %s must be able to write to %s", a->s->user, a->config_dir);
-    for (size_t i = 0; i < sizeof(relocations) / sizeof(relocations[0]); i++) {
+    for (size_t i = 0; i < LENGTH_OF(relocations); i++) {
         if (existing_pins(a->s, relocations[i])) {
             return setup_fail(a->s, SETUP_FAILED, "ALTER SYSTEM has set %s; move that setting to %s", relocations[i],
                               file);

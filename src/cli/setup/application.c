@@ -24,15 +24,6 @@ bool role_reserved(const char *name)
            same_text(name, "pgbouncer") || same_text(name, "public");
 }
 
-int application_check_word(struct setup *s, const char *what, const char *name)
-{
-    if (name != NULL && (name[0] == '\0' || !utf8_valid(name) || !config_name_valid(name))) {
-        return setup_fail(s, SETUP_USAGE, "%s: expected 1 to %d bytes without slashes and control characters", what,
-                          NAME_LEN - 1);
-    }
-    return 0;
-}
-
 int application_check_unreserved(struct setup *s, const char *what, const char *name)
 {
     static const char *const taken[] = {"postgres", "template0", "template1", NULL};
@@ -45,7 +36,7 @@ int application_check_unreserved(struct setup *s, const char *what, const char *
 int application_check_name(struct setup *s)
 {
     const char *name = cli_text(s->cli, "database");
-    int rv = application_check_word(s, "--database", name);
+    int rv = setup_check_name(s, "--database", name);
 
     return rv != 0 ? rv : application_check_unreserved(s, "--database", name);
 }

@@ -64,7 +64,7 @@ static void explain_url(const struct setup *s, const struct cluster *c, const st
 static void show_routes(struct setup *s, const char *name, const char *role, bool reads)
 {
     cluster_auto c = {.document = setup_get(s, "/cluster"), .state = setup_get(s, "/state")};
-    struct connection how = {.driver = FOR_ANY, .route = cluster_vip(&c)[0] != '\0' ? VIA_VIP : VIA_MEMBERS};
+    struct connection how = {.driver = FOR_ANY, .route = connection_usual_route(&c)};
     const char *prefix = reads ? "read_only_" : "";
     char found[NAME_LEN] = "";
     bool shown;

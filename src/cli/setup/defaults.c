@@ -141,7 +141,7 @@ int defaults_check_flags(struct setup *s)
     json_auto_t *ttl = chosen_ttl(s);
     char plain[NAME_LEN];
 
-    if (setup_check_name(s, "scope", defaults_scope(s)) != 0)
+    if (setup_check_name(s, "--scope", defaults_scope(s)) != 0)
         return SETUP_USAGE;
     for (unsigned i = 0; allowed_network(s, i) != NULL; i++) {
         const char *network = allowed_network(s, i);
@@ -281,7 +281,7 @@ json_t *defaults_own_rules(const char *type, const char *replicator)
     static const char *const hosts[] = {"samehost", MEMBERS_WORD};
     json_t *rules = json_pack("[s]", "local all " AGENT_SUPERUSER " " INIT_METHOD);
 
-    for (size_t i = 0; i < sizeof(hosts) / sizeof(hosts[0]); i++) {
+    for (size_t i = 0; i < LENGTH_OF(hosts); i++) {
         json_array_append_new(rules, json_sprintf("%s all " AGENT_SUPERUSER " %s " INIT_METHOD, type, hosts[i]));
         json_array_append_new(rules, json_sprintf("%s replication %s %s " INIT_METHOD, type, replicator, hosts[i]));
     }

@@ -33,8 +33,8 @@ enum { ARGS_MAX = 256,
 /* Appends the options that the server is started with. */
 static void add_options(const struct existing *e, const char **argv, size_t n)
 {
-    for (size_t i = 0; i < json_array_size(e->options); i++)
-        argv[n++] = json_string_value(json_array_get(e->options, i));
+    EACH_ITEM(e->options, option)
+        argv[n++] = json_string_value(option);
 }
 
 static bool run_server(const struct setup *s, const char *const *argv, const char *input, struct buf *output)
@@ -84,7 +84,7 @@ static int check_directory(struct setup *s, unsigned *ret_major)
         return setup_fail(s, SETUP_FAILED, "%s is not a PostgreSQL data directory; `SHOW data_directory` names it",
                           s->data_dir);
     }
-    for (size_t i = 0; i < sizeof(recovery_files) / sizeof(recovery_files[0]); i++) {
+    for (size_t i = 0; i < LENGTH_OF(recovery_files); i++) {
         if (has_file(s->data_dir, recovery_files[i])) {
             return setup_fail(s, SETUP_FAILED, "%s has %s, so it is a standby or a backup; only a primary is adopted",
                               s->data_dir, recovery_files[i]);

@@ -108,7 +108,7 @@ static json_t *promote(struct recovery *r)
     if (cli_flag(r->s->cli, "original-gone"))
         promotion.replaces = (uint32_t)restore_plan_of(r->plan).head;
     promotion.no_workers = !cli_flag(r->s->cli, "original-gone");
-    for (size_t i = 0; i < sizeof(roles) / sizeof(roles[0]); i++) {
+    for (size_t i = 0; i < LENGTH_OF(roles); i++) {
         json_t *login = json_object_get(section_at(r->description, "config.postgresql.authentication"), roles[i][0]);
         struct config_role role = {.username = (char *)member_text(login, "username"),
                                    .password = (char *)member_text(login, "password")};
@@ -173,7 +173,7 @@ static json_t *run_step(struct recovery *r, json_t *(*step)(struct recovery *r))
     }
     if (running_step == 0)
         _exit(0);
-    for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++)
+    for (size_t i = 0; i < LENGTH_OF(signals); i++)
         signal(signals[i], end_step);
     if (running_step > 0 && waitpid(running_step, NULL, 0) > 0 && fseek(file, 0, SEEK_SET) == 0)
         result = json_loadf(file, JSON_DECODE_ANY, NULL);
@@ -183,7 +183,7 @@ static json_t *run_step(struct recovery *r, json_t *(*step)(struct recovery *r))
         if (!wait_again(&wait))
             break;
     }
-    for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++)
+    for (size_t i = 0; i < LENGTH_OF(signals); i++)
         signal(signals[i], SIG_DFL);
     if (file != NULL)
         fclose(file);
@@ -204,13 +204,13 @@ static void detach_from_archive(const struct recovery *r, json_t *config)
                                              "archive_mode", "restore_command"};
     json_t *postgresql = section_at(config, "postgresql");
 
-    for (size_t i = 0; i < sizeof(of_repository) / sizeof(of_repository[0]); i++)
+    for (size_t i = 0; i < LENGTH_OF(of_repository); i++)
         json_object_del(json_object_get(config, "backup"), of_repository[i]);
     if (!cli_flag(r->s->cli, "original-gone"))
         json_object_del(config, "backup");
     json_object_del(postgresql, "create_replica_methods");
     EACH_PAIR(postgresql, key, value) {
-        for (size_t i = 0; i < sizeof(parameters) / sizeof(parameters[0]); i++)
+        for (size_t i = 0; i < LENGTH_OF(parameters); i++)
             json_object_del(value, parameters[i]);
     }
     json_object_set_new(section_at(postgresql, "parameters"), "archive_mode", json_string("off"));
@@ -221,7 +221,7 @@ static void drop_hooks(struct setup *s, json_t *postgresql)
 {
     static const char *const hooks[] = {"callbacks", "pre_promote", "before_stop"};
 
-    for (size_t i = 0; i < sizeof(hooks) / sizeof(hooks[0]); i++) {
+    for (size_t i = 0; i < LENGTH_OF(hooks); i++) {
         if (json_object_del(postgresql, hooks[i]) == 0)
             setup_warn(s, "postgresql.%s is left out, because it may act on the original cluster", hooks[i]);
     }
@@ -239,8 +239,8 @@ static void hold_jobs(struct setup *s, json_t *postgresql)
 
 static bool has_rule(const json_t *rules, const char *part)
 {
-    for (size_t i = 0; i < json_array_size(rules); i++) {
-        if (json_is_string(json_array_get(rules, i)) && strstr(json_string_value(json_array_get(rules, i)), part))
+    EACH_ITEM(rules, rule) {
+        if (json_is_string(rule) && strstr(json_string_value(rule), part) != NULL)
             return true;
     }
     return false;

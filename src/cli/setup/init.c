@@ -62,7 +62,7 @@ static int check_repeated(struct setup *s, const char *adopted)
     }
     if (cli_flag(s->cli, "from-backup"))
         setup_say(s, "This host is set up already, so nothing is restored now.");
-    for (size_t i = 0; i < sizeof(stored) / sizeof(stored[0]); i++) {
+    for (size_t i = 0; i < LENGTH_OF(stored); i++) {
         const char *given = cli_text(s->cli, stored[i][0]);
         int rv = given != NULL ? setup_check_flag(s, stored[i][0], given, stored[i][1]) : 0;
 
@@ -192,7 +192,7 @@ static int check_backup_flags(struct setup *s)
 
     if (restores && (cli_flag(s->cli, "adopt") || cli_flag(s->cli, "locale")))
         return setup_fail(s, SETUP_USAGE, "--from-backup excludes --adopt and --locale");
-    for (size_t i = 0; !restores && i < sizeof(flags) / sizeof(flags[0]); i++) {
+    for (size_t i = 0; !restores && i < LENGTH_OF(flags); i++) {
         if (cli_flag(s->cli, flags[i]))
             return setup_fail(s, SETUP_USAGE, "--%s needs --from-backup", flags[i]);
     }

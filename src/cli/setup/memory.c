@@ -50,7 +50,7 @@ static json_t *sizes_for(uint64_t mb)
     };
     json_t *chosen = json_object();
 
-    for (size_t i = 0; i < sizeof(sizes) / sizeof(sizes[0]); i++)
+    for (size_t i = 0; i < LENGTH_OF(sizes); i++)
         json_object_set_new(chosen, sizes[i].name, json_sprintf("%uMB", (unsigned)sizes[i].mb));
     return chosen;
 }

@@ -49,7 +49,7 @@ static void search(struct setup *s, unsigned wanted, struct buf *seen)
     char directories[PATH_MAX], *rest = NULL;
     glob_t found = {0};
 
-    for (size_t i = 0; i < sizeof(usual_places) / sizeof(usual_places[0]); i++)
+    for (size_t i = 0; i < LENGTH_OF(usual_places); i++)
         (void)glob(usual_places[i], i > 0 ? GLOB_APPEND : 0, NULL, &found);
     snprintf(directories, sizeof(directories), "%s", path != NULL ? path : "");
     for (const char *at = strtok_r(directories, ":", &rest); at != NULL; at = strtok_r(NULL, ":", &rest)) {

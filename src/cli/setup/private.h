@@ -32,8 +32,8 @@ int setup_already_configured(struct setup *s);
 int setup_use_account(struct setup *s, uid_t uid);
 /* In a repeated run: the value of the flag must be the one in the file, where NULL is none. */
 int setup_check_flag(struct setup *s, const char *flag, const char *given, const char *stored);
-/* The value of the flag must be fit to name a cluster, a member or a database. */
-int setup_check_name(struct setup *s, const char *flag, const char *name);
+/* The name, unless it is NULL, must be fit for a cluster, a member, a database or a role. `what` begins the error. */
+int setup_check_name(struct setup *s, const char *what, const char *name);
 /* An absolute path without a trailing slash; `ret` stays as it is if the flag is absent. */
 int setup_path_flag(struct setup *s, const char *flag, char ret[SETUP_PATH_LEN]);
 

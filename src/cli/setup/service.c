@@ -62,7 +62,7 @@ void setup_warn_of_options(struct setup *s)
     snprintf(port, sizeof(port), "%d", s->port);
     snprintf(raft_port, sizeof(raft_port), "%d", s->raft_port);
     snprintf(api_port, sizeof(api_port), "%d", s->api_port);
-    for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++) {
+    for (size_t i = 0; i < LENGTH_OF(options); i++) {
         if (options[i][1][0] != '\0')
             append_shell_words(&words, (const char *const[]){options[i][0], options[i][1], NULL});
     }

@@ -69,11 +69,11 @@ int setup_path_flag(struct setup *s, const char *flag, char ret[SETUP_PATH_LEN])
     return text != NULL ? absolute_path(s, what, text, ret) : 0;
 }
 
-int setup_check_name(struct setup *s, const char *flag, const char *name)
+int setup_check_name(struct setup *s, const char *what, const char *name)
 {
-    if (name[0] != '\0' && utf8_valid(name) && config_name_valid(name))
+    if (name == NULL || (name[0] != '\0' && utf8_valid(name) && config_name_valid(name)))
         return 0;
-    return setup_fail(s, SETUP_USAGE, "--%s: expected 1 to %d bytes without slashes and control characters", flag,
+    return setup_fail(s, SETUP_USAGE, "%s: expected 1 to %d bytes without slashes and control characters", what,
                       NAME_LEN - 1);
 }
 
@@ -87,7 +87,7 @@ static int read_names(struct setup *s)
         host[strcspn(host, ".")] = '\0';
         name = host;
     }
-    if (setup_check_name(s, "name", name) != 0 || (site != NULL && setup_check_name(s, "site", site) != 0))
+    if (setup_check_name(s, "--name", name) != 0 || setup_check_name(s, "--site", site) != 0)
         return SETUP_USAGE;
     snprintf(s->site, sizeof(s->site), "%s", site != NULL ? site : "");
     snprintf(s->name, sizeof(s->name), "%.*s", NAME_LEN - 1, name);

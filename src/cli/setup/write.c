@@ -109,7 +109,7 @@ int setup_check_certificates(struct setup *s, unsigned files)
     };
     char path[PATH_MAX];
 
-    for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++) {
+    for (size_t i = 0; i < LENGTH_OF(all); i++) {
         snprintf(path, sizeof(path), "%s/%s", s->directory, all[i].name);
         if ((files & all[i].kind) != 0 && file_is_operators(s, path)) {
             return setup_fail(s, SETUP_FAILED,
@@ -227,7 +227,7 @@ static void render(const struct setup *s, const json_t *document, struct buf *ou
     buf_printf(out, "# It holds the cluster's secrets. %s\n",
                is_container(s) ? "Each start replaces it, so change PGQUORUM_SETTINGS instead."
                                : "After an edit: systemctl reload pgquorum");
-    for (size_t i = 0; i < sizeof(sections) / sizeof(sections[0]); i++)
+    for (size_t i = 0; i < LENGTH_OF(sections); i++)
         append_section(out, rest, sections[i].name, sections[i].comment);
     if (json_object_size(rest) > 0) {
         buf_printf(out, "\n");
@@ -287,7 +287,7 @@ static int write_postgres_tls(struct setup *s, json_t *authority, json_t *docume
     const json_t *parameters = json_object_get(section, "parameters");
     int rv;
 
-    for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
+    for (size_t i = 0; i < LENGTH_OF(others); i++) {
         if (file_missing(parameters, others[i])) {
             setup_warn(s, "PostgreSQL cannot start until you copy %s (%s) to this host",
                        member_text(parameters, others[i]), others[i]);

@@ -163,9 +163,7 @@ static void add_old_transaction(json_t *problems, const json_t *transaction)
 /* NULL if the agent does not answer, or is too old. */
 static json_t *read_clients(const struct cli *cli, const struct cluster *c)
 {
-    call_auto call = {0};
-    bool answered = cli_call(cli, c->base, "GET", "/clients", NULL, CLI_CALL_MS, &call) && call.status == 200;
-    json_auto_t *clients = answered ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
+    json_auto_t *clients = cli_get_json(cli, c->base, "/clients");
 
     return json_is_array(json_object_get(clients, "errors")) ? json_incref(clients) : NULL;
 }

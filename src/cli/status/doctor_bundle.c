@@ -161,8 +161,8 @@ int doctor_bundle(struct cli *cli, const char *path, int (*report)(struct cli *c
         write_part(&b, "this host", "doctor", findings != NULL && len > 0 ? findings : "no member answers", false);
         write_this_host(&b);
     }
-    for (size_t i = 0; i < json_array_size(cluster_members(&c)); i++)
-        write_member(&b, json_array_get(cluster_members(&c), i));
+    EACH_ITEM(cluster_members(&c), member)
+        write_member(&b, member);
     free(findings);
     cli->nodes = cli->nodes_are_own ? NULL : cli->nodes;
     if ((ferror(b.file) | fclose(b.file)) != 0)

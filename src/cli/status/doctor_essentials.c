@@ -64,6 +64,6 @@ void doctor_essentials(const struct cli *cli, const struct cluster *c, struct ju
         check_successors(j, json_object_get(explained, "members"));
     if (c->quorum && cluster_paused(c))
         FINDING_ADD(j, paused, NULL);
-    for (size_t i = 0; i < json_array_size(cluster_members(c)); i++)
-        check_member(j, json_array_get(cluster_members(c), i));
+    EACH_ITEM(cluster_members(c), member)
+        check_member(j, member);
 }

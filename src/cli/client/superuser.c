@@ -45,29 +45,25 @@ int superuser_export(const struct cli *cli, const json_t *member)
     static const char *const left_out[] = {"options", "application_name", "client_encoding", NULL};
     static const char *const callers_choice[] = {"dbname", "channel_binding", NULL};
     const char *given = getenv("PGOPTIONS");
+    conn_auto *conn = NULL;
+    result_auto *role = NULL;
     PQconninfoOption *login;
-    PGresult *role;
-    PGconn *conn;
-    int rv;
+    int rv = superuser_assume(cli);
 
-    rv = superuser_assume(cli);
     if (rv != 0)
         return rv;
     conn = connect_as(cli->config, (struct login){.member = member});
     role = sql_try(conn, SQL_WORDS(role_sql, given != NULL ? given : ""));
     login = PQntuples(role) == 1 ? PQconninfo(conn) : NULL;
     if (login == NULL)
-        rv = cli_error(cli, "cannot log in to %s: %s", member_text(member, "name"), PQerrorMessage(conn));
-    else
-        setenv("PGOPTIONS", PQgetvalue(role, 0, 0), 1);
-    for (const PQconninfoOption *o = login; o != NULL && o->keyword != NULL; o++) {
+        return cli_error(cli, "cannot log in to %s: %s", member_text(member, "name"), PQerrorMessage(conn));
+    setenv("PGOPTIONS", PQgetvalue(role, 0, 0), 1);
+    for (const PQconninfoOption *o = login; o->keyword != NULL; o++) {
         if (o->envvar != NULL && o->val != NULL && !text_listed(left_out, o->keyword))
             setenv(o->envvar, o->val, !text_listed(callers_choice, o->keyword));
     }
     PQconninfoFree(login);
-    PQclear(role);
-    PQfinish(conn);
-    return rv;
+    return 0;
 }
 
 int client_exec(const struct cli *cli, const char **argv)

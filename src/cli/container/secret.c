@@ -191,15 +191,6 @@ static int save_rules(struct container *c)
     return write_outcome(s, saved, copy_rules(s, path_join(rules, s->data_dir, "pg_hba.conf"), saved));
 }
 
-/* Ends the session, and returns `succeeded`. After a failure `errmsg` has the session's error. */
-static bool finish_session(PGconn *conn, bool succeeded, char errmsg[ERRMSG_LEN])
-{
-    if (!succeeded)
-        errmsg_set(errmsg, "%s", SQL_ERROR(conn));
-    PQfinish(conn);
-    return succeeded;
-}
-
 static bool execute(PGconn *conn, const char *sql)
 {
     result_auto *result = PQstatus(conn) == CONNECTION_OK ? PQexec(conn, sql) : NULL;
@@ -213,19 +204,21 @@ static bool set_passwords(const struct config *config, char errmsg[ERRMSG_LEN])
 {
     static const char quiet[] = "SET log_statement = none; SET log_min_duration_statement = -1;"
                                 " SET log_min_error_statement = panic";
-    PGconn *conn = connect_locally(config, &config->postgresql.superuser);
+    conn_auto *conn = connect_locally(config, &config->postgresql.superuser);
     buf_auto sql = {.max = FILE_LEN_MAX};
 
     role_append(&sql, NULL, &config->postgresql.superuser, "SUPERUSER LOGIN");
     role_append(&sql, NULL, &config->postgresql.replication, "REPLICATION LOGIN");
-    return finish_session(conn, !sql.failed && execute(conn, quiet) && execute(conn, buf_cstr(&sql)), errmsg);
+    if (sql.failed || !execute(conn, quiet) || !execute(conn, buf_cstr(&sql)))
+        return errmsg_fail(false, errmsg, "%s", SQL_ERROR(conn));
+    return true;
 }
 
 static bool can_log_in(const struct config *config, const struct config_role *role, char errmsg[ERRMSG_LEN])
 {
-    PGconn *conn = connect_locally(config, role);
+    conn_auto *conn = connect_locally(config, role);
 
-    return finish_session(conn, PQstatus(conn) == CONNECTION_OK, errmsg);
+    return PQstatus(conn) == CONNECTION_OK || errmsg_fail(false, errmsg, "%s", SQL_ERROR(conn));
 }
 
 /* Whether this member's database has the new passwords now. */

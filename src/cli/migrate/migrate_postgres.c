@@ -69,7 +69,7 @@ static void check_logins(struct migration *m, const struct config *config, const
 /* The two columns of a query as an object. NULL after an error. */
 static json_t *query_pairs(struct migration *m, PGconn *conn, const char *sql)
 {
-    PGresult *result = PQexec(conn, sql);
+    result_auto *result = PQexec(conn, sql);
     json_t *pairs = NULL;
 
     if (PQresultStatus(result) == PGRES_TUPLES_OK)
@@ -78,7 +78,6 @@ static json_t *query_pairs(struct migration *m, PGconn *conn, const char *sql)
         finding_error(&m->findings, "cannot inspect the local PostgreSQL: %s", login_error(SQL_ERROR(conn)));
     for (int i = 0; i < PQntuples(result); i++)
         json_object_set_new_nocheck(pairs, PQgetvalue(result, i, 0), json_string_nocheck(PQgetvalue(result, i, 1)));
-    PQclear(result);
     return pairs;
 }
 

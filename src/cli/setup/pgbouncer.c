@@ -177,15 +177,12 @@ static int start_service(struct setup *s)
 {
     static const char path[] = DROP_IN_DIR "/pgquorum.conf";
     const struct setup root = {.uid = 0, .gid = 0};
-    int rv = directory_make(s, DROP_IN_DIR, false), error = 0;
+    static const char text[] = "[Unit]\nStartLimitIntervalSec=0\n\n[Service]\nRestart=on-failure\n"
+                               "RestartSec=1\nLimitNOFILE=65536\n";
+    int rv = directory_make(s, DROP_IN_DIR, false);
 
-    if (rv == 0 && access(path, F_OK) != 0) {
-        error = file_store(&root, path, "[Unit]\nStartLimitIntervalSec=0\n\n[Service]\nRestart=on-failure\n"
-                                        "RestartSec=1\nLimitNOFILE=65536\n",
-                           0644);
-    }
-    if (error != 0)
-        return write_outcome(s, path, error);
+    if (rv == 0 && access(path, F_OK) != 0 && write_outcome(s, path, file_store(&root, path, text, 0644)) != 0)
+        return SETUP_FAILED;
     s->changed = true;
     if (rv == 0)
         rv = systemctl(s, "daemon-reload", NULL, NULL);
@@ -222,27 +219,27 @@ static int check_login(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
     const json_t *pooler = json_array_get(json_object_get(json_object_get(node, "pgquorum"), "pgbouncer"), 0);
     bool active = member_is(pooler, "state", "active") && json_object_get(pooler, "error") == NULL;
     struct login login = {.role = role, .host = s->address, .port = config->pgbouncer.port, .server = SERVER_POOLER};
-    PGconn *conn = active ? connect_as(config, login) : NULL;
-    const char *error = active ? login_error(PQerrorMessage(conn)) : member_text(pooler, "error");
+    conn_auto *conn = NULL;
     unsigned *failures = ctx;
-    bool done = PQstatus(conn) == CONNECTION_OK;
 
-    if (!active)
+    if (!active) {
         snprintf(progress, CLI_TEXT_LEN, "waiting for the agent to reach PgBouncer");
-    if (active && !done)
+        return SETUP_WAITING;
+    }
+    conn = connect_as(config, login);
+    if (PQstatus(conn) != CONNECTION_OK) {
         (*failures)++;
-    if (active && !done && *failures == LOGIN_TRIES) {
-        setup_warn(s, "%s could not log in through PgBouncer: %.*s. An application's role needs rules in "
+        if (*failures < LOGIN_TRIES)
+            return SETUP_WAITING;
+        setup_warn(s, "%s could not log in through PgBouncer: %s. An application's role needs rules in "
                       "postgresql.pg_hba for its own address and for {members}; TLS needs absolute paths in "
                       "ssl_cert_file and ssl_key_file",
-                   role->username, (int)strcspn(error, "\n"), error);
-    }
-    if (done && !PQsslInUse(conn)) {
+                   role->username, login_error(SQL_ERROR(conn)));
+    } else if (!PQsslInUse(conn)) {
         setup_warn(s, "the login through PgBouncer did not use TLS. It needs ssl_cert_file and ssl_key_file under "
                       "postgresql.parameters, as absolute paths");
     }
-    PQfinish(conn);
-    return done || *failures == LOGIN_TRIES ? 0 : SETUP_WAITING;
+    return 0;
 }
 
 int pgbouncer_start(struct setup *s)

@@ -113,10 +113,9 @@ static json_t *valid_string(const char *text)
 
 static void note_error(struct reading *r, const char *subject)
 {
-    const char *error = PQerrorMessage(r->conn);
     char text[CLI_TEXT_LEN];
 
-    snprintf(text, sizeof(text), "Cannot read %s: %.*s", subject, (int)strcspn(error, "\n"), error);
+    snprintf(text, sizeof(text), "Cannot read %s: %s", subject, SQL_ERROR(r->conn));
     json_array_append_new(r->notes, valid_string(text));
 }
 
@@ -156,7 +155,7 @@ static json_t *without_secrets(const char *query)
  * every row is redacted here (S121). */
 static json_t *read_json(struct reading *r, const char *subject, const char *sql)
 {
-    PGresult *res = PQexec(r->conn, sql);
+    result_auto *res = PQexec(r->conn, sql);
     json_t *value = NULL;
 
     if (PQntuples(res) == 1) {
@@ -165,7 +164,6 @@ static json_t *read_json(struct reading *r, const char *subject, const char *sql
     } else {
         note_error(r, subject);
     }
-    PQclear(res);
     EACH_ITEM(value, row) {
         if (json_given(row, "query") != NULL)
             json_object_set_new(row, "query", without_secrets(member_text(row, "query")));

@@ -38,9 +38,14 @@ struct restore {
     json_t *procedure; /* the newest restore; NULL none */
 };
 
+static struct restore_arguments given(const struct restore *r)
+{
+    return restore_arguments_of(json_object_get(r->procedure, "arguments"));
+}
+
 static const char *worker(const struct restore *r)
 {
-    return restore_arguments_of(json_object_get(r->procedure, "arguments")).worker;
+    return given(r).worker;
 }
 
 static struct restore_data data(const struct restore *r)
@@ -51,9 +56,7 @@ static struct restore_data data(const struct restore *r)
 /* The database for which `restore table` has made the copy, if that lacks others; else NULL. */
 static const char *only_database(const struct restore *r)
 {
-    if (restore_plan_of(data(r).plan).only == NULL)
-        return NULL;
-    return restore_arguments_of(json_object_get(r->procedure, "arguments")).database;
+    return restore_plan_of(data(r).plan).only != NULL ? given(r).database : NULL;
 }
 
 static bool is_at(const struct restore *r, enum step_id step)
@@ -64,6 +67,11 @@ static bool is_at(const struct restore *r, enum step_id step)
 static bool in_progress(const struct restore *r)
 {
     return member_is(r->procedure, "state", "running") || member_is(r->procedure, "state", "parked");
+}
+
+static bool has_running_primary(const struct restore *r)
+{
+    return member_is(cluster_leader(&r->cluster), "state", "running");
 }
 
 static bool has_target(const struct cli *cli)
@@ -118,8 +126,7 @@ static bool answers(const struct restore *r, const char *name)
 
 static bool moves_data(const struct restore *r, const char *keeper)
 {
-    return strcmp(restore_arguments_of(json_object_get(r->procedure, "arguments")).place, PLACE_BESIDE) == 0 &&
-           strcmp(keeper, worker(r)) != 0;
+    return same_text(given(r).place, PLACE_BESIDE) && !same_text(keeper, worker(r));
 }
 
 /* If the keeper is lost, the directory that the worker has exchanged is the last copy of the former data. */
@@ -229,7 +236,7 @@ static void explain_switch(const struct restore *r)
     cli_say(r->cli, "Switching DISCARDS all that was committed after %s, in every database.", last_commit(r, time));
     if (!kept) {
         cli_say(r->cli, "There is NO WAY BACK: no member keeps the present data.");
-    } else if (!member_is(cluster_leader(&r->cluster), "state", "running")) {
+    } else if (!has_running_primary(r)) {
         cli_say(r->cli, "There is no primary. The switch can be undone only if the data of %s is intact.",
                 last_holder(r));
     } else {
@@ -362,7 +369,7 @@ static int reach_copy(struct restore *r)
 
     if (!is_at(r, RESTORE_READY))
         return cli_error(cli, "no copy is ready; see `pgquorum restore status`");
-    if (cli->config->name == NULL || strcmp(cli->config->name, worker(r)) != 0)
+    if (!same_text(cli->config->name, worker(r)))
         return cli_error(cli, "the copy takes only local connections: run this on the host of %s", worker(r));
     /* The copy's server ends with the agent or the host, so it may have to be started again. */
     if (!copy_answers(r) && request(r, INSPECT_REQUEST, NULL) != 0)
@@ -496,11 +503,6 @@ static const char *explain_place(const struct restore *r, const char *name, bool
     return has_primary ? PLACE_STANDBY : PLACE_OVERWRITE;
 }
 
-static bool has_running_primary(const struct restore *r)
-{
-    return member_is(cluster_leader(&r->cluster), "state", "running");
-}
-
 static int prepare(struct restore *r, json_t *arguments, const char *name, bool in_place)
 {
     const struct cli *cli = r->cli;
@@ -517,7 +519,7 @@ static int prepare(struct restore *r, json_t *arguments, const char *name, bool 
         return cli_error(cli, "%s is the primary; name a standby, or add --new-directory", name);
     json_add_text(arguments, "worker", name);
     json_add_text(arguments, "place", explain_place(r, name, in_place, has_primary));
-    if (!has_primary && cli_text(cli, "to") != NULL && strcmp(cli_text(cli, "to"), "latest") == 0)
+    if (!has_primary && same_text(cli_text(cli, "to"), "latest"))
         cli_say(cli, "Without a primary, `latest` is the last archived commit. Those that were not archived are LOST.");
     if (confirm(r, "Prepare the copy?") != 0)
         return 1;
@@ -607,7 +609,7 @@ static int prepare_for_table(struct restore *r, json_t *arguments, uint64_t data
 static bool has_arguments(const struct restore *r, const json_t *arguments)
 {
     struct restore_arguments wanted = restore_arguments_of(arguments);
-    struct restore_arguments present = restore_arguments_of(json_object_get(r->procedure, "arguments"));
+    struct restore_arguments present = given(r);
 
     if (same_text(cli_text(r->cli, "to"), "latest"))
         return false;

@@ -46,6 +46,11 @@ static bool is_open(const struct upgrade *u)
     return member_is(u->procedure, "state", "running") || member_is(u->procedure, "state", "parked");
 }
 
+static bool is_at(const struct upgrade *u, enum step_id step)
+{
+    return member_is(u->procedure, "step", step_name(step));
+}
+
 static const json_t *transition(const struct upgrade *u)
 {
     return json_object_get(u->cluster.state, "transition");
@@ -86,7 +91,7 @@ static int status(struct upgrade *u)
     } else if (member_is(u->procedure, "state", "running")) {
         cli_say(u->cli, "An upgrade to PostgreSQL %u is in progress; follow it: pgquorum procedure attach",
                 new_major(u));
-    } else if (is_open(u) && member_is(u->procedure, "step", step_name(UPGRADE_READY))) {
+    } else if (is_open(u) && is_at(u, UPGRADE_READY)) {
         cli_say(u->cli, "An upgrade to PostgreSQL %u was checked but not confirmed; start it again, or: pgquorum "
                         "upgrade cancel",
                 new_major(u));
@@ -117,9 +122,7 @@ static int request(struct upgrade *u, enum procedure_request what)
 {
     if (procedure_steer(u->cli, &u->cluster, u->procedure, request_name(what)) != 0 || refresh(u) != 0)
         return 1;
-    if (data(u).refused ||
-        (member_is(u->procedure, "state", "running") &&
-         !member_is(u->procedure, "step", step_name(UPGRADE_TRIAL))))
+    if (data(u).refused || (member_is(u->procedure, "state", "running") && !is_at(u, UPGRADE_TRIAL)))
         return cli_error(u->cli, "the upgrade has not completed this step; see `pgquorum upgrade status`");
     if (data(u).stanza_due) {
         return cli_error(u->cli, "the version has changed, but pgBackRest's stanza has not, so archiving fails; the "
@@ -297,8 +300,7 @@ static int start(struct upgrade *u)
     json_auto_t *arguments = json_object();
     int rv = read_options(u, arguments);
 
-    if (rv == 0 && member_is(u->procedure, "state", "parked") &&
-        member_is(u->procedure, "step", step_name(UPGRADE_READY)))
+    if (rv == 0 && member_is(u->procedure, "state", "parked") && is_at(u, UPGRADE_READY))
         rv = cancel(u);
     if (rv == 0 && is_open(u))
         rv = cli_error(u->cli, "another upgrade has not ended; see `pgquorum upgrade status`");

@@ -308,16 +308,13 @@ static int configure(struct joiner *joiner)
         rv = setup_choose_address(setup, route[0] != 0 ? route : NULL);
     if (rv == 0)
         rv = fill_request(joiner);
-    if (rv != 0)
-        return rv;
-    rv = attempt_choose(joiner, &repeated);
+    if (rv == 0)
+        rv = attempt_choose(joiner, &repeated);
     if (rv == 0)
         rv = ask(joiner, first);
     if (rv == 0)
         rv = join_choose_for_site(joiner);
-    if (rv != 0)
-        return rv;
-    if (setup->resumed)
+    if (rv == 0 && setup->resumed)
         rv = reset_removed_host(joiner, was_witness);
     if (rv != 0)
         return rv;

@@ -105,9 +105,8 @@ static int prepare(struct adoption *a)
         rv = init_choose_address(s);
     if (rv == 0)
         rv = setup_check_raft_dir(s, defaults_scope(s), raft_dir);
-    if (rv != 0)
-        return rv;
-    rv = setup_check_certificates(s, FILES_AUTHORITY | FILES_API | (gets_authority(a) ? FILES_POSTGRES : 0));
+    if (rv == 0)
+        rv = setup_check_certificates(s, FILES_AUTHORITY | FILES_API | (gets_authority(a) ? FILES_POSTGRES : 0));
     if (rv != 0)
         return rv;
     if (cli_text(s->cli, "port") == NULL)

@@ -11,7 +11,6 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
-#include "pgquorum/base/utf8.h"
 #include "pgquorum/config/agent_roles.h"
 #include "pgquorum/config/config.h"
 

@@ -9,8 +9,7 @@
 
 enum { PASSWORD_LEN_MAX = 1000 };
 
-/* These refuse a name for a database or role. `what` names the argument; `name` may be NULL. */
-int application_check_word(struct setup *s, const char *what, const char *name);
+/* Refuses a reserved name for a database or role. `what` names the argument; `name` may be NULL. */
 int application_check_unreserved(struct setup *s, const char *what, const char *name);
 /* Prints the connection strings of the owner, or of a user who only `reads`. */
 void application_show_role(struct setup *s, const char *name, const char *role, bool reads);

@@ -55,9 +55,7 @@ static const char *allowed_network(const struct setup *s, unsigned index)
     unsigned seen = 0;
 
     for (unsigned i = 0; i < args->options_nr; i++) {
-        const char *name = args->options[i].option->name;
-
-        if (name == NULL || strcmp(name, "allow") != 0)
+        if (!same_text(args->options[i].option->name, "allow"))
             continue;
         if (seen == index)
             return args->options[i].value;

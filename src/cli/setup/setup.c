@@ -100,7 +100,7 @@ static int read_flags(struct setup *s)
     int timeout_s = DEFAULT_TIMEOUT_S, rv;
     char *slash;
 
-    s->json = format != NULL && strcmp(format, "json") == 0;
+    s->json = same_text(format, "json");
     if (format != NULL && !s->json && strcmp(format, "pretty") != 0)
         return setup_fail(s, SETUP_USAGE, "--format: expected pretty or json, not '%s'", format);
     rv = number_flag(s, "port", PORT_MAX, &s->port);
@@ -190,7 +190,7 @@ int setup_load(struct setup *s)
 
 int setup_check_flag(struct setup *s, const char *flag, const char *given, const char *stored)
 {
-    if (stored != NULL && strcmp(given, stored) == 0)
+    if (same_text(given, stored))
         return 0;
     return setup_fail(s, SETUP_FAILED,
                       "this host is already set up %s --%s%s%s; repeat the command without that flag, or edit %s",
@@ -269,7 +269,7 @@ bool signed_by(const char *text, const char *command)
     char signature[NAME_LEN];
 
     snprintf(signature, sizeof(signature), SETUP_SIGNATURE, command);
-    return strncmp(text, signature, strlen(signature)) == 0;
+    return starts_with(text, signature);
 }
 
 void setup_reset_journal(const struct setup *s, char ret[PATH_MAX])

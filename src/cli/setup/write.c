@@ -359,14 +359,6 @@ int setup_write_draft(struct setup *s, struct buf *text, const char *path, mode_
     return rv;
 }
 
-static int write_draft(struct setup *s, const json_t *document, const char *path)
-{
-    buf_auto text = {.max = 4 << 20};
-
-    render(s, document, &text);
-    return setup_write_draft(s, &text, path, 0600);
-}
-
 static int make_directory(struct setup *s, const char *path)
 {
     int rv = directory_make(s, path, true);
@@ -411,9 +403,9 @@ static int write_permit(struct setup *s, const char *raft_dir)
 static int write_files(struct setup *s, const json_t *description, json_t *document, const char *draft)
 {
     char raft_dir[SETUP_PATH_LEN], managed[PATH_MAX];
-    int rv;
+    buf_auto text = {.max = 4 << 20};
+    int rv = setup_check_raft_dir(s, member_text(document, "scope"), raft_dir);
 
-    rv = setup_check_raft_dir(s, member_text(document, "scope"), raft_dir);
     if (rv == 0)
         rv = make_directory(s, raft_dir);
     if (rv != 0)
@@ -426,7 +418,8 @@ static int write_files(struct setup *s, const json_t *description, json_t *docum
         rv = write_tls(s, description, document);
     if (rv != 0)
         return rv;
-    rv = write_draft(s, document, draft);
+    render(s, document, &text);
+    rv = setup_write_draft(s, &text, draft, 0600);
     if (rv == 0)
         rv = write_permit(s, raft_dir);
     if (rv == 0)

@@ -136,9 +136,10 @@ static void explain_former_data(const struct restore *r, const char *keeper)
         cli_say(r->cli, "An undo NEEDS %s, which does not answer.", keeper);
     if (moves_data(r, keeper)) {
         cli_say(r->cli,
-                "The switch moves the data directory of %s to DATA_DIR.restore-%llu on that host. It may be the LAST "
+                "The switch %s the data directory of %s to DATA_DIR.restore-%llu on that host. It may be the LAST "
                 "copy of the former data.\nAn undo does not use it, and both undo and finish remove it.",
-                worker(r), (unsigned long long)member_count(r->procedure, "id"));
+                is_at(r, RESTORE_TRIAL) ? "has moved" : "moves", worker(r),
+                (unsigned long long)member_count(r->procedure, "id"));
     }
 }
 

@@ -225,7 +225,7 @@ def test_the_repositorys_member_and_a_lost_primary_are_named(make_cluster):
     assert needs in said and place in said
     restore(cluster, "switch", "--force")
     said = restore(cluster, "status").stdout
-    assert needs in said and place in said
+    assert needs in said and f"has moved the data directory {place}" in said
     assert Path(f"{worker.data}.restore-{record(cluster)['id']}", "standby.signal").exists()
     assert rows(worker) == [1, 2]
 

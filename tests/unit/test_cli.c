@@ -1578,7 +1578,7 @@ static void pause_waits_for_who_answers(void **state)
                "");
     assert_run(f, 0, "", "pause --wait",
                "'pause' request sent, waiting until it is recognized by all nodes\n"
-               "n1 members didn't recognized pause state after 2 seconds\n",
+               "n1 members didn't recognized pause state after 6 seconds\n",
                "");
 }
 

@@ -11,7 +11,6 @@
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/scoped.h"
-#include "pgquorum/base/text.h"
 #include "pgquorum/base/text_code.h"
 #include "pgquorum/config/cluster_vip.h"
 #include "pgquorum/config/config.h"

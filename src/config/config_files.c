@@ -1,5 +1,4 @@
 /* Checks that the directories and programs named by a configuration exist. */
-#include "loading.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/config/programs.h"

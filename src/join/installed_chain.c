@@ -1,7 +1,5 @@
 #include "pgquorum/join/installed_chain.h"
 
-#include "pgquorum/base/json.h"
-
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>

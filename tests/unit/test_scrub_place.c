@@ -28,6 +28,7 @@ static char top[PG_PATH_LEN];
 static struct backup_job job = {.major = 15};
 static struct pg_control control;
 static struct place place;
+static uint64_t now_us, scrubbed_us, reported_us;
 
 static void place_free(struct place *p)
 {
@@ -35,7 +36,6 @@ static void place_free(struct place *p)
     free(p->bad.all);
     free(p->zeroes.all);
 }
-static uint64_t now_us, scrubbed_us, reported_us;
 
 static void write_file(const char *path, const char *text)
 {

@@ -9,7 +9,6 @@
 
 #include <assert.h>
 #include <stdio.h>
-#include <string.h>
 
 enum {
     MISSED_MAX = 2,  /* clients that time out and try again are not in every sample */

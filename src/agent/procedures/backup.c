@@ -14,7 +14,6 @@
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/matched_texts.h"
-#include "pgquorum/base/text.h"
 #include "pgquorum/config/backup.h"
 
 #include <inttypes.h>

@@ -8,7 +8,6 @@
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/agent/procedures/procedure_data.h"
 #include "pgquorum/agent/procedures/rotation.h"
-#include "pgquorum/base/json.h"
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgparse.h"

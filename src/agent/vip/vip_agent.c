@@ -5,7 +5,6 @@
 #include "agent/agent_private.h"
 #include "pgquorum/agent/guard.h"
 #include "pgquorum/agent/postgres.h"
-#include "pgquorum/base/json.h"
 #include "pgquorum/config/cluster_vip.h"
 
 #include <stdio.h>

@@ -2,10 +2,9 @@
 
 #include "copy_private.h"
 #include "jobs/common/pgbackrest.h"
-#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "pgquorum/agent/job_results.h"
-#include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"

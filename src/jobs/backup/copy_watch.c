@@ -6,7 +6,6 @@
 #include "os/fs.h"
 #include "os/procfs.h"
 #include "pgquorum/base/file_head.h"
-#include "pgquorum/base/scoped.h"
 
 #include <assert.h>
 #include <dirent.h>

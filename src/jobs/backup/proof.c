@@ -25,8 +25,6 @@
 #include <libgen.h>
 #include <limits.h>
 #include <poll.h>
-#include <stdio.h>
-#include <string.h>
 #include <sys/file.h>
 #include <sys/param.h>
 #include <sys/resource.h>

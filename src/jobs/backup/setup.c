@@ -20,7 +20,6 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -70,8 +69,8 @@ static bool may_override(struct backup_job *job, const char *name, const char *v
 /* SHOW has no command while archive_mode is off, so the files are asked. */
 bool job_owns_archiving(struct backup_job *job, PGconn *conn, enum override may)
 {
-    result_auto *res = PQexec(conn, "SELECT DISTINCT ON (1) lower(name), setting, sourcefile FROM pg_file_settings WHERE "
-                                    "lower(name) IN ('archive_command', 'archive_library', 'archive_mode') "
+    result_auto *res = PQexec(conn, "SELECT DISTINCT ON (1) lower(name), setting, sourcefile FROM pg_file_settings "
+                                    "WHERE lower(name) IN ('archive_command', 'archive_library', 'archive_mode') "
                                     "ORDER BY 1, seqno DESC");
     bool ok = PQresultStatus(res) == PGRES_TUPLES_OK;
 

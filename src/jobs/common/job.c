@@ -5,7 +5,6 @@
 #include "os/sqlrun.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/text.h"
 #include "pgquorum/base/text_code.h"
 #include "pgquorum/base/utf8.h"
 

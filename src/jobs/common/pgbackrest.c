@@ -1,6 +1,5 @@
 #include "pgbackrest.h"
 
-#include "os/clock.h"
 #include "os/program.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/postgres.h"

@@ -10,7 +10,6 @@
 #include "jobs/common/job.h"
 #include "jobs/compare/lost_files.h"
 
-#include "jobs/common/query.h"
 #include "os/fs.h"
 #include "pgdata/files/kept_data.h"
 #include "pgdata/files/neighbours.h"

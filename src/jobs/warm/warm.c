@@ -18,7 +18,6 @@
 
 #include <poll.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { BLOCK_BYTES = 8192 }; /* only where the kernel does not count reads */

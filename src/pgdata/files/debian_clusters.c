@@ -5,7 +5,6 @@
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
-#include "pgquorum/config/programs.h"
 
 #include <limits.h>
 #include <stdio.h>

@@ -6,7 +6,6 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/scoped.h"
-#include "pgquorum/base/text.h"
 #include "pgquorum/base/text_code.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/state.h"
@@ -29,9 +28,8 @@ void change_log_open(struct change_log *c)
     if (fs_read_file(c->fs, FILE_NAME, &bytes, &len, NULL) == 0 && bytes != NULL)
         c->changes = json_loadb((const char *)bytes, len, 0, NULL);
     free(bytes);
-    if (!json_is_array(c->changes)) {
+    if (!json_is_array(c->changes))
         json_replace(&c->changes, json_array());
-    }
     buf_init(&c->text, TEXT_MAX);
 }
 

@@ -16,7 +16,6 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/scoped.h"
-#include "pgquorum/pgdata/data_facts.h"
 #include "pgquorum/pgdata/pgconf.h"
 #include "pgquorum/raft/timeline.h"
 

@@ -8,7 +8,6 @@
 #include "os/fs.h"
 #include "os/job.h"
 #include "pgquorum/base/log.h"
-#include "pgquorum/base/scoped.h"
 #include "pgquorum/pgdata/timeline_archive.h"
 
 #include <errno.h>

@@ -9,7 +9,6 @@
 #include "pgquorum/base/utf8.h"
 
 #include <stdio.h>
-#include <string.h>
 
 static const enum failure_step steps[] = {
     [PG_ORDER_INITDB] = FAILURE_DATA,

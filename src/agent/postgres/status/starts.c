@@ -4,7 +4,6 @@
 #include "agent/postgres/pg.h"
 #include "os/fs.h"
 #include "os/job.h"
-#include "pgquorum/base/scoped.h"
 
 #include <fcntl.h>
 #include <stdio.h>

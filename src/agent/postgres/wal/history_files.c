@@ -14,7 +14,6 @@
 #include "agent/postgres/io/submit.h"
 #include "agent/postgres/pg.h"
 #include "os/fs.h"
-#include "os/group_access.h"
 #include "os/job.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/log.h"

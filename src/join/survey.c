@@ -45,7 +45,7 @@ static json_t *list_tablespaces(const char *data_dir, uint64_t deadline_ns)
 {
     char path[PATH_MAX + sizeof("/pg_tblspc")], target[PATH_MAX], prefix[NAME_LEN];
     json_t *list = json_array();
-    DIR *links;
+    dir_auto *links = NULL;
 
     snprintf(prefix, sizeof(prefix), "PG_%u_", data_major(data_dir));
     snprintf(path, sizeof(path), "%s/pg_tblspc", data_dir);
@@ -65,7 +65,6 @@ static json_t *list_tablespaces(const char *data_dir, uint64_t deadline_ns)
         json_array_append_new(list, json_pack("{s:s, s:I}", "path", target, "bytes",
                                               (json_int_t)directory_bytes(target, prefix, deadline_ns)));
     }
-    closedir(links);
     return list;
 }
 

@@ -6,6 +6,7 @@
 #include "jobs/common/pgbackrest.h"
 #include "os/clock.h"
 #include "os/fs.h"
+#include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/secrets.h"
@@ -71,8 +72,7 @@ bool job_configure(struct backup_job *job)
     json_t *secret = json_object();
     struct pgbackrest_site site = {
         .settings = s, .directory = job->directory, .data_dir = job->data_dir, .secret = secret};
-    int fd;
-    bool ok;
+    fd_auto fd = -1;
 
     job_fail(job, "backups are not set up");
     if (backup_settings_parse(candidate != NULL ? candidate : json_object_get(job->host, "settings"), &job->settings,
@@ -86,9 +86,7 @@ bool job_configure(struct backup_job *job)
     job->secret = secret;
     site.peer_file = candidate != NULL ? "candidate.conf" : BACKUP_CONFIG;
     site.file = json_given(job->arguments, "hosts") != NULL ? "backup.conf" : site.peer_file;
-    ok = add_peers(job, &site) && pgbackrest_configure(&job->repository, &site);
-    close(fd);
-    return ok;
+    return add_peers(job, &site) && pgbackrest_configure(&job->repository, &site);
 }
 
 static void report(void *ctx, const char *line)

@@ -2,6 +2,7 @@
 
 #include "pgquorum/base/address.h"
 #include "pgquorum/base/buf.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/raft/peer.h"
 
 #include <stdio.h>
@@ -34,14 +35,13 @@ static bool ip_of(const char *address, char ret[ADDR_LEN])
 void peer_pass_addresses(struct peers *p, struct peer *to)
 {
     char local[ADDR_LEN], ip[ADDR_LEN];
-    struct buf out;
+    buf_auto out = {.max = FRAGMENT_MAX};
 
     if (to->current == NULL)
         return;
     p->net->local(p->net->ctx, to->current->conn, local);
     if (local[0] == 0)
         return;
-    buf_init(&out, FRAGMENT_MAX);
     buf_u8(&out, to->current->told_deaf);
     if (goes_by_name(p->own.address) && ip_of(local, ip)) {
         buf_u64(&out, p->own.id);
@@ -55,7 +55,6 @@ void peer_pass_addresses(struct peers *p, struct peer *to)
     }
     if (out.len > 1 && !out.failed)
         (void)peers_send(p, peers_info(p, to)->id, FRAME_PING, CLASS_URGENT, out.bytes, out.len);
-    buf_close(&out);
 }
 
 static bool link_ends_at(const struct link *l, const char *ip)

@@ -722,7 +722,7 @@ static void doctor_with_an_older_agent(void **state)
     on(f, "GET", "/explain", 200, EXPLAINED, NULL);
     on(f, "GET", "/findings", 503, "{\"state\": \"running\"}", NULL);
     assert_int_equal(run(f, "", "doctor"), 1);
-    assert_non_null(strstr(f->out, "wrong  no member could take over from the leader now\n"));
+    assert_non_null(strstr(f->out, "wrong  no member could take over now\n"));
     assert_non_null(strstr(f->out, "wrong  n2 refuses work_mem\n"));
     assert_non_null(strstr(f->out, "risk   n1 runs a release without GET /findings"));
     assert_non_null(strstr(f->out, "ok     n1 is the leader\n"));

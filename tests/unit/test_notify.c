@@ -1,5 +1,6 @@
 /* Which findings raise an alarm, and which node sends what, on three nodes with a virtual clock. */
 
+#include "effort.h"
 #include "judge_scene.h"
 #include "pgquorum/agent/findings/clients_query.h"
 #include "pgquorum/agent/findings/notify.h"
@@ -7,7 +8,11 @@
 #include "pgquorum/base/json.h"
 #include "services/notify/message.h"
 
-enum { NODES = 3 };
+enum {
+    NODES = 3,
+    LONG_RUN_S = 50000,
+    LONG_STEP_S = 5, /* the longest step that alarms_advance() counts in full */
+};
 
 struct node {
     char name[NAME_LEN];
@@ -117,7 +122,8 @@ static void turn(struct site *s, struct node *n)
                                   .changes = n->changes,
                                   .reports = reports};
 
-    FINDING_ADD(&alone, no_majority, n->name, "no majority");
+    if (n->alone)
+        FINDING_ADD(&alone, no_majority, n->name, "no majority");
     for (const struct node *other = s->nodes; other < s->nodes + NODES; other++) {
         if (other != n && !other->down && !other->alone && !n->alone)
             json_object_set(reports, other->name, other->report);
@@ -131,11 +137,15 @@ static void turn(struct site *s, struct node *n)
     judgement_close(&alone);
 }
 
+/* Each node has a turn every second. In the gate, a run of about a day takes longer steps. */
 static const char *run(struct site *s, unsigned seconds)
 {
+    unsigned step_s = effort_is_short() && seconds >= LONG_RUN_S ? LONG_STEP_S : 1;
+
+    assert_int_equal(seconds % step_s, 0);
     buf_clear(&s->received);
-    for (unsigned i = 0; i < seconds; i++) {
-        s->t->f.view.now_ms += 1000;
+    for (unsigned i = 0; i < seconds; i += step_s) {
+        s->t->f.view.now_ms += step_s * UINT64_C(1000);
         for (struct node *n = s->nodes; n < s->nodes + NODES; n++) {
             if (!n->down)
                 turn(s, n);

@@ -13,10 +13,11 @@ from .layer import ROOT, Layer
 INTERVAL_SECONDS = 45
 # The gate is limited by processor time. These are its CPU seconds, with a warm cache and with a cold one.
 BUILD_SECONDS = {"models": (30, 310), "sanitize": (45, 400), "released": (15, 160)}
-LAYER_SECONDS = {"standalone": (80, 80), "harness": (50, 50), "unit": (380, 380), "scenarios": (1100, 1100),
-                 "jepsen": (50, 50), "lint": (35, 300), "explorations": (170, 170), "simulation": (100, 100)}
+LAYER_SECONDS = {"standalone": (80, 80), "harness": (50, 50), "unit": (290, 290), "scenarios": (1100, 1100),
+                 "jepsen": (50, 50), "lint": (35, 300), "explorations": (175, 175), "simulation": (100, 100)}
 USEFUL_CORES = 4  # with more, the scenarios wait for their timers
 CACHED_FILES = 2000  # one build leaves more than half as many in ccache
+LINTED_FILES = 500  # one whole lint records more
 
 active: list[Layer] = []
 
@@ -29,12 +30,17 @@ def compiler_cache_is_warm() -> bool:
     return any(line.startswith("files_in_cache\t") and int(line.split()[1]) >= CACHED_FILES for line in lines)
 
 
+def linter_cache_is_warm() -> bool:
+    records = Path(os.environ.get("PGQUORUM_CACHE", Path.home() / ".cache/pgquorum"), "lint")
+    return len(list(records.glob("*"))) >= LINTED_FILES
+
+
 def forecast(layers: list[Layer], builds: list[str], cores: int) -> str:
     """A line, or nothing if there is a layer whose time is not known."""
     if any(layer.name not in LAYER_SECONDS for layer in layers):
         return ""
     warm = {"compiler": compiler_cache_is_warm() or (ROOT / "build-sanitize").exists(),
-            "linter": Path(os.environ.get("PGQUORUM_CACHE", Path.home() / ".cache/pgquorum"), "lint").exists()}
+            "linter": linter_cache_is_warm()}
     seconds = sum(BUILD_SECONDS[kind][not warm["compiler"]] for kind in builds)
     seconds += sum(LAYER_SECONDS[layer.name][not warm["linter"]] for layer in layers)
     minutes = max(1, round(seconds / min(cores, USEFUL_CORES) / 60))

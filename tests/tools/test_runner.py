@@ -201,12 +201,15 @@ def test_the_gate_knows_its_time(runner, monkeypatch, tmp_path):
     main, minutes = __import__("runner.__main__").__main__, []
     gate = [layer for layer in runner.table.LAYERS if layer.level is runner.layer.Level.GATE]
     monkeypatch.setenv("PGQUORUM_CACHE", str(tmp_path))
-    for state in ("cold", "warm"):
+    for state, records in (("cold", None), ("cold", 0), ("cold", 3), ("warm", main.progress.LINTED_FILES)):
+        if records is not None:
+            (tmp_path / "lint").mkdir(exist_ok=True)
+            for number in range(records):
+                (tmp_path / "lint" / str(number)).touch()
         line = main.progress.forecast(gate, main.builds_of(gate), cores=2)
         assert f"the linter's cache is {state}" in line
         minutes.append(int(line.split()[2]))
-        (tmp_path / "lint").mkdir(exist_ok=True)
-    assert minutes[0] > minutes[1]
+    assert minutes[0] > minutes[-1]
 
 
 def test_the_manual_names_every_layer(runner):

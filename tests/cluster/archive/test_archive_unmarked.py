@@ -16,7 +16,7 @@ from lab.features import pgbackrest, releases
 from lab.features.archive import Archive, digest
 from lab.features.backups import (UNSCHEDULED, archive, assert_not_restorable, assert_restorable, backed_up_cluster,
                                   backup, new_directory)
-from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.host import init_cluster
 from lab.processes import wait_for
 
@@ -54,13 +54,18 @@ def start_with_always(make_cluster):
     cluster = cabled_cluster(make_cluster)
     sample = pgbackrest.settings()["postgresql"]
     parameters = {**sample["parameters"], "archive_mode": "always", "archive_timeout": "0"}
+    for node in cluster.nodes:  # by a reload, since a start whose trial is slow goes on with the previous values
+        node.edit({"postgresql": {"parameters": parameters}})
+    wait_for(lambda: all(member.get("pending_restart") for member in cluster.members().values()), "the parameters")
     for node in (*cluster.standbys(), cluster.primary()):
         node.stop()
         node.environ = pgbackrest.variables(str(cluster.repository), node.directory, node.data)
-        node.edit({"postgresql": {"parameters": parameters, "recovery_conf": sample["recovery_conf"]}})
+        node.edit({"postgresql": {"recovery_conf": sample["recovery_conf"]}})
     pgbackrest.tool(cluster.nodes[0], "--no-online", "stanza-create")
     for node in cluster.nodes:
         node.start()
+    cluster.settle()
+    assert {node.value("show archive_mode") for node in cluster.nodes} == {"always"}
     return roles(cluster)
 
 
@@ -153,6 +158,8 @@ def test_marked_segment_that_the_archive_lacks_is_reported_and_filled(make_clust
     archive(cluster)
     assert statuses(slow, name) == {".done"} and not archived(cluster, name)
     seen_everywhere(slow, "archive_gap", "risk", first)
+    # The repository is checked once a minute, and after a failover a gap is only a risk for another minute.
+    wait_for(lambda: ("backup_unrestorable", "wrong", None) in in_api(slow), "the next check and the grace period", 240)
     seen_everywhere(slow, "backup_unrestorable", "wrong", words=name)
     assert_not_restorable(cluster, "backup_unrestorable")
 

@@ -226,6 +226,23 @@ def test_a_backup_finds_damage_and_then_avoids_it(make_cluster):
     assert ("pages_damaged", primary.name) not in codes(primary)
 
 
+def heal_after_taking_over_again(cluster, damaged, clean):
+    """The damaged member was a standby in time to take over again, and one scrub hands over only once."""
+    witness, refusal = cluster.nodes[2], ("rejoin_refused", clean.name)
+    verdict = procedures(witness)[-1]["log"][-1]
+    wait_for(lambda: refusal in codes(witness) or cluster.members()[clean.name]["state"] == "streaming", "the rejoin")
+    if refusal in codes(witness):
+        # The cut came between a write of WAL and its sending. No rewind uses a damaged source, so that is repaired.
+        assert f"Failed: member {clean} is not ready" in verdict, verdict
+        seen_everywhere(witness, "rejoin_refused", "wrong", clean, f"its only source {damaged} has damaged pages")
+        damage(damaged)  # the bit flips back
+        assert f"Member {damaged} is clean" in cluster.cli("scrub", "--fast", check=False, limit=400).stdout
+    else:
+        assert "no clean member has taken over" in verdict, verdict
+    assert cluster.settle() is damaged
+    scrub(cluster, node=witness)
+
+
 POINTS = ["scrub.after_hand_over", "clone.before_copy", "scrub.after_recreate", "scrub.after_catch_up"]
 
 
@@ -248,10 +265,8 @@ def test_power_cut_while_healing(make_cluster, point, victims):
         for node in nodes:
             node.start()
         wait_for(lambda: procedures(cluster.nodes[2])[-1]["state"] != "running", "the end of the scrub", 300)
-        if (point, victims) == ("scrub.after_hand_over", "primary") and cluster.settle() is damaged:
-            # It was a standby in time to take over again, and one scrub hands over only once.
-            assert "no clean member has taken over" in procedures(cluster.nodes[2])[-1]["log"][-1]
-            scrub(cluster, node=cluster.nodes[2])
+        if (point, victims) == ("scrub.after_hand_over", "primary") and cluster.wait_primary() is damaged:
+            heal_after_taking_over_again(cluster, damaged, *nodes)
         assert procedures(cluster.nodes[2])[-1]["state"] == "succeeded", procedures(cluster.nodes[2])[-1]["log"]
         cluster.settle()
         if any("could not be compared" in line for line in procedures(cluster.nodes[2])[-1]["log"]):

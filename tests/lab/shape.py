@@ -47,7 +47,10 @@ def obstacle():
 
 def limit_link(enter, bits=LINK_BITS):
     """`enter` leads into a host's network namespace. The queue is as short as a switch's. None lifts the limit."""
-    queue = ["tbf", "rate", f"{bits}bit", "burst", "128kb", "latency", "20ms"] if bits else ["pfifo"]
+    queue = ["pfifo"]
+    if bits:
+        burst = max(128 * 1024 * bits // LINK_BITS, 16 * 1024)  # tbf's queue holds this too, beside the latency
+        queue = ["tbf", "rate", f"{bits}bit", "burst", str(burst), "latency", "20ms"]
     command(*enter, "tc", "qdisc", "replace", "dev", "eth0", "root", *queue)
 
 

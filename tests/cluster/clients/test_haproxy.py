@@ -100,7 +100,7 @@ def test_a_new_connection_waits_for_the_next_primary(cluster, program):
 
     assert cluster.cli("dsn", "-f", "uri", node=new).stdout.startswith(f"postgresql://{old.address}:")
     wait_for(lambda: "lists it first waits 2 s" in cluster.cli("status", node=new, check=False).stdout, "the notice")
-    assert "put it last in that list, or connect through HAProxy" in cluster.doctor(new)
+    assert "put it last in the clients' lists of hosts, or connect through HAProxy" in cluster.doctor(new)
 
 
 def test_a_healthy_primary_keeps_its_clients(cluster, program):

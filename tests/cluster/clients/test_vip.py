@@ -141,9 +141,9 @@ def test_survives_the_agent(make, neighbour):
 def other_build(cluster):
     """The program with another build ID, so that it replaces the guard."""
     program = Path(cluster.binary).read_bytes()
-    at = program.index(b"\4\0\0\0\24\0\0\0\3\0\0\0GNU\0") + 16
+    at = re.search(b"\4\0\0\0[\10\24]\0\0\0\3\0\0\0GNU\0", program).end()  # lld writes 8 bytes, GNU ld 20
     path = Path(cluster.directory, "pgquorum-other")
-    path.write_bytes(program[:at] + bytes(20) + program[at + 20:])
+    path.write_bytes(program[:at] + bytes(8) + program[at + 8:])
     path.chmod(0o755)
     return path
 

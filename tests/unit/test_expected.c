@@ -80,6 +80,30 @@ static void test_it_waits_for_a_standby_that_has_not_reached_the_fork(void **sta
     assert_false(expected_after(EXPECTED_CATCH_UP_MS));
 }
 
+/* It withholds itself until its last comparison, which begins only when it streams on the new timeline. */
+static void test_it_waits_for_the_comparison_after_the_fork(void **state)
+{
+    for (unsigned compared = 0; compared < 2; compared++) {
+        crashed_primary(state);
+        recover_with_n2_listed();
+        set_sender("catchup", "quorum");
+        n2->sync_usable = false;
+        n2->data_standby = true;
+        n2->timeline = s.pg.timeline - 1;
+        assert_true(expected_after(2 * EXPECTED_FOLLOW_MS));
+        set_sender("streaming", "quorum"); /* at the end of the old timeline */
+        assert_true(expected_after(1000));
+        set_sender("catchup", "quorum");
+        n2->timeline = s.pg.timeline;
+        assert_true(expected_after(1000));
+        set_sender("streaming", "quorum");
+        assert_true(expected_after(EXPECTED_FOLLOW_MS - 1));
+        set_sender("catchup", "quorum");
+        n2->sync_usable = compared;
+        assert_int_equal(expected_after(1), compared);
+    }
+}
+
 static void test_it_waits_for_a_standby_that_replays(void **state)
 {
     (void)state;
@@ -138,6 +162,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_catches_up, crashed_primary),
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_has_not_reached_the_fork, crashed_primary),
+        cmocka_unit_test(test_it_waits_for_the_comparison_after_the_fork),
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_replays, crashed_primary),
         cmocka_unit_test_setup(test_it_does_not_wait_for_a_standby_that_stalls_or_stops, crashed_primary),
         cmocka_unit_test_setup(test_a_standby_that_was_away_stalls_no_commit, crashed_primary),

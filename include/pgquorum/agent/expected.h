@@ -3,7 +3,7 @@
  * may be elected is another matter, which sync.h decides. Pure.
  *
  *   streams, and commits wait for it --- it stops streaming, or the primary opens ---> expected
- *   expected --- it streams -----------------------------------------------------------> as above
+ *   expected --- it streams, and no longer withholds itself for a comparison ----------> as above
  *   expected --- no progress for EXPECTED_FOLLOW_MS, or EXPECTED_CATCH_UP_MS pass -----> not until it streams again
  *
  * In the first EXPECTED_FOLLOW_MS after the primary has opened, every standby that may follow it is expected. */
@@ -23,12 +23,13 @@ enum {
 };
 
 struct expected_standby {
-    uint64_t id;          /* of the member */
-    bool synchronous;     /* commits waited for it when it last streamed, and have not stopped expecting it */
-    bool connected;       /* it has a walsender */
-    uint64_t apart_ms;    /* since when it does not stream from the open primary; 0: it does, or none is open */
-    uint64_t advanced_ms; /* when it last made progress since then */
-    uint64_t position;    /* changes when it receives or replays WAL */
+    uint64_t id;             /* of the member */
+    bool synchronous;        /* commits waited for it when it last streamed, and have not stopped expecting it */
+    bool connected;          /* it has a walsender */
+    uint64_t apart_ms;       /* since when it does not stream from the open primary; 0: it does, or none is open */
+    uint64_t advanced_ms;    /* when it last made progress since then */
+    uint64_t position;       /* changes when it receives or replays WAL */
+    uint64_t compared_by_ms; /* EXPECTED_FOLLOW_MS after it has passed the fork; UINT64_MAX before that */
 };
 
 /* Starts zeroed. */

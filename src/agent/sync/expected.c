@@ -25,15 +25,20 @@ static bool is_opening(const struct expected *e, const struct ha_view *v)
     return v->now_ms < e->opening_ends_ms;
 }
 
+static bool is_before_fork(const struct ha_view *v, const struct ha_peer *p)
+{
+    return p->running && p->timeline < v->pg->timeline;
+}
+
 /* While the primary opens, a standby may be restarting to follow it, or withhold itself until it is compared
- * (fork_gate.h). Later those would mean that it leaves, unless it is still on an older timeline: the last comparison
- * comes only when it has got past the fork. */
+ * (fork_gate.h). Later those would mean that it leaves, unless it is still on an older timeline or has just left that:
+ * the last comparison comes only when it has got past the fork. */
 bool expected_may_follow(const struct expected *e, const struct ha_view *v, const struct ha_peer *p)
 {
     const uint32_t lasting = OBSTACLE_BIT(OBSTACLE_DIVERGED) | OBSTACLE_BIT(OBSTACLE_REINIT) |
                              OBSTACLE_BIT(OBSTACLE_STOPPING) | OBSTACLE_BIT(OBSTACLE_WRONG_DATA);
     bool runs = p->running || (p->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0;
-    bool before_fork = p->running && p->timeline < v->pg->timeline;
+    bool may_withhold = is_opening(e, v) || is_before_fork(v, p) || v->now_ms < standby_of(e, p->id).compared_by_ms;
     bool was_synchronous = p->in_sync || standby_of(e, p->id).synchronous;
 
     if (!p->fresh || p->nostream || (p->obstacles & lasting) != 0 || ha_peer_outdated(v, p))
@@ -42,7 +47,7 @@ bool expected_may_follow(const struct expected *e, const struct ha_view *v, cons
         return false;
     if (p->sync_usable)
         return true;
-    return (is_opening(e, v) || before_fork) && was_synchronous && p->data_standby && runs;
+    return may_withhold && was_synchronous && p->data_standby && runs;
 }
 
 /* The walsender of a member in this state; NULL none. */
@@ -66,10 +71,15 @@ static struct expected_standby advance(const struct expected *e, const struct ha
     const struct pg_sender *streaming = sender_in(v->pg, p->name, "streaming");
     struct expected_standby s = standby_of(e, p->id);
     uint64_t position = p->lsn + p->replayed_lsn;
+    bool withholds = s.synchronous && s.apart_ms != 0 && !p->sync_usable && expected_may_follow(e, v, p);
 
-    if (streaming != NULL)
+    if (streaming != NULL && !withholds)
         return (struct expected_standby){.id = p->id, .synchronous = sender_is_awaited(streaming), .connected = true};
-    s.connected = sender_in(v->pg, p->name, "catchup") != NULL;
+    if (is_before_fork(v, p))
+        s.compared_by_ms = UINT64_MAX;
+    else if (s.compared_by_ms == UINT64_MAX)
+        s.compared_by_ms = v->now_ms + EXPECTED_FOLLOW_MS;
+    s.connected = streaming != NULL || sender_in(v->pg, p->name, "catchup") != NULL;
     if (s.apart_ms == 0)
         s.apart_ms = s.advanced_ms = v->now_ms;
     if (s.connected || position != s.position)

@@ -87,6 +87,14 @@ static uint64_t clone_with_errors(struct agent *a)
     return sum;
 }
 
+/* By the facts, since the published status can be older than a small base backup is long. */
+static bool is_replacing(const struct damage_store *s)
+{
+    const struct pg_facts *pg = agent_facts(s->agent);
+
+    return pg->order == PG_ORDER_CLONE && (pg->data == PG_DATA_EMPTY || pg->data == PG_DATA_HALF);
+}
+
 /* Whether the inputs of advance() have changed. The same inputs would leave the record as it is, so comparing a
  * checksum saves parsing their JSON at every tick. */
 static bool sources_changed(struct damage_store *s, uint64_t wall_us)
@@ -95,7 +103,7 @@ static bool sources_changed(struct damage_store *s, uint64_t wall_us)
     const char *texts[] = {self->job, self->trials, agent_facts(s->agent)->checksum_failure,
                            agent_facts(s->agent)->read_error};
     const uint64_t numbers[] = {wall_us / REFRESH_US, s->backup, clone_with_errors(s->agent), self->state,
-                                agent_facts(s->agent)->order, self->data_empty, (uint64_t)self->server_version};
+                                is_replacing(s), (uint64_t)self->server_version};
     uint32_t before = s->sources;
 
     s->sources = crc32c(0, numbers, sizeof(numbers));
@@ -117,7 +125,7 @@ static void advance(struct damage_store *s, const json_t *comparison, uint64_t w
                                      .read_error = unreadable ? agent_facts(s->agent)->read_error : NULL,
                                      .backup = s->backup,
                                      .clone = clone_with_errors(s->agent),
-                                     .replacing = agent_facts(s->agent)->order == PG_ORDER_CLONE && self->data_empty,
+                                     .replacing = is_replacing(s),
                                      .files = comparison_of(comparison),
                                      .scrub = scrub_result_of(scrub ? job_status_of(job).result : NULL)};
 

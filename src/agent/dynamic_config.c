@@ -129,7 +129,7 @@ void agent_load_dynconf(struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
     char errmsg[ERRMSG_LEN];
-    text_auto *text = NULL;
+    char *text = NULL;
 
     if (s->config.version == a->settings.version)
         return;
@@ -148,6 +148,7 @@ void agent_load_dynconf(struct agent *a)
         a->settings.usable_version = a->settings.version;
     else
         log_error(a->cfg.log, "the dynamic configuration is not usable; the previous one remains: %s", errmsg);
+    free(text);
 }
 
 /* Chooses the first configuration when the data directory has no copy of one. If the local file of `init` or `join`

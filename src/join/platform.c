@@ -1,7 +1,5 @@
 /* Reads the host's architecture and its versions of glibc and ICU, which `join` compares with a member's. A physical
  * standby needs the same data layout and sort order as its primary. */
-#include "pgquorum/base/file_head.h"
-#include "pgquorum/base/scoped.h"
 #include "pgquorum/join/join_protocol.h"
 
 #include <fcntl.h>
@@ -36,12 +34,16 @@ static int open_postgres(const char *bin_dir)
 static long icu_version(const char *bin_dir)
 {
     static const char library[] = "libicui18n.so.";
-    text_auto *head = calloc(1, PROGRAM_HEAD_LEN + 1);
-    fd_auto fd = open_postgres(bin_dir);
+    char *head = calloc(1, PROGRAM_HEAD_LEN + 1);
+    int fd = open_postgres(bin_dir);
     ssize_t len = head != NULL && fd >= 0 ? read(fd, head, PROGRAM_HEAD_LEN) : 0;
     const char *found = len > 0 ? memmem(head, (size_t)len, library, strlen(library)) : NULL;
+    long version = found != NULL ? strtol(found + strlen(library), NULL, 10) : 0;
 
-    return found != NULL ? strtol(found + strlen(library), NULL, 10) : 0;
+    if (fd >= 0)
+        close(fd);
+    free(head);
+    return version;
 }
 
 json_t *join_platform(const char *bin_dir)

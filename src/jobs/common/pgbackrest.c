@@ -153,12 +153,13 @@ void login_export(const json_t *login)
 static void set_environment(const json_t *login)
 {
     const char *own = getenv("PATH");
-    text_auto *path = strdup(own != NULL ? own : "/usr/bin:/bin");
+    char *path = strdup(own != NULL ? own : "/usr/bin:/bin");
 
     clearenv();
     setenv("PATH", path != NULL ? path : "", 1);
     setenv("TZ", "UTC", 1);
     login_export(login);
+    free(path);
 }
 
 struct command_run {

@@ -98,6 +98,7 @@ static void test_it_waits_for_the_comparison_after_the_fork(void **state)
         assert_true(expected_after(1000));
         set_sender("streaming", "quorum");
         assert_true(expected_after(EXPECTED_FOLLOW_MS - 1));
+        assert_int_equal(expected_due_ms(&expected, s.v.now_ms), s.v.now_ms + 1);
         set_sender("catchup", "quorum");
         n2->sync_usable = compared;
         assert_int_equal(expected_after(1), compared);
@@ -157,6 +158,32 @@ static void test_a_broken_connection_is_awaited(void **state)
     assert_true(expected_after(10000));
 }
 
+/* The standby's side: it shows progress within EXPECTED_FOLLOW_MS, whatever loop_wait is and however long it replays. */
+static void test_an_awaited_standby_does_not_pause_for_long(void **state)
+{
+    (void)state;
+    scene_init(&s);
+    s.v.lock.phase = LOCK_HELD;
+    snprintf(s.v.lock.holder, sizeof(s.v.lock.holder), "n2");
+    n2 = scene_peer(&s, "n2");
+    n2->primary = true;
+    n2->epoch = s.v.lock.epoch;
+    s.pg.receiver_streaming = true;
+    s.pg.replayed_lsn = s.pg.received_lsn;
+    assert_int_equal(ha_look_ms(&s.pg, 10000), 10000);
+    s.pg.received_lsn++;
+    assert_true(ha_look_ms(&s.pg, 10000) < EXPECTED_FOLLOW_MS);
+
+    s.pg.receiver_streaming = false;
+    s.v.fork_gate = (struct fork_gate){.phase = FORK_GATE_CLOSED,
+                                       .closed_ms = s.v.now_ms - 30000,
+                                       .compared_ms = s.v.now_ms - EXPECTED_FOLLOW_MS / 2};
+    s.v.sync.member = false;
+    assert_int_not_equal(decide(&s).role, HA_CHECK_DIVERGENCE);
+    s.v.sync.member = true;
+    assert_int_equal(decide(&s).role, HA_CHECK_DIVERGENCE);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -167,6 +194,7 @@ int main(void)
         cmocka_unit_test_setup(test_it_does_not_wait_for_a_standby_that_stalls_or_stops, crashed_primary),
         cmocka_unit_test_setup(test_a_standby_that_was_away_stalls_no_commit, crashed_primary),
         cmocka_unit_test_setup(test_a_broken_connection_is_awaited, crashed_primary),
+        cmocka_unit_test(test_an_awaited_standby_does_not_pause_for_long),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -14,6 +14,7 @@
 enum {
     RECOMPARE_MIN_MS = 200, /* while replay goes on; the pause grows with the wait */
     RECOMPARE_MAX_MS = 10000,
+    RECOMPARE_AWAITED_MS = 1000, /* commits wait for a synchronous standby only while it advances (expected.h) */
     INCONSISTENT_MS = 2000, /* without progress: a standby that is still starting waits for the primary's WAL */
 };
 
@@ -137,7 +138,7 @@ bool fork_gate_compares(const struct ha_view *v, struct ha_plan *plan, const str
         !holder->fresh || !holder->primary || holder->epoch != v->lock.epoch || ha_recent(v, v->last.other_failed_ms))
         return false;
     pause_ms = MAX(pause_ms, RECOMPARE_MIN_MS);
-    pause_ms = MIN(pause_ms, RECOMPARE_MAX_MS);
+    pause_ms = MIN(pause_ms, v->sync.member ? RECOMPARE_AWAITED_MS : RECOMPARE_MAX_MS);
     if (g->phase == FORK_GATE_COMPARED || g->compared_ms == 0 || v->now_ms >= g->compared_ms + pause_ms)
         return true;
     wake_at(plan, g->compared_ms + pause_ms);

@@ -176,6 +176,8 @@ uint64_t ha_look_ms(const struct pg_facts *facts, uint64_t loop_wait_ms)
     enum { NOT_STREAMING_LOOK_MS = 1000 }; /* when it streams again, the others are to hear of it */
     uint64_t ms = slots_look_ms(facts, loop_wait_ms);
     bool waits = facts->recovery && !facts->receiver_streaming && !facts->archive_recovery;
+    /* Commits wait for a standby that is not connected only while they see its replay advance (expected.h). */
+    bool replays = facts->recovery && facts->replayed_lsn < facts->received_lsn;
 
-    return waits && ms > NOT_STREAMING_LOOK_MS ? NOT_STREAMING_LOOK_MS : ms;
+    return (waits || replays) && ms > NOT_STREAMING_LOOK_MS ? NOT_STREAMING_LOOK_MS : ms;
 }

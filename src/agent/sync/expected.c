@@ -134,8 +134,11 @@ uint64_t expected_due_ms(const struct expected *e, uint64_t now_ms)
     uint64_t due_ms = e->opening_ends_ms > now_ms ? e->opening_ends_ms : UINT64_MAX;
 
     EACH_OF(e->list, e->nr, s) {
-        if (s->synchronous && s->apart_ms != 0)
-            due_ms = MIN(due_ms, wait_ends_ms(s));
+        if (!s->synchronous || s->apart_ms == 0)
+            continue;
+        due_ms = MIN(due_ms, wait_ends_ms(s));
+        if (s->compared_by_ms > now_ms)
+            due_ms = MIN(due_ms, s->compared_by_ms);
     }
     return due_ms;
 }

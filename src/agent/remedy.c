@@ -509,6 +509,11 @@ static bool any_refusal(const struct forecast *f)
     return ANY_OF(f->members, f->members_nr, m, m->shown.refusal != NULL);
 }
 
+static bool any_database_answers(const struct forecast *f)
+{
+    return ANY_OF(f->members, f->members_nr, m, !m->candidate.witness && m->candidate.fresh);
+}
+
 json_t *remedies_json(const struct forecast *f)
 {
     const struct forecast_member *holder = forecast_holder(f);
@@ -546,6 +551,8 @@ json_t *remedies_json(const struct forecast *f)
     } else if (v->lock.unenforced && !v->lock.abandoned) {
         add(&s, START, v->lock.holder);
         add_failover(&s, true);
+    } else if (!any_database_answers(f)) { /* in failsafe mode the lock is then not revoked */
+        add_ways_out(&s);
     }
     return s.list;
 }

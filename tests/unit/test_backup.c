@@ -1002,6 +1002,27 @@ static void test_the_keep_of_another_stanza_expires_nothing(void **unused)
                                 "{\"repository\": \"/backup\", \"stanza\": \"main\", \"keep\": \"14d\"}}");
 }
 
+/* Otherwise the switchover could make it a primary that archives nothing. */
+static void test_setup_restarts_a_member_that_answers_again(void **unused)
+{
+    (void)unused;
+    take_over_a_year_of_backups("{\"take_over\": true, \"settings\": " SECTION "}");
+    json_object_update(config, step.config);
+    for (unsigned i = 0; i < MEMBERS; i++) {
+        s[i].pending_restart = true;
+        s[i].pending_restart_reason = strdup("{\"archive_mode\": {}}");
+    }
+    view.members[1].status = NULL;
+    after(0);
+    expect_said("restarting standby n2");
+
+    view.members[1].status = &s[1];
+    s[2].postmaster_start_us++;
+    s[2].pending_restart = false;
+    after(0);
+    expect_said("restarting standby n1");
+}
+
 static void test_the_last_success_stays(void **unused)
 {
     (void)unused;
@@ -1151,6 +1172,7 @@ int main(int argc, char **argv)
         TEST(test_records_from_the_future_delay_nothing),
         TEST(test_a_stanza_that_is_taken_over_keeps_its_backups),
         TEST(test_the_keep_of_another_stanza_expires_nothing),
+        TEST(test_setup_restarts_a_member_that_answers_again),
         TEST(test_the_last_success_stays),
         JUDGE_TEST(test_findings_of_clocks),
         JUDGE_TEST(test_findings),

@@ -304,6 +304,11 @@ static void configure(struct procedure_call *c)
     }
 }
 
+static bool awaits_archive_mode(const struct member_status *s)
+{
+    return s->pending_restart_reason != NULL && strstr(s->pending_restart_reason, "\"archive_mode\"") != NULL;
+}
+
 static void load(struct procedure_call *c)
 {
     bool pending = false, unprotected = false;
@@ -320,8 +325,7 @@ static void load(struct procedure_call *c)
             return;
         json_array_append_new(c->setup.members, json_string(m->name));
         unprotected = unprotected || repository_report_of(report).unprotected[0] != '\0';
-        pending = pending || (m->status->pending_restart_reason != NULL &&
-                              strstr(m->status->pending_restart_reason, "\"archive_mode\"") != NULL);
+        pending = pending || awaits_archive_mode(m->status);
     }
     if (pending)
         procedure_say(c, "Turning archive_mode on needs a restart of PostgreSQL");
@@ -333,6 +337,13 @@ static void load(struct procedure_call *c)
 
 static void restart(struct procedure_call *c)
 {
+    /* A standby that was left out, perhaps for a moment's silence, could take over without archive_mode. */
+    EACH_MEMBER(c, m)
+    {
+        if (member_runs(m) && m->status->streaming && awaits_archive_mode(m->status) &&
+            !json_has_text(c->setup.members, m->name))
+            json_array_append_new(c->setup.members, json_string(m->name));
+    }
     c->given.restart = (struct restart_arguments){.members = c->setup.members, .pending = true};
     c->restart_alone = true;
     rolling_restart_next(c);

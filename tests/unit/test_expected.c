@@ -158,7 +158,7 @@ static void test_a_broken_connection_is_awaited(void **state)
     assert_true(expected_after(10000));
 }
 
-/* The standby's side: it shows progress within EXPECTED_FOLLOW_MS, whatever loop_wait is and however long it replays. */
+/* The standby shows progress within EXPECTED_FOLLOW_MS, whatever loop_wait is and however long it replays. */
 static void test_an_awaited_standby_does_not_pause_for_long(void **state)
 {
     (void)state;

@@ -15,7 +15,7 @@ enum {
     RECOMPARE_MIN_MS = 200, /* while replay goes on; the pause grows with the wait */
     RECOMPARE_MAX_MS = 10000,
     RECOMPARE_AWAITED_MS = 1000, /* commits wait for a synchronous standby only while it advances (expected.h) */
-    INCONSISTENT_MS = 2000, /* without progress: a standby that is still starting waits for the primary's WAL */
+    INCONSISTENT_MS = 2000,      /* without progress: a standby that is still starting waits for the primary's WAL */
 };
 
 static uint32_t holder_timeline(const struct ha_view *v)

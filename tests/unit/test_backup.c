@@ -874,6 +874,18 @@ static void test_a_proof_without_a_standby_has_not_failed(void **unused)
     assert_string_equal(after(0), "prove");
 }
 
+static void test_a_restore_waits_for_a_former_primarys_backlog(void **unused)
+{
+    (void)unused;
+    s[2].archive.kept_files = 4;
+    add(PROCEDURE_RESTORE, PROCEDURE_RUNNING, "{\"worker\": \"n1\", \"place\": \"" PLACE_BESIDE "\"}");
+    after(0);
+    report(0, "flush", "\"result\": {}");
+    assert_string_equal(after(0), "");
+    s[2].archive.kept_files = 0;
+    assert_string_equal(after(1000), "restore_plan");
+}
+
 static void lack_room(unsigned member, const char *result)
 {
     assert_string_equal(newest()->member, names[member]);
@@ -1173,6 +1185,7 @@ int main(int argc, char **argv)
         TEST(test_a_stanza_that_is_taken_over_keeps_its_backups),
         TEST(test_the_keep_of_another_stanza_expires_nothing),
         TEST(test_setup_restarts_a_member_that_answers_again),
+        TEST(test_a_restore_waits_for_a_former_primarys_backlog),
         TEST(test_the_last_success_stays),
         JUDGE_TEST(test_findings_of_clocks),
         JUDGE_TEST(test_findings),

@@ -15,8 +15,6 @@
 
 #include <inttypes.h>
 
-enum { BACKLOG_MS = 180000 }; /* for a former primary to archive its last WAL */
-
 const char *backup_verify_refusal(const struct state *s, json_t *arguments)
 {
     (void)s;
@@ -250,27 +248,6 @@ static void prove(struct procedure_call *c)
     }
 }
 
-/* Just after a change of primary the archive has a gap, which the former primary is about to fill. It has counted its
- * files by the time that it follows the new timeline. Returns true, or waits. */
-static bool backlogs_archived(struct procedure_call *c, const struct procedure_member *primary)
-{
-    if (primary == NULL && c->waited_ms < FAILING_MS)
-        return procedure_wait(c, NULL, "it has no primary");
-    EACH_MEMBER(c, m)
-    {
-        if (m == primary || m->status == NULL || m->set_aside)
-            continue;
-        if (primary != NULL && m->status->timeline != primary->status->timeline && c->waited_ms < FAILING_MS)
-            return procedure_wait(c, m, "it does not follow the primary yet");
-        if (m->status->archive.kept_files + m->status->archive.pending_files == 0)
-            continue;
-        if (c->waited_ms < BACKLOG_MS)
-            return procedure_wait(c, m, "it has WAL that is not archived yet");
-        procedure_say(c, "Member %s still has WAL that is not archived; see `pgquorum doctor`", m->name);
-    }
-    return true;
-}
-
 void backup_verify_next(struct procedure_call *c)
 {
     const struct procedure_member *leader = procedure_primary(c->view);
@@ -293,6 +270,6 @@ void backup_verify_next(struct procedure_call *c)
         r = procedure_job(c, leader, "flush", NULL);
     if (r.error != NULL)
         procedure_say(c, "Member %s has not archived its newest WAL; see `pgquorum doctor`", leader->name);
-    if ((leader == NULL || r.error != NULL || r.result != NULL) && backlogs_archived(c, leader))
+    if ((leader == NULL || r.error != NULL || r.result != NULL) && procedure_backlogs_archived(c))
         choose_member(c);
 }

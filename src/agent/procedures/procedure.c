@@ -25,6 +25,7 @@
 enum {
     WAIT_MS = 300000,     /* for a member, unless the argument "timeout" says otherwise */
     RESTART_MS = 3600000, /* likewise, for the stop and start themselves */
+    BACKLOG_MS = 180000,  /* for a former primary to archive its last WAL */
 };
 
 const struct state_procedure *procedure_newest(const struct state_procedures *all, const char *kind, bool succeeded)
@@ -152,6 +153,29 @@ bool procedure_ready(struct procedure_call *c, const struct procedure_member *m,
 bool procedure_settled(struct procedure_call *c)
 {
     return !ANY_OF(c->view->members, c->view->members_nr, m, m->status != NULL && !has_record(c, m));
+}
+
+/* Just after a change of primary the archive has a gap, which the former primary is about to fill. It has counted its
+ * files by the time that it follows the new timeline. */
+bool procedure_backlogs_archived(struct procedure_call *c)
+{
+    const struct procedure_member *primary = procedure_primary(c->view);
+
+    if (primary == NULL && c->waited_ms < FAILING_MS)
+        return procedure_wait(c, NULL, "it has no primary");
+    EACH_MEMBER(c, m)
+    {
+        if (m == primary || m->status == NULL || m->set_aside)
+            continue;
+        if (primary != NULL && m->status->timeline != primary->status->timeline && c->waited_ms < FAILING_MS)
+            return procedure_wait(c, m, "it does not follow the primary yet");
+        if (m->status->archive.kept_files + m->status->archive.pending_files == 0)
+            continue;
+        if (c->waited_ms < BACKLOG_MS)
+            return procedure_wait(c, m, "it has WAL that is not archived yet");
+        procedure_say(c, "Member %s still has WAL that is not archived; see `pgquorum doctor`", m->name);
+    }
+    return true;
 }
 
 /* Until all have the record, the leader's error may be that of an earlier procedure. */

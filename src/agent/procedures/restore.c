@@ -261,7 +261,7 @@ static void archive(struct procedure_call *c)
         report = procedure_job(c, &c->turn, "flush", NULL);
     c->restore.complete = report.result != NULL;
     c->restore.ends_early = report.error != NULL && latest;
-    if (report.result != NULL || report.error != NULL)
+    if (report.error != NULL || (report.result != NULL && procedure_backlogs_archived(c)))
         procedure_go(c, RESTORE_PLAN, worker(c));
 }
 

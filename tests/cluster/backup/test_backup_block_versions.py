@@ -12,7 +12,7 @@ from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.releases import install, use
 from lab.features.restore import refused
 from lab.host import CHECK_FAILED, Host, init_cluster
-from lab.processes import environment
+from lab.processes import environment, wait_for
 from lab.story import step
 
 pytestmark = pytest.mark.usefixtures("with_blocks")
@@ -53,6 +53,8 @@ def test_hosts_with_an_old_pgbackrest(make_cluster, monkeypatch):
         assert f"whole, because {TOO_OLD}" in set_up(cluster, "--repository", str(cluster.repository), *UNSCHEDULED)
 
     with step("an existing repository changes only on request"):
+        # While the last check knows of no backup, each setup takes one more.
+        wait_for(lambda: "restorable_from" in backup_json(cluster, "list"), "a check that has seen the first backup")
         install_everywhere(new)
         set_up(cluster, "--repository", str(cluster.repository))
         change(cluster)

@@ -129,8 +129,9 @@ bool procedure_end(struct procedure_call *c, enum procedure_state state, const c
 void procedure_say(struct procedure_call *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* These return true if the condition is met. Otherwise they call procedure_wait(), and return false. */
 bool procedure_ready(struct procedure_call *c, const struct procedure_member *m, enum need need);
-bool procedure_settled(struct procedure_call *c);           /* every member that answers has the record, and is not restarting */
-bool procedure_backlogs_archived(struct procedure_call *c); /* or the wait has ended, which is logged */
+bool procedure_settled(struct procedure_call *c); /* every member that answers has the record, and is not restarting */
+/* No former primary still has WAL to archive, or the wait for that has ended. */
+bool procedure_backlogs_archived(struct procedure_call *c);
 /* Asks the leader, which must have the turn, to switch over, and waits with the message `lack`. The procedure fails if
  * the switchover does. `candidate` is "" for any standby, and NULL if none can take over yet. */
 void procedure_hand_over(struct procedure_call *c, const char *candidate, const char *lack);

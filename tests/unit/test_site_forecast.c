@@ -79,7 +79,7 @@ static void test_layouts_that_lack_a_host(void **state)
     struct judge_scene *t = *state;
 
     place(t, "abb", SITES_STANDBY);
-    expect(t, "site_no_standby", "", FINDING_RISK, "its site a");
+    expect(t, "site_no_standby", "", FINDING_RISK, "the site a has no standby");
     expect_none(t, "no_successor");
     expect_none(t, "not_eligible");
     place(t, "aaa", SITES_SYNCHRONOUS);

@@ -190,7 +190,7 @@ struct pg {
     struct in_effect in_effect;
     struct fallback fallback;
     bool vanished;  /* the data directory is empty, and a server has run on it in this life of the agent */
-    bool upgrading; /* with facts.lent: it is lent to a major upgrade (pgdata/files/upgrade_files.h) */
+    bool upgrading; /* the data, even if it is lost, is lent to a major upgrade (pgdata/files/upgrade_files.h) */
     struct op_runner op;
     struct kept_watch kept_watch;
     struct advance advance;

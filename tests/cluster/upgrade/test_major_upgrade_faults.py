@@ -1,6 +1,7 @@
 """An agent or a host is lost in each phase of `pgquorum upgrade`. tests/sim/test_upgrade.c tries far more moments."""
 
 import os
+from pathlib import Path
 
 import pytest
 
@@ -218,3 +219,19 @@ def test_the_keeper_is_lost_while_it_has_the_only_copy(cluster):
     assert assert_version(cluster, 15) is keeper
     assert keeper.value("select to_regclass('since_the_rollback')") is not None
     wait_for(lambda: record(cluster)["state"] == "canceled", "the end of the procedure")
+
+
+@pytest.mark.parametrize("marker", ["unresolved", "resolved"])
+def test_the_files_of_an_upgrade_go_although_the_data_directory_was_emptied(cluster, marker):
+    standby = cluster.nodes[1]
+    standby.kill_all()
+    work = Path(standby.data + ".upgrade")
+    cluster.make_directory(work)
+    (work / marker).write_text("14 15 7300000000000000000\n")
+    cluster.give(work / marker)
+    os.rename(standby.data, work / "data")
+    os.unlink(work / "data/global/pg_control")
+    cluster.make_directory(standby.data)
+    standby.start()
+    cluster.wait_healthy()
+    wait_for(lambda: not work.exists(), "the files of the upgrade to go")

@@ -3,6 +3,8 @@
 import os
 import shutil
 
+import pytest
+
 from lab.features.backups import new_directory
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.major_upgrade import assert_version, keeper_of, major_running, old_cluster, refused, to, upgrade
@@ -47,7 +49,8 @@ def test_the_way_back_is_checked(make_cluster):
     assert major_running(primary) == 15
 
 
-def test_a_delayed_standby_and_a_keeper_without_data(make_cluster):
+@pytest.mark.parametrize("lost", [("",), ("", ".upgrade")], ids=["directory", "volume"])
+def test_a_delayed_standby_and_a_keeper_without_data(make_cluster, lost):
     cluster = old_cluster(make_cluster, 13)
     primary, standby, delayed = cluster.nodes
     delayed.edit({"postgresql": {"recovery_conf": {"recovery_min_apply_delay": "1h"}}, "tags": {"nosync": True}})
@@ -59,8 +62,8 @@ def test_a_delayed_standby_and_a_keeper_without_data(make_cluster):
 
     keeper = keeper_of(cluster)
     keeper.kill_all()
-    for directory in (keeper.data, keeper.data + ".upgrade"):
-        shutil.rmtree(directory)
+    for suffix in lost:
+        shutil.rmtree(keeper.data + suffix)
     keeper.start()
     seen_everywhere(primary, "upgrade_keeper_lost", "risk", keeper, "empty data directory")
     assert "upgrade_unfinished" not in {key[0] for key in in_api(primary)}

@@ -10,6 +10,7 @@
 #include "agent/postgres/ops/clone_result.h"
 #include "agent/postgres/ops/discard.h"
 #include "agent/postgres/ops/keep_files.h"
+#include "agent/postgres/ops/lend.h"
 #include "agent/postgres/ops/method.h"
 #include "agent/postgres/ops/old_data.h"
 #include "agent/postgres/ops/on_disk.h"
@@ -633,7 +634,8 @@ void order_clone(struct pg *pg)
     static const op_step steps[] = {
         seq_version, /* the binaries may have been upgraded since the last inspection */
         record_programs, check_programs, check_old_data, check_tablespaces, check_login, seq_keep_files, stop_server,
-        seq_backlog_replace, count_reinit, find_wal_link, seq_discard, clone_prepare, choose_programs, NULL};
+        seq_backlog_replace, count_reinit, find_wal_link, seq_discard, clone_prepare, seq_end_lost_upgrade,
+        choose_programs, NULL};
 
     if (has_old_data(pg) && !pg->op.order.may_replace) {
         op_fail(pg, ERR_EXISTS, "the data directory holds data that may not be replaced");

@@ -4,7 +4,7 @@
  * the cluster will not use, is not archived. For a major upgrade, the jobs write a marker of their own before they
  * change anything. */
 
-#include "dispatch.h"
+#include "lend.h"
 
 #include "agent/postgres/archive/backlog.h"
 #include "agent/postgres/io/files.h"
@@ -12,6 +12,7 @@
 #include "agent/postgres/ops/op.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/history_files.h"
+#include "dispatch.h"
 #include "os/fs.h"
 #include "os/job.h"
 #include "pgdata/files/claim.h"
@@ -118,6 +119,29 @@ static void end_upgrade(struct pg *pg, op_next next)
     files_add_call(files, resolve, pg->data_dir, NULL, system_id);
     files_add_in(files, pg, FILE_REMOVE, KEPT_COPY_FILE);
     op_files(pg, files, next);
+}
+
+static void lost_upgrade_ended(struct pg *pg, int err)
+{
+    if (err == 0) {
+        pg->upgrading = false;
+        leftovers_found(pg);
+    }
+    op_return(pg, err);
+}
+
+void seq_end_lost_upgrade(struct pg *pg, op_next after)
+{
+    struct files *files;
+
+    if (!pg->upgrading) {
+        after(pg, 0);
+        return;
+    }
+    op_enter(pg, NULL, after);
+    files = files_new();
+    files_add_call(files, resolve, pg->data_dir, NULL, "0");
+    op_files(pg, files, lost_upgrade_ended);
 }
 
 static void take_over(struct pg *pg, op_next next)

@@ -97,14 +97,14 @@ static void look_at_directory(struct look *look)
         snprintf(look->words, sizeof(look->words), "cannot read %.150s: %s", look->data_dir, strerror(error));
         return;
     }
+    look->upgraded = upgrade_resolved(look->real_dir);
+    look->lent = look->upgrading = upgrade_unresolved(look->real_dir); /* S54 */
     if (empty > 0) {
         look->data = PG_DATA_EMPTY;
         return;
     }
     look->major = data_major(look->real_dir);
     look->standby_signal = has_file(look->real_dir, "standby.signal");
-    look->upgraded = upgrade_resolved(look->real_dir);
-    look->lent = look->upgrading = upgrade_unresolved(look->real_dir); /* S54 */
     look->converting = look->upgrading && upgrade_is_held(look->real_dir);
     look->pid = look->converting ? 0 : server_in(look->real_dir, &look->start_ticks, &stale);
     if (marked(look, look->marker) || marked(look, look->marker2) || look->upgrading)

@@ -1035,6 +1035,50 @@ static void test_setup_restarts_a_member_that_answers_again(void **unused)
     expect_said("restarting standby n1");
 }
 
+static void fall_silent(unsigned member)
+{
+    view.members[member].status = NULL;
+    view.members[member].just_silent = true;
+}
+
+static void test_setup_leaves_no_member_out_for_a_moments_silence(void **unused)
+{
+    (void)unused;
+    json_object_clear(config);
+    add(PROCEDURE_BACKUP_SETUP, PROCEDURE_RUNNING, "{\"settings\": " SECTION "}");
+    for (unsigned i = 0; i < 2; i++)
+        report(i, "inspect", "\"result\": {\"version\": \"2.45\"}");
+    fall_silent(2);
+    assert_string_equal(after(0), "inspect");
+    assert_string_equal(step.waiting, "member n2: it does not answer");
+
+    view.members[2].just_silent = false;
+    after(0);
+    expect_said("Every running host has pgBackRest 2.45");
+}
+
+static void test_a_restore_outlasts_a_moments_silence_of_the_primary(void **unused)
+{
+    (void)unused;
+    add(PROCEDURE_RESTORE, PROCEDURE_RUNNING, "{\"worker\": \"n1\", \"place\": \"" PLACE_BESIDE "\"}");
+    after(0);
+    fall_silent(0);
+    assert_string_equal(after(0), "");
+    assert_int_equal(procedure_at(newest()), RESTORE_ARCHIVE);
+}
+
+static void test_the_backlog_of_a_diverged_member_does_not_fail_a_restore(void **unused)
+{
+    (void)unused;
+    s[2].archive.kept_files = 4;
+    snprintf(s[2].reason_code, sizeof(s[2].reason_code), "diverged");
+    add(PROCEDURE_RESTORE, PROCEDURE_RUNNING, "{\"worker\": \"n1\", \"place\": \"" PLACE_BESIDE "\"}");
+    after(0);
+    report(0, "flush", "\"result\": {}");
+    assert_string_equal(after(0), "");
+    assert_string_equal(after(16000), "restore_plan");
+}
+
 static void test_the_last_success_stays(void **unused)
 {
     (void)unused;
@@ -1186,6 +1230,9 @@ int main(int argc, char **argv)
         TEST(test_the_keep_of_another_stanza_expires_nothing),
         TEST(test_setup_restarts_a_member_that_answers_again),
         TEST(test_a_restore_waits_for_a_former_primarys_backlog),
+        TEST(test_setup_leaves_no_member_out_for_a_moments_silence),
+        TEST(test_a_restore_outlasts_a_moments_silence_of_the_primary),
+        TEST(test_the_backlog_of_a_diverged_member_does_not_fail_a_restore),
         TEST(test_the_last_success_stays),
         JUDGE_TEST(test_findings_of_clocks),
         JUDGE_TEST(test_findings),

@@ -175,7 +175,7 @@ static void inspect(struct procedure_call *c, const struct procedure_member *hol
             procedure_end(c, PROCEDURE_FAILED, m->name);
         }
     }
-    if (!all || c->step->changed)
+    if (!all || c->step->changed || !procedure_silence_lasts(c))
         return;
     if (asks_for_blocks(c) && !blocks_possible(c, version, errmsg)) {
         procedure_say(c, "Failed: %s; nothing was changed", errmsg);
@@ -261,7 +261,7 @@ static void reach(struct procedure_call *c, const struct backup_settings *settin
         if (m != holder && m->status != NULL && result_of(c, m, "reach") == NULL)
             all = false;
     }
-    if (!all || c->step->changed)
+    if (!all || c->step->changed || !procedure_silence_lasts(c))
         return;
     procedure_say(c, "Every running host reaches the stanza %s in %s", settings->stanza, settings->repository);
     enter(c, CONFIGURE);
@@ -313,6 +313,8 @@ static void load(struct procedure_call *c)
 {
     bool pending = false, unprotected = false;
 
+    if (!procedure_silence_lasts(c))
+        return;
     c->setup.members = procedure_own(c, json_array());
     for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
         json_auto_t *report = m->status != NULL ? json_from_text(m->status->repository) : NULL;
@@ -337,7 +339,7 @@ static void load(struct procedure_call *c)
 
 static void restart(struct procedure_call *c)
 {
-    /* A standby that was left out, perhaps for a moment's silence, could take over without archive_mode. */
+    /* A standby that was left out, and has come back since, could take over without archive_mode. */
     EACH_MEMBER(c, m)
     {
         if (member_runs(m) && m->status->streaming && awaits_archive_mode(m->status) &&

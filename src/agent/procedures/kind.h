@@ -130,6 +130,9 @@ void procedure_say(struct procedure_call *c, const char *format, ...) __attribut
 /* These return true if the condition is met. Otherwise they call procedure_wait(), and return false. */
 bool procedure_ready(struct procedure_call *c, const struct procedure_member *m, enum need need);
 bool procedure_settled(struct procedure_call *c); /* every member that answers has the record, and is not restarting */
+/* No member has only just fallen silent. A kind asks before it leaves the silent ones out for good, and after it has
+ * asked for its jobs. */
+bool procedure_silence_lasts(struct procedure_call *c);
 /* No former primary still has WAL to archive, or the wait for that has ended. */
 bool procedure_backlogs_archived(struct procedure_call *c);
 /* Asks the leader, which must have the turn, to switch over, and waits with the message `lack`. The procedure fails if

@@ -155,6 +155,13 @@ bool procedure_settled(struct procedure_call *c)
     return !ANY_OF(c->view->members, c->view->members_nr, m, m->status != NULL && !has_record(c, m));
 }
 
+bool procedure_silence_lasts(struct procedure_call *c)
+{
+    const struct procedure_member *m = FIRST_OF(c->view->members, c->view->members_nr, one, one->just_silent);
+
+    return m == NULL || procedure_wait(c, m, "it does not answer");
+}
+
 /* Just after a change of primary the archive has a gap, which the former primary is about to fill. It has counted its
  * files by the time that it follows the new timeline. */
 bool procedure_backlogs_archived(struct procedure_call *c)
@@ -163,6 +170,8 @@ bool procedure_backlogs_archived(struct procedure_call *c)
 
     if (primary == NULL && c->waited_ms < FAILING_MS)
         return procedure_wait(c, NULL, "it has no primary");
+    if (!procedure_silence_lasts(c))
+        return false;
     EACH_MEMBER(c, m)
     {
         if (m == primary || m->status == NULL || m->set_aside)
@@ -171,7 +180,7 @@ bool procedure_backlogs_archived(struct procedure_call *c)
             return procedure_wait(c, m, "it does not follow the primary yet");
         if (m->status->archive.kept_files + m->status->archive.pending_files == 0)
             continue;
-        if (c->waited_ms < BACKLOG_MS)
+        if (c->waited_ms < (member_refuses_rejoin(m->status) ? FAILING_MS : BACKLOG_MS)) /* see overdue() */
             return procedure_wait(c, m, "it has WAL that is not archived yet");
         procedure_say(c, "Member %s still has WAL that is not archived; see `pgquorum doctor`", m->name);
     }

@@ -259,6 +259,8 @@ static void archive(struct procedure_call *c)
 
     if (procedure_primary(c->view) != NULL && c->turn.leader)
         report = procedure_job(c, &c->turn, "flush", NULL);
+    else if (!procedure_silence_lasts(c))
+        return;
     c->restore.complete = report.result != NULL;
     c->restore.ends_early = report.error != NULL && latest;
     if (report.error != NULL || (report.result != NULL && procedure_backlogs_archived(c)))

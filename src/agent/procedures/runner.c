@@ -27,6 +27,7 @@
 enum { SCHEDULE_MS = 500 };
 /* A job may go on for this long without a majority. The other members wait longer before they give its member up. */
 enum { JOB_ALONE_MS = 10000 };
+enum { JUST_SILENT_MS = 10000 }; /* since the last status; enough for a member to connect again */
 
 const struct state_procedure *agent_procedure(const struct agent *a)
 {
@@ -119,7 +120,7 @@ static void gather(struct agent *a, struct agent_member members[MEMBERS_MAX], st
             ret->members[ret->members_nr++] = (struct procedure_member){
                 m->name, m->absent ? NULL : m->status, m->leader, m->status == NULL || !m->status->nofailover,
                 transition_bars(&a->view.transition, m->name), transition_sets_aside(&a->view.transition, m->name),
-                candidate.standby_site};
+                candidate.standby_site, m->absent && m->age_ms < JUST_SILENT_MS};
         }
     }
     for (const struct agent_member *m = members; m < members + n; m++) {

@@ -306,7 +306,7 @@ static void check(struct procedure_call *c)
         if (report.error != NULL)
             job_failed(c, m, "the check");
     }
-    if (c->step->changed || c->lack != NULL || !passes(c, results))
+    if (c->step->changed || c->lack != NULL || !procedure_silence_lasts(c) || !passes(c, results))
         return;
     c->upgrade.checked = procedure_own(c, json_object());
     for (unsigned i = 0; i < v->members_nr; i++) {
@@ -445,7 +445,7 @@ static void checkpoint(struct procedure_call *c)
         if (streams(m))
             (void)procedure_job(c, m, "upgrade_checkpoint", NULL);
     }
-    if (c->lack == NULL && is_calm(c))
+    if (c->lack == NULL && procedure_silence_lasts(c) && is_calm(c))
         begin_conversion(c);
 }
 

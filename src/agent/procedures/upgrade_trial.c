@@ -270,6 +270,8 @@ static void build(struct procedure_call *c)
         procedure_wait(c, &c->turn, "it does not answer, or no primary has its WAL");
         return;
     }
+    if (kept && !usable && !procedure_silence_lasts(c))
+        return;
     if (kept && primary == NULL) {
         refuse(c, "there is no primary with the new version; wait for it, or run `pgquorum upgrade rollback`");
         return;
@@ -359,7 +361,7 @@ static void promote(struct procedure_call *c)
     if (report.error != NULL) {
         procedure_say(c, "Failed: the rollback on member %s: " TEXT_CONCEALED, c->turn.name);
         upgrade_trial_give_up(c, c->turn.name);
-    } else if (report.result != NULL) {
+    } else if (report.result != NULL && procedure_silence_lasts(c)) {
         procedure_say(c, "Returning to PostgreSQL %u on member %s, timeline %u", t->upgrade.other_major, c->turn.name,
                       t->reserved);
         c->step->transition = (struct transition_change){.action = TRANSITION_UNDO,

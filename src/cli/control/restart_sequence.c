@@ -72,7 +72,7 @@ static void survey(struct sequence *q)
         snprintf(s->config_fallback, sizeof(s->config_fallback), "%s", member_text(config, "config_fallback"));
         q->view.members[i] = (struct procedure_member){member_text(row, "name"), document != NULL ? s : NULL,
                                                        s->role == ROLE_PRIMARY || s->role == ROLE_STANDBY_LEADER,
-                                                       member_may_lead(row), false, false, false};
+                                                       member_may_lead(row), false, false, false, false};
     }
     q->view.now_ms = monotonic_ms();
 }

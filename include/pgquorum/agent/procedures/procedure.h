@@ -31,6 +31,7 @@ struct procedure_member {
     bool leader, may_lead;
     bool barred, set_aside; /* by a transition (state_transition.h) */
     bool standby_site;      /* no switchover goes there, except one to its site */
+    bool just_silent;       /* it does not answer, but did a few seconds ago */
 };
 
 enum stop_verdict { STOP_NOT_NOW,

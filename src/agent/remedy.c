@@ -551,7 +551,7 @@ json_t *remedies_json(const struct forecast *f)
     } else if (v->lock.unenforced && !v->lock.abandoned) {
         add(&s, START, v->lock.holder);
         add_failover(&s, true);
-    } else if (!any_database_answers(f)) { /* in failsafe mode the lock is then not revoked */
+    } else if (f->failsafe && !any_database_answers(f) && !any_refusal(f)) { /* the lock is then not revoked */
         add_ways_out(&s);
     }
     return s.list;

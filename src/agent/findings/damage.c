@@ -3,6 +3,7 @@
 #include "rules.h"
 
 #include "pgquorum/agent/findings/findings.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/json.h"
@@ -33,7 +34,7 @@ static void name_backup(struct judgement *j, const struct judge_input *in)
 {
     const struct state_procedure *proof = procedure_newest(&in->state->procedures, PROCEDURE_BACKUP_VERIFY, true);
     json_auto_t *data = proof != NULL ? json_from_text(proof->data) : NULL;
-    const char *label = member_text(proof_data_of(data).result, "backup");
+    const char *label = proof_result_of(proof_data_of(data).result).backup;
 
     FINDING_ADD(j, no_clean_member, NULL, label[0] != '\0' ? "the newest proven backup is " : "no backup is proven",
                 label);

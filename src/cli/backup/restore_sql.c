@@ -46,25 +46,14 @@ bool restore_use_primary(const struct cli *cli, const struct cluster *c)
     return false;
 }
 
-/* Returns 0 if the member's agent does not tell. */
-static unsigned major_of(const struct cli *cli, const json_t *member)
-{
-    json_auto_t *status = NULL;
-    call_auto call = {0};
-    char base[URL_LEN];
-
-    if (member_base(member, base) && cli_call(cli, base, "GET", "/patroni", NULL, CLI_CALL_MS / 5, &call))
-        status = json_from_text(buf_cstr(&call.answer));
-    return (unsigned)(member_count(status, "server_version") / 10000);
-}
-
 /* Login triggers can be turned off only if the server's version is known. */
 PGconn *restore_connect_primary(const struct cli *cli, const struct cluster *c, const char *database)
 {
+    const json_t *facts = json_object_get(cluster_leader(c), "pgquorum");
     struct login login = {.member = cluster_leader(c),
                           .database = database,
                           .pins_superuser = true,
-                          .major = major_of(cli, cluster_leader(c)),
+                          .major = (unsigned)(member_count(facts, "server_version") / 10000),
                           .more = keywords};
 
     return checked(cli, connect_as(cli->config, login));

@@ -134,7 +134,8 @@ void seq_end_lost_upgrade(struct pg *pg, op_next after)
 {
     struct files *files;
 
-    if (!pg->upgrading) {
+    /* Without a primary, a directory that the upgrade has converted may be the last copy of the data. */
+    if (!pg->upgrading || pg->op.order.upstream.host[0] == '\0') {
         after(pg, 0);
         return;
     }
@@ -190,5 +191,5 @@ void order_reclaim(struct pg *pg)
     static const op_step steps[] = {keep_backlog, take_over, NULL}, after_upgrade[] = {end_upgrade, NULL};
 
     op_enter(pg, NULL, op_end);
-    op_steps(pg, pg->upgrading ? after_upgrade : steps, taken_over);
+    op_steps(pg, pg->upgrading && pg->op.order.beside == 0 ? after_upgrade : steps, taken_over);
 }

@@ -218,7 +218,7 @@ static void create(struct procedure_call *c, const struct backup_settings *setti
     if (holder != primary && !holder_serves(c, holder))
         return;
     result = result_of(c, primary, "create");
-    if (result == NULL)
+    if (result == NULL || !procedure_silence_lasts(c))
         return;
     stanza = create_result_of(result);
     if (c->given.setup.check_new) {

@@ -266,12 +266,10 @@ static void build(struct procedure_call *c)
     bool usable = primary != NULL && c->turn.status != NULL && c->turn.status->lent && can_catch_up(c, primary);
     struct job_report report = {.error = ""};
 
-    if (kept && !usable && c->waited_ms < FACTS_MS) {
+    if (kept && !usable && (c->waited_ms < FACTS_MS || c->turn.just_silent)) {
         procedure_wait(c, &c->turn, "it does not answer, or no primary has its WAL");
         return;
     }
-    if (kept && !usable && !procedure_silence_lasts(c))
-        return;
     if (kept && primary == NULL) {
         refuse(c, "there is no primary with the new version; wait for it, or run `pgquorum upgrade rollback`");
         return;

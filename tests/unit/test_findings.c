@@ -239,6 +239,18 @@ static void a_new_agent_of_the_leader_is_not_wrong_while_the_lease_lasts(void **
     expect(t, "no_primary", "", FINDING_WRONG, "the summary");
 }
 
+static void a_server_that_a_new_agent_adopts_is_not_wrong(void **state)
+{
+    struct judge_scene *t = *state;
+
+    t->f.members[0].shown.self = t->in.leader_ready = false;
+    t->s[0].agent_started_us = t->f.view.wall_us - 300000;
+    set_state(t, 0, PG_STARTING); /* until its first status query */
+    expect(t, "no_primary", "", FINDING_RISK, "the summary");
+    lasts(t, 6);
+    expect(t, "no_primary", "", FINDING_WRONG, "the summary");
+}
+
 static void the_start_after_a_restore_is_not_wrong(void **state)
 {
     struct judge_scene *t = *state;
@@ -503,6 +515,7 @@ int main(void)
         JUDGE_TEST(switchover_is_not_wrong_until_it_is_stuck),
         JUDGE_TEST(switchover_is_not_wrong_before_its_request_arrives),
         JUDGE_TEST(a_new_agent_of_the_leader_is_not_wrong_while_the_lease_lasts),
+        JUDGE_TEST(a_server_that_a_new_agent_adopts_is_not_wrong),
         JUDGE_TEST(the_start_after_a_restore_is_not_wrong),
         JUDGE_TEST(crash_is_wrong_at_once),
         JUDGE_TEST(restart_of_the_only_successor),

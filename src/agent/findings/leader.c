@@ -77,6 +77,8 @@ static uint32_t leader_grace_ms(const struct judge_input *in)
             continue;
         if (!m->candidate.fresh || s->epoch != in->forecast->view.lock.epoch)
             return GRACE_MOMENT_MS;
+        if (s->state == PG_STARTING && in->forecast->view.wall_us / 1000 < s->agent_started_us / 1000 + GRACE_MOMENT_MS)
+            return GRACE_MOMENT_MS; /* an adopted server counts as starting until it has answered */
         if (!m->shown.self && judge_present(m) &&
             (s->state == PG_STOPPING || s->state == PG_STOPPED || s->seen_epoch > in->forecast->view.lock.epoch))
             return GRACE_MOMENT_MS;

@@ -168,12 +168,15 @@ def test_a_member_that_was_down(make_cluster):
     expected = fill(cluster)
     primary, standby, keeper, down = cluster.nodes
     down.stop()
+    own = Path(down.directory, "programs")  # no directory of version 17 lies beside it
+    own.symlink_to(programs_of(15))
+    down.edit({"postgresql": {"bin_dir": str(own)}})
     assert "n4 does not stream" in upgrade(cluster, *to(17), "--yes").stdout
     down.start()
     seen_everywhere(primary, "upgrade_missed", "risk", down)
     assert (down.running(), down.postmaster(), major_on_disk(down)) == (True, None, 15)
     programs = Path(down.raft, "postgresql-17-programs")
-    programs.write_text(f"{programs_of(15)}\n/nonexistent\n")
+    programs.write_text(f"{own}\n/nonexistent\n")
     upgrade(cluster, "finish", "--yes")
     wait_for(lambda: "which this host lacks" in down.log(), "a refused base backup")
     assert major_on_disk(down) == 15

@@ -41,11 +41,12 @@ static void begin(uint64_t seed, unsigned nodes, enum sync_mode mode, bool has_b
 }
 
 /* The first plight is the primary's. The standbys are hit before it, so that they lack its last commits. */
-static void end(const enum sim_plight *plights)
+static void end(const enum sim_plight *plights, unsigned plights_nr)
 {
     struct sim_node *primary = sim_primary(&sim);
     uint64_t recovery_ms = sim_recovery_bound_ms(&sim);
 
+    assert_int_equal(plights_nr, sim.nodes_nr);
     for (unsigned i = 1; i < sim.nodes_nr; i++) {
         struct sim_pg *pg = &sim.nodes[(primary->index + i) % sim.nodes_nr].pg;
 
@@ -53,7 +54,7 @@ static void end(const enum sim_plight *plights)
         pg->receiver_due_ms = sim.world.now_ms + LAGGING_MS + 100;
     }
     sim_run(&sim, LAGGING_MS);
-    for (unsigned i = 0; i < sim.nodes_nr; i++)
+    for (unsigned i = 0; i < plights_nr; i++)
         sim_afflict(&outage, &sim.nodes[(primary->index + i) % sim.nodes_nr], plights[i]);
     (void)sim_until(&sim, recovery_ms, sim_writable);
     sim_advice_check(&sim, &outage, recovery_ms);
@@ -62,11 +63,12 @@ static void end(const enum sim_plight *plights)
     sim_close(&sim);
 }
 
-#define STORY(mode, has_backups, last_step, ...)                                    \
-    do {                                                                            \
-        begin(1, LENGTH_OF(((enum sim_plight[]){__VA_ARGS__})), mode, has_backups); \
-        end((enum sim_plight[]){__VA_ARGS__});                                      \
-        assert_string_equal(outage.taken, last_step);                               \
+#define STORY(mode, has_backups, last_step, ...)         \
+    do {                                                 \
+        const enum sim_plight plights[] = {__VA_ARGS__}; \
+        begin(1, LENGTH_OF(plights), mode, has_backups); \
+        end(plights, LENGTH_OF(plights));                \
+        assert_string_equal(outage.taken, last_step);    \
     } while (0)
 
 static void test_the_last_steps(void **state)
@@ -100,7 +102,7 @@ static void test_any_plights(void **state)
         plights[0] = (enum sim_plight)(1 + sim_random(&sim, SIM_PLIGHTS - 1)); /* the primary is never well */
         for (unsigned i = 1; i < LENGTH_OF(plights); i++)
             plights[i] = (enum sim_plight)sim_random(&sim, SIM_PLIGHTS);
-        end(plights);
+        end(plights, LENGTH_OF(plights));
     }
 }
 

@@ -47,12 +47,12 @@ const struct neighbour neighbours[NEIGHBOUR_KINDS] = {
                            PROOF_RELEASED, NOT_SHOWN, .moved_by_reset = true},
     /* The live server may use these, and `reset` then finds them by its links. */
     [NEIGHBOUR_RESTORE_TABLESPACES] = {".restore-", NUMBER ".tablespaces-" NUMBER, "a restored copy's tablespaces",
-                                       "that restore", PROOF_RELEASED, NOT_SHOWN},
+                                       "that restore", PROOF_RELEASED, .shown = NOT_SHOWN},
     [NEIGHBOUR_UPGRADE] = {".upgrade", OR_INSIDE, "files of a major upgrade", "a major upgrade",
                            PROOF_UNUSED, NOT_SHOWN, .moved_by_reset = true},
     /* Its name has the system identifier, so only a member of the same cluster goes on with it. */
     [NEIGHBOUR_BACKLOG] = {".unarchived-", NUMBER, "WAL that the archive lacks", "the archiver, file by file",
-                           0, NOT_SHOWN},
+                           0, .shown = NOT_SHOWN},
     [NEIGHBOUR_PARKED] = {".pgquorum-empty", "", "the data directory's owner and mode", "a base backup, if it is empty",
                           0, NOT_SHOWN, .moved_by_reset = true},
     [NEIGHBOUR_MARKER] = {".pgquorum-unfinished", "*", "a marker of unfinished work", "the end of that work",
@@ -64,21 +64,21 @@ const struct neighbour neighbours[NEIGHBOUR_KINDS] = {
     [NEIGHBOUR_DATA] = {"", "", "the member's data", "a base backup or a bootstrap",
                         PROOF_MARKED | PROOF_DISABLED, NOT_SHOWN, .only_emptied = true},
     [NEIGHBOUR_TABLESPACE] = {"/pg_tblspc/", "*/PG_*", "a tablespace's files", "a restore or a major upgrade",
-                              PROOF_DISABLED | PROOF_UNUSED, NOT_SHOWN},
+                              PROOF_DISABLED | PROOF_UNUSED, .shown = NOT_SHOWN},
     [NEIGHBOUR_WAL_STATUS] = {"/pg_wal/", "?(./)@(archive_status|summaries)", "records about the old version's WAL",
                               "a major upgrade", PROOF_UNUSED, NOT_SHOWN, .only_emptied = true},
     [NEIGHBOUR_OLD_WAL] = {"/pg_wal/pgquorum.old", "", "the old version's WAL", "a major upgrade",
-                           PROOF_UNUSED, NOT_SHOWN},
+                           PROOF_UNUSED, .shown = NOT_SHOWN},
     [NEIGHBOUR_MOVED_WAL] = {"/pg_wal.pgquorum-moved", "", "WAL that was copied to its own disk", "a base backup",
-                             PROOF_MARKED, NOT_SHOWN},
+                             PROOF_MARKED, .shown = NOT_SHOWN},
 
     /* If the data directory's parent is not writable, the jobs' own directory stands in for the data directory. */
     [NEIGHBOUR_JOB_RESTORE] = {"/proof-data", OR_INSIDE, "a test restore", "a test restore",
-                               PROOF_RELEASED, NOT_SHOWN},
+                               PROOF_RELEASED, .shown = NOT_SHOWN},
 
     /* Elsewhere, after the link from the data directory is gone. */
     [NEIGHBOUR_UNLINKED_TABLESPACE] = {NULL, "*/PG_" NUMBER "_" NUMBER, "a tablespace of an unfinished copy",
-                                       "a base backup", PROOF_CLAIMED, NOT_SHOWN},
+                                       "a base backup", PROOF_CLAIMED, .shown = NOT_SHOWN},
     [NEIGHBOUR_UNLINKED_WAL] = {NULL, "*", "WAL or other files", "the work whose marker file names it",
                                 PROOF_CLAIMED | PROOF_LINKED, NOT_SHOWN, .only_emptied = true},
 };

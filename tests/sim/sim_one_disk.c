@@ -14,6 +14,8 @@ void sim_one_disk_closed(const struct sim_node *primary)
 
     s->one_disk = (struct sim_one_disk){.closed_ms = s->world.now_ms};
     for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (n->pg.data.kind == PG_DATA_EMPTY) /* the set still has its name, but it returns as a new standby */
+            continue;
         if (sync_lists(sim_check_set(s), n->name) && sim_sync_priority(&primary->pg.sync, n->name) > 0)
             s->one_disk.synchronous |= 1u << n->index;
     }

@@ -5,7 +5,7 @@ list(TRANSFORM http_sources PREPEND ${CMAKE_SOURCE_DIR}/src/http/)
 add_library(http_rig STATIC ${http_sources} fake_agent.c http_rig.c
   ${CMAKE_SOURCE_DIR}/src/agent/forecast.c ${CMAKE_SOURCE_DIR}/src/agent/may_stop.c
   ${CMAKE_SOURCE_DIR}/src/agent/postgres/configured.c)
-target_link_libraries(http_rig PUBLIC joinprotocol support dep_llhttp dashboard m)
+target_link_libraries(http_rig PUBLIC joinprotocol pgdata support dep_llhttp dashboard m)
 
 unit_test(test_http_server http_rig fail_calloc)
 unit_test(test_http_access http_rig)

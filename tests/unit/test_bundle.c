@@ -380,6 +380,15 @@ static void test_marker_of_removed_data_is_resolved(void **state)
     assert_false(upgrade_unresolved(standby.data));
 }
 
+static void test_only_removed_data_is_abandoned(void **state)
+{
+    (void)state;
+    assert_int_not_equal(upgrade_abandon(&(struct job){0}, standby.data), 0);
+    assert_true(upgrade_unresolved(standby.data));
+    assert_int_equal(directory_clear(&io, standby.data, false) + upgrade_abandon(&io, standby.data), 0);
+    assert_false(upgrade_unresolved(standby.data) || upgrade_resolved(standby.data));
+}
+
 static void test_cancel_ends_what_a_job_has_started(void **state)
 {
     int status;
@@ -412,6 +421,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_outcome_survives_a_crash_at_any_step, setup, teardown),
         cmocka_unit_test_setup_teardown(test_linked_wal_survives_repeated_attempts, setup, teardown),
         cmocka_unit_test_setup_teardown(test_marker_of_removed_data_is_resolved, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_only_removed_data_is_abandoned, setup, teardown),
         cmocka_unit_test_setup_teardown(test_cancel_ends_what_a_job_has_started, setup, teardown),
     };
 

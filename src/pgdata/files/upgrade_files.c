@@ -436,6 +436,20 @@ int upgrade_resolve(struct job *job, const char *data_dir, uint64_t system_id)
     return job->err;
 }
 
+int upgrade_abandon(struct job *job, const char *data_dir)
+{
+    struct upgrade_paths p;
+    char path[PG_PATH_LEN];
+
+    upgrade_paths(data_dir, &p);
+    if (data_major(p.data) != 0)
+        return job_error(job, ERR_EXISTS, "%s has data whose upgrade has not ended", p.data);
+    if ((unlink(path_join(path, p.work, UNRESOLVED)) != 0 && errno != ENOENT) || !directory_synced(p.work))
+        return file_failed(job, "remove", path);
+    job_log(job, "%s may have the last copy of the lost data; delete it when you no longer need it", p.work);
+    return 0;
+}
+
 static int discard(struct job *job, const struct upgrade_paths *p)
 {
     unsigned major = data_major(p->data);

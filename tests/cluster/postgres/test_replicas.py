@@ -8,6 +8,7 @@ import pytest
 
 from lab import processes
 from lab.features.configuration import configure
+from lab.features.major_upgrade import lose_data_in_upgrade
 from lab.features.replicas import NO_VOTE, archiving, arrives, follows
 from lab.features.scripts import script
 from lab.features.synchronous import wait_standbys
@@ -243,7 +244,8 @@ def test_failed_methods_leave_the_old_data(make_cluster):
     assert os.path.exists(f"{node.data}.pgquorum-old/global/pg_control")
 
 
-def test_restore_without_leader(make_cluster):
+@pytest.mark.parametrize("in_upgrade", [False, True], ids=["alone", "beside-an-upgrade"])
+def test_restore_without_leader(make_cluster, in_upgrade):
     """All data is lost, a backup and the archive are left: a method with no_leader brings the cluster back."""
     cluster = make_cluster(size=1)
     node = cluster.nodes[0]
@@ -277,9 +279,14 @@ def test_restore_without_leader(make_cluster):
                 shutil.chown(os.path.join(path, name), run_user(), run_user())
     node.sql("insert into kept values ('after it')")
     assert node.stop() == 0  # archives everything
-    shutil.rmtree(node.data)
+    if in_upgrade:
+        lose_data_in_upgrade(cluster, node)
+    else:
+        shutil.rmtree(node.data)
 
     node.start()
     wait_for(lambda: "trying to bootstrap (without leader)" in node.log(), "the restore to begin")
     cluster.wait_healthy()
     assert node.sql("select a from kept order by a") == [("after it",), ("before the backup",)]
+    assert os.path.exists(f"{node.data}.upgrade/data/base") == in_upgrade
+    assert not os.path.exists(f"{node.data}.upgrade/unresolved"), "the next start would take the new data for lent"

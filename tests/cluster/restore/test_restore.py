@@ -9,6 +9,7 @@ import pytest
 
 from lab.cluster import PASSWORD
 from lab.features.backups import backed_up_cluster, backup
+from lab.features.major_upgrade import lose_data_in_upgrade
 from lab.features.pgbouncers import PgBouncer, running, wait_routed
 from lab.features.restore import (assert_everywhere, insert, prepare, record, refused, restore, rows, wait_record,
                                   with_an_accident)
@@ -147,19 +148,24 @@ def test_a_single_member_says_that_there_is_no_way_back(make_cluster):
     assert_everywhere(cluster, [1, 2])
 
 
-def test_all_data_directories_are_lost(make_cluster):
+@pytest.mark.parametrize("in_upgrade", [False, True], ids=["alone", "beside-an-upgrade"])
+def test_all_data_directories_are_lost(make_cluster, in_upgrade):
     cluster, _ = with_an_accident(make_cluster)
     backup(cluster, "now")
     for node in cluster.nodes:
         node.kill_all()
     for node in cluster.nodes:
-        shutil.rmtree(node.data)
+        if in_upgrade:
+            lose_data_in_upgrade(cluster, node)
+        else:
+            shutil.rmtree(node.data)
         node.start()
     wait_for(lambda: restore(cluster, "status", check=False).returncode == 0, "a majority")
     wait_for(lambda: all(row["role"] != "leader" for row in cluster.members().values()), "a free lock")
-    prepare(cluster, "latest", "--switch")
+    worker = prepare(cluster, "latest", "--switch")
     restore(cluster, "finish", "--force")
     assert_everywhere(cluster, [1, 2, 3])
+    assert Path(worker.data + ".upgrade/data/base").exists() == in_upgrade
 
 
 def test_recover_refuses_a_node_that_has_missed_the_switch(make_cluster):

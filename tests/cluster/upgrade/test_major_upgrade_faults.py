@@ -1,12 +1,11 @@
 """An agent or a host is lost in each phase of `pgquorum upgrade`. tests/sim/test_upgrade.c tries far more moments."""
 
 import os
-from pathlib import Path
 
 import pytest
 
 from lab.features.findings import seen_everywhere
-from lab.features.major_upgrade import (HeldPrograms, assert_version, contents, fill, keeper_of,
+from lab.features.major_upgrade import (HeldPrograms, assert_version, contents, fill, keeper_of, lose_data_in_upgrade,
                                         major_on_disk, major_running, old_cluster, record, refused, to, upgrade,
                                         upgrade_in_background)
 from lab.features.procedures import assert_rows
@@ -225,12 +224,7 @@ def test_the_keeper_is_lost_while_it_has_the_only_copy(cluster):
 def test_the_files_of_an_upgrade_go_although_the_data_directory_was_emptied(cluster, marker):
     standby = cluster.nodes[1]
     standby.kill_all()
-    work = Path(standby.data + ".upgrade")
-    cluster.make_directory(work)
-    (work / marker).write_text("14 15 7300000000000000000\n")
-    cluster.give(work / marker)
-    os.rename(standby.data, work / "data")
-    os.unlink(work / "data/global/pg_control")
+    work = lose_data_in_upgrade(cluster, standby, marker)
     cluster.make_directory(standby.data)
     standby.start()
     cluster.wait_healthy()

@@ -31,6 +31,17 @@ def old_cluster(make_cluster, major, size=3, witness=False):
     return cluster
 
 
+def lose_data_in_upgrade(cluster, node, marker="unresolved"):
+    """Leaves a stopped node with only the other directory of a major upgrade. Returns DATA_DIR.upgrade."""
+    work = Path(node.data + ".upgrade")
+    cluster.make_directory(work)
+    (work / marker).write_text("14 15 7300000000000000000\n")
+    cluster.give(work / marker)
+    os.rename(node.data, work / "data")
+    (work / "data/global/pg_control").unlink()
+    return work
+
+
 def member(cluster):
     return next(node for node in cluster.nodes if node.running())
 

@@ -102,6 +102,11 @@ static int resolve(struct files *files, const struct file_action *a)
     return upgrade_resolve(&files->job, a->path, strtoull(a->text, NULL, 10));
 }
 
+static int abandon(struct files *files, const struct file_action *a)
+{
+    return upgrade_abandon(&files->job, a->path);
+}
+
 /* ---- on the loop ---- */
 
 /* If the operation names a timeline, this member is the keeper after a rollback, and its data must have that
@@ -134,14 +139,14 @@ void seq_end_lost_upgrade(struct pg *pg, op_next after)
 {
     struct files *files;
 
-    /* Without a primary, a directory that the upgrade has converted may be the last copy of the data. */
-    if (!pg->upgrading || pg->op.order.upstream.host[0] == '\0') {
+    if (!pg->upgrading) {
         after(pg, 0);
         return;
     }
     op_enter(pg, NULL, after);
     files = files_new();
-    files_add_call(files, resolve, pg->data_dir, NULL, "0");
+    /* Without a primary, a directory that the upgrade has converted may be the last copy of the data. */
+    files_add_call(files, pg->op.order.upstream.host[0] != '\0' ? resolve : abandon, pg->data_dir, NULL, "0");
     op_files(pg, files, lost_upgrade_ended);
 }
 
@@ -188,8 +193,9 @@ static void keep_backlog(struct pg *pg, op_next next)
 
 void order_reclaim(struct pg *pg)
 {
-    static const op_step steps[] = {keep_backlog, take_over, NULL}, after_upgrade[] = {end_upgrade, NULL};
+    static const op_step steps[] = {keep_backlog, seq_end_lost_upgrade, take_over, NULL};
+    static const op_step after_upgrade[] = {end_upgrade, NULL};
 
     op_enter(pg, NULL, op_end);
-    op_steps(pg, pg->upgrading && pg->op.order.beside == 0 ? after_upgrade : steps, taken_over);
+    op_steps(pg, pg->upgrading && pg->facts.data != PG_DATA_EMPTY ? after_upgrade : steps, taken_over);
 }

@@ -19,6 +19,8 @@
 enum { LONG_MS = 900000,
        ROUND_MS = 50,
        MAX_PAUSE_S = 20,
+       MISSED_MS = 4500, /* the others miss a silent member by then */
+       MOMENT_MS = 7000, /* and still wait for it */
        STORIES = 40 };
 
 enum shape { THREE,
@@ -459,6 +461,49 @@ static void test_a_further_standby_is_awaited_or_named(void **state)
     }
 }
 
+static void fall_silent(struct sim_node *n, uint64_t ms)
+{
+    sim_freeze_agent(n, ms);
+    sim_run(&sim, MISSED_MS);
+}
+
+/* It is silent when the members are checked, or when those that convert their files are chosen. */
+static void test_a_moments_silence_leaves_no_standby_behind(void **state)
+{
+    (void)state;
+    for (unsigned checked = 0; checked < 2; checked++) {
+        struct sim_node *silent;
+
+        start(1, FIVE, SYNC_QUORUM, NULL);
+        silent = next_database(story.keeper);
+        if (checked)
+            await(awaits_confirmation);
+        fall_silent(silent, MOMENT_MS);
+        await(on_trial);
+        sim_run(&sim, MOMENT_MS);
+        assert_int_equal(silent->pg.data.system_id, story.primary->pg.data.system_id);
+        sim_close(&sim);
+    }
+}
+
+static bool building(struct sim *s)
+{
+    return operate(s) || strcmp(story.keeper->job.kind, "upgrade_build") == 0;
+}
+
+static void test_a_moments_silence_does_not_end_a_long_build(void **state)
+{
+    (void)state;
+    start(1, THREE, SYNC_QUORUM, "finish");
+    await(building);
+    story.keeper->job.due_ms += 30000;
+    sim_run(&sim, 15000);
+    fall_silent(story.keeper, MOMENT_MS);
+    assert_int_equal(conclude(), PROCEDURE_SUCCEEDED);
+    assert_non_null(strstr(procedure()->log, "from its own files"));
+    sim_close(&sim);
+}
+
 static bool undone(struct sim *s)
 {
     return operate(s) || s->restore.transition.phase == TRANSITION_UNDONE;
@@ -501,6 +546,35 @@ static void test_a_keeper_lost_before_it_leads_fails_the_rollback(void **state)
         story.ending = NULL;
         sim_power_off(story.keeper);
         conclude_on_new_version(i % 2 == 0 ? "finish" : "rollback");
+    }
+}
+
+/* Only the primary has the last commits of the new version, so it must keep that version (S57). The standby does so
+ * only if the primary's silence lasts. */
+static void test_a_rollback_waits_for_a_primary_that_is_silent_for_a_moment(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 4; i++) {
+        bool returns = i < 3;
+        struct sim_node *standby;
+
+        start(i + 1, THREE, SYNC_OFF, NULL);
+        standby = next_database(story.keeper);
+        assert_true(sim_configure(story.primary, "{\"ttl\": 30}"));
+        await(on_trial);
+        standby->pg.wal_vanishes = true;
+        fall_silent(story.primary, returns ? MOMENT_MS : 2 * MOMENT_MS);
+        assert_false(sim_wal_has(&sim.wals, sim_pg_pos(&standby->pg), sim.clients.acked));
+        assert_true(sim_procedure_steer(sim_informed(&sim), PROCEDURE_UPGRADE, "rollback"));
+        await(undone);
+        assert_string_equal(sim.restore.transition.keeper, returns ? story.primary->name : standby->name);
+        standby->pg.wal_vanishes = false;
+        if (returns) {
+            sim_power_off(story.keeper);
+            conclude_on_new_version("finish");
+        } else {
+            assert_int_equal(finish(), PROCEDURE_CANCELED);
+        }
     }
 }
 
@@ -658,7 +732,10 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_the_checks_outlast_a_short_absence),
         cmocka_unit_test(test_a_member_that_missed_the_check_is_not_converted),
         cmocka_unit_test(test_a_further_standby_is_awaited_or_named),
+        cmocka_unit_test(test_a_moments_silence_leaves_no_standby_behind),
+        cmocka_unit_test(test_a_moments_silence_does_not_end_a_long_build),
         cmocka_unit_test(test_a_keeper_lost_before_it_leads_fails_the_rollback),
+        cmocka_unit_test(test_a_rollback_waits_for_a_primary_that_is_silent_for_a_moment),
         cmocka_unit_test(test_a_rollback_is_canceled_after_the_loss_of_its_only_copy),
         cmocka_unit_test(test_a_new_member_ends_a_rollback),
         cmocka_unit_test(test_in_strict_mode_a_rollback_acknowledges_only_with_two_copies),

@@ -1,5 +1,6 @@
 /* Who streams from a new primary, and what its first commits wait for (S69, L20). */
 
+#include "pgquorum/agent/sync.h"
 #include "sim_check.h"
 #include "sim_members.h"
 #include "sim_stuck.h"
@@ -16,6 +17,7 @@ enum {
     SEEDS = 5,
     ELECTION_MS = 10000,
     FOLLOW_MS = 3000,
+    PAUSE_MS = 1000, /* of an agent, whose last status stays fresh */
     LONG_MS = 120000,
 };
 
@@ -95,6 +97,72 @@ static void test_diverged_standby_is_not_pointed_at_the_primary(void **state)
     }
 }
 
+static void switch_to(const struct sim_node *n)
+{
+    assert_true(sim_switchover(&sim, n->name));
+    assert_ptr_equal(sim_next_holder(&sim, ELECTION_MS), n);
+    assert_true(sim_until(&sim, ELECTION_MS, has_primary));
+    sim_run(&sim, 1000);
+}
+
+static bool is_listed(struct sim *s)
+{
+    return sync_lists(sim_check_set(s), watched->name);
+}
+
+static bool is_unlisted(struct sim *s)
+{
+    return !is_listed(s);
+}
+
+static bool has_upstream(struct sim *s)
+{
+    (void)s;
+    return watched->pg.upstream.name[0] != 0;
+}
+
+/* The watched standby misses two promotions, so it must be compared. It stays synchronous until the primary crashes,
+ * which empties the set. Commits go on waiting for it (L20). */
+static struct sim_node *start_with_uncompared_standby(uint64_t seed, const char *mode)
+{
+    struct sim_node *primary = start(seed, 3, mode);
+
+    watched = &sim.nodes[(primary->index + 1) % sim.nodes_nr];
+    assert_true(sim_configure(primary, "{\"crash_handover\": false}"));
+    sim_pg_fault(&watched->pg, SIM_PG_REPLAY_STALLS, LONG_MS);
+    switch_to(&sim.nodes[(primary->index + 2) % sim.nodes_nr]);
+    switch_to(primary);
+    assert_true(is_listed(&sim));
+    sim_kill_postgres(primary);
+    assert_true(sim_until(&sim, ELECTION_MS, is_unlisted));
+    assert_false(has_upstream(&sim));
+    return primary;
+}
+
+/* Its agent pauses after the first comparison, so the standby streams for a while before the last one. */
+static void stream_before_the_last_comparison(void)
+{
+    sim_pg_heal(&watched->pg);
+    assert_true(sim_until(&sim, FOLLOW_MS, has_upstream));
+    sim_freeze_agent(watched, PAUSE_MS);
+    assert_false(sim_until(&sim, PAUSE_MS - 1, is_listed));
+    assert_true(watched->pg.streaming);
+    assert_true(agent_self(watched->agent)->nosync);
+}
+
+static void test_standby_enters_the_set_only_after_its_last_comparison(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+        struct sim_node *primary = start_with_uncompared_standby(seed, modes[1]);
+
+        stream_before_the_last_comparison();
+        assert_int_not_equal(sim_sync_priority(&primary->pg.sync, watched->name), 0);
+        assert_true(sim_until(&sim, FOLLOW_MS, is_listed));
+        finish();
+    }
+}
+
 static struct sim_node *other_standby(const struct sim_node *old, const struct sim_node *holder)
 {
     return &sim.nodes[3 - old->index - holder->index];
@@ -138,13 +206,16 @@ static void test_primary_goes_on_without_a_standby(void **state)
         assert_false(first_commit_has_two_copies(1, modes[i], LONG_MS));
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_diverged_standby_is_not_pointed_at_the_primary),
+        cmocka_unit_test(test_standby_enters_the_set_only_after_its_last_comparison),
         cmocka_unit_test(test_first_commits_wait_for_a_standby_that_follows),
         cmocka_unit_test(test_primary_goes_on_without_a_standby),
     };
 
+    if (argc > 1)
+        cmocka_set_test_filter(argv[1]);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

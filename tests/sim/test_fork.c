@@ -163,6 +163,19 @@ static void test_standby_enters_the_set_only_after_its_last_comparison(void **st
     }
 }
 
+/* The other standby fills the quorum, and can take over without this one's vote. */
+static void test_uncompared_standby_gets_no_vote_in_a_quorum(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+        start_with_uncompared_standby(seed, modes[2]);
+        stream_before_the_last_comparison();
+        assert_true(sim_check_set(&sim)->standbys_nr > sim_check_set(&sim)->quorum);
+        assert_true(sim_until(&sim, FOLLOW_MS, is_listed));
+        finish();
+    }
+}
+
 static struct sim_node *other_standby(const struct sim_node *old, const struct sim_node *holder)
 {
     return &sim.nodes[3 - old->index - holder->index];
@@ -211,6 +224,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_diverged_standby_is_not_pointed_at_the_primary),
         cmocka_unit_test(test_standby_enters_the_set_only_after_its_last_comparison),
+        cmocka_unit_test(test_uncompared_standby_gets_no_vote_in_a_quorum),
         cmocka_unit_test(test_first_commits_wait_for_a_standby_that_follows),
         cmocka_unit_test(test_primary_goes_on_without_a_standby),
     };

@@ -76,7 +76,7 @@ struct sync_peer { /* a member that streams from us, or is expected to (expected
     char name[NAME_LEN];
     bool usable;    /* its agent says it runs, may be synchronous and does not ask to be released */
     bool nofailover;
-    bool returning; /* commits do not wait for it yet, and an election could not trust its position (S63) */
+    bool returning; /* it is not in the set yet, and an election could not trust its position (S63, S69) */
     bool waited;    /* its walsender counts it as synchronous under PostgreSQL's present value */
     int priority, state_rank; /* greater is preferred; state_rank is negative until it streams */
     uint64_t lsn;       /* by which candidates are compared */

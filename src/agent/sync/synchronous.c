@@ -134,8 +134,10 @@ static void view_expected(const struct agent *a, const struct ha_view *v, struct
             s->peers_nr++;
         }
         p->usable = true;
-        if (!peer->sync_usable) /* S69: it may stream although it has diverged */
+        if (!peer->sync_usable) { /* S69: it may stream although it has diverged */
             p->flush_lsn = 0;
+            p->returning = !peer->in_sync;
+        }
     }
 }
 

@@ -42,7 +42,7 @@ def failed_checks(project):
         ("new.c", f"int {'a' * 120};\n", ["clang-format"]),
         ("new.c", "int f(void)\n{\n    int *p = 0;\n\n    return *p;\n}\n", ["clang-tidy"]),
         ("new.c", "void f(int __reserved);\n", ["clang-tidy"]),
-        ("new.h", "#define _reserved 1\n", ["clang-tidy"]),
+        ("new.h", "#define _Reserved 1\n", ["clang-tidy"]),
         ("new.h", "#define TWICE(a) a * 2\n", ["clang-tidy"]),
         ("scripts/new", "#!/bin/sh\necho $1\n", ["shellcheck"]),
         ("scripts/new", "#!/usr/bin/python3\n" + UNTYPED, ["mypy"]),

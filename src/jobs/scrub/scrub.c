@@ -252,7 +252,9 @@ static bool read_files(struct scrub *s, bool only_new)
         if (passed(s, file) < file->size && !read_file(s, file, (off_t)passed(s, file)))
             return false;
     }
-    assert(s->done == s->total && !ANY_OF(list.files, list.nr, file, passed(s, file) < file->size)); /* S160 */
+    assert(s->done == s->total);
+    EACH_OF(list.files, list.nr, file)
+        assert(passed(s, file) >= file->size); /* S160 */
     return true;
 }
 

@@ -395,7 +395,9 @@ static void agent_run_status(struct agent *a, const struct awaited_plan *awaited
     const struct slots_plan *plan = &a->slots.plan;
     struct command c = {.type = COMMAND_STATUS};
     struct slot_position slots[SLOTS_MAX];
-    bool urgent = awaited->propose || recorded_slot_gone(a) || drop_needs_proposal(a);
+    /* A standby that lagged was promoted. The next election would measure every member against WAL that is gone. */
+    bool behind = a->view.pg->flush_lsn < s->status.lsn;
+    bool urgent = behind || awaited->propose || recorded_slot_gone(a) || drop_needs_proposal(a);
     unsigned n = 1;
 
     if ((a->view.now_ms < a->slots.status_proposed_ms + STATUS_EVERY_MS && !urgent) || a->view.pg->flush_lsn == 0)
@@ -416,9 +418,7 @@ static void agent_run_status(struct agent *a, const struct awaited_plan *awaited
         slots[n].generation = given_up || plan->entries[i] == ENTRY_POSITION ? 0 : generation_of(a, slot, awaited);
         n++;
     }
-    /* Behind the recorded position: an operator has promoted a member that lacked it. */
-    if (a->view.pg->flush_lsn >= s->status.lsn && a->view.pg->flush_lsn < s->status.lsn + STATUS_WAL_BYTES && !urgent &&
-        !positions_matter(&s->status, slots, n))
+    if (a->view.pg->flush_lsn < s->status.lsn + STATUS_WAL_BYTES && !urgent && !positions_matter(&s->status, slots, n))
         return;
     c.status.epoch = a->view.lock.epoch;
     c.status.lsn = a->view.pg->flush_lsn;

@@ -386,7 +386,7 @@ static void test_only_removed_data_is_abandoned(void **state)
     assert_int_not_equal(upgrade_abandon(&(struct job){0}, standby.data), 0);
     assert_true(upgrade_unresolved(standby.data));
     assert_int_equal(directory_clear(&io, standby.data, false) + upgrade_abandon(&io, standby.data), 0);
-    assert_false(upgrade_unresolved(standby.data) || upgrade_resolved(standby.data));
+    assert_false(has_file(standby.work, "."));
 }
 
 static void test_cancel_ends_what_a_job_has_started(void **state)

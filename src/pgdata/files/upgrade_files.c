@@ -1,11 +1,13 @@
 #include "upgrade_files.h"
 
+#include "kept_data.h"
 #include "lock_file.h"
 #include "neighbours.h"
 #include "os/clock.h"
 #include "os/data_sync.h"
 #include "os/job.h"
 #include "pgquorum/base/file_head.h"
+#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 
 #include <errno.h>
@@ -17,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #define UNRESOLVED "unresolved" /* the marker file; it is renamed to the next one */
@@ -438,16 +441,18 @@ int upgrade_resolve(struct job *job, const char *data_dir, uint64_t system_id)
 
 int upgrade_abandon(struct job *job, const char *data_dir)
 {
+    static const char note[] = "its data was lost in a major upgrade" TEXT_BEFORE_DOUBT
+                               "the upgrade's files may have commits that the cluster lacks";
     struct upgrade_paths p;
     char path[PG_PATH_LEN];
 
     upgrade_paths(data_dir, &p);
     if (data_major(p.data) != 0)
         return job_error(job, ERR_EXISTS, "%s has data whose upgrade has not ended", p.data);
-    if ((unlink(path_join(path, p.work, UNRESOLVED)) != 0 && errno != ENOENT) || !directory_synced(p.work))
-        return file_failed(job, "remove", path);
-    job_log(job, "%s may have the last copy of the lost data; delete it when you no longer need it", p.work);
-    return 0;
+    if (!upgrade_unresolved(data_dir))
+        return 0;
+    text_append(neighbour_path(path, p.data, NEIGHBOUR_SALVAGE), sizeof(path), "upgrade-%lld", (long long)time(NULL));
+    return kept_write_note(job, p.work, note) != 0 ? job->err : move(job, p.work, path);
 }
 
 static int discard(struct job *job, const struct upgrade_paths *p)

@@ -37,7 +37,7 @@ bool upgrade_unresolved(const char *data_dir);
 /* Switches to the new directory if it is complete and has the cluster's system identifier. Otherwise it ends
  * pg_upgrade and its servers, and makes the old directory startable again. */
 int upgrade_resolve(struct job *job, const char *data_dir, uint64_t system_id);
-/* For an empty data directory. Removes only the marker, so `work` stays until the next upgrade. */
+/* For an empty data directory. Renames `work`, with its marker, to a directory that only the operator deletes. */
 int upgrade_abandon(struct job *job, const char *data_dir);
 bool upgrade_resolved(const char *data_dir); /* and not yet discarded */
 /* Whether no outcome of the upgrade needs `path`: it is no tablespace of the version in use, and the cluster cannot be

@@ -3,6 +3,7 @@
 
 import os
 import shutil
+from glob import glob
 
 import pytest
 
@@ -288,5 +289,5 @@ def test_restore_without_leader(make_cluster, in_upgrade):
     wait_for(lambda: "trying to bootstrap (without leader)" in node.log(), "the restore to begin")
     cluster.wait_healthy()
     assert node.sql("select a from kept order by a") == [("after it",), ("before the backup",)]
-    assert os.path.exists(f"{node.data}.upgrade/data/base") == in_upgrade
+    assert bool(glob(f"{node.data}.salvage-upgrade-*/data/base")) == in_upgrade
     assert not os.path.exists(f"{node.data}.upgrade/unresolved"), "the next start would take the new data for lent"

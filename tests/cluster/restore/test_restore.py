@@ -3,12 +3,14 @@
 import json
 import shutil
 from concurrent.futures import ThreadPoolExecutor
+from glob import glob
 from pathlib import Path
 
 import pytest
 
 from lab.cluster import PASSWORD
 from lab.features.backups import backed_up_cluster, backup
+from lab.features.findings import seen_everywhere
 from lab.features.major_upgrade import lose_data_in_upgrade
 from lab.features.pgbouncers import PgBouncer, running, wait_routed
 from lab.features.restore import (assert_everywhere, insert, prepare, record, refused, restore, rows, wait_record,
@@ -148,8 +150,9 @@ def test_a_single_member_says_that_there_is_no_way_back(make_cluster):
     assert_everywhere(cluster, [1, 2])
 
 
-@pytest.mark.parametrize("in_upgrade", [False, True], ids=["alone", "beside-an-upgrade"])
-def test_all_data_directories_are_lost(make_cluster, in_upgrade):
+@pytest.mark.parametrize("in_upgrade, options", [(False, []), (True, []), (True, ["--in-place"])],
+                         ids=["alone", "beside-an-upgrade", "in-place-beside-an-upgrade"])
+def test_all_data_directories_are_lost(make_cluster, in_upgrade, options):
     cluster, _ = with_an_accident(make_cluster)
     backup(cluster, "now")
     for node in cluster.nodes:
@@ -162,10 +165,12 @@ def test_all_data_directories_are_lost(make_cluster, in_upgrade):
         node.start()
     wait_for(lambda: restore(cluster, "status", check=False).returncode == 0, "a majority")
     wait_for(lambda: all(row["role"] != "leader" for row in cluster.members().values()), "a free lock")
-    worker = prepare(cluster, "latest", "--switch")
+    worker = prepare(cluster, "latest", "--switch", *options)
     restore(cluster, "finish", "--force")
     assert_everywhere(cluster, [1, 2, 3])
-    assert Path(worker.data + ".upgrade/data/base").exists() == in_upgrade
+    assert bool(glob(f"{worker.data}.salvage-upgrade-*/data/base")) == in_upgrade
+    if in_upgrade:
+        seen_everywhere(worker, "commits_kept", "wrong", worker, "lost in a major upgrade")
 
 
 def test_recover_refuses_a_node_that_has_missed_the_switch(make_cluster):

@@ -56,7 +56,8 @@ static void mark(struct pg *pg, op_next next)
 
 void order_lend(struct pg *pg)
 {
-    static const op_step steps[] = {seq_backlog_replace, mark, NULL}, for_upgrade[] = {mark, NULL};
+    static const op_step steps[] = {seq_backlog_replace, seq_end_lost_upgrade, mark, NULL};
+    static const op_step for_upgrade[] = {mark, NULL};
 
     op_enter(pg, NULL, op_end);
     op_steps(pg, pg->op.order.upgrade ? for_upgrade : steps, marked);
@@ -139,7 +140,7 @@ void seq_end_lost_upgrade(struct pg *pg, op_next after)
 {
     struct files *files;
 
-    if (!pg->upgrading) {
+    if (!pg->upgrading || pg->facts.lent) {
         after(pg, 0);
         return;
     }
@@ -197,5 +198,5 @@ void order_reclaim(struct pg *pg)
     static const op_step after_upgrade[] = {end_upgrade, NULL};
 
     op_enter(pg, NULL, op_end);
-    op_steps(pg, pg->upgrading && pg->facts.data != PG_DATA_EMPTY ? after_upgrade : steps, taken_over);
+    op_steps(pg, pg->upgrading && pg->facts.lent ? after_upgrade : steps, taken_over);
 }

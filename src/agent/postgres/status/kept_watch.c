@@ -48,7 +48,8 @@ static void found(struct pg *pg, struct job *job)
 
 static bool may_have_kept(enum pg_order_kind kind)
 {
-    return kind == PG_ORDER_LOOK || kind == PG_ORDER_SALVAGE || kind == PG_ORDER_REWIND || kind == PG_ORDER_CLONE;
+    return kind == PG_ORDER_LOOK || kind == PG_ORDER_SALVAGE || kind == PG_ORDER_REWIND || kind == PG_ORDER_CLONE ||
+           kind == PG_ORDER_LEND || kind == PG_ORDER_RECLAIM;
 }
 
 void kept_watch_check(struct pg *pg)

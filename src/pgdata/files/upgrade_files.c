@@ -19,7 +19,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #define UNRESOLVED "unresolved" /* the marker file; it is renamed to the next one */
@@ -451,7 +450,8 @@ int upgrade_abandon(struct job *job, const char *data_dir)
         return job_error(job, ERR_EXISTS, "%s has data whose upgrade has not ended", p.data);
     if (!upgrade_unresolved(data_dir))
         return 0;
-    text_append(neighbour_path(path, p.data, NEIGHBOUR_SALVAGE), sizeof(path), "upgrade-%lld", (long long)time(NULL));
+    text_append(neighbour_path(path, p.data, NEIGHBOUR_SALVAGE), sizeof(path), "upgrade-%" PRIu64,
+                realtime_us() / 1000000);
     return kept_write_note(job, p.work, note) != 0 ? job->err : move(job, p.work, path);
 }
 

@@ -1,6 +1,7 @@
 """Clients that write all the time, and the ledger of what they were told."""
 
 import contextlib
+import ctypes
 import itertools
 import os
 import socket
@@ -15,10 +16,10 @@ from lab.processes import wait_for
 from lab.sql import connect
 
 CREATE = "create table if not exists {table} (id bigint primary key, client text)"
-INSERT = (
-    "insert into {table} (id, client) values (%s, %s) "
-    "returning inet_server_port(), pg_is_in_recovery(), current_setting('pgquorum.epoch', true)"
-)
+SERVER = "inet_server_port(), pg_is_in_recovery(), current_setting('pgquorum.epoch', true)"
+INSERT = "insert into {table} (id, client) values (%s, %s) returning " + SERVER
+REPEAT = "with again as (insert into {table} (id, client) values (%s, %s) on conflict do nothing) select " + SERVER
+TIMEOUTS = (1, 2, 10)  # seconds after which applications commonly cancel a statement
 
 
 def create_table(connection, table):
@@ -29,6 +30,21 @@ def create_table(connection, table):
 def rest_after(outcome, refused):
     """Seconds until the next attempt. A refused login costs each server a process and a password check."""
     return 0.25 if refused else 0.05 if outcome == FAIL else 0
+
+
+def send_cancel(connection):
+    """Returns at once. psycopg2's own cancel() would stop all threads for as long as the server's host is silent."""
+    libpq = ctypes.CDLL("libpq.so.5")
+    libpq.PQgetCancel.restype = ctypes.c_void_p
+    request = ctypes.c_void_p(libpq.PQgetCancel(ctypes.c_void_p(connection.pgconn_ptr)))
+
+    def send():
+        error = ctypes.create_string_buffer(256)
+        libpq.PQcancel(request, error, len(error))
+        libpq.PQfreeCancel(request)
+
+    if request:
+        threading.Thread(target=send, daemon=True).start()
 
 
 class Ledger(list):
@@ -66,13 +82,18 @@ class Ledger(list):
 
 class Session:
     """One connection. `dsn` is a string, or a function that returns one. As a context it is one operation and gives a
-    cursor. A Watch cuts the connection after `limit` seconds of that, since libpq would wait for ever."""
+    cursor. A Watch cuts the connection after `limit` seconds of that, since libpq would wait for ever.
+
+    Setting `cancel_after` makes it impolite, as a driver with a query timeout is. The Watch then sends a cancel request
+    after so many seconds, and `limit` counts from there. Warnings are ignored: each success is an acknowledgement."""
+
+    cancel_after = None
 
     def __init__(self, dsn, limit=4.0):
         self.dsn, self.limit = dsn, limit
-        self.connection = self.deadline = None
+        self.connection = self.deadline = self.cancel_at = None
         self.refused = False  # at the last attempt to connect
-        self.lock = threading.Lock()  # connection and deadline, against the Watch
+        self.lock = threading.Lock()  # connection, deadline and cancel_at, against the Watch
 
     def connect(self):
         return connect(self.dsn() if callable(self.dsn) else self.dsn)
@@ -84,12 +105,14 @@ class Session:
             self.refused = False
 
     def __enter__(self):
-        self.deadline = time.monotonic() + self.limit
+        if self.cancel_after:
+            self.cancel_at = time.monotonic() + self.cancel_after
+        self.deadline = (self.cancel_at or time.monotonic()) + self.limit
         return self.connection.cursor()
 
     def __exit__(self, *_):
         with self.lock:
-            self.deadline = None
+            self.deadline = self.cancel_at = None
 
     def row(self, statement, values):
         with self as cursor:
@@ -101,7 +124,7 @@ class Session:
         notices = []
         if self.connection is not None:
             notices, self.connection.notices[:] = list(self.connection.notices), []
-        outcome = checkers.classify(sent, sqlstate, notices)
+        outcome = checkers.classify(sent, sqlstate, () if self.cancel_after else notices)
         if outcome == UNKNOWN or (outcome == FAIL and not stays) or self.connection is None or self.connection.closed:
             self.close()
         return outcome
@@ -111,6 +134,12 @@ class Session:
             if self.connection is not None:
                 self.connection.close()
             self.connection = None
+
+    def cancel_if_due(self, now):
+        with self.lock:
+            if self.cancel_at is not None and now > self.cancel_at and self.connection is not None:
+                self.cancel_at = None
+                send_cancel(self.connection)
 
     def cut_if_due(self, now):
         with self.lock, contextlib.suppress(OSError, psycopg2.Error):
@@ -128,17 +157,25 @@ class Watch(threading.Thread):
     def run(self):
         while not self.stopping.wait(0.05):
             for session in list(self.sessions):
+                session.cancel_if_due(time.monotonic())
                 session.cut_if_due(time.monotonic())
 
 
 class Writers:
     """One session for each of `dsns` inserts unique IDs, each in a transaction of its own, `interval` seconds apart.
     They reconnect for ever; `eager` ones, for benchmarks, do not slow down after a failure. A session that a standby
-    refuses `stays` there, to write as soon as that server takes writes. As a context they run, and may run again."""
+    refuses `stays` there, to write as soon as that server takes writes. As a context they run, and may run again.
 
-    def __init__(self, dsns, table, interval=0.01, limit=4.0, eager=False, stays=True, session=Session):
+    The sessions take the values of `cancel_after` in turn, such as TIMEOUTS; None leaves one polite. An impolite session
+    repeats a write of unknown outcome with ON CONFLICT DO NOTHING until it succeeds. That is one Op."""
+
+    def __init__(self, dsns, table, interval=0.01, limit=4.0, eager=False, stays=True, session=Session,
+                 cancel_after=()):
         self.table, self.interval, self.eager, self.stays = table, interval, eager, stays
         self.sessions = [session(dsn, limit) for dsn in dsns]
+        for each, seconds in zip(self.sessions, itertools.cycle(cancel_after)):
+            each.cancel_after = seconds
+        self.to_repeat = {}  # an Op, by session
         self.history, self.ids = Ledger(), itertools.count(1)
         self.paused, self.stopping = False, threading.Event()
         self.busy = [threading.Lock() for _ in dsns]
@@ -167,16 +204,23 @@ class Writers:
         session.close()
 
     def write(self, session):
-        op = Op(id=next(self.ids), begun=time.monotonic(), client=threading.current_thread().name)
-        self.history.append(op)
+        op, statement = self.to_repeat.pop(session, None), REPEAT
+        if op is None:
+            op, statement = Op(id=next(self.ids), begun=time.monotonic(), client=threading.current_thread().name), INSERT
+            self.history.append(op)
         try:
             session.open()
-            op.server, op.in_recovery, epoch = session.row(INSERT.format(table=self.table), (op.id, op.client))
+            op.server, op.in_recovery, epoch = session.row(statement.format(table=self.table), (op.id, op.client))
             sqlstate, op.epoch = "00000", int(epoch) if epoch else None
         except (psycopg2.Error, OSError) as error:
             sqlstate = getattr(error, "pgcode", None)
             op.error = f"{'connect' if session.refused else sqlstate}: {error}".strip().replace("\n", " ")
-        self.history.end(op, session.conclude(not session.refused, sqlstate, self.stays))
+        outcome = session.conclude(not session.refused, sqlstate, self.stays)
+        if outcome == FAIL and statement == REPEAT:
+            outcome = UNKNOWN  # an earlier attempt may have committed
+        if outcome == UNKNOWN and session.cancel_after:
+            self.to_repeat[session] = op
+        self.history.end(op, outcome)
         return op
 
     def stop(self):

@@ -205,3 +205,23 @@ def test_two_open_primaries_cannot_hide(directory):
     finally:
         standby.close()
         primary.close()
+
+
+def test_an_impolite_writer_cancels_and_repeats(directory):
+    server = PlainPostgres(os.path.join(directory, "a"), *free_ports(1))
+    server.create()
+    try:
+        server.start("synchronous_standby_names=nobody")
+        owner = server.connect(options="'-c synchronous_commit=local'")
+        create_table(owner, "t")
+        with Writers([server.dsn()], "t", cancel_after=[0.1]) as writers:
+            writers.wait_writes(2, what="canceled commits that count as acknowledged")
+            with owner.cursor() as cursor:
+                cursor.execute("begin; lock t")
+                op = processes.wait_for(lambda: "57014" in writers.history[-1].error and writers.history[-1], "a cancel")
+                cursor.execute("insert into t values (%s) on conflict do nothing; commit", [op.id])
+            writers.wait_writes(1)
+        assert op.outcome == checkers.OK
+        assert writers.history.lost(rows(server, "t")) == []
+    finally:
+        server.close()

@@ -279,6 +279,7 @@ static bool agent_make_status(struct agent *a)
     status_pending_restart(pg, &a->shown.report, s);
     memcpy(s->local_commits, pg->local_commits, sizeof(s->local_commits));
     s->commits_checked = s->role == ROLE_PRIMARY && pg->commits_checked;
+    s->cancel_held = pg->cancel_held;
     text_replace(&s->applications, pg->applications != NULL ? strdup(pg->applications) : NULL);
     free(s->subscriptions);
     s->subscriptions = s->role == ROLE_PRIMARY && pg->subscriptions != NULL ? strdup(pg->subscriptions) : NULL;

@@ -272,6 +272,7 @@ static const struct field fields[] = {
     FIELD(applications, FIELD_OBJECT),
     FIELD(reason_cause, FIELD_UTF8),
     FIELD(vip.taken, FIELD_UTF8),
+    URGENT(cancel_held, FIELD_BOOL),
     {.kind = FIELD_END},
 };
 

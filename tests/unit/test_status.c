@@ -42,6 +42,7 @@ static void fill(struct member_status *s)
     memset(s->reason, 'r', sizeof(s->reason) - 1);
     strcpy(s->reason_code, "following");
     strcpy(s->reason_cause, "start_failed");
+    s->cancel_held = true;
     s->pending_restart_reason = strdup("{\"max_connections\": {\"old_value\": \"100\"}}");
     s->scheduled_restart = strdup("{\"schedule\": \"x\"}");
     s->pgbouncer = strdup("{\"request\": 7}");
@@ -160,6 +161,7 @@ static void test_round_trip(void **state)
     assert_int_equal(strlen(t.reason), REASON_LEN - 1);
     assert_string_equal(t.reason_code, "following");
     assert_string_equal(t.reason_cause, "start_failed");
+    assert_true(t.cancel_held);
     assert_string_equal(t.pending_restart_reason, s.pending_restart_reason);
     assert_string_equal(t.pgbouncer, s.pgbouncer);
     assert_string_equal(t.subscriptions, s.subscriptions);

@@ -270,6 +270,9 @@ struct pg_facts {
     bool wal_logical; /* wal_level allows logical slots */
     uint64_t postmaster_start_us;
     unsigned reloads; /* of its configuration, by us */
+    /* The server has proven that it has the commit module, so no cancel request ends a commit's wait for a standby.
+     * It keeps its value after that server's end, until the next start. */
+    bool cancel_held;
     bool pending_restart;
     char *pending_restart_reason; /* JSON object text or NULL; owned by the port */
     char config_refused[REASON_LEN];  /* settings that PostgreSQL refuses, and why; "" none */

@@ -328,6 +328,8 @@ struct member_status {
     bool start_unverified;       /* hand_start_is_marked() */
     char *applications;          /* JSON object text (applications.h) or NULL; owned. It has clients' texts */
     char reason_cause[NAME_LEN]; /* text_code_name() of the error that `reason` quotes */
+    /* Since 0.7.0. */
+    bool cancel_held; /* as in struct pg_facts */
 };
 
 void member_status_init(struct member_status *s);

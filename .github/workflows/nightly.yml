@@ -52,6 +52,7 @@ jobs:
           - clang
           - lint-deep
           - simulation-more
+          - simulation-fresh
           - fuzz
     uses: ./.github/workflows/test.yml
     with:

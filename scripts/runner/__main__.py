@@ -2,6 +2,7 @@
 
 --changed lints what has changed since BASE (default main), and runs three minutes of the tests that exercise it.
 --full and --release do not repeat a layer that has passed with the same inputs. PYTEST_ARGS is passed on to pytest.
+--commit runs in a tree of its own under build-commits/, so that you can go on working and continue the run later.
 The last line is "N passed, N failed", with ", N skipped" if there are any. A layer that finds no test fails.
 """
 
@@ -16,8 +17,9 @@ import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from typing import NoReturn
 
-from . import changed, memory, process, progress, record, single
+from . import changed, memory, process, progress, record, single, tree
 from .layer import RESULTS, ROOT, Command, Counts, Lane, Layer, Level
 from .results import Result, count_junit, count_last_line, never_run, quote
 from .table import LAYERS
@@ -206,6 +208,16 @@ def choose(parser: argparse.ArgumentParser, level: Level, names: list[str]) -> l
     return [layer for layer in LAYERS if layer in chosen]
 
 
+def run_commit(parser: argparse.ArgumentParser, arguments: argparse.Namespace) -> NoReturn:
+    if arguments.changed is not None or arguments.record:
+        parser.error("--changed and --record are for the working tree, and take no --commit")
+    level = [] if arguments.level is Level.GATE else [f"--{arguments.level.name.lower()}"]
+    try:
+        tree.run(arguments.commit, [*level, *arguments.names])
+    except (tree.TreeError, OSError) as error:
+        parser.error(str(error))
+
+
 def main() -> int:
     parser = argparse.ArgumentParser("scripts/test", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.epilog = "\n".join(
@@ -215,9 +227,13 @@ def main() -> int:
     parser.add_argument("--full", dest="level", action="store_const", const=Level.FULL, help="also the long tests")
     parser.add_argument("--release", dest="level", action="store_const", const=Level.RELEASE, help="everything")
     parser.add_argument("--changed", metavar="BASE", nargs="?", const="main", help="only what a change needs")
+    parser.add_argument("--commit", help="test this commit instead of the working tree")
     parser.add_argument("--record", action="store_true", help="also update the map that --changed uses")
     parser.add_argument("names", metavar="LAYER", nargs="*", help="only these; `cluster` stands for all `cluster-*`")
     arguments = parser.parse_intermixed_args()
+    os.umask(0o022)  # PostgreSQL runs as another user
+    if arguments.commit is not None:
+        run_commit(parser, arguments)
     layers, started = choose(parser, arguments.level, arguments.names), time.monotonic()
     os.chdir(ROOT)
     changes = None
@@ -239,7 +255,6 @@ def main() -> int:
     if subprocess.run(["scripts/install-dependencies", "--tests", *options]).returncode != 0:
         print("0 passed, 1 failed")
         return 1
-    os.umask(0o022)  # PostgreSQL runs as another user
     RESULTS.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="pgquorum-test-", ignore_cleanup_errors=True) as scratch:
         os.chmod(scratch, 0o755)

@@ -65,12 +65,12 @@ class Layer:
         ]
 
 
-def git(*arguments: str) -> str | None:
+def git(*arguments: str, root: Path = ROOT) -> str | None:
     """None in a source archive."""
-    if not (ROOT / ".git").exists():
+    if not (root / ".git").exists():
         return None
     try:
-        command = ["git", "-c", f"safe.directory={ROOT}", "-C", str(ROOT), *arguments]
+        command = ["git", "-c", f"safe.directory={root}", "-C", str(root), *arguments]
         return subprocess.run(command, capture_output=True, text=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError):
         return None

@@ -77,7 +77,13 @@ WITH_BLOCKS = "PGQUORUM_TEST_PATH=$(dirname $PGQUORUM_TEST_PGBACKREST13)"  # new
 LIVES = [("one", "directory", "backups", "plain"), ("two", "s3", "hosts", "production"),
          ("two-and-witness", "member", "disks", "plain"), ("three", "directory", "upgrade", "plain"),
          ("five", "s3", "restores", "production"), ("two-sites", "s3", "hosts", "production")]
-FRESH_SEEDS = "first=${SIM_FIRST_FRESH:-$((100000 + SRANDOM % 1000000000))}; echo SIM_FIRST_FRESH=$first"
+# The seeds stay until they pass. Otherwise a continued run would draw others, and forget the failure.
+FRESH_SEEDS = """drawn=build/test-results/first-fresh-seed
+    [[ -s $drawn ]] || echo $((100000 + SRANDOM % 1000000000)) >$drawn
+    first=${SIM_FIRST_FRESH:-$(<$drawn)}
+    echo SIM_FIRST_FRESH=$first
+    build/tests/sim/sim --seeds $first-$((first + 999)) || exit
+    [[ $first != $(<$drawn) ]] || rm $drawn"""
 FUZZ_COUNTS = """awk '$2 { print "FAILED: build-fuzz/" $1 ".log"; f++ }
     END { print NR - f " passed, " f + 0 " failed, " }'"""
 
@@ -122,6 +128,7 @@ LAYERS = [
     Layer("lint-deep", FULL, BACK, "models", "*.c *.h *.def .clang-tidy .lint-exempt scripts/lint",
           counted("LINT_DEPTH=medium scripts/lint")),
     Layer("simulation-more", FULL, BACK, "models", C_TESTS, counted("build/tests/sim/sim --seeds 101-1000")),
+    Layer("simulation-fresh", FULL, BACK, "models", C_TESTS, counted(FRESH_SEEDS)),
     Layer("fuzz", FULL, ALONE, "fuzz", C_TESTS, counted(f"tests/fuzz/run 10 2 | {FUZZ_COUNTS}")),
 
     *(Layer(f"postgresql-{major}", RELEASE, FRONT, f"models pg{major}", SCENARIOS,  # the gate has 15 and 17
@@ -155,8 +162,6 @@ LAYERS = [
     Layer("model-large", RELEASE, BACK, "models", C_TESTS, ctest("build", "-L '^model-large$'")),
     Layer("simulation-long", RELEASE, BACK, "", f"{C_TESTS} scripts/sim",
           counted("SIM_LONG=yes scripts/sim --seeds 1-7000 --complete")),
-    Layer("simulation-fresh", RELEASE, BACK, "", f"{C_TESTS} scripts/sim",
-          counted(f"{FRESH_SEEDS}; SIM_LONG=yes scripts/sim --seeds $first-$((first + 299))")),
     Layer("unit-sanitize", RELEASE, ALONE, "sanitize", UNIT, ctest("build-sanitize", "-LE '^model'")),
     Layer("simulation-assert", RELEASE, ALONE, "assert", C_TESTS,
           ctest("build-assert", "-R '^test_(sim|sim_membership|sim_histories|engine|engine_workarounds)$'",

@@ -181,6 +181,90 @@ def test_an_interrupt_ends_the_layers(project):
     assert not list(project.root.glob("build/cache/passed/*"))
 
 
+class Clone(Project):
+    """The layers of all its trees write to one `ran`."""
+
+    def __init__(self, root):
+        super().__init__(root)
+        (root / "bin/git").symlink_to(shutil.which("git"))
+        self.write("scripts/runner/table.py", TABLE.replace(">>ran", f">>{root}/ran").replace("minio", ""))
+        self.write(".gitignore", (ROOT / ".gitignore").read_text() + "/bin/\n/ran\n")
+        self.git("init")
+
+    def git(self, *arguments):
+        command = ["git", "-c", "user.name=Test", "-c", "user.email=test@example.org", *arguments]
+        return subprocess.check_output(command, cwd=self.root, env=self.variables, text=True).strip()
+
+    def commit(self):
+        self.git("add", "--all")
+        self.git("commit", "--message=Change")
+        return self.git("rev-parse", "--short=12", "HEAD")
+
+    def refusal(self, *arguments, **variables):
+        done = subprocess.run([self.root / "scripts/test", *arguments], env=self.variables | variables,
+                              capture_output=True, text=True)
+        assert (done.returncode, done.stdout) == (2, "")
+        return done.stderr
+
+
+@pytest.fixture
+def clone(tmp_path):
+    return Clone(tmp_path)
+
+
+def test_the_run_of_a_commit_continues_whatever_happens_in_the_clone(clone):
+    clone.write("tests/test_b.py", junit(b="") + "test -z $BROKEN")
+    first = clone.commit()
+    clone.write("tests/test_a.py", junit(a="<failure/>"))
+    assert clone.run("--full", "--commit", "HEAD", BROKEN="yes", fails=True) == "a b"
+    again = clone.output.splitlines()[0].partition("to continue: scripts/test ")[2].split()
+    clone.write("src/fix.c", "")
+    clone.commit()
+    assert clone.run(*again) == "b"
+    assert (clone.root / "build-commits" / first / "build/test-results/a.log").exists()
+    assert clone.git("status", "--porcelain") == ""
+    shutil.rmtree(clone.root / "build-commits")
+    assert clone.run(*again) == ""
+    assert clone.run("c", "--commit", first) == "c"
+    assert clone.run("--full", "--commit", "HEAD", fails=True) == "a b"
+
+
+def test_nothing_else_passes_for_a_commit(clone):
+    commit = clone.commit()
+    assert "knows no commit 'nothing'" in clone.refusal("--commit", "nothing")
+    assert "take no --commit" in clone.refusal("--commit", commit, "--record")
+    assert "unset PGQUORUM_BINARY" in clone.refusal("--commit", commit, PGQUORUM_BINARY="/bin/true")
+    clone.run("--commit", commit)
+    clone.write(f"build-commits/{commit}/src/fix.c", "")
+    assert "differs from its commit" in clone.refusal("--commit", commit)
+    assert (clone.root / "build-commits" / commit / "src/fix.c").exists()
+
+
+def test_a_tree_has_one_run_at_a_time(clone):
+    clone.write("tests/test_a.py", "exec tail -f /dev/null")
+    clone.commit()
+    with subprocess.Popen([clone.root / "scripts/test", "--commit", "HEAD"], env=clone.variables) as process:
+        try:
+            wait_for((clone.root / "ran").exists, "the layer")
+            assert "another run is using" in clone.refusal("b", "--commit", "HEAD")
+        finally:
+            process.terminate()
+    assert clone.run("b", "--commit", "HEAD") == "b"
+
+
+def test_full_draws_fresh_seeds_and_keeps_them_until_they_pass(project):
+    table = (ROOT / "scripts/runner/table.py").read_text()
+    project.write("scripts/runner/table.py", table + 'LAYERS = [x for x in LAYERS if x.name == "simulation-fresh"]')
+    project.write("build/tests/sim/sim", '#!/bin/sh\necho $2 >>ran; echo "1 passed, 0 failed, 1 s"; test -z $BROKEN')
+    (project.root / "bin/rm").symlink_to(shutil.which("rm"))
+    seeds = project.run("--full", BROKEN="yes", fails=True)
+    first, last = map(int, seeds.split("-"))
+    assert first > 7000 and len(range(first, last + 1)) == 1000
+    assert project.run("--full", SIM_FIRST_FRESH="1") == "1-1000"
+    assert project.run("--full") == seeds
+    assert project.run("simulation-fresh") != seeds
+
+
 @pytest.fixture
 def runner(monkeypatch):
     """This project's own."""

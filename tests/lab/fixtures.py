@@ -3,14 +3,14 @@ is made by `init` and `join`, and `shared`, `calm` and `durable` have hand-writt
 
 import pytest
 
-from lab import holds
+from lab import holds, shortcuts
 from lab.backends.disks import Disks
 from lab.cluster import BINARY, Cluster
 from lab.host import init_cluster
 
 pytest_plugins = [
     "lab.isolation", "lab.backends.debian", "lab.features.blocks", "lab.features.dashboard", "lab.features.releases",
-    "lab.postgres_versions", "lab.calls",
+    "lab.postgres_versions", "lab.calls", "lab.shortcuts",
 ]
 
 
@@ -38,6 +38,8 @@ def make_cluster(request):
         made.append(cluster)
         if holds.wanted(request.node) and not shipped:
             holds.install(cluster, BINARY, lag)
+        if shortcuts.wanted(request.node) and not shipped:
+            shortcuts.use_cheap_verifiers(cluster)
         return cluster
 
     try:

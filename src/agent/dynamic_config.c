@@ -15,6 +15,7 @@
 #include "pgquorum/config/cluster_vip.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/raft/dcs.h"
+#include "pgquorum/raft/state_config.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -93,14 +94,15 @@ void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap
     free(c.config.json);
 }
 
-/* Puts a configuration into use. Returns false, with a message, if the text is not a valid one. */
+/* Puts a configuration into use. Returns false, with a message, if the text is no JSON object. */
 static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
+    struct dynconf_history history = state_config_history(s);
     struct dynconf next = {0};
     buf_auto warnings = {.max = 65536};
 
-    if (dynconf_parse(text, strlen(text), &next, &warnings, errmsg) != 0)
+    if (dynconf_parse_stored(text, &history, &next, &warnings, errmsg) != 0)
         return false;
     dynconf_close(&a->dynconf);
     a->dynconf = next;
@@ -110,11 +112,7 @@ static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
                    "to use it, set whole seconds and then the fraction again\n",
                    next.ttl_ms / 1000);
     }
-    for (size_t i = 0; i < warnings.len; i++) {
-        if (warnings.bytes[i] == '\n')
-            warnings.bytes[i] = i + 1 == warnings.len ? ' ' : ';';
-    }
-    if (warnings.len > 0 && log_changed(&a->settings.warned, agent_now(a), 0, buf_cstr(&warnings)))
+    if (warnings.len > 0 && log_changed(&a->settings.warned, agent_now(a), 0, dynconf_warnings_line(&warnings)))
         log_warning(a->cfg.log, "dynamic configuration: %s", buf_cstr(&warnings));
     if (a->dynconf.ttl_ms >= 10000) {
         log_info(a->cfg.log, "ttl is %u s: a lost primary host is replaced after about that time",
@@ -144,10 +142,10 @@ void agent_load_dynconf(struct agent *a)
     }
     if (text == NULL)
         return;
-    if (agent_use_dynconf(a, text, errmsg))
-        a->settings.usable_version = a->settings.version;
-    else
+    if (!agent_use_dynconf(a, text, errmsg))
         log_error(a->cfg.log, "the dynamic configuration is not usable; the previous one remains: %s", errmsg);
+    else if (json_object_get(a->dynconf.invalid, "ttl") == NULL)
+        a->settings.usable_version = a->settings.version;
     free(text);
 }
 

@@ -10,7 +10,7 @@
 
 struct agent_settings {
     uint64_t version;        /* the stored version that was loaded last; UINT64_MAX: none is stored yet */
-    uint64_t usable_version; /* the newest one that could be used */
+    uint64_t usable_version; /* the newest one whose own ttl could be used */
     bool use_pg_rewind, replace_on_diverged, replace_on_rewind_failure;
     bool founding;       /* the local data directory bootstraps the cluster: its patroni.dynamic.json was read ... */
     bool founding_found; /* ... and is in use */

@@ -16,6 +16,7 @@
 #include "pgquorum/raft/engine.h"
 #include "pgquorum/raft/sites.h"
 #include "pgquorum/raft/state.h"
+#include "pgquorum/raft/state_config.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -92,13 +93,10 @@ static void gather_last_known(struct agent *agent, struct forecast *f)
 {
     const struct state *s = dcs_known_state(agent_dcs(agent));
     const struct dynconf *d = agent_dynconf(agent);
-    buf_auto warnings = {.max = EXPLAIN_LEN};
     struct dynconf stored = {0};
-    char errmsg[ERRMSG_LEN];
     bool has_sites;
 
-    if (s->config.version > agent_state(agent)->config.version &&
-        dynconf_parse(s->config.json, strlen(s->config.json), &stored, &warnings, errmsg) == 0)
+    if (s->config.version > agent_state(agent)->config.version && state_config_parse(s, &stored))
         d = &stored;
     has_sites = sites_mode(s, d) != SITES_LABELS;
     f->needs_recover = takeover_unavailable(s, d);

@@ -15,6 +15,7 @@
 #include "pgquorum/config/cluster_vip.h"
 #include "pgquorum/config/config.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/dynconf_stored.h"
 #include "pgquorum/raft/dcs.h"
 
 #include <stdio.h>
@@ -28,18 +29,6 @@ bool agent_awaits_restored_config(const struct agent *a)
                   ANY_OF(s->config_old, s->config_old_nr, old,
                          text_code_of(IN_AUTHOR, "", old->author) == CODE_RESTORED);
     return s->cluster.system_id == 0 && !stored && config_bootstrap_method(a->config) != NULL;
-}
-
-static json_t *usable_document(const char *text, char *errmsg)
-{
-    struct dynconf parsed = {0};
-    json_t *document;
-
-    if (dynconf_parse(text, strlen(text), &parsed, NULL, errmsg) != 0)
-        return NULL;
-    document = json_deep_copy(parsed.document);
-    dynconf_close(&parsed);
-    return document;
 }
 
 /* Appends the keys in which `document` differs from the backup's, so that the operator can restore them. */
@@ -63,7 +52,6 @@ static void name_changes(json_t *backup, const json_t *document, const char *pre
 static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored, struct buf *message)
 {
     bool overrides = a->config->raft.auto_bootstrap || dcs_state(a->cfg.dcs)->config_old_nr > 0;
-    char errmsg[ERRMSG_LEN];
     buf_auto changes = {.max = ERRMSG_LEN};
     json_t *document;
     text_auto *text = NULL;
@@ -77,8 +65,8 @@ static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored
     if (overrides && document != NULL)
         (void)dynconf_merge(document, stored);
     text = json_dumps(document, JSON_COMPACT);
-    json_replace(&document, text != NULL ? usable_document(text, errmsg) : NULL);
-    if (document == NULL) /* the two contradict each other */
+    json_replace(&document, dynconf_usable_document(text, NULL, NULL, NULL));
+    if (document == NULL) /* together they are too large */
         document = json_deep_copy(stored);
     name_changes(backup, document, "", &changes);
     buf_printf(message,
@@ -106,18 +94,20 @@ void agent_store_restored_config(struct agent *a, const struct ha_view *v)
     struct command c = {.type = COMMAND_CONFIG};
     json_auto_t *stored = json_loads(current->json, 0, NULL), *backup = NULL, *document = NULL;
     char errmsg[ERRMSG_LEN];
-    buf_auto message = {.max = (size_t)4 * ERRMSG_LEN};
+    buf_auto message = {.max = (size_t)4 * ERRMSG_LEN}, warnings = {.max = CONFIG_LEN_MAX};
 
     errmsg_set(errmsg, "%s", v->pg->dynamic_errmsg);
-    if (v->pg->dynamic_json != NULL)
-        backup = usable_document(v->pg->dynamic_json, errmsg);
+    backup = dynconf_usable_document(v->pg->dynamic_json, NULL, &warnings, errmsg);
     document = backup != NULL ? from_backup(a, backup, stored, &message) : without_backup(stored, errmsg, &message);
     dynconf_add_new_defaults(document, false);
     c.config.json = json_dumps(document, JSON_COMPACT);
     c.config.expected_version = current->version;
     c.config.wall_us = a->cfg.clock->wall_us(a->cfg.clock->ctx);
     snprintf(c.config.author, sizeof(c.config.author), TEXT_AUTHOR_RESTORE "%.40s", v->name);
-    if (c.config.json != NULL && agent_propose(a, PROPOSAL_CONFIG, &c))
+    if (c.config.json != NULL && agent_propose(a, PROPOSAL_CONFIG, &c)) {
+        if (warnings.len > 0)
+            log_warning(a->cfg.log, "the backup's dynamic configuration: %s", dynconf_warnings_line(&warnings));
         log_warning(a->cfg.log, "%s", buf_cstr(&message));
+    }
     free(c.config.json);
 }

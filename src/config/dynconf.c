@@ -1,7 +1,8 @@
 /* The dynamic configuration in use. The table in config_keys.c names every scalar key with its unit, bounds and
  * place in the struct; the few keys with a form of their own (synchronous_mode, slots,
  * standby_cluster, postgresql) are parsed here. What is wrong refuses the whole document, what is
- * merely too small is raised in use: the stored document always stays as the user wrote it. */
+ * merely too small is raised in use: the stored document always stays as the user wrote it.
+ * Each refusal begins with "KEY: ", on which dynconf_stored.c relies. */
 #include "pgquorum/config/dynconf.h"
 
 #include "config_keys.h"
@@ -488,7 +489,7 @@ static void settle(struct dynconf *d, struct buf *warnings)
     }
 }
 
-static int dynconf_from(json_t *document, struct dynconf *ret, struct buf *warnings, char *errmsg)
+int dynconf_from(json_t *document, struct dynconf *ret, struct buf *warnings, char *errmsg)
 {
     struct dynconf d = {.document = json_incref(document)};
     int rv = 0;
@@ -535,21 +536,37 @@ int dynconf_init(struct dynconf *d)
     return document == NULL ? ERR_NOMEM : dynconf_from(document, d, NULL, NULL);
 }
 
+json_t *dynconf_load(const char *text, size_t len, char *errmsg)
+{
+    json_error_t error;
+    json_auto_t *document = len <= CONFIG_LEN_MAX ? json_loadb(text, len, 0, &error) : NULL;
+
+    if (len > CONFIG_LEN_MAX)
+        errmsg_set(errmsg, "configuration: expected at most %d bytes", CONFIG_LEN_MAX);
+    else if (document == NULL)
+        errmsg_set(errmsg, "configuration: expected JSON: line %d column %d: %s", error.line, error.column, error.text);
+    else if (!json_is_object(document))
+        errmsg_set(errmsg, "configuration: expected a map");
+    else
+        return json_incref(document);
+    return NULL;
+}
+
 int dynconf_parse(const char *text, size_t len, struct dynconf *ret, struct buf *warnings,
                   char *errmsg)
 {
-    json_auto_t *document = NULL;
-    json_error_t error;
+    json_auto_t *document = dynconf_load(text, len, errmsg);
 
-    if (len > CONFIG_LEN_MAX)
-        return errmsg_fail(ERR_INVALID, errmsg, "configuration: expected at most %d bytes", CONFIG_LEN_MAX);
-    document = json_loadb(text, len, 0, &error);
-    if (document == NULL)
-        return errmsg_fail(ERR_INVALID, errmsg, "configuration: expected JSON: line %d column %d: %s", error.line,
-                           error.column, error.text);
-    if (!json_is_object(document))
-        return errmsg_fail(ERR_INVALID, errmsg, "configuration: expected a map");
-    return dynconf_from(document, ret, warnings, errmsg);
+    return document == NULL ? ERR_INVALID : dynconf_from(document, ret, warnings, errmsg);
+}
+
+const char *dynconf_warnings_line(struct buf *warnings)
+{
+    for (size_t i = 0; i < warnings->len; i++) {
+        if (warnings->bytes[i] == '\n')
+            warnings->bytes[i] = i + 1 == warnings->len ? ' ' : ';';
+    }
+    return buf_cstr(warnings);
 }
 
 void dynconf_close(struct dynconf *d)
@@ -560,6 +577,7 @@ void dynconf_close(struct dynconf *d)
     json_decref(d->standby_cluster);
     json_decref(d->postgresql);
     json_decref(d->document);
+    json_decref(d->invalid);
     *d = (struct dynconf){0};
 }
 

@@ -3,6 +3,7 @@ target_sources(core PRIVATE
   state/command.c
   state/sites.c
   state/state.c
+  state/state_config.c
   state/state_lock.c
   state/state_records.c
   state/state_members.c

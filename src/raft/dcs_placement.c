@@ -8,6 +8,7 @@
 #include "pgquorum/raft/lease.h"
 #include "pgquorum/raft/peer.h"
 #include "pgquorum/raft/state.h"
+#include "pgquorum/raft/state_config.h"
 #include "pgquorum/raft/votes.h"
 #include "raft/dcs_members.h"
 #include "raft/engine/engine_configuration.h"
@@ -129,13 +130,12 @@ bool dcs_vote_leaves(const struct dcs *d)
 /* Parses the dynamic configuration. The agent's copy could arrive after a membership change that depends on it. */
 static void read_dynconf(struct dcs *d)
 {
-    const char *text = d->state.config.json;
     struct dynconf next = {0};
 
     if (d->dynconf_version == d->state.config.version)
         return;
     d->dynconf_version = d->state.config.version;
-    if (text == NULL || dynconf_parse(text, strlen(text), &next, NULL, NULL) != 0)
+    if (!state_config_parse(&d->state, &next))
         return; /* the agent reports it */
     dynconf_close(&d->dynconf);
     d->dynconf = next;

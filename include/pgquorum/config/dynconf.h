@@ -66,6 +66,9 @@ struct dynconf {
     json_t *standby_cluster; /* object or NULL: only when active */
     json_t *postgresql;      /* object, never NULL after parse */
     json_t *document;        /* the whole object */
+    json_t *invalid;         /* dynconf_stored.h: {KEY: {"error": text, "instead": text}}, or NULL */
+    bool keep_slots;         /* because of such a key, it is unknown which slots are wanted ... */
+    bool keep_wal;           /* ... or how WAL is to be archived */
     bool provisional;        /* set by the agent: it may not be the cluster's, so no running server gets it */
 };
 
@@ -77,6 +80,10 @@ int dynconf_init(struct dynconf *d);
 struct buf;
 int dynconf_parse(const char *text, size_t len, struct dynconf *ret, struct buf *warnings,
                   char *errmsg);
+/* Its two halves. The first returns a JSON object, or NULL with a message. */
+json_t *dynconf_load(const char *text, size_t len, char *errmsg);
+int dynconf_from(json_t *document, struct dynconf *ret, struct buf *warnings, char *errmsg);
+const char *dynconf_warnings_line(struct buf *warnings); /* joins them in place, and returns the text */
 void dynconf_close(struct dynconf *d);
 
 /* A document's ttl in milliseconds; 0 unless it is positive and has a fraction. */

@@ -9,6 +9,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/raft/state.h"
+#include "pgquorum/raft/state_config.h"
 #include "pgquorum/raft/state_procedures.h"
 #include "pgquorum/raft/status.h"
 
@@ -165,7 +166,7 @@ static void judge_repository(struct judgement *j, const struct judge_input *in, 
 void judge_backups(struct judgement *j, const struct judge_input *in)
 {
     const struct state_procedure *running = state_running_procedure(&in->state->procedures);
-    json_auto_t *config = json_from_text(in->state->config.json);
+    json_auto_t *config = state_config_in_use(in->state);
     bool follows = json_object_size(json_object_get(config, "standby_cluster")) > 0;
     struct backup_settings settings;
 

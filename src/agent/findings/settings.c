@@ -21,6 +21,8 @@ void judge_settings(struct judgement *j, const struct judge_input *in)
 
     if (v->cluster.config_version == 0 || v->dynconf->provisional)
         return;
+    EACH_PAIR(v->dynconf->invalid, key, entry)
+        FINDING_ADD(j, stored_value_invalid, NULL, member_text(entry, "error"), member_text(entry, "instead"), key);
     if (v->dynconf->ttl_ms > SLOW_TTL_MS)
         FINDING_ADD(j, slow_failover, NULL, v->dynconf->ttl_ms / 1000);
     if (v->dynconf->sync_mode == SYNC_OFF && v->dynconf->standby_cluster == NULL)

@@ -155,6 +155,8 @@ static void port_want_settings(void *ctx, const struct dynconf *dynconf)
         return;
     }
     json_replace(&pg->archiving, pg_archiving(pg, dynconf->document));
+    if (pg->archiving == NULL && dynconf->keep_wal) /* S185: without a command, PostgreSQL keeps the segments */
+        pg->archiving = json_pack("{s:s}", "archive_mode", "on");
     pg->dynconf_known = !dynconf->provisional;
     pg->use_slots = dynconf->use_slots;
     pg->paused = dynconf->pause;

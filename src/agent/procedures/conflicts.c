@@ -8,6 +8,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/backup.h"
+#include "pgquorum/raft/state_config.h"
 #include "pgquorum/raft/state_rotation.h"
 #include "pgquorum/raft/state_transition.h"
 
@@ -81,7 +82,7 @@ const char *procedure_conflict(const struct state *s, const char *kind, enum pro
             excluded = scheduled ? r->postponed : r->refused;
     }
     if ((excluded & (STANDBY_CLUSTER | NO_BACKUPS)) != 0)
-        config = json_from_text(s->config.json);
+        config = state_config_in_use(s);
 #define CHECK(name, holds, way_forward)      \
     if ((excluded & (name)) != 0 && (holds)) \
         return way_forward;

@@ -822,7 +822,8 @@ bool agent_run_slots(struct agent *a)
     struct wants wants;
     struct slots_view view = {.pg = v->pg,
                               .holder = holder,
-                              .paused = a->dynconf.pause || v->rejoin.phase == REJOIN_UNVERIFIED, /* a demotion may be taken back */
+                              .paused = a->dynconf.pause || a->dynconf.keep_slots ||
+                                        v->rejoin.phase == REJOIN_UNVERIFIED, /* a demotion may be taken back */
                               .epoch = v->lock.epoch,
                               .granted_index = s->lock.granted_index,
                               .now_ms = v->now_ms,

@@ -8,6 +8,7 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/config/config_changes.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/dynconf_stored.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -53,14 +54,14 @@ static void note(struct config_outcome *outcome, json_t *line)
 
 /* ---- what pgquorum knows by itself ---- */
 
-static void parse(const json_t *document, struct buf *warnings, char *errmsg)
+static void parse(const json_t *before, const json_t *document, struct buf *warnings, char *errmsg)
 {
     text_auto *text = json_dumps(document, JSON_COMPACT);
     struct dynconf parsed;
 
     buf_init(warnings, 1 << 16);
     buf_append(warnings, "\n", 1);
-    if (text != NULL && dynconf_parse(text, strlen(text), &parsed, warnings, errmsg) == 0)
+    if (text != NULL && dynconf_parse_change(before, text, NULL, &parsed, warnings, errmsg) == 0)
         dynconf_close(&parsed);
 }
 
@@ -69,11 +70,13 @@ static void judge_document(struct config_outcome *outcome, const json_t *before,
     char errmsg[ERRMSG_LEN] = "", old_errmsg[ERRMSG_LEN], *rest = NULL;
     buf_auto old_warnings = {0}, warnings = {0};
 
-    parse(before, &old_warnings, old_errmsg);
-    parse(after, &warnings, errmsg);
+    parse(before, before, &old_warnings, old_errmsg);
+    parse(before, after, &warnings, errmsg);
     outcome->invalid = errmsg[0] != '\0';
-    if (outcome->invalid)
+    if (outcome->invalid) {
         note(outcome, json_sprintf("refused: %s", errmsg));
+        return;
+    }
     for (char *line = strtok_r((char *)buf_cstr(&warnings), "\n", &rest); line != NULL && !warnings.failed;
          line = strtok_r(NULL, "\n", &rest)) {
         /* A warning begins with its key. Under `postgresql` it is about a local key, which is reported as a change. */

@@ -24,6 +24,7 @@
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/agent_roles.h"
 #include "pgquorum/config/backup.h"
+#include "pgquorum/config/dynconf_stored.h"
 #include "rules.h"
 
 #include <signal.h>
@@ -277,6 +278,19 @@ static json_t *read_restored_rules(struct setup *s)
     return json_array();
 }
 
+/* The release that took the backup may have stored a value that this one refuses. */
+static void replace_invalid_values(struct recovery *r)
+{
+    text_auto *text = json_dumps(r->config, JSON_COMPACT);
+    buf_auto warnings = {.max = CONFIG_LEN_MAX};
+    json_auto_t *usable = dynconf_usable_document(text, NULL, &warnings, NULL);
+
+    if (usable == NULL || json_equal(usable, r->config))
+        return;
+    setup_warn(r->s, "the backup's dynamic configuration: %s", dynconf_warnings_line(&warnings));
+    json_replace(&r->config, json_incref(usable));
+}
+
 static int describe(struct recovery *r)
 {
     json_t *dynamic_rules = json_object_get(json_object_get(r->config, "postgresql"), "pg_hba");
@@ -402,6 +416,7 @@ static int restore(struct recovery *r)
     if (rv != 0)
         return rv;
     r->config = run_step(r, replay);
+    replace_invalid_values(r);
     if (r->config != NULL && describe(r) == 0)
         promoted = run_step(r, promote);
     rv = promoted != NULL ? setup_write(s, r->description) : SETUP_FAILED;

@@ -1,6 +1,7 @@
 #include "cli/internal.h"
 #include "cli/wait.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/dynconf_stored.h"
 
 #include <ctype.h>
 #include <stdlib.h>
@@ -334,8 +335,9 @@ static uint32_t configured_ttl_ms(const struct cluster *c)
     uint32_t ttl_ms = UINT32_MAX;
     struct dynconf parsed;
 
-    if (text != NULL && dynconf_parse(text, strlen(text), &parsed, NULL, errmsg) == 0) {
-        ttl_ms = dynconf_lease_ms(&parsed, fractions);
+    if (text != NULL && dynconf_parse_stored(text, NULL, &parsed, NULL, errmsg) == 0) {
+        if (json_object_get(parsed.invalid, "ttl") == NULL)
+            ttl_ms = dynconf_lease_ms(&parsed, fractions);
         dynconf_close(&parsed);
     }
     return ttl_ms;

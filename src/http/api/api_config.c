@@ -2,6 +2,7 @@
 #include "pgquorum/config/backup.h"
 #include "pgquorum/pgdata/member_rules.h"
 #include "pgquorum/base/secret_keys.h"
+#include "pgquorum/raft/state_config.h"
 
 #include <string.h>
 
@@ -113,6 +114,7 @@ static bool site_mode_refused(const struct dynconf *now, const struct dynconf *n
 int config_refusal(const struct http_request *r, const json_t *before, const json_t *next, char errmsg[ERRMSG_LEN])
 {
     const struct http *h = r->http;
+    struct dynconf_history history = state_config_history(agent_state(h->agent));
     struct dynconf parsed = {0};
     text_auto *text = json_dumps(next, JSON_COMPACT);
     char path[256];
@@ -129,7 +131,7 @@ int config_refusal(const struct http_request *r, const json_t *before, const jso
                            "%s is given in two spellings, which are one name: set all but one of them to null", path);
     if (text != NULL && strlen(text) >= CONFIG_LEN_MAX)
         return errmsg_fail(413, errmsg, "the configuration would be larger than %d bytes", CONFIG_LEN_MAX);
-    rv = text != NULL ? dynconf_parse(text, strlen(text), &parsed, NULL, errmsg) : ERR_NOMEM;
+    rv = text != NULL ? dynconf_parse_change(before, text, &history, &parsed, NULL, errmsg) : ERR_NOMEM;
     if (rv != 0) {
         if (errmsg[0] == 0)
             errmsg_set(errmsg, "%s", err_text(rv));
@@ -151,6 +153,7 @@ static void config_propose(struct config_op *c, const json_t *before)
     text_auto *text = json_dumps(c->next, JSON_COMPACT);
     struct command command = {.type = COMMAND_CONFIG};
     uint64_t now_ms = http_now(h);
+    struct dynconf_history history = state_config_history(agent_state(h->agent));
     struct dynconf next;
     int rv;
 
@@ -158,7 +161,7 @@ static void config_propose(struct config_op *c, const json_t *before)
         op_reply_error(&c->op, 500, err_text(ERR_NOMEM));
         return;
     }
-    if (dynconf_parse(text, strlen(text), &next, NULL, NULL) == 0) {
+    if (dynconf_parse_stored(text, &history, &next, NULL, NULL) == 0) {
         if (sets_fraction(before, &next))
             command.type = COMMAND_CONFIG_FRACTIONAL;
         dynconf_close(&next);

@@ -4,9 +4,12 @@
 
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/agent/conf_report.h"
+#include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/raft/state_config.h"
 
 enum { CHECK_MS = 15000 };
 
@@ -76,12 +79,17 @@ void api_check_config(struct http_request *r)
 {
     char errmsg[ERRMSG_LEN] = "", path[256];
     const json_t *before = agent_dynconf(r->http->agent)->document;
+    const struct state *state = agent_state(r->http->agent);
+    struct dynconf_history history = state_config_history(state);
+    json_auto_t *stored = json_from_text(state->config.json);
+    buf_auto text = {.max = r->body_len + 1};
     struct dynconf candidate;
     int status;
 
     if (!has_postgres(r))
         return;
-    if (dynconf_parse(r->body != NULL ? r->body : "", r->body_len, &candidate, NULL, errmsg) != 0) {
+    buf_append(&text, r->body != NULL ? r->body : "", r->body_len);
+    if (dynconf_parse_change(stored, buf_cstr(&text), &history, &candidate, NULL, errmsg) != 0) {
         reply_text(r, 400, errmsg);
         return;
     }

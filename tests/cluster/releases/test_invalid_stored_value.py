@@ -1,0 +1,48 @@
+"""S185: a release stores keys that it does not know, and a later one may refuse their values. 0.2.0 knows neither
+virtual_ip nor backup."""
+
+from pathlib import Path
+
+from lab.features.configuration import cli, start_again
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.releases import install, use
+from lab.processes import wait_for
+
+
+def upgraded_with(make_cluster, stored, **dcs):
+    cluster = make_cluster(size=1, ttl=10, dcs=dcs)
+    (node,) = cluster.nodes
+    node.binary = install(cluster, "0.2.0")
+    cluster.start().wait_healthy()
+    cluster.patch(stored)
+    use(node, cluster.binary)
+    return cluster, node
+
+
+def test_the_other_settings_stay(make_cluster):
+    stored = {"virtual_ip": "192.0.2.1", "slots": {"orders": {"type": "physical"}},
+              "postgresql": {"parameters": {"work_mem": "7MB"}}}
+    cluster, node = upgraded_with(make_cluster, stored)
+    start_again(cluster, node)
+    assert node.value("show work_mem") == "7MB"
+    wait_for(lambda: node.value("select count(*) from pg_replication_slots where slot_name = 'orders'"), "the slot")
+    seen_everywhere(node, "stored_value_invalid", "wrong", words="virtual_ip: expected a map")
+    assert cli(cluster, "status")[0] != 0
+
+    cluster.cli("edit-config", "--force", "-p", "work_mem=8MB")
+    wait_for(lambda: node.value("show work_mem") == "8MB", "a change of another key")
+    assert node.rest("/config")[1]["virtual_ip"] == "192.0.2.1"
+    assert node.rest("/config", "PATCH", {"virtual_ip": "192.0.2.2"})[0] == 400
+
+    cluster.cli("edit-config", "--force", "-s", "virtual_ip=")
+    gone_everywhere(node, "stored_value_invalid")
+
+
+def test_wal_is_kept_while_the_repository_is_unknown(make_cluster):
+    cluster, node = upgraded_with(make_cluster, {"backup": {"repository": "nowhere", "stanza": "demo"}})
+    start_again(cluster, node)
+    seen_everywhere(node, "stored_value_invalid", "wrong", words="not archived is kept")
+    segment = node.value("select pg_walfile_name(pg_switch_wal())")
+    node.sql("checkpoint")
+    assert node.value("show archive_command") == ""
+    assert Path(node.data, "pg_wal/archive_status", f"{segment}.ready").exists()

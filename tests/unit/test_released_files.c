@@ -1,11 +1,15 @@
-/* The files that releases keep in and beside the data directory, where a package upgrade leaves them. Release 0.5.0
- * uses these names and texts: never change them. A failure here means that an upgraded member would forget what its
- * data has been through, or lose sight of data that it keeps. */
+/* The files that releases keep in and beside the data directory, where a package upgrade leaves them. Releases 0.5.0
+ * and 0.6.0 use these names and texts: never change them. A failure here means that an upgraded member would forget
+ * what its data has been through, or lose sight of data that it keeps. */
 
+#include "jobs/common/job.h"
+#include "jobs/scrub/place.h"
 #include "os/fs.h"
+#include "pgdata/conf/promotion_block.h"
 #include "pgdata/files/kept_data.h"
 #include "pgdata/files/reserve_files.h"
 #include "pgquorum/agent/known_members.h"
+#include "pgquorum/agent/policy/hand_start.h"
 #include "pgquorum/agent/policy/provenance.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
@@ -71,6 +75,9 @@ static void test_names_in_the_data_directory(void **unused)
     assert_string_equal(KEPT_MEMBERS_FILE, "pgsql_tmp.pgquorum-members");
     assert_string_equal(KEPT_PROVENANCE_FILE, "pgsql_tmp.pgquorum-provenance");
     assert_string_equal(KEPT_UNTOUCHED_FILE, "pgsql_tmp.pgquorum-untouched");
+    assert_string_equal(KEPT_SCRUB_FILE, "pgsql_tmp.pgquorum-scrub");
+    assert_string_equal(KEPT_STARTS_FILE, "pgsql_tmp.pgquorum-starts");
+    assert_string_equal(BLOCK_POINTER_FILE, "pgsql_tmp.pgquorum-block");
     assert_string_equal(SLOT_NOTE_FILE, "pgquorum");
 }
 
@@ -115,6 +122,67 @@ static void test_provenance(void **unused)
         provenance_text(&read, "n1", text);
         assert_string_equal(text, stored->text);
     }
+}
+
+static void test_start_record(void **unused)
+{
+    static const struct {
+        const char *text;
+        struct hand_start meaning;
+    } records[] = {
+        {"due 1\nunverified 0\nstarted 1798908768123456789\nseen 67860248\nmember n1",
+         {.due = true, .started_ns = 1798908768123456789, .seen_lsn = 67860248}},
+        {"due 0\nunverified 1\nstarted 2\nseen 3\nmember n1", {.unverified = true, .started_ns = 2, .seen_lsn = 3}},
+    };
+    static struct scene s;
+
+    (void)unused;
+    EACH_OF(records, LENGTH_OF(records), stored) {
+        struct hand_start read = {0};
+        char text[START_RECORD_LEN];
+
+        hand_start_text(&stored->meaning, "n1", text);
+        assert_string_equal(text, stored->text);
+
+        scene_init(&s);
+        s.pg = (struct pg_facts){.data = PG_DATA_USED, .starts.other_ns = stored->meaning.started_ns};
+        snprintf(s.pg.start_record, sizeof(s.pg.start_record), "%s", stored->text);
+        hand_start_advance(&read, &s.v, &(struct ha_event){.kind = EVENT_VIEW});
+        hand_start_text(&read, "n1", text);
+        assert_string_equal(text, stored->text);
+    }
+}
+
+static void test_scrub_place(void **unused)
+{
+    static const char stored[] =
+        "1097418577\n"
+        "{\"identity\":\"1 1 0 11/5.6 12/5.7/5.8 0\",\"began_us\":100,"
+        "\"saved_us\":200,\"reported_us\":7,\"restarted\":true,"
+        "\"directories\":{\"base/5 13/5.9\":{\"file\":\"base/5/200\",\"bytes\":40960}},"
+        "\"bad\":[[\"base/5/200\",4,1]],\"overflow\":true,\"zeroes\":[[\"base/5/100.2\",2,3]]}";
+    static struct backup_job job = {.major = 15};
+    text_auto *written = NULL;
+    struct relation_path file;
+    struct place place;
+    const char *why_void;
+
+    (void)unused;
+    put(KEPT_SCRUB_FILE, stored);
+    place = place_load(&job, "1 1 0 11/5.6 12/5.7/5.8 0", 7, 300, &why_void);
+    assert_null(why_void);
+    assert_true(relation_path_parse("base/5/200", job.major, &file));
+    assert_int_equal(place_passed(&place, "base/5 13/5.9", &file, 81920), 40960);
+    assert_int_equal(place.bad.all[0].block, 4);
+    assert_int_equal(place.zeroes.all[0].blocks, 3);
+
+    place_forget();
+    assert_true(place_save(&job, &place, 200));
+    written = file_read(KEPT_SCRUB_FILE, NULL);
+    assert_string_equal(written, stored);
+    json_decref(place.directories);
+    free(place.bad.all);
+    free(place.zeroes.all);
 }
 
 static void test_members(void **unused)
@@ -225,6 +293,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_names_in_the_data_directory),
         cmocka_unit_test(test_provenance),
+        cmocka_unit_test(test_start_record),
+        cmocka_unit_test_setup_teardown(test_scrub_place, enter_directory, remove_directory),
         cmocka_unit_test_setup_teardown(test_members, enter_directory, remove_directory),
         cmocka_unit_test(test_history_mark),
         cmocka_unit_test_setup_teardown(test_kept_directories, enter_directory, remove_directory),

@@ -1,4 +1,4 @@
-"""Block-level backups beside Debian 12's pgBackRest, which cannot read them, and beside pgquorum 0.5.0."""
+"""Block-level backups beside Debian 12's pgBackRest, which cannot read them, and beside earlier releases."""
 
 import os
 import shutil
@@ -109,3 +109,20 @@ def test_a_member_of_the_last_release(make_cluster):
         assert "0.6.0" in backup(cluster, "setup", "--stanza=other", "--blocks", node=primary, check=False).stderr
         backup(cluster, "setup", "--stanza=other", node=primary)
         assert kinds(cluster) == [("full", False)]
+
+
+def test_a_chain_of_the_first_release_with_blocks(make_cluster):
+    cluster = init_cluster(make_cluster, size=1, options=["--ttl", "30"])
+    primary, current = cluster.primary(), cluster.binary
+    cluster.binary, cluster.repository = install(cluster, "0.6.0"), new_directory(cluster)
+    use(primary, cluster.binary)
+    fill(primary, "large", 20000)
+    set_up(cluster, "--repository", str(cluster.repository), *UNSCHEDULED)
+    change(cluster)
+
+    cluster.binary = current
+    use(primary, current)
+    change(cluster)
+    assert kinds(cluster) == [("full", True), ("incr", True), ("incr", True)]
+    archive(cluster)
+    assert restored(make_cluster, cluster)[0] == contents(primary)

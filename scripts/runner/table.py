@@ -182,16 +182,17 @@ LAYERS = [
     *(Layer(f"deploy-{path.removeprefix('tests/deploy/test_').removesuffix('.py')}", RELEASE, ALONE,
             f"{HOSTS} 0.4.0 0.3.0 --deploy kubernetes", DEPLOY, pytest((path,)))
       for path in pytest_files("deploy")),
-    Layer("bench-failover", RELEASE, ALONE, "root models minio", BENCH, benchmarks(
-        "failover --only all --repeat 2 --faults 8 --idle-minutes 1 --json build/test-results/bench.json",
-        "archive --repeat 5", "pgbouncer --calm-seconds 10")),
+    Layer("bench-failover", RELEASE, ALONE, "root models released minio", BENCH,
+          benchmarks("failover --released --json build/test-results/bench.json")),
     Layer("bench-backup", RELEASE, ALONE, "models released 0.4.0 pgbackrest13", BENCH,
           benchmarks("backup --released", "backup --by-hand", "rejoin", "scrub", "import")),
-    Layer("bench-outage", RELEASE, ALONE, "root models", BENCH, benchmarks("slow-link", "power-cut")),
+    Layer("bench-outage", RELEASE, ALONE, "root models minio", BENCH, benchmarks(
+        "loaded --repeat 2", "power-cut", "archive --repeat 5", "pgbouncer --calm-seconds 10")),
     Layer("bench-writes", RELEASE, ALONE, "root models", BENCH, benchmarks("writes --minutes 5")),
     Layer("bench-warm", RELEASE, ALONE, "models", BENCH, benchmarks("warm")),
     Layer("bench-wal-size", RELEASE, ALONE, "root models minio", BENCH, benchmarks("wal-size")),
-    Layer("bench-idle", RELEASE, ALONE, "models released-optimised", BENCH, benchmarks("idle --repeat 1")),
+    Layer("bench-idle", RELEASE, ALONE, "models released-optimised", BENCH,
+          benchmarks("idle --repeat 1", "cost --idle-minutes 1")),
     Layer("bench-upgrade", RELEASE, ALONE, "models pg15 pg17", BENCH, benchmarks("upgrade --repeat 1")),
     Layer("bench-network", RELEASE, ALONE, "root models node-postgres drivers --drivers", BENCH, benchmarks(
         "vip --repeat 2", "vip --ttl 0.5", "false-failovers --minutes 0.5", "clients --repeat 2",

@@ -50,16 +50,14 @@ def final_position(cursor):
 
 
 class Bare:
-    """A primary and two standbys, on loopback or on three `machines`. If they are `synchronous`, a commit waits for
-    one standby, also on a new primary."""
+    """A primary and two standbys, on three `machines`. A commit waits for one standby, also on a new primary."""
 
-    def __init__(self, secured=True, synchronous=True, machines=(), settings=None):
+    def __init__(self, machines, settings):
         self.directory, self.tables = temporary_directory(), 0
-        kind = SecuredPostgres if secured else PlainPostgres
-        self.servers = [kind(os.path.join(self.directory, str(port)), port) for port in free_ports(3)]
+        self.servers = [SecuredPostgres(os.path.join(self.directory, str(port)), port) for port in free_ports(3)]
         for server, machine in zip(self.servers, machines):
             server.address, server.launcher = machine.address, [*machine.enter, *as_owner()]
-        settings = {**SETTINGS, "synchronous_standby_names": "ANY 1 (*)" if synchronous else "", **(settings or {})}
+        settings = {**SETTINGS, "synchronous_standby_names": "ANY 1 (*)", **settings}
         self.settings = [f"{name}={value}" for name, value in settings.items()]
         self.primary, self.cursors = self.servers[0], {}  # the script's session on each standby
 

@@ -13,6 +13,7 @@ sys.path.insert(0, os.path.join(HERE, ".."))
 from lab.cluster import BINARY, Cluster  # noqa: E402
 from lab.features.configuration import wait_ttl  # noqa: E402
 from lab.features.releases import LAST, build  # noqa: E402
+from lab.shape import ShapedCluster, shaped_cluster  # noqa: E402
 
 OURS = "this program"
 
@@ -38,6 +39,13 @@ def empty_cluster(program, kind=Cluster):
     cluster = kind(size=0)
     shutil.copyfile(program, cluster.binary)
     return cluster
+
+
+@contextlib.contextmanager
+def cluster_in_shape(program, *options):
+    """The production shape, still without backups. `options` are those of `init`."""
+    with empty_cluster(program, ShapedCluster) as cluster:
+        yield shaped_cluster(lambda *_, **__: cluster, options=options, backups=False)
 
 
 def usual_cluster(**options):

@@ -171,17 +171,19 @@ class SteadyWriters(Writers):
     """A session on each host, so that no client's timeout adds to a pause. It waits for a commit behind a batch job.
 
     After each commit it asks PostgreSQL whether commits wait for a standby, and whether one has confirmed that commit.
-    `on_one_disk` are the commits for which that is not so.
+    `on_one_disk` are the commits for which that is not so. `positions` has the time and the LSN of each commit.
     """
 
-    def __init__(self, cluster, interval=0.02):
+    def __init__(self, cluster, interval=0.02, limit=60):
         dsns = [node.dsn(options="'-c log_min_messages=fatal'", **KEEPALIVES) for node in cluster.databases()]
-        super().__init__(dsns, cluster.new_table(), interval, limit=60, session=PositionSession)
+        super().__init__(dsns, cluster.new_table(), interval, limit, session=PositionSession)
         self.members, self.on_one_disk = [node.name for node in cluster.databases()], []
+        self.positions = []
 
     def write(self, session):
         op = super().write(session)
         if op.outcome == OK and session.connection:
+            self.positions.append((op.ended, session.position))
             with contextlib.suppress(psycopg2.Error), session as cursor:
                 cursor.execute(SECOND_COPY, {"position": session.position, "members": self.members})
                 if not cursor.fetchone()[0]:
@@ -202,6 +204,10 @@ class ShapedHost(CabledHost):
 class ShapedCluster(VipCluster):
     network_type = DistantNetwork
     bucket = batch = None
+
+    def primaries(self):
+        """A host without power would answer only with a timeout."""
+        return [node for node in self.nodes if node.running() and node.status("/primary") == 200]
 
     def limit_links(self, bits=LINK_BITS):
         for node in self.nodes:

@@ -143,7 +143,7 @@ class Session:
 
     def cut_if_due(self, now):
         with self.lock, contextlib.suppress(OSError, psycopg2.Error):
-            if self.deadline is not None and now > self.deadline and self.connection is not None:
+            if self.deadline is not None and now >= self.deadline and self.connection is not None:
                 self.deadline = None
                 with socket.socket(fileno=os.dup(self.connection.fileno())) as sock:
                     sock.shutdown(socket.SHUT_RDWR)

@@ -1,5 +1,6 @@
 add_library(sim STATIC
   sim_advice.c
+  sim_archive.c
   sim_check.c
   sim_client.c
   sim_command.c
@@ -10,6 +11,7 @@ add_library(sim STATIC
   sim_node.c
   sim_one_disk.c
   sim_orders.c
+  sim_pace.c
   sim_pg.c
   sim_pg_port.c
   sim_pg_sync.c
@@ -19,6 +21,7 @@ add_library(sim STATIC
   sim_reboot.c
   sim_restore.c
   sim_revert.c
+  sim_unsynced.c
   sim_upgrade.c
   sim_run.c
   sim_scenario.c

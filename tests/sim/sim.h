@@ -37,7 +37,7 @@ struct sim_agenda;
 struct sim_check;
 
 /* Independent streams of randomness: taking one fault away must not reshuffle the rest. */
-enum sim_stream { SIM_STREAM_PG, SIM_STREAM_DISK, SIM_STREAM_CORE, SIM_STREAM_FAULT, SIM_STREAM_NR };
+enum sim_stream { SIM_STREAM_PG, SIM_STREAM_DISK, SIM_STREAM_CORE, SIM_STREAM_FAULT, SIM_STREAM_PACE, SIM_STREAM_NR };
 
 struct sim_guard {
     struct guard_facts page;

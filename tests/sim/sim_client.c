@@ -129,6 +129,7 @@ void sim_clients_acknowledged(struct sim_pg *pg)
     if (sim_check_old_side(pg->node)) /* S86 judges these commits */
         return;
     sim_one_disk_acknowledged(pg->node);
+    sim_lost_host_acknowledged(s);
     /* The operator has discarded what this primary acknowledges until it stops. An undo must return it (S46). */
     if (sim_restore_discarded(pg->node) && pg->epoch == s->restore.former_epoch) {
         if (sim_wal_has(&s->wals, end, s->restore.former))

@@ -2,6 +2,7 @@
 
 #include "sim.h"
 #include "sim_check.h"
+#include "sim_pace.h"
 #include "sim_run.h"
 
 #include "pgquorum/agent/policy/eligibility.h"
@@ -64,6 +65,21 @@ static bool is_promised(const struct sim *s, const struct sim_node *lost)
     return sim_check_set(s)->active && sim_check_set(s)->standbys_nr > 0 && !is_exception(s, lost);
 }
 
+/* In strict mode the only standby stays in the set while `reinit` replaces its data (docs/rejoin.md).
+ * This excuses only a loss after that standby has stopped. */
+static bool only_standby_is_recreated(struct sim *s, const struct sim_node *lost)
+{
+    const struct state_sync *set = sim_check_set(s);
+    const struct sim_node *standby = sim_node_named(s, set->standbys[0]);
+
+    if (set->standbys_nr != 1 || standby == NULL || strcmp(set->primary, lost->name) != 0)
+        return false;
+    if (!agent_dynconf(lost->agent)->sync_strict || standby->pg.server == SIM_SERVER_UP)
+        return false;
+    return standby->pg.facts.order == PG_ORDER_CLONE ||
+           (agent_self(standby->agent)->obstacles & OBSTACLE_BIT(OBSTACLE_REINIT)) != 0;
+}
+
 /* An exception that shows only in the election: it needs a standby that has not caught up since its restart, and
  * all are beyond maximum_lag_on_failover (S133). */
 static bool is_unproven_and_behind(const struct sim *s, const struct sim_node *lost)
@@ -91,6 +107,24 @@ static bool awaits_rewind(const struct sim *s, const struct sim_node *lost)
                   n->agent_up && in_set(n) && (agent_self(n->agent)->obstacles & OBSTACLE_BIT(OBSTACLE_DIVERGED)) != 0);
 }
 
+/* What slow hosts add: a stop, a start and a promotion, a comparison, and the replay of all WAL that exists. */
+static uint64_t slowness_ms(const struct sim *s, const struct sim_node *lost)
+{
+    const struct sim_pace *pace = &s->setup.pace;
+    uint64_t end_lsn = 0, replay_ms = 0;
+
+    EACH_OF(s->nodes, s->nodes_nr, n) {
+        end_lsn = MAX(end_lsn, sim_pg_end(&n->pg));
+    }
+    EACH_OF(s->nodes, s->nodes_nr, n) {
+        uint64_t restores = sim_archive_exists(&n->pg) ? (end_lsn - sim_pg_end(&n->pg)) / SIM_PG_SEGMENT + 2 : 0;
+
+        if (n != lost && n->pg.data.kind == PG_DATA_USED)
+            replay_ms = MAX(replay_ms, sim_pace_replay_ms(&n->pg, end_lsn) + restores * pace->restore_ms);
+    }
+    return UINT64_C(3) * pace->operation_ms + pace->compare_ms + replay_ms;
+}
+
 /* An election waits for the lost primary while a position may be short (S63). A primary that is stopping first sends
  * its WAL. */
 static uint64_t bound_ms(struct sim *s, const struct sim_node *lost)
@@ -107,7 +141,7 @@ static uint64_t bound_ms(struct sim *s, const struct sim_node *lost)
         if (holder != NULL && holder != lost)
             sending_ms = MAX(sending_ms, sim_pg_backlog_ms(&n->pg, &holder->pg));
     }
-    return sim_recovery_bound_ms(s) + RIVAL_MS + (maybe_short ? boot_ms : 0) + sending_ms;
+    return sim_recovery_bound_ms(s) + RIVAL_MS + (maybe_short ? boot_ms : 0) + sending_ms + slowness_ms(s, lost);
 }
 
 static void count(struct sim *s, const struct sim_node *lost)
@@ -121,9 +155,10 @@ bool sim_lose_host(struct sim_node *n, uint64_t away_ms)
     struct sim *s = n->sim;
 
     assert(s->lost_host.node == NULL);
-    if (!all_up(s) || !is_promised(s, n))
+    if (!all_up(s) || !is_promised(s, n) || only_standby_is_recreated(s, n))
         return false;
     s->lost_host = (struct sim_lost_host){.node = n,
+                                          .raft_id = dcs_identity(n->dcs)->id,
                                           .at_ms = s->world.now_ms,
                                           .bound_ms = bound_ms(s, n),
                                           .epoch = sim_check_epoch(s),
@@ -144,14 +179,52 @@ static bool has_primary(struct sim *s)
     return primary != NULL && (primary->pg.epoch > lost->epoch || s->world.now_ms > lost->at_ms + lost->lease_ms);
 }
 
+/* Whether the others are no majority under a change of the voters that is in a log, but not committed yet. Raft
+ * counts by it at once, as when both of two hosts vote for a moment. */
+static bool needs_new_vote(const struct sim_node *n)
+{
+    const struct engine_configuration *latest;
+    unsigned voters = 0, left = 0;
+
+    if (!n->agent_up || !dcs_ready(n->dcs))
+        return false;
+    latest = engine_latest_configuration(dcs_engine(n->dcs));
+    EACH_OF(latest->servers, latest->n, server) {
+        voters += server->role == ENGINE_VOTER;
+        left += server->role == ENGINE_VOTER && server->id != n->sim->lost_host.raft_id;
+    }
+    return 2 * left <= voters;
+}
+
 /* What was proposed before the loss may be committed after it: a pause, or the primary's last change of the set. */
 static bool is_still_promised(struct sim *s)
 {
     const struct sim_lost_host *lost = &s->lost_host;
 
+    if (s->setup.vote_follows && ANY_OF(s->nodes, s->nodes_nr, n, needs_new_vote(n)))
+        return false;
     if (sim_check_epoch(s) == lost->epoch && sim_node_named(s, sim_check_holder(s)) == lost->node)
         return is_promised(s, lost->node);
     return !sim_check_paused(s);
+}
+
+void sim_lost_host_acknowledged(struct sim *s)
+{
+    if (s->lost_host.node != NULL && has_primary(s))
+        s->lost_host.acknowledged_ms = s->world.now_ms;
+}
+
+/* The application's view, which knows no exception that shows only in the election. True: the verdict is open. */
+static bool awaits_writes(struct sim *s)
+{
+    const struct sim_lost_host *lost = &s->lost_host;
+
+    if (s->setup.judge_resume_s == 0 || lost->acknowledged_ms != 0 || !is_still_promised(s))
+        return false;
+    if (s->world.now_ms > lost->at_ms + s->setup.judge_resume_s * UINT64_C(1000))
+        sim_fail(s, "L28: no commit is acknowledged %u s after the loss of %s", s->setup.judge_resume_s,
+                 lost->node->name);
+    return true;
 }
 
 void sim_lost_host_step(struct sim *s)
@@ -160,7 +233,7 @@ void sim_lost_host_step(struct sim *s)
     char words[400];
     bool overdue;
 
-    if (lost->node == NULL)
+    if (lost->node == NULL || awaits_writes(s))
         return;
     overdue = s->world.now_ms > lost->at_ms + lost->bound_ms;
     if (has_primary(s) || !is_still_promised(s) ||

@@ -12,13 +12,16 @@ struct sim_node;
 
 struct sim_lost_host {
     struct sim_node *node; /* NULL: no loss is being judged */
+    uint64_t raft_id;
     uint64_t at_ms, bound_ms;
     uint64_t epoch, lease_ms; /* of the lock at that time */
+    uint64_t acknowledged_ms; /* when a primary that counts last acknowledged a commit; 0 never */
     uint64_t away_ms;         /* after the verdict; 0: until everything is healed */
 };
 
 /* Cuts the host's power. False: the promise does not cover that loss, and nothing has happened. */
 bool sim_lose_host(struct sim_node *n, uint64_t away_ms);
+void sim_lost_host_acknowledged(struct sim *s);
 void sim_lost_host_step(struct sim *s);
 bool sim_lost_host_judged(struct sim *s); /* no verdict is outstanding */
 

@@ -98,6 +98,13 @@ static bool serves_better(const struct sim_node *n, const struct sim_node *best)
            (best == NULL || sim_pg_end(&n->pg) > sim_pg_end(&best->pg));
 }
 
+/* S133: it is beyond the lag limit, and nothing proves that it has every commit. */
+static bool is_unproven_and_behind(const struct sim_node *n, const struct sim_node *former)
+{
+    return former != NULL && n->pg.facts.maybe_short &&
+           sim_pg_end(&n->pg) + agent_dynconf(n->agent)->maximum_lag_on_failover < sim_pg_end(&former->pg);
+}
+
 /* The synchronous set has no successor left, because a member of it has lost its Raft directory. The operator knows that its
  * data is intact, and names the member with the most WAL. NULL: not so. */
 static struct sim_node *vouched_for(struct sim *s)
@@ -119,7 +126,7 @@ static struct sim_node *vouched_for(struct sim *s)
             return NULL;
         if (!sync_trusts(state, n->name))
             readmitted++;
-        else if (!needs_primary(n))
+        else if (!needs_primary(n) && !is_unproven_and_behind(n, sim_node_named(s, state->sync.primary)))
             trusted++;
         if (serves_better(n, best))
             best = n;

@@ -1,5 +1,7 @@
 #include "sim_pg_private.h"
 
+#include "sim_pace.h"
+
 #include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -334,7 +336,7 @@ static void receiver_settle(struct sim_pg *pg);
 
 static void receiver_renew(struct sim_pg *pg)
 {
-    if (!pg->receiver_outdated || pg_on(pg, SIM_PG_REPLAY_STALLS))
+    if (!pg->receiver_outdated || sim_pace_replays(pg) || pg_on(pg, SIM_PG_REPLAY_STALLS))
         return;
     pg->receiver_outdated = false;
     receiver_off(pg, CONNECT_MS);
@@ -384,7 +386,7 @@ bool pg_server_start(struct sim_pg *pg, bool standby)
     pg->recovery = standby;
     pg->crash_restart = !standby && !clean;
     pg->server_due_ms = pg_now(pg) + pg_takes(pg, START_MS) + behind / RECOVERY_BYTES_PER_MS +
-                        pg_slower(pg, SIM_PG_SLOW_START);
+                        pg_slower(pg, SIM_PG_SLOW_START) + sim_pace_operation_ms(pg);
     pg_reload(pg);
     pg->promote_due_ms = UINT64_MAX;
     pg->streaming = pg->streams_rest = pg->received_once = pg->receiver_stuck = false;
@@ -463,6 +465,7 @@ static void server_gone(struct sim_pg *pg)
     pg->server_due_ms = pg->promote_due_ms = pg->receiver_due_ms = UINT64_MAX;
     pg->checkpoint_due_ms = UINT64_MAX;
     pg->orphan_until_ms = 0;
+    pg->archive = (struct sim_archive){0};
     pg->frozen_all_ms = pg->frozen_postmaster_ms = 0;
 }
 
@@ -494,6 +497,7 @@ void pg_server_kill(struct sim_pg *pg, bool power)
 void sim_pg_power_off(struct sim_pg *pg)
 {
     pg_server_kill(pg, true);
+    sim_unsynced_power_off(pg);
     pg->doomed = false;
     pg->data.wal = sim_pg_durable(pg);
     if (pg->data.replay_lsn > pg->data.wal.lsn)
@@ -516,7 +520,7 @@ void pg_server_stop(struct sim_pg *pg, bool immediate)
     } else {
         pg->open = false;
         pg->server_due_ms = pg_now(pg) + pg_takes(pg, immediate ? 5 : STOP_MS) +
-                            (immediate ? 0 : pg_slower(pg, SIM_PG_SLOW_STOP));
+                            (immediate ? 0 : pg_slower(pg, SIM_PG_SLOW_STOP) + sim_pace_operation_ms(pg));
     }
     if (pg->server == SIM_SERVER_STARTING)
         immediate = true;
@@ -596,7 +600,22 @@ void pg_server_promote(struct sim_pg *pg)
     assert(pg->server == SIM_SERVER_UP);
     if (!pg->recovery)
         return; /* an earlier agent's order was carried out in the end: the postmaster ignores the signal */
-    pg->promote_due_ms = pg_now(pg) + pg_takes(pg, PROMOTE_MS) + pg_slower(pg, SIM_PG_SLOW_PROMOTE);
+    pg->promote_due_ms = pg_now(pg) + pg_takes(pg, PROMOTE_MS) + pg_slower(pg, SIM_PG_SLOW_PROMOTE) +
+                         sim_pace_operation_ms(pg);
+}
+
+/* A standby connects, or ends its recovery, only when it has replayed all WAL that it has or finds in the archive. */
+static bool recovery_has_work(struct sim_pg *pg)
+{
+    return sim_pace_replays(pg) || sim_archive_restores(pg);
+}
+
+/* When to look at that work again. */
+static uint64_t recovery_due_ms(const struct sim_pg *pg)
+{
+    uint64_t replay_ms = MIN(sim_pace_replay_ms(pg, pg->data.flush_lsn), RETRY_MS);
+
+    return MAX(pg_now(pg) + CONNECT_MS + replay_ms, pg->archive.restore_due_ms);
 }
 
 static void server_promoted(struct sim_pg *pg)
@@ -605,6 +624,12 @@ static void server_promoted(struct sim_pg *pg)
     uint32_t timeline;
 
     receiver_settle(pg);
+    if (recovery_has_work(pg)) {
+        pg->streaming = false;
+        pg->receiver_due_ms = UINT64_MAX;
+        pg->promote_due_ms = recovery_due_ms(pg);
+        return;
+    }
     pg->promote_due_ms = UINT64_MAX;
     if (pg_take(pg, SIM_PG_PROMOTE_FAILS) || wal_full(pg)) {
         wal_left(pg, false);
@@ -614,6 +639,7 @@ static void server_promoted(struct sim_pg *pg)
     pg->streaming = false;
     pg->receiver_due_ms = UINT64_MAX;
     d->wal = sim_pg_durable(pg);
+    sim_archive_check_promotion(pg);
     recovery_reads(pg);
     timeline = d->newest_timeline > pg_timeline(pg) ? d->newest_timeline : pg_timeline(pg);
     pg_fork(pg, (d->reserved_timeline > timeline ? d->reserved_timeline : timeline) + 1);
@@ -671,24 +697,18 @@ static struct sim_pos sendable(const struct sim_pg *pg)
     return sim_pg_durable(pg);
 }
 
-/* Bytes a second that reach its receiver; 0: no limit. */
-static uint64_t link_rate(const struct sim_pg *pg)
-{
-    return pg->link_rate != 0 ? pg->link_rate : pg->node->sim->setup.link_kb_s * UINT64_C(1000);
-}
-
 uint64_t sim_pg_backlog_ms(const struct sim_pg *pg, const struct sim_pg *from)
 {
-    if (link_rate(pg) == 0 || from->data.wal.lsn <= pg->data.wal.lsn)
+    if (sim_pace_link_rate(pg) == 0 || from->data.wal.lsn <= pg->data.wal.lsn)
         return 0;
-    return (from->data.wal.lsn - pg->data.wal.lsn) * 1000 / link_rate(pg);
+    return (from->data.wal.lsn - pg->data.wal.lsn) * 1000 / sim_pace_link_rate(pg);
 }
 
 /* How far the WAL that was sent up to sent_lsn has arrived, in whole records. A link that was cut or frozen has not
  * saved that time up, beyond what a socket holds. */
 static uint64_t link_carry(struct sim_pg *pg, uint64_t sent_lsn)
 {
-    uint64_t rate = link_rate(pg), have_lsn = pg->data.wal.lsn;
+    uint64_t rate = sim_pace_link_rate(pg), have_lsn = pg->data.wal.lsn;
     uint64_t bytes = MIN((pg_now(pg) - pg->link_used_ms) * rate / 1000, MAX(rate / 4, SOCKET_BYTES));
 
     bytes -= bytes % SIM_PG_RECORD;
@@ -704,8 +724,7 @@ static void receiver_settle(struct sim_pg *pg)
     if (pg_storage_hangs(pg))
         return;
     pg->data.flush_lsn = pg->data.wal.lsn;
-    if (!pg_on(pg, SIM_PG_REPLAY_STALLS))
-        pg->data.replay_lsn = pg_readable(pg, pg->data.wal.lsn);
+    sim_pace_replay(pg);
 }
 
 static void receiver_off(struct sim_pg *pg, uint64_t again_ms)
@@ -751,6 +770,10 @@ static void receiver_try(struct sim_pg *pg)
     pg->receiver_due_ms = pg_now(pg) + pg_takes(pg, RETRY_MS);
     pg->streams_rest = false;
     receiver_settle(pg); /* the storage may have hung when the last receiver ended */
+    if (recovery_has_work(pg)) {
+        pg->receiver_due_ms = recovery_due_ms(pg);
+        return;
+    }
     if (pg->upstream.name[0] != 0 && !pg_on(pg, SIM_PG_REPLAY_STALLS)) /* the request alone sets the position */
         pg->received_once = true;
     if (from == NULL || pg_on(pg, SIM_PG_REPLAY_STALLS) || pg->data.damage_lsn != 0 || !may_stream(pg, from))
@@ -821,8 +844,8 @@ static void receiver_flow(struct sim_pg *pg)
         receiver_off(pg, RETRY_MS);
         return;
     }
-    if (d->replay_lsn < d->flush_lsn && !pg_storage_hangs(pg) && !pg_on(pg, SIM_PG_REPLAY_STALLS))
-        d->replay_lsn = pg_readable(pg, d->flush_lsn);
+    if (d->replay_lsn < d->flush_lsn)
+        sim_pace_replay(pg);
     if (d->replay_lsn == d->damage_lsn && !pg_on(pg, SIM_PG_REPLAY_STALLS))
         receiver_off(pg, RETRY_MS);
 }
@@ -834,6 +857,8 @@ static void receiver_step(struct sim_pg *pg)
         receiver_flow(pg);
     else if (pg_now(pg) >= pg->receiver_due_ms)
         receiver_try(pg);
+    if (sim_pace_replays(pg))
+        sim_pace_replay(pg);
     if (pg->server == SIM_SERVER_STARTING && pg->server_due_ms == UINT64_MAX &&
         pg->data.replay_lsn >= pg->data.consistent_lsn)
         pg->server = SIM_SERVER_UP;
@@ -845,7 +870,7 @@ static void sender_step(struct sim_pg *pg, unsigned index)
     struct sim_sender *sender = &pg->senders[index];
     const struct sim_pg *to = pg_nth(pg, index);
     uint64_t now_ms = pg_now(pg), heard;
-    uint64_t under_way = link_rate(to) != 0 ? SOCKET_BYTES : SIM_PG_RECORD * COMMITS_OUT_MAX;
+    uint64_t under_way = sim_pace_link_rate(to) != 0 ? SOCKET_BYTES : SIM_PG_RECORD * COMMITS_OUT_MAX;
 
     if (!pg_link(to, pg) || !pg_link(pg, to) || pg_frozen(to)) {
         if (now_ms > sender->heard_ms + SENDER_TIMEOUT_MS)
@@ -992,6 +1017,7 @@ void sim_pg_step(struct sim_pg *pg)
         return;
     if (sim_pg_lives(pg))
         server_step(pg);
+    sim_archive_step(pg);
     if (pg_agent_runs(pg))
         pg_eyes_step(pg);
 }

@@ -1,11 +1,13 @@
 #ifndef PGQUORUM_TESTS_SIM_PG_H
 #define PGQUORUM_TESTS_SIM_PG_H
 
+#include "sim_archive.h"
 #include "sim_files.h"
 #include "sim_pg_sync.h"
 #include "sim_scrub.h"
 #include "sim_slots.h"
 #include "sim_pg_wal.h"
+#include "sim_unsynced.h"
 
 #include "pgquorum/agent/postgres.h"
 #include <stddef.h>
@@ -132,6 +134,7 @@ struct sim_data {
     struct pg_upstream upstream;
     char sync_names[SYNC_NAMES_LEN];
     char provenance[PROVENANCE_LEN], start_record[START_RECORD_LEN];
+    struct sim_unsynced unsynced[PG_FILES];
     uint64_t started_ns; /* of postmaster.opts */
     const char *start_error; /* every start fails with this message; NULL none */
     bool other_records;  /* its WAL differs from the cluster's, although no position or timeline shows that */
@@ -186,6 +189,8 @@ struct sim_pg {
     unsigned from;                          /* node */
     uint64_t from_life, receiver_due_ms, receiver_heard_ms;
     uint64_t link_used_ms; /* a link of finite speed was busy or idle until then */
+    uint64_t replayed_ms, restartpoint_ms; /* sim_pace.c */
+    struct sim_archive archive;
     bool receiver_stuck;
     bool receiver_outdated; /* primary_conninfo has changed since it started */
 

@@ -1,5 +1,7 @@
 #include "sim_pg_private.h"
 
+#include "sim_pace.h"
+
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/agent/slots.h"
 #include "pgquorum/agent/sync.h"
@@ -95,6 +97,8 @@ static void fill_senders(struct sim_pg *pg)
         to->sync_priority = pg->sync.any && priority > 0 ? 1 : (int)priority;
         to->pid = (int)(from->since_ms % INT32_MAX);
         to->sent_lsn = to->write_lsn = to->flush_lsn = to->replay_lsn = from->flush_lsn;
+        if (sim_pace_replays(pg_nth(pg, i)))
+            to->replay_lsn = earlier(to->flush_lsn, pg_nth(pg, i)->data.replay_lsn);
         snprintf(to->sync_state, sizeof(to->sync_state), "%s",
                  priority == 0  ? "async"
                  : pg->sync.any ? "quorum"
@@ -177,7 +181,7 @@ static void fill(struct sim_pg *pg)
     f->timeline = pg_timeline(pg); /* of its WAL files, if nobody sends any */
     if (pg->recovery) {
         d->min_recovery_lsn = d->replay_lsn;
-        d->control_timeline = pg_timeline(pg);
+        sim_pace_restartpoint(pg);
     }
     fill_checkpoint(pg);
     f->epoch_loaded = pg->epoch;
@@ -185,6 +189,7 @@ static void fill(struct sim_pg *pg)
         snprintf(f->last_archived.name, sizeof(f->last_archived.name), "%08X0000000000000001", f->timeline);
     snprintf(f->sync_names, sizeof(f->sync_names), "%s", pg->loaded_sync);
     f->commits_blocked = !f->recovery && strcmp(pg->loaded_sync, SYNC_BLOCK) == 0;
+    sim_archive_fill(pg);
     fill_catch_up(pg);
     fill_senders(pg);
     fill_slots(pg);
@@ -241,7 +246,7 @@ static void fill_from_files(struct sim_pg *pg)
         if (f->run != PG_RUN_UP)
             f->replayed_lsn = pg->data.min_recovery_lsn;
         pg->data.min_recovery_lsn = pg->data.replay_lsn;
-        pg->data.control_timeline = pg_timeline(pg);
+        sim_pace_restartpoint(pg);
     }
     f->run = PG_RUN_UP;
     f->recovery = pg->recovery;
@@ -261,6 +266,12 @@ static bool lacks_received_lsn(const struct sim_pg *pg)
 {
     return pg->facts.recovery && pg->facts.received_lsn == 0 && pg->want_upstream.name[0] == '\0' &&
            pg->facts.order == PG_ORDER_NONE;
+}
+
+/* To save events, a promotion that has much to replay is polled less often. */
+static uint64_t promote_poll_ms(const struct sim_pg *pg)
+{
+    return PROMOTE_POLL_MS + earlier(sim_pace_replay_ms(pg, pg->data.flush_lsn) / 4, 200);
 }
 
 static void query_step(struct sim_pg *pg)
@@ -295,7 +306,7 @@ static void query_step(struct sim_pg *pg)
     pg->facts.run = PG_RUN_UP;
     fill(pg);
     fill_history(pg);
-    query_later(pg, pg->facts.order == PG_ORDER_PROMOTE ? PROMOTE_POLL_MS : ha_look_ms(&pg->facts, pg->loop_wait_ms));
+    query_later(pg, pg->facts.order == PG_ORDER_PROMOTE ? promote_poll_ms(pg) : ha_look_ms(&pg->facts, pg->loop_wait_ms));
     if (lacks_received_lsn(pg)) {
         pg->local_end_lsn = pg->data.flush_lsn;
         query_later(pg, QUERY_MS);
@@ -652,9 +663,13 @@ static void step_promote(struct sim_pg *pg)
         f->standby_signal = false;
         order_done(pg);
     } else {
-        if (pg_on(pg, SIM_PG_LONG_REPLAY))
+        bool replays = sim_pace_replays(pg) && pg->replayed_ms + STARTING_MS >= pg_now(pg);
+
+        if (replays)
+            pg->order_deadline_ms = pg_now(pg) + PG_CTL_TIMEOUT_MS;
+        if (replays || pg_on(pg, SIM_PG_LONG_REPLAY))
             f->progress_ms = pg_local(pg);
-        wait_more(pg, PROMOTE_POLL_MS * 2);
+        wait_more(pg, promote_poll_ms(pg) * 2);
     }
 }
 
@@ -816,7 +831,7 @@ static void step_clone(struct sim_pg *pg)
             pg->node->damage.kept = true;
         pg->data = (struct sim_data){.kind = PG_DATA_HALF};
         set_data(pg, PG_DATA_HALF, false);
-        next_phase(pg, pg_takes(pg, CLONE_MS));
+        next_phase(pg, pg_takes(pg, CLONE_MS) + sim_pace_operation_ms(pg));
         return;
     default:
         break;
@@ -927,7 +942,7 @@ static void step_rewind(struct sim_pg *pg)
         sim_clients_destroyed(pg, sim_wal_common(pg->wals, pg->data.wal, from->data.wal),
                               "rewound");
         set_data(pg, PG_DATA_HALF, true);
-        next_phase(pg, pg_takes(pg, REWIND_MS));
+        next_phase(pg, pg_takes(pg, REWIND_MS) + sim_pace_operation_ms(pg));
         return;
     default:
         break;
@@ -1044,6 +1059,10 @@ static void step_divergence(struct sim_pg *pg)
     pg->result.wal_gone = pg->wal_gap && pg->result.finding == PG_FOUND_SAME;
     pg->result.wal_awaited = pg->result.wal_gone && pg->facts.run == PG_RUN_UP && !pg_on(pg, SIM_PG_REPLAY_STALLS);
     pg->result.replay_pending = pg->facts.run == PG_RUN_UP && pg_on(pg, SIM_PG_REPLAY_STALLS) && d->replay_lsn < d->wal.lsn;
+    if (pg->facts.run == PG_RUN_UP && sim_pace_replays(pg)) {
+        pg->result.wal_awaited = false;
+        pg->result.replay_pending = true;
+    }
     pg->result.timeline = theirs;
     pg->result.own_timeline = local.timeline;
     pg->result.own_timeline_shared =
@@ -1328,7 +1347,7 @@ static uint64_t order_first_ms(const struct sim_pg *pg, enum pg_order_kind kind)
         return pg_takes(pg, LOOK_MS);
     case PG_ORDER_CHECK_DIVERGENCE:
     case PG_ORDER_CHECK_LOSSLESS:
-        return pg_takes(pg, CHECK_MS);
+        return pg_takes(pg, CHECK_MS) + sim_pace_draw_ms(pg->node->sim, pg->node->sim->setup.pace.compare_ms);
     case PG_ORDER_START_PRIMARY:
     case PG_ORDER_START_STANDBY:
     case PG_ORDER_DETACH:
@@ -1491,8 +1510,10 @@ static void port_want_checkpoint(void *ctx)
 /* A request for WAL that is not there yet is not modelled: a standby asks from where its own ends. */
 static void port_want_wal(void *ctx, uint64_t lsn)
 {
-    (void)ctx;
-    (void)lsn;
+    struct sim_pg *pg = ctx;
+
+    if (pg->data.flush_lsn < lsn)
+        sim_archive_switch(pg);
 }
 
 /* Its bytes fit only where they continue the very WAL that is here. */
@@ -1511,8 +1532,8 @@ static void port_add_wal(void *ctx, const struct wal_rest *rest)
         return;
     pg->data.wal = pos;
     pg->data.flush_lsn = pos.lsn;
-    if (pg->server == SIM_SERVER_UP && pg->recovery && !pg_frozen(pg) && !pg_on(pg, SIM_PG_REPLAY_STALLS))
-        pg->data.replay_lsn = pg_readable(pg, pos.lsn);
+    if (pg->server == SIM_SERVER_UP && pg->recovery && !pg_frozen(pg))
+        sim_pace_replay(pg);
     query_later(pg, QUERY_MS);
 }
 
@@ -1530,14 +1551,14 @@ static void port_want_senders_ended(void *ctx, uint32_t senders)
     }
 }
 
-/* The model has no archive. */
 static void port_want_last_wal(void *ctx, bool on)
 {
     struct sim_pg *pg = ctx;
+    enum last_wal first = sim_archive_exists(pg) ? LAST_WAL_PENDING : LAST_WAL_NO_ARCHIVE;
 
     if (on == (pg->facts.last_wal != LAST_WAL_UNKNOWN))
         return;
-    pg->facts.last_wal = on ? LAST_WAL_NO_ARCHIVE : LAST_WAL_UNKNOWN;
+    pg->facts.last_wal = on ? first : LAST_WAL_UNKNOWN;
     changed(pg);
 }
 
@@ -1548,11 +1569,11 @@ static void port_want_archiver_ended(void *ctx, bool on)
     (void)on;
 }
 
-/* The model's standbys do not restore from an archive. */
 static void port_want_archive_use(void *ctx, struct archive_wants wants)
 {
-    (void)ctx;
-    (void)wants;
+    struct sim_pg *pg = ctx;
+
+    pg->archive.skip_segments = wants.skip_segments;
 }
 
 static void port_want_storage_probe(void *ctx, bool on)
@@ -1592,10 +1613,8 @@ static void port_want_file(void *ctx, enum pg_file which, const char *text)
 {
     struct sim_pg *pg = ctx;
 
-    if (which == PG_FILE_PROVENANCE && text != NULL && pg->data.kind == PG_DATA_USED)
-        snprintf(pg->data.provenance, sizeof(pg->data.provenance), "%s", text);
-    if (which == PG_FILE_STARTS && text != NULL && pg->data.kind == PG_DATA_USED)
-        snprintf(pg->data.start_record, sizeof(pg->data.start_record), "%s", text);
+    if (text != NULL && pg->data.kind == PG_DATA_USED)
+        sim_unsynced_write(pg, which, text);
 }
 
 static void port_callback(void *ctx, const char *action, const char *role)
@@ -1677,6 +1696,7 @@ void pg_eyes_init(struct sim_pg *pg)
     pg->storage_probe = pg->sync_wanted = pg->want_checkpoint = false;
     pg->loop_wait_ms = 1000;
     pg->history_nr = 0;
+    pg->archive.skip_segments = false;
     memset(&pg->order, 0, sizeof(pg->order));
 }
 

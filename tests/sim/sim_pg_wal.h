@@ -22,6 +22,7 @@ struct sim_branch {
     uint64_t system_id;
     unsigned node; /* who created it */
     uint64_t epoch;
+    uint64_t archived_lsn; /* the archive has its WAL up to here; 0 none */
     bool stale; /* of a reverted host, which has forgotten the IDs in use; sim_wal_find() skips it */
 };
 

@@ -562,6 +562,8 @@ void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
 
     *plan = (struct sim_plan){0};
     sim_setup_draw(&plan->setup, seed);
+    if (sim_seed_has_bursts(seed) && !sim_plan_has_procedures(seed)) /* a restore has its own model of the archive */
+        sim_setup_draw_hosts(&plan->setup);
     fill_pool(&d);
     end_ms = plan->setup.safety_s * UINT64_C(1000);
     if (sim_seed_loses_hosts(seed)) {

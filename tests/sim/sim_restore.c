@@ -185,7 +185,11 @@ static void end_copy(struct sim *s, struct sim_data *d)
 static void end_promotion(struct sim_node *n, struct sim_data *d, uint32_t timeline)
 {
     struct sim *s = n->sim;
-    struct sim_branch branch = {d->wal.branch, d->wal.lsn, timeline, d->system_id, n->index, 0, false};
+    struct sim_branch branch = {.parent = d->wal.branch,
+                                .start = d->wal.lsn,
+                                .timeline = timeline,
+                                .system_id = d->system_id,
+                                .node = n->index};
 
     if (sim_wal_timeline(&s->wals, d->wal) == timeline)
         return;

@@ -353,6 +353,7 @@ static void check_liveness(struct sim *s)
 
     sim_agenda_begin(s, NULL, 0); /* what the plan still had is void */
     sim_agenda_heal(s);
+    s->setup.pace = (struct sim_pace){0};
     sim_run(s, 3000); /* orders that are on their way take effect now, if there is a majority */
     if (!resume(s) || !conclude(s))
         return;

@@ -209,6 +209,25 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
         setup->link_kb_s = PICK(&state, 1000, 4000, 12000);
 }
 
+void sim_setup_draw_hosts(struct sim_setup *setup)
+{
+    uint64_t state = ~setup->seed * UINT64_C(0x2545f4914f6cdd1d);
+    struct sim_pace *pace = &setup->pace;
+
+    if (draw(&state, 4) == 0)
+        return;
+    pace->slow_links = draw(&state, 3) != 0 ? 1u << draw(&state, setup->nodes) : 0;
+    pace->slow_link_kb_s = setup->link_kb_s / PICK(&state, 2, 4, 8, 8);
+    pace->slow_replays = (unsigned)draw(&state, 1u << setup->nodes);
+    pace->replay_kb_s = setup->link_kb_s / PICK(&state, 2, 4, 8);
+    pace->restartpoint_s = PICK(&state, 0, 60, 300);
+    pace->compare_ms = PICK(&state, 100, 500, 1000, 3000);
+    pace->operation_ms = PICK(&state, 0, 0, 300, 3000);
+    pace->restore_ms = PICK(&state, 20, 300, 1500);
+    setup->archive_ms = PICK(&state, 0, 100, 1000, 5000);
+    setup->writeback_s = PICK(&state, 0, 5, 30);
+}
+
 /* ---- as text ---- */
 
 enum form { FORM_NUMBER, FORM_SECONDS, FORM_SEED, FORM_BOOL, FORM_SYNC, FORM_END };
@@ -232,6 +251,18 @@ static const struct {
     {"drift_ppm", FORM_NUMBER, offsetof(struct sim_setup, drift_ppm)},
     {"write_ms", FORM_NUMBER, offsetof(struct sim_setup, write_ms)},
     {"link_kb_s", FORM_NUMBER, offsetof(struct sim_setup, link_kb_s)},
+    {"slow_links", FORM_NUMBER, offsetof(struct sim_setup, pace.slow_links)},
+    {"slow_link_kb_s", FORM_NUMBER, offsetof(struct sim_setup, pace.slow_link_kb_s)},
+    {"slow_replays", FORM_NUMBER, offsetof(struct sim_setup, pace.slow_replays)},
+    {"replay_kb_s", FORM_NUMBER, offsetof(struct sim_setup, pace.replay_kb_s)},
+    {"restartpoint_s", FORM_NUMBER, offsetof(struct sim_setup, pace.restartpoint_s)},
+    {"compare_ms", FORM_NUMBER, offsetof(struct sim_setup, pace.compare_ms)},
+    {"operation_ms", FORM_NUMBER, offsetof(struct sim_setup, pace.operation_ms)},
+    {"restore_ms", FORM_NUMBER, offsetof(struct sim_setup, pace.restore_ms)},
+    {"archive_ms", FORM_NUMBER, offsetof(struct sim_setup, archive_ms)},
+    {"writeback_s", FORM_NUMBER, offsetof(struct sim_setup, writeback_s)},
+    {"judge_second_copy", FORM_BOOL, offsetof(struct sim_setup, judge_second_copy)},
+    {"judge_resume_s", FORM_NUMBER, offsetof(struct sim_setup, judge_resume_s)},
     {"nofailover", FORM_NUMBER, offsetof(struct sim_setup, nofailover)},
     {"witnesses", FORM_NUMBER, offsetof(struct sim_setup, witnesses)},
     {"nonvoters", FORM_NUMBER, offsetof(struct sim_setup, nonvoters)},

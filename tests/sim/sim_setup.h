@@ -38,6 +38,16 @@ enum sim_end {
     SIM_END_NR
 };
 
+/* Slow and unequal hosts (sim_pace.h). This ends with the faults, so that the bounds of a calm cluster stay tight. */
+struct sim_pace {
+    unsigned slow_links, slow_link_kb_s; /* bit per node, and what these have in place of link_kb_s */
+    unsigned slow_replays, replay_kb_s;  /* bit per node, and the WAL that these replay in a second */
+    unsigned restartpoint_s;             /* between two restartpoints of a standby */
+    unsigned compare_ms;                 /* longest extra time of a comparison or check of WAL */
+    unsigned operation_ms;               /* ... of a start, fast stop, promotion, rewind or base backup */
+    unsigned restore_ms;                 /* longest time of a restore_command */
+};
+
 struct sim_setup {
     uint64_t seed;
     unsigned nodes;
@@ -63,6 +73,12 @@ struct sim_setup {
     unsigned snapshot_entries; /* a snapshot after so many, half of them stay in the log; 0: as in production */
     unsigned whole_log;        /* bit per node: its snapshots are as in production, whatever the others do */
     unsigned preallocate_kb;   /* of the Raft log: with little, a full disk is felt soon; 0: as in production */
+    struct sim_pace pace;
+    unsigned archive_ms;  /* longest time to archive a segment; 0: there is no archive */
+    unsigned writeback_s; /* for so long a power cut can undo a write that was not synced */
+    /* Judges that ask more than the product keeps. No seed draws them. */
+    bool judge_second_copy;  /* L20: only a fault excuses a commit on one disk */
+    unsigned judge_resume_s; /* L28: a commit is acknowledged so soon after the loss of a host; 0: not judged */
     unsigned safety_s; /* length of the time with faults */
     unsigned fault_ms; /* mean time between two faults */
     bool aimed;        /* faults pick the interesting node and moment */
@@ -75,6 +91,8 @@ const char *sim_sync_mode_name(enum sync_mode mode); /* as in the configuration 
 void sim_setup_default(struct sim_setup *setup);
 /* A configuration of its own for each seed. */
 void sim_setup_draw(struct sim_setup *setup, uint64_t seed);
+/* Adds slow and unequal hosts, an archive and unsynced files to a setup with links of finite speed. */
+void sim_setup_draw_hosts(struct sim_setup *setup);
 /* Both kinds of seeds have links of finite speed and bursts of WAL: amid the other faults, or with no other faults than
  * the losses of single hosts (L28). */
 bool sim_seed_has_bursts(uint64_t seed);

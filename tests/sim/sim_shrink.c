@@ -104,7 +104,9 @@ static void simpler_setup(struct shrink *k)
         {"write_ms", "100"},  {"loop_wait_s", "1"},   {"ttl_s", "3"},        {"retry_timeout_s", "1"},
         {"election_ms", "500"}, {"heartbeat_ms", "150"}, {"crash_handover", "1"}, {"sync_mode", "off"},
         {"witnesses", "0"},   {"nonvoters", "0"},     {"failsafe", "0"},     {"slots", "0"},
-        {"link_kb_s", "0"},
+        {"link_kb_s", "0"},   {"slow_links", "0"},    {"slow_replays", "0"}, {"restartpoint_s", "0"},
+        {"compare_ms", "0"},  {"operation_ms", "0"},  {"restore_ms", "0"},   {"archive_ms", "0"},
+        {"writeback_s", "0"},
     };
     struct sim_plan candidate;
 

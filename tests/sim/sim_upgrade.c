@@ -70,8 +70,11 @@ static json_t *end_conversion(struct sim_node *n)
 {
     struct sim *s = n->sim;
     struct sim_data *d = &n->pg.data;
-    struct sim_branch branch = {d->wal.branch, n->job.stop_lsn + SIM_PG_RECORD, 1, d->system_id + 1 + s->wals.nr,
-                                n->index, 0, false};
+    struct sim_branch branch = {.parent = d->wal.branch,
+                                .start = n->job.stop_lsn + SIM_PG_RECORD,
+                                .timeline = 1,
+                                .system_id = d->system_id + 1 + s->wals.nr,
+                                .node = n->index};
     json_t *unsent = json_object(), *result;
 
     s->branches_nr = sim_wal_fork(&s->wals, &branch);

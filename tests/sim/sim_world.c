@@ -88,8 +88,9 @@ void sim_open(struct sim *s, const struct sim_setup *setup)
     s->nodes = calloc(SIM_NODES_MAX, sizeof(*s->nodes));
     assert(s->nodes != NULL);
     fake_world_init(&s->world, mixed(setup->seed));
-    for (unsigned i = 0; i < SIM_STREAM_NR; i++)
-        s->streams[i] = mixed(setup->seed * SIM_STREAM_NR + i);
+    for (unsigned i = 0; i < SIM_STREAM_PACE; i++) /* saved scenarios depend on these values */
+        s->streams[i] = mixed(setup->seed * SIM_STREAM_PACE + i);
+    s->streams[SIM_STREAM_PACE] = mixed(~setup->seed);
     s->world.now_ms = 1000;
     s->world.latency_ms = setup->latency_ms;
     s->nodes_nr = setup->nodes;

@@ -1,20 +1,17 @@
 """The cluster of a layout: the production shape with a virtual IP, and perhaps one slow standby."""
 
 import contextlib
-import os
-import subprocess
-import threading
 
 from bench_common import empty_cluster
 from lab.backends.disks import Disk
 from lab.backends.namespaces import command, cut_power_of_disk
 from lab.host import init_cluster
 from lab.shape import ShapedCluster, ShapedHost
+from scorecard import slow_replay
 
 DISK_MEGABYTES = 16384
 SENDER_TIMEOUT = 15  # seconds; with PostgreSQL's 60, each host that never returns would take that much longer
 SLOW_LINK = "8mbit"
-SLOW_READ = 6000  # microseconds for each 8 kB that the replay reads
 
 
 class DiskHost(ShapedHost):
@@ -24,6 +21,7 @@ class DiskHost(ShapedHost):
         super().__init__(cluster, name)
         self.disk = Disk(f"{self.directory}.image", self.directory, DISK_MEGABYTES)
         self.log_path = f"{self.directory}.log"
+        self.environ = slow_replay.variables(self)
 
     def lose_power(self):
         super().lose_power()
@@ -51,35 +49,6 @@ def running_cluster(program, witness, settings):
 
 
 @contextlib.contextmanager
-def slow_replay(host):
-    """Delays the reads of each startup process that this host runs."""
-    stopping = threading.Event()
-
-    def attach(pid):
-        return subprocess.Popen(["strace", "-qq", "-o", os.devnull, "-p", str(pid), "--trace=pread64",
-                                 f"--inject=pread64:delay_enter={SLOW_READ}"])
-
-    def follow():
-        while not stopping.wait(0.2):
-            if tracers[-1].poll() is not None:
-                tracers.extend(map(attach, host.backends(" startup")))
-
-    (first,) = host.backends(" startup")
-    tracers, thread = [attach(first)], threading.Thread(target=follow, daemon=True)
-    with contextlib.suppress(subprocess.TimeoutExpired):
-        raise RuntimeError(f"strace has ended with {tracers[0].wait(0.3)}")
-    thread.start()
-    try:
-        yield
-    finally:
-        stopping.set()
-        thread.join()
-        for tracer in tracers:
-            tracer.kill()
-            tracer.wait()
-
-
-@contextlib.contextmanager
 def limits(cluster, layout):
     """Limits the links, and makes one standby slow if the layout has one. Yields that standby, or None."""
     slow = cluster.standbys()[-1] if layout.startswith("slow-") else None
@@ -90,5 +59,5 @@ def limits(cluster, layout):
             cluster.network.slow(slow.address, SLOW_LINK)
             stack.callback(cluster.network.slow, slow.address, None)
         elif layout == "slow-replay":
-            stack.enter_context(slow_replay(slow))
+            stack.enter_context(slow_replay.slowed(slow))
         yield slow

@@ -119,7 +119,7 @@ class Trial:
         """A refused switchover is a valid outcome, and the row shows its cost."""
         answer = actions.WORK[self.event.work](primary, slow)
         if answer.returncode:
-            reason = (answer.stdout + answer.stderr).strip().splitlines()[-1]
+            reason = " ".join(answer.stdout.splitlines()[-1:] + answer.stderr.splitlines()[-2:])
             if not self.event.work.startswith("switchover"):
                 self.result["person"].append(f"the {self.event.work} failed: {reason}")
             else:

@@ -55,6 +55,7 @@ endif()
 
 include_directories(include src)
 # Each folder lists its files, and uses only the folders before it (docs/internals/architecture.md).
+add_subdirectory(src/module)
 add_subdirectory(src/base)
 add_subdirectory(src/config)
 add_subdirectory(src/os)

@@ -190,6 +190,7 @@ add_library(agent STATIC
   postgres/conf/settings.c
   postgres/conf/connections.c
   postgres/conf/restore_command.c
+  postgres/conf/commit_module.c
   postgres/conf/conf_check.c
   postgres/conf/conf_report.c
   postgres/conf/in_effect.c

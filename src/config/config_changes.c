@@ -80,7 +80,8 @@ static json_t *describe(const char *section, const char *name, const char *path,
         json_object_set_new(change, "ignored",
                             json_string(key->flags & KEY_LOCAL ? "it belongs in each member's local file"
                                                                : "pgquorum does not use it"));
-    } else if (starts_with(section, "postgresql") || strcmp(path, "standby_cluster.recovery_min_apply_delay") == 0) {
+    } else if (starts_with(section, "postgresql") || strcmp(path, "standby_cluster.recovery_min_apply_delay") == 0 ||
+               strcmp(path, "hold_commit_cancel") == 0) {
         json_object_set_new(change, "name", json_string(strchr(section, '.') ? strchr(section, '.') + 1 : name));
     }
     return change;

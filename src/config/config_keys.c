@@ -284,6 +284,7 @@ static const struct config_key keys[] = {
     {"bootstrap.dcs.warm_standbys", KEY_BOOL, KEY_IN_DYNCONF, DYN_AT(warm_standbys), 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.warm_rate", KEY_SIZE, KEY_IN_DYNCONF, DYN_AT(warm_rate), 134217728, 0, INT64_MAX, NULL, NULL},
     {"bootstrap.dcs.scope_in_application_name", KEY_BOOL, KEY_IN_DYNCONF, DYN_AT(scope_in_application_name), 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.hold_commit_cancel", KEY_BOOL, KEY_IN_DYNCONF, DYN_AT(hold_commit_cancel), 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.site_mode", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.virtual_ip", KEY_SECTION, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.virtual_ip.address", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},

@@ -24,6 +24,7 @@ static const struct guarded_key {
     {.name = "synchronous_mode", .patch = "{\"synchronous_mode\": \"quorum\"}"},
     {.name = "synchronous_mode_strict", .patch = "{\"synchronous_mode_strict\": true}"},
     {.name = "synchronous_node_count"},
+    {.name = "hold_commit_cancel"},
     {.name = "maximum_lag_on_failover"},
     {.name = "check_timeline"},
     {.name = "failsafe_mode"},

@@ -23,6 +23,7 @@ add_library(pgdata STATIC
   conf/adopted.c
   conf/conf_judge.c
   conf/conf_test.c
+  conf/module_files.c
   conf/role_sql.c
   conf/server_program.c
   files/backup_label.c
@@ -47,4 +48,4 @@ add_library(pgdata STATIC
   wal/wal_image.c
   wal/wal_compare.c
   wal/wal_end.c)
-target_link_libraries(pgdata PUBLIC os)
+target_link_libraries(pgdata PUBLIC os commit_module_bytes)

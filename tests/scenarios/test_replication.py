@@ -4,6 +4,7 @@ import contextlib
 from concurrent.futures import ThreadPoolExecutor
 
 from lab import processes
+from lab.features.canceled_commits import begin_commit, cancel_in_vain
 from lab.features.configuration import cli, configure
 from lab.features.findings import in_api
 from lab.features.procedures import everywhere, postmasters
@@ -100,7 +101,7 @@ def tags_choose_the_synchronous_standby(cluster, leader, writers):
 
 
 def strict_mode_waits_for_a_standby(cluster, leader, writers):
-    """The synchronous set does not become empty now."""
+    """The synchronous set does not become empty now, and a cancel request does not end the wait."""
     configure(cluster, "-s", "synchronous_mode_strict=true")
     standby, other = synchronous_and_other(cluster, leader)
     tag(other, nosync=True)
@@ -112,12 +113,12 @@ def strict_mode_waits_for_a_standby(cluster, leader, writers):
     frozen = processes.freeze(lambda: standby.backends("walreceiver"))
     with contextlib.closing(leader.connect()) as connection, ThreadPoolExecutor() as pool:
         try:
-            commit = pool.submit(connection.cursor().execute, "insert into strict default values")
-            wait_for(lambda: leader.sql("select pid from pg_stat_activity where wait_event = 'SyncRep'"), "a commit")
+            commit = begin_commit(pool, leader, connection, "insert into strict default values")
+            cancel_in_vain(connection, commit)
             assert leader.value("select count(*) from strict") == 0 and not commit.done()
         finally:
             processes.thaw(frozen)
-        commit.result()
+        assert (commit.result(), connection.notices) == (None, [])
     for node in (standby, other):
         tag(node)
 

@@ -132,7 +132,7 @@ static void test_losses(void **state)
     t.f.view.sync.active = t.scene.dynconf.sync_strict = true;
     t.f.sync_standbys = 1;
     t.p[1].in_sync = true;
-    expect_loss(&t, 0, "n1 takes over in about 4 s; no acknowledged write is lost");
+    expect_loss(&t, 0, "n1 takes over in about 4 s; no acknowledged write is lost, unless its client has canceled");
     expect_loss(&t, 1, "writes wait until another standby is synchronous");
     t.p[1].nofailover = true;
     expect_loss(&t, 0, "no member may take over: writes stop until n0 is back");

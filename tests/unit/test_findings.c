@@ -421,6 +421,23 @@ static void what_the_alerts_judged(void **state)
     json_decref(t->local.changes);
 }
 
+static void commit_module(void **state)
+{
+    struct judge_scene *t = *state;
+
+    t->s[0].server_version = t->s[1].server_version = 180000;
+    expect(t, "cancel_not_held", "", FINDING_NOTE, "hold_commit_cancel is off");
+    t->scene.dynconf.hold_commit_cancel = true;
+    t->s[0].cancel_held = true;
+    expect_none(t, "cancel_not_held");
+    expect(t, "commit_module_missing", "n1", FINDING_NOTE, "without the commit module");
+    t->s[1].cancel_held = true;
+    expect_none(t, "commit_module_missing");
+    t->s[1].cancel_held = false;
+    t->scene.dynconf.sync_mode = SYNC_OFF; /* no commit waits anyway */
+    expect_none(t, "commit_module_missing");
+}
+
 static void old_minor_version(void **state)
 {
     static const int fixed[] = {130021, 140018, 150013, 160009, 170005};
@@ -527,6 +544,7 @@ int main(void)
         JUDGE_TEST(copied_file),
         JUDGE_TEST(what_the_alerts_judged),
         JUDGE_TEST(old_minor_version),
+        JUDGE_TEST(commit_module),
         JUDGE_TEST(watchdog_that_doubles_its_timeout),
     };
 

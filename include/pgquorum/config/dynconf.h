@@ -51,6 +51,7 @@ struct dynconf {
     uint64_t scrub_rate;            /* ours: bytes a second, 0 = unlimited */
     bool auto_heal;                 /* ours: a scrub replaces a damaged member's data */
     bool scope_in_application_name; /* ours: a standby leader streams from the remote primary as SCOPE/NAME */
+    bool hold_commit_cancel;        /* ours: PostgreSQL is started with the commit module */
     bool warm_standbys;             /* ours: the likely successors keep the primary's blocks in their caches */
     uint64_t warm_rate;             /* ours: bytes a second, 0 = unlimited */
     enum site_mode site_mode;       /* ours */

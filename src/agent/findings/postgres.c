@@ -143,6 +143,28 @@ void judge_durability(struct judgement *j, const struct judge_input *in, const s
         FINDING_ADD(j, local_commits, m->shown.name, s->local_commits);
 }
 
+/* A member of an older release cannot prove that its server has the module, so it is named too. */
+void judge_commit_module(struct judgement *j, const struct judge_input *in)
+{
+    const struct dynconf *d = in->forecast->view.dynconf;
+
+    if (d->provisional || d->sync_mode == SYNC_OFF || d->standby_cluster != NULL)
+        return;
+    EACH_MEMBER(in, m)
+    {
+        const struct member_status *s = m->shown.status;
+
+        if (s == NULL || !m->candidate.fresh || s->state != PG_RUNNING || s->server_version == 0 || s->cancel_held)
+            continue;
+        if (!d->hold_commit_cancel) {
+            FINDING_ADD(j, cancel_not_held, NULL);
+            return;
+        }
+        if (s->query_error[0] == '\0')
+            FINDING_ADD(j, commit_module_missing, m->shown.name, m->shown.name);
+    }
+}
+
 /* The releases of 8 May 2025 closed a race with the checkpointer, which tells new sessions that commits must wait.
  * Returns the one to upgrade to, or 0. PostgreSQL 12 was out of support by then. */
 static int version_that_waits(int version)

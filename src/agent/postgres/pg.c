@@ -17,20 +17,21 @@
 
 /* ---- events ---- */
 
-enum { CONSUMERS_MAX = 9 };
+enum { CONSUMERS_MAX = 10 };
 
 static void (*const consumers[PG_EVENTS][CONSUMERS_MAX])(struct pg *pg) = {
     [PG_EVENT_OPERATION_POLLS] = {monitor_refresh},
     [PG_EVENT_OTHER_DATA] = {data_look_again},
     [PG_EVENT_DATA_REPLACED] = {kept_files_again},
     [PG_EVENT_SERVER_STARTED] = {monitor_server_started, control_server_started, settings_server_started,
-                                 sync_names_reset, file_status_server_started, liveness_reset, unopened_server_started},
+                                 sync_names_reset, file_status_server_started, liveness_reset, unopened_server_started,
+                                 commit_module_server_started},
     [PG_EVENT_SERVER_GONE] = {liveness_reset, monitor_server_gone, settings_server_gone, unopened_server_gone},
     [PG_EVENT_RUN_CHANGED] = {start_log_run_changed, in_effect_run_changed},
     [PG_EVENT_CONNECTED] = {liveness_learn_address},
     [PG_EVENT_STATUS_READ] = {probe_wal, limits_check, sync_names_read, archive_status_read,
                               history_archive_set_restore, restore_command_loaded, snapshot_check, slots_hurry,
-                              restartpoint_check},
+                              restartpoint_check, commit_module_status_read},
     [PG_EVENT_QUERY_ENDED] = {file_status_query_ended, own_files_check},
     [PG_EVENT_FIRST_ANSWER] = {process_server_up, settings_server_up, unopened_forget},
     [PG_EVENT_SETTINGS_DUE] = {settings_apply},
@@ -157,6 +158,9 @@ static void port_want_settings(void *ctx, const struct dynconf *dynconf)
     json_replace(&pg->archiving, pg_archiving(pg, dynconf->document));
     if (pg->archiving == NULL && dynconf->keep_wal) /* S185: without a command, PostgreSQL keeps the segments */
         pg->archiving = json_pack("{s:s}", "archive_mode", "on");
+    if (pg->facts.run == PG_RUN_UP && pg->commit_module.wanted != dynconf->hold_commit_cancel)
+        pg->settings.pending_changed = true; /* it is in no file, so no reload would tell */
+    pg->commit_module.wanted = dynconf->hold_commit_cancel;
     pg->dynconf_known = !dynconf->provisional;
     pg->use_slots = dynconf->use_slots;
     pg->paused = dynconf->pause;

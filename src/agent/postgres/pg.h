@@ -10,6 +10,7 @@
 #include "agent/postgres/archive/segment_skip.h"
 #include "agent/postgres/background.h"
 #include "agent/postgres/callbacks.h"
+#include "agent/postgres/conf/commit_module.h"
 #include "agent/postgres/conf/conf_check.h"
 #include "agent/postgres/conf/connections.h"
 #include "agent/postgres/conf/fallback.h"
@@ -112,6 +113,7 @@ enum pg_event {
  * status/subscriptions.c     subscriptions disabled_subscriptions local_commits commits_checked
  * status/client_sampler.c    clients client_watch application_watch applications
  * conf/settings.c            reloads pending_restart pending_restart_reason recovery_stale
+ * conf/commit_module.c       cancel_held
  * conf/conf_check.c          config_refused
  * conf/own_files.c           overwritten
  * conf/fallback.c            config_fallback
@@ -189,6 +191,7 @@ struct pg {
     struct conf_check conf_check;
     struct in_effect in_effect;
     struct fallback fallback;
+    struct commit_module commit_module;
     bool vanished;  /* the data directory is empty, and a server has run on it in this life of the agent */
     bool upgrading; /* the data, even if it is lost, is lent to a major upgrade (pgdata/files/upgrade_files.h) */
     struct op_runner op;

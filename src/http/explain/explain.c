@@ -40,6 +40,11 @@ static void add_subscriptions(const struct member_status *s, char ret[EXPLAIN_LE
                     name, others);
 }
 
+static const char *cancel_exception(const struct member_status *s)
+{
+    return s != NULL && s->cancel_held ? "" : ", unless its client has canceled the commit (pgquorum doctor)";
+}
+
 static void leader_lost(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
 {
     struct ha_peer next;
@@ -62,8 +67,8 @@ static void leader_lost(const struct forecast *f, const struct forecast_member *
         snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; writes can be lost: synchronous_commit is off or local for %s",
                  next.name, f->ttl_ms / 1000 + 1, lost->shown.status->local_commits);
     else if (f->view.sync.active)
-        snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; no acknowledged write is lost", next.name,
-                 f->ttl_ms / 1000 + 1);
+        snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; no acknowledged write is lost%s", next.name,
+                 f->ttl_ms / 1000 + 1, cancel_exception(lost->shown.status));
     else
         snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; replication is asynchronous: what it has not "
                                 "received by then is lost (now %" PRIu64 " bytes)",

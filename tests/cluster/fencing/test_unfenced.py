@@ -261,7 +261,8 @@ def test_defaults_that_wait_for_no_standby_are_named(quorum):
     assert scopes in quorum.cli("doctor", check=False).stdout
     primary.sql('drop role "Batch"')
     quorum.set_parameter("synchronous_commit", "on")
-    wait_for(lambda: forecast().endswith("no acknowledged write is lost"), "the warning to end")
+    promise = "no acknowledged write is lost, unless its client has canceled the commit (pgquorum doctor)"
+    wait_for(lambda: forecast().endswith(promise), "the warning to end")
 
 
 def test_no_detach_after_a_release(quorum):

@@ -133,4 +133,5 @@ def test_subscription_that_waits_for_no_standby(make_cluster):
     assert f"in database postgres: {remedy}" in findings and "subscription safe" not in findings
     assert primary.value("select subsynccommit from pg_subscription where subname = 'Feed 1'") == "off"
     primary.sql(remedy)
-    wait_for(lambda: forecast().endswith("no acknowledged write is lost"), "the warning to end")
+    promise = "no acknowledged write is lost, unless its client has canceled the commit (pgquorum doctor)"
+    wait_for(lambda: forecast().endswith(promise), "the warning to end")

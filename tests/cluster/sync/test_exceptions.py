@@ -3,18 +3,10 @@
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
+from lab.features.canceled_commits import begin_commit
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.host import Host, init_cluster
 from lab.processes import wait_for
-
-
-def begin_commit(pool, node, session, statement):
-    """Returns once the commit waits for a standby."""
-    done = pool.submit(session.cursor().execute, statement)
-    waiting = "select 1 from pg_stat_activity where wait_event = 'SyncRep'"
-    wait_for(lambda: done.done() or node.sql(waiting), "the commit to wait")
-    assert not done.done(), "the commit has not waited"
-    return done
 
 
 def test_strict_mode_from_the_start(make_cluster):
@@ -23,9 +15,11 @@ def test_strict_mode_from_the_start(make_cluster):
     refused = first.setup("init", "--address", "127.0.0.1", "--strict", "--adopt", first.data)
     assert refused["code"] == 2 and "--strict is for a new database" in refused["error"]
     result = first.complete("init", "--address", "127.0.0.1", "--ignore-callers", "--strict", "--database", "app")
+    cluster.cli("edit-config", "--force", "-s", "hold_commit_cancel=false")
+    cluster.cli("restart", first.name, "--pending", "--force")
     with ThreadPoolExecutor() as pool, closing(first.connect(dbname="app")) as session:
         try:
-            # The retry of a cancelled commit waits only if it writes (docs/clients.md).
+            # Without the commit module, the retry of a cancelled commit waits only if it writes (docs/clients.md).
             insert = "insert into t values (1) on conflict do nothing"
             cancelled = begin_commit(pool, first, session, f"create table t (n int primary key); {insert}")
             session.cancel()

@@ -4,6 +4,7 @@ Each client in writers/ runs one connection per mode, and prints "MODE EPOCH" at
 `busy` inserts every 100 ms, `idle` waits for a line on standard input, and `waiting` is in a long statement. Each
 pauses as long after an error: all share this machine with the cluster, and faster logins would delay its failover.
 pgJDBC also has `stream`, which reads the logical slot `cdc` and prints at its first change from each primary.
+Some have `impatient`, which cancels an insert after a second, repeats it until it succeeds, and prints its number.
 """
 
 import contextlib

@@ -162,6 +162,13 @@ unsigned fallback_arguments(struct pg *pg, struct buf *out)
     return (unsigned)json_object_size(fallback->values) + 1;
 }
 
+const char *fallback_argument(const struct pg *pg, const char *name)
+{
+    const struct fallback *fallback = &pg->fallback;
+
+    return fallback->attempt == ATTEMPT_PREVIOUS ? json_string_value(json_object_get(fallback->values, name)) : NULL;
+}
+
 void fallback_started(struct pg *pg)
 {
     buf_auto marker = {.max = 1 << 16};

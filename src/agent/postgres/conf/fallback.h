@@ -37,6 +37,8 @@ void fallback_start_failed(struct pg *pg, const char *error);
 bool fallback_retry(struct pg *pg, int err, void (*retry)(struct pg *pg, int err));
 /* Appends the attempt's arguments for the postmaster, each with its NUL, and returns their number. */
 unsigned fallback_arguments(struct pg *pg, struct buf *out);
+/* The value that those arguments give a parameter; NULL none. */
+const char *fallback_argument(const struct pg *pg, const char *name);
 /* The attempt's postmaster runs. */
 void fallback_started(struct pg *pg);
 

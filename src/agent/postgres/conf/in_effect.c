@@ -113,7 +113,8 @@ static int errors_query(struct pg *pg)
              " OR name LIKE '%%.%%' AND name NOT IN (SELECT name FROM pg_settings WHERE context = 'postmaster'))"
              ") e (name, error)),"
              " (SELECT json_object_agg(name, true) FROM files WHERE sourcefile LIKE '%%/postgresql.auto.conf'"
-             " AND name NOT IN (SELECT name FROM pg_settings WHERE source = 'command line'))",
+             " AND name NOT IN (SELECT name FROM pg_settings WHERE source = 'command line'"
+             " AND name <> 'shared_preload_libraries'))", /* commit_module.c only repeats the files' value there */
              pg->major >= 15 ? "UNION ALL SELECT 'pg_ident', 'line ' || line_number || ' of the file cannot be parsed'"
                                " FROM pg_ident_file_mappings WHERE error IS NOT NULL"
                              : "");

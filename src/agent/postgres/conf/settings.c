@@ -333,6 +333,7 @@ static void pending_cb(void *ctx, int err, const PGresult *res)
                 json_pack("{s:s, s:s}", "old_value", PQgetvalue(res, i, 1), "new_value", wanted));
         }
         fallback_pending(pg, reason);
+        commit_module_pending(pg, reason);
         json_object_update_missing(reason, pg->settings.held);
         free(facts->pending_restart_reason);
         facts->pending_restart = json_object_size(reason) > 0;
@@ -348,12 +349,14 @@ static void pending_cb(void *ctx, int err, const PGresult *res)
 static void pending_query(struct pg *pg)
 {
     /* The server does not say of a parameter on its command line that the file has another value; and of one that has
-     * left the file again it says for ever that it is to change, also when that leads back to the value in use. */
+     * left the file again it says for ever that it is to change, also when that leads back to the value in use.
+     * With the commit module, shared_preload_libraries is on the command line even if no file has it any more. */
     static const char query[] =
         "SELECT s.name, current_setting(s.name), coalesce(f.setting, s.boot_val) FROM pg_settings s LEFT JOIN LATERAL"
         " (SELECT setting FROM pg_file_settings WHERE lower(name COLLATE \"C\") = s.name ORDER BY seqno DESC LIMIT 1) f ON true"
         " WHERE s.pending_restart AND (f.setting IS NOT NULL OR"
         " s.source NOT IN ('default', 'override') AND s.boot_val IS DISTINCT FROM s.setting)"
+        " OR (s.name = 'shared_preload_libraries' AND f.setting IS NULL AND s.setting <> '')"
         " OR (s.context = 'postmaster' AND s.source = 'command line' AND lower(f.setting) <> lower(s.setting)"
         " AND (s.name <> 'cluster_name' OR f.setting ~ '^[ -~]*$'))"; /* the server replaces other bytes */
 

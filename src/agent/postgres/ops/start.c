@@ -156,6 +156,11 @@ static void files_written(struct pg *pg, op_next next)
         next(pg, 0);
 }
 
+static void add_commit_module(struct pg *pg, op_next next)
+{
+    seq_commit_module(pg, &self(pg)->arguments, &self(pg)->arguments_nr, next);
+}
+
 static int started(struct pg *pg)
 {
     if (pg->process.pid == 0) {
@@ -216,7 +221,7 @@ static void spawn(struct pg *pg, op_next next)
 
 static void launch(struct pg *pg, int err)
 {
-    static const op_step steps[] = {look_for_logical, write_files, files_written,
+    static const op_step steps[] = {look_for_logical, write_files, files_written, add_commit_module,
                                     seq_note_control, unopened_take_note, spawn, NULL};
 
     if (!op_return_if_error(pg, err))

@@ -10,6 +10,7 @@
 #include "monitor.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/rows.h"
+#include "module/hold_cancel.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/agent/policy/view.h"
 
@@ -79,6 +80,7 @@ static void ask(struct pg *pg);
     " current_setting('primary_conninfo') <> '',"                                                  \
     " current_setting('synchronous_standby_names')," activity ","                                  \
     " current_setting('pgquorum.epoch', true),"                                                    \
+    " current_setting('" MODULE_PARAMETER "', true),"                                              \
     " current_setting('archive_mode'),"                                                            \
     " current_setting('restore_command', true),"                                                   \
     " (extract(epoch FROM pg_conf_load_time()) * 1000000)::bigint,"                                \

@@ -30,6 +30,7 @@ enum status_column {
     COL_CHECKPOINTER,
     COL_WAL_BLOCKED,
     COL_EPOCH,
+    COL_COMMIT_MODULE,
     COL_ARCHIVE_MODE,
     COL_RESTORE,
     COL_LOADED_US,

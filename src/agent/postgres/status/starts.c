@@ -4,6 +4,7 @@
 #include "agent/postgres/pg.h"
 #include "os/fs.h"
 #include "os/job.h"
+#include "pgdata/conf/module_files.h"
 
 #include <fcntl.h>
 #include <stdio.h>
@@ -62,6 +63,7 @@ static void read_run(struct job *job)
     struct read_task *task = (struct read_task *)(void *)job;
 
     task->time_ns = start_time_read(task->data_dir);
+    module_forget_arguments(task->data_dir);
 }
 
 /* A server that is still starting may not have written the file yet. */

@@ -2,6 +2,7 @@ import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.util.concurrent.CountDownLatch;
 import org.postgresql.PGConnection;
 import org.postgresql.replication.PGReplicationStream;
@@ -27,6 +28,21 @@ public class Writer {
                 }
             } catch (SQLException error) {
                 System.err.println(mode + ": " + error);
+            }
+        }
+    }
+
+    static void writeImpatiently(String url) throws InterruptedException {
+        for (int number = 0;; Thread.sleep(100)) {
+            try (Connection connection = DriverManager.getConnection(url, null, System.getenv("PGPASSWORD"))) {
+                Statement statement = connection.createStatement();
+                statement.setQueryTimeout(1);
+                for (;; Thread.sleep(100)) {
+                    statement.execute(String.format(System.getenv("INSERT"), number));
+                    System.out.println(number++);
+                }
+            } catch (SQLException error) {
+                System.err.println("impatient: " + error);
             }
         }
     }
@@ -59,6 +75,8 @@ public class Writer {
                 try {
                     if (mode.equals("stream"))
                         stream(arguments[0]);
+                    else if (mode.equals("impatient"))
+                        writeImpatiently(arguments[0]);
                     else
                         write(arguments[0], mode);
                 } catch (InterruptedException error) {

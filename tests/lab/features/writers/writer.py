@@ -36,7 +36,28 @@ def write(mode):
             time.sleep(0.1)
 
 
+def write_impatiently(mode: str) -> None:
+    number = 0
+    while True:
+        try:
+            with contextlib.closing(driver.connect(sys.argv[2], **options)) as connection:
+                connection.autocommit = True
+                while True:
+                    timeout = threading.Timer(1, connection.cancel)
+                    timeout.start()
+                    try:
+                        connection.cursor().execute(os.environ["INSERT"] % number)
+                    finally:
+                        timeout.cancel()
+                    print(number, flush=True)
+                    number += 1
+                    time.sleep(0.1)
+        except driver.Error as error:
+            print(f"{mode}: {error}", file=sys.stderr)
+            time.sleep(0.1)
+
+
 for name in os.environ["MODES"].split():
-    threading.Thread(target=write, args=(name,)).start()
+    threading.Thread(target=write_impatiently if name == "impatient" else write, args=(name,)).start()
 sys.stdin.readline()
 wake.set()

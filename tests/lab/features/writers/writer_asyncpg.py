@@ -26,9 +26,23 @@ async def write(mode, wake):
             await asyncio.sleep(0.1)
 
 
+async def write_impatiently() -> None:
+    number = 0
+    async with asyncpg.create_pool(sys.argv[1], min_size=0) as pool:
+        while True:
+            try:
+                await pool.execute(os.environ["INSERT"] % number, timeout=1)
+                print(number, flush=True)
+                number += 1
+            except (OSError, asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError) as error:
+                print(f"impatient: {error!r}", file=sys.stderr)
+            await asyncio.sleep(0.1)
+
+
 async def main():
     wake = asyncio.create_task(asyncio.to_thread(sys.stdin.readline))
-    await asyncio.gather(*(write(mode, wake) for mode in os.environ["MODES"].split()))
+    modes = os.environ["MODES"].split()
+    await asyncio.gather(*(write_impatiently() if mode == "impatient" else write(mode, wake) for mode in modes))
 
 
 asyncio.run(main())

@@ -4,6 +4,7 @@ package main
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -16,13 +17,13 @@ import (
 
 type row interface{ Scan(...any) error }
 
-func open(driver, url string) (func(string) row, error) {
+func open(driver, url string) (func(context.Context, string) row, error) {
 	if driver == "pgx" {
 		pool, err := pgxpool.New(context.Background(), url)
-		return func(query string) row { return pool.QueryRow(context.Background(), query) }, err
+		return func(ctx context.Context, query string) row { return pool.QueryRow(ctx, query) }, err
 	}
 	db, err := sql.Open("postgres", url)
-	return func(query string) row { return db.QueryRow(query) }, err
+	return func(ctx context.Context, query string) row { return db.QueryRowContext(ctx, query) }, err
 }
 
 func write(mode string, wake chan struct{}) {
@@ -32,7 +33,7 @@ func write(mode string, wake chan struct{}) {
 	}
 	for last := 0; ; time.Sleep(100 * time.Millisecond) {
 		var epoch int
-		if err := ask(os.Getenv("INSERT")).Scan(&epoch); err != nil {
+		if err := ask(context.Background(), os.Getenv("INSERT")).Scan(&epoch); err != nil {
 			fmt.Fprintf(os.Stderr, "%s: %q\n", mode, err)
 			continue
 		}
@@ -45,7 +46,25 @@ func write(mode string, wake chan struct{}) {
 			<-wake
 		}
 		if first && mode == "waiting" {
-			fmt.Fprintf(os.Stderr, "%s: %q\n", mode, ask(os.Getenv("WAIT")).Scan(new(string)))
+			fmt.Fprintf(os.Stderr, "%s: %q\n", mode, ask(context.Background(), os.Getenv("WAIT")).Scan(new(string)))
+		}
+	}
+}
+
+func writeImpatiently() {
+	ask, err := open(os.Args[1], os.Args[2])
+	if err != nil {
+		log.Fatal(err)
+	}
+	for number := 0; ; time.Sleep(100 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		err := ask(ctx, fmt.Sprintf(os.Getenv("INSERT"), number)).Scan()
+		cancel()
+		if errors.Is(err, sql.ErrNoRows) { // this insert returns none
+			fmt.Println(number)
+			number++
+		} else {
+			fmt.Fprintf(os.Stderr, "impatient: %q\n", err)
 		}
 	}
 }
@@ -53,7 +72,11 @@ func write(mode string, wake chan struct{}) {
 func main() {
 	wake := make(chan struct{})
 	for _, mode := range strings.Fields(os.Getenv("MODES")) {
-		go write(mode, wake)
+		if mode == "impatient" {
+			go writeImpatiently()
+		} else {
+			go write(mode, wake)
+		}
 	}
 	fmt.Scanln()
 	close(wake)

@@ -1,0 +1,16 @@
+/* What the agent and the commit module (hold_cancel.c) agree on. A server outlives its agent, so the agent of a later
+ * release reads these values too. */
+#ifndef PGQUORUM_HOLD_CANCEL_H
+#define PGQUORUM_HOLD_CANCEL_H
+
+/* The agent sets this parameter to MODULE_NOT_LOADED on the command line, and the module overwrites that with
+ * MODULE_LOADED. The process ID makes it a proof: a value in a configuration file cannot pass for it. */
+#define MODULE_PARAMETER "pgquorum.commit_module"
+#define MODULE_NOT_LOADED "not loaded"
+#define MODULE_LOADED "loaded by postmaster %d"
+
+/* The versions whose headers test_commit_module.py compares with server_abi.h. */
+#define MODULE_OLDEST_MAJOR 12
+#define MODULE_NEWEST_MAJOR 19
+
+#endif

@@ -1,0 +1,20 @@
+/* The commit module on disk (docs/internals/commit-module.md). These functions block. */
+#ifndef PGQUORUM_MODULE_FILES_H
+#define PGQUORUM_MODULE_FILES_H
+
+#include "module/hold_cancel.h"
+#include "os/fs.h"
+#include "os/job.h"
+#include "pgdata/conf/server_program.h"
+
+/* The module's arguments are the last of the postmaster's, and this is the first of them. */
+#define MODULE_ARGUMENT "--" MODULE_PARAMETER "=" MODULE_NOT_LOADED
+
+/* Puts the module into `directory`, an absolute path, and has a test postmaster load it. Returns 0, or job->err with
+ * the reason why it cannot be used. */
+int module_provide(struct job *job, const struct server_program *program, const char *directory,
+                   char ret_path[PG_PATH_LEN]);
+/* Removes the module's arguments from postmaster.opts, and keeps that file's modification time. */
+void module_forget_arguments(const char *data_dir);
+
+#endif

@@ -1,0 +1,301 @@
+"""A cancel request cannot end a commit's wait for a standby (S190), and the module for that harms nothing (S191)."""
+
+import contextlib
+import os
+import re
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import psycopg2.errors
+import pytest
+
+from lab import isolation, plain_postgres
+from lab.cluster import ROOT
+from lab.features import releases
+from lab.features.canceled_commits import begin_commit, cancel_in_vain, has_module, holds_a_cancel
+from lab.features.configuration import configure
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.host import init_cluster
+from lab.postgres_versions import programs_of
+from lab.processes import run, wait_for
+from lab.story import step, with_long_lease
+
+SOURCES = Path(ROOT, "src/module")
+OLDEST, NEWEST = map(int, re.findall(r"_MAJOR (\d+)", (SOURCES / "hold_cancel.h").read_text()))
+LIBRARIES = "shared_preload_libraries"
+QUALIFIED = "unless its client has canceled the commit"
+on_every_version = pytest.mark.parametrize("major", range(OLDEST, NEWEST + 1))
+
+
+@on_every_version
+def test_declarations_match_the_real_headers(major, tmp_path):
+    """The compiler refuses a second declaration of another type."""
+    prefix = Path(programs_of(major)).resolve().parent
+    places = [prefix / "include/server", prefix / f"../../../include/postgresql/{major}/server"]
+    include = next((place for place in places if place.exists()), None)
+    if include is None:
+        pytest.skip(f"the server headers of PostgreSQL {major} are not installed")
+    headers = ("postgres fmgr miscadmin access/xact parser/analyze postmaster/bgworker tcop/pquery utils/guc "
+               "server_abi").split()
+    constants = re.findall(r"\bABI_(\w+) =", (SOURCES / "server_abi.h").read_text())
+    assert "XACT_EVENT_PRE_COMMIT" in constants
+    claims = [f"PG_VERSION_NUM / 10000 == {major}", f"MAGIC_LEN({major}) == sizeof(Pg_magic_struct)",
+              "sizeof(struct magic_block) >= sizeof(Pg_magic_struct)",
+              f"__builtin_types_compatible_p(void, typeof(post_parse_analyze_hook(0, 0{', 0' * (major >= 14)})))",
+              *(f"(int)ABI_{name} == (int){name}" for name in constants)]
+    lines = [*(f'#include "{name}.h"' for name in headers),
+             *(f'_Static_assert({claim}, "{claim}");' for claim in claims)]
+    (tmp_path / "xlocale.h").touch()  # conda-forge builds with a glibc that still has it
+    subprocess.run(["gcc", "-fsyntax-only", "-D_GNU_SOURCE", f"-I{include}", f"-I{SOURCES}", f"-I{tmp_path}",
+                    "-xc", "-"], input="\n".join(lines), text=True, check=True)
+
+
+def single(make_cluster, **more):
+    cluster = init_cluster(make_cluster, size=1, **more)
+    return cluster, cluster.primary()
+
+
+def restart(node):
+    node.cluster.cli("restart", node.name, "--force")
+    node.cluster.settle()
+
+
+def pending(node):
+    report = wait_for(lambda: (status := node.rest("/config-status")[1])["loaded"] and status, "the settings")
+    return set(report.get("pending_restart_reason", ()))
+
+
+def await_standby(node, name):
+    """Returns once commits wait for that standby, or for none."""
+    node.sql(f"alter system set synchronous_standby_names = '{name}'")
+    node.sql("select pg_reload_conf()")
+    wait_for(lambda: node.value("show synchronous_standby_names") == name, "the reload")
+    node.sql("checkpoint")  # the checkpointer tells the sessions
+
+
+@contextlib.contextmanager
+def stalled(node):
+    """Yields a pool, whose statements have ended after the block."""
+    with ThreadPoolExecutor() as pool:
+        await_standby(node, "absent")
+        try:
+            yield pool
+        finally:
+            await_standby(node, "")
+
+
+def canceled_while_waiting(node, session, statement):
+    """The statement's exception, or None."""
+    with stalled(node) as pool:
+        commit = begin_commit(pool, node, session, statement)
+        cancel_in_vain(session, commit)
+    assert session.notices == []
+    return commit.exception()
+
+
+@on_every_version
+def test_only_a_waiting_commit_is_held(make_cluster, major):
+    cluster, node = single(make_cluster, bin_dir=programs_of(major))
+    configure(cluster, "-s", "synchronous_mode=off", "-p", "max_prepared_transactions=1",
+              "-p", "log_min_duration_statement=0")
+    restart(node)
+    node.sql("""create table t (what text);
+        create procedure fill(what text) language plpgsql as
+            'begin for i in 1..1000 loop insert into t values (what); commit; end loop; end';
+        create table slow (n int);
+        create function sleep() returns trigger language plpgsql as 'begin perform pg_sleep(60); return null; end';
+        create constraint trigger sleep after insert on slow initially deferred
+            for each row execute function sleep()""")
+    canceled = psycopg2.errors.QueryCanceled
+
+    def rows(what):
+        return node.value("select count(*) from t where what = %s", what)
+
+    with contextlib.closing(node.connect()) as session:
+        execute, pid = session.cursor().execute, session.get_backend_pid()
+
+        with step("a statement that has committed succeeds, and its cancel does not hit the next one"):
+            assert canceled_while_waiting(node, session, "insert into t values ('plain')") is None
+            execute("select pg_sleep(0.01)")
+            execute("begin; insert into t values ('plain')")
+            assert canceled_while_waiting(node, session, "commit") is None
+            execute("begin; insert into t values ('plain')")
+            assert canceled_while_waiting(node, session, "prepare transaction 'one'") is None
+            execute("commit prepared 'one'")
+            assert rows("plain") == 3
+
+        with step("the cancel ends a procedure or a script after that commit"):
+            assert isinstance(canceled_while_waiting(node, session, "call fill('call')"), canceled)
+            script = "begin; insert into t values ('script'); commit; insert into t values ('script')"
+            assert isinstance(canceled_while_waiting(node, session, script), canceled)
+            assert rows("call") == rows("script") == 1
+
+        with step("so does statement_timeout"):
+            execute("set statement_timeout = '2s'")
+            with stalled(node) as pool:
+                commit = begin_commit(pool, node, session, "call fill('timeout')")
+                wait_for(lambda: commit.done() or holds_a_cancel(pid), "the timeout")
+                assert not commit.done()
+            assert "statement timeout" in str(commit.exception()) and rows("timeout") == 1
+            execute("reset statement_timeout")
+
+        with step("a statement or a deferred trigger is canceled at once"), stalled(node) as pool:
+            for statement in ("insert into t values ('early'); select pg_sleep(60)", "insert into slow values (1)"):
+                work = pool.submit(execute, statement)
+                wait_for(lambda: node.sql("select 1 from pg_stat_activity where wait_event = 'PgSleep'"), "its sleep")
+                session.cancel()
+                assert isinstance(work.exception(), canceled)
+
+        with step("a commit that fails holds no later cancel"), contextlib.closing(node.connect()) as other:
+            for each in (session, other):
+                each.cursor().execute("begin isolation level serializable; insert into t select count(*) from t")
+            other.cursor().execute("commit")
+            with pytest.raises(psycopg2.errors.SerializationFailure):
+                execute("commit")
+            execute("set statement_timeout = '1s'")
+            with pytest.raises(canceled):
+                execute("select pg_sleep(60)")
+            execute("reset statement_timeout")
+
+        with step("a stop does not wait for a held commit"), ThreadPoolExecutor() as pool:
+            await_standby(node, "absent")
+            commit = begin_commit(pool, node, session, "insert into t values ('stop')")
+            cancel_in_vain(session, commit)
+            assert node.stop() == 0
+            assert isinstance(commit.exception(), psycopg2.OperationalError)
+            assert "database system is shut down" in node.whole_log()
+
+
+def test_the_owners_libraries_stay(make_cluster):
+    cluster, node = single(make_cluster)
+
+    def runs_with(setting, *names):
+        maps = Path(f"/proc/{node.postmaster()}/maps").read_text()
+        assert has_module(node) and node.value(f"show {LIBRARIES}") == setting
+        assert set(re.findall(r"/(auto_explain|pg_stat_statements)\.so", maps)) == set(names)
+
+    def restart_applies(*expected):
+        wait_for(lambda: pending(node) == {LIBRARIES}, "a pending restart")
+        restart(node)
+        runs_with(*expected)
+        assert pending(node) == set()
+
+    with step("a reload finds no difference"):
+        runs_with("pg_stat_statements", "pg_stat_statements")
+        configure(cluster, "-p", "work_mem=7MB")
+        assert pending(node) == set() and not node.sql("select name from pg_file_settings where error is not null")
+
+    with step("ALTER SYSTEM"):
+        node.sql(f"alter system set {LIBRARIES} = '$libdir/auto_explain', pg_stat_statements")
+        cluster.cli("reload", node.name, "--force")
+        restart_applies('"$libdir/auto_explain", pg_stat_statements', "auto_explain", "pg_stat_statements")
+        assert node.rest("/config-status")[1]["overridden"][LIBRARIES] == "ALTER SYSTEM"
+
+    with step("no library"):
+        node.sql(f"alter system reset {LIBRARIES}")
+        configure(cluster, "-p", f"{LIBRARIES}=null")
+        restart_applies("")
+
+    with step("an included file"):
+        with open(Path(node.data, "postgresql.base.conf"), "a") as file:
+            file.write(f"{LIBRARIES} = 'auto_explain'\n")
+        cluster.cli("reload", node.name, "--force")
+        restart_applies("auto_explain", "auto_explain")
+
+    with step("the last working list replaces a bad one"):
+        configure(cluster, "-p", f"{LIBRARIES}=missing")
+        cluster.cli("restart", node.name, "--force", check=False)
+        seen_everywhere(node, "config_fallback", "wrong", node, LIBRARIES)
+        runs_with("auto_explain", "auto_explain")
+
+
+def test_a_bad_file_refuses_nothing(make_cluster):
+    _, node = single(make_cluster)
+    (module,) = Path(node.raft).glob("commit-module-*")
+    intact = module.read_bytes()
+
+    with step("the file has the name of another release's"):
+        module.rename(module.with_name("commit-module-0123456789abcdef.so"))
+        assert node.value("select 1") == 1
+        restart(node)
+        assert has_module(node) and list(Path(node.raft).glob("commit-module-*")) == [module]
+
+    with step("it is damaged, and is not overwritten"):
+        module.unlink()
+        module.write_bytes(intact[:1000])
+        with open(module, "rb") as damaged:
+            restart(node)
+            assert has_module(node) and module.read_bytes() == intact and damaged.read() == intact[:1000]
+
+    with step("it cannot be written"):
+        module.unlink()
+        module.mkdir()
+        restart(node)
+        seen_everywhere(node, "commit_module_missing", "note", node)
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
+def test_noexec(make_cluster):
+    cluster, node = single(make_cluster)
+    assert node.stop() == 0
+    run(["mount", "--bind", "-o", "noexec", node.raft, node.raft], as_root=True)
+    try:
+        node.start()
+        wait_for(lambda: "started PostgreSQL" in node.log(), "a start")
+        assert "starting PostgreSQL without the commit module: FATAL:  could not load library" in node.log()
+        cluster.settle()
+        assert not has_module(node) and node.value(f"show {LIBRARIES}") == "pg_stat_statements"
+        node.kill_agent()
+        node.start()
+        seen_everywhere(node, "commit_module_missing", "note", node)
+        assert pending(node) == set()
+    finally:
+        run(["umount", "--lazy", node.raft], as_root=True)
+
+
+def test_the_data_directory_does_not_name_the_module(make_cluster):
+    """So no copy of it does."""
+    _, node = single(make_cluster)
+    assert node.stop() == 0
+    assert run(["grep", "-rlE", "--exclude-dir=log", "commit[-_]module", node.data], check=False).stdout == ""
+    (module,) = Path(node.raft).glob("commit-module-*")
+    module.unlink()
+    run([f"{plain_postgres.bin_dir()}/pg_ctl", "restart", "-D", node.data, "-l", f"{node.directory}/by-hand.log"])
+    assert not has_module(node) and node.value(f"show {LIBRARIES}") == "pg_stat_statements"
+
+
+def test_an_existing_cluster_turns_it_on_and_goes_back(make_cluster):
+    cluster = make_cluster(size=0)
+    current, cluster.binary = cluster.binary, releases.install(cluster, "0.6.0")
+    with_long_lease(init_cluster(lambda **_: cluster))
+    old, first = cluster.binary, cluster.nodes[0]
+
+    def replace_agents(binary):
+        cluster.binary = binary
+        for node in cluster.nodes:
+            releases.use(node, binary)
+        cluster.settle()
+
+    with step("the upgrade changes nothing"):
+        replace_agents(current)
+        seen_everywhere(first, "cancel_not_held", "note")
+        assert QUALIFIED in cluster.cli("explain").stdout and pending(first) == set()
+
+    with step("the setting alone proves nothing"):
+        assert "needs a restart" in cluster.cli("edit-config", "--force", "-s", "hold_commit_cancel=true").stdout
+        seen_everywhere(first, "commit_module_missing", "note", first)
+        assert QUALIFIED in cluster.cli("explain").stdout
+
+    with step("a rolling restart loads the module, and the next agent learns that"):
+        cluster.cli("restart", "--rolling", "--pending", "--force")
+        replace_agents(current)
+        gone_everywhere(first, "commit_module_missing")
+        assert all(map(has_module, cluster.nodes)) and QUALIFIED not in cluster.cli("explain").stdout
+
+    with step("the older release takes these servers over, and starts them without it"):
+        replace_agents(old)
+        standby = cluster.standbys()[0]
+        assert has_module(standby) and pending(standby) == set()
+        restart(standby)
+        assert not has_module(standby) and standby.value(f"show {LIBRARIES}") == "pg_stat_statements"

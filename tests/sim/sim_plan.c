@@ -546,12 +546,33 @@ static uint64_t draw_lost_host(struct draw *d, struct sim_plan *plan, uint64_t a
     return loss.at_ms;
 }
 
+/* One to three primaries are lost in a row, while a slow standby is still busy with one batch job. The last stays away
+ * for long, so that commits depend on that standby. Returns when it is back. */
+static uint64_t draw_losses_in_a_row(struct draw *d, struct sim_plan *plan, uint64_t at_ms)
+{
+    uint64_t job_ms = 2000 + below(d, 6000), away_ms = 10000 + below(d, 40000);
+    struct sim_item burst = {.at_ms = at_ms, .fault = SIM_FAULT_BURST, .target = SIM_PRIMARY};
+
+    burst.number = d->setup->link_kb_s * job_ms / 1000;
+    sim_plan_add(plan, &burst);
+    at_ms += job_ms / 2 + below(d, job_ms);
+    for (uint64_t more = below(d, 3); more > 0; more--) {
+        tell(plan, at_ms, SIM_FAULT_LOSE_HOST, SIM_HOLDER, 0, 1 + below(d, 1000));
+        at_ms += d->setup->ttl_ms + 3000 + below(d, 5000);
+    }
+    tell(plan, at_ms, SIM_FAULT_LOSE_HOST, SIM_HOLDER, 0, away_ms);
+    return at_ms + away_ms;
+}
+
 static void draw_lost_hosts(struct draw *d, struct sim_plan *plan, uint64_t end_ms)
 {
     uint64_t at_ms = 2000;
+    bool unequal = d->setup->seed > 100 && (d->setup->pace.slow_links | d->setup->pace.slow_replays) != 0;
 
-    while (at_ms < end_ms)
-        at_ms = draw_lost_host(d, plan, at_ms) + d->setup->ttl_ms + 5000 + below(d, 10000);
+    while (at_ms < end_ms) {
+        at_ms = unequal && below(d, 3) == 0 ? draw_losses_in_a_row(d, plan, at_ms) : draw_lost_host(d, plan, at_ms);
+        at_ms += d->setup->ttl_ms + 5000 + below(d, 10000);
+    }
 }
 
 void sim_plan_draw(struct sim_plan *plan, uint64_t seed)

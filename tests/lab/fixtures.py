@@ -10,7 +10,7 @@ from lab.host import init_cluster
 
 pytest_plugins = [
     "lab.isolation", "lab.backends.debian", "lab.features.blocks", "lab.features.dashboard", "lab.features.releases",
-    "lab.postgres_versions", "lab.calls", "lab.shortcuts",
+    "lab.postgres_versions", "lab.calls", "lab.store",
 ]
 
 
@@ -36,12 +36,14 @@ def make_cluster(request):
     def make(kind=Cluster, shipped=False, lag=True, **options):
         cluster = kind(**options)
         made.append(cluster)
+        make.may_be_saved = False
         if holds.wanted(request.node) and not shipped:
             holds.install(cluster, BINARY, lag)
         if shortcuts.wanted(request.node) and not shipped:
             shortcuts.use_cheap_verifiers(cluster)
         return cluster
 
+    make.may_be_saved = shortcuts.wants_saved_cluster(request.node)
     try:
         yield make
         for cluster in made:

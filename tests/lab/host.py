@@ -8,7 +8,7 @@ from pathlib import Path
 
 import yaml
 
-from lab import plain_postgres
+from lab import plain_postgres, saved
 from lab.cluster import Node, merge
 from lab.ports import free_ports
 from lab.processes import run, wait_for
@@ -105,6 +105,8 @@ def voters(node):
 
 def init_cluster(make_cluster, size=3, witness=False, options=(), host_type=Host, bin_dir=None):
     """The settled database hosts n1, n2 ..., and perhaps the witness w1. `options` are those of `init`."""
+    if saved.may_serve(make_cluster) and host_type is Host and not (options or bin_dir):
+        return saved.cluster_from(make_cluster, init_cluster, size=size, witness=witness)
     cluster = make_cluster(size=0)
     cluster.bin_dir = bin_dir
     first, *others = (host_type(cluster, f"n{number + 1}") for number in range(size))

@@ -29,6 +29,10 @@ def _free(port):
     return True
 
 
+def reserve(*ports):
+    _recent.extend(ports)
+
+
 def free_ports(count):
     ports = []
     while len(ports) < count:

@@ -1,46 +1,34 @@
-"""The pytest plugin that spares the cluster tests work which is not their subject. README.md says who gets it."""
+"""Which tests are spared work that is not their subject, and their cheap logins. See "Shortcuts" in README.md."""
 
-import fcntl
 import os
 import shutil
 import subprocess
-import tempfile
-from contextlib import contextmanager
 from pathlib import Path
 
-from lab import calls
+from lab import calls, isolation, store
 
-STORE = "LAB_STORE"  # the variable that names the directory which the tests of one run share
 REAL_FOLDERS = ("setup", "container", "endurance", "debezium")
-
-
-def pytest_configure(config):
-    if not hasattr(config, "workerinput"):
-        store = os.environ[STORE] = tempfile.mkdtemp(prefix="pgquorum-store-")
-        config.add_cleanup(lambda: shutil.rmtree(store))
+SAVED_FOLDERS = ("backup", "restore", "scrub")
 
 
 def wanted(item):
     """A recording must see all that a test depends on, and knows a program by its bytes."""
     if os.environ.get("PGQUORUM_TEST_SHORTCUTS") == "off" or calls.RECORDINGS or item.path.parents[1].name != "cluster":
         return False
-    of_set_up = item.path.parent.name in REAL_FOLDERS or item.path.stem.endswith("_setup")
+    of_set_up = item.path.parent.name in REAL_FOLDERS or "_setup" in item.nodeid
     return not (of_set_up or item.get_closest_marker("gate") or item.get_closest_marker("no_shortcuts"))
 
 
-@contextmanager
-def stored(name):
-    """The path of that name in the store. Other tests wait for the end of the block."""
-    with open(Path(os.environ[STORE], f"{name}.lock"), "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        yield Path(os.environ[STORE], name)
+def wants_saved_cluster(item):
+    has_own_tmpfs = os.environ.get("PGQUORUM_TEST_DIRECTORY") == isolation.IN_MEMORY
+    return wanted(item) and item.path.parent.name in SAVED_FOLDERS and has_own_tmpfs
 
 
 def use_cheap_verifiers(cluster):
     """Unlike LD_PRELOAD, this reaches no other program, and leaves that variable to the tests."""
     if b"libasan" in subprocess.check_output(["patchelf", "--print-needed", cluster.binary]):
         return  # it must be the first library
-    with stored("cheap_verifiers.so") as library:
+    with store.entry("cheap_verifiers.so") as library:
         if not library.exists():
             source = Path(__file__).with_name("cheap_verifiers.c")
             subprocess.run(["cc", "-shared", "-fPIC", "-D_GNU_SOURCE", "-o", library, source, "-lcrypto"], check=True)

@@ -3,6 +3,7 @@
 import json
 from pathlib import Path
 
+from lab import saved
 from lab.features.findings import in_doctor
 from lab.host import Host, init_cluster
 from lab.processes import wait_for
@@ -30,6 +31,8 @@ def backup_json(cluster, *words, **more):
 
 def backed_up_cluster(make_cluster, *options, size=3, witness=False):
     """With one full backup in the directory `cluster.repository`. Nothing is scheduled unless `options` say so."""
+    if saved.may_serve(make_cluster) and not options:
+        return saved.cluster_from(make_cluster, backed_up_cluster, size=size, witness=witness)
     cluster = init_cluster(make_cluster, size, witness)
     cluster.repository = new_directory(cluster)
     backup(cluster, "setup", "--repository", str(cluster.repository), *UNSCHEDULED, *options)

@@ -12,6 +12,7 @@ from lab.features.configuration import configure
 from lab.features.damaged_pages import (CONTENTS, RELATIONS, assert_clean, codes, damage, file_of, fill, kept_data,
                                         pgbench, scrub, standbys)
 from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.kept_commits import started
 from lab.features.major_upgrade import old_cluster, refused, to
 from lab.features.notifications import Receiver
 from lab.features.procedures import application, assert_rows, procedures, terminal
@@ -178,12 +179,23 @@ def test_a_standby_stays_synchronous_if_its_base_backups_are_used_up(make_cluste
     assert "auto_reinit_per_day allows it no base backup" in said and "Recreating" not in said, said
 
 
+def repair_from_a_copy(damaged, clean):
+    """The way out in docs/rejoin.md, "When a member refuses to rejoin"."""
+    cluster = damaged.cluster
+    copy = Path(cluster.directory, "copy")
+    run(["cp", "--archive", clean.data, copy])
+    with started(copy, clean.superuser()["username"]) as dsn:
+        dump = run([f"{bin_dir()}/pg_dump", "--clean", "--table=cold", dsn]).stdout
+    run([f"{bin_dir()}/psql", "--single-transaction", "--set=ON_ERROR_STOP=1", "--file=-", damaged.dsn()], input=dump)
+    assert f"Member {damaged} is clean" in cluster.cli("scrub", "--fast", check=False, limit=400).stdout
+
+
 def test_the_last_clean_copy_is_not_replaced(make_cluster):
     """The only standby has diverged, and a setting allows a base backup. That would pass this overwritten page."""
     cluster = init_cluster(make_cluster, size=2, witness=True)
     configure(cluster, *BY_HAND, "-s", "postgresql.use_pg_rewind=false",
               "-s", "postgresql.remove_data_directory_on_diverged_timelines=true")
-    fill(cluster)
+    contents = fill(cluster)
     clean, (damaged,) = cluster.settle(), standbys(cluster)
     same_data = clean.watch_data()
     damage(damaged, how="garbage")
@@ -195,11 +207,12 @@ def test_the_last_clean_copy_is_not_replaced(make_cluster):
     clean.start()
     wait_for(lambda: f"its only source {damaged} has damaged pages" in clean.log() or not same_data(), "the decision")
     assert same_data()
-    damaged.sql("drop table cold")
-    damaged.sql("checkpoint")
-    assert f"Member {damaged} is clean" in cluster.cli("scrub", "--fast", check=False, limit=400).stdout
+    seen_everywhere(damaged, "rejoin_refused", "wrong", clean)
+    repair_from_a_copy(damaged, clean)
     cluster.settle()
     assert not same_data()
+    cluster.wait_caught_up()
+    assert clean.value(CONTENTS) == damaged.value(CONTENTS) == contents
 
 
 def test_a_damaged_primary_is_not_upgraded(make_cluster):
@@ -235,8 +248,7 @@ def heal_after_taking_over_again(cluster, damaged, clean):
         # The cut came between a write of WAL and its sending. No rewind uses a damaged source, so that is repaired.
         assert f"Failed: member {clean} is not ready" in verdict, verdict
         seen_everywhere(witness, "rejoin_refused", "wrong", clean, f"its only source {damaged} has damaged pages")
-        damage(damaged)  # the bit flips back
-        assert f"Member {damaged} is clean" in cluster.cli("scrub", "--fast", check=False, limit=400).stdout
+        repair_from_a_copy(damaged, clean)
     else:
         assert "no clean member has taken over" in verdict, verdict
     assert cluster.settle() is damaged

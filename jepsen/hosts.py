@@ -155,11 +155,15 @@ class Host(Node):
                 namespaces.cut_power_of_disk(self.inside(path))
             self.kill_all()
 
+    def kept_commits(self):
+        """The copies that `commits_kept` names, by their paths on the host."""
+        return [path.removeprefix(self.inside("")) for path in glob.glob(f"{self.inside(self.data)}.salvage-*")]
+
     def give_up_kept_commits(self):
-        """Removes the copies that `commits_kept` names. Returns whether there was one."""
-        copies = glob.glob(f"{self.inside(self.data)}.salvage-*")
+        """Removes those copies. Returns whether there was one."""
+        copies = self.kept_commits()
         for copy in copies:
-            shutil.rmtree(copy)
+            shutil.rmtree(self.inside(copy))
         return bool(copies)
 
     def inside(self, path):
@@ -301,6 +305,10 @@ class Lab(Cluster):
         except (OSError, ValueError):
             return False
         return any(member["role"] in ("sync_standby", "quorum_standby") for member in members)
+
+    def holds_cancels(self):
+        """Whether the configuration promises that a canceled commit is no success. Only then are the clients impolite."""
+        return bool(self.wait_primary().rest("/config")[1].get("hold_commit_cancel"))
 
     def waits(self):
         """Nodes that asked for a hand again and again, though a later fault may have freed them."""

@@ -14,7 +14,7 @@ from lab.checkers import OK
 from lab.cluster import PASSWORD
 from lab.shape import KEEPALIVES, Batch
 from lab.sql import query
-from lab.writer import Session, Writers
+from lab.writer import TIMEOUTS, Session, Writers
 from life import Lineage
 from life_lab import TABLE
 from production_credentials import cheap_verifier
@@ -87,6 +87,7 @@ class Application(Writers):
         self.uri, self.avoided = "", []
         self.last = self.version = self.host = None  # of the last acknowledged write
         self.streaming = []
+        self.upgrade_from = None  # the major version on which the owner has asked for an upgrade
         self.account, self.changing = Account(), threading.Lock()
         self.databases = {database: Session(partial(self.dsn, database), LIMIT) for database in DATABASES}
         self.sessions += self.databases.values()  # they are watched, but have no thread of their own
@@ -116,6 +117,9 @@ class Application(Writers):
 
     def install(self):
         primary = self.lab.wait_primary()
+        if self.lab.holds_cancels():
+            for session, timeout in zip(self.sessions, TIMEOUTS):
+                session.cancel_after = timeout
         query(primary.dsn(), f"create role {ROLE} login password '{cheap_verifier(PASSWORD)}'",
               f"grant pg_read_all_stats to {ROLE}", f"grant all on {TABLE} to {ROLE}", "create extension amcheck")
         if self.lab.has_tablespace:
@@ -162,6 +166,8 @@ class Application(Writers):
                 self.change(DATABASES[len(self.history) % len(DATABASES)])
             finally:
                 self.changing.release()
+        if self.lineage.permits or self.version == self.upgrade_from:
+            self.to_repeat.clear()  # the row could end up in both histories, and the ledger gives each row to one
         op = super().write(session)
         if op.outcome == OK:
             seen, self.version, address, self.streaming = session.read
@@ -215,6 +221,9 @@ class Application(Writers):
                 cursor.execute(f"vacuum {'full' * (change.kind == CREATE)} {change.table}")
 
     # ---- what the test asks ----
+    def last_error(self):
+        return next((op.error for op in reversed(self.history) if op.error), "")
+
     def served(self):
         """When the application could last commit in all its databases."""
         return min([self.last.ended, *(since for since, _ in list(self.failing.values()))])

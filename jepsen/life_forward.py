@@ -10,6 +10,7 @@ from lab.sql import query
 from life import printed_commands
 from life_application import COLD
 from life_contents import compare_members
+from life_kept import read_kept_commits
 from life_owner import Violation
 from life_truth import doctor
 from service import silent_loss
@@ -34,7 +35,7 @@ def complaints(owner, findings):
     if owner.paused:
         yield "the cluster is paused"
     if not application.resumes(POLL):
-        yield f"no write is acknowledged: {application.history[-2].error}"
+        yield f"no write is acknowledged: {application.last_error()}"
         return
     yield from (f"changes in {database} fail: {error}" for database, (_, error) in list(application.failing.items()))
     if not owner.probes.commit_on(application.host):
@@ -47,6 +48,23 @@ def complaints(owner, findings):
         yield f"may-stop says no: {answer.stdout}{answer.stderr}".strip()
     if owner.place and "Restorable from" not in (answer := owner.host().ask("backup", "list")).stdout:
         yield f"nothing is restorable: {answer.stdout[-200:]}{answer.stderr}".strip()
+
+
+def first_complaint(owner):
+    owner.look()
+    return next(complaints(owner, doctor(owner.host())), None)
+
+
+def recover_unaided(owner, fault, limit):
+    """The cluster was healthy before this fault, which has ended, and nothing else has happened since."""
+    deadline = time.monotonic() + limit
+    owner.counts["single faults"] += 1
+    while complaint := first_complaint(owner):
+        owner.check()
+        if time.monotonic() > deadline:
+            owner.report("single-fault", f"{limit:.0f} s after `{fault}` alone, the owner has to act: {complaint}")
+            return
+        time.sleep(POLL)
 
 
 def drop_spoiled_tables(owner):
@@ -103,7 +121,8 @@ class Advice:
         rows = {(row["Code"], row.get("Member")): row for row in findings if row["Level"] in PATIENCE}
         self.since = {key: self.since.get(key, now) for key in rows}
         for host in self.owner.lab.nodes:
-            if ("commits_kept", host.name) in rows:  # the ledger judges whether their loss was allowed
+            if ("commits_kept", host.name) in rows and host.kept_commits():
+                read_kept_commits(self.owner, host)
                 host.give_up_kept_commits()
         due = [(self.tried[key, words], number, key, words) for number, (key, row) in enumerate(rows.items())
                if now - self.since[key] >= PATIENCE[row["Level"]] for words in self.commands(row)]

@@ -5,7 +5,7 @@ import time
 
 import psycopg2
 from lab.checkers import OK
-from lab.writer import Session, Watch
+from lab.writer import TIMEOUTS, Session, Watch
 from life_application import LIMIT, ROLE
 from service import Commit
 
@@ -29,9 +29,11 @@ class Probes:
     def __init__(self, lab):
         self.lab, self.watch = lab, Watch()
         self.commits, self.exemptions, self.threads = [], [], {}
+        self.timeout = None
 
     def __enter__(self):
         self.lab.wait_primary().sql(SCHEMA)
+        self.timeout = min(TIMEOUTS) if self.lab.holds_cancels() else None
         self.watch.start()
         self.follow_members()
         return self
@@ -54,6 +56,7 @@ class Probes:
 
     def run(self, node):
         session = Session(node.dsn(user=ROLE), LIMIT)
+        session.cancel_after = self.timeout
         self.watch.sessions.append(session)
         while not self.watch.stopping.wait(INTERVAL if session.connection else 4 * INTERVAL):
             if node.running():

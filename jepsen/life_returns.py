@@ -1,7 +1,6 @@
 """Hosts that could become a second primary: a reverted one, a replaced one, a removed one, and a promoted standby.
 The owner takes the precautions and the steps of docs/recovery.md."""
 
-import glob
 import time
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -9,6 +8,7 @@ from pathlib import Path
 import psycopg2
 from life_faults import Isolated, Mishap
 from life_forward import run_advised
+from life_kept import read_kept_commits
 from life_owner import Violation
 from life_truth import MINUTE, doctor
 from service import Exemption
@@ -170,8 +170,8 @@ def check_kept(owner, former, missing):
     if not missing:
         return
     owner.counts["takeovers that cost rows"] += 1
-    if not glob.glob(f"{former.inside(former.data)}.salvage-*"):
-        owner.report("contents", f"{former} has rejoined after a takeover, and kept no copy of {len(missing)} rows")
+    if lost := missing - read_kept_commits(owner, former):
+        owner.report("contents", f"{former} has rejoined after a takeover, and kept no copy of {len(lost)} rows")
 
 
 # ---- mistakes ----

@@ -13,15 +13,16 @@ from history import NEMESIS, OK, Op
 from lab import checkers
 from lab.features import s3
 from life_contents import compare_replaced_members
-from life_forward import become_healthy
+from life_forward import become_healthy, first_complaint, recover_unaided
 from life_lab import SITE_MODES, TOPOLOGIES, LifeLab, versions
 from life_owner import Owner, Violation
 from life_places import PLACES
-from life_table import COMMAND, FAULT, MOVES, ROWS, TABLE, TEST, THEMES
+from life_returns import all_well
+from life_table import COMMAND, FAULT, MOVES, ROWS, SINGLE_FAULTS, TABLE, TEST, THEMES
 from life_truth import SymptomWatch
 
 CHECKERS = ("ledger", "contents", "one-writer", "failover", "verdict", "advice", "may-stop", "restorable", "doctor",
-            "way-forward", "crashes", "harness")
+            "single-fault", "way-forward", "crashes", "harness")
 SHAPES = ("plain", "production") if s3.PROGRAM else ("plain",)
 # For each cluster, unless an option says.
 DRAWN = {"topology": TOPOLOGIES, "repository": PLACES, "theme": THEMES, "shape": SHAPES}
@@ -31,6 +32,7 @@ FAULT_STEPS = (0, 1, 1, 2, 3)  # for which a fault lasts
 MOST_FAULTS = 2
 INTERRUPTED = 0.3  # of the commands that can be
 PATIENT = 0.75  # of the steps wait for the effects of the last one
+ALONE = 0.5  # of the single faults after the first are followed by no step until the cluster is healthy
 NEW_PAIR = 4  # times as likely as a pair that has run once
 MOVE = 0.35  # of the steps change the primary, unless the last one has
 IN_THEME = 0.7  # of the other steps are of the round's theme
@@ -187,6 +189,8 @@ class Life:
         self.changes += owner.application.counts
         self.judged += owner.counts
         self.judged["commits of the hosts' clients"] += len(owner.probes.commits)
+        sessions = owner.application.sessions + owner.probes.watch.sessions
+        self.judged["statements that timed out"] += sum(session.cancels for session in sessions)
         if lab.shaped:
             self.judged["batch jobs"] += len(owner.application.batch.committed)
         self.judged.update(f"exempt: {exemption.name}" for exemption in owner.probes.exemptions)
@@ -255,10 +259,22 @@ class Life:
         if owner.spoiled_file:
             owner.spoiled_file.check_holders()
         owner.mark()
-        self.perform(self.next_row())
+        row = self.next_row()
+        alone = self.stays_alone(row)
+        self.perform(row)
         owner.untouched = False
-        self.end_faults(len(self.steps))
+        self.end_faults(float("inf") if alone else len(self.steps))
+        if alone:
+            recover_unaided(owner, row.name, self.options.recovery_limit)
         owner.check()
+
+    def stays_alone(self, row):
+        """Whether this is a single fault of a healthy cluster, after which the owner only waits."""
+        owner = self.owner
+        if row.name not in SINGLE_FAULTS or (owner.counts["single faults"] and owner.random.random() > ALONE):
+            return False
+        unnoticed_damage = owner.place and owner.place.damage
+        return all_well(owner) and not unnoticed_damage and not first_complaint(owner)
 
     def next_row(self):
         if self.first_steps:

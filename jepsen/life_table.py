@@ -163,6 +163,7 @@ def upgrade(owner):
     major = max(owner.versions)
     keeps = has_standby(owner) and owner.random.random() < 0.9
     keeper = ["--keeper", standby(owner)] if keeps else ["--no-keeper"]
+    owner.application.upgrade_from = owner.application.version
     if owner.run("upgrade", "--to", major, "--bin-dir", owner.versions[major], *keeper, "--yes"):
         return True
     for words in printed_commands(owner.output, {"edit-config"}):  # such as the removal of an obsolete parameter
@@ -355,6 +356,8 @@ TABLE = [
     Row("restorable", TEST, 3, backed_up, life_truth.test_restorable),
 ]
 ROWS = {row.name: row for row in TABLE}
+# One host crashes, loses power or is cut off. On a healthy cluster that must not need the owner.
+SINGLE_FAULTS = ("lost primary", "lost host", "power cut", "kill agent", "kill postmaster", "isolate")
 
 
 class Theme(NamedTuple):

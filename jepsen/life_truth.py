@@ -145,7 +145,7 @@ def may_stop(owner):
     owner.say(f"  {fault.begin()} loses power")
     if not owner.application.resumes(MINUTE):
         raise Violation("may-stop", f"may-stop said yes, but {MINUTE:.0f} s after the loss of {fault.node} no write "
-                                    f"is acknowledged: {owner.application.history[-2].error}")
+                                    f"is acknowledged: {owner.application.last_error()}")
     return fault
 
 

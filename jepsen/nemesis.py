@@ -17,6 +17,7 @@ import fault_sites
 import fault_unfenced
 import fault_wal
 from history import NEMESIS, OK, Op
+from single_fault import SingleFaults
 
 FAULTS = {
     "primary-isolated": fault_network.PrimaryIsolated,
@@ -122,6 +123,7 @@ class Nemesis:
         self.lab, self.say = lab, say
         self.ops, self.faults = [], []
         self.active = []  # (until when, fault, its operation)
+        self.single_faults = SingleFaults(lab)
 
     def run(self, steps):
         """Everything is healed afterwards, whatever happens."""
@@ -141,8 +143,10 @@ class Nemesis:
         if any(op.f == step.name for _, _, op in self.active):
             return
         fault = EVERY_FAULT[step.name](self.lab, random.Random(step.seed), step.lasts)
+        self.single_faults.check()
         op = Op(NEMESIS, step.name, begun=time.monotonic())
         self.ops.append(op)
+        self.single_faults.faults.append(op)
         self.faults.append(fault)
         seconds = step.lasts + fault.longer
         self.active.append((op.begun + seconds if fault.lasts else 0, fault, op))

@@ -12,10 +12,11 @@ class Watch(writer.Watch):
 
 
 class Session(writer.Session):
-    def __init__(self, watch, nodes, pinned=None, limit=4.0, login=None):
+    def __init__(self, watch, nodes, pinned=None, limit=4.0, login=None, cancel_after=None):
         super().__init__(self.choose, limit)
         self.watch, self.nodes, self.pinned = watch, nodes, pinned
         self.node, self.login = pinned, login or {}
+        self.cancel_after = cancel_after
         watch.sessions.append(self)
 
     def choose(self):

@@ -21,7 +21,7 @@ from history import FAIL, OK, UNKNOWN, Op
 from lab import checkers
 from lab.features.slot_consumer import Consumer
 from lab.processes import wait_for
-from lab.writer import Ledger, rest_after
+from lab.writer import TIMEOUTS, Ledger, rest_after
 from sessions import Session
 
 KEYS = 10000  # rows there from the beginning; a run of hours needs fewer
@@ -82,6 +82,7 @@ class Workload:
     served = 10  # acknowledged operations that must follow the faults
     counted_at_finish = False  # only finish() collects what was received
     limit = 4.0  # seconds for one operation
+    timeouts = (*TIMEOUTS, None)  # after which its sessions cancel, in turn; None is a polite one
     configuration = {}  # of the cluster, dynamic
 
     def __init__(self, lab, synchronous, others):
@@ -100,8 +101,9 @@ class Workload:
         self.clients[-1].start()
 
     def start(self, watch, seed):
-        for number in range(self.sessions):
-            self.start_client(Session(watch, self.lab.nodes, limit=self.limit), f"{seed} {self.name} {number}")
+        for number, timeout in zip(range(self.sessions), itertools.cycle(self.timeouts)):
+            session = Session(watch, self.lab.nodes, limit=self.limit, cancel_after=timeout)
+            self.start_client(session, f"{seed} {self.name} {number}")
 
     def stop(self):
         for client in self.clients:
@@ -185,7 +187,8 @@ class Writers(Workload):
 
     def start(self, watch, seed):
         for number, node in enumerate(self.lab.nodes * self.each):
-            self.start_client(Session(watch, self.lab.nodes, pinned=node), f"{seed} {number}")
+            timeout = self.timeouts[0] if number < len(self.lab.nodes) else None
+            self.start_client(Session(watch, self.lab.nodes, pinned=node, cancel_after=timeout), f"{seed} {number}")
 
     def make(self, _random, _session):
         return Op(None, "add", next(self.numbers))
@@ -228,6 +231,32 @@ class Writers(Workload):
             return []
         windows = self.windows(next(iter(self.present.values())))[0]
         return [f"lost within the documented window: {window}" for window in windows]
+
+
+class Repeats(Writers):
+    """Sessions that follow the primary. An impolite one repeats a write of unknown outcome until it succeeds, also if it
+    then only finds its row. That is one operation."""
+
+    name = "repeats"
+    tables = ("create table jepsen_repeats (id bigint primary key)",)
+    sessions = 3
+    interval = 0.05
+    enough = 20
+    insert = (
+        "with attempt as (insert into jepsen_repeats values (%s) on conflict do nothing) "
+        "select current_setting('pgquorum.epoch', true), pg_is_in_recovery(), pg_current_wal_insert_lsn() - '0/0'"
+    )
+
+    def start(self, watch, seed):
+        Workload.start(self, watch, seed)
+
+    def carry_out(self, session, op):
+        super().carry_out(session, op)
+        stopping = threading.current_thread().stopping
+        while op.outcome == UNKNOWN and session.cancel_after and not stopping.wait(rest_after(FAIL, session.refused)):
+            super().carry_out(session, op)
+            if op.outcome == FAIL:
+                op.outcome = UNKNOWN  # an earlier attempt may have committed
 
 
 class Transactions(Workload):
@@ -558,4 +587,4 @@ class Claims(Workload):
         return checkers.epoch_violations(self.ops, self.lab.overrides)
 
 
-ALL = {workload.name: workload for workload in (Writers, Transactions, Registers, Numbers, Bank, Configuration, Claims, Slot)}
+ALL = {workload.name: workload for workload in (Writers, Repeats, Transactions, Registers, Numbers, Bank, Configuration, Claims, Slot)}

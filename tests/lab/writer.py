@@ -88,6 +88,7 @@ class Session:
     after so many seconds, and `limit` counts from there. Warnings are ignored: each success is an acknowledgement."""
 
     cancel_after = None
+    cancels = 0  # that were sent
 
     def __init__(self, dsn, limit=4.0):
         self.dsn, self.limit = dsn, limit
@@ -139,6 +140,7 @@ class Session:
         with self.lock:
             if self.cancel_at is not None and now > self.cancel_at and self.connection is not None:
                 self.cancel_at = None
+                self.cancels += 1
                 send_cancel(self.connection)
 
     def cut_if_due(self, now):

@@ -79,3 +79,46 @@ def test_init_plan(seed):
                 assert all(earlier.startswith("replay-") for earlier, _, _ in faults[:number])
     assert held_through_failover >= {"replay-paused", "replay-delayed", "replay-conflict", "replay-stopped"}
     assert emptyings == {"emptied", "emptied-founder", "emptied-founder-first", "reinstalled"}
+
+
+SINGLE_FAULTS = """
+from types import SimpleNamespace
+import single_fault
+copies, steps = [], []
+node = SimpleNamespace(name="n1", kept_commits=lambda: copies)
+judge = single_fault.SingleFaults(SimpleNamespace(operator=SimpleNamespace(steps=steps), running=lambda: [node]))
+for event in [*sys.argv[1:], "whole"]:
+    judge.is_whole = lambda: event == "whole"
+    judge.check()
+    if event in script["FAULTS"]:
+        judge.faults.append(SimpleNamespace(f=event, value="n1"))
+    elif event != "whole":
+        {"copy": copies, "reinit": steps}[event].append(event)
+assert single_fault.COVERED <= set(sys.modules["nemesis"].EVERY_FAULT)
+result = len(judge.problems)
+"""
+
+
+@pytest.mark.parametrize("events, problems", [
+    ("power-cut reinit whole kill-agent copy", 2),
+    ("power-cut power-cut reinit copy whole power-cut whole wipe reinit", 0),
+    ("power-cut power-cut reinit whole power-cut reinit", 1),
+])
+def test_a_single_fault_must_not_need_the_operator(events, problems):
+    assert evaluate(SINGLE_FAULTS, *events.split()) == problems
+
+
+UNAIDED = """
+from unittest.mock import MagicMock
+import life_forward
+life_forward.POLL, result = 0, []
+for complaints, limit in ((["n1 does not stream", None], 3600), (["doctor: commits_kept"], -1)):
+    owner, life_forward.first_complaint = MagicMock(), MagicMock(side_effect=complaints)
+    life_forward.recover_unaided(owner, "power cut", limit)
+    result.append([call.args[0] for call in owner.report.call_args_list])
+assert set(sys.modules["life_table"].SINGLE_FAULTS) <= set(script["ROWS"])
+"""
+
+
+def test_a_single_fault_must_not_need_the_owner():
+    assert evaluate(UNAIDED) == [[], ["single-fault"]]

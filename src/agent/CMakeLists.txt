@@ -239,6 +239,7 @@ add_library(agent STATIC
   postgres/wal/tail.c
   postgres/status/subscriptions.c
   postgres/status/client_sampler.c
+  postgres/slots/slot_xmin.c
   postgres/slots/slots.c
   postgres/slots/slots_copy.c
   postgres/slots/slots_wal.c

@@ -27,6 +27,7 @@ enum sql_state {
     SQL_CONNECTING,
     SQL_READY,
     SQL_RUNNING,
+    SQL_STREAMING, /* nothing is read until sql_end_stream */
     SQL_BROKEN, /* only sql_free is left */
 };
 
@@ -238,6 +239,19 @@ static void result_error(struct sql *sql, const PGresult *res)
         errmsg_set(sql->errmsg, "%s (%s)", primary, state != NULL ? state : "");
 }
 
+/* True when the stream has ended; else the step waits for more, or has failed. */
+static bool stream_discarded(struct sql *sql)
+{
+    char *data;
+    int len;
+
+    while ((len = PQgetCopyData(sql->conn, &data, 1)) > 0)
+        PQfreemem(data);
+    if (len < -1 || (len == 0 && !flush(sql)))
+        connection_failed(sql);
+    return len == -1;
+}
+
 static void collect(struct sql *sql)
 {
     if (PQconsumeInput(sql->conn) == 0) {
@@ -258,7 +272,17 @@ static void collect(struct sql *sql)
             step_end(sql, err);
             return;
         }
-        if (sql->result != NULL && status == PGRES_FATAL_ERROR) {
+        if (PQresultStatus(res) == PGRES_COPY_BOTH) {
+            PQclear(res);
+            sql->state = SQL_STREAMING;
+            step_end(sql, 0);
+            return;
+        }
+        if (PQresultStatus(res) == PGRES_COPY_OUT) {
+            PQclear(res);
+            if (!stream_discarded(sql))
+                return;
+        } else if (sql->result != NULL && status == PGRES_FATAL_ERROR) {
             PQclear(res); /* the first error of several statements is the one to tell */
         } else {
             PQclear(sql->result);
@@ -448,16 +472,30 @@ int sql_open(struct sql *sql, const struct sql_params *params, uint64_t timeout_
     return 0;
 }
 
-int sql_query(struct sql *sql, const char *text, uint64_t timeout_ms, sql_cb cb, void *ctx)
+static int await_answer(struct sql *sql, uint64_t timeout_ms, sql_cb cb, void *ctx)
 {
     assert(cb != NULL);
-    if (sql->state != SQL_READY || PQsendQuery(sql->conn, text) == 0 || !flush(sql))
+    if (!flush(sql))
         return ERR_CONN;
     sql->state = SQL_RUNNING;
     sql->cb = cb;
     sql->ctx = ctx;
     uv_timer_start(sql->deadline, deadline_cb, timeout_ms, 0);
     return 0;
+}
+
+int sql_query(struct sql *sql, const char *text, uint64_t timeout_ms, sql_cb cb, void *ctx)
+{
+    if (sql->state != SQL_READY || PQsendQuery(sql->conn, text) == 0)
+        return ERR_CONN;
+    return await_answer(sql, timeout_ms, cb, ctx);
+}
+
+int sql_end_stream(struct sql *sql, const char *message, int len, uint64_t timeout_ms, sql_cb cb, void *ctx)
+{
+    if (sql->state != SQL_STREAMING || PQputCopyData(sql->conn, message, len) != 1 || PQputCopyEnd(sql->conn, NULL) != 1)
+        return ERR_CONN;
+    return await_answer(sql, timeout_ms, cb, ctx);
 }
 
 void sql_on_lost(struct sql *sql, void (*cb)(void *ctx), void *ctx)

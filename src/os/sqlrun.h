@@ -34,6 +34,9 @@ int sql_open(struct sql *sql, const struct sql_params *params, uint64_t timeout_
 /* Run a query on an open, idle connection. After an error in the connection only sql_free is left.
  */
 int sql_query(struct sql *sql, const char *text, uint64_t timeout_ms, sql_cb cb, void *ctx);
+/* START_REPLICATION answers as soon as the server streams. This sends one message, ends the stream, and discards what
+ * the server has sent. */
+int sql_end_stream(struct sql *sql, const char *message, int len, uint64_t timeout_ms, sql_cb cb, void *ctx);
 /* Called once when an idle connection breaks. */
 void sql_on_lost(struct sql *sql, void (*cb)(void *ctx), void *ctx);
 bool sql_usable(const struct sql *sql);

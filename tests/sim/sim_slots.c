@@ -125,6 +125,9 @@ bool sim_slots_change(struct sim_pg *pg, const struct slot_step *step)
         slot->generation = step->generation;
         slot->timeline = step->timeline;
         break;
+    case SLOT_CLEAR_XMIN:
+        sim_fail(s, "S186: %s clears the xmin of a declared slot", pg->node->name);
+        break;
     case SLOT_SYNC:
         sim_fail(s, "%s wakes a slot synchronization worker, which its PostgreSQL does not have", pg->node->name);
         break;

@@ -1774,6 +1774,42 @@ static void test_ignored(void **state)
     }
 }
 
+static bool clears_xmin_after(struct rig *r, uint64_t ms)
+{
+    r->view.now_ms += ms;
+    plan(r);
+    assert_null(find_step(r, SLOT_CLEAR_XMIN, "wal"));
+    return find_step(r, SLOT_CLEAR_XMIN, "n2") != NULL;
+}
+
+/* S186, on the primary and on a standby that keeps older WAL for a cascading one. */
+static void test_xmin_of_an_unused_member_slot(void **state)
+{
+    (void)state;
+    for (int holder = 0; holder <= 1; holder++) {
+        struct rig *r = rig(holder);
+        struct pg_slot *member = have(r, "n2");
+
+        strcpy(r->theirs[0].name, "n2");
+        r->pg.checkpoint.redo_lsn = 999 * MB;
+        have(r, "wal")->has_xmin = member->has_xmin = true;
+        assert_false(clears_xmin_after(r, 50000));
+        member->active = true;
+        assert_false(clears_xmin_after(r, 10000));
+        member->active = false;
+        assert_false(clears_xmin_after(r, 1000));
+        assert_false(clears_xmin_after(r, 9999));
+        assert_true(clears_xmin_after(r, 1));
+        assert_null(find_step(r, SLOT_DROP, "n2"));
+        assert_false(clears_xmin_after(r, 1000)); /* it has failed */
+        assert_true(clears_xmin_after(r, 9000));
+        member->catalog_xmin = 700;
+        assert_false(clears_xmin_after(r, 10000));
+        assert_false(clears_xmin_after(r, 10000));
+        free(r);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1806,6 +1842,7 @@ int main(void)
         cmocka_unit_test(test_synced),
         cmocka_unit_test(test_copy_is_judged_by_position),
         cmocka_unit_test(test_stuck_worker),
+        cmocka_unit_test(test_xmin_of_an_unused_member_slot),
         cmocka_unit_test(test_synced_copy_ahead),
         cmocka_unit_test(test_synced_copy_of_unknown_generation),
         cmocka_unit_test(test_barrier),

@@ -81,6 +81,7 @@ enum slot_action {
     SLOT_ADVANCE,
     SLOT_NOTE,
     SLOT_SYNC, /* wake PostgreSQL's slot synchronization worker, which advances this copy */
+    SLOT_CLEAR_XMIN, /* of an unused member slot, which keeps its WAL */
 };
 struct slot_step {
     enum slot_action action;
@@ -89,7 +90,7 @@ struct slot_step {
     char database[NAME_LEN], plugin[NAME_LEN];
     bool unreserved;     /* CREATE: a physical slot that retains no WAL */
     bool terminate;      /* DROP: end the session that uses it first (PostgreSQL 14 and newer) */
-    uint64_t lsn;        /* ADVANCE: to here */
+    uint64_t lsn;        /* ADVANCE: to here. CLEAR_XMIN: a recent end of the WAL */
     uint64_t generation; /* NOTE, and CREATE unless it is 0: what to note in its directory, ... */
     uint32_t timeline;   /* ... as in struct pg_slot */
     const char *reason;  /* static words for the log, NULL: nothing to say */

@@ -80,7 +80,7 @@ void copy_progress_note(struct copy_progress *progress, const struct slots_view 
 /* A member's copy (NULL: it keeps none) has yet to reach this position of the primary's slot. */
 bool copy_trails(const struct slot_status *copy, const struct slot_position *goal);
 
-/* What is remembered of a declared slot. */
+/* What is remembered of a slot. Of a member slot, that is only `unused_ms`. */
 struct slot_proof {
     char name[NAME_LEN];
     uint64_t lsn;  /* last known position of its consumer, 0 none */
@@ -93,6 +93,7 @@ struct slot_proof {
     bool doubt;    /* until then: something that it needs may be gone */
     struct copy_progress progress;
     uint64_t stalled_ms; /* a standby, PostgreSQL 17: since when only a restart seems to help the copy, 0 not */
+    uint64_t unused_ms;  /* since when it has had an xmin that could be cleared, 0 not */
 };
 struct slots_memory { /* zeroed at first; kept between calls */
     uint64_t epoch;

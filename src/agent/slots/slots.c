@@ -747,7 +747,8 @@ static void change(struct agent *a, const struct slot_step *steps, unsigned n)
                                          [SLOT_DROP] = "slot.drop",
                                          [SLOT_ADVANCE] = "slot.advance",
                                          [SLOT_NOTE] = "slot.note",
-                                         [SLOT_SYNC] = "slot.sync"};
+                                         [SLOT_SYNC] = "slot.sync",
+                                         [SLOT_CLEAR_XMIN] = "slot.clear_xmin"};
 
     for (unsigned i = 0; i < n; i++)
         trace_event(a->cfg.trace, events[steps[i].action],

@@ -17,6 +17,7 @@ enum {
     RESTART_AGAIN_MS = 10000, /* a restart that brought no copy is repeated after this, and then after twice as long, ... */
     RESTART_DOUBLED = 6,      /* ... so often */
     CONFIRMED_MS = 800,        /* between two looks at what consumers have confirmed */
+    UNUSED_XMIN_MS = 10000,    /* a standby that reconnects sooner still has the rows of its queries */
     OVERSHOOT_BYTES = 1024,    /* some consumers report a position plus the length of their last message */
 };
 
@@ -523,7 +524,7 @@ static bool of_the_primary(const struct planner *p, const struct slot_want *want
     return strcmp(name, want->name) == 0;
 }
 
-/* Only dropping a slot removes its xmin, and a new one keeps the WAL from the last restart point on. So a member that
+/* Dropping a slot removes its xmin at once, but a new one keeps the WAL from the last restart point on. So a member that
  * needs older WAL keeps its slot, as on the primary. One with a catalog_xmin never stays: see the proof of clause 4. */
 static bool member_needs_old_wal(const struct planner *p, const struct slot_want *want, const struct pg_slot *slot,
                                  const struct slot_status *theirs)
@@ -852,6 +853,31 @@ static enum slot_condition follow_copy(struct planner *p, const struct slot_want
     return condition == SLOT_READY && proof->progress.lagging ? SLOT_LAGGING : condition;
 }
 
+/* ---- the xmin of a member that is away ---- */
+
+/* S186. A catalog_xmin protects the member's copies of logical slots (clause 4), and would be cleared too. A step that
+ * fails is repeated after the same time. */
+static void clear_unused_xmin(struct planner *p, const struct slot_want *want, const struct pg_slot *slot,
+                              enum slot_condition condition)
+{
+    bool clearable = condition == SLOT_READY && stops_vacuum(slot) && slot->catalog_xmin == 0;
+    struct slot_proof *known =
+        clearable ? remember(p->memory, want->name) : FIND_NAMED(p->memory->proofs, p->memory->nr, want->name);
+    struct slot_step *to;
+
+    if (known == NULL)
+        return;
+    if (!clearable || known->unused_ms == 0)
+        known->unused_ms = clearable ? p->v->now_ms : 0;
+    if (!clearable || p->v->now_ms < known->unused_ms + UNUSED_XMIN_MS)
+        return;
+    assert(!want->declared && !slot->logical && !slot->active);
+    known->unused_ms = p->v->now_ms;
+    to = step(p, SLOT_CLEAR_XMIN, slot->name, "its member does not stream, and vacuum must go on; its WAL is kept");
+    if (to != NULL)
+        to->lsn = p->v->holder ? p->v->pg->flush_lsn : p->v->pg->replayed_lsn;
+}
+
 /* ---- the barrier ---- */
 
 /* It exists for as long as synchronized_standby_slots may name it: up to PostgreSQL 17.6 and 18.0, an unknown name there
@@ -970,7 +996,7 @@ static void begin(struct planner *p)
     memory->epoch = p->v->epoch; /* another primary: what it has removed is not known */
     for (unsigned i = 0; i < memory->nr; i++) {
         memory->proofs[i].xmin = 0;
-        memory->proofs[i].stalled_ms = 0;
+        memory->proofs[i].stalled_ms = memory->proofs[i].unused_ms = 0;
         memory->proofs[i].progress = (struct copy_progress){0};
         memory->proofs[i].proven = memory->proofs[i].giving = false;
     }
@@ -1041,6 +1067,8 @@ void slots_plan(const struct slots_view *v, struct slots_memory *memory, struct 
                     : v->holder             ? hold(&p, want, slot)
                     : want->logical         ? follow_copy(&p, want, slot)
                                             : follow_physical(&p, want, slot);
+        if (!want->declared)
+            clear_unused_xmin(&p, want, slot, condition);
         tell(&p, want->name, slot, want->logical, condition);
         if (v->holder && want->logical)
             ret->read_ms = v->pg->query_ms;

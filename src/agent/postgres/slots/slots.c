@@ -86,10 +86,10 @@ static void failed(struct slots_lane *lane, const char *words)
 
 static void done(struct slots_lane *lane)
 {
-    static const char *const names[] = {[SLOT_CREATE] = "created", [SLOT_DROP] = "dropped"};
+    static const char *const names[] = {[SLOT_CREATE] = "created", [SLOT_DROP] = "dropped", [SLOT_CLEAR_XMIN] = "xmin cleared"};
     const struct slot_step *step = &lane->steps[lane->at];
 
-    if (step->action == SLOT_CREATE || step->action == SLOT_DROP)
+    if (step->action == SLOT_CREATE || step->action == SLOT_DROP || step->action == SLOT_CLEAR_XMIN)
         log_info(lane->pg->cfg.log, "replication slot %s: %s%s%s", step->name, names[step->action],
                  step->reason != NULL ? ": " : "", step->reason != NULL ? step->reason : "");
     lane->at++;
@@ -171,6 +171,7 @@ static bool statement(struct slots_lane *lane, const struct slot_step *step, cha
         snprintf(ret, STATEMENT_LEN, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'slotsync worker'");
         return true;
     case SLOT_NOTE:
+    case SLOT_CLEAR_XMIN:
         break;
     }
     return false;
@@ -201,6 +202,20 @@ static void queried(void *ctx, int err, const PGresult *res)
         done(lane);
 }
 
+static void xmin_cleared(void *ctx, const char *error)
+{
+    if (error != NULL)
+        failed(ctx, error);
+    else
+        done(ctx);
+}
+
+static void clear_xmin(struct slots_lane *lane, const struct slot_step *step)
+{
+    lane->xmin = (struct slot_xmin){.pg = lane->pg, .step = step, .session = lane->sql, .done = xmin_cleared, .ctx = lane};
+    slot_xmin_clear(&lane->xmin);
+}
+
 static void opened(void *ctx, int err, const PGresult *res)
 {
     struct slots_lane *lane = ctx;
@@ -210,6 +225,8 @@ static void opened(void *ctx, int err, const PGresult *res)
     (void)res;
     if (err != 0)
         failed(lane, sql_errmsg(lane->sql));
+    else if (step->action == SLOT_CLEAR_XMIN)
+        clear_xmin(lane, step);
     else if (!statement(lane, step, text))
         failed(lane, "out of memory");
     else if (sql_query(lane->sql, text, step->logical ? LOGICAL_MS : STEP_MS, queried, lane) != 0)
@@ -332,6 +349,7 @@ void slots_hurry(struct pg *pg)
 void slots_close(struct pg *pg)
 {
     for (unsigned i = 0; i < SLOTS_LANES; i++) {
+        slot_xmin_close(&pg->slots.lanes[i].xmin);
         sql_drop(&pg->slots.lanes[i].sql);
     }
 }

@@ -3,6 +3,7 @@
 #ifndef PGQUORUM_POSTGRES_SLOTS_H
 #define PGQUORUM_POSTGRES_SLOTS_H
 
+#include "agent/postgres/slots/slot_xmin.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/log.h"
@@ -16,6 +17,7 @@ struct slots_lane {
     bool running;
     unsigned nr, at;
     struct slot_step steps[SLOTS_LANE_STEPS];
+    struct slot_xmin xmin;
     const struct job *note; /* the task that is writing a slot's marker file */
     uint64_t done_ms;       /* when the lane last finished; steps planned from older facts are stale */
 };

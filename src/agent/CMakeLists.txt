@@ -198,6 +198,8 @@ add_library(agent STATIC
   postgres/conf/fallback.c
   postgres/ops/look.c
   postgres/ops/start.c
+  postgres/ops/fill_pace.c
+  postgres/ops/segment_fill.c
   postgres/ops/stop.c
   postgres/ops/sync_copy.c
   postgres/ops/restart.c

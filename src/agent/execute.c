@@ -70,6 +70,18 @@ static void agent_start_primary(struct agent *a, struct pg_order *order)
     agent_order(a, order);
 }
 
+/* Only a planned switchover has the time to fill the WAL segment. A primary that must leave does so at once. */
+static void allow_segment_fill(const struct ha_view *v, const struct ha_plan *plan, struct pg_order *order)
+{
+    enum { FILL_MS = 12000 }; /* from the request, for whose outcome the API waits 20 seconds */
+    bool must_leave = v->local.unfit != 0 || v->pg->disk_full || v->asked.stop;
+
+    if (plan->request_id == 0 || v->request.kind != REQUEST_SWITCHOVER || must_leave)
+        return;
+    order->fill.deadline_ms = v->switchover.due_ms + FILL_MS;
+    memcpy(order->fill.successor, plan->successor, sizeof(order->fill.successor));
+}
+
 static void agent_stop_order(struct agent *a, const struct ha_view *v, const struct ha_plan *plan,
                              struct pg_order *order)
 {
@@ -79,6 +91,7 @@ static void agent_stop_order(struct agent *a, const struct ha_view *v, const str
     order->immediate = plan->role == HA_STOP_IMMEDIATE;
     order->checkpoint = plan->checkpoint;
     order->recover = plan->recover;
+    allow_segment_fill(v, plan, order);
     if (writable && a->dynconf.sync_mode != SYNC_OFF)
         order->kill_after_ms = a->dynconf.primary_stop_timeout_ms;
     if (agent_order(a, order) != 0)

@@ -440,6 +440,10 @@ struct pg_order {
     struct pg_upstream upstream;
     bool immediate;   /* STOP */
     bool checkpoint;  /* STOP: CHECKPOINT first */
+    struct {
+        uint64_t deadline_ms; /* 0: no fill */
+        char successor[NAME_LEN];
+    } fill;           /* STOP with `checkpoint`: then fill the WAL segment (segment_fill.h) */
     bool recover;     /* STOP: crash recovery in single-user mode, if the server has not shut down cleanly */
     bool local_wal;   /* START_STANDBY: the start needs only pg_wal, and must not wait for restore_command */
     bool archive_end; /* START_STANDBY of a former primary: archive the segment with its shutdown checkpoint */

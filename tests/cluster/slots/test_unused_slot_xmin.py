@@ -75,7 +75,7 @@ def test_copies_stay_protected_and_no_commit_is_confirmed(make_cluster):
 
     with ThreadPoolExecutor() as pool:
         try:
-            with receivers_frozen(plain):
+            with receivers_frozen([plain]):
                 primary.sql("select pg_terminate_backend(pid) from pg_stat_replication")
                 commit = pool.submit(primary.sql, "create table orders ()")
                 wait_for(lambda: primary.value(waiting), "a commit to wait")

@@ -1,6 +1,7 @@
 /* Stops PostgreSQL. A planned stop of a primary first runs checkpoints while clients still work, so that the shutdown
- * itself is short. It then runs before_stop, waits for the connection poolers and the archiver, and signals the
- * postmaster. Other operations share that sequence; the operation STOP also reports the final WAL position. */
+ * itself is short. A switchover may also fill the WAL segment. The stop then runs before_stop, waits for the connection
+ * poolers and the archiver, and signals the postmaster. Other operations share that sequence; the operation STOP also
+ * reports the final WAL position. */
 
 #include "stop.h"
 
@@ -10,6 +11,7 @@
 #include "agent/postgres/ops/keep_wal.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/ops/recover.h"
+#include "agent/postgres/ops/segment_fill.h"
 #include "agent/postgres/ops/senders.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/process.h"
@@ -23,6 +25,7 @@
 enum { CHECKPOINT_MS = 3600 * 1000,
        SHORT_CHECKPOINT_MS = 300,
        CHECKPOINTS_MAX = 3,
+       CONSUMERS_QUERY_MS = 2000,
        MAY_STOP_EVERY_MS = 1 };
 
 struct stop {
@@ -110,21 +113,10 @@ static void stop_archiver(struct pg *pg, int err)
         seq_archiver_stop(pg, stop_signal);
 }
 
-static void stop_checkpoint(struct pg *pg, int err);
-
 static void before_stop(struct pg *pg, int err)
 {
-    /* Repeat a checkpoint that took long. Otherwise the shutdown would have to write the pages that were dirtied
-     * meanwhile, while the clients wait. */
-    if (err == 0 && self(pg)->checkpoints > 0 && self(pg)->checkpoints < CHECKPOINTS_MAX &&
-        pg_now_ms(pg) > self(pg)->checkpoint_ms + SHORT_CHECKPOINT_MS) {
-        stop_checkpoint(pg, 0);
-        return;
-    }
     if (err == 0 && pg->op.res != NULL)
         senders_note_consumers(pg, pg->op.res);
-    if (err != 0 && pg->op.abort_err == 0)
-        log_info(pg->cfg.log, "checkpoint before the stop: %s", pg->op.result.errmsg);
     op_sql_close(pg);
     pg->op.result.errmsg[0] = '\0';
     op_limit(pg, 0);
@@ -133,21 +125,50 @@ static void before_stop(struct pg *pg, int err)
         op_wait(pg, 0, stop_archiver);
 }
 
+/* Consumers may have connected during the fill. */
+static void segment_filled(struct pg *pg, int err)
+{
+    senders_note_consumers(pg, NULL);
+    if (err != 0)
+        before_stop(pg, err);
+    else
+        op_sql_query(pg, CONSUMERS_QUERY, CONSUMERS_QUERY_MS, before_stop);
+}
+
+static void stop_checkpoint(struct pg *pg, int err);
+
+static void checkpoint_ended(struct pg *pg, int err)
+{
+    /* Repeat a checkpoint that took long. Otherwise the shutdown would have to write the pages that were dirtied
+     * meanwhile, while the clients wait. */
+    if (err == 0 && self(pg)->checkpoints < CHECKPOINTS_MAX &&
+        pg_now_ms(pg) > self(pg)->checkpoint_ms + SHORT_CHECKPOINT_MS) {
+        stop_checkpoint(pg, 0);
+        return;
+    }
+    if (err != 0 && pg->op.abort_err == 0)
+        log_info(pg->cfg.log, "checkpoint before the stop: %s", pg->op.result.errmsg);
+    if (err == 0 && segment_fill_is_due(pg))
+        seq_fill_segment(pg, segment_filled);
+    else
+        before_stop(pg, err);
+}
+
 bool stop_awaits_checkpoint(const struct pg *pg)
 {
-    return pg->op.next == before_stop && pg->op.sql_busy;
+    return pg->op.next == checkpoint_ended && pg->op.sql_busy;
 }
 
 static void stop_checkpoint(struct pg *pg, int err)
 {
     if (err != 0) {
-        before_stop(pg, err);
+        checkpoint_ended(pg, err);
         return;
     }
     op_limit(pg, 0); /* clients go on writing meanwhile, and it makes the stop itself short */
     self(pg)->checkpoints++;
     self(pg)->checkpoint_ms = pg_now_ms(pg);
-    op_sql_query(pg, "CHECKPOINT; " CONSUMERS_QUERY, CHECKPOINT_MS, before_stop);
+    op_sql_query(pg, "CHECKPOINT; " CONSUMERS_QUERY, CHECKPOINT_MS, checkpoint_ended);
 }
 
 static void stop_connect(struct pg *pg, int err)

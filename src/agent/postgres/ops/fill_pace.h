@@ -1,0 +1,26 @@
+/* Decides how fast and how far a segment is filled (segment_fill.h). Pure.
+ *
+ * One piece is on its way at a time, so a commit waits behind one piece at most. The pieces grow while the link carries
+ * them quickly. The end of the segment is left to the clients: if they began the next one, all of that would be
+ * padded. */
+#ifndef PGQUORUM_FILL_PACE_H
+#define PGQUORUM_FILL_PACE_H
+
+#include <stdint.h>
+
+struct fill_pace {
+    uint64_t segment_size, deadline_ms; /* the caller sets these, and zeroes the rest */
+    uint64_t began_ms, began_lsn;
+    uint64_t filled;                     /* bytes of all pieces */
+    uint64_t piece, piece_ms, piece_lsn; /* the last one: its bytes, when it was decided, and its earliest end */
+    uint64_t quickest_ms;                /* of all pieces, until they were confirmed */
+};
+
+enum fill_step { FILL_WRITE, /* `piece` bytes */
+                 FILL_WAIT,
+                 FILL_END };
+
+/* `confirmed_lsn`: what the standbys have flushed; 0 if they are gone. */
+enum fill_step fill_pace_next(struct fill_pace *p, uint64_t now_ms, uint64_t insert_lsn, uint64_t confirmed_lsn);
+
+#endif

@@ -3,6 +3,7 @@
 
 #include "procfs.h"
 
+#include "pgquorum/base/buf.h"
 #include "fs.h"
 #include "pgquorum/base/file_head.h"
 
@@ -400,17 +401,32 @@ uint64_t procfs_work_of(int postmaster, const char *const *kinds, unsigned kinds
     return work;
 }
 
+static bool is_client_session(const char *title)
+{
+    return session_activity(title) != NULL && strstr(title, ": walsender ") == NULL;
+}
+
+void procfs_list_sessions(int postmaster, struct buf *pids)
+{
+    children_auto children = children_open(postmaster);
+    char title[PROCFS_TITLE_LEN];
+
+    for (int pid = children_next(&children); pid != 0; pid = children_next(&children)) {
+        read_title(pid, title);
+        if (is_client_session(title))
+            buf_append(pids, &pid, sizeof(pid));
+    }
+}
+
 static bool terminate_session(int postmaster, int pid)
 {
     fd_auto pidfd = (int)syscall(SYS_pidfd_open, pid, 0); /* first, so that the checks are about that process */
     char title[PROCFS_TITLE_LEN];
-    const char *activity;
 
     if (pidfd < 0)
         return false;
     read_title(pid, title);
-    activity = session_activity(title);
-    return activity != NULL && strcmp(activity, " idle") != 0 && strstr(title, ": walsender ") == NULL &&
+    return is_client_session(title) && strcmp(session_activity(title), " idle") != 0 &&
            process_parent(pid) == postmaster && syscall(SYS_pidfd_send_signal, pidfd, SIGTERM, NULL, 0) == 0;
 }
 

@@ -8,6 +8,8 @@
 /* Observes and signals PostgreSQL's processes through /proc, which works even if the server answers no query. Reading
  * another process's title can block, so call these functions in the thread pool, except where noted. */
 
+struct buf;
+
 enum { PROCFS_TITLE_LEN = 512 };
 
 struct procfs_sample {
@@ -62,6 +64,8 @@ int procfs_first_child(int parent); /* 0 none */
 bool procfs_reloaded(int pid);
 /* Sends SIGTERM, as pg_terminate_backend() does, to the client sessions not shown as idle. Returns their number. */
 unsigned procfs_terminate_sessions(int postmaster, int spared_pid);
+/* Appends the PID of each client session, as an int. Walsenders are left out. */
+void procfs_list_sessions(int postmaster, struct buf *pids);
 void procfs_kill_descendants(int ancestor);
 
 #endif

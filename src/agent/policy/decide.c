@@ -242,8 +242,9 @@ static bool decide_safety(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_storage_stalled_lease_ending);
         return true;
     }
+    /* S181. A fast shutdown would make the commits that wait for a standby visible, and a successor may lack them. */
     if (v->pg->order == PG_ORDER_NONE)
-        plan->role = HA_STOP;
+        plan->role = v->pg->sync_names_set ? HA_STOP_IMMEDIATE : HA_STOP;
     else if (v->pg->order != PG_ORDER_STOP)
         plan->role = HA_FENCE;
     say(plan, REASON_lease_expiring);

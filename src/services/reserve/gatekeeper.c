@@ -12,16 +12,22 @@
 
 /* The query builds the rules that reject the applications, checks pg_hba.conf for them, and ends their sessions. Its
  * arguments are the rewind role, and whether to end sessions. A name that pg_hba.conf could misread gets no rule, so
- * only its sessions are ended. Ending a session does not acknowledge a commit that still waits for a standby. */
-#define QUERY                                                                                                        \
-    "WITH applications AS (SELECT oid, rolname, rolcanlogin FROM pg_roles"                                           \
-    "  WHERE NOT rolsuper AND NOT rolreplication AND rolname <> %s)"                                                 \
-    " SELECT rules, position(textsend(rules) IN file) > 0, position('" KEPT_OUT_NOTICE "'::bytea IN file) > 0,"      \
-    "  (SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity JOIN applications ON oid = usesysid WHERE %s)" \
-    " FROM pg_read_binary_file(current_setting('hba_file')) AS file,"                                                \
-    "  (SELECT concat('" KEPT_OUT_NOTICE "',"                                                                        \
-    "   string_agg(E'\\nlocal all \"' || rolname || E'\" reject\\nhost all \"' || rolname ||"                        \
-    "    '\" all reject', '' ORDER BY oid), E'\\n# End of the applications.')"                                       \
+ * only its sessions are ended.
+ *
+ * Ending a session whose commit waits for a standby makes that commit visible, and a retry that finds the row succeeds
+ * without a wait. So those sessions are ended last, when no other is left or can log in (S181). */
+#define QUERY                                                                                                   \
+    "WITH applications AS (SELECT oid, rolname, rolcanlogin FROM pg_roles"                                      \
+    "  WHERE NOT rolsuper AND NOT rolreplication AND rolname <> %s),"                                           \
+    " sessions AS (SELECT pid, wait_event IS NOT DISTINCT FROM 'SyncRep' AS commits"                            \
+    "  FROM pg_stat_activity JOIN applications ON oid = usesysid WHERE %s)"                                     \
+    " SELECT rules, position(textsend(rules) IN file) > 0, position('" KEPT_OUT_NOTICE "'::bytea IN file) > 0," \
+    "  (SELECT count(pg_terminate_backend(pid)) FROM sessions WHERE NOT commits"                                \
+    "   OR (position(textsend(rules) IN file) > 0 AND (SELECT bool_and(commits) FROM sessions)))"               \
+    " FROM pg_read_binary_file(current_setting('hba_file')) AS file,"                                           \
+    "  (SELECT concat('" KEPT_OUT_NOTICE "',"                                                                   \
+    "   string_agg(E'\\nlocal all \"' || rolname || E'\" reject\\nhost all \"' || rolname ||"                   \
+    "    '\" all reject', '' ORDER BY oid), E'\\n# End of the applications.')"                                  \
     "   FROM applications WHERE rolcanlogin AND rolname !~ '^/|[\"[:cntrl:]]') AS r(rules)"
 
 enum column {

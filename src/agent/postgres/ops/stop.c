@@ -76,7 +76,10 @@ static void stop_signal(struct pg *pg, int err)
         monitor_stop(pg); /* or the server would have to break the connection */
         pg->process.ordered = true;
         pg_run_move(pg, PG_RUN_STOPPING);
-        process_signal(pg, self(pg)->immediate ? SIGQUIT : SIGINT);
+        if (self(pg)->immediate)
+            process_signal(pg, SIGQUIT);
+        else
+            process_shut_down(pg);
         op_limit(pg, 0); /* policy/hang.c ends a stop that makes no progress */
         control_read_later(pg);
         pg_changed(pg);

@@ -538,7 +538,7 @@ static void shutdown_seen(struct pg *pg)
     log_warning(pg->cfg.log, "PostgreSQL is shutting down without a request from pgquorum%s",
                 pg->paused ? "" : ": ending its sessions with a fast shutdown");
     if (!pg->paused)
-        process_signal(pg, SIGINT);
+        process_shut_down(pg);
     drop(pg);
     pg->monitor.again = true;
 }

@@ -71,6 +71,7 @@ target_sources(core PRIVATE
   policy/guard_state.c
   policy/outcomes.c
   policy/hand_start.c
+  policy/inheritance.c
   policy/own_wal.c
   policy/other_side.c
   policy/rejoin.c

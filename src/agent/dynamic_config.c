@@ -4,6 +4,7 @@
 #include "agent_private.h"
 #include "pgquorum/agent/known_members.h"
 #include "pgquorum/agent/policy/hand_start.h"
+#include "pgquorum/agent/policy/inheritance.h"
 #include "pgquorum/agent/policy/provenance.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -220,7 +221,7 @@ void agent_want_files(struct agent *a)
     bool ours = v->raft.ready && v->cluster.initialized && v->cluster.config_version != 0 &&
                 v->pg->data == PG_DATA_USED && v->pg->system_id == v->cluster.system_id;
     bool superseded = v->raft.superseded && v->pg->data == PG_DATA_USED;
-    char provenance[PROVENANCE_LEN], starts[START_RECORD_LEN];
+    char provenance[PROVENANCE_LEN], starts[START_RECORD_LEN], inheritance[INHERITANCE_LEN];
 
     if (ours && s->index != a->settings.known_index && agent_now(a) >= a->settings.known_ms) {
         text_replace(&a->settings.known_members, known_members_text(s, a->config->scope, a->config->namespace_));
@@ -233,4 +234,6 @@ void agent_want_files(struct agent *a)
     a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_PROVENANCE, ours || superseded ? provenance : NULL);
     hand_start_text(&a->memory.hand_start, v->name, starts);
     a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_STARTS, ours ? starts : NULL);
+    a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_INHERITANCE,
+                              ours && inheritance_text(v, inheritance) ? inheritance : NULL);
 }

@@ -12,6 +12,7 @@
 #include "pgquorum/agent/policy/guard_state.h"
 #include "pgquorum/agent/policy/hand_start.h"
 #include "pgquorum/agent/policy/hang.h"
+#include "pgquorum/agent/policy/inheritance.h"
 #include "pgquorum/agent/policy/other_side.h"
 #include "pgquorum/agent/policy/outcomes.h"
 #include "pgquorum/agent/policy/own_wal.h"
@@ -155,6 +156,8 @@ static void observe_commit_wait(struct agent_memory *m, struct ha_view *v)
         reported = holder->commit_wait;
     if (reported != COMMIT_WAIT_UNKNOWN)
         m->commit_wait = reported;
+    else if (m->commit_wait == COMMIT_WAIT_UNKNOWN)
+        m->commit_wait = inheritance_of(v->pg).commit_wait;
     v->sync.commit_wait = m->commit_wait;
 }
 

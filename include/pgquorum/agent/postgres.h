@@ -183,7 +183,7 @@ enum pg_summaries {
     " LATERAL (SELECT pg_stat_get_db_blocks_fetched(oid), pg_stat_get_db_blocks_hit(oid),"                 \
     "  pg_stat_get_db_tuples_inserted(oid)) AS d(fetched, hit, inserted) WHERE NOT pg_is_in_recovery())"
 
-enum { PROVENANCE_LEN = NAME_LEN + 192, START_RECORD_LEN = NAME_LEN + 96 };
+enum { PROVENANCE_LEN = NAME_LEN + 192, START_RECORD_LEN = NAME_LEN + 96, INHERITANCE_LEN = 128 };
 
 /* Modification times of postmaster.opts, which each postmaster writes; in nanoseconds, 0 none. */
 struct pg_starts {
@@ -206,6 +206,7 @@ struct pg_facts {
     char dynamic_errmsg[REASON_LEN]; /* why there is none although there is a file, "" there is no file */
     char provenance[PROVENANCE_LEN]; /* that file (provenance.h) as it was found by the last LOOK, "" none */
     char start_record[START_RECORD_LEN]; /* likewise, of hand_start.h */
+    char inheritance[INHERITANCE_LEN];   /* likewise, of inheritance.h */
     struct pg_starts starts;
     bool new_copy;     /* it is a base backup on which no server has started, as its backup_label shows */
     bool half_rewound; /* PG_DATA_HALF by an interrupted rewind: it was a whole one before */
@@ -266,7 +267,7 @@ struct pg_facts {
     char receiver_host[ADDR_LEN]; /* where the WAL receiver is connected */
     int receiver_port;
     bool detached; /* no WAL receiver runs or can start, and the positions were read since (PG_ORDER_DETACH) */
-    bool maybe_short; /* a standby that has not caught up since it crashed or the agent started: it may have had more WAL */
+    bool maybe_short; /* a standby that has not caught up since a crash, or a start that no agent saw: it may have had more WAL */
     int server_version;
     bool wal_logical; /* wal_level allows logical slots */
     uint64_t postmaster_start_us;
@@ -529,7 +530,7 @@ struct pg_hooks {
 };
 
 /* Files of ours in the data directory (kept_file.c). */
-enum pg_file { PG_FILE_CONFIG, PG_FILE_MEMBERS, PG_FILE_PROVENANCE, PG_FILE_STARTS, PG_FILES };
+enum pg_file { PG_FILE_CONFIG, PG_FILE_MEMBERS, PG_FILE_PROVENANCE, PG_FILE_STARTS, PG_FILE_INHERITANCE, PG_FILES };
 extern const char *const pg_file_names[PG_FILES];
 
 struct port_postgres {

@@ -5,6 +5,7 @@
 #define KEPT_COPY_FILE "pgquorum.copy" /* which plan a restored copy follows */
 #define KEPT_CONFIG_FILE "patroni.dynamic.json"
 #define KEPT_UPGRADED_FILE "pgquorum.upgraded" /* the data comes from `pgquorum upgrade` */
+#define KEPT_INHERITANCE_FILE "pgsql_tmp.pgquorum-inheritance"
 #define KEPT_MEMBERS_FILE "pgsql_tmp.pgquorum-members"
 #define KEPT_PROVENANCE_FILE "pgsql_tmp.pgquorum-provenance"
 #define KEPT_SCRUB_FILE "pgsql_tmp.pgquorum-scrub" /* where an interrupted scrub goes on */

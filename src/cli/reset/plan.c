@@ -328,6 +328,7 @@ static void add_originals(struct planner *p)
     add_aside(p, path_in(p->s->data_dir, KEPT_MEMBERS_FILE, generated));
     add_aside(p, path_in(p->s->data_dir, KEPT_PROVENANCE_FILE, generated));
     add_aside(p, path_in(p->s->data_dir, KEPT_STARTS_FILE, generated));
+    add_aside(p, path_in(p->s->data_dir, KEPT_INHERITANCE_FILE, generated));
     add_aside(p, path_in(p->s->data_dir, KEPT_CONFIG_FILE, generated));
 }
 

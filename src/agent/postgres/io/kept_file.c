@@ -24,6 +24,7 @@ const char *const pg_file_names[PG_FILES] = {
     [PG_FILE_MEMBERS] = KEPT_MEMBERS_FILE,
     [PG_FILE_PROVENANCE] = KEPT_PROVENANCE_FILE,
     [PG_FILE_STARTS] = KEPT_STARTS_FILE,
+    [PG_FILE_INHERITANCE] = KEPT_INHERITANCE_FILE,
 };
 
 static void written(struct pg *pg, struct job *job)

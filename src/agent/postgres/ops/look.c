@@ -41,7 +41,7 @@ struct look {
     bool swept; /* processes of a server whose postmaster is dead were found, and killed */
     char *dynamic_json;
     char dynamic_words[REASON_LEN];
-    char provenance[PROVENANCE_LEN], start_record[START_RECORD_LEN];
+    char provenance[PROVENANCE_LEN], start_record[START_RECORD_LEN], inheritance[INHERITANCE_LEN];
     uint64_t started_ns;
     bool new_copy;
 };
@@ -175,6 +175,15 @@ static void find_layout(struct look *look)
     move_path(look->conf, layout->config_moved || layout->config_dir[0] == '\0' ? look->data_dir : layout->config_dir);
 }
 
+static void look_at_server(struct look *look)
+{
+    char path[PG_PATH_LEN];
+
+    adopted_read(look->real_dir, look->conf, &look->adopted);
+    path_join(path, look->real_dir, pg_file_names[PG_FILE_INHERITANCE]);
+    (void)file_head(path, look->inheritance, sizeof(look->inheritance));
+}
+
 static void look_run(struct job *job)
 {
     struct look *look = (struct look *)(void *)job;
@@ -188,7 +197,7 @@ static void look_run(struct job *job)
         real_path(look->exe, look->exe);
     sweep(look);
     if (look->pid != 0)
-        adopted_read(look->real_dir, look->conf, &look->adopted);
+        look_at_server(look);
 }
 
 static void look_close(struct job *job)
@@ -320,6 +329,7 @@ static void looked(struct pg *pg, int err)
     facts->untouched = look->untouched;
     memcpy(facts->provenance, look->provenance, sizeof(facts->provenance));
     memcpy(facts->start_record, look->start_record, sizeof(facts->start_record));
+    memcpy(facts->inheritance, look->inheritance, sizeof(facts->inheritance));
     facts->new_copy = look->new_copy && look->pid == 0;
     if (pg->process.pid == 0)
         starts_found(pg, look->started_ns);

@@ -2,11 +2,12 @@
  *
  * After a start the position is the end of the WAL that can be read, and a disk may have lost the rest. The agent knows
  * better only if it has seen the server stop, or if a primary's WAL ends with a shutdown checkpoint. Otherwise the
- * doubt lasts until the standby has caught up. */
+ * doubt lasts until the standby has caught up. A restarted agent inherits its predecessor's verdict. */
 
 #include "catch_up.h"
 
 #include "agent/postgres/pg.h"
+#include "pgquorum/agent/policy/inheritance.h"
 
 void catch_up_init(struct pg *pg)
 {
@@ -24,6 +25,8 @@ void catch_up_check(struct pg *pg)
 {
     struct catch_up *catch_up = &pg->catch_up;
 
+    if (pg->facts.maybe_short && inheritance_of(&pg->facts).position_certain)
+        pg->facts.maybe_short = false;
     /* A lost primary's position can lie far beyond the fork, where its successor may not arrive for a long time. */
     if (pg->facts.timeline != catch_up->timeline)
         *catch_up = (struct catch_up){.timeline = pg->facts.timeline};

@@ -19,7 +19,9 @@ enum {
     TTL_SAY_MS = 600000,
     CHECKPOINT_EVERY_MS = 10000, /* requested again while the one after a promotion is missing */
     CHECKPOINT_DELAY_MS = 3000,
-    EMPTY_SET_MS = 7000, /* the longest further delay, while the synchronous set may be emptied */
+    /* The longest further delay, while the synchronous set may be emptied. Together they outlast the
+     * failover_catch_up_timeout of `init`. */
+    EMPTY_SET_MS = 8500,
     LARGE_CHECKPOINT_WAL = 64 << 20,
 };
 

@@ -6,7 +6,11 @@
  *   expected --- it streams, and no longer withholds itself for a comparison ----------> as above
  *   expected --- no progress for EXPECTED_FOLLOW_MS, or EXPECTED_CATCH_UP_MS pass -----> not until it streams again
  *
- * In the first EXPECTED_FOLLOW_MS after the primary has opened, every standby that may follow it is expected. */
+ * In the first EXPECTED_FOLLOW_MS after the primary has opened, every standby that may follow it is expected.
+ *
+ * How the previous holder has left changes two things. If its lease has expired, the standbys of that failover get only
+ * failover_catch_up_timeout: the cluster has had its one fault, and writes must go on. After a switchover without another
+ * standby, the former primary is expected while it is compared and starts, for EXPECTED_RETURN_MS at most. */
 #ifndef PGQUORUM_EXPECTED_H
 #define PGQUORUM_EXPECTED_H
 
@@ -19,6 +23,7 @@
 
 enum {
     EXPECTED_FOLLOW_MS = 3000,     /* for a standby to be compared with the primary, and to connect */
+    EXPECTED_RETURN_MS = 10000,    /* for the former primary of a switchover to start as a standby */
     EXPECTED_CATCH_UP_MS = 120000, /* for a batch job to end, whose WAL outruns the link */
 };
 
@@ -27,13 +32,21 @@ struct expected_standby {
     bool synchronous;        /* commits waited for it when it last streamed, and have not stopped expecting it */
     bool connected;          /* it has a walsender */
     uint64_t apart_ms;       /* since when it does not stream from the open primary; 0: it does, or none is open */
+    uint64_t given_up_ms;    /* when that wait ends, however it advances */
     uint64_t advanced_ms;    /* when it last made progress since then */
     uint64_t position;       /* changes when it receives or replays WAL */
     uint64_t compared_by_ms; /* EXPECTED_FOLLOW_MS after it has passed the fork; UINT64_MAX before that */
 };
 
+/* How the last primary has left. The grant erases that from the lock record. */
+struct expected_vacancy {
+    bool lease_expired;
+    uint64_t returning_id; /* the former primary of a switchover, if it will be the only standby; else 0 */
+};
+
 /* Starts zeroed. */
 struct expected {
+    struct expected_vacancy vacancy; /* until EXPECTED_RETURN_MS after the primary has opened */
     uint64_t opening_ends_ms; /* EXPECTED_FOLLOW_MS after the primary has opened; UINT64_MAX before that */
     unsigned nr;
     struct expected_standby list[MEMBERS_MAX];
@@ -46,6 +59,8 @@ void expected_advance(struct expected *e, const struct ha_view *v, const struct 
 bool expected_may_follow(const struct expected *e, const struct ha_view *v, const struct ha_peer *p);
 /* Whether commits wait for this member even if it does not stream. Before the primary opens: whether they will. */
 bool expected_includes(const struct expected *e, const struct ha_view *v, const struct ha_peer *p);
+/* How long commits wait at most for a standby that catches up, after a primary's lease has expired. */
+uint64_t expected_failover_wait_ms(const struct dynconf *dynconf);
 /* When the next wait can end; UINT64_MAX if there is none. */
 uint64_t expected_due_ms(const struct expected *e, uint64_t now_ms);
 /* Whether a standby has to connect soon, which only a status query can show. */

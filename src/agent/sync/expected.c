@@ -25,6 +25,16 @@ static bool is_opening(const struct expected *e, const struct ha_view *v)
     return v->now_ms < e->opening_ends_ms;
 }
 
+static bool is_returning(const struct expected *e, const struct ha_peer *p)
+{
+    return e->vacancy.returning_id != 0 && e->vacancy.returning_id == p->id;
+}
+
+static bool is_busy(const struct ha_peer *p)
+{
+    return (p->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0;
+}
+
 static bool is_before_fork(const struct ha_view *v, const struct ha_peer *p)
 {
     return p->running && p->timeline < v->pg->timeline;
@@ -37,7 +47,7 @@ bool expected_may_follow(const struct expected *e, const struct ha_view *v, cons
 {
     const uint32_t lasting = OBSTACLE_BIT(OBSTACLE_DIVERGED) | OBSTACLE_BIT(OBSTACLE_REINIT) |
                              OBSTACLE_BIT(OBSTACLE_STOPPING) | OBSTACLE_BIT(OBSTACLE_WRONG_DATA);
-    bool runs = p->running || (p->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0;
+    bool runs = p->running || is_busy(p);
     bool may_withhold = is_opening(e, v) || is_before_fork(v, p) || v->now_ms < standby_of(e, p->id).compared_by_ms;
     bool was_synchronous = p->in_sync || standby_of(e, p->id).synchronous;
 
@@ -45,7 +55,7 @@ bool expected_may_follow(const struct expected *e, const struct ha_view *v, cons
         return false;
     if (p->replicatefrom[0] != '\0' && strcmp(p->replicatefrom, v->name) != 0)
         return false;
-    if (p->sync_usable)
+    if (p->sync_usable || (is_returning(e, p) && was_synchronous && !p->running))
         return true;
     return may_withhold && was_synchronous && p->data_standby && runs;
 }
@@ -60,7 +70,17 @@ static const struct pg_sender *sender_in(const struct pg_facts *pg, const char *
 static uint64_t wait_ends_ms(const struct expected_standby *s)
 {
     assert(s->apart_ms != 0 && s->advanced_ms >= s->apart_ms);
-    return MIN(s->advanced_ms + EXPECTED_FOLLOW_MS, s->apart_ms + EXPECTED_CATCH_UP_MS);
+    return MIN(s->advanced_ms + EXPECTED_FOLLOW_MS, s->given_up_ms);
+}
+
+uint64_t expected_failover_wait_ms(const struct dynconf *dynconf)
+{
+    return dynconf->sync_strict ? EXPECTED_CATCH_UP_MS : dynconf->failover_catch_up_timeout_ms;
+}
+
+static uint64_t longest_wait_ms(const struct expected *e, const struct ha_view *v)
+{
+    return e->vacancy.lease_expired ? expected_failover_wait_ms(v->dynconf) : EXPECTED_CATCH_UP_MS;
 }
 
 /* A standby connects only when it has replayed all WAL that it has, so its replay counts as progress too. A connected
@@ -80,14 +100,34 @@ static struct expected_standby advance(const struct expected *e, const struct ha
     else if (s.compared_by_ms == UINT64_MAX)
         s.compared_by_ms = v->now_ms + EXPECTED_FOLLOW_MS;
     s.connected = streaming != NULL || sender_in(v->pg, p->name, "catchup") != NULL;
-    if (s.apart_ms == 0)
+    if (s.apart_ms == 0) {
         s.apart_ms = s.advanced_ms = v->now_ms;
-    if (s.connected || position != s.position)
+        s.given_up_ms = v->now_ms + longest_wait_ms(e, v);
+    }
+    if (s.connected || position != s.position || (is_returning(e, p) && is_busy(p)))
         s.advanced_ms = v->now_ms;
     s.position = position;
     if (stalled || v->now_ms >= wait_ends_ms(&s) || (!is_opening(e, v) && !expected_may_follow(e, v, p)))
         s.synchronous = false;
     return s;
+}
+
+/* A candidate can release the lock again before any primary has opened, so an expiry counts until one has. */
+static struct expected_vacancy vacancy_of(struct expected_vacancy before, const struct ha_view *v)
+{
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+    struct expected_vacancy vacancy = {.lease_expired = before.lease_expired};
+
+    if (v->lock.phase != LOCK_FREE) {
+        if (holder != NULL && holder->primary && holder->epoch == v->lock.epoch)
+            vacancy.lease_expired = false;
+    } else if (!v->lock.released) {
+        vacancy.lease_expired = v->lock.epoch != 0;
+    } else if (holder != NULL && v->cluster.request_due && v->lock.release_lsn != 0 &&
+               !ANY_OF(v->peers, v->peers_nr, p, p != holder && p->sync_usable)) {
+        vacancy.returning_id = holder->id;
+    }
+    return vacancy;
 }
 
 void expected_advance(struct expected *e, const struct ha_view *v, const struct state_sync *record,
@@ -97,18 +137,20 @@ void expected_advance(struct expected *e, const struct ha_view *v, const struct 
     struct expected_standby next[MEMBERS_MAX];
 
     if (!v->lock.ours) {
-        *e = (struct expected){0};
+        *e = (struct expected){.vacancy = vacancy_of(e->vacancy, v)};
         return;
     }
     if (!pg_is_open(v->pg))
         e->opening_ends_ms = UINT64_MAX;
     else if (e->opening_ends_ms == UINT64_MAX)
         e->opening_ends_ms = v->now_ms + EXPECTED_FOLLOW_MS;
+    else if (v->now_ms + EXPECTED_FOLLOW_MS >= e->opening_ends_ms + EXPECTED_RETURN_MS)
+        e->vacancy = (struct expected_vacancy){0};
     for (unsigned i = 0; i < v->peers_nr; i++) {
         const struct ha_peer *p = &v->peers[i];
         bool listed = ours && p->in_sync;
 
-        /* The record is emptied before a stopped primary starts, so what it has listed is remembered here. */
+        /* The record may be emptied before a stopped primary starts, so what it has listed is remembered here. */
         if (pg_is_open(v->pg))
             next[i] = advance(e, v, p, arrival_of(arrivals, p->id).suspect);
         else

@@ -63,6 +63,7 @@ target_sources(core PRIVATE
   policy/stop_senders.c
   policy/standby_cluster.c
   policy/upstream.c
+  policy/wal_speed.c
   policy/reserve.c
   policy/restart.c
   policy/clone.c

@@ -167,6 +167,8 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->system_id = st->system_id;
     p->received_lsn = st->received_lsn;
     p->replayed_lsn = st->replayed_lsn;
+    p->receive_speed = st->receive_speed;
+    p->replay_speed = st->replay_speed;
     p->damaged = st->readable_lsn != 0;
     p->lsn = p->damaged ? st->readable_lsn : member_status_lsn(st);
     p->known_lsn = st->known_lsn;

@@ -22,6 +22,7 @@
 #include "pgquorum/agent/policy/stop_senders.h"
 #include "pgquorum/agent/policy/switchover.h"
 #include "pgquorum/agent/policy/view.h"
+#include "pgquorum/agent/policy/wal_speed.h"
 #include "pgquorum/agent/policy/yield.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/array.h"
@@ -184,6 +185,8 @@ void agent_observe(struct agent *a, struct ha_view *v)
     observe_answers(m, v);
     observe_holder_lsn(a, v);
     observe_commit_wait(m, v);
+    wal_speed_advance(&m->speed, v);
+    v->speed = m->speed;
     /* A stopping agent's wait for the release of the lock begins when PostgreSQL has ended and its WAL is passed on. */
     v->handover = m->handover;
     if (v->asked.stop && !ha_view_leaves_postgres(v) &&

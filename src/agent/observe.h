@@ -20,6 +20,7 @@ struct agent_memory {
     struct rejoin rejoin;
     struct fork_gate fork_gate;
     struct own_wal own_wal;
+    struct wal_speed speed;
     struct salvage salvage;
     struct hand_start hand_start;
     struct auto_reinit reinit;

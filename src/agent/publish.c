@@ -113,6 +113,8 @@ static void status_candidate(const struct ha_view *v, struct member_status *s)
     s->obstacles = self.obstacles;
     s->lag_reference_lsn = self.lag_reference_lsn;
     s->known_lsn = self.known_lsn;
+    s->receive_speed = self.receive_speed;
+    s->replay_speed = self.replay_speed;
     s->readable_lsn = self.damaged ? self.lsn : 0;
     s->maybe_short = self.maybe_short;
     s->damaged_us = v->own_wal.damaged_us;

@@ -273,6 +273,8 @@ static const struct field fields[] = {
     FIELD(reason_cause, FIELD_UTF8),
     FIELD(vip.taken, FIELD_UTF8),
     URGENT(cancel_held, FIELD_BOOL),
+    FIELD(receive_speed, FIELD_U64),
+    FIELD(replay_speed, FIELD_U64),
     {.kind = FIELD_END},
 };
 

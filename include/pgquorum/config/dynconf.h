@@ -30,6 +30,7 @@ struct dynconf {
     uint32_t primary_hang_timeout_ms;  /* ours, 0 = off; see dynconf_new_defaults */
     uint32_t boot_timeout_ms;          /* likewise */
     uint32_t failover_catch_up_timeout_ms; /* ours, 120000 (expected.h) */
+    uint32_t maximum_replay_on_switchover_ms; /* ours, 10000; 0 = no limit */
     /* Ours: how long each of these faults lasts before it is wrong; 0 = it is not reported. */
     uint32_t alarm_full_after_ms, alarm_blocked_after_ms, alarm_api_after_ms;
     uint32_t alarm_vacuum_after_ms; /* likewise, before it is a risk */

@@ -330,6 +330,7 @@ struct member_status {
     char reason_cause[NAME_LEN]; /* text_code_name() of the error that `reason` quotes */
     /* Since 0.7.0. */
     bool cancel_held; /* as in struct pg_facts */
+    uint64_t receive_speed, replay_speed; /* of a standby, in bytes a second; 0 unknown (wal_speed.h) */
 };
 
 void member_status_init(struct member_status *s);

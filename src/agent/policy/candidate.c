@@ -104,6 +104,8 @@ void candidate_self(const struct ha_view *v, struct ha_peer *ret)
         .lsn = pg->recovery ? decide_own_lsn(pg) : pg->flush_lsn,
         .received_lsn = pg->received_lsn,
         .replayed_lsn = pg->replayed_lsn,
+        .receive_speed = v->speed.receive.bytes_per_s,
+        .replay_speed = v->speed.replay.bytes_per_s,
         .fork_lsn = v->local.fork_lsn,
         .lag_reference_lsn = v->local.lag_reference_lsn,
     };

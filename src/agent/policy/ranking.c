@@ -3,6 +3,7 @@
 #include "decide_private.h"
 
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/wal_speed.h"
 
 #include <string.h>
 
@@ -29,7 +30,9 @@ bool ranking_preferred(const struct ha_peer *a, const struct ha_peer *b)
         return b->away;
     if (a->priority != b->priority)
         return a->priority > b->priority;
-    return !a->start_unverified && b->start_unverified;
+    if (a->start_unverified != b->start_unverified)
+        return b->start_unverified;
+    return !wal_replay_is_behind(a) && wal_replay_is_behind(b);
 }
 
 bool ranking_before(const struct ha_peer *a, const struct ha_peer *b)
@@ -48,7 +51,8 @@ bool ranking_before(const struct ha_peer *a, const struct ha_peer *b)
 bool ranking_before_planned(const struct ha_peer *a, const struct ha_peer *b)
 {
     bool differ = a->unfit != b->unfit || a->slots_missing != b->slots_missing || a->away != b->away ||
-                  (a->start_unverified != b->start_unverified && a->priority == b->priority);
+                  (a->start_unverified != b->start_unverified && a->priority == b->priority) ||
+                  wal_replay_is_behind(a) != wal_replay_is_behind(b);
 
     return differ ? ranking_preferred(a, b) : ranking_before(a, b);
 }

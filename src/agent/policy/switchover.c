@@ -4,18 +4,19 @@
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/event.h"
 #include "pgquorum/agent/policy/restart.h"
+#include "pgquorum/agent/policy/wal_speed.h"
 #include "pgquorum/base/array.h"
 
 #include <assert.h>
 #include <string.h>
 #include <sys/param.h>
 
-enum { SWITCHOVER_WANTED_MS = 500 }; /* for a preferred candidate to get the last WAL, when another one has it */
-enum { SWITCHOVER_SLOTS_MS = 2000 }; /* for the candidate's copies of slots to catch up, while clients still write */
-enum { SWITCHOVER_LAG_MS = 15000 };  /* likewise for its lag to fall; the API waits 20 seconds for the outcome */
-enum { SWITCHOVER_REPLAY_MS = 10000,
-       SWITCHOVER_REPLAY_BYTES = 16 << 20 }; /* likewise for its replay */
-enum { SWITCHOVER_REPORT_MS = 2000 };        /* for the candidate to report the last WAL, however long the stop took */
+enum { SWITCHOVER_WANTED_MS = 500 };   /* for a preferred candidate to get the last WAL, when another one has it */
+enum { SWITCHOVER_SLOTS_MS = 2000 };   /* for the candidate's copies of slots to catch up, while clients still write */
+enum { SWITCHOVER_LAG_MS = 15000 };    /* likewise for its lag to fall; the API waits 20 seconds for the outcome */
+enum { SWITCHOVER_REPLAY_MS = 10000 }; /* likewise for its replay */
+enum { SWITCHOVER_MEASURE_MS = 2000 }; /* for the candidate to report the present speed of its replay */
+enum { SWITCHOVER_REPORT_MS = 2000 };  /* for the candidate to report the last WAL, however long the stop took */
 
 static bool invariant(const struct switchover *s, const struct ha_view *v)
 {
@@ -85,6 +86,36 @@ static uint64_t readiness_deadline_ms(const struct switchover *s, uint64_t since
     return MIN(MAX(since_ms, s->lag_ms) + wait_ms, since_ms + SWITCHOVER_LAG_MS - MARGIN_MS);
 }
 
+/* A primary that is less fit than the candidate must leave, however long that takes (L31). */
+static bool replay_is_too_long(const struct ha_view *v, const struct ha_peer *to)
+{
+    uint32_t limit_ms = v->dynconf->maximum_replay_on_switchover_ms;
+
+    return limit_ms != 0 && wal_replay_ms(to) > limit_ms && v->local.unfit <= to->unfit;
+}
+
+/* A promotion replays all WAL first, while nobody can write. Returns true if the switchover waits for the candidate's
+ * replay, or is refused. */
+static bool awaits_replay(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *to, uint64_t since_ms)
+{
+    bool too_long = replay_is_too_long(v, to);
+    uint64_t until_ms =
+        readiness_deadline_ms(&v->switchover, since_ms, too_long ? SWITCHOVER_MEASURE_MS : SWITCHOVER_REPLAY_MS);
+
+    if (v->request.kind != REQUEST_SWITCHOVER || v->pg->disk_full || !wal_replay_is_behind(to))
+        return false;
+    if (v->now_ms < until_ms) {
+        wake_at(plan, until_ms);
+        say(plan, REASON_request_awaits_replay, "switchover", to->name);
+        return true;
+    }
+    if (too_long) {
+        plan->also |= HA_CLEAR_REQUEST;
+        say(plan, REASON_switchover_replay_too_long, to->name, (unsigned)howmany(wal_replay_ms(to), 1000));
+    }
+    return too_long;
+}
+
 /* Decides on a due request while the holder's PostgreSQL still runs: rejects it, waits for the candidate, or stops
  * PostgreSQL. */
 void decide_switchover(const struct ha_view *v, struct ha_plan *plan)
@@ -92,7 +123,6 @@ void decide_switchover(const struct ha_view *v, struct ha_plan *plan)
     const char *action = v->request.kind == REQUEST_FAILOVER ? "manual failover" : "switchover";
     uint64_t since_ms = v->switchover.open_ms > v->switchover.due_ms ? v->switchover.open_ms : v->switchover.due_ms;
     uint64_t slots_ms = readiness_deadline_ms(&v->switchover, since_ms, SWITCHOVER_SLOTS_MS);
-    uint64_t replay_ms = readiness_deadline_ms(&v->switchover, since_ms, SWITCHOVER_REPLAY_MS);
     const struct ha_peer *to, *lagging;
 
     plan->request_id = v->request.id;
@@ -141,12 +171,8 @@ void decide_switchover(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_request_awaits_slots, action, to->name);
         return;
     }
-    if (v->request.kind == REQUEST_SWITCHOVER && to->lsn > to->replayed_lsn + SWITCHOVER_REPLAY_BYTES &&
-        v->now_ms < replay_ms && !v->pg->disk_full) {
-        wake_at(plan, replay_ms);
-        say(plan, REASON_request_awaits_replay, action, to->name);
+    if (awaits_replay(v, plan, to, since_ms))
         return;
-    }
     plan->role = HA_STOP;
     plan->checkpoint = true;
     memcpy(plan->successor, to->name, sizeof(plan->successor));
@@ -184,12 +210,24 @@ static bool was_passed_over(const struct ha_view *v, const struct ha_peer *p)
            !ranking_preferred(p, successor);
 }
 
+static const char *advantage_of(const struct ha_peer *preferred, const struct ha_peer *other)
+{
+    if (preferred->unfit < other->unfit)
+        return DETAIL_fitter;
+    if (other->slots_missing && !preferred->slots_missing)
+        return DETAIL_all_slots;
+    if (preferred->priority == other->priority && wal_replay_is_behind(other))
+        return DETAIL_shorter_replay;
+    return DETAIL_higher_priority;
+}
+
 /* After PostgreSQL has stopped, releases the lock to a candidate that has all WAL, or waits for one. Returns false, and
  * drops the request, if none has caught up in time. */
 bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct ha_peer *to = NULL, *wanted = NULL;
     uint64_t wanted_ms;
+    bool poor_choice;
 
     plan->also |= HA_HURRY;
     /* After an unclean shutdown, as when a full disk fails the checkpoint, no walsender has sent the last WAL. */
@@ -203,13 +241,11 @@ bool decide_switchover_release(const struct ha_view *v, struct ha_plan *plan)
         if (loses_nothing(v, p) && (to == NULL || ranking_before_planned(p, to)))
             to = p;
     }
-    wanted_ms = v->switchover.down_ms + (to != NULL && to->unfit != 0 ? SWITCHOVER_REPORT_MS : SWITCHOVER_WANTED_MS);
+    poor_choice = to != NULL && (to->unfit != 0 || wal_replay_ms(to) > SWITCHOVER_REPORT_MS);
+    wanted_ms = v->switchover.down_ms + (poor_choice ? SWITCHOVER_REPORT_MS : SWITCHOVER_WANTED_MS);
     if (to != NULL && wanted != NULL && ranking_preferred(wanted, to) && v->now_ms < wanted_ms) {
         wake_at(plan, wanted_ms);
-        say(plan, REASON_switchover_awaits_preferred, wanted->name,
-            wanted->unfit < to->unfit                     ? DETAIL_fitter
-            : to->slots_missing && !wanted->slots_missing ? DETAIL_all_slots
-                                                          : DETAIL_higher_priority);
+        say(plan, REASON_switchover_awaits_preferred, wanted->name, advantage_of(wanted, to));
         return true;
     }
     if (to != NULL) {

@@ -25,6 +25,7 @@
 #include <string.h>
 
 enum { SCHEDULE_MS = 500 };
+enum { SWITCHOVER_RETRY_MS = 5000 };
 /* A job may go on for this long without a majority. The other members wait longer before they give its member up. */
 enum { JOB_ALONE_MS = 10000 };
 enum { JUST_SILENT_MS = 10000 }; /* since the last status; enough for a member to connect again */
@@ -235,6 +236,8 @@ static void switch_over(struct agent *a, const char *candidate)
         agent_touch(a);
         return;
     }
+    if (a->view.now_ms < a->procedure.retry_ms)
+        return;
     id = agent_request_switchover(a, candidate, "procedure");
     if (id != 0)
         a->procedure.request_id = id;
@@ -307,6 +310,10 @@ void agent_run_procedure(struct agent *a)
     procedure_step_close(step);
     if (has_task(a, TASK_RESTART) && agent_restart(a, step->timeout_ms, restarted, a) == 0)
         a->procedure.restarted_version = view.version;
+    if (a->plan.code == REASON_switchover_replay_too_long) { /* no error: the step's deadline ends the attempts */
+        a->procedure.request_id = 0;
+        a->procedure.retry_ms = a->view.now_ms + SWITCHOVER_RETRY_MS;
+    }
     if (has_task(a, TASK_SWITCHOVER))
         switch_over(a, step->candidate);
 }

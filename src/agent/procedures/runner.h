@@ -14,6 +14,7 @@ struct agent_procedure {
     uint64_t epoch;             /* of the lock, when `step` was decided */
     uint64_t restarted_version; /* the record's version when this process last began a restart for it */
     uint64_t request_id;        /* of the switchover that this process has proposed for it */
+    uint64_t retry_ms;          /* when it proposes another, after a refusal for the candidate's replay */
     char error[REASON_LEN];     /* why that restart or switchover failed */
 };
 

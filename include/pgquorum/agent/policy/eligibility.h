@@ -134,11 +134,12 @@ bool ha_view_two_sites(const struct ha_view *v);
 
 /* Compares by timeline, then by LSN. Positive if a has more WAL. */
 int ranking_compare_wal(const struct ha_peer *a, const struct ha_peer *b);
-/* Whether a is preferred to b regardless of WAL: by fitness, replication slots, site, then failover_priority. */
+/* Whether a is preferred to b regardless of WAL: by fitness, replication slots, site, failover_priority, then a
+ * short replay. */
 bool ranking_preferred(const struct ha_peer *a, const struct ha_peer *b);
 /* Whether a ranks before b: by WAL, ranking_preferred(), replayed WAL and name. */
 bool ranking_before(const struct ha_peer *a, const struct ha_peer *b);
-/* The same for a planned handover. Every standby receives all WAL, so fitness, slots and site come first. */
+/* The same for a planned handover. Every standby receives all WAL, so fitness, slots, site and replay come first. */
 bool ranking_before_planned(const struct ha_peer *a, const struct ha_peer *b);
 
 #endif

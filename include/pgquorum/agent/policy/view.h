@@ -18,6 +18,7 @@
 #include "pgquorum/agent/policy/stop_handover.h"
 #include "pgquorum/agent/policy/stop_senders.h"
 #include "pgquorum/agent/policy/switchover.h"
+#include "pgquorum/agent/policy/wal_speed.h"
 #include "pgquorum/agent/policy/yield.h"
 #include <stdbool.h>
 #include <stdint.h>
@@ -85,6 +86,7 @@ struct ha_peer { /* another member, known by its record or its status */
     uint32_t led_timeline; /* as in its member record */
     uint64_t system_id;
     uint64_t lsn, received_lsn, replayed_lsn;
+    uint64_t receive_speed, replay_speed; /* as in member_status */
     uint64_t known_lsn; /* as in member_status: it votes with this, if that is more than lsn */
     bool damaged;       /* its WAL cannot be read that far; lsn is what can */
     bool maybe_short;   /* as in pg_facts */
@@ -249,6 +251,7 @@ struct ha_view {
     struct rejoin rejoin;
     struct fork_gate fork_gate;
     struct own_wal own_wal;
+    struct wal_speed speed;
     struct salvage salvage;
     struct hand_start hand_start;
     struct auto_reinit reinit;

@@ -68,6 +68,7 @@ target_sources(core PRIVATE
   policy/restart.c
   policy/clone.c
   policy/auto_reinit.c
+  policy/crash_election.c
   policy/crash_handover.c
   policy/guard_state.c
   policy/outcomes.c

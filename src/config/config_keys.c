@@ -262,6 +262,7 @@ static const struct config_key keys[] = {
     {"bootstrap.dcs.boot_timeout", KEY_SECONDS, KEY_IN_DYNCONF, DYN_AT(boot_timeout_ms), 0, 0, 3600, NULL, NULL},
     {"bootstrap.dcs.failover_catch_up_timeout", KEY_SECONDS, KEY_IN_DYNCONF, DYN_AT(failover_catch_up_timeout_ms), 120, 3, 3600, NULL, NULL},
     {"bootstrap.dcs.maximum_replay_on_switchover", KEY_SECONDS, KEY_IN_DYNCONF, DYN_AT(maximum_replay_on_switchover_ms), 10, 0, 86400, NULL, NULL},
+    {"bootstrap.dcs.crash_election", KEY_BOOL, KEY_IN_DYNCONF, DYN_AT(crash_election), 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.crash_handover", KEY_BOOL, KEY_IN_DYNCONF, DYN_AT(crash_handover), 1, 0, 0, NULL, NULL},
     {"bootstrap.dcs.synchronous_mode", KEY_SCALAR, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.synchronous_mode_strict", KEY_BOOL, KEY_IN_DYNCONF, DYN_AT(sync_strict), 0, 0, 0, NULL, NULL},

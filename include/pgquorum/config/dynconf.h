@@ -44,6 +44,7 @@ struct dynconf {
     bool use_slots;              /* postgresql.use_slots, true */
     bool crash_handover;         /* ours, true: lossless hand-over after a crash of PostgreSQL
                                     (false: Patroni's plain local restart) */
+    bool crash_election;         /* ours: an election if that handover fails (policy/crash_election.c) */
     uint32_t member_slots_ttl_ms; /* 1800000 */
     bool session_switchover;        /* ours: a primary that has lost shared memory or files is replaced */
     bool member_slots_protect_disk; /* ours: an unused member slot is given up before the disk is full */

@@ -3,9 +3,9 @@
 #include "decide_private.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/event.h"
-#include "pgquorum/agent/policy/fitness.h"
 #include "pgquorum/agent/policy/switchover.h"
 #include "pgquorum/agent/policy/view.h"
+#include "pgquorum/agent/policy/wal_speed.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/array.h"
 
@@ -16,6 +16,7 @@ enum {
     STEADY_MS = 60000,      /* a server that ran this long is not in a crash loop */
     CRASH_ANSWERS_MS = 150, /* a crash waits so long for fresh positions of all standbys, and CRASH_ANSWER_MS for one */
     REST_MS = 1000,         /* the wait for a standby to replay the WAL tail, which usually takes about 50 ms */
+    RESTART_MS = 2000,      /* what a recovery in place costs at most, apart from its replay */
 };
 
 /* A handover loses nothing only if the check is about one named standby, and the server has accepted no writes
@@ -52,6 +53,8 @@ static void observe(struct crash_handover *c, const struct ha_view *v)
         c->up_since_ms = v->now_ms;
     if (v->now_ms - c->up_since_ms >= STEADY_MS || !v->lock.ours)
         c->in_a_row = 0;
+    if (pg_is_open(pg))
+        c->no_consumer_ahead = pg->query_ms >= pg->files_ms && !crash_consumer_may_be_ahead(v);
     if (c->phase <= CRASH_DOWN || pg_is_open(pg))
         reset(c);
     else if (c->phase == CRASH_SENDING_TAIL && (!down || !v->lock.ours))
@@ -64,6 +67,7 @@ static void checked(struct crash_handover *c, const struct ha_event *e)
     const struct pg_result *r = e->result;
 
     c->phase = CRASH_UNPROVEN;
+    c->end_lsn = e->kind == EVENT_SUCCEEDED ? r->lsn : 0;
     if (e->kind == EVENT_SUCCEEDED && r->finding == PG_FOUND_LOSSLESS) {
         c->phase = CRASH_LOSSLESS;
     } else if (e->kind == EVENT_SUCCEEDED && r->rest.len > 0) {
@@ -91,11 +95,14 @@ void crash_handover_advance(struct crash_handover *c, const struct ha_view *v, c
 
 /* ---- the plan ---- */
 
-/* A crashed primary that can recover in place does not hand over to a less fit standby (S70). Its refused sessions do
- * not count, because a start gives it new shared memory. */
+/* A crashed primary that can recover in place does not hand over to a less fit standby (S70). Nor does it to
+ * one whose replay would take longer than that recovery, while another standby has caught up. */
 static bool recovery_is_better(const struct ha_view *v, const struct ha_peer *p)
 {
-    return !holder_leaves(v) && p->unfit > (v->local.unfit & ~(unsigned)UNFIT_SESSIONS);
+    bool is_slower = wal_replay_ms(p) > crash_recovery_ms(v) + RESTART_MS &&
+                     ANY_OF(v->peers, v->peers_nr, other, other->sync_usable && !wal_replay_is_behind(other));
+
+    return !holder_leaves(v) && (crash_successor_is_less_fit(v, p) || is_slower);
 }
 
 static bool may_take_over(const struct ha_view *v, const struct ha_peer *p)
@@ -202,6 +209,16 @@ static bool hand_over_lossless(const struct ha_view *v, struct ha_plan *plan)
     return false;
 }
 
+/* Whether every standby lacks more than a WAL tail. The check would then read all of that WAL in vain. */
+static bool tail_is_too_long(const struct ha_view *v)
+{
+    EACH_OF(v->peers, v->peers_nr, p) {
+        if (may_take_over(v, p) && (!p->after_crash || p->lsn + WAL_REST_MAX >= v->pg->flush_lsn))
+            return false;
+    }
+    return true;
+}
+
 bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan)
 {
     uint64_t answers_ms;
@@ -222,7 +239,13 @@ bool decide_crash_handover(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_crash_checking_lag);
         return true;
     }
-    return v->dynconf->crash_handover && hand_over_lossless(v, plan);
+    if (!v->dynconf->crash_handover)
+        return false;
+    if (holder_leaves(v))
+        return hand_over_lossless(v, plan);
+    if (tail_is_too_long(v) && decide_crash_election(v, plan))
+        return true;
+    return hand_over_lossless(v, plan) || decide_crash_election(v, plan);
 }
 
 bool decide_shutdown_handover(const struct ha_view *v, struct ha_plan *plan)

@@ -134,6 +134,17 @@ void decide_standby_stopped(const struct ha_view *v, struct ha_plan *plan);
 bool rejoin_may_compare(const struct ha_view *v, const struct ha_peer *from);
 bool rejoin_may_replace_rewound(const struct ha_view *v);
 
+/* ---- crash_election.c ---- */
+
+/* Whether a replication client of this open primary, other than a member, may get WAL that the standbys lack. */
+bool crash_consumer_may_be_ahead(const struct ha_view *v);
+/* About how long the crashed primary needs to replay its own WAL. */
+uint64_t crash_recovery_ms(const struct ha_view *v);
+/* Than the crashed primary (S70). Its refused sessions do not count, because a start gives it new shared memory. */
+bool crash_successor_is_less_fit(const struct ha_view *v, const struct ha_peer *p);
+/* Releases the lock of a crashed primary for an election, or is about to. False: it recovers in place. */
+bool decide_crash_election(const struct ha_view *v, struct ha_plan *plan);
+
 /* ---- crash_handover.c, switchover.c ---- */
 
 /* Hand the lock of a dead primary to a standby. False: only a local start keeps all of its WAL. */

@@ -249,6 +249,7 @@ json_t *defaults_description(struct setup *s, const char *replicator)
     json_object_set_new(section_at(config, "bootstrap.dcs.postgresql"), "use_pg_rewind", json_true());
     json_object_set_new(section_at(config, "bootstrap.dcs.postgresql"), "agent_rules", json_true());
     json_object_set_new(section_at(config, "bootstrap.dcs"), "auto_reinit_per_day", json_integer(4));
+    json_object_set_new(section_at(config, "bootstrap.dcs"), "crash_election", json_true());
     json_object_set_new(section_at(config, "bootstrap.dcs"), "failover_catch_up_timeout", json_integer(10));
     json_object_set_new(section_at(config, "bootstrap.dcs"), "disk_reserve", default_reserve(s));
     json_object_set_new(section_at(config, "bootstrap.dcs"), "vote_follows_primary", json_true());

@@ -4,7 +4,8 @@
 #include "pgquorum/agent/policy/event.h"
 #include "pgquorum/agent/policy/final_position.h"
 
-/* A holder whose primary is down hands the lock to a standby only if that loses no WAL.
+/* A holder whose primary is down hands the lock to a standby only if that loses no WAL. Otherwise it recovers in
+ * place, or leaves the standbys to an election (crash_election.c).
  *
  *   IDLE <-> DOWN -> CHECKING -+-> LOSSLESS
  *                              +-> SENDING_TAIL -> UNPROVEN
@@ -27,8 +28,10 @@ struct crash_handover {
     uint64_t standby_lsn;       /* ... and the end of its WAL */
     struct final_position tail; /* end of the published tail */
     uint64_t tail_ms;
-    unsigned in_a_row;    /* crashes as the holder, each soon after the one before */
-    uint64_t up_since_ms; /* since when PostgreSQL has been running */
+    uint64_t end_lsn;       /* of the local WAL, as the check has found it; 0 unknown */
+    bool no_consumer_ahead; /* as of the last answer of the open primary */
+    unsigned in_a_row;      /* crashes as the holder, each soon after the one before */
+    uint64_t up_since_ms;   /* since when PostgreSQL has been running */
 };
 
 void crash_handover_advance(struct crash_handover *c, const struct ha_view *v, const struct ha_event *e);

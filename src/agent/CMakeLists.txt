@@ -191,6 +191,7 @@ add_library(agent STATIC
   postgres/ops/promote_reload.c
   postgres/status/rows.c
   postgres/conf/settings.c
+  postgres/conf/shut_out.c
   postgres/conf/connections.c
   postgres/conf/restore_command.c
   postgres/conf/commit_module.c

@@ -28,6 +28,9 @@ void agent_callback_started(struct agent *a, enum pg_role role)
 {
     if (!a->view.cluster.initialized)
         return; /* a new cluster is told of once it is complete: agent_run_callbacks() */
+    a->callbacks.start_due = a->view.pg->shut_out; /* the script may want to connect */
+    if (a->callbacks.start_due)
+        return;
     if (a->callbacks.started_once && a->callbacks.role != role)
         agent_callback(a, "on_role_change", role);
     else
@@ -83,7 +86,7 @@ void agent_run_callbacks(struct agent *a)
 
     announce_demotion(a);
     if (!a->view.raft.ready || !a->view.cluster.initialized || a->requests.stopping || !pg_role_known(pg) ||
-        pg->order != PG_ORDER_NONE)
+        pg->order != PG_ORDER_NONE || pg->shut_out)
         return;
     a->callbacks.reloads = pg->reloads;
     if (a->memory.outcomes.start_failed_ms != 0) { /* it was up in the end, later than the order waited */
@@ -91,7 +94,9 @@ void agent_run_callbacks(struct agent *a)
         agent_callback_started(a, role);
         return;
     }
-    if (!a->callbacks.started_once) /* adopted, or the end of the bootstrap */
+    if (a->callbacks.start_due)
+        agent_callback_started(a, role);
+    else if (!a->callbacks.started_once) /* adopted, or the end of the bootstrap */
         agent_callback(a, "on_start", role_at_start(a, role));
     else if (pg->recovery && a->callbacks.role != role && a->callbacks.role != ROLE_PRIMARY)
         agent_callback(a, "on_role_change", role); /* a standby leader is made without a start */

@@ -66,6 +66,7 @@ static int agent_order(struct agent *a, const struct pg_order *order)
 static void agent_start_primary(struct agent *a, struct pg_order *order)
 {
     order->kind = PG_ORDER_START_PRIMARY;
+    order->shut_out = a->view.sync.shuts_out;
     trace_event(a->cfg.trace, "pg.start", "\"primary\":true");
     agent_order(a, order);
 }

@@ -148,6 +148,7 @@ void no_postgres_port(struct no_postgres *n, struct port_postgres *ret)
         .want_feedback = none_switch,
         .change_slots = none_change,
         .want_sync_names = none_text,
+        .admit_clients = none_act,
         .want_checkpoint = none_act,
         .want_wal = none_wal,
         .add_wal = none_tail,

@@ -231,6 +231,8 @@ struct pg_facts {
     bool crashed;   /* the postmaster ended without an order of ours since the last start or adoption */
     bool shut_down; /* ... but with a clean shutdown, as after `pg_ctl stop` */
     bool adopted;   /* running when the agent came */
+    bool shut_out;     /* the last server that was started or adopted admits only agents and standbys so far */
+    bool can_shut_out; /* by the access rules of the last server that has answered */
     /* Postmasters are numbered from 1 as they are started or adopted. This is the newest that may have let a session in:
      * one of START_PRIMARY stops counting shortly after its end, if its files prove that it has not. */
     uint64_t open_server;
@@ -446,6 +448,7 @@ struct pg_order {
         char successor[NAME_LEN];
     } fill;           /* STOP with `checkpoint`: then fill the WAL segment (segment_fill.h) */
     bool recover;     /* STOP: crash recovery in single-user mode, if the server has not shut down cleanly */
+    bool shut_out;    /* START_PRIMARY: no client gets in before admit_clients(); it fails if it cannot ensure that */
     bool local_wal;   /* START_STANDBY: the start needs only pg_wal, and must not wait for restore_command */
     bool archive_end; /* START_STANDBY of a former primary: archive the segment with its shutdown checkpoint */
     uint32_t kill_after_ms; /* STOP: after so long at once, after that long again by SIGKILL; 0: never */
@@ -561,6 +564,7 @@ struct port_postgres {
      * server is queried again after it. */
     void (*change_slots)(void *ctx, const struct slot_step *steps, unsigned n);
     void (*want_sync_names)(void *ctx, const char *value); /* "" = none; NULL = the user's own */
+    void (*admit_clients)(void *ctx);                      /* ends pg_facts.shut_out */
     void (*want_checkpoint)(void *ctx);                    /* CHECKPOINT in the background, once */
     /* A primary's WAL shall reach this position soon: its segments are ended early until it does. */
     void (*want_wal)(void *ctx, uint64_t lsn);

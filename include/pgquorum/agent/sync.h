@@ -29,6 +29,9 @@
  * Another program can make PostgreSQL load a value that breaks S13 (a lapse). Once that is seen, the record loses all
  * standbys, and each has to be confirmed again.
  *
+ * Invariant S180: crash recovery makes commits visible that no standby has confirmed. So clients get in only when every
+ * set that suffices for a promotion has a member with all recovered WAL. An empty record has no such set.
+ *
  * Invariant S82, with SITES_SYNCHRONOUS: a value is ordered only if the standbys in the primary's site cannot satisfy it
  * alone, unless no remote standby counts and none is required. */
 
@@ -101,6 +104,7 @@ struct sync_view {
     bool standby;    /* PostgreSQL runs, not promoted yet */
     bool no_standby; /* none runs that could follow this promotion */
     bool reopen;     /* it was the primary before, and is about to open again */
+    bool can_shut_out; /* ... by a crash recovery, during which the clients can be shut out */
     bool open;       /* PostgreSQL runs as primary; else its value comes into force at the start */
     const char *loaded;   /* value that the whole of PostgreSQL uses */
     const char *wanted;   /* value last ordered in this life, NULL none */
@@ -129,6 +133,7 @@ struct sync_step {
     bool user;
     char names[SYNC_NAMES_LEN];
     bool ready;              /* sync_prepare: PostgreSQL may open for writes */
+    bool shuts_out;          /* ... but only with the clients shut out */
     bool blocked;            /* strict, and nobody to wait for: commits wait */
     bool inherited;          /* the value found in an adopted primary stays for now */
     char reason[REASON_LEN]; /* of an action, or why it is waited; "" nothing to say */
@@ -140,7 +145,12 @@ bool sync_lapsed(const struct sync_view *v, const struct state_sync *record);
 void sync_decide(const struct sync_view *v, struct sync_step *ret);
 /* One step of the holder before its PostgreSQL opens: its own record is applied, and PostgreSQL has the
  * value that goes with it. reopen: what nobody acknowledged
- * becomes visible by the recovery; so nobody else may be promoted until it has followed again (S5). */
+ * becomes visible by the recovery; so nobody else may be promoted until it has followed again (S5), unless the clients
+ * are shut out until then. */
 void sync_prepare(const struct sync_view *v, struct sync_step *ret);
+/* Whether the clients of a primary that has shut them out may get in (S180). */
+bool sync_may_admit(const struct sync_view *v);
+/* Replaces the step by one that empties the record, after which they may. */
+void sync_give_up_successors(const struct sync_view *v, struct sync_step *ret);
 
 #endif

@@ -250,7 +250,9 @@ static void holder_primary(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_restarting);
         return;
     }
-    if (v->local.guard_dead)
+    if (v->pg->shut_out)
+        say(plan, REASON_crash_clients_wait);
+    else if (v->local.guard_dead)
         say(plan, REASON_guard_dead_no_successor);
     else if (v->pg->disk_full)
         say(plan, REASON_disk_full_no_successor);

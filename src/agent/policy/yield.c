@@ -118,7 +118,7 @@ static struct yield_earlier present_set(const struct ha_view *v)
     return set;
 }
 
-/* sync_prepare() empties the synchronous set before a stopped primary starts. This remembers the former set until the
+/* sync_prepare() may empty the synchronous set before a stopped primary starts. This remembers the former set until the
  * server accepts writes, so that it can be restored if the start fails (S68). */
 static void note_stopped_primary(struct ha_view *v)
 {

@@ -17,6 +17,7 @@
 #include "agent/postgres/conf/in_effect.h"
 #include "agent/postgres/conf/restore_command.h"
 #include "agent/postgres/conf/settings.h"
+#include "agent/postgres/conf/shut_out.h"
 #include "agent/postgres/configured.h"
 #include "agent/postgres/io/kept_file.h"
 #include "agent/postgres/io/layout.h"
@@ -114,6 +115,7 @@ enum pg_event {
  * status/client_sampler.c    clients client_watch application_watch applications
  * conf/settings.c            reloads pending_restart pending_restart_reason recovery_stale
  * conf/commit_module.c       cancel_held
+ * conf/shut_out.c            shut_out can_shut_out
  * conf/conf_check.c          config_refused
  * conf/own_files.c           overwritten
  * conf/fallback.c            config_fallback
@@ -187,6 +189,7 @@ struct pg {
     struct catch_up catch_up;
     struct startup_watch startup;
     struct settings settings;
+    struct shut_out shut_out;
     struct restore_command restore_command;
     struct conf_check conf_check;
     struct in_effect in_effect;

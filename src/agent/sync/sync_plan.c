@@ -662,13 +662,48 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
         set_names(ret, text);
 }
 
+bool sync_may_admit(const struct sync_view *v)
+{
+    struct sync_rule loaded;
+    unsigned unconfirmed = 0;
+
+    assert(v->open);
+    if (!v->record->active)
+        return true;
+    sync_rule_parse(v->loaded, &loaded);
+    for (unsigned i = 0; i < v->record->standbys_nr; i++)
+        unconfirmed += !confirmed(v, &loaded, v->record->standbys[i]);
+    return v->fenced && unconfirmed <= v->record->quorum;
+}
+
+void sync_give_up_successors(const struct sync_view *v, struct sync_step *ret)
+{
+    struct state_sync empty = {.active = true};
+
+    if (v->out)
+        return;
+    snprintf(empty.primary, sizeof(empty.primary), "%s", v->name);
+    publish(ret, &empty);
+    say(ret, "no standby has the recovered WAL: none is synchronous until it has caught up");
+}
+
+static bool shuts_out(const struct sync_view *v)
+{
+    return v->reopen && v->can_shut_out && v->record->active && has_successor(v->record);
+}
+
+static bool empties_record(const struct sync_view *v)
+{
+    return v->reopen && !shuts_out(v);
+}
+
 /* The record of a new holder before its first commit. */
 static void first_record(const struct sync_view *v, struct state_sync *ret)
 {
     const struct state_sync *old = v->record;
 
     base_of(v, ret);
-    if (v->reopen) { /* nobody, until it has followed again (S5) */
+    if (empties_record(v)) { /* nobody, until it has followed again (S5) */
         ret->standbys_nr = 0;
         memset(ret->standbys, 0, sizeof(ret->standbys));
         ret->quorum = 0;
@@ -707,8 +742,10 @@ void sync_prepare(const struct sync_view *v, struct sync_step *ret)
         publish(ret, &first);
         return;
     }
-    /* Nobody may be promoted after a reopening, but commits still wait for the standbys that are expected (L20). */
-    if (v->reopen)
+    ret->shuts_out = shuts_out(v);
+    assert(!v->reopen || ret->shuts_out || v->record->standbys_nr == 0); /* S180 */
+    /* Nobody may be promoted with an empty record, but commits still wait for the standbys that are expected (L20). */
+    if (empties_record(v))
         goal(v, v->record, &rule, ret);
     else
         rule_of_record(v, v->record, &rule);

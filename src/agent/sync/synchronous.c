@@ -237,6 +237,16 @@ static void view_lapse(struct agent *a, const struct ha_view *v, struct sync_vie
     s->fenced = false;
 }
 
+/* The way back needs a write of pg_hba.conf, so a disk that is nearly full rules this out. So does a start that has
+ * failed, perhaps for this very reason. In pause no standby would take over. */
+static bool can_shut_out(const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+    bool recovers = pg->run == PG_RUN_NONE && !(pg->control.valid && pg->control.state == PG_CONTROL_SHUTDOWN);
+
+    return recovers && pg->can_shut_out && !pg->disk_low && v->last.start_failed_ms == 0 && !v->dynconf->pause;
+}
+
 static void view_init(struct agent *a, const struct ha_view *v, bool open, struct sync_view *s)
 {
     struct agent_sync *sync = &a->sync;
@@ -267,6 +277,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
     s->fenced = !s->out && !sync->unsettled && sync->published != 0 && sync->published == state->sync.version &&
                 sync->published_epoch == v->lock.epoch && !outdated;
     s->reopen = !open && strcmp(state->sync.primary, v->name) == 0 && sync->reopen_epoch == v->lock.epoch;
+    s->can_shut_out = can_shut_out(v);
     view_lapse(a, v, s);
     view_sites(a, v, open, s);
     if (open) {
@@ -347,6 +358,19 @@ static bool expects_standby(struct agent *a, const struct ha_view *v, const stru
     return v->now_ms < a->sync.expected_ms && peer->fresh;
 }
 
+/* Clients stay out only while their commits would wait anyway. When commits stop waiting for the standbys, the record is
+ * emptied as usual. Strict mode keeps its record, and so has to give it up here, or nobody could even read. */
+static void decide_admission(struct agent_sync *sync, const struct ha_view *v, const struct sync_view *s)
+{
+    bool overdue = v->now_ms >= sync->shut_out_ms + EXPECTED_CATCH_UP_MS;
+
+    assert(sync->shut_out_ms != 0);
+    sync->admits = sync_may_admit(s);
+    sync->hurry = true;
+    if (!sync->admits && (overdue || sync->step.blocked || v->dynconf->pause || candidate_query_broken(v)))
+        sync_give_up_successors(s, &sync->step);
+}
+
 void agent_observe_sync(struct agent *a, struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
@@ -368,6 +392,11 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
     a->sync.step.action = SYNC_KEEP;
     a->sync.step.blocked = a->sync.step.inherited = false;
     a->sync.hurry = false;
+    a->sync.admits = false;
+    if (!open || !pg->shut_out)
+        a->sync.shut_out_ms = 0;
+    else if (a->sync.shut_out_ms == 0)
+        a->sync.shut_out_ms = v->now_ms;
     if (!holds(v) || pg->data != PG_DATA_USED || v->lock.deposed)
         return;
     /* It was the primary already when it got the lock, or has been one since: what it has written then
@@ -381,10 +410,13 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
         if (known && !expects_standby(a, v, &s))
             sync_decide(&s, &a->sync.step);
         a->sync.hurry = in_change(&s, v) || expected_awaits_connection(&a->sync.expected);
+        if (pg->shut_out)
+            decide_admission(&a->sync, v, &s);
         v->sync.ready = true;
     } else if (pg->run == PG_RUN_NONE || up) {
         sync_prepare(&s, &a->sync.step);
         v->sync.ready = a->sync.step.ready;
+        v->sync.shuts_out = a->sync.step.shuts_out;
         memcpy(v->sync.waiting, a->sync.step.reason, sizeof(v->sync.waiting));
     }
 }
@@ -541,6 +573,8 @@ void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_pl
     if ((plan->also & (HA_RELEASE | HA_DROP)) || (!v->sync.open && !(plan->also & HA_PREPARE) && !obsolete))
         return; /* who gives the lock away leaves the record to those who may take it */
     say_blocked(a);
+    if (a->sync.admits)
+        a->cfg.postgres.admit_clients(a->cfg.postgres.ctx);
     switch (step->action) {
     case SYNC_PUBLISH:
         propose(a, v);

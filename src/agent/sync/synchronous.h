@@ -28,6 +28,8 @@ struct agent_sync {
     int loaded_pid;              /* that primary's process ID; 0 none */
     uint64_t loaded_lsn;         /* its flush position when the value was first seen in use */
     bool hurry;
+    uint64_t shut_out_ms;  /* since when the primary is open with its clients shut out; 0 it is not */
+    bool admits;           /* the newest view lets them in */
     unsigned unreported;   /* as in the last sync_view */
     uint64_t settling_ms;  /* until then, the sync_view is `settling` */
     uint64_t expected_ms;  /* until then the record stays as a major upgrade has set it */

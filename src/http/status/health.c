@@ -258,7 +258,7 @@ void health_facts(struct http *h, struct health_facts *ret)
         .running = agent_self(h->agent)->state == PG_RUNNING && query_ok,
         /* Its PostgreSQL may stream on for a while, until the server it streams from is not the primary any more. */
         .noloadbalance = h->config->tags.noloadbalance || agent_removed(h->agent) || outdated(h),
-        .up = facts->run == PG_RUN_UP && pg_position_ms(facts) != 0,
+        .up = pg_role_known(facts) && !facts->shut_out,
         .diverged = diverged(h),
         .role = role,
         .sync_standby = listed && d->sync_mode == SYNC_ON,

@@ -124,17 +124,22 @@ json_t *member_rules_complete(const struct config *config, const json_t *dynamic
     return rules;
 }
 
+bool member_rules_suffice(const struct config *config, const json_t *dynamic)
+{
+    const char *superuser = config->postgresql.superuser.username;
+
+    return member_rules_kept(config, dynamic) && config->postgresql.replication.username != NULL &&
+           (same_text(superuser, AGENT_SUPERUSER) || same_text(superuser, AGENT_SUPERUSER ROLE_ALTERNATE));
+}
+
 json_t *member_rules_keep_out(const struct config *config, const json_t *dynamic, const json_t *list,
                               const char *rejections)
 {
-    const char *superuser = config->postgresql.superuser.username;
-    bool members_pass = member_rules_kept(config, dynamic) && config->postgresql.replication.username != NULL &&
-                        (same_text(superuser, AGENT_SUPERUSER) || same_text(superuser, AGENT_SUPERUSER ROLE_ALTERNATE));
     json_t *rules = json_array();
 
     if (rejections != NULL)
         json_array_append_new(rules, json_string_nocheck(rejections)); /* a role's name may be in any encoding */
-    else if (members_pass)
+    else if (member_rules_suffice(config, dynamic))
         json_array_append_new(rules, json_string(KEPT_OUT_NOTICE "\nhost all all all reject"));
     json_array_extend(rules, (json_t *)list);
     return rules;

@@ -171,6 +171,7 @@ struct ha_sync {
     bool changing;       /* a change by this node may not be applied yet */
     bool open;           /* as the holder: PostgreSQL is open */
     bool ready;          /* the holder's own record and PostgreSQL's value allow PostgreSQL to open */
+    bool shuts_out;      /* ... but only with the clients shut out, because the record keeps its standbys (S180) */
     char waiting[REASON_LEN]; /* not ready: for what */
     uint64_t asked_ms;        /* listed as a standby: since when this node asks to be released */
 };

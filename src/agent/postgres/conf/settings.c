@@ -68,30 +68,48 @@ void pg_keep_out(struct pg *pg, bool on, const char *rejections)
         settings_apply(pg);
 }
 
+/* The agent repeats this call until the facts show its effect, since a write can fail. */
+void settings_admit_clients(void *ctx)
+{
+    struct pg *pg = ctx;
+
+    if (!pg->shut_out.wanted && pg->settings.running)
+        return;
+    pg->shut_out.wanted = false;
+    pg->settings.reload_forced = true;
+    settings_apply(pg);
+}
+
 /* `setting` is "pg_hba" or "pg_ident", and `parameter` the one that names the operator's own file. */
 static void add_lines(struct pg *pg, struct files *files, const json_t *parameters, const char *parameter,
                       const char *role, const char *setting, const char *file)
 {
     const json_t *list = settings_access_list(pg, setting, role);
+    bool generated = json_object_get(parameters, parameter) == NULL && json_array_size(list) > 0;
+    bool hba = strcmp(setting, "pg_hba") == 0;
     json_auto_t *restricted = NULL;
     buf_auto text = {.max = TEXT_MAX};
     char path[PG_PATH_LEN];
 
     path_join(path, pg->config_dir, file);
-    if (json_object_get(parameters, parameter) != NULL || json_array_size(list) == 0)
+    if (hba)
+        pg->shut_out.generates_rules = generated;
+    if (!generated)
         files_add_call(files, own_files_release, path, NULL, NULL);
     if (json_object_get(parameters, parameter) != NULL)
         return;
     if (json_array_size(list) == 0) {
         /* A copy of the data directory does not bring what is elsewhere: there each node makes its own. */
-        if (strcmp(setting, "pg_hba") == 0)
+        if (hba)
             pgconf_plain_lines(json_object_get(pg->config->bootstrap, "pg_hba"), &text);
         files_add(files, FILE_ENSURE, path, NULL, text.len > 0 ? buf_cstr(&text) : NULL, 0600, true);
         return;
     }
-    if (pg->settings.keeps_out && strcmp(setting, "pg_hba") == 0)
+    if (pg->settings.keeps_out && hba)
         restricted = member_rules_keep_out(pg->config, pg->dynamic, list, pg->settings.rejections);
     settings_access_text(pg, pg->dynamic, setting, restricted != NULL ? restricted : list, &text);
+    if (hba)
+        shut_out_add_rules(pg, &text);
     files->failed |= text.failed;
     if (conf_check_keeps(pg, files, setting))
         files_add_call(files, own_files_keep, path, NULL, NULL);
@@ -261,6 +279,7 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
             add_block(pg, files, &text);
         add_socket_dirs(parameters, files);
         add_lines(pg, files, parameters, "hba_file", pgconf_role(&in), "pg_hba", "pg_hba.conf");
+        shut_out_add_action(pg, files);
         add_lines(pg, files, parameters, "ident_file", pgconf_role(&in), "pg_ident", "pg_ident.conf");
         if (!access_only)
             files_add_call(files, conf_check_write_parameters, conf, NULL, buf_cstr(&text));
@@ -455,6 +474,7 @@ static void applied(struct pg *pg, struct job *job)
         log_info(pg->cfg.log, "PostgreSQL's configuration changed, reloading it");
         process_signal(pg, SIGHUP);
         pg->facts.reloads++;
+        shut_out_reloaded(pg, files);
         monitor_refresh(pg);
         settings->pending_changed = true;
     }

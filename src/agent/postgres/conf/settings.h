@@ -41,6 +41,8 @@ void settings_access_text(const struct pg *pg, const json_t *dynamic, const char
 bool settings_loaded(const struct pg *pg);
 /* Applies the wanted settings to the running server, in the background. */
 void settings_apply(struct pg *pg);
+/* The port's admit_clients(). */
+void settings_admit_clients(void *ctx);
 /* Sets facts.recovery_stale, for a standby that needs a restart to apply its changed recovery settings. */
 void settings_need_restart(struct pg *pg);
 void settings_server_started(struct pg *pg);

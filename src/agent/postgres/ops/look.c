@@ -44,6 +44,7 @@ struct look {
     char provenance[PROVENANCE_LEN], start_record[START_RECORD_LEN], inheritance[INHERITANCE_LEN];
     uint64_t started_ns;
     bool new_copy;
+    bool shut_out;
 };
 
 /* ---- in the pool ---- */
@@ -182,6 +183,8 @@ static void look_at_server(struct look *look)
     adopted_read(look->real_dir, look->conf, &look->adopted);
     path_join(path, look->real_dir, pg_file_names[PG_FILE_INHERITANCE]);
     (void)file_head(path, look->inheritance, sizeof(look->inheritance));
+    snprintf(path, sizeof(path), "%.*spg_hba.conf", (int)(basename(look->conf) - look->conf), look->conf);
+    look->shut_out = !look->standby_signal && shut_out_found(path);
 }
 
 static void look_run(struct job *job)
@@ -319,6 +322,7 @@ static void looked(struct pg *pg, int err)
         snprintf(pg->exe, sizeof(pg->exe), "%s", look->exe);
         pg->data_inode = look->inode;
         pg->adopted = look->adopted;
+        shut_out_set(pg, look->shut_out);
     }
     if (look->data == PG_DATA_EMPTY)
         control_set(pg, &(struct controldata){0});

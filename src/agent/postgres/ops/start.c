@@ -249,6 +249,8 @@ void seq_start(struct pg *pg, bool standby, op_next after)
     start->standby = standby;
     buf_init(&start->arguments, PG_OUTPUT_MAX);
     pg_new_address(pg); /* not that of a server which ended while it was being adopted */
+    if (pg->op.order.kind != PG_ORDER_RESTART && pg->process.pid == 0)
+        shut_out_set(pg, pg->op.order.shut_out);
     fallback_reset(pg);
     conf_check_again(pg);
     if (pg->process.pid != 0 || pg->facts.data != PG_DATA_USED)

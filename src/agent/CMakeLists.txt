@@ -32,6 +32,7 @@ target_sources(core PRIVATE
   findings/bottlenecks.c
   findings/clients.c
   member_forecast.c
+  pause_forecast.c
   remedy.c
   site_forecast.c
   takeover_forecast.c

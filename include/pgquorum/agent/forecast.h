@@ -69,6 +69,13 @@ bool forecast_leader_ready(const struct forecast *f);
  * turns to reboot aside. */
 enum stop_verdict forecast_stop(const struct forecast *f, char ret[EXPLAIN_LEN]);
 
+/* ---- pause_forecast.c ---- */
+
+/* Seconds from the loss of the holder's host to the first commit. `successor` is from forecast_successor(). */
+unsigned forecast_failover_s(const struct forecast *f, const struct ha_peer *successor);
+/* Seconds for which commits would wait after the loss of this member, which is not the holder. */
+unsigned forecast_commit_wait_s(const struct forecast *f, const struct forecast_member *lost);
+
 /* ---- site_forecast.c ---- */
 
 /* The codes are part of the API. From manual_failover on, writes stop until the owner acts. */

@@ -5,6 +5,8 @@
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/primary_change.h"
+#include "pgquorum/agent/sync.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/timestamp.h"
 #include "pgquorum/raft/state_procedures.h"
@@ -15,6 +17,7 @@
 enum {
     SUCCESSOR_GRACE_MS = 10000, /* a burst of writes, or a change of the synchronous set */
     RECENT_S = 600,
+    DELAYED_S = 3, /* of lag; less can be the age of a status */
 };
 
 bool judge_in_transition(const struct forecast_member *m)
@@ -185,4 +188,33 @@ void judge_successors(struct judgement *j, const struct judge_input *in)
         if (is_standby(m) && obstacle != OBSTACLE_NONE && (successors == 0 || !(intended || named)))
             FINDING_ADD(j, not_eligible, m->shown.name, m->shown.name, text)->grace_ms = grace_ms;
     }
+}
+
+/* What the primary's commits really wait for. The synchronous set in Raft does not tell, since it can list fewer. */
+void judge_own_confirmations(struct judgement *j, const struct judge_input *in)
+{
+    const struct forecast *f = in->forecast;
+    const struct ha_view *v = &f->view;
+    const struct forecast_member *awaited = NULL;
+    unsigned prompt = 0;
+    struct sync_rule rule;
+
+    if (!v->lock.ours || !in->leader_ready || in->commits_wait || !v->sync.active || v->pg->query_failing)
+        return;
+    if (!v->pg->sync_names_set && f->sync_standbys == 0 && ANY_OF(f->members, f->members_nr, m, is_standby(m)))
+        FINDING_ADD(j, commits_on_one_disk, v->name, v->name);
+    sync_rule_parse(v->pg->sync_names, &rule);
+    EACH_MEMBER(in, m)
+    {
+        bool named = ANY_OF(rule.names, rule.names_nr, name, strcmp(*name, m->shown.name) == 0);
+
+        if (!named || !m->candidate.fresh || m->lag_s == LAG_UNKNOWN)
+            continue;
+        if (m->lag_s < DELAYED_S)
+            prompt++;
+        else if (awaited == NULL || m->lag_s < awaited->lag_s)
+            awaited = m;
+    }
+    if (prompt < rule.n && awaited != NULL)
+        FINDING_ADD(j, commits_delayed, v->name, awaited->shown.name, awaited->lag_s);
 }

@@ -3,6 +3,7 @@
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/reason.h"
+#include "pgquorum/agent/policy/wal_speed.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
@@ -15,6 +16,7 @@
 
 enum {
     LAG_BYTES = 256 << 20,
+    LAG_MS = 10000, /* that a standby needs to catch up, however few bytes it lacks */
     LAG_GRACE_MS = 120000,
     ARCHIVE_BEHIND_S = 60,
 };
@@ -35,14 +37,20 @@ static void judge_replication(struct judgement *j, const struct judge_input *in,
     const struct member_status *s = m->shown.status;
     uint64_t leader_lsn = s->lag_reference_lsn != 0 ? s->lag_reference_lsn : in->forecast->leader_lsn;
     uint64_t lag = s->replayed_lsn != 0 ? candidate_lag(leader_lsn, s->replayed_lsn, m->candidate.fork_lsn) : 0;
+    uint64_t behind_ms = wal_catch_up_ms(&m->candidate, m->lag_s != 0 ? leader_lsn : 0);
 
     assert(s->state == PG_RUNNING);
     if (!s->streaming && !s->in_archive_recovery)
         FINDING_ADD(j, not_streaming, m->shown.name, m->shown.name)->grace_ms = GRACE_MOMENT_MS;
     else if (!s->streaming && !m->candidate.nostream) /* the standby may be catching up */
         FINDING_ADD(j, archive_only, m->shown.name, m->shown.name)->grace_ms = GRACE_OPERATION_MS;
-    if (lag > LAG_BYTES)
-        FINDING_ADD(j, replication_lag, m->shown.name, m->shown.name, lag >> 20)->grace_ms = LAG_GRACE_MS;
+    if (lag > LAG_BYTES || behind_ms > LAG_MS) {
+        struct finding *f = FINDING_ADD(j, replication_lag, m->shown.name, m->shown.name, lag >> 20);
+
+        f->grace_ms = LAG_GRACE_MS;
+        if (behind_ms > LAG_MS)
+            text_append(f->what, sizeof(f->what), ", which takes about %u s", (unsigned)(behind_ms / 1000));
+    }
 }
 
 static bool has_foreign_data(const struct member_status *s)

@@ -48,6 +48,7 @@ static const char *cancel_exception(const struct member_status *s)
 static void leader_lost(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
 {
     struct ha_peer next;
+    unsigned pause_s;
 
     if (f->view.dynconf->pause) {
         snprintf(ret, EXPLAIN_LEN, "no member takes over in maintenance mode: writes stop until %s is back or you run "
@@ -59,20 +60,21 @@ static void leader_lost(const struct forecast *f, const struct forecast_member *
         snprintf(ret, EXPLAIN_LEN, "no member may take over: writes stop until %s is back", lost->shown.name);
         return;
     }
+    pause_s = forecast_failover_s(f, &next);
     if (f->view.sync.active && forecast_has_foreign_sender(f))
         snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; writes can be lost: another client replicates under a "
                                    "member's name (pgquorum doctor)",
-                 next.name, f->ttl_ms / 1000 + 1);
+                 next.name, pause_s);
     else if (f->view.sync.active && lost->shown.status != NULL && lost->shown.status->local_commits[0] != '\0')
         snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; writes can be lost: synchronous_commit is off or local for %s",
-                 next.name, f->ttl_ms / 1000 + 1, lost->shown.status->local_commits);
+                 next.name, pause_s, lost->shown.status->local_commits);
     else if (f->view.sync.active)
         snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; no acknowledged write is lost%s", next.name,
-                 f->ttl_ms / 1000 + 1, cancel_exception(lost->shown.status));
+                 pause_s, cancel_exception(lost->shown.status));
     else
         snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; replication is asynchronous: what it has not "
                                 "received by then is lost (now %" PRIu64 " bytes)",
-                 next.name, f->ttl_ms / 1000 + 1, candidate_lag(f->leader_lsn, next.lsn, next.fork_lsn));
+                 next.name, pause_s, candidate_lag(f->leader_lsn, next.lsn, next.fork_lsn));
     add_subscriptions(lost->shown.status, ret);
     if (next.slots_missing)
         text_append(ret, EXPLAIN_LEN, "; a replication slot is lost (pgquorum slots)");
@@ -98,6 +100,17 @@ static void only_voter_lost(const struct forecast *f, char ret[EXPLAIN_LEN])
         text_append(ret, EXPLAIN_LEN, "; no standby could take over now");
 }
 
+static void standby_lost(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
+{
+    bool last_spare = forecast_voters_left(f, lost) == f->voters_needed && lost->connected_voter;
+    unsigned wait_s = forecast_commit_wait_s(f, lost);
+
+    snprintf(ret, EXPLAIN_LEN, "%s goes on; %s", f->view.lock.holder,
+             last_spare ? "but no further voter may be lost then" : "nothing else changes");
+    if (wait_s > 0)
+        text_append(ret, EXPLAIN_LEN, ", %s commits first wait about %u s", last_spare ? "and" : "except that", wait_s);
+}
+
 void explain_loss(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
 {
     const struct ha_view *v = &f->view;
@@ -119,9 +132,7 @@ void explain_loss(const struct forecast *f, const struct forecast_member *lost, 
         snprintf(ret, EXPLAIN_LEN, "writes wait until another standby is synchronous "
                                 "(synchronous_mode_strict)");
     } else {
-        snprintf(ret, EXPLAIN_LEN, "%s goes on; %s", v->lock.holder,
-                 left == f->voters_needed && lost->connected_voter ? "but no further voter may be lost then"
-                                                                   : "nothing else changes");
+        standby_lost(f, lost, ret);
     }
 }
 

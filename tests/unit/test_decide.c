@@ -191,6 +191,8 @@ static void test_holder_deadlines(void **state)
     scene_holder(&s);
     s.v.lease.fast_ms = NOW;
     assert_int_equal(decide(&s).role, HA_STOP);
+    s.pg.sync_names_set = true; /* S181 */
+    assert_int_equal(decide(&s).role, HA_STOP_IMMEDIATE);
     s.pg.order = PG_ORDER_STOP;
     assert_int_equal(decide(&s).role, HA_KEEP);
     s.pg.order = PG_ORDER_POST_BOOTSTRAP;
@@ -315,6 +317,44 @@ static void test_crash_rest(void **state)
     s.v.crash.down_ms = NOW - 1030;
     s.v.crash.tail_ms = NOW - 1000; /* not waited for any longer */
     assert_int_equal(decide(&s).role, HA_START_PRIMARY);
+}
+
+/* The primary answers once more, and then crashes with 100 MB that its two synchronous standbys lack. */
+static bool elects_after_crash(const struct pg_slot *slot, const char *sender, const char *awaited_slots)
+{
+    struct scene s;
+
+    scene_holder(&s);
+    s.dynconf.crash_election = s.pg.cancel_held = true;
+    s.v.sync = (struct ha_sync){.active = true, .quorum = 1, .commit_wait = COMMIT_WAIT_ALL, .ready = true};
+    for (unsigned i = 0; i < 2; i++) {
+        struct ha_peer *p = scene_peer(&s, i == 0 ? "n2" : "n3");
+
+        p->in_sync = p->after_crash = true;
+    }
+    s.pg.flush_lsn = 100 << 20;
+    s.pg.slots[s.pg.slots_nr++] = *slot;
+    strcpy(s.pg.senders[s.pg.senders_nr++].application_name, sender);
+    strcpy(s.pg.awaited_slots, awaited_slots);
+    crash_handover_advance(&s.v.crash, &s.v, &(struct ha_event){.kind = EVENT_VIEW});
+    s.pg.run = PG_RUN_NONE;
+    s.pg.crashed = true;
+    s.pg.senders_nr = 0;
+    crash_handover_advance(&s.v.crash, &s.v, &(struct ha_event){.kind = EVENT_VIEW});
+    return decide(&s).code == REASON_crash_election;
+}
+
+static void test_no_crash_election_beside_a_consumer(void **state)
+{
+    const struct pg_slot member = {.generation = SLOT_MEMBER}, failover = {.logical = true, .failover = true};
+
+    (void)state;
+    assert_true(elects_after_crash(&member, "n2", ""));
+    assert_false(elects_after_crash(&member, "pg_receivewal", ""));
+    assert_false(elects_after_crash(&(struct pg_slot){.name = "barman"}, "n2", ""));
+    assert_false(elects_after_crash(&(struct pg_slot){.logical = true}, "n2", "n2,n3"));
+    assert_false(elects_after_crash(&failover, "n2", ""));
+    assert_true(elects_after_crash(&failover, "n2", "n2,n3"));
 }
 
 static void test_crash_without_handover(void **state)
@@ -666,12 +706,22 @@ static void test_switchover_slots(void **state)
     n2->slots_trailing = true;
     s.v.switchover.due_ms = NOW - 2000;
     assert_int_equal(decide(&s).role, HA_STOP);
-    /* Its replay gets ten. */
+    /* Its replay gets ten, if no other standby is as suitable. */
     n2->lsn += 17 << 20;
+    assert_non_null(strstr(decide(&s).reason, "n3 takes over"));
+    n2->slots_missing = false;
     assert_int_equal(decide(&s).code, REASON_request_awaits_replay);
     s.v.switchover.due_ms = NOW - 10000;
     assert_int_equal(decide(&s).role, HA_STOP);
+    /* A slow one is refused, unless the primary must leave. */
+    s.dynconf.maximum_replay_on_switchover_ms = 10000;
+    n2->replay_speed = 1 << 20;
+    assert_int_equal(decide(&s).code, REASON_switchover_replay_too_long);
+    s.v.local.unfit = UNFIT_SESSIONS;
+    assert_int_equal(decide(&s).role, HA_STOP);
+    s.v.local.unfit = 0;
     n2->lsn -= 17 << 20;
+    n2->slots_missing = true;
     /* PostgreSQL has stopped; n2 has everything first. */
     n3->slots_missing = false;
     s.pg.run = PG_RUN_NONE;
@@ -1808,6 +1858,7 @@ int main(void)
         cmocka_unit_test(test_joining_unreadable),
         cmocka_unit_test(test_crash_rest),
         cmocka_unit_test(test_crash_without_handover),
+        cmocka_unit_test(test_no_crash_election_beside_a_consumer),
         cmocka_unit_test(test_crash_nobody_answers),
         cmocka_unit_test(test_holder_gives_up_when_it_cannot_start),
         cmocka_unit_test(test_switchover),

@@ -202,7 +202,7 @@ void judge_own_confirmations(struct judgement *j, const struct judge_input *in)
     if (!v->lock.ours || !in->leader_ready || in->commits_wait || !v->sync.active || v->pg->query_failing)
         return;
     if (!v->pg->sync_names_set && f->sync_standbys == 0 && ANY_OF(f->members, f->members_nr, m, is_standby(m)))
-        FINDING_ADD(j, commits_on_one_disk, v->name, v->name);
+        FINDING_ADD(j, commits_on_one_disk, v->name, v->name)->grace_ms = GRACE_MOMENT_MS;
     sync_rule_parse(v->pg->sync_names, &rule);
     EACH_MEMBER(in, m)
     {
@@ -216,5 +216,5 @@ void judge_own_confirmations(struct judgement *j, const struct judge_input *in)
             awaited = m;
     }
     if (prompt < rule.n && awaited != NULL)
-        FINDING_ADD(j, commits_delayed, v->name, awaited->shown.name, awaited->lag_s);
+        FINDING_ADD(j, commits_delayed, v->name, awaited->shown.name, awaited->lag_s)->grace_ms = GRACE_MOMENT_MS;
 }

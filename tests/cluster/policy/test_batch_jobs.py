@@ -59,7 +59,9 @@ def test_a_switchover_waits_for_the_lag_and_names_it(make_cluster):
     assert cluster.settle() is not old
 
 
-def crash(_, primary):
+def crash(cluster, primary):
+    """With an empty synchronous set. test_single_faults.py has the election, and the recovery that keeps the set."""
+    configure(cluster, "-s", "crash_election=false", "-s", "postgresql.agent_rules=false")
     primary.kill_postmaster()
 
 
@@ -68,6 +70,7 @@ def break_connections(_, primary):
 
 
 def lose_beside_a_slower_standby(cluster, primary):
+    configure(cluster, "-s", "failover_catch_up_timeout=120")
     slower = cluster.standbys()[0]
     cluster.network.slow(slower.address, "2mbit")
     cluster.limit_links(None)

@@ -88,8 +88,9 @@ def test_a_slots_consumer_keeps_the_crashed_primary_in_place(make_cluster):
     assert cluster.settle() is primary
 
 
-def recovered_with_a_row_that_the_standby_lacks(make_cluster):
+def recovered_with_a_row_that_the_standby_lacks(make_cluster, strict=False):
     cluster, primary = shaped(make_cluster, **PAIR)
+    cluster.patch({"synchronous_mode_strict": strict})
     hold_back(cluster, primary)
     primary.sql("set synchronous_commit = local; insert into orders values (1)")
     primary.kill_postmaster()
@@ -113,27 +114,27 @@ def test_the_host_dies_during_its_recovery(make_cluster):
 
 def test_clients_are_admitted_when_the_standby_has_the_recovered_wal(make_cluster):
     cluster, primary, standby = recovered_with_a_row_that_the_standby_lacks(make_cluster)
-    end = primary.value("select pg_current_wal_flush_lsn()")
+    end = primary.rest("/patroni")[1]["xlog"]["location"]
     cluster.limit_links(None)
     assert wait_for(lambda: query(shop(primary), "select count(*) from orders"), "a login") == [(2,)]
-    assert standby.value("select pg_last_wal_receive_lsn() >= %s", end)
+    assert standby.value("select pg_last_wal_receive_lsn() - '0/0' >= %s", end)
 
 
 @pytest.mark.parametrize("strict", [False, True])
 def test_clients_are_admitted_when_the_standby_is_lost(make_cluster, strict):
-    cluster, primary, standby = recovered_with_a_row_that_the_standby_lacks(make_cluster)
-    cluster.patch({"synchronous_mode_strict": strict})
+    cluster, primary, standby = recovered_with_a_row_that_the_standby_lacks(make_cluster, strict)
     standby.lose_power()
     assert wait_for(lambda: query(shop(primary), "select count(*) from orders"), "a login") == [(2,)]
     assert not primary.rest("/state")[1]["sync"]["sync_standby"]
 
 
 def test_a_restarted_agent_keeps_the_clients_out(make_cluster):
-    cluster, primary, _ = recovered_with_a_row_that_the_standby_lacks(make_cluster)
+    cluster, primary, standby = recovered_with_a_row_that_the_standby_lacks(make_cluster)
     restart_agent(primary)
     says(primary, "clients are admitted once")
-    seconds = "select now() - pg_conf_load_time() > '4 s'"  # longer than a standby may take to connect
-    wait_for(lambda: primary.value(seconds), "the new agent's configuration to stand")
+    received = "select pg_last_wal_receive_lsn() - '0/0'"
+    before = standby.value(received)
+    wait_for(lambda: standby.value(received) > before + 2**20, "some seconds of WAL under the new agent")
     assert_shut_out(primary)
     cluster.limit_links(None)
     assert wait_for(lambda: query(shop(primary), "select count(*) from orders"), "a login") == [(2,)]

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 /* Who may take a free lock, and when (behaviour.md 4; decisions.md, "The race"). */
 
@@ -144,6 +145,23 @@ static bool race_awaits_restart(const struct ha_view *v, const struct ha_peer *p
            (!p->running || !p->final || (p->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0);
 }
 
+/* S152. Without a synchronous set, a primary that has returned and is starting may be alone with the last commits. Its
+ * recovery gets the time that it would have had as the holder. Returns until when it is awaited; 0 if it is not. */
+static uint64_t former_primary_due_ms(const struct ha_view *v, const struct ha_peer *p)
+{
+    uint64_t wait_ms = v->dynconf->primary_start_timeout_ms;
+
+    if (v->sync.active || !v->lock.released || v->lock.release_lsn != 0 || strcmp(p->name, v->lock.holder) != 0)
+        return 0;
+    if (!p->fresh || p->nofailover || v->dynconf->standby_cluster != NULL)
+        return 0;
+    if (p->recovering)
+        return v->lock.leaderless_ms + wait_ms;
+    if ((p->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0) /* just before its postmaster runs, or just after it is up */
+        return v->lock.leaderless_ms + (p->running ? wait_ms : MIN(wait_ms, RACE_BEHIND_MS));
+    return 0;
+}
+
 /* A turn is too short where the wrong winner does lasting harm: a less fit one (S70), or one in another site (S84). */
 static bool race_gives_head_start(const struct ha_view *v, const struct ha_peer *self, const struct ha_peer *rival)
 {
@@ -209,6 +227,10 @@ static bool race_won(const struct ha_view *v, struct ha_plan *plan)
         }
         if (race_awaits_restart(v, p)) {
             wake_at(plan, v->lock.leaderless_ms + RACE_RESTART_MS);
+            return WAIT(plan, REASON_election_awaits_position, p->name);
+        }
+        if (v->now_ms < former_primary_due_ms(v, p)) {
+            wake_at(plan, former_primary_due_ms(v, p));
             return WAIT(plan, REASON_election_awaits_position, p->name);
         }
         if (race_awaits_position(v, p) && v->now_ms < v->lock.free_since_ms + RACE_ANSWER_MS) {

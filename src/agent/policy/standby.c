@@ -8,6 +8,7 @@
 #include "pgquorum/agent/policy/upstream.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
+#include "pgquorum/agent/sync.h"
 #include "pgquorum/base/array.h"
 
 enum {
@@ -122,6 +123,13 @@ bool standby_stays_down(const struct ha_view *v)
            v->rejoin.start != REJOIN_CLONED;
 }
 
+static bool holder_heard_since(const struct ha_view *v, uint64_t since_ms)
+{
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+
+    return holder != NULL && holder->silent_ms >= since_ms + sync_silence_ms(v->dynconf->ttl_ms);
+}
+
 /* A synchronous standby leaves the synchronous set before it stops, so that commits need not wait for it. Returns true
  * while it waits for that. In a quorum it stays listed until another standby has what it has confirmed. A `reinit`
  * would leave those commits on one disk, and so waits much longer. */
@@ -132,6 +140,9 @@ bool standby_asks_release(const struct ha_view *v, struct ha_plan *plan)
     bool deletes_a_copy = v->asked.reinit && !v->asked.stop && !kept_for_good;
     uint64_t until_ms = v->sync.asked_ms + (deletes_a_copy ? HAND_ON_MS : 2 * v->dynconf->loop_wait_ms);
 
+    /* The wait may have been in vain because the primary is lost. The end of its lease then cancels the `reinit`. */
+    if (v->asked.reinit && !v->asked.stop && v->pg->run == PG_RUN_UP && !holder_heard_since(v, until_ms))
+        until_ms += HAND_ON_MS;
     if (v->sync.asked_ms == 0 || v->now_ms >= until_ms)
         return false;
     wake_at(plan, until_ms);

@@ -164,6 +164,9 @@ bool expected_includes(const struct expected *e, const struct ha_view *v, const 
 {
     struct expected_standby s = standby_of(e, p->id);
 
+    /* The silence may be our own, as after a freeze. The open primary decides again. */
+    if (!pg_is_open(v->pg) && !p->fresh)
+        return s.synchronous;
     if (!expected_may_follow(e, v, p))
         return false;
     if (!pg_is_open(v->pg))

@@ -115,6 +115,17 @@ void sim_clients_opened(struct sim_pg *pg)
     };
 }
 
+/* S180. The first client reads all that the recovery has made visible, acknowledged or not. */
+void sim_clients_admitted(struct sim_pg *pg)
+{
+    struct sim *s = pg->node->sim;
+    struct sim_pos recovered = {.branch = pg->data.wal.branch, .lsn = s->clients.of[pg->node->index].unclean_lsn};
+
+    if (pg->open && sim_check_synchronous(s) && !sim_restore_discarded(pg->node) &&
+        sim_wal_has(&s->wals, recovered, s->clients.read))
+        s->clients.read = recovered;
+}
+
 /* ---- commits return ---- */
 
 void sim_clients_acknowledged(struct sim_pg *pg)
@@ -197,6 +208,7 @@ void sim_clients_salvaged(struct sim_pg *pg)
 
 void sim_clients_freed(struct sim *s, const struct state_lock *lock)
 {
+    s->one_disk.lease_expired |= !lock->released;
     if (!lock->released || lock->successor[0] == 0)
         return;
     s->clients.release_epoch = lock->epoch;
@@ -223,7 +235,7 @@ static void give_up_waits(struct sim *s, struct sim_pg *pg)
     struct sim_client_of *of = &s->clients.of[pg->node->index];
     uint64_t shown = pg->ack_lsn > pg->cancelled_lsn ? pg->ack_lsn : pg->cancelled_lsn;
 
-    if (pg->sync.need == 0 || pg->data.flush_lsn <= shown) {
+    if (pg->sync.need == 0 || pg->data.flush_lsn <= shown || s->setup.init_defaults) {
         of->waiting_since_ms = 0;
     } else if (of->waiting_since_ms == 0) {
         of->waiting_since_ms = s->world.now_ms;

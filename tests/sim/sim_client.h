@@ -63,6 +63,7 @@ uint64_t sim_clients_missing(struct sim *s, const struct sim_pg *pg);
 
 /* From the model of PostgreSQL. */
 void sim_clients_opened(struct sim_pg *pg);
+void sim_clients_admitted(struct sim_pg *pg); /* after they were shut out */
 void sim_clients_acknowledged(struct sim_pg *pg);
 /* WAL after `keep` is about to be thrown away (S17). */
 void sim_clients_destroyed(struct sim_pg *pg, struct sim_pos keep, const char *how);

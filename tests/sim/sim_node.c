@@ -704,6 +704,9 @@ static void make_config(struct sim_node *n)
                              (int)setup->sync_strict, "failsafe_mode", (int)setup->failsafe);
     assert(c->bootstrap != NULL);
     json_object_set_new(json_object_get(c->bootstrap, "dcs"), "auto_reinit_per_day", json_integer(4));
+    if (setup->init_defaults)
+        json_object_update_new(json_object_get(c->bootstrap, "dcs"),
+                               json_pack("{s:b, s:i}", "crash_election", 1, "failover_catch_up_timeout", 10));
     if (setup->site_mode != SITES_LABELS)
         json_object_set_new(json_object_get(c->bootstrap, "dcs"), "site_mode",
                             json_string(setup->site_mode == SITES_STANDBY ? "standby" : "synchronous"));

@@ -11,6 +11,7 @@
 enum {
     NO_PROGRESS_MS = 3000,
     LATEST_MS = 120000,
+    AFTER_LOSS_MS = 10000, /* instead, with the failover_catch_up_timeout of `init` */
     MARGIN_MS = 1000, /* the agent sees things a little later or earlier than they happen */
 };
 
@@ -105,10 +106,11 @@ void sim_one_disk_acknowledged(const struct sim_node *primary)
 {
     struct sim *s = primary->sim;
     bool alone = primary->pg.sync.need == 0 && sim_check_synchronous(s);
+    uint64_t latest_ms = s->setup.init_defaults && s->one_disk.lease_expired ? AFTER_LOSS_MS : LATEST_MS;
 
     if (s->setup.loss_permille != 0)
         return;
-    if (primary != s->one_disk.primary || s->world.now_ms + MARGIN_MS > s->one_disk.opened_ms + LATEST_MS)
+    if (primary != s->one_disk.primary || s->world.now_ms + MARGIN_MS > s->one_disk.opened_ms + latest_ms)
         return;
     for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
         const char *reason = alone ? reason_to_wait(n, primary) : NULL;

@@ -174,7 +174,7 @@ bool sim_pg_lives(const struct sim_pg *pg)
 
 bool sim_pg_accepts(const struct sim_pg *pg)
 {
-    return pg->open && !pg_frozen(pg);
+    return pg->open && !pg->shut_out && !pg_frozen(pg);
 }
 
 void sim_pg_describe(const struct sim_pg *pg, char *ret, size_t len)

@@ -134,6 +134,7 @@ struct sim_data {
     struct pg_upstream upstream;
     char sync_names[SYNC_NAMES_LEN];
     char provenance[PROVENANCE_LEN], start_record[START_RECORD_LEN];
+    char inheritance[INHERITANCE_LEN];
     struct sim_unsynced unsynced[PG_FILES];
     uint64_t started_ns; /* of postmaster.opts */
     const char *start_error; /* every start fails with this message; NULL none */
@@ -191,6 +192,7 @@ struct sim_pg {
     uint64_t link_used_ms; /* a link of finite speed was busy or idle until then */
     uint64_t replayed_ms, restartpoint_ms; /* sim_pace.c */
     struct sim_archive archive;
+    bool shut_out, admits; /* pg_hba.conf rejects clients; the next reload ends that */
     bool receiver_stuck;
     bool receiver_outdated; /* primary_conninfo has changed since it started */
 

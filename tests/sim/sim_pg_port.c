@@ -5,6 +5,7 @@
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/agent/slots.h"
 #include "pgquorum/agent/sync.h"
+#include "pgquorum/agent/policy/inheritance.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/base/matched_texts.h"
 
@@ -148,6 +149,8 @@ static void fill_slots(struct sim_pg *pg)
 /* As in catch_up.c. */
 static void fill_catch_up(struct sim_pg *pg)
 {
+    if (pg->facts.maybe_short && inheritance_of(&pg->facts).position_certain)
+        pg->facts.maybe_short = false;
     if (pg->facts.timeline != pg->catch_up_timeline)
         pg->catch_up_lsn = 0;
     pg->catch_up_timeline = pg->facts.timeline;
@@ -189,6 +192,10 @@ static void fill(struct sim_pg *pg)
         snprintf(f->last_archived.name, sizeof(f->last_archived.name), "%08X0000000000000001", f->timeline);
     snprintf(f->sync_names, sizeof(f->sync_names), "%s", pg->loaded_sync);
     f->commits_blocked = !f->recovery && strcmp(pg->loaded_sync, SYNC_BLOCK) == 0;
+    if (pg->node->sim->setup.init_defaults) {
+        f->cancel_held = f->can_shut_out = true;
+        f->sync_names_set = pg->loaded_sync[0] != '\0' && strcmp(pg->loaded_sync, SYNC_BLOCK) != 0;
+    }
     sim_archive_fill(pg);
     fill_catch_up(pg);
     fill_senders(pg);
@@ -339,6 +346,8 @@ static void sees_server(struct sim_pg *pg)
         f->starts.own_ns = ++pg->data.started_ns;
     }
     f->open_server = pg->life;
+    f->shut_out = pg->shut_out;
+    pg->admits = false;
     f->pid = (int)(1000 + pg->life);
     f->start_ticks = pg->started_ms + 1;
     f->crashed = f->detached = false;
@@ -457,6 +466,10 @@ static void apply_step(struct sim_pg *pg)
     settings_write(pg);
     if (pg->server != SIM_SERVER_NONE)
         pg_reload(pg); /* SIGHUP: also one that recovers after a crash of its own hears it */
+    if (pg->shut_out && pg->admits) {
+        pg->shut_out = pg->facts.shut_out = false;
+        sim_clients_admitted(pg);
+    }
     query_later(pg, QUERY_MS);
 }
 
@@ -525,6 +538,7 @@ static void step_look(struct sim_pg *pg)
         f->reinits = pg->reinits;
         memcpy(f->provenance, pg->data.provenance, sizeof(f->provenance));
         memcpy(f->start_record, pg->data.start_record, sizeof(f->start_record));
+        memcpy(f->inheritance, pg->data.inheritance, sizeof(f->inheritance));
         find_starts(pg);
         f->standby_signal = pg->data.standby_signal;
         if (f->data == PG_DATA_EMPTY)
@@ -585,6 +599,7 @@ static void step_start(struct sim_pg *pg, bool standby)
         if (standby)
             pg->want_upstream = pg->order.upstream;
         pg->epoch = standby ? 0 : pg->order.epoch;
+        pg->shut_out = pg->order.shut_out;
         settings_write(pg);
         pg->data.reserved_timeline = 0;
         fill_control(pg);
@@ -1499,6 +1514,15 @@ static void port_want_sync_names(void *ctx, const char *value)
     apply_soon(pg);
 }
 
+static void port_admit_clients(void *ctx)
+{
+    struct sim_pg *pg = ctx;
+
+    if (!pg->admits)
+        apply_soon(pg);
+    pg->admits = true;
+}
+
 static void port_want_checkpoint(void *ctx)
 {
     struct sim_pg *pg = ctx;
@@ -1667,6 +1691,7 @@ void sim_pg_port(struct sim_pg *pg, struct port_postgres *ret)
         .want_feedback = port_want_feedback,
         .change_slots = port_change_slots,
         .want_sync_names = port_want_sync_names,
+        .admit_clients = port_admit_clients,
         .want_checkpoint = port_want_checkpoint,
         .want_wal = port_want_wal,
         .add_wal = port_add_wal,

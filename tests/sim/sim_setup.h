@@ -67,6 +67,7 @@ struct sim_setup {
     bool grown; /* by `init` on the first node and `join` on the others, whose files are never edited */
     bool failsafe;
     bool crash_handover;
+    bool init_defaults; /* crash_election, failover_catch_up_timeout, held cancels and the agent's access rules */
     enum sync_mode sync_mode;
     bool sync_strict;
     bool slots;                /* a logical slot is declared, and has a consumer */

@@ -17,6 +17,8 @@ static struct record record_of(struct sim_data *d, enum pg_file which)
         return (struct record){"provenance", d->provenance, sizeof(d->provenance)};
     if (which == PG_FILE_STARTS)
         return (struct record){"starts", d->start_record, sizeof(d->start_record)};
+    if (which == PG_FILE_INHERITANCE)
+        return (struct record){"inheritance", d->inheritance, sizeof(d->inheritance)};
     return (struct record){0};
 }
 

@@ -5,9 +5,9 @@ import contextlib
 from bench_common import empty_cluster
 from lab.backends.disks import Disk
 from lab.backends.namespaces import command, cut_power_of_disk
+from lab.features import slow_replay
 from lab.host import init_cluster
 from lab.shape import ShapedCluster, ShapedHost
-from scorecard import slow_replay
 
 DISK_MEGABYTES = 16384
 SENDER_TIMEOUT = 15  # seconds; with PostgreSQL's 60, each host that never returns would take that much longer

@@ -8,11 +8,11 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg2
 import pytest
 
+from lab.features import slow_replay
 from lab.features.configuration import configure
 from lab.features.findings import seen_everywhere
 from lab.features.procedures import terminal
 from lab.features.replicas import says
-from lab.features.slow_replay import slow_replay
 from lab.features.synchronous import record
 from lab.processes import freeze, wait_for
 from lab.shape import SteadyWriters, shaped_cluster, wait_lag_known
@@ -192,12 +192,23 @@ def test_two_hosts_and_a_witness_never_commit_alone(make_cluster):
     cluster.verify(writers)
 
 
+@contextlib.contextmanager
+def long_replay(cluster, primary, standby):
+    """The standby has received WAL that takes it a minute to replay. Yields the application's writers."""
+    cluster.limit_links(None)
+    standby.stop()
+    standby.environ = slow_replay.variables(standby)
+    standby.start()
+    cluster.settle()
+    with cluster.writers() as writers, slow_replay.slowed(standby):
+        write_wal(primary, 80)
+        yield writers
+
+
 def test_a_switchover_avoids_a_long_replay(make_cluster):
     cluster, old = shaped(make_cluster)
     slow, other = cluster.standbys()
-    cluster.limit_links(None)
-    with slow_replay(slow, microseconds=30000), cluster.writers() as writers:
-        write_wal(old, 32)
+    with long_replay(cluster, old, slow) as writers:
         with writers.undisturbed():
             refusal = cluster.cli("switchover", "--force", "--candidate", slow.name, node=old, check=False)
         assert refusal.returncode == 1 and "raise maximum_replay_on_switchover" in refusal.stdout, refusal
@@ -209,10 +220,8 @@ def test_a_switchover_avoids_a_long_replay(make_cluster):
 def test_a_procedure_waits_for_a_long_replay(make_cluster):
     cluster, old = shaped(make_cluster, **PAIR)
     (slow,) = set(cluster.databases()) - {old}
-    cluster.limit_links(None)
     with contextlib.ExitStack() as slowly:
-        slowly.enter_context(slow_replay(slow, microseconds=30000))
-        write_wal(old, 32)
+        slowly.enter_context(long_replay(cluster, old, slow))
         with terminal(old, "restart", "--rolling", "--force", cluster.scope, old.name) as command:
             wait_for(lambda: old.whole_log().count("s to replay its WAL") >= 3, "repeated attempts")
             assert cluster.primary() is old

@@ -1,35 +1,61 @@
-"""A standby whose disk is slow to read WAL."""
+"""A standby whose startup process reads about 1.3 MB a second. Needs PostgreSQL 13, which reads WAL with pread().
+
+It is paced by the clock, inside the process. A tracer's delays would grow with the machine's load."""
 
 import contextlib
-import os
-import subprocess
-import threading
+from pathlib import Path
+
+from lab.processes import preload, wait_for
+
+SOURCE = r"""
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+static void pace(size_t bytes)
+{
+    static double due;
+    struct timespec clock;
+    double now;
+
+    clock_gettime(CLOCK_MONOTONIC, &clock);
+    now = clock.tv_sec + clock.tv_nsec / 1e9;
+    if (due < now - 0.2)
+        due = now - 0.2;
+    due += bytes / 1.3e6;
+    if (due > now)
+        usleep((due - now) * 1e6);
+}
+
+/* The file turns the pacing on, and its size tells the lab that it works. */
+ssize_t pread(int fd, void *buffer, size_t bytes, off_t offset)
+{
+    int saved = errno;
+
+    if (strstr(program_invocation_name, " startup") != NULL && truncate(getenv("SLOW_REPLAY"), 1) == 0)
+        pace(bytes);
+    errno = saved;
+    return syscall(SYS_pread64, fd, buffer, bytes, offset);
+}
+"""
+
+
+def variables(host):
+    """For its agent, which passes them on."""
+    return {**preload(host.cluster.directory, f"{host}-replay", SOURCE), "SLOW_REPLAY": f"{host.directory}.slow"}
 
 
 @contextlib.contextmanager
-def slow_replay(host, microseconds):
-    """Delays the reads of each startup process that this host runs."""
-    stopping = threading.Event()
-
-    def attach(pid):
-        return subprocess.Popen(["strace", "-qq", "-o", os.devnull, "-p", str(pid), "--trace=pread64",
-                                 f"--inject=pread64:delay_enter={microseconds}"])
-
-    def follow():
-        while not stopping.wait(0.2):
-            if tracers[-1].poll() is not None:
-                tracers.extend(map(attach, host.backends(" startup")))
-
-    (first,) = host.backends(" startup")
-    tracers, thread = [attach(first)], threading.Thread(target=follow, daemon=True)
-    with contextlib.suppress(subprocess.TimeoutExpired):
-        raise RuntimeError(f"strace has ended with {tracers[0].wait(0.3)}")
-    thread.start()
+def slowed(host):
+    """The primary must be writing."""
+    switch = Path(host.environ["SLOW_REPLAY"])
+    switch.touch()
     try:
+        host.cluster.give(switch)
+        wait_for(lambda: switch.stat().st_size, f"the replay of {host} to slow down", 10)
         yield
     finally:
-        stopping.set()
-        thread.join()
-        for tracer in tracers:
-            tracer.kill()
-            tracer.wait()
+        switch.unlink()

@@ -90,7 +90,7 @@ def test_a_slots_consumer_keeps_the_crashed_primary_in_place(make_cluster):
 
 def recovered_with_a_row_that_the_standby_lacks(make_cluster, strict=False):
     cluster, primary = shaped(make_cluster, **PAIR)
-    cluster.patch({"synchronous_mode_strict": strict})
+    configure(cluster, "-s", f"synchronous_mode_strict={strict}")
     hold_back(cluster, primary)
     primary.sql("set synchronous_commit = local; insert into orders values (1)")
     primary.kill_postmaster()

@@ -1,6 +1,7 @@
 #include "scene.h"
 
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/sync.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -343,6 +344,8 @@ static void test_standby_asks_to_be_released(void **unused)
     listed(&s, "n3", 1000)->sync_usable = true;
     assert_int_equal(decide(&s).role, HA_KEEP);
     s.v.peers[s.v.peers_nr - 1].sync_usable = false; /* commits would wait for as long as the base backup does */
+    assert_int_equal(decide(&s).role, HA_KEEP);       /* the primary may be lost */
+    s.v.peers[s.v.peers_nr - 2].silent_ms = NOW + sync_silence_ms(s.dynconf.ttl_ms);
     assert_int_equal(decide(&s).role, HA_STOP_IMMEDIATE);
 }
 

@@ -43,6 +43,8 @@ static void fill(struct member_status *s)
     strcpy(s->reason_code, "following");
     strcpy(s->reason_cause, "start_failed");
     s->cancel_held = true;
+    s->receive_speed = 20;
+    s->replay_speed = 21;
     s->pending_restart_reason = strdup("{\"max_connections\": {\"old_value\": \"100\"}}");
     s->scheduled_restart = strdup("{\"schedule\": \"x\"}");
     s->pgbouncer = strdup("{\"request\": 7}");
@@ -162,6 +164,7 @@ static void test_round_trip(void **state)
     assert_string_equal(t.reason_code, "following");
     assert_string_equal(t.reason_cause, "start_failed");
     assert_true(t.cancel_held);
+    assert_true(t.receive_speed == 20 && t.replay_speed == 21);
     assert_string_equal(t.pending_restart_reason, s.pending_restart_reason);
     assert_string_equal(t.pgbouncer, s.pgbouncer);
     assert_string_equal(t.subscriptions, s.subscriptions);

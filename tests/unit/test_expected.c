@@ -184,6 +184,32 @@ static void test_an_awaited_standby_does_not_pause_for_long(void **state)
     assert_int_equal(decide(&s).role, HA_CHECK_DIVERGENCE);
 }
 
+static void test_a_restarted_agent_gets_time_to_report(void **state)
+{
+    (void)state;
+    s.pg.run = PG_RUN_UP;
+    set_sender("streaming", "quorum");
+    n2->in_sync = true;
+    n2->fresh = n2->sync_usable = n2->running = n2->data_known = false;
+    assert_true(expected_after(0)); /* ours has restarted */
+    assert_false(expected_after(EXPECTED_FOLLOW_MS));
+    n2->fresh = true; /* the standby's has */
+    assert_true(expected_after(0));
+    assert_int_equal(expected_due_ms(&expected, s.v.now_ms), s.v.now_ms + EXPECTED_FOLLOW_MS);
+    assert_true(expected_after(EXPECTED_FOLLOW_MS - 1));
+    assert_false(expected_after(1));
+}
+
+static void test_a_restarted_agent_goes_on_waiting(void **state)
+{
+    (void)state;
+    s.pg.run = PG_RUN_UP;
+    set_sender("catchup", "quorum");
+    n2->in_sync = true;
+    assert_true(expected_after(0));
+    assert_true(expected_after(EXPECTED_CATCH_UP_MS - 1));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -195,6 +221,8 @@ int main(void)
         cmocka_unit_test_setup(test_a_standby_that_was_away_stalls_no_commit, crashed_primary),
         cmocka_unit_test_setup(test_a_broken_connection_is_awaited, crashed_primary),
         cmocka_unit_test(test_an_awaited_standby_does_not_pause_for_long),
+        cmocka_unit_test_setup(test_a_restarted_agent_gets_time_to_report, crashed_primary),
+        cmocka_unit_test_setup(test_a_restarted_agent_goes_on_waiting, crashed_primary),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -7,6 +7,7 @@
  *   expected --- no progress for EXPECTED_FOLLOW_MS, or EXPECTED_CATCH_UP_MS pass -----> not until it streams again
  *
  * In the first EXPECTED_FOLLOW_MS after the primary has opened, every standby that may follow it is expected.
+ * When its agent or ours has restarted, a connected standby in the synchronous set gets as long to report its state.
  *
  * How the previous holder has left changes two things. If its lease has expired, the standbys of that failover get only
  * failover_catch_up_timeout: the cluster has had its one fault, and writes must go on. After a switchover without another
@@ -27,6 +28,11 @@ enum {
     EXPECTED_CATCH_UP_MS = 120000, /* for a batch job to end, whose WAL outruns the link */
 };
 
+struct expected_agent {
+    bool silent;
+    uint64_t reported_by_ms; /* EXPECTED_FOLLOW_MS after its silence has ended, or this agent has begun to follow it */
+};
+
 struct expected_standby {
     uint64_t id;             /* of the member */
     bool synchronous;        /* commits waited for it when it last streamed, and have not stopped expecting it */
@@ -36,6 +42,7 @@ struct expected_standby {
     uint64_t advanced_ms;    /* when it last made progress since then */
     uint64_t position;       /* changes when it receives or replays WAL */
     uint64_t compared_by_ms; /* EXPECTED_FOLLOW_MS after it has passed the fork; UINT64_MAX before that */
+    struct expected_agent agent;
 };
 
 /* How the last primary has left. The grant erases that from the lock record. */

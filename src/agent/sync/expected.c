@@ -40,6 +40,26 @@ static bool is_before_fork(const struct ha_view *v, const struct ha_peer *p)
     return p->running && p->timeline < v->pg->timeline;
 }
 
+/* The walsender of a member in this state; NULL none. */
+static const struct pg_sender *sender_in(const struct pg_facts *pg, const char *name, const char *state)
+{
+    return FIRST_OF(pg->senders, pg->senders_nr, s,
+                    strcmp(s->state, state) == 0 && strcasecmp(s->application_name, name) == 0);
+}
+
+static bool is_connected(const struct ha_view *v, const struct ha_peer *p)
+{
+    return sender_in(v->pg, p->name, "streaming") != NULL || sender_in(v->pg, p->name, "catchup") != NULL;
+}
+
+/* A restarted agent has to find its server, and may have to compare it. Replication goes on meanwhile. */
+static bool awaits_report(const struct expected *e, const struct ha_view *v, const struct ha_peer *p)
+{
+    struct expected_standby s = standby_of(e, p->id);
+
+    return v->now_ms < s.agent.reported_by_ms && s.synchronous && p->in_sync && pg_is_open(v->pg) && is_connected(v, p);
+}
+
 /* While the primary opens, a standby may be restarting to follow it, or withhold itself until it is compared
  * (fork_gate.h). Later those would mean that it leaves, unless it is still on an older timeline or has just left that:
  * the last comparison comes only when it has got past the fork. */
@@ -51,6 +71,8 @@ bool expected_may_follow(const struct expected *e, const struct ha_view *v, cons
     bool may_withhold = is_opening(e, v) || is_before_fork(v, p) || v->now_ms < standby_of(e, p->id).compared_by_ms;
     bool was_synchronous = p->in_sync || standby_of(e, p->id).synchronous;
 
+    if (awaits_report(e, v, p) && (!p->data_known || (p->obstacles & lasting) == 0))
+        return true;
     if (!p->fresh || p->nostream || (p->obstacles & lasting) != 0 || ha_peer_outdated(v, p))
         return false;
     if (p->replicatefrom[0] != '\0' && strcmp(p->replicatefrom, v->name) != 0)
@@ -58,13 +80,6 @@ bool expected_may_follow(const struct expected *e, const struct ha_view *v, cons
     if (p->sync_usable || (is_returning(e, p) && was_synchronous && !p->running))
         return true;
     return may_withhold && was_synchronous && p->data_standby && runs;
-}
-
-/* The walsender of a member in this state; NULL none. */
-static const struct pg_sender *sender_in(const struct pg_facts *pg, const char *name, const char *state)
-{
-    return FIRST_OF(pg->senders, pg->senders_nr, s,
-                    strcmp(s->state, state) == 0 && strcasecmp(s->application_name, name) == 0);
 }
 
 static uint64_t wait_ends_ms(const struct expected_standby *s)
@@ -99,7 +114,7 @@ static struct expected_standby advance(const struct expected *e, const struct ha
         s.compared_by_ms = UINT64_MAX;
     else if (s.compared_by_ms == UINT64_MAX)
         s.compared_by_ms = v->now_ms + EXPECTED_FOLLOW_MS;
-    s.connected = streaming != NULL || sender_in(v->pg, p->name, "catchup") != NULL;
+    s.connected = is_connected(v, p);
     if (s.apart_ms == 0) {
         s.apart_ms = s.advanced_ms = v->now_ms;
         s.given_up_ms = v->now_ms + longest_wait_ms(e, v);
@@ -130,11 +145,29 @@ static struct expected_vacancy vacancy_of(struct expected_vacancy before, const 
     return vacancy;
 }
 
+/* Gives each peer an entry, in the order of the view. The record tells a restarted agent whom commits have waited for. */
+static void follow_agents(struct expected *e, const struct ha_view *v, bool record_is_ours)
+{
+    struct expected_standby next[MEMBERS_MAX];
+
+    for (unsigned i = 0; i < v->peers_nr; i++) {
+        const struct ha_peer *p = &v->peers[i];
+        bool inherited = record_is_ours && p->in_sync && FIND_BY(e->list, e->nr, id, p->id) == NULL;
+
+        next[i] = standby_of(e, p->id);
+        next[i].synchronous = next[i].synchronous || inherited;
+        if (inherited || (next[i].agent.silent && p->fresh))
+            next[i].agent.reported_by_ms = v->now_ms + EXPECTED_FOLLOW_MS;
+        next[i].agent.silent = !p->fresh;
+    }
+    memcpy(e->list, next, v->peers_nr * sizeof(next[0]));
+    e->nr = v->peers_nr;
+}
+
 void expected_advance(struct expected *e, const struct ha_view *v, const struct state_sync *record,
                       const struct arrivals *arrivals)
 {
     bool ours = strcmp(record->primary, v->name) == 0;
-    struct expected_standby next[MEMBERS_MAX];
 
     if (!v->lock.ours) {
         *e = (struct expected){.vacancy = vacancy_of(e->vacancy, v)};
@@ -146,18 +179,20 @@ void expected_advance(struct expected *e, const struct ha_view *v, const struct 
         e->opening_ends_ms = v->now_ms + EXPECTED_FOLLOW_MS;
     else if (v->now_ms + EXPECTED_FOLLOW_MS >= e->opening_ends_ms + EXPECTED_RETURN_MS)
         e->vacancy = (struct expected_vacancy){0};
+    follow_agents(e, v, ours);
     for (unsigned i = 0; i < v->peers_nr; i++) {
         const struct ha_peer *p = &v->peers[i];
         bool listed = ours && p->in_sync;
+        struct expected_standby next;
 
         /* The record may be emptied before a stopped primary starts, so what it has listed is remembered here. */
         if (pg_is_open(v->pg))
-            next[i] = advance(e, v, p, arrival_of(arrivals, p->id).suspect);
+            next = advance(e, v, p, arrival_of(arrivals, p->id).suspect);
         else
-            next[i] = (struct expected_standby){.id = p->id, .synchronous = listed || standby_of(e, p->id).synchronous};
+            next = (struct expected_standby){.id = p->id, .synchronous = listed || standby_of(e, p->id).synchronous};
+        next.agent = e->list[i].agent;
+        e->list[i] = next;
     }
-    memcpy(e->list, next, v->peers_nr * sizeof(next[0]));
-    e->nr = v->peers_nr;
 }
 
 bool expected_includes(const struct expected *e, const struct ha_view *v, const struct ha_peer *p)
@@ -171,7 +206,7 @@ bool expected_includes(const struct expected *e, const struct ha_view *v, const 
         return false;
     if (!pg_is_open(v->pg))
         return s.synchronous;
-    return is_opening(e, v) || (s.synchronous && s.apart_ms != 0);
+    return is_opening(e, v) || awaits_report(e, v, p) || (s.synchronous && s.apart_ms != 0);
 }
 
 uint64_t expected_due_ms(const struct expected *e, uint64_t now_ms)
@@ -179,6 +214,8 @@ uint64_t expected_due_ms(const struct expected *e, uint64_t now_ms)
     uint64_t due_ms = e->opening_ends_ms > now_ms ? e->opening_ends_ms : UINT64_MAX;
 
     EACH_OF(e->list, e->nr, s) {
+        if (s->agent.reported_by_ms > now_ms)
+            due_ms = MIN(due_ms, s->agent.reported_by_ms);
         if (!s->synchronous || s->apart_ms == 0)
             continue;
         due_ms = MIN(due_ms, wait_ends_ms(s));

@@ -116,7 +116,9 @@ static void view_peers(const struct agent *a, const struct ha_view *v, struct sy
  * confirmed nothing. A primary that commits alone already does not stop for them. */
 static void view_expected(const struct agent *a, const struct ha_view *v, struct sync_view *s)
 {
-    if (s->open && (s->wanted == NULL || s->wanted[0] == 0))
+    const char *names = a->sync.wanted_known ? s->wanted : s->loaded; /* a restarted agent has asked for none yet */
+
+    if (s->open && (names == NULL || names[0] == 0))
         return;
     for (const struct ha_peer *peer = v->peers; peer < v->peers + v->peers_nr; peer++) {
         struct sync_peer *p = s->peers;

@@ -187,6 +187,9 @@ def test_two_hosts_and_a_witness_never_commit_alone(make_cluster):
         for _ in range(3):
             cluster.switchover()
             writers.wait_writes()
+            for node in cluster.databases():  # as in a package upgrade
+                restart_agent(node)
+                cluster.settle()
     assert writers.on_one_disk == []
     assert len(record(cluster)[1]) == 1
     cluster.verify(writers)

@@ -203,7 +203,7 @@ def long_replay(cluster, primary, standby):
     standby.environ = slow_replay.variables(standby)
     standby.start()
     cluster.settle()
-    with cluster.writers() as writers, slow_replay.slowed(standby):
+    with cluster.writers(each=False) as writers, slow_replay.slowed(standby):
         write_wal(primary, 80)
         yield writers
 

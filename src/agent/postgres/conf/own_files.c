@@ -1,6 +1,5 @@
 #include "own_files.h"
 
-#include "agent/postgres/conf/settings.h"
 #include "agent/postgres/io/files.h"
 #include "agent/postgres/pg.h"
 #include "os/fs.h"
@@ -76,7 +75,7 @@ int own_files_release(struct files *files, const struct file_action *a)
 
 /* ---- on the loop ---- */
 
-void own_files_check(struct pg *pg)
+bool own_files_check_begins(struct pg *pg)
 {
     struct own_files *own = &pg->settings.own_files;
     bool reloaded = own->login_settings != pg->facts.login_settings;
@@ -85,10 +84,10 @@ void own_files_check(struct pg *pg)
     bool due = pg_now_ms(pg) >= own->checked_ms + (lasting ? RETRY_MS : UNSEEN_MS);
 
     if (pg->paused || pg->facts.run != PG_RUN_UP || !(reloaded || due))
-        return;
+        return false;
     own->login_settings = pg->facts.login_settings;
     own->checked_ms = pg_now_ms(pg);
-    settings_apply(pg);
+    return true;
 }
 
 void own_files_watch(const struct pg *pg, struct files *files)

@@ -7,6 +7,7 @@
 
 #include "pgquorum/base/log.h"
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct file_action;
@@ -23,8 +24,8 @@ struct own_files {
     struct log_once said;
 };
 
-/* PG_EVENT_QUERY_ENDED: applies the settings if the server may have loaded other ones. */
-void own_files_check(struct pg *pg);
+/* True if the server may have loaded other settings. The caller then applies ours. */
+bool own_files_check_begins(struct pg *pg);
 /* Makes `files` notice foreign text. They must be for a running server: a stopped one's may come from a copy. */
 void own_files_watch(const struct pg *pg, struct files *files);
 

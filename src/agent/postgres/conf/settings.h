@@ -45,6 +45,7 @@ void settings_apply(struct pg *pg);
 void settings_admit_clients(void *ctx);
 /* Sets facts.recovery_stale, for a standby that needs a restart to apply its changed recovery settings. */
 void settings_need_restart(struct pg *pg);
+void settings_query_ended(struct pg *pg);
 void settings_server_started(struct pg *pg);
 void settings_server_up(struct pg *pg);
 void settings_server_gone(struct pg *pg);

@@ -225,7 +225,7 @@ def test_a_procedure_waits_for_a_long_replay(make_cluster):
     (slow,) = set(cluster.databases()) - {old}
     with contextlib.ExitStack() as slowly:
         slowly.enter_context(long_replay(cluster, old, slow))
-        with terminal(old, "restart", "--rolling", "--force", cluster.scope, old.name) as command:
+        with terminal(old, "restart", "--rolling", "--force", "--role", "primary") as command:
             wait_for(lambda: old.whole_log().count("s to replay its WAL") >= 3, "repeated attempts")
             assert cluster.primary() is old
             slowly.close()

@@ -76,6 +76,23 @@ static void test_standby_that_wrote_on_a_timeline_of_the_cluster(void **state)
     assert_false(provenance_is_stray(&data, &s.v));
 }
 
+/* A power cut has undone the file's update, so the agent's own promotion looks like a stranger's. */
+static void test_own_promotion_is_not_held_against_later_timelines(void **state)
+{
+    struct ha_event ended = {.kind = EVENT_SUCCEEDED, .operation = PG_ORDER_CHECK_DIVERGENCE, .result = &comparison};
+
+    for (uint32_t led = 2; led <= 3; led++) {
+        setup(state);
+        data = (struct provenance){.timeline = 3, .node_id = 2, .promoted = true, .stray = true};
+        s.v.local.led_timeline = led;
+        comparison.finding = PG_FOUND_SAME;
+        provenance_advance(&data, &s.v, &ended);
+        s.pg.timeline = comparison.own_timeline = 4;
+        comparison.own_timeline_shared = true;
+        assert_int_equal(trust(), led == 3 ? FORK_PROVEN : FORK_REWRITTEN);
+    }
+}
+
 static void test_verdict_outlasts_the_copy_and_the_agent(void **state)
 {
     struct ha_event ended = {.kind = EVENT_SUCCEEDED, .operation = PG_ORDER_CHECK_DIVERGENCE, .result = &comparison};
@@ -124,6 +141,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup(test_known_primary_is_rewound, setup),
         cmocka_unit_test_setup(test_unknown_opening_proves_no_fork, setup),
         cmocka_unit_test_setup(test_standby_that_wrote_on_a_timeline_of_the_cluster, setup),
+        cmocka_unit_test(test_own_promotion_is_not_held_against_later_timelines),
         cmocka_unit_test_setup(test_verdict_outlasts_the_copy_and_the_agent, setup),
         cmocka_unit_test_setup(test_former_primary_that_has_followed_is_no_twin, setup),
         cmocka_unit_test_setup(test_opening_is_stored_before_the_first_commit, setup),

@@ -168,6 +168,13 @@ static void observe(struct provenance *p, const struct ha_view *v)
     }
 }
 
+/* Raft then shows that the promotion was the agent's. That proof would end when the data reaches a later timeline. */
+static bool follows_from_led_timeline(const struct ha_view *v, const struct pg_result *comparison)
+{
+    return comparison->finding == PG_FOUND_SAME && comparison->own_timeline != 0 &&
+           comparison->own_timeline == v->local.led_timeline;
+}
+
 void provenance_advance(struct provenance *p, const struct ha_view *v, const struct ha_event *e)
 {
     if (event_is(e, EVENT_BEGUN, PG_ORDER_PROMOTE) || event_is(e, EVENT_BEGUN, PG_ORDER_START_PRIMARY))
@@ -193,6 +200,8 @@ void provenance_advance(struct provenance *p, const struct ha_view *v, const str
         if (p->promoted && (pg_found_diverged(e->result->finding) || e->result->records == WAL_DIFFERS))
             p->promoted_ms = e->now_ms;
         p->rewritten = provenance_judge_fork(p, v, e->result) == FORK_REWRITTEN;
+        if (!p->rewritten && follows_from_led_timeline(v, e->result))
+            p->stray = false;
     }
 }
 

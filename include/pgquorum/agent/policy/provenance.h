@@ -24,7 +24,7 @@ struct provenance {
     bool promoted;       /* the standby was promoted outside pgquorum */
     bool alone;          /* as the primary in a synchronous mode, it had no synchronous standby */
     bool rewritten;      /* its WAL differs from the cluster's under one timeline ID, so it needs a base backup */
-    bool stray;          /* set with `promoted`; reset only when the data is replaced, or is the primary's */
+    bool stray;          /* set with `promoted`; reset when the data is replaced, or proves to be the cluster's */
     /* The last command of the Raft log when this data began to accept writes. A log that lacks this command belongs to
      * another history of the cluster. */
     struct log_mark opened;

@@ -6,7 +6,7 @@
 #include "pgquorum/agent/agent.h"
 
 struct agent_callbacks {
-    bool start_due; /* a start is announced once its clients are admitted */
+    bool start_due;      /* a start is announced once its clients are admitted */
     bool started_once;   /* on_start has run in this process */
     bool up;             /* on_start or the like has run, and no on_stop since */
     enum pg_role role;   /* announced last */

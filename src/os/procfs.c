@@ -3,8 +3,8 @@
 
 #include "procfs.h"
 
-#include "pgquorum/base/buf.h"
 #include "fs.h"
+#include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
 
 #include <limits.h>

@@ -12,7 +12,7 @@ enum {
     NO_PROGRESS_MS = 3000,
     LATEST_MS = 120000,
     AFTER_LOSS_MS = 10000, /* instead, with the failover_catch_up_timeout of `init` */
-    MARGIN_MS = 1000, /* the agent sees things a little later or earlier than they happen */
+    MARGIN_MS = 1000,      /* the agent sees things a little later or earlier than they happen */
 };
 
 void sim_one_disk_closed(const struct sim_node *primary)

@@ -24,7 +24,7 @@ struct sim_awaited {
 };
 
 struct sim_one_disk {
-    bool lease_expired; /* since a primary was last open */
+    bool lease_expired;             /* since a primary was last open */
     const struct sim_node *primary; /* NULL: none has opened since the last one closed */
     uint64_t closed_ms, opened_ms;
     struct sim_awaited nodes[SIM_NODES_MAX];

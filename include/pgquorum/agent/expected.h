@@ -10,8 +10,8 @@
  * When its agent or ours has restarted, a connected standby in the synchronous set gets as long to report its state.
  *
  * How the previous holder has left changes two things. If its lease has expired, the standbys of that failover get only
- * failover_catch_up_timeout: the cluster has had its one fault, and writes must go on. After a switchover without another
- * standby, the former primary is expected while it is compared and starts, for EXPECTED_RETURN_MS at most. */
+ * failover_catch_up_timeout: the cluster has had its one fault, and writes must go on. After a switchover without
+ * another standby, the former primary is expected while it is compared and starts, for EXPECTED_RETURN_MS at most. */
 #ifndef PGQUORUM_EXPECTED_H
 #define PGQUORUM_EXPECTED_H
 
@@ -54,7 +54,7 @@ struct expected_vacancy {
 /* Starts zeroed. */
 struct expected {
     struct expected_vacancy vacancy; /* until EXPECTED_RETURN_MS after the primary has opened */
-    uint64_t opening_ends_ms; /* EXPECTED_FOLLOW_MS after the primary has opened; UINT64_MAX before that */
+    uint64_t opening_ends_ms;        /* EXPECTED_FOLLOW_MS after the primary has opened; UINT64_MAX before that */
     unsigned nr;
     struct expected_standby list[MEMBERS_MAX];
 };

@@ -26,7 +26,7 @@ bool member_rules_kept(const struct config *config, const json_t *dynamic);
 json_t *member_rules_complete(const struct config *config, const json_t *dynamic, const json_t *list,
                               const char *members, bool pooled);
 
-/* Whether those rules admit every login of the agents, so that the lines after AGENT_RULES_END may reject all others. */
+/* Whether those rules admit every login of the agents, so that lines after AGENT_RULES_END may reject all others. */
 bool member_rules_suffice(const struct config *config, const json_t *dynamic);
 
 #define KEPT_OUT_NOTICE "# Applications are kept out until `pgquorum reserve admit`."

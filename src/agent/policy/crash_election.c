@@ -85,7 +85,8 @@ static const struct ha_peer *best_standby(const struct ha_view *v, const struct 
 static bool election_is_quicker(const struct ha_view *v, const struct ha_peer *winner, const struct ha_peer *second)
 {
     uint64_t end_lsn = wal_end_lsn(v);
-    uint64_t in_place_ms = crash_recovery_ms(v) + MIN(wal_catch_up_ms(winner, end_lsn), wal_catch_up_ms(second, end_lsn));
+    uint64_t in_place_ms =
+        crash_recovery_ms(v) + MIN(wal_catch_up_ms(winner, end_lsn), wal_catch_up_ms(second, end_lsn));
     uint64_t election_ms = MAX(wal_replay_ms(winner), wal_catch_up_ms(second, winner->lsn));
 
     return in_place_ms > election_ms + WORTH_A_REWIND_MS;

@@ -141,8 +141,8 @@ bool standby_asks_release(const struct ha_view *v, struct ha_plan *plan)
     uint64_t until_ms = v->sync.asked_ms + (deletes_a_copy ? HAND_ON_MS : 2 * v->dynconf->loop_wait_ms);
 
     /* The wait may have been in vain because the primary is lost. The end of its lease then cancels the `reinit`. */
-    if (v->asked.reinit && !v->asked.stop && v->pg->run == PG_RUN_UP && v->sync.asked_ms != 0 && v->now_ms >= until_ms &&
-        !holder_heard_since(v, until_ms)) {
+    if (v->asked.reinit && !v->asked.stop && v->pg->run == PG_RUN_UP && v->sync.asked_ms != 0 &&
+        v->now_ms >= until_ms && !holder_heard_since(v, until_ms)) {
         plan->also |= HA_HURRY; /* to act on the holder's next status at once */
         until_ms += HAND_ON_MS;
     }

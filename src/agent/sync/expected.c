@@ -145,7 +145,7 @@ static struct expected_vacancy vacancy_of(struct expected_vacancy before, const 
     return vacancy;
 }
 
-/* Gives each peer an entry, in the order of the view. The record tells a restarted agent whom commits have waited for. */
+/* Gives each peer an entry, in the order of the view. The record tells a restarted agent whom commits wait for. */
 static void follow_agents(struct expected *e, const struct ha_view *v, bool record_is_ours)
 {
     struct expected_standby next[MEMBERS_MAX];

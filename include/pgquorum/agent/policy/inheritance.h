@@ -1,8 +1,8 @@
 /* What an agent leaves to the next one beside the same running standby, as in a package upgrade (S182). Without it, the
  * new agent would doubt that standby's position until it has caught up (S63), which bars a failover in a batch job.
  *
- * The record is a file in the data directory. It names one postmaster and counts for no other, so it needs no sync: after
- * a power cut any version of it is ignored. Without a record, every doubt stays. Pure. */
+ * The record is a file in the data directory. It names one postmaster and counts for no other, so it needs no sync:
+ * after a power cut any version of it is ignored. Without a record, every doubt stays. Pure. */
 #ifndef PGQUORUM_INHERITANCE_H
 #define PGQUORUM_INHERITANCE_H
 

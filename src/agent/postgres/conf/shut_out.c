@@ -13,9 +13,9 @@
 #include <string.h>
 
 /* The database `all` matches logical replication too, but not physical replication. */
-#define RULES                                                                               \
+#define RULES                                                                              \
     "# After a crash, pgquorum removes the next two rules when a standby has caught up.\n" \
-    "local all all reject\n"                                                                \
+    "local all all reject\n"                                                               \
     "host all all all reject\n"
 
 /* Returns false if the text lacks the agent's rules, and so has no place for ours. */

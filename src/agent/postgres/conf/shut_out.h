@@ -2,9 +2,9 @@
  *
  *   admitted --- START_PRIMARY with `shut_out` ---> shut out --- admit_clients(), and the reload ---> admitted
  *
- * pg_hba.conf then rejects every session after the agent's own rules. The file is also the record, from which a restarted
- * agent learns that the clients still wait. Invariant: pg_facts.shut_out is set before such a server starts, and is cleared
- * only once the file is without those lines. */
+ * pg_hba.conf then rejects every session after the agent's own rules. The file is also the record, from which a
+ * restarted agent learns that the clients still wait. Invariant: pg_facts.shut_out is set before such a server starts,
+ * and is cleared only once the file is without those lines. */
 #ifndef PGQUORUM_POSTGRES_SHUT_OUT_H
 #define PGQUORUM_POSTGRES_SHUT_OUT_H
 
@@ -25,8 +25,8 @@ void shut_out_set(struct pg *pg, bool on);
 void shut_out_check(struct pg *pg);
 /* Adds the lines to a generated pg_hba.conf, if they are wanted. */
 void shut_out_add_rules(const struct pg *pg, struct buf *text);
-/* The last action on pg_hba.conf. It corrects a file that was kept, as when PostgreSQL refuses the configured rules, and
- * fails if it cannot. */
+/* The last action on pg_hba.conf. It corrects a file that was kept, as when PostgreSQL refuses the configured rules,
+ * and fails if it cannot. */
 void shut_out_add_action(const struct pg *pg, struct files *files);
 /* These files are written, and the server has been told to reload them. */
 void shut_out_reloaded(struct pg *pg, const struct files *files);

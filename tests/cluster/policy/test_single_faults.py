@@ -197,22 +197,24 @@ def test_two_hosts_and_a_witness_never_commit_alone(make_cluster):
 
 @contextlib.contextmanager
 def long_replay(cluster, primary, standby):
-    """The standby has received WAL that takes it a minute to replay. Yields the application's writers."""
+    """The standby has received WAL that takes it a minute to replay."""
     cluster.limit_links(None)
     standby.stop()
     standby.environ = slow_replay.variables(standby)
     standby.start()
     cluster.settle()
-    with cluster.writers(each=False) as writers, slow_replay.slowed(standby):
+    with contextlib.ExitStack() as slowly:
+        with cluster.writers(each=False):
+            slowly.enter_context(slow_replay.slowed(standby))
         write_wal(primary, 80)
-        yield writers
+        yield
 
 
 def test_a_switchover_avoids_a_long_replay(make_cluster):
     cluster, old = shaped(make_cluster)
     slow, other = cluster.standbys()
-    with long_replay(cluster, old, slow) as writers:
-        with writers.undisturbed():
+    with long_replay(cluster, old, slow):
+        with cluster.writers(each=False).undisturbed() as writers:
             refusal = cluster.cli("switchover", "--force", "--candidate", slow.name, node=old, check=False)
         assert refusal.returncode == 1 and "raise maximum_replay_on_switchover" in refusal.stdout, refusal
         cluster.cli("switchover", "--force", node=old)

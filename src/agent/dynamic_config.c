@@ -15,6 +15,7 @@
 #include "pgquorum/base/trace.h"
 #include "pgquorum/config/cluster_vip.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/dynconf_copy.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/state_config.h"
 
@@ -187,8 +188,10 @@ void agent_load_founding(struct agent *a)
         a->settings.founding_found = agent_use_dynconf(a, v->pg->dynamic_json, errmsg);
     a->dynconf.pause = false;
     if (a->settings.founding_found) {
-        (void)json_object_del(a->dynconf.document, "pause");
-        if (!a->cfg.own_data && json_object_del(a->dynconf.document, CLUSTER_VIP_KEY) == 0)
+        struct data_origin origin = {.original_gone = a->cfg.own_data};
+        json_auto_t *left_out = dynconf_leave_out(a->dynconf.document, origin);
+
+        if (json_object_get(left_out, CLUSTER_VIP_KEY) != NULL)
             log_warning(a->cfg.log, "the virtual IP of patroni.dynamic.json is not used, because this data may be a "
                                     "copy whose original still has that address; `pgquorum vip set` sets one");
         log_info(a->cfg.log, "the first dynamic configuration is that of patroni.dynamic.json in the data "

@@ -12,9 +12,9 @@
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text_code.h"
-#include "pgquorum/config/cluster_vip.h"
 #include "pgquorum/config/config.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/dynconf_copy.h"
 #include "pgquorum/config/dynconf_stored.h"
 #include "pgquorum/raft/dcs.h"
 
@@ -56,11 +56,7 @@ static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored
     json_t *document;
     text_auto *text = NULL;
 
-    (void)json_object_del(backup, "pause");
-    (void)json_object_del(backup, "notify");          /* no backup has its secrets */
-    (void)json_object_del(backup, "certificate");     /* likewise */
-    (void)json_object_del(backup, "standby_cluster"); /* the restore has ended its recovery */
-    (void)json_object_del(backup, CLUSTER_VIP_KEY);   /* the original may still have that address */
+    json_decref(dynconf_leave_out(backup, (struct data_origin){.restored = true}));
     document = json_deep_copy(backup);
     if (overrides && document != NULL)
         (void)dynconf_merge(document, stored);

@@ -5,6 +5,7 @@ target_sources(core PRIVATE
   config_address.c
   config_keys.c
   dynconf.c
+  dynconf_copy.c
   dynconf_stored.c
   value.c)
 target_sources(base PRIVATE

@@ -6,6 +6,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/dynconf_copy.h"
 #include "pgquorum/config/dynconf_stored.h"
 
 #include <setjmp.h>
@@ -140,9 +141,28 @@ static void test_a_change_may_keep_an_invalid_value_but_add_none(void **unused)
     assert_int_equal(dynconf_parse_change(before, "[]", NULL, &d, NULL, errmsg), ERR_INVALID);
 }
 
+static void assert_inherits(struct data_origin origin, const char *expected)
+{
+    json_auto_t *document = json_pack("{s:i, s:b, s:{}, s:{}}", "ttl", 5, "pause", true, "notify", "virtual_ip");
+    json_auto_t *left_out = dynconf_leave_out(document, origin), *wanted = json_loads(expected, 0, NULL);
+
+    assert_true(json_equal(document, wanted));
+    assert_int_equal(json_object_size(document) + json_object_size(left_out), 4);
+}
+
+/* It aborts if a key's row does not say what a copy gets. */
+static void test_what_a_copy_inherits(void **state)
+{
+    (void)state;
+    assert_inherits((struct data_origin){.restored = true}, "{\"ttl\": 5}");
+    assert_inherits((struct data_origin){.restored = true, .original_gone = true}, "{\"ttl\": 5, \"virtual_ip\": {}}");
+    assert_inherits((struct data_origin){0}, "{\"ttl\": 5, \"notify\": {}}");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_what_a_copy_inherits),
         cmocka_unit_test(test_what_is_used_instead),
         cmocka_unit_test(test_every_key_with_every_kind_of_value),
         cmocka_unit_test(test_a_change_may_keep_an_invalid_value_but_add_none),

@@ -24,6 +24,8 @@
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/agent_roles.h"
 #include "pgquorum/config/backup.h"
+#include "pgquorum/config/cluster_vip.h"
+#include "pgquorum/config/dynconf_copy.h"
 #include "pgquorum/config/dynconf_stored.h"
 #include "rules.h"
 
@@ -291,6 +293,22 @@ static void replace_invalid_values(struct recovery *r)
     json_replace(&r->config, json_incref(usable));
 }
 
+static void leave_out_keys(struct setup *s, json_t *config)
+{
+    struct data_origin origin = {.restored = true, .original_gone = cli_flag(s->cli, "original-gone")};
+    json_auto_t *left_out = NULL;
+
+    if (cli_flag(s->cli, "vip")) /* it goes into the node's file, which this key would override */
+        json_object_del(config, CLUSTER_VIP_KEY);
+    left_out = dynconf_leave_out(config, origin);
+    if (json_given(left_out, "notify") != NULL)
+        setup_warn(s, "no backup has the secrets of notifications: set them up again with `pgquorum notify`");
+    if (json_given(left_out, "certificate") != NULL)
+        setup_warn(s, "no backup has the keys of your certificates: run `pgquorum certificate install` again");
+    if (json_given(left_out, CLUSTER_VIP_KEY) != NULL)
+        setup_warn(s, "the virtual IP is left out, because the original may still use it: `pgquorum vip set` sets one");
+}
+
 static int describe(struct recovery *r)
 {
     json_t *dynamic_rules = json_object_get(json_object_get(r->config, "postgresql"), "pg_hba");
@@ -310,12 +328,7 @@ static int describe(struct recovery *r)
     config = section_at(r->description, "config.bootstrap.dcs");
     memory_fit(r->s, section_at(config, "postgresql.parameters"));
     sizing_check_wal(r->s, json_object_get(section_at(config, "postgresql.parameters"), "max_wal_size"), 0);
-    json_object_del(config, "pause");
-    json_object_del(config, "standby_cluster");
-    if (json_object_del(config, "notify") == 0)
-        setup_warn(r->s, "no backup has the secrets of notifications: set them up again with `pgquorum notify`");
-    if (json_object_del(config, "certificate") == 0)
-        setup_warn(r->s, "no backup has the keys of your certificates: run `pgquorum certificate install` again");
+    leave_out_keys(r->s, config);
     detach_from_archive(r, config);
     if (!cli_flag(r->s->cli, "original-gone")) {
         drop_hooks(r->s, section_at(config, "postgresql"));

@@ -99,6 +99,22 @@ def test_a_second_cluster_beside_the_original(make_cluster):
         publisher.close()
 
 
+def test_only_the_successor_of_a_cluster_gets_its_virtual_ip(make_cluster):
+    """The address is that of another site, so that no host of this test takes it."""
+    original, section = backed_up_cluster(make_cluster, size=1), {"sites": {"east": "192.0.2.100/24"}}
+    original.cli("edit-config", "--force", "-s", f"virtual_ip={json.dumps(section)}")
+    wait_for(lambda: "192.0.2.100" in Path(original.nodes[0].data, "patroni.dynamic.json").read_text(), "the copy")
+    backup(original, "now")
+    original.nodes[0].stop()
+    for flags, expected in (([], None), (["--original-gone"], section)):
+        host = Host(make_cluster(size=0), "m1")
+        result = host.setup(*INIT, original.repository, *flags)
+        assert ("the virtual IP is left out" in str(result["warnings"])) == (expected is None), result
+        host.start()
+        host.cluster.wait_primary()
+        assert host.rest("/config")[1].get("virtual_ip") == expected
+
+
 def test_memory_settings_that_do_not_fit_this_host(make_cluster):
     original = backed_up_cluster(make_cluster, size=1)
     original.cli("edit-config", "--force", "-p", "shared_buffers=16GB", "-p", "work_mem=64MB")

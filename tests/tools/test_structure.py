@@ -19,8 +19,7 @@ CIRCLES = [
     ("agent/", "callbacks forecast gather members observe publish requests procedures/runner slots/slots "
                "slots/slots_handover sync/synchronous vip/vip_agent"),
     ("agent/policy/", "own_wal race"),
-    ("agent/postgres/", "archive/archive archive/history_archive conf/conf_check conf/in_effect "
-                        "conf/restore_command conf/settings status/startup"),
+    ("agent/postgres/", "archive/archive archive/history_archive conf/restore_command conf/settings status/startup"),
     ("cli/", "common client/cluster_ids client/find client/foreign client/local client/request client/request_local "
              "config/config_owner container/hold container/variables setup/account setup/output status/health_verb "
              "terminal/prompt"),

@@ -9,6 +9,7 @@
  * Invariant: while `held`, SIGINT is blocked and QueryCancelPending is false. */
 #include "hold_cancel.h"
 
+#include "early_login.h"
 #include "server_abi.h"
 
 #include <signal.h>
@@ -138,6 +139,7 @@ void _PG_init(void) /* NOLINT(bugprone-reserved-identifier): PostgreSQL's name *
     sigaddset(&cancel_signal, SIGINT);
     RegisterXactCallback(on_transaction, NULL);
     post_parse_analyze_hook = on_statement;
+    early_login_init();
     show_owners_libraries();
     snprintf(proof, sizeof(proof), MODULE_LOADED, (int)getpid());
     SetConfigOption(MODULE_PARAMETER, proof, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);

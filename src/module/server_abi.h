@@ -17,6 +17,8 @@ enum {
     ABI_SYNCHRONOUS_COMMIT_LOCAL_FLUSH = 1,
     ABI_PGC_POSTMASTER = 1,
     ABI_PGC_S_ARGV = 4,
+    ABI_ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION = 0x202,
+    ABI_ERRCODE_CANNOT_CONNECT_NOW = 0x30201c5,
 };
 
 /* Pg_magic_struct of a 64-bit server. Older versions have only its beginning. */
@@ -38,12 +40,17 @@ uint32_t GetTopTransactionIdIfAny(void);
 int64_t GetCurrentStatementStartTimestamp(void);
 const char *GetConfigOption(const char *name, bool missing_ok, bool restrict_privileged);
 void SetConfigOption(const char *name, const char *value, unsigned context, unsigned source);
+int geterrcode(void);
+int errcode(int code);
+int errmsg_internal(const char *format, ...);
 
 extern volatile sig_atomic_t QueryCancelPending;
 extern int synchronous_commit;
 extern struct Port *MyProcPort;
 extern struct BackgroundWorker *MyBgworkerEntry;
 extern struct PortalData *ActivePortal;
+struct ErrorData;
+extern void (*emit_log_hook)(struct ErrorData *error);
 #ifndef ANALYZE_H /* its arguments differ between versions, and the module reads none */
 extern void (*post_parse_analyze_hook)(void);
 #endif

@@ -101,8 +101,12 @@ def recovered_with_a_row_that_the_standby_lacks(make_cluster, strict=False):
 
 def assert_shut_out(primary):
     assert primary.status("/primary") == 503
-    with pytest.raises(psycopg2.OperationalError, match="pg_hba.conf rejects"):
+    with pytest.raises(psycopg2.OperationalError, match="starting up: pgquorum admits clients"):
         query(shop(primary), "select 1")
+    (standby,) = set(primary.cluster.databases()) - {primary}
+    first, second = (psycopg2.extensions.parse_dsn(shop(node)) for node in (primary, standby))
+    both = " ".join(f"{key}={first[key]},{second[key]}" for key in ("host", "port"))
+    assert query(f"{shop(primary)} {both}", "select pg_is_in_recovery()") == [(True,)], "a reader reaches the standby"
 
 
 def test_the_host_dies_during_its_recovery(make_cluster):

@@ -2,6 +2,7 @@
 
 #include "agent/postgres/io/files.h"
 #include "agent/postgres/pg.h"
+#include "module/early_login.h"
 #include "os/fs.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
@@ -13,10 +14,7 @@
 #include <string.h>
 
 /* The database `all` matches logical replication too, but not physical replication. */
-#define RULES                                                                              \
-    "# After a crash, pgquorum removes the next two rules when a standby has caught up.\n" \
-    "local all all reject\n"                                                               \
-    "host all all all reject\n"
+#define RULES SHUT_OUT_NOTICE "local all all reject\nhost all all all reject\n"
 
 /* Returns false if the text lacks the agent's rules, and so has no place for ours. */
 static bool copy_with_rules(const char *text, struct buf *out)

@@ -1,0 +1,38 @@
+#include "early_login.h"
+
+#include "server_abi.h"
+
+#include <stdio.h>
+#include <string.h>
+
+static bool clients_are_shut_out(void)
+{
+    FILE *rules = fopen(GetConfigOption("hba_file", false, false), "re");
+    char line[sizeof(SHUT_OUT_NOTICE)];
+    bool found = false;
+
+    if (rules == NULL)
+        return false;
+    while (!found && fgets(line, sizeof(line), rules) != NULL)
+        found = strcmp(line, SHUT_OUT_NOTICE) == 0;
+    fclose(rules);
+    return found;
+}
+
+/* These functions act on the error that is being reported, whose layout differs between versions. */
+static void on_report(struct ErrorData *unused)
+{
+    (void)unused;
+    if (MyProcPort == NULL || geterrcode() != ABI_ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION)
+        return;
+    if (clients_are_shut_out()) {
+        errcode(ABI_ERRCODE_CANNOT_CONNECT_NOW);
+        errmsg_internal("the database system is starting up: pgquorum admits clients when a standby has caught up");
+    }
+}
+
+void early_login_init(void)
+{
+    if (emit_log_hook == NULL)
+        emit_log_hook = on_report;
+}

@@ -20,6 +20,7 @@ def test_crashes(cluster):
         with_long_lease(cluster),
         steps.postgresql_crashes_and_a_standby_has_everything,
         steps.postgresql_crashes_under_load,
+        postgresql_recovers_in_place,
         the_guard_is_killed,
         the_postmaster_hangs,
         the_primary_refuses_new_sessions,
@@ -28,6 +29,16 @@ def test_crashes(cluster):
         a_failover_is_notified,
         killed_agents_adopt_their_servers,
     )
+
+
+def postgresql_recovers_in_place(cluster, leader, writers):
+    """Clients are shut out until a standby has the recovered WAL."""
+    configure(cluster, "-s", "crash_handover=false")
+    admissions = leader.log().count("admitting clients")
+    leader.kill_postmaster()
+    wait_for(lambda: leader.log().count("admitting clients") > admissions, "the admission")
+    assert cluster.settle() is leader
+    configure(cluster, "-s", "crash_handover=true")
 
 
 def the_guard_is_killed(cluster, leader, writers):

@@ -28,9 +28,23 @@ static int64_t canceled_message; /* the start time of the client's message whose
 /* ---- commits ---- */
 
 /* Background workers give SIGINT meanings of their own, and some make up a MyProcPort. */
+static bool serves_client(void)
+{
+    return MyProcPort != NULL && MyBgworkerEntry == NULL;
+}
+
+/* S184. The postmaster's death ends every wait for a standby too, and those rows become visible. A session that still
+ * runs could find one, and report the success of a retry without any write. It exits without a message, which would
+ * also send the results that it has buffered. */
+static void exit_without_postmaster(void)
+{
+    if (serves_client() && !PostmasterIsAliveInternal())
+        _exit(2);
+}
+
 static bool client_may_wait(void)
 {
-    return MyProcPort != NULL && MyBgworkerEntry == NULL && GetTopTransactionIdIfAny() != 0 &&
+    return serves_client() && GetTopTransactionIdIfAny() != 0 &&
            synchronous_commit > ABI_SYNCHRONOUS_COMMIT_LOCAL_FLUSH;
 }
 
@@ -70,6 +84,7 @@ static void on_transaction(unsigned event, void *unused)
     switch (event) {
     case ABI_XACT_EVENT_PRE_COMMIT:
     case ABI_XACT_EVENT_PRE_PREPARE:
+        exit_without_postmaster();
         if (client_may_wait())
             hold();
         break;

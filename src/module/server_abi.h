@@ -40,6 +40,7 @@ uint32_t GetTopTransactionIdIfAny(void);
 int64_t GetCurrentStatementStartTimestamp(void);
 const char *GetConfigOption(const char *name, bool missing_ok, bool restrict_privileged);
 void SetConfigOption(const char *name, const char *value, unsigned context, unsigned source);
+bool PostmasterIsAliveInternal(void);
 int geterrcode(void);
 int errcode(int code);
 int errmsg_internal(const char *format, ...);

@@ -18,7 +18,7 @@ from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.host import init_cluster
 from lab.postgres_versions import programs_of
-from lab.processes import run, wait_for
+from lab.processes import run, thaw, wait_for
 from lab.story import step, with_long_lease
 
 SOURCES = Path(ROOT, "src/module")
@@ -37,7 +37,7 @@ def test_declarations_match_the_real_headers(major, tmp_path):
     if include is None:
         pytest.skip(f"the server headers of PostgreSQL {major} are not installed")
     headers = ("postgres fmgr miscadmin access/xact parser/analyze postmaster/bgworker tcop/pquery utils/guc "
-               "server_abi").split()
+               "storage/pmsignal server_abi").split()
     constants = re.findall(r"\bABI_(\w+) =", (SOURCES / "server_abi.h").read_text())
     assert "XACT_EVENT_PRE_COMMIT" in constants
     claims = [f"PG_VERSION_NUM / 10000 == {major}", f"MAGIC_LEN({major}) == sizeof(Pg_magic_struct)",
@@ -299,3 +299,22 @@ def test_an_existing_cluster_turns_it_on_and_goes_back(make_cluster):
         assert has_module(standby) and pending(standby) == set()
         restart(standby)
         assert not has_module(standby) and standby.value(f"show {LIBRARIES}") == "pg_stat_statements"
+
+
+def test_no_retry_succeeds_after_the_postmasters_death(make_cluster):
+    """The retry is busy at that moment, so it does not notice. The frozen agent cannot end it first."""
+    _, node = single(make_cluster, options=["--ttl", "30"])
+    node.sql("create table orders (id int primary key)")
+    retry = ("do $$ begin while not exists (select from orders) loop end loop; "
+             "insert into orders values (1) on conflict do nothing; end $$")
+    await_standby(node, "absent")
+    with ThreadPoolExecutor() as pool:
+        begin_commit(pool, node, node.connect(), "insert into orders values (1)")
+        outcome = pool.submit(node.sql, retry)
+        wait_for(lambda: node.value("select count(*) from pg_stat_activity where query = %s", retry), "the retry")
+        frozen = node.freeze_agent()
+        try:
+            node.kill_postmaster()
+            assert isinstance(outcome.exception(60), psycopg2.OperationalError)
+        finally:
+            thaw(frozen)

@@ -197,6 +197,12 @@ def test_the_owners_libraries_stay(make_cluster):
         configure(cluster, "-p", f"{LIBRARIES}=null")
         restart_applies("")
 
+    with step("a blank list"):
+        configure(cluster, "-p", f"{LIBRARIES}=' '")
+        restart(node)
+        assert has_module(node)
+        configure(cluster, "-p", f"{LIBRARIES}=null")
+
     with step("an included file"):
         with open(Path(node.data, "postgresql.base.conf"), "a") as file:
             file.write(f"{LIBRARIES} = 'auto_explain'\n")

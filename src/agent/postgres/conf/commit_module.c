@@ -68,6 +68,7 @@ static void add_arguments(struct pg *pg, int err)
     if (task->outcome.err == 0) {
         const char *owners = buf_cstr(&task->owners);
 
+        owners += strspn(owners, " \t"); /* blanks alone are an empty list, but no valid item */
         assert(task->module[0] == '/' && strchr(task->module, ',') == NULL);
         buf_printf(line->arguments, "--" LIBRARIES "=%s%s%s", task->module, owners[0] != '\0' ? "," : "", owners);
         buf_append(line->arguments, "", 1);

@@ -110,8 +110,7 @@ def test_only_the_successor_of_a_cluster_gets_its_virtual_ip(make_cluster):
         host = Host(make_cluster(size=0), "m1")
         result = host.setup(*INIT, original.repository, *flags)
         assert ("the virtual IP is left out" in str(result["warnings"])) == (expected is None), result
-        host.start()
-        host.cluster.wait_primary()
+        host.complete(*INIT, original.repository, *flags, changed=False)
         assert host.rest("/config")[1].get("virtual_ip") == expected
 
 

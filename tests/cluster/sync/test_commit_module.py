@@ -309,7 +309,9 @@ def test_an_existing_cluster_turns_it_on_and_goes_back(make_cluster):
 
 def test_no_retry_succeeds_after_the_postmasters_death(make_cluster):
     """The retry is busy at that moment, so it does not notice. The frozen agent cannot end it first."""
-    _, node = single(make_cluster, options=["--ttl", "30"])
+    cluster, node = single(make_cluster, options=["--ttl", "30"])
+    configure(cluster, "-s", "synchronous_mode=off")
+    restart(node)
     node.sql("create table orders (id int primary key)")
     retry = ("do $$ begin while not exists (select from orders) loop end loop; "
              "insert into orders values (1) on conflict do nothing; end $$")

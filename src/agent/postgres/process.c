@@ -319,12 +319,24 @@ int process_start(struct pg *pg, const char *const *argv, char *errmsg)
     return rv == 0 ? 0 : ERR_CHILD;
 }
 
+/* The previous agent may have died within process_shut_down(). */
+static void resume_sessions(int postmaster)
+{
+    buf_auto list = {.max = SESSIONS_MAX * sizeof(int)};
+
+    procfs_list_sessions(postmaster, &list);
+    for (size_t i = 0; i < list.len / sizeof(int); i++)
+        (void)process_signal_child(postmaster, ((int *)(void *)list.bytes)[i], SIGCONT);
+}
+
 int process_adopt(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg)
 {
     int rv = watch(pg, pid, start_ticks, errmsg);
 
-    if (rv == 0)
+    if (rv == 0) {
         pg->facts.adopted = true;
+        resume_sessions(pid);
+    }
     return rv;
 }
 

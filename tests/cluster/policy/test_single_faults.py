@@ -4,6 +4,7 @@ import contextlib
 import random
 import re
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import psycopg2
 import pytest
@@ -276,3 +277,13 @@ def test_no_stop_confirms_the_retry_of_a_waiting_commit(make_cluster, stop):
         wait_for(lambda: primary.value(waiting) >= len(orders), "all sessions to wait")
         stop(cluster, primary)
         assert [order for order, succeeded in zip(orders, outcomes) if succeeded] == []
+
+
+def test_a_new_agent_resumes_the_sessions_of_an_interrupted_stop(make_cluster):
+    primary = make_cluster(size=1, ttl=30).start().wait_primary()
+    with contextlib.closing(primary.connect()) as session:
+        freeze(lambda: [session.info.backend_pid])
+        restart_agent(primary)
+        status = Path(f"/proc/{session.info.backend_pid}/status")
+        wait_for(lambda: "(stopped)" not in status.read_text(), "the session to run again")
+        session.cursor().execute("select 1")

@@ -33,7 +33,7 @@ static struct outcome fill(uint64_t link_rate, uint64_t round_trip_ms, uint64_t 
         sent_lsn = MIN(insert_lsn, sent_lsn + link_rate * KB);
         sent_at[ms] = sent_lsn;
         step = fill_pace_next(&pace, ms, insert_lsn, ms >= round_trip_ms ? sent_at[ms - round_trip_ms] : START_LSN);
-        if (step == FILL_END)
+        if (step == FILL_END || step == FILL_UNCONFIRMED)
             return (struct outcome){ms, pace.filled, SEGMENT - insert_lsn % SEGMENT, longest_queue};
         if (step == FILL_WRITE)
             insert_lsn += pace.piece;
@@ -72,7 +72,7 @@ static void test_every_wait_ends(void **unused)
     (void)unused;
     assert_int_equal(fill(1, 1, 0).ms, DEADLINE_MS);
     assert_int_equal(fill(0, 1, 0).ms, 2000);
-    assert_int_equal(fill_pace_next(&pace, 0, START_LSN, 0), FILL_END);
+    assert_int_equal(fill_pace_next(&pace, 0, START_LSN, 0), FILL_UNCONFIRMED);
 }
 
 static void test_a_second_segment_is_not_filled(void **unused)

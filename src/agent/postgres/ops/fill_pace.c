@@ -45,10 +45,12 @@ enum fill_step fill_pace_next(struct fill_pace *p, uint64_t now_ms, uint64_t ins
         p->quickest_ms = UINT64_MAX;
     }
     room = room_left(p, now_ms, insert_lsn);
-    if (now_ms >= p->deadline_ms || confirmed_lsn == 0 || room < PIECE_MIN)
+    if (confirmed_lsn == 0)
+        return FILL_UNCONFIRMED;
+    if (now_ms >= p->deadline_ms || room < PIECE_MIN)
         return FILL_END;
     if (confirmed_lsn < p->piece_lsn)
-        return now_ms < p->piece_ms + STALLED_MS ? FILL_WAIT : FILL_END;
+        return now_ms < p->piece_ms + STALLED_MS ? FILL_WAIT : FILL_UNCONFIRMED;
 
     size = p->piece == 0 ? PIECE_MIN : next_size(p, now_ms - p->piece_ms);
     p->piece = MIN(size, room);

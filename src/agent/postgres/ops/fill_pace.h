@@ -18,6 +18,7 @@ struct fill_pace {
 
 enum fill_step { FILL_WRITE, /* `piece` bytes */
                  FILL_WAIT,
+                 FILL_UNCONFIRMED, /* the successor may be lost */
                  FILL_END };
 
 /* `confirmed_lsn`: what the standbys have flushed; 0 if they are gone. */

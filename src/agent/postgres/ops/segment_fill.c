@@ -85,7 +85,7 @@ static void positions_read(struct pg *pg, int err)
 {
     enum fill_step step = FILL_END;
 
-    if (err == 0 && segment_fill_is_due(pg)) {
+    if (err == 0 && !pg->facts.disk_full) {
         uint64_t insert_lsn = strtoull(PQgetvalue(pg->op.res, 0, 0), NULL, 10);
         uint64_t confirmed_lsn = strtoull(PQgetvalue(pg->op.res, 0, 1), NULL, 10);
 
@@ -95,6 +95,9 @@ static void positions_read(struct pg *pg, int err)
         write_piece(pg);
     else if (step == FILL_WAIT)
         op_wait(pg, POLL_MS, read_positions);
+    else if (step == FILL_UNCONFIRMED)
+        op_return(pg, errmsg_fail(ERR_REFUSED, pg->op.result.errmsg, "%s confirms no WAL, so the primary keeps running",
+                                  pg->op.order.fill.successor));
     else
         fill_end(pg, err);
 }

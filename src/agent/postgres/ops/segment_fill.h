@@ -10,7 +10,8 @@
 
 /* Whether the running operation asks for a fill, and the shutdown would pad the segment. */
 bool segment_fill_is_due(const struct pg *pg);
-/* Needs the operation's open connection, and may replace it with one to another database. */
+/* Needs the operation's open connection, and may replace it with one to another database. ERR_REFUSED: the
+ * successor has stopped confirming WAL. */
 void seq_fill_segment(struct pg *pg, op_next after);
 
 #endif

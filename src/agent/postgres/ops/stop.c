@@ -132,7 +132,9 @@ static void before_stop(struct pg *pg, int err)
 static void segment_filled(struct pg *pg, int err)
 {
     senders_note_consumers(pg, NULL);
-    if (err != 0)
+    if (err == ERR_REFUSED) /* the policy decides again, and may find no candidate */
+        op_return(pg, err);
+    else if (err != 0)
         before_stop(pg, err);
     else
         op_sql_query(pg, CONSUMERS_QUERY, CONSUMERS_QUERY_MS, before_stop);

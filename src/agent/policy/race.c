@@ -155,6 +155,9 @@ static uint64_t former_primary_due_ms(const struct ha_view *v, const struct ha_p
         return 0;
     if (!p->fresh || p->nofailover || v->dynconf->standby_cluster != NULL)
         return 0;
+    /* L10. A candidate that has yielded never was the primary. */
+    if ((p->obstacles & OBSTACLE_BIT(OBSTACLE_PROMOTION_FAILED)) != 0 || p->led_timeline > MAX(v->cluster.timeline, 1))
+        return 0;
     if (p->recovering)
         return v->lock.leaderless_ms + wait_ms;
     if ((p->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0) /* just before its postmaster runs, or just after it is up */

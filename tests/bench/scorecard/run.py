@@ -27,7 +27,10 @@ ROUNDS_MAX = 15  # on one cluster, whose disks and bucket are in memory
 
 
 def load(path):
-    return json.loads(Path(path).read_text())
+    report = json.loads(Path(path).read_text())
+    if not isinstance(report, dict) or not {"label", "settings", "results"} <= report.keys():
+        raise ValueError(f"{path} has no results of the scorecard")
+    return report
 
 
 def save(path, report):

@@ -149,16 +149,12 @@ def write(connection):
 
 
 def test_primary_that_does_not_stop(sync):
-    """primary_stop_timeout: a session that hangs does not hold a switchover up; nothing acknowledged is lost."""
+    """primary_stop_timeout: a process that hangs does not hold a switchover up; nothing acknowledged is lost."""
     cluster = sync(True)
     leader = cluster.wait_primary()
     wait_standbys(cluster, 1)
     cluster.patch({"primary_stop_timeout": 1})
-    hanging = leader.connect()
-    with hanging.cursor() as cursor:
-        cursor.execute("select pg_backend_pid()")
-        pid = cursor.fetchone()[0]
-    processes.freeze(lambda: [pid])
+    (pid,) = processes.freeze(lambda: leader.backends("background writer"))  # the stop would resume a session
     try:
         with cluster.writers(each=False) as writers:
             writers.wait_writes(20)

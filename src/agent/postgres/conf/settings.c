@@ -68,13 +68,13 @@ void pg_keep_out(struct pg *pg, bool on, const char *rejections)
         settings_apply(pg);
 }
 
-/* The agent repeats this call until the facts show its effect, since a write can fail. */
 void settings_query_ended(struct pg *pg)
 {
     if (own_files_check_begins(pg))
         settings_apply(pg);
 }
 
+/* The agent repeats this call until the facts show its effect, since a write can fail. */
 void settings_admit_clients(void *ctx)
 {
     struct pg *pg = ctx;

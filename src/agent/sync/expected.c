@@ -199,6 +199,8 @@ bool expected_includes(const struct expected *e, const struct ha_view *v, const 
 {
     struct expected_standby s = standby_of(e, p->id);
 
+    if (p->name[0] == '\0') /* it has been removed or replaced, so no standby could confirm for it */
+        return false;
     /* The silence may be our own, as after a freeze. The open primary decides again. */
     if (!pg_is_open(v->pg) && !p->fresh)
         return s.synchronous;

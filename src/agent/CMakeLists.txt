@@ -54,6 +54,7 @@ target_sources(core PRIVATE
   policy/eligibility.c
   policy/placement.c
   policy/ranking.c
+  policy/recorded_status.c
   policy/detach.c
   policy/race.c
   policy/hang.c

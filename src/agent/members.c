@@ -1,12 +1,14 @@
 #include "agent_private.h"
 #include "gather.h"
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/recorded_status.h"
 #include "pgquorum/agent/jobs.h"
 #include "pgquorum/base/utf8.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 /* What the API and the CLI are told: all from memory. */
 
@@ -223,7 +225,7 @@ bool agent_failsafe_active(const struct agent *a)
 uint64_t agent_leader_lsn(const struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    uint64_t lsn = a->memory.holder_lsn > s->status.lsn ? a->memory.holder_lsn : s->status.lsn;
+    uint64_t lsn = MAX(a->memory.holder_lsn, status_leader_lsn(s));
 
     if (strcmp(s->lock.holder, a->config->name) == 0 && a->status.flush_lsn > lsn)
         lsn = a->status.flush_lsn;

@@ -16,6 +16,7 @@
 #include "pgquorum/agent/policy/other_side.h"
 #include "pgquorum/agent/policy/outcomes.h"
 #include "pgquorum/agent/policy/own_wal.h"
+#include "pgquorum/agent/policy/recorded_status.h"
 #include "pgquorum/agent/policy/rejoin.h"
 #include "pgquorum/agent/policy/salvage.h"
 #include "pgquorum/agent/policy/stop_handover.h"
@@ -28,6 +29,8 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/status.h"
+
+#include <sys/param.h>
 
 void agent_note(struct agent *a, struct ha_event e)
 {
@@ -135,7 +138,7 @@ static void observe_holder_lsn(struct agent *a, struct ha_view *v)
         m->holder_lsn = holder->lsn;
     else if (v->lock.ours && a->status.role == ROLE_STANDBY_LEADER)
         m->holder_lsn = member_status_lsn(&a->status);
-    v->lock.holder_lsn = m->holder_lsn > s->status.lsn ? m->holder_lsn : s->status.lsn;
+    v->lock.holder_lsn = MAX(m->holder_lsn, status_leader_lsn(s));
     if (m->lag_reference_ms != pg_position_ms(v->pg)) {
         m->lag_reference_ms = pg_position_ms(v->pg);
         m->lag_reference_lsn = v->lock.holder_lsn;

@@ -1,6 +1,7 @@
 #include "agent/agent_private.h"
 
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/recorded_status.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/agent/slots_members.h"
 #include "pgquorum/agent/policy/upstream.h"
@@ -781,12 +782,6 @@ static void view_losses(struct agent *a, const char *self, const char *holder, s
 {
     view->newcomer = !a->view.raft.joined && strcmp(self, holder) != 0;
     view->dropped = own_slot_dropped(a, self) && strcmp(self, holder) != 0;
-}
-
-/* The replicated status is from the member with this slot, which has therefore been the primary. */
-static bool status_is_from(const struct state *s, const char *slot)
-{
-    return s->status.slots_nr > 0 && strcmp(s->status.slots[0].name, slot) == 0;
 }
 
 /* The next grant erases the facts of a release. A candidate releases the lock with its position too, and that says

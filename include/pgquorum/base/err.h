@@ -31,7 +31,8 @@
     X(SQL, 20, "SQL error")                                                                        \
     X(CHILD, 21, "child process failed")                                                           \
     X(STOPPED, 22, "stopped")                                                                      \
-    X(REFUSED, 23, "refused by the peer")
+    X(REFUSED, 23, "refused by the peer")                                                          \
+    X(NOTOPEN, 24, "running, but not accepting connections yet")
 
 enum err {
     ERR_OK = 0,

@@ -209,10 +209,8 @@ static void want_job(struct agent *a, const struct procedure_step *step)
 static void restarted(void *ctx, int err, const char *words)
 {
     struct agent *a = ctx;
-    const struct pg_facts *pg = agent_facts(a);
 
-    /* The standby runs, but has more to replay before it accepts connections. The step waits for that. */
-    if (err == ERR_REFUSED && pg->run == PG_RUN_UP && pg->recovery && pg->query_failing)
+    if (err == ERR_NOTOPEN) /* the standby has more to replay, and the step waits for that */
         return;
     if (err != 0 && a->procedure.restarted_version != 0) /* else another procedure has begun since */
         snprintf(a->procedure.error, REASON_LEN, "%s", words != NULL && words[0] != '\0' ? words : err_text(err));

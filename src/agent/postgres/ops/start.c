@@ -172,7 +172,7 @@ static int started(struct pg *pg)
         if (pg->facts.receiver_streaming) /* it opens when the primary's transaction ends */
             return 0;
         errmsg_set(pg->op.result.errmsg, "the standby has restarted, but does not accept connections yet");
-        return -ERR_REFUSED;
+        return -ERR_NOTOPEN;
     }
     return pg->facts.run == PG_RUN_UP && pg_position_ms(&pg->facts) != 0;
 }

@@ -171,6 +171,7 @@ add_library(agent STATIC
   fencing/watchdog_sysfs.c
   postgres/pg.c
   postgres/configured.c
+  postgres/fast_shutdown.c
   postgres/ops/op.c
   postgres/ops/dispatch.c
   postgres/io/files.c

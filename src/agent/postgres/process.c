@@ -22,7 +22,6 @@
 #include <unistd.h>
 
 enum { AGAIN_MS = 200 };
-enum { SESSIONS_MAX = 1 << 18 }; /* PostgreSQL's own limit */
 
 #define BIT(n) (1u << (n))
 
@@ -319,24 +318,12 @@ int process_start(struct pg *pg, const char *const *argv, char *errmsg)
     return rv == 0 ? 0 : ERR_CHILD;
 }
 
-/* The previous agent may have died within process_shut_down(). */
-static void resume_sessions(int postmaster)
-{
-    buf_auto list = {.max = SESSIONS_MAX * sizeof(int)};
-
-    procfs_list_sessions(postmaster, &list);
-    for (size_t i = 0; i < list.len / sizeof(int); i++)
-        (void)process_signal_child(postmaster, ((int *)(void *)list.bytes)[i], SIGCONT);
-}
-
 int process_adopt(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg)
 {
     int rv = watch(pg, pid, start_ticks, errmsg);
 
-    if (rv == 0) {
+    if (rv == 0)
         pg->facts.adopted = true;
-        resume_sessions(pid);
-    }
     return rv;
 }
 
@@ -345,29 +332,6 @@ void process_signal(struct pg *pg, int sig)
     if (pg->process.pid == 0)
         return;
     (void)syscall(SYS_pidfd_send_signal, pg->process.pidfd, sig, NULL, 0);
-}
-
-/* S181. The postmaster signals its sessions one by one. A commit that waits for a standby becomes visible when its
- * session ends, so a retry in a session that has no signal yet would find the row, write nothing, and succeed. We
- * therefore suspend the sessions until each has its SIGTERM. */
-void process_shut_down(struct pg *pg)
-{
-    buf_auto list = {.max = SESSIONS_MAX * sizeof(int)};
-    size_t suspended = 0;
-    int *pids;
-
-    if (pg->process.pid != 0 && !pg->facts.recovery && pg->facts.sync_names_set)
-        procfs_list_sessions(pg->process.pid, &list);
-    pids = (int *)(void *)list.bytes;
-    for (size_t i = 0; i < list.len / sizeof(int); i++) {
-        if (process_signal_child(pg->process.pid, pids[i], SIGSTOP))
-            pids[suspended++] = pids[i];
-    }
-    process_signal(pg, SIGINT);
-    for (size_t i = 0; i < suspended; i++)
-        (void)kill(pids[i], SIGTERM);
-    for (size_t i = 0; i < suspended; i++)
-        (void)kill(pids[i], SIGCONT);
 }
 
 void process_fence(struct pg *pg)

@@ -32,8 +32,6 @@ int process_adopt(struct pg *pg, int pid, uint64_t start_ticks, char *errmsg);
 /* The server has answered, so its executable is final. */
 void process_server_up(struct pg *pg);
 void process_signal(struct pg *pg, int sig);
-/* Begins a fast shutdown. */
-void process_shut_down(struct pg *pg);
 void process_fence(struct pg *pg);
 void process_close(struct pg *pg);
 enum { KILL_ROUNDS = 50 }; /* for guard_kill_postgres(); a process that survives them all is taken to hang */

@@ -5,6 +5,7 @@
 #include "pgdata/files/lock_file.h"
 #include "pgdata/files/upgrade_files.h"
 #include "pgdata/files/claim.h"
+#include "agent/postgres/fast_shutdown.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
 #include "pgquorum/base/matched_texts.h"
@@ -257,6 +258,7 @@ static void adopt(struct pg *pg, int err)
         return;
     }
     log_info(pg->cfg.log, "adopted the running PostgreSQL (pid %d)", pid);
+    fast_shutdown_resume_sessions(pg);
     op_until(pg, adopted_known, 20, ended);
 }
 

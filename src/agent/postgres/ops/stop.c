@@ -8,6 +8,7 @@
 #include "agent/postgres/archive/archiver.h"
 #include "agent/postgres/conf/connections.h"
 #include "agent/postgres/configured.h"
+#include "agent/postgres/fast_shutdown.h"
 #include "agent/postgres/ops/keep_wal.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/ops/recover.h"
@@ -79,7 +80,7 @@ static void stop_signal(struct pg *pg, int err)
         if (self(pg)->immediate)
             process_signal(pg, SIGQUIT);
         else
-            process_shut_down(pg);
+            fast_shutdown_begin(pg);
         op_limit(pg, 0); /* policy/hang.c ends a stop that makes no progress */
         control_read_later(pg);
         pg_changed(pg);

@@ -8,6 +8,7 @@
  * going. */
 
 #include "monitor.h"
+#include "agent/postgres/fast_shutdown.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/rows.h"
 #include "module/hold_cancel.h"
@@ -538,7 +539,7 @@ static void shutdown_seen(struct pg *pg)
     log_warning(pg->cfg.log, "PostgreSQL is shutting down without a request from pgquorum%s",
                 pg->paused ? "" : ": ending its sessions with a fast shutdown");
     if (!pg->paused)
-        process_shut_down(pg);
+        fast_shutdown_begin(pg);
     drop(pg);
     pg->monitor.again = true;
 }

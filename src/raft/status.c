@@ -275,6 +275,7 @@ static const struct field fields[] = {
     URGENT(cancel_held, FIELD_BOOL),
     FIELD(receive_speed, FIELD_U64),
     FIELD(replay_speed, FIELD_U64),
+    URGENT(still_open, FIELD_BOOL),
     {.kind = FIELD_END},
 };
 

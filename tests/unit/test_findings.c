@@ -209,6 +209,22 @@ static void switchover_is_not_wrong_until_it_is_stuck(void **state)
     expect(t, "no_primary", "", FINDING_WRONG, "the summary");
 }
 
+static void primary_that_prepares_its_stop_is_not_down(void **state)
+{
+    struct judge_scene *t = *state;
+
+    t->in.leader_ready = false;
+    set_state(t, 0, PG_STOPPING);
+    t->s[0].still_open = true;
+    lasts(t, 90);
+    expect_none(t, "no_primary");
+    expect_none(t, "postgres_down");
+    t->s[0].still_open = false;
+    lasts(t, 90);
+    expect(t, "no_primary", "", FINDING_WRONG, "the summary");
+    expect(t, "postgres_down", "n0", FINDING_WRONG, "n0");
+}
+
 static void switchover_is_not_wrong_before_its_request_arrives(void **state)
 {
     struct judge_scene *t = *state;
@@ -530,6 +546,7 @@ int main(void)
         JUDGE_TEST(grace_begins_anew),
         JUDGE_TEST(standby_that_only_restores_is_wrong_in_the_end),
         JUDGE_TEST(switchover_is_not_wrong_until_it_is_stuck),
+        JUDGE_TEST(primary_that_prepares_its_stop_is_not_down),
         JUDGE_TEST(switchover_is_not_wrong_before_its_request_arrives),
         JUDGE_TEST(a_new_agent_of_the_leader_is_not_wrong_while_the_lease_lasts),
         JUDGE_TEST(a_server_that_a_new_agent_adopts_is_not_wrong),

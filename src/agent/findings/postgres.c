@@ -89,7 +89,8 @@ void judge_postgres(struct judgement *j, const struct judge_input *in, const str
 
     if (s->state == PG_CREATING_REPLICA)
         FINDING_ADD(j, member_cloning, name, name);
-    else if (s->state != PG_RUNNING && !awaits_cluster && !transition_sets_aside(&in->forecast->view.transition, name))
+    else if (s->state != PG_RUNNING && !s->still_open && !awaits_cluster &&
+             !transition_sets_aside(&in->forecast->view.transition, name))
         FINDING_ADD(j, postgres_down, name, name, m->shown.state, s->reason)->grace_ms = down_grace_ms(in, m);
     else if (s->state == PG_RUNNING && judge_informed(in) && in->leader_ready && !m->shown.leader &&
              s->role == ROLE_REPLICA && (s->obstacles & OBSTACLE_BIT(OBSTACLE_STALE_POSITION)) == 0)

@@ -260,6 +260,7 @@ add_library(agent STATIC
   postgres/archive/history_archive.c
   postgres/archive/history_fetch.c
   postgres/archive/promotion_marks.c
+  postgres/archive/received_wal.c
   postgres/archive/refused_segment.c
   postgres/archive/segment_skip.c
   postgres/wal/history_files.c

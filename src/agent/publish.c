@@ -326,6 +326,7 @@ static bool agent_make_status(struct agent *a)
              pg->run == PG_RUN_UP && pg->recovery ? a->executed.upstream : "");
     snprintf(s->task, sizeof(s->task), "%s", task_name(pg->order));
     s->archive = pg->archive;
+    s->holds_received_wal = pg->holds_received_wal;
     s->needs_backup = auto_reinit_needed(v) ||
                       (s->data_empty && v->last.clone_failed_ms != 0 && pg->order != PG_ORDER_CLONE);
     s->asks_reinit = auto_reinit_asks(v);

@@ -276,6 +276,7 @@ static const struct field fields[] = {
     FIELD(receive_speed, FIELD_U64),
     FIELD(replay_speed, FIELD_U64),
     URGENT(still_open, FIELD_BOOL),
+    URGENT(holds_received_wal, FIELD_BOOL),
     {.kind = FIELD_END},
 };
 

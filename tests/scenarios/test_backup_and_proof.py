@@ -11,7 +11,8 @@ from lab.features.blocks import kinds, knows_blocks
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.long_work import SLOW, place_of
-from lab.features.procedures import application, assert_rows, fail_over, terminal
+from lab.features.procedures import application, assert_rows, terminal
+from lab.features.received_wal import complete_segment, hang_archiver
 from lab.processes import environment, preload, wait_for
 from lab.story import step
 
@@ -71,8 +72,17 @@ def test_backup_and_proof(cluster):
             assert "has gone on from there" in said and said.count(" is clean") == 3, said
             wait_listed(cluster, "type", ["full", "incr", "full"])
 
-        with step("the proof replays across a failover, up to the newest commit"):
-            primary = fail_over(cluster, writers)
+        with step("the successor of a lost primary archives what that one had not"):
+            hang_archiver(cluster)
+            name = complete_segment(cluster)
+            former = cluster.settle()
+            former.kill_all()
+            wait_for(lambda: list(repository.rglob(f"{name}-*")), f"{name} in the archive")
+            former.start()
+            primary = cluster.settle()
+            assert_rows(cluster.nodes, writers)
+
+        with step("the proof replays across that failover, up to the newest commit"):
             archive(cluster)
             now = primary.value("select clock_timestamp()")
             writers.wait_writes(1)

@@ -886,6 +886,18 @@ static void test_a_restore_waits_for_a_former_primarys_backlog(void **unused)
     assert_string_equal(after(1000), "restore_plan");
 }
 
+static void test_a_proof_waits_for_the_wal_that_a_new_primary_has_received(void **unused)
+{
+    (void)unused;
+    s[0].holds_received_wal = true;
+    add(PROCEDURE_BACKUP_VERIFY, PROCEDURE_RUNNING, "{}");
+    report(0, "flush", "\"result\": {}");
+    assert_string_equal(after(0), "");
+    assert_string_equal(after(60000), "");
+    s[0].holds_received_wal = false;
+    assert_string_equal(after(0), "prove");
+}
+
 static void lack_room(unsigned member, const char *result)
 {
     assert_string_equal(newest()->member, names[member]);
@@ -1230,6 +1242,7 @@ int main(int argc, char **argv)
         TEST(test_the_keep_of_another_stanza_expires_nothing),
         TEST(test_setup_restarts_a_member_that_answers_again),
         TEST(test_a_restore_waits_for_a_former_primarys_backlog),
+        TEST(test_a_proof_waits_for_the_wal_that_a_new_primary_has_received),
         TEST(test_setup_leaves_no_member_out_for_a_moments_silence),
         TEST(test_a_restore_outlasts_a_moments_silence_of_the_primary),
         TEST(test_the_backlog_of_a_diverged_member_does_not_fail_a_restore),

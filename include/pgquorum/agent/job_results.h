@@ -55,6 +55,12 @@ JSON_STRUCT(repository_space, REPOSITORY_SPACE)
 JSON_STRUCT(restorable_window, RESTORABLE_WINDOW)
 JSON_STRUCT(repository_report, REPOSITORY_REPORT)
 
+/* "archive_received" gets the first, and returns the second. */
+#define RECEIVED_ARGUMENTS(X) X(COUNT, timeline) X(COUNT, segment_size) X(COUNT, block_size)
+JSON_STRUCT(received_arguments, RECEIVED_ARGUMENTS)
+#define RECEIVED_RESULT(X) X(COUNT, archived) /* segments */
+JSON_STRUCT(received_result, RECEIVED_RESULT)
+
 #define INSPECT_RESULT(X) X(JSON, probe) X(LINE, version) /* of pgBackRest */
 JSON_STRUCT(inspect_result, INSPECT_RESULT)
 #define CREATE_RESULT(X) \

@@ -321,6 +321,7 @@ struct pg_facts {
     char read_error[REASON_LEN];       /* ... and the last one */
     struct last_archived last_archived;
     struct archive_status archive;
+    bool holds_received_wal; /* a new primary has yet to give the archive what it lacks from before the promotion */
     enum last_wal last_wal;
     char failure[REASON_LEN]; /* why the last start, initdb, timeline comparison or rewind failed; "" once that is over */
     enum text_code failure_code;

@@ -332,6 +332,7 @@ struct member_status {
     bool cancel_held; /* as in struct pg_facts */
     uint64_t receive_speed, replay_speed; /* of a standby, in bytes a second; 0 unknown (wal_speed.h) */
     bool still_open; /* the state is PG_STOPPING, but the primary accepts writes while it prepares that stop */
+    bool holds_received_wal; /* as in struct pg_facts */
 };
 
 void member_status_init(struct member_status *s);

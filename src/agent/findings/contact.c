@@ -3,6 +3,7 @@
 #include "rules.h"
 
 #include "pgquorum/agent/findings/findings.h"
+#include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/other_side.h"
 #include "pgquorum/base/array.h"
@@ -115,6 +116,17 @@ static void add_unreachable(struct judgement *j, const struct judge_input *in, c
     f->grace_ms = GRACE_MOMENT_MS;
 }
 
+/* Whether the primary's check of the managed backups finds no WAL missing. It archives what it has received. */
+static bool archive_is_whole(const struct judge_input *in)
+{
+    const struct forecast_member *holder = forecast_holder(in->forecast);
+    bool reports = holder != NULL && judge_present(holder);
+    json_auto_t *report = reports ? json_from_text(holder->shown.status->repository) : NULL;
+    struct repository_report seen = repository_report_of(report);
+
+    return seen.gaps != NULL && json_array_size(seen.gaps) == 0 && seen.unprotected[0] == '\0' && seen.error[0] == '\0';
+}
+
 /* A node without a majority cannot tell whether a member is down or only out of its own reach. */
 void judge_absent_members(struct judgement *j, const struct judge_input *in)
 {
@@ -132,7 +144,7 @@ void judge_absent_members(struct judgement *j, const struct judge_input *in)
             add_refusal(j, name, m->shown.refusal, m->shown.refusal_code, stale)->grace_ms = GRACE_MOMENT_MS;
         else if (judge_informed(in))
             add_unreachable(j, in, m);
-        if (s != NULL && s->archive.pending_files + s->archive.kept_files > 0)
+        if (s != NULL && s->archive.pending_files + s->archive.kept_files > 0 && !archive_is_whole(in))
             FINDING_ADD(j, archive_gap, name, name, s->archive.pending_files + s->archive.kept_files);
     }
 }

@@ -1,10 +1,12 @@
 /* Runs the procedure's job and, once backups are set up, the periodic check of the repository, and its server on the
  * member that holds it. The check also writes pgBackRest's configuration, so it is repeated when its input changes.
- * A standby also runs the job that warms its caches, and every member the one that compares its files. */
+ * A new primary also runs the job that archives the WAL that it has received, a standby the one that warms its caches,
+ * and every member the one that compares its files. */
 
 #include "pgquorum/agent/jobs.h"
 #include "pgquorum/base/scoped.h"
 
+#include "agent/postgres/archive/received_wal.h"
 #include "agent/postgres/conf/connections.h"
 #include "agent/postgres/configured.h"
 #include "agent/postgres/pg.h"
@@ -36,6 +38,7 @@
 enum { POLL_MS = 500,
        SERVER_PAUSE_MS = 2000,
        ROOM_PAUSE_MS = 60000,
+       RECEIVED_DELAY_MS = 3000, /* the clients that have waited for the promotion go first */
        RECHECK_S = 10, /* at the latest, after an error, a gap or a promotion */
        BACKUP_STALL_MS = 600000,
        JOB_SILENCE_MS = 3600000,
@@ -57,7 +60,11 @@ struct jobs {
     uint64_t scrubbed_us, reported_us; /* as in struct damage_record */
     uint64_t restarted_version;        /* of the last scrub that a report of damage has restarted */
     struct run *job, *beside;          /* of the running procedure, and of a suspended one; they point into `pair` */
-    struct run pair[2], check, server, warm, compare, room;
+    struct run pair[2], check, server, warm, compare, room, received;
+    uint32_t primary_timeline; /* on which this member was last seen as the primary, ... */
+    uint64_t primary_ms;       /* ... and since when */
+    uint32_t received_timeline; /* for which "archive_received" has last succeeded */
+    unsigned gaps_filled;       /* by that job */
     struct warm_schedule schedule;
     unsigned standbys; /* how many standbys could warm their caches when the round began */
     struct comparison_schedule comparisons;
@@ -248,8 +255,9 @@ static json_t *host_json(const struct jobs *j, const struct job_request *request
     json_add(host, "timeline", json_integer(s->lock.timeline));
     if (strcmp(request->kind, "check") == 0) {
         json_add(host, "abandoned", abandoned_timelines(s));
-        /* Another archive_command may have discarded WAL, so a change repeats the check at once. */
-        json_add(host, "command_changes", json_integer(pg != NULL ? pg->archive.command_changes : 0));
+        /* Another archive_command may have discarded WAL, and received WAL may have closed a gap. Either repeats the
+         * check at once. */
+        json_add(host, "archive_changes", json_integer(pg != NULL ? pg->archive.command_changes + j->gaps_filled : 0));
     }
     if (strcmp(request->kind, "scrub") == 0) {
         json_add(host, "scrubbed_us", json_integer((json_int_t)j->scrubbed_us));
@@ -339,6 +347,19 @@ void jobs_note_damage(struct jobs *j, struct damage_record record)
     j->reported_us = record.reported_us;
 }
 
+static void note_received(struct jobs *j)
+{
+    json_t *given = job_status_of(j->received.report).result;
+
+    if (given == NULL || j->received.input == NULL)
+        return;
+    j->received_timeline = (uint32_t)received_arguments_of(json_object_get(j->received.input, "arguments")).timeline;
+    if (received_result_of(given).archived > 0)
+        j->gaps_filled++;
+    if (j->received_timeline == j->cfg.pg->facts.timeline)
+        received_wal_release(j->cfg.pg);
+}
+
 static void reported(struct run *r)
 {
     if (r == r->jobs->job)
@@ -347,6 +368,8 @@ static void reported(struct run *r)
         note_warm(r->jobs);
     else if (r == &r->jobs->compare && r->child == NULL)
         note_comparison(r->jobs);
+    else if (r == &r->jobs->received && r->child == NULL)
+        note_received(r->jobs);
     else if (r == &r->jobs->check && r->input != NULL && (r->child == NULL || job_status_of(r->report).error != NULL))
         publish_check(r->jobs);
 }
@@ -380,6 +403,8 @@ static void line_read(void *ctx, bool is_error, const char *line)
 static void ended(void *ctx, const struct child_result *result)
 {
     struct run *r = ctx;
+    const struct jobs *j = r->jobs;
+    bool logs_errors = r == j->job || r == j->beside || r == &j->server || r == &j->room || r == &j->received;
     struct job_status status = job_status_of(r->report);
 
     r->child = NULL;
@@ -388,8 +413,7 @@ static void ended(void *ctx, const struct child_result *result)
     status.progress = NULL;
     json_struct_write(job_status_keys(), &status, r->report);
     set_error(r, result->err != 0 ? result->errmsg : "the job has ended without a result");
-    if ((r == r->jobs->job || r == r->jobs->beside || r == &r->jobs->server || r == &r->jobs->room) &&
-        r->input != NULL && job_status_of(r->report).error != NULL)
+    if (logs_errors && r->input != NULL && job_status_of(r->report).error != NULL)
         log_warning(r->jobs->cfg.log, "job %s: %s", job_status_of(r->report).kind, job_error_of(r->report));
     reported(r);
 }
@@ -565,6 +589,31 @@ static void run_repository(struct jobs *j)
     }
 }
 
+/* Once for each timeline, and again after a restart of the agent. Without older WAL in pg_wal, it ends at once. */
+static void run_archive_received(struct jobs *j)
+{
+    const struct pg *pg = j->cfg.pg;
+    json_auto_t *arguments = NULL;
+
+    if (pg == NULL || !pg_is_open(&pg->facts) || !pg->archive.own || pg->archiving == NULL ||
+        pg->control.wal_block_size == 0) {
+        cancel(&j->received);
+        return;
+    }
+    if (j->primary_timeline != pg->facts.timeline) {
+        j->primary_timeline = pg->facts.timeline;
+        j->primary_ms = j->now_ms;
+    }
+    if (j->received_timeline == pg->facts.timeline || j->now_ms < j->primary_ms + RECEIVED_DELAY_MS)
+        return;
+    arguments = received_arguments_json((struct received_arguments){.timeline = pg->facts.timeline,
+                                                                    .segment_size = pg->facts.control.wal_segment_size,
+                                                                    .block_size = pg->control.wal_block_size});
+    repeat(&j->received, &(struct job_request){.kind = "archive_received", .arguments = arguments},
+           (uint64_t)RECHECK_S * 1000);
+    end_if_silent(&j->received, ARCHIVE_COMMAND_MS, "the repository has not answered for five minutes");
+}
+
 static uint64_t cache_intake(const struct member_status *primary)
 {
     json_auto_t *tried = primary->server_version < 150000 ? trial_result(primary, TRIAL_server) : NULL;
@@ -674,6 +723,7 @@ void jobs_run(struct jobs *j, uint64_t now_ms)
         return;
     j->poll_ms = now_ms + POLL_MS;
     run_repository(j);
+    run_archive_received(j);
     run_warm(j);
     run_comparison(j);
     run_make_room(j);
@@ -688,7 +738,7 @@ struct jobs *jobs_new(const struct jobs_config *cfg)
         j->job = &j->pair[0];
         j->beside = &j->pair[1];
         j->job->jobs = j->beside->jobs = j;
-        j->check.jobs = j->server.jobs = j->warm.jobs = j->compare.jobs = j->room.jobs = j;
+        j->check.jobs = j->server.jobs = j->warm.jobs = j->compare.jobs = j->room.jobs = j->received.jobs = j;
     }
     return j;
 }
@@ -712,6 +762,7 @@ void jobs_close(struct jobs *j)
     run_close(&j->warm);
     run_close(&j->compare);
     run_close(&j->room);
+    run_close(&j->received);
 }
 
 void jobs_free(struct jobs *j)

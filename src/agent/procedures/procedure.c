@@ -162,8 +162,8 @@ bool procedure_silence_lasts(struct procedure_call *c)
     return m == NULL || procedure_wait(c, m, "it does not answer");
 }
 
-/* Just after a change of primary the archive has a gap, which the former primary is about to fill. It has counted its
- * files by the time that it follows the new timeline. */
+/* Just after a change of primary the archive has a gap, which the former primary or the new one is about to fill. The
+ * former has counted its files by the time that it follows the new timeline. */
 bool procedure_backlogs_archived(struct procedure_call *c)
 {
     const struct procedure_member *primary = procedure_primary(c->view);
@@ -172,6 +172,8 @@ bool procedure_backlogs_archived(struct procedure_call *c)
         return procedure_wait(c, NULL, "it has no primary");
     if (!procedure_silence_lasts(c))
         return false;
+    if (primary != NULL && primary->status->holds_received_wal && c->waited_ms < BACKLOG_MS)
+        return procedure_wait(c, primary, "it archives the WAL from before its promotion");
     EACH_MEMBER(c, m)
     {
         if (m == primary || m->status == NULL || m->set_aside)

@@ -74,12 +74,12 @@ static bool list_tree(struct copy *c, const char *tree, const char *filter, stru
     return pgbackrest_run(c->repository, argv, ret) && (!ret->failed || copy_fail(c, "%s has too many files", path));
 }
 
-static bool list(struct archive *a)
+bool archived_list_files(struct archive *a)
 {
     buf_auto text = {.max = LIST_MAX};
     bool ok = list_tree(a->copy, "archive", NULL, &text);
 
-    a->files = json_object();
+    json_replace(&a->files, json_object());
     if (ok && buf_cstr(&text)[0] != '\0')
         read_list(a, (char *)text.bytes);
     return ok;
@@ -113,7 +113,7 @@ uint32_t copy_top_timeline(struct copy *c)
 
     /* `info` has a deadline and the listing has none, so `info` first shows whether the repository answers. */
     json_decref(pgbackrest_info(c->repository));
-    ok = c->repository->code != -1 && list(&a);
+    ok = c->repository->code != -1 && archived_list_files(&a);
     json_decref(a.files);
     return ok ? a.top_timeline : 0;
 }
@@ -336,7 +336,7 @@ json_t *copy_info(struct copy *c)
 bool archived_list(struct archive *a, struct copy *c, json_t *info, uint32_t timeline)
 {
     *a = (struct archive){.copy = c, .info = info};
-    return info != NULL && list(a) && read_histories(a, timeline);
+    return info != NULL && archived_list_files(a) && read_histories(a, timeline);
 }
 
 /* To read a segment costs a megabyte of synced writes, which an idle primary must not pay at every check. */

@@ -92,7 +92,7 @@ static struct restorable_window window_of(struct backup_job *job, PGconn *conn, 
     c.home = path_join(home, job->directory, "check");
     c.abandoned = json_object_get(job->host, "abandoned");
     key = json_pack("[O, s, O, O?, O?, i]", backups, PQgetvalue(res, 0, 0), json_object_get(job->host, "settings"),
-                    c.abandoned, json_object_get(job->host, "command_changes"), hour);
+                    c.abandoned, json_object_get(job->host, "archive_changes"), hour);
     cached = json_load_file(path_join(path, job->directory, "gaps.json"), 0, NULL);
     window = restorable_window_of(json_equal(key, restorable_window_of(cached).key) ? cached : NULL);
     if ((uint64_t)time(NULL) < window.until)

@@ -3,6 +3,7 @@ with the tail of a recycled file. It must neither stop archiving later, nor hide
 
 import contextlib
 import glob
+import hashlib
 import os
 import signal
 from pathlib import Path
@@ -14,9 +15,9 @@ from lab.backends.namespaces import command
 from lab.backends.vip import CabledHost, VipCluster
 from lab.features import pgbackrest, releases
 from lab.features.archive import Archive, digest
-from lab.features.backups import (UNSCHEDULED, archive, assert_not_restorable, assert_restorable, backed_up_cluster,
-                                  backup, new_directory)
-from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.features.backups import UNSCHEDULED, archive, assert_restorable, backed_up_cluster, backup, new_directory
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.received_wal import archived
 from lab.host import init_cluster
 from lab.processes import wait_for
 
@@ -75,10 +76,6 @@ def wal_file(node, name):
 
 def statuses(node, name):
     return {path.suffix for path in Path(node.data, "pg_wal", "archive_status").glob(f"{name}.*")}
-
-
-def archived(cluster, name):
-    return list(cluster.repository.glob(f"archive/*/*/*/{name}-*"))
 
 
 @contextlib.contextmanager
@@ -143,7 +140,7 @@ def test_switch_back(make_cluster):
 
 
 @cabled
-def test_marked_segment_that_the_archive_lacks_is_reported_and_filled(make_cluster):
+def test_marked_segment_that_the_archive_lacks_is_archived_without_its_tail(make_cluster):
     cluster, first, other, slow = start(make_cluster)
     first.sql("alter system set archive_command = 'false'")
     first.sql("select pg_reload_conf()")
@@ -156,16 +153,13 @@ def test_marked_segment_that_the_archive_lacks_is_reported_and_filled(make_clust
     assert cluster.wait_primary(other_than=first) is slow
     slow.sql("insert into t values (4)")
     archive(cluster)
-    assert statuses(slow, name) == {".done"} and not archived(cluster, name)
-    seen_everywhere(slow, "archive_gap", "risk", first)
-    # The repository is checked once a minute, and after a failover a gap is only a risk for another minute.
-    wait_for(lambda: ("backup_unrestorable", "wrong", None) in in_api(slow), "the next check and the grace period", 240)
-    seen_everywhere(slow, "backup_unrestorable", "wrong", words=name)
-    assert_not_restorable(cluster, "backup_unrestorable")
+    assert statuses(slow, name) == {".done"}
+    (path,) = wait_for(lambda: archived(cluster, name), "the new primary to fill the gap")
+    assert hashlib.sha1(wal_file(first, name).read_bytes()).hexdigest() in path.name
 
     Path(first.data, "postgresql.auto.conf").write_text("", encoding="utf-8")
     first.start()
-    wait_for(lambda: archived(cluster, name), "the former primary to fill the gap")
+    wait_for(lambda: f"archived {name}" in first.log(), "the former primary's backlog")
     cluster.settle()
     assert_restorable(make_cluster, cluster, cluster.repository)
 

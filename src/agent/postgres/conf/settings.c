@@ -6,6 +6,7 @@
  * it. */
 
 #include "settings.h"
+#include "agent/postgres/ops/keep_wal.h"
 #include "agent/postgres/pg.h"
 #include "os/init.h"
 #include "os/kernel.h"
@@ -240,6 +241,7 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
         .held = json_object(),
         .refused = json_object(),
     };
+    const char *wal_keep = in.major >= 13 ? "wal_keep_size" : "wal_keep_segments";
     json_t *parameters, *recovery;
 
     files->own = &pg->settings.own_files;
@@ -269,8 +271,10 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
             text.failed = true;
         if (pg->facts.summaries == SUMMARIES_OFF && in.major >= 17)
             (void)json_object_set_new(parameters, "summarize_wal", json_string("off"));
+        if (received_wal_is_held(pg, standby))
+            (void)json_object_set_new(parameters, wal_keep, json_string(KEEP_ALL_WAL));
         if (pg->settings.keeps_out && standby) { /* the disks are full, so a restartpoint must free all that it can */
-            (void)json_object_set_new(parameters, in.major >= 13 ? "wal_keep_size" : "wal_keep_segments", json_string("0"));
+            (void)json_object_set_new(parameters, wal_keep, json_string("0"));
             (void)json_object_set_new(parameters, "wal_recycle", json_string("off"));
         }
         if (pg->facts.archive.kept_files > 0) /* they may be hard links of files in pg_wal (backlog.c) */

@@ -20,8 +20,7 @@ enum { WRITE_MS = 40,
 
 const char *keep_wal_setting(const struct pg *pg)
 {
-    /* The largest wal_keep_size that every platform accepts: 2 TB. */
-    return pg->major >= 13 ? "wal_keep_size=2097151" : "wal_keep_segments=2097151";
+    return pg->major >= 13 ? "wal_keep_size=" KEEP_ALL_WAL : "wal_keep_segments=" KEEP_ALL_WAL;
 }
 
 static void waited(struct pg *pg, int err)

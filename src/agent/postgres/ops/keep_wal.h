@@ -4,6 +4,9 @@
 
 #include "agent/postgres/ops/op.h"
 
+/* The largest wal_keep_size that every platform accepts: 2 TB. */
+#define KEEP_ALL_WAL "2097151"
+
 /* The setting, as NAME=VALUE, under which a checkpoint removes no WAL. */
 const char *keep_wal_setting(const struct pg *pg);
 /* Before a fast shutdown that is not a planned handover: apply that setting to a running primary.

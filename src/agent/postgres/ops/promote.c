@@ -5,6 +5,7 @@
 #include "dispatch.h"
 
 #include "agent/postgres/archive/promotion_marks.h"
+#include "agent/postgres/archive/received_wal.h"
 #include "agent/postgres/conf/connections.h"
 #include "agent/postgres/conf/settings.h"
 #include "agent/postgres/configured.h"
@@ -80,6 +81,7 @@ static void drop_unready_slots(struct pg *pg, op_next next)
 static void write_settings(struct pg *pg, op_next next)
 {
     pg->epoch = pg->op.order.epoch;
+    received_wal_hold(pg);
     pg->settings.promoting = true;
     seq_standby_settings(pg, next);
     pg->settings.promoting = false;

@@ -1,0 +1,58 @@
+/* The WAL is held by wal_keep_size. Hard links, as in a backlog, would need wal_recycle off, and the promotion would
+ * then delete the segments that are preallocated for the first commits. */
+
+#include "received_wal.h"
+
+#include "agent/postgres/background.h"
+#include "agent/postgres/conf/settings.h"
+#include "agent/postgres/pg.h"
+#include "pgquorum/base/log.h"
+
+/* The setting keeps new WAL too. That costs nothing while archiving fails, so the limit then does not apply. */
+enum { HOLD_MS = 10 * 60 * 1000 };
+
+void received_wal_hold(struct pg *pg)
+{
+    pg->facts.holds_received_wal = pg->archive.own && pg->archive.mode == ARCHIVE_ON && !pg->facts.disk_low;
+    pg->received_wal = (struct received_wal){.held_ms = pg_now_ms(pg)};
+}
+
+bool received_wal_is_held(const struct pg *pg, bool standby)
+{
+    return pg->facts.holds_received_wal && (!standby || pg->settings.promoting);
+}
+
+void received_wal_release(struct pg *pg)
+{
+    if (!pg->facts.holds_received_wal)
+        return;
+    pg->facts.holds_received_wal = false;
+    settings_apply(pg);
+    pg_changed(pg);
+}
+
+void received_wal_check(struct pg *pg)
+{
+    struct received_wal *wal = &pg->received_wal;
+    bool overdue = pg_now_ms(pg) >= wal->held_ms + HOLD_MS && pg->facts.archive.error[0] == '\0';
+
+    if (wal->sheds && settings_loaded(pg)) {
+        wal->sheds = false;
+        checkpoint_want(pg);
+    }
+    if (!pg->facts.holds_received_wal || pg->op.running)
+        return;
+    if (pg->facts.recovery || !pg->archive.own) {
+        received_wal_release(pg);
+    } else if (pg->facts.disk_low) {
+        log_warning(pg->cfg.log, "no longer keeping the WAL from before the promotion, because disk space is low; "
+                                 "the archive may lack some of it");
+        received_wal_release(pg);
+        wal->sheds = true;
+    } else if (overdue) {
+        log_warning(pg->cfg.log, "no longer keeping the WAL from before the promotion, after %d minutes; the archive "
+                                 "may lack some of it",
+                    HOLD_MS / 60000);
+        received_wal_release(pg);
+    }
+}

@@ -744,8 +744,8 @@ void sync_prepare(const struct sync_view *v, struct sync_step *ret)
     }
     ret->shuts_out = shuts_out(v);
     assert(!v->reopen || ret->shuts_out || v->record->standbys_nr == 0); /* S180 */
-    /* Nobody may be promoted with an empty record, but commits still wait for the standbys that are expected (L20). */
-    if (empties_record(v))
+    /* Nobody may be promoted with such a record, but commits still wait for the standbys that are expected (L20). */
+    if (!has_successor(v->record))
         goal(v, v->record, &rule, ret);
     else
         rule_of_record(v, v->record, &rule);

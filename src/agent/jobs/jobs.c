@@ -39,7 +39,7 @@ enum { POLL_MS = 500,
        SERVER_PAUSE_MS = 2000,
        ROOM_PAUSE_MS = 60000,
        RECEIVED_DELAY_MS = 3000, /* the clients that have waited for the promotion go first */
-       RECHECK_S = 10, /* at the latest, after an error, a gap or a promotion */
+       RECHECK_S = 10,           /* at the latest, after an error, a gap or a promotion */
        BACKUP_STALL_MS = 600000,
        JOB_SILENCE_MS = 3600000,
        CHECK_SILENCE_MS = 120000 };
@@ -61,8 +61,8 @@ struct jobs {
     uint64_t restarted_version;        /* of the last scrub that a report of damage has restarted */
     struct run *job, *beside;          /* of the running procedure, and of a suspended one; they point into `pair` */
     struct run pair[2], check, server, warm, compare, room, received;
-    uint32_t primary_timeline; /* on which this member was last seen as the primary, ... */
-    uint64_t primary_ms;       /* ... and since when */
+    uint32_t primary_timeline;  /* on which this member was last seen as the primary, ... */
+    uint64_t primary_ms;        /* ... and since when */
     uint32_t received_timeline; /* for which "archive_received" has last succeeded */
     unsigned gaps_filled;       /* by that job */
     struct warm_schedule schedule;

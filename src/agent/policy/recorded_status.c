@@ -14,7 +14,8 @@ bool status_is_from(const struct state *s, const char *slot)
 uint64_t status_leader_lsn(const struct state *s)
 {
     const struct state_history *fork = s->history_nr > 0 ? &s->history[s->history_nr - 1] : NULL;
-    bool promoted = fork != NULL && strcmp(fork->holder, s->lock.holder) == 0 && fork->timeline == s->lock.grant_timeline;
+    bool promoted =
+        fork != NULL && strcmp(fork->holder, s->lock.holder) == 0 && fork->timeline == s->lock.grant_timeline;
     char slot[NAME_LEN];
 
     if (!promoted || s->status.lsn <= fork->lsn || s->status.slots_nr == 0)

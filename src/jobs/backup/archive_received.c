@@ -93,7 +93,9 @@ static size_t forget_archived(struct received *r)
 
     json_object_foreach_safe(r->segments, next, name, unused)
     {
-        if (oldest[0] == '\0' || number_of(r, name) < number_of(r, oldest) || json_given(r->archive.files, name) != NULL)
+        bool needless = oldest[0] == '\0' || number_of(r, name) < number_of(r, oldest);
+
+        if (needless || json_given(r->archive.files, name) != NULL)
             json_object_del(r->segments, name);
     }
     return before - json_object_size(r->segments);
@@ -188,9 +190,10 @@ static bool archive_segment(struct received *r, const char *name)
         return true;
     }
     if (!records_are_valid(r, &segment)) {
-        if (!r->archive.failed)
-            fprintf(stderr, "not archiving %s: this member's copy of it, or of the segment beside it, is damaged\n", name);
-        return !r->archive.failed;
+        if (r->archive.failed)
+            return false;
+        fprintf(stderr, "not archiving %s: this member's copy of it, or of the segment beside it, is damaged\n", name);
+        return true;
     }
     if (!push(r, name, fd))
         return false;

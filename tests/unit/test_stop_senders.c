@@ -109,7 +109,7 @@ static void test_it_keeps_to_one_successor(void **state)
     assert_int_equal(next_view(), 0);
     s.v.now_ms += SENDERS_GRACE_MS;
     assert_int_equal(next_view(), FAR_SENDER);
-    far->lsn = END + 1; /* its socket had buffered more than the successor has reported */
+    far->lsn = far->replayed_lsn = END + 1; /* its socket had buffered more than the successor has reported */
     assert_int_equal(next_view(), 0);
     s.pg.run = PG_RUN_UP;
     assert_int_equal(next_view(), 0);

@@ -257,6 +257,33 @@ static void test_standbys_then_a_switchover(void **unused)
     assert_int_equal(newest()->state, PROCEDURE_SUCCEEDED);
 }
 
+static void test_the_last_synchronous_standby_waits_for_another(void **unused)
+{
+    struct dynconf dynconf = {.sync_mode = SYNC_QUORUM};
+
+    (void)unused;
+    view.state = &state;
+    view.dynconf = &dynconf;
+    start("{\"timeout\": 10}");
+    snprintf(state.lock.holder, NAME_LEN, "n0");
+    snprintf(s[2].upstream, NAME_LEN, "n0");
+    state.sync = (struct state_sync){.active = true, .primary = "n0", .standbys = {"n1"}, .standbys_nr = 1};
+    expect_wait("member n2: it must catch up");
+    state.sync.standbys_nr = 2;
+    snprintf(state.sync.standbys[1], NAME_LEN, "n2");
+    expect_task(TASK_RESTART, 1);
+
+    state.sync.standbys_nr = 1;
+    dynconf.sync_mode = SYNC_ON;
+    s[2].received_lsn = s[2].lag_reference_lsn = 1000;
+    expect_task(TASK_RESTART, 1);
+    s[2].lag_reference_lsn = 2000;
+    after(119000);
+    expect_wait("member n2: it must catch up");
+    after(1000);
+    expect_task(TASK_RESTART, 1);
+}
+
 static void test_no_member_stops_while_another_is_down(void **unused)
 {
     (void)unused;
@@ -490,6 +517,7 @@ int main(int argc, char **argv)
         TEST(test_parked_one_lets_other_kinds_run),
         TEST(test_snapshot_and_recovery),
         TEST(test_standbys_then_a_switchover),
+        TEST(test_the_last_synchronous_standby_waits_for_another),
         TEST(test_no_member_stops_while_another_is_down),
         TEST(test_old_status_proves_nothing),
         TEST(test_every_wait_ends),

@@ -10,6 +10,7 @@
 
 #include "pgquorum/agent/policy/fitness.h"
 #include "pgquorum/agent/procedures/procedure.h"
+#include "pgquorum/agent/sync.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/json_struct.h"
 #include "pgquorum/base/matched_texts.h"
@@ -21,6 +22,7 @@
 #include <assert.h>
 
 enum { CANDIDATE_MS = 60000 }; /* for a standby to become eligible; then the switchover fails with its own message */
+enum { RELIEF_MS = 120000 };   /* for another standby to catch up; then the last synchronous one restarts anyway */
 
 #define FAILED_RESTART "Failed: restart for member %s, status code=503, (restart failed: %s" TEXT_CONCEALED ")"
 
@@ -207,16 +209,58 @@ static void choose(struct procedure_call *c)
 
 /* ---- a member's turn ---- */
 
+static bool may_become_synchronous(const struct procedure_call *c, const struct procedure_member *m)
+{
+    return member_runs(m) && m->status->streaming && !m->status->nosync && !m->standby_site &&
+           same_text(m->status->upstream, c->view->state->lock.holder);
+}
+
+/* Only a quorum takes in every standby that may lead. Any other enters the set when the present one leaves. */
+static bool could_relieve(const struct procedure_call *c, const struct procedure_member *m)
+{
+    if (c->view->dynconf->sync_mode == SYNC_QUORUM && m->may_lead)
+        return sync_lists(&c->view->state->sync, m->name);
+    return member_status_lsn(m->status) >= m->status->lag_reference_lsn;
+}
+
+/* A standby that has just restarted streams long before it has caught up with a batch job. If the last synchronous
+ * standby stopped then, commits would be on one disk, and no member could take over. Returns the standby to wait for,
+ * or NULL. */
+static const struct procedure_member *awaited_relief(const struct procedure_call *c)
+{
+    const struct procedure_member *awaited = NULL;
+
+    if (c->view->state == NULL || c->view->dynconf == NULL || !sync_lists(&c->view->state->sync, c->turn.name))
+        return NULL;
+    EACH_MEMBER(c, m)
+    {
+        if (same_text(m->name, c->turn.name) || !may_become_synchronous(c, m))
+            continue;
+        if (could_relieve(c, m))
+            return NULL;
+        awaited = m;
+    }
+    return c->waited_ms < RELIEF_MS ? awaited : NULL;
+}
+
 static void ask(struct procedure_call *c, enum procedure_task task)
 {
+    const struct procedure_member *relief = task == TASK_RESTART ? awaited_relief(c) : NULL;
+    bool early = task == TASK_SWITCHOVER && !c->view->successor && c->waited_ms < CANDIDATE_MS;
+
     if (procedure_stopping(c) || c->turn.leader != c->restart.leads) {
         procedure_go(c, FIRST_STEP, "");
-    } else if (cluster_ready(c)) {
-        bool early = task == TASK_SWITCHOVER && !c->view->successor && c->waited_ms < CANDIDATE_MS;
-
-        c->step->task = early ? TASK_NONE : task;
-        procedure_wait(c, &c->turn, early ? "no standby can take over from it yet" : "it has not begun");
+        return;
     }
+    if (!cluster_ready(c))
+        return;
+    if (relief != NULL) {
+        c->working = true; /* this wait has its own limit */
+        procedure_wait(c, relief, "it must catch up before the last synchronous standby restarts");
+        return;
+    }
+    c->step->task = early ? TASK_NONE : task;
+    procedure_wait(c, &c->turn, early ? "no standby can take over from it yet" : "it has not begun");
 }
 
 static void await_restart(struct procedure_call *c)

@@ -53,11 +53,10 @@ static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored
 {
     bool overrides = a->config->raft.auto_bootstrap || dcs_state(a->cfg.dcs)->config_old_nr > 0;
     buf_auto changes = {.max = ERRMSG_LEN};
-    json_t *document;
+    json_auto_t *left_out = dynconf_leave_out(backup, (struct data_origin){.restored = true});
+    json_t *document = json_deep_copy(backup);
     text_auto *text = NULL;
 
-    json_decref(dynconf_leave_out(backup, (struct data_origin){.restored = true}));
-    document = json_deep_copy(backup);
     if (overrides && document != NULL)
         (void)dynconf_merge(document, stored);
     text = json_dumps(document, JSON_COMPACT);
@@ -69,6 +68,10 @@ static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored
                "the dynamic configuration is restored as it was at the time of the backup%s%s; repeat later changes "
                "with `pgquorum edit-config`",
                changes.len > 0 ? ", but bootstrap.dcs overrides " : "", buf_cstr(&changes));
+    if (json_object_size(left_out) > 0)
+        buf_printf(message, ". These keys are not taken from the backup:");
+    EACH_KEY(left_out, path)
+        buf_printf(message, " %s", path);
     return document;
 }
 

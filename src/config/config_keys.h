@@ -45,11 +45,13 @@ enum {
     /* A reload applies every key without one of these two. */
     KEY_RESTART = 1 << 14,   /* a reload keeps the running value, and names the key */
     KEY_NO_RELOAD = 1 << 15, /* a reload that would change it is refused as a whole */
-    /* What a new cluster gets that is made from this one's data. Each top-level dynamic key has exactly one of these. */
+    /* What a new cluster gets that is made from this one's data. Each dynamic key at the top level or directly
+     * below `postgresql` has exactly one of these. A deeper key without one goes with its section. */
     KEY_COPIED = 1 << 16,
     KEY_NEVER_COPIED = 1 << 17,
-    KEY_NOT_RESTORED = 1 << 18, /* it needs what no backup has: a secret, or a recovery that goes on */
+    KEY_NOT_RESTORED = 1 << 18, /* it needs what no backup has, such as a secret or a recovery that goes on */
     KEY_EXCLUSIVE = 1 << 19,    /* two clusters must not share it, so it is copied only if the original is gone */
+    KEY_NOT_IN_TRIAL = 1 << 20, /* it acts on what the original uses, so a restore copies it only if that is gone */
 };
 
 #define KEY_NOWHERE ((size_t)-1)

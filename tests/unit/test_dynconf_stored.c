@@ -159,10 +159,32 @@ static void test_what_a_copy_inherits(void **state)
     assert_inherits((struct data_origin){0}, "{\"ttl\": 5, \"notify\": {}}");
 }
 
+static void assert_restores(struct data_origin origin, const char *expected)
+{
+    json_auto_t *document = json_from_text("{\"backup\": {\"repository\": \"/r\", \"keep\": 1},"
+                                           " \"postgresql\": {\"pre_promote\": \"x\", \"use_slots\": true}}");
+    json_auto_t *left_out = dynconf_leave_out(document, origin), *wanted = json_from_text(expected);
+
+    assert_true(json_equal(document, wanted));
+    assert_int_equal(json_object_get(left_out, "postgresql.pre_promote") != NULL, strstr(expected, "pre_") == NULL);
+}
+
+static void test_a_trial_has_no_hooks_and_no_backups(void **state)
+{
+    (void)state;
+    assert_restores((struct data_origin){.restored = true}, "{\"postgresql\": {\"use_slots\": true}}");
+    assert_restores((struct data_origin){.restored = true, .original_gone = true},
+                    "{\"backup\": {\"keep\": 1}, \"postgresql\": {\"pre_promote\": \"x\", \"use_slots\": true}}");
+    assert_restores((struct data_origin){0}, /* as in a migration from Patroni */
+                    "{\"backup\": {\"repository\": \"/r\", \"keep\": 1},"
+                    " \"postgresql\": {\"pre_promote\": \"x\", \"use_slots\": true}}");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_what_a_copy_inherits),
+        cmocka_unit_test(test_a_trial_has_no_hooks_and_no_backups),
         cmocka_unit_test(test_what_is_used_instead),
         cmocka_unit_test(test_every_key_with_every_kind_of_value),
         cmocka_unit_test(test_a_change_may_keep_an_invalid_value_but_add_none),

@@ -6,11 +6,11 @@
 #include <stdbool.h>
 
 struct data_origin {
-    bool restored;      /* from a backup */
+    bool restored;      /* it comes without the original's secrets, as from a backup */
     bool original_gone; /* the cluster that has written the data never runs again */
 };
 
-/* Removes those keys from `document`, and returns them as a new object. */
+/* Removes those keys from `document`, and returns them by their dotted paths, as a new object. */
 json_t *dynconf_leave_out(json_t *document, struct data_origin origin);
 
 #endif

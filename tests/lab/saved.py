@@ -104,6 +104,7 @@ def _start(cluster, primary):
     cluster.start()
     wait_for(lambda: cluster.members(primary)[primary.name]["state"] == "stopped", f"the agent of {primary}")
     wait_for(lambda: all(node.rest("/explain")[1]["quorum"] for node in cluster.nodes), "a majority")
+    wait_for(lambda: primary.rest("/cluster")[1].get("pause"), f"{primary} to have read the Raft log")
     wait_for(lambda: _restart(primary), f"{primary} to accept a restart")
     cluster.wait_primary()
     cluster.cli("resume", "--wait")

@@ -23,7 +23,9 @@ add_library(pgdata STATIC
   conf/adopted.c
   conf/conf_judge.c
   conf/conf_test.c
+  conf/conf_value.c
   conf/module_files.c
+  conf/recovery_target.c
   conf/role_sql.c
   conf/server_program.c
   files/backup_label.c

@@ -196,6 +196,15 @@ struct pg_checkpoint {
     uint64_t redo_lsn;
 };
 
+/* A recovery target that somebody else has left in the data directory. The agent's starts ignore it. */
+struct pg_hand_restore {
+    char target[REASON_LEN]; /* as options of `pgquorum restore`; "" none has been found by this agent */
+    uint64_t found_us;       /* on the wall clock */
+    uint32_t timeline;       /* that the data had then */
+    bool unfinished;         /* the data had recovery.signal */
+    bool passed;             /* ... and the agent has started it, so that it replays past the target */
+};
+
 struct pg_facts {
     struct pg_tls tls;
     enum pg_data data;
@@ -208,6 +217,7 @@ struct pg_facts {
     char start_record[START_RECORD_LEN]; /* likewise, of hand_start.h */
     char inheritance[INHERITANCE_LEN];   /* likewise, of inheritance.h */
     struct pg_starts starts;
+    struct pg_hand_restore hand_restore;
     bool new_copy;     /* it is a base backup on which no server has started, as its backup_label shows */
     bool half_rewound; /* PG_DATA_HALF by an interrupted rewind: it was a whole one before */
     bool lent;         /* PG_DATA_HALF by PG_ORDER_LEND: a job may write there */

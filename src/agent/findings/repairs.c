@@ -6,8 +6,10 @@
 #include "pgquorum/agent/policy/reason.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/agent/procedures/procedure.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgparse.h"
+#include "pgquorum/raft/state_procedures.h"
 #include "pgquorum/raft/status.h"
 
 #include <inttypes.h>
@@ -129,4 +131,29 @@ void judge_own_commits(struct judgement *j, const struct judge_input *in)
     }
     if (pg->discarded_ms != 0 && v->now_ms < pg->discarded_ms + repair_shown_us / 1000)
         FINDING_ADD(j, commits_discarded, v->name, v->name, pg->discarded);
+}
+
+static bool has_restored_since(const struct state_procedures *all, uint64_t us)
+{
+    return ANY_OF(all->list, all->nr, p, strcmp(p->kind, PROCEDURE_RESTORE) == 0 && p->changed_us > us);
+}
+
+/* A recovery that the owner has finished leaves a new timeline. The cluster serves that data once it leads there. */
+void judge_own_hand_restore(struct judgement *j, const struct judge_input *in)
+{
+    const struct ha_view *v = &in->forecast->view;
+    const struct pg_hand_restore *restore = &v->pg->hand_restore;
+    bool unused = v->cluster.initialized && !v->lock.ours && v->local.led_timeline < restore->timeline;
+
+    if (restore->target[0] == '\0' || v->wall_us > restore->found_us + repair_shown_us ||
+        has_restored_since(&in->state->procedures, restore->found_us))
+        return;
+    if (restore->passed) {
+        FINDING_ADD(j, restored_outside, v->name, v->name,
+                    "it has replayed all later commits again, so that restore has had no effect", restore->target);
+    } else if (!restore->unfinished && unused) {
+        FINDING_ADD(j, restored_outside, v->name, v->name, "the cluster does not serve the restored data",
+                    restore->target)
+            ->grace_ms = GRACE_MOMENT_MS;
+    }
 }

@@ -89,6 +89,7 @@ enum pg_event {
  * ops/op.c                   order order_started_ms progress_percent progress_bytes progress_total
  * ops/look.c                 data data_errmsg data_code replaceable half_rewound dynamic_json dynamic_errmsg reinits
  *                            standby_signal recovery_signal lent untouched provenance new_copy start_record inheritance
+ *                            hand_restore
  * ops/salvage.c              salvage_pending salvage_code
  * ops/keep_files.c           files_without_room
  * status/kept_watch.c        kept

@@ -1,4 +1,5 @@
 #include "pgquorum/pgdata/adopted.h"
+#include "conf_value.h"
 #include "os/fs.h"
 #include "pgquorum/base/scoped.h"
 
@@ -21,50 +22,11 @@ static void read_socket_dir(const char *data_dir, struct adopted *ret)
         snprintf(ret->socket_dir, sizeof(ret->socket_dir), "%s", line);
 }
 
-/* A quoted value of postgresql.conf. False if it is too long, or has an escape other than a doubled character. */
-static bool unquote(const char *at, char *ret, size_t size)
-{
-    size_t len = 0;
-
-    if (*at != '\'')
-        return false;
-    at++;
-    for (; *at != '\'' || at[1] == '\''; at++) {
-        bool escape = *at == '\'' || *at == '\\';
-
-        if (*at == '\0' || len == size - 1 || (escape && at[1] != *at))
-            return false;
-        if (escape)
-            at++;
-        ret[len++] = *at;
-    }
-    ret[len] = '\0';
-    return true;
-}
-
-static void read_conninfo(const char *config_file, struct adopted *ret)
-{
-    static const char name[] = "primary_conninfo";
-    text_auto *text = file_read(config_file, NULL);
-    char *rest = text;
-
-    while (rest != NULL) {
-        char *at = strsep(&rest, "\n");
-
-        at += strspn(at, " \t");
-        if (strncmp(at, name, strlen(name)) != 0)
-            continue;
-        at += strlen(name);
-        if (!unquote(at + strspn(at, " \t="), ret->conninfo, sizeof(ret->conninfo)))
-            ret->conninfo[0] = '\0';
-    }
-}
-
 void adopted_read(const char *data_dir, const char *config_file, struct adopted *ret)
 {
     memset(ret, 0, sizeof(*ret));
     read_socket_dir(data_dir, ret);
-    read_conninfo(config_file, ret);
+    (void)conf_file_value(config_file, "primary_conninfo", ret->conninfo, sizeof(ret->conninfo));
 }
 
 /* Timeouts do not change where the connection goes or how it is secured. Only slot synchronization uses dbname. */

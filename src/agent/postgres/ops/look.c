@@ -2,6 +2,7 @@
  * the operations that change the directory report here. */
 
 #include "look.h"
+#include "pgdata/conf/recovery_target.h"
 #include "pgdata/files/lock_file.h"
 #include "pgdata/files/upgrade_files.h"
 #include "pgdata/files/claim.h"
@@ -45,6 +46,7 @@ struct look {
     char provenance[PROVENANCE_LEN], start_record[START_RECORD_LEN], inheritance[INHERITANCE_LEN];
     uint64_t started_ns;
     bool new_copy;
+    char target[REASON_LEN];
     bool shut_out;
 };
 
@@ -127,6 +129,8 @@ static void look_at_directory(struct look *look)
         look->recovery_signal = has_file(look->real_dir, "recovery.signal");
         look->dynamic_json = kept_config_read(look->real_dir, look->dynamic_words);
         look->new_copy = is_base_backup(look);
+        if (!look->standby_signal) /* a replica method may leave a target behind */
+            recovery_target_options(look->real_dir, look->target, sizeof(look->target));
         look->started_ns = start_time_read(look->real_dir);
         read_record(look, PG_FILE_PROVENANCE, look->provenance, sizeof(look->provenance));
         read_record(look, PG_FILE_STARTS, look->start_record, sizeof(look->start_record));
@@ -214,7 +218,7 @@ static void look_close(struct job *job)
 struct found_server {
     int pid; /* 0 none */
     uint64_t start_ticks;
-    bool listed;
+    bool listed, has_target;
 };
 OP_STATE(struct found_server, NULL);
 
@@ -264,6 +268,8 @@ static void adopt(struct pg *pg, int err)
 
 static void find_backlog(struct pg *pg, int err)
 {
+    if (err == 0 && self(pg)->has_target)
+        pg->facts.hand_restore.timeline = control_timeline(&pg->facts.control);
     if (err != 0)
         adopt(pg, err);
     else
@@ -345,6 +351,12 @@ static void looked(struct pg *pg, int err)
     facts->reinits = look->reinits;
     self(pg)->pid = look->pid;
     self(pg)->listed = look->listed;
+    self(pg)->has_target = look->target[0] != '\0';
+    if (self(pg)->has_target) {
+        facts->hand_restore = (struct pg_hand_restore){.unfinished = look->recovery_signal};
+        facts->hand_restore.found_us = pg->cfg.clock->wall_us(pg->cfg.clock->ctx);
+        memcpy(facts->hand_restore.target, look->target, sizeof(look->target));
+    }
     self(pg)->start_ticks = look->start_ticks;
     seq_version(pg, control);
 }
@@ -395,7 +407,14 @@ void data_set_signals(struct pg *pg, bool standby_signal, bool recovery_signal)
 
 void data_started(struct pg *pg)
 {
+    struct pg_hand_restore *restore = &pg->facts.hand_restore;
+
     pg->facts.new_copy = false;
+    if (restore->unfinished && !restore->passed) {
+        log_warning(pg->cfg.log, "the data directory was restored outside pgquorum; its recovery target is ignored, and "
+                                 "it replays to the end. To restore the cluster: pgquorum restore %s", restore->target);
+        restore->passed = true;
+    }
 }
 
 void data_set_reinits(struct pg *pg, const struct reinit_record *reinits)

@@ -1,0 +1,74 @@
+"""The owner stops all members, restores one with pgBackRest to the time before a mistake, and starts them again."""
+
+import shlex
+from pathlib import Path
+
+import pytest
+
+from lab.features.backups import archive, rows
+from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.features.restore import assert_everywhere, restore, with_an_accident
+from lab.plain_postgres import bin_dir
+from lab.processes import run, wait_for
+
+
+def restore_by_hand(cluster, *options):
+    archive(cluster)
+    primary = cluster.primary()
+    for node in (*cluster.standbys(), primary):
+        node.stop()
+    run(["pgbackrest", f"--config={primary.raft}/backup/pgbackrest.conf", "--stanza=main", "--delta", *options,
+         "restore"])
+    return primary
+
+
+def finish_recovery(node):
+    control = [Path(bin_dir(), "pg_ctl"), "-D", node.data]
+    run([*control, "start", "-l", Path(node.directory, "by-hand.log")], stderr=None)
+    wait_for(lambda: not node.value("SELECT pg_is_in_recovery()"), "the end of the recovery")
+    assert rows(node) == [1, 2]
+    run([*control, "stop"])
+
+
+def advice(node):
+    (row,) = (row for row in node.rest("/findings")[1]["findings"] if row["code"] == "restored_outside")
+    return shlex.split(row["advice"].split("`")[1])
+
+
+@pytest.mark.parametrize("finished", [False, True])
+def test_the_owner_is_told_of_the_command(make_cluster, finished):
+    cluster, target = with_an_accident(make_cluster)
+    archive(cluster)
+    cluster.primary().sql("CREATE TABLE later ()")  # so that the target is more than maximum_lag_on_failover behind
+    restored = restore_by_hand(cluster, "--type=time", f"--target={target}", "--target-action=promote")
+    if finished:
+        finish_recovery(restored)
+    for node in cluster.nodes:
+        node.start()
+    other = next(node for node in cluster.nodes if node is not restored)
+    seen_everywhere(other, "restored_outside", "risk", restored, "does not serve" if finished else "has had no effect")
+    if not finished:
+        assert_everywhere(cluster, [1, 2, 3])
+
+    assert advice(other) == ["pgquorum", "restore", "--to", target]
+    restore(cluster, *advice(other)[2:], "--force", "--switch")
+    restore(cluster, "finish", "--force")
+    assert_everywhere(cluster, [1, 2])
+    gone_everywhere(other, "restored_outside")
+
+
+def test_a_restore_without_a_target_is_no_alarm(make_cluster):
+    cluster, _ = with_an_accident(make_cluster, size=1)
+    node = restore_by_hand(cluster)
+    node.start()
+    assert_everywhere(cluster, [1, 2, 3])
+    assert "restored_outside" not in str(in_api(node)) and "restored outside" not in node.log()
+
+
+def test_a_finished_restore_that_is_served_is_no_alarm(make_cluster):
+    cluster, target = with_an_accident(make_cluster, size=1)
+    node = restore_by_hand(cluster, "--type=time", f"--target={target}", "--target-action=promote")
+    finish_recovery(node)
+    node.start()
+    assert_everywhere(cluster, [1, 2])
+    gone_everywhere(node, "restored_outside")

@@ -12,6 +12,7 @@ add_library(cli STATIC
   cli.c
   backup/backup_setup.c
   backup/backup_verb.c
+  backup/way_back.c
   backup/restore_find.c
   backup/restore_sql.c
   backup/table_advice.c
@@ -126,16 +127,20 @@ add_library(cli STATIC
   setup/init.c
   setup/init_checks.c
   setup/memory.c
+  setup/not_back.c
   setup/output.c
   setup/own_agent.c
   setup/pgbouncer.c
   setup/pgbouncer_verb.c
   setup/postgres.c
   setup/program.c
+  setup/rebuild.c
+  setup/rebuild_settings.c
   setup/rules.c
   setup/service.c
   setup/setup.c
   setup/sizing.c
+  setup/volume.c
   setup/write.c
   status/doctor_bundle.c
   status/doctor_essentials.c

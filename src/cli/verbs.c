@@ -27,7 +27,7 @@ static const struct cli_option init_options[] = {
     {0, "to", "TIME", "With --from-backup: up to this time; default the end of the archive"},
     {0, "backup", "LABEL", "With --from-backup: start from this backup, for example if a newer one is damaged"},
     {0, "timeline", "ID", "With --from-backup: the original's last timeline, if the archive leaves that in doubt"},
-    {0, "original-gone", NULL, "With --from-backup: the original will never run again, so continue its backups"},
+    {0, "original-gone", NULL, "With --from-backup or --adopt: the data's cluster will never run again, so take its place"},
     REPOSITORY_OPTIONS,
     {0, "scope", "NAME", "The cluster's name; default main"},
     {0, "database", "NAME", "Also create this database, and a role of that name as its owner"},

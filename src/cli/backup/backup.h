@@ -38,6 +38,8 @@ int backup_follow(const struct cli *cli, const struct cluster *c, const char *ki
 /* Takes a secret, hands it to this host's agent, and sets `key` to its ID. 0 or the exit code. */
 int backup_hand_over(const struct cli *cli, const struct backup_settings *s, json_t *section, const char *key,
                      json_t *value);
+/* Prints the command that restores the backups of this section on new hosts. */
+void way_back_show(const struct cli *cli, const char *scope, const json_t *section);
 int backup_setup(const struct cli *cli, const struct cluster *c);
 /* Hands the secret (see repository_secrets()) to this host's agent, adds the IDs to the section, and runs the
  * procedure. `take_over`: the stanza may have been used. Returns the exit code. */

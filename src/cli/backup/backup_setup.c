@@ -192,12 +192,21 @@ int backup_follow(const struct cli *cli, const struct cluster *c, const char *ki
     return rv;
 }
 
+static int run_setup(const struct cli *cli, const struct cluster *c, json_t *section, bool take_over)
+{
+    int rv = backup_follow(cli, c, PROCEDURE_BACKUP_SETUP, arguments_for(cli, section, take_over));
+
+    if (rv == 0)
+        way_back_show(cli, member_text(c->document, "scope"), section);
+    return rv;
+}
+
 int backup_setup_run(const struct cli *cli, const struct cluster *c, json_t *section, const json_t *secret,
                      bool take_over)
 {
     if (hand_over_secrets(cli, section, secret) != 0)
         return 1;
-    return backup_follow(cli, c, PROCEDURE_BACKUP_SETUP, arguments_for(cli, section, take_over));
+    return run_setup(cli, c, section, take_over);
 }
 
 static bool all_run(const struct cluster *c, const char *release)
@@ -246,7 +255,7 @@ static int set_up(const struct cli *cli, const struct cluster *c, const struct b
                 s->repository, s->stanza, generate ? member_text(secret, "cipher") : "(the one that you gave)",
                 s->type == REPOSITORY_S3 ? "  and the bucket's endpoint and keys\n" : "");
     }
-    return backup_follow(cli, c, PROCEDURE_BACKUP_SETUP, arguments_for(cli, section, take_over));
+    return run_setup(cli, c, section, take_over);
 }
 
 static int confirm(const struct cli *cli, const json_t *stored)

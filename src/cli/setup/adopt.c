@@ -51,8 +51,9 @@ static int check_layout(struct adoption *a)
     snprintf(a->base_name, sizeof(a->base_name), "%.*s", (int)(suffix - name - 1), name + 1);
     snprintf(base_file, sizeof(base_file), "%s/%s.base.conf", a->config_dir, a->base_name);
     if (access(base_file, F_OK) == 0) {
-        return setup_fail(a->s, SETUP_FAILED, "pgquorum keeps %s as %s, but that file exists; rename it", file,
-                          base_file);
+        return setup_fail(a->s, SETUP_FAILED,
+                          "pgquorum keeps %s as %s, but that file exists; rename it, also in any line that includes it",
+                          file, base_file);
     }
     if (!account_can(a->s, "-w", a->config_dir))
         return setup_fail(a->s, SETUP_FAILED, "the user %s must be able to write to %s", a->s->user, a->config_dir);

@@ -84,7 +84,9 @@ bool network_parse(const char *text, char ret[NAME_LEN])
 
 const char *defaults_scope(const struct setup *s)
 {
-    return cli_text(s->cli, "scope") != NULL ? cli_text(s->cli, "scope") : DEFAULT_SCOPE;
+    if (cli_text(s->cli, "scope") != NULL)
+        return cli_text(s->cli, "scope");
+    return s->default_scope[0] != '\0' ? s->default_scope : DEFAULT_SCOPE;
 }
 
 /* NULL without --ttl, or if its value is out of range. */

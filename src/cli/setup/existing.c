@@ -7,8 +7,10 @@
 #include "init.h"
 #include "os/fs.h"
 #include "os/session.h"
+#include "pgdata/conf/conf_value.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/scoped.h"
 
 #include <errno.h>
@@ -66,9 +68,8 @@ static int find_owner(struct setup *s, struct stat *ret)
     return setup_use_account(s, ret->st_uid);
 }
 
-static int check_directory(struct setup *s, unsigned *ret_major)
+int existing_check_directory(struct setup *s, unsigned *ret_major)
 {
-    static const char *const recovery_files[] = {"standby.signal", "recovery.signal", "backup_label"};
     char path[PATH_MAX];
     buf_auto version = {0};
     struct stat st = {0};
@@ -84,22 +85,47 @@ static int check_directory(struct setup *s, unsigned *ret_major)
         return setup_fail(s, SETUP_FAILED, "%s is not a PostgreSQL data directory; `SHOW data_directory` names it",
                           s->data_dir);
     }
-    for (size_t i = 0; i < LENGTH_OF(recovery_files); i++) {
-        if (has_file(s->data_dir, recovery_files[i])) {
-            return setup_fail(s, SETUP_FAILED, "%s has %s, so it is a standby or a backup; only a primary is adopted",
-                              s->data_dir, recovery_files[i]);
-        }
-    }
-    if (has_file(s->data_dir, "patroni.dynamic.json")) {
-        return setup_fail(s, SETUP_FAILED,
-                          "%s has patroni.dynamic.json, so Patroni or pgquorum manages it. To move from Patroni, use "
-                          "`pgquorum migrate`. If nothing manages it any more, move that file away. It holds the "
-                          "former dynamic configuration: afterwards, run `pgquorum edit-config --apply FILE` with it",
-                          s->data_dir);
-    }
     if (st.st_uid != s->uid) {
         return setup_fail(s, SETUP_FAILED, "%s must belong to the user that runs PostgreSQL, not to user ID %u",
                           s->data_dir, (unsigned)st.st_uid);
+    }
+    return 0;
+}
+
+bool existing_was_managed(const struct setup *s)
+{
+    char path[PATH_MAX];
+    account_auto scope = {0};
+
+    if (has_file(s->data_dir, KEPT_CONFIG_FILE) || has_file(s->data_dir, FORMER_CONFIG_FILE))
+        return true;
+    return account_enter(s, &scope) && conf_file_is_generated(path_join(path, s->data_dir, "postgresql.conf"));
+}
+
+static int refuse_member(struct setup *s)
+{
+    return setup_fail(s, SETUP_FAILED,
+                      "%s is the data of a member of a pgquorum or Patroni cluster, so nothing was changed.\n"
+                      "If that cluster still has other members, bring this host back with `pgquorum join`; to move "
+                      "from Patroni, use `pgquorum migrate`.\n"
+                      "If they are all gone for good, leave the directory as it is, and repeat the command with "
+                      "--original-gone. See docs/recovery.md#only-a-data-directory-is-left",
+                      s->data_dir);
+}
+
+static int check_is_plain_primary(struct setup *s)
+{
+    static const char *const recovery_files[] = {"standby.signal", "recovery.signal", "backup_label"};
+
+    if (existing_was_managed(s))
+        return refuse_member(s);
+    for (size_t i = 0; i < LENGTH_OF(recovery_files); i++) {
+        if (has_file(s->data_dir, recovery_files[i])) {
+            return setup_fail(s, SETUP_FAILED,
+                              "%s has %s, so it is a standby or a backup; only a primary is adopted. If its primary is "
+                              "gone for good, start it, promote it with `pg_ctl promote`, and repeat this command",
+                              s->data_dir, recovery_files[i]);
+        }
     }
     return 0;
 }
@@ -212,7 +238,9 @@ int existing_inspect(struct setup *s, struct existing *e)
     int rv;
 
     *e = (struct existing){.options = json_array()};
-    rv = check_directory(s, &major);
+    rv = existing_check_directory(s, &major);
+    if (rv == 0)
+        rv = check_is_plain_primary(s);
     if (rv != 0)
         return rv;
     e->pid = postmaster_of(s, s->data_dir);

@@ -161,7 +161,7 @@ static int finish(struct setup *s, json_t *secret)
     size_t members = 0;
     int rv = setup_wait(s, check_writable, &members);
 
-    if (rv == 0 && cli_flag(s->cli, "original-gone"))
+    if (rv == 0 && cli_flag(s->cli, "from-backup") && cli_flag(s->cli, "original-gone"))
         rv = from_backup_take_over(s, secret);
     if (rv == 0 && cli_flag(s->cli, "database"))
         rv = application_create(s, cli_text(s->cli, "database"), NULL);
@@ -187,11 +187,13 @@ static int finish(struct setup *s, json_t *secret)
 
 static int check_backup_flags(struct setup *s)
 {
-    static const char *const flags[] = {"to", "backup", "timeline", "original-gone", "stanza", "passphrase-file"};
+    static const char *const flags[] = {"to", "backup", "timeline", "stanza", "passphrase-file"};
     bool restores = cli_flag(s->cli, "from-backup");
 
     if (restores && (cli_flag(s->cli, "adopt") || cli_flag(s->cli, "locale")))
         return setup_fail(s, SETUP_USAGE, "--from-backup excludes --adopt and --locale");
+    if (!restores && !cli_flag(s->cli, "adopt") && cli_flag(s->cli, "original-gone"))
+        return setup_fail(s, SETUP_USAGE, "--original-gone needs --from-backup or --adopt");
     for (size_t i = 0; !restores && i < LENGTH_OF(flags); i++) {
         if (cli_flag(s->cli, flags[i]))
             return setup_fail(s, SETUP_USAGE, "--%s needs --from-backup", flags[i]);
@@ -225,7 +227,7 @@ static int run(struct setup *s, json_t *secret)
         rv = check_repeated(s, adopted);
     } else if (adopted[0] != '\0') {
         memcpy(s->data_dir, adopted, sizeof(adopted));
-        rv = adopt(s);
+        rv = cli_flag(s->cli, "original-gone") ? volume_adopt(s) : adopt(s);
     } else {
         rv = cli_flag(s->cli, "from-backup") ? from_backup(s, secret) : create(s);
     }
@@ -234,7 +236,11 @@ static int run(struct setup *s, json_t *secret)
     json_object_set_new(s->result, "scope", json_string(s->cli->config->scope));
     json_object_set_new(s->result, "data_dir", json_string(s->data_dir));
     rv = setup_start(s);
-    return rv == 0 && s->running ? finish(s, secret) : rv;
+    if (rv == 0 && s->running)
+        rv = finish(s, secret);
+    if (rv == 0 && (cli_flag(s->cli, "from-backup") || cli_flag(s->cli, "original-gone")))
+        not_back_show(s);
+    return rv;
 }
 
 int init_verb(struct cli *cli)

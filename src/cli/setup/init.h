@@ -3,6 +3,7 @@
 
 #include "cli/setup/private.h"
 #include "pgquorum/agent/procedures/rotation.h"
+#include "pgquorum/base/kept_files.h"
 
 /* The parts of `pgquorum init`. For a "description", see pgquorum/config/cluster_description.h. */
 
@@ -50,6 +51,10 @@ struct existing {
     char ssl_cert_file[SETUP_PATH_LEN];
 };
 
+/* Checks that s->data_dir is a data directory, and makes its owner the account. */
+int existing_check_directory(struct setup *s, unsigned *ret_major);
+/* Whether an agent or Patroni has managed it. */
+bool existing_was_managed(const struct setup *s);
 /* Reads s->data_dir, and sets the account and the programs in `s`. It changes nothing. The caller owns e->options. */
 int existing_inspect(struct setup *s, struct existing *e);
 /* Did ALTER SYSTEM set this parameter? */
@@ -81,11 +86,26 @@ int init_check_host(struct setup *s, unsigned major);
 /* ---- from_backup.c: `secret` is an object, which keeps what was read ---- */
 
 /* Takes the place of the steps from setup_find_postgres to setup_write. */
-#define FROM_BACKUP_FILE "from-backup" /* in the Raft directory; tells `reset` that the data was not adopted */
-
 int from_backup(struct setup *s, json_t *secret);
 /* For --original-gone, once the cluster runs: its backups continue in the original's stanza. */
 int from_backup_take_over(struct setup *s, json_t *secret);
+
+/* ---- volume.c ---- */
+
+/* The name of KEPT_CONFIG_FILE until the node's file is written. The agent would prefer it to bootstrap.dcs. */
+#define FORMER_CONFIG_FILE KEPT_CONFIG_FILE ".former"
+
+/* For --adopt with --original-gone. Takes the place of the steps from setup_find_postgres to setup_write. */
+int volume_adopt(struct setup *s);
+
+/* ---- not_back.c ---- */
+
+/* In the Raft directory of a cluster that is made from another's data. It has the list of what is not back, and tells
+ * `reset` that there are no configuration files from before an adoption. */
+#define FROM_BACKUP_FILE "from-backup"
+
+/* Prints that list, if there is one, and adds it to the result. */
+void not_back_show(struct setup *s);
 
 /* ---- adopt.c ---- */
 

@@ -56,6 +56,7 @@ struct setup {
     char user[NAME_LEN], home[SETUP_PATH_LEN];            /* the account that runs the agent */
     uid_t uid;
     gid_t gid;
+    char default_scope[NAME_LEN];            /* of `init`; "": the usual one */
     char name[NAME_LEN], site[NAME_LEN];     /* site "": none */
     char address[SETUP_HOST_LEN];            /* a host name, or numeric without brackets */
     char ip[NAME_LEN], subnet[NAME_LEN + 4]; /* of that address; subnet as 10.0.0.0/24 */

@@ -91,6 +91,10 @@ struct copy_promotion {
  * higher timeline. Returns the LSN of the shutdown checkpoint, or 0. */
 uint64_t copy_promote(struct copy *c, const json_t *plan, const struct copy_promotion *promotion);
 
+/* For the data directory of a member whose cluster is gone: makes it a stopped primary with all commits in its pg_wal,
+ * as copy_promote() does. A standby gets a new timeline. It needs no repository, and may be repeated. */
+bool copy_revive(struct copy *c, const char *sql);
+
 /* Stops the server, and removes the copy, which is `beside` or `fresh`. */
 bool copy_release(struct copy *c, const json_t *plan);
 

@@ -86,6 +86,8 @@ bool server_signal_recovery(struct copy *c);
 /* Whether data_dir may be overwritten. A directory `beside` the live one is refused if it holds anything but a restored
  * copy: after a switch it has the former data (S46). */
 bool copy_may_change(struct copy *c);
+/* Removes the recovery settings, and the agent's records of the member that the data comes from. */
+bool copy_forget_member(struct copy *c);
 /* The OIDs of the backup's tablespaces, as keys of a new object. NULL after an error. */
 json_t *backup_tablespaces(struct copy *c, const char *label);
 

@@ -9,19 +9,24 @@
 #include "os/fs.h"
 #include "os/session.h"
 #include "pgdata/wal/history_io.h"
+#include "pgdata/wal/segment.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/pgdata/data_facts.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/timeline.h"
 
+#include <dirent.h>
 #include <glob.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
 #include <sys/time.h>
 #include <unistd.h>
 
@@ -98,8 +103,9 @@ static bool prepare_recovery(struct copy *c, const char *wal, uint32_t from, uin
 }
 
 /* The replay has left all the WAL that this needs in pg_wal. With archive_mode on and no command, the new timeline's
- * files wait for the agent's server. */
-static bool run_single(struct copy *c, const json_t *plan, const struct controldata *limits, const char *sql)
+ * files wait for the agent's server. Without a plan, recovery follows the timeline `along`. */
+static bool run_single(struct copy *c, const json_t *plan, uint32_t along, const struct controldata *limits,
+                       const char *sql)
 {
     const char *options[PG_ARGV_MAX] = {"--hot_standby=off", "--recovery_target_action=promote", "--archive_mode=on",
                                         "--exit_on_error=on", "--restore_command=false"};
@@ -110,8 +116,11 @@ static bool run_single(struct copy *c, const json_t *plan, const struct controld
     bool ok;
 
     server_options(c, plan, limits, &o);
-    if (plan == NULL) /* the checkpoint that ends a recovery also removes WAL that is not archived yet */
+    if (plan == NULL) {
+        ADD_OPTION(&o, "--recovery_target_timeline=%" PRIu32, along);
+        /* The checkpoint that ends a recovery also removes WAL that is not archived yet. */
         ADD_OPTION(&o, "--wal_keep_%s=2097151", data_major(c->data_dir) >= 13 ? "size" : "segments");
+    }
     argv_append(options, 5, &o.words, o.n);
     buf_printf(&all_sql, "%s%s", statements, sql != NULL ? sql : "");
     single_user_build("postgres", options, data_major(c->data_dir), buf_cstr(&all_sql), &run);
@@ -159,11 +168,66 @@ uint64_t copy_promote(struct copy *c, const json_t *plan, const struct copy_prom
         return 0;
     if (p->no_workers) /* a server that starts as a standby gets as many as pg_control names */
         data.max_worker_processes = 0;
-    if (!run_single(c, plan, &data, p->sql) || !copy_control(c, &data))
+    if (!run_single(c, plan, from, &data, p->sql) || !copy_control(c, &data))
         return 0;
     if (data.control.state != PG_CONTROL_SHUTDOWN || data.control.timeline != p->timeline) {
         return copy_fail(c, "the copy has taken timeline %" PRIu32 " instead of %" PRIu32, data.control.timeline,
                          p->timeline);
     }
     return note_restore(c, wal, p->timeline, plan, p->replaces) && copy_unmark(c) ? data.control.checkpoint_lsn : 0;
+}
+
+struct own_timelines {
+    uint32_t newest; /* that has WAL here; a standby may have received it, and not yet replayed any */
+    uint32_t top;    /* the highest ID that has a history file */
+};
+
+static struct own_timelines find_timelines(const char *wal, const struct pg_control *control)
+{
+    struct own_timelines found = {.newest = control_timeline(control), .top = control_timeline(control)};
+    dir_auto *dir = opendir(wal);
+    char path[HISTORY_PATH_LEN];
+
+    for (const char *name = directory_next(dir); name != NULL; name = directory_next(dir)) {
+        uint32_t id = 0;
+
+        if (sscanf(name, "%8" SCNx32, &id) != 1 || access(history_file_path(wal, id, path), F_OK) != 0)
+            continue;
+        found.top = MAX(found.top, id);
+        if (wal_is_segment(name))
+            found.newest = MAX(found.newest, id);
+    }
+    return found;
+}
+
+/* A consumer may have read commits that this data lacks, so no slot may keep its generation. */
+static void forget_generations(const struct copy *c)
+{
+    char slots[PG_PATH_LEN], path[2 * PG_PATH_LEN];
+    dir_auto *dir = opendir(path_join(slots, c->data_dir, "pg_replslot"));
+
+    for (const char *name = directory_next(dir); name != NULL; name = directory_next(dir)) {
+        snprintf(path, sizeof(path), "%s/%s/" SLOT_NOTE_FILE, slots, name);
+        (void)unlink(path);
+    }
+}
+
+/* A primary gets only its crash recovery, because a promotion would empty its unlogged tables after a clean stop. */
+bool copy_revive(struct copy *c, const char *sql)
+{
+    char wal[PG_PATH_LEN], path[PG_PATH_LEN];
+    struct own_timelines timelines;
+    struct controldata data;
+
+    if (!copy_stop(c) || !copy_control(c, &data) || !copy_forget_member(c))
+        return false;
+    forget_generations(c);
+    timelines = find_timelines(path_join(wal, c->data_dir, "pg_wal"), &data.control);
+    if (copy_has_promoted(c, &data)) {
+        (void)unlink(path_join(path, c->data_dir, "standby.signal"));
+        (void)unlink(path_join(path, c->data_dir, "recovery.signal"));
+    } else if (!prepare_recovery(c, wal, timelines.newest, timelines.top + 1)) {
+        return false;
+    }
+    return run_single(c, NULL, timelines.newest, &data, sql);
 }

@@ -221,22 +221,29 @@ bool copy_may_change(struct copy *c)
            copy_fail(c, "%s has data that is not a restored copy, and is not overwritten", c->data_dir);
 }
 
+bool copy_forget_member(struct copy *c)
+{
+    static const char *const records[] = {KEPT_MEMBERS_FILE, KEPT_PROVENANCE_FILE, KEPT_STARTS_FILE,
+                                          KEPT_INHERITANCE_FILE};
+    char path[PG_PATH_LEN];
+
+    for (size_t i = 0; i < sizeof(records) / sizeof(records[0]); i++)
+        (void)unlink(path_join(path, c->data_dir, records[i]));
+    /* pgBackRest's recovery settings would outlive the copy, and the original's would lead a clone to its archive. */
+    return drop_recovery_settings(c, "postgresql.auto.conf") &&
+           (!c->fresh || drop_recovery_settings(c, "postgresql.base.conf"));
+}
+
 bool copy_restore(struct copy *c, const json_t *plan)
 {
     char path[PG_PATH_LEN];
 
     if (in_recovery(c, plan))
         return true;
-    /* pgBackRest's recovery settings would outlive the copy, and the original's would lead a clone to its archive. */
-    if (!copy_may_change(c) || !copy_stop(c) || !restore(c, plan) ||
-        !drop_recovery_settings(c, "postgresql.auto.conf") ||
-        (c->fresh && !drop_recovery_settings(c, "postgresql.base.conf")))
+    if (!copy_may_change(c) || !copy_stop(c) || !restore(c, plan) || !copy_forget_member(c))
         return false;
     json_replace(&c->config, json_load_file(path_join(path, c->data_dir, KEPT_CONFIG_FILE), 0, NULL));
     (void)unlink(path);
-    (void)unlink(path_join(path, c->data_dir, KEPT_MEMBERS_FILE));
-    (void)unlink(path_join(path, c->data_dir, KEPT_PROVENANCE_FILE));
-    (void)unlink(path_join(path, c->data_dir, KEPT_STARTS_FILE));
     return copy_mark(c, plan, 0);
 }
 

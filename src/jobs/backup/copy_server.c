@@ -98,10 +98,8 @@ void server_options(const struct copy *c, const json_t *plan, const struct contr
     ADD_OPTION(ret, "--port=" COPY_PORT);
     ADD_OPTION(ret, "--hba_file=%s/pg_hba.conf", c->home);
     ADD_OPTION(ret, "--unix_socket_directories=\"%s\"", c->home);
-    if (plan == NULL) {
-        ADD_OPTION(ret, "--recovery_target_timeline=current");
+    if (plan == NULL)
         return;
-    }
     /* The vacuum of a hash index names a page without an image of it. read_line() judges the warnings. */
     if (restore_plan_of(plan).only != NULL && data_major(c->data_dir) >= 13)
         ADD_OPTION(ret, "--ignore_invalid_pages=on");

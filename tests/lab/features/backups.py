@@ -1,6 +1,7 @@
 """For tests of backups and restores: a cluster made by `init` and `join`, on which `backup setup` has run."""
 
 import json
+import shlex
 from pathlib import Path
 
 from lab import saved
@@ -81,3 +82,9 @@ def assert_not_restorable(cluster, code):
     wait_for(lambda: (code, "wrong") in {key[:2] for key in in_doctor(node)}, f"{code} in doctor")
     result = backup(cluster, "list", check=False)
     assert "Restorable from" not in result.stdout or "NOT restorable" in result.stdout, result
+
+
+def printed_restore(output):
+    """The arguments of the command for new hosts that `backup setup` has printed."""
+    (line,) = (line for line in output.splitlines() if line.strip().startswith("sudo pgquorum init"))
+    return shlex.split(line)[2:]

@@ -20,6 +20,8 @@ add_library(cli STATIC
   backup/table_load.c
   backup/table_select.c
   backup/table_statement.c
+  backup/table_target.c
+  backup/table_verify.c
   common.c
   manual.c
   options.c

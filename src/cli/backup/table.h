@@ -98,7 +98,7 @@ struct tables {
     char schema[NAME_LEN];
     struct table *all; /* room for TABLES_MAX */
     unsigned nr;
-    struct buf remarks; /* on referenced tables that are not loaded */
+    struct buf remarks; /* on related tables that are not loaded */
 };
 
 #define EACH_TABLE(set, t) for (struct table * (t) = (set)->all; (t) < (set)->all + (set)->nr; (t)++)
@@ -111,6 +111,11 @@ static inline const char *table_former(const struct table *t, enum table_field f
 static inline const char *table_live(const struct table *t, enum table_field field)
 {
     return result_text(t->live, 0, (int)field);
+}
+
+static inline const char *table_compared(const struct table *t, enum compared_field field)
+{
+    return result_text(t->comparison.columns, 0, (int)field);
 }
 
 static inline bool table_has_live(const struct table *t)

@@ -14,8 +14,15 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
+#include <errno.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { PASTED_BYTES_MAX = 4096 };
 
 enum login_field { LOGIN_ROLE,
                    LOGIN_PLAIN_NAME,
@@ -176,6 +183,69 @@ static bool explain_login(const struct tables *set, struct buf *out)
     return true;
 }
 
+/* ---- the statements ---- */
+
+/* The file has names but no rows, and everybody may read it, since psql runs as another user. False with errno. */
+static bool write_file(const struct tables *set, struct buf *sql, char ret_path[PG_PATH_LEN])
+{
+    static const char head[] = "SET client_encoding = UTF8;\n", suffix[] = ".sql";
+    const char *given = cli_environ(set->cli, "TMPDIR");
+    char name[2 * NAME_LEN];
+    bool ok;
+    int fd;
+
+    snprintf(name, sizeof(name), "%s-XXXXXX%s", set->schema, suffix);
+    path_join(ret_path, given != NULL && given[0] == '/' ? given : "/var/tmp", name);
+    fd = mkstemps(ret_path, (int)strlen(suffix));
+    if (fd < 0)
+        return false;
+    ok = fchmod(fd, 0644) == 0 && write_all(fd, head, strlen(head)) == 0 && write_all(fd, sql->bytes, sql->len) == 0;
+    if (close(fd) == 0 && ok)
+        return true;
+    (void)unlink(ret_path);
+    return false;
+}
+
+/* Writes psql's command that runs the file. */
+static void write_include(const char *path, struct buf *out)
+{
+    buf_printf(out, "\\i '");
+    for (const char *at = path; *at != '\0'; at++) {
+        if (*at == '\'' || *at == '\\')
+            buf_append(out, at, 1);
+        buf_append(out, at, 1);
+    }
+    buf_printf(out, "'");
+}
+
+/* Long statements go to a file. Scripts take them from the output, so only a terminal is spared them. */
+static void show_statements(const struct tables *set, struct buf *sql, struct buf *out)
+{
+    buf_auto shown = {.max = FILE_LEN_MAX};
+    char path[PG_PATH_LEN];
+
+    sql_show(&shown, buf_cstr(sql));
+    if (shown.failed) {
+        out->failed = true;
+    } else if (shown.len <= PASTED_BYTES_MAX) {
+        buf_printf(out, "%s\n", buf_cstr(&shown));
+    } else if (!write_file(set, &shown, path)) {
+        const char *reason = strerror(errno);
+
+        buf_printf(out, "%s\nThese statements could not be written to %s: %s.\n", buf_cstr(&shown), path, reason);
+    } else if (set->cli->terminal) {
+        buf_printf(out, "  ");
+        write_include(path, out);
+        buf_printf(out, "\n\nIn psql on this host, that runs a file with the statements. Delete it at the end.\n");
+    } else {
+        buf_printf(out, "%s\nThese statements are also in a file on this host. Delete it at the end.\n"
+                        "To run it in psql: ",
+                   buf_cstr(&shown));
+        write_include(path, out);
+        buf_printf(out, "\n");
+    }
+}
+
 bool tables_advise(const struct tables *set, uint64_t commit_us, struct buf *out)
 {
     buf_auto head = {.max = FILE_LEN_MAX}, sql = {.max = FILE_LEN_MAX}, notes = {.max = FILE_LEN_MAX};
@@ -193,8 +263,7 @@ bool tables_advise(const struct tables *set, uint64_t commit_us, struct buf *out
     if (!tables_statement(set, &sql, &notes) || (sql.len > 0 && !explain_login(set, out)))
         return false;
     if (sql.len > 0)
-        buf_printf(&sql, "\n");
-    sql_show(out, buf_cstr(&sql));
+        show_statements(set, &sql, out);
     sql_show(out, buf_cstr(&notes));
     buf_printf(out, "When you are done: DROP SCHEMA %s CASCADE;\n", set->schema);
     if (!head.failed && !sql.failed && !out->failed)

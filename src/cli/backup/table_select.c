@@ -223,7 +223,7 @@ static bool add_referenced(struct tables *set, const char *oid)
         return true;
     if (t->comparison.missing > 0) {
         buf_printf(&set->remarks,
-                   "The referenced table %s has lost rows too. If a foreign key fails, restore it as well.\n",
+                   "The referenced table %s has lost rows too. Rows that refer to those need it restored as well.\n",
                    table_former(t, TABLE_FULL_NAME));
     }
     remove_last(set);
@@ -251,6 +251,26 @@ static bool add_all_referenced(struct tables *set)
         }
     }
     return true;
+}
+
+/* A delete has also changed the tables whose foreign keys have an action. The transaction checks only the set. */
+static bool remark_on_referrers(struct tables *set, const struct table *t)
+{
+    static const char sql[] =
+        "SELECT root, root::regclass, bool_or(confdeltype <> 'c') FROM pg_constraint,"
+        " coalesce(pg_partition_root(conrelid)::oid, conrelid) root"
+        " WHERE contype = 'f' AND confdeltype IN ('c', 'n', 'd')"
+        " AND coalesce(pg_partition_root(confrelid)::oid, confrelid) = $1 GROUP BY 1 ORDER BY 1";
+    result_auto *res = RESTORE_QUERY(set->cli, set->copy, sql, table_former(t, TABLE_ROOT));
+
+    for (int row = 0; row < PQntuples(res); row++) {
+        if (ANY_OF(set->all, set->nr, other, same_text(table_former(other, TABLE_ROOT), result_text(res, row, 0))))
+            continue;
+        buf_printf(&set->remarks, "A delete from %s also %s %s. To get those back, name both in one command.\n",
+                   table_former(t, TABLE_FULL_NAME),
+                   result_flag(res, row, 2) ? "resets references in" : "deletes rows of", result_text(res, row, 1));
+    }
+    return res != NULL;
 }
 
 /* Holds `t` back, and each table that refers to it, directly or not. */
@@ -284,6 +304,8 @@ bool tables_select(struct tables *set, const struct table_request *request)
     {
         if (t->comparison.reused)
             hold(set, t, t);
+        if (t->comparison.missing > 0 && !remark_on_referrers(set, t))
+            return false;
     }
     return true;
 }

@@ -3,11 +3,13 @@
  *
  * Referenced tables come first. The tables of a cycle are filled by one statement, since even a foreign key that cannot
  * be deferred is checked only at the statement's end. A row that clashes on another unique key is left out, and so is
- * each row that refers to it. The transaction ends by naming those rows. */
+ * each row whose parent is absent. The transaction ends by naming those rows, and those that are not as they were
+ * (table_verify.c). */
 
 #include "table.h"
 
 #include "cli/backup/restore_sql.h"
+#include "cli/backup/table_target.h"
 #include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "pgquorum/base/array.h"
@@ -16,54 +18,7 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
-
-enum field { LIVE_ROWS, /* for FROM, without the tables that inherit from it */
-             LIVE_IS_PARTITIONED,
-             OLD_FORCES_SECURITY,
-             NAMES,
-             NAME_ARRAY,
-             VALUES,
-             OLD_AS_TEXT,
-             LIVE_AS_TEXT,
-             FROM_TEXT,
-             SAME_KEY,
-             OTHER_CONTENTS,
-             ROW_NAME,
-             LEFT_OUT,
-             CAN_CLASH,
-             REFUSES_ON_CONFLICT };
-
-/* $1 is the live table and $2 the restored one, which the statements call `live` and `old`. $3 is the index of the key,
- * $4 the numbers of its columns, and $5 those of the compared columns. A cast names no length, since it would cut a
- * longer value without an error. */
-static const char facts_sql[] = PARTS
-    ", common AS (SELECT l.attnum AS n, attname, quote_ident(attname) AS name, o.atttypid <> l.atttypid AS differs,"
-    "  '::' || format_type(l.atttypid, -1) AS to_live, l.attnum = ANY (nullif($4, '')::int2[]) AS in_key,"
-    "  l.attnum = ANY (nullif($5, '')::int2[]) AS compared"
-    "  FROM pg_attribute o JOIN pg_attribute l USING (attname)"
-    "  WHERE o.attrelid = $2::regclass AND l.attrelid = $1 AND l.attnum > 0 AND l.attgenerated = ''),"
-    " columns AS (SELECT *, concat('old.', name, CASE WHEN differs THEN to_live END) AS value FROM common),"
-    " indexes AS (SELECT i.*, relispartition FROM tree JOIN pg_index i ON indrelid = tree.oid"
-    "  JOIN pg_class c ON c.oid = indexrelid WHERE indisunique OR indisexclusion)"
-    " SELECT (SELECT concat(CASE WHEN relkind = 'r' AND relhassubclass THEN 'ONLY ' END, oid::regclass)"
-    "  FROM pg_class WHERE oid = $1),"
-    " (SELECT relkind = 'p' FROM pg_class WHERE oid = $1),"
-    " (SELECT relforcerowsecurity FROM pg_class WHERE oid = $2::regclass),"
-    " string_agg(name, ', ' ORDER BY n), array_agg(attname), string_agg(value, ', ' ORDER BY n),"
-    " string_agg(value || '::text', ', ' ORDER BY n), string_agg('live.' || name || '::text', ', ' ORDER BY n),"
-    " string_agg('old.' || name || to_live, ', ' ORDER BY n),"
-    " string_agg('live.' || name || ' = ' || value, ' AND ' ORDER BY n) FILTER (WHERE in_key),"
-    " format('ROW(%s)::text <> ROW(%s)::text', string_agg('live.' || name, ', ' ORDER BY n) FILTER (WHERE compared),"
-    "  string_agg(value, ', ' ORDER BY n) FILTER (WHERE compared)),"
-    " format('ROW(%s)::text', coalesce(string_agg('old.' || name, ', ' ORDER BY n) FILTER (WHERE in_key), 'old.*')),"
-    " (SELECT string_agg(quote_ident(attname), ', ') FROM pg_attribute WHERE attrelid = $2::regclass"
-    "  AND attnum > 0 AND attname NOT IN (SELECT attname FROM columns)),"
-    " EXISTS (SELECT FROM indexes WHERE indexrelid::text <> $3 AND (indrelid = $1 OR NOT relispartition)),"
-    " EXISTS (SELECT FROM indexes WHERE NOT indimmediate) OR EXISTS (SELECT FROM pg_rewrite WHERE ev_class = $1)"
-    " FROM columns";
 
 /* For each unique index of $1 but $2, the condition that the row `old` clashes on it. The index must need only the
  * columns $3. The live rows show no column by its own name, so that the index's expressions mean `old` outside. */
@@ -79,88 +34,7 @@ static const char clashes_sql[] =
     "   WHERE classid = 'pg_class'::regclass AND objid = indexrelid AND refobjid = indrelid)))"
     " GROUP BY indexrelid, predicate ORDER BY indexrelid";
 
-/* The condition that `old` refers to `parent` by the foreign key $1, if they have its columns among $2 and $3. */
-static const char link_sql[] =
-    "SELECT string_agg(format('parent.%I = old.%I', p.attname, c.attname), ' AND ')"
-    " FROM pg_constraint k, unnest(conkey, confkey) pair(child, parent), pg_attribute c, pg_attribute p"
-    " WHERE k.oid = $1 AND (c.attrelid, c.attnum) = (conrelid, child) AND (p.attrelid, p.attnum) = (confrelid, parent)"
-    " HAVING bool_and(c.attname = ANY ($2::name[]) AND p.attname = ANY ($3::name[]))";
-
-/* A live table that gets rows. */
-struct target {
-    const struct table *table;
-    PGresult *facts;
-    struct buf missing;     /* the query for its missing rows, with the live table's types */
-    bool needs[TABLES_MAX]; /* the targets that it refers to, directly or not */
-    bool written;
-};
-
-struct writer {
-    const struct tables *set;
-    struct target *targets;
-    unsigned nr;
-    struct buf *out;
-};
-
-#define EACH_TARGET(w, t) for (struct target * (t) = (w)->targets; (t) < (w)->targets + (w)->nr; (t)++)
-
-static const char *fact(const struct target *t, enum field field)
-{
-    return result_text(t->facts, 0, (int)field);
-}
-
-static bool is_true(const struct target *t, enum field field)
-{
-    return result_flag(t->facts, 0, (int)field);
-}
-
-static const char *live_name(const struct target *t)
-{
-    return table_live(t->table, TABLE_FULL_NAME);
-}
-
-static const char *compared(const struct table *table, enum compared_field field)
-{
-    return result_text(table->comparison.columns, 0, (int)field);
-}
-
-/* ---- the targets ---- */
-
-/* Without a key, rows are compared as text, since some types have no equality. */
-static void write_missing(struct target *t)
-{
-    buf_init(&t->missing, FILE_LEN_MAX);
-    if (table_has_key(t->table)) {
-        buf_printf(&t->missing, "SELECT %s FROM %s old\n    WHERE NOT EXISTS (SELECT FROM %s live WHERE %s)",
-                   fact(t, VALUES), t->table->name, fact(t, LIVE_ROWS), fact(t, SAME_KEY));
-    } else {
-        buf_printf(&t->missing,
-                   "SELECT %s\n    FROM (SELECT %s FROM %s old\n    EXCEPT ALL SELECT %s FROM %s live) old",
-                   fact(t, FROM_TEXT), fact(t, OLD_AS_TEXT), t->table->name, fact(t, LIVE_AS_TEXT), fact(t, LIVE_ROWS));
-    }
-}
-
-static bool add_target(struct writer *w, const struct table *table, struct buf *notes)
-{
-    struct target *t = &w->targets[w->nr];
-    PGresult *facts = RESTORE_QUERY(w->set->cli, w->set->primary, facts_sql, table_live(table, TABLE_OID), table->name,
-                                    compared(table, COMPARED_KEY_INDEX), compared(table, COMPARED_KEY_NUMBERS),
-                                    compared(table, COMPARED_ALL_NUMBERS));
-
-    if (facts == NULL)
-        return false;
-    if (result_text(facts, 0, NAMES)[0] == '\0') {
-        buf_printf(notes, "%s has none of its old columns, so no statement can be suggested for it.\n",
-                   table_live(table, TABLE_FULL_NAME));
-        PQclear(facts);
-        return true;
-    }
-    t->table = table;
-    t->facts = facts;
-    write_missing(t);
-    w->nr++;
-    return true;
-}
+/* ---- the order of the targets ---- */
 
 static unsigned number_of(const struct writer *w, const struct target *t)
 {
@@ -191,7 +65,7 @@ static void add_needs(const struct writer *w, struct target *t, const struct tar
 /* Whether some of its missing rows may be left out. */
 static bool may_leave_out(const struct writer *w, const struct target *t)
 {
-    return ANY_OF(w->targets, w->nr, other, (other == t || needs(w, t, other)) && is_true(other, CAN_CLASH));
+    return target_flag(t, CAN_CLASH) || PQntuples(t->foreign_keys) > 0 || targets_have_triggers(w);
 }
 
 /* ---- rows that are left out ---- */
@@ -199,80 +73,110 @@ static bool may_leave_out(const struct writer *w, const struct target *t)
 static bool add_clashes(const struct writer *w, const struct target *t, json_t *obstacles)
 {
     result_auto *res = RESTORE_QUERY(w->set->cli, w->set->primary, clashes_sql, table_live(t->table, TABLE_OID),
-                                     compared(t->table, COMPARED_KEY_INDEX), fact(t, NAME_ARRAY), fact(t, LIVE_ROWS));
+                                     table_compared(t->table, COMPARED_KEY_INDEX), target_fact(t, NAME_ARRAY),
+                                     target_fact(t, LIVE_ROWS));
 
     for (int row = 0; row < PQntuples(res); row++)
         json_array_append_new(obstacles, json_string(result_text(res, row, 0)));
     return res != NULL;
 }
 
-/* Adds one condition for each foreign key by which the row `old` of `t` may refer to the row `parent`. */
-static bool add_links(const struct writer *w, const struct target *t, const struct target *parent, json_t *links)
+/* Adds the condition that `old` refers to `parent` by the foreign key, if that table's old rows have the columns. */
+static bool add_link(const struct writer *w, const struct target *t, int key, const struct target *parent,
+                     json_t *links)
 {
-    const PGresult *references = t->table->live_references;
+    result_auto *res = NULL;
 
-    for (int row = 0; row < PQntuples(references); row++) {
-        result_auto *res = NULL;
-
-        if (!same_text(result_text(references, row, REFERENCE_ROOT), table_live(parent->table, TABLE_ROOT)))
-            continue;
-        res = RESTORE_QUERY(w->set->cli, w->set->primary, link_sql, result_text(references, row, REFERENCE_OID),
-                            fact(t, NAME_ARRAY), fact(parent, NAME_ARRAY));
-        if (res == NULL)
-            return false;
-        if (PQntuples(res) > 0)
-            json_array_append_new(links, json_string(result_text(res, 0, 0)));
-    }
-    return true;
+    if (!key_refers_to(t, key, parent))
+        return true;
+    res = RESTORE_QUERY(w->set->cli, w->set->primary, "SELECT $1::name[] <@ $2::name[]",
+                        key_fact(t, key, KEY_PARENT_COLUMNS), target_fact(parent, NAME_ARRAY));
+    if (result_flag(res, 0, 0))
+        json_array_append_new(links, json_string(key_fact(t, key, KEY_LINK)));
+    return res != NULL;
 }
 
-/* Adds the conditions on the missing row `old` that each keep it out. An earlier table's row that is still missing has
- * been left out. Clashes are left to ON CONFLICT, unless the table refuses that, or a cycle must know them before. */
-static bool add_obstacles(const struct writer *w, const struct target *t, json_t *obstacles)
+static bool is_checkable(const struct target *t, int key)
 {
-    if ((needs(w, t, t) || is_true(t, REFUSES_ON_CONFLICT)) && !add_clashes(w, t, obstacles))
-        return false;
+    return result_flag(t->foreign_keys, key, KEY_IS_CHECKABLE);
+}
+
+static void write_lacks_parent(struct buf *out, const struct target *t, int key)
+{
+    buf_printf(out, "%s AND NOT EXISTS (SELECT FROM %s parent WHERE %s)", key_fact(t, key, KEY_IS_GIVEN),
+               key_fact(t, key, KEY_PARENT_ROWS), key_fact(t, key, KEY_LINK));
+}
+
+/* The parent must be in its live table by now, unless the same statement inserts it. If that table cannot be read,
+ * it is only known that an earlier target's row that is still missing has been left out. */
+static bool add_absent_parent(const struct writer *w, const struct target *t, int key, bool with_cycle,
+                              json_t *obstacles)
+{
+    buf_auto absent = {.max = FILE_LEN_MAX};
+    bool checkable = is_checkable(t, key);
+
+    write_lacks_parent(&absent, t, key);
     EACH_TARGET(w, parent)
     {
         json_auto_t *links = json_array();
+        bool comes_along = with_cycle && in_one_cycle(w, t, parent) && key_refers_to(t, key, parent);
 
-        if (in_one_cycle(w, t, parent) || !may_leave_out(w, parent))
-            continue;
-        if (!add_links(w, t, parent, links))
+        if (!add_link(w, t, key, parent, links))
             return false;
+        if (comes_along && json_array_size(links) == 0)
+            return true; /* nothing shows which parents the statement inserts */
         EACH_ITEM(links, link) {
-            json_array_append_new(obstacles, json_sprintf("EXISTS (SELECT FROM (%s) parent WHERE %s)",
-                                                          buf_cstr(&parent->missing), json_string_value(link)));
+            json_auto_t *is_missing = json_sprintf("EXISTS (SELECT FROM (%s) parent WHERE %s)",
+                                                   buf_cstr(&parent->missing), json_string_value(link));
+
+            if (comes_along)
+                buf_printf(&absent, "\n    AND NOT %s", json_string_value(is_missing));
+            else if (!checkable)
+                json_array_append(obstacles, is_missing);
         }
+    }
+    if (checkable)
+        json_array_append_new(obstacles, json_sprintf("(%s)", buf_cstr(&absent)));
+    return true;
+}
+
+/* Adds the conditions on the missing row `old` that each keep it out. Clashes are left to ON CONFLICT, unless the table
+ * refuses that, or a cycle must know them before. */
+static bool add_obstacles(const struct writer *w, const struct target *t, bool with_cycle, json_t *obstacles)
+{
+    if ((with_cycle || target_flag(t, REFUSES_ON_CONFLICT)) && !add_clashes(w, t, obstacles))
+        return false;
+    for (int key = 0; key < PQntuples(t->foreign_keys); key++) {
+        if (!add_absent_parent(w, t, key, with_cycle, obstacles))
+            return false;
     }
     return true;
 }
 
 /* ---- the inserts ---- */
 
-static void write_insert(const struct writer *w, struct target *t, const json_t *obstacles)
+static void write_insert(struct buf *out, struct target *t, const json_t *obstacles)
 {
-    buf_printf(w->out, "  INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE\n    ", live_name(t), fact(t, NAMES));
+    buf_printf(out, "  INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE\n    ", target_name(t), target_fact(t, NAMES));
     if (json_array_size(obstacles) == 0)
-        buf_printf(w->out, "%s", buf_cstr(&t->missing));
+        buf_printf(out, "%s", buf_cstr(&t->missing));
     else
-        buf_printf(w->out, "SELECT * FROM (%s) old", buf_cstr(&t->missing));
+        buf_printf(out, "SELECT * FROM (%s) old", buf_cstr(&t->missing));
     EACH_ITEM_AT(obstacles, i, obstacle) {
-        buf_printf(w->out, "\n    %s NOT %s", i == 0 ? "WHERE" : "AND", json_string_value(obstacle));
+        buf_printf(out, "\n    %s NOT %s", i == 0 ? "WHERE" : "AND", json_string_value(obstacle));
     }
-    if (is_true(t, CAN_CLASH) && !is_true(t, REFUSES_ON_CONFLICT))
-        buf_printf(w->out, "\n    ON CONFLICT DO NOTHING");
-    t->written = true;
+    if (target_flag(t, CAN_CLASH) && !target_flag(t, REFUSES_ON_CONFLICT))
+        buf_printf(out, "\n    ON CONFLICT DO NOTHING");
 }
 
-static bool write_single(const struct writer *w, struct target *t)
+static bool prepare_insert(const struct writer *w, struct target *t)
 {
     json_auto_t *obstacles = json_array();
 
-    if (!add_obstacles(w, t, obstacles))
+    if (!add_obstacles(w, t, false, obstacles))
         return false;
-    write_insert(w, t, obstacles);
-    buf_printf(w->out, ";\n");
+    write_insert(&t->insert, t, obstacles);
+    buf_printf(&t->insert, ";\n");
     return true;
 }
 
@@ -282,7 +186,7 @@ static bool describe_member(const struct writer *w, struct target *t, struct buf
 {
     json_auto_t *obstacles = json_array();
 
-    if (!add_obstacles(w, t, obstacles))
+    if (!add_obstacles(w, t, true, obstacles))
         return false;
     EACH_ITEM(obstacles, obstacle) {
         buf_printf(seeds, "    SELECT %u, ROW(old.*)::text FROM (%s) old\n    WHERE %s UNION\n", number_of(w, t),
@@ -292,8 +196,10 @@ static bool describe_member(const struct writer *w, struct target *t, struct buf
     {
         json_auto_t *links = json_array();
 
-        if (in_one_cycle(w, t, parent) && !add_links(w, t, parent, links))
-            return false;
+        for (int key = 0; in_one_cycle(w, t, parent) && key < PQntuples(t->foreign_keys); key++) {
+            if (!add_link(w, t, key, parent, links))
+                return false;
+        }
         EACH_ITEM(links, link) {
             buf_printf(edges, "%s\n    SELECT %u, ROW(old.*)::text, %u, ROW(parent.*)::text FROM (%s) old\n"
                               "    JOIN (%s) parent ON %s",
@@ -337,7 +243,8 @@ static void write_member(const struct writer *w, struct target *t, bool has_left
                                            " AND o.old_row = ROW(old.*)::text)",
                                            number_of(w, t)));
     }
-    write_insert(w, t, obstacles);
+    write_insert(w->out, t, obstacles);
+    t->written = true;
 }
 
 static bool write_cycle(const struct writer *w, struct target *first)
@@ -376,22 +283,16 @@ static bool write_inserts(const struct writer *w)
 
         if (next == NULL)
             return true;
-        if (!(needs(w, next, next) ? write_cycle(w, next) : write_single(w, next)))
+        if (!needs(w, next, next)) {
+            buf_printf(w->out, "%s", buf_cstr(&next->insert));
+            next->written = true;
+        } else if (!write_cycle(w, next)) {
             return false;
+        }
     }
 }
 
 /* ---- around the inserts ---- */
-
-/* A name may contain anything, so the body gets a quote that it does not contain. */
-static void write_block(struct buf *out, struct buf *body)
-{
-    char quote[NAME_LEN] = "$do$";
-
-    for (unsigned n = 1; strstr(buf_cstr(body), quote) != NULL; n++)
-        snprintf(quote, sizeof(quote), "$do%u$", n);
-    buf_printf(out, "  DO %s %s %s;\n", quote, buf_cstr(body), quote);
-}
 
 /* The application may give an old key to a new row between the comparison and this transaction. The lock stops its
  * writes until the commit, so it is taken only where the next new row would do that. */
@@ -400,13 +301,14 @@ static void write_guard(const struct writer *w, const struct target *t)
     buf_auto body = {.max = FILE_LEN_MAX};
 
     if (t->table->comparison.contested)
-        buf_printf(w->out, "  LOCK TABLE %s IN SHARE ROW EXCLUSIVE MODE;\n", fact(t, LIVE_ROWS));
+        buf_printf(w->out, "  LOCK TABLE %s IN SHARE ROW EXCLUSIVE MODE;\n", target_fact(t, LIVE_ROWS));
     buf_printf(&body,
                "BEGIN IF EXISTS (SELECT FROM %s old JOIN %s live ON %s\n    WHERE %s)\n"
                "    THEN RAISE 'a newer row of %% has taken an old key; see " KEYS_USED_AGAIN "',"
                " %s::regclass; END IF; END",
-               t->table->name, fact(t, LIVE_ROWS), fact(t, SAME_KEY),
-               t->table->comparison.only_keys ? "true" : fact(t, OTHER_CONTENTS), table_live(t->table, TABLE_OID));
+               t->table->name, target_fact(t, LIVE_ROWS), target_fact(t, SAME_KEY),
+               t->table->comparison.only_keys ? "true" : target_fact(t, OTHER_CONTENTS),
+               table_live(t->table, TABLE_OID));
     write_block(w->out, &body);
 }
 
@@ -416,25 +318,34 @@ static void write_report(const struct writer *w, struct target *t)
     buf_auto body = {.max = FILE_LEN_MAX};
 
     buf_printf(&body,
-               "DECLARE old_row text; BEGIN FOR old_row IN SELECT %s FROM (%s) old\n"
-               "    LOOP RAISE WARNING 'left out of %%: %%', %s::regclass, old_row; END LOOP; END",
-               fact(t, ROW_NAME), buf_cstr(&t->missing), table_live(t->table, TABLE_OID));
+               "DECLARE old_row text; lacking text; BEGIN FOR old_row, lacking IN SELECT %s, concat_ws(', ', NULL",
+               target_fact(t, ROW_NAME));
+    for (int key = 0; key < PQntuples(t->foreign_keys); key++) {
+        if (!is_checkable(t, key))
+            continue;
+        buf_printf(&body, ",\n    CASE WHEN ");
+        write_lacks_parent(&body, t, key);
+        buf_printf(&body, " THEN %s::regclass END", key_fact(t, key, KEY_PARENT_ROOT));
+    }
+    buf_printf(&body,
+               ")\n    FROM (%s) old\n"
+               "    LOOP RAISE WARNING 'left out of %%: %%', %s::regclass, old_row USING DETAIL = CASE lacking\n"
+               "    WHEN '' THEN 'It or a row that it refers to clashes with another, or a trigger has replaced it.'\n"
+               "    ELSE format('It refers to a row that is not in %%s.', lacking) END; END LOOP; END",
+               buf_cstr(&t->missing), table_live(t->table, TABLE_OID));
     write_block(w->out, &body);
 }
 
 static bool lifts_security(const struct writer *w)
 {
-    return ANY_OF(w->targets, w->nr, t, is_true(t, OLD_FORCES_SECURITY));
+    return ANY_OF(w->targets, w->nr, t, target_flag(t, OLD_FORCES_SECURITY));
 }
 
-static void write_security(const struct writer *w, const char *mode)
+static void write_all_security(const struct writer *w, const char *mode)
 {
     EACH_TARGET(w, t)
     {
-        if (is_true(t, OLD_FORCES_SECURITY))
-            buf_printf(w->out, "  ALTER TABLE %s %s ROW LEVEL SECURITY;\n", t->table->name, mode);
-        if (result_flag(t->table->live, 0, TABLE_FORCED_SECURITY))
-            buf_printf(w->out, "  ALTER TABLE %s %s ROW LEVEL SECURITY;\n", live_name(t), mode);
+        write_security(w->out, t, mode);
     }
 }
 
@@ -465,7 +376,7 @@ static bool prepare_table(struct writer *w, const struct table *t, struct buf *n
         return write_move(w, t, notes);
     if (PQntuples(t->partition) > 0)
         buf_printf(w->out, "  %s;\n", result_text(t->partition, 0, 0));
-    return add_target(w, t, notes);
+    return target_add(w, t, notes);
 }
 
 /* A sequence is not set back by a rollback, and may be the only sign that keys were used again. So it is advanced only
@@ -477,10 +388,16 @@ static bool write_body(struct writer *w, struct buf *notes)
         if (!prepare_table(w, t, notes))
             return false;
     }
-    write_security(w, "NO FORCE");
+    if (!targets_read_foreign_keys(w))
+        return false;
+    if (ANY_OF(w->targets, w->nr, t, may_leave_out(w, t)))
+        buf_printf(w->out, "  SET LOCAL client_min_messages = warning;\n"); /* the role's setting may hide warnings */
+    write_all_security(w, "NO FORCE");
     EACH_TARGET(w, t)
     {
         add_needs(w, t, t);
+        if (!prepare_insert(w, t))
+            return false;
         if (t->table->comparison.restarted)
             write_guard(w, t);
     }
@@ -488,49 +405,61 @@ static bool write_body(struct writer *w, struct buf *notes)
     {
         buf_printf(w->out, "%s", buf_cstr(&t->comparison.setvals));
     }
+    verify_write_before(w);
     if (!write_inserts(w))
         return false;
+    /* A deferred trigger may change rows too, and ALTER TABLE refuses a table with deferred checks. */
+    if (targets_have_triggers(w) || lifts_security(w))
+        buf_printf(w->out, "  SET CONSTRAINTS ALL IMMEDIATE;\n");
     EACH_TARGET(w, t)
     {
         if (may_leave_out(w, t))
             write_report(w, t);
     }
-    if (lifts_security(w))
-        buf_printf(w->out, "  SET CONSTRAINTS ALL IMMEDIATE;\n"); /* ALTER TABLE refuses a table with deferred checks */
-    write_security(w, "FORCE");
+    if (!verify_write_after(w))
+        return false;
+    write_all_security(w, "FORCE");
     return true;
-}
-
-/* The application's time limits are not meant for this, and values that pass through text must stay exact. */
-static void write_begin(const struct writer *w, struct buf *out)
-{
-    buf_printf(out, "  BEGIN;\n  SET LOCAL statement_timeout = 0;%s\n",
-               PQserverVersion(w->set->primary) >= 170000 ? " SET LOCAL transaction_timeout = 0;" : "");
-    if (ANY_OF(w->targets, w->nr, t, !table_has_key(t->table)))
-        buf_printf(out, "  SET LOCAL extra_float_digits = 3; SET LOCAL DateStyle = ISO;\n");
 }
 
 /* ---- the notes ---- */
 
+/* The foreign keys are sorted by their parents. */
+static void explain_unchecked(const struct target *t, struct buf *notes)
+{
+    const char *named = "";
+
+    for (int key = 0; key < PQntuples(t->foreign_keys); key++) {
+        if (is_checkable(t, key) || same_text(named, key_fact(t, key, KEY_PARENT_NAME)))
+            continue;
+        named = key_fact(t, key, KEY_PARENT_NAME);
+        buf_printf(notes,
+                   "The transaction fails if a row of %s refers to one that %s has lost; see "
+                   "docs/tasks/rows-back.md#rows-that-are-left-out.\n",
+                   target_name(t), named);
+    }
+}
+
 static void explain_target(const struct target *t, struct buf *notes)
 {
+    explain_unchecked(t, notes);
     if (!table_has_key(t->table)) {
         buf_printf(notes, "%s has no key, so a row that was updated since then comes back as a SECOND row.\n",
-                   live_name(t));
+                   target_name(t));
     }
     if (t->table->comparison.contested) {
         buf_printf(notes,
                    "New rows of %s may get old keys. The transaction fails if that has happened, and BLOCKS WRITES to "
                    "that table until it ends.\n",
-                   live_name(t));
+                   target_name(t));
     }
-    if (is_true(t, LIVE_IS_PARTITIONED)) {
+    if (target_flag(t, LIVE_IS_PARTITIONED)) {
         buf_printf(notes, "If a row of %s finds no partition, restore the dropped partition too, by its own name.\n",
-                   live_name(t));
+                   target_name(t));
     }
-    if (fact(t, LEFT_OUT)[0] != '\0') {
-        buf_printf(notes, "%s does not take these columns; add any that was renamed: %s.\n", live_name(t),
-                   fact(t, LEFT_OUT));
+    if (target_fact(t, LEFT_OUT)[0] != '\0') {
+        buf_printf(notes, "%s does not take these columns; add any that was renamed: %s.\n", target_name(t),
+                   target_fact(t, LEFT_OUT));
     }
 }
 
@@ -545,9 +474,16 @@ static void explain(const struct writer *w, struct buf *notes)
                           "docs/tasks/rows-back.md#after-a-wrong-update.\n"
                           "If they are new rows with old keys instead, do NOT run this; see " KEYS_USED_AGAIN ".\n");
     }
-    if (ANY_OF(w->targets, w->nr, t, is_true(t, CAN_CLASH))) {
+    if (ANY_OF(w->targets, w->nr, t, target_flag(t, CAN_CLASH))) {
         buf_printf(notes, "A row that clashes on another unique key is left out, with the rows that refer to it. "
                           "A WARNING names each.\n");
+    }
+    if (ANY_OF(w->targets, w->nr, t, PQntuples(t->foreign_keys) > 0))
+        buf_printf(notes, "A row that refers to one that is gone is left out. A WARNING names each.\n");
+    if (verify_is_needed(w)) {
+        buf_printf(notes, "Triggers may change the rows, and references to them may have been set to null.\n"
+                          "A WARNING names each such table and column. Its HINT has a fix, which needs %s.\n",
+                   w->set->schema);
     }
     if (lifts_security(w))
         buf_printf(notes, "Row security would hide rows from the owner. Lifting it locks a table until the commit.\n");
@@ -577,8 +513,7 @@ bool tables_statement(const struct tables *set, struct buf *sql, struct buf *not
     explain(&w, notes);
     EACH_TARGET(&w, t)
     {
-        PQclear(t->facts);
-        buf_close(&t->missing);
+        target_close(t);
     }
     free(w.targets);
     return ok;

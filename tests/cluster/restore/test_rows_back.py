@@ -11,12 +11,11 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from lab.features.application import Application
-from lab.features.backups import archive, backed_up_cluster, backup_json
+from lab.features.backups import archive, backup_json
 from lab.features.configuration import configure
 from lab.features.procedures import terminal
 from lab.features.restore import beside, refused, restore
-from lab.features.rows_back import deleted_rows_come_back, printed_statement, restored_name
+from lab.features.rows_back import contents, deleted_rows_come_back, now, printed_statement, restored_name, shop, table
 from lab.processes import run, wait_for
 from lab.sql import connect, query
 from lab.story import step
@@ -27,29 +26,12 @@ PARTITIONED = """create table parts (n int primary key) partition by range (n);
     create table high partition of parts for values from (16) to (99)"""
 
 
-def shop(make_cluster, size=1):
-    """The cluster, and an application that owns the database `app`."""
-    cluster = backed_up_cluster(make_cluster, size=size)
-    configure(cluster, "-s", "ttl=20")
-    primary = cluster.primary()
-    query(primary.dsn(), "create role app login password 'app'", "create database app owner app")
-    return cluster, Application(lambda: primary.address, "app", port=primary.pg_port, connect_timeout=20)
-
-
-def now(app):
-    return app.sql("select clock_timestamp()::text")[0][0]
-
-
 def find(cluster, since, *options):
     return json.loads(restore(cluster, "find", "--since", since, "--format=json", *options).stdout)
 
 
 def changes(found):
     return [(line["Action"], line["Table"], line.get("Rows")) for line in found]
-
-
-def table(cluster, name, *options, **more):
-    return restore(cluster, "table", name, "--dbname=app", "--force", *options, **more).stdout
 
 
 def test_deleted_rows_come_back_and_the_only_standby_stays(make_cluster):
@@ -313,10 +295,6 @@ def put_back(app, said, **login):
     dsn = psycopg2.extensions.make_dsn(app.dsn(), **login)
     result = run(["psql", dsn, "-v", "ON_ERROR_STOP=1", "-f", "-"], input=printed_statement(said))
     return sorted(re.findall(r"WARNING:  left out of (.*)", result.stderr))
-
-
-def contents(app, names):
-    return {name: app.sql(f"set extra_float_digits = 3; select t::text from {name} t order by 1") for name in names}
 
 
 LINES = '"Line\'s $do$ %s"'

@@ -3,11 +3,12 @@
 from pathlib import Path
 
 from lab.features.backups import backed_up_cluster, rows
-from lab.processes import wait_for
+from lab.processes import environment, wait_for
 
 
 def restore(cluster, *words, node=None, check=True, **more):
     node = node or next(node for node in cluster.nodes if node.running())
+    more.setdefault("env", environment(TMPDIR=str(cluster.directory)))  # for the files of `restore table`
     return cluster.cli("restore", *words, node=node, check=check, limit=300, **more)
 
 

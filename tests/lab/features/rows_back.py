@@ -3,7 +3,34 @@
 import json
 import re
 
+from lab.features.application import Application
+from lab.features.backups import backed_up_cluster
+from lab.features.configuration import configure
+from lab.features.restore import restore
+from lab.sql import query
+
 ORDER = "insert into orders (item) select 'tea ' || n from generate_series(1, {}) n"
+
+
+def shop(make_cluster, size=1):
+    """The cluster, and an application that owns the database `app`."""
+    cluster = backed_up_cluster(make_cluster, size=size)
+    configure(cluster, "-s", "ttl=20")
+    primary = cluster.primary()
+    query(primary.dsn(), "create role app login password 'app'", "create database app owner app")
+    return cluster, Application(lambda: primary.address, "app", port=primary.pg_port, connect_timeout=20)
+
+
+def now(app):
+    return app.sql("select clock_timestamp()::text")[0][0]
+
+
+def table(cluster, name, *options, **more):
+    return restore(cluster, "table", name, "--dbname=app", "--force", *options, **more).stdout
+
+
+def contents(app, names):
+    return {name: app.sql(f"set extra_float_digits = 3; select t::text from {name} t order by 1") for name in names}
 
 
 def printed_statement(said):
@@ -14,8 +41,8 @@ def restored_name(said):
     return re.search(r"^(restored_.*) now has the", said, re.M)[1]
 
 
-def deleted_rows_come_back(restore, app, dbname):
-    """`restore(*words)` returns the output of `pgquorum restore`. `app` is an Application that may create tables."""
+def deleted_rows_come_back(run_restore, app, dbname):
+    """`run_restore(*words)` returns what `pgquorum restore` prints. `app` is an Application that may create tables."""
     with app.undisturbed():
         app.sql(f"create table orders (id serial primary key, item text); {ORDER.format(100)}")
         app.wait_writes(5)
@@ -23,10 +50,10 @@ def deleted_rows_come_back(restore, app, dbname):
         app.sql(f"{ORDER.format(200)}; update orders set item = 'coffee' where id = 1")
         today = app.sql("table orders order by id")
 
-        (found,) = json.loads(restore("find", "--since", "yesterday", "--format=json"))
+        (found,) = json.loads(run_restore("find", "--since", "yesterday", "--format=json"))
         assert [found[key] for key in ("Database", "Table", "Action", "Rows")] == [
             dbname, "public.orders", "delete", 40]
-        said = restore("table", "orders", "--dbname", dbname, "--to", found["Target"], "--force")
+        said = run_restore("table", "orders", "--dbname", dbname, "--to", found["Target"], "--force")
         assert "triggers" in said and "on purpose" in said and "100 rows" in said and "setval" not in said
         assert "40 missing, 59 equal, 1 with the same key and other contents" in said
         assert app.sql("table orders order by id") == today
@@ -36,4 +63,4 @@ def deleted_rows_come_back(restore, app, dbname):
             assert app.sql("table orders order by id") == sorted(today + deleted)
         assert app.sql(f"{ORDER.format(1)} returning id") == [(301,)]
         app.sql(re.search(r"DROP SCHEMA .*", said)[0])
-        assert "No restore is in progress" in restore("status")
+        assert "No restore is in progress" in run_restore("status")

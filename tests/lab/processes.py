@@ -2,6 +2,7 @@
 name: other clusters and other servers of the machine must not be touched."""
 
 import contextlib
+import codecs
 import ctypes
 import functools
 import os
@@ -114,10 +115,11 @@ def on_terminal(command, answers, **more):
     process = subprocess.Popen(command, stdin=slave, stdout=slave, stderr=slave, env=environment(), **more)
     os.close(slave)
     screen, pending = "", list(answers.items())
+    decoder = codecs.getincrementaldecoder("utf-8")()  # a read can end within a character
     with open(master, "r+b", buffering=0) as terminal:
         while select.select([terminal], [], [], 120 * PATIENCE)[0]:
             try:
-                screen += terminal.read(4096).decode()
+                screen += decoder.decode(terminal.read(4096))
             except OSError:
                 break
             if pending and pending[0][0] in screen:

@@ -8,6 +8,7 @@ from psycopg2.extensions import make_dsn
 
 from lab.features.restore import restore
 from lab.features.rows_back import contents, now, printed_statement, shop, table
+from lab.plain_postgres import major
 from lab.processes import environment, on_terminal, popen_user, run
 from lab.sql import query
 from lab.story import step
@@ -124,7 +125,7 @@ def test_rows_that_triggers_change_are_named_and_fixed(make_cluster):
 
 
 ODD = '"it\'s $fix$ 100%"'
-COLUMN = r'''U&"a\001B $do$ ' \\ %s"'''
+COLUMN = '"a\x1b $do$ \' \\ %s"'
 AWKWARD = f"""
 create type pair as (a int, b text);
 create table {ODD} (id int, day date, {COLUMN} point, j json, p pair, f float8, price numeric(6, 2), differing text,
@@ -159,7 +160,7 @@ create table early partition of events for values from (0) to (2);
 create table middle partition of events for values from (2) to (3);
 create table recent partition of events for values from (3) to (9);
 insert into events select generate_series(1, 4);
-{trigger("pass", "after insert on events", "null")}
+{trigger("follow", "after insert on events", "if new.id = 3 then insert into events values (8); end if")}
 alter database app set extra_float_digits = -3;
 """
 
@@ -193,6 +194,15 @@ def test_awkward_tables_with_triggers(make_cluster):
     with step("the rows of one dropped partition are not taken for additions to another"):
         assert psql(app, printed_statement(table(cluster, "early", "middle"))) == []
         assert app.sql("select count(*) from events") == [(4,)]
+
+    with step("a fix leaves the triggers of each partition as they were"):
+        if major() >= 15:  # before, only a superuser may do this
+            app.sql("alter table early disable trigger follow")
+        app.sql("delete from events where id = 3")
+        triggers, warnings = app.sql(TRIGGERS), psql(app, printed_statement(table(cluster, "events")))
+        assert headlines(warnings) == ["triggers have given events 1 rows that it did not have"]
+        fix(app, warnings)
+        assert app.sql("select max(id), count(*) from events") == [(4, 4)] and app.sql(TRIGGERS) == triggers
 
     with step("no statement would delete a newer row that a trigger has updated"):
         (warning,) = psql(app, printed_statement(table(cluster, "counts")))

@@ -12,10 +12,10 @@ from life_lab import TABLE
 
 def read_ledger(owner, host, copy):
     second = Path(host.directory, "second-copy")
-    host.execute("cp", "--archive", copy, second)
+    host.execute("cp", "-aL", copy, second)
     try:
         programs = owner.versions[int((second / "PG_VERSION").read_text())]
-        with started(second, CLIENT_ROLE, programs, lambda words: host.execute(*words)) as dsn:
+        with started(second, CLIENT_ROLE, programs, lambda words, **more: host.execute(*words, **more)) as dsn:
             return {number for number, in query(dsn, f"select id from {TABLE}")}
     except (AssertionError, OSError, psycopg2.Error) as error:
         log = second / "log.txt"

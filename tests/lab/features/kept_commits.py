@@ -1,5 +1,6 @@
 """The copies in which a member keeps commits that the primary lacks."""
 
+import re
 import shutil
 from contextlib import contextmanager
 from pathlib import Path
@@ -8,34 +9,30 @@ from psycopg2.extensions import make_dsn
 
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.plain_postgres import bin_dir
-from lab.processes import run, wait_for
+from lab.processes import run, run_user, wait_for
 from lab.sql import query
+
+RUNBOOK = Path(__file__).parents[3] / "docs/runbooks/commits-missing.md"
 
 
 def copies(node):
     return list(Path(node.data).parent.glob("*.salvage-*"))
 
 
+def runbook_script() -> str:
+    script = re.search(r"^sudo sh -es .* <<'END'\n((?s:.*?))^END$", RUNBOOK.read_text(encoding="utf-8"), re.M)[1]
+    return script if run_user() else script.replace("/sbin/runuser -u postgres -- ", "")
+
+
 @contextmanager
 def started(copy, user, programs=None, execute=run):
-    """Starts it as the runbook says, and gives a connection string."""
-    program = f"{programs or bin_dir()}/pg_ctl"
-    timeline = max(path.name for path in Path(copy, "pg_wal").glob("?" * 24))[:8]
-    Path(copy, "pg_hba.conf").write_text("local all all trust\n", encoding="ascii")
-    options = (
-        f"-p 5499 -c listen_addresses= -c data_directory={copy} -c hba_file={copy}/pg_hba.conf -c archive_mode=off"
-        f" -c synchronous_standby_names= -c max_logical_replication_workers=0 -c unix_socket_directories={copy}"
-        f" -c primary_conninfo= -c restore_command= -c recovery_target_timeline=0x{timeline}"
-    )
-    if any(Path(copy, "pg_tblspc").iterdir()):
-        options += " -c allow_in_place_tablespaces=on"
-    execute([program, "start", "-D", copy, "-o", options, "-l", f"{copy}/log.txt"])
+    """Starts it with the runbook's script, and gives a connection string. `execute` takes the arguments of run()."""
+    programs = programs or bin_dir()
     try:
-        if Path(copy, "standby.signal").exists():
-            execute([program, "promote", "-D", copy])
+        execute(["sh", "-es", copy, programs], input=runbook_script(), as_root=True)
         yield make_dsn(host=str(copy), port=5499, user=user, dbname="postgres")
     finally:
-        execute([program, "stop", "-D", copy, "-m", "immediate"])
+        execute([f"{programs}/pg_ctl", "stop", "-D", copy, "-m", "immediate"], check=False)
 
 
 def read_copy(copy, node, statement):

@@ -17,11 +17,6 @@ void received_wal_hold(struct pg *pg)
     pg->received_wal = (struct received_wal){.held_ms = pg_now_ms(pg)};
 }
 
-bool received_wal_is_held(const struct pg *pg, bool standby)
-{
-    return pg->facts.holds_received_wal && (!standby || pg->settings.promoting);
-}
-
 void received_wal_release(struct pg *pg)
 {
     if (!pg->facts.holds_received_wal)

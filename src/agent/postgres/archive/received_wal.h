@@ -20,8 +20,6 @@ struct received_wal {
 
 /* Call it before the settings of a promotion are written. */
 void received_wal_hold(struct pg *pg);
-/* Whether the settings for a server in this role must keep all WAL. */
-bool received_wal_is_held(const struct pg *pg, bool standby);
 void received_wal_release(struct pg *pg);
 void received_wal_check(struct pg *pg); /* PG_EVENT_ANSWERED */
 

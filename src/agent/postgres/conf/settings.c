@@ -271,7 +271,7 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
             text.failed = true;
         if (pg->facts.summaries == SUMMARIES_OFF && in.major >= 17)
             (void)json_object_set_new(parameters, "summarize_wal", json_string("off"));
-        if (received_wal_is_held(pg, standby))
+        if (pg->facts.holds_received_wal && (!standby || pg->settings.promoting)) /* received_wal.h */
             (void)json_object_set_new(parameters, wal_keep, json_string(KEEP_ALL_WAL));
         if (pg->settings.keeps_out && standby) { /* the disks are full, so a restartpoint must free all that it can */
             (void)json_object_set_new(parameters, wal_keep, json_string("0"));

@@ -3,6 +3,7 @@ add_library(jobs STATIC
   backup/amcheck.c
   backup/ancestry.c
   backup/archive_received.c
+  backup/backup_files.c
   backup/bucket.c
   backup/chain.c
   backup/configure.c

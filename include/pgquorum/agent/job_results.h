@@ -21,8 +21,8 @@ JSON_STRUCT(job_status, JOB_STATUS)
     X(COUNT, size) X(COUNT, stored) /* the bytes that it has added */ \
     X(BOOL, error) /* a page checksum was wrong */ \
     X(FLAG, blocks) /* it is block-level, or builds on one that is */ \
-    X(FLAG, broken) /* only in struct archive: it lacks its manifest, or builds on one that does */ \
-    X(FLAG, new_page_errors) X(FLAG, expiry_held) /* only in the result */
+    X(FLAG, new_page_errors) X(FLAG, expiry_held) /* only in the result, like the next */ \
+    X(FLAG, ends_broken_chain) /* it is full because the one before it is broken (backup_files.h) */
 JSON_STRUCT(backup_row, BACKUP_ROW)
 
 /* Times that cannot be restored: from the last reachable commit to the end of the next backup, 0 if there is none. */
@@ -43,6 +43,7 @@ JSON_STRUCT(window_gap, WINDOW_GAP)
     X(U64, from) X(JSON, gaps) /* the end of the oldest usable backup, and window_gaps; unless no plan is possible */ \
     X(TEXT, unprotected) /* why the newest commits cannot be restored */ \
     X(TEXT, doubtful) /* the label of the newest backup, if that may lack rows (chain.h) */ \
+    X(TEXT, broken) /* why the newest backup is broken (backup_files.h), if an older one takes its place */ \
     X(TEXT, foreign_backup) X(U64, outranked_by) /* a label and a timeline of another history (survivor.h) */ \
     X(JSON, cost) /* a number: thousands of names, and segments read; NULL if the window was not checked */ \
     X(U64, until) X(JSON, key) X(JSON, sizes) /* for its cache; the last two are not published */

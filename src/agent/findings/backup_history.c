@@ -13,6 +13,8 @@ void judge_backup_history(struct judgement *j, const struct judge_input *in)
         json_auto_t *report = judge_present(m) && m->shown.leader ? json_from_text(m->shown.status->repository) : NULL;
         struct restorable_window window = restorable_window_of(report);
 
+        if (window.broken[0] != '\0')
+            FINDING_ADD(j, backup_broken, NULL, window.broken);
         if (window.doubtful[0] != '\0')
             FINDING_ADD(j, backup_doubtful, NULL, window.doubtful);
         if (window.outranked_by != 0)

@@ -218,6 +218,8 @@ static bool await_backup(struct procedure_call *c, const char *type)
     if (report.result == NULL)
         return false;
     c->backup.result = report.result;
+    if (backup_row_of(report.result).ends_broken_chain)
+        procedure_say(c, "The repository lacks files of the earlier backups, so this one is full; check its storage");
     if (backup_row_of(report.result).expiry_held) {
         procedure_say(c, "Nothing expires yet, because the repository has backups of another history; see "
                          "docs/runbooks/second-writer.md#backups-expire-later");

@@ -98,6 +98,10 @@ static void print_list(const struct cli *cli, const json_t *list)
     } else if (json_given(list, "unprotected") != NULL) {
         cli_say(cli, "NOT restorable: %s.", member_text(list, "unprotected"));
     }
+    if (json_given(list, "broken") != NULL) {
+        cli_say(cli, "The newest backup is BROKEN, so a restore begins at an older one: %s.",
+                member_text(list, "broken"));
+    }
     EACH_ITEM(json_object_get(list, "gaps"), gap) {
         cli_say(cli, "NOT restorable from %s to %s: the WAL segment %s is missing.", member_text(gap, "from"),
                 json_given(gap, "to") != NULL ? member_text(gap, "to") : "the next backup",

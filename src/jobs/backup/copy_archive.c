@@ -66,43 +66,20 @@ static void read_list(struct archive *a, char *text)
     a->top_timeline = later > a->top_timeline ? later : a->top_timeline;
 }
 
-static bool list_tree(struct copy *c, const char *tree, const char *filter, struct buf *ret)
-{
-    char path[PG_PATH_LEN];
-    const char *argv[] = {"repo-ls", "--recurse", path_join(path, tree, c->repository->stanza), filter, NULL};
-
-    return pgbackrest_run(c->repository, argv, ret) && (!ret->failed || copy_fail(c, "%s has too many files", path));
-}
-
 bool archived_list_files(struct archive *a)
 {
+    struct pgbackrest *b = a->copy->repository;
+    char path[PG_PATH_LEN];
+    const char *argv[] = {"repo-ls", "--recurse", path_join(path, "archive", b->stanza), NULL};
     buf_auto text = {.max = LIST_MAX};
-    bool ok = list_tree(a->copy, "archive", NULL, &text);
 
     json_replace(&a->files, json_object());
-    if (ok && buf_cstr(&text)[0] != '\0')
-        read_list(a, (char *)text.bytes);
-    return ok;
-}
-
-/* Marks each backup whose manifest is missing, and those that depend on it. pgBackRest's `info` does not look at the
- * files. An incremental backup builds on the one before it. */
-static bool mark_broken(struct archive *a)
-{
-    buf_auto text = {.max = LIST_MAX};
-    char path[PG_PATH_LEN];
-    bool broken = false;
-
-    if (!list_tree(a->copy, "backup", "--filter=/backup[.]manifest$", &text))
+    if (!pgbackrest_run(b, argv, &text))
         return false;
-    EACH_ITEM(json_object_get(a->info, "backups"), backup) {
-        struct backup_row row = backup_row_of(backup);
-
-        broken = (broken && !same_text(row.type, "full")) ||
-                 strstr(buf_cstr(&text), path_join(path, row.label, "backup.manifest")) == NULL;
-        row.broken = broken;
-        json_struct_write(backup_row_keys(), &row, backup);
-    }
+    if (text.failed)
+        return copy_fail(a->copy, "%s has too many files", path);
+    if (buf_cstr(&text)[0] != '\0')
+        read_list(a, (char *)text.bytes);
     return true;
 }
 
@@ -359,7 +336,9 @@ json_t *archived_sizes(const struct archive *a)
 
 bool archived_open(struct archive *a, struct copy *c, uint32_t timeline, const json_t *sizes)
 {
-    return archived_list(a, c, copy_info(c), timeline) && mark_broken(a) && (recall_sizes(a, sizes) || read_sizes(a));
+    return archived_list(a, c, copy_info(c), timeline) &&
+           backup_files_list(c, json_object_get(a->info, "backups"), &a->backup_files) &&
+           (recall_sizes(a, sizes) || read_sizes(a));
 }
 
 struct histories archived_histories(const struct archive *a)
@@ -375,6 +354,7 @@ void archived_close(struct archive *a)
         forget_segment(a, i);
     if (a->scratch[0] != '\0')
         (void)directory_clear(&io, a->scratch, false);
+    backup_files_close(&a->backup_files);
     json_decref(a->info);
     json_decref(a->files);
 }

@@ -9,6 +9,7 @@
 
 #include "copy_private.h"
 
+#include "backup_files.h"
 #include "chain.h"
 #include "copy_parts.h"
 #include "jobs/backup/ancestry.h"
@@ -49,6 +50,8 @@ struct search {
     struct ancestry path;
     uint64_t start_lsn, stop_lsn; /* of the backup */
     const char *passed_doubtful;  /* the newest backup that fits the target but was left out; NULL none */
+    const char *passed_broken;    /* likewise, for missing files, ... */
+    const char *fault;            /* ... and which */
     uint64_t bound_lsn;           /* a walk that looks for one record ends here */
     /* What a walk has found: */
     struct wal_record last; /* to replay */
@@ -345,6 +348,18 @@ static bool can_read(struct copy *c, const json_t *backup)
                      backup_row_of(backup).label, c->repository->errmsg);
 }
 
+/* Whether the backup is left out because it is broken. The operator can still name it. */
+static bool pass_if_broken(struct search *s, const json_t *backup)
+{
+    const char *fault = s->target.backup == NULL ? backup_files_fault(&s->archive.backup_files, backup) : NULL;
+
+    if (fault != NULL && s->passed_broken == NULL) {
+        s->passed_broken = backup_row_of(backup).label;
+        s->fault = fault;
+    }
+    return fault != NULL;
+}
+
 /* Returns the newest backup that ends before the target. Its time is known only to the second, so the WAL decides. */
 static const json_t *newest_backup(struct search *s, bool allow_doubtful)
 {
@@ -354,13 +369,14 @@ static const json_t *newest_backup(struct search *s, bool allow_doubtful)
     for (size_t i = json_array_size(backups); i > 0; i--) {
         const json_t *backup = json_array_get(backups, i - 1);
 
-        if ((s->target.backup != NULL ? strcmp(s->target.backup, backup_row_of(backup).label) != 0
-                                      : backup_row_of(backup).broken) ||
+        if ((s->target.backup != NULL && strcmp(s->target.backup, backup_row_of(backup).label) != 0) ||
             !take_backup(s, backup))
             continue;
         oldest = backup;
         if (s->target.time_us != 0 ? s->target.time_us < backup_row_of(backup).stop * SECOND_US
                                    : s->target.lsn != 0 && s->target.lsn < s->stop_lsn)
+            continue;
+        if (pass_if_broken(s, backup))
             continue;
         if (!allow_doubtful && is_doubtful(s, backup)) {
             if (s->passed_doubtful == NULL)
@@ -372,9 +388,13 @@ static const json_t *newest_backup(struct search *s, bool allow_doubtful)
         if (s->cut_lsn == 0 || s->cut_lsn >= s->stop_lsn)
             return backup;
     }
-    if (oldest == NULL)
-        copy_fail(s->archive.copy, "there is no backup %s of timeline %" PRIu32 " or its ancestors",
-                  s->target.backup != NULL ? "with that label" : "with a manifest", s->path.timeline);
+    if (s->passed_broken != NULL)
+        copy_fail(s->archive.copy, "no complete backup reaches the target: %s. Put that file back, or try without it "
+                                   "by --backup %s",
+                  s->fault, s->passed_broken);
+    else if (oldest == NULL)
+        copy_fail(s->archive.copy, "there is no backup%s of timeline %" PRIu32 " or its ancestors",
+                  s->target.backup != NULL ? " with that label" : "", s->path.timeline);
     else
         copy_fail(s->archive.copy, "the target is before the restorable window, which begins at %s (%s)%s",
                   copy_time_text((backup_row_of(oldest).stop + 1) * SECOND_US, time),
@@ -390,6 +410,7 @@ static const json_t *choose_backup(struct search *s)
     struct copy *c = s->archive.copy;
 
     assert(backup == NULL || s->target.backup != NULL || !is_doubtful(s, backup));
+    assert(backup == NULL || s->target.backup != NULL || backup_files_fault(&s->archive.backup_files, backup) == NULL);
     if (backup != NULL || s->passed_doubtful == NULL)
         return backup;
     if (!s->archive.failed)
@@ -511,7 +532,7 @@ static bool find_window(struct search *s, uint64_t end, struct restorable_window
         const json_t *backup = json_array_get(backups, i - 1);
         uint64_t stop_s = backup_row_of(backup).stop, gap, from_s;
 
-        if (backup_row_of(backup).broken || !take_backup(s, backup))
+        if (!take_backup(s, backup) || pass_if_broken(s, backup))
             continue;
         gap = s->start_lsn / size;
         while ((gap < end || gap * size < s->stop_lsn) && archived(s, gap, name))
@@ -525,6 +546,8 @@ static bool find_window(struct search *s, uint64_t end, struct restorable_window
                 gaps, 0,
                 window_gap_json((struct window_gap){.segment = name, .from = from_s, .to = backup_row_of(next).stop}));
         }
+        if (next == NULL)
+            window->broken = s->fault;
         if (next == NULL && is_doubtful(s, backup))
             window->doubtful = backup_row_of(backup).label;
         if (gap < end && next == NULL)
@@ -532,8 +555,10 @@ static bool find_window(struct search *s, uint64_t end, struct restorable_window
         next = backup;
         end = s->start_lsn / size;
     }
-    if (next == NULL)
-        return copy_fail(c, "no backup on the cluster's timeline has both its manifest and its WAL");
+    if (next == NULL) {
+        return copy_fail(c, "no backup on the cluster's timeline has both its files and its WAL%s%s",
+                         s->fault != NULL ? ": " : "", s->fault != NULL ? s->fault : "");
+    }
     window->from = backup_row_of(next).stop;
     window->gaps = json_incref(gaps);
     return covered;
@@ -561,6 +586,7 @@ json_t *copy_window(struct copy *c, const struct copy_target *target, const char
     bool ok = archived_open(&s.archive, c, target->timeline, sizes) && choose_timeline(&s);
     uint64_t newest = ok ? newest_segment(&s) : 0, last;
     uint32_t timeline;
+    size_t names;
     json_t *ret;
 
     /* The archive may have lost its end. A server's statistics can be from its earlier time as the primary. */
@@ -576,7 +602,8 @@ json_t *copy_window(struct copy *c, const struct copy_target *target, const char
         window.unprotected = c->repository->errmsg;
     }
     window.sizes = archived_sizes(&s.archive);
-    window.cost = json_integer((json_int_t)json_object_size(s.archive.files) / 1000 + s.archive.fetched_nr);
+    names = json_object_size(s.archive.files) + json_object_size(s.archive.backup_files.listing);
+    window.cost = json_integer((json_int_t)names / 1000 + s.archive.fetched_nr);
     ret = restorable_window_json(window);
     json_decref(window.gaps);
     json_decref(window.sizes);

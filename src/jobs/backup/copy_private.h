@@ -3,6 +3,7 @@
 #define PGQUORUM_BACKUP_COPY_PRIVATE_H
 
 #include "ancestry.h"
+#include "backup_files.h"
 #include "copy.h"
 #include "os/program.h"
 #include "pgdata/files/neighbours.h"
@@ -47,8 +48,9 @@ bool copy_has_promoted(const struct copy *c, const struct controldata *data);
 enum { KEPT_SEGMENTS = 4 };
 struct archive {
     struct copy *copy;
-    json_t *info;  /* pgbackrest_info(), with the broken backups marked */
+    json_t *info;  /* pgbackrest_info() */
     json_t *files; /* as in ancestry.h */
+    struct backup_files backup_files;
     uint32_t top_timeline, segment_size, block_size;
     char scratch[PG_PATH_LEN];
     bool failed; /* a file that is listed could not be fetched */

@@ -1,6 +1,7 @@
 /* Two jobs: "check" regularly reports what the backup repository holds and can restore, and "backup" takes a backup and
  * expires old ones. */
 
+#include "backup_files.h"
 #include "bucket.h"
 #include "chain.h"
 #include "copy_private.h"
@@ -298,7 +299,7 @@ static void explain_failure(struct backup_job *job, const char *expiry_error)
     job->error_code = refused ? CODE_REPOSITORY_ERROR : CODE_NONE;
 }
 
-static bool take_and_expire(struct backup_job *job, bool *ret_held)
+static bool take_and_expire(struct backup_job *job, bool *ret_held, bool *ret_was_broken)
 {
     bool room = job_has_repository(job) && full_fits(job); /* known to be there */
     char expiry_error[ERRMSG_LEN] = "";
@@ -307,7 +308,8 @@ static bool take_and_expire(struct backup_job *job, bool *ret_held)
         memcpy(expiry_error, job->repository.errmsg, sizeof(expiry_error));
     job->repository.progress = show_progress;
     job->repository.ctx = job;
-    if (!take(job, wants_full(job), room)) {
+    *ret_was_broken = !member_is(job->arguments, "type", "full") && chain_is_broken(&job->repository);
+    if (!take(job, *ret_was_broken || wants_full(job), room)) {
         explain_failure(job, expiry_error);
         return false;
     }
@@ -331,12 +333,12 @@ json_t *job_backup(struct backup_job *job)
 {
     struct backup_row row, before;
     json_t *backups;
-    bool expiry_held = false, taken;
+    bool expiry_held = false, was_broken = false, taken;
     pid_t heartbeat;
 
     (void)setpriority(PRIO_PROCESS, 0, NICENESS);
     heartbeat = heartbeat_start(say_alive, NULL);
-    taken = take_and_expire(job, &expiry_held);
+    taken = take_and_expire(job, &expiry_held, &was_broken);
     heartbeat_stop(heartbeat);
     if (!taken) {
         bucket_suspect(job);
@@ -351,5 +353,6 @@ json_t *job_backup(struct backup_job *job)
     before = backup_row_of(same_text(row.type, "full") ? NULL : json_array_get(backups, json_array_size(backups) - 2));
     row.new_page_errors = row.error && !before.error;
     row.expiry_held = expiry_held;
+    row.ends_broken_chain = was_broken;
     return backup_row_json(row);
 }

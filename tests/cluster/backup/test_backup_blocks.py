@@ -1,15 +1,19 @@
 """Block-level backups are small, and restore every row. They also run on PostgreSQL 18."""
 
 import os
+from pathlib import Path
 
 import pytest
 
-from lab.features.backups import UNSCHEDULED, backed_up_cluster, backup, failed_proof, new_directory
+from lab.features.backups import (UNSCHEDULED, assert_not_restorable, backed_up_cluster, backup, backup_json,
+                                  failed_proof, new_directory)
 from lab.features.blocks import fill, kinds
 from lab.features.chains import backup_around, contents, ddl_chain, listed, restore_each
+from lab.features.configuration import configure
+from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.restore import refused, restore
 from lab.host import init_cluster
-from lab.processes import wait_for
+from lab.processes import environment, run, wait_for
 from lab.story import step
 
 pytestmark = pytest.mark.usefixtures("with_blocks")
@@ -75,3 +79,77 @@ def test_a_file_that_is_empty_only_on_the_standby(make_cluster):
     backup(cluster, "now")
     assert kinds(cluster) == [("full", True)] + [("incr", True)] * 3
     backup(cluster, "verify")
+
+
+@pytest.mark.parametrize("kind", ["--blocks", "--no-blocks"])
+def test_a_chain_that_lacks_a_file_is_reported_and_ended(make_cluster, kind):
+    cluster = backed_up_cluster(make_cluster, kind, "--encrypt", size=1)
+    node = cluster.primary()
+    configure(cluster, "-s", "backup.check_every=1s")
+    fill(node, "large", 100000)
+
+    def change():
+        node.sql("UPDATE large SET words = random()::text WHERE n = 1")
+        return backup(cluster, "now").stdout
+
+    def largest_file(row):
+        files = [path for path in cluster.repository.glob(f"backup/main/{row['label']}/*/**/*") if path.is_file()]
+        return max(files, key=lambda path: path.stat().st_size)
+
+    with step("a short file in the middle of a chain leaves the backups before it"):
+        change()
+        change()
+        full, middle, newest = listed(cluster)
+        assert newest["type"] == "incr"
+        short = largest_file(middle)
+        whole = short.read_bytes()
+        os.truncate(short, len(whole) - 1)
+        assert f"of the backup {middle['label']} is too short" in seen_everywhere(node, "backup_broken", "risk")
+        said = backup(cluster, "list").stdout
+        assert "Restorable from" in said and "The newest backup is BROKEN" in said, said
+        assert f"The backup {full['label']} was restored" in backup(cluster, "verify").stdout
+        short.write_bytes(whole)
+        gone_everywhere(node, "backup_broken")
+
+    with step("without a file of the only full backup, nothing is restorable"):
+        largest_file(full).unlink()
+        assert_not_restorable(cluster, "backup_unrestorable")
+        said = refused(cluster, "--to=latest", "--force")
+        assert f"of the backup {full['label']} is missing" in said and f"--backup {newest['label']}" in said, said
+
+    with step("the next backup is full, and the one after it incremental"):
+        assert "so this one is full" in change()
+        change()
+        assert [row["type"] for row in listed(cluster)] == ["full", "incr", "incr", "full", "incr"]
+        gone_everywhere(node, "backup_unrestorable")
+        assert "broken" not in backup_json(cluster, "list"), "an old chain may be expiring"
+        assert listed(cluster)[-1]["label"] in backup(cluster, "verify").stdout
+
+
+def test_backups_that_were_taken_by_hand_are_judged_too(make_cluster):
+    cluster = backed_up_cluster(make_cluster, "--no-blocks", size=1)
+    node = cluster.primary()
+    configure(cluster, "-s", "backup.check_every=1s")
+    node.sql(f"CREATE TABLESPACE space LOCATION '{new_directory(cluster, 'space')}'")
+    fill(node, "large", 20000)
+    node.sql("ALTER TABLE large SET TABLESPACE space")
+    Path(node.data, os.fsdecode(b"notes=\xe4.gz")).write_text("a name that is not UTF-8")
+
+    def by_hand(*options):
+        """Returns the new backup's directory, once the check has accepted it."""
+        count = len(listed(cluster))
+        node.sql("UPDATE large SET words = random()::text WHERE n = 1")
+        run(["pgbackrest", f"--config={node.raft}/backup/pgbackrest.conf", "--stanza=main", "backup", *options],
+            env=environment(PGPASSWORD=node.password()))
+        shown = wait_for(lambda: (now := backup_json(cluster, "list"))["count"] > count and now, "the new backup")
+        label = shown["backups"][-1]["label"]
+        assert "broken" not in shown and "unprotected" not in shown, shown
+        return cluster.repository / "backup/main" / label
+
+    by_hand("--type=full", "--no-repo1-bundle", "--compress-type=gz")
+    by_hand("--type=full", "--repo1-bundle-limit=8KiB", "--compress-type=none")
+    by_hand("--type=full", "--repo1-bundle-limit=8KiB", "--repo1-block")
+    incremental = by_hand("--type=incr", "--repo1-bundle-limit=8KiB", "--repo1-block")
+    next(incremental.glob("pg_tblspc/**/*.pgbi")).unlink()
+    seen_everywhere(node, "backup_broken", "risk", words="the file pg_tblspc/")
+    by_hand("--type=diff")

@@ -59,9 +59,9 @@ def test_the_only_member_keeps_its_data_until_the_first_write(make_cluster, kind
         numbers.append(len(numbers))
         return insert(cluster, numbers[-1])
 
-    def assert_refused(message, target):
+    def assert_refused(message, target, *options):
         postmaster = node.postmaster()
-        assert message in refused(cluster, "--to", target, "--in-place", "--force")
+        assert message in refused(cluster, "--to", target, "--in-place", "--force", *options)
         assert node.postmaster() == postmaster
 
     def assert_given_back(fault):
@@ -89,7 +89,7 @@ def test_the_only_member_keeps_its_data_until_the_first_write(make_cluster, kind
         shutil.rmtree(bundle)
     else:
         bundle.write_bytes(bytes(bundle.stat().st_size))
-    assert_refused(f"files of the backup {label} are missing or damaged", commit())
+    assert_refused(f"files of the backup {label} are missing or damaged", commit(), f"--backup={label}")
     expire(node, label)
 
     if kind == "directory":  # a segment far from the target, which only the replay used to read

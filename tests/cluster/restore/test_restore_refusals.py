@@ -145,7 +145,8 @@ def test_errors_change_nothing_and_subscriptions_stay_off(cluster, publisher):
     wait_for(lambda: keeper.sql("select n from fed, pg_subscription_rel where srsubstate = 'r'"), "the first row")
     newest = backup_json(cluster, "now", "--full")["result"]["label"]
     target, numbers = insert(cluster, 100), rows(keeper)
-    (cluster.repository / "backup/main" / newest / "bundle/1").write_bytes(b"damaged")
+    bundle = cluster.repository / "backup/main" / newest / "bundle/1"
+    bundle.write_bytes(bytes(bundle.stat().st_size))
     assert_harmless(cluster, f"cannot restore the backup {newest}.*--backup LABEL", "--to", target, "--new-directory")
     assert_harmless(cluster, "no backup with that label", "--to", target, "--backup=other")
     assert "--backup LABEL" in refused(cluster, "--to", target, "--force")  # in place, this costs a standby for a while

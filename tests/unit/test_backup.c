@@ -7,6 +7,7 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/config/backup.h"
 
 #include <string.h>
@@ -937,6 +938,23 @@ static void test_a_proof_without_room_verifies_the_files(void **unused)
     assert_null(backup_failed_proof(&all, &settings, seen));
 }
 
+static void test_the_source_of_a_backup_proves_it_last(void **unused)
+{
+    (void)unused;
+    s[2].volumes[VOLUME_DATA].free = 1;
+    add(PROCEDURE_BACKUP, PROCEDURE_SUCCEEDED, "{}");
+    text_replace(&state.procedures.list[state.procedures.nr - 1].data,
+                 strdup("{\"attempts\": 1, \"standby\": \"n2\", \"result\": {}}"));
+    add(PROCEDURE_BACKUP_VERIFY, PROCEDURE_RUNNING, "{}");
+    report(0, "flush", "\"result\": {}");
+    after(0);
+    lack_room(1, "\"result\": {\"no_room\": true}");
+    expect_said("Restoring the newest backup on member n2");
+    report(2, "prove", "\"result\": {\"backup\": \"F\", \"compared\": true}");
+    after(0);
+    assert_non_null(strstr(newest()->log, "No other member could be asked"));
+}
+
 static void test_a_partial_copy_is_never_switched_to(void **unused)
 {
     struct state_procedure p = {.kind = PROCEDURE_RESTORE, .state = PROCEDURE_PARKED, .step = "ready"};
@@ -1225,6 +1243,7 @@ int main(int argc, char **argv)
         TEST(test_backups_are_proven_during_an_upgrade),
         TEST(test_a_proof_without_a_standby_has_not_failed),
         TEST(test_a_proof_without_room_verifies_the_files),
+        TEST(test_the_source_of_a_backup_proves_it_last),
         TEST(test_a_partial_copy_is_never_switched_to),
         TEST(test_a_proof_waits_for_the_former_primary),
         TEST(test_schedule),

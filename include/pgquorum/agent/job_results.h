@@ -72,6 +72,7 @@ JSON_STRUCT(create_result, CREATE_RESULT)
 /* "prove" returns the first, or the second if it has restored nothing to its end. */
 #define PROOF_RESULT(X) \
     X(BOOL, checksums) X(BOOL, compared) /* with the member's pages */ \
+    X(FLAG, cross_checked) /* and another member was asked for those that both lack */ \
     X(BOOL, amcheck) /* of every database */ \
     X(TEXT, amcheck_limit) /* what that has left out */ \
     X(COUNT, turns) X(LINE, backup) X(LINE, commit) X(COUNT, seconds) X(FLAG, doubtful)

@@ -127,18 +127,37 @@ static bool can_compare(const struct member_status *s)
     return s->streaming && !s->replay_delayed && !s->replay_paused && member_status_completeness(s) != DATA_INCOMPLETE;
 }
 
-static unsigned rank(const struct procedure_member *m)
+/* Whether the last backup in the records was read from this standby. An incremental backup restores what its own
+ * source had (S88), so the earlier ones do not matter. */
+static bool supplied_backup(const struct procedure_view *v, const struct procedure_member *m)
+{
+    for (unsigned i = v->procedures->nr; i > 0; i--) {
+        json_auto_t *data = json_from_text(v->procedures->list[i - 1].data);
+        struct backup_data backup = backup_data_of(data);
+
+        if (backup.attempts > 0 && backup.result != NULL)
+            return same_text(backup.standby, m->name);
+    }
+    return false;
+}
+
+/* Only the member that restores compares every page. If the backup was read from it, both have the same outdated
+ * pages. */
+static unsigned rank(const struct procedure_view *v, const struct procedure_member *m)
 {
     if (m->leader)
         return 0;
-    return can_compare(m->status) ? 2 : 1;
+    if (!can_compare(m->status))
+        return 1;
+    return supplied_backup(v, m) ? 2 : 3;
 }
 
 /* More room means fewer turns. */
-static bool is_better(const struct procedure_member *m, const struct procedure_member *other)
+static bool is_better(const struct procedure_view *v, const struct procedure_member *m,
+                      const struct procedure_member *other)
 {
-    if (rank(m) != rank(other))
-        return rank(m) > rank(other);
+    if (rank(v, m) != rank(v, other))
+        return rank(v, m) > rank(v, other);
     return m->status->volumes[VOLUME_DATA].free > other->status->volumes[VOLUME_DATA].free;
 }
 
@@ -149,7 +168,8 @@ static const struct procedure_member *best_member(const struct procedure_call *c
 
     EACH_MEMBER(c, m)
     {
-        if (member_runs(m) && can_prove(c, m) && !member_flag(tried, m->name) && (best == NULL || is_better(m, best)))
+        if (member_runs(m) && can_prove(c, m) && !member_flag(tried, m->name) &&
+            (best == NULL || is_better(c->view, m, best)))
             best = m;
     }
     return best;
@@ -209,6 +229,13 @@ static void say_result(struct procedure_call *c, struct proof_result result)
         procedure_say(c, "The copy has the pages that member %s had then", c->turn.name);
     else
         procedure_say(c, "The copy could not be compared with member %s; see its log", c->turn.name);
+    if (result.cross_checked) {
+        procedure_say(c, "Another member was asked too, and has no page that the copy lacks");
+    } else if (result.compared) {
+        procedure_say(c, "%s, so the proof cannot tell whether %s had lost pages before the backup",
+                      c->view->members_nr > 1 ? "No other member could be asked" : "There is no other member to ask",
+                      c->turn.name);
+    }
     procedure_say(c, "The backup %s was restored and replayed up to the commit of %s in %u s; pg_checksums %s, "
                      "amcheck %s%s%s",
                   result.backup, result.commit, (unsigned)result.seconds,

@@ -115,6 +115,8 @@ static void print_list(const struct cli *cli, const json_t *list)
     if (json_given(list, "last_proof") != NULL) {
         cli_say(cli, "Last proven at %s, by a test restore that took %.0f s.", member_text(list, "last_proof"),
                 json_number_value(json_object_get(proof, "seconds")));
+        if (!member_flag(proof, "cross_checked"))
+            cli_say(cli, "That proof has asked no second member whether the backup lacks pages.");
     } else {
         cli_say(cli, "No backup has been proven yet; see `pgquorum backup verify`.");
     }

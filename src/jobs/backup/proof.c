@@ -215,7 +215,7 @@ json_t *job_prove(struct backup_job *job)
     static struct proof p; /* what it holds lives as long as the process */
     bool files_only = member_flag(job->arguments, "files_only");
     uint64_t began_ms = monotonic_ms();
-    struct proof_result result = {.compared = true, .amcheck = true}; /* until a turn says otherwise */
+    struct proof_result result = {.compared = true, .cross_checked = true, .amcheck = true}; /* until a turn differs */
     json_auto_t *commit = NULL;
     struct restore_plan plan;
 

@@ -1,5 +1,8 @@
 /* Compares a test restore with this member's live files, to find pages that the backup lacks. The member has changed
- * since the copy's last WAL record, but a page whose LSN is not past that record must be in the copy too. */
+ * since the copy's last WAL record, but a page whose LSN is not past that record must be in the copy too.
+ *
+ * The backup may have been read from this member, and then lacks what this member has lost. So the other members are
+ * asked for the pages and files that both lack. */
 
 #include "proof_pages.h"
 
@@ -9,6 +12,7 @@
 #include "jobs/compare/relations.h"
 #include "os/clock.h"
 #include "pgquorum/agent/job_results.h"
+#include "pgquorum/agent/policy/comparison.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/pgdata/pages.h"
@@ -23,6 +27,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#define ADVICE "run `pgquorum scrub`, and then `pgquorum backup now --full`"
+
 enum { CHUNK = 1 << 20,
        POLL_MS = 500,
        WAIT_MS = 30000 }; /* for the member's replay, and for a relation's lock */
@@ -36,6 +42,7 @@ struct proof_pages {
     const json_t *left_out;
     uint64_t end_lsn, bytes;
     struct suspects suspects; /* the first page of each file */
+    struct suspects zeroes;   /* the member's */
 };
 
 /* ---- the member ---- */
@@ -98,6 +105,14 @@ static bool directory_is_newer(const struct proof_pages *p, const struct relatio
     return faccessat(p->copy_fd, path, F_OK, 0) != 0;
 }
 
+static bool is_new(const uint8_t *page)
+{
+    struct page_header header;
+
+    memcpy(&header, page, sizeof(header));
+    return header.upper == 0;
+}
+
 /* A page of the member that is damaged or being written says nothing about the backup. */
 static bool copy_lacks(const struct proof_pages *p, uint8_t *own, const uint8_t *copied, uint32_t block)
 {
@@ -138,6 +153,8 @@ static bool compare_file(void *ctx, const struct relation_path *file, uint64_t s
         for (size_t i = 0; i < (size_t)got / page; i++) {
             uint32_t block = (uint32_t)(at / page + i);
 
+            if (is_new(own + i * page) && !suspects_add_page(p->job, &p->zeroes, file, block))
+                return false;
             if (copy_lacks(p, own + i * page, copied + i * page, file->segment * p->control.segment_blocks + block))
                 return suspects_add(p->job, &p->suspects, (struct suspect){*file, block, .blocks = 1});
         }
@@ -165,6 +182,47 @@ static bool find_differences(struct proof_pages *p)
     return relations_walk(p->job, compare_file, p) && (p->suspects.nr == 0 || (ask_catalog(p) && await_member(p)));
 }
 
+/* ---- the other members ---- */
+
+/* Whether the copy should have this page or file of another member, and lacks it. */
+static bool copy_lacks_too(const void *ctx, const struct suspect *s)
+{
+    const struct proof_pages *p = ctx;
+    struct page_header header = {0};
+    fd_auto fd = -1;
+
+    if (s->lsn > p->end_lsn || member_flag(p->left_out, NUMBER_TEXT(s->file.database)))
+        return false;
+    fd = openat(p->copy_fd, s->file.text, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return !directory_is_newer(p, &s->file);
+    return s->blocks != 0 && pread(fd, &header, sizeof(header), (off_t)s->block * p->control.block_size) >= 0 &&
+           header.upper == 0;
+}
+
+/* A member whose replay is delayed or paused may not have the pages yet. */
+static bool has_second_opinion(const struct backup_job *job, const struct comparison *found)
+{
+    EACH_ITEM(json_object_get(job->host, "others"), member) {
+        if (member_flag(member, "follows") && !comparison_left_out(found, member_text(member, "name")))
+            return found->error[0] == '\0';
+    }
+    return false;
+}
+
+/* False, with a message, if another member has something that both this member and the copy lack. */
+static bool ask_others(const struct proof_pages *p, const char *backup, struct proof_result *result)
+{
+    json_auto_t *comparison = compare_with_members(p->job, &p->zeroes, &(struct suspect_filter){copy_lacks_too, p});
+    struct comparison found = comparison_of(comparison);
+
+    result->cross_checked = result->cross_checked && has_second_opinion(p->job, &found);
+    if (found.lacks[0] == '\0')
+        return true;
+    job_fail(p->job, "the backup %s lacks data, and so does this member: %s; " ADVICE, backup, found.lacks);
+    return false;
+}
+
 bool proof_compare_pages(struct backup_job *job, struct copy *c, const json_t *plan, const json_t *left_out,
                          struct proof_result *result)
 {
@@ -180,14 +238,17 @@ bool proof_compare_pages(struct backup_job *job, struct copy *c, const json_t *p
     char what[REASON_LEN];
 
     result->compared = result->compared && compared;
+    result->cross_checked = result->cross_checked && compared;
     if (!compared)
         fprintf(stderr, "the copy was not compared with this member: %s\n", job->repository.errmsg);
     if (differs) {
         suspects_describe(&p.member, &p.suspects, "", what);
-        job_fail(job, "the backup %s %s data that this member has: %s; run `pgquorum scrub`, and then "
-                      "`pgquorum backup now --full`",
-                 restore_plan_of(plan).backup, compared ? "lacks" : "may lack", what);
+        job_fail(job, "the backup %s %s data that this member has: %s; " ADVICE, restore_plan_of(plan).backup,
+                 compared ? "lacks" : "may lack", what);
+    } else if (compared) {
+        differs = !ask_others(&p, restore_plan_of(plan).backup, result);
     }
+    free(p.zeroes.all);
     free(p.suspects.all);
     return !differs && !c->lacks_room;
 }

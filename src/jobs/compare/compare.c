@@ -51,6 +51,7 @@ struct pair {
     struct backup_job *job;
     const json_t *self, *member; /* as the agent describes them: "name", "login", "leads", "follows" */
     const struct suspects *zeroes;
+    const struct suspect_filter *filter; /* NULL none */
     PGconn *own, *leader;
     struct catalog other;
     uint32_t page_size;
@@ -80,6 +81,11 @@ int open_uncached(const char *file)
     return fd;
 }
 
+static bool counts(const struct pair *p, const struct suspect *s)
+{
+    return p->filter == NULL || p->filter->counts(p->filter->ctx, s);
+}
+
 /* A page that cannot be read is damaged, which is the scrub's matter. */
 static bool is_missing(const struct pair *p, const struct suspect *s)
 {
@@ -87,8 +93,10 @@ static bool is_missing(const struct pair *p, const struct suspect *s)
     fd_auto fd = open_uncached(s->file.text);
     ssize_t got;
 
+    if ((fd < 0 && errno != ENOENT) || !counts(p, s))
+        return false;
     if (fd < 0 || s->blocks == 0)
-        return fd < 0 && errno == ENOENT;
+        return fd < 0;
     got = pread(fd, page, p->page_size, (off_t)s->block * p->page_size);
     if (got < (ssize_t)p->page_size)
         return got >= 0;
@@ -163,7 +171,9 @@ static bool compare_size(struct pair *p, const char *path, uint64_t other_size)
             return true;
         s.blocks = other_blocks - s.block;
     }
-    return relation_is_unlogged(&s.file) || suspects_add(p->job, &p->suspects, s);
+    if (relation_is_unlogged(&s.file) || (s.blocks == 0 && !counts(p, &s)))
+        return true;
+    return suspects_add(p->job, &p->suspects, s);
 }
 
 static bool list_suspects(struct pair *p)
@@ -415,7 +425,8 @@ static void describe_missing(const struct pair *p, char ret[REASON_LEN])
  * only if something is missing. *ret_open is set if a difference was seen that no delayed or paused replay can
  * explain. */
 static bool compare_with(struct backup_job *job, const json_t *member, const struct suspects *zeroes,
-                         char lacks[REASON_LEN], uint64_t *ret_thirds, bool *ret_open)
+                         const struct suspect_filter *filter, char lacks[REASON_LEN], uint64_t *ret_thirds,
+                         bool *ret_open)
 {
     const json_t *self = json_object_get(job->host, "self"), *login = json_object_get(member, "login");
     bool ok = false;
@@ -425,7 +436,7 @@ static bool compare_with(struct backup_job *job, const json_t *member, const str
         return false;
     }
     for (unsigned attempt = 0; !ok && attempt < (zeroes != NULL ? ATTEMPTS : 1); attempt++) {
-        struct pair p = {.job = job, .self = self, .member = member, .zeroes = zeroes};
+        struct pair p = {.job = job, .self = self, .member = member, .zeroes = zeroes, .filter = filter};
 
         poll(NULL, 0, attempt > 0 ? RETRY_MS : 0);
         report(&p);
@@ -445,7 +456,8 @@ static bool compare_with(struct backup_job *job, const json_t *member, const str
     return ok;
 }
 
-json_t *compare_with_members(struct backup_job *job, const struct suspects *zeroes)
+json_t *compare_with_members(struct backup_job *job, const struct suspects *zeroes,
+                             const struct suspect_filter *filter)
 {
     const json_t *others = json_object_get(job->host, "others");
     json_auto_t *uncompared = json_array();
@@ -456,7 +468,7 @@ json_t *compare_with_members(struct backup_job *job, const struct suspects *zero
         const char *name = member_text(member, "name");
         bool left_open = false;
 
-        if (!compare_with(job, member, zeroes, lacks, &result.thirds, &left_open)) {
+        if (!compare_with(job, member, zeroes, filter, lacks, &result.thirds, &left_open)) {
             json_array_append_new(uncompared, json_string(name));
             job_fail(job, "cannot compare the files with those of %s: %s", name, job->repository.errmsg);
             if (zeroes == NULL || left_open)
@@ -482,5 +494,5 @@ json_t *job_compare(struct backup_job *job)
     (void)setpriority(PRIO_PROCESS, 0, NICE);
     if (chdir(job->data_dir) != 0)
         return job_fail(job, "cannot read %s: %s", job->data_dir, strerror(errno));
-    return compare_with_members(job, NULL);
+    return compare_with_members(job, NULL, NULL);
 }

@@ -75,6 +75,16 @@ bool suspects_add(struct backup_job *job, struct suspects *list, struct suspect 
     return true;
 }
 
+bool suspects_add_page(struct backup_job *job, struct suspects *list, const struct relation_path *file, uint32_t block)
+{
+    struct suspect *last = list->nr > 0 ? &list->all[list->nr - 1] : NULL;
+
+    if (last == NULL || last->block + last->blocks != block || strcmp(last->file.text, file->text) != 0)
+        return suspects_add(job, list, (struct suspect){*file, block, .blocks = 1});
+    last->blocks++;
+    return true;
+}
+
 size_t suspects_sweep(struct suspects *list)
 {
     size_t kept = 0;

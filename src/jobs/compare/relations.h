@@ -36,6 +36,8 @@ struct suspects { /* starts zeroed; free `all` */
 #define EACH_SUSPECT(list, s) for (struct suspect * (s) = (list)->all; (size_t)((s) - (list)->all) < (list)->nr; (s)++)
 
 bool suspects_add(struct backup_job *job, struct suspects *list, struct suspect suspect);
+/* Extends the last range if the page follows it. */
+bool suspects_add_page(struct backup_job *job, struct suspects *list, const struct relation_path *file, uint32_t block);
 /* Removes the dismissed ones. Returns how many are left. */
 size_t suspects_sweep(struct suspects *list);
 /* Keeps those that the catalog names as files of permanent relations. False if it could not tell for some, as while a

@@ -92,7 +92,6 @@ static bool intact(const struct scrub *s, const struct relation_path *file, uint
 /* `page` is NULL if it could not be read. Whether zeroes are right, only another member can tell. */
 static bool check_page(struct scrub *s, const struct relation_path *file, uint8_t *page, uint32_t block)
 {
-    struct suspect *last = s->place.zeroes.nr > 0 ? &s->place.zeroes.all[s->place.zeroes.nr - 1] : NULL;
     struct page_header header;
 
     if (page == NULL || (s->control.control.checksums && !intact(s, file, page, block))) {
@@ -102,10 +101,7 @@ static bool check_page(struct scrub *s, const struct relation_path *file, uint8_
     memcpy(&header, page, sizeof(header));
     if (header.upper != 0 || file->fork != RELATION_MAIN)
         return true;
-    if (last == NULL || last->block + last->blocks != block || strcmp(last->file.text, file->text) != 0)
-        return suspects_add(s->job, &s->place.zeroes, (struct suspect){*file, block, .blocks = 1});
-    last->blocks++;
-    return true;
+    return suspects_add_page(s->job, &s->place.zeroes, file, block);
 }
 
 /* Without room for its place a scrub still works, but would begin again. */
@@ -414,7 +410,7 @@ static json_t *conclude(struct scrub *s)
         return job_fail(job, "too many pages were being written to read them all again; repeat the scrub");
     if (s->place.bad.nr == 0 && s->place.reported_us != member_count(job->host, "reported_us"))
         return job_fail(job, "damage was reported again, perhaps on pages that were read before; repeat the scrub");
-    comparison = compare_with_members(job, &s->place.zeroes);
+    comparison = compare_with_members(job, &s->place.zeroes, NULL);
     if (!data_is_the_same(s))
         return job_fail(job, "the data was replaced meanwhile; repeat the scrub");
     compared = comparison_of(comparison);

@@ -34,6 +34,7 @@ def test_the_only_member_proves_and_cleans_up_after_a_cancel_and_a_crash(make_cl
         node.start()
     wait_for(lambda: "Last proven at" in backup(cluster, "list", check=False).stdout, "the repeated proof", limit=120)
     cleaned()
+    assert "asked no second member" in backup(cluster, "list").stdout
 
 
 def test_the_proof_moves_on_from_a_standby_that_is_lost(make_cluster):

@@ -8,7 +8,7 @@ import pytest
 
 from lab.features.backups import backed_up_cluster, backup, backup_json
 from lab.features.chains import listed, spoiled_cluster
-from lab.features.configuration import add_tablespace
+from lab.features.configuration import add_tablespace, configure
 from lab.features.damaged_pages import (CONTENTS, PAGE, assert_clean, codes, compare_files, damage, file_of, fill,
                                         scrub, shorten, standbys, wait_replayed, zero)
 from lab.features.divergence import diverge
@@ -17,6 +17,7 @@ from lab.features.major_upgrade import old_cluster
 from lab.host import init_cluster
 from lab.processes import run, wait_for
 from lab.sql import query
+from lab.story import step
 
 
 def test_missing_and_short_files_are_found_without_a_scrub(make_cluster):
@@ -172,6 +173,24 @@ def test_the_proof_finds_the_zeroes_of_a_spoiled_chain(make_cluster):
     scrub(cluster)
     backup(cluster, "now", "--full")
     assert backup_json(cluster, "verify")["result"]["compared"]
+
+
+def test_the_proof_asks_another_member_than_the_source_of_the_backup(make_cluster):
+    cluster = backed_up_cluster(make_cluster, size=2)
+    configure(cluster, "-s", "auto_heal=false", "-s", "scrub_every=0")
+    fill(cluster)
+    (standby,) = standbys(cluster)
+
+    with step("a page that only the standby has lost, after the backup, does not fail the proof"):
+        assert f"from the standby {standby}" in backup(cluster, "now").stdout
+        zero(standby)
+        assert backup_json(cluster, "verify")["result"]["cross_checked"]
+        assert "no second member" not in backup(cluster, "list").stdout
+
+    with step("a page that it had lost before does"):
+        assert f"from the standby {standby}" in backup(cluster, "now").stdout
+        said = failed_proof(cluster)
+        assert f"and so does this member: {cluster.primary()} has more of table public.cold" in said, said
 
 
 def test_the_proof_finds_an_outdated_page_and_a_missing_file(make_cluster):

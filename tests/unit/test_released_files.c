@@ -169,7 +169,7 @@ static void test_scrub_place(void **unused)
 
     (void)unused;
     put(KEPT_SCRUB_FILE, stored);
-    place = place_load(&job, "1 1 0 11/5.6 12/5.7/5.8 0", 7, 300, &why_void);
+    place = place_load(&job, "1 1 0 11/5.6 12/5.7/5.8 0", 0, 7, 300, &why_void);
     assert_null(why_void);
     assert_true(relation_path_parse("base/5/200", job.major, &file));
     assert_int_equal(place_passed(&place, "base/5 13/5.9", &file, 81920), 40960);

@@ -28,7 +28,7 @@ static char top[PG_PATH_LEN];
 static struct backup_job job = {.major = 15};
 static struct pg_control control;
 static struct place place;
-static uint64_t now_us, scrubbed_us, reported_us;
+static uint64_t now_us, scrubbed_us, reported_us, request;
 
 static void place_free(struct place *p)
 {
@@ -71,7 +71,7 @@ static const char *load(void)
 
     place_free(&place);
     place_identify(&control, scrubbed_us, identity);
-    place = place_load(&job, identity, reported_us, now_us, &why);
+    place = place_load(&job, identity, request, reported_us, now_us, &why);
     return why != NULL ? why : "";
 }
 
@@ -110,6 +110,7 @@ static int setup(void **state)
     now_us = 100 * day_us;
     scrubbed_us = 90 * day_us;
     reported_us = REPORTED_US;
+    request = 0;
     assert_string_equal(load(), "");
     read_half_and_save();
     return 0;
@@ -208,6 +209,19 @@ static void a_report_restarts_it_once(void **state)
     assert_int_equal(place.reported_us, REPORTED_US + 1);
 }
 
+static void a_request_takes_only_its_own_place(void **state)
+{
+    (void)state;
+    request = 10;
+    expect_start("requested");
+    assert_string_equal(load(), "");
+    request = 11;
+    expect_start("requested");
+    request = 0; /* the schedule */
+    assert_string_equal(load(), "");
+    assert_int_equal(passed("base/5/200"), SIZE / 2);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
@@ -219,6 +233,7 @@ int main(int argc, char **argv)
         TEST(a_damaged_place_does_not_count),
         TEST(an_old_place_does_not_count),
         TEST(a_report_restarts_it_once),
+        TEST(a_request_takes_only_its_own_place),
     };
 
     if (argc > 1)

@@ -434,6 +434,7 @@ static void read_member(struct procedure_call *c)
 {
     const struct procedure_member *m = &c->turn, *primary = procedure_primary(c->view);
     json_int_t rate = c->given.scrub.fast ? 0 : (json_int_t)c->view->dynconf->scrub_rate;
+    json_int_t request = c->given.backup.scheduled ? 0 : (json_int_t)c->record->id; /* jobs/scrub/place.h */
     struct scrub_result found;
     struct job_report report;
 
@@ -442,7 +443,9 @@ static void read_member(struct procedure_call *c)
         procedure_wait(c, m, m->status == NULL ? "it does not answer" : "its PostgreSQL does not run");
         return;
     }
-    report = procedure_job(c, m, "scrub", json_pack("{s:I, s:b}", "rate", rate, "may_repair", barred(c->view) == NULL));
+    report = procedure_job(c, m, "scrub",
+                           json_pack("{s:I, s:b, s:I}", "rate", rate, "may_repair", barred(c->view) == NULL, "request",
+                                     request));
     found = scrub_result_of(report.result);
     if (primary != NULL && !m->leader && report.code == CODE_AWAITS_CHECKPOINT) {
         (void)procedure_job(c, primary, "checkpoint", NULL);

@@ -25,7 +25,8 @@
 /* The file has a line with the checksum of this JSON, and then the JSON. */
 #define STORED_PLACE(X) \
     X(TEXT, identity) X(U64, began_us) X(U64, saved_us) X(U64, reported_us) X(FLAG, restarted) X(JSON, directories) \
-    X(JSON, bad) X(FLAG, overflow) X(JSON, zeroes) /* lists of [path, block, blocks] */
+    X(JSON, bad) X(FLAG, overflow) X(JSON, zeroes) /* lists of [path, block, blocks] */ \
+    X(U64, request)
 JSON_STRUCT(stored_place, STORED_PLACE)
 /* clang-format on */
 
@@ -85,8 +86,9 @@ static bool suspects_read(struct backup_job *job, json_t *rows, struct suspects 
 bool place_save(struct backup_job *job, const struct place *p, uint64_t now_us)
 {
     json_auto_t *bad = suspects_json(&p->bad), *zeroes = suspects_json(&p->zeroes);
-    json_auto_t *stored = stored_place_json((struct stored_place){
-        p->identity, p->began_us, now_us, p->reported_us, p->restarted, p->directories, bad, p->overflow, zeroes});
+    json_auto_t *stored = stored_place_json((struct stored_place){p->identity, p->began_us, now_us, p->reported_us,
+                                                                  p->restarted, p->directories, bad, p->overflow,
+                                                                  zeroes, p->request});
     text_auto *body = json_dumps(stored, JSON_COMPACT);
     json_auto_t *text = body != NULL ? json_sprintf("%" PRIu32 "\n%s", crc32c(0, body, strlen(body)), body) : NULL;
     struct job io = {0};
@@ -115,27 +117,30 @@ static bool is_overtaken(const struct stored_place *stored, uint64_t reported_us
     return stored->reported_us != reported_us && !stored->restarted;
 }
 
-static const char *why_void(const struct stored_place *stored, const char *identity, uint64_t now_us)
+/* The owner asks for a scrub because of something that has just happened, so no page that was read before counts. */
+static const char *why_void(const struct stored_place *stored, const char *identity, uint64_t request, uint64_t now_us)
 {
     if (!json_is_object(stored->directories))
         return "its place cannot be read";
     if (strcmp(stored->identity, identity) != 0)
         return "the data has been replaced, or scrubbed, since its place was stored";
+    if (request != 0 && request != stored->request)
+        return "it was requested after its place was stored";
     if (now_us < stored->began_us || now_us > stored->saved_us + idle_max_us)
         return "it was interrupted days ago, or the clock was set back";
     return NULL;
 }
 
-struct place place_load(struct backup_job *job, const char *identity, uint64_t reported_us, uint64_t now_us,
-                        const char **ret_why)
+struct place place_load(struct backup_job *job, const char *identity, uint64_t request, uint64_t reported_us,
+                        uint64_t now_us, const char **ret_why)
 {
     text_auto *text = file_read(KEPT_SCRUB_FILE, NULL);
     json_auto_t *document = text != NULL ? parse(text) : NULL;
     struct stored_place stored = stored_place_of(document);
-    struct place p = {.began_us = now_us, .reported_us = reported_us};
+    struct place p = {.request = request, .began_us = now_us, .reported_us = reported_us};
 
     snprintf(p.identity, sizeof(p.identity), "%s", identity);
-    *ret_why = why_void(&stored, identity, now_us);
+    *ret_why = why_void(&stored, identity, request, now_us);
     if (*ret_why == NULL && is_overtaken(&stored, reported_us)) {
         *ret_why = "damage has been reported meanwhile";
         p.restarted = true;
@@ -154,6 +159,7 @@ struct place place_load(struct backup_job *job, const char *identity, uint64_t r
     p.overflow = stored.overflow;
     p.directories = json_incref(stored.directories);
     assert(strcmp(stored.identity, p.identity) == 0);
+    assert(request == 0 || request == stored.request);
     assert(p.bad.nr == json_array_size(stored.bad) && p.zeroes.nr == json_array_size(stored.zeroes));
     return p;
 }

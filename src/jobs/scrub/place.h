@@ -17,6 +17,7 @@ enum { PLACE_IDLE_DAYS = 3, /* a scrub that has stood still for longer begins ag
 
 struct place {
     char identity[PLACE_IDENTITY_LEN];
+    uint64_t request; /* the ID of the procedure, if the owner has asked for it; else 0 */
     uint64_t began_us;
     uint64_t reported_us; /* the member's newest report of damage at that time (damage.h) */
     bool restarted;       /* it began because such a report had voided another place */
@@ -30,9 +31,9 @@ struct place {
 void place_identify(const struct pg_control *control, uint64_t scrubbed_us, char ret[PLACE_IDENTITY_LEN]);
 
 /* Loads the stored place if that counts, and else returns the start. *ret_why says why a stored place does not count;
- * NULL if it does, or if there is none. */
-struct place place_load(struct backup_job *job, const char *identity, uint64_t reported_us, uint64_t now_us,
-                        const char **ret_why);
+ * NULL if it does, or if there is none. `request` is as in struct place. */
+struct place place_load(struct backup_job *job, const char *identity, uint64_t request, uint64_t reported_us,
+                        uint64_t now_us, const char **ret_why);
 /* False with a message. */
 bool place_save(struct backup_job *job, const struct place *p, uint64_t now_us);
 void place_forget(void);

@@ -377,7 +377,8 @@ static void find_place(struct scrub *s)
     const char *why;
 
     place_identify(&s->control.control, member_count(s->job->host, "scrubbed_us"), identity);
-    s->place = place_load(s->job, identity, member_count(s->job->host, "reported_us"), realtime_us(), &why);
+    s->place = place_load(s->job, identity, member_count(s->job->arguments, "request"),
+                          member_count(s->job->host, "reported_us"), realtime_us(), &why);
     s->resumed = json_object_size(s->place.directories) > 0;
     if (why != NULL)
         fprintf(stderr, "the scrub begins again: %s\n", why);

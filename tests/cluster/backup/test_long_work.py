@@ -28,6 +28,17 @@ def interrupt_behind(node, relation="cold"):
     assert place_of(node).exists()
 
 
+def scheduled_scrub(node):
+    """Lets the schedule scrub the members until it has come to this one, and returns the log of that scrub."""
+    def log():
+        ended = [row["log"] for row in procedures(node) if row["kind"] == "scrub" and row["author"] == "schedule"
+                 and row["state"] in ("succeeded", "failed")]
+        return next(("\n".join(lines) for lines in ended if f"Scrubbing member {node}" in lines), None)
+
+    configure(node.cluster, "-s", "scrub_rate=0", "-s", "scrub_every=1s")
+    return wait_for(log, f"a scheduled scrub of {node}", 120)
+
+
 def fill_and_pad(cluster):
     """A large table follows `cold` in the scrub's order."""
     contents = fill(cluster)
@@ -48,10 +59,21 @@ def test_a_scrub_keeps_what_it_has_found_across_a_power_cut(make_cluster):
     node.kill_all()
     node.start()
     cluster.settle()
-    said = scrub(cluster, succeeds=False)
+    said = scheduled_scrub(node)
     assert f"member {node} {GONE_ON}" in said, said
     assert f"Member {node} has damaged pages: 1 in table public.cold" in said and "lacks part of the data" in said, said
     assert not place_of(node).exists()
+
+
+def test_a_new_command_begins_anew(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+    configure(cluster, *BY_HAND)
+    fill_and_pad(cluster)
+    node = cluster.nodes[0]
+    interrupt_behind(node)
+    damage(node)
+    said = scrub(cluster, succeeds=False)
+    assert f"Member {node} has damaged pages: 1 in table public.cold" in said and GONE_ON not in said, said
 
 
 def test_a_base_backup_restarts_a_scrub(make_cluster):
@@ -69,7 +91,7 @@ def test_a_base_backup_restarts_a_scrub(make_cluster):
     cluster.settle()
     place_of(node).write_bytes(stored)  # as a replica method that copies everything would
     damage(node)
-    said = scrub(cluster, succeeds=False)
+    said = scheduled_scrub(node)
     assert f"Member {node} has damaged pages" in said and GONE_ON not in said, said
     assert "the scrub begins again: the data has been replaced" in node.log()
 
@@ -87,7 +109,7 @@ def test_a_rewind_restarts_a_scrub(make_cluster):
     assert "pg_rewind" in node.log() and "trying to bootstrap from" not in node.log()
     place_of(node).write_bytes(stored)  # whether or not this version of pg_rewind removes it
     damage(node)
-    said = scrub(cluster, succeeds=False)
+    said = scheduled_scrub(node)
     assert f"Member {node} has damaged pages" in said and GONE_ON not in said, said
     assert "the scrub begins again: the data has been replaced" in node.log()
 
@@ -124,7 +146,7 @@ def test_a_database_that_moves_behind_the_place_is_read(make_cluster):
         file.write(b"damage")
     interrupt_behind(node)
     node.sql("alter database moving set tablespace pg_default")
-    said = scrub(cluster, succeeds=False)
+    said = scheduled_scrub(node)
     assert GONE_ON in said and "1 in table pg_description in database moving" in said, said
 
 

@@ -258,6 +258,7 @@ static json_t *host_json(const struct jobs *j, const struct job_request *request
         /* Another archive_command may have discarded WAL, and received WAL may have closed a gap. Either repeats the
          * check at once. */
         json_add(host, "archive_changes", json_integer(pg != NULL ? pg->archive.command_changes + j->gaps_filled : 0));
+        json_add(host, "archive_mode", json_integer(pg != NULL ? pg->archive.mode : ARCHIVE_UNKNOWN)); /* likewise */
     }
     if (strcmp(request->kind, "scrub") == 0) {
         json_add(host, "scrubbed_us", json_integer((json_int_t)j->scrubbed_us));

@@ -17,7 +17,7 @@
 
 /* ---- events ---- */
 
-enum { CONSUMERS_MAX = 10 };
+enum { CONSUMERS_MAX = 11 };
 
 static void (*const consumers[PG_EVENTS][CONSUMERS_MAX])(struct pg *pg) = {
     [PG_EVENT_OPERATION_POLLS] = {monitor_refresh},
@@ -31,7 +31,7 @@ static void (*const consumers[PG_EVENTS][CONSUMERS_MAX])(struct pg *pg) = {
     [PG_EVENT_CONNECTED] = {liveness_learn_address},
     [PG_EVENT_STATUS_READ] = {probe_wal, limits_check, sync_names_read, archive_status_read,
                               history_archive_set_restore, restore_command_loaded, snapshot_check, slots_hurry,
-                              restartpoint_check, commit_module_status_read},
+                              restartpoint_check, commit_module_status_read, settings_status_read},
     [PG_EVENT_QUERY_ENDED] = {file_status_query_ended, settings_query_ended},
     [PG_EVENT_FIRST_ANSWER] = {process_server_up, settings_server_up, unopened_forget},
     [PG_EVENT_SETTINGS_DUE] = {settings_apply},

@@ -171,7 +171,9 @@ json_t *job_check(struct backup_job *job)
         listing.outdated = memcpy(outdated, job->repository.errmsg, ERRMSG_LEN);
     conn = job->login != NULL ? job_connect(job) : NULL;
     if (conn != NULL) { /* a server that is down has its own finding */
-        if (!job_owns_archiving(job, conn, OVERRIDE_NOTHING) && PQstatus(conn) == CONNECTION_OK)
+        bool archives = job_owns_archiving(job, conn, OVERRIDE_NOTHING) && job_sees_archiving(job, conn);
+
+        if (!archives && PQstatus(conn) == CONNECTION_OK)
             listing.error = memcpy(error, job->repository.errmsg, ERRMSG_LEN);
         window = window_of(job, conn, listing.backups);
         window.key = window.sizes = NULL;

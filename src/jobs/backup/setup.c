@@ -81,6 +81,32 @@ bool job_owns_archiving(struct backup_job *job, PGconn *conn, enum override may)
     return ok;
 }
 
+/* A standby reloads its files when it is promoted, so only its archive_mode counts. */
+bool job_sees_archiving(struct backup_job *job, PGconn *conn)
+{
+    enum { IS_OFF,
+           IS_STANDBY,
+           COMMAND,
+           HAS_LIBRARY };
+    result_auto *res = PQexec(conn, "SELECT current_setting('archive_mode') = 'off', pg_is_in_recovery(), "
+                                    "current_setting('archive_command'), "
+                                    "current_setting('archive_library', true) <> ''");
+
+    if (PQresultStatus(res) != PGRES_TUPLES_OK)
+        job_fail(job, "cannot read PostgreSQL's settings: %s", PQerrorMessage(conn));
+    else if (result_flag(res, 0, IS_OFF))
+        job_fail(job, "PostgreSQL still runs with archive_mode off, and archives no WAL; run `pgquorum restart %s`",
+                 job->name);
+    else if (result_flag(res, 0, IS_STANDBY) ||
+             (backup_is_own_command(result_text(res, 0, COMMAND)) && !result_flag(res, 0, HAS_LIBRARY)))
+        return true;
+    else
+        job_fail(job, "PostgreSQL still runs with another %s, so WAL does not reach the repository; run SELECT "
+                      "pg_reload_conf() on that member",
+                 result_flag(res, 0, HAS_LIBRARY) ? "archive_library" : "archive_command");
+    return false;
+}
+
 /* ---- whether it is the same directory ---- */
 
 #define IF_LOST "if the repository is lost or was emptied, run `pgquorum backup setup` with --repository"

@@ -54,6 +54,8 @@ enum override { OVERRIDE_NOTHING,
                 OVERRIDE_COMMAND };
 /* False, with a message, if PostgreSQL has a setting that pgquorum's archiving cannot or may not override. */
 bool job_owns_archiving(struct backup_job *job, PGconn *conn, enum override may);
+/* False, with a message, if the running server does not archive as its files say. */
+bool job_sees_archiving(struct backup_job *job, PGconn *conn);
 /* {"host", "port"} of a member's job "serve"; NULL if it is no member. */
 json_t *job_endpoint(const struct backup_job *job, const char *name);
 /* Writes this member's certificate, unless it has one. False with a message. */

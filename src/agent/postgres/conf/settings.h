@@ -26,6 +26,7 @@ struct settings {
     bool pending_changed; /* the server must be asked again which settings need a restart */
     bool reload_forced;   /* reload although nothing changed (adoption, SIGHUP) */
     uv_timer_t timer;     /* pending restarts are asked for a while after a reload */
+    uint64_t loaded_us;   /* pg_conf_load_time() in the last status; 0 none */
     struct sql *sql;
     uint64_t warned_hash;
     struct own_files own_files;
@@ -45,6 +46,7 @@ void settings_apply(struct pg *pg);
 void settings_admit_clients(void *ctx);
 /* Sets facts.recovery_stale, for a standby that needs a restart to apply its changed recovery settings. */
 void settings_need_restart(struct pg *pg);
+void settings_status_read(struct pg *pg);
 void settings_query_ended(struct pg *pg);
 void settings_server_started(struct pg *pg);
 void settings_server_up(struct pg *pg);

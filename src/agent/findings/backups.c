@@ -146,6 +146,8 @@ static void judge_repository(struct judgement *j, const struct judge_input *in, 
             FINDING_ADD(j, repository_unusable, m->shown.name, m->shown.name, seen.error)->grace_ms = GRACE_MOMENT_MS;
         if (seen.outdated[0] != '\0')
             FINDING_ADD(j, pgbackrest_outdated, m->shown.name, m->shown.name, seen.outdated);
+        if (seen.can_hang[0] != '\0')
+            FINDING_ADD(j, pgbackrest_can_hang, m->shown.name, m->shown.name, seen.can_hang);
         if (seen.refusal[0] != '\0')
             FINDING_ADD(j, bucket_refuses, m->shown.name, m->shown.name, seen.refusal);
         if (report != NULL && m->shown.leader && !follows)

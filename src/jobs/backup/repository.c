@@ -147,11 +147,19 @@ static struct repository_listing list_backups(const json_t *info, json_t *result
     return listing;
 }
 
+/* Returns this host's version of pgBackRest if its uploads to a bucket can loop for ever; otherwise NULL. */
+static const char *hanging_version(struct backup_job *job, char ret[NAME_LEN])
+{
+    unsigned version = job->settings.type == REPOSITORY_S3 ? pgbackrest_version(&job->repository, 0) : 0;
+
+    return version >= 25800 && version <= 25900 ? pgbackrest_version_text(version, ret) : NULL;
+}
+
 /* The result is member_status.repository, with the newest backups. */
 json_t *job_check(struct backup_job *job)
 {
     json_t *info, *result = json_object();
-    char outdated[ERRMSG_LEN], error[ERRMSG_LEN];
+    char outdated[ERRMSG_LEN], error[ERRMSG_LEN], version[NAME_LEN];
     struct restorable_window window = {0};
     struct repository_listing listing;
     struct statvfs fs;
@@ -169,6 +177,7 @@ json_t *job_check(struct backup_job *job)
     }
     if ((job->settings.blocks || member_flag(info, "blocks")) && !pgbackrest_knows_blocks(&job->repository))
         listing.outdated = memcpy(outdated, job->repository.errmsg, ERRMSG_LEN);
+    listing.can_hang = hanging_version(job, version);
     conn = job->login != NULL ? job_connect(job) : NULL;
     if (conn != NULL) { /* a server that is down has its own finding */
         bool archives = job_owns_archiving(job, conn, OVERRIDE_NOTHING) && job_sees_archiving(job, conn);

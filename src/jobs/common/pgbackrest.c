@@ -306,21 +306,23 @@ bool pgbackrest_run(struct pgbackrest *b, const char *const *arguments, struct b
     return run(b, argv, arguments[0], output);
 }
 
-/* 2.52 and 2.53 know only the first betas of PostgreSQL 17. */
+/* 2.52 and 2.53 know only the first betas of PostgreSQL 17, and 2.59.0 and 2.59.1 those of 19. */
 unsigned pgbackrest_version(struct pgbackrest *b, unsigned major)
 {
-    static const unsigned oldest[PG_NEWEST_MAJOR + 1] = {[16] = 24600, [17] = 25301, [18] = 25500, [19] = 25900};
+    static const unsigned oldest[PG_NEWEST_MAJOR + 1] = {[16] = 24600, [17] = 25301, [18] = 25500, [19] = 25902};
     unsigned needed = MAX(24500, oldest[MIN(major, PG_NEWEST_MAJOR)]);
-    unsigned first = 0, second = 0, third = 0;
+    unsigned first = 0, second = 0, third = 0, version;
+    char found[NAME_LEN], least[NAME_LEN];
     buf_auto text = {.max = 4096};
 
     if (!run(b, (const char *[]){"pgbackrest", "version", NULL}, "version", &text))
         return 0;
     (void)sscanf(buf_cstr(&text), "pgBackRest %u.%u.%u", &first, &second, &third);
-    if (first * 10000 + second * 100 + third >= needed)
-        return first * 10000 + second * 100 + third;
-    errmsg_set(b->errmsg, "pgBackRest %u.%u is too old: PostgreSQL %u needs 2.%u.%u or later here", first, second,
-               major, needed / 100 % 100, needed % 100);
+    version = first * 10000 + second * 100 + third;
+    if (version >= needed)
+        return version;
+    errmsg_set(b->errmsg, "pgBackRest %s is too old: PostgreSQL %u needs %s or later here",
+               pgbackrest_version_text(version, found), major, pgbackrest_version_text(needed, least));
     return 0;
 }
 

@@ -106,3 +106,29 @@ def test_a_window_that_shrinks_without_an_expiry_is_reported(make_cluster):
     backup(cluster, "setup", f"--repository={new_directory(cluster, 'second')}")
     assert "Restorable from" in backup(cluster, "list").stdout
     gone_everywhere(primary, "backup_window_shrunk")
+
+
+def test_versions_of_pgbackrest_that_can_hang_are_reported(make_cluster, monkeypatch):
+    cluster = make_cluster(size=0)
+    programs = new_directory(cluster, "programs")
+    script = f'#!/bin/sh\ntest "$1" = version && exec cat {programs}/version\nexec {shutil.which("pgbackrest")} "$@"\n'
+    (programs / "pgbackrest").write_text(script)
+    (programs / "pgbackrest").chmod(0o755)
+    monkeypatch.setenv("PGQUORUM_TEST_PATH", str(programs))
+
+    def pretend(version):
+        (programs / "draft").write_text(f"pgBackRest {version}\n")
+        (programs / "draft").rename(programs / "version")
+
+    pretend("2.58.0")
+    (node,) = init_cluster(lambda size: cluster, 1).nodes
+    with gateway_for(cluster) as gateway:
+        backup(cluster, "setup", *gateway.options, *UNSCHEDULED, "--no-blocks")
+        configure(cluster, "-s", "backup.check_every=1s")
+        seen_everywhere(node, "pgbackrest_can_hang", "risk", node, "pgBackRest 2.58,")
+        pretend("2.59.1")
+        gone_everywhere(node, "pgbackrest_can_hang")
+        pretend("2.59.0")
+        seen_everywhere(node, "pgbackrest_can_hang", "risk", node, "pgBackRest 2.59,")
+        backup(cluster, "setup", "--repository", str(new_directory(cluster)))
+        gone_everywhere(node, "pgbackrest_can_hang")

@@ -639,6 +639,7 @@ static void check_newest(struct sim_node *n, const struct state *state)
     c->failsafe = state->failsafe;
     c->failsafe.names = NULL; /* the state's */
     if (state->lock.granted_index == state->index && state->sync.active && !c->failover_requested &&
+        !c->heir_awaited && /* only that member has the data of the restore or rollback, so there is no election */
         sync_admission(state, state->lock.holder) > state->sync.version)
         sim_fail(s, "S13: %s was elected as synchronous after it had lost its Raft directory", state->lock.holder);
     if (state->lock.granted_index == state->index && !c->failover_requested && !c->heir_awaited)

@@ -99,12 +99,22 @@ static bool is_unproven_and_behind(const struct sim *s, const struct sim_node *l
     return uncertain > 0 && certain <= sim_check_set(s)->quorum;
 }
 
+/* Its agent may not know that yet, if the primary was lost before their comparison had ended. */
+static bool needs_rewind(const struct sim_node *n, const struct sim_node *lost)
+{
+    uint32_t obstacles = agent_self(n->agent)->obstacles;
+
+    if ((obstacles & OBSTACLE_BIT(OBSTACLE_DIVERGED)) != 0)
+        return true;
+    return (obstacles & OBSTACLE_BIT(OBSTACLE_UNCOMPARED)) != 0 &&
+           !sim_wal_has(&n->sim->wals, lost->pg.data.wal, n->pg.data.wal);
+}
+
 /* The other one: the set still has the former primary, whose rewind needs the primary that is lost. */
 static bool awaits_rewind(const struct sim *s, const struct sim_node *lost)
 {
     return strcmp(sim_check_set(s)->primary, lost->name) == 0 &&
-           ANY_OF(s->nodes, s->nodes_nr, n,
-                  n->agent_up && in_set(n) && (agent_self(n->agent)->obstacles & OBSTACLE_BIT(OBSTACLE_DIVERGED)) != 0);
+           ANY_OF(s->nodes, s->nodes_nr, n, n->agent_up && in_set(n) && needs_rewind(n, lost));
 }
 
 /* What slow hosts add: a stop, a start and a promotion, a comparison, and the replay of all WAL that exists. */

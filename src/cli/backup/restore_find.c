@@ -107,6 +107,18 @@ static bool list_databases(struct finder *f, PGconn *primary)
     return json_object_size(f->databases) > 0;
 }
 
+/* Just after a change of primary, the archive may still lack the former primary's last segments. */
+static bool former_wal_is_archived(const struct finder *f)
+{
+    json_auto_t *now = cli_get_json(f->cli, f->cluster->base, "/cluster");
+
+    EACH_ITEM(json_object_get(now, "members"), member) {
+        if (member_is_leader(member) && member_flag(member, "holds_received_wal"))
+            return false;
+    }
+    return true;
+}
+
 /* Has the primary archive its current WAL segment, because the mistake that is searched for may be seconds old. */
 static bool archive_newest_wal(struct finder *f, PGconn *primary)
 {
@@ -120,8 +132,10 @@ static bool archive_newest_wal(struct finder *f, PGconn *primary)
     do {
         result_auto *waits = RESTORE_QUERY(f->cli, primary, waits_sql, result_text(last, 0, 0));
 
-        if (PQntuples(waits) == 0)
-            return waits != NULL;
+        if (waits == NULL)
+            return false;
+        if (PQntuples(waits) == 0 && former_wal_is_archived(f))
+            return true;
     } while (wait_again(&wait));
     cli_error(f->cli, "the newest commits are not archived, and are not searched; see `pgquorum doctor`");
     f->incomplete = true;

@@ -132,6 +132,7 @@ static void member_doing(json_t *row, const struct agent_member *m)
     const struct member_status *s = m->status;
 
     archive_document(row, &s->archive); /* the backlog of a lost member is a gap in the archive */
+    json_add_true(row, "holds_received_wal", s->holds_received_wal);
     if (strcmp(m->state, "unreachable") == 0)
         return; /* what it said last is no news */
     pgbouncer_document(row, s);

@@ -173,6 +173,9 @@ void expected_advance(struct expected *e, const struct ha_view *v, const struct 
         *e = (struct expected){.vacancy = vacancy_of(e->vacancy, v)};
         return;
     }
+    /* A primary that has opened and then crashes or restarts begins another vacancy, in which no lease has expired. */
+    if (!pg_is_open(v->pg) && e->opening_ends_ms != 0 && e->opening_ends_ms != UINT64_MAX)
+        e->vacancy.lease_expired = false;
     if (!pg_is_open(v->pg))
         e->opening_ends_ms = UINT64_MAX;
     else if (e->opening_ends_ms == UINT64_MAX)

@@ -196,7 +196,7 @@ LAYERS = [
     Layer("bench-upgrade", RELEASE, ALONE, "models pg15 pg17", BENCH, benchmarks("upgrade --repeat 1")),
     Layer("bench-network", RELEASE, ALONE, "root models node-postgres drivers --drivers", BENCH, benchmarks(
         "vip --repeat 2", "vip --ttl 0.5", "false-failovers --minutes 0.5", "clients --repeat 2",
-        "clients --others --repeat 1", "sites")),
+        "clients --others --repeat 1", "clients --plain --repeat 1", "sites")),
     Layer("bench-hosts", RELEASE, ALONE, f"root models {HOSTS} --deploy kubernetes", BENCH, benchmarks(
         "setup --repeat 1", "reboot --repeat 1", "members --repeat 1", "chart --repeat 2")),
     # It tests the last commit, not the working tree.

@@ -113,6 +113,7 @@ target_sources(core PRIVATE
   sync/expected.c
   sync/sync_plan.c
   vip/vip_claim.c
+  vip/vip_connections.c
   slots/slots_plan.c
   slots/copy_progress.c
   slots/slots_awaited.c
@@ -126,6 +127,7 @@ add_library(guard STATIC
   vip/vip_thread.c
   vip/vip_neighbour.c
   vip/vip_netlink.c
+  vip/vip_tcp.c
   vip/vip_probe.c)
 target_link_libraries(guard PUBLIC core dep_mnl pthread)
 add_library(support STATIC support/log_files.c support/redact.c) # also for `pgquorum doctor --bundle`
@@ -168,6 +170,7 @@ add_library(agent STATIC
   pooler/report.c
   fencing/watchdog.c
   vip/vip.c
+  vip/vip_clients.c
   fencing/watchdog_sysfs.c
   postgres/pg.c
   postgres/configured.c

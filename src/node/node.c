@@ -1,5 +1,6 @@
 #include "node.h"
 
+#include "agent/vip/vip_clients.h"
 #include "services/health/api_watch.h"
 #include "services/secrets/certificates.h"
 #include "services/health/change_log.h"
@@ -70,6 +71,7 @@ struct node {
     struct no_postgres no_postgres;
     struct watchdog *watchdog;
     struct vip *vip;
+    struct vip_clients vip_clients;
     struct agent *agent;
     struct poolers *poolers;
     struct jobs *jobs;
@@ -240,6 +242,15 @@ static void node_run_local(struct node *n, uint64_t now_ms)
         http_notify(n->http);
 }
 
+static void node_run_vip_clients(struct node *n)
+{
+    const struct config_pgbouncer *pooler = &n->config->pgbouncer;
+    const int ports[VIP_PORTS] = {n->pg != NULL ? pg_listen_port(n->pg) : 0,
+                                  pooler->include_file != NULL ? pooler->port : 0};
+
+    vip_clients_run(&n->vip_clients, vip_held(n->vip), ports, n->clock.now_ms(n->clock.ctx));
+}
+
 static void node_prepare_cb(uv_prepare_t *prepare)
 {
     struct node *n = prepare->data;
@@ -252,6 +263,7 @@ static void node_prepare_cb(uv_prepare_t *prepare)
     if (!n->closing) {
         jobs_run(n->jobs, n->clock.now_ms(n->clock.ctx));
         http_watch(n->http);
+        node_run_vip_clients(n);
     }
     if (n->net != NULL)
         net_uv_flush(n->net);
@@ -266,6 +278,8 @@ static void node_prepare_cb(uv_prepare_t *prepare)
         due_ms = watchdog_due_ms(n->watchdog);
     if (poolers_due_ms(n->poolers) < due_ms)
         due_ms = poolers_due_ms(n->poolers);
+    if (vip_clients_due_ms(&n->vip_clients) < due_ms)
+        due_ms = vip_clients_due_ms(&n->vip_clients);
     watchdog_ms = node_feed_watchdog(n, now_ms);
     if (watchdog_ms < due_ms)
         due_ms = watchdog_ms;
@@ -330,6 +344,7 @@ static void node_close(struct node *n, int code)
     else
         n->pg_closed = true;
     vip_close(n->vip);
+    n->vip_clients.dcs = NULL;
     uv_close((uv_handle_t *)&n->timer, NULL);
     uv_close((uv_handle_t *)&n->prepare, NULL);
     uv_close((uv_handle_t *)&n->check, NULL);
@@ -413,7 +428,7 @@ static void node_dcs_relayed(void *ctx, uint64_t from, const void *bytes, size_t
     const char *message = bytes;
     char id[SECRET_ID_LEN], *text;
 
-    if (n->http == NULL || len == 0)
+    if (n->http == NULL || len == 0 || vip_clients_take(&n->vip_clients, bytes, len))
         return;
     if (message[0] < CONFIDED_SECRET) {
         http_relayed(n->http, from, bytes, len);
@@ -891,6 +906,7 @@ static int node_open(struct node *n, char *errmsg)
                                                 .stop = node_watchdog_stop,
                                                 .usable = node_watchdog_usable};
     agent_cfg.vip = vip_port(n->vip);
+    n->vip_clients = (struct vip_clients){.loop = &n->loop, .dcs = n->dcs, .log = n->log};
     agent_cfg.dcs = n->dcs;
     agent_cfg.trace = n->trace;
     if (c->witness)
@@ -996,6 +1012,7 @@ static void node_serve(struct node *n)
     jobs_free(n->jobs);
     agent_free(n->agent);
     vip_free(n->vip);
+    vip_clients_free(&n->vip_clients);
     watchdog_free(n->watchdog); /* what still runs has its guard */
     dcs_free(n->dcs);
     if (n->pg != NULL)

@@ -17,7 +17,7 @@ from lab.features.haproxy import PRIMARY_PORT, haproxy
 from lab.features.notifications import Receiver
 from lab.features.pgbouncers import records
 from lab.features.scripts import capabilities
-from lab.features.vip import cached_mac, closed_by_server, lifetime, never_twice
+from lab.features.vip import cached_mac, closed_by_server, lifetime, never_twice, reported_connections, was_reset
 from lab.host import init_cluster
 from lab.ports import free_ports
 from lab.processes import wait_for
@@ -134,6 +134,7 @@ def test_virtual_ip(make_cluster):
             the_primary_has_the_address,
             a_switchover_moves_the_address,
             a_primary_that_is_cut_off_removes_it,
+            a_client_that_waits_for_a_lost_host_is_freed,
             another_machine_takes_the_address,
             one_command_changes_it_to_ipv6,
             the_primary_has_the_address,
@@ -187,6 +188,14 @@ def a_primary_that_is_cut_off_removes_it(cluster, leader, writers):
     command("ip", "neighbour", "replace", cluster.host, "lladdr", leader.machine.mac, "dev", "lab", "nud", "stale")
     cluster.network.heal(leader)
     wait_for(lambda: cached_mac(cluster) == new.machine.mac, "another announcement")
+
+
+def a_client_that_waits_for_a_lost_host_is_freed(cluster, leader, writers):
+    with reported_connections(cluster, 1) as (waiting,):
+        leader.machine.pull_cable()
+        taken_over(leader, writers, "lease_expired")
+        wait_for(lambda: was_reset(waiting), "the reset of the connection")
+    leader.boot_again()
 
 
 def another_machine_takes_the_address(cluster, leader, writers):

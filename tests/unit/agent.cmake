@@ -1,5 +1,6 @@
 unit_test(test_guard guard)
 unit_test(test_vip_claim guard)
+unit_test(test_vip_connections core)
 unit_test(test_decide core)
 unit_test(test_machines core)
 unit_test(test_hang core)

@@ -25,6 +25,9 @@ struct vip *vip_new(const struct vip_config *cfg);
 void vip_close(struct vip *v);
 void vip_free(struct vip *v);
 
+/* The address while this host has it as the leader; otherwise NULL. */
+const struct vip_address *vip_held(const struct vip *v);
+
 /* Asks the link whether another machine has the address; `ret_who` is its link-layer address, or "". Blocks for up to
  * a second. Returns 0 or an errno value. */
 int vip_probe(const struct vip_address *address, char ret_who[VIP_TEXT_LEN]);

@@ -86,6 +86,7 @@ struct peer_info { /* one known peer */
     uint64_t incarnation;  /* of the last accepted hello, 0 none */
     uint32_t format_max;   /* newest command format that it knows, by that hello; 0 stands for 1 */
     bool connected;        /* hello finished both ways */
+    uint64_t connections;  /* so far; each new one drops the frames that were queued */
     bool fresh;            /* said so in its last hello */
     bool unique_ids;       /* said in its last hello that it gives a new cluster a unique ID */
     bool joined;           /* said in its last hello that it belongs to the cluster below */

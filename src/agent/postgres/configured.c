@@ -234,3 +234,8 @@ void server_program_init(struct server_program *program, const struct pg *pg)
     snprintf(program->data_dir, sizeof(program->data_dir), "%s", pg->data_dir);
     program->major = pg->major;
 }
+
+int pg_listen_port(const struct pg *pg)
+{
+    return pg->port;
+}

@@ -166,6 +166,11 @@ void vip_free(struct vip *v)
     free(v);
 }
 
+const struct vip_address *vip_held(const struct vip *v)
+{
+    return v->claim.tenure != VIP_NONE && v->report.wanted && v->report.status.held ? &v->claim.address : NULL;
+}
+
 static bool closed(const struct vip *v)
 {
     return uv_is_closing((const uv_handle_t *)&v->reported) != 0;

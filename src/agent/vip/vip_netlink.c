@@ -38,10 +38,10 @@ struct entry {
     struct ifa_cacheinfo lifetimes;
 };
 
-static int exchange(const struct nlmsghdr *request, mnl_cb_t callback, void *ctx)
+int vip_netlink_exchange(int bus, const struct nlmsghdr *request, mnl_cb_t callback, void *ctx)
 {
     _Alignas(struct nlmsghdr) char answer[ANSWER_LEN];
-    struct mnl_socket *socket = mnl_socket_open2(NETLINK_ROUTE, SOCK_CLOEXEC | SOCK_NONBLOCK);
+    struct mnl_socket *socket = mnl_socket_open2(bus, SOCK_CLOEXEC | SOCK_NONBLOCK);
     int rv, error;
 
     if (socket == NULL)
@@ -51,7 +51,7 @@ static int exchange(const struct nlmsghdr *request, mnl_cb_t callback, void *ctx
     while (rv == MNL_CB_OK) {
         ssize_t len = mnl_socket_recvfrom(socket, answer, sizeof(answer));
 
-        rv = len < 0 ? MNL_CB_ERROR : mnl_cb_run(answer, (size_t)len, SEQUENCE, 0, callback, ctx);
+        rv = len < 0 ? MNL_CB_ERROR : mnl_cb_run(answer, (size_t)len, request->nlmsg_seq, 0, callback, ctx);
     }
     error = rv == MNL_CB_ERROR ? errno : 0;
     mnl_socket_close(socket);
@@ -153,7 +153,7 @@ int vip_netlink_scan(const struct vip_address *address, struct vip_scan *ret)
     begin(&request, RTM_GETADDR, NLM_F_DUMP, address);
     for (int i = 0; i < SCAN_TRIES && error == EINTR; i++) {
         scanning = (struct scanning){.address = address};
-        error = exchange(&request.header, scan_entry, &scanning);
+        error = vip_netlink_exchange(NETLINK_ROUTE, &request.header, scan_entry, &scanning);
     }
     if (address->interface[0] != 0)
         scanning.found.target = if_nametoindex(address->interface);
@@ -170,7 +170,7 @@ int vip_netlink_set(const struct vip_address *address, unsigned interface, uint3
     /* Duplicate address detection would keep the address unusable for a second. */
     mnl_attr_put_u32(&request.header, IFA_FLAGS, IFA_F_NOPREFIXROUTE | (address->family == AF_INET6 ? IFA_F_NODAD : 0));
     mnl_attr_put(&request.header, IFA_CACHEINFO, sizeof(lifetimes), &lifetimes);
-    return exchange(&request.header, NULL, NULL);
+    return vip_netlink_exchange(NETLINK_ROUTE, &request.header, NULL, NULL);
 }
 
 int vip_netlink_remove(const struct vip_address *address, unsigned interface)
@@ -179,6 +179,6 @@ int vip_netlink_remove(const struct vip_address *address, unsigned interface)
     int error;
 
     begin_change(&request, RTM_DELADDR, 0, address, interface);
-    error = exchange(&request.header, NULL, NULL);
+    error = vip_netlink_exchange(NETLINK_ROUTE, &request.header, NULL, NULL);
     return error == EADDRNOTAVAIL || error == ENODEV ? 0 : error;
 }

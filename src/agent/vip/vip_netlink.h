@@ -14,6 +14,11 @@ struct vip_scan {
     bool first;       /* ours precedes the interface's own IPv4 addresses, so some routes take it as their source */
 };
 
+struct nlmsghdr;
+/* Sends a request, and gives each message of the answer to `callback`, which may be NULL. */
+int vip_netlink_exchange(int bus, const struct nlmsghdr *request, int (*callback)(const struct nlmsghdr *, void *),
+                         void *ctx);
+
 int vip_netlink_scan(const struct vip_address *address, struct vip_scan *ret);
 /* Add the address, or replace its lifetime. */
 int vip_netlink_set(const struct vip_address *address, unsigned interface, uint32_t lifetime_s);

@@ -517,6 +517,7 @@ static void link_up(struct link *l)
     info->generation = l->hello.generation;
     info->heard_ms = now;
     info->connected = true;
+    info->connections++;
     info->committed = l->hello.claim.committed;
     info->dispute = (struct dispute){0};
     info->refused = HELLO_OK;

@@ -25,8 +25,6 @@ VERSIONS = {"libpq": ["libpq"], "psycopg 3": ["psycopg 3"], "pgJDBC": ["jdbc"], 
             "pgx": ["pgx"], "lib/pq": ["lib/pq"], "asyncpg": ["asyncpg", "Debian's asyncpg"],
             "postgres.js": ["postgres.js", "postgres.js 3"], "node-postgres": ["npm", "debian"]}
 WITH_LISTS = [driver for driver in WRITER_OF if driver not in ("Debian's asyncpg", "npm", "debian")]
-# These would hang if the cable were pulled while they wait for an answer.
-WITHOUT_KEEPALIVES = ("jdbc", "HikariCP", "asyncpg", "Debian's asyncpg")
 
 
 def on_page(pattern):
@@ -131,8 +129,7 @@ def test_every_driver_follows_the_primary():
             assert not {client: errors for client in clients if (errors := client.errors("busy"))}
 
         with step("a lost host"):
-            clients = [VerifyingClient(driver, "--via=vip", modes=("idle",) if driver in WITHOUT_KEEPALIVES else MODES)
-                       for driver in WRITER_OF]
+            clients = [VerifyingClient(driver, "--via=vip", modes=MODES) for driver in WRITER_OF]
             hikari = VerifyingClient("HikariCP", "--answer-timeout=2", modes=("idle",), arguments=[hikari_option])
             pull_cable(cluster, [*clients, VerifyingClient("psycopg 3", modes=MODES), hikari], idle_seconds=1)
             assert not [error for error in hikari.errors("idle") if "Connection is not available" in error]

@@ -49,6 +49,16 @@ class Machine:
         enter_network(self.keeper.pid)
         return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
 
+    def listening(self, port, backlog):
+        """A socket whose connections the kernel completes and keeps, since nobody accepts them."""
+        def listen():
+            enter_network(self.keeper.pid)
+            Path("/proc/sys/net/core/somaxconn").write_text(str(backlog))
+            return socket.create_server(("", port), backlog=backlog)
+
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(listen).result()
+
     @contextlib.contextmanager
     def watch(self, address):
         """Yields a function that lists what has happened to an IPv4 address: "set", "removed" or "expired"."""

@@ -174,6 +174,26 @@ class Client:
         return [line for line in self.log.read_text().splitlines() if line.startswith(f"{mode}: ")]
 
 
+def plain_string(form, host, port):
+    """With no option but TLS."""
+    if form == "jdbc":
+        return f"jdbc:postgresql://{host}:{port}/app?user=app&sslmode=require"
+    if form == "node":
+        return json.dumps({"host": host, "port": port, "user": "app", "database": "app",
+                           "ssl": {"rejectUnauthorized": False}})
+    return f"postgresql://app@{host}:{port}/app?sslmode=require"
+
+
+class PlainClient(Client):
+    """Has the virtual IP, and no option but TLS."""
+
+    def __repr__(self):
+        return f"{self.driver} with the plain URL"
+
+    def string(self, cluster, form):
+        return plain_string(form, cluster.host, cluster.nodes[0].pg_port)
+
+
 class ProxiedClient(Client):
     """Has HAProxy on its host, and no option but TLS."""
 
@@ -185,10 +205,7 @@ class ProxiedClient(Client):
         return f"{self.driver} through HAProxy"
 
     def string(self, cluster, form):
-        return {"uri": f"postgresql://app@127.0.0.1:{PRIMARY_PORT}/app?sslmode=require",
-                "jdbc": f"jdbc:postgresql://127.0.0.1:{PRIMARY_PORT}/app?user=app&sslmode=require",
-                "node": json.dumps({"host": "127.0.0.1", "port": PRIMARY_PORT, "user": "app", "database": "app",
-                                    "ssl": {"rejectUnauthorized": False}})}[form]
+        return plain_string(form, "127.0.0.1", PRIMARY_PORT)
 
     @contextlib.contextmanager
     def running(self, cluster, machine):
@@ -238,8 +255,7 @@ def libpq_clients():
 
 
 def jdbc_clients():
-    """As printed, pgJDBC does not notice the loss while it waits for an answer."""
-    return [Client("jdbc", "--via=vip", modes=("idle",)), Client("jdbc", "--via=vip", sysctl=SHORT_KEEPALIVES),
+    return [Client("jdbc", "--via=vip"), Client("jdbc", "--via=vip", sysctl=SHORT_KEEPALIVES),
             Client("jdbc", "--answer-timeout=2"),
             Client("jdbc", "--via=pgbouncer", "--answer-timeout=2")]
 
@@ -249,8 +265,7 @@ def node_clients():
 
 
 def other_clients():
-    """As printed, asyncpg and pgJDBC do not notice the loss while they wait for an answer."""
     return [Client("psycopg 3"), Client("psycopg 3", "--via=vip"), Client("pgx"), Client("lib/pq"),
-            Client("postgres.js"), Client("asyncpg", modes=("idle",)), Client("HikariCP", "--via=vip", modes=("idle",)),
+            Client("postgres.js"), Client("asyncpg"), Client("HikariCP", "--via=vip"),
             Client("HikariCP", "--via=vip", sysctl=SHORT_KEEPALIVES),
             Client("HikariCP", "--answer-timeout=2", arguments=["validationTimeout=250"])]

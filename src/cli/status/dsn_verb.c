@@ -66,7 +66,7 @@ static void say_note(const struct cli *cli, const char *note)
 static void say_limits(const struct cli *cli, const struct connection *how, size_t addresses_nr)
 {
     if (how->route == VIA_VIP && addresses_nr == 1 && how->driver != FOR_POSTGRES_JS)
-        say_note(cli, "A client that waits for an answer notices a lost host only by its own TCP keepalives.");
+        say_note(cli, "If its host is lost within 250 ms of a login, a client that waits for an answer needs keepalives.");
     if (how->route != VIA_VIP || addresses_nr > 1)
         say_note(cli, "After the loss of a host this driver can wait for 15 minutes or more. A virtual IP or "
                       "-f haproxy prevents that.");
@@ -90,8 +90,8 @@ static void say_cost(const struct cli *cli, const struct connection *how)
     else if (how->driver == FOR_NODE && how->route == VIA_VIP)
         return;
     else if (how->route == VIA_VIP)
-        cost = "To notice a lost host in the middle of a long statement, pgJDBC needs --answer-timeout, or low values "
-               "of net.ipv4.tcp_keepalive_time and tcp_keepalive_intvl on its host.";
+        cost = "If its host is lost within 250 ms of a login, pgJDBC needs --answer-timeout, or low values of "
+               "net.ipv4.tcp_keepalive_time and tcp_keepalive_intvl on its own host.";
     say_note(cli, cost);
 }
 

@@ -173,6 +173,7 @@ static void write_head(struct buf *out, int ttl_s)
                     "    noreuseport\n"
                     "    max-spread-checks 50ms\n"
                     "    set-var proc.checks int(0)\n"
+                    "    set-var proc.host hostname\n"
                     "    # systemd starts HAProxy as root.\n"
                     ".if defined(NOTIFY_SOCKET)\n"
                     "    user haproxy\n"
@@ -228,7 +229,9 @@ static void write_standbys(struct buf *out, const struct servers *servers, int t
                "listen standbys\n"
                "    bind 127.0.0.1:%d\n"
                "    use_backend primary if { nbsrv(standbys) eq 0 }\n"
-               "    balance leastconn\n",
+               "    # A cancel request is a new connection, so each application host stays on one standby.\n"
+               "    balance hash src,concat(@,proc.host)\n"
+               "    hash-type consistent\n",
                HAPROXY_STANDBYS_PORT);
     snprintf(line, sizeof(line), "    server $name $postgres track says_standby/$name tcp-ut %ds\n", ttl_s);
     write_each(out, servers, line);

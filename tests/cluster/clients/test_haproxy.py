@@ -190,21 +190,46 @@ def test_no_session_stays_on_a_former_primary(cluster, program):
 
 def test_the_port_of_the_standbys(cluster, program):
     primary = cluster.settle()
-    slow, lost = cluster.standbys()
     with contextlib.ExitStack() as stack, haproxy(cluster, program=program) as proxy:
         wait_for(lambda: not is_up(proxy, f"standbys/{primary}"), "the first checks")
-        readers = [stack.enter_context(session(cluster, STANDBYS_PORT)) for _ in range(2)]
-        on = {server_of(reader): reader for reader in readers}
-        assert set(on) == {slow.address, lost.address}
+        on_slow = stack.enter_context(session(cluster, STANDBYS_PORT))
+        slow, lost = sorted(cluster.standbys(), key=lambda node: node.address != server_of(on_slow))
+        assert server_of(on_slow) == slow.address
 
         slow.sql("select pg_wal_replay_pause()")
         primary.sql("select pg_logical_emit_message(true, '', repeat('x', 20000000))")
         wait_for(lambda: not is_up(proxy, f"standbys/{slow}"), "the lag")
         wait_for(lambda: {leads_to(cluster, STANDBYS_PORT) for _ in range(4)} == {lost.address}, "the other standby")
+        on_lost = stack.enter_context(session(cluster, STANDBYS_PORT))
 
         lost.machine.pull_cable()
-        assert has_ended(on[lost.address]) and not has_ended(on[slow.address])
+        assert has_ended(on_lost) and not has_ended(on_slow)
         assert leads_to(cluster, STANDBYS_PORT) == primary.address
+
+
+def test_a_report_on_a_standby_can_be_canceled(cluster, program):
+    primary = cluster.settle()
+    sleeping = "select count(*) from pg_stat_activity where wait_event = 'PgSleep'"
+    with haproxy(cluster, program=program) as proxy, ThreadPoolExecutor(1) as thread:
+        wait_for(lambda: not is_up(proxy, f"standbys/{primary}"), "the first checks")
+        for _ in range(4):
+            with session(cluster, STANDBYS_PORT) as reader:
+                report = thread.submit(reader.cursor().execute, "select pg_sleep(%s)", (30 * PATIENCE,))
+                wait_for(lambda: any(node.value(sleeping) for node in cluster.standbys()), "the report to begin")
+                reader.cancel()
+                assert isinstance(report.exception(), psycopg2.errors.QueryCanceled)
+
+
+def test_application_hosts_spread_over_the_standbys(cluster, program):
+    """Each host's own HAProxy sees only clients at 127.0.0.1."""
+    primary = cluster.settle()
+    found = set()
+    for number in range(4):
+        text = printed_file(cluster).replace("proc.host hostname", f"proc.host str(app{number})")
+        with haproxy(cluster, text=text, program=program) as proxy:
+            wait_for(lambda: not is_up(proxy, f"standbys/{primary}"), "the first checks")
+            found.add(leads_to(cluster, STANDBYS_PORT))
+    assert found == {node.address for node in cluster.standbys()}
 
 
 def test_postgresql_does_not_see_the_checks(cluster, program):

@@ -114,6 +114,11 @@ size_t connection_addresses_nr(const struct cli *cli, const struct cluster *c, c
     return json_array_size(servers);
 }
 
+bool connection_is_for_libpq(const struct connection *how)
+{
+    return how->driver == FOR_LIBPQ || how->driver == FOR_FRAMEWORK;
+}
+
 static bool all_are_addresses(const json_t *servers)
 {
     EACH_ITEM(servers, server) {
@@ -130,7 +135,7 @@ static void use_certificate_names(const struct cli *cli, const struct cluster *c
                                   json_t *servers)
 {
     json_auto_t *installed = certificates_installed(cli, c->state);
-    bool with_address = how->driver == FOR_LIBPQ && all_are_addresses(servers);
+    bool with_address = connection_is_for_libpq(how) && all_are_addresses(servers);
     bool one_address = json_array_size(servers) == 1 && how->only == NULL && how->route != VIA_PGBOUNCER;
 
     EACH_ITEM(servers, server) {
@@ -223,16 +228,27 @@ static void write_hostaddr(struct buf *out, const json_t *servers)
     }
 }
 
+static void write_servers_as_options(struct buf *out, const json_t *servers)
+{
+    EACH_ITEM_AT(servers, i, server)
+        buf_printf(out, "%s%s", i == 0 ? "&host=" : ",", member_text(server, "host"));
+    EACH_ITEM_AT(servers, i, server)
+        buf_printf(out, "%s%d", i == 0 ? "&port=" : ",", (int)member_count(server, "port"));
+}
+
 /* tcp_user_timeout covers data on its way, and the keepalives a client that waits. A connection is given up a second
  * before the cluster gives up its primary. */
 static void write_libpq(struct buf *out, const struct cluster *c, const struct connection *how, const json_t *servers,
                         const char *dbname)
 {
     int64_t silence_s = cluster_setting(c, "ttl", 0) - 1;
+    bool as_options = how->driver == FOR_FRAMEWORK && json_array_size(servers) > 1;
 
-    write_url(out, how, servers, dbname);
+    write_url(out, how, as_options ? NULL : servers, dbname);
     buf_printf(out, "?connect_timeout=%d&tcp_user_timeout=%d000&keepalives_idle=1&keepalives_interval=1", CONNECT_S,
                (int)(silence_s > SILENCE_MIN_S ? silence_s : SILENCE_MIN_S));
+    if (as_options)
+        write_servers_as_options(out, servers);
     write_hostaddr(out, servers);
     write_wanted_role(out, c, how, servers);
 }
@@ -247,10 +263,7 @@ static void write_go(struct buf *out, const struct cluster *c, const struct conn
     write_url(out, how, several ? NULL : servers, dbname);
     buf_printf(out, "?connect_timeout=%d", CONNECT_S);
     if (several) {
-        EACH_ITEM_AT(servers, i, server)
-            buf_printf(out, "%s%s", i == 0 ? "&host=" : ",", member_text(server, "host"));
-        EACH_ITEM_AT(servers, i, server)
-            buf_printf(out, "%s%d", i == 0 ? "&port=" : ",", (int)member_count(server, "port"));
+        write_servers_as_options(out, servers);
         write_wanted_role(out, c, how, servers);
     }
     if (!tls)
@@ -324,6 +337,7 @@ bool connection_write(const struct cli *cli, const struct cluster *c, const stru
     use_certificate_names(cli, c, how, servers);
     switch (how->driver) {
     case FOR_LIBPQ:
+    case FOR_FRAMEWORK:
         write_libpq(out, c, how, servers, dbname);
         break;
     case FOR_JDBC:

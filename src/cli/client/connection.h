@@ -10,6 +10,7 @@
 #define ONE_ADDRESS_BY_VIP "Or, within one subnet, set a virtual IP with `pgquorum vip set ADDRESS/PREFIX`."
 
 enum connection_driver { FOR_LIBPQ,
+                         FOR_FRAMEWORK, /* libpq, behind a parser of URLs that knows only one host */
                          FOR_JDBC,
                          FOR_NODE,
                          FOR_GO, /* pgx and lib/pq */
@@ -29,6 +30,7 @@ struct connection {
     unsigned answer_timeout_s;     /* pgJDBC and node-postgres; 0 none */
 };
 
+bool connection_is_for_libpq(const struct connection *how);
 /* Returns the virtual IP with its prefix length, or "" if the cluster has none that works. */
 const char *cluster_vip(const struct cluster *c);
 /* How many working virtual IPs it has. Each site may have its own. */

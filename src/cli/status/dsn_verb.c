@@ -10,6 +10,7 @@
 enum { ANSWER_TIMEOUT_MAX_S = 86400 };
 
 static const char *const formats[] = {[FOR_LIBPQ] = "uri",
+                                      [FOR_FRAMEWORK] = "framework",
                                       [FOR_JDBC] = "jdbc",
                                       [FOR_NODE] = "node",
                                       [FOR_GO] = "go",
@@ -36,8 +37,8 @@ static int read_options(const struct cli *cli, const char *format, struct connec
     int64_t seconds = 0;
 
     if (driver < 0)
-        return cli_usage_error(cli, "Invalid value for '--format' / '-f': '%s' is not one of 'host', 'uri', 'jdbc', "
-                                    "'node', 'go', 'asyncpg', 'postgres.js', 'plain', 'haproxy'.",
+        return cli_usage_error(cli, "Invalid value for '--format' / '-f': '%s' is not one of 'host', 'uri', "
+                                    "'framework', 'jdbc', 'node', 'go', 'asyncpg', 'postgres.js', 'plain', 'haproxy'.",
                                format);
     if (route < 0)
         return cli_usage_error(cli, "--via: expected members, vip or pgbouncer, not '%s'", via);
@@ -83,7 +84,7 @@ static void say_cost(const struct cli *cli, const struct connection *how)
     const char *cost = "After the loss of a host this driver can wait for 15 minutes or more. --via vip prevents "
                        "that, and so does --answer-timeout, which limits every statement.";
 
-    if (how->driver == FOR_LIBPQ)
+    if (connection_is_for_libpq(how))
         cost = "tcp_user_timeout also ends a COPY whose server reads nothing for that long; raise it for bulk loads.";
     else if (how->answer_timeout_s != 0)
         cost = "A statement fails if its answer takes longer than that timeout, but may still commit.";
@@ -132,7 +133,7 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
     if (text.failed)
         return cli_error(cli, "--dbname and --username: expected names in UTF-8");
     cli_say(cli, "%s", buf_cstr(&text));
-    if (lists_by_default || how->driver == FOR_NODE)
+    if (connection_is_for_libpq(how) || how->driver == FOR_JDBC || how->driver == FOR_NODE)
         say_cost(cli, how);
     else
         say_limits(cli, how, addresses_nr);

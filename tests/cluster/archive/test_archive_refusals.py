@@ -25,6 +25,13 @@ def archived(cluster, pattern):
     return list(cluster.repository.glob(f"archive/*/*/*/{pattern}"))
 
 
+def give_primarys_command(stray, primary):
+    """Up to 0.5.0, a standby had an archive_command that works after a promotion by hand."""
+    command = primary.value("select quote_literal(current_setting('archive_command'))")
+    with Path(stray.data, "postgresql.conf").open("a", encoding="utf-8") as file:
+        file.write(f"archive_command = {command.replace(primary.directory, stray.directory)}\n")
+
+
 def wait_rejoined(cluster, primary, promoted):
     seen_everywhere(primary, "promoted_outside", "risk", promoted)
     assert cluster.settle() is primary
@@ -40,8 +47,10 @@ def test_failover_after_a_promotion_by_hand(make_cluster):
     cluster, primary = start(make_cluster)
     promoted = cluster.standbys()[0]
     frozen = promoted.freeze_agent()
+    give_primarys_command(promoted, primary)
+    promoted.sql("select pg_reload_conf()")
     promoted.sql("select pg_promote()")
-    wait_for(lambda: archived(cluster, "*.partial-*"), "the first partial segment in the archive")
+    wait_for(lambda: archived(cluster, f"{primary.timeline():08X}*.partial-*"), "its partial segment in the archive")
     thaw(frozen)
     wait_rejoined(cluster, primary, promoted)
 
@@ -115,9 +124,7 @@ def test_runbook_after_a_standby_has_archived_under_the_clusters_timeline_id(mak
     cluster, primary = start(make_cluster)
     stray, successor = cluster.standbys()
     stray.stop()
-    command = primary.value("select quote_literal(current_setting('archive_command'))")
-    with Path(stray.data, "postgresql.conf").open("a", encoding="utf-8") as file:
-        file.write(f"archive_command = {command.replace(primary.directory, stray.directory)}\n")
+    give_primarys_command(stray, primary)
     Path(stray.data, "standby.signal").unlink()
     pg_ctl(stray, "start")
     segment = stray.value("select pg_walfile_name(pg_switch_wal())")

@@ -17,6 +17,10 @@ from lab.host import init_cluster
 from lab.processes import wait_for
 
 
+class RoomyHost(SmallHost):
+    disk_megabytes = 700  # the unarchived segments alone must not fill it
+
+
 def wal_file(node, name):
     return Path(node.data, "pg_wal", name)
 
@@ -108,7 +112,7 @@ def test_damaged_segment_is_left_out_and_reported(make_cluster):
 
 @pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
 def test_wal_is_released_when_space_runs_short(make_cluster):
-    cluster = init_cluster(make_cluster, host_type=SmallHost)
+    cluster = init_cluster(make_cluster, host_type=RoomyHost)
     cluster.repository = new_directory(cluster)
     backup(cluster, "setup", "--repository", str(cluster.repository), *UNSCHEDULED)
     cluster.settle()

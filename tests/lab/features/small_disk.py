@@ -18,11 +18,12 @@ class SmallHost(Host):
     """Its data and its Raft directory share one small disk."""
 
     disk_reserve = None
+    disk_megabytes = 400
 
     def __init__(self, cluster, label):
         super().__init__(cluster, label)
         self.disk = os.path.join(self.directory, "disk")
-        mount_disk(cluster, self.disk, 400)
+        mount_disk(cluster, self.disk, self.disk_megabytes)
         self.data, self.raft = os.path.join(self.disk, "data"), os.path.join(self.disk, "raft")
 
     def fill(self, name="filler"):

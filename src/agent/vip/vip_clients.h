@@ -3,7 +3,7 @@
  * The member that has the address tells the others which connections it has. The member that gets the address next
  * sends those connections tickle ACKs. Losing a list costs only that.
  *
- * Invariant: a member sends tickle ACKs only while it has the address, and only to connections that were listed at it. */
+ * Invariant: a member sends tickle ACKs only while it has the address, and only to the connections listed at it. */
 #ifndef PGQUORUM_VIP_CLIENTS_H
 #define PGQUORUM_VIP_CLIENTS_H
 
@@ -45,7 +45,8 @@ struct vip_clients { /* starts zeroed but for the first three */
 };
 
 /* Call it in every turn of the loop. `held` is the address that this member has as the leader, or NULL. */
-void vip_clients_run(struct vip_clients *c, const struct vip_address *held, const int ports[VIP_PORTS], uint64_t now_ms);
+void vip_clients_run(struct vip_clients *c, const struct vip_address *held, const int ports[VIP_PORTS],
+                     uint64_t now_ms);
 uint64_t vip_clients_due_ms(const struct vip_clients *c);
 /* False if the message is not for this module. */
 bool vip_clients_take(struct vip_clients *c, const void *message, size_t len);

@@ -17,7 +17,8 @@ void vip_connections_reset(struct vip_connections *c, const struct vip_address *
 
 bool vip_connections_are_at(const struct vip_connections *c, const struct vip_address *address)
 {
-    return c->address.family == address->family && memcmp(c->address.bytes, address->bytes, sizeof(address->bytes)) == 0;
+    return c->address.family == address->family &&
+           memcmp(c->address.bytes, address->bytes, sizeof(address->bytes)) == 0;
 }
 
 size_t vip_connections_count(const struct vip_connections *c)

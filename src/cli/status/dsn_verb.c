@@ -67,7 +67,7 @@ static void say_note(const struct cli *cli, const char *note)
 static void say_limits(const struct cli *cli, const struct connection *how, size_t addresses_nr)
 {
     if (how->route == VIA_VIP && addresses_nr == 1 && how->driver != FOR_POSTGRES_JS)
-        say_note(cli, "If its host is lost within 250 ms of a login, a client that waits for an answer needs keepalives.");
+        say_note(cli, "If the primary's host is lost within 250 ms of a login, only keepalives end the client's wait.");
     if (how->route != VIA_VIP || addresses_nr > 1)
         say_note(cli, "After the loss of a host this driver can wait for 15 minutes or more. A virtual IP or "
                       "-f haproxy prevents that.");
@@ -91,8 +91,8 @@ static void say_cost(const struct cli *cli, const struct connection *how)
     else if (how->driver == FOR_NODE && how->route == VIA_VIP)
         return;
     else if (how->route == VIA_VIP)
-        cost = "If its host is lost within 250 ms of a login, pgJDBC needs --answer-timeout, or low values of "
-               "net.ipv4.tcp_keepalive_time and tcp_keepalive_intvl on its own host.";
+        cost = "If the primary's host is lost within 250 ms of a login, pgJDBC needs --answer-timeout, or low values "
+               "of net.ipv4.tcp_keepalive_time and tcp_keepalive_intvl on its own host.";
     say_note(cli, cost);
 }
 

@@ -76,6 +76,17 @@ static void forget_own_wal(struct provenance *p)
     p->stray = false;
 }
 
+/* Whether somebody has restored this data to a target and promoted it, onto a timeline that the cluster never chose.
+ * Such a restore also removes this record's file. An adopted database may only have the target of an old restore. */
+static bool was_restored_by_hand(const struct provenance *p, const struct ha_view *v)
+{
+    uint32_t timeline = v->pg->hand_restore.timeline;
+    bool is_unknown = timeline > v->cluster.timeline && timeline > v->local.led_timeline && timeline > p->timeline;
+
+    return v->raft.ready && v->cluster.timeline != 0 && is_unknown && timeline == ha_view_timeline(v) &&
+           !transition_sets_aside(&v->transition, v->name);
+}
+
 /* Notices a promotion outside pgquorum (S112). Such a server acknowledges no commit while its synchronous_standby_names
  * is SYNC_BLOCK. We rely on that only for the process in which this agent has seen it in force, because whoever
  * restarts the server may have changed the setting. */
@@ -83,7 +94,7 @@ static void observe_promotion(struct provenance *p, const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
 
-    if (p->standby && has_left_recovery(pg)) {
+    if ((p->standby || was_restored_by_hand(p, v)) && has_left_recovery(pg)) {
         p->blocked_pid = p->promoted ? 0 : pg->pid;
         p->timeline = ha_view_timeline(v);
         p->standby = false;

@@ -209,7 +209,8 @@ static bool restore_files(struct backup_job *job, struct copy *c, const json_t *
         return copy_fail(c, "%.300s; if that backup is damaged, name an older one with --backup LABEL",
                          job->repository.errmsg);
     }
-    return carry_settings(c, saved, c->data_dir) && copy_remove_scratch(c, saved);
+    /* The member's own files may have the target of a restore by hand. */
+    return carry_settings(c, saved, c->data_dir) && copy_forget_member(c) && copy_remove_scratch(c, saved);
 }
 
 /* If the copy has been ready before, this only starts its server again. */

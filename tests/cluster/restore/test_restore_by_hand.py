@@ -37,9 +37,9 @@ def advice(node):
 
 @pytest.mark.parametrize("finished", [False, True])
 def test_the_owner_is_told_of_the_command(make_cluster, finished):
+    """S112: the restored member's timeline is the highest, but it lacks acknowledged commits."""
     cluster, target = with_an_accident(make_cluster)
-    archive(cluster)
-    cluster.primary().sql("CREATE TABLE later ()")  # so that the target is more than maximum_lag_on_failover behind
+    cluster.cli("edit-config", "--force", "-s", f"maximum_lag_on_failover={1 << 30}")  # lag must not be what bars it
     restored = restore_by_hand(cluster, "--type=time", f"--target={target}", "--target-action=promote")
     if finished:
         finish_recovery(restored)
@@ -47,7 +47,11 @@ def test_the_owner_is_told_of_the_command(make_cluster, finished):
         node.start()
     other = next(node for node in cluster.nodes if node is not restored)
     seen_everywhere(other, "restored_outside", "risk", restored, "does not serve" if finished else "has had no effect")
-    if not finished:
+    if finished:  # the standbys were stopped first, so none is synchronous, and none leads either
+        seen_everywhere(other, "promoted_outside", "risk", restored)
+        wait_for(lambda: rows(other) == [1, 2, 3], "the standby's rows")
+        assert not restored.postmaster()
+    else:
         assert_everywhere(cluster, [1, 2, 3])
 
     assert advice(other) == ["pgquorum", "restore", "--to", target]

@@ -481,8 +481,9 @@ static void explain(const struct writer *w, struct buf *notes)
     if (ANY_OF(w->targets, w->nr, t, PQntuples(t->foreign_keys) > 0))
         buf_printf(notes, "A row that refers to one that is gone is left out. A WARNING names each.\n");
     if (verify_is_needed(w)) {
-        buf_printf(notes, "Triggers may change the rows, and references to them may have been set to null.\n"
-                          "A WARNING names each such table and column. Its HINT has a fix, which needs %s.\n",
+        buf_printf(notes, "Triggers may change the restored rows, and references to them may have been set to null.\n"
+                          "A WARNING names each such table and column. Its HINT has a fix, which needs %s.\n"
+                          "What triggers do to other rows, such as a balance, is NOT checked.\n",
                    w->set->schema);
     }
     if (lifts_security(w))

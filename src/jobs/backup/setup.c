@@ -5,6 +5,7 @@
 #include "jobs/common/job.h"
 
 #include "jobs/common/pgbackrest.h"
+#include "jobs/common/query.h"
 #include "os/blocking_sql.h"
 #include "os/clock.h"
 #include "os/fs.h"
@@ -208,6 +209,36 @@ static bool stanza_is_free(struct backup_job *job)
     return false;
 }
 
+/* A copy of a primary's disk stays on its timeline. If the original has archived further, the stanza would refuse this
+ * server's segments, and its backups would be restored with the original's WAL. */
+static bool stanza_can_continue(struct backup_job *job, const json_t *info)
+{
+    static const char open_segment_sql[] = "SELECT pg_walfile_name(pg_current_wal_insert_lsn()) "
+                                           "WHERE NOT pg_is_in_recovery()";
+    conn_auto *conn = job_connect(job);
+    result_auto *before = QUERY(job, conn, open_segment_sql);
+    result_auto *after = NULL;
+    const char *segment = result_text(before, 0, 0);
+    char path[PG_PATH_LEN], filter[NAME_LEN];
+    const char *argv[] = {"repo-ls", filter, path, NULL};
+    buf_auto names = {.max = FILE_LEN_MAX};
+
+    if (segment[0] == '\0')
+        return before != NULL;
+    snprintf(filter, sizeof(filter), "--filter=^%.24s-", segment);
+    snprintf(path, sizeof(path), "archive/%s/%d-%d/%.16s", job->settings.stanza, (int)member_count(info, "major"),
+             (int)member_count(info, "id"), segment);
+    if (!pgbackrest_run(&job->repository, argv, &names))
+        return false;
+    after = QUERY(job, conn, open_segment_sql); /* meanwhile this server may have archived it itself */
+    if (names.len == 0 || !same_text(segment, result_text(after, 0, 0)))
+        return after != NULL;
+    job_fail(job, "the stanza %s already has the WAL segment %s, which this primary is still writing, so it holds "
+                  "another history of this database; " OTHER_STANZA,
+             job->settings.stanza, segment);
+    return false;
+}
+
 static json_t *explain_refused_stanza(struct backup_job *job)
 {
     const struct pgbackrest *b = &job->repository;
@@ -273,6 +304,8 @@ static json_t *create_stanza(struct backup_job *job)
         return NULL;
     info = pgbackrest_info(&job->repository);
     if (info == NULL)
+        return NULL;
+    if (json_given(info, "wal_max") != NULL && !member_flag(job->arguments, "known") && !stanza_can_continue(job, info))
         return NULL;
     backups = json_object_get(info, "backups");
     pgbackrest_version_text(pgbackrest_version(&job->repository, 0), version);

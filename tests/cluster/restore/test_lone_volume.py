@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from lab.features.backups import UNSCHEDULED, backup, new_directory, rows
+from lab.features.backups import UNSCHEDULED, archive, backup, new_directory, rows
 from lab.features.findings import in_api
 from lab.features.slots import LOGICAL, ready, slots, wait_copied
 from lab.host import Host, init_cluster
-from lab.processes import run, wait_for
+from lab.processes import run, thaw, wait_for
 
 HERE = ("--address", "127.0.0.1", "--ignore-callers")
 
@@ -84,6 +84,30 @@ def test_a_primary_that_was_stopped_keeps_its_unlogged_rows(make_cluster):
     host = VolumeHost(make_cluster(size=0), old)
     host.complete(*host.adopt, "--original-gone", "--scope=other")
     assert rows(host) == [1] and host.rest("/cluster")[1]["scope"] == "other"
+
+
+def test_a_snapshot_does_not_take_over_the_newer_archive(make_cluster):
+    """Its segments would have the names of the original's, and its backups could not be restored."""
+    original = init_cluster(make_cluster, size=1)
+    repository = new_directory(original)
+    backup(original, "setup", "--repository", repository, *UNSCHEDULED)
+    old = original.settle()
+    frozen = old.freeze_all()
+    run(["cp", "-a", old.data, f"{old.data}-snapshot"])
+    thaw(frozen)
+    assert original.settle().timeline() == 1
+    for _ in range(8):
+        old.sql("SELECT pg_logical_emit_message(true, '', ''); SELECT pg_switch_wal()")
+    archive(original)
+    lose_all(original)
+    shutil.rmtree(old.data)
+    Path(f"{old.data}-snapshot").rename(old.data)
+
+    host = VolumeHost(make_cluster(size=0), old)
+    host.complete(*host.adopt, "--original-gone")
+    setup = ("backup", "setup", "--repository", repository, "--force", "--take-over-stanza", *UNSCHEDULED)
+    refused = host.cluster.cli(*setup, check=False)
+    assert refused.returncode == 1 and "another history of this database" in refused.stdout + refused.stderr
 
 
 def test_wal_of_a_timeline_that_the_standby_has_not_checkpointed(make_cluster):

@@ -328,7 +328,11 @@ def test_the_window_shows_wal_that_a_lost_primary_had_not_archived(make_cluster)
     former.intercept('case "$*" in *archive-push*) exit 1; esac')
     lost = switch_wal(former)
     switch_wal(former)
+    former.sql("CHECKPOINT")
     cluster.wait_caught_up()
+    for standby in cluster.standbys():  # a successor that still has the segment would archive it
+        standby.sql("CHECKPOINT")
+        Path(standby.data, "pg_wal", lost).unlink()
     former.kill_all()
     switch_wal(cluster.wait_primary(other_than=former))
 

@@ -9,6 +9,7 @@ import socket
 # moment. Nor may another test have it: each of the processes that run tests at the same time (pytest-xdist names them
 # gw0, gw1, ...) draws from its own part, and gives no port twice in a row of many.
 _FIRST, _LAST = 12000, 32000
+_PGBACKREST_OFFSET = 8432 - 7008  # a member's pgBackRest listens so far above its Raft port
 _recent = collections.deque(maxlen=1000)
 
 
@@ -37,7 +38,8 @@ def free_ports(count):
     ports = []
     while len(ports) < count:
         port = random.choice(_range())
-        if port not in _recent and _free(port):
+        related = (port, port - _PGBACKREST_OFFSET, port + _PGBACKREST_OFFSET)
+        if not any(other in _recent for other in related) and _free(port):
             ports.append(port)
             _recent.append(port)
     return ports

@@ -11,6 +11,8 @@
 #include "cli/setup/setup.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/config/cluster_description.h"
+#include "pgquorum/config/managed.h"
 #include "pgquorum/join/join_protocol.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/votes.h"
@@ -134,7 +136,11 @@ static void show_connection(struct setup *s)
     else if (own_roles)
         setup_say(s, "    password    of %s: under `superuser` in %s", pg->superuser.username, s->file);
     setup_say(s, "    dashboard   %s/dashboard", api);
-    if (config->restapi.cafile != NULL)
+    setup_say(s, "                Every member serves it at its own address. If this host is lost, use another.");
+    if (config->restapi.cafile != NULL && cluster_issued_api_certificate(config)) /* `rotate` replaces that cafile */
+        setup_say(s, "                Its certificate authority is %s/" SECRETS_DIR "/" CLIENTS_CA_CERT ".",
+                  config->raft.data_dir);
+    else if (config->restapi.cafile != NULL)
         setup_say(s, "                Its certificate authority is %s.", config->restapi.cafile);
 }
 

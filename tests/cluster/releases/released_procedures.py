@@ -28,7 +28,7 @@ MACHINES = {"rolling_restart": "restart", "single_restart": "restart", "session_
             "reboot": "reboot"}
 # The list has them, but no release reads them from a record.
 NEVER_READ = {("rolling_restart", "argument", "alone"), ("restore", "argument", "plan"), ("restore", "data", "lsn"),
-              ("upgrade", "data", "lines")}
+              ("upgrade", "data", "lines"), ("backup", "result", "broken")}
 LOOKUP = r"\b(?:member_\w+|at|json_object_get)\([^()]*\)"  # of a value, in another object
 
 # The kind, the role of the names, the files, and a pattern whose groups contain the names as string literals.

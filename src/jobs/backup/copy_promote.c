@@ -18,6 +18,7 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/pgdata/data_facts.h"
 #include "pgquorum/pgdata/pgparse.h"
+#include "pgquorum/raft/command.h"
 #include "pgquorum/raft/timeline.h"
 
 #include <dirent.h>
@@ -200,15 +201,17 @@ static struct own_timelines find_timelines(const char *wal, const struct pg_cont
     return found;
 }
 
-/* A consumer may have read commits that this data lacks, so no slot may keep its generation. */
+/* A consumer may have read commits that this data lacks, so no slot may keep its generation. The members' slots keep
+ * their mark, by which the new cluster knows that it may drop them. */
 static void forget_generations(const struct copy *c)
 {
-    char slots[PG_PATH_LEN], path[2 * PG_PATH_LEN];
+    char slots[PG_PATH_LEN], path[2 * PG_PATH_LEN], text[NAME_LEN];
     dir_auto *dir = opendir(path_join(slots, c->data_dir, "pg_replslot"));
 
     for (const char *name = directory_next(dir); name != NULL; name = directory_next(dir)) {
         snprintf(path, sizeof(path), "%s/%s/" SLOT_NOTE_FILE, slots, name);
-        (void)unlink(path);
+        if (file_head(path, text, sizeof(text)) && strtoull(text, NULL, 10) != SLOT_MEMBER)
+            (void)unlink(path);
     }
 }
 

@@ -30,7 +30,7 @@ after_install() {
   agent=$(systemctl show --property=MainPID --value pgquorum.service) || return 0
   if ! unit_runs "$1"; then
     echo "pgquorum.service does not run $1: an earlier installation overrides it." >&2
-    echo "See \"From a source installation to the package\" in ${1%/bin/*}/share/doc/pgquorum/docs/upgrades.md." >&2
+    echo "See \"From a source installation to the package\" in ${1%/bin/*}/share/doc/pgquorum/UPGRADING.md." >&2
   elif [ "$agent" != 0 ]; then
     config=$(tr '\0' '\n' <"/proc/$agent/cmdline" | sed -n 3p)
     if policy_forbids restart || ! "$1" restart-agent --config-file "$config"; then

@@ -34,7 +34,8 @@ C_TESTS = f"{PROGRAM} tests/CMakeLists.txt tests/unit/ tests/sim/ tests/fuzz/ te
 UNIT = f"{C_TESTS} scripts/compatibility tests/compatibility.md"
 LAB = f"{PROGRAM} pytest.ini tests/conftest.py tests/lab/"
 SCENARIOS = f"{LAB} tests/scenarios/ docs/reference/methods.md"
-CLUSTER = f"{LAB} tests/cluster/ tests/rules/ docs/reference/methods.md docs/migration.md docs/clients.md"
+CLUSTER = (f"{LAB} tests/cluster/ tests/rules/ docs/reference/methods.md docs/migration.md docs/clients.md "
+           "docs/reference/drivers.md docs/reference/certificates.md")
 JEPSEN = f"{LAB} jepsen/ tests/check/ tests/mutants/run docs/reference/methods.md"
 PACKAGES = f"{LAB} packaging/ scripts/package scripts/install-dependencies scripts/dev/ tests/packages/"
 DEPLOY = f"{PACKAGES} deploy/ docs/deploy.md tests/deploy/"

@@ -1,7 +1,8 @@
 """What a logical subscriber must have applied: what slot.py asks of any consumer, and no row twice.
 
 A subscriber keeps its own position. If it applied a commit that a failover undid, that position is ahead of the new
-primary's WAL, and PostgreSQL skips the commits before it (docs/slots.md, clause 5). Only those rows are excused.
+primary's WAL, and PostgreSQL skips the commits before it (docs/reference/slots.md, clause 5). Only those rows are
+excused.
 """
 
 from collections import Counter

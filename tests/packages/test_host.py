@@ -127,12 +127,12 @@ def test_rpm_scriptlets(site, packages):
 
 @pytest.mark.parametrize("site", ["bookworm"], indirect=True)
 def test_from_a_source_installation_to_the_package(site, deb):
-    """Three hosts installed as the manual of 0.1.0 says, then the steps in docs/upgrades.md."""
+    """Three hosts installed as the manual of 0.1.0 says, then the steps in UPGRADING.md."""
     built = subprocess.run([ROOT / "scripts/build", "oldest"], capture_output=True, text=True)
     if built.returncode == 3:
         pytest.skip(built.stderr.strip())
     assert built.returncode == 0, built.stderr
-    manual = (ROOT / "docs/upgrades.md").read_text()
+    manual = (ROOT / "UPGRADING.md").read_text()
     steps = re.search(r"From a source installation to the package\n.*?```sh\n(.*?)```", manual, re.S)[1]
     hosts = site.add(3)
     for host in hosts:

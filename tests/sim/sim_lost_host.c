@@ -54,7 +54,8 @@ static bool needs_excluded(const struct sim *s, const struct sim_node *lost)
     return others == 0 || (excluded > 0 && others <= set->quorum);
 }
 
-/* The exceptions of docs/safety.md, as far as the model has their settings. Add none here that is not named there. */
+/* The exceptions of docs/reference/exceptions.md, as far as the model has their settings. Add none here that
+ * is not named there. */
 static bool is_exception(const struct sim *s, const struct sim_node *lost)
 {
     return sim_check_paused(s) || !sim_check_majority_without(lost) || needs_excluded(s, lost);
@@ -65,7 +66,7 @@ static bool is_promised(const struct sim *s, const struct sim_node *lost)
     return sim_check_set(s)->active && sim_check_set(s)->standbys_nr > 0 && !is_exception(s, lost);
 }
 
-/* In strict mode the only standby stays in the set while `reinit` replaces its data (docs/rejoin.md).
+/* In strict mode the only standby stays in the set while `reinit` replaces its data (docs/reference/repairs.md).
  * This excuses only a loss after that standby has stopped. */
 static bool only_standby_is_recreated(struct sim *s, const struct sim_node *lost)
 {

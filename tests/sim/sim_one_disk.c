@@ -7,7 +7,7 @@
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/sync.h"
 
-/* docs/replication.md: "That ends after 3 seconds without progress, and after 2 minutes at the latest." */
+/* docs/reference/elections.md: "That ends after 3 seconds without progress, and after 2 minutes at the latest." */
 enum {
     NO_PROGRESS_MS = 3000,
     LATEST_MS = 120000,

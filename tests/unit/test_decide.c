@@ -635,8 +635,8 @@ static void test_race_not_eligible(void **state)
     }
 }
 
-/* docs/slots.md, clause 7: of two with the same WAL the one comes first that keeps all slots; with `slots_strict`
- * nobody else takes over unless somebody orders it. */
+/* docs/reference/slots.md, clause 7: of two with the same WAL the one comes first that keeps all slots; with
+ * `slots_strict` nobody else takes over unless somebody orders it. */
 static void test_race_slots(void **state)
 {
     struct scene s;

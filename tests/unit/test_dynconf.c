@@ -137,7 +137,7 @@ static void parse(const char *text, struct dynconf *d, struct buf *warnings)
         fail_msg("%s: %s", text, errmsg);
 }
 
-/* docs/slots.md, clause 12: what is not understood never drops a slot. */
+/* docs/reference/slots.md, clause 12: what is not understood never drops a slot. */
 static void test_slot_budget(void **state)
 {
     static const struct {

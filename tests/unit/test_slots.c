@@ -1,4 +1,4 @@
-/* The policy for replication slots, clause by clause (docs/slots.md). */
+/* The policy for replication slots, clause by clause (docs/reference/slots.md). */
 
 #include "pgquorum/raft/recovery.h"
 #include "pgquorum/agent/slots.h"

@@ -792,7 +792,7 @@ static struct command slot(uint64_t epoch, const char *name, uint64_t generation
     return c;
 }
 
-/* Clause 3 of docs/slots.md. */
+/* Clause 3 of docs/reference/slots.md. */
 static void test_slot_generations(void **unused)
 {
     struct state s, t;

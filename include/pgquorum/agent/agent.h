@@ -136,7 +136,8 @@ bool agent_is_leader(const struct agent *a);
 uint64_t agent_lease_left_ms(const struct agent *a);
 /* The primary has removed WAL that the local standby needs: only a copy or an archive helps. */
 bool agent_wal_gone(const struct agent *a);
-/* A declared replication slot would be lost if the member with this status became the primary now (docs/slots.md, 7). */
+/* A declared replication slot would be lost if the member with this status became the primary now
+ * (docs/reference/slots.md, 7). */
 bool agent_slots_missing(const struct agent *a, const struct member_status *status);
 /* The guard process lives; it is armed: it would end PostgreSQL in time if this process died. */
 void agent_guard(const struct agent *a, bool *ret_alive, bool *ret_armed);

@@ -5,7 +5,7 @@
 #include "pgquorum/raft/state.h"
 
 /* What this member does about its replication slots next. Pure: facts and what the holder says in, steps
- * and a verdict on each slot out. The contract's clauses, cited by number, stand in docs/slots.md.
+ * and a verdict on each slot out. The contract's clauses, cited by number, stand in docs/reference/slots.md.
  *
  * The holder serves the consumers: it makes what is missing and gives each declared slot a generation,
  * noted in the slot's own directory, where it goes with the slot, and in the replicated state. A standby

@@ -70,6 +70,6 @@ unsigned backup_failures(const struct state_procedures *all);
 
 /* The warning for a plan that has to use a doubtful backup (jobs/backup/chain.h). It takes the backup's label. */
 #define BACKUP_DOUBTFUL_WARNING \
-    "the incremental backup %s may lack rows, without any error; see docs/upgrades.md#incremental-backups-before-050"
+    "the incremental backup %s may lack rows, without any error; see docs/runbooks/backups.md#a-doubtful-backup"
 
 #endif

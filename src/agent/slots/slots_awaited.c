@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <string.h>
 
-/* docs/slots.md, clause 5: with failover slots PostgreSQL 17 shows a consumer only what the standbys of
+/* docs/reference/slots.md, clause 5: with failover slots PostgreSQL 17 shows a consumer only what the standbys of
  * synchronized_standby_slots have. Who these are is a matter of membership and of the replicated state, as for
  * synchronous standbys (sync.h): a standby that was away may lack what consumers have seen meanwhile, and says so
  * until it has caught up. */

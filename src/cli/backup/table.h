@@ -32,7 +32,7 @@ int table_load(const struct cli *cli, const struct cluster *c, const struct rest
 /* ---- shared by the files of the command. A function that returns false has printed the error. ---- */
 
 #define SCHEMA_PREFIX "restored_"
-#define KEYS_USED_AGAIN "docs/tasks/rows-back.md#when-keys-were-used-again"
+#define KEYS_USED_AGAIN "docs/runbooks/rows-differ.md#when-keys-were-used-again"
 #define USE_QUOTES "A name with capitals needs quotes, as in '\"Orders\"'"
 
 /* The table $1 or its partitions, as rows of pg_class. `tree` has the partitioned tables too. */

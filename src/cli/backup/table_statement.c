@@ -435,7 +435,7 @@ static void explain_unchecked(const struct target *t, struct buf *notes)
         named = key_fact(t, key, KEY_PARENT_NAME);
         buf_printf(notes,
                    "The transaction fails if a row of %s refers to one that %s has lost; see "
-                   "docs/tasks/rows-back.md#rows-that-are-left-out.\n",
+                   "docs/runbooks/rows-differ.md#rows-that-are-left-out.\n",
                    target_name(t), named);
     }
 }

@@ -64,7 +64,7 @@ static int check_ownership(const struct cli *cli, const bool parts[ROTATION_PART
 
     if (container_file(cli) != NULL) {
         return cli_error(cli, "nothing was changed: the secrets follow from PGQUORUM_SECRET, with which a new or "
-                              "emptied volume joins. To replace it, see docs/security.md#in-containers");
+                              "emptied volume joins. To replace it, see docs/runbooks/leaked-secrets.md#in-containers");
     }
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
         const char *own = parts[part] ? document_text(cli->config->foreign, rotation_parts[part]) : NULL;

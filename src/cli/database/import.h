@@ -29,8 +29,9 @@
 #define NOT_ONE_DATABASE                                                                                   \
     "this dump has roles or several databases. Import one database at a time; from a file of pg_dumpall, " \
     "choose it with --source-dbname NAME"
-#define NO_SUPERUSER \
-    "An import runs without a superuser's rights; see \"Objects that need a superuser\" in the manual's tasks/import.md"
+#define NO_SUPERUSER                                                                                      \
+    "An import runs without a superuser's rights; see \"Objects that need a superuser\" in the manual's " \
+    "reference/imports.md"
 #define OTHER_TMPDIR "Name another place for temporary files with `sudo TMPDIR=DIRECTORY pgquorum ...`"
 
 enum { STATEMENT_MAX = 1 << 30 }; /* as in the server */

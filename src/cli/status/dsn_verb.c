@@ -102,7 +102,8 @@ static void say_settings(const struct cli *cli, const struct connection *how, si
     bool unprepared = how->driver == FOR_JDBC || how->driver == FOR_POSTGRES_JS || how->driver == FOR_NODE;
 
     if (how->route == VIA_PGBOUNCER && !unprepared)
-        say_note(cli, "Before PgBouncer 1.21, turn off the driver's prepared statements; see docs/clients.md#drivers");
+        say_note(cli, "Before PgBouncer 1.21, turn off the driver's prepared statements; see "
+                      "docs/reference/drivers.md#lists-of-hosts-and-pgbouncer");
     if (how->driver == FOR_JDBC && (how->route != VIA_VIP || addresses_nr > 1))
         say_note(cli, "With HikariCP, set validationTimeout=250, or each idle connection to a lost host costs 10 s.");
 }

@@ -1,5 +1,5 @@
 /* To keep queries fast after a failover, this job loads the blocks of the primary's shared buffers into this standby's
- * caches (docs/replication.md#warm-standbys).
+ * caches (docs/reference/postgresql.md#warm-standbys).
  *
  * No statement here plans a query on a user's table: the planner would run that table's index expressions as the
  * superuser. */

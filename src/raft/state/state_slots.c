@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Generations of the declared replication slots (docs/slots.md, clause 3): a slot that was made anew is
+/* Generations of the declared replication slots (docs/reference/slots.md, clause 3): a slot that was made anew is
  * never mistaken for the one before. */
 
 static unsigned slot_place(const struct state *s, const char *name)

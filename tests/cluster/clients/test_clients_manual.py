@@ -21,7 +21,8 @@ from lab.host import token
 from lab.processes import on_terminal, popen_user, wait_for
 from lab.story import step
 
-PAGE = (Path(__file__).parents[3] / "docs/clients.md").read_text()
+DOCS = Path(__file__).parents[3] / "docs"
+PAGE = (DOCS / "clients.md").read_text() + (DOCS / "reference/certificates.md").read_text()
 # The page's name of each driver, and the lab's.
 APPLICATIONS = {"libpq": "libpq", "pgx": "pgx", "lib/pq": "lib/pq", "asyncpg": "asyncpg", "postgres.js": "postgres.js",
                 "node-postgres": "npm", "pgJDBC": "jdbc", "psycopg 3": "psycopg 3", "HikariCP": "HikariCP"}

@@ -18,7 +18,8 @@ from lab.features.drivers import (DRIVERS, JDBC, MODES, NODE_MODULES, WRITER_OF,
 from lab.processes import on_terminal, popen_user, wait_for
 from lab.story import step
 
-PAGE = (Path(__file__).parents[3] / "docs/clients.md").read_text()
+DOCS = Path(__file__).parents[3] / "docs"
+PAGE = (DOCS / "clients.md").read_text() + (DOCS / "reference/drivers.md").read_text()
 PINS = ("go/go.mod", "requirements.txt", "hikari/SHA256SUMS", "postgres.js/package.json", "node-postgres/package.json")
 # The page's name of each driver, and the lab's names of its versions.
 VERSIONS = {"libpq": ["libpq"], "psycopg 3": ["psycopg 3"], "pgJDBC": ["jdbc"], "HikariCP": ["HikariCP"],

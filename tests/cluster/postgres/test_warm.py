@@ -1,4 +1,4 @@
-"""docs/replication.md#warm-standbys: the standbys load what the primary has in its shared buffers."""
+"""docs/reference/postgresql.md#warm-standbys: the standbys load what the primary has in its shared buffers."""
 
 import shutil
 from contextlib import closing

@@ -15,13 +15,15 @@ pytestmark = pytest.mark.gate
 ROOT = Path(pgquorum_cluster.ROOT)
 MANUAL = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])
 # Kept only because releases print their names.
-POINTERS = {ROOT / f"docs/{name}.md" for name in ("guide", "fencing", "configuration-errors", "pgbackrest")}
+POINTERS = {ROOT / f"docs/{name}.md" for name in ("guide", "fencing", "configuration-errors")}
 FENCED = re.compile(r"^ *```.*?^ *```", re.M | re.S)
 
 
 def anchors(page):
-    headings = re.findall(r"^#+ (.*)", FENCED.sub("", page.read_text()), re.M)
-    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+    """Those of the headings, and those that a moved section has left behind."""
+    text = FENCED.sub("", page.read_text())
+    headings = {re.sub(r"[^\w -]", "", each.lower()).replace(" ", "-") for each in re.findall(r"^#+ (.*)", text, re.M)}
+    return headings | set(re.findall(r'<a id="([^"]+)">', text))
 
 
 def links(page):
@@ -58,10 +60,6 @@ def test_broken_links_are_found(tmp_path):
 def test_every_page_is_listed():
     listed = {to for index in (ROOT / "README.md", *ROOT.glob("docs/**/README.md")) for to, _ in links(index)}
     assert set(ROOT.glob("docs/**/*.md")) - listed == POINTERS
-
-
-def test_the_manual_has_few_pages():
-    assert len(set(ROOT.glob("docs/*.md")) - POINTERS - {ROOT / "docs/README.md"}) <= 30
 
 
 def test_examples_that_are_not_run_are_the_exception():

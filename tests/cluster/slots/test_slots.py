@@ -1,4 +1,4 @@
-"""Replication slots that outlive a failover: the clauses of docs/slots.md on real servers."""
+"""Replication slots that outlive a failover: the clauses of docs/reference/slots.md on real servers."""
 
 import itertools
 import os

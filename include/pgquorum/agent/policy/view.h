@@ -73,7 +73,7 @@ struct ha_peer { /* another member, known by its record or its status */
     bool grants_reinit;        /* it has given this node that leave */
     bool data_known, data_empty, data_standby; /* of its data directory, for the first formation */
     int priority;
-    bool slots_missing; /* a declared replication slot would be lost if it took over (docs/slots.md, 7) */
+    bool slots_missing; /* a declared replication slot would be lost if it took over (docs/reference/slots.md, 7) */
     unsigned unfit, possible_faults; /* fitness.h */
     bool start_unverified;           /* hand_start.h */
     bool keeps_old_data;             /* no scrub has found its last base backup clean */

@@ -1,5 +1,5 @@
 /* When a standby runs the job "warm", which loads the primary's cached blocks so that queries are fast after a failover
- * (docs/replication.md#warm-standbys). The pauses between rounds limit the cost for both servers. Pure. */
+ * (docs/reference/postgresql.md#warm-standbys). The pauses between rounds limit the cost for both servers. Pure. */
 #ifndef PGQUORUM_WARM_H
 #define PGQUORUM_WARM_H
 

@@ -11,7 +11,7 @@
  *
  * A slot that this member has already with the same generation stays: it was the primary's own. Whatever fails,
  * the standby starts all the same: slots_plan() tells what is missing. Copied logical slots get no note of their
- * generation before they are known to be decodable (docs/slots.md, clause 4).
+ * generation before they are known to be decodable (docs/reference/slots.md, clause 4).
  *
  * From PostgreSQL 17 on the same is done where its own synchronisation cannot work (slot_state.h). */
 

@@ -18,6 +18,7 @@ struct node {
     char name[NAME_LEN];
     bool down, alone, refused; /* refused: its deliveries fail */
     bool banned;               /* the receiver refuses them for good */
+    bool old;                  /* as before 0.7.0, it knows no subjects */
     struct alarms alarms;
     struct channel channel;
     json_t *changes, *report;
@@ -111,22 +112,39 @@ static void deliver(struct site *s, struct node *n)
     channel_done(&n->channel, s->t->f.view.now_ms, 1, outcome, outcome != DELIVERY_ACCEPTED ? "refused" : NULL);
 }
 
+static json_t *report_between(const struct site *s, const struct node *from, const struct node *to)
+{
+    json_t *report = json_deep_copy(from->report);
+
+    if (from->old || to->old) {
+        json_object_del(json_object_get(report, channel_names[s->kind]), "subjects");
+        json_object_del(json_object_get(report, channel_names[s->kind]), "subjects_version");
+    }
+    return report;
+}
+
 static void turn(struct site *s, struct node *n)
 {
     json_auto_t *reports = json_object();
-    struct judgement alone = {0};
+    struct judgement own = {0};
     const struct notify_view v = {.name = n->name,
                                   .raft_leader = n == &s->nodes[s->raft_leader],
                                   .alarms = &n->alarms,
-                                  .judgement = n->alone ? &alone : &s->t->j,
+                                  .judgement = n->alone || n->old ? &own : &s->t->j,
                                   .changes = n->changes,
                                   .reports = reports};
 
     if (n->alone)
-        FINDING_ADD(&alone, no_majority, n->name, "no majority");
+        FINDING_ADD(&own, no_majority, n->name, "no majority");
+    for (unsigned i = 0; n->old && i < s->t->j.nr; i++) {
+        json_auto_t *finding = finding_json(&s->t->j.list[i]);
+
+        json_object_del(finding, "subject");
+        finding_import(&own, finding, 0);
+    }
     for (const struct node *other = s->nodes; other < s->nodes + NODES; other++) {
         if (other != n && !other->down && !other->alone && !n->alone)
-            json_object_set(reports, other->name, other->report);
+            json_add(reports, other->name, report_between(s, other, n));
     }
     s->t->f.view.raft.quorum = !n->alone;
     alarms_advance(&n->alarms, &s->t->in, v.judgement);
@@ -134,7 +152,7 @@ static void turn(struct site *s, struct node *n)
         deliver(s, n);
     json_decref(n->report);
     n->report = json_pack("{s:o}", channel_names[s->kind], channel_report(&n->channel, 1, &v));
-    judgement_close(&alone);
+    judgement_close(&own);
 }
 
 /* Each node has a turn every second. In the gate, a run of about a day takes longer steps. */
@@ -203,12 +221,12 @@ static void the_log_gets_the_start_and_the_end(void **state)
     FINDING_ADD(&s->t->j, no_backups, NULL);
     FINDING_ADD(&s->t->j, not_streaming, "n2", "n2")->grace_ms = 5000;
     run(s, 1);
-    assert_int_equal(alarms_find(all, "no_backups", "")->change, ALARM_BEGAN);
+    assert_int_equal(alarms_find(all, &s->t->j.list[0])->change, ALARM_BEGAN);
     run(s, 9);
-    assert_int_equal(alarms_find(all, "not_streaming", "n2")->change, ALARM_BEGAN);
+    assert_int_equal(alarms_find(all, &s->t->j.list[1])->change, ALARM_BEGAN);
     repair(s);
     run(s, 5);
-    assert_int_equal(alarms_find(all, "no_backups", "")->change, ALARM_ENDED);
+    assert_int_equal(alarms_find(all, &(struct finding){.code = "no_backups"})->change, ALARM_ENDED);
     RECEIVES(s, 60, "");
     assert_int_equal(all->nr, 0);
 }
@@ -304,6 +322,102 @@ static void an_alarm_has_the_text_of_its_worst_finding(void **state)
     FINDING_ADD(&s->t->j, database_closed, "n0", "n0", "retired", "", "")->level = FINDING_NOTE;
     RECEIVES(s, 60, "n1: began database_closed; ");
     assert_non_null(strstr(s->text, "database shop"));
+}
+
+static struct finding *close_database(struct site *s, const char *name)
+{
+    return finding_about(FINDING_ADD(&s->t->j, database_closed, "n0", "n0", name, "", ""), "%s", name);
+}
+
+static void each_subject_has_its_own_alarm(void **state)
+{
+    struct site *s = *state;
+
+    close_database(s, "staging");
+    RECEIVES(s, 600, "n1: began database_closed; ");
+    for (unsigned outage = 0; outage < 2; outage++) {
+        close_database(s, "shop");
+        RECEIVES(s, 10, "");
+        RECEIVES(s, 10, "n1: began database_closed; ");
+        assert_true(strstr(s->text, "database shop") != NULL && strstr(s->text, "staging") == NULL);
+        restart(s, &s->nodes[1]);
+        RECEIVES(s, 600, "");
+        s->t->j.nr--;
+        RECEIVES(s, 600, "n1: partly_ended database_closed; ");
+        assert_non_null(strstr(s->text, "over for shop"));
+    }
+    close_database(s, "shop");
+    s->raft_leader = 2;
+    RECEIVES(s, 600, "n2: began database_closed; ");
+    repair(s);
+    RECEIVES(s, 600, "n2: ended database_closed; ");
+}
+
+static void an_older_sender_neither_loses_nor_repeats_a_subject(void **state)
+{
+    struct site *s = *state;
+
+    s->nodes[1].old = true;
+    close_database(s, "staging")->level = FINDING_RISK;
+    RECEIVES(s, 900, "n1: began database_closed; ");
+    s->t->j.list[0].level = FINDING_WRONG;
+    RECEIVES(s, 600, "n1: began database_closed; ");
+    close_database(s, "shop");
+    RECEIVES(s, 600, "n0: began database_closed; ");
+    assert_non_null(strstr(s->text, "database shop"));
+    s->raft_leader = 2;
+    RECEIVES(s, 600, "");
+    s->raft_leader = 1;
+    repair(s);
+    RECEIVES(s, 600, "n1: ended database_closed; ");
+    close_database(s, "shop");
+    close_database(s, "staging");
+    RECEIVES(s, 600, "n1: began database_closed; n0: began database_closed; ");
+    assert_non_null(strstr(s->text, "database staging"));
+}
+
+static void an_upgrade_repeats_no_alarm(void **state)
+{
+    struct site *s = *state;
+
+    for (unsigned i = 0; i < NODES; i++)
+        s->nodes[i].old = true;
+    close_database(s, "staging");
+    RECEIVES(s, 600, "n1: began database_closed; ");
+    for (unsigned i = 0; i < NODES; i++) {
+        s->nodes[i].old = false;
+        restart(s, &s->nodes[i]);
+        RECEIVES(s, 600, "");
+    }
+    s->t->j.list[0].subject[0] = '\0'; /* the member that reports it is downgraded */
+    RECEIVES(s, 600, "");
+}
+
+static void the_record_of_subjects_fits_into_a_status(void **state)
+{
+    struct site *s = *state;
+    char name[NAME_LEN];
+
+    for (unsigned i = 0; i < 100; i++) {
+        snprintf(name, sizeof(name), "%060u", i);
+        close_database(s, name);
+    }
+    run(s, 60);
+    RECEIVES(s, 120, "");
+    assert_true(json_dumpb(s->nodes[1].report, NULL, 0, JSON_COMPACT) < 3000);
+}
+
+static void a_forecast_is_sent_before_its_time(void **state)
+{
+    struct site *s = *state;
+    struct finding *f = FINDING_ADD(&s->t->j, disk_filling, "n0", "n0", "", UINT64_C(1), "", "");
+
+    finding_warns_of(f, 400);
+    RECEIVES(s, 90, "");
+    RECEIVES(s, 20, "n1: began disk_filling; ");
+    lose(s, "n3");
+    finding_warns_of(FINDING_ADD(&s->t->j, disk_filling, "n1", "n1", "", UINT64_C(1), "", ""), 20);
+    RECEIVES(s, 8, "n1: began disk_filling; ");
 }
 
 static void losing_a_member_does_not_end_its_alarms(void **state)
@@ -648,6 +762,7 @@ static void failing_deliveries_are_a_finding(void **state)
     expect(t, "notify_failing", "", FINDING_WRONG, "n0 cannot");
     json_object_set_new(config, "notify", json_pack("{s:s}", "heartbeat", "a"));
     publish(&t->s[0], "heartbeat", true);
+    lasts(t, 61); /* each channel has its own grace */
     expect(t, "notify_failing", "", FINDING_RISK, "by heartbeat");
 }
 
@@ -674,6 +789,11 @@ int main(int argc, char **argv)
         TEST(a_finding_that_comes_and_goes_is_one_alarm),
         TEST(an_alarm_ends_below_its_level),
         TEST(an_alarm_has_the_text_of_its_worst_finding),
+        TEST(each_subject_has_its_own_alarm),
+        TEST(an_older_sender_neither_loses_nor_repeats_a_subject),
+        TEST(an_upgrade_repeats_no_alarm),
+        TEST(the_record_of_subjects_fits_into_a_status),
+        TEST(a_forecast_is_sent_before_its_time),
         TEST(losing_a_member_does_not_end_its_alarms),
         TEST(another_node_takes_over_and_repeats_nothing),
         TEST(a_node_without_a_majority_reports_only_that),

@@ -15,7 +15,7 @@
 
 /* How long a finding lasts before it raises an alarm. docs/reference/notifications.md has the same rules. */
 enum {
-    WRONG_MS = 15000,
+    WRONG_MS = ALARM_WRONG_S * 1000,
     PLANNED_MS = 300000,
     RISK_MS = 600000,
     UNFINISHED_MS = 86400000,
@@ -64,11 +64,19 @@ static bool planned(const struct judge_input *in, const struct finding *f)
     return (interrupts || in->forecast->view.dynconf->pause) && text_listed(interruptions, f->code);
 }
 
+static bool alarm_is_over(const struct alarm *a, enum finding_level level)
+{
+    assert(level <= FINDING_WRONG);
+    return a->below_ms[level] >= ALARM_FORGOTTEN_MS;
+}
+
 static enum finding_level level_due(const struct alarm *a)
 {
     if (a->unexplained_ms >= WRONG_MS || a->wrong_ms >= PLANNED_MS)
         return FINDING_WRONG;
     if (text_listed(urgent, a->code) && !alarm_is_over(a, FINDING_RISK))
+        return FINDING_RISK;
+    if (a->after_s != 0 && a->risk_ms >= a->after_s * UINT64_C(1000))
         return FINDING_RISK;
     if (text_listed(accepted, a->code))
         return FINDING_NOTE;
@@ -96,6 +104,7 @@ static void note_seen(struct alarm *a, const struct judge_input *in, const struc
     bool transient = f->grace_ms != 0 || !judge_informed(in);
 
     a->absent_ms = 0;
+    a->after_s = f->alarm_after_s;
     add_time(a, in, f, step_ms);
     if (!a->begun && (f->level == FINDING_WRONG || !transient || a->seen_ms >= TRANSIENT_MS)) {
         a->begun = true;
@@ -115,10 +124,12 @@ static void note_absent(struct alarm *a, uint64_t step_ms)
     }
 }
 
-bool alarm_is_over(const struct alarm *a, enum finding_level level)
+bool alarms_are_over(const struct alarms *all, const char *code, const char *member, const char *subject,
+                     enum finding_level level)
 {
-    assert(level <= FINDING_WRONG);
-    return a == NULL || a->below_ms[level] >= ALARM_FORGOTTEN_MS;
+    return !ANY_OF(all->list, all->nr, a,
+                   same_text(a->code, code) && same_text(a->member, member) && subjects_overlap(a->subject, subject) &&
+                       !alarm_is_over(a, level));
 }
 
 /* Ends the alarm of a finding that stays at a lower level, so that its next rise is a new alarm. `f` is NULL if the
@@ -146,16 +157,18 @@ bool alarms_member_unknown(const struct judgement *j, const char *member)
                               judgement_find(j, "member_refused", member) != NULL);
 }
 
-const struct alarm *alarms_find(const struct alarms *all, const char *code, const char *member)
+const struct alarm *alarms_find(const struct alarms *all, const struct finding *f)
 {
-    return FIRST_OF(all->list, all->nr, item, strcmp(item->code, code) == 0 && strcmp(item->member, member) == 0);
+    return FIRST_OF(all->list, all->nr, a,
+                    same_text(a->code, f->code) && same_text(a->member, f->member) &&
+                        same_text(a->subject, f->subject));
 }
 
 static void add_new(struct alarms *all, const struct finding *f)
 {
     struct alarm *list;
 
-    if (alarms_find(all, f->code, f->member) != NULL)
+    if (alarms_find(all, f) != NULL)
         return;
     list = realloc(all->list, (all->nr + 1) * sizeof(*list));
     if (list == NULL)
@@ -164,6 +177,7 @@ static void add_new(struct alarms *all, const struct finding *f)
     list[all->nr] = (struct alarm){0};
     memcpy(list[all->nr].code, f->code, NAME_LEN);
     memcpy(list[all->nr].member, f->member, NAME_LEN);
+    memcpy(list[all->nr].subject, f->subject, FINDING_SUBJECT_LEN);
     all->nr++;
 }
 
@@ -183,7 +197,7 @@ void alarms_advance(struct alarms *all, const struct judge_input *in, const stru
         add_new(all, &j->list[i]);
     for (unsigned i = 0; i < all->nr; i++) {
         struct alarm *a = &all->list[i];
-        const struct finding *f = judgement_find(j, a->code, a->member);
+        const struct finding *f = judgement_find_about(j, a->code, a->member, a->subject);
         bool known = all->informed && !alarms_member_unknown(j, a->member);
 
         a->change = ALARM_SAME;

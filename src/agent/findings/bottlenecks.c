@@ -47,6 +47,7 @@ static void add_limit(struct client_watch *watch, const json_t *limit)
     if (b == NULL)
         return;
     snprintf(b->key, sizeof(b->key), "%s %s", member_text(limit, "kind"), member_text(limit, "name"));
+    snprintf(b->subject, sizeof(b->subject), "%s", of_server ? "server" : b->key);
     b->minor = member_is(limit, "kind", "role") && allowed <= SMALL_LIMIT && !member_flag(limit, "owns_database");
     text_append(b->what, sizeof(b->what), "all %u connections for %s are in use, %u of them by one client", allowed,
                 of_server ? "applications" : b->key, (unsigned)member_count(limit, "count"));
@@ -66,6 +67,7 @@ static void add_commit(struct client_watch *watch, const json_t *commit)
         return;
     b->sessions = (unsigned)member_count(commit, "count");
     snprintf(b->key, sizeof(b->key), "%s", member_text(commit, "transaction"));
+    snprintf(b->subject, sizeof(b->subject), "commits");
     snprintf(b->what, sizeof(b->what), "%u commit(s) wait for a synchronous standby", b->sessions);
     b->advice = "check that the standbys stream and, for synchronous_commit = remote_apply, replay: pgquorum list";
 }
@@ -128,6 +130,10 @@ static void add_holder(struct client_watch *watch, const char *pid, const json_t
         return;
     b->sessions = sessions;
     snprintf(b->key, sizeof(b->key), "%s %s %d", pid, member_text(holder, "transaction"), sessions > 1);
+    if (json_given(holder, "database") != NULL)
+        snprintf(b->subject, sizeof(b->subject), "database %s", member_text(holder, "database"));
+    else
+        snprintf(b->subject, sizeof(b->subject), "replay");
     snprintf(b->what, sizeof(b->what), "%u session(s) wait for a lock of ", sessions);
     describe_holder(b, holder);
 }

@@ -56,6 +56,7 @@ static void judge_bottleneck(struct judgement *j, const struct ha_view *v, const
         f = FINDING_ADD(j, connections_full, v->name, v->name, b->what, seconds, b->advice, space, b->statement);
     else
         f = FINDING_ADD(j, sessions_blocked, v->name, v->name, b->what, seconds, b->advice, space, b->statement);
+    finding_about(f, "%s", b->subject);
     f->level = raises_alarm(watch, b, limit_ms) ? FINDING_WRONG : FINDING_NOTE;
 }
 
@@ -84,7 +85,7 @@ void judge_own_clients(struct judgement *j, const struct judge_input *in)
     if (watch == NULL || v->pg->run != PG_RUN_UP || v->pg->query_failing)
         return;
     if (watch->failures >= FAILURES_MAX)
-        FINDING_ADD(j, not_tried, v->name, v->name, "the check of its clients", watch->error);
+        finding_about(FINDING_ADD(j, not_tried, v->name, v->name, "the check of its clients", watch->error), "clients");
     EACH_OF(watch->list, watch->nr, b) {
         if (b->kind == BOTTLENECK_VACUUM)
             judge_horizon(j, v, b);
@@ -105,6 +106,7 @@ static void add_failing(struct judgement *j, const struct ha_view *v, const stru
         (unsigned)((e->last_ms - e->streak.since_ms) / 1000), sqlstate_meaning(last->sqlstate), last->sqlstate,
         is_chosen ? "" : ". To make this an alarm: pgquorum edit-config -s alarm_failing_after=120");
 
+    finding_about(f, "database %s", last->database);
     f->level = is_chosen && !(is_closed && v->dynconf->read_only_intended) ? FINDING_WRONG : FINDING_NOTE;
     snprintf(f->quote, sizeof(f->quote), "PostgreSQL tells role %s: %s", last->role, last->message);
 }
@@ -113,6 +115,7 @@ static void add_unwatched(struct judgement *j, const char *name, const char *why
 {
     struct finding *f = FINDING_ADD(j, not_tried, name, name, "", "");
 
+    finding_about(f, "applications");
     f->level = FINDING_NOTE;
     snprintf(f->what, sizeof(f->what), "%s: failing applications are not watched: %s", name, why);
     snprintf(f->advice, sizeof(f->advice), "change that, or watch the applications' errors with another tool");

@@ -13,7 +13,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { GROWTH = 16 };
+enum {
+    GROWTH = 16,
+    NEAR_S = 2400, /* for a later harm, the usual wait of a risk is short enough */
+};
 
 static const struct row {
     const char *code;
@@ -94,13 +97,38 @@ struct finding *finding_add(struct judgement *j, enum finding_code code, const c
     return f;
 }
 
+struct finding *finding_about(struct finding *f, const char *format, ...)
+{
+    char text[FINDING_SUBJECT_LEN];
+
+    FORMAT_ARGUMENTS(text, sizeof(text), format);
+    COPY(f->subject, text);
+    return f;
+}
+
+void finding_warns_of(struct finding *f, uint64_t seconds)
+{
+    f->alarm_after_s = seconds < NEAR_S ? (uint32_t)seconds / 4 + 1 : 0;
+}
+
+bool subjects_overlap(const char *a, const char *b)
+{
+    return a[0] == '\0' || b[0] == '\0' || strcmp(a, b) == 0;
+}
+
+static bool is_same(const struct finding *known, const json_t *finding)
+{
+    return strcmp(known->code, member_text(finding, "code")) == 0 &&
+           strcmp(known->member, member_text(finding, "member")) == 0 &&
+           subjects_overlap(known->subject, member_text(finding, "subject"));
+}
+
 void finding_import(struct judgement *j, const json_t *finding, unsigned known_nr)
 {
-    const struct finding *known = judgement_find(j, member_text(finding, "code"), member_text(finding, "member"));
     const char *level = member_text(finding, "level");
     struct finding *f;
 
-    if (known != NULL && known < j->list + known_nr)
+    if (ANY_OF(j->list, known_nr, known, is_same(known, finding)))
         return;
     f = append(j);
     if (strcmp(level, "wrong") == 0)
@@ -111,17 +139,24 @@ void finding_import(struct judgement *j, const json_t *finding, unsigned known_n
         f->level = FINDING_RISK;
     COPY(f->code, member_text(finding, "code"));
     COPY(f->member, member_text(finding, "member"));
+    COPY(f->subject, member_text(finding, "subject"));
     COPY(f->what, member_text(finding, "what"));
     COPY(f->advice, member_text(finding, "advice"));
     COPY(f->runbook, member_text(finding, "runbook"));
     COPY(f->quote, member_text(finding, "quote"));
+    f->alarm_after_s = (uint32_t)member_count(finding, "alarm_after");
 }
 
 json_t *finding_json(const struct finding *f)
 {
-    return json_pack("{s:s, s:s, s:s?, s:s, s:s, s:s}", "code", f->code, "level", finding_level_name(f->level),
-                     "member", f->member[0] != 0 ? f->member : NULL, "what", f->what, "advice", f->advice, "runbook",
-                     f->runbook);
+    json_t *finding = json_pack("{s:s, s:s, s:s?, s:s, s:s, s:s}", "code", f->code, "level",
+                                finding_level_name(f->level), "member", f->member[0] != 0 ? f->member : NULL, "what",
+                                f->what, "advice", f->advice, "runbook", f->runbook);
+
+    json_add_text(finding, "subject", f->subject);
+    if (f->alarm_after_s != 0)
+        json_add(finding, "alarm_after", json_integer(f->alarm_after_s));
+    return finding;
 }
 
 json_t *finding_json_quoted(const struct finding *f)
@@ -146,6 +181,14 @@ const struct finding *judgement_find(const struct judgement *j, const char *code
 {
     return FIRST_OF(j->list, j->nr, item,
                     strcmp(item->code, code) == 0 && (member == NULL || strcmp(item->member, member) == 0));
+}
+
+const struct finding *judgement_find_about(const struct judgement *j, const char *code, const char *member,
+                                           const char *subject)
+{
+    return FIRST_OF(j->list, j->nr, item,
+                    strcmp(item->code, code) == 0 && strcmp(item->member, member) == 0 &&
+                        strcmp(item->subject, subject) == 0);
 }
 
 void judgement_sort(struct judgement *j)

@@ -76,7 +76,8 @@ static void run_rules(struct judgement *j, const struct judge_input *in)
 static struct judge_seen *recall(struct judge_memory *memory, const struct finding *f)
 {
     return FIRST_OF(memory->seen, memory->nr, seen,
-                    strcmp(seen->code, f->code) == 0 && strcmp(seen->member, f->member) == 0);
+                    strcmp(seen->code, f->code) == 0 && strcmp(seen->member, f->member) == 0 &&
+                        strcmp(seen->subject, f->subject) == 0);
 }
 
 /* Lowers each finding by one level during its grace. The longest grace that it has had counts, so that the last step of
@@ -85,9 +86,9 @@ static void apply_grace(struct judgement *j, struct judge_memory *memory, uint64
 {
     unsigned kept = 0;
 
-    for (unsigned i = 0; i < memory->nr; i++) {
-        if (judgement_find(j, memory->seen[i].code, memory->seen[i].member) != NULL)
-            memory->seen[kept++] = memory->seen[i];
+    EACH_OF(memory->seen, memory->nr, seen) {
+        if (judgement_find_about(j, seen->code, seen->member, seen->subject) != NULL)
+            memory->seen[kept++] = *seen;
     }
     memory->nr = kept;
     for (unsigned i = 0; i < j->nr; i++) {
@@ -99,6 +100,7 @@ static void apply_grace(struct judgement *j, struct judge_memory *memory, uint64
             *seen = (struct judge_seen){.since_ms = now_ms};
             memcpy(seen->code, f->code, sizeof(seen->code));
             memcpy(seen->member, f->member, sizeof(seen->member));
+            memcpy(seen->subject, f->subject, sizeof(seen->subject));
         }
         if (seen == NULL || f->grace_ms == 0)
             continue;

@@ -20,7 +20,8 @@ enum {
     ASIDE_FIRST_MS = 60000, /* a proxy refuses for a short time while the service behind it is down */
     ASIDE_MAX_MS = 3600000,
     FAILURES_TOGETHER = 3, /* then events are sent one by one, since one of them may be the cause */
-    EVENT_KEY_LEN = 3 * NAME_LEN,
+    EVENT_KEY_LEN = 3 * NAME_LEN + FINDING_SUBJECT_LEN,
+    SUBJECTS_LEN_MAX = 2000, /* of that part of the record, which must fit into a status for each channel */
     HEARTBEAT_MS = 60000,
     UNTOLD_MS = INTERVAL_MS + RETRY_MAX_MS, /* the sender may have missed a failover, while it was cut off */
 };
@@ -42,6 +43,7 @@ bool channel_secret_obsolete(const char *id, const json_t *secret, const json_t 
 void channel_reset(struct channel *c, enum channel_kind kind, unsigned receiver, const char *id, const json_t *changes)
 {
     json_decref(c->told);
+    json_decref(c->subjects);
     json_decref(c->told_alone);
     json_decref(c->owed);
     json_decref(c->sending);
@@ -51,6 +53,7 @@ void channel_reset(struct channel *c, enum channel_kind kind, unsigned receiver,
         return;
     snprintf(c->id, sizeof(c->id), "%s", id);
     c->told = json_object();
+    c->subjects = json_object();
     c->told_alone = json_object();
     c->owed = json_object();
     c->start_epoch = member_count(json_array_get(changes, json_array_size(changes) - 1), "epoch");
@@ -72,10 +75,43 @@ static json_t *report_of_receiver(const struct channel *c, json_t *report)
     return own;
 }
 
-/* Adopts the newest record. Returns whether this node is the sender. */
-static bool compare_with_others(struct channel *c, const struct notify_view *v)
+enum duty {
+    DUTY_NONE,
+    DUTY_SUBJECTS, /* the sender knows no subjects, and this node is the first that does */
+    DUTY_ALL,      /* this node is the sender */
+};
+
+static void adopt_record(struct channel *c, const json_t *theirs)
 {
-    bool first = v->alarms->informed;
+    if (member_count(theirs, "told_epoch") > c->told_epoch)
+        c->told_epoch = member_count(theirs, "told_epoch");
+    if (member_count(theirs, "version") > c->version) {
+        c->version = member_count(theirs, "version");
+        json_object_clear(c->owed);
+        json_object_clear(c->told);
+        json_object_update(c->told, json_object_get(theirs, "told"));
+    }
+    if (member_count(theirs, "subjects_version") > c->subjects_version) {
+        c->subjects_version = member_count(theirs, "subjects_version");
+        json_object_clear(c->owed);
+        json_object_clear(c->subjects);
+        json_object_update_new(c->subjects, json_deep_copy(json_object_get(theirs, "subjects")));
+    }
+}
+
+static void forget_ended_subjects(struct channel *c)
+{
+    json_t *kept = json_object();
+
+    EACH_KEY(c->told, key)
+        json_add(kept, key, json_incref(json_object_get(c->subjects, key)));
+    json_replace(&c->subjects, kept);
+}
+
+/* Adopts the newest record. Returns what this node has to send. */
+static enum duty compare_with_others(struct channel *c, const struct notify_view *v)
+{
+    enum duty duty = v->alarms->informed ? DUTY_ALL : DUTY_NONE;
 
     EACH_PAIR(v->reports, name, report) {
         json_auto_t *theirs = report_of_receiver(c, json_object_get(report, channel_names[c->kind]));
@@ -83,18 +119,60 @@ static bool compare_with_others(struct channel *c, const struct notify_view *v)
 
         if (!member_is(theirs, "id", c->id))
             continue;
-        if (ahead && member_flag(theirs, "informed") && !member_flag(theirs, "failing"))
-            first = false;
-        if (member_count(theirs, "told_epoch") > c->told_epoch)
-            c->told_epoch = member_count(theirs, "told_epoch");
-        if (member_count(theirs, "version") > c->version) {
-            c->version = member_count(theirs, "version");
-            json_object_clear(c->owed);
-            json_object_clear(c->told);
-            json_object_update(c->told, json_object_get(theirs, "told"));
-        }
+        if (duty != DUTY_NONE && ahead && member_flag(theirs, "informed") && !member_flag(theirs, "failing"))
+            duty = json_given(theirs, "subjects") != NULL ? DUTY_NONE : DUTY_SUBJECTS;
+        adopt_record(c, theirs);
     }
-    return first;
+    forget_ended_subjects(c);
+    return duty;
+}
+
+/* ---- the record's subjects ---- */
+
+static const char *record_key(const char *code, const char *member, char ret[EVENT_KEY_LEN])
+{
+    snprintf(ret, EVENT_KEY_LEN, "%s %s", code, member);
+    return ret;
+}
+
+static const char *alarm_key(const json_t *event, char ret[EVENT_KEY_LEN])
+{
+    snprintf(ret, EVENT_KEY_LEN, "%s %s %s", member_text(event, "code"), member_text(event, "member"),
+             member_text(event, "subject"));
+    return ret;
+}
+
+/* Once it is, further subjects count as told with their code and member. */
+static bool subjects_are_full(const struct channel *c)
+{
+    return json_dumpb(c->subjects, NULL, 0, JSON_COMPACT) > SUBJECTS_LEN_MAX;
+}
+
+static void record_subject(struct channel *c, const char *key, const char *subject, uint64_t level)
+{
+    json_t *subjects;
+
+    if (subjects_are_full(c))
+        return;
+    if (json_object_get(c->subjects, key) == NULL)
+        json_add(c->subjects, key, json_object());
+    subjects = json_object_get(c->subjects, key);
+    json_add(subjects, subject, json_integer((json_int_t)level));
+    json_add(subjects, "", json_integer((json_int_t)member_count(c->told, key)));
+    c->subjects_version++;
+}
+
+/* An alarm that was sent without a subject had the text of the first finding with its code and member. */
+static void name_told_subjects(struct channel *c, const struct judgement *j)
+{
+    char key[EVENT_KEY_LEN];
+
+    EACH_OF(j->list, j->nr, f) {
+        uint64_t level = member_count(c->told, record_key(f->code, f->member, key));
+
+        if (f->subject[0] != 0 && f->level >= level && level > member_count(json_object_get(c->subjects, key), ""))
+            record_subject(c, key, f->subject, level);
+    }
 }
 
 /* ---- what is sent ---- */
@@ -111,40 +189,77 @@ static bool is_own_isolation(const struct channel *c, const char *code, const ch
            (strcmp(code, "no_majority") == 0 || strcmp(code, "no_cluster") == 0 || strcmp(code, "member_refused") == 0);
 }
 
-static void add_alarms(json_t *events, struct channel *c, const struct notify_view *v, bool alone)
+static bool is_news(const struct channel *c, const struct alarm *a, enum duty duty)
+{
+    char key[EVENT_KEY_LEN];
+
+    record_key(a->code, a->member, key);
+    if (is_own_isolation(c, a->code, a->member))
+        return a->level > member_count(c->told_alone, key);
+    if (a->level > member_count(c->told, key))
+        return duty == DUTY_ALL;
+    return a->subject[0] != 0 && a->level > member_count(json_object_get(c->subjects, key), a->subject) &&
+           !subjects_are_full(c);
+}
+
+static void add_beginnings(json_t *events, struct channel *c, const struct notify_view *v, enum duty duty, bool alone)
 {
     const struct judgement *j = v->judgement;
-    char key[2 * NAME_LEN], code[NAME_LEN];
-    json_t *told = alone ? c->told_alone : c->told;
+    char key[EVENT_KEY_LEN];
 
     EACH_OF(j->list, j->nr, f) {
-        const struct alarm *a = alarms_find(v->alarms, f->code, f->member);
+        const struct alarm *a = alarms_find(v->alarms, f);
         json_t *event;
 
-        snprintf(key, sizeof(key), "%s %s", f->code, f->member);
-        if (a == NULL || a->level <= member_count(told, key) || is_own_isolation(c, f->code, f->member) != alone)
+        if (a == NULL || is_own_isolation(c, f->code, f->member) != alone || !is_news(c, a, duty))
             continue;
-        if (f != judgement_find(j, f->code, f->member)) /* the alarm is about the first, which is the worst */
+        if (f != judgement_find_about(j, f->code, f->member, f->subject)) /* the first is the worst */
             continue;
         event = finding_json(f);
         json_add_text(event, "level", finding_level_name(a->level));
-        json_object_set_new(c->owed, key, event);
+        json_object_set_new(c->owed, alarm_key(event, key), event);
     }
     EACH_PAIR(c->owed, known, event) {
         if (is_own_isolation(c, member_text(event, "code"), member_text(event, "member")) == alone)
             add_event(events, "began", json_incref(event));
     }
+}
+
+static enum finding_level told_level(const json_t *told, const char *key)
+{
+    return member_count(told, key) >= FINDING_WRONG ? FINDING_WRONG : FINDING_RISK;
+}
+
+static json_t *end_json(const char *code, const char *member, const char *subject)
+{
+    json_t *event = json_pack("{s:s, s:s?}", "code", code, "member", member[0] != 0 ? member : NULL);
+
+    json_add_text(event, "subject", subject);
+    return event;
+}
+
+/* A receiver may know an alarm by its code and member alone. So it gets "ended" only when all subjects have. */
+static void add_ends(json_t *events, const struct channel *c, const struct notify_view *v, enum duty duty, json_t *told)
+{
     if (v->alarms->informed_ms < ALARM_FORGOTTEN_MS) /* this node may not have seen every finding yet */
         return;
-    EACH_KEY(told, known) {
-        size_t len = strcspn(known, " ");
-        const char *member = known + len + (known[len] != 0);
-        enum finding_level level = member_count(told, known) >= FINDING_WRONG ? FINDING_WRONG : FINDING_RISK;
+    EACH_KEY(told, key) {
+        size_t len = strcspn(key, " ");
+        const char *member = key + len + (key[len] != 0);
+        json_t *subjects = json_object_get(c->subjects, key);
+        char code[NAME_LEN];
 
-        snprintf(code, sizeof(code), "%.*s", (int)len, known);
-        if (alarm_is_over(alarms_find(v->alarms, code, member), level) && !alarms_member_unknown(j, member)) {
-            add_event(events, "ended",
-                      json_pack("{s:s, s:s?}", "code", code, "member", member[0] != 0 ? member : NULL));
+        snprintf(code, sizeof(code), "%.*s", (int)len, key);
+        if (alarms_member_unknown(v->judgement, member))
+            continue;
+        if (alarms_are_over(v->alarms, code, member, "", told_level(told, key))) {
+            if (duty == DUTY_ALL)
+                add_event(events, "ended", end_json(code, member, ""));
+            continue;
+        }
+        EACH_KEY(subjects, subject) {
+            if (subject[0] != 0 && alarms_are_over(v->alarms, code, member, subject, told_level(subjects, subject)))
+                add_event(events, "partly_ended", end_json(code, member, subject));
         }
     }
 }
@@ -168,7 +283,7 @@ static void add_failovers(json_t *events, const struct channel *c, const json_t 
 }
 
 /* All that this node should tell the receiver, the failovers first. */
-static void find_news(json_t *events, struct channel *c, const struct notify_view *v, bool sender)
+static void find_news(json_t *events, struct channel *c, const struct notify_view *v, enum duty duty)
 {
     uint64_t now_ms = v->alarms->now_ms;
 
@@ -179,13 +294,18 @@ static void find_news(json_t *events, struct channel *c, const struct notify_vie
             c->untold_ms = 0;
         else if (c->untold_ms == 0)
             c->untold_ms = now_ms;
-        if (!sender && now_ms < c->untold_ms + UNTOLD_MS)
+        if (duty != DUTY_ALL && now_ms < c->untold_ms + UNTOLD_MS)
             json_array_clear(events);
     }
-    if (!v->removed)
-        add_alarms(events, c, v, true);
-    if (sender)
-        add_alarms(events, c, v, false);
+    if (!v->removed) {
+        add_beginnings(events, c, v, DUTY_ALL, true);
+        add_ends(events, c, v, DUTY_ALL, c->told_alone);
+    }
+    if (duty != DUTY_NONE) {
+        name_told_subjects(c, v->judgement);
+        add_beginnings(events, c, v, duty, false);
+        add_ends(events, c, v, duty, c->told);
+    }
 }
 
 /* ---- which events make the next message (S118) ----
@@ -207,8 +327,8 @@ static const char *event_key(const struct channel *c, const json_t *event, char 
     if (member_is(event, "event", "failover")) {
         snprintf(ret, EVENT_KEY_LEN, "failover %" PRIu64, c->newest_epoch);
     } else {
-        snprintf(ret, EVENT_KEY_LEN, "%s %s %s", member_text(event, "event"), member_text(event, "code"),
-                 member_text(event, "member"));
+        snprintf(ret, EVENT_KEY_LEN, "%s %s %s %s", member_text(event, "event"), member_text(event, "code"),
+                 member_text(event, "member"), member_text(event, "subject"));
     }
     return ret;
 }
@@ -238,13 +358,16 @@ static bool stays_aside(const struct channel *c, const json_t *event, uint64_t n
            now_ms < last_attempt(c, event, "tried_ms") + last_attempt(c, event, "aside_ms");
 }
 
-/* One cause raises its alarms over several seconds, and they should make one message. A failover never waits. */
+/* One cause raises its alarms over several seconds, and they should make one message. A failover never waits,
+ * nor does a risk whose harm is so near. */
 static bool waits_for_more(struct channel *c, const struct alarms *alarms, const json_t *events)
 {
     bool expected = alarms->ends_soon;
 
     EACH_ITEM(events, event) {
-        if (member_is(event, "event", "failover"))
+        uint64_t after_s = member_count(event, "alarm_after");
+
+        if (member_is(event, "event", "failover") || (after_s != 0 && after_s < ALARM_WRONG_S))
             return false;
         if (member_is(event, "event", "began"))
             expected = alarms->begins_soon;
@@ -309,12 +432,12 @@ static void advance_heartbeat(struct channel *c, const struct notify_view *v, bo
 }
 
 /* A failed test is repeated while there is nothing else to send. */
-static void advance_messages(struct channel *c, const struct notify_view *v, bool sender)
+static void advance_messages(struct channel *c, const struct notify_view *v, enum duty duty)
 {
     uint64_t now_ms = v->alarms->now_ms;
     json_auto_t *events = json_array(), *chosen = NULL;
 
-    find_news(events, c, v, sender);
+    find_news(events, c, v, duty);
     forget_other_attempts(c, events);
     chosen = choose_events(c, v->alarms, events);
     if (json_array_size(events) == 0 && c->test_outcome != DELIVERY_FAILED)
@@ -329,43 +452,64 @@ static void advance_messages(struct channel *c, const struct notify_view *v, boo
 
 bool channel_advance(struct channel *c, const struct notify_view *v)
 {
-    bool sender;
+    enum duty duty;
 
     if (c->id[0] == 0 || c->sending != NULL)
         return false;
     snprintf(c->node, sizeof(c->node), "%s", v->name);
-    sender = compare_with_others(c, v);
+    duty = compare_with_others(c, v);
     c->sending_test = 0;
     if (c->test != c->tested)
         channel_begin_test(c);
     else if (c->kind == CHANNEL_HEARTBEAT)
-        advance_heartbeat(c, v, sender);
+        advance_heartbeat(c, v, duty == DUTY_ALL);
     else
-        advance_messages(c, v, sender);
+        advance_messages(c, v, duty);
     return c->sending != NULL;
 }
 
 /* ---- the outcome ---- */
 
+/* Each part of the record has its own version, since two nodes may be changing one each. */
+static void record_beginning(struct channel *c, const json_t *event, const char *key)
+{
+    bool wrong = member_is(event, "level", finding_level_name(FINDING_WRONG));
+    bool alone = is_own_isolation(c, member_text(event, "code"), member_text(event, "member"));
+    enum finding_level level = wrong ? FINDING_WRONG : FINDING_RISK;
+    char owed[EVENT_KEY_LEN];
+
+    if (alone) {
+        json_add(c->told_alone, key, json_integer(level));
+    } else if (level > member_count(c->told, key)) {
+        json_add(c->told, key, json_integer(level));
+        c->version++;
+    }
+    if (json_given(event, "subject") != NULL)
+        record_subject(c, key, member_text(event, "subject"), level);
+    json_object_del(c->owed, alarm_key(event, owed));
+}
+
 static void record_told(struct channel *c, const json_t *event)
 {
-    const char *code = member_text(event, "code"), *member = member_text(event, "member");
-    bool wrong = member_is(event, "level", finding_level_name(FINDING_WRONG)), shared = true;
-    char key[2 * NAME_LEN];
+    char key[EVENT_KEY_LEN];
 
-    snprintf(key, sizeof(key), "%s %s", code, member);
-    json_object_del(c->owed, key);
+    record_key(member_text(event, "code"), member_text(event, "member"), key);
     if (member_is(event, "event", "began")) {
-        shared = !is_own_isolation(c, code, member);
-        json_object_set_new(shared ? c->told : c->told_alone, key, json_integer(wrong ? FINDING_WRONG : FINDING_RISK));
+        record_beginning(c, event, key);
+    } else if (member_is(event, "event", "partly_ended")) {
+        json_object_del(json_object_get(c->subjects, key), member_text(event, "subject"));
+        c->subjects_version++;
     } else if (member_is(event, "event", "ended")) {
         json_object_del(c->told_alone, key);
-        shared = json_object_del(c->told, key) == 0;
-    } else if (member_count(event, "epoch") > c->told_epoch) {
-        c->told_epoch = member_count(event, "epoch");
-    }
-    if (shared)
+        if (json_object_del(c->told, key) == 0)
+            c->version++;
+        if (json_object_del(c->subjects, key) == 0)
+            c->subjects_version++;
+    } else {
+        if (member_count(event, "epoch") > c->told_epoch)
+            c->told_epoch = member_count(event, "epoch");
         c->version++;
+    }
 }
 
 static void record_event(struct channel *c, const json_t *event, enum delivery_outcome outcome, uint64_t now_ms)
@@ -452,8 +596,10 @@ void channel_done(struct channel *c, uint64_t now_ms, uint64_t wall_us, enum del
 /* What compare_with_others() needs of each receiver. */
 static json_t *shared_record(const struct channel *c)
 {
-    return json_pack("{s:o, s:I, s:I, s:b}", "told", json_copy(c->told), "told_epoch", (json_int_t)c->told_epoch,
-                     "version", (json_int_t)c->version, "failing", c->failing);
+    return json_pack("{s:o, s:I, s:I, s:o, s:I, s:b}", "told", json_copy(c->told), "told_epoch",
+                     (json_int_t)c->told_epoch, "version", (json_int_t)c->version, "subjects",
+                     json_deep_copy(c->subjects), "subjects_version", (json_int_t)c->subjects_version, "failing",
+                     c->failing);
 }
 
 /* A status is limited in size, so each receiver lists only how it differs from the one before. */
@@ -532,6 +678,7 @@ static void judge_channel(struct judgement *j, const struct judge_input *in, enu
         f = FINDING_ADD(j, notify_failing, NULL, "the cluster", channel_names[kind], "no member has its secret");
     if (f == NULL)
         return;
+    finding_about(f, "%s", channel_names[kind]);
     f->level = (works && has_secret) || kind == CHANNEL_HEARTBEAT ? FINDING_RISK : FINDING_WRONG;
     f->grace_ms = GRACE_OPERATION_MS;
 }

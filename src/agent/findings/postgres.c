@@ -143,8 +143,11 @@ void judge_durability(struct judgement *j, const struct judge_input *in, const s
 
     (void)in;
     EACH_ITEM(list, row) {
-        FINDING_ADD(j, subscription_unsafe, m->shown.name, member_text(row, "name"),
-                    member_text(row, "synchronous_commit"), member_text(row, "database"), member_text(row, "name"));
+        const char *name = member_text(row, "name"), *database = member_text(row, "database");
+        const char *setting = member_text(row, "synchronous_commit");
+
+        finding_about(FINDING_ADD(j, subscription_unsafe, m->shown.name, name, setting, database, name), "%s.%s",
+                      database, name);
     }
     if (unlisted > 0)
         FINDING_ADD(j, more_subscriptions_unsafe, m->shown.name, unlisted);
@@ -206,8 +209,9 @@ void judge_disabled_subscriptions(struct judgement *j, const struct judge_input 
     json_auto_t *list = v->pg != NULL ? json_from_text(v->pg->disabled_subscriptions) : NULL;
 
     EACH_ITEM(list, row) {
-        FINDING_ADD(j, subscription_disabled, v->name, member_text(row, "name"), member_text(row, "database"),
-                    member_text(row, "name"));
+        const char *name = member_text(row, "name"), *database = member_text(row, "database");
+
+        finding_about(FINDING_ADD(j, subscription_disabled, v->name, name, database, name), "%s.%s", database, name);
     }
 }
 

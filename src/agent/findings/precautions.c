@@ -50,26 +50,30 @@ static void judge_volume(struct judgement *j, const char *name, const struct mem
     bool disk_full = (s->obstacles & OBSTACLE_BIT(OBSTACLE_DISK_FULL)) != 0;
     bool reported_full = kind == VOLUME_RAFT ? s->raft_full : kind != VOLUME_TABLESPACE && disk_full;
     uint64_t low = volume_low_bytes(v->size);
+    struct finding *f;
 
     if (kind == VOLUME_RAFT && low > MB(256)) /* Raft needs only a few MB */
         low = MB(256);
     if (v->size == 0 || v->free >= low || reported_full || shares_earlier(s->volumes, kind))
         return;
     if (v->free < low / 5)
-        FINDING_ADD(j, disk_nearly_full, name, name, contents[kind], v->free >> 20, v->size >> 20);
+        f = FINDING_ADD(j, disk_nearly_full, name, name, contents[kind], v->free >> 20, v->size >> 20);
     else
-        FINDING_ADD(j, disk_low, name, name, contents[kind], v->free >> 20, v->size >> 20);
+        f = FINDING_ADD(j, disk_low, name, name, contents[kind], v->free >> 20, v->size >> 20);
+    finding_about(f, "%s", contents[kind]);
 }
 
 static void judge_growth(struct judgement *j, const char *name, const struct member_status *s)
 {
     const struct growth_status *growth = &s->growth;
     char time_left[NAME_LEN];
-    uint64_t minutes, hours;
+    uint64_t seconds, minutes, hours;
+    struct finding *f;
 
     if (growth->bytes_per_hour == 0 || (unsigned)growth->volume >= VOLUMES)
         return;
-    minutes = s->volumes[growth->volume].free * 60 / growth->bytes_per_hour;
+    seconds = s->volumes[growth->volume].free * 3600 / growth->bytes_per_hour;
+    minutes = seconds / 60;
     hours = minutes / 60;
     if (hours < 2)
         snprintf(time_left, sizeof(time_left), "%" PRIu64 " min", minutes);
@@ -77,8 +81,10 @@ static void judge_growth(struct judgement *j, const char *name, const struct mem
         snprintf(time_left, sizeof(time_left), "%" PRIu64 " hours", hours);
     else
         snprintf(time_left, sizeof(time_left), "%" PRIu64 " days", hours / 24);
-    FINDING_ADD(j, disk_filling, name, name, contents[growth->volume], (growth->bytes_per_hour + MB(1) - 1) >> 20,
-                time_left, growth->table[0] != 0 ? growth->table : "no table has been seen to grow so far");
+    f = FINDING_ADD(j, disk_filling, name, name, contents[growth->volume], (growth->bytes_per_hour + MB(1) - 1) >> 20,
+                    time_left, growth->table[0] != 0 ? growth->table : "no table has been seen to grow so far");
+    finding_about(f, "%s", contents[growth->volume]);
+    finding_warns_of(f, seconds);
 }
 
 static void judge_reserve(struct judgement *j, const char *name, const struct reserve_status *reserve)

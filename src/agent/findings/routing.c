@@ -73,6 +73,7 @@ static void judge_member_poolers(struct judgement *j, const struct judge_input *
 
     EACH_ITEM(poolers, pooler) {
         const char *address = member_text(pooler, "address"), *state = member_text(pooler, "state");
+        unsigned first = j->nr;
 
         if (member_count(pooler, "inexact_rule") != 0)
             FINDING_ADD(j, pgbouncer_rule_inexact, name, name, (unsigned)member_count(pooler, "inexact_rule"));
@@ -86,6 +87,8 @@ static void judge_member_poolers(struct judgement *j, const struct judge_input *
             FINDING_ADD(j, pgbouncer_pool_full, name, name, address, (unsigned)member_count(pooler, "waiting_seconds"));
         else
             judgement_pass(j, name, "%s: PgBouncer at %s is active", name, address);
+        for (unsigned i = first; i < j->nr; i++)
+            finding_about(&j->list[i], "%s", address);
     }
 }
 

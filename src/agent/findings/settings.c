@@ -21,8 +21,11 @@ void judge_settings(struct judgement *j, const struct judge_input *in)
 
     if (v->cluster.config_version == 0 || v->dynconf->provisional)
         return;
-    EACH_PAIR(v->dynconf->invalid, key, entry)
-        FINDING_ADD(j, stored_value_invalid, NULL, member_text(entry, "error"), member_text(entry, "instead"), key);
+    EACH_PAIR(v->dynconf->invalid, key, entry) {
+        const char *error = member_text(entry, "error"), *instead = member_text(entry, "instead");
+
+        finding_about(FINDING_ADD(j, stored_value_invalid, NULL, error, instead, key), "%s", key);
+    }
     if (v->dynconf->ttl_ms > SLOW_TTL_MS)
         FINDING_ADD(j, slow_failover, NULL, v->dynconf->ttl_ms / 1000);
     if (v->dynconf->sync_mode == SYNC_OFF && v->dynconf->standby_cluster == NULL)
@@ -80,14 +83,15 @@ void judge_configuration(struct judgement *j, const struct judge_input *in, cons
  * would then reach the wrong member. */
 static void judge_addresses(struct judgement *j, const struct agent_member *a, const struct agent_member *b)
 {
+    const char *url = a->record->api_url;
     char address[URL_LEN];
 
     if (a->host[0] != 0 && strcmp(a->host, b->host) == 0 && a->port == b->port) {
         snprintf(address, sizeof(address), "%s:%d", a->host, a->port);
-        FINDING_ADD(j, address_shared, b->name, a->name, b->name, "postgresql", address);
+        finding_about(FINDING_ADD(j, address_shared, b->name, a->name, b->name, "postgresql", address), "postgresql");
     }
-    if (a->record->api_url[0] != 0 && strcmp(a->record->api_url, b->record->api_url) == 0)
-        FINDING_ADD(j, address_shared, b->name, a->name, b->name, "restapi", a->record->api_url);
+    if (url[0] != 0 && strcmp(url, b->record->api_url) == 0)
+        finding_about(FINDING_ADD(j, address_shared, b->name, a->name, b->name, "restapi", url), "restapi");
 }
 
 void judge_records(struct judgement *j, const struct judge_input *in)
@@ -131,6 +135,7 @@ void judge_certificate(struct judgement *j, const struct judge_input *in, const 
     const char *id = member_text(in->forecast->view.dynconf->document, INSTALLED), *name = m->shown.name;
     json_auto_t *report = id[0] != '\0' ? json_from_text(m->shown.status->rotation) : NULL;
     const json_t *own = json_object_get(report, INSTALLED);
+    const char *command = "`pgquorum certificate`";
     int64_t end_s = (int64_t)member_count(own, "expires");
     char date[32];
 
@@ -145,7 +150,7 @@ void judge_certificate(struct judgement *j, const struct judge_input *in, const 
     else if (end_s == 0)
         FINDING_ADD(j, certificate_missing, name, name, "none has its name or address");
     else if (!member_flag(own, "presents")) /* a member withdraws its certificate shortly before it expires */
-        FINDING_ADD(j, certificate_expired, name, name, "`pgquorum certificate`", judge_date(end_s, date));
+        finding_about(FINDING_ADD(j, certificate_expired, name, name, command, judge_date(end_s, date)), "%s", command);
 }
 
 /* A single program may write twice in one run, so only the third time is a risk. */
@@ -171,11 +176,17 @@ void judge_own_file(struct judgement *j, const struct judge_input *in)
 
     for (enum certificate_use use = 0; use < CERTIFICATE_USES; use++) {
         int64_t end_s = local->expiry[use].end_s;
+        const char *setting = certificate_settings[use];
+        struct finding *f;
 
-        if (end_s != 0 && end_s <= now_s)
-            FINDING_ADD(j, certificate_expired, name, name, certificate_settings[use], judge_date(end_s, date));
-        else if (end_s != 0 && local->expiry[use].warn_s <= now_s)
-            FINDING_ADD(j, certificate_expires, name, name, certificate_settings[use], judge_date(end_s, date));
+        if (end_s != 0 && end_s <= now_s) {
+            f = FINDING_ADD(j, certificate_expired, name, name, setting, judge_date(end_s, date));
+            finding_about(f, "%s", setting);
+        } else if (end_s != 0 && local->expiry[use].warn_s <= now_s) {
+            f = FINDING_ADD(j, certificate_expires, name, name, setting, judge_date(end_s, date));
+            finding_about(f, "%s", setting);
+            finding_warns_of(f, (uint64_t)(end_s - now_s));
+        }
     }
     judge_overwritten(j, &in->forecast->view);
     if (local->peer_problem[0] != 0)

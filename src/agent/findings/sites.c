@@ -25,6 +25,7 @@ static void judge_loss(struct judgement *j, const struct ha_view *v, const struc
     else if (v->cluster.site_mode == SITES_LABELS)
         advice = CHOOSE_MODE;
     f = FINDING_ADD(j, site_no_failover, NULL, site->name, site_losses[site->loss].text, advice);
+    finding_about(f, "%s", site->name);
     f->grace_ms = LAYOUT_GRACE_MS;
     if (member_is(v->dynconf->document, "site_mode", "labels")) /* the owner has chosen to use sites only as labels */
         f->level = FINDING_NOTE;

@@ -134,6 +134,17 @@ static bool stops_host_lists(enum trial trial, const json_t *outcome)
            trial_error_refuses_clients(member_text(outcome, "error"));
 }
 
+static struct finding *judge_failure(struct judgement *j, const struct forecast_member *m, enum trial trial,
+                                     const json_t *outcome)
+{
+    struct finding *f = add_failure(j, trial, m->shown.name, outcome);
+    const char *target = member_text(outcome, "failed");
+
+    if (!m->shown.leader && stops_host_lists(trial, outcome))
+        text_append(f->advice, sizeof(f->advice), ". " HOST_LIST_ADVICE, m->shown.name);
+    return finding_about(f, "%s%s%s", trial_rows[trial].name, target[0] != 0 ? ": " : "", target);
+}
+
 static void append_passed(char list[FINDING_TEXT_LEN], const struct trial_row *row, const json_t *outcome)
 {
     /* The default collations are left out, since the next trial has the same subject. */
@@ -202,14 +213,14 @@ void judge_trials(struct judgement *j, const struct judge_input *in, const struc
         enum verdict verdict = verdict_of(in->forecast, s, row, outcome);
 
         if (verdict == VERDICT_FAILED) {
-            struct finding *finding = add_failure(j, trial, name, outcome);
-
-            finding->grace_ms = grace_ms;
-            if (!m->shown.leader && stops_host_lists(trial, outcome))
-                text_append(finding->advice, sizeof(finding->advice), ". " HOST_LIST_ADVICE, name);
+            judge_failure(j, m, trial, outcome)->grace_ms = grace_ms;
+            EACH_ITEM(json_object_get(outcome, "also_failed"), other)
+                judge_failure(j, m, trial, other)->grace_ms = grace_ms;
         } else if (json_object_get(outcome, "untried") != NULL) {
-            describe(row, member_text(outcome, "untried"), text);
-            FINDING_ADD(j, not_tried, name, name, text, member_text(outcome, "error"))->grace_ms = grace_ms;
+            const char *what = describe(row, member_text(outcome, "untried"), text);
+            struct finding *f = FINDING_ADD(j, not_tried, name, name, what, member_text(outcome, "error"));
+
+            finding_about(f, "%s", row->name)->grace_ms = grace_ms;
         } else if (verdict == VERDICT_PASSED) {
             append_passed(passed, row, outcome);
         }

@@ -65,16 +65,18 @@ static void judge_age(struct judgement *j, const struct member_status *s, const 
     unsigned percent = (unsigned)(age * 100 / WRAP_AGE);
     const char *database = member_text(oldest, "database");
     char cause[REASON_LEN], advice[FINDING_TEXT_LEN];
+    struct finding *f;
 
     if (age < forced_age + (room / 3 < VACUUM_MARGIN ? room / 3 : VACUUM_MARGIN))
         return;
     find_cause(result, strcmp(key, "xid") != 0, cause, advice);
     if (age >= WRAP_AGE - (s->server_version >= 140000 ? STOP_MARGIN : STOP_MARGIN / 3)) {
-        FINDING_ADD(j, wraparound_reached, s->name, s->name, database, resource, cause, advice);
+        f = FINDING_ADD(j, wraparound_reached, s->name, s->name, database, resource, cause, advice);
     } else {
-        FINDING_ADD(j, wraparound, s->name, s->name, database, percent, resource, cause, advice)->level =
-            age >= WRAP_AGE - room / 4 ? FINDING_WRONG : FINDING_RISK;
+        f = FINDING_ADD(j, wraparound, s->name, s->name, database, percent, resource, cause, advice);
+        f->level = age >= WRAP_AGE - room / 4 ? FINDING_WRONG : FINDING_RISK;
     }
+    finding_about(f, "%s", resource);
 }
 
 #define RESET "RESET default_transaction_read_only"
@@ -107,29 +109,42 @@ static void expand(const char *text, const json_t *refused, char ret[FINDING_TEX
     text_append(ret, FINDING_TEXT_LEN, "%s", text);
 }
 
+/* False if the row names no cause that this release knows. */
+static bool judge_refused_login(struct judgement *j, const char *name, const json_t *refused, bool intended)
+{
+    const struct refusal *refusal = FIND_NAMED(refusals, LENGTH_OF(refusals), member_text(refused, "cause"));
+    char what[FINDING_TEXT_LEN], undo[FINDING_TEXT_LEN];
+    struct finding *f;
+
+    if (refusal == NULL)
+        return false;
+    expand(refusal->what, refused, what);
+    expand(refusal->undo, refused, undo);
+    if (refusal->read_only)
+        f = FINDING_ADD(j, read_only, name, name, what, undo);
+    else
+        f = FINDING_ADD(j, database_closed, name, name, member_text(refused, "database"), what, undo);
+    finding_about(f, "database %s", member_text(refused, "database"));
+    f->level = member_flag(refused, "urgent") && !intended ? FINDING_WRONG : FINDING_NOTE;
+    return true;
+}
+
 /* Reports a database or role that is closed or read-only. That is usually only a note while others work, because the
  * database may be an archive, and the role may be meant for migrations. */
 static void judge_refusals(struct judgement *j, const char *name, const json_t *result, bool intended)
 {
     const json_t *setting = json_given(result, "read_only"), *refused = json_given(result, "refused");
-    const struct refusal *refusal = FIND_NAMED(refusals, LENGTH_OF(refusals), member_text(refused, "cause"));
-    bool urgent = member_flag(setting, "all") || member_flag(refused, "urgent");
-    char what[FINDING_TEXT_LEN], undo[FINDING_TEXT_LEN];
+    bool for_all = member_flag(setting, "all");
     struct finding *f;
 
-    if (refusal != NULL && !member_flag(setting, "all")) {
-        expand(refusal->what, refused, what);
-        expand(refusal->undo, refused, undo);
-        if (refusal->read_only)
-            f = FINDING_ADD(j, read_only, name, name, what, undo);
-        else
-            f = FINDING_ADD(j, database_closed, name, name, member_text(refused, "database"), what, undo);
+    if (!for_all && judge_refused_login(j, name, refused, intended)) {
+        EACH_ITEM(json_object_get(refused, "others"), other)
+            (void)judge_refused_login(j, name, other, intended);
     } else if (setting != NULL) {
         f = FINDING_ADD(j, read_only, name, name, member_text(setting, "for"), member_text(setting, "undo"));
-    } else {
-        return;
+        finding_about(f, "%s", member_text(setting, "for"));
+        f->level = for_all && !intended ? FINDING_WRONG : FINDING_NOTE;
     }
-    f->level = urgent && !intended ? FINDING_WRONG : FINDING_NOTE;
 }
 
 void judge_writes(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
@@ -145,25 +160,30 @@ void judge_writes(struct judgement *j, const struct judge_input *in, const struc
     judge_refusals(j, s->name, result, in->forecast->view.dynconf->read_only_intended);
 }
 
+static void judge_sequence(struct judgement *j, const char *name, const json_t *sequence)
+{
+    const char *database = member_text(sequence, "database"), *column = member_text(sequence, "column");
+    struct finding *f = FINDING_ADD(
+        j, sequence_ending, name, name, member_text(sequence, "name"), database,
+        (unsigned)member_count(sequence, "percent"), column[0] != '\0' ? "the range of column " : "its range", column,
+        column[0] != '\0' ? "change that column to bigint, which rewrites its table"
+                          : "change the sequence and the columns that it fills to bigint, or raise its limit");
+
+    finding_about(f, "database %s", database);
+}
+
 void judge_sequences(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
 {
     const struct member_status *s = m->shown.status;
     json_auto_t *result = NULL;
-    const json_t *sequence;
-    const char *column;
 
     (void)in;
     /* The search of the text spares most calls the parsing. */
     if (s->state != PG_RUNNING || s->role != ROLE_PRIMARY || s->trials == NULL || !strstr(s->trials, "\"sequence\""))
         return;
     result = trial_result(s, TRIAL_databases);
-    sequence = json_given(result, "sequence");
-    column = member_text(sequence, "column");
-    if (sequence == NULL)
-        return;
-    FINDING_ADD(j, sequence_ending, s->name, s->name, member_text(sequence, "name"), member_text(sequence, "database"),
-                (unsigned)member_count(sequence, "percent"), column[0] != '\0' ? "the range of column " : "its range",
-                column,
-                column[0] != '\0' ? "change that column to bigint, which rewrites its table"
-                                  : "change the sequence and the columns that it fills to bigint, or raise its limit");
+    if (json_given(result, "sequence") != NULL)
+        judge_sequence(j, s->name, json_given(result, "sequence"));
+    EACH_ITEM(json_object_get(result, "sequences"), sequence)
+        judge_sequence(j, s->name, sequence);
 }

@@ -51,7 +51,7 @@ static void note_findings(struct http *h, const struct judgement *j)
 {
     struct activity *a = &h->activity;
     json_t *wrong;
-    char key[2 * NAME_LEN];
+    char key[2 * NAME_LEN + FINDING_SUBJECT_LEN];
 
     if (a->wrong == NULL && !agent_quorum(h->agent))
         return; /* every agent starts without a majority */
@@ -59,7 +59,7 @@ static void note_findings(struct http *h, const struct judgement *j)
     for (unsigned i = 0; i < j->nr && j->list[i].level == FINDING_WRONG; i++) {
         json_t *finding = finding_json(&j->list[i]);
 
-        snprintf(key, sizeof(key), "%s %s", j->list[i].code, j->list[i].member);
+        snprintf(key, sizeof(key), "%s %s %s", j->list[i].code, j->list[i].member, j->list[i].subject);
         if (json_object_get(a->wrong, key) == NULL)
             append(h, &a->events, json_pack("{s:O}", "began", finding), EVENTS_MAX);
         json_add(wrong, key, finding);

@@ -2,6 +2,7 @@
 
 #include "agent/pooler/report.h"
 #include "pgquorum/agent/agent.h"
+#include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/findings/trial_history.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
@@ -25,6 +26,7 @@ enum {
     UNTRIED_MS = 25000,
     OVERDUE_MAX = 3, /* with so many overdue logins to its databases, the walk waits */
     RESULT_LEN_MAX = 4096,
+    ALSO_FAILED_MAX = 6,
 };
 
 static uint64_t interval_ms(const struct trial_lane *lane)
@@ -224,6 +226,7 @@ static struct trial_summary summarize(const struct trial_lane *lane)
             sum.untried = target;
         if (target->history.state != TARGET_FAILED)
             continue;
+        sum.failures++;
         if (sum.failed == NULL || (refuses_clients(target) && !refuses_clients(sum.failed)))
             sum.failed = target;
     }
@@ -233,18 +236,38 @@ static struct trial_summary summarize(const struct trial_lane *lane)
 static bool same_summary(const struct trial_summary *a, const struct trial_summary *b)
 {
     return a->applies == b->applies && a->targets == b->targets && a->passed == b->passed &&
-           a->postponed == b->postponed && a->failed == b->failed && a->untried == b->untried;
+           a->postponed == b->postponed && a->failures == b->failures && a->failed == b->failed &&
+           a->untried == b->untried;
+}
+
+/* Keeps the list short, and the sequence that is nearest to its end first. */
+static void insert_sequence(json_t *list, json_t *sequence)
+{
+    size_t at = json_array_size(list);
+
+    while (at > 0 && member_count(json_array_get(list, at - 1), "percent") < member_count(sequence, "percent"))
+        at--;
+    json_array_insert(list, at, sequence);
+    json_array_remove(list, FINDINGS_OF_ONE_CAUSE + 1);
 }
 
 static json_t *merged_results(const struct trial_lane *lane)
 {
     json_t *merged = json_object();
+    json_auto_t *sequences = json_array();
 
     for (const struct trial_target *target = lane->targets; target != NULL; target = target->next) {
         json_auto_t *copy = json_deep_copy(target->result);
 
+        if (json_given(copy, "sequence") != NULL)
+            insert_sequence(sequences, json_object_get(copy, "sequence"));
+        json_object_del(copy, "sequence");
         (void)json_object_update_recursive(merged, copy);
     }
+    json_add(merged, "sequence", json_incref(json_array_get(sequences, 0)));
+    json_array_remove(sequences, 0);
+    if (json_array_size(sequences) > 0)
+        json_object_set(merged, "sequences", sequences);
     return merged;
 }
 
@@ -261,13 +284,39 @@ static bool update_outcome(struct trial_lane *lane, bool wanted)
     return differs;
 }
 
+static json_t *name_json(const struct trial_target *target)
+{
+    char name[NAME_LEN];
+
+    memcpy(name, target->name, sizeof(name));
+    utf8_sanitize(name, strlen(name));
+    return json_string(name);
+}
+
+/* Many targets with one error leave room for a target with another. Errors are masked, so they name no target. */
+static json_t *also_failed_json(const struct trial_lane *lane)
+{
+    json_auto_t *counts = json_object();
+    json_t *list = json_array();
+
+    for (const struct trial_target *target = lane->targets; target != NULL; target = target->next) {
+        uint64_t count = member_count(counts, target->error);
+
+        if (target->history.state != TARGET_FAILED || target == lane->summary.failed ||
+            count == FINDINGS_OF_ONE_CAUSE || json_array_size(list) == ALSO_FAILED_MAX)
+            continue;
+        json_add(counts, target->error, json_integer((json_int_t)count + 1));
+        json_array_append_new(list, json_pack("{s:o, s:s}", "failed", name_json(target), "error", target->error));
+    }
+    return list;
+}
+
 /* Builds the published outcome, in the format that pgquorum/agent/findings/trials.h describes. */
 static json_t *outcome_json(const struct trial_lane *lane)
 {
     const struct trial_summary *sum = &lane->summary;
     const struct trial_target *named = sum->failed != NULL ? sum->failed : sum->untried;
     json_t *outcome = json_pack("{s:i}", "passed", (int)sum->passed);
-    char name[NAME_LEN];
 
     if (sum->postponed > 0)
         json_add(outcome, "postponed", json_integer(sum->postponed));
@@ -278,13 +327,13 @@ static json_t *outcome_json(const struct trial_lane *lane)
     else if (json_object_size(lane->result) > 0)
         json_object_set(outcome, "result", lane->result);
     if (named != NULL) {
-        memcpy(name, named->name, sizeof(name));
-        utf8_sanitize(name, strlen(name));
-        json_add(outcome, sum->failed != NULL ? "failed" : "untried", json_string(name));
+        json_add(outcome, sum->failed != NULL ? "failed" : "untried", name_json(named));
         json_add_text(outcome, "error", named->error[0] != 0 ? named->error : "it waits for a session or an operation");
     }
     if (sum->failed != NULL)
         json_add_text(outcome, "role", trial_role_of(lane)->username);
+    if (sum->failures > 1)
+        json_add(outcome, "also_failed", also_failed_json(lane));
     return outcome;
 }
 

@@ -13,7 +13,7 @@
 /* All that a lane's published outcome depends on, besides the targets' results and errors. */
 struct trial_summary {
     bool applies;
-    unsigned targets, passed, postponed;
+    unsigned targets, passed, postponed, failures;
     const struct trial_target *failed, *untried; /* the ones to name; NULL none */
 };
 

@@ -116,11 +116,14 @@ static void append_chat_advice(struct buf *out, const char *advice, const char *
 static void describe(const json_t *event, bool whole, struct buf *out)
 {
     const char *kind = member_text(event, "event"), *member = member_text(event, "member");
-    bool began = strcmp(kind, "began") == 0, about_finding = began || strcmp(kind, "ended") == 0;
+    bool began = strcmp(kind, "began") == 0, partly = strcmp(kind, "partly_ended") == 0;
+    bool about_finding = began || partly || strcmp(kind, "ended") == 0;
 
     buf_printf(out, "%s", began ? member_text(event, "level") : kind);
     if (about_finding)
         buf_printf(out, ": %s%s%s", member_text(event, "code"), member[0] != 0 ? " on " : "", member);
+    if (partly && whole)
+        buf_printf(out, ": it is over for %s, but not for all", member_text(event, "subject"));
     if (json_given(event, "what") != NULL && (whole || !about_finding))
         buf_printf(out, ": %s", member_text(event, "what"));
 }
@@ -212,6 +215,7 @@ json_t *message_new(struct channel *c, const char *scope, const char *node, uint
         (void)append_paragraph(&text, c->kind, buf_cstr(&subject));
         json_string_set(json_object_get(json_array_get(events, 0), "what"), "");
         json_string_set(json_object_get(json_array_get(events, 0), "advice"), "");
+        json_object_del(json_array_get(events, 0), "subject");
     }
     return json_pack("{s:s, s:s, s:s, s:s, s:o, s:O}", "text", buf_cstr(&text), "subject", buf_cstr(&subject),
                      "cluster", scope, "node", node, "time", json_time(wall_us, 'T'), "events", events);

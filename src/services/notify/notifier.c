@@ -22,16 +22,17 @@ static void log_findings(const struct notifier *n, const struct judgement *j)
     struct log *log = n->secrets->log;
 
     EACH_OF(n->alarms.list, n->alarms.nr, a) {
-        const struct finding *f = judgement_find(j, a->code, a->member);
-        const char *on = a->member[0] != 0 ? " on " : "";
+        const struct finding *f = judgement_find_about(j, a->code, a->member, a->subject);
+        const char *on = a->member[0] != 0 ? " on " : "", *colon = a->subject[0] != 0 ? ": " : "";
 
         if (a->change == ALARM_BEGAN) {
             log_info(log, "finding %s%s%s began (%s): %s", a->code, on, a->member, finding_level_name(f->level),
                      f->what);
         } else if (a->change == ALARM_RAISED) {
-            log_warning(log, "finding %s%s%s lasts (%s)", a->code, on, a->member, finding_level_name(a->level));
+            log_warning(log, "finding %s%s%s lasts (%s)%s%s", a->code, on, a->member, finding_level_name(a->level),
+                        colon, a->subject);
         } else if (a->change == ALARM_ENDED) {
-            log_info(log, "finding %s%s%s ended", a->code, on, a->member);
+            log_info(log, "finding %s%s%s ended%s%s", a->code, on, a->member, colon, a->subject);
         }
     }
 }

@@ -122,6 +122,30 @@ def test_one_database_refuses_sessions(make_cluster):
     gone_everywhere(node, "session_refused")
 
 
+def test_no_database_hides_the_same_fault_of_another(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+    node, = cluster.nodes
+    names = {"shop": 99, "staging": 81}
+    for name, percent in names.items():
+        node.sql(f"create role {name} login password 'old' valid until '2001-01-01'")
+        node.sql(f"create database {name} owner {name}")
+        with contextlib.closing(node.connect(dbname=name)) as session:
+            session.cursor().execute(f"create sequence s maxvalue 100; select setval('s', {percent})")
+
+    def wait_subjects(code, prefix):
+        cluster.cli("reload", "--force")
+        wait_for(lambda: [row["subject"] for row in node.rest("/findings")[1]["findings"] if row["code"] == code]
+                 == [prefix + name for name in names], f"{code} for each database")
+
+    wait_subjects("sequence_ending", "database ")
+    wait_subjects("database_closed", "database ")
+    node.sql("checkpoint")
+    for name in names:
+        oid = node.value(f"select oid from pg_database where datname = '{name}'")
+        Path(node.data, "base", str(oid)).rename(Path(node.directory, name))
+    wait_subjects("session_refused", "databases: ")
+
+
 def test_logins_behind_a_lock_do_not_pile_up(make_cluster):
     """S124"""
     cluster = init_cluster(make_cluster, size=1)

@@ -3,7 +3,8 @@
  *   (seen) --> began --> alarm --> ended --> (forgotten)
  *
  * The log gets `began` and `ended`. Messages (notify.h) follow the alarm. That stands until the finding has been absent
- * or below the alarm's level for ALARM_FORGOTTEN_MS, so a finding that comes and goes makes one alarm. */
+ * or below the alarm's level for ALARM_FORGOTTEN_MS, so a finding that comes and goes makes one alarm.
+ * An alarm is known by its finding's code, member and subject. */
 #ifndef PGQUORUM_ALARMS_H
 #define PGQUORUM_ALARMS_H
 
@@ -11,6 +12,7 @@
 
 enum { ALARM_FORGOTTEN_MS = 30000 }; /* after the finding was last seen */
 enum { ALARM_SOON_MS = 30000 };
+enum { ALARM_WRONG_S = 15 }; /* how long a finding is `wrong` before its alarm */
 
 enum alarm_change { ALARM_SAME,
                     ALARM_BEGAN,
@@ -18,10 +20,11 @@ enum alarm_change { ALARM_SAME,
                     ALARM_ENDED };
 
 struct alarm {
-    char code[NAME_LEN], member[NAME_LEN];
+    char code[NAME_LEN], member[NAME_LEN], subject[FINDING_SUBJECT_LEN];
     enum finding_level level; /* of the alarm; FINDING_NOTE: there is none */
     enum alarm_change change; /* by the last alarms_advance() */
     bool begun;
+    uint32_t after_s;                           /* the finding's last alarm_after_s */
     uint64_t seen_ms, absent_ms;                /* in total; since it was last seen */
     uint64_t risk_ms, wrong_ms, unexplained_ms; /* a risk or worse; wrong; wrong, and not because of planned work */
     uint64_t below_ms[FINDING_WRONG + 1];       /* by level: since it was last seen at that level or a worse one */
@@ -41,9 +44,10 @@ struct alarms {
 void alarms_advance(struct alarms *all, const struct judge_input *in, const struct judgement *j);
 /* Whether the member is out of contact. The absence of a finding about it means nothing then. */
 bool alarms_member_unknown(const struct judgement *j, const char *member);
-/* Whether an alarm that was raised at this level, perhaps by another node, is over. `a` may be NULL. */
-bool alarm_is_over(const struct alarm *a, enum finding_level level);
+/* Whether an alarm that was raised at this level, perhaps by another node, is over. The subject "" asks about all. */
+bool alarms_are_over(const struct alarms *all, const char *code, const char *member, const char *subject,
+                     enum finding_level level);
 /* NULL if the finding is forgotten. */
-const struct alarm *alarms_find(const struct alarms *all, const char *code, const char *member);
+const struct alarm *alarms_find(const struct alarms *all, const struct finding *f);
 
 #endif

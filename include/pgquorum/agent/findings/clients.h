@@ -28,6 +28,7 @@ enum {
 struct bottleneck {
     enum bottleneck_kind kind;
     char key[2 * NAME_LEN];              /* equal in two samples if it is the same bottleneck */
+    char subject[2 * NAME_LEN];          /* of its finding: the limit, or the database */
     unsigned sessions;                   /* the number of sessions that wait */
     bool minor;                          /* never wrong: a monitoring role's limit, or a snapshot on an idle server */
     char what[BOTTLENECK_TEXT_LEN];      /* a description, which never quotes a client's SQL (S121) */

@@ -91,32 +91,38 @@
  * and grantees of its objects, and their members. The database `postgres` counts only if it has tables.
  *
  * The JSON object has one refused login, and is NULL if there is none. It is "urgent" if all are refused. So is an
- * expired password, which nobody has chosen now, if its role is connected or its database has no other login. */
-#define CLIENTS_REFUSED_QUERY                                                                                          \
-    "(WITH RECURSIVE rights(dbid, roleid) AS (SELECT oid, datdba FROM pg_database"                                     \
-    "  UNION SELECT dbid, refobjid FROM pg_shdepend WHERE deptype IN ('o', 'a')"                                       \
-    "  UNION SELECT dbid, member FROM rights JOIN pg_auth_members USING (roleid)),"                                    \
-    " logins AS MATERIALIZED (SELECT dbid, roleid, datname, rolname, roleid = datdba AS is_owner, CASE"                \
-    "   WHEN NOT datallowconn THEN 'database_closed' WHEN datconnlimit = 0 THEN 'database_limit'"                      \
-    "   WHEN NOT rolcanlogin THEN 'role_closed' WHEN rolconnlimit = 0 THEN 'role_limit'"                               \
-    "   WHEN rolvaliduntil < now() AND rolpassword IS NOT NULL AND NOT rolsuper THEN 'password_expired'"               \
-    "   WHEN NOT has_database_privilege(roleid, dbid, 'CONNECT') THEN 'no_privilege'"                                  \
-    "   ELSE (SELECT CASE WHEN setting !~* '=(on|t|y|1)' THEN NULL WHEN setrole = 0 THEN 'database_read_only'"         \
-    "     WHEN setdatabase = 0 THEN 'role_read_only' ELSE 'role_read_only_here' END"                                   \
-    "    FROM pg_db_role_setting, unnest(setconfig) setting WHERE setrole IN (0, roleid)"                              \
-    "     AND setdatabase IN (0, dbid) AND (setrole <> 0 OR setdatabase <> 0)"                                         \
-    "     AND starts_with(setting, 'default_transaction_read_only=')"                                                  \
-    "    ORDER BY setrole DESC, setdatabase DESC LIMIT 1) END AS cause"                                                \
-    "  FROM rights JOIN pg_database d ON d.oid = dbid JOIN pg_authid a ON a.oid = roleid"                              \
-    "  WHERE (rolcanlogin OR rolpassword IS NOT NULL) AND (roleid = datdba OR NOT rolsuper) AND NOT datistemplate"     \
-    "   AND datconnlimit <> -2 AND (datname <> 'postgres' OR datname = current_database()"                             \
-    "   AND EXISTS (SELECT FROM pg_class WHERE oid >= 16384 AND relkind = 'r')))"                                      \
-    " SELECT to_json(r) FROM (SELECT quote_ident(datname) AS database, quote_ident(rolname) AS role, cause, is_owner," \
-    "  bool_and(cause IS NOT NULL) OVER () OR cause = 'password_expired'"                                              \
-    "   AND (bool_and(cause IS NOT NULL) OVER (PARTITION BY dbid)"                                                     \
-    "    OR (dbid, roleid) IN (SELECT datid, usesysid FROM pg_stat_get_activity(NULL))) IS TRUE AS urgent"             \
-    "  FROM logins) r WHERE urgent OR cause = 'password_expired' OR is_owner AND cause IS NOT NULL"                    \
-    " ORDER BY urgent DESC, cause = 'password_expired' DESC, is_owner DESC, database, role LIMIT 1)"
+ * expired password, which nobody has chosen now, if its role is connected or its database has no other login. Its list
+ * "others" has such objects for up to three more databases. */
+#define CLIENTS_REFUSED_QUERY                                                                                      \
+    "(WITH RECURSIVE rights(dbid, roleid) AS (SELECT oid, datdba FROM pg_database"                                 \
+    "  UNION SELECT dbid, refobjid FROM pg_shdepend WHERE deptype IN ('o', 'a')"                                   \
+    "  UNION SELECT dbid, member FROM rights JOIN pg_auth_members USING (roleid)),"                                \
+    " logins AS MATERIALIZED (SELECT dbid, roleid, datname, rolname, roleid = datdba AS is_owner, CASE"            \
+    "   WHEN NOT datallowconn THEN 'database_closed' WHEN datconnlimit = 0 THEN 'database_limit'"                  \
+    "   WHEN NOT rolcanlogin THEN 'role_closed' WHEN rolconnlimit = 0 THEN 'role_limit'"                           \
+    "   WHEN rolvaliduntil < now() AND rolpassword IS NOT NULL AND NOT rolsuper THEN 'password_expired'"           \
+    "   WHEN NOT has_database_privilege(roleid, dbid, 'CONNECT') THEN 'no_privilege'"                              \
+    "   ELSE (SELECT CASE WHEN setting !~* '=(on|t|y|1)' THEN NULL WHEN setrole = 0 THEN 'database_read_only'"     \
+    "     WHEN setdatabase = 0 THEN 'role_read_only' ELSE 'role_read_only_here' END"                               \
+    "    FROM pg_db_role_setting, unnest(setconfig) setting WHERE setrole IN (0, roleid)"                          \
+    "     AND setdatabase IN (0, dbid) AND (setrole <> 0 OR setdatabase <> 0)"                                     \
+    "     AND starts_with(setting, 'default_transaction_read_only=')"                                              \
+    "    ORDER BY setrole DESC, setdatabase DESC LIMIT 1) END AS cause"                                            \
+    "  FROM rights JOIN pg_database d ON d.oid = dbid JOIN pg_authid a ON a.oid = roleid"                          \
+    "  WHERE (rolcanlogin OR rolpassword IS NOT NULL) AND (roleid = datdba OR NOT rolsuper) AND NOT datistemplate" \
+    "   AND datconnlimit <> -2 AND (datname <> 'postgres' OR datname = current_database()"                         \
+    "   AND EXISTS (SELECT FROM pg_class WHERE oid >= 16384 AND relkind = 'r'))),"                                 \
+    " found AS (SELECT quote_ident(datname) AS database, quote_ident(rolname) AS role, cause, is_owner,"           \
+    "  bool_and(cause IS NOT NULL) OVER () OR cause = 'password_expired'"                                          \
+    "   AND (bool_and(cause IS NOT NULL) OVER (PARTITION BY dbid)"                                                 \
+    "    OR (dbid, roleid) IN (SELECT datid, usesysid FROM pg_stat_get_activity(NULL))) IS TRUE AS urgent"         \
+    "  FROM logins),"                                                                                              \
+    " ranked AS (SELECT *, row_number() OVER (ORDER BY urgent DESC, cause = 'password_expired' DESC,"              \
+    "  is_owner DESC, database, role) AS rank FROM found"                                                          \
+    "  WHERE urgent OR cause = 'password_expired' OR is_owner AND cause IS NOT NULL)"                              \
+    " SELECT (jsonb_agg(r ORDER BY rank) -> 0) || jsonb_build_object('others', jsonb_agg(r ORDER BY rank) - 0)"    \
+    " FROM (SELECT * FROM ranked WHERE rank IN (SELECT min(rank) FROM ranked GROUP BY database)"                   \
+    "  ORDER BY rank LIMIT 4) r)"
 
 /* One JSON object, for applications.h. $1 is the "xid" of the previous one. This is a format, whose argument is the
  * expression for a database's number of sessions.

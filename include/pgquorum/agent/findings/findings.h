@@ -28,13 +28,18 @@ enum finding_code {
 
 enum {
     FINDING_TEXT_LEN = 640,
+    FINDING_SUBJECT_LEN = 2 * NAME_LEN,
     FINDINGS_MAX = 1024,
+    FINDINGS_OF_ONE_CAUSE = 3, /* a rule names so many subjects, and then counts the others */
 };
 
 struct finding {
     char code[NAME_LEN]; /* a text, since a newer member may report one that this release does not know */
     enum finding_level level;
     char member[NAME_LEN]; /* "" if it is about the cluster */
+    /* What tells it from others with this code and member, such as a database. It is public, and stays the same while
+     * the finding lasts. "" if there can be only one, or if a member before 0.7.0 has reported it. */
+    char subject[FINDING_SUBJECT_LEN];
     char what[FINDING_TEXT_LEN], advice[FINDING_TEXT_LEN];
     char runbook[REASON_LEN];
     /* Text that a client has chosen, or that may hold a row's values; "" none. Only callers with a login get it. It
@@ -42,6 +47,8 @@ struct finding {
     char quote[FINDING_TEXT_LEN];
     /* Set by a rule if this may be an ordinary transition: the level is one lower until it has lasted so long. */
     uint32_t grace_ms;
+    /* Set by a rule if this risk cannot wait as long as others for its alarm (alarms.h); else 0. */
+    uint32_t alarm_after_s;
     bool in_grace; /* its level is one lower for that reason */
     bool own;      /* from facts that only this node has */
 };
@@ -63,14 +70,22 @@ void judgement_close(struct judgement *j);
 #define FINDING_ADD(j, code, member, ...) finding_add(j, FINDING_##code, member, FINDING_##code##_format, ##__VA_ARGS__)
 struct finding *finding_add(struct judgement *j, enum finding_code code, const char *member, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
-/* Adds a finding in the form of finding_json(), unless the list has this code for this member from elsewhere: only the
- * first `known_nr` entries are compared. */
+/* Sets the subject, and returns `f`. Each subject has an alarm of its own. */
+struct finding *finding_about(struct finding *f, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* For a risk whose harm comes in so many seconds: its alarm leaves the owner most of that time. */
+void finding_warns_of(struct finding *f, uint64_t seconds);
+/* Adds a finding in the form of finding_json(), unless the list has it from elsewhere: only the first `known_nr`
+ * entries are compared. */
 void finding_import(struct judgement *j, const json_t *finding, unsigned known_nr);
 void judgement_pass(struct judgement *j, const char *member, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
 /* NULL if there is none. `member` NULL: about any member, or the cluster. */
 const struct finding *judgement_find(const struct judgement *j, const char *code, const char *member);
+const struct finding *judgement_find_about(const struct judgement *j, const char *code, const char *member,
+                                           const char *subject);
+/* Whether two subjects of one code and member may be the same. An older member's finding may be about any. */
+bool subjects_overlap(const char *a, const char *b);
 /* Worst first; otherwise the order stays. */
 void judgement_sort(struct judgement *j);
 /* The worst level; FINDING_NOTE if all is well. */

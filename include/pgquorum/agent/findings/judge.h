@@ -28,7 +28,7 @@ enum { JUDGE_REMEMBERED = 128 };
 struct judge_memory {
     unsigned nr;
     struct judge_seen {
-        char code[NAME_LEN], member[NAME_LEN];
+        char code[NAME_LEN], member[NAME_LEN], subject[FINDING_SUBJECT_LEN];
         uint64_t since_ms;
         uint32_t grace_ms; /* the longest that it was given */
     } seen[JUDGE_REMEMBERED];

@@ -6,6 +6,9 @@
  * present, so any node can take over without a queue. The sender is the first node, the Raft leader before the
  * others, that can judge the cluster and whose deliveries do not fail. A node that cannot judge it says only that.
  *
+ * Members before 0.7.0 know an alarm only by its code and member, and so does the record's first part. The second part
+ * has the subjects. If such a member is the sender, the first member that knows subjects sends the further ones.
+ *
  * Each recipient of mail is a receiver with a record of its own, so that none holds back another. */
 #ifndef PGQUORUM_NOTIFY_H
 #define PGQUORUM_NOTIFY_H
@@ -54,8 +57,11 @@ struct channel {
     /* The shared record: "CODE MEMBER" -> level, the newest failover, and how often it has changed. */
     json_t *told;
     uint64_t told_epoch, version;
-    json_t *told_alone;    /* likewise, for this node's own loss of contact; not shared */
-    json_t *owed;          /* "CODE MEMBER" -> its "began", also after its end, until this or another node delivers */
+    /* Its second part: "CODE MEMBER" -> subject -> level. The subject "" has the level in `told` that these explain. */
+    json_t *subjects;
+    uint64_t subjects_version;
+    json_t *told_alone;    /* like `told`, for this node's own loss of contact; not shared */
+    json_t *owed;          /* each alarm's "began", also after its end, until this or another node delivers */
     uint64_t start_epoch;  /* of the newest change of primary when the channel was opened */
     uint64_t untold_ms;    /* since when this node knows of a failover that the record lacks; 0 none */
     char node[NAME_LEN];   /* this node's name */
@@ -79,8 +85,9 @@ struct channel {
 /* Closes the channel, and opens it for this secret unless `id` is "". */
 void channel_reset(struct channel *c, enum channel_kind kind, unsigned receiver, const char *id, const json_t *changes);
 /* Call after each alarms_advance(). True: deliver c->sending, and then call channel_done(). An event has "event"
- * ("began", "ended", "failover" or "test") and the fields of finding_json(). A heartbeat has none. The caller removes
- * the last events from c->sending if they do not fit into one message, and gets them again with the next. */
+ * ("began", "ended", "partly_ended", "failover" or "test") and the fields of finding_json(). A heartbeat has none. The
+ * caller removes the last events from c->sending if they do not fit into one message, and gets them again with the
+ * next. */
 bool channel_advance(struct channel *c, const struct notify_view *v);
 /* Makes c->sending the message of c->test. Only a channel that is not advanced needs this. */
 void channel_begin_test(struct channel *c);

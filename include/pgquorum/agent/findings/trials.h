@@ -11,8 +11,10 @@
  *   targets             of the trial "databases": their number; since 0.5.0
  *   failed or untried   the first target with a lasting failure, or else with a lasting lack of a result
  *   error               why; it quotes no value from a local file
+ *   also_failed         further targets with a lasting failure, each with "failed" and "error"; since 0.7.0
  *   role                after a failure, the name with which it has tried to log in
- *   result              see trials.def */
+ *   result              see trials.def. Of "databases": "sequence" is the one nearest to its end, and since 0.7.0
+ *                       "sequences" has those of further databases */
 
 enum trial {
 #define TRIAL(name, ...) TRIAL_##name,

@@ -125,6 +125,13 @@ static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
     return true;
 }
 
+bool agent_dynconf_is_stored(const struct agent *agent)
+{
+    uint64_t version = dcs_state(agent->cfg.dcs)->config.version;
+
+    return version != 0 && version == agent->settings.version;
+}
+
 void agent_load_dynconf(struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);

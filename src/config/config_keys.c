@@ -291,6 +291,7 @@ static const struct config_key keys[] = {
     {"bootstrap.dcs.site_mode", KEY_TEXT, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.notify", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.certificate", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.lasting_certificates", KEY_BOOL, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(lasting_certificates), 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.backup", KEY_SECTION, KEY_OPEN | KEY_NOT_IN_TRIAL, NONE, 0, 0, 0, NULL, NULL}, /* backup_settings.c has all its keys */
     {"bootstrap.dcs.backup.repository", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.backup.secret", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},

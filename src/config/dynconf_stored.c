@@ -28,6 +28,7 @@ static const struct guarded_key {
     {.name = "maximum_lag_on_failover"},
     {.name = "check_timeline"},
     {.name = "failsafe_mode"},
+    {.name = "lasting_certificates"},
     {.name = "site_mode"},
     {.name = "vote_follows_primary"},
     {.name = "standby_cluster", .patch = "{\"pause\": true}"}, /* unset, it would promote the standby leader */

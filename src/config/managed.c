@@ -68,6 +68,12 @@ void document_put(json_t *section, const char *key, json_t *value)
         json_object_set_new(section, key, value);
 }
 
+const char *managed_clients_file(const struct config *config, char ret[PATH_MAX])
+{
+    snprintf(ret, PATH_MAX, "%s/" SECRETS_DIR "/" CLIENTS_CA_CERT, config->raft.data_dir);
+    return ret;
+}
+
 json_t *managed_read(const char *state_dir)
 {
     char path[PATH_LEN];

@@ -10,12 +10,9 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 #include <string.h>
+#include <time.h>
 
-enum { DAYS_VALID = 3650,      /* for what no agent reissues */
-       SERVER_DAYS = 800,      /* Apple's clients refuse more than 825 */
-       RENEWAL_S = 30 * 86400, /* before `doctor` warns */
-       CLOCK_SKEW_S = 86400,
-       SERIAL_BITS = 127,
+enum { SERIAL_BITS = 127,
        COMMON_NAME_MAX = 64,
 };
 
@@ -31,27 +28,33 @@ static void identity_close(struct identity *id)
 }
 #define identity_auto __attribute__((cleanup(identity_close))) struct identity
 
-/* A certificate, not yet signed, for the key in `id` or a new one. */
-static bool identity_new(struct identity *id, const char *organisation, const char *common_name, int days)
+static bool set_serial_and_dates(X509 *cert, struct validity validity)
 {
     BIGNUM *serial = BN_new();
+    bool ok = serial != NULL && BN_rand(serial, SERIAL_BITS, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) &&
+              BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(cert)) != NULL &&
+              ASN1_TIME_set(X509_getm_notBefore(cert), validity.from_s) != NULL &&
+              ASN1_TIME_set(X509_getm_notAfter(cert), validity.until_s) != NULL;
+
+    BN_free(serial);
+    return ok;
+}
+
+/* A certificate, not yet signed, for the key in `id` or a new one. */
+static bool identity_new(struct identity *id, const char *organisation, const char *common_name,
+                         struct validity validity)
+{
     X509_NAME *subject;
-    bool ok;
 
     id->key = id->key != NULL ? id->key : EVP_EC_gen("P-256");
     id->cert = X509_new();
     subject = id->cert != NULL ? X509_get_subject_name(id->cert) : NULL;
-    ok = id->key != NULL && subject != NULL && serial != NULL && X509_set_version(id->cert, X509_VERSION_3) &&
-         BN_rand(serial, SERIAL_BITS, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) &&
-         BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(id->cert)) != NULL &&
-         X509_gmtime_adj(X509_getm_notBefore(id->cert), -CLOCK_SKEW_S) != NULL &&
-         X509_time_adj_ex(X509_getm_notAfter(id->cert), days, 0, NULL) != NULL &&
-         X509_NAME_add_entry_by_txt(subject, "O", MBSTRING_UTF8, (const unsigned char *)organisation, -1, -1, 0) &&
-         X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_UTF8, (const unsigned char *)common_name,
-                                    (int)strnlen(common_name, COMMON_NAME_MAX), -1, 0) &&
-         X509_set_pubkey(id->cert, id->key);
-    BN_free(serial);
-    return ok;
+    return id->key != NULL && subject != NULL && X509_set_version(id->cert, X509_VERSION_3) &&
+           set_serial_and_dates(id->cert, validity) &&
+           X509_NAME_add_entry_by_txt(subject, "O", MBSTRING_UTF8, (const unsigned char *)organisation, -1, -1, 0) &&
+           X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_UTF8, (const unsigned char *)common_name,
+                                      (int)strnlen(common_name, COMMON_NAME_MAX), -1, 0) &&
+           X509_set_pubkey(id->cert, id->key);
 }
 
 static bool extend(X509 *cert, X509 *issuer, int nid, const char *value)
@@ -126,13 +129,23 @@ static EVP_PKEY *key_of(const unsigned char seed[AUTHORITY_SEED_LEN])
     return d2i_PrivateKey(EVP_PKEY_EC, NULL, &(const unsigned char *){der}, sizeof(der));
 }
 
-json_t *certificate_authority(const char *scope, const unsigned char *seed)
+json_t *certificate_authority(const char *scope, const unsigned char *seed, struct validity validity)
 {
     identity_auto ca = {.key = seed != NULL ? key_of(seed) : EVP_EC_gen("P-256")};
 
-    if (ca.key != NULL && identity_new(&ca, AUTHORITY_ORGANISATION, scope, DAYS_VALID) &&
+    if (ca.key != NULL && identity_new(&ca, AUTHORITY_ORGANISATION, scope, validity) &&
         extend(ca.cert, ca.cert, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") &&
         extend(ca.cert, ca.cert, NID_key_usage, "critical,keyCertSign,cRLSign") && sign(&ca, &ca))
+        return identity_export(&ca, "ca_cert", "ca_key");
+    return NULL;
+}
+
+json_t *certificate_authority_lasting(const json_t *authority)
+{
+    identity_auto ca = {0};
+
+    if (authority_import(&ca, authority) && set_serial_and_dates(ca.cert, VALIDITY_LASTING) &&
+        X509_sign(ca.cert, ca.key, EVP_sha256()) > 0)
         return identity_export(&ca, "ca_cert", "ca_key");
     return NULL;
 }
@@ -149,7 +162,7 @@ static void append_name(struct buf *out, const char *name, bool peer)
         buf_printf(out, "%sDNS:%s", out->len > 0 ? "," : "", name);
 }
 
-static json_t *issue(const json_t *authority, const char *const *names, bool peer)
+static json_t *issue(const json_t *authority, const char *const *names, struct validity validity, bool peer)
 {
     identity_auto ca = {0}, server = {0};
     buf_auto alternatives = {.max = 1 << 16};
@@ -159,7 +172,7 @@ static json_t *issue(const json_t *authority, const char *const *names, bool pee
     for (const char *const *name = names; *name != NULL; name++)
         append_name(&alternatives, *name, peer);
     if ((authority == NULL || authority_import(&ca, authority)) &&
-        identity_new(&server, "pgquorum", names[0], peer || authority == NULL ? DAYS_VALID : SERVER_DAYS) &&
+        identity_new(&server, "pgquorum", names[0], validity) &&
         extend(server.cert, server.cert, NID_basic_constraints, "critical,CA:FALSE") &&
         extend(server.cert, server.cert, NID_ext_key_usage, peer ? "serverAuth,clientAuth" : "serverAuth") &&
         extend(server.cert, server.cert, NID_subject_alt_name, buf_cstr(&alternatives)) &&
@@ -168,14 +181,28 @@ static json_t *issue(const json_t *authority, const char *const *names, bool pee
     return NULL;
 }
 
-json_t *certificate_issue(const json_t *authority, const char *const *names)
+json_t *certificate_issue(const json_t *authority, const char *const *names, struct validity validity)
 {
-    return issue(authority, names, false);
+    return issue(authority, names, validity, false);
 }
 
 json_t *certificate_issue_peer(const json_t *authority, const char *const *names)
 {
-    return issue(authority, names, true);
+    return issue(authority, names, VALIDITY_LASTING, true);
+}
+
+struct validity certificate_validity(const char *pem)
+{
+    X509 *cert = read_certificate(pem);
+    struct validity validity = {0};
+    struct tm from, until;
+
+    if (cert != NULL && ASN1_TIME_to_tm(X509_get0_notBefore(cert), &from) == 1 &&
+        ASN1_TIME_to_tm(X509_get0_notAfter(cert), &until) == 1)
+        validity = (struct validity){.from_s = timegm(&from), .until_s = timegm(&until)};
+    X509_free(cert);
+    ERR_clear_error();
+    return validity;
 }
 
 /* Also true for a name that no certificate of ours can list. */
@@ -191,13 +218,12 @@ enum certificate_verdict certificate_judge(const char *pem, const json_t *author
 {
     X509 *cert = read_certificate(pem), *ca = read_certificate(member_text(authority, "ca_cert"));
     char issuer[sizeof(AUTHORITY_ORGANISATION) + 1] = "";
-    time_t renewal = time(NULL) + RENEWAL_S;
     bool ours, fit;
 
     if (cert != NULL && ca != NULL)
         X509_NAME_get_text_by_NID(X509_get_issuer_name(cert), NID_organizationName, issuer, sizeof(issuer));
     ours = strcmp(issuer, AUTHORITY_ORGANISATION) == 0;
-    fit = ours && X509_verify(cert, X509_get0_pubkey(ca)) == 1 && X509_cmp_time(X509_get0_notAfter(cert), &renewal) > 0;
+    fit = ours && X509_verify(cert, X509_get0_pubkey(ca)) == 1;
     for (size_t i = 0; fit && i < json_array_size(names); i++)
         fit = lists_name(cert, json_string_value(json_array_get(names, i)));
     X509_free(cert);

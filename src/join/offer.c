@@ -7,6 +7,7 @@
 
 #include <assert.h>
 #include <string.h>
+#include <time.h>
 
 json_t *join_offer_load(const struct config *config)
 {
@@ -86,10 +87,11 @@ json_t *join_offer_to(const json_t *offers, bool witness, const struct join_requ
 {
     const json_t *authority = json_object_get(json_object_get(offers, "database"), "api");
     const char *const names[] = {request->host, request->name, "localhost", "127.0.0.1", "::1", NULL};
+    struct validity validity = validity_renewed((struct validity){0}, time(NULL));
     json_t *offer = json_deep_copy(join_offer_for(offers, witness)), *api = json_object_get(offer, "api");
 
     if (api == NULL || (json_object_get(authority, "ca_key") != NULL &&
-                        (!witness || json_object_update_new(api, certificate_issue(authority, names)) == 0)))
+                        (!witness || json_object_update_new(api, certificate_issue(authority, names, validity)) == 0)))
         return offer;
     json_decref(offer);
     return NULL;

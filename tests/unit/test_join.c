@@ -108,7 +108,7 @@ static void test_a_witness_gets_no_database_password(void **unused)
 static void test_a_witness_gets_a_certificate_but_not_the_authority(void **unused)
 {
     struct join_request request = {.name = "w", .host = "10.0.0.3"};
-    json_t *authority = certificate_authority("main", NULL);
+    json_t *authority = certificate_authority("main", NULL, VALIDITY_LASTING);
     json_t *offers = json_pack("{s:{s:O}, s:{s:{s:O}}}", "database", "api", authority, "witness", "api", "ca_cert",
                                json_object_get(authority, "ca_cert"));
     json_t *offer = join_offer_to(offers, true, &request);
@@ -122,6 +122,54 @@ static void test_a_witness_gets_a_certificate_but_not_the_authority(void **unuse
     json_decref(offer);
     json_decref(offers);
     json_decref(authority);
+}
+
+#define DAY_S INT64_C(86400)
+#define TODAY_S INT64_C(1798329600)
+
+/* The dates of a server certificate after its agent has seen this clock. */
+static struct validity after_boot(struct validity v, int64_t now_s)
+{
+    struct validity next = validity_needs_renewal(v, now_s) ? validity_renewed(v, now_s) : v;
+
+    assert_true(next.from_s <= now_s && now_s < next.until_s);
+    assert_true(next.until_s >= v.until_s);
+    assert_false(validity_needs_renewal(next, now_s));
+    return next;
+}
+
+static void test_no_clock_brings_the_end_of_a_certificate_forward(void **unused)
+{
+    const struct validity first = validity_renewed((struct validity){0}, TODAY_S);
+    struct validity v;
+
+    (void)unused;
+    assert_false(validity_needs_renewal(first, TODAY_S + 769 * DAY_S));
+    assert_true(validity_needs_renewal(first, TODAY_S + 771 * DAY_S));
+
+    v = after_boot(after_boot(first, 0), TODAY_S + DAY_S);
+    assert_int_equal(v.until_s - v.from_s, first.until_s - first.from_s);
+
+    v = after_boot(after_boot(first, TODAY_S + 1100 * DAY_S), TODAY_S);
+    v = after_boot(v, TODAY_S + 1100 * DAY_S);
+    assert_int_equal(v.until_s - v.from_s, first.until_s - first.from_s);
+}
+
+static void test_a_lasting_authority_keeps_its_key(void **unused)
+{
+    const char *const names[] = {"10.0.0.1", NULL};
+    json_t *ended = certificate_authority("main", NULL, validity_of_ten_years(0));
+    json_t *lasting = certificate_authority_lasting(ended), *pair = certificate_issue(lasting, names, VALIDITY_LASTING);
+    struct validity v = certificate_validity(json_string_value(json_object_get(lasting, "ca_cert")));
+
+    (void)unused;
+    assert_true(v.from_s == 0 && validity_is_lasting(v));
+    assert_int_equal(certificate_judge(json_string_value(json_object_get(pair, "cert")), ended, NULL), CERTIFICATE_FIT);
+    json_object_del(ended, "ca_key");
+    assert_null(certificate_authority_lasting(ended));
+    json_decref(pair);
+    json_decref(lasting);
+    json_decref(ended);
 }
 
 static void test_request(void **unused)
@@ -383,6 +431,8 @@ int main(void)
         cmocka_unit_test(test_pasted_token),
         cmocka_unit_test(test_a_witness_gets_no_database_password),
         cmocka_unit_test(test_a_witness_gets_a_certificate_but_not_the_authority),
+        cmocka_unit_test(test_no_clock_brings_the_end_of_a_certificate_forward),
+        cmocka_unit_test(test_a_lasting_authority_keeps_its_key),
         cmocka_unit_test(test_request),
         STATE_TEST(test_uses_are_counted),
         STATE_TEST(test_expiry_and_revocation_also_end_repeats),

@@ -124,6 +124,8 @@ struct ha_view;
 void agent_view(const struct agent *a, struct ha_view *ret);
 const struct config *agent_config(const struct agent *a);
 const struct dynconf *agent_dynconf(const struct agent *a);
+/* Whether that is the configuration of the replicated state, and not an earlier one or a local copy. */
+bool agent_dynconf_is_stored(const struct agent *agent);
 /* This member's virtual IP, from the dynamic configuration or else from its file. The family is 0 if it has none. */
 struct vip_address agent_vip(const struct agent *a);
 const struct state *agent_state(const struct agent *a);

@@ -57,6 +57,7 @@ struct dynconf {
     bool hold_commit_cancel;        /* ours: PostgreSQL is started with the commit module */
     bool warm_standbys;             /* ours: the likely successors keep the primary's blocks in their caches */
     uint64_t warm_rate;             /* ours: bytes a second, 0 = unlimited */
+    bool lasting_certificates;      /* ours: the authority and PostgreSQL's certificates (join/validity.h) */
     enum site_mode site_mode;       /* ours */
     bool vote_follows_primary;      /* ours: of two members, only the lock holder votes */
     struct {

@@ -9,9 +9,12 @@
 #include "pgquorum/base/secrets.h"
 #include "pgquorum/config/config.h"
 
+#include <limits.h>
+
 #define MANAGED_FILE "managed.json"
-#define MANAGED_PEM "server.pem"      /* a reissued certificate with its key, so that one rename replaces both */
-#define MANAGED_INSTALLED "installed" /* the group of `pgquorum certificate`, which lies over the others */
+#define MANAGED_PEM "server.pem"             /* a reissued certificate with its key, so that one rename replaces both */
+#define MANAGED_LASTING_PEM "postgresql.pem" /* the same, for PostgreSQL's lasting certificate */
+#define MANAGED_INSTALLED "installed"        /* the group of `pgquorum certificate`, which lies over the others */
 /* In SECRETS_DIR: every authority that a client needs today. The agent keeps it current, and never reads it. */
 #define CLIENTS_CA_CERT "clients-ca.crt"
 #define SUPERUSER_KEY(leaf) "postgresql.authentication.superuser." leaf
@@ -22,6 +25,8 @@
  * 0.6.0 a shared one also has the "name" by which clients reach them. */
 #define INSTALLED "certificate"
 
+/* Writes the path of CLIENTS_CA_CERT on this host, and returns `ret`. */
+const char *managed_clients_file(const struct config *config, char ret[PATH_MAX]);
 /* Reads MANAGED_FILE; this blocks. Returns an empty object if there is no file, or NULL with errno. */
 json_t *managed_read(const char *state_dir);
 /* The text at a dotted key of a configuration document, NULL none. */

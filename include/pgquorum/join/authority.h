@@ -3,6 +3,7 @@
 #define PGQUORUM_AUTHORITY_H
 
 #include "pgquorum/base/limits.h"
+#include "pgquorum/join/validity.h"
 
 #include <jansson.h>
 
@@ -11,19 +12,24 @@
 enum { AUTHORITY_SEED_LEN = 32 };
 /* {"ca_cert", "ca_key"}; NULL on failure. The key is random if `seed` is NULL. All authorities of one scope and seed
  * verify each other's certificates. */
-json_t *certificate_authority(const char *scope, const unsigned char *seed);
+json_t *certificate_authority(const char *scope, const unsigned char *seed, struct validity validity);
+/* The same authority with a lasting certificate. It keeps its name and key, so either certificate verifies all that it
+ * has issued and will issue. NULL if its key is missing or wrong. */
+json_t *certificate_authority_lasting(const json_t *authority);
 /* {"cert", "key"} of a server with these host names and addresses (NULL-terminated). Self-signed if `authority` is
  * NULL. NULL on failure. */
-json_t *certificate_issue(const json_t *authority, const char *const *names);
-/* The same, for a program that is both a server and a client. */
+json_t *certificate_issue(const json_t *authority, const char *const *names, struct validity validity);
+/* A lasting one, for a program that is both a server and a client. */
 json_t *certificate_issue_peer(const json_t *authority, const char *const *names);
+/* Of the first certificate in `pem`, which may be NULL. */
+struct validity certificate_validity(const char *pem);
 
 enum certificate_verdict {
     CERTIFICATE_FOREIGN, /* unreadable, or from another kind of authority than `init`'s */
-    CERTIFICATE_UNFIT,   /* from a former authority, about to expire, or without one of the names */
+    CERTIFICATE_UNFIT,   /* from a former authority, or without one of the names */
     CERTIFICATE_FIT,
 };
-/* Judges the first certificate in `pem`, which may be NULL. `authority` needs no key. */
+/* Judges the first certificate in `pem`, which may be NULL, apart from its dates. `authority` needs no key. */
 enum certificate_verdict certificate_judge(const char *pem, const json_t *authority, const json_t *names);
 
 /* ---- the operator's certificates, which `pgquorum certificate` installs (config/managed.h) ---- */

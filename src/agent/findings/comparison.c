@@ -68,6 +68,17 @@ static void compare_clocks(struct judgement *j, const struct judge_input *in, co
     }
 }
 
+static void judge_date_of(struct judgement *j, const struct judge_input *in, const struct agent_member *m)
+{
+    uint64_t wall_us = m->self ? in->forecast->view.wall_us : m->status->wall_us;
+    char date[32];
+
+    if (wall_us != 0 && clock_unset(wall_us)) {
+        FINDING_ADD(j, clock_not_set, m->name, m->name, judge_date((int64_t)(wall_us / 1000000), date))->grace_ms =
+            GRACE_MOMENT_MS;
+    }
+}
+
 void judge_comparison(struct judgement *j, const struct judge_input *in)
 {
     const struct forecast_member *leader = NULL, *self = NULL;
@@ -78,6 +89,8 @@ void judge_comparison(struct judgement *j, const struct judge_input *in)
             leader = m;
         if (m->shown.self && judge_present(m))
             self = m;
+        if (judge_present(m))
+            judge_date_of(j, in, &m->shown);
     }
     EACH_MEMBER(in, m)
     {

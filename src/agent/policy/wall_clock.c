@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 enum { LEAP_MS = CLOCK_LEAP_S * 1000 };
+enum { YEAR_2020_S = 1577836800 };
 
 bool clock_leapt(struct clock_watch *w, uint64_t now_ms, uint64_t wall_us)
 {
@@ -42,4 +43,14 @@ enum clock_doubt clock_judge(struct clock_watch *w, uint64_t now_ms, uint64_t wa
 bool clock_in_future(uint64_t date_s, uint64_t wall_us)
 {
     return date_s > wall_us / 1000000 + CLOCK_LEAP_S;
+}
+
+bool clock_recent(uint64_t event_us, uint64_t span_us, uint64_t wall_us)
+{
+    return event_us != 0 && wall_us < event_us + span_us && !clock_in_future(event_us / 1000000, wall_us);
+}
+
+bool clock_unset(uint64_t wall_us)
+{
+    return wall_us / 1000000 < YEAR_2020_S;
 }

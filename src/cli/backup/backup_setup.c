@@ -163,7 +163,7 @@ static int hand_over_secrets(const struct cli *cli, json_t *section, const json_
                               json_pack("{s:s}", "cipher", member_text(secret, "cipher")));
     }
     if (rv == 0 && json_given(section, "authority") == NULL)
-        rv = backup_hand_over(cli, &s, section, "authority", certificate_authority("backups", NULL));
+        rv = backup_hand_over(cli, &s, section, "authority", certificate_authority("backups", NULL, VALIDITY_LASTING));
     return rv;
 }
 

@@ -200,5 +200,5 @@ json_t *container_authority(const struct container *c)
 {
     uint8_t seed[AUTHORITY_SEED_LEN];
 
-    return derive(c, "authority", seed) ? certificate_authority(c->scope, seed) : NULL;
+    return derive(c, "authority", seed) ? certificate_authority(c->scope, seed, VALIDITY_LASTING) : NULL;
 }

@@ -300,6 +300,6 @@ int certificate_verb(struct cli *cli)
     cli_say(cli, "A member that is down follows when it returns. Clients and standby clusters that verify the server "
                  "must trust the root of these issuers.");
     if (install)
-        cli_say(cli, "It is in %s/" SECRETS_DIR "/" CLIENTS_CA_CERT ".", cli->config->raft.data_dir);
+        cli_say(cli, "It is in %s.", managed_clients_file(cli->config, (char[PATH_MAX]){0}));
     return 0;
 }

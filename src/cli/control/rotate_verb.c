@@ -6,12 +6,14 @@
 #include "cli/container/container.h"
 #include "cli/internal.h"
 #include "cli/setup/init.h"
+#include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/rotation.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/secrets.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/config/cluster_description.h"
+#include "pgquorum/config/dynconf_stored.h"
 #include "pgquorum/config/managed.h"
 #include "pgquorum/join/authority.h"
 #include "pgquorum/raft/state_rotation.h"
@@ -95,8 +97,20 @@ static bool add_password(json_t *secret, const char *key, const char *verifier_k
     return good;
 }
 
-static int hand_over(const struct cli *cli, enum rotation_part part, json_t *arguments)
+static bool wants_lasting(const struct cluster *c)
 {
+    text_auto *text = json_dumps(json_object_get(c->state, "config"), 0);
+    struct dynconf d = {0};
+    bool lasting = text != NULL && dynconf_parse_stored(text, NULL, &d, NULL, (char[ERRMSG_LEN]){0}) == 0 &&
+                   d.lasting_certificates;
+
+    dynconf_close(&d);
+    return lasting;
+}
+
+static int hand_over(const struct cli *cli, const struct cluster *c, enum rotation_part part, json_t *arguments)
+{
+    struct validity validity = wants_lasting(c) ? VALIDITY_LASTING : validity_of_ten_years(time(NULL));
     char subject[2 * NAME_LEN], id[SECRET_ID_LEN];
     json_auto_t *secret = NULL;
     text_auto *text = NULL;
@@ -104,7 +118,7 @@ static int hand_over(const struct cli *cli, enum rotation_part part, json_t *arg
 
     /* Some clients cannot tell two authorities of one name apart. */
     snprintf(subject, sizeof(subject), "%.40s %lld", cli->config->scope, (long long)time(NULL));
-    secret = part == PART_AUTHORITY ? certificate_authority(subject, NULL) : json_object();
+    secret = part == PART_AUTHORITY ? certificate_authority(subject, NULL, validity) : json_object();
     if ((part == PART_AUTHORITY || add_password(secret, "password", "verifier")) &&
         (part != PART_DATABASE || add_password(secret, "replication_password", "replication_verifier")))
         text = json_dumps(secret, JSON_COMPACT);
@@ -131,8 +145,10 @@ static int make_arguments(const struct cli *cli, const struct cluster *c, const 
                      file_is_named(config->postgresql.replication.sslrootcert, CLUSTER_CA_CERT);
     int rv = 0;
 
-    if (parts[PART_AUTHORITY] && !cli_flag(cli, "finish") && has_backups(c, &backup))
-        rv = backup_hand_over(cli, &backup, arguments, "backups", certificate_authority("backups", NULL));
+    if (parts[PART_AUTHORITY] && !cli_flag(cli, "finish") && has_backups(c, &backup)) {
+        rv = backup_hand_over(cli, &backup, arguments, "backups",
+                              certificate_authority("backups", NULL, VALIDITY_LASTING));
+    }
     for (unsigned part = 0; part < ROTATION_PARTS && rv == 0; part++) {
         if (!parts[part])
             continue;
@@ -142,7 +158,7 @@ static int make_arguments(const struct cli *cli, const struct cluster *c, const 
                    (part == PART_AUTHORITY && !authority && config->postgresql.data_dir != NULL)) {
             json_object_set_new(arguments, rotation_parts[part], json_true());
         } else {
-            rv = hand_over(cli, part, arguments);
+            rv = hand_over(cli, c, part, arguments);
             if (rv == 0 && part == PART_AUTHORITY && !cli_flag(cli, "now"))
                 json_object_set_new(arguments, "trust_only", json_true());
         }
@@ -165,8 +181,8 @@ static int confirm(const struct cli *cli, const struct cluster *c, const bool pa
     }
     if (parts[PART_AUTHORITY] && cli_flag(cli, "finish")) {
         cli_say(cli, "Warning: clients that verify the server by the old authority are locked out, unless they have "
-                     "today's %s/" SECRETS_DIR "/" CLIENTS_CA_CERT ".",
-                cli->config->raft.data_dir);
+                     "today's %s.",
+                managed_clients_file(cli->config, (char[PATH_MAX]){0}));
     } else if (parts[PART_AUTHORITY] && cli_flag(cli, "now")) {
         cli_say(cli, "Warning: --now locks out clients that verify the server by the old authority, until you give "
                      "them the new one.");
@@ -184,7 +200,7 @@ static int confirm(const struct cli *cli, const struct cluster *c, const bool pa
 
 static void conclude(const struct cli *cli, const struct cluster *c, const json_t *arguments)
 {
-    const char *state_dir = cli->config->raft.data_dir;
+    const char *clients_file = managed_clients_file(cli->config, (char[PATH_MAX]){0});
     struct backup_settings backup;
 
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
@@ -192,9 +208,8 @@ static void conclude(const struct cli *cli, const struct cluster *c, const json_
 
         if (part == PART_AUTHORITY && json_given(arguments, "trust_only") != NULL) {
             cli_say(cli, "Not rotated yet: authority. The members trust a new one, but still use the old one. Give "
-                         "clients that verify the server %s/" SECRETS_DIR "/" CLIENTS_CA_CERT ", which has both, then "
-                         "run `pgquorum rotate --finish`.",
-                    state_dir);
+                         "clients that verify the server %s, which has both, then run `pgquorum rotate --finish`.",
+                    clients_file);
         } else if (member_text(arguments, rotation_parts[part])[0] != '\0') {
             cli_say(cli, "Rotated: %s", rotation_parts[part]);
         } else if (part == PART_POSTGRES && !cli_flag(cli, "finish")) {
@@ -210,7 +225,7 @@ static void conclude(const struct cli *cli, const struct cluster *c, const json_
                 member_is(arguments, "backups", backup.authority) ? "Rotated" : "Not rotated");
     }
     if (member_text(arguments, "authority")[0] != '\0' && json_given(arguments, "trust_only") == NULL)
-        cli_say(cli, "Clients should now trust only %s/" SECRETS_DIR "/" CLIENTS_CA_CERT ".", state_dir);
+        cli_say(cli, "Clients should now trust only %s.", clients_file);
     if (json_given(json_object_get(c->state, "config"), INSTALLED) != NULL)
         cli_say(cli, "Clients of the database go on seeing the certificates that you have installed.");
     if (cli->config->pgbouncer.manage_access)
@@ -241,6 +256,8 @@ int rotate_verb(struct cli *cli)
                        cluster_unreachable_site(&c));
     } else if (cli->config->postgresql.data_dir == NULL && (parts[PART_DATABASE] || parts[PART_AUTHORITY])) {
         rv = cli_error(cli, "a witness may not know the database's secrets; run this command on a database host");
+    } else if (parts[PART_AUTHORITY] && clock_unset(cli_wall_us(cli)) && !wants_lasting(&c)) {
+        rv = cli_error(cli, "nothing was changed: this host's clock is not set, and would date the new authority");
     } else if (!cli_flag(cli, "done-by-hand")) {
         rv = check_ownership(cli, parts);
     }

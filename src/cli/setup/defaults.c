@@ -238,8 +238,8 @@ json_t *defaults_description(struct setup *s, const char *replicator)
                                "password", new_secret(), "restapi", "authentication", new_login(API_USER),
                                "postgresql", "use_unix_socket", true, "authentication", "superuser",
                                new_login(AGENT_SUPERUSER), "replication", new_login(replicator));
-    json_t *description =
-        json_pack("{s:o, s:o}", "config", config, "api", certificate_authority(defaults_scope(s), NULL));
+    json_t *description = json_pack("{s:o, s:o}", "config", config, "api",
+                                    certificate_authority(defaults_scope(s), NULL, VALIDITY_LASTING));
 
     if (description == NULL) {
         (void)setup_fail(s, SETUP_FAILED, "cannot generate passwords and a certificate authority");
@@ -255,6 +255,7 @@ json_t *defaults_description(struct setup *s, const char *replicator)
     json_object_set_new(section_at(config, "bootstrap.dcs"), "failover_catch_up_timeout", json_integer(10));
     json_object_set_new(section_at(config, "bootstrap.dcs"), "disk_reserve", default_reserve(s));
     json_object_set_new(section_at(config, "bootstrap.dcs"), "vote_follows_primary", json_true());
+    json_object_set_new(section_at(config, "bootstrap.dcs"), "lasting_certificates", json_true());
     json_object_set_new(section_at(config, "raft"), "auto_reseed", json_true());
     if (cli_flag(s->cli, "ttl"))
         json_object_set_new(section_at(config, "bootstrap.dcs"), "ttl", chosen_ttl(s));

@@ -114,18 +114,27 @@ static int check_writable(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN
 
 /* ---- what to do next ---- */
 
+/* The file to give to clients in place of a configured one; NULL none. `rotate` leaves `init`'s file outdated. */
+static const char *file_for_clients(const struct config *config, const char *configured, char ret[PATH_MAX])
+{
+    return file_is_named(configured, CLUSTER_CA_CERT) ? managed_clients_file(config, ret) : configured;
+}
+
 static void show_connection(struct setup *s)
 {
     const struct config *config = s->cli->config;
     const struct config_postgresql *pg = &config->postgresql;
-    const char *ca = pg->replication.sslrootcert, *database = cli_text(s->cli, "database");
+    char path[PATH_MAX];
+    const char *ca = file_for_clients(config, pg->replication.sslrootcert, path);
+    const char *api_ca = file_for_clients(config, config->restapi.cafile, path);
+    const char *database = cli_text(s->cli, "database");
     bool own_roles = json_object_get(config->bootstrap, "initdb") != NULL;
     char api[URL_LEN] = "";
 
     (void)cluster_own_base(s->cli, api);
     json_object_set_new(s->result, "ca_file", ca != NULL ? json_string(ca) : json_null());
     json_object_set_new(s->result, "dashboard", json_sprintf("%s/dashboard", api));
-    json_object_set_new(s->result, "api_ca_file", json_pack("s?", config->restapi.cafile));
+    json_object_set_new(s->result, "api_ca_file", json_pack("s?", api_ca));
     setup_say(s, "\nConnect:");
     setup_say(s, "    here        sudo pgquorum psql");
     application_show(s, database);
@@ -137,11 +146,8 @@ static void show_connection(struct setup *s)
         setup_say(s, "    password    of %s: under `superuser` in %s", pg->superuser.username, s->file);
     setup_say(s, "    dashboard   %s/dashboard", api);
     setup_say(s, "                Every member serves it at its own address. If this host is lost, use another.");
-    if (config->restapi.cafile != NULL && cluster_issued_api_certificate(config)) /* `rotate` replaces that cafile */
-        setup_say(s, "                Its certificate authority is %s/" SECRETS_DIR "/" CLIENTS_CA_CERT ".",
-                  config->raft.data_dir);
-    else if (config->restapi.cafile != NULL)
-        setup_say(s, "                Its certificate authority is %s.", config->restapi.cafile);
+    if (api_ca != NULL)
+        setup_say(s, "                Its certificate authority is %s.", api_ca);
 }
 
 static void show_join_command(struct setup *s, unsigned missing)

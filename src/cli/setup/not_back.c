@@ -107,7 +107,7 @@ static void add_trust(const struct rebuild *r, json_t *list)
                    json_string("The certificate authority is new, so clients that verify the server refuse it until "
                                "they have this file. Your roles keep their passwords; that of the API is new."));
     buf_printf(&command, "sudo cat");
-    buf_shell_word(&command, path_join(path, r->s->cli->config->raft.data_dir, SECRETS_DIR "/" CLIENTS_CA_CERT));
+    buf_shell_word(&command, managed_clients_file(r->s->cli->config, path));
     json_array_append_new(commands, json_string(buf_cstr(&command)));
 }
 

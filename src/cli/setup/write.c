@@ -25,6 +25,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 enum { OWN_NAMES = 6, /* in a certificate */
@@ -250,6 +251,17 @@ static int store(struct setup *s, const char *name, const char *pem, mode_t mode
     return write_text(s, path, &text, mode);
 }
 
+/* PostgreSQL's certificate is lasting if the authority is. The agent replaces it if lasting_certificates is off. */
+static struct validity first_validity(const json_t *authority, const char *cert_file)
+{
+    if (authority == NULL) /* no agent renews a self-signed one */
+        return validity_of_ten_years(time(NULL));
+    if (strcmp(cert_file, SERVER_CERT) == 0 &&
+        validity_is_lasting(certificate_validity(member_text(authority, "ca_cert"))))
+        return VALIDITY_LASTING;
+    return validity_renewed((struct validity){0}, time(NULL));
+}
+
 /* Issues and stores a certificate for this host. A witness lacks the authority's key, so `authority` holds a
  * certificate that a member has issued for it. */
 static int write_certificate(struct setup *s, json_t *authority, const json_t *document, const char *cert_file,
@@ -265,7 +277,10 @@ static int write_certificate(struct setup *s, json_t *authority, const json_t *d
         names[OWN_NAMES + i] = json_string_value(json_array_get(s->more_names, i));
     (void)gethostname(host, sizeof(host) - 1);
     snprintf(vip, sizeof(vip), "%.*s", (int)strcspn(vip_prefix, "/"), vip_prefix);
-    pair = json_object_get(authority, "cert") != NULL ? json_incref(authority) : certificate_issue(authority, names);
+    if (json_object_get(authority, "cert") != NULL)
+        pair = json_incref(authority);
+    else
+        pair = certificate_issue(authority, names, first_validity(authority, cert_file));
     if (pair == NULL)
         return setup_fail(s, SETUP_FAILED, "cannot issue the certificate %s", cert_file);
     rv = store(s, key_file, member_text(pair, "key"), 0600);

@@ -20,7 +20,8 @@ struct doctor {
     const struct cli *cli;
     const struct cluster *cluster;
     struct judgement judgement;
-    bool judged; /* the node that the search chose has given its findings */
+    bool judged;                  /* the node that the search chose has given its findings */
+    char certificate[ERRMSG_LEN]; /* why this host has refused that of the node that it asked last; "" it has not */
 };
 
 static bool is_about(const json_t *entry, const char *member)
@@ -68,8 +69,15 @@ static int ask_node(struct doctor *d, const char *base, unsigned timeout_ms, boo
 {
     call_auto call = {.by_network = true};
     int status = cli_call(d->cli, base, "GET", "/findings", NULL, timeout_ms, &call) ? call.status : 0;
-    json_auto_t *answer = status == 200 ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
+    json_auto_t *answer = NULL;
 
+    snprintf(d->certificate, sizeof(d->certificate), "%s", call.err == ERR_AUTH ? call.errmsg : "");
+    if (call.err == ERR_AUTH) { /* this host's agent answers at its socket, and may know the cause */
+        http_call_close(&call);
+        call = (struct http_call){0};
+        status = cli_call(d->cli, base, "GET", "/findings", NULL, timeout_ms, &call) ? call.status : 0;
+    }
+    answer = status == 200 ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
     *ret_taken = json_is_array(json_object_get(answer, "findings"));
     take_answer(&d->judgement, answer, d->judged ? member_text(answer, "node") : NULL);
     return status;
@@ -86,6 +94,9 @@ static void add_unreachable(struct doctor *d, const json_t *member)
 
     if (missed != NULL) {
         j->list[missed - j->list].level = FINDING_WRONG;
+    } else if (d->certificate[0] != '\0') {
+        FINDING_ADD(j, api_certificate_refused, name, name, d->certificate)->level =
+            is_heard ? FINDING_NOTE : FINDING_WRONG;
     } else if (judgement_find(j, "api_unreachable", name) == NULL) {
         FINDING_ADD(j, api_unreachable, name, name, member_text(member, "api_url"), "this host")->level =
             is_heard ? FINDING_NOTE : FINDING_WRONG;

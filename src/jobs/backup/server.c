@@ -38,25 +38,27 @@ json_t *job_endpoint(const struct backup_job *job, const char *name)
                      json_sprintf("%d", port + PORT_OFFSET <= UINT16_MAX ? port + PORT_OFFSET : port - PORT_OFFSET));
 }
 
-/* The file's first line names the host for which the certificate was issued. PEM allows text there. */
+/* The file's first line names the host for which the certificate was issued. PEM allows text there. Only members see
+ * these certificates, so they are always lasting, also under an authority that an earlier release has made. */
 bool job_certify(struct backup_job *job, const json_t *authority, const char *host)
 {
     char path[PG_PATH_LEN], title[2 * ADDR_LEN], found[sizeof(title)] = "";
-    json_t *pair, *text;
+    json_t *lasting, *pair, *text;
     struct job io = {0};
 
-    snprintf(title, sizeof(title), "# For %s\n", host);
+    snprintf(title, sizeof(title), "# For %s, lasting\n", host);
     snprintf(path, sizeof(path), "%s/%s" PGBACKREST_CERTIFICATE, job->directory, job->settings.authority);
     if (file_head(path, found, sizeof(found)) && starts_with(found, title))
         return true;
+    lasting = certificate_authority_lasting(authority);
     pair = certificate_issue_peer(authority, (const char *[]){PGBACKREST_PEER, host, NULL});
     text = json_sprintf("%s%s%s%s", title, member_text(pair, "key"), member_text(pair, "cert"),
-                        member_text(authority, "ca_cert"));
-    if (pair == NULL || text == NULL)
+                        member_text(lasting, "ca_cert"));
+    if (lasting == NULL || pair == NULL || text == NULL)
         job_fail(job, "cannot issue a certificate for %s", host);
     else if (write_atomically(&io, path, json_string_value(text), 0600 | FILE_SECRET, true) != 0)
         job_fail(job, "%s", io.errmsg);
-    return pair != NULL && text != NULL && io.err == 0;
+    return lasting != NULL && pair != NULL && text != NULL && io.err == 0;
 }
 
 static bool listens(const json_t *endpoint)

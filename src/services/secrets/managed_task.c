@@ -1,6 +1,7 @@
 #include "managed_task.h"
 
 #include "os/fs.h"
+#include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/rotation.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
@@ -112,6 +113,21 @@ static void set_authority(json_t *managed, const char *used, const char *accepte
                                      json_object_get(with_key, "ca_key")));
 }
 
+/* Gives the authority a lasting certificate. Each database host does that alone, with its copy of the key, so it needs
+ * no TLS connection and works after the authority has ended. */
+static void extend_authority(const struct managed_task *m, json_t *managed)
+{
+    const char *used = member_text(m->authority, "ca_cert");
+    json_auto_t *lasting = NULL;
+
+    if (m->witness || validity_is_lasting(certificate_validity(used)) ||
+        certificate_judge(used, m->authority, NULL) == CERTIFICATE_FOREIGN)
+        return;
+    lasting = certificate_authority_lasting(m->authority);
+    if (lasting != NULL)
+        set_authority(managed, member_text(lasting, "ca_cert"), document_text(m->authority, "accepted"), lasting);
+}
+
 /* ---- stages ---- */
 
 static void stage_password(struct managed_task *m, json_t *managed, enum rotation_stage stage, const json_t *secret,
@@ -174,7 +190,7 @@ static void take_stage(struct managed_task *m, json_t *managed, enum rotation_pa
 
 /* ---- certificates ---- */
 
-json_t *managed_issue(const json_t *authority, const json_t *names, const char *host_name)
+json_t *managed_issue(const json_t *authority, const json_t *names, const char *host_name, struct validity validity)
 {
     const char *all[NAMES_MAX + 1] = {NULL}, *const common[] = {host_name, "localhost", "127.0.0.1", "::1"};
     size_t n = 0;
@@ -182,31 +198,49 @@ json_t *managed_issue(const json_t *authority, const json_t *names, const char *
     for (; n < json_array_size(names) && n < NAMES_MAX / 2; n++)
         all[n] = json_string_value(json_array_get(names, n));
     memcpy(all + n, common, sizeof(common));
-    return certificate_issue(authority, all);
+    return certificate_issue(authority, all, validity);
 }
 
-static enum certificate_verdict judge_file(const struct managed_task *m, const char *path)
+static bool is_fit(const struct managed_task *m, const char *pem, bool lasting)
 {
-    text_auto *pem = file_read(path, NULL);
+    struct validity validity = certificate_validity(pem);
 
-    return certificate_judge(pem, m->authority, m->names);
+    return certificate_judge(pem, m->authority, m->names) == CERTIFICATE_FIT &&
+           validity_is_lasting(validity) == lasting && (lasting || !validity_needs_renewal(validity, m->now_s));
 }
 
-/* Replaces MANAGED_PEM unless it is fit for use. Returns whether it is fit afterwards. */
-static bool reissue(struct managed_task *m)
+/* The dates of the certificate that replaces `former`. Only the operator can bring the end forward, by a new authority
+ * or by turning lasting_certificates off. */
+static struct validity next_validity(const struct managed_task *m, const char *former, bool lasting)
+{
+    struct validity validity = certificate_validity(former);
+    bool same_authority = certificate_judge(former, m->authority, NULL) == CERTIFICATE_FIT;
+
+    if (lasting)
+        return VALIDITY_LASTING;
+    if (validity_is_lasting(validity) || (!same_authority && !clock_unset((uint64_t)m->now_s * 1000000)))
+        validity = (struct validity){0};
+    return validity_renewed(validity, m->now_s);
+}
+
+/* Replaces this file of SECRETS_DIR unless it is fit for use. Returns whether it is fit afterwards. */
+static bool reissue(struct managed_task *m, const char *name, struct validity validity)
 {
     char path[PG_PATH_LEN], host[HOST_NAME_MAX + 1] = "";
+    bool lasting = validity_is_lasting(validity), fit;
     json_auto_t *pair = NULL;
-    bool fit;
+    text_auto *stored = NULL;
 
-    snprintf(path, sizeof(path), "%s/" SECRETS_DIR "/" MANAGED_PEM, m->state_dir);
-    if (judge_file(m, path) == CERTIFICATE_FIT)
+    snprintf(path, sizeof(path), "%s/" SECRETS_DIR "/%s", m->state_dir, name);
+    stored = file_read(path, NULL);
+    if (is_fit(m, stored, lasting))
         return true;
     (void)gethostname(host, sizeof(host) - 1);
-    pair = m->witness ? json_incref(m->delivery) : managed_issue(m->authority, m->names, host);
-    fit = certificate_judge(member_text(pair, "cert"), m->authority, m->names) == CERTIFICATE_FIT;
+    pair = m->witness ? json_incref(m->delivery) : managed_issue(m->authority, m->names, host, validity);
+    fit = is_fit(m, member_text(pair, "cert"), lasting);
     if (fit)
-        store(m, MANAGED_PEM, member_text(pair, "cert"), member_text(pair, "key"));
+        store(m, name, member_text(pair, "cert"), member_text(pair, "key"));
+    m->wanted = validity;
     m->unfit = !fit;
     return fit && m->job.err == 0;
 }
@@ -235,25 +269,33 @@ static bool find_own(const struct managed_task *m, const char *path, struct buf 
 /* Reissues the certificate at `cert_key` if the cluster issued it and it is no longer fit. An operator's own
  * certificate takes precedence, even if it has the file name that `init` uses, or was put there after a reissue. */
 static void keep_certificate(struct managed_task *m, json_t *managed, const char *authority_key, const char *cert_key,
-                             const char *key_key)
+                             const char *key_key, enum lasting_setting setting)
 {
     const char *path = document_text(m->document, cert_key);
-    bool ours = file_is_named(path, API_CERT) || file_is_named(path, SERVER_CERT) || file_is_named(path, MANAGED_PEM);
-    enum certificate_verdict verdict;
+    bool reissued = file_is_named(path, MANAGED_PEM) || file_is_named(path, MANAGED_LASTING_PEM);
+    bool ours = file_is_named(path, API_CERT) || file_is_named(path, SERVER_CERT) || reissued;
+    text_auto *pem = NULL;
+    const char *file;
+    bool lasting;
 
     if (path == NULL || managed_authority_path(m->document, authority_key) == NULL)
         return;
-    if (file_is_named(path, MANAGED_PEM) && find_own(m, document_text(m->written, cert_key), NULL)) {
+    if (reissued && find_own(m, document_text(m->written, cert_key), NULL)) {
         set_text(m, managed, cert_key, document_text(m->written, cert_key));
         set_text(m, managed, key_key, document_text(m->written, key_key));
         return;
     }
-    verdict = ours ? judge_file(m, path) : CERTIFICATE_FOREIGN;
-    m->foreign |= verdict == CERTIFICATE_FOREIGN;
-    if (verdict != CERTIFICATE_UNFIT || !reissue(m))
+    pem = ours ? file_read(path, NULL) : NULL;
+    if (certificate_judge(pem, m->authority, NULL) == CERTIFICATE_FOREIGN) {
+        m->foreign = true;
         return;
-    set_text(m, managed, cert_key, "./" MANAGED_PEM);
-    set_text(m, managed, key_key, "./" MANAGED_PEM);
+    }
+    lasting = setting == LASTING_UNKNOWN ? validity_is_lasting(certificate_validity(pem)) : setting == LASTING_ON;
+    file = lasting ? "./" MANAGED_LASTING_PEM : "./" MANAGED_PEM;
+    if (is_fit(m, pem, lasting) || !reissue(m, file + strlen("./"), next_validity(m, pem, lasting)))
+        return;
+    set_text(m, managed, cert_key, file);
+    set_text(m, managed, key_key, file);
 }
 
 /* Authorities that the operator adds to the configured file stay trusted after a rotation. */
@@ -280,9 +322,9 @@ static void keep_certificates(struct managed_task *m, json_t *managed)
                 set_text(m, managed, keys[i], "./" CLUSTER_CA_CERT);
         }
     }
-    keep_certificate(m, managed, "restapi.cafile", "restapi.certfile", "restapi.keyfile");
+    keep_certificate(m, managed, "restapi.cafile", "restapi.certfile", "restapi.keyfile", LASTING_OFF);
     keep_certificate(m, managed, REPLICATION_KEY("sslrootcert"), "postgresql.parameters.ssl_cert_file",
-                     "postgresql.parameters.ssl_key_file");
+                     "postgresql.parameters.ssl_key_file", m->lasting);
 }
 
 /* The chains under `root`; NULL if some are unknown. An authority can issue its root again with the same key, and
@@ -395,6 +437,9 @@ static void update(struct managed_task *m, json_t *managed)
     }
     if (m->authority != NULL && m->delivery != NULL)
         set_authority(managed, member_text(m->delivery, "ca_cert"), document_text(m->delivery, "accepted"), NULL);
+    json_replace(&m->authority, read_authority(m, managed));
+    if (m->authority != NULL && m->lasting == LASTING_ON)
+        extend_authority(m, managed);
     store_managed(m, managed);
     json_replace(&m->authority, read_authority(m, managed));
     if (m->authority != NULL)

@@ -2,6 +2,7 @@
 
 #include "installed.h"
 #include "pgquorum/agent/agent.h"
+#include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/procedure_data.h"
 #include "pgquorum/agent/procedures/rotation.h"
 #include "pgquorum/base/buf.h"
@@ -19,7 +20,9 @@
 #include "pgquorum/raft/state_transition.h"
 
 #include <openssl/crypto.h>
+#include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 enum {
     TASK_EVERY_MS = 3600000,
@@ -119,6 +122,7 @@ static void task_done(struct work *work)
     k->idle_ms = 0;
     k->settled = m->job.err == 0 && !m->reload && k->task_ms != 0;
     k->unfit = m->unfit;
+    k->wanted = m->wanted;
     k->foreign = m->foreign;
     json_replace(&k->authority, json_incref(m->authority));
     if (m->job.err != 0) {
@@ -133,6 +137,13 @@ static void task_done(struct work *work)
     managed_task_close(m);
 }
 
+static enum lasting_setting lasting_setting(const struct agent *agent, bool current)
+{
+    if (!current || !agent_dynconf_is_stored(agent))
+        return LASTING_UNKNOWN;
+    return agent_dynconf(agent)->lasting_certificates ? LASTING_ON : LASTING_OFF;
+}
+
 static void run_task(struct rotation_driver *k, bool current, bool rotating, uint64_t now_ms)
 {
     const struct config *config = agent_config(k->store->agent);
@@ -142,9 +153,14 @@ static void run_task(struct rotation_driver *k, bool current, bool rotating, uin
     /* Without a majority, the last task could not know the installed certificate, and so has not checked its file. */
     bool pem_unchecked = pem != NULL && !k->had_pem;
     bool renamed = current && !json_equal(names, k->names);
+    enum lasting_setting lasting = lasting_setting(k->store->agent, current);
+    int64_t wall_s = time(NULL);
+    bool redated = (current && lasting != k->lasting) || llabs(wall_s - k->task_wall_s) > CLOCK_LEAP_S;
 
-    if (k->working || (now_ms < k->task_ms && !(k->settled && (staged || pem_unchecked || renamed))))
+    if (k->working || (now_ms < k->task_ms && !(k->settled && (staged || pem_unchecked || renamed || redated))))
         return;
+    k->lasting = lasting;
+    k->task_wall_s = wall_s;
     json_replace(&k->names, json_deep_copy(names));
     k->had_pem = pem != NULL;
     k->task_ms = now_ms + TASK_EVERY_MS;
@@ -153,6 +169,8 @@ static void run_task(struct rotation_driver *k, bool current, bool rotating, uin
         return;
     k->task = (struct managed_task){.state_dir = k->store->state_dir,
                                     .witness = config->witness,
+                                    .lasting = lasting,
+                                    .now_s = wall_s,
                                     .document = managed_without_installed(config),
                                     .written = json_deep_copy(config->written),
                                     .loaded = json_deep_copy(config->managed),
@@ -183,6 +201,17 @@ static uint64_t trust_checksum(const json_t *authority)
     return (uint64_t)crc32c(crc32c(0, used, strlen(used)), accepted, strlen(accepted)) + 1;
 }
 
+/* The dates that a witness has asked for in its report, if any. */
+static struct validity witness_validity(const json_t *report)
+{
+    struct validity asked = {.from_s = (int64_t)member_count(report, "from"),
+                             .until_s = (int64_t)member_count(report, "until")};
+
+    if (asked.from_s >= 0 && asked.from_s < asked.until_s && asked.until_s < VALIDITY_LASTING.until_s)
+        return asked;
+    return validity_renewed((struct validity){0}, time(NULL));
+}
+
 static void serve_witnesses(struct rotation_driver *k, uint64_t now_ms)
 {
     if (k->authority == NULL || !k->settled || now_ms < k->issued_ms + ISSUE_EVERY_MS ||
@@ -196,7 +225,7 @@ static void serve_witnesses(struct rotation_driver *k, uint64_t now_ms)
 
         if (json_given(own, "trust") != NULL &&
             (json_given(own, "unfit") != NULL || member_count(own, "trust") != trust_checksum(k->authority)))
-            delivery = managed_issue(k->authority, json_object_get(own, "names"), m->name);
+            delivery = managed_issue(k->authority, json_object_get(own, "names"), m->name, witness_validity(own));
         if (delivery != NULL) {
             json_object_set(delivery, "ca_cert", json_object_get(k->authority, "ca_cert"));
             json_object_set(delivery, "accepted", json_object_get(k->authority, "accepted"));
@@ -324,6 +353,10 @@ static void publish(struct rotation_driver *k, const struct state_procedure *p, 
     if (k->authority != NULL && config->witness) {
         json_add(report, "names", own_names(k->store->agent, false));
         json_add_true(report, "unfit", k->unfit);
+    }
+    if (config->witness && k->unfit) {
+        json_add(report, "from", json_integer(k->wanted.from_s));
+        json_add(report, "until", json_integer(k->wanted.until_s));
     }
     json_add(report, INSTALLED, installed_report(k->store->agent));
     agent_publish_rotation(k->store->agent, report);

@@ -25,6 +25,9 @@ struct rotation_driver {
     bool had_pem;        /* the last task was given this member's installed certificate */
     bool unfit, foreign; /* these and `authority` are the results of the last task */
     json_t *authority;
+    struct validity wanted;       /* a result too */
+    enum lasting_setting lasting; /* these two are as the last task was given them */
+    int64_t task_wall_s;
     json_t *names;      /* that the last task was given for the certificate */
     json_t *delivery;   /* for the next task */
     uint64_t task_ms;   /* when that is due */

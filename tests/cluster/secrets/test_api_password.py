@@ -48,7 +48,7 @@ def test_new_cluster(make_cluster):
         run_commands(second)
         run_commands(witness)
     assert not found
-    authority_key = Path(ca_file).with_suffix(".key").read_text().split("-----")[2]
+    authority_key = Path(first.directory, "postgresql-ca.key").read_text().split("-----")[2]
     assert not any(authority_key in path.read_text() for path in Path(witness.config_path).parent.glob("*.key"))
 
     for host in cluster.nodes:

@@ -42,7 +42,7 @@ def test_install_renew_rotate_and_remove(make_cluster):
     first, second, third = cluster.nodes
     for node in cluster.nodes:
         node.start_pooler()
-    lifetime = [ssl.cert_time_to_seconds(presented(first, first.pg_port, ours(first))[end])
+    lifetime = [ssl.cert_time_to_seconds(presented(first, first.rest_port, ours(first))[end])
                 for end in ("notBefore", "notAfter")]
     assert 2 * 365 < (lifetime[1] - lifetime[0]) / 86400 < 825
 

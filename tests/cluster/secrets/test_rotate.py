@@ -158,11 +158,12 @@ def test_certificates_are_reissued(make_cluster):
         end = ssl.cert_time_to_seconds(presented(node, port, authority)["notAfter"])
         return round((end - os.path.getmtime(authority)) / 86400 / 365)
 
-    for node, name, port in ((second, "postgresql.crt", second.pg_port), (witness, "api.crt", witness.rest_port)):
+    for node, name, port, years in ((second, "postgresql.crt", second.pg_port, range(7000, 8000)),
+                                    (witness, "api.crt", witness.rest_port, [2])):
         serial = presented(node, port, authority)["serialNumber"]
         shorten(node, name, first)
         node.process.send_signal(signal.SIGHUP)
-        wait_for(lambda: presented(node, port, authority)["serialNumber"] != serial and years_left(node, port) == 2,
+        wait_for(lambda: presented(node, port, authority)["serialNumber"] != serial and years_left(node, port) in years,
                  f"a new certificate of {node}")
 
     for node, port in ((first, first.rest_port), (witness, witness.rest_port)):

@@ -24,5 +24,10 @@ enum clock_doubt clock_judge(struct clock_watch *w, uint64_t now_ms, uint64_t wa
 int64_t clock_ahead_s(const struct member_status *s, int64_t age_ms, uint64_t wall_us);
 /* Whether the date is so far in the future that a wrong clock must have produced it. */
 bool clock_in_future(uint64_t date_s, uint64_t wall_us);
+/* Whether less than `span_us` has passed since `event_us`. An event that a wrong clock has dated in the future is not
+ * recent, or it would stay so for years. */
+bool clock_recent(uint64_t event_us, uint64_t span_us, uint64_t wall_us);
+/* Whether a clock shows a date from before pgquorum, as one without a battery does after a power cut. */
+bool clock_unset(uint64_t wall_us);
 
 #endif

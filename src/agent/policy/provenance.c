@@ -76,15 +76,17 @@ static void forget_own_wal(struct provenance *p)
     p->stray = false;
 }
 
-/* Whether somebody has restored this data to a target and promoted it, onto a timeline that the cluster never chose.
- * Such a restore also removes this record's file. An adopted database may only have the target of an old restore. */
+/* Whether somebody has restored this data and promoted it, onto a timeline that the cluster never chose. Such a restore
+ * also removes this record's file. The cluster's own promotions show in Raft a moment after they show in the data. */
 static bool was_restored_by_hand(const struct provenance *p, const struct ha_view *v)
 {
-    uint32_t timeline = v->pg->hand_restore.timeline;
+    uint32_t timeline = ha_view_timeline(v);
     bool is_unknown = timeline > v->cluster.timeline && timeline > v->local.led_timeline && timeline > p->timeline;
+    bool is_clusters = (v->lock.ours && v->pg->run != PG_RUN_NONE) || strcmp(v->transition.heir, v->name) == 0 ||
+                       transition_sets_aside(&v->transition, v->name);
 
-    return v->raft.ready && v->cluster.timeline != 0 && is_unknown && timeline == ha_view_timeline(v) &&
-           !transition_sets_aside(&v->transition, v->name);
+    return v->raft.ready && v->cluster.timeline != 0 && v->pg->system_id == v->cluster.system_id && is_unknown &&
+           !is_clusters;
 }
 
 /* Notices a promotion outside pgquorum (S112). Such a server acknowledges no commit while its synchronous_standby_names

@@ -61,6 +61,25 @@ def test_the_owner_is_told_of_the_command(make_cluster, finished):
     gone_everywhere(other, "restored_outside")
 
 
+def test_a_restore_that_has_left_no_target_does_not_lead(make_cluster):
+    """S112: PostgreSQL's manual advises removing the recovery settings afterwards."""
+    cluster, target = with_an_accident(make_cluster)
+    cluster.cli("edit-config", "--force", "-s", f"maximum_lag_on_failover={1 << 30}")
+    restored = restore_by_hand(cluster, "--type=time", f"--target={target}", "--target-action=promote")
+    finish_recovery(restored)
+    settings = Path(restored.data, "postgresql.auto.conf")
+    settings.write_text("".join(line for line in settings.open() if not line.startswith("recovery_target")))
+    for node in cluster.nodes:
+        node.start()
+    other = next(node for node in cluster.nodes if node is not restored)
+    seen_everywhere(other, "promoted_outside", "risk", restored)
+    wait_for(lambda: rows(other) == [1, 2, 3], "the standby's rows")
+    assert not restored.postmaster()
+
+    cluster.cli("failover", "--candidate", restored.name, "--force", check=False)  # the owner's choice is obeyed
+    assert cluster.wait_primary() is restored and rows(restored) == [1, 2]
+
+
 def test_a_restore_without_a_target_is_no_alarm(make_cluster):
     cluster, _ = with_an_accident(make_cluster, size=1)
     node = restore_by_hand(cluster)

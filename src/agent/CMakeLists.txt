@@ -118,6 +118,7 @@ target_sources(core PRIVATE
   slots/copy_progress.c
   slots/slots_awaited.c
   slots/slots_members.c
+  slots/slots_undeclared.c
   postgres/conf/fallback_plan.c)
 add_library(guard STATIC
   fencing/guard.c

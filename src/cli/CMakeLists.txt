@@ -63,6 +63,7 @@ add_library(cli STATIC
   control/certificate_files.c
   control/certificate_verb.c
   control/members_verbs.c
+  control/move_losses.c
   control/notify_verb.c
   control/pause_verb.c
   control/procedure_verb.c

@@ -198,7 +198,12 @@ def a_logical_slot_outlives_two_primaries(cluster, leader, writers):
     try:
         assert "cdc would survive a failover now" in cluster.cli("slots", "wait", "cdc", "--timeout", "100").stdout
         generation, since = told(leader)["generation"], writers.wait_writes(SOME).begun
+        leader.sql("select pg_create_logical_replication_slot('undeclared', 'pgoutput')")
+        wait_for(lambda: all(("slot_undeclared", "risk", leader.name) in in_api(node) for node in cluster.nodes),
+                 "the risk of the undeclared slot")
         second = cluster.switchover()
+        wait_for(lambda: ("slot_lost", "wrong", None) in in_api(second), "the report of its loss")
+        configure(cluster, "-s", "ignore_slots=[{name: mine}, {name: undeclared}]")
         assert wait_for(lambda: ready(cluster), "the copies of the slot") == generation
         writers.pause()
         cluster.wait_caught_up()

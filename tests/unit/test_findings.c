@@ -431,9 +431,11 @@ static void what_the_alerts_judged(void **state)
     expect(t, "second_primary", "n2", FINDING_WRONG, "n0 holds the leader lock");
     expect(t, "slot_gap", "", FINDING_WRONG, "cdc");
     expect(t, "recent_failover", "", FINDING_NOTE, "crash");
+    assert_non_null(strstr(expect(t, "autovacuum_reset", "", FINDING_NOTE, "autovacuum")->advice, "vacuumdb"));
     t->f.view.wall_us += UINT64_C(600000000);
     expect_none(t, "slot_gap");
     expect_none(t, "recent_failover");
+    expect_none(t, "autovacuum_reset");
     json_decref(t->local.changes);
 }
 

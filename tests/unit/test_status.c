@@ -99,6 +99,8 @@ static void fill(struct member_status *s)
     strcpy(s->streams_from, "n1");
     s->start_unverified = true;
     s->applications = strdup("{\"errors\":[]}");
+    s->ignored_slots = strdup("{\"barman\":true}");
+    s->lost_slots = strdup("{\"cdc\":true}");
     s->foreign_senders = strdup("{\"n2\":\"10.0.0.9\"}");
     s->settings_loading = true;
     strcpy(s->procedure_error, "it has failed");
@@ -170,6 +172,8 @@ static void test_round_trip(void **state)
     assert_string_equal(t.subscriptions, s.subscriptions);
     assert_string_equal(t.streams_from, s.streams_from);
     assert_string_equal(t.applications, s.applications);
+    assert_string_equal(t.ignored_slots, s.ignored_slots);
+    assert_string_equal(t.lost_slots, s.lost_slots);
     assert_string_equal(t.foreign_senders, s.foreign_senders);
     assert_string_equal(t.damage.disputes, "n3");
     assert_string_equal(t.findings, s.findings);

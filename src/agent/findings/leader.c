@@ -100,10 +100,14 @@ static void judge_last_change(struct judgement *j, const struct judge_input *in)
     const char *cause = member_text(change, "cause"), *time = member_text(change, "time");
     int64_t us;
 
-    if (judge_is_failover(cause) && timestamp_parse(time, &(struct timestamp){0}, &us) &&
-        (int64_t)(in->forecast->view.wall_us / 1000000) < us / 1000000 + RECENT_S)
+    if (!timestamp_parse(time, &(struct timestamp){0}, &us) ||
+        (int64_t)(in->forecast->view.wall_us / 1000000) >= us / 1000000 + RECENT_S)
+        return;
+    if (judge_is_failover(cause))
         FINDING_ADD(j, recent_failover, NULL, member_text(change, "to"), member_text(change, "from"),
                     change_cause_text(cause));
+    if (in->forecast->view.dynconf->standby_cluster == NULL)
+        FINDING_ADD(j, autovacuum_reset, NULL, member_text(change, "to"));
 }
 
 /* Whether the leader reports waiting commits. They have waited for seconds by then, so the finding needs no grace. */

@@ -1,11 +1,14 @@
-/* Rules about the declared replication slots. */
+/* Rules about the replication slots of consumers. */
 
 #include "rules.h"
 
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/slots_members.h"
+#include "pgquorum/agent/slots_undeclared.h"
 #include "pgquorum/base/array.h"
+#include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgconf.h"
 
@@ -39,6 +42,60 @@ void judge_slots(struct judgement *j, const struct judge_input *in)
                 slots_consumer_missing(state, m->shown.status, slot))
                 FINDING_ADD(j, slot_consumer_missing, m->shown.name, slot->name);
         }
+    }
+}
+
+void judge_lost_slots(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
+{
+    json_auto_t *lost = json_from_text(m->shown.status->lost_slots);
+
+    (void)in;
+    EACH_KEY(lost, name) {
+        FINDING_ADD(j, slot_lost, NULL, name, m->shown.name);
+    }
+}
+
+/* A name as a value in YAML, which reads JSON's strings too. To be freed; NULL if it is no UTF-8. */
+static char *yaml_string(const char *name)
+{
+    json_auto_t *string = json_string(name);
+
+    return json_dumps(string, JSON_ENCODE_ANY);
+}
+
+static void declaring_command(const struct pg_slot *slot, bool use_slots, struct buf *ret)
+{
+    text_auto *database = yaml_string(slot->database);
+    text_auto *plugin = yaml_string(slot->plugin);
+    buf_auto setting = {.max = FINDING_TEXT_LEN};
+
+    if (slot->logical) {
+        buf_printf(&setting, "slots.%s={type: logical, database: %s, plugin: %s}", slot->name,
+                   database != NULL ? database : "DATABASE", plugin != NULL ? plugin : "PLUGIN");
+    } else {
+        buf_printf(&setting, "slots.%s={type: physical}", slot->name);
+    }
+    buf_printf(ret, "pgquorum edit-config %s-s", use_slots ? "" : "-s postgresql.use_slots=true ");
+    buf_shell_word(ret, buf_cstr(&setting));
+}
+
+void judge_own_undeclared_slots(struct judgement *j, const struct judge_input *in)
+{
+    const struct ha_view *v = &in->forecast->view;
+    const struct forecast_member *self = forecast_holder(in->forecast);
+    bool has_successor = ANY_OF(v->peers, v->peers_nr, peer, !peer->witness);
+
+    if (!v->lock.ours || self == NULL || !judge_has_postgres(self) || v->pg->recovery || !has_successor)
+        return;
+    EACH_OF(v->pg->slots, v->pg->slots_nr, slot) {
+        const struct slot_status *shown = member_status_slot(self->shown.status, slot->name);
+        buf_auto command = {.max = FINDING_TEXT_LEN};
+
+        if (shown == NULL || !undeclared_at_risk(self->shown.status, shown))
+            continue;
+        declaring_command(slot, v->dynconf->use_slots, &command);
+        FINDING_ADD(j, slot_undeclared, v->name, slot->name, slot->failover ? ", despite its failover option" : "",
+                    buf_cstr(&command));
     }
 }
 

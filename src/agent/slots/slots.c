@@ -5,6 +5,7 @@
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/agent/slots_members.h"
 #include "pgquorum/agent/policy/upstream.h"
+#include "pgquorum/base/text.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -721,6 +722,27 @@ static void say_undeclared(struct agent *a)
                 names, names);
 }
 
+/* `primary`: the status of the lock holder, NULL none. */
+static void hear_undeclared(struct agent *a, const struct member_status *primary)
+{
+    if (primary != NULL)
+        undeclared_see_primary(&a->slots.watch, primary, primary == &a->status);
+    undeclared_forget(&a->slots.watch, primary, a->dynconf.ignore_slots, a->view.now_ms);
+}
+
+static void watch_undeclared(struct agent *a)
+{
+    struct undeclared_watch *w = &a->slots.watch;
+    unsigned lost_nr = undeclared_see_own(w, a->view.pg, a->view.now_ms);
+
+    for (unsigned i = w->lost_nr - lost_nr; i < w->lost_nr; i++) {
+        log_warning(a->cfg.log,
+                    "replication slot %s was not declared, and this primary does not have it: its consumer misses "
+                    "changes, and must be resynchronized",
+                    w->lost[i].name);
+    }
+}
+
 static void await(struct agent *a, const struct wants *wants, const char *self)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
@@ -843,6 +865,7 @@ bool agent_run_slots(struct agent *a)
     slot_name(v->name, self);
     peers_nr = dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX);
     primary = hear_primary(a, peers, peers_nr);
+    hear_undeclared(a, holder && !a->slots.memory.standby ? &a->status : primary);
     if (v->raft.ready && !(v->pg->run == PG_RUN_UP && v->pg->query_ms != 0 && !v->pg->recovery)) /* an open one: await() */
         tell_recorded(a, self);
     if (v->raft.ready)
@@ -895,6 +918,7 @@ bool agent_run_slots(struct agent *a)
     a->cfg.postgres.want_feedback(a->cfg.postgres.ctx, !a->slots.plan.uncovered);
     change(a, a->slots.plan.steps, a->slots.plan.steps_nr);
     free_given_up(a);
+    watch_undeclared(a);
     if (holder) {
         if (a->slots.plan.record)
             propose_generation(a);
@@ -950,6 +974,8 @@ bool agent_tell_slots(const struct agent *a, struct member_status *to)
     free(to->slots);
     to->slots = slots;
     to->slots_nr = slots_to_tell(a);
+    text_replace(&to->ignored_slots, undeclared_ignored_text(a->view.pg, a->dynconf.ignore_slots));
+    text_replace(&to->lost_slots, undeclared_lost_text(&a->slots.watch));
     to->slots_version = a->slots.planned_version;
     to->slots_read_ms = plan->read_ms;
     to->slots_restart = a->slots.restart;

@@ -5,6 +5,7 @@
 
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/agent/slots.h"
+#include "pgquorum/agent/slots_undeclared.h"
 
 /* What consumers had confirmed on this primary when a switchover became due. */
 struct slots_handover {
@@ -41,6 +42,7 @@ struct agent_slots {
     struct log_once clash, over, mismatch, undeclared_said;
     char undeclared[REASON_LEN]; /* the undeclared slots, as in the plan */
     uint64_t undeclared_ms;      /* since when they have been so */
+    struct undeclared_watch watch;
 };
 
 /* Plans and maintains the slots. Returns true if a restart would load copies of slots, and it is this standby's

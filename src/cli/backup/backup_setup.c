@@ -3,6 +3,7 @@
 #include "backup.h"
 
 #include "cli/client/request.h"
+#include "cli/control/move_losses.h"
 #include "cli/internal.h"
 #include "cli/setup/init.h"
 #include "os/fs.h"
@@ -289,6 +290,8 @@ int backup_setup(const struct cli *cli, const struct cluster *c)
     section = new_section(cli, c, stored);
     if (backup_settings_parse(section, &settings, errmsg) != 0)
         return cli_usage_error(cli, "%s.", errmsg);
+    if (json_given(stored, "repository") == NULL)
+        move_losses_warn(cli, c);
     rv = confirm(cli, stored);
     if (rv == 0)
         rv = set_up(cli, c, &settings, stored, section);

@@ -28,9 +28,14 @@ int become_agent_user(const struct cli *cli)
     return 0;
 }
 
+bool superuser_known(const struct cli *cli)
+{
+    return cli->config->postgresql.data_dir != NULL && cli->nodes == NULL && cli_environ(cli, "DCS_URL") == NULL;
+}
+
 int superuser_assume(const struct cli *cli)
 {
-    if (cli->config->postgresql.data_dir == NULL || cli->nodes != NULL || cli_environ(cli, "DCS_URL") != NULL) {
+    if (!superuser_known(cli)) {
         return cli_error(cli, "only a database host has the superuser's password. Run this on one, with sudo and "
                               "without naming nodes");
     }

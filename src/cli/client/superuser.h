@@ -7,7 +7,9 @@
 
 /* Root becomes the agent's user for good, since that user chooses the programs and files of the configuration. */
 int become_agent_user(const struct cli *cli);
-/* Calls become_agent_user(), but fails unless this host's configuration has the superuser's login to the cluster. */
+/* Whether this host's configuration has the superuser's login to the cluster. */
+bool superuser_known(const struct cli *cli);
+/* Calls become_agent_user(), but fails unless superuser_known(). */
 int superuser_assume(const struct cli *cli);
 /* Calls superuser_assume(), and puts the agent's login to the member into libpq's environment variables, so that the
  * password appears in no command line. */

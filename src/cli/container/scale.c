@@ -6,6 +6,7 @@
 
 #include "cli/client/local.h"
 #include "cli/client/request.h"
+#include "cli/control/move_losses.h"
 #include "cli/internal.h"
 #include "cli/setup/init.h"
 #include "cli/wait.h"
@@ -31,6 +32,7 @@ struct scaling {
     struct cli *cli;
     const json_t *listed;
     bool confirmed;
+    bool warned; /* of what a switchover loses */
     size_t switchovers;
     char waiting[CLI_TEXT_LEN]; /* what the command is waiting for */
 };
@@ -118,12 +120,15 @@ static int remove_next(struct scaling *s, const struct cluster *c, const json_t 
     members_names(leaving, names, sizeof(names));
     if (staying == 0)
         return cli_error(s->cli, "nothing was changed: PGQUORUM_MEMBERS lists none of the members (%s)", names);
+    leaves = leader != NULL && !is_listed(s, leader);
+    if (leaves && !s->warned)
+        move_losses_warn(s->cli, c);
+    s->warned = s->warned || leaves;
     if (!s->confirmed)
         (void)prompt_confirm(s->cli, &s->confirmed, "Remove %s from the cluster?", names);
     if (!s->confirmed)
         return cli_error(s->cli, "no member was removed");
     snprintf(s->waiting, sizeof(s->waiting), "Waiting for a leader, and for most of the members that stay to stream.");
-    leaves = leader != NULL && !is_listed(s, leader);
     if (leader == NULL || 2 * running <= staying || (leaves && successors_nr == 0))
         return UNFINISHED;
     if (leaves) {

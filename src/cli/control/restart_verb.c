@@ -1,5 +1,6 @@
 /* The restart subcommand: its options and questions, and the choice of members. */
 
+#include "cli/control/move_losses.h"
 #include "cli/internal.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -147,8 +148,13 @@ static int rolling_members(const struct cli *cli, const struct cluster *c, const
     char version[NAME_LEN] = "";
     int rv = cli_flag(cli, "pg-version") ? restart_version(cli, version, sizeof(version)) : 0;
 
-    if (rv == 0)
-        rv = members_confirm(cli, members, "restart, one at a time and with a switchover,");
+    if (rv != 0)
+        return rv;
+    EACH_ITEM(members, member) {
+        if (member_is_leader(member))
+            move_losses_warn(cli, c);
+    }
+    rv = members_confirm(cli, members, "restart, one at a time and with a switchover,");
     return rv != 0 ? rv : restart_rolling(cli, c, members, version);
 }
 

@@ -1,6 +1,7 @@
 /* `pgquorum scrub` starts and follows the procedure that reads every member's data to find damaged pages
  * (agent/procedures/scrub.c). */
 
+#include "cli/control/move_losses.h"
 #include "cli/internal.h"
 #include "pgquorum/agent/procedures/procedure.h"
 
@@ -15,6 +16,7 @@ int scrub_verb(struct cli *cli)
     rv = cluster_find(cli, NULL, &c);
     if (rv != 0)
         return rv;
+    move_losses_warn(cli, &c); /* a damaged primary is replaced */
     rv = procedure_run(cli, &c, PROCEDURE_SCRUB, arguments, "not every member is known to be clean");
     if (rv == PROCEDURE_UNAVAILABLE)
         return cli_error(cli, "this needs pgquorum 0.4.0 or later on every member, and root or the API's password");

@@ -1,3 +1,4 @@
+#include "cli/control/move_losses.h"
 #include "cli/internal.h"
 #include "pgquorum/agent/procedures/procedure.h"
 
@@ -235,6 +236,7 @@ static int order_site(const struct cli *cli, const struct cluster *c, struct ord
         return cli_usage_error(cli, "The names of sites and members are UTF-8.");
     if (cli_text(cli, "scheduled") != NULL)
         return cli_usage_error(cli, "A switchover to a site cannot be scheduled.");
+    move_losses_warn(cli, c);
     if (order_confirm(cli, c, o) != 0)
         return 1;
     rv = procedure_run(cli, c, PROCEDURE_SITE_SWITCHOVER, arguments, "the switchover to the site is not complete");
@@ -248,6 +250,10 @@ static int order_member(const struct cli *cli, const struct cluster *c, struct o
     if (order_candidate(cli, c, o) != 0 || order_unfenced(cli, c, o) != 0)
         return 1;
     warn_of_candidates(cli, c, o);
+    if (o->failover)
+        move_losses_warn_at_once(cli, c);
+    else
+        move_losses_warn(cli, c);
     if (order_data_loss(cli, c, o) != 0)
         return 1;
     rv = o->failover ? 0 : when_ask(cli, c, "switchover", o->scheduled, sizeof(o->scheduled));

@@ -4,6 +4,7 @@
  * The long wait is in this command, because a procedure that waited would hold up the backups. */
 
 #include "agent_process.h"
+#include "cli/control/move_losses.h"
 #include "cli/internal.h"
 #include "cli/wait.h"
 #include "os/program.h"
@@ -96,6 +97,8 @@ int reboot_verb(struct cli *cli)
         return open ? procedure_steer(cli, &c, turn, PROCEDURE_CANCEL) : 0;
     if (open && member_is(turn, "member", cli->config->name))
         return cli_error(cli, "this host has the turn already; if it is not rebooting, run `pgquorum reboot --cancel`");
+    if (member_is(cluster_leader(&c), "name", cli->config->name))
+        move_losses_warn(cli, &c);
     if (take_turn(cli, &c, timeout_ms) != 0)
         return 1;
     cli_say(cli, "Rebooting %s", cli->config->name);

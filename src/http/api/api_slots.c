@@ -2,6 +2,7 @@
 
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/agent/slots_members.h"
+#include "pgquorum/agent/slots_undeclared.h"
 
 #include <string.h>
 
@@ -198,8 +199,9 @@ static void add_undeclared(json_t *document, const struct agent_member *leader)
 
         if (slot->condition == SLOT_FOREIGN)
             json_add(slots, slot->name,
-                     json_pack("{s:s, s:{s:o}}", "type", slot->logical ? "logical" : "physical", "members",
-                               leader->name, slot_on_member(leader, slot, SLOT_ABSENT, &ready)));
+                     json_pack("{s:s, s:b, s:{s:o}}", "type", slot->logical ? "logical" : "physical", "at_risk",
+                               undeclared_at_risk(leader->status, slot), "members", leader->name,
+                               slot_on_member(leader, slot, SLOT_ABSENT, &ready)));
     }
     json_add(document, "undeclared", slots);
 }

@@ -1,0 +1,145 @@
+#include "pgquorum/agent/slots_undeclared.h"
+
+#include "pgquorum/agent/slots.h"
+#include "pgquorum/base/array.h"
+#include "pgquorum/base/json.h"
+
+#include <assert.h>
+#include <stdio.h>
+#include <string.h>
+
+static char *text_of(const json_t *names)
+{
+    return json_object_size(names) > 0 ? json_dumps(names, JSON_COMPACT) : NULL;
+}
+
+char *undeclared_ignored_text(const struct pg_facts *pg, const json_t *ignore)
+{
+    json_auto_t *names = NULL;
+
+    if (json_array_size(ignore) == 0)
+        return NULL;
+    names = json_object();
+    EACH_OF(pg->slots, pg->slots_nr, slot) {
+        json_add_true(names, slot->name, !slot->temporary && slot_ignored(ignore, slot));
+    }
+    return text_of(names);
+}
+
+/* A subscription makes the slot pg_SUBSCRIPTION_sync_TABLE_SYSTEM for the first copy of each table. */
+static bool is_for_first_copy(const char *name)
+{
+    int len = 0;
+
+    (void)sscanf(name, "pg_%*[0-9]_sync_%*[0-9]_%*[0-9]%n", &len);
+    return len > 0 && name[len] == '\0';
+}
+
+bool undeclared_at_risk(const struct member_status *primary, const struct slot_status *slot)
+{
+    json_auto_t *ignored = NULL;
+
+    if (slot->condition != SLOT_FOREIGN || slot->generation != 0) /* with a generation, it is being dropped on purpose */
+        return false;
+    if (!(slot->logical || slot->active) || slot->wal == SLOT_WAL_LOST || is_for_first_copy(slot->name))
+        return false;
+    ignored = json_from_text(primary->ignored_slots);
+    return !member_flag(ignored, slot->name);
+}
+
+void undeclared_see_primary(struct undeclared_watch *w, const struct member_status *primary, bool own)
+{
+    struct expected_slot before[UNDECLARED_WATCHED_MAX];
+    unsigned before_nr = w->expected_nr;
+
+    if (primary->role != ROLE_PRIMARY || primary->state != PG_RUNNING)
+        return;
+    w->was_standby = w->was_standby || !own;
+    memcpy(before, w->expected, before_nr * sizeof(*before));
+    w->expected_nr = 0;
+    EACH_OF(primary->slots, primary->slots_nr, slot) {
+        const struct expected_slot *known;
+        struct expected_slot *expected;
+
+        if (w->expected_nr == UNDECLARED_WATCHED_MAX || !slot->logical || !undeclared_at_risk(primary, slot))
+            continue;
+        known = FIND_NAMED(before, before_nr, slot->name);
+        expected = &w->expected[w->expected_nr++];
+        memcpy(expected->name, slot->name, NAME_LEN);
+        expected->absent = known != NULL && known->absent;
+    }
+}
+
+static void remove_lost(struct undeclared_watch *w, struct lost_slot *lost)
+{
+    size_t index = (size_t)(lost - w->lost);
+
+    assert(index < w->lost_nr);
+    w->lost_nr--;
+    memmove(lost, lost + 1, (w->lost_nr - index) * sizeof(*lost));
+}
+
+static void add_lost(struct undeclared_watch *w, const char name[NAME_LEN], uint64_t now_ms)
+{
+    struct lost_slot *earlier = FIND_NAMED(w->lost, w->lost_nr, name);
+
+    if (earlier != NULL)
+        remove_lost(w, earlier);
+    else if (w->lost_nr == UNDECLARED_WATCHED_MAX)
+        remove_lost(w, &w->lost[0]);
+    memcpy(w->lost[w->lost_nr].name, name, NAME_LEN);
+    w->lost[w->lost_nr].since_ms = now_ms;
+    w->lost_nr++;
+}
+
+/* A slot that the standby lacked is lost even if the primary has one of that name: a consumer has been quick. */
+unsigned undeclared_see_own(struct undeclared_watch *w, const struct pg_facts *pg, uint64_t now_ms)
+{
+    bool promoted = w->was_standby && !pg->recovery;
+    unsigned lost_nr = 0;
+
+    w->was_standby = pg->recovery;
+    for (unsigned i = 0; i < w->expected_nr; i++) {
+        struct expected_slot *expected = &w->expected[i];
+        const struct pg_slot *slot = FIND_NAMED(pg->slots, pg->slots_nr, expected->name);
+        bool absent = slot == NULL || slot->temporary;
+
+        if (promoted && (absent || expected->absent)) {
+            add_lost(w, expected->name, now_ms);
+            lost_nr++;
+        }
+        expected->absent = pg->recovery && absent;
+    }
+    return lost_nr;
+}
+
+static bool is_still_news(const struct lost_slot *lost, const struct member_status *primary, const json_t *ignore,
+                          uint64_t now_ms)
+{
+    bool is_back = primary != NULL && member_status_slot(primary, lost->name) != NULL;
+    struct pg_slot named = {.logical = true};
+
+    memcpy(named.name, lost->name, NAME_LEN);
+    if (slot_ignored(ignore, &named))
+        return false;
+    return now_ms < lost->since_ms + (is_back ? LOST_SLOT_LEAST_MS : LOST_SLOT_MOST_MS);
+}
+
+void undeclared_forget(struct undeclared_watch *w, const struct member_status *primary, const json_t *ignore,
+                       uint64_t now_ms)
+{
+    for (unsigned i = w->lost_nr; i-- > 0;) {
+        if (!is_still_news(&w->lost[i], primary, ignore, now_ms))
+            remove_lost(w, &w->lost[i]);
+    }
+}
+
+char *undeclared_lost_text(const struct undeclared_watch *w)
+{
+    json_auto_t *names = w->lost_nr > 0 ? json_object() : NULL;
+
+    EACH_OF(w->lost, w->lost_nr, lost) {
+        json_add_true(names, lost->name, true);
+    }
+    return text_of(names);
+}

@@ -1,0 +1,137 @@
+#include "move_losses.h"
+
+#include "cli/client/login.h"
+#include "cli/client/superuser.h"
+#include "cli/terminal/controls.h"
+#include "cli/wait.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
+
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum {
+    INSPECTION_MS = 5000,
+    POLL_MS = 10,
+    DATABASES_NAMED_MAX = 10,
+};
+
+static const char databases_sql[] = "SELECT datname FROM pg_database"
+                                    " WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY oid";
+
+/* It reads the size of each file, which takes no lock on the table. The largest tables come first. */
+static const char unlogged_sql[] =
+    "SELECT count(*), array_to_string((array_agg(name ORDER BY size DESC, name))[:3], ', ') FROM"
+    " (SELECT oid::regclass::text AS name, (pg_stat_file(pg_relation_filepath(oid), true)).size FROM pg_class"
+    "  WHERE relpersistence = 'u' AND relkind = 'r' OFFSET 0) AS tables WHERE size > 0";
+
+static bool can_move(const struct cluster *c)
+{
+    const json_t *leader = cluster_leader(c);
+
+    EACH_ITEM(cluster_members(c), member) {
+        if (member != leader && member_may_lead(member))
+            return leader != NULL && !member_is(leader, "role", "standby_leader");
+    }
+    return false;
+}
+
+static void warn_of_slots(const struct cli *cli, const struct cluster *c)
+{
+    json_auto_t *answer = cli_get_json(cli, c->base, "/slots");
+
+    EACH_PAIR(json_object_get(answer, "undeclared"), name, slot) {
+        if (!member_flag(slot, "at_risk"))
+            continue;
+        fprintf(cli->io.err,
+                "Warning: a change of the primary loses the replication slot %s, which is not declared. "
+                "`pgquorum doctor` shows the command that keeps it.\n",
+                name);
+    }
+}
+
+/* Returns whether every database has answered. */
+static bool warn_of_tables(const struct cli *cli, const json_t *leader)
+{
+    conn_auto *conn = connect_as(cli->config, (struct login){.member = leader});
+    result_auto *databases = sql_try(conn, SQL_WORDS(databases_sql));
+    bool complete = result_ok(databases);
+    unsigned found = 0;
+
+    for (int i = 0; i < PQntuples(databases); i++) {
+        const char *name = result_text(databases, i, 0);
+        conn_auto *session = connect_as(cli->config, (struct login){.member = leader, .database = name});
+        result_auto *tables = sql_try(session, SQL_WORDS(unlogged_sql));
+        uint64_t count = result_number(tables, 0, 0);
+
+        complete = complete && result_ok(tables);
+        if (count == 0)
+            continue;
+        if (found++ == DATABASES_NAMED_MAX) {
+            fputs("Warning: more databases have such tables.\n", cli->io.err);
+            return true;
+        }
+        fprintf(cli->io.err,
+                "Warning: a change of the primary empties %" PRIu64 " unlogged table%s in database %s: %s%s\n", count,
+                count > 1 ? "s" : "", SQL_SHOWN(name), SQL_SHOWN(result_text(tables, 0, 1)), count > 3 ? ", ..." : "");
+        fflush(cli->io.err);
+    }
+    return complete;
+}
+
+/* The logins run in a child process. It can be ended at the deadline whatever it waits for, and it can become the
+ * agent's user, while `reboot` must stay root. */
+static bool inspect_tables(const struct cli *cli, const json_t *leader)
+{
+    struct wait wait = wait_begin(cli, NULL, INSPECTION_MS, POLL_MS);
+    int status = 0;
+    pid_t child;
+
+    if (!superuser_known(cli))
+        return false;
+    fflush(NULL);
+    child = fork();
+    if (child < 0)
+        return false;
+    if (child == 0) {
+        bool complete = become_agent_user(cli) == 0 && warn_of_tables(cli, leader);
+
+        fflush(cli->io.err);
+        _exit(complete ? 0 : 1);
+    }
+    do {
+        if (waitpid(child, &status, WNOHANG) == child)
+            return WIFEXITED(status) && WEXITSTATUS(status) == 0;
+    } while (wait_again(&wait));
+    kill(child, SIGKILL);
+    waitpid(child, NULL, 0);
+    return false;
+}
+
+static void warn_of_unknown_tables(const struct cli *cli)
+{
+    fputs("Note: a change of the primary empties any unlogged tables. Not every database was inspected for them.\n",
+          cli->io.err);
+}
+
+void move_losses_warn(const struct cli *cli, const struct cluster *c)
+{
+    if (!can_move(c))
+        return;
+    fflush(cli->io.out);
+    warn_of_slots(cli, c);
+    if (!inspect_tables(cli, cluster_leader(c)))
+        warn_of_unknown_tables(cli);
+}
+
+void move_losses_warn_at_once(const struct cli *cli, const struct cluster *c)
+{
+    if (!can_move(c))
+        return;
+    fflush(cli->io.out);
+    warn_of_slots(cli, c);
+    warn_of_unknown_tables(cli);
+}

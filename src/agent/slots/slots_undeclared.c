@@ -39,7 +39,7 @@ bool undeclared_at_risk(const struct member_status *primary, const struct slot_s
 {
     json_auto_t *ignored = NULL;
 
-    if (slot->condition != SLOT_FOREIGN || slot->generation != 0) /* with a generation, it is being dropped on purpose */
+    if (slot->condition != SLOT_FOREIGN || slot->generation != 0) /* one of ours is dropped on purpose */
         return false;
     if (!(slot->logical || slot->active) || slot->wal == SLOT_WAL_LOST || is_for_first_copy(slot->name))
         return false;

@@ -50,7 +50,8 @@ def test_the_printed_command_keeps_the_slot(logical):
     assert logical.cli("switchover", "--force").stderr == ""
     new = logical.settle()
     assert slots(new, "database")["warehouse"] == (DATABASE,)
-    assert "vacuumdb --all --analyze-only" in wait_for(lambda: findings(new, "autovacuum_reset"), "the note")[0]["advice"]
+    (note,) = wait_for(lambda: findings(new, "autovacuum_reset"), "the note")
+    assert "vacuumdb --all --analyze-only" in note["advice"]
     assert not findings(new, "slot_lost")
 
 

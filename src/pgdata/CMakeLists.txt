@@ -33,6 +33,7 @@ add_library(pgdata STATIC
   files/debian_clusters.c
   files/kept_data.c
   files/lock_file.c
+  files/slot_marker.c
   files/neighbours.c
   files/reserve_files.c
   files/salvage_files.c

@@ -8,11 +8,11 @@
 #include "os/child.h"
 #include "os/fs.h"
 #include "os/session.h"
+#include "pgdata/files/slot_marker.h"
 #include "pgdata/wal/history_io.h"
 #include "pgdata/wal/segment.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
-#include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/scoped.h"
@@ -205,13 +205,12 @@ static struct own_timelines find_timelines(const char *wal, const struct pg_cont
  * their mark, by which the new cluster knows that it may drop them. */
 static void forget_generations(const struct copy *c)
 {
-    char slots[PG_PATH_LEN], path[2 * PG_PATH_LEN], text[NAME_LEN];
+    char slots[PG_PATH_LEN], slot[PG_PATH_LEN], marker[PG_PATH_LEN];
     dir_auto *dir = opendir(path_join(slots, c->data_dir, "pg_replslot"));
 
     for (const char *name = directory_next(dir); name != NULL; name = directory_next(dir)) {
-        snprintf(path, sizeof(path), "%s/%s/" SLOT_NOTE_FILE, slots, name);
-        if (file_head(path, text, sizeof(text)) && strtoull(text, NULL, 10) != SLOT_MEMBER)
-            (void)unlink(path);
+        if (slot_marker_generation(path_join(slot, slots, name)) != SLOT_MEMBER)
+            (void)unlink(path_join(marker, slot, SLOT_NOTE_FILE));
     }
 }
 

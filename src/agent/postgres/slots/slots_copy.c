@@ -17,6 +17,7 @@
 
 #include "slots_copy.h"
 #include "agent/postgres/pg.h"
+#include "pgdata/files/slot_marker.h"
 #include "pgdata/formats/slot_state.h"
 #include "agent/postgres/slots/slots_wal.h"
 #include "pgdata/wal/segment.h"
@@ -169,15 +170,6 @@ static void remove_flat(const char *path)
     rmdir(path);
 }
 
-static uint64_t noted_generation(const char *slot_dir)
-{
-    char path[PG_PATH_LEN + 200], text[24];
-
-    snprintf(path, sizeof(path), "%s/" SLOT_NOTE_FILE, slot_dir);
-    (void)file_head(path, text, sizeof(text));
-    return strtoull(text, NULL, 10);
-}
-
 /* PostgreSQL refuses to start with more slots than max_replication_slots. */
 static unsigned count_slots(const char *replslot)
 {
@@ -228,7 +220,7 @@ static void install(struct copies *copies, const struct copy *copy)
     snprintf(replslot, sizeof(replslot), "%s/pg_replslot", copies->data_dir);
     snprintf(slot_dir, sizeof(slot_dir), "%s/%s", replslot, copy->name);
     exists = access(slot_dir, F_OK) == 0;
-    if (exists && noted_generation(slot_dir) == copy->generation)
+    if (exists && slot_marker_generation(slot_dir) == copy->generation)
         return;
     if (!slots_wal_exists(copies->data_dir, copy->restart_lsn, copies->segment_size))
         buf_printf(&copies->said, "replication slot %s is not copied yet: WAL that it needs is not here\n", copy->name);
@@ -291,7 +283,7 @@ static void keep_run(struct job *job)
         wal_name(copies->timeline, page / copies->segment_size, copies->segment_size, name);
         snprintf(path, sizeof(path), "%s/pg_wal/%s", copies->data_dir, name);
         snprintf(slot_dir, sizeof(slot_dir), "%s/pg_replslot/%.*s", copies->data_dir, NAME_LEN, copy->name);
-        if (noted_generation(slot_dir) != copy->generation || !wal_page_written(path, page, copies->segment_size) ||
+        if (slot_marker_generation(slot_dir) != copy->generation || !wal_page_written(path, page, copies->segment_size) ||
             !state_load(slot_dir, state, &len))
             continue;
         at = len == LEN_12 ? CONFIRMED_AT_12 : CONFIRMED_AT;
@@ -344,7 +336,7 @@ static bool adopt(const char *slot_dir, bool no_sync)
     keeper = slot_state_wanted_updater(state, len, no_sync);
     if (keeper == slot_state_updater(state, len))
         return keeper != UPDATER_NONE;
-    if (noted_generation(slot_dir) == 0)
+    if (slot_marker_generation(slot_dir) == 0)
         return false;
     slot_state_set_updater(state, len, keeper);
     return state_save(slot_dir, state, len);

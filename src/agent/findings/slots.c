@@ -51,7 +51,7 @@ void judge_lost_slots(struct judgement *j, const struct judge_input *in, const s
 
     (void)in;
     EACH_KEY(lost, name) {
-        FINDING_ADD(j, slot_lost, NULL, name, m->shown.name);
+        finding_about(FINDING_ADD(j, slot_lost, NULL, name, m->shown.name), "%s", name);
     }
 }
 
@@ -84,6 +84,8 @@ void judge_own_undeclared_slots(struct judgement *j, const struct judge_input *i
     const struct ha_view *v = &in->forecast->view;
     const struct forecast_member *self = forecast_holder(in->forecast);
     bool has_successor = ANY_OF(v->peers, v->peers_nr, peer, !peer->witness);
+    struct finding *last = NULL;
+    unsigned count = 0;
 
     if (!v->lock.ours || self == NULL || !judge_has_postgres(self) || v->pg->recovery || !has_successor)
         return;
@@ -93,10 +95,15 @@ void judge_own_undeclared_slots(struct judgement *j, const struct judge_input *i
 
         if (shown == NULL || !undeclared_at_risk(self->shown.status, shown))
             continue;
+        if (++count > FINDINGS_OF_ONE_CAUSE)
+            continue;
         declaring_command(slot, v->dynconf->use_slots, &command);
-        FINDING_ADD(j, slot_undeclared, v->name, slot->name, slot->failover ? ", despite its failover option" : "",
-                    buf_cstr(&command));
+        last = FINDING_ADD(j, slot_undeclared, v->name, slot->name,
+                           slot->failover ? ", despite its failover option" : "", buf_cstr(&command));
+        finding_about(last, "%s", slot->name);
     }
+    if (count > FINDINGS_OF_ONE_CAUSE)
+        text_append(last->what, sizeof(last->what), "; `pgquorum slots` lists %u more", count - FINDINGS_OF_ONE_CAUSE);
 }
 
 static bool lists_plugin(const char *list, const char *plugin)

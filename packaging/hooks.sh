@@ -42,7 +42,9 @@ after_install() {
 # before_removal PROGRAM: an orderly stop, in which a primary hands over.
 before_removal() {
   if has_systemd && unit_runs "$1"; then
-    systemctl --quiet disable pgquorum.service || true
-    policy_forbids stop || systemctl stop pgquorum.service || true
+    # The name may be an alias of pgquorum-container.service, which `disable` removes.
+    unit=$(systemctl show --property=Id --value pgquorum.service) || return 0
+    systemctl --quiet disable "$unit" || true
+    policy_forbids stop || systemctl stop "$unit" || true
   fi
 }

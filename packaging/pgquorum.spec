@@ -33,6 +33,7 @@ cp -a %{_sourcedir}/usr %{buildroot}/
 %files
 /usr/bin/pgquorum
 /usr/lib/systemd/system/pgquorum.service
+/usr/lib/systemd/system/pgquorum-container.service
 /usr/share/bash-completion/completions/pgquorum
 %doc /usr/share/man/man1/pgquorum.1.gz
 %dir /usr/share/doc/pgquorum

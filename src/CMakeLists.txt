@@ -20,15 +20,17 @@ install(FILES ${CMAKE_CURRENT_BINARY_DIR}/pgquorum.bash DESTINATION share/bash-c
 
 # The files in conf/ name the default prefix. The actual one is known only at install time (cmake --install --prefix).
 install(CODE "set(conf \"${PROJECT_SOURCE_DIR}/conf\")" CODE [[
-  file(READ ${conf}/pgquorum.service unit)
-  foreach(directory bin share)
-    string(REPLACE /usr/local/${directory}/ ${CMAKE_INSTALL_PREFIX}/${directory}/ unit "${unit}")
+  foreach(name pgquorum.service pgquorum-container.service)
+    file(READ ${conf}/${name} unit)
+    foreach(directory bin share)
+      string(REPLACE /usr/local/${directory}/ ${CMAKE_INSTALL_PREFIX}/${directory}/ unit "${unit}")
+    endforeach()
+    set(path ${CMAKE_INSTALL_PREFIX}/lib/systemd/system/${name})
+    message(STATUS "Installing: $ENV{DESTDIR}${path}")
+    file(WRITE $ENV{DESTDIR}${path} "${unit}")
+    file(CHMOD $ENV{DESTDIR}${path} PERMISSIONS OWNER_READ OWNER_WRITE GROUP_READ WORLD_READ)
+    list(APPEND CMAKE_INSTALL_MANIFEST_FILES ${path})
   endforeach()
-  set(path ${CMAKE_INSTALL_PREFIX}/lib/systemd/system/pgquorum.service)
-  message(STATUS "Installing: $ENV{DESTDIR}${path}")
-  file(WRITE $ENV{DESTDIR}${path} "${unit}")
-  file(CHMOD $ENV{DESTDIR}${path} PERMISSIONS OWNER_READ OWNER_WRITE GROUP_READ WORLD_READ)
-  list(APPEND CMAKE_INSTALL_MANIFEST_FILES ${path})
 ]])
 
 # The layout is the repository's, so that links between pages and the paths in messages and alerts hold.

@@ -1006,7 +1006,7 @@ static void node_serve(struct node *n)
             n->net = NULL;
         }
     }
-    if (!n->reopens)
+    if (!n->reopens && init_parent() < INIT_SUPERVISE) /* `pgquorum container` may start another agent */
         systemd_notify("STOPPING=1");
     poolers_free(n->poolers);
     jobs_free(n->jobs);

@@ -3,6 +3,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -47,6 +48,7 @@ bool init_supervise(enum init_parent parent, int *code)
     bool stopping = false;
 
     init_defer_signals();
+    (void)prctl(PR_SET_CHILD_SUBREAPER, 1); /* like process 1, it inherits the postmaster of an agent that has ended */
     do {
         pid_t agent = fork();
 

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from lab.backends.boxes import Shop
 from lab.backends.systemd import Site, build_packages, output
 
 
@@ -13,6 +14,7 @@ def pytest_runtest_makereport(item):
     report = (yield).get_result()
     if report.failed and report.when == "call":
         site = item.funcargs["reader"].site if "reader" in item.funcargs else item.funcargs.get("site")
+        site = item.funcargs.get("shop", site)
         report.sections += site.journals().items() if site else []
 
 
@@ -45,4 +47,10 @@ def site(request):
     if request.param == "bookworm" and "VERSION_CODENAME=bookworm" not in Path("/etc/os-release").read_text():
         pytest.skip("packages for Debian 12 must be built on Debian 12")
     with Site(request.param) as opened:
+        yield opened
+
+
+@pytest.fixture
+def shop(deb):
+    with Shop(deb) as opened:
         yield opened

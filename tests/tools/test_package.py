@@ -29,6 +29,8 @@ def test_contents(tmp_path):
     for files, prefix in ((tmp_path / "usr", "/usr"), (tarball.with_name(tarball.name[:-7]), "/usr/local")):
         assert output(files / "bin/pgquorum", "--version") == f"pgquorum {version}\n"
         assert f"\nExecStart={prefix}/bin/pgquorum run " in (files / "lib/systemd/system/pgquorum.service").read_text()
+        unit = (files / "lib/systemd/system/pgquorum-container.service").read_text()
+        assert f"\nExecStart={prefix}/bin/pgquorum container\n" in unit
         doc = files / "share/doc/pgquorum"
         for path in (files / "share/man/man1/pgquorum.1.gz", files / "share/bash-completion/completions/pgquorum",
                      doc / "conf/pgquorum.yml", doc / "docs/install.md", doc / "LICENSE", doc / "licenses/LGPL-3"):
@@ -58,3 +60,11 @@ def test_needs_only_what_rhel_9_and_ubuntu_22_04_have():
     since = dict(re.findall(r"^ (\w+)@Base (\d+)", output("dpkg-query", "--control-show", "libpq5", "symbols"), re.M))
     used = set(output("nm", "--dynamic", "--undefined-only", "--just-symbols", PROGRAM).split()) & set(since)
     assert used and [name for name in used if int(since[name]) > 13] == []
+
+
+def test_both_units_have_the_same_limits_and_restrictions():
+    def shared(name):
+        lines = [line for line in (ROOT / "conf" / name).read_text().splitlines() if line and line[0] != "#"]
+        return lines[lines.index("LimitMEMLOCK=64M"):lines.index("[Install]")]
+
+    assert shared("pgquorum-container.service") == shared("pgquorum.service")

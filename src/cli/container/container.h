@@ -29,7 +29,8 @@ const char *container_environ(const struct cli *cli, const char *name);
  * configuration file. */
 const char *container_setting(const struct cli *cli, const char *tail, const char *fallback);
 const char *container_volume(const struct cli *cli);
-/* The configuration file, if this command runs in a member's container; else NULL. */
+/* The configuration file, if this command runs in a member's container, or on a host whose only member is a
+ * `pgquorum container`; else NULL. */
 const char *container_file(const struct cli *cli);
 /* Reads the variables, and checks the member list and the secret. Call container_close whatever it returns. */
 int container_open(struct container *c, struct cli *cli);

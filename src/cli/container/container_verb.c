@@ -7,6 +7,7 @@
 #include "cli/setup/private.h"
 #include "cli/wait.h"
 #include "os/init.h"
+#include "os/procfs.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/config.h"
@@ -34,7 +35,7 @@ static int start_agent(struct cli *cli, const char *file, int code)
         return EXIT_REMOVED;
     alarm(0); /* a removed member's return calls container_hold(), whose alarm would survive exec */
     fflush(NULL);
-    if (readlink("/proc/self/exe", program, sizeof(program) - 1) > 0)
+    if (process_program(getpid(), program, sizeof(program))) /* a package upgrade may have replaced the file */
         execl(program, program, "run", file, NULL);
     return cli_error(cli, "cannot start the agent: %s", strerror(errno));
 }

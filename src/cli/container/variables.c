@@ -66,7 +66,10 @@ const char *container_file(const struct cli *cli)
     bool listed = given(cli, "PGQUORUM_", "MEMBERS") != NULL || given(cli, "PGQUORUM_", "MEMBERS_FILE") != NULL;
 
     snprintf(path, sizeof(path), "%s/" CONTAINER_FILE, container_volume(cli));
-    return listed && access(path, F_OK) == 0 ? path : NULL;
+    if (access(path, F_OK) != 0)
+        return NULL;
+    /* Under pgquorum-container.service only the unit has the variables, and a shell does not. */
+    return listed || access(CLI_NODE_FILE, F_OK) != 0 ? path : NULL;
 }
 
 const char *container_variable(const struct container *c, const char *name, const char *fallback)

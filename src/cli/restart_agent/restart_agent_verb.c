@@ -6,10 +6,12 @@
 
 #include "agent_process.h"
 #include "cli/client/local.h"
+#include "cli/container/container.h"
 #include "cli/internal.h"
 #include "cli/wait.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/http/http_client.h"
 #include "service_unit.h"
 
@@ -172,8 +174,9 @@ static int wait_for_successor(const struct restart *r)
 static int restart(struct restart *r)
 {
     const struct cli *cli = r->cli;
+    bool contained = cli->config_file != NULL && same_text(cli->config_file, container_file(cli));
 
-    if (!cli_flag(cli, "supervised") && service_unit_check(cli, &r->agent) != 0)
+    if (!contained && !cli_flag(cli, "supervised") && service_unit_check(cli, &r->agent) != 0)
         return 1;
     /* We wait before the validation, because half a base backup is no valid data directory. We wait again after it,
      * because an operation may have begun meanwhile. */

@@ -24,3 +24,41 @@ def joining(*cgroups):
 
 def remove(top):
     wait_for(lambda: [os.rmdir(path) for path, _, _ in os.walk(top, topdown=False)], f"the processes of {top} to end")
+
+
+class Memory:
+    """The memory controller of a host whose group of version 2 is `unified`. On a machine that has this controller in
+    version 1, the host needs a further group."""
+
+    def __init__(self, name, unified):
+        legacy = [path for path in own("cgroup") if (path / "memory.limit_in_bytes").exists()]
+        self.legacy, self.path = bool(legacy), legacy[0] / name if legacy else unified
+
+    def prepare(self, megabytes):
+        """Before the host starts. Returns the further groups that it must join."""
+        if not self.legacy:
+            return []
+        self.path.mkdir()
+        (self.path / "memory.limit_in_bytes").write_text(f"{megabytes}M")
+        return [self.path]
+
+    def apply(self, megabytes):
+        """Once `unified` exists."""
+        if not self.legacy:
+            assert (self.path / "memory.max").exists(), f"{self.path.parent} must delegate the memory controller"
+            (self.path / "memory.max").write_text(f"{megabytes}M")
+
+    def remove(self):
+        if self.legacy:
+            remove(self.path)
+
+    def counters(self, file):
+        return {name: int(value) for name, value in map(str.split, (self.path / file).read_text().splitlines())}
+
+    def used_mb(self):
+        """Without the page cache, which fills whatever is left."""
+        stat = self.counters("memory.stat")
+        return (stat["rss" if self.legacy else "anon"] + stat["shmem"]) >> 20
+
+    def kills(self):
+        return self.counters("memory.oom_control" if self.legacy else "memory.events")["oom_kill"]

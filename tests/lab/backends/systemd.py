@@ -86,6 +86,7 @@ class Host(Commands):
         self.name, self.address = f"{site.prefix}{number}", f"{site.subnet}.{number}"
         self.site, self.directory = site, site.directory / self.name
         self.cgroup = next(cgroups.own("cgroup2")) / f"{site.directory.name}-{self.name}"
+        self.image, self.limits = site.image, []  # further control groups
         self.unshare = self.pid = None
         for name in ("upper/etc", "work", "root"):
             (self.directory / name).mkdir(parents=True)
@@ -101,9 +102,9 @@ class Host(Commands):
     def power_on(self):
         self.cgroup.mkdir()
         self.unshare = subprocess.Popen(
-            [*cgroups.joining(self.cgroup), "setpriv", "--pdeathsig=KILL",
+            [*cgroups.joining(self.cgroup, *self.limits), "setpriv", "--pdeathsig=KILL",
              "unshare", "--mount", "--pid", "--cgroup", "--ipc", "--uts", "--net", "--fork", "--kill-child",
-             HERE / "boot", self.site.image, self.directory],
+             HERE / "boot", self.image, self.directory],
             stdin=subprocess.PIPE, env=ENVIRONMENT, start_new_session=True)
         (self.pid,) = wait_for(lambda: children(self.unshare.pid), f"process 1 of {self}")
         self.site.network.connect(self.pid, self.address)

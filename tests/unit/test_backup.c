@@ -875,6 +875,19 @@ static void test_a_proof_without_a_standby_has_not_failed(void **unused)
     assert_string_equal(after(0), "prove");
 }
 
+static void test_a_proof_without_a_primary_follows_the_clusters_timeline(void **unused)
+{
+    (void)unused;
+    add(PROCEDURE_BACKUP_VERIFY, PROCEDURE_RUNNING, "{}");
+    report(0, "flush", "\"result\": {}");
+    assert_string_equal(after(0), "prove");
+
+    lead(MEMBERS); /* all hosts have lost power, and n1 has not yet replayed the last promotion again */
+    state.lock.timeline = 2;
+    assert_string_equal(after(0), "prove");
+    assert_int_equal(member_count(step.job.arguments, "timeline"), 2);
+}
+
 static void test_a_restore_waits_for_a_former_primarys_backlog(void **unused)
 {
     (void)unused;
@@ -1242,6 +1255,7 @@ int main(int argc, char **argv)
         TEST(test_a_proof_belongs_to_one_repository),
         TEST(test_backups_are_proven_during_an_upgrade),
         TEST(test_a_proof_without_a_standby_has_not_failed),
+        TEST(test_a_proof_without_a_primary_follows_the_clusters_timeline),
         TEST(test_a_proof_without_room_verifies_the_files),
         TEST(test_the_source_of_a_backup_proves_it_last),
         TEST(test_a_partial_copy_is_never_switched_to),

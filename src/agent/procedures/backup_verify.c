@@ -14,6 +14,7 @@
 #include "pgquorum/raft/status.h"
 
 #include <inttypes.h>
+#include <sys/param.h>
 
 const char *backup_verify_refusal(const struct state *s, json_t *arguments)
 {
@@ -244,9 +245,17 @@ static void say_result(struct procedure_call *c, struct proof_result result)
                   result.amcheck_limit[0] != '\0' ? ": " : "", result.amcheck_limit);
 }
 
+/* A standby's own timeline can be older than every backup, as while it starts after a power cut. */
+static uint32_t timeline_to_prove(const struct procedure_view *v, const struct procedure_member *m)
+{
+    const struct procedure_member *leader = procedure_primary(v);
+
+    return leader != NULL ? leader->status->timeline : MAX(v->state->lock.timeline, m->status->timeline);
+}
+
 static void prove(struct procedure_call *c)
 {
-    const struct procedure_member *leader = procedure_primary(c->view), *m = &c->turn;
+    const struct procedure_member *m = &c->turn;
     struct proof_lack lack;
     struct job_report r;
 
@@ -256,8 +265,7 @@ static void prove(struct procedure_call *c)
         return;
     }
     r = procedure_job(c, m, "prove",
-                      json_pack("{s:I, s:I, s:b}", "timeline",
-                                (json_int_t)(leader != NULL ? leader : m)->status->timeline, "rate",
+                      json_pack("{s:I, s:I, s:b}", "timeline", (json_int_t)timeline_to_prove(c->view, m), "rate",
                                 (json_int_t)c->view->dynconf->scrub_rate, "files_only", c->proof.files_only));
     lack = proof_lack_of(r.result);
     if (r.error != NULL) {

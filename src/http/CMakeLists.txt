@@ -23,6 +23,7 @@ add_library(http STATIC
   api/shell_settings.c
   dashboard/activity.c
   dashboard/events.c
+  dashboard/manual.c
   explain/explain.c
   explain/sites.c
   explain/timeline_gaps.c
@@ -52,18 +53,25 @@ add_library(http STATIC
   status/vip.c)
 target_link_libraries(http PUBLIC agent joinprotocol dep_llhttp dashboard m)
 
-# The page as an array of bytes.
-add_custom_command(OUTPUT dashboard.c
-  COMMAND ${CMAKE_COMMAND} -D INPUT=${CMAKE_CURRENT_SOURCE_DIR}/dashboard/dashboard.html -D OUTPUT=dashboard.c
-          -D NAME=dashboard_html -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
-  DEPENDS dashboard/dashboard.html ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
+# Each page as an array of bytes.
+foreach(page IN ITEMS dashboard manual)
+  add_custom_command(OUTPUT ${page}_html.c
+    COMMAND ${CMAKE_COMMAND} -D INPUT=${CMAKE_CURRENT_SOURCE_DIR}/dashboard/${page}.html -D OUTPUT=${page}_html.c
+            -D NAME=${page}_html -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
+    DEPENDS dashboard/${page}.html ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
+endforeach()
 # The manual, so that a runbook opens on any host and without the internet.
-file(GLOB pages CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/*.md ${CMAKE_SOURCE_DIR}/docs/r*/*.md)
-add_custom_command(OUTPUT manual.c
-  COMMAND ${CMAKE_COMMAND} -D "PAGES=${pages}" -D ROOT=${CMAKE_SOURCE_DIR} -D OUTPUT=manual.c
+find_program(CMARK_GFM cmark-gfm NO_CMAKE_FIND_ROOT_PATH)
+if(NOT CMARK_GFM)
+  message(FATAL_ERROR "cmark-gfm is missing: run scripts/install-dependencies")
+endif()
+file(GLOB_RECURSE pages CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/*.md ${CMAKE_SOURCE_DIR}/docs/*.svg)
+file(GLOB beside CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/*.md ${CMAKE_SOURCE_DIR}/conf/* ${CMAKE_SOURCE_DIR}/cmake/render*)
+add_custom_command(OUTPUT manual_files.c
+  COMMAND ${CMAKE_COMMAND} -D ROOT=${CMAKE_SOURCE_DIR} -D OUTPUT=${CMAKE_CURRENT_BINARY_DIR}/manual_files.c
           -P ${CMAKE_SOURCE_DIR}/cmake/embed_pages.cmake
-  DEPENDS ${pages} ${CMAKE_SOURCE_DIR}/cmake/embed_pages.cmake VERBATIM)
-add_library(dashboard STATIC ${CMAKE_CURRENT_BINARY_DIR}/dashboard.c ${CMAKE_CURRENT_BINARY_DIR}/manual.c)
+  DEPENDS ${pages} ${beside} ${CMAKE_SOURCE_DIR}/cmake/embed_pages.cmake VERBATIM)
+add_library(dashboard STATIC dashboard_html.c manual_html.c manual_files.c)
 add_library(httpclient STATIC
   client.c)
 target_link_libraries(httpclient PUBLIC base dep_llhttp)

@@ -161,7 +161,7 @@ def test_the_checks_of_the_security_policy(served):
     shutil.copytree(served / "releases" / VERSION, served, dirs_exist_ok=True)
     said = output("sh", "-ec", commands, cwd=served, env={**os.environ, "GNUPGHOME": str(served.parent)})
     assert OWNER in said and set(re.findall(r"(\S+): OK", said)) == {
-        f"pgquorum-{VERSION}-source.tar.gz",
+        f"pgquorum-{VERSION}-source.tar.gz", f"pgquorum-{VERSION}-manual.tar.gz",
         *(name for debian, machine in (("amd64", "x86_64"), ("arm64", "aarch64")) for name in (
             f"pgquorum_{VERSION}_{debian}.deb", f"pgquorum-{VERSION}-1.{machine}.rpm",
             f"pgquorum-{VERSION}-linux-{machine}.tar.gz", f"pgquorum-{VERSION}-{debian}.cdx.json"))}
@@ -254,6 +254,11 @@ def test_dnf(publisher, released, with_later, served):
 
 def test_a_later_release_keeps_the_earlier_one(released, with_later):
     assert digests(with_later / "releases" / VERSION) == digests(released / "releases" / VERSION)
+
+
+def test_the_site_has_the_newest_manual(released, with_later):
+    for directory, version in ((released, VERSION), (with_later, LATER)):
+        assert f"<title>pgquorum {version}</title>" in (directory / "manual/index.html").read_text()
 
 
 def test_a_new_address(publisher, served):

@@ -5,13 +5,12 @@
 
 /* GET /events: the document of /cluster as server-sent events (`event: cluster`): at once, and whenever it has
  * changed, at most twice a second. A client that does not read misses versions, never the newest one.
- * GET /dashboard: the page that shows them. GET /docs/PAGE: the source of a page of the manual, which it renders. */
+ * GET /dashboard: the page that shows them. */
 
 enum { EVENTS_PAUSE_MS = 500, EVENTS_LOOK_MS = 1000, EVENTS_ALIVE_MS = 15000 };
 
 extern const unsigned char dashboard_html[]; /* made from dashboard.html */
 extern const unsigned long dashboard_html_len;
-extern const char *const manual_pages[]; /* path, text, ..., NULL */
 
 struct events_op {
     struct http_op op;
@@ -99,16 +98,4 @@ void api_dashboard(struct http_request *r)
                "'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; "
                "frame-ancestors 'none'\r\n",
                dashboard_html, dashboard_html_len);
-}
-
-void api_docs(struct http_request *r)
-{
-    const char *const *page = manual_pages;
-
-    while (*page != NULL && strcmp(*page, r->path) != 0)
-        page += 2;
-    if (*page == NULL)
-        reply_text(r, 404, "This page is not built in; see /usr/share/doc/pgquorum.");
-    else
-        reply_body(r, 200, "text/plain; charset=utf-8", "X-Content-Type-Options: nosniff\r\n", page[1], strlen(page[1]));
 }

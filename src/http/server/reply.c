@@ -10,6 +10,7 @@ static const char *reply_reason(int code)
     static const char *const reasons[600] = {
         [200] = "OK",
         [202] = "Accepted",
+        [302] = "Found",
         [400] = "Bad Request",
         [401] = "Unauthorized",
         [403] = "Forbidden",

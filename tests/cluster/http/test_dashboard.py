@@ -212,8 +212,15 @@ def test_runbook_opens_and_events_have_no_placeholder(make_cluster, page):
     page.shows("h2[id='1-find-the-cause']", "Find the cause")
     page.shows("pre", "journalctl")
     assert page.read("td") and not any(mark in page.read("article")[0] for mark in ("<!--", "```", "]("))
-    page.driver.find_element("css selector", "article a[href*='/docs/rejoin.md']").click()
-    wait_for(lambda: page.driver.title == "/docs/rejoin.md - pgquorum", "the linked page")
+    page.driver.find_element("css selector", "article a[href*='/rejoin.html']").click()
+    wait_for(lambda: page.driver.title == "Rejoining after a failover - pgquorum", "the linked page")
+
+    dashboard = f"http://{primary.address}:{primary.rest_port}/dashboard"
+    page.driver.get(f"{dashboard}?page=/docs/concepts.md#compared-with-other-tools")
+    page.shows("h2:target", "Compared with other tools")
+    wait_for(lambda: (widths := page.read("img", "naturalWidth")) and all(widths), "the figures")
+    page.driver.get(f"{dashboard}?page=//example.invalid/docs/x.md")
+    wait_for(lambda: page.driver.title == "Manual - pgquorum", "the index")
 
 
 def test_cascade(make_cluster, page):

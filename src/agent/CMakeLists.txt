@@ -40,6 +40,7 @@ target_sources(core PRIVATE
   policy/view.c
   policy/view_facts.c
   policy/wall_clock.c
+  policy/backup_pause.c
   policy/comparison.c
   policy/warm.c
   policy/archive_use.c

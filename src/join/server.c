@@ -8,6 +8,7 @@
  *
  * The joining host closes the connection; SESSION_MS ends it otherwise.
  * Invariant: the offer leaves only after the proof has matched and the use of the token is committed. */
+#include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/base/address.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/join/join_server.h"
@@ -324,6 +325,8 @@ static void serve(struct session *session)
         refuse(session, true, "the cluster is rotating its secrets; create a new token when that has ended");
     } else if (!state_token_use_allowed(state, &session->use, reason)) {
         refuse(session, true, reason);
+    } else if (clock_in_future(token->created_us / 1000000, session->use.wall_us)) { /* it would last for years */
+        refuse(session, true, "the token is dated in the future; check `date` on the members, and create a new one");
     } else if (running != NULL) {
         snprintf(reason, sizeof(reason), "the member %s is running; a token replaces only a lost host", running);
         refuse(session, true, reason);

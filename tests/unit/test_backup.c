@@ -2,6 +2,7 @@
 
 #include "judge_scene.h"
 #include "pgquorum/agent/job_results.h"
+#include "pgquorum/agent/policy/backup_pause.h"
 #include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/err.h"
@@ -592,6 +593,57 @@ static void test_records_from_the_future_delay_nothing(void **unused)
     assert_true(procedure_due(&view, &schedule, &record));
     assert_string_equal(record.kind, PROCEDURE_BACKUP_VERIFY);
     state_procedure_close(&record);
+}
+
+static void seen_resumed(int resumed_h)
+{
+    json_auto_t *report = json_from_text(s[0].repository);
+
+    json_object_set_new(report, "resumed", json_integer(SUNDAY_S + resumed_h * HOUR_S));
+    free(s[0].repository);
+    s[0].repository = json_dumps(report, 0);
+}
+
+static void test_a_boot_in_the_future_takes_no_full_backup(void **unused)
+{
+    enum { LATER_H = 1001 * 24 };
+
+    (void)unused;
+    json_object_set_new(json_object_get(config, "backup"), "verify_every", json_integer(0));
+    seen(3, 3);
+    expect_due(LATER_H + 3, 0, "incr");
+    seen(3, LATER_H + 3);
+    seen_resumed(LATER_H + 3);
+    expect_due(LATER_H + 4, 0, "");
+    expect_due(LATER_H + 27, 0, "incr");
+    expect_due(LATER_H + 7 * 24 + 4, 0, "full"); /* the clock was right */
+    expect_due(5, 0, "full");                    /* or it was wrong */
+    expect_due(-SUNDAY_S / HOUR_S + 100, 0, ""); /* 1970 */
+}
+
+static uint64_t days_kept(const char *change, const int *days, size_t n, int today)
+{
+    json_auto_t *backups = json_array();
+    struct backup_settings settings;
+
+    assert_int_equal(parse(change, &settings), 0);
+    for (size_t i = 0; i < n; i++)
+        json_array_append_new(backups, json_pack("{s:i}", "stop", SUNDAY_S + days[i] * DAY_S));
+    return backup_days_kept(&settings, backups, (uint64_t)SUNDAY_S + (uint64_t)today * DAY_S);
+}
+
+static void test_a_long_pause_does_not_count_towards_keep(void **unused)
+{
+    static const int paused[] = {0, 7, 14, 1014, 1021, 1028}, corrected[] = {0, 7, 1014, 14};
+
+    (void)unused;
+    assert_int_equal(days_kept("{}", paused, 3, 15), 14);
+    assert_int_equal(days_kept("{}", paused, 3, 29), 14); /* a full repository has made all backups fail */
+    assert_int_equal(days_kept("{}", paused, 3, 1014), 1014);
+    assert_int_equal(days_kept("{}", paused, 5, 1021), 1014);
+    assert_int_equal(days_kept("{}", paused, 6, 1028), 14);
+    assert_int_equal(days_kept("{}", corrected, 4, 14), 14);
+    assert_int_equal(days_kept("{\"full_every\": 0, \"incremental_every\": 0}", paused, 3, 1014), 14);
 }
 
 static void seen_with_gap(void)
@@ -1271,6 +1323,8 @@ int main(int argc, char **argv)
         TEST(test_nothing_expires_by_a_doubted_clock),
         TEST(test_nothing_is_scheduled_by_a_doubted_clock),
         TEST(test_records_from_the_future_delay_nothing),
+        TEST(test_a_boot_in_the_future_takes_no_full_backup),
+        TEST(test_a_long_pause_does_not_count_towards_keep),
         TEST(test_a_stanza_that_is_taken_over_keeps_its_backups),
         TEST(test_the_keep_of_another_stanza_expires_nothing),
         TEST(test_setup_restarts_a_member_that_answers_again),

@@ -34,6 +34,7 @@ JSON_STRUCT(window_gap, WINDOW_GAP)
     X(COUNT, checked) X(COUNT, count) X(JSON, backups) /* the newest; they are not published */ \
     X(U64, former) /* as in pgbackrest_info() */ \
     X(U64, oldest) X(U64, full_ended) X(U64, full_bytes) X(TEXT, outdated) /* this host's pgBackRest */ \
+    X(U64, resumed) /* the end of the newest backup that follows a pause (backup_pause.h) */ \
     X(TEXT, can_hang) /* its version, if that can hang in an upload to the bucket */ \
     X(TEXT, refusal) /* of the bucket */ \
     X(TEXT, error) /* also that of a later check, which has failed */ \

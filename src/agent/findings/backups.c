@@ -55,6 +55,7 @@ static void judge_ages(struct judgement *j, const struct judge_input *in, const 
     uint64_t ended_s = seen.ended, full_s = seen.full_ended;
     uint64_t wall_us = in->forecast->view.wall_us, proven_s = procedure_changed_us(proof, wall_us) / 1000000;
     uint64_t latest_s = ended_s > full_s ? ended_s : full_s;
+    uint64_t resumed_s = clock_in_future(seen.resumed, wall_us) ? 0 : seen.resumed; /* a full backup waits after it */
     char date[32], today[32];
 
     if (seen.count == 0) {
@@ -67,7 +68,7 @@ static void judge_ages(struct judgement *j, const struct judge_input *in, const 
                     judge_date((int64_t)(wall_us / 1000000), today));
     } else if (overdue(in, ended_s, s->incremental_every_s)) {
         FINDING_ADD(j, backup_overdue, NULL, "backup", judge_date((int64_t)ended_s, date));
-    } else if (overdue(in, full_s, s->full_every_s)) {
+    } else if (overdue(in, full_s > resumed_s ? full_s : resumed_s, s->full_every_s)) {
         FINDING_ADD(j, backup_overdue, NULL, "full backup", judge_date((int64_t)full_s, date));
     } else {
         judgement_pass(j, NULL, "the last backup ended at %s", judge_date((int64_t)ended_s, date));

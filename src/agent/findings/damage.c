@@ -5,6 +5,7 @@
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
@@ -20,7 +21,7 @@ static void judge_scrub(struct judgement *j, const struct judge_input *in, const
     uint64_t every_us = in->forecast->view.dynconf->scrub_every_ms * UINT64_C(1000);
     char date[32];
 
-    if (s->damage.healed_us != 0 && wall_us < s->damage.healed_us + day_us)
+    if (clock_recent(s->damage.healed_us, day_us, wall_us))
         FINDING_ADD(j, damage_healed, s->name, s->name, s->damage.what);
     if (every_us == 0 || s->damage.scrubbed_us == 0 || !state_all_run(in->state, "0.4.0"))
         return;

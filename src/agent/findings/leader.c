@@ -4,6 +4,7 @@
 
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/primary_change.h"
 #include "pgquorum/agent/sync.h"
 #include "pgquorum/base/array.h"
@@ -101,7 +102,7 @@ static void judge_last_change(struct judgement *j, const struct judge_input *in)
     int64_t us;
 
     if (!timestamp_parse(time, &(struct timestamp){0}, &us) ||
-        (int64_t)(in->forecast->view.wall_us / 1000000) >= us / 1000000 + RECENT_S)
+        !clock_recent((uint64_t)us, RECENT_S * UINT64_C(1000000), in->forecast->view.wall_us))
         return;
     if (judge_is_failover(cause))
         FINDING_ADD(j, recent_failover, NULL, member_text(change, "to"), member_text(change, "from"),

@@ -4,6 +4,7 @@
 
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/policy/reason.h"
+#include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/array.h"
@@ -37,11 +38,11 @@ void judge_repairs(struct judgement *j, const struct judge_input *in, const stru
 {
     uint64_t reinit_us = m->shown.status->reinit_us, damaged_us = m->shown.status->damaged_us;
 
-    if (reinit_us != 0 && in->forecast->view.wall_us < reinit_us + repair_shown_us)
+    if (clock_recent(reinit_us, repair_shown_us, in->forecast->view.wall_us))
         FINDING_ADD(j, auto_reinit, m->shown.name, m->shown.name);
     if (m->candidate.damaged)
         FINDING_ADD(j, wal_damaged, m->shown.name, m->shown.name, m->candidate.known_lsn - m->candidate.lsn);
-    else if (damaged_us != 0 && in->forecast->view.wall_us < damaged_us + repair_shown_us)
+    else if (clock_recent(damaged_us, repair_shown_us, in->forecast->view.wall_us))
         FINDING_ADD(j, wal_was_damaged, m->shown.name, m->shown.name);
     if (strcmp(m->shown.status->reason_code, reason_name(REASON_ahead_of_primary)) == 0)
         FINDING_ADD(j, ahead_of_primary, m->shown.name, m->shown.name, m->shown.name);

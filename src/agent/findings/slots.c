@@ -3,6 +3,7 @@
 #include "rules.h"
 
 #include "pgquorum/agent/findings/findings.h"
+#include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/slots_members.h"
 #include "pgquorum/agent/slots_undeclared.h"
 #include "pgquorum/base/array.h"
@@ -26,7 +27,7 @@ void judge_slots(struct judgement *j, const struct judge_input *in)
     const struct state *state = in->state;
 
     EACH_OF(state->slots, state->slots_nr, slot) {
-        if (slot->previous != 0 && v->wall_us < slot->wall_us + GAP_SHOWN_US)
+        if (slot->previous != 0 && clock_recent(slot->wall_us, GAP_SHOWN_US, v->wall_us))
             FINDING_ADD(j, slot_gap, NULL, slot->name);
     }
     EACH_MEMBER(in, m)

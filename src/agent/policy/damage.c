@@ -1,6 +1,7 @@
 #include "pgquorum/agent/policy/damage.h"
 
 #include "pgquorum/agent/policy/comparison.h"
+#include "pgquorum/agent/policy/wall_clock.h"
 
 #include <assert.h>
 #include <string.h>
@@ -47,7 +48,7 @@ static void take_comparison(struct damage_record *d, struct comparison found, bo
 
 static void take_scrub(struct damage_record *d, const struct scrub_result *scrub)
 {
-    bool lately = d->healed_us != 0 && scrub->ended_us < d->healed_us + DAMAGE_RETURN_DAYS * UINT64_C(86400000000);
+    bool lately = clock_recent(d->healed_us, DAMAGE_RETURN_DAYS * UINT64_C(86400000000), scrub->ended_us);
 
     d->scrubbed_us = scrub->ended_us;
     if (scrub->pages != 0) {

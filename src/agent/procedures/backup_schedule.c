@@ -5,7 +5,9 @@
 #include "kind.h"
 
 #include "pgquorum/agent/job_results.h"
+#include "pgquorum/agent/policy/backup_pause.h"
 #include "pgquorum/agent/policy/fitness.h"
+#include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
@@ -105,6 +107,17 @@ static bool gap_needs_backup(const struct procedure_view *v, uint32_t timeline)
     return backup_arguments_of(arguments).gap_on != timeline;
 }
 
+/* Only a full backup can follow an incremental one from the future, which would otherwise suspend the schedule. */
+static bool full_due(const struct backup_settings *s, const struct repository_report *seen, uint64_t wall_us)
+{
+    bool scheduled = s->full_every_s != 0 || s->incremental_every_s != 0;
+
+    if (clock_in_future(seen->ended, wall_us))
+        return scheduled && !clock_in_future(seen->full_ended, wall_us) && !clock_unset(wall_us);
+    return interval_begun(s, s->full_every_s, seen->full_ended, wall_us / 1000000) &&
+           !backup_full_postponed(s, seen, wall_us / 1000000);
+}
+
 /* Returns the type of backup that is due, or NULL. A new timeline or a gap makes one due before its interval: WAL that
  * a lost primary had not archived is missing, and recovery cannot pass that gap without a newer backup. A full backup
  * that fails, perhaps for lack of room, does not hold up the incremental ones. */
@@ -119,11 +132,12 @@ static const char *type_due(const struct procedure_view *v, const struct backup_
                          primary->timeline == v->state->transition.floor); /* after a restore, at once */
     bool gap = every_s != 0 && steady_ms >= at_most(BACKLOG_S, every_s) * 1000 &&
                seen.unprotected[0] != '\0' && gap_needs_backup(v, primary->timeline);
-    bool any = new_timeline || gap || interval_begun(s, s->incremental_every_s, seen.ended, now_s);
+    bool any = new_timeline || gap || interval_begun(s, s->incremental_every_s, seen.ended, now_s) ||
+               backup_pause_between(s, seen.ended, now_s);
 
     if (any && full_has_failed(v))
         return "incr";
-    if (interval_begun(s, s->full_every_s, full_s, now_s))
+    if (full_due(s, &seen, v->wall_us))
         return backups_rest(v, s->full_every_s) ? NULL : "full";
     if (!any || backups_rest(v, every_s))
         return NULL;

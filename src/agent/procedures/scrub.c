@@ -206,7 +206,7 @@ static bool frees_old_data(const struct procedure_view *v, const struct procedur
 {
     const struct member_status *s = m->status;
     bool scrubbed = s->damage.scrubbed_us > s->postmaster_start_us &&
-                    v->wall_us < s->damage.scrubbed_us + RETRY_S * UINT64_C(1000000) &&
+                    clock_recent(s->damage.scrubbed_us, RETRY_S * UINT64_C(1000000), v->wall_us) &&
                     procedure_newest(v->procedures, PROCEDURE_SCRUB, false) != NULL;
 
     return s->keeps_old_data && s->damage.state == DAMAGE_NONE && !lacks_pages(m) && !scrubbed;

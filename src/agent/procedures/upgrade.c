@@ -4,6 +4,7 @@
 
 #include "upgrade.h"
 
+#include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/agent/procedures/procedure_data.h"
 #include "pgquorum/agent/sync.h"
@@ -364,7 +365,7 @@ static void rehearse(struct procedure_call *c)
 
 static void confirm(struct procedure_call *c)
 {
-    bool recent = c->view->wall_us < c->upgrade.checked_us + CHECKED_S * UINT64_C(1000000);
+    bool recent = clock_recent(c->upgrade.checked_us, CHECKED_S * UINT64_C(1000000), c->view->wall_us);
 
     c->upgrade.confirmed = true;
     if (!recent)

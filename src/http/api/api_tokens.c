@@ -2,6 +2,7 @@
  * served only on the Unix socket. */
 #include "http/internal.h"
 #include "pgquorum/agent/agent.h"
+#include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/join/join_protocol.h"
@@ -34,10 +35,16 @@ static uint64_t wall_us(const struct http *http)
     return http->clock->wall_us(http->clock->ctx);
 }
 
+/* This member admits no host with a token from the future. */
+static const char *condition(const struct token_record *token, uint64_t now_us)
+{
+    return token_condition(token, clock_in_future(token->created_us / 1000000, now_us) ? token->expires_us : now_us);
+}
+
 static json_t *token_json(const struct http *http, const struct token_record *token)
 {
     return json_pack("{s:o, s:s, s:s, s:I, s:I, s:o, s:s}", "id", json_sprintf("%016" PRIx64, token->id), "role",
-                     token->witness ? "witness" : "database", "state", token_condition(token, wall_us(http)), "used",
+                     token->witness ? "witness" : "database", "state", condition(token, wall_us(http)), "used",
                      (json_int_t)token->uses, "uses", (json_int_t)token->uses_max, "expires",
                      json_time(token->expires_us - token->expires_us % 1000000, 'T'), "author", token->author);
 }

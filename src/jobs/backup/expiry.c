@@ -4,9 +4,12 @@
 #include "jobs/backup/survivor.h"
 #include "jobs/common/pgbackrest.h"
 #include "os/clock.h"
+#include "pgquorum/agent/policy/backup_pause.h"
 #include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/base/json.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <time.h>
 
 enum { START_S = 600 }; /* pgBackRest reads the clock later than we do, but surely within this time */
@@ -21,16 +24,17 @@ bool expiry_allowed(const struct backup_job *job)
 }
 
 /* False if the repository cannot be read. */
-static bool judge_histories(struct backup_job *job, bool *ret_held)
+static bool judge_histories(struct backup_job *job, uint64_t *ret_days, bool *ret_held)
 {
     uint32_t timeline = (uint32_t)member_count(job->host, "timeline");
     struct copy reader = {.repository = &job->repository};
     struct archive archive;
     bool listed = archived_list(&archive, &reader, pgbackrest_info(&job->repository), timeline);
     struct histories histories = archived_histories(&archive);
-    int64_t limit_s = time(NULL) - job->settings.keep_s / DAY_S * DAY_S;
-    uint64_t before_s = limit_s > 0 ? (uint64_t)limit_s : 0;
+    uint64_t now_s = (uint64_t)time(NULL), days = backup_days_kept(&job->settings, histories.backups, now_s);
+    uint64_t before_s = now_s > days * DAY_S ? now_s - days * DAY_S : 0;
 
+    *ret_days = days;
     *ret_held = listed && (!expiry_spares_survivor(&histories, timeline, before_s) ||
                            !expiry_spares_survivor(&histories, timeline, before_s + START_S));
     archived_close(&archive);
@@ -39,9 +43,13 @@ static bool judge_histories(struct backup_job *job, bool *ret_held)
 
 bool expiry_run(struct backup_job *job, bool *ret_held)
 {
+    char retention[64];
+    uint64_t days;
+
     job_progress("expiring old backups");
     job->repository.progress = NULL;
-    if (!judge_histories(job, ret_held))
+    if (!judge_histories(job, &days, ret_held))
         return false;
-    return *ret_held || pgbackrest_run(&job->repository, (const char *[]){"expire", NULL}, NULL);
+    snprintf(retention, sizeof(retention), "--repo1-retention-full=%" PRIu64, days);
+    return *ret_held || pgbackrest_run(&job->repository, (const char *[]){"expire", retention, NULL}, NULL);
 }

@@ -15,6 +15,7 @@
 #include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "pgquorum/agent/job_results.h"
+#include "pgquorum/agent/policy/backup_pause.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
@@ -123,7 +124,7 @@ static bool archiving_fails(PGconn *conn)
 }
 
 /* Returns the listing, and writes what the newest backup adds to the result. */
-static struct repository_listing list_backups(const json_t *info, json_t *result)
+static struct repository_listing list_backups(const struct backup_job *job, const json_t *info, json_t *result)
 {
     json_t *backups = json_object_get(info, "backups");
     struct repository_listing listing = {.checked = (uint64_t)time(NULL),
@@ -131,12 +132,16 @@ static struct repository_listing list_backups(const json_t *info, json_t *result
                                          .backups = backups,
                                          .former = member_count(info, "former"),
                                          .oldest = backup_row_of(json_array_get(backups, 0)).stop};
+    uint64_t previous_s = 0;
 
     EACH_ITEM(backups, backup) {
         struct backup_row row = backup_row_of(backup);
         struct newest_backup newest = {.ended = row.stop, .page_errors = row.error, .timeline = row.timeline};
 
         json_struct_write(newest_backup_keys(), &newest, result);
+        if (backup_pause_between(&job->settings, previous_s, row.stop))
+            listing.resumed = row.stop;
+        previous_s = row.stop;
         if (same_text(row.type, "full")) {
             listing.full_ended = row.stop;
             listing.full_bytes = row.stored;
@@ -169,7 +174,7 @@ json_t *job_check(struct backup_job *job)
     info = watched_info(job);
     if (info == NULL || !job_sees_repository(job))
         return NULL;
-    listing = list_backups(info, result);
+    listing = list_backups(job, info, result);
     if (job_has_repository(job) && statvfs(job->settings.path, &fs) == 0) {
         struct repository_space space = {.size = fs.f_blocks * fs.f_frsize, .free = fs.f_bavail * fs.f_frsize};
 

@@ -10,7 +10,7 @@ from lab.features.backups import assert_restorable, backed_up_cluster, backup, b
 from lab.features.clock import Clock
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.restore import insert
-from lab.host import init_cluster
+from lab.host import REFUSED, Host, init_cluster, token
 from lab.processes import wait_for
 
 
@@ -78,3 +78,36 @@ def test_a_standby_that_starts_with_a_wrong_clock_is_not_used(make_cluster):
     said = backup(cluster, "now", node=right).stdout
     assert f"from the standby {right.name}" in said and "Nothing expires" not in said
     assert_restorable(make_cluster, cluster, cluster.repository)
+
+
+def test_one_boot_in_the_future_costs_no_backup_and_needs_no_command(make_cluster):
+    cluster = backed_up_cluster(make_cluster, "--full-every=100d", size=1)
+    (node,) = cluster.nodes
+    backup(cluster, "now", "--full")
+    before = labels(cluster)
+
+    def taken(count):
+        wait_for(lambda: [row["state"] for row in scheduled(node)] == ["succeeded"] * count, "a scheduled backup")
+        assert labels(cluster)[:len(before)] == before
+        return labels(cluster)[-1][-1]
+
+    clock = Clock(node, "+400d", with_pgbackrest=True)
+    assert taken(1) == "I"
+    node.stop()
+    clock.set("+0")
+    node.start()
+    cluster.settle()
+    insert(cluster, 1)
+    assert taken(2) == "F"
+    gone_everywhere(node, "backup_in_future")
+    assert_restorable(make_cluster, cluster, cluster.repository)
+
+
+def test_a_token_from_the_future_admits_nobody(make_cluster):
+    cluster = init_cluster(make_cluster, 1)
+    (node,) = cluster.nodes
+    clock = Clock(node, "+400d")
+    made = token(node, "create")
+    clock.set("+0")
+    refused = Host(cluster, "n2").setup("join", made["token"])
+    assert refused["code"] == REFUSED and "dated in the future" in str(refused)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from lab.backends import cgroups
 from lab.backends.namespaces import command, cut_power_of_disk
-from lab.backends.systemd import Host, Site
+from lab.backends.systemd import HERE, Host, Site
 from lab.features.examples import examples
 from lab.processes import wait_for
 
@@ -19,7 +19,8 @@ MEMORY_MB = 512
 DATA, BACKUPS = "/var/lib/pgquorum", "/var/lib/pgbackrest"
 DISK_MB = {DATA: 1024, BACKUPS: 1024}
 MKFS = {"ext4": ["mkfs.ext4", "-q", "-E", "nodiscard"], "xfs": ["mkfs.xfs", "-q", "-K"]}
-FAKETIME = ("LD_PRELOAD=/usr/local/lib/libfaketimeMT.so.1 FAKETIME_TIMESTAMP_FILE=/srv/shared/{name}.clock "
+FAKETIME = ("LD_PRELOAD=/usr/local/lib/real_timers.so:/usr/local/lib/libfaketimeMT.so.1 "
+            "FAKETIME_TIMESTAMP_FILE=/srv/shared/{name}.clock "
             "FAKETIME_CACHE_DURATION=1 FAKETIME_DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1")
 # What the lab adds to the image: a log that survives the cuts, and the clock. pgBackRest inherits no
 # variables from the agent.
@@ -156,6 +157,8 @@ class Shop(Site):
 
         (library,) = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
         shutil.copy(library, builder.path("/usr/local/lib"))
+        command("cc", "-shared", "-fPIC", "-o", self.directory / "real_timers.so", HERE / "real_timers.c")
+        shutil.copy(self.directory / "real_timers.so", builder.path("/usr/local/lib"))
         builder.path("/usr/local/bin/pgbackrest").write_text(PGBACKREST)
         builder.path("/usr/local/bin/pgbackrest").chmod(0o755)
         builder.path("/etc/systemd/system/pgquorum-container.service.d").mkdir()

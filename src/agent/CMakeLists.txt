@@ -189,6 +189,7 @@ add_library(agent STATIC
   postgres/status/file_status.c
   postgres/status/catch_up.c
   postgres/status/starts.c
+  postgres/wal/short_timelines.c
   postgres/wal/summarizer.c
   postgres/status/startup.c
   postgres/status/advance.c

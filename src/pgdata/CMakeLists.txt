@@ -43,6 +43,7 @@ add_library(pgdata STATIC
   wal/longer_segment.c
   wal/prefetch.c
   wal/segment.c
+  wal/segment_list.c
   wal/segment_tail.c
   wal/unmarked_segments.c
   wal/wal_changes.c

@@ -36,7 +36,8 @@ static void (*const consumers[PG_EVENTS][CONSUMERS_MAX])(struct pg *pg) = {
     [PG_EVENT_FIRST_ANSWER] = {process_server_up, settings_server_up, unopened_forget},
     [PG_EVENT_SETTINGS_DUE] = {settings_apply},
     [PG_EVENT_ANSWERED] = {history_check, history_files_check, rest_check, backlog_check, summarizer_check,
-                           subscriptions_check, wal_retry_check, catch_up_check, shut_out_check, received_wal_check},
+                           subscriptions_check, wal_retry_check, catch_up_check, shut_out_check, received_wal_check,
+                           short_timelines_check},
 };
 
 static void notify(struct pg *pg, enum pg_event event)

@@ -48,6 +48,7 @@
 #include "agent/postgres/status/streaming_error.h"
 #include "agent/postgres/status/subscriptions.h"
 #include "agent/postgres/status/unopened.h"
+#include "agent/postgres/wal/short_timelines.h"
 #include "agent/postgres/wal/summarizer.h"
 #include "agent/postgres/wal/tail.h"
 #include "agent/postgres/wal/wal_retry.h"
@@ -223,6 +224,7 @@ struct pg {
     struct refused_segment refused;
     struct wal_retry wal_retry;
     struct summarizer summarizer;
+    struct short_timelines short_timelines;
     struct history_files history_files;
     struct history_archive history_archive;
     struct history_fetch history_fetch;

@@ -12,25 +12,19 @@
 #include "agent/postgres/configured.h"
 #include "agent/postgres/io/submit.h"
 #include "agent/postgres/pg.h"
-#include "os/fs.h"
 #include "os/procfs.h"
 #include "pgdata/conf/server_program.h"
-#include "pgdata/wal/segment.h"
+#include "pgdata/wal/segment_list.h"
 #include "pgdata/wal/summarizer_path.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/scoped.h"
 
-#include <dirent.h>
-#include <fcntl.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 enum { CHECK_MS = 5000,
-       REPORT_MS = 24 * 3600 * 1000,
-       PATH_LEN = PG_PATH_LEN + 96 };
+       REPORT_MS = 24 * 3600 * 1000 };
 
 static void set(struct pg *pg, enum pg_summaries next, const char *message)
 {
@@ -103,48 +97,15 @@ struct path_task {
     bool complete; /* the result: there is no gap */
 };
 
-/* Copies a .partial file to its segment's name. The copy is marked as archived, like the same segment on a standby that
- * has followed the promotion: it is incomplete, and must not reach the archive under this name. A hard link would not
- * do, because PostgreSQL would recycle it twice. */
-static bool restore_segment(const char *directory, const char *partial)
-{
-    char from[PATH_LEN], to[PATH_LEN], done[PATH_LEN], temporary[PATH_LEN];
-    bool restored;
-
-    snprintf(from, sizeof(from), "%s/%.32s", directory, partial);
-    snprintf(to, sizeof(to), "%s/%.24s", directory, partial);
-    snprintf(done, sizeof(done), "%s/archive_status/%.24s.done", directory, partial);
-    snprintf(temporary, sizeof(temporary), "%s/xlogtemp.pgquorum", directory);
-    restored = file_copy(from, temporary, O_TRUNC) && write_synced(done, "", 0);
-    sync_parent(done);
-    restored = restored && renameat2(AT_FDCWD, temporary, AT_FDCWD, to, RENAME_NOREPLACE) == 0;
-    (void)unlink(temporary);
-    return restored;
-}
-
-static int is_segment(const struct dirent *entry)
-{
-    return wal_is_segment(entry->d_name) || wal_is_partial(entry->d_name);
-}
-
 static void path_run(struct job *job)
 {
     struct path_task *path = (struct path_task *)(void *)job;
-    struct dirent **entries = NULL;
-    int nr = scandir(path->directory, &entries, is_segment, alphasort);
-    const char **names = nr > 0 ? calloc((size_t)nr, sizeof(*names)) : NULL;
+    struct segment_list list;
 
-    for (int i = 0; names != NULL && i < nr; i++)
-        names[i] = entries[i]->d_name;
-    for (int i = 0; names != NULL && i < nr; i++) {
-        if (summarizer_needs_partial(names, (size_t)nr, (size_t)i) && restore_segment(path->directory, names[i]))
-            entries[i]->d_name[24] = '\0'; /* drops ".partial", also from names[i] */
-    }
-    path->complete = names != NULL && summarizer_path_complete(names, (size_t)nr, path->segment_size, path->strict);
-    for (int i = 0; i < nr; i++)
-        free(entries[i]);
-    free((void *)entries);
-    free((void *)names);
+    segment_list_read(path->directory, &list);
+    segment_list_restore(&list, summarizer_needs_partial, "xlogtemp.pgquorum");
+    path->complete = list.nr > 0 && summarizer_path_complete(list.names, list.nr, path->segment_size, path->strict);
+    segment_list_close(&list);
 }
 
 static void path_checked(struct pg *pg, struct job *job)

@@ -198,6 +198,7 @@ add_library(agent STATIC
   postgres/status/read_errors.c
   postgres/status/streaming_error.c
   postgres/ops/promote_reload.c
+  postgres/ops/provenance_sync.c
   postgres/status/rows.c
   postgres/conf/settings.c
   postgres/conf/shut_out.c

@@ -59,6 +59,13 @@ static void none_file(void *ctx, enum pg_file which, const char *text)
     (void)text;
 }
 
+static bool none_pending(void *ctx, enum pg_file which)
+{
+    (void)ctx;
+    (void)which;
+    return false;
+}
+
 static void none_archive_use(void *ctx, struct archive_wants wants)
 {
     (void)ctx;
@@ -158,6 +165,7 @@ void no_postgres_port(struct no_postgres *n, struct port_postgres *ret)
         .want_archive_use = none_archive_use,
         .want_storage_probe = none_switch,
         .want_file = none_file,
+        .file_pending = none_pending,
         .callback = none_callback,
         .history = none_history,
         .want_timelines = none_timelines,

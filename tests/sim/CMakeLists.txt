@@ -21,7 +21,7 @@ add_library(sim STATIC
   sim_reboot.c
   sim_restore.c
   sim_revert.c
-  sim_unsynced.c
+  sim_records.c
   sim_upgrade.c
   sim_run.c
   sim_scenario.c

@@ -497,7 +497,6 @@ void pg_server_kill(struct sim_pg *pg, bool power)
 void sim_pg_power_off(struct sim_pg *pg)
 {
     pg_server_kill(pg, true);
-    sim_unsynced_power_off(pg);
     pg->doomed = false;
     pg->data.wal = sim_pg_durable(pg);
     if (pg->data.replay_lsn > pg->data.wal.lsn)

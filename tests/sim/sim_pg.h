@@ -7,7 +7,7 @@
 #include "sim_scrub.h"
 #include "sim_slots.h"
 #include "sim_pg_wal.h"
-#include "sim_unsynced.h"
+#include "sim_records.h"
 
 #include "pgquorum/agent/postgres.h"
 #include <stddef.h>
@@ -135,7 +135,6 @@ struct sim_data {
     char sync_names[SYNC_NAMES_LEN];
     char provenance[PROVENANCE_LEN], start_record[START_RECORD_LEN];
     char inheritance[INHERITANCE_LEN];
-    struct sim_unsynced unsynced[PG_FILES];
     uint64_t started_ns; /* of postmaster.opts */
     const char *start_error; /* every start fails with this message; NULL none */
     bool other_records;  /* its WAL differs from the cluster's, although no position or timeline shows that */
@@ -206,6 +205,8 @@ struct sim_pg {
     uint64_t order_due_ms, order_deadline_ms;
     bool ended;
     bool storage_probe, sync_wanted;
+    bool may_commit_alone; /* by the configuration */
+    struct sim_record_write record_writes[PG_FILES];
     struct {
         bool valid, shut_down;
         uint64_t checkpoint_lsn, open_before;

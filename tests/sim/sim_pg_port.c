@@ -581,6 +581,17 @@ static void step_initdb(struct sim_pg *pg)
     order_done(pg);
 }
 
+/* As seq_provenance_synced(). */
+static bool awaits_provenance(struct sim_pg *pg)
+{
+    if (pg->record_writes[PG_FILE_PROVENANCE].pending) {
+        wait_more(pg, PROMOTE_POLL_MS);
+        return true;
+    }
+    sim_records_check(pg);
+    return false;
+}
+
 static void start_failed(struct sim_pg *pg)
 {
     order_end(pg, ERR_CHILD, "PostgreSQL ended during its start");
@@ -596,6 +607,8 @@ static void step_start(struct sim_pg *pg, bool standby)
                       "PostgreSQL is running already, or there is nothing to start on");
             return;
         }
+        if (!standby && awaits_provenance(pg))
+            return;
         if (standby)
             pg->want_upstream = pg->order.upstream;
         pg->epoch = standby ? 0 : pg->order.epoch;
@@ -647,6 +660,8 @@ static void step_promote(struct sim_pg *pg)
         next_phase(pg, pg_takes(pg, PRE_PROMOTE_MS));
         return;
     case 1: /* the epoch is loaded, pre_promote has run */
+        if (awaits_provenance(pg))
+            return;
         if (pg_take(pg, SIM_PG_PRE_PROMOTE_FAILS)) {
             order_end(pg, ERR_CHILD, "pre_promote failed");
             return;
@@ -1299,6 +1314,8 @@ void pg_eyes_step(struct sim_pg *pg)
     probe_step(pg);
     liveness_step(pg);
     apply_step(pg);
+    if (sim_records_step(pg))
+        changed(pg);
     if (pg->want_checkpoint && pg->open && !pg_storage_hangs(pg) &&
         pg_now(pg) >= pg->checkpoint_due_ms)
         pg_checkpoint(pg);
@@ -1322,7 +1339,7 @@ uint64_t pg_eyes_due_ms(const struct sim_pg *pg)
         due = earlier(due, pg->probe_due_ms);
     if (pg->facts.order != PG_ORDER_NONE)
         due = earlier(due, pg->order_due_ms);
-    return due;
+    return earlier(due, sim_records_due_ms(pg));
 }
 
 /* ---- the port ---- */
@@ -1435,6 +1452,7 @@ static void port_want_settings(void *ctx, const struct dynconf *dynconf)
     struct sim_pg *pg = ctx;
 
     pg->loop_wait_ms = dynconf->loop_wait_ms;
+    pg->may_commit_alone = dynconf->sync_mode != SYNC_OFF && !dynconf->sync_strict;
 }
 
 static void port_want_upstream(void *ctx, const struct pg_upstream *upstream)
@@ -1511,6 +1529,8 @@ static void port_want_sync_names(void *ctx, const char *value)
         return;
     pg->sync_wanted = true;
     snprintf(pg->sync_names, sizeof(pg->sync_names), "%s", text);
+    if (pg->open && value != NULL && pg->sync.need > 0)
+        sim_records_check(pg);
     apply_soon(pg);
 }
 
@@ -1638,7 +1658,14 @@ static void port_want_file(void *ctx, enum pg_file which, const char *text)
     struct sim_pg *pg = ctx;
 
     if (text != NULL && pg->data.kind == PG_DATA_USED)
-        sim_unsynced_write(pg, which, text);
+        sim_records_want(pg, which, text);
+}
+
+static bool port_file_pending(void *ctx, enum pg_file which)
+{
+    const struct sim_pg *pg = ctx;
+
+    return pg->record_writes[which].pending;
 }
 
 static void port_callback(void *ctx, const char *action, const char *role)
@@ -1701,6 +1728,7 @@ void sim_pg_port(struct sim_pg *pg, struct port_postgres *ret)
         .want_archive_use = port_want_archive_use,
         .want_storage_probe = port_want_storage_probe,
         .want_file = port_want_file,
+        .file_pending = port_file_pending,
         .callback = port_callback,
         .history = port_history,
         .want_timelines = port_want_timelines,
@@ -1736,5 +1764,6 @@ void sim_pg_detach(struct sim_pg *pg)
 {
     /* Children die with the agent: what they were at is left half-done. The server lives on. */
     memset(&pg->hooks, 0, sizeof(pg->hooks));
+    sim_records_abandon(pg);
     pg_eyes_init(pg);
 }

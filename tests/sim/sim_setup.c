@@ -225,7 +225,7 @@ void sim_setup_draw_hosts(struct sim_setup *setup)
     pace->operation_ms = PICK(&state, 0, 0, 300, 3000);
     pace->restore_ms = PICK(&state, 20, 300, 1500);
     setup->archive_ms = PICK(&state, 0, 100, 1000, 5000);
-    setup->writeback_s = PICK(&state, 0, 5, 30);
+    setup->record_ms = PICK(&state, 0, 30, 300);
 }
 
 /* ---- as text ---- */
@@ -260,7 +260,7 @@ static const struct {
     {"operation_ms", FORM_NUMBER, offsetof(struct sim_setup, pace.operation_ms)},
     {"restore_ms", FORM_NUMBER, offsetof(struct sim_setup, pace.restore_ms)},
     {"archive_ms", FORM_NUMBER, offsetof(struct sim_setup, archive_ms)},
-    {"writeback_s", FORM_NUMBER, offsetof(struct sim_setup, writeback_s)},
+    {"record_ms", FORM_NUMBER, offsetof(struct sim_setup, record_ms)},
     {"judge_second_copy", FORM_BOOL, offsetof(struct sim_setup, judge_second_copy)},
     {"judge_resume_s", FORM_NUMBER, offsetof(struct sim_setup, judge_resume_s)},
     {"nofailover", FORM_NUMBER, offsetof(struct sim_setup, nofailover)},

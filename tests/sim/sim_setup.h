@@ -75,8 +75,8 @@ struct sim_setup {
     unsigned whole_log;        /* bit per node: its snapshots are as in production, whatever the others do */
     unsigned preallocate_kb;   /* of the Raft log: with little, a full disk is felt soon; 0: as in production */
     struct sim_pace pace;
-    unsigned archive_ms;  /* longest time to archive a segment; 0: there is no archive */
-    unsigned writeback_s; /* for so long a power cut can undo a write that was not synced */
+    unsigned archive_ms; /* longest time to archive a segment; 0: there is no archive */
+    unsigned record_ms;  /* longest time to write and sync a record in the data directory */
     /* Judges that ask more than the product keeps. No seed draws them. */
     bool judge_second_copy;  /* L20: only a fault excuses a commit on one disk */
     unsigned judge_resume_s; /* L28: a commit is acknowledged so soon after the loss of a host; 0: not judged */
@@ -92,7 +92,7 @@ const char *sim_sync_mode_name(enum sync_mode mode); /* as in the configuration 
 void sim_setup_default(struct sim_setup *setup);
 /* A configuration of its own for each seed. */
 void sim_setup_draw(struct sim_setup *setup, uint64_t seed);
-/* Adds slow and unequal hosts, an archive and unsynced files to a setup with links of finite speed. */
+/* Adds slow and unequal hosts, an archive and slow syncs to a setup with links of finite speed. */
 void sim_setup_draw_hosts(struct sim_setup *setup);
 /* Both kinds of seeds have links of finite speed and bursts of WAL: amid the other faults, or with no other faults than
  * the losses of single hosts (L28). */

@@ -46,7 +46,7 @@
     X(LOST_WITHOUT_PRIMARY, "a host was lost during a handover or a restart of the primary")                   \
     X(LOST_UNPROVEN, "no primary followed, because a standby had restarted and all were far behind")           \
     X(SEGMENT_RESTORED, "a standby took a segment from the archive")                                           \
-    X(UNSYNCED_LOST, "a power cut undid a write to a record in the data directory")                            \
+    X(RECORD_LOST, "an agent ended while it wrote a record in the data directory")                             \
     X(FROZEN_PAST_LEASE, "a host was frozen for longer than its lease")
 
 enum sim_situation {

@@ -1,4 +1,4 @@
-/* Standbys that are promoted from outside, and primaries that have committed alone (S110 to S113). */
+/* Standbys that are promoted from outside, and primaries that have committed alone (S110 to S113, S210). */
 
 #include "pgquorum/agent/sync.h"
 #include "sim_check.h"
@@ -144,6 +144,81 @@ static void test_primary_keeps_what_it_committed_alone(void **state)
     sim_close(&sim);
 }
 
+static void lose_first_lone_commit(bool torn)
+{
+    struct sim_pos written;
+    uint64_t end_ms;
+
+    start(1u << 2);
+    sim.setup.record_ms = 2000;
+    sim_power_off(standby);
+    end_ms = sim.world.now_ms + LONG_MS;
+    while (primary->pg.sync.need > 0)
+        assert_true(sim_step(&sim, end_ms));
+    sim_power_off(primary);
+    if (torn)
+        strcpy(primary->pg.data.provenance, RECORD_TORN);
+    written = primary->pg.data.wal;
+    sim_power_on(standby);
+    run(SOON_MS);
+    assert_true(sim_request(third, REQUEST_FAILOVER, "", standby->name));
+    await(sim_writable);
+    sim_power_on(primary);
+    await(sim_healthy);
+    assert_true(sim_wal_has(&sim.wals, primary->pg.salvaged, written));
+    sim_close(&sim);
+}
+
+static void test_power_fails_as_commits_stop_waiting(void **state)
+{
+    (void)state;
+    lose_first_lone_commit(false);
+}
+
+static void test_torn_record_keeps_the_commits(void **state)
+{
+    (void)state;
+    lose_first_lone_commit(true);
+}
+
+/* The standby lags as well, and must not be taken for a reverted primary. */
+static void test_torn_records_alone_need_no_operator(void **state)
+{
+    struct sim_node *nodes[3];
+
+    (void)state;
+    start(0);
+    memcpy(nodes, (struct sim_node *[]){standby, third, primary}, sizeof(nodes));
+    for (unsigned i = 0; i < 3; i++) {
+        sim_power_off(nodes[i]);
+        strcpy(nodes[i]->pg.data.provenance, RECORD_TORN);
+        run(200);
+    }
+    for (unsigned i = 0; i < 3; i++)
+        sim_power_on(nodes[i]);
+    await(sim_healthy);
+    run(SOON_MS);
+    for (unsigned i = 0; i < 3; i++) {
+        assert_false(has_copy(nodes[i]));
+        assert_non_null(strstr(nodes[i]->pg.data.provenance, "\nalone 0\nrewritten 0\n"));
+    }
+    sim_close(&sim);
+}
+
+/* In mode `on`, the last database host opens without a synchronous standby. */
+static void test_primary_that_opens_alone(void **state)
+{
+    (void)state;
+    start(1u << 2);
+    assert_true(sim_configure(primary, "{\"synchronous_mode\": true}"));
+    run(SOON_MS);
+    sim.setup.record_ms = 2000;
+    sim_power_off(primary);
+    await(sim_writable);
+    assert_non_null(strstr(standby->pg.data.provenance, "\nalone 1\n"));
+    sim_close(&sim);
+}
+
 /* Its timeline could have the primary's ID, and streaming would then overwrite its WAL. */
 static void test_data_in_doubt_is_compared_before_it_starts(void **state)
 {
@@ -200,6 +275,10 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_promoted_standby_keeps_its_commits),
         cmocka_unit_test(test_promoted_standby_is_not_elected),
         cmocka_unit_test(test_primary_keeps_what_it_committed_alone),
+        cmocka_unit_test(test_power_fails_as_commits_stop_waiting),
+        cmocka_unit_test(test_torn_record_keeps_the_commits),
+        cmocka_unit_test(test_torn_records_alone_need_no_operator),
+        cmocka_unit_test(test_primary_that_opens_alone),
         cmocka_unit_test(test_data_in_doubt_is_compared_before_it_starts),
         cmocka_unit_test(test_a_start_by_hand_is_compared_first),
     };

@@ -183,6 +183,7 @@ enum pg_summaries {
     " LATERAL (SELECT pg_stat_get_db_blocks_fetched(oid), pg_stat_get_db_blocks_hit(oid),"                 \
     "  pg_stat_get_db_tuples_inserted(oid)) AS d(fetched, hit, inserted) WHERE NOT pg_is_in_recovery())"
 
+#define RECORD_TORN "torn" /* in pg_facts, for a record whose file exists but has no text */
 enum { PROVENANCE_LEN = NAME_LEN + 192, START_RECORD_LEN = NAME_LEN + 96, INHERITANCE_LEN = 128 };
 
 /* Modification times of postmaster.opts, which each postmaster writes; in nanoseconds, 0 none. */
@@ -593,6 +594,8 @@ struct port_postgres {
     void (*want_storage_probe)(void *ctx, bool on);
     /* What a file in the data directory shall hold; NULL: it must not be touched. */
     void (*want_file)(void *ctx, enum pg_file which, const char *text);
+    /* Whether that text has yet to reach the disk. A promotion and a primary's start wait for PG_FILE_PROVENANCE. */
+    bool (*file_pending)(void *ctx, enum pg_file which);
     /* Run a callback (behaviour.md 15): action "on_start", ...; role text. */
     void (*callback)(void *ctx, const char *action, const char *role);
     /* Timeline history of the running primary (facts.timeline), read in the background after its

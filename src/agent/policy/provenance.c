@@ -28,10 +28,22 @@ void provenance_text(const struct provenance *p, const char *name, char ret[PROV
              p->alone, p->rewritten, p->stray, p->opened.proposer, p->opened.index, name);
 }
 
+/* Releases up to 0.6.0 did not sync the file, so a power cut could leave it empty or cut short. What it said is unknown,
+ * so the data is compared with the primary's. `alone` keeps that doubt when the file is written again. The Raft
+ * directory counts as unchanged, or a standby that only lags would be taken for a reverted primary. */
+static void load_torn(struct provenance *p, const struct ha_view *v)
+{
+    p->generation = FIRST_GENERATION;
+    p->node_id = v->node_id;
+    p->alone = true;
+    p->torn = true;
+}
+
 /* Data without the file may be from before any takeover, so it counts as of the first generation. Loading this member's
  * own file never resets `promoted`, `alone` or `stray`, because its last update may have failed. */
-static void load(struct provenance *p, const char *name, const char text[PROVENANCE_LEN])
+static void load(struct provenance *p, const struct ha_view *v)
 {
+    const char *text = v->pg->provenance;
     int standby = 0, promoted = 0, alone = 0, rewritten = 0, stray = 0, name_at = 0;
     uint32_t timeline = 0;
     struct log_mark opened = {0};
@@ -41,7 +53,9 @@ static void load(struct provenance *p, const char *name, const char text[PROVENA
                &rewritten, &stray, &opened.proposer, &opened.index, &name_at) != 10)
         p->generation = FIRST_GENERATION;
     p->rewritten = rewritten != 0;
-    if (strcmp(text + name_at, name) != 0) { /* an operator has copied another member's directory */
+    if (text[0] != '\0' && (name_at == 0 || text[name_at] == '\0'))
+        load_torn(p, v);
+    if (strcmp(text + name_at, v->name) != 0) { /* an operator has copied another member's directory */
         p->timeline = 0;
         p->standby = false;
         p->stray = false;
@@ -113,6 +127,11 @@ static void observe_promotion(struct provenance *p, const struct ha_view *v)
         p->standby = true;
 }
 
+static bool may_commit_alone(const struct ha_view *v)
+{
+    return v->dynconf->sync_mode != SYNC_OFF && !v->dynconf->sync_strict;
+}
+
 /* Whether this primary, in a synchronous mode, may acknowledge commits that no standby has (S113). The synchronous set
  * in Raft errs on the safe side: it loses its last standby before PostgreSQL stops waiting for that standby, and gains
  * only a standby that has all earlier commits. */
@@ -121,7 +140,7 @@ static bool commits_alone(const struct ha_view *v)
     bool has_standby = ANY_OF(v->peers, v->peers_nr, peer, peer->in_sync);
     bool waits_for_nobody = v->pg->query_ms != 0 && v->pg->sync_names[0] == '\0' && !v->pg->sync_names_loading;
 
-    return v->dynconf->sync_mode != SYNC_OFF && !v->dynconf->sync_strict && (!has_standby || waits_for_nobody);
+    return may_commit_alone(v) && (!has_standby || waits_for_nobody);
 }
 
 bool decide_replaced(const struct ha_view *v)
@@ -136,6 +155,7 @@ static void end_doubts(struct provenance *p, const struct ha_view *v)
     p->node_id = v->node_id;
     p->promoted = false;
     p->alone = false;
+    p->torn = false;
     p->recall_ended = true;
 }
 
@@ -154,7 +174,7 @@ static void observe_primary(struct provenance *p, const struct ha_view *v)
 static void observe(struct provenance *p, const struct ha_view *v)
 {
     if (p->generation == 0 || strcmp(p->loaded, v->pg->provenance) != 0)
-        load(p, v->name, v->pg->provenance);
+        load(p, v);
     /* The owner has copied the primary over this directory, as with rsync. That brings the primary's pg_control, which
      * an inspection can see before the backup_label is there. */
     if (v->pg->data == PG_DATA_USED && v->pg->new_copy) {
@@ -190,13 +210,15 @@ static bool follows_from_led_timeline(const struct ha_view *v, const struct pg_r
 
 void provenance_advance(struct provenance *p, const struct ha_view *v, const struct ha_event *e)
 {
-    if (event_is(e, EVENT_BEGUN, PG_ORDER_PROMOTE) || event_is(e, EVENT_BEGUN, PG_ORDER_START_PRIMARY))
-        p->opened = v->local.log_end;
+    if (event_is(e, EVENT_BEGUN, PG_ORDER_PROMOTE) || event_is(e, EVENT_BEGUN, PG_ORDER_START_PRIMARY)) {
+        p->opened = v->local.log_end; /* the operation waits until the file has all this (S210) */
+        p->alone = p->alone || (may_commit_alone(v) && v->sync.names_empty);
+    }
 
     if (e->kind == EVENT_VIEW) {
         observe(p, v);
     } else if (event_is(e, EVENT_BEGUN, PG_ORDER_PROMOTE) && e->order->timeline != 0) {
-        p->timeline = e->order->timeline; /* now, since the first commit can precede the file's next update */
+        p->timeline = e->order->timeline;
     } else if (event_is(e, EVENT_FAILED, PG_ORDER_PROMOTE) && !e->result->may_open) {
         p->timeline = 0; /* another member can now get that ID */
     } else if (event_is(e, EVENT_BEGUN, PG_ORDER_REWIND)) {
@@ -230,6 +252,8 @@ const char *provenance_doubt(const struct provenance *p, const struct ha_view *v
         return "it was promoted outside pgquorum";
     if (p->generation != v->raft.generation || (v->raft.recalled && !p->recall_ended))
         return "another member has taken over without them";
+    if (p->alone && p->torn)
+        return "a power cut has erased the record of whether it was the primary";
     if (p->alone)
         return "it was the primary, and had no synchronous standby";
     if (!p->promoted && p->node_id != v->node_id && provenance_written_timeline(p, v) != 0)

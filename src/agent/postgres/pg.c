@@ -298,6 +298,7 @@ void pg_port(struct pg *pg, struct port_postgres *ret)
         .want_archive_use = port_want_archive_use,
         .want_storage_probe = probe_want,
         .want_file = kept_file_want,
+        .file_pending = kept_file_pending,
         .callback = callbacks_run,
         .history = port_history,
         .want_timelines = history_files_want,

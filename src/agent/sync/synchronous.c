@@ -384,6 +384,7 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
 
     v->sync.active = record->active;
     v->sync.quorum = record->quorum;
+    v->sync.names_empty = a->sync.wanted_known && !a->sync.wanted_user && a->sync.wanted[0] == '\0';
     v->sync.member = sync_trusts_node(dcs_state(a->cfg.dcs), v->name, dcs_identity(a->cfg.dcs)->id);
     v->sync.primary = v->sync.member && strcmp(record->primary, v->name) == 0;
     gather_asked(a, v);
@@ -555,6 +556,15 @@ static void want_without_lock(struct agent *a, const struct ha_view *v)
         want(a, SYNC_BLOCK);
 }
 
+/* S210. Commits stop waiting for the last standby only when the data directory's record says so on disk. */
+static bool awaits_provenance(const struct agent *a, const struct ha_view *v)
+{
+    const struct sync_step *step = &a->sync.step;
+    bool releases_commits = v->sync.open && !step->user && step->names[0] == '\0';
+
+    return releases_commits && a->cfg.postgres.file_pending(a->cfg.postgres.ctx, PG_FILE_PROVENANCE);
+}
+
 void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
 {
     const struct sync_step *step = &a->sync.step;
@@ -583,6 +593,8 @@ void agent_run_sync(struct agent *a, const struct ha_view *v, const struct ha_pl
         break;
     case SYNC_SET:
         assert(holds(v));
+        if (awaits_provenance(a, v))
+            break;
         if (!step->user)
             log_info(a->cfg.log, "%s", step->reason);
         want(a, step->user ? NULL : step->names);

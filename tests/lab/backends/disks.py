@@ -6,7 +6,7 @@ import pwd
 
 import pytest
 
-from lab.backends.namespaces import command
+from lab.backends.namespaces import command, cut_power_of_disk
 from lab.processes import run_user
 
 
@@ -37,6 +37,10 @@ class Disk:
     def fail(self):
         """As after an error of the device: the kernel makes the file system read-only, open files or not."""
         command("mount", "-o", "remount,abort", self.path)
+
+    def cut_power(self):
+        """What was not synced is lost. repair() brings the rest back, once nothing uses the disk."""
+        cut_power_of_disk(self.path)
 
     def repair(self):
         command("umount", self.path)

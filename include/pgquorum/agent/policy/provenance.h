@@ -7,7 +7,10 @@
  * there that clients saw acknowledged, and that no election knew of. salvage.h preserves such commits.
  *
  * This record is a file in the data directory, because the Raft directory can be replaced, or be used beside another
- * volume. No backup includes that file. */
+ * volume. No backup includes that file.
+ *
+ * Invariant S210: the file is synced before PostgreSQL is promoted, starts as a primary, or stops waiting for its last
+ * synchronous standby. Any other update that a power cut undoes is either found again, or leaves more doubt. */
 
 #define GENERATION_SUPERSEDED UINT64_MAX
 
@@ -33,6 +36,7 @@ struct provenance {
     char loaded[PROVENANCE_LEN]; /* the file as it was last read */
     int blocked_pid;             /* the promoted server, if it was only seen with SYNC_BLOCK; else 0 */
     uint64_t promoted_ms;        /* when the promoted data was found to have diverged; 0 never */
+    bool torn;                   /* `alone` is only assumed, because the file was empty or cut short */
     bool recall_ended;           /* ha_raft.recalled has been dealt with */
 };
 

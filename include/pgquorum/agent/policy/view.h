@@ -172,6 +172,7 @@ struct ha_sync {
     bool open;           /* as the holder: PostgreSQL is open */
     bool ready;          /* the holder's own record and PostgreSQL's value allow PostgreSQL to open */
     bool shuts_out;      /* ... but only with the clients shut out, because the record keeps its standbys (S180) */
+    bool names_empty;    /* the agent has asked for an empty synchronous_standby_names */
     char waiting[REASON_LEN]; /* not ready: for what */
     uint64_t asked_ms;        /* listed as a standby: since when this node asks to be released */
 };

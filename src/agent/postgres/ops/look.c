@@ -71,7 +71,10 @@ static void read_record(struct look *look, enum pg_file which, char *ret, size_t
     char path[PG_PATH_LEN];
 
     path_join(path, look->real_dir, pg_file_names[which]);
-    if (!file_head(path, ret, size) && errno != ENOENT) {
+    if (file_head(path, ret, size)) {
+        if (ret[0] == '\0')
+            snprintf(ret, size, RECORD_TORN);
+    } else if (errno != ENOENT) {
         look->data = PG_DATA_UNREADABLE;
         snprintf(look->words, sizeof(look->words), "cannot read %.150s: %s", path, strerror(errno));
     }

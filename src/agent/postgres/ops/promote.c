@@ -13,6 +13,7 @@
 #include "agent/postgres/ops/look.h"
 #include "agent/postgres/ops/op.h"
 #include "agent/postgres/ops/promote_reload.h"
+#include "agent/postgres/ops/provenance_sync.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/process.h"
 #include "agent/postgres/slots/slots_copy.h"
@@ -215,8 +216,8 @@ void order_promote(struct pg *pg)
 {
     static const op_step steps[] = {
         drop_unready_slots, seq_summarizer_promotion, write_settings, seq_promote_reload, pre_promote,
-        seq_find_free_timeline, reserve_timeline, await_replay, seq_mark_received_segments, promote_file,
-        promote_signal, NULL};
+        seq_find_free_timeline, seq_provenance_synced, reserve_timeline, await_replay, seq_mark_received_segments,
+        promote_file, promote_signal, NULL};
 
     if (pg->facts.run != PG_RUN_UP || !pg->facts.recovery) {
         op_fail(pg, ERR_STOPPED, "PostgreSQL does not run as a standby");

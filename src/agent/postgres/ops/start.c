@@ -2,6 +2,7 @@
 
 #include "start.h"
 #include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/ops/provenance_sync.h"
 #include "agent/postgres/ops/repair.h"
 #include "agent/postgres/ops/tablespace_check.h"
 #include "agent/postgres/pg.h"
@@ -240,7 +241,7 @@ static void start_refused(struct pg *pg, int err)
 void seq_start(struct pg *pg, bool standby, op_next after)
 {
     static const op_step for_primary[] = {
-        seq_tablespace_check, seq_repair, seq_start_log, seq_control, seq_keep_positions, NULL};
+        seq_tablespace_check, seq_repair, seq_start_log, seq_control, seq_keep_positions, seq_provenance_synced, NULL};
     static const op_step for_standby[] = {
         seq_tablespace_check, seq_repair, seq_start_log, seq_control, /* for the primary's limits */
         keep_backlog, seq_included_restore_command, seq_fetch_history, seq_copy_slots, NULL};

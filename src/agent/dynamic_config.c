@@ -228,8 +228,10 @@ void agent_want_files(struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
     const struct ha_view *v = &a->view;
+    /* Until a restore's or upgrade's directory has been taken over, the records in memory describe the former data. */
     bool ours = v->raft.ready && v->cluster.initialized && v->cluster.config_version != 0 &&
-                v->pg->data == PG_DATA_USED && v->pg->system_id == v->cluster.system_id;
+                v->pg->data == PG_DATA_USED && v->pg->system_id == v->cluster.system_id &&
+                v->pg->order != PG_ORDER_RECLAIM;
     bool superseded = v->raft.superseded && v->pg->data == PG_DATA_USED;
     char provenance[PROVENANCE_LEN], starts[START_RECORD_LEN], inheritance[INHERITANCE_LEN];
 

@@ -1,6 +1,7 @@
 #include "tree.h"
 
 #include "pgquorum/base/file_head.h"
+#include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/text.h"
 
 #include <errno.h>
@@ -17,10 +18,12 @@ static const char *const made_anew[] = {
     "PG_VERSION", "base", "global", "pg_commit_ts", "pg_dynshmem", "pg_logical", "pg_multixact",
     "pg_notify", "pg_replslot", "pg_serial", "pg_snapshots", "pg_stat", "pg_stat_tmp", "pg_subtrans",
     "pg_tblspc", "pg_twophase", "pg_wal", "pg_xact", NULL};
-/* These describe the old server or its past. */
+/* These describe the old server or its past. A converted standby has the primary's pg_control, so with its old record
+ * of provenance it would pass for one that was promoted by hand. */
 static const char *const left_behind[] = {
     "autoprewarm.blocks", "backup_label", "backup_label.old", "backup_manifest", "current_logfiles", "lost+found",
-    "pg_upgrade_output.d", "postmaster.opts", "postmaster.pid", "tablespace_map", "tablespace_map.old", NULL};
+    "pg_upgrade_output.d", "postmaster.opts", "postmaster.pid", "tablespace_map", "tablespace_map.old",
+    KEPT_INHERITANCE_FILE, KEPT_PROVENANCE_FILE, KEPT_STARTS_FILE, NULL};
 
 static bool begins_with_one_of(const char *path, const char *const *names)
 {

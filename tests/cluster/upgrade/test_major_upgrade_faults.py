@@ -101,6 +101,27 @@ def test_a_failure_of_pg_upgrade_returns_to_the_old_version(cluster):
         cluster.verify(writers)
 
 
+@pytest.mark.test_build
+def test_the_standby_is_lost_before_it_has_a_record_of_the_new_data(cluster):
+    """A directory in the place of the temporary file keeps the record from being written, as a power cut would."""
+    _, standby, keeper = cluster.nodes
+    obstacle = os.path.join(standby.data, "pgsql_tmp.pgquorum-provenance.tmp")
+    os.mkdir(obstacle)
+    cluster.give(obstacle)
+    with standby.held_at("start.before_start") as point:
+        command = upgrade_in_background(cluster, keeper, *to(17), "--keeper", keeper.name, "--yes")
+        point.reached()
+        standby.kill_all()
+    assert major_on_disk(standby) == 17
+    os.rmdir(obstacle)
+    standby.start()
+    wait_for(lambda: standby.status("/replica") == 200 or "promoted outside" in standby.log(), f"{standby} to start")
+    assert "promoted outside" not in standby.log()
+    command.wait(120 * PATIENCE)
+    upgrade(cluster, "finish", "--yes")
+    assert_version(cluster, 17)
+
+
 @pytest.mark.parametrize("moment", ["commit", "first write"])
 @pytest.mark.test_build
 def test_the_primary_is_lost_right_after_the_commit(cluster, moment):

@@ -125,7 +125,7 @@ int generate_file(const char *path, const char *text)
 
     parents_make(path);
     fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600); /* passwords will stand in it */
-    return fd >= 0 && write_all(fd, text, strlen(text)) == 0 ? 0 : errno;
+    return fd >= 0 && write_all(fd, text, strlen(text)) == 0 && fsync(fd) == 0 ? 0 : errno;
 }
 
 int generate_write(const struct cli *cli, json_t *document)

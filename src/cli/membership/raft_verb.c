@@ -256,6 +256,7 @@ static int write_new_file(const struct cli *cli, const char *path, const struct 
         rv = cli_error(cli, "%s: %s", aside, strerror(errno));
         unlink(aside);
     }
+    (void)sync_parent(path);
     close(fd);
     return rv;
 }

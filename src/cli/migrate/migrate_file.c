@@ -5,6 +5,7 @@
 #include "cli/config/validate.h"
 #include "cli/internal.h"
 #include "migrate.h"
+#include "os/fs.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -122,6 +123,8 @@ static bool save(struct migration *m, const char *path, const char *text)
         error = errno;
     if (error == 0 && rename(temporary, path) != 0)
         error = errno;
+    if (error == 0)
+        (void)sync_parent(path);
     if (error != 0) {
         (void)unlink(temporary);
         return finding_error(&m->findings, "cannot write %s: %s; run as root, or name another file", path,

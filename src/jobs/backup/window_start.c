@@ -3,6 +3,7 @@
 #include "os/fs.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
 
 #include <sys/param.h>
 
@@ -13,6 +14,16 @@ static bool expiry_explains(const struct backup_job *job, const json_t *known, u
     uint64_t keep_s = MIN((uint64_t)job->settings.keep_s, member_count(known, "keep"));
 
     return start_s + keep_s / DAY_S * DAY_S <= now_s;
+}
+
+/* After a failure, the next check finds the earlier record and tries again. */
+static void store(const char *path, const json_t *record)
+{
+    text_auto *text = json_dumps(record, 0);
+    struct job outcome = {0};
+
+    if (text != NULL)
+        (void)write_atomically(&outcome, path, text, 0600, true);
 }
 
 json_t *window_start_watch(const struct backup_job *job, const json_t *info, uint64_t start_s, uint64_t now_s)
@@ -29,6 +40,6 @@ json_t *window_start_watch(const struct backup_job *job, const json_t *info, uin
         return NULL;
     if (same_place && start_s > member_count(known, "start") && !expiry_explains(job, known, start_s, now_s))
         return window_gap_json((struct window_gap){.from = member_count(known, "start"), .to = start_s});
-    (void)json_dump_file(current, path, 0);
+    store(path, current);
     return NULL;
 }

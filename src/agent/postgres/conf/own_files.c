@@ -38,7 +38,7 @@ static void save_foreign(const struct files *files, const char *name, const char
     struct job outcome = {0};
 
     snprintf(copy, sizeof(copy), FOREIGN_PREFIX "%s", name);
-    (void)write_atomically(&outcome, path_join(path, files->foreign_dir, copy), text, 0600 | FILE_SECRET, false);
+    (void)write_atomically(&outcome, path_join(path, files->foreign_dir, copy), text, 0600 | FILE_SECRET, true);
 }
 
 int own_files_write(struct files *files, const struct file_action *a)
@@ -51,7 +51,8 @@ int own_files_write(struct files *files, const struct file_action *a)
 
     if (foreign)
         text_append_item(files->foreign, sizeof(files->foreign), ", ", names[i]);
-    if (files_write(files, a, false) != 0)
+    /* Each start writes postgresql.conf again. An access file stays as it is if PostgreSQL refuses the new rules. */
+    if (files_write(files, a, i != 0) != 0)
         return files->job.err;
     text_replace(last, strdup(a->text));
     if (foreign && found != NULL)

@@ -46,9 +46,7 @@ int files_write(struct files *files, const struct file_action *a, bool sync)
         old != NULL && strlen(a->text) == len && memcmp(old, a->text, len) == 0 &&
         (a->mode == 0 || (stat(a->path, &st) == 0 && (st.st_mode & 0777) == final_mode(a->path, a->mode)));
 
-    if (same && !sync)
-        return 0;
-    return replace(files, a->path, a->text, a->mode, sync);
+    return same ? 0 : replace(files, a->path, a->text, a->mode, sync);
 }
 
 static int do_ensure(struct files *files, const struct file_action *a, int flags)
@@ -57,7 +55,7 @@ static int do_ensure(struct files *files, const struct file_action *a, int flags
     fd_auto fd = -1;
 
     if (a->text != NULL && (stat(a->path, &st) != 0 ? errno == ENOENT : st.st_size == 0))
-        return write_atomically(&files->job, a->path, a->text, a->mode, false);
+        return write_atomically(&files->job, a->path, a->text, a->mode, true);
     fd = group_access_open(a->path, O_WRONLY | flags);
     return fd >= 0 ? 0 : file_failed(&files->job, "create", a->path);
 }
@@ -88,7 +86,7 @@ static int do_auto(struct files *files, const struct file_action *a)
         return 0; /* none yet: initdb makes it */
     if (!pgconf_filter_auto(text, a->text, &out) || out.failed)
         return 0;
-    return replace(files, a->path, buf_cstr(&out), 0600, false);
+    return replace(files, a->path, buf_cstr(&out), 0600, true); /* nothing else has these settings */
 }
 
 static int do_append(struct files *files, const struct file_action *a)
@@ -130,6 +128,7 @@ static int do_rename(struct files *files, const struct file_action *a)
         return errno == ENOENT ? 0 : file_failed(&files->job, "inspect", a->path);
     if (rename(a->path, a->other) != 0)
         return file_failed(&files->job, "rename", a->path);
+    sync_parent(a->other); /* a marker that follows may be on another disk */
     return 0;
 }
 
@@ -236,8 +235,8 @@ static int do_action(struct files *files, const struct file_action *a)
         return files_write(files, a, false);
     case FILE_CALL:
         return a->call(files, a);
-    case FILE_MARK:
-        return files_write(files, a, true);
+    case FILE_MARK: /* the same text may be there without being on disk */
+        return replace(files, a->path, a->text, a->mode, true);
     case FILE_ENSURE:
         return do_ensure(files, a, 0);
     case FILE_TOUCH:

@@ -83,7 +83,7 @@ void files_add_move(struct files *files, const struct pg *pg, enum file_kind kin
 void files_add_markers(struct files *files, const struct pg *pg, enum file_kind kind, const char *other,
                        const char *text);
 bool files_untouched(const char *data_dir); /* in the pool; see KEPT_UNTOUCHED_FILE */
-/* In the pool: FILE_WRITE, or FILE_MARK with `sync`. */
+/* In the pool: FILE_WRITE. With `sync`, a changed file is synced with its directory. */
 int files_write(struct files *files, const struct file_action *action, bool sync);
 
 #endif

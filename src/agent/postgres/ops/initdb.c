@@ -12,6 +12,7 @@
 #include "pgdata/conf/role_sql.h"
 
 #include <limits.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -30,6 +31,13 @@ static void initdb_cleaned(struct pg *pg, int err)
     op_end(pg, err);
 }
 
+static int sync_file(struct files *files, const struct file_action *a)
+{
+    fd_auto fd = open(a->path, O_RDONLY | O_CLOEXEC);
+
+    return fd >= 0 && fsync(fd) == 0 ? 0 : file_failed(&files->job, "sync", a->path);
+}
+
 /* bootstrap.pg_hba is appended to initdb's file unless the operator gives the whole file. */
 static void append_hba(struct pg *pg, struct files *files)
 {
@@ -41,6 +49,7 @@ static void append_hba(struct pg *pg, struct files *files)
     pgconf_plain_lines(json_object_get(pg->config->bootstrap, "pg_hba"), &text);
     snprintf(path, sizeof(path), "%.*s/pg_hba.conf", PG_PATH_LEN - 16, pg->config_dir);
     files_add(files, FILE_APPEND, path, NULL, buf_cstr(&text), 0600, false);
+    files_add_call(files, sync_file, path, NULL, NULL);
 }
 
 static void initdb_failed(struct pg *pg, int err)

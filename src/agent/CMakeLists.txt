@@ -212,7 +212,6 @@ add_library(agent STATIC
   postgres/conf/fallback.c
   postgres/ops/look.c
   postgres/ops/start.c
-  postgres/ops/fill_pace.c
   postgres/ops/segment_fill.c
   postgres/ops/stop.c
   postgres/ops/sync_copy.c
@@ -275,6 +274,8 @@ add_library(agent STATIC
   postgres/archive/archive.c
   postgres/archive/archiver.c
   postgres/archive/backlog.c
+  postgres/wal/fill_pace.c
+  postgres/wal/segment_end.c
   postgres/wal/wal_retry.c
   postgres/io/kept_file.c
   postgres/callbacks.c)

@@ -1,6 +1,6 @@
 /* The fill of a segment, over a model of a link and its clients. */
 
-#include "agent/postgres/ops/fill_pace.h"
+#include "agent/postgres/wal/fill_pace.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

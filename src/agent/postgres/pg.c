@@ -17,7 +17,7 @@
 
 /* ---- events ---- */
 
-enum { CONSUMERS_MAX = 11 };
+enum { CONSUMERS_MAX = 16 };
 
 static void (*const consumers[PG_EVENTS][CONSUMERS_MAX])(struct pg *pg) = {
     [PG_EVENT_OPERATION_POLLS] = {monitor_refresh},
@@ -31,7 +31,7 @@ static void (*const consumers[PG_EVENTS][CONSUMERS_MAX])(struct pg *pg) = {
     [PG_EVENT_CONNECTED] = {liveness_learn_address},
     [PG_EVENT_STATUS_READ] = {probe_wal, limits_check, sync_names_read, archive_status_read,
                               history_archive_set_restore, restore_command_loaded, snapshot_check, slots_hurry,
-                              restartpoint_check, commit_module_status_read, settings_status_read},
+                              restartpoint_check, commit_module_status_read, settings_status_read, segment_end_check},
     [PG_EVENT_QUERY_ENDED] = {file_status_query_ended, settings_query_ended},
     [PG_EVENT_FIRST_ANSWER] = {process_server_up, settings_server_up, unopened_forget},
     [PG_EVENT_SETTINGS_DUE] = {settings_apply},
@@ -325,7 +325,8 @@ static void each_timer(struct pg *pg, void (*apply)(struct pg *pg, uv_timer_t *t
     uv_timer_t *timers[] = {
         &pg->op.timer, &pg->op.deadline, &pg->monitor.timer, &pg->settings.timer, &pg->process.again,
         &pg->probe.timer, &pg->control_watch.timer, &pg->senders.timer, &pg->startup.timer, &pg->archiver.timer,
-        &pg->file_status.timer, &pg->advance.timer, &pg->liveness.timer, &pg->file_status.stopped_timer};
+        &pg->file_status.timer, &pg->advance.timer, &pg->liveness.timer, &pg->file_status.stopped_timer,
+        &pg->segment_end.timer};
 
     for (size_t i = 0; i < sizeof(timers) / sizeof(timers[0]); i++)
         apply(pg, timers[i]);
@@ -394,6 +395,7 @@ void pg_close(struct pg *pg, void (*cb)(void *ctx), void *ctx)
     callbacks_close(pg);
     control_close(pg);
     background_close(pg);
+    segment_end_close(pg);
     archive_close(pg);
     backlog_close(pg);
     history_archive_close(pg);

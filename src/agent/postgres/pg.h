@@ -48,6 +48,7 @@
 #include "agent/postgres/status/streaming_error.h"
 #include "agent/postgres/status/subscriptions.h"
 #include "agent/postgres/status/unopened.h"
+#include "agent/postgres/wal/segment_end.h"
 #include "agent/postgres/wal/short_timelines.h"
 #include "agent/postgres/wal/summarizer.h"
 #include "agent/postgres/wal/tail.h"
@@ -223,6 +224,7 @@ struct pg {
     struct received_wal received_wal;
     struct refused_segment refused;
     struct wal_retry wal_retry;
+    struct segment_end segment_end;
     struct summarizer summarizer;
     struct short_timelines short_timelines;
     struct history_files history_files;

@@ -28,6 +28,8 @@ enum {
     WAL_SHARE_TOO_LARGE = 4,   /* a standby can hold twice max_wal_size */
     WAL_DEFAULT_MB = GIGABYTE, /* PostgreSQL's */
     WAL_MAX_MB = 8 * GIGABYTE, /* a crash recovery may have to replay all of it */
+    TINY_DISK_MB = GIGABYTE,
+    TINY_KEEP_MB = 32,
     LZ4_SINCE = 15,
     SLOT_BOUND_SINCE = 13,
     SLOT_SHARE = 4,
@@ -116,6 +118,9 @@ static void add_wal(struct setup *s, uint64_t free_mb, json_t *all)
 {
     json_auto_t *chosen = json_pack("{s:o}", "max_wal_size", size_text(sizing_wal_mb(free_mb)));
 
+    /* Frequent promotions double what it keeps, because each copies a segment. */
+    if (free_mb < TINY_DISK_MB)
+        json_object_set_new(chosen, "wal_keep_size", size_text(TINY_KEEP_MB));
     sizing_bound_slots(s, chosen);
     if (has_lz4(s))
         json_add_text(chosen, "wal_compression", "lz4");

@@ -24,7 +24,7 @@ NEW = ("init", "--address", "127.0.0.1", "--ignore-callers")
 
 def host_with_disk(cluster, name, gigabytes):
     host = Host(cluster, name)
-    mount_disk(cluster, f"{host.directory}/disk", gigabytes * 1024)
+    mount_disk(cluster, f"{host.directory}/disk", round(gigabytes * 1024))
     host.data = f"{host.directory}/disk/data"
     return host
 
@@ -97,3 +97,9 @@ def test_a_backup_keeps_its_settings_on_a_small_disk(make_cluster):
     assert "edit-config -p max_wal_size=256MB" in " ".join(result["warnings"]) and "sizing" not in result
     parameters = host.file()["bootstrap"]["dcs"]["postgresql"]["parameters"]
     assert (parameters["max_wal_size"], str(parameters["random_page_cost"])) == ("7GB", "2")
+
+
+def test_a_tiny_disk_keeps_less_wal(make_cluster):
+    cluster = make_cluster(size=0)
+    assert host_with_disk(cluster, "n1", 0.75).setup(*NEW)["sizing"]["wal_keep_size"] == "32MB"
+    assert "wal_keep_size" not in host_with_disk(cluster, "n2", 3).setup(*NEW)["sizing"]

@@ -2,8 +2,8 @@
 
 #include "agent/postgres/archive/archive.h"
 #include "agent/postgres/conf/connections.h"
-#include "agent/postgres/ops/fill_pace.h"
 #include "agent/postgres/pg.h"
+#include "agent/postgres/wal/fill_pace.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/text.h"
@@ -69,15 +69,11 @@ static void piece_written(struct pg *pg, int err)
         read_positions(pg, err);
 }
 
-/* The message is transactional so that its commit flushes it. The agent's commits wait for no standby. */
 static void write_piece(struct pg *pg)
 {
     char query[QUERY_LEN];
 
-    snprintf(query, sizeof(query),
-             "SELECT pg_logical_emit_message(true, 'pgquorum', repeat('0', %" PRIu64 "))"
-             " WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database())",
-             self(pg)->pace.piece);
+    snprintf(query, sizeof(query), FILL_PIECE_QUERY, self(pg)->pace.piece);
     op_sql_query(pg, query, QUERY_MS, piece_written);
 }
 

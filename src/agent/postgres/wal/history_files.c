@@ -4,6 +4,9 @@
  * missing. So every ID below the newest timeline has a file: an ancestor's is cut from the newest file, a skipped
  * timeline's is rebuilt from its origin, and a placeholder stands in for the rest. A genuine file is never replaced.
  *
+ * Each file repeats its parent's, so together they grow with the square of the timelines. Those far below the oldest
+ * segment's timeline are removed, since no standby could stream from there.
+ *
  * Above the newest timeline there are only placeholders, because PostgreSQL would follow a genuine file. It refuses to
  * start as a standby with those, and does not fetch a file that it seems to have, so they are removed before each start
  * and whenever a standby cannot follow. So is a foreign timeline's file (timeline_archive.h). */
@@ -15,6 +18,7 @@
 #include "agent/postgres/pg.h"
 #include "os/fs.h"
 #include "os/job.h"
+#include "pgdata/wal/segment.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/scoped.h"
@@ -28,10 +32,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 enum { RETRY_MS = 10000,
+       OLDER_KEPT = TIMELINES_LISTED, /* IDs below the oldest segment's timeline */
        TEXT_MAX = FILE_LEN_MAX };
 
 struct sweep {
@@ -46,6 +52,7 @@ struct sweep {
     uint32_t control_timeline; /* of a stopped server; 0 if one runs */
     uint32_t standby_timeline; /* of a standby that is on the cluster's timeline; ... */
     uint32_t taken;            /* ... other servers have the IDs up to this one */
+    uint32_t lowest;           /* no file is needed below this ID */
     /* results */
     struct timeline_origin newest;
     struct history_list list; /* .timeline is given; 0: no list */
@@ -142,9 +149,46 @@ static int walk(struct sweep *s, bool remove)
     return s->job.err;
 }
 
-static uint32_t lowest_id(uint32_t top)
+static uint32_t id_below(uint32_t top, uint32_t distance)
 {
-    return top > HISTORY_PLACEHOLDERS_MAX + 2 ? top - HISTORY_PLACEHOLDERS_MAX : 2;
+    return top > distance + 2 ? top - distance : 2;
+}
+
+static uint32_t lowest_id(const struct sweep *s, uint32_t top)
+{
+    return MAX(id_below(top, HISTORY_PLACEHOLDERS_MAX), s->lowest);
+}
+
+/* The lowest timeline with WAL in the directory; 0 if there is none, or it cannot be read. */
+static uint32_t oldest_timeline(const char *dir)
+{
+    dir_auto *list = opendir(dir);
+    uint32_t oldest = 0, timeline;
+
+    for (const char *name = directory_next(list); name != NULL; name = directory_next(list)) {
+        if (wal_is_segment(name) && sscanf(name, "%8" SCNx32, &timeline) == 1 && (oldest == 0 || timeline < oldest))
+            oldest = timeline;
+    }
+    return oldest;
+}
+
+/* A file that waits for the archiver stays. */
+static void remove_old(struct sweep *s)
+{
+    char path[HISTORY_PATH_LEN], status[HISTORY_PATH_LEN];
+    dir_auto *list = opendir(s->dir);
+
+    for (const char *name = directory_next(list); s->job.err == 0 && name != NULL; name = directory_next(list)) {
+        uint32_t id = name_id(name);
+
+        if (id < 2 || id >= s->lowest)
+            continue;
+        snprintf(status, sizeof(status), "%s/archive_status/%08" PRIX32 ".history.ready", s->dir, id);
+        if (access(status, F_OK) == 0 || file_unlink(&s->job, history_file_path(s->dir, id, path)) != 0)
+            continue;
+        snprintf(status, sizeof(status), "%s/archive_status/%08" PRIX32 ".history.done", s->dir, id);
+        file_unlink(&s->job, status);
+    }
 }
 
 /* A promotion leaves its mark in the parent's file for PostgreSQL to copy (timelines.c). An archive must not get the
@@ -171,7 +215,7 @@ static void unmark(struct sweep *s, uint32_t id)
  * file or the newest one. */
 static void fill(struct sweep *s, char *newest_text)
 {
-    for (uint32_t id = s->newest.id - 1; id >= lowest_id(s->newest.id) && s->job.err == 0; id--) {
+    for (uint32_t id = s->newest.id - 1; id >= lowest_id(s, s->newest.id) && s->job.err == 0; id--) {
         size_t len;
 
         if (file_kind(s->dir, id) == HISTORY_GENUINE)
@@ -198,7 +242,7 @@ static void rebuild(struct sweep *s)
 {
     buf_auto text = {.max = TEXT_MAX};
 
-    for (uint32_t id = lowest_id(s->newest.id); id < s->newest.id && s->job.err == 0; id++) {
+    for (uint32_t id = lowest_id(s, s->newest.id); id < s->newest.id && s->job.err == 0; id++) {
         const struct timeline_origin *origin = timeline_origin_find(s->wants.origins, s->wants.origins_nr, id);
 
         buf_clear(&text);
@@ -236,7 +280,7 @@ static void make_list(struct sweep *s)
     size_t len;
 
     s->facts.timeline = timeline;
-    for (uint32_t id = timeline - 1; text != NULL && id >= lowest_id(timeline); id--) {
+    for (uint32_t id = timeline - 1; text != NULL && id >= lowest_id(s, timeline); id--) {
         bool ancestor = history_text_ancestor(text, id, &len);
 
         if (ancestor) {
@@ -262,6 +306,8 @@ static void sweep_run(struct job *job)
     s->newest.id = 1;
     if (walk(s, false) != 0 || (s->prepare && walk(s, true) != 0))
         return;
+    s->lowest = id_below(MIN(oldest_timeline(s->dir), s->newest.id), OLDER_KEPT);
+    remove_old(s);
     for (uint32_t id = s->wants.skip_before - 1; id > s->newest.id && shielded(s, id) && job->err == 0; id--)
         history_file_placeholder(job, s->dir, id);
     /* These placeholders make a manual promotion skip the foreign IDs too. */
@@ -270,7 +316,7 @@ static void sweep_run(struct job *job)
             history_file_placeholder(job, s->dir, id);
     }
     /* The newest file keeps its mark while a server runs, which may still obey a request to promote. */
-    for (uint32_t id = lowest_id(s->newest.id) - 1; id < s->newest.id && job->err == 0; id++)
+    for (uint32_t id = lowest_id(s, s->newest.id) - 1; id < s->newest.id && job->err == 0; id++)
         unmark(s, id);
     if (s->control_timeline != 0)
         unmark(s, s->newest.id);

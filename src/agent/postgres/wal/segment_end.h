@@ -1,0 +1,30 @@
+/* Ends the WAL segment in which a quiet primary was promoted.
+ *
+ * Each promotion copies the current segment to the new timeline, and PostgreSQL removes no copy before the WAL has left
+ * that segment. Hosts that are switched off every night would fill their disks with such copies.
+ *
+ * A WAL switch pads the segment, and commits would wait until a standby has received the padding. So the segment is
+ * first filled in pieces, at the pace of the synchronous standbys. */
+#ifndef PGQUORUM_SEGMENT_END_H
+#define PGQUORUM_SEGMENT_END_H
+
+#include "agent/postgres/conf/connections.h"
+#include "agent/postgres/wal/fill_pace.h"
+
+#include <uv.h>
+
+struct pg;
+
+struct segment_end {
+    struct fill_pace pace; /* zeroed between two fills */
+    struct local_query query;
+    char text[256];
+    bool unfillable; /* the last piece was not written, because the agent's database has a logical slot */
+    uint64_t retry_ms;
+    uv_timer_t timer; /* asks for the status while a piece is on its way */
+};
+
+void segment_end_check(struct pg *pg); /* PG_EVENT_STATUS_READ */
+void segment_end_close(struct pg *pg);
+
+#endif

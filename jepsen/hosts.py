@@ -12,6 +12,7 @@ import tempfile
 from collections import Counter
 from contextlib import contextmanager
 
+import file_systems
 from lab import processes
 from lab.backends import namespaces
 from lab.cluster import BAD_WORDS, Cluster, Node
@@ -39,6 +40,8 @@ class Host(Node):
     def __init__(self, lab, name, address):
         self.address = address
         super().__init__(lab, name, PG_PORT, REST_PORT, PEER_PORT)
+        self.file_system = "xfs" if int(address.rpartition(".")[2]) % 2 else "ext4"
+        self.shared_disks = []  # these lose power with the host too
         self.disks = {disk: os.path.join(self.directory, "disks", disk) for disk in self.disk_names}
         self.data, self.wal, self.raft = (os.path.join(self.directory, "disks", disk, "in-use") for disk in DISKS)
         self.extra = {
@@ -65,15 +68,8 @@ class Host(Node):
 
     def new_disks(self):
         """Empty disks instead of the old ones, while the host is down."""
-        user = processes.popen_user()
-        options = f"root_owner={user['user']}:{user['group']},nodiscard"
         for disk, path in self.disks.items():
-            image = path + ".image"
-            if os.path.exists(image):
-                os.unlink(image)
-            with open(image, "wb") as file:
-                file.truncate(self.disk_sizes[disk])
-            namespaces.command("mkfs.ext4", "-q", "-m", "0", "-E", options, image)
+            file_systems.make(path + ".image", self.file_system, self.disk_sizes[disk])
 
     def set_clock(self, seconds):
         """The wall clock of its programs is that far off. CLOCK_MONOTONIC and CLOCK_BOOTTIME never jump."""
@@ -153,7 +149,15 @@ class Host(Node):
         if self.running():
             for path in self.disks.values():
                 namespaces.cut_power_of_disk(self.inside(path))
+            for disk in self.shared_disks:
+                disk.cut_power()
             self.kill_all()
+            for disk in self.shared_disks:
+                disk.restore_power()
+
+    def add_shared_disk(self, path, size):
+        self.shared_disks.append(file_systems.SharedDisk(path, self.file_system, size))
+        return self.shared_disks[-1]
 
     def kept_commits(self):
         """The copies that `commits_kept` names, by their paths on the host."""
@@ -340,4 +344,6 @@ class Lab(Cluster):
             self.operator.stopping.set()
         for host in self.hosts:
             host.kill_all()
+            for disk in host.shared_disks:
+                disk.close()
         Cluster.live.remove(self)

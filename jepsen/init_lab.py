@@ -27,7 +27,13 @@ class InitHost(lab_host.Host, Host):
 
     def __init__(self, lab, name, address):
         Host.__init__(self, lab, name, address)
-        self.config_path = os.path.join(self.directory, "etc", "pgquorum.yml")
+        self.system_disk = self.add_shared_disk(os.path.join(self.directory, "system"), 16 << 20)
+        self.etc = os.path.join(self.system_disk.path, "etc")
+        self.config_path = os.path.join(self.etc, "pgquorum.yml")
+
+    def remove_configuration(self):
+        shutil.rmtree(self.etc, ignore_errors=True)
+        self.system_disk.sync()
 
     def write_config(self):
         """set_up() has pgquorum write the file."""
@@ -43,14 +49,14 @@ class InitHost(lab_host.Host, Host):
 
     def set_up(self, *words):
         """Boots without a file, runs `init` or `join TOKEN`, starts the agent and repeats the command, as it asks."""
-        shutil.rmtree(os.path.dirname(self.config_path), ignore_errors=True)
+        self.remove_configuration()
         with open(os.path.join(self.directory, "at-boot"), "w", encoding="utf-8") as file:
             file.write(f"touch {self.no_agent}\n")
         self.start()
         # join refuses the name of a lost member until the others have noticed the loss.
         wait_for(lambda: self.succeed(*words), f"pgquorum {words[0]} on {self}")
         if words[0] == "init" and self.cluster.https:
-            self.cluster.https.load_verify_locations(os.path.join(self.directory, "etc", "postgresql-ca.crt"))
+            self.cluster.https.load_verify_locations(os.path.join(self.etc, "postgresql-ca.crt"))
         self.allow_agent()
         wait_for(lambda: self.status("/patroni"), f"the agent of {self}")
         assert self.succeed(*words)["running"]

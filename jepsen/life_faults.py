@@ -93,6 +93,7 @@ class ReadOnlyRepository(Mishap):
 
     def change(self, mode):
         subprocess.run(["chmod", "-R", "-f", mode, self.place.storage], check=False)  # temporary files vanish
+        self.place.sync()
 
     def heal(self):
         self.change("u+w")
@@ -104,6 +105,7 @@ class Damage(Mishap):
     lasts = False
 
     def damaged(self, text):
+        self.place.sync()
         self.place.damage = text, self.place.backups()
         return text
 

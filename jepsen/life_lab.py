@@ -98,6 +98,7 @@ class LifeHost(InitHost):
     def __init__(self, lab, name, address):
         super().__init__(lab, name, address)
         self.unmounted = set()  # places
+        self.repository_disk = self.add_shared_disk(os.path.join(self.directory, "repositories"), 8 << 30)
         self.tables = os.path.join(self.disks["tables"], "in-use")  # is mounted as the tablespace
         self.below_mount_point = os.path.join(self.directory, "below-mount-point")
         self.snapshot = os.path.join(self.directory, "snapshot")
@@ -157,13 +158,15 @@ class LifeHost(InitHost):
         self.sync_disks()
         with processes.thawing(self.freeze_all()):
             self.sync_disks()
-            namespaces.command("cp", "-a", "disks", "etc", self.snapshot, cwd=self.directory)
+            namespaces.command("cp", "-a", "disks", self.etc, self.snapshot, cwd=self.directory)
 
     def revert(self):
         """Leaves the host switched off."""
         self.cut_power()
         self.wait_unmounted()
-        namespaces.command("cp", "-a", "--remove-destination", "disks", "etc", self.directory, cwd=self.snapshot)
+        namespaces.command("cp", "-a", "--remove-destination", "disks", self.directory, cwd=self.snapshot)
+        namespaces.command("cp", "-a", "--remove-destination", "etc", self.system_disk.path, cwd=self.snapshot)
+        self.system_disk.sync()
         shutil.rmtree(self.snapshot)
 
     @contextmanager
@@ -217,7 +220,7 @@ class LifeHost(InitHost):
         self.cut_power()
         self.new_disks()
         self.tables = os.path.join(self.disks["tables"], "in-use")
-        shutil.rmtree(os.path.dirname(self.config_path), ignore_errors=True)
+        self.remove_configuration()
 
     def dsn(self, **more):
         """The test's own sessions ignore the defaults that the owner gives the database."""

@@ -13,13 +13,19 @@ class Place:
     holder = None  # the member that has the only copy
 
     def __init__(self, lab, name, encrypted):
-        self.storage = Path(lab.directory, "storage", name)
+        self.storage = Path(self.holder.repository_disk.path if self.holder else f"{lab.directory}/storage", name)
         self.repository = self.path = os.path.join(lab.directory, "mounts", name)
         self.access = []  # options
         self.stanza = "main"
         self.passphrases = {self.stanza: lab.secret_file(PASSWORD)} if encrypted else {}  # files, by stanza
         self.damage = None  # its description, and the backups that there were
         lab.make_directory(str(self.storage))
+        self.sync()
+
+    def sync(self):
+        """Keeps a power cut of the holder from undoing what the test has done to the files."""
+        if self.holder:
+            self.holder.repository_disk.sync()
 
     @property
     def keys(self):
@@ -36,8 +42,8 @@ class MemberPlace(Place):
     """A disk of one member, which is a witness if there is one. A spare host borrows it for a restore."""
 
     def __init__(self, lab, name, encrypted):
-        super().__init__(lab, name, encrypted)
         self.holder = (lab.witnesses or lab.nodes)[-1]
+        super().__init__(lab, name, encrypted)
         self.repository = f"member:{self.holder}{self.path}"
 
     def mounted_by(self, host):

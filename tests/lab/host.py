@@ -37,6 +37,8 @@ class Host(Node):
         if arguments[0] == "init" and answer["code"] == 0 and answer["changed"] and self.disk_reserve:
             path = Path(self.config_path)
             path.write_text(re.sub(r"disk_reserve: \S+", f"disk_reserve: {self.disk_reserve}", path.read_text()))
+            with path.open("rb") as file:
+                os.fsync(file.fileno())
         return answer
 
     def run_setup(self, words, **more):

@@ -1,5 +1,5 @@
-"""The hosts' file systems. After a power cut, ext4 has the former version of a file that was replaced without fsync, and
-XFS an empty one."""
+"""The hosts' file systems. After a power cut, ext4 has the former version of a file that was replaced without fsync,
+and XFS an empty one."""
 
 import os
 import tempfile

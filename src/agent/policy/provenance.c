@@ -28,9 +28,9 @@ void provenance_text(const struct provenance *p, const char *name, char ret[PROV
              p->alone, p->rewritten, p->stray, p->opened.proposer, p->opened.index, name);
 }
 
-/* Releases up to 0.6.0 did not sync the file, so a power cut could leave it empty or cut short. What it said is unknown,
- * so the data is compared with the primary's. `alone` keeps that doubt when the file is written again. The Raft
- * directory counts as unchanged, or a standby that only lags would be taken for a reverted primary. */
+/* Releases up to 0.6.0 did not sync the file, so a power cut could leave it empty or cut short. What it said is
+ * unknown, so the data is compared with the primary's. `alone` keeps that doubt when the file is written again. The
+ * Raft directory counts as unchanged, or a standby that only lags would be taken for a reverted primary. */
 static void load_torn(struct provenance *p, const struct ha_view *v)
 {
     p->generation = FIRST_GENERATION;

@@ -9,7 +9,7 @@
 struct kept_file {
     char *text; /* the wanted contents; NULL if the file must not be touched */
     bool due;
-    struct job *job; /* the task that writes it */
+    struct job *job;         /* the task that writes it */
     uint64_t retry_ms;       /* after a failed write, ... */
     char errmsg[ERRMSG_LEN]; /* ... and its error */
     struct log_once said;

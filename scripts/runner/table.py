@@ -69,6 +69,8 @@ PACKAGE_DATA = pytest_files("packages", "backups major_upgrade")
 PACKAGE_RELEASE = pytest_files("packages", "release")
 EXAMPLES = pytest_files("packages", "examples everyday")
 ARM64 = pytest_files("packages", "arm64")
+TEN_YEARS = pytest_files("packages", "ten_years")
+PACKAGE_APART = PACKAGE_FILES + PACKAGE_DATA + PACKAGE_RELEASE + EXAMPLES + ARM64 + TEN_YEARS
 
 WORKERS = "-n $((CORES + 2))"  # they wait for much of their time
 SHORT = "PGQUORUM_TEST_SHORT=1"
@@ -130,6 +132,8 @@ LAYERS = [
           counted("LINT_DEPTH=medium scripts/lint")),
     Layer("simulation-more", FULL, BACK, "models", C_TESTS, counted("build/tests/sim/sim --seeds 101-1000")),
     Layer("simulation-fresh", FULL, BACK, "models", C_TESTS, counted(FRESH_SEEDS)),
+    Layer("ten-years-short", FULL, ALONE, "root program --packages", f"{PACKAGES} docs/appliance.md",
+          pytest(TEN_YEARS)),
     Layer("fuzz", FULL, ALONE, "fuzz", C_TESTS, counted(f"tests/fuzz/run 10 2 | {FUZZ_COUNTS}")),
 
     *(Layer(f"postgresql-{major}", RELEASE, FRONT, f"models pg{major}", SCENARIOS,  # the gate has 15 and 17
@@ -178,7 +182,9 @@ LAYERS = [
     Layer("packages-data", RELEASE, ALONE, HOSTS, PACKAGES, pytest(PACKAGE_DATA)),
     Layer("packages-examples", RELEASE, ALONE, HOSTS, f"{PACKAGES} {MANUAL}", pytest(EXAMPLES)),
     Layer("packages-operation", RELEASE, ALONE, HOSTS, f"{PACKAGES} {MANUAL}",
-          pytest(pytest_files("packages", without=PACKAGE_FILES + PACKAGE_DATA + PACKAGE_RELEASE + EXAMPLES + ARM64))),
+          pytest(pytest_files("packages", without=PACKAGE_APART))),
+    Layer("ten-years", RELEASE, ALONE, "root program --packages", f"{PACKAGES} docs/appliance.md",
+          pytest(TEN_YEARS, "", "PGQUORUM_POWER_CUTS=${PGQUORUM_POWER_CUTS:-200}")),
     Layer("packages-release", RELEASE, ALONE, "root --release --deploy", "*", pytest(PACKAGE_RELEASE)),
     *(Layer(f"deploy-{path.removeprefix('tests/deploy/test_').removesuffix('.py')}", RELEASE, ALONE,
             f"{HOSTS} 0.4.0 0.3.0 --deploy kubernetes", DEPLOY, pytest((path,)))

@@ -1,6 +1,7 @@
 /* The fill of a segment, over a model of a link and its clients. */
 
 #include "agent/postgres/wal/fill_pace.h"
+#include "agent/postgres/wal/segment_end.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -84,6 +85,30 @@ static void test_a_second_segment_is_not_filled(void **unused)
     assert_int_equal(fill_pace_next(&pace, 9000, START_LSN + SEGMENT, START_LSN + SEGMENT), FILL_END);
 }
 
+/* The forks and the primary's position are given as segment numbers. */
+static enum segment_need need_after(const char *forks, unsigned segment)
+{
+    struct pg_history_line lines[8] = {0};
+    unsigned n = 0;
+
+    for (; forks[n] != '\0'; n++)
+        lines[n].lsn = (uint64_t)(forks[n] - '0') * SEGMENT + 100 * (n + 1);
+    return segment_end_need(lines, n, (uint64_t)segment * SEGMENT + 1000, SEGMENT);
+}
+
+static void test_which_segments_are_ended(void **state)
+{
+    (void)state;
+    assert_int_equal(need_after("", 4), SEGMENT_STAYS);
+    assert_int_equal(need_after("444", 4), SEGMENT_STAYS);
+    assert_int_equal(need_after("4444", 4), SEGMENT_FILL);
+    assert_int_equal(need_after("4444", 5), SEGMENT_STAYS);
+    assert_int_equal(need_after("4444567", 7), SEGMENT_FILL); /* every night from then on */
+    assert_int_equal(need_after("4568", 8), SEGMENT_STAYS);   /* the application's WAL moves on by itself */
+    assert_int_equal(need_after("04444", 4), SEGMENT_FILL);
+    assert_int_equal(need_after("44444", 4), SEGMENT_SWITCH);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -92,6 +117,7 @@ int main(void)
         cmocka_unit_test(test_clients_keep_room),
         cmocka_unit_test(test_every_wait_ends),
         cmocka_unit_test(test_a_second_segment_is_not_filled),
+        cmocka_unit_test(test_which_segments_are_ended),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

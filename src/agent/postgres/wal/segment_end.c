@@ -17,18 +17,29 @@ enum {
     RETRY_MS = 10000,
 };
 
-/* Where the primary's segment ends, if it is to be ended; else 0. */
-static uint64_t due_end_lsn(const struct pg *pg)
+static bool is_crowded(const struct pg_history_line *lines, unsigned n, uint64_t segment_size)
+{
+    return n >= FORKS && lines[n - 1].lsn / segment_size < lines[n - FORKS].lsn / segment_size + FORKS;
+}
+
+enum segment_need segment_end_need(const struct pg_history_line *lines, unsigned n, uint64_t lsn, uint64_t segment_size)
+{
+    uint64_t segment = lsn / segment_size;
+
+    if (!is_crowded(lines, n, segment_size) || lines[n - 1].lsn / segment_size != segment)
+        return SEGMENT_STAYS;
+    if (is_crowded(lines, n - 1, segment_size) && lines[n - 2].lsn / segment_size == segment)
+        return SEGMENT_SWITCH;
+    return SEGMENT_FILL;
+}
+
+static enum segment_need need_of(const struct pg *pg)
 {
     const struct pg_facts *facts = &pg->facts;
-    uint64_t size = facts->control.wal_segment_size, segment;
 
-    if (facts->recovery || size == 0 || pg->background.history_timeline != facts->timeline || pg->history_nr < FORKS)
-        return 0;
-    segment = pg->history[pg->history_nr - 1].lsn / size;
-    if (facts->flush_lsn / size != segment || pg->history[pg->history_nr - FORKS].lsn / size + FORKS <= segment)
-        return 0;
-    return (segment + 1) * size;
+    if (facts->recovery || facts->control.wal_segment_size == 0 || pg->background.history_timeline != facts->timeline)
+        return SEGMENT_STAYS;
+    return segment_end_need(pg->history, pg->history_nr, facts->flush_lsn, facts->control.wal_segment_size);
 }
 
 /* While archiving fails, no segment could be removed anyway. */
@@ -78,6 +89,14 @@ static void write_piece(struct pg *pg)
     (void)local_query_run(pg, &end->query, "pgquorum wal", NULL);
 }
 
+static void end_segment(struct pg *pg)
+{
+    uint64_t size = pg->facts.control.wal_segment_size;
+
+    log_info(pg->cfg.log, "ending the WAL segment, so that PostgreSQL can remove its copies of earlier timelines");
+    wal_want(pg, (pg->facts.flush_lsn / size + 1) * size);
+}
+
 static void poll_cb(uv_timer_t *timer)
 {
     monitor_refresh(timer->data);
@@ -98,16 +117,16 @@ static enum fill_step next_step(struct pg *pg)
 void segment_end_check(struct pg *pg)
 {
     struct segment_end *end = &pg->segment_end;
-    uint64_t end_lsn = due_end_lsn(pg);
+    enum segment_need need = need_of(pg);
 
     if (end->query.sql != NULL)
         return;
-    if (end_lsn == 0 || !may_write(pg)) {
+    if (need == SEGMENT_STAYS || !may_write(pg)) {
         end->pace = (struct fill_pace){0};
         end->unfillable = false;
         return;
     }
-    switch (next_step(pg)) {
+    switch (need == SEGMENT_SWITCH ? FILL_END : next_step(pg)) {
     case FILL_WRITE:
         write_piece(pg);
         break;
@@ -119,8 +138,7 @@ void segment_end_check(struct pg *pg)
             pause_fill(pg);
         break;
     case FILL_END:
-        log_info(pg->cfg.log, "ending the WAL segment, so that PostgreSQL can remove its copies of earlier timelines");
-        wal_want(pg, end_lsn);
+        end_segment(pg);
         pause_fill(pg);
         break;
     }

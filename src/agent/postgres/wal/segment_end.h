@@ -10,6 +10,7 @@
 
 #include "agent/postgres/conf/connections.h"
 #include "agent/postgres/wal/fill_pace.h"
+#include "pgquorum/agent/postgres.h"
 
 #include <uv.h>
 
@@ -24,6 +25,15 @@ struct segment_end {
     uv_timer_t timer; /* asks for the status while a piece is on its way */
 };
 
+enum segment_need {
+    SEGMENT_STAYS,
+    SEGMENT_FILL,
+    SEGMENT_SWITCH, /* at once: the previous primary did not run long enough to fill it, and this one may not either */
+};
+
+/* What becomes of the segment of a primary at `lsn`, whose timeline has this history. */
+enum segment_need segment_end_need(const struct pg_history_line *lines, unsigned n, uint64_t lsn,
+                                   uint64_t segment_size);
 void segment_end_check(struct pg *pg); /* PG_EVENT_STATUS_READ */
 void segment_end_close(struct pg *pg);
 

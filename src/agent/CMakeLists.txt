@@ -43,6 +43,7 @@ target_sources(core PRIVATE
   policy/backup_pause.c
   policy/comparison.c
   policy/warm.c
+  policy/archive_outage.c
   policy/archive_use.c
   policy/damage.c
   policy/decide.c
@@ -266,6 +267,7 @@ add_library(agent STATIC
   postgres/archive/history_archive.c
   postgres/archive/history_fetch.c
   postgres/archive/promotion_marks.c
+  postgres/archive/outage_watch.c
   postgres/archive/received_wal.c
   postgres/archive/refused_segment.c
   postgres/archive/segment_skip.c

@@ -69,6 +69,14 @@ static bool parse_key(const struct key *key, const json_t *value, char *at)
                              *(int64_t *)at <= key->max);
 }
 
+static bool parse_flag(const json_t *section, const char *name, bool *ret, char *errmsg)
+{
+    *ret = member_flag(section, name);
+    if (json_given(section, name) == NULL || json_is_boolean(json_given(section, name)))
+        return true;
+    return errmsg_fail(false, errmsg, "backup.%s: expected true or false", name);
+}
+
 static bool parse_repository(struct backup_settings *s)
 {
     const char *rest = s->repository;
@@ -136,9 +144,9 @@ int backup_settings_parse(const json_t *section, struct backup_settings *ret, ch
         return errmsg_fail(ERR_INVALID, errmsg, "backup.%s: expected %s", key->name,
                            key->expected != NULL ? key->expected : "one line");
     }
-    if (json_given(section, "blocks") != NULL && !json_is_boolean(json_given(section, "blocks")))
-        return errmsg_fail(ERR_INVALID, errmsg, "backup.blocks: expected true or false");
-    ret->blocks = member_flag(section, "blocks");
+    if (!parse_flag(section, "blocks", &ret->blocks, errmsg) ||
+        !parse_flag(section, "give_up_wal", &ret->give_up_wal, errmsg))
+        return ERR_INVALID;
     wrong = derive(ret);
     if (wrong != NULL)
         errmsg_set(errmsg, "backup.%s", wrong);

@@ -298,6 +298,7 @@ static const struct config_key keys[] = {
     {"bootstrap.dcs.backup.cipher_secret", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.backup.authority", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.backup.blocks", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.give_up_wal", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.virtual_ip", KEY_SECTION, KEY_EXCLUSIVE, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.virtual_ip.address", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.virtual_ip.sites", KEY_MAP, 0, NONE, 0, 0, 0, NULL, NULL},

@@ -39,6 +39,7 @@ add_library(pgdata STATIC
   files/salvage_files.c
   files/upgrade_files.c
   wal/backlog_files.c
+  wal/gap_record.c
   wal/history_io.c
   wal/longer_segment.c
   wal/prefetch.c

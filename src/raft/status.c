@@ -279,6 +279,7 @@ static const struct field fields[] = {
     URGENT(holds_received_wal, FIELD_BOOL),
     FIELD(ignored_slots, FIELD_OBJECT),
     FIELD(lost_slots, FIELD_OBJECT),
+    URGENT(archive.given_up, FIELD_UTF8),
     {.kind = FIELD_END},
 };
 

@@ -1,6 +1,7 @@
 /* Where unarchived WAL is kept, and which files count. test_archive_backlog.py uses real servers. */
 
 #include "pgdata/wal/backlog_files.h"
+#include "pgdata/wal/gap_record.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -221,6 +222,83 @@ static void test_the_oldest_pending_partial_segment_is_named(void **state)
     assert_string_equal(scan("").partial, SEGMENT(3) ".partial");
 }
 
+/* Segment 1 is archived and 2 to 8 are not. The last checkpoint is in 8, and the settings retain 7 too. */
+static struct wal_retention put_outage(void)
+{
+    assert_int_equal(mkdir("data/pg_replslot", 0700), 0);
+    for (unsigned number = 1; number <= 8; number++)
+        put_segment(number, number, number == 1 ? "done" : "ready");
+    return (struct wal_retention){.redo_lsn = 8 * SEGMENT_SIZE + 40, .keep_bytes = SEGMENT_SIZE, .next = SEGMENT(2)};
+}
+
+static struct backlog_room measure(const struct wal_retention *retention)
+{
+    struct backlog_room room;
+
+    backlog_measure(&node, retention, &room);
+    return room;
+}
+
+static void test_only_wal_that_frees_room_is_given_up(void **state)
+{
+    struct wal_retention retention = put_outage();
+    uint64_t slot[13] = {[12] = 6 * SEGMENT_SIZE + 40};
+    struct backlog_room room;
+    int fd;
+
+    (void)state;
+    assert_int_equal(measure(&retention).removable_bytes, SEGMENT_SIZE);
+    assert_int_equal(measure(&retention).unarchived_bytes, 4 * SEGMENT_SIZE);
+    assert_int_equal(mkdir("data/pg_replslot/cdc", 0700), 0);
+    assert_int_equal(measure(&retention).unarchived_bytes, 0); /* a slot that cannot be read may retain all */
+    fd = open("data/pg_replslot/cdc/state", O_WRONLY | O_CREAT, 0600);
+    assert_int_equal(write(fd, slot, sizeof(slot)), sizeof(slot));
+    close(fd);
+
+    assert_int_equal(backlog_give_up(&node, &retention, &room, errmsg), 0);
+    assert_string_equal(room.oldest, SEGMENT(3));
+    assert_string_equal(room.newest, SEGMENT(5));
+    assert_string_equal(scan("").status.given_up, SEGMENT(5));
+    assert_int_equal(scan("").status.pending_files, 4);
+    assert_true(exists("data/pg_wal/" SEGMENT(3)) && exists("data/pg_wal/archive_status/" SEGMENT(3) ".done"));
+    assert_int_equal(measure(&retention).removable_bytes, 4 * SEGMENT_SIZE);
+
+    assert_int_equal(rename("data/pg_replslot/cdc", "data/pg_replslot/cdc.tmp"), 0);
+    assert_int_equal(backlog_give_up(&node, &retention, &room, errmsg), 0);
+    gap_record_remove(node.raft_dir, node.system_id, SEGMENT(5)); /* a check that began before */
+    assert_string_equal(scan("").status.given_up, SEGMENT(6));
+    node.system_id = 8;
+    assert_string_equal(scan("").status.given_up, "");
+}
+
+static void test_nothing_is_given_up_without_a_record(void **state)
+{
+    struct wal_retention retention = put_outage();
+    struct backlog_room room;
+
+    (void)state;
+    assert_int_equal(rmdir("raft"), 0);
+    assert_int_equal(backlog_give_up(&node, &retention, &room, errmsg), ERR_IO);
+    assert_int_equal(scan("").status.pending_files, 7);
+}
+
+static void test_kept_wal_is_given_up_too(void **state)
+{
+    struct wal_retention retention = put_outage();
+    struct backlog_room room;
+
+    (void)state;
+    touch("data/pg_wal/" SEGMENT(1) ".00000028.backup");
+    touch("data/pg_wal/archive_status/" SEGMENT(1) ".00000028.backup.ready");
+    assert_int_equal(backlog_keep(&node, for_standby, errmsg), 0);
+    assert_int_equal(measure(&retention).removable_bytes, SEGMENT_SIZE); /* a kept link holds the others' room */
+    assert_int_equal(unlink("data/pg_wal/" SEGMENT(7)), 0);
+    assert_int_equal(backlog_give_up(&node, &retention, &room, errmsg), 0);
+    assert_string_equal(scan("").status.given_up, SEGMENT(7));
+    assert_true(exists(KEPT SEGMENT(2)) && exists(KEPT SEGMENT(8)) && exists(KEPT SEGMENT(1) ".00000028.backup"));
+    assert_int_equal(scan("").status.kept_files, 3);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -233,6 +311,9 @@ int main(void)
         TEST(test_files_of_a_rewind_source_are_not_kept),
         TEST(test_only_files_that_no_recovery_needs_are_given_up),
         TEST(test_stray_wal_is_not_kept),
+        TEST(test_only_wal_that_frees_room_is_given_up),
+        TEST(test_nothing_is_given_up_without_a_record),
+        TEST(test_kept_wal_is_given_up_too),
         TEST(test_the_oldest_pending_partial_segment_is_named),
     };
 

@@ -676,6 +676,20 @@ static void test_a_gap_starts_one_backup(void **unused)
     expect_due(21, 1, "incr");
 }
 
+static void test_wal_that_was_given_up_starts_a_backup(void **unused)
+{
+    (void)unused;
+    json_object_update_new(json_object_get(config, "backup"),
+                           json_pack("{s:i, s:i, s:i}", "verify_every", 0, "full_every", 0, "incremental_every", 0));
+    seen_with_gap();
+    expect_due(4, 0, "");
+    snprintf(s[1].archive.given_up, sizeof(s[1].archive.given_up), "000000010000000000000009");
+    snprintf(s[0].archive.error, sizeof(s[0].archive.error), "it fails");
+    expect_due(4, 0, "");
+    s[0].archive.error[0] = '\0';
+    expect_due(4, 0, "incr");
+}
+
 /* ---- long work ---- */
 
 static const struct state_procedure *begin_long_work(const char *kind, const char *at, const char *arguments)
@@ -1296,6 +1310,7 @@ int main(int argc, char **argv)
         TEST(test_nothing_expires_during_a_restore),
         TEST(test_nothing_expires_during_an_upgrade),
         TEST(test_a_gap_starts_one_backup),
+        TEST(test_wal_that_was_given_up_starts_a_backup),
         TEST(test_long_work_gives_way_to_the_backup_for_a_gap),
         TEST(test_damage_does_not_wait_for_a_scheduled_proof),
         TEST(test_a_maintenance_window_does_not_wait_for_a_scheduled_proof),

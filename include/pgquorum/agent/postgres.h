@@ -332,6 +332,7 @@ struct pg_facts {
     char read_error[REASON_LEN];       /* ... and the last one */
     struct last_archived last_archived;
     struct archive_status archive;
+    uint64_t reserve_loan;   /* bytes of the disk's reserve that the server may use now (policy/archive_outage.h) */
     bool holds_received_wal; /* a new primary has yet to give the archive what it lacks from before the promotion */
     enum last_wal last_wal;
     char failure[REASON_LEN]; /* why the last start, initdb, timeline comparison or rewind failed; "" once that is over */

@@ -29,6 +29,7 @@ struct backup_settings { /* texts are borrowed from the section; "" if not given
     int64_t keep_s, check_every_s, processes;
     int64_t full_every_s, incremental_every_s, verify_every_s; /* 0 never */
     bool blocks;                                               /* backups are block-level */
+    bool give_up_wal;                                          /* see archive_outage.h */
     /* Derived: */
     enum repository_type type;
     bool encrypted;

@@ -63,6 +63,8 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings);
 #define PGCONF_STANDBY_RETRY "200ms" /* a standby's default wal_retrieve_retry_interval */
 /* The recovery settings likewise. */
 json_t *pgconf_recovery(const struct pgconf_in *in);
+/* A line that follows the parameters, so that the owner's value stays in the file. */
+#define PGCONF_NO_ARCHIVE_TIMEOUT "archive_timeout = '0' # until the archive has caught up"
 /* Appends the line that includes this file, if it exists. */
 void pgconf_include_if_exists(const char *path, struct buf *out);
 /* The whole postgresql.conf. */

@@ -101,6 +101,7 @@ struct archive_status {
     uint64_t age_s;            /* of the oldest */
     char kept_dir[REASON_LEN]; /* where kept files are, "" none */
     char error[REASON_LEN];    /* why archiving fails, "" it does not */
+    char given_up[NAME_LEN];   /* the newest segment that this member has given up, until a later backup; "" none */
 };
 
 enum { ARCHIVED_NAME_LEN = 48 };

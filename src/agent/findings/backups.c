@@ -145,6 +145,8 @@ static void judge_repository(struct judgement *j, const struct judge_input *in, 
 
         if (seen.error[0] != '\0')
             FINDING_ADD(j, repository_unusable, m->shown.name, m->shown.name, seen.error)->grace_ms = GRACE_MOMENT_MS;
+        if (judge_present(m) && m->shown.status->archive.given_up[0] != '\0')
+            FINDING_ADD(j, wal_given_up, m->shown.name, m->shown.name, m->shown.status->archive.given_up);
         if (seen.outdated[0] != '\0')
             FINDING_ADD(j, pgbackrest_outdated, m->shown.name, m->shown.name, seen.outdated);
         if (seen.can_hang[0] != '\0')

@@ -31,6 +31,7 @@
 #include "pgquorum/raft/state_procedures.h"
 #include "pgquorum/raft/status.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -259,6 +260,10 @@ static json_t *host_json(const struct jobs *j, const struct job_request *request
          * check at once. */
         json_add(host, "archive_changes", json_integer(pg != NULL ? pg->archive.command_changes + j->gaps_filled : 0));
         json_add(host, "archive_mode", json_integer(pg != NULL ? pg->archive.mode : ARCHIVE_UNKNOWN)); /* likewise */
+        if (pg != NULL && pg->facts.archive.given_up[0] != '\0') {
+            json_add_text(host, "given_up", pg->facts.archive.given_up);
+            json_add(host, "given_up_system", json_sprintf("%" PRIu64, pg->facts.system_id));
+        }
     }
     if (strcmp(request->kind, "scrub") == 0) {
         json_add(host, "scrubbed_us", json_integer((json_int_t)j->scrubbed_us));

@@ -9,6 +9,7 @@
 #include "agent/postgres/status/start_log.h"
 #include "agent/postgres/status/sync_names.h"
 #include "pgquorum/agent/sync.h"
+#include "pgquorum/config/backup.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -150,6 +151,7 @@ static int replace_by_copy(json_t **target, const json_t *value)
 static void port_want_settings(void *ctx, const struct dynconf *dynconf)
 {
     struct pg *pg = ctx;
+    struct backup_settings backup;
 
     if (replace_by_copy(&pg->dynamic, dynconf->postgresql) != 0 ||
         replace_by_copy(&pg->standby_cluster, dynconf->standby_cluster) != 0) {
@@ -157,6 +159,7 @@ static void port_want_settings(void *ctx, const struct dynconf *dynconf)
         return;
     }
     json_replace(&pg->archiving, pg_archiving(pg, dynconf->document));
+    pg->outage.consent = backup_configured(dynconf->document, &backup) && backup.give_up_wal;
     if (pg->archiving == NULL && dynconf->keep_wal) /* S185: without a command, PostgreSQL keeps the segments */
         pg->archiving = json_pack("{s:s}", "archive_mode", "on");
     if (pg->facts.run == PG_RUN_UP && pg->commit_module.wanted != dynconf->hold_commit_cancel)

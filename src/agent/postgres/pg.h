@@ -6,6 +6,7 @@
 #include "agent/postgres/archive/backlog.h"
 #include "agent/postgres/archive/history_archive.h"
 #include "agent/postgres/archive/history_fetch.h"
+#include "agent/postgres/archive/outage_watch.h"
 #include "agent/postgres/archive/received_wal.h"
 #include "agent/postgres/archive/refused_segment.h"
 #include "agent/postgres/archive/segment_skip.h"
@@ -128,6 +129,7 @@ enum pg_event {
  * archive/history_archive.c  timelines.unarchived_nr timelines.unarchived_newest timelines.unfiltered
  * archive/history_fetch.c    timelines.foreign
  * archive/archive.c          last_archived
+ * archive/outage_watch.c     reserve_loan
  * archive/received_wal.c     holds_received_wal
  * archive/backlog.c          archive last_wal */
 struct pg {
@@ -221,6 +223,7 @@ struct pg {
     struct archive archive;
     struct archiver archiver;
     struct backlog backlog;
+    struct outage_watch outage;
     struct received_wal received_wal;
     struct refused_segment refused;
     struct wal_retry wal_retry;

@@ -9,6 +9,7 @@
 #include "pgquorum/agent/policy/fitness.h"
 #include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/procedure.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/backup.h"
@@ -118,6 +119,14 @@ static bool full_due(const struct backup_settings *s, const struct repository_re
            !backup_full_postponed(s, seen, wall_us / 1000000);
 }
 
+/* Whether WAL that a member has given up calls for a backup now, whatever the schedule says. No backup can end before
+ * the primary archives again. */
+static bool given_up_needs_backup(const struct procedure_view *v, const struct member_status *primary)
+{
+    return primary->archive.error[0] == '\0' && !backups_rest(v, RETRY_S) &&
+           ANY_OF(v->members, v->members_nr, m, m->status != NULL && m->status->archive.given_up[0] != '\0');
+}
+
 /* Returns the type of backup that is due, or NULL. A new timeline or a gap makes one due before its interval: WAL that
  * a lost primary had not archived is missing, and recovery cannot pass that gap without a newer backup. A full backup
  * that fails, perhaps for lack of room, does not hold up the incremental ones. */
@@ -135,6 +144,8 @@ static const char *type_due(const struct procedure_view *v, const struct backup_
     bool any = new_timeline || gap || interval_begun(s, s->incremental_every_s, seen.ended, now_s) ||
                backup_pause_between(s, seen.ended, now_s);
 
+    if (seen.unprotected[0] != '\0' && given_up_needs_backup(v, primary))
+        return "incr";
     if (any && full_has_failed(v))
         return "incr";
     if (full_due(s, &seen, v->wall_us))

@@ -127,6 +127,7 @@ static json_t *new_section(const struct cli *cli, const struct cluster *c, const
     }
     if (repository != NULL) /* only a repository that is named may be empty */
         json_object_set_new(section, "repository_id", json_null());
+    json_object_set(section, "give_up_wal", json_given(stored, "give_up_wal")); /* it may precede the first setup */
     repository_options(cli, member_text(c->document, "scope"), section);
     set_blocks(cli, stored, section);
     return section;

@@ -14,6 +14,7 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/backup.h"
+#include "pgquorum/pgdata/pgconf.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -89,7 +90,7 @@ static void add_line(struct standalone *a, const json_t *values, const char *lin
     char name[NAME_LEN], path[PATH_MAX];
 
     snprintf(name, sizeof(name), "%.*s", (int)strcspn(line, " "), line);
-    if (line[0] == '#' || needs_cluster(values, name))
+    if (line[0] == '#' || needs_cluster(values, name) || strcmp(line, PGCONF_NO_ARCHIVE_TIMEOUT) == 0)
         return;
     if (strcmp(line, "include '" BASE_FILE "'") == 0) {
         text_auto *base = file_read(path_join(path, a->data_dir, BASE_FILE), NULL);

@@ -29,10 +29,15 @@ static json_t *with_times(const json_t *given, const char *first, const char *se
 
 /* The time up to which commits are archived. An archiver that is behind copies old WAL, so the age of the oldest
  * waiting file limits the result. */
-static uint64_t archived_until_s(const struct member_status *s, uint64_t now_s)
+static uint64_t archived_until_s(const struct member_status *s, struct repository_report seen, uint64_t now_s)
 {
     uint64_t copied_s = s->last_archived.wall_us / 1000000, waiting_s = now_s - s->archive.age_s;
 
+    /* The archiver goes on behind a gap, and only a check finds out where that begins. */
+    if (s->archive.given_up[0] != '\0')
+        return 0;
+    if (seen.error[0] != '\0' && seen.checked < copied_s)
+        copied_s = seen.checked;
     return s->archive.pending_files > 0 && waiting_s < copied_s ? waiting_s : copied_s;
 }
 
@@ -49,8 +54,8 @@ json_t *backups_report(struct http *h)
 
         backup_keep_newer(&report, s != NULL ? json_from_text(s->repository) : NULL);
         if (s != NULL && members[i].leader && leaders == NULL) {
-            archived_s = archived_until_s(s, h->clock->wall_us(h->clock->ctx) / 1000000);
             leaders = json_from_text(s->repository);
+            archived_s = archived_until_s(s, repository_report_of(leaders), h->clock->wall_us(h->clock->ctx) / 1000000);
         }
     }
     if (backup_configured(agent_dynconf(h->agent)->document, &settings))

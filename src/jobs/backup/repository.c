@@ -14,6 +14,7 @@
 #include "jobs/common/pgbackrest.h"
 #include "os/blocking_sql.h"
 #include "os/fs.h"
+#include "pgdata/wal/gap_record.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/policy/backup_pause.h"
 #include "pgquorum/base/array.h"
@@ -83,6 +84,7 @@ static struct restorable_window window_of(struct backup_job *job, PGconn *conn, 
                                  "FROM pg_stat_archiver WHERE NOT pg_is_in_recovery()");
     char home[PG_PATH_LEN], path[PG_PATH_LEN];
     struct restorable_window window = {0};
+    const char *given_up = member_text(job->host, "given_up"), *newest;
     json_t *key, *cached;
     int hour = (int)(time(NULL) / 3600); /* the longest that a result is kept */
     int64_t unit_s;
@@ -93,8 +95,9 @@ static struct restorable_window window_of(struct backup_job *job, PGconn *conn, 
     copy_for_job(job, &c);
     c.home = path_join(home, job->directory, "check");
     c.abandoned = json_object_get(job->host, "abandoned");
-    key = json_pack("[O, s, O, O?, O?, i]", backups, PQgetvalue(res, 0, 0), json_object_get(job->host, "settings"),
-                    c.abandoned, json_object_get(job->host, "archive_changes"), hour);
+    newest = strcmp(given_up, PQgetvalue(res, 0, 1)) > 0 ? given_up : PQgetvalue(res, 0, 1);
+    key = json_pack("[O, s, O, O?, O?, s, i]", backups, PQgetvalue(res, 0, 0), json_object_get(job->host, "settings"),
+                    c.abandoned, json_object_get(job->host, "archive_changes"), given_up, hour);
     cached = json_load_file(path_join(path, job->directory, "gaps.json"), 0, NULL);
     window = restorable_window_of(json_equal(key, restorable_window_of(cached).key) ? cached : NULL);
     if ((uint64_t)time(NULL) < window.until)
@@ -103,7 +106,7 @@ static struct restorable_window window_of(struct backup_job *job, PGconn *conn, 
     job->repository.ctx = job;
     window = restorable_window_of(
         copy_window(&c, &(struct copy_target){.timeline = (uint32_t)strtoul(PQgetvalue(res, 0, 0), NULL, 16)},
-                    PQgetvalue(res, 0, 1), window.sizes));
+                    newest, window.sizes));
     while (json_array_size(window.gaps) > GAPS_MAX) {
         window.from = window_gap_of(json_array_get(window.gaps, 0)).to;
         json_array_remove(window.gaps, 0);
@@ -121,6 +124,18 @@ static bool archiving_fails(PGconn *conn)
                                     "AND last_failed_time > coalesce(last_archived_time, '-infinity')");
 
     return PQntuples(res) == 1;
+}
+
+/* A backup that begins after the WAL which this member has given up makes the newest commits restorable again. */
+static void end_gap_record(const struct backup_job *job, const json_t *backups)
+{
+    const char *given_up = member_text(job->host, "given_up");
+    const char *start = member_text(json_array_get(backups, json_array_size(backups) - 1), "wal_start");
+
+    if (given_up[0] != '\0' && strcmp(start, given_up) > 0) {
+        gap_record_remove(member_text(job->host, "state_dir"),
+                          strtoull(member_text(job->host, "given_up_system"), NULL, 10), given_up);
+    }
 }
 
 /* Returns the listing, and writes what the newest backup adds to the result. */
@@ -175,6 +190,7 @@ json_t *job_check(struct backup_job *job)
     if (info == NULL || !job_sees_repository(job))
         return NULL;
     listing = list_backups(job, info, result);
+    end_gap_record(job, listing.backups);
     if (job_has_repository(job) && statvfs(job->settings.path, &fs) == 0) {
         struct repository_space space = {.size = fs.f_blocks * fs.f_frsize, .free = fs.f_bavail * fs.f_frsize};
 

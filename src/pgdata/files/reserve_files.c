@@ -7,6 +7,7 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
@@ -31,7 +32,8 @@ enum {
 struct round {
     char data_dir[PG_PATH_LEN]; /* without links */
     enum reserve_action action;
-    uint64_t setting;
+    uint64_t setting, loan;
+    dev_t wal_device;
     struct reserve_status *status;
     struct disk {
         dev_t device;
@@ -81,11 +83,12 @@ static uint64_t fitting_bytes(const struct disk *disk, uint64_t held)
     return MIN(disk->wanted, held + spare);
 }
 
-static uint64_t next_size(enum reserve_action action, uint64_t held, uint64_t fitting)
+static uint64_t next_size(const struct round *r, const struct disk *disk, uint64_t held, uint64_t fitting)
 {
+    uint64_t unlent = disk->device == r->wal_device ? disk->wanted - MIN(disk->wanted, r->loan) : held;
     uint64_t remainder = MIN(held, REMAINDER_BYTES), less = held - MIN(held, TRICKLE_BYTES);
 
-    switch (action) {
+    switch (r->action) {
     case RESERVE_MEASURE:
         break;
     case RESERVE_FILL:
@@ -96,6 +99,8 @@ static uint64_t next_size(enum reserve_action action, uint64_t held, uint64_t fi
         return remainder;
     case RESERVE_SPEND:
         return held == remainder ? less : held;
+    case RESERVE_LEND:
+        return MAX(MIN(held, unlent), remainder);
     case RESERVE_DELETE:
         return 0;
     }
@@ -105,7 +110,7 @@ static uint64_t next_size(enum reserve_action action, uint64_t held, uint64_t fi
 static void handle_file(struct round *r, const struct disk *disk, const char *path)
 {
     uint64_t held = held_bytes(path), fitting = fitting_bytes(disk, held);
-    uint64_t size = next_size(r->action, held, fitting);
+    uint64_t size = next_size(r, disk, held, fitting);
 
     if (r->action != RESERVE_MEASURE && !resize(path, held, size))
         set_error(r->status, path, strerror(errno));
@@ -164,26 +169,47 @@ static void visit_directory(struct round *r, const char *link)
     visit_place(r, directory);
 }
 
+static void run_round(struct round *r, const char *data_dir, const char *raft_dir)
+{
+    char links_path[PG_PATH_LEN], path[PG_PATH_LEN];
+    dir_auto *links = opendir(path_join(links_path, data_dir, "pg_tblspc"));
+
+    *r->status = (struct reserve_status){.fits = true};
+    real_path(data_dir, r->data_dir);
+    visit_directory(r, r->data_dir);
+    visit_directory(r, path_join(path, r->data_dir, "pg_wal"));
+    for (const char *name = directory_next(links); name != NULL; name = directory_next(links))
+        visit_directory(r, path_join(path, links_path, name));
+    visit_place(r, path_join(path, raft_dir, "disk"));
+
+    EACH_OF(r->disks, r->disks_nr, disk) {
+        r->status->wanted += disk->wanted;
+        if (!disk->has_file && disk->wanted > 0 && r->action == RESERVE_FILL)
+            set_error(r->status, disk->directory, "the directory above it is on another file system, or not writable");
+    }
+}
+
 void reserve_files_run(const char *data_dir, const char *raft_dir, enum reserve_action action, uint64_t setting,
                        struct reserve_status *ret)
 {
     struct round r = {.action = action, .setting = setting, .status = ret};
-    char links_path[PG_PATH_LEN], path[PG_PATH_LEN];
-    dir_auto *links = opendir(path_join(links_path, data_dir, "pg_tblspc"));
 
-    *ret = (struct reserve_status){.fits = true};
-    real_path(data_dir, r.data_dir);
-    visit_directory(&r, r.data_dir);
-    visit_directory(&r, path_join(path, r.data_dir, "pg_wal"));
-    for (const char *name = directory_next(links); name != NULL; name = directory_next(links))
-        visit_directory(&r, path_join(path, links_path, name));
-    visit_place(&r, path_join(path, raft_dir, "disk"));
+    assert(action != RESERVE_LEND);
+    run_round(&r, data_dir, raft_dir);
+}
 
-    EACH_OF(r.disks, r.disks_nr, disk) {
-        ret->wanted += disk->wanted;
-        if (!disk->has_file && disk->wanted > 0 && action == RESERVE_FILL)
-            set_error(ret, disk->directory, "the directory above it is on another file system, or not writable");
+void reserve_files_lend(const char *data_dir, const char *raft_dir, uint64_t loan, uint64_t setting,
+                        struct reserve_status *ret)
+{
+    struct round r = {.action = RESERVE_MEASURE, .setting = setting, .loan = loan, .status = ret};
+    char path[PG_PATH_LEN];
+    struct stat wal;
+
+    if (stat(path_join(path, data_dir, "pg_wal"), &wal) == 0) {
+        r.action = RESERVE_LEND;
+        r.wal_device = wal.st_dev;
     }
+    run_round(&r, data_dir, raft_dir);
 }
 
 /* ---- the marker ---- */

@@ -60,3 +60,14 @@ enum copy_verdict copy_verdict(const struct segment_comparison *comparison)
         return COPY_LACKS_RECORDS;
     return COPY_SUFFICES;
 }
+
+enum segment_room segment_room(const struct segment_place *place, uint64_t retained)
+{
+    assert(place->in_wal || place->unarchived);
+    if (place->in_wal && place->number >= retained)
+        return ROOM_RETAINED;
+    if (!place->unarchived)
+        return ROOM_REMOVABLE;
+    /* PostgreSQL could recycle the file while the command reads it, and the archive would get other bytes. */
+    return place->in_use ? ROOM_RETAINED : ROOM_UNARCHIVED;
+}

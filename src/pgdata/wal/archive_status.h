@@ -65,4 +65,23 @@ enum copy_verdict {
 
 enum copy_verdict copy_verdict(const struct segment_comparison *comparison);
 
+/* ---- near a full disk ---- */
+
+/* A segment in pg_wal, in a backlog directory on the same disk, or in both. */
+struct segment_place {
+    uint64_t number;
+    bool in_wal;
+    bool unarchived; /* it is marked ready, or kept */
+    bool in_use;     /* an archive command has it, or takes it next */
+};
+
+enum segment_room {
+    ROOM_RETAINED,
+    ROOM_REMOVABLE,  /* by the next checkpoint */
+    ROOM_UNARCHIVED, /* only the archive needs it, so to give it up frees room */
+};
+
+/* PostgreSQL retains the segment `retained` and all later ones for other reasons than the archive. */
+enum segment_room segment_room(const struct segment_place *place, uint64_t retained);
+
 #endif

@@ -10,6 +10,8 @@
 #include "os/fs.h"
 #include "os/group_access.h"
 #include "pgdata/files/neighbours.h"
+#include "pgdata/wal/archive_status.h"
+#include "pgdata/wal/gap_record.h"
 #include "pgdata/wal/prefetch.h"
 #include "pgdata/wal/segment.h"
 #include "pgdata/wal/segment_tail.h"
@@ -27,6 +29,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -36,6 +39,7 @@ enum {
     RESERVE_BYTES = 256 << 20, /* copies leave this much free, for the Raft log above all */
     REMAINDER_AT = 16,         /* offset of xlp_rem_len in a page header */
     LONG_HEADER_LEN = 40,
+    RESTART_LSN_AT = 96, /* in a slot's state file */
 };
 
 /* In order of preference. */
@@ -263,6 +267,8 @@ int backlog_scan(const struct backlog_node *node, const char *after, bool with_p
         err = scan_directory(&scan, places.dirs[place], false, true, errmsg);
     if (err == 0)
         err = scan_directory(&scan, places.wal, true, with_pending, errmsg);
+    if (node->raft_dir[0] != '\0')
+        gap_record_read(node->raft_dir, node->system_id, ret->status.given_up);
     ret->status.age_s = (uint64_t)(now - scan.oldest_time);
     if (scan.next_dir == NULL)
         return err;
@@ -441,11 +447,11 @@ static bool lost_its_mark(const struct collection *k, const char *name)
            (control->state != PG_CONTROL_SHUTDOWN && records_fill(k, name, timeline, start));
 }
 
-static bool is_kept(const struct collection *k, const char *name)
+static bool is_kept(const struct places *places, const char *name)
 {
     char path[FILE_PATH_LEN];
 
-    return ANY_OF(k->places.dirs, PLACES, dir, (*dir)[0] != '\0' && access(file_path(path, *dir, name), F_OK) == 0);
+    return ANY_OF(places->dirs, PLACES, dir, (*dir)[0] != '\0' && access(file_path(path, *dir, name), F_OK) == 0);
 }
 
 static bool mark_done(const char *wal, const char *name)
@@ -496,7 +502,7 @@ static int keep_directory(struct collection *k, const char *dir)
     while (err == 0 && next_name(list, "", name)) {
         if (!wal) {
             (void)remove_from(dir, name);
-        } else if (is_kept(k, name)) { /* should marking fail, the file is archived twice */
+        } else if (is_kept(&k->places, name)) { /* should marking fail, the file is archived twice */
             (void)mark_done(dir, name);
             (void)set_status(dir, name, "done");
         }
@@ -582,4 +588,135 @@ int backlog_unshare(const char *data_dir, const char *source_files, char *errmsg
     if (list != NULL)
         (void)directory_synced(wal);
     return ok ? 0 : ERR_BUSY;
+}
+
+/* ---- room ---- */
+
+struct room_walk {
+    const struct backlog_node *node;
+    const struct wal_retention *retention;
+    struct places places;
+    uint64_t retained;    /* the oldest segment that PostgreSQL retains anyway */
+    const char *recorded; /* the segments up to this one are given up; NULL: they are only counted */
+    struct backlog_room *room;
+    char *errmsg;
+};
+
+/* The oldest position that a slot retains, as of the last checkpoint. 0 if a slot cannot be read. */
+static uint64_t slots_retain(const char *data_dir)
+{
+    char slots[PG_PATH_LEN], path[PG_PATH_LEN + 320];
+    dir_auto *list = opendir(path_join(slots, data_dir, "pg_replslot"));
+    uint64_t oldest = list != NULL ? UINT64_MAX : 0;
+
+    for (const char *name = directory_next(list); name != NULL; name = directory_next(list)) {
+        uint64_t restart_lsn;
+
+        if (strchr(name, '.') != NULL) /* a slot that is being made or dropped */
+            continue;
+        snprintf(path, sizeof(path), "%s/%s/state", slots, name);
+        if (!file_read_at(path, RESTART_LSN_AT, &restart_lsn, sizeof(restart_lsn)))
+            return 0;
+        if (restart_lsn != 0)
+            oldest = MIN(oldest, restart_lsn);
+    }
+    return oldest;
+}
+
+/* A kept file that is no link of one in pg_wal frees its room at once, but only on its own disk. */
+static bool find_place(const struct room_walk *w, const char *dir, const char *name, struct segment_place *ret)
+{
+    char path[FILE_PATH_LEN];
+    struct stat file, wal;
+    uint32_t timeline;
+
+    if ((!wal_is_segment(name) && !wal_is_partial(name)) ||
+        !segment_parse(name, w->node->control.control.wal_segment_size, &timeline, &ret->number))
+        return false;
+    ret->in_use = strcmp(name, w->retention->next) == 0 || strcmp(name, w->retention->running) == 0;
+    if (dir == w->places.wal) {
+        ret->in_wal = true;
+        ret->unarchived = has_status(dir, name, "ready");
+        return (ret->unarchived || has_status(dir, name, "done")) && !is_kept(&w->places, name);
+    }
+    if (stat(file_path(path, dir, name), &file) != 0 || stat(w->places.wal, &wal) != 0)
+        return false;
+    ret->in_wal = file.st_nlink > 1;
+    ret->unarchived = true;
+    return file.st_dev == wal.st_dev;
+}
+
+static int count_unarchived(struct room_walk *w, const char *name)
+{
+    char segment[BACKLOG_NAME_LEN];
+    int err = 0;
+
+    snprintf(segment, sizeof(segment), "%.24s", name);
+    if (w->recorded != NULL && strcmp(segment, w->recorded) > 0) /* it has become ready since the record (S231) */
+        return 0;
+    if (w->recorded != NULL)
+        err = backlog_remove(w->node, name, w->errmsg);
+    w->room->unarchived_bytes += w->node->control.control.wal_segment_size;
+    keep_oldest(w->room->oldest, segment);
+    if (strcmp(segment, w->room->newest) > 0)
+        memcpy(w->room->newest, segment, sizeof(segment));
+    return err;
+}
+
+static int walk_directory(struct room_walk *w, const char *dir)
+{
+    char name[BACKLOG_NAME_LEN];
+    dir_auto *list = opendir(dir);
+    int err = 0;
+
+    while (err == 0 && next_name(list, "", name)) {
+        struct segment_place place;
+        enum segment_room room = find_place(w, dir, name, &place) ? segment_room(&place, w->retained) : ROOM_RETAINED;
+
+        if (room == ROOM_REMOVABLE)
+            w->room->removable_bytes += w->node->control.control.wal_segment_size;
+        else if (room == ROOM_UNARCHIVED)
+            err = count_unarchived(w, name);
+    }
+    return err;
+}
+
+static int walk_room(struct room_walk *w)
+{
+    uint64_t size = w->node->control.control.wal_segment_size, redo_lsn = w->retention->redo_lsn;
+    int err;
+
+    memset(w->room, 0, sizeof(*w->room));
+    /* With a backup_label, recovery begins elsewhere than pg_control says. */
+    if (size == 0 || redo_lsn == 0 || has_file(w->node->data_dir, "backup_label"))
+        return 0;
+    w->retained = MIN(redo_lsn - MIN(redo_lsn, w->retention->keep_bytes), slots_retain(w->node->data_dir)) / size;
+    find_places(w->node, &w->places);
+    err = walk_directory(w, w->places.wal);
+    for (int place = 0; place < PLACES && err == 0; place++)
+        err = walk_directory(w, w->places.dirs[place]);
+    return err;
+}
+
+void backlog_measure(const struct backlog_node *node, const struct wal_retention *retention, struct backlog_room *ret)
+{
+    struct room_walk w = {.node = node, .retention = retention, .room = ret};
+
+    (void)walk_room(&w); /* counting does not fail */
+}
+
+int backlog_give_up(const struct backlog_node *node, const struct wal_retention *retention, struct backlog_room *ret,
+                    char *errmsg)
+{
+    struct backlog_room found;
+    struct room_walk w = {
+        .node = node, .retention = retention, .recorded = found.newest, .room = ret, .errmsg = errmsg};
+    int err;
+
+    memset(ret, 0, sizeof(*ret));
+    backlog_measure(node, retention, &found);
+    if (found.unarchived_bytes == 0)
+        return 0;
+    err = gap_record_extend(node->raft_dir, node->system_id, found.newest, errmsg);
+    return err != 0 ? err : walk_room(&w);
 }

@@ -60,6 +60,29 @@ int backlog_keep(const struct backlog_node *node, struct backlog_keep how, char 
 /* Takes a file out of the backlog, once it is archived or discarded. Returns 0 or ERR_IO. */
 int backlog_remove(const struct backlog_node *node, const char *name, char *errmsg);
 
+/* What retains WAL apart from the archive. The slots are read from their files. */
+struct wal_retention {
+    uint64_t redo_lsn;              /* of the last checkpoint or restartpoint; 0: all is retained */
+    uint64_t keep_bytes;            /* wal_keep_size */
+    char next[BACKLOG_NAME_LEN];    /* the segment that PostgreSQL's archiver has, or takes next, ... */
+    char running[BACKLOG_NAME_LEN]; /* ... and the file that the agent's command has; "" none */
+};
+
+/* The WAL that the last checkpoint would have removed, had it been archived. */
+struct backlog_room {
+    uint64_t removable_bytes;  /* it is archived or given up by now */
+    uint64_t unarchived_bytes; /* it is not */
+    /* Of the latter, without a suffix: */
+    char oldest[BACKLOG_NAME_LEN], newest[BACKLOG_NAME_LEN];
+};
+
+void backlog_measure(const struct backlog_node *node, const struct wal_retention *retention, struct backlog_room *ret);
+
+/* Gives up the unarchived WAL that backlog_measure() counts, and says which in *ret. It first records the gap
+ * (gap_record.h), and then treats the files as archived. It deletes nothing in pg_wal. Returns 0 or ERR_IO. */
+int backlog_give_up(const struct backlog_node *node, const struct wal_retention *retention, struct backlog_room *ret,
+                    char *errmsg);
+
 /* A kept file may be a hard link of one in pg_wal, which must then not be overwritten. Replaces those that pg_rewind
  * overwrites, given as lines of "./pg_wal/NAME", by copies. With NULL, removes them all. Returns 0 or ERR_BUSY. */
 int backlog_unshare(const char *data_dir, const char *source_files, char *errmsg);

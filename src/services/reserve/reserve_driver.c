@@ -23,7 +23,7 @@ struct files_task {
     struct reserve_machine machine; /* when it began */
     char data_dir[PG_PATH_LEN], raft_dir[PG_PATH_LEN];
     enum reserve_action action;
-    uint64_t setting, began_ms;
+    uint64_t setting, loan, began_ms;
     struct reserve_status result;
 };
 
@@ -32,9 +32,12 @@ static void handle_files(struct job *job)
     struct files_task *f = (struct files_task *)job;
     bool released = f->machine.phase == RESERVE_CLOSING || f->machine.phase == RESERVE_RELEASED;
 
-    /* The reserve shrinks only after the operator has released it (S125). */
+    /* Apart from a loan, the reserve shrinks only after the operator has released it (S125). */
     assert(released || (f->action != RESERVE_TRICKLE && f->action != RESERVE_FREE));
-    reserve_files_run(f->data_dir, f->raft_dir, f->action, f->setting, &f->result);
+    if (f->action == RESERVE_LEND)
+        reserve_files_lend(f->data_dir, f->raft_dir, f->loan, f->setting, &f->result);
+    else
+        reserve_files_run(f->data_dir, f->raft_dir, f->action, f->setting, &f->result);
     reserve_mark(f->raft_dir, released, &f->result);
 }
 
@@ -71,6 +74,8 @@ static enum reserve_action wanted_action(const struct reserve_driver *d)
         return RESERVE_SPEND;
     if (d->machine.phase == RESERVE_RELEASED)
         return RESERVE_FREE;
+    if (agent_facts(agent)->reserve_loan != 0 && agent_dynconf(agent)->disk_reserve != 0) /* Raft may be full too */
+        return RESERVE_LEND;
     /* A base backup or a recovery needs the room first. Until the Raft log is read, the setting may seem to be 0. */
     if (agent_facts(agent)->run != PG_RUN_UP || !dcs_caught_up(agent_dcs(agent)))
         return RESERVE_MEASURE;
@@ -94,6 +99,7 @@ static void run_files(struct reserve_driver *d, uint64_t now_ms)
     f->machine = d->machine;
     f->action = d->action = action;
     f->setting = d->setting = setting;
+    f->loan = agent_facts(d->gatekeeper.agent)->reserve_loan;
     f->began_ms = now_ms;
     snprintf(f->data_dir, sizeof(f->data_dir), "%s", config->postgresql.data_dir);
     snprintf(f->raft_dir, sizeof(f->raft_dir), "%s", config->raft.data_dir);

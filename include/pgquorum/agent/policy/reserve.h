@@ -6,6 +6,8 @@
  * A running writer would eat the room at once. So CLOSING frees only the little that pg_hba.conf needs, and ADMITTING
  * refills the reserve before it lets anybody in. Either request is accepted in any phase.
  *
+ * While it is KEPT, a checkpoint that will free twice as much may borrow from it (archive_outage.h).
+ *
  * A standby that has missed `admit` would turn away the clients of a healthy primary, so it follows that primary.
  *
  * Invariant (S125): only a request leaves KEPT. Only a request, or a primary that admits, leaves RELEASED. */

@@ -14,6 +14,7 @@
 
 #include "agent/postgres/archive/archive.h"
 #include "agent/postgres/archive/archiver.h"
+#include "agent/postgres/archive/outage_watch.h"
 #include "agent/postgres/archive/refused_segment.h"
 #include "agent/postgres/conf/settings.h"
 #include "agent/postgres/io/submit.h"
@@ -50,7 +51,7 @@ struct backlog_task {
     struct backlog_node node;
     char name[BACKLOG_NAME_LEN];
     int postmaster; /* 0 none */
-    bool remove, keep, try_keep, with_pending;
+    bool remove, keep, try_keep, with_pending, from_oldest;
     bool refused;  /* PostgreSQL's archiver has failed on the file to remove, and then sleeps for a minute */
     bool last_wal; /* the task began after the primary's shutdown, and so sees the last segment */
     struct backlog_keep how;
@@ -58,6 +59,10 @@ struct backlog_task {
     char copied[BACKLOG_NAME_LEN]; /* the archive was asked for this file just now; "" for none */
     char copy_dir[BACKLOG_PATH_LEN];
     bool fetched, would_overwrite;
+    struct outage_probe outage;
+    bool give_up;
+    struct backlog_room given_up;
+    char give_up_error[ERRMSG_LEN]; /* it must not keep the files from being archived */
 };
 
 static void task_run(struct job *job)
@@ -76,7 +81,10 @@ static void task_run(struct job *job)
         job->err = backlog_keep(&b->node, b->how, job->errmsg);
     if (b->try_keep) /* after a failure the files are archived from pg_wal */
         (void)backlog_keep(&b->node, b->how, errmsg);
-    err = backlog_scan(&b->node, b->name, b->with_pending, &b->scan, errmsg);
+    if (b->give_up)
+        (void)backlog_give_up(&b->node, &b->outage.retention, &b->given_up, b->give_up_error);
+    err = backlog_scan(&b->node, b->from_oldest ? "" : b->name, b->with_pending, &b->scan, errmsg);
+    outage_probe_run(&b->outage, &b->node, &b->scan);
     if (err != 0 && job->err == 0)
         job_error(job, err, "%s", errmsg);
 }
@@ -102,6 +110,8 @@ static bool owns_pending(const struct pg *pg)
         return true;
     if (pg->backlog.drain_ms != 0 || archives_last_wal(pg))
         return true;
+    if (pg->backlog.start_fails)
+        return pg->facts.order != PG_ORDER_START_PRIMARY && !outage_start_is_near(pg);
     /* Data that has not run here may belong to another cluster. */
     if (pg->backlog.ran_system_id != 0 && pg->backlog.ran_system_id != pg->facts.system_id)
         return false;
@@ -114,12 +124,16 @@ static struct backlog_task backlog_task_of(const struct pg *pg)
                              .node = {.system_id = pg->facts.system_id, .control = pg->control},
                              .postmaster = pg->process.pid,
                              .with_pending = owns_pending(pg),
-                             .last_wal = archives_last_wal(pg)};
+                             .from_oldest = pg->backlog.from_oldest,
+                             .last_wal = archives_last_wal(pg),
+                             .outage = outage_probe_of(pg)};
     const char *raft_dir = pg->config->raft.data_dir;
 
     snprintf(b.node.data_dir, sizeof(b.node.data_dir), "%s", pg->data_dir);
     snprintf(b.node.raft_dir, sizeof(b.node.raft_dir), "%s", raft_dir != NULL ? raft_dir : "");
     memcpy(b.name, pg->backlog.name, sizeof(b.name));
+    if (pg->backlog.child != NULL)
+        memcpy(b.outage.retention.running, pg->backlog.name, sizeof(b.name));
     return b;
 }
 
@@ -175,7 +189,8 @@ static void note_scan(struct pg *pg, const struct backlog_scan *scan)
     }
     if ((before.kept_files == 0) != (status->kept_files == 0))
         settings_apply(pg);
-    if (before.pending_files + before.kept_files + status->pending_files + status->kept_files > 0)
+    if (before.pending_files + before.kept_files + status->pending_files + status->kept_files > 0 ||
+        strcmp(before.given_up, status->given_up) != 0)
         pg_changed(pg);
 }
 
@@ -269,6 +284,10 @@ static void command_done(void *ctx, const struct child_result *result)
     else
         log_info(pg->cfg.log, "giving up %s, which cannot be archived: %s (%s)", backlog->name, needless,
                  result->errmsg);
+    if (result->err == 0)
+        outage_note_progress(pg);
+    /* The failures have led far into the backlog, but recovery and the standbys need its beginning first. */
+    backlog->from_oldest = backlog->pause_ms == PAUSE_MAX_MS;
     backlog->pause_ms = 0;
     backlog->error[0] = '\0';
     submit(pg, true);
@@ -292,6 +311,29 @@ static void withdraw_partial(struct pg *pg, const char *name)
     log_info(pg->cfg.log, "giving up %s, which PostgreSQL cannot archive: %s", name, backlog_needless(name, 1));
     snprintf(pg->backlog.name, sizeof(pg->backlog.name), "%s", name);
     submit(pg, true);
+}
+
+/* The owner has chosen the service over the archive (S231). */
+static void give_up(struct pg *pg, const struct backlog_scan *scan)
+{
+    struct backlog_task b = backlog_task_of(pg);
+
+    assert(pg->outage.consent && pg->archiving != NULL);
+    b.give_up = true;
+    memcpy(b.outage.retention.next, scan->segment, sizeof(scan->segment));
+    job_submit(pg, JOB_COPY(b), scanned);
+}
+
+static void log_given_up(struct pg *pg, const struct backlog_task *b)
+{
+    if (b->given_up.unarchived_bytes > 0) {
+        log_error(pg->cfg.log,
+                  "gave up %" PRIu64 " MB of unarchived WAL, from %s to %s, because the disk is nearly full and "
+                  "backup.give_up_wal is set; no later time can be restored until the next backup",
+                  b->given_up.unarchived_bytes >> 20, b->given_up.oldest, b->given_up.newest);
+    }
+    if (b->give_up_error[0] != '\0' && log_changed(&pg->outage.said, pg_now_ms(pg), 60000, b->give_up_error))
+        log_error(pg->cfg.log, "cannot give up unarchived WAL: %s", b->give_up_error);
 }
 
 /* A rewound server would restore its own abandoned WAL from the archive and replay it past the fork, so nothing is
@@ -337,6 +379,7 @@ static void archive_next(struct pg *pg, const struct backlog_task *b)
         return;
     }
     memcpy(backlog->name, scan->next, sizeof(backlog->name));
+    backlog->from_oldest = false;
     if (scan->next_damaged) {
         failed(pg, "the file is damaged; remove it and take a new base backup", "");
     } else if (compared && b->would_overwrite) {
@@ -352,15 +395,18 @@ static void scanned(struct pg *pg, struct job *job)
     const struct backlog_task *b = (const struct backlog_task *)(void *)job;
     const struct backlog_scan *scan = &b->scan;
     struct backlog *backlog = &pg->backlog;
+    bool gives_up;
 
     if (closed(pg))
         return;
+    log_given_up(pg, b);
     if (job->err != 0) {
         failed(pg, "the backlog cannot be read or updated", job->errmsg);
         memcpy(pg->facts.archive.error, backlog->error, REASON_LEN);
         return;
     }
     note_scan(pg, scan);
+    gives_up = outage_scanned(pg, scan, &b->outage);
     if (b->last_wal)
         note_last_wal(pg);
     if (b->with_pending && scan->next[0] == '\0')
@@ -369,6 +415,10 @@ static void scanned(struct pg *pg, struct job *job)
         finish_close(pg);
     if (scan->segment[0] != '\0' && strcmp(scan->segment, pg->archive.failed) == 0)
         refused_segment_check(pg, "pg_wal", scan->segment, withdraw_refused);
+    if (gives_up && !b->give_up && pg->jobs == NULL) {
+        give_up(pg, scan);
+        return;
+    }
     /* A task behind this one may be about to remove or move the file. */
     if (backlog->child != NULL || pg->jobs != NULL || closed(pg))
         return;
@@ -407,8 +457,10 @@ static void timer_cb(uv_timer_t *timer)
         finish_close(pg);
         return;
     }
-    if (pg->facts.run == PG_RUN_UP)
+    if (pg->facts.run == PG_RUN_UP) {
         backlog->ran_system_id = pg->facts.system_id;
+        backlog->start_fails = false;
+    }
     if (pg->facts.run != PG_RUN_NONE || (pg->op.running && pg->op.order.kind != PG_ORDER_LOOK))
         backlog->running_ms = pg_now_ms(pg);
     if (pg->archive.mode < ARCHIVE_ON && status->pending_files + status->kept_files == 0 && !pg->closing)
@@ -445,9 +497,14 @@ void backlog_want_last_wal(void *ctx, bool on)
 
 /* ---- as a step of an operation ---- */
 
+static bool step_keeps(enum backlog_step step)
+{
+    return step == BACKLOG_STANDBY || step == BACKLOG_REPLACE;
+}
+
 static void step_end(struct pg *pg, int err)
 {
-    if (err == 0 || pg->backlog.step == BACKLOG_FIND) {
+    if (err == 0 || !step_keeps(pg->backlog.step)) {
         pg->op.result.errmsg[0] = '\0';
         err = pg->op.abort_err;
     }
@@ -465,12 +522,13 @@ static void command_read(struct pg *pg, int err)
 static void kept(struct pg *pg, int err)
 {
     const struct backlog_task *b = (const struct backlog_task *)(void *)pg->op.done_job;
+    bool start_leaves_files = pg->backlog.start_fails && b != NULL && b->scan.status.pending_files > 0;
 
     if (b != NULL && b->job.err != ERR_IO)
         note_scan(pg, &b->scan);
-    if (pg->backlog.step != BACKLOG_FIND) /* an inspection between two rewinds must not end the draining */
+    if (step_keeps(pg->backlog.step)) /* an inspection between two rewinds must not end the draining */
         pg->backlog.step_err = err;
-    if (pg->archive.command == NULL && (pg->facts.archive.kept_files > 0 || err == ERR_BUSY))
+    if (pg->archive.command == NULL && (pg->facts.archive.kept_files > 0 || err == ERR_BUSY || start_leaves_files))
         seq_parameter(pg, "archive_command", command_read);
     else
         step_end(pg, err);
@@ -488,7 +546,7 @@ static void keep(struct pg *pg, int err)
         step_end(pg, 0);
         return;
     }
-    if (step != BACKLOG_FIND) {
+    if (step_keeps(step)) {
         assert(pg->process.pid == 0);
         /* Even with archiving off, files that were kept inside pg_wal must get out of it. */
         b.keep = step == BACKLOG_REPLACE ? mode != ARCHIVE_OFF || pg->facts.archive.kept_files > 0
@@ -518,6 +576,8 @@ static void read_mode(struct pg *pg, int err)
 void seq_backlog(struct pg *pg, enum backlog_step step, op_next after)
 {
     pg->backlog.step = step;
+    if (step != BACKLOG_FIND)
+        pg->backlog.start_fails = step == BACKLOG_PRIMARY;
     op_enter(pg, NULL, after);
     if (step == BACKLOG_FIND)
         keep(pg, 0);

@@ -12,17 +12,20 @@ struct pg;
 
 enum backlog_step {
     BACKLOG_FIND,    /* the data directory was inspected */
+    BACKLOG_PRIMARY, /* the data directory has failed to start as the primary, and is about to try again */
     BACKLOG_STANDBY, /* the data directory is about to start as a standby */
     BACKLOG_REPLACE, /* the data directory is about to be rewound or replaced */
 };
 
 struct backlog {
     uint64_t ran_system_id; /* of the data that last ran here; 0 unknown */
+    bool start_fails;       /* as the primary; PostgreSQL would archive the pending files if it ran */
     uv_timer_t timer;
     struct child *child;
     char name[BACKLOG_NAME_LEN];   /* the file that was last given to the command, ... */
     char dir[BACKLOG_PATH_LEN];    /* ... and where it is, relative to the data directory */
     char copied[BACKLOG_NAME_LEN]; /* the kept file whose copy in the archive was last fetched */
+    bool from_oldest;              /* the next file is the oldest one, and not the one after `name` */
     unsigned segments;
     uint64_t retry_ms, pause_ms; /* after a failure */
     char error[REASON_LEN];      /* of the last run of the command */
@@ -38,8 +41,8 @@ struct backlog {
     int step_err;
 };
 
-/* A step of the running operation. Except for BACKLOG_FIND, no server runs, and after an error the data directory must
- * not be used or changed. It never waits for the archive. */
+/* A step of the running operation. The first two change no file. In the others, no server runs, and after an error the
+ * data directory must not be used or changed. It never waits for the archive. */
 void seq_backlog(struct pg *pg, enum backlog_step step, void (*after)(struct pg *pg, int err));
 void seq_backlog_replace(struct pg *pg, void (*after)(struct pg *pg, int err)); /* with BACKLOG_REPLACE */
 /* A step before a start. Waits until the backlog is archived, the command fails or a few seconds have passed. */

@@ -26,6 +26,16 @@ void received_wal_release(struct pg *pg)
     pg_changed(pg);
 }
 
+void received_wal_give_way(struct pg *pg)
+{
+    if (!pg->facts.holds_received_wal)
+        return;
+    log_warning(pg->cfg.log, "no longer keeping the WAL from before the promotion, because disk space is low; "
+                             "the archive may lack some of it");
+    received_wal_release(pg);
+    pg->received_wal.sheds = true;
+}
+
 void received_wal_check(struct pg *pg)
 {
     struct received_wal *wal = &pg->received_wal;
@@ -40,10 +50,7 @@ void received_wal_check(struct pg *pg)
     if (pg->facts.recovery || !pg->archive.own) {
         received_wal_release(pg);
     } else if (pg->facts.disk_low) {
-        log_warning(pg->cfg.log, "no longer keeping the WAL from before the promotion, because disk space is low; "
-                                 "the archive may lack some of it");
-        received_wal_release(pg);
-        wal->sheds = true;
+        received_wal_give_way(pg);
     } else if (overdue) {
         log_warning(pg->cfg.log, "no longer keeping the WAL from before the promotion, after %d minutes; the archive "
                                  "may lack some of it",

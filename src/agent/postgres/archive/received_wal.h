@@ -21,6 +21,7 @@ struct received_wal {
 /* Call it before the settings of a promotion are written. */
 void received_wal_hold(struct pg *pg);
 void received_wal_release(struct pg *pg);
-void received_wal_check(struct pg *pg); /* PG_EVENT_ANSWERED */
+void received_wal_give_way(struct pg *pg); /* space runs short */
+void received_wal_check(struct pg *pg);    /* PG_EVENT_ANSWERED */
 
 #endif

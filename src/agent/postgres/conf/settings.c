@@ -19,6 +19,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { TEXT_MAX = 4 << 20, PENDING_MS = 1000, PENDING_AGAIN_MS = 5000, PENDING_QUERY_MS = 3000 };
 
@@ -199,6 +200,17 @@ static void add_block(const struct pg *pg, struct files *files, struct buf *conf
     conf->failed |= pointer.failed;
 }
 
+/* The bytes for a value of wal_keep_size, or of wal_keep_segments before PostgreSQL 13. At least one segment. */
+static uint64_t wal_keep_bytes(const struct pg *pg, const json_t *value)
+{
+    uint64_t segment_size = pg->control.control.wal_segment_size;
+    int64_t n;
+
+    if (!value_parse_int(value, pg->major >= 13 ? "MB" : NULL, &n))
+        return 0;
+    return MAX((uint64_t)n * (pg->major >= 13 ? 1 << 20 : segment_size), segment_size);
+}
+
 static json_t *add_files(struct pg *pg, bool standby, struct files *files)
 {
     char include[PG_PATH_LEN], conf[PG_PATH_LEN], path[PG_PATH_LEN], slot[NAME_LEN];
@@ -277,6 +289,9 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
             (void)json_object_set_new(parameters, wal_keep, json_string("0"));
             (void)json_object_set_new(parameters, "wal_recycle", json_string("off"));
         }
+        pg->settings.wal_keep_bytes = wal_keep_bytes(pg, json_object_get(parameters, wal_keep));
+        if (pg->outage.state.sheds) /* a recycled segment frees no room */
+            (void)json_object_set_new(parameters, "wal_recycle", json_string("off"));
         if (pg->facts.archive.kept_files > 0) /* they may be hard links of files in pg_wal (backlog.c) */
             (void)json_object_set_new(parameters, "wal_recycle", json_string("off"));
         if (pg->settings.restoring == NULL && !restore_command_filter(pg, standby, recovery, files))
@@ -285,6 +300,8 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
             (pg->op.running && pg->op.order.local_wal))
             (void)json_object_set_new(recovery, "restore_command", json_string(""));
         pgconf_text(&in, parameters, recovery, &text);
+        if (pg->outage.state.forces_none && !standby)
+            buf_printf(&text, PGCONF_NO_ARCHIVE_TIMEOUT "\n");
         if (blocked)
             add_block(pg, files, &text);
         add_socket_dirs(parameters, files);

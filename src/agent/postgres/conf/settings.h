@@ -11,8 +11,9 @@
 #include "pgquorum/config/config.h"
 
 struct settings {
-    json_t *member_hosts; /* member_rules.h */
-    bool keeps_out;       /* these two as given to pg_keep_out() */
+    uint64_t wal_keep_bytes; /* the WAL that the newest generated file retains; 0 unknown */
+    json_t *member_hosts;    /* member_rules.h */
+    bool keeps_out;          /* these two as given to pg_keep_out() */
     char *rejections;
     bool running;                   /* the settings are being applied in the background */
     bool again;                     /* the wanted settings have changed meanwhile */

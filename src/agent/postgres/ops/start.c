@@ -36,6 +36,15 @@ static void keep_backlog(struct pg *pg, op_next next)
     seq_backlog(pg, BACKLOG_STANDBY, next);
 }
 
+/* A primary whose disk is full of unarchived WAL cannot start, so the agent archives that WAL between the attempts. */
+static void find_backlog(struct pg *pg, op_next next)
+{
+    if (pg->op.order.again)
+        seq_backlog(pg, BACKLOG_PRIMARY, next);
+    else
+        next(pg, 0);
+}
+
 /* PostgreSQL refuses to start with a logical slot and a lower wal_level: whoever lowers it would stop the cluster for
  * good, and to drop the slot would lose its consumer's place. */
 struct logical_job {
@@ -241,7 +250,8 @@ static void start_refused(struct pg *pg, int err)
 void seq_start(struct pg *pg, bool standby, op_next after)
 {
     static const op_step for_primary[] = {
-        seq_tablespace_check, seq_repair, seq_start_log, seq_control, seq_keep_positions, seq_provenance_synced, NULL};
+        seq_tablespace_check, seq_repair, seq_start_log, seq_control, find_backlog,
+        seq_keep_positions, seq_provenance_synced, NULL};
     static const op_step for_standby[] = {
         seq_tablespace_check, seq_repair, seq_start_log, seq_control, /* for the primary's limits */
         keep_backlog, seq_included_restore_command, seq_fetch_history, seq_copy_slots, NULL};

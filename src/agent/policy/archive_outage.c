@@ -1,0 +1,59 @@
+#include "pgquorum/agent/policy/archive_outage.h"
+
+#include <assert.h>
+#include <sys/param.h>
+
+enum {
+    SHORT_BYTES = 128 << 20, /* a tenth of a small disk would not last until a checkpoint has ended */
+    SHORT_SHARE = 4,         /* but more than a quarter of a disk is not short */
+    LOAN_MIN = 64 << 20,     /* with less, a disk that was full still counts as full */
+};
+
+bool outage_disk_is_short(const struct volume *wal_disk)
+{
+    uint64_t least = MIN(wal_disk->size / SHORT_SHARE, SHORT_BYTES);
+
+    return wal_disk->free < MAX(volume_low_bytes(wal_disk->size), least);
+}
+
+bool outage_measures(const struct outage *o, const struct volume *wal_disk)
+{
+    return o->sheds || outage_disk_is_short(wal_disk);
+}
+
+static bool is_stuck(const struct outage_view *v)
+{
+    return v->waited_ms >= OUTAGE_STUCK_MS;
+}
+
+static bool service_comes_first(const struct outage_view *v)
+{
+    return v->consent && v->managed && !v->paused && is_stuck(v) && outage_disk_is_short(&v->wal_disk);
+}
+
+void outage_advance(struct outage *o, const struct outage_view *v)
+{
+    /* It lasts until the archive has caught up, or a slow one would cause two reloads for each segment. */
+    o->forces_none = v->segment_waits && (o->forces_none || is_stuck(v));
+    o->sheds = v->removable_bytes > 0 && !v->paused && (o->sheds || v->disk_full || service_comes_first(v));
+}
+
+bool outage_gives_up(const struct outage_view *v)
+{
+    /* A primary first sheds what is archived. If that stays, something unknown retains it, and all later WAL too. */
+    bool frees_room = v->unarchived_bytes > 0 && !(v->primary_runs && v->removable_bytes > 0);
+    bool gives_up = service_comes_first(v) && frees_room;
+
+    assert(!gives_up || (v->consent && v->managed && v->waited_ms > 0 && v->unarchived_bytes > 0)); /* S231 */
+    return gives_up;
+}
+
+uint64_t outage_loan(const struct outage_view *v)
+{
+    uint64_t loan = v->removable_bytes / 2;
+
+    /* The clients of a primary would use the room up, and it needs none for a checkpoint. */
+    if (!v->disk_full || !outage_disk_is_short(&v->wal_disk) || v->primary_runs || v->paused || loan < LOAN_MIN)
+        return 0;
+    return loan;
+}

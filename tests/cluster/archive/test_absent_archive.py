@@ -1,0 +1,188 @@
+"""An archive that takes nothing for long: it must not fill the disks by itself, nor keep the cluster down (S231)."""
+
+import contextlib
+import os
+import re
+from datetime import datetime
+from pathlib import Path
+
+import pytest
+
+from lab import isolation
+from lab.features.archive import Archive
+from lab.features.backups import UNSCHEDULED, archive, assert_restorable, backup, backup_json, new_directory, rows
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.restore import insert, refused
+from lab.features.small_disk import SmallHost
+from lab.host import init_cluster
+from lab.processes import wait_for
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
+RESERVE = 64 << 20
+
+
+@pytest.mark.parametrize("outage", ["test ! -e CLOSED || exit 1", "while test -e CLOSED; do sleep 1; done"],
+                         ids=["refuses", "hangs"])
+def test_no_segment_is_forced_while_one_waits(make_cluster, outage):
+    store = Archive(make_cluster, f"{outage}; cp %p DIR/%f", size=1, archive_timeout="5s")
+    primary = store.first
+    store.close()
+    store.write(primary, 1)
+    wait_for(lambda: primary.value("show archive_timeout") == "0", "the end of forced segments", 90)
+    primary.kill_agent()
+    primary.start()
+    store.cluster.wait_healthy()
+    wait_for(lambda: "archive_timeout is off" in primary.log() and
+             primary.value("show archive_timeout") == "0", "the new agent to find the same", 90)
+    primary.sql("insert into t values (2)")
+    last = primary.value("select pg_walfile_name(pg_current_wal_lsn())")
+
+    store.open()
+    wait_for(Path(store.path, last).exists, "the last commit in the archive, without another write", 120)
+    assert primary.value("show archive_timeout") == "5s"
+
+
+class Box(SmallHost):
+    disk_megabytes = 480
+
+
+def boxes(make_cluster, size, *settings):
+    cluster = init_cluster(make_cluster, size, options=["--ttl=10"], host_type=Box)
+    cluster.cli("edit-config", "--force", "-p", "wal_keep_size=16MB", "-p", "max_wal_size=48MB", "-p",
+                "min_wal_size=32MB", *settings)
+    cluster.repository = new_directory(cluster)
+    backup(cluster, "setup", "--repository", str(cluster.repository), *UNSCHEDULED)
+    cluster.settle()
+    insert(cluster, 1)
+    archive(cluster)
+    return cluster
+
+
+@contextlib.contextmanager
+def repository_away(cluster):
+    away = cluster.repository.rename(cluster.repository.with_name("away"))
+    yield
+    away.rename(cluster.repository)
+
+
+def free_megabytes(node):
+    disk = os.statvfs(node.disk)
+    return disk.f_bavail * disk.f_frsize >> 20
+
+
+def write_segment(cluster, written):
+    """One row in a segment of its own. It is added to `written` once it is acknowledged."""
+    primary = cluster.primary()
+    written.append(primary.value("insert into t select max(n) + 1 from t returning n"))
+    primary.sql("select pg_switch_wal()")
+
+
+def fill_until_no_start(cluster, written):
+    def no_start():
+        failed = r"(did not start|promot.* failed)"
+        return all(free_megabytes(node) < 32 for node in cluster.nodes) and any(
+            "No space left" in node.log() and re.search(failed, node.log()) for node in cluster.nodes)
+
+    def fill():
+        return write_segment(cluster, written) if cluster.primary() else no_start()
+
+    wait_for(fill, "a primary that cannot start", 240)
+
+
+def wait_reserves(cluster):
+    for node in cluster.nodes:
+        wait_for(lambda: node.rest("/reserve")[1]["held_bytes"] == RESERVE, f"the whole reserve of {node}")
+
+
+@needs_root
+def test_full_cluster_returns_with_the_repository(make_cluster):
+    cluster, written = boxes(make_cluster, 2), []
+    with repository_away(cluster):
+        fill_until_no_start(cluster, written)
+        wait_reserves(cluster)  # S125: nothing is lent for WAL that no checkpoint could remove
+        for node in cluster.nodes:  # the new agents have never seen their servers run
+            node.kill_all()
+        for node in cluster.nodes:
+            node.start()
+        fill_until_no_start(cluster, written)
+    primary = cluster.settle(limit=240)
+    assert set(written) <= set(rows(primary))
+    assert not any("gave up" in node.whole_log() for node in cluster.nodes)
+    wait_reserves(cluster)
+    archive(cluster)
+    wait_for(lambda: backup_json(cluster, "list").get("gaps") == [], "a window without gaps", 120)
+    assert_restorable(make_cluster, cluster, cluster.repository)
+
+
+def calls_restorable(cluster, moment):
+    listed = backup_json(cluster, "list", check=False)
+    when = datetime.fromisoformat(moment)
+
+    def within(start, end):
+        return start is not None and datetime.fromisoformat(start) <= when and (
+            end is None or when <= datetime.fromisoformat(end))
+
+    return within(listed.get("restorable_from"), listed.get("restorable_to")) and not any(
+        within(gap["from"], gap.get("to")) for gap in listed.get("gaps", []))
+
+
+def make_room_short(cluster, written, node):
+    """Returns a time in the middle of the segments that this takes."""
+    times = []
+    while free_megabytes(node) > 100:
+        write_segment(cluster, written)
+        cluster.wait_caught_up()
+        cluster.primary().sql("checkpoint")
+        times.append(cluster.primary().value("select clock_timestamp()::text"))
+    return times[len(times) // 2]
+
+
+@needs_root
+def test_service_before_the_archive(make_cluster):
+    cluster, written = boxes(make_cluster, 2, "-s", "backup.give_up_wal=true"), []
+    first = cluster.primary()
+    assert "expected true or false" in cluster.cli("edit-config", "--force", "-s", "backup.give_up_wal=7",
+                                                   check=False).stderr
+    with repository_away(cluster):
+        with cluster.writers(each=False).undisturbed():
+            in_gap = make_room_short(cluster, written, first)
+            wait_for(lambda: free_megabytes(first) > 150, "room on the primary", 90)
+        seen_everywhere(first, "wal_given_up", "wrong", first)
+        assert not calls_restorable(cluster, in_gap)
+
+        # A former primary gives up what it has kept, and the alarm outlasts its agent.
+        cluster.cli("edit-config", "--force", "-s", "backup.give_up_wal=false")
+        make_room_short(cluster, written, first)
+        cluster.switchover()
+        first.kill_all()
+        first.start()
+        cluster.settle()
+        seen_everywhere(cluster.primary(), "wal_given_up", "wrong", first)
+        wait_for(lambda: first.metric("archive_kept_files") > 8, "the kept files")
+        cluster.cli("edit-config", "--force", "-s", "backup.give_up_wal=true")
+        wait_for(lambda: first.metric("archive_kept_files") < 8, "room on the standby", 90)
+
+    def backed_up():
+        if calls_restorable(cluster, in_gap):
+            pytest.fail("`backup list` calls a time in the gap restorable")
+        return backup_json(cluster, "list", check=False)["count"] == 2
+
+    wait_for(backed_up, "a backup although none is scheduled", 240)
+    gone_everywhere(first, "wal_given_up")
+    seen_everywhere(first, "backup_window_gap", "note")
+    assert not calls_restorable(cluster, in_gap)
+    assert "is missing from the archive" in refused(cluster, "--to", in_gap, "--force")
+    assert set(written) <= set(rows(cluster.settle()))
+    assert_restorable(make_cluster, cluster, cluster.repository)
+
+
+@needs_root
+def test_consent_frees_a_primary_that_is_down_already(make_cluster):
+    cluster, written = boxes(make_cluster, 1), []
+    (node,) = cluster.nodes
+    with repository_away(cluster):
+        fill_until_no_start(cluster, written)
+        cluster.cli("edit-config", "--force", "-s", "backup.give_up_wal=true")
+        assert set(written) <= set(rows(cluster.wait_primary(limit=180)))
+        seen_everywhere(node, "wal_given_up", "wrong", node)
+        wait_reserves(cluster)

@@ -111,12 +111,9 @@ static bool list_databases(struct finder *f, PGconn *primary)
 static bool former_wal_is_archived(const struct finder *f)
 {
     json_auto_t *now = cli_get_json(f->cli, f->cluster->base, "/cluster");
+    const json_t *leader = cluster_leader(&(struct cluster){.document = now});
 
-    EACH_ITEM(json_object_get(now, "members"), member) {
-        if (member_is_leader(member) && member_flag(member, "holds_received_wal"))
-            return false;
-    }
-    return true;
+    return leader != NULL && !member_flag(leader, "holds_received_wal");
 }
 
 /* Has the primary archive its current WAL segment, because the mistake that is searched for may be seconds old. */

@@ -144,8 +144,10 @@ def test_reference_has_the_metrics_of_a_running_node(make_cluster):
 
 
 def test_quick_start():
-    """Runs the block unchanged, so it uses build/ and Debian's PostgreSQL whatever the other tests use."""
+    """Runs the README's block, so it uses build/ and Debian's PostgreSQL whatever the other tests use."""
     commands = re.search(r"## Try it on one machine\n.*?```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.S)[1]
+    released = "PATRONICTL_CONFIG_FILE=/tmp/pgquorum-demo/n1/pgquorum.yml build/src/pgquorum list"  # up to 0.6.0
+    commands = commands.replace("scripts/demo switchover", f"{released}\nscripts/demo switchover")
     demo = Path("/tmp/pgquorum-demo")
     assert not demo.exists(), "a demo is running; end it with scripts/demo --stop"
     try:
@@ -155,10 +157,12 @@ def test_quick_start():
         assert not demo.exists()
     finally:
         subprocess.run([ROOT / "scripts/demo", "--stop"], check=True)
-    output = {part.split()[0]: part for part in result.stdout.split("\n+ build/src/pgquorum ")}
-    assert (output["list"].count("| Leader "), output["list"].count("| streaming ")) == (1, 2)
-    assert "takes over in about" in output["explain"]
+    output = {part.split()[0]: part for part in result.stdout.split("\n+ scripts/demo ")}
+    assert "The cluster demo is healthy" in output["status"] and "Last backup" in output["status"]
+    assert "no acknowledged write is lost" in output["explain"]
     assert "Successfully switched over" in output["switchover"]
+    listed = output["explain"].split("+ build/src/pgquorum list")[1]
+    assert (listed.count("| Leader "), listed.count("| streaming ")) == (1, 2)
 
 
 def test_stopping_the_demo_spares_a_reused_pid(tmp_path):

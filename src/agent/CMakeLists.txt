@@ -10,6 +10,7 @@ target_sources(core PRIVATE
   findings/contact.c
   findings/damage.c
   findings/disk_trend.c
+  findings/error_history.c
   findings/fencing.c
   findings/findings.c
   findings/foreign_senders.c

@@ -6,6 +6,7 @@
 #include "services/health/change_log.h"
 #include "services/secrets/credentials.h"
 #include "services/health/damage_store.h"
+#include "services/health/error_store.h"
 #include "services/health/growth.h"
 #include "services/health/host.h"
 #include "services/notify/notifier.h"
@@ -98,6 +99,7 @@ struct node {
     struct notifier notifier;
     struct self_check self_check;
     struct damage_store damage;
+    struct error_store errors;
     struct reserve_driver reserve;
     struct growth growth;
 
@@ -234,6 +236,7 @@ static void node_run_local(struct node *n, uint64_t now_ms)
     trials_run(&n->trials, now_ms);
     self_check_run(&n->self_check, &n->trials, &n->local, now_ms);
     damage_store_run(&n->damage, n->jobs, now_ms, n->clock.wall_us(n->clock.ctx));
+    error_store_run(&n->errors, now_ms);
     if (certificates_run(&n->certificates, n->config, server, now_ms, &n->local))
         http_notify(n->http);
     if (credentials_check_run(&n->credentials, n->dcs, &n->local))
@@ -926,8 +929,11 @@ static int node_open(struct node *n, char *errmsg)
                                            .roles = {.loop = &n->loop, .pg = n->pg, .agent = n->agent, .log = n->log}};
     n->trials = (struct trials){.loop = &n->loop, .pg = n->pg, .agent = n->agent, .log = n->log};
     n->damage = (struct damage_store){.loop = &n->loop, .agent = n->agent, .log = n->log};
-    if (n->pg != NULL)
+    if (n->pg != NULL) {
         damage_store_open(&n->damage, c->raft.data_dir);
+        n->errors = (struct error_store){.loop = &n->loop, .agent = n->agent, .history = pg_error_history(n->pg)};
+        error_store_open(&n->errors, c->raft.data_dir);
+    }
     n->growth.trials = &n->trials;
     n->reserve = (struct reserve_driver){.gatekeeper = {.loop = &n->loop, .pg = n->pg, .agent = n->agent}, .log = n->log};
     reserve_driver_open(&n->reserve, n->clock.now_ms(n->clock.ctx));
@@ -1022,6 +1028,7 @@ static void node_serve(struct node *n)
     change_log_close(&n->changes);
     self_check_close(&n->self_check);
     json_decref(n->damage.record);
+    json_decref(n->errors.saved);
     secret_store_close(&n->secrets);
     rotation_driver_close(&n->rotation);
     n->clock.random(n->clock.ctx, &random, sizeof(random));

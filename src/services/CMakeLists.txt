@@ -2,6 +2,7 @@ add_library(services STATIC
   health/api_watch.c
   health/change_log.c
   health/damage_store.c
+  health/error_store.c
   health/growth.c
   health/host.c
   health/self_check.c

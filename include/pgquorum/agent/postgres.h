@@ -611,6 +611,7 @@ struct config;
 struct log;
 struct trace;
 struct port_clock;
+struct error_history;
 struct guard;
 struct uv_loop_s;
 struct pg_config {
@@ -632,6 +633,7 @@ void pg_members_changed(struct pg *pg, const struct state *state);
 void pg_keep_out(struct pg *pg, bool on, const char *rejections);
 /* Takes a new measurement of the disks, for disk_low and disk_full. */
 void pg_volumes_measured(struct pg *pg, const struct volume volumes[VOLUMES]);
+struct error_history *pg_error_history(struct pg *pg);
 int pg_listen_port(const struct pg *pg);
 void pg_port(struct pg *pg, struct port_postgres *ret);
 /* Close connections and handles; PostgreSQL itself is left as it is. cb when everything is closed. */

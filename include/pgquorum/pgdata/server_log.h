@@ -48,6 +48,7 @@ struct logged_error {
     char sqlstate[SQLSTATE_LEN];
     char message[REASON_LEN];
     bool fatal;
+    bool names_write; /* csvlog and jsonlog have the statement in the same line: see server_log_names_write() */
 };
 
 /* Whether the line begins an ERROR or FATAL message of a session, in any format and language. `prefix` is
@@ -55,7 +56,7 @@ struct logged_error {
 bool server_log_error(const char *line, const char *prefix, struct logged_error *ret);
 /* Whether the line begins the statement of the message before it. Only an English log in the format stderr has such. */
 bool server_log_begins_statement(const char *line);
-/* Whether the line has a keyword of SQL's writing commands, such as INSERT. */
+/* Whether the line has a keyword of SQL's writing commands, such as INSERT, that begins no string constant. */
 bool server_log_names_write(const char *line);
 /* Whether log_line_prefix has this escape, such as 'u' for %u. */
 bool server_log_prefix_has(const char *prefix, char escape);

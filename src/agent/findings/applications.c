@@ -3,6 +3,7 @@
 #include "pgquorum/agent/findings/applications.h"
 
 #include "pgquorum/base/array.h"
+#include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
 
@@ -14,11 +15,13 @@ enum {
     STEADY_MS = 600000,
     ERRORS_KEPT_MS = 900000,
     PAUSE_SLACK_MS = 2000,
+    OF_ONE_CAUSE_MAX = COUNTED_ERRORS_MAX / 4,
     PUBLISHED_DATABASES_MAX = 40,
-    PUBLISHED_LIST_LEN = 7000, /* two lists stay below the limit of an object in a status */
+    PUBLISHED_LIST_LEN = 7000, /* two lists and the history stay below the limit of an object in a status */
 };
 
 static const char translated[] = "log_line_prefix lacks the SQLSTATE, and the messages are not in English";
+static const char too_many[] = "the log has more different errors than can be followed";
 
 #define COPY(field, text) snprintf(field, sizeof(field), "%s", text)
 
@@ -91,6 +94,25 @@ static void note_write(struct watched_database *db, uint64_t now_ms)
     if (!is_being_written(db, now_ms))
         db->writing_ms = now_ms;
     push_time(db->write_ms, LENGTH_OF(db->write_ms), now_ms);
+    db->written_samples++;
+}
+
+static void note_use(struct watched_database *db, uint64_t ms)
+{
+    if (ms <= db->used_ms)
+        return;
+    if (db->used_ms == 0 || db->used_ms + ERROR_PAUSE_MS < ms)
+        db->using_ms = ms;
+    db->used_ms = ms;
+}
+
+static void note_rollbacks(struct application_watch *watch, struct watched_database *db, uint64_t nr, uint64_t now_ms)
+{
+    db->rollback_ms = now_ms;
+    for (unsigned i = 0; i < watch->errors_nr; i++) {
+        if (same_text(watch->errors[i].last.database, db->name))
+            watch->errors[i].streak.rollbacks += nr;
+    }
 }
 
 /* The counter of rows includes those that were rolled back, so some transaction must have committed too, since the
@@ -106,27 +128,31 @@ static void take_database(struct application_watch *watch, const json_t *row, bo
 {
     const char *name = member_text(row, "name");
     struct watched_database *db = FIND_NAMED(watch->databases, watch->databases_nr, name);
-    uint64_t commits, rows, logins;
+    uint64_t commits, rollbacks, rows, logins;
 
     db = db != NULL ? db : add_database(watch, name);
     commits = advance_counter(&db->commits, row, "commits");
+    rollbacks = advance_counter(&db->rollbacks, row, "rollbacks");
     rows = advance_counter(&db->rows, row, "rows");
     logins = advance_counter(&db->sessions, row, "sessions");
     COPY(db->owner, member_text(row, "owner"));
     db->is_agents = member_flag(row, "is_agents");
     db->counts_logins = json_given(row, "sessions") != NULL && !db->is_agents;
+    db->counts_rollbacks = json_given(row, "rollbacks") != NULL;
     db->listed_ms = now_ms;
+    if (inherited || !watch->primary)
+        db->has_history = watch->history.begun;
     if (inherited)
         db->inherited_ms = now_ms;
     if (watch->sampled_ms == 0 || now_ms <= watch->sampled_ms)
         return;
     db->commits_per_second = (uint32_t)(commits * 1000 / (now_ms - watch->sampled_ms));
-    if (commits > logins)
-        db->commit_ms = now_ms;
+    if (rollbacks > 0)
+        note_rollbacks(watch, db, rollbacks, now_ms);
     if (has_written(watch, db, rows > 0 || json_given(row, "rows") == NULL, now_ms))
         note_write(db, now_ms);
     note_logins(db, db->counts_logins ? logins : 0, now_ms);
-    db->used_ms = MAX(db->used_ms, MAX(db->logins_ms, db->write_ms[1]));
+    note_use(db, MAX(db->logins_ms, db->write_ms[1]));
 }
 
 static struct watched_login *add_login(struct application_watch *watch, const char *database, const char *role)
@@ -159,7 +185,7 @@ static void take_sessions(struct application_watch *watch, const json_t *row, ui
     }
     login->seen_ms = now_ms;
     if (db != NULL)
-        db->used_ms = now_ms;
+        note_use(db, now_ms);
 }
 
 static void take_roles(struct application_watch *watch, const json_t *rows, uint64_t now_ms)
@@ -201,6 +227,8 @@ static const char *why_unwatched(const struct application_watch *watch, const js
         return "log_line_prefix lacks the role or the database";
     if (plain && !server_log_prefix_has(prefix, 'e') && watch->unwatched == translated)
         return translated;
+    if (watch->dropped_ms != 0 && watch->dropped_ms + ERROR_PAUSE_MS >= watch->sampled_ms)
+        return too_many;
     return NULL;
 }
 
@@ -230,20 +258,25 @@ static void age_errors(struct application_watch *watch, uint64_t now_ms)
 
     for (unsigned i = 0; i < watch->errors_nr; i++) {
         struct counted_error *e = &watch->errors[i];
-        const struct watched_database *db = watched_database(watch, e->last.database);
-        uint64_t ms = worked_ms(watch, e);
 
         e->known = is_known(watch, e);
-        if (ms > e->streak.since_ms + EVIDENCE_LAG_MS && ms != e->streak.worked_ms)
-            e->streak.survived++;
-        e->streak.worked_ms = ms;
-        if (db != NULL && db->commit_ms == now_ms && now_ms > e->streak.since_ms + EVIDENCE_LAG_MS)
-            e->streak.commits++;
         if (e->last_ms + ERRORS_KEPT_MS > now_ms)
             watch->errors[kept++] = *e;
     }
     watch->errors_nr = kept;
     watch->open_error = 0;
+}
+
+static void extend_history(struct application_watch *watch, const json_t *sample)
+{
+    error_history_advance(&watch->history, (uint32_t)member_count(sample, "day"));
+    watch->history.begun |= watch->primary && watch->unwatched == NULL;
+    EACH_OF(watch->errors, watch->errors_nr, e) {
+        uint32_t streaks = application_streaks(watch, e);
+
+        if (streaks > 0)
+            error_history_note(&watch->history, e->id, streaks);
+    }
 }
 
 void application_watch_advance(struct application_watch *watch, const json_t *sample, bool readable, uint64_t now_ms)
@@ -267,6 +300,7 @@ void application_watch_advance(struct application_watch *watch, const json_t *sa
     take_roles(watch, json_object_get(sample, "roles"), now_ms);
     age_errors(watch, now_ms);
     watch->sampled_ms = now_ms;
+    extend_history(watch, sample);
 }
 
 /* ---- the log ---- */
@@ -281,33 +315,80 @@ static bool matters_less(const struct counted_error *a, const struct counted_err
     return a->last_ms < b->last_ms;
 }
 
-/* NULL if the table is full of errors that matter more. */
-static struct counted_error *add_error(struct application_watch *watch, const struct logged_error *logged)
+static unsigned count_sqlstate(const struct application_watch *watch, const char *sqlstate)
 {
-    struct counted_error added = {.last = *logged, .kind = sqlstate_kind(logged->sqlstate, logged->fatal)};
-    struct counted_error *e = watch->errors;
+    unsigned count = 0;
+
+    EACH_OF(watch->errors, watch->errors_nr, e)
+        count += same_text(e->last.sqlstate, sqlstate);
+    return count;
+}
+
+static struct counted_error *newest_of_crowd(struct application_watch *watch)
+{
+    struct counted_error *newest = NULL;
+
+    for (struct counted_error *e = watch->errors; e < watch->errors + watch->errors_nr; e++) {
+        bool is_newer = newest == NULL || e->streak.since_ms >= newest->streak.since_ms;
+
+        if (is_newer && e->known && count_sqlstate(watch, e->last.sqlstate) > OF_ONE_CAUSE_MAX)
+            newest = e;
+    }
+    return newest;
+}
+
+/* An error stays until it could have repeated. Else many errors in turn would displace each other, and none be seen. */
+static bool may_displace(const struct counted_error *added, const struct counted_error *e, uint64_t now_ms)
+{
+    return !e->known || (added->known && e->last_ms + ERROR_PAUSE_MS < now_ms);
+}
+
+/* The entry of a full table that may go; NULL none. No flood of lines displaces an error that goes on. But an SQLSTATE
+ * that crowds the table, as one cause in many databases does, gives up its newest error to another SQLSTATE. */
+static struct counted_error *dispensable_error(struct application_watch *watch, const struct counted_error *added,
+                                               uint64_t now_ms)
+{
+    struct counted_error *least = NULL;
+
+    for (struct counted_error *e = watch->errors; e < watch->errors + watch->errors_nr; e++) {
+        if (may_displace(added, e, now_ms) && (least == NULL || matters_less(e, least)))
+            least = e;
+    }
+    if (least == NULL && added->known && count_sqlstate(watch, added->last.sqlstate) < OF_ONE_CAUSE_MAX)
+        return newest_of_crowd(watch);
+    return least;
+}
+
+/* NULL if the table is full of errors that matter more. */
+static struct counted_error *add_error(struct application_watch *watch, const struct logged_error *logged, uint32_t id,
+                                       uint64_t now_ms)
+{
+    struct counted_error added = {.id = id, .last = *logged, .kind = sqlstate_kind(logged->sqlstate, logged->fatal)};
+    struct counted_error *e;
 
     added.known = is_known(watch, &added);
-    if (watch->errors_nr < COUNTED_ERRORS_MAX) {
-        e += watch->errors_nr++;
-    } else {
-        for (unsigned i = 1; i < watch->errors_nr; i++)
-            e = matters_less(&watch->errors[i], e) ? &watch->errors[i] : e;
-        if (e->known && !added.known)
-            return NULL;
-    }
-    *e = added;
+    if (watch->errors_nr < COUNTED_ERRORS_MAX)
+        e = &watch->errors[watch->errors_nr++];
+    else
+        e = dispensable_error(watch, &added, now_ms);
+    if (e != NULL)
+        *e = added;
+    else if (added.known)
+        watch->dropped_ms = now_ms;
     return e;
 }
 
-/* A streak ends with a long pause. It also ends with an unusual one in which the database has worked: that was a
- * repair, and the same error is now a new fault. */
-static bool streak_has_ended(const struct application_watch *watch, const struct counted_error *e, uint64_t pause_ms)
+/* A streak ends with a long pause. It also ends with an unusual one in which the database has begun to work again: that
+ * was a repair, and the same error is now a new fault. */
+bool streak_has_ended(const struct application_watch *watch, const struct counted_error *e, uint64_t now_ms)
 {
+    uint64_t pause_ms = now_ms - MIN(e->last_ms, now_ms);
     bool unusual = e->last_ms - e->streak.since_ms >= EVIDENCE_LAG_MS &&
                    pause_ms > 2 * e->streak.longest_pause_ms + PAUSE_SLACK_MS;
 
-    return pause_ms > ERROR_PAUSE_MS || (unusual && worked_ms(watch, e) > e->last_ms);
+    if (pause_ms > ERROR_PAUSE_MS)
+        return true;
+    return unusual && e->streak.survived < SURVIVED_ENOUGH && worked_ms(watch, e) > e->last_ms;
 }
 
 static bool same_error(const struct logged_error *a, const struct logged_error *b)
@@ -316,11 +397,28 @@ static bool same_error(const struct logged_error *a, const struct logged_error *
            same_text(a->database, b->database);
 }
 
+/* The messages of these classes have no values, and tell an error in one table from that in another. */
+static uint32_t error_id(const struct logged_error *logged)
+{
+    bool names_objects = starts_with(logged->sqlstate, "23") ||
+                         (starts_with(logged->sqlstate, "42") && !same_text(logged->sqlstate, "42601"));
+    const char *parts[] = {logged->database, logged->role, logged->sqlstate, names_objects ? logged->message : ""};
+    uint32_t id = logged->fatal;
+
+    EACH_OF(parts, LENGTH_OF(parts), part) {
+        const char *position = strstr(*part, " at character ");
+
+        id = crc32c(id, *part, position != NULL ? (size_t)(position - *part) : strlen(*part));
+    }
+    return id;
+}
+
 /* The agent's sessions have their own lc_messages, so only the log shows the clients' language. */
 static void guess_sqlstate(struct application_watch *watch, const char *line, struct logged_error *logged)
 {
     COPY(logged->sqlstate, sqlstate_of_message(logged->message));
-    if (watch->unwatched == NULL && strstr(line, logged->fatal ? "FATAL:  " : "ERROR:  ") == NULL)
+    if (watch->unwatched == NULL && !server_log_prefix_has(watch->prefix, 'e') &&
+        strstr(line, logged->fatal ? "FATAL:  " : "ERROR:  ") == NULL)
         watch->unwatched = translated;
 }
 
@@ -329,28 +427,42 @@ static void begin_streak(const struct application_watch *watch, struct counted_e
     const struct watched_database *db = watched_database(watch, e->last.database);
     bool steady = db != NULL && is_being_written(db, now_ms) && db->writing_ms + STEADY_MS <= now_ms;
 
-    e->streak = (struct streak){.since_ms = now_ms, .ended_writes = steady};
+    e->streak = (struct streak){.since_ms = now_ms,
+                                .written_samples = db != NULL ? db->written_samples : 0,
+                                .after_history = db != NULL && db->has_history,
+                                .ended_writes = steady,
+                                .earlier = error_history_streaks(&watch->history, e->id)};
+}
+
+static void continue_streak(const struct application_watch *watch, struct counted_error *e, uint64_t now_ms)
+{
+    uint64_t ms = worked_ms(watch, e);
+
+    if (ms > e->streak.since_ms + EVIDENCE_LAG_MS && ms != e->streak.worked_ms)
+        e->streak.survived++;
+    e->streak.worked_ms = ms;
+    e->streak.longest_pause_ms = MAX(e->streak.longest_pause_ms, now_ms - e->last_ms);
 }
 
 /* An error's lines end with its statement. The context before that shows a write within a function. */
 static void take_further_line(struct application_watch *watch, const char *line)
 {
-    struct streak *streak;
-
     if (watch->in_statement && line[0] != '\t')
         watch->open_error = 0;
     if (watch->open_error == 0)
         return;
-    streak = &watch->errors[watch->open_error - 1].streak;
     watch->in_statement |= server_log_begins_statement(line);
-    streak->has_statement |= watch->in_statement;
-    streak->has_write = streak->has_write || server_log_names_write(line);
+    if (!watch->open_writes && server_log_names_write(line)) {
+        watch->open_writes = true;
+        watch->errors[watch->open_error - 1].streak.writes++;
+    }
 }
 
 void application_watch_log(struct application_watch *watch, const char *line, uint64_t now_ms)
 {
     struct logged_error logged;
     struct counted_error *e;
+    uint32_t id;
 
     if (watch->sampled_ms == 0 || !server_log_error(line, watch->prefix, &logged)) {
         take_further_line(watch, line);
@@ -362,15 +474,18 @@ void application_watch_log(struct application_watch *watch, const char *line, ui
         guess_sqlstate(watch, line, &logged);
     if (same_text(logged.sqlstate, "57P03")) /* the server starts or stops, and the agent itself keeps asking */
         return;
-    e = FIRST_OF(watch->errors, watch->errors_nr, each, same_error(&each->last, &logged));
-    e = e != NULL ? e : add_error(watch, &logged);
+    id = error_id(&logged);
+    e = FIRST_OF(watch->errors, watch->errors_nr, each, each->id == id && same_error(&each->last, &logged));
+    e = e != NULL ? e : add_error(watch, &logged, id, now_ms);
     if (e == NULL)
         return;
-    if (e->count == 0 || streak_has_ended(watch, e, now_ms - e->last_ms))
+    if (e->count == 0 || streak_has_ended(watch, e, now_ms))
         begin_streak(watch, e, now_ms);
     else
-        e->streak.longest_pause_ms = MAX(e->streak.longest_pause_ms, now_ms - e->last_ms);
+        continue_streak(watch, e, now_ms);
     e->streak.count++;
+    e->streak.writes += logged.names_write;
+    watch->open_writes = logged.names_write;
     e->count++;
     e->last = logged;
     e->last_ms = now_ms;
@@ -451,9 +566,10 @@ static json_t *errors_json(const struct application_watch *watch)
 char *application_watch_text(const struct application_watch *watch)
 {
     json_t *databases = databases_json(watch);
-    bool is_empty = json_array_size(databases) == 0 && watch->errors_nr == 0 && watch->unwatched == NULL;
-    json_auto_t *published = json_pack("{s:o, s:o, s:s*}", "databases", databases, "errors", errors_json(watch),
-                                       "unwatched", watch->unwatched);
+    bool is_empty = json_array_size(databases) == 0 && watch->errors_nr == 0 && watch->unwatched == NULL &&
+                    !watch->history.begun;
+    json_auto_t *published = json_pack("{s:o, s:o, s:s*, s:o*}", "databases", databases, "errors", errors_json(watch),
+                                       "unwatched", watch->unwatched, "history", error_history_json(&watch->history));
 
     return is_empty ? NULL : json_dumps(published, JSON_COMPACT);
 }

@@ -2,6 +2,7 @@
 
 #include "pgquorum/agent/findings/clients.h"
 
+#include "pgquorum/agent/findings/alarms.h"
 #include "pgquorum/agent/findings/applications.h"
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/base/array.h"
@@ -9,13 +10,14 @@
 #include "rules.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/param.h>
 
 enum {
     NOTE_AFTER_MS = 10000, /* an owner who looks before the alarm sees the cause too */
     FAILURES_MAX = 6,
     VACUUM_WRONG_FACTOR = 6, /* of alarm_vacuum_after, which a nightly dump may exceed */
-    FAILING_SHOWN_MAX = 12,  /* leaves room for the member's other findings in its status */
+    FAILING_NAMED_MAX = 8,   /* leaves room for the member's other findings in its status */
 };
 
 static uint64_t lasted_ms(const struct client_watch *watch, const struct bottleneck *b)
@@ -96,19 +98,86 @@ void judge_own_clients(struct judgement *j, const struct judge_input *in)
         judgement_pass(j, v->name, "%s has free connections for applications", v->name);
 }
 
-static void add_failing(struct judgement *j, const struct ha_view *v, const struct counted_error *e)
+struct failing {
+    const struct counted_error *error;
+    struct failure failure;
+};
+
+static struct finding *add_failing(struct judgement *j, const struct ha_view *v, const struct failing *failing)
 {
+    const struct counted_error *e = failing->error;
     const struct logged_error *last = &e->last;
     bool is_chosen = json_given(v->dynconf->document, "alarm_failing_after") != NULL;
-    bool is_closed = same_text(last->sqlstate, "25006") || same_text(last->sqlstate, "55000");
+    bool may_hasten = !is_chosen && failing->failure.level > FINDING_NOTE;
     struct finding *f = FINDING_ADD(
-        j, application_failing, v->name, v->name, last->database, e->kind == ERROR_LOGIN ? "login" : "committed write",
+        j, application_failing, v->name, v->name, last->database, failing->failure.what,
         (unsigned)((e->last_ms - e->streak.since_ms) / 1000), sqlstate_meaning(last->sqlstate), last->sqlstate,
-        is_chosen ? "" : ". To make this an alarm: pgquorum edit-config -s alarm_failing_after=120");
+        may_hasten ? ". To be told at once: pgquorum edit-config -s alarm_failing_after=120" : "");
 
-    finding_about(f, "database %s", last->database);
-    f->level = is_chosen && !(is_closed && v->dynconf->read_only_intended) ? FINDING_WRONG : FINDING_NOTE;
-    snprintf(f->quote, sizeof(f->quote), "PostgreSQL tells role %s: %s", last->role, last->message);
+    f->level = is_chosen ? failing->failure.level : MIN(failing->failure.level, FINDING_RISK);
+    f->alarm_after_s = is_chosen && f->level == FINDING_RISK ? ALARM_WRONG_S : 0;
+    if (failing->failure.confirmed)
+        snprintf(f->quote, sizeof(f->quote), "PostgreSQL tells role %s: %s", last->role, last->message);
+    return finding_about(f, "database %s, SQLSTATE %s", last->database, last->sqlstate);
+}
+
+/* The worst first, and then the oldest, so that no later error takes the place of one that is shown. */
+static int compare_failing(const void *left, const void *right)
+{
+    const struct failing *a = left, *b = right;
+
+    if (a->failure.level != b->failure.level)
+        return a->failure.level > b->failure.level ? -1 : 1;
+    if (a->error->streak.since_ms != b->error->streak.since_ms)
+        return a->error->streak.since_ms < b->error->streak.since_ms ? -1 : 1;
+    return a->error < b->error ? -1 : 1;
+}
+
+static unsigned find_failing(const struct ha_view *v, struct failing ret[COUNTED_ERRORS_MAX])
+{
+    const struct application_watch *watch = v->pg->application_watch;
+    uint32_t limit_ms = MAX(v->dynconf->alarm_failing_after_ms, EVIDENCE_LAG_MS);
+    unsigned nr = 0;
+
+    EACH_OF(watch->errors, watch->errors_nr, e) {
+        struct failure failure = application_failure(watch, e, limit_ms);
+        bool is_closed = same_text(e->last.sqlstate, "25006") || same_text(e->last.sqlstate, "55000");
+
+        if (is_closed && v->dynconf->read_only_intended)
+            failure.level = FINDING_NOTE;
+        if (failure.what != NULL)
+            ret[nr++] = (struct failing){e, failure};
+    }
+    qsort(ret, nr, sizeof(*ret), compare_failing);
+    return nr;
+}
+
+/* Names a few databases for each SQLSTATE. One more finding stands for all that are left. */
+static void judge_failing(struct judgement *j, const struct ha_view *v)
+{
+    struct failing list[COUNTED_ERRORS_MAX];
+    const struct failing *first_left = NULL;
+    unsigned nr = find_failing(v, list), named = 0, left = 0;
+    json_auto_t *causes = nr > 0 ? json_object() : NULL;
+    struct finding *f;
+
+    EACH_OF(list, nr, failing) {
+        const char *sqlstate = failing->error->last.sqlstate;
+        uint64_t count = member_count(causes, sqlstate);
+
+        if (count < FINDINGS_OF_ONE_CAUSE && named < FAILING_NAMED_MAX) {
+            json_add(causes, sqlstate, json_integer((json_int_t)count + 1));
+            named++;
+            (void)add_failing(j, v, failing);
+        } else if (left++ == 0) {
+            first_left = failing;
+        }
+    }
+    if (first_left == NULL)
+        return;
+    f = finding_about(add_failing(j, v, first_left), "further errors");
+    if (left > 1)
+        text_append(f->what, sizeof(f->what), "; at least %u more errors repeat in this or other databases", left - 1);
 }
 
 static void add_unwatched(struct judgement *j, const char *name, const char *why)
@@ -133,27 +202,15 @@ static bool has_application(const struct application_watch *watch)
     return false;
 }
 
-/* Reports one error for each database. */
+/* What the log does show is judged even if the watch is incomplete, since a forged line can make it seem so. */
 void judge_own_applications(struct judgement *j, const struct judge_input *in)
 {
     const struct ha_view *v = &in->forecast->view;
     const struct application_watch *watch = v->pg->application_watch;
-    uint32_t limit_ms = v->dynconf->alarm_failing_after_ms;
-    const char *shown[FAILING_SHOWN_MAX + 1] = {NULL};
-    unsigned shown_nr = 0;
 
-    if (watch == NULL || limit_ms == 0 || v->pg->run != PG_RUN_UP || v->pg->query_failing)
+    if (watch == NULL || v->dynconf->alarm_failing_after_ms == 0 || v->pg->run != PG_RUN_UP || v->pg->query_failing)
         return;
-    if (watch->unwatched != NULL) {
-        if (has_application(watch))
-            add_unwatched(j, v->name, watch->unwatched);
-        return;
-    }
-    EACH_OF(watch->errors, watch->errors_nr, e) {
-        if (shown_nr < FAILING_SHOWN_MAX && !text_listed(shown, e->last.database) &&
-            application_fails(watch, e, MAX(limit_ms, EVIDENCE_LAG_MS))) {
-            add_failing(j, v, e);
-            shown[shown_nr++] = e->last.database;
-        }
-    }
+    if (watch->unwatched != NULL && has_application(watch))
+        add_unwatched(j, v->name, watch->unwatched);
+    judge_failing(j, v);
 }

@@ -135,20 +135,32 @@ void judge(const struct judge_input *in, struct judge_memory *memory, struct jud
     assert(judge_informed(in) || ret->failed || judgement_level(ret) > FINDING_NOTE); /* ignorance is never "ok" */
 }
 
-char *judge_own_text(const struct judgement *j)
+/* A stranger can cause it with forged lines in the log. */
+static bool may_be_forged(const struct finding *f)
 {
-    json_t *list = json_array();
-    json_auto_t *published = json_pack("{s:o}", "list", list);
-    size_t len = 0;
+    return f->level < FINDING_WRONG && strcmp(f->code, "application_failing") == 0;
+}
 
-    for (unsigned i = 0; i < j->nr && published != NULL; i++) {
-        json_auto_t *finding = j->list[i].own ? finding_json_quoted(&j->list[i]) : NULL;
+/* Adds the length of those that do not fit too. */
+static void append_own(json_t *list, const struct judgement *j, bool forgeable, size_t *len)
+{
+    EACH_OF(j->list, j->nr, f) {
+        json_auto_t *finding = f->own && may_be_forged(f) == forgeable ? finding_json_quoted(f) : NULL;
 
         if (finding == NULL)
             continue;
-        len += json_dumpb(finding, NULL, 0, JSON_COMPACT);
-        if (len <= OWN_TEXT_MAX)
+        *len += json_dumpb(finding, NULL, 0, JSON_COMPACT);
+        if (*len <= OWN_TEXT_MAX)
             json_array_append(list, finding);
     }
+}
+
+char *judge_own_text(const struct judgement *j)
+{
+    json_auto_t *list = json_array(), *published = json_pack("{s:O}", "list", list);
+    size_t len = 0;
+
+    append_own(list, j, false, &len);
+    append_own(list, j, true, &len);
     return len > 0 ? json_dumps(published, JSON_COMPACT) : NULL;
 }

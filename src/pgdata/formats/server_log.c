@@ -587,19 +587,20 @@ static void make_printable(char *text)
 
 bool server_log_error(const char *line, const char *prefix, struct logged_error *ret)
 {
-    bool found;
+    bool found, structured = starts_with(line, "{\"timestamp\":") || begins_csv_record(line);
 
     *ret = (struct logged_error){0};
     if (line[0] == '\t')
         return false;
-    if (starts_with(line, "{\"timestamp\":"))
-        found = error_of_json(line, ret);
-    else if (begins_csv_record(line))
-        found = error_of_csv(line, ret);
-    else
+    if (!structured)
         found = error_of_stderr(line, prefix, ret);
+    else if (line[0] == '{')
+        found = error_of_json(line, ret);
+    else
+        found = error_of_csv(line, ret);
     if (!found)
         return false;
+    ret->names_write = structured && server_log_names_write(line);
     make_printable(ret->database);
     make_printable(ret->role);
     make_printable(ret->message);
@@ -619,11 +620,13 @@ bool server_log_names_write(const char *line)
     static const char *const keywords[] = {"INSERT", "UPDATE", "DELETE", "MERGE", "COPY", "CALL"};
 
     for (const char *at = line; *at != '\0'; at += *at != '\0') {
+        bool is_text = at > line && strchr("'%", at[-1]) != NULL; /* as in a monitor's LIKE 'UPDATE%' */
         size_t len = 0;
 
         while (isalnum((unsigned char)at[len]) || at[len] == '_')
             len++;
-        if (ANY_OF(keywords, LENGTH_OF(keywords), word, strlen(*word) == len && strncasecmp(at, *word, len) == 0))
+        if (!is_text &&
+            ANY_OF(keywords, LENGTH_OF(keywords), word, strlen(*word) == len && strncasecmp(at, *word, len) == 0))
             return true;
         at += len;
     }

@@ -57,9 +57,10 @@ def running(node, statements):
         thread.join()
 
 
-def failing(node):
+def failing(node, level="wrong"):
     rows = node.rest("/findings")[1]["findings"]
-    return sorted(row["what"].split()[5] for row in rows if row["code"] == "application_failing")
+    return sorted(row["what"].split()[5] for row in rows
+                  if (row["code"], row["level"]) == ("application_failing", level))
 
 
 def test_failing_applications_are_named_and_their_values_stay_private(make_cluster):
@@ -104,6 +105,31 @@ def test_failing_applications_are_named_and_their_values_stay_private(make_clust
         statements["shop"] = order
         primary.sql("alter role blog password 'right'")
         gone_everywhere(standby, "application_failing")
+
+
+def test_a_new_error_is_sent_beside_a_heartbeat_and_an_old_one_never(make_cluster):
+    cluster = init_cluster(make_cluster, 2, options=("--ttl", "30"))
+    first, second = cluster.primary(), cluster.standbys()[0]
+    cluster.cli("edit-config", "--force", "-s", "alarm_failing_after=30")
+    heartbeat = "insert into orders default values; commit"
+    statements = {"legacy": f"{heartbeat}; insert into orders values (null)", "shop": heartbeat}
+    for name in statements:
+        create(first, name)
+
+    with Receiver() as receiver:
+        receiver.subscribe(cluster)
+        with running(first, statements):
+            wait_for(lambda: "[" in Path(second.raft, "known-errors.json").read_text()[1:], "the shared history", 120)
+            assert failing(first, "note") == ["legacy"]
+        cluster.switchover()
+        second.kill_agent()
+        second.start()
+        cluster.settle()
+        statements["shop"] = statements["legacy"]
+        with running(second, statements):
+            receiver.wait("began", "application_failing", second.name, limit=120)
+            assert (failing(first, "risk"), failing(first, "note")) == (["shop"], ["legacy"])
+        assert "legacy" not in str(receiver.messages)
 
 
 @pytest.mark.parametrize("destination", ["pipe", "stderr", "csvlog", "jsonlog"])

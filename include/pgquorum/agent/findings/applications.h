@@ -6,6 +6,8 @@
 #ifndef PGQUORUM_APPLICATIONS_H
 #define PGQUORUM_APPLICATIONS_H
 
+#include "pgquorum/agent/findings/error_history.h"
+#include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/findings/sqlstates.h"
 #include "pgquorum/pgdata/server_log.h"
 
@@ -19,26 +21,31 @@ enum {
     ERROR_PAUSE_MS = 70000,  /* a longer pause ends a streak of errors; a job that fails every minute has none */
     EVIDENCE_LAG_MS = 30000, /* a sample can show a success so much later */
     SURVIVED_ENOUGH = 4,
+    STREAK_MIN = 8, /* more errors than a person causes by hand */
 };
 
 /* All times are 0 for never. */
 struct watched_database {
     char name[NAME_LEN];
-    char owner[NAME_LEN];             /* "" if that is a superuser */
-    uint64_t commits, rows, sessions; /* PostgreSQL's counters */
+    char owner[NAME_LEN];                        /* "" if that is a superuser */
+    uint64_t commits, rollbacks, rows, sessions; /* PostgreSQL's counters */
     uint32_t commits_per_second;
     bool counts_logins; /* `sessions` is known, and is not swamped by the agent's own */
+    bool counts_rollbacks;
     bool is_agents;
     uint64_t listed_ms;
     /* When this agent found the server as a primary, or it became one. What its clients did before is unknown. */
     uint64_t inherited_ms;
+    bool has_history; /* the history of errors covers that time */
+    unsigned written_samples;
     /* The counters include the agent's trials and autovacuum, so a single event proves nothing. */
     uint64_t write_ms[2]; /* the newest samples with committed writes, newest first */
     uint64_t writing_ms;  /* since when it has had those without a pause */
-    uint64_t commit_ms;   /* the newest sample with a commit other than that of a login */
+    uint64_t rollback_ms; /* the newest sample with a rollback */
     uint64_t login_ms[3]; /* the newest logins, likewise */
     uint64_t logins_ms;   /* when it last had logins regularly */
     uint64_t used_ms;     /* when it last had those, or writes regularly, or an open session */
+    uint64_t using_ms;    /* since when it has been used without a pause */
 };
 
 /* A role whose sessions were seen in a database. */
@@ -55,8 +62,9 @@ struct watched_role {
     bool retired; /* it may not log in */
 };
 
-/* The errors with one database, role and SQLSTATE. */
+/* The errors with one database, role and SQLSTATE. If their messages name only objects, those must be the same too. */
 struct counted_error {
+    uint32_t id; /* a checksum of all that */
     struct logged_error last;
     enum error_kind kind;
     bool known; /* the server has this database and role, so a stranger's errors never displace it */
@@ -65,10 +73,13 @@ struct counted_error {
         uint64_t since_ms, count, longest_pause_ms;
         unsigned survived;  /* the samples in which the database has worked all the same */
         uint64_t worked_ms; /* the newest of them */
-        unsigned commits;   /* the samples in which the database has committed anything */
-        bool has_statement; /* the log has shown a statement that failed so, ... */
-        bool has_write;     /* ... and one that writes */
-        bool ended_writes;  /* the database was written steadily until the streak began */
+        uint64_t writes;    /* the errors whose statement writes */
+        uint64_t rollbacks; /* that the database has counted meanwhile */
+        /* As of its start: */
+        unsigned written_samples; /* the database's */
+        bool after_history;       /* the database's has_history */
+        bool ended_writes;        /* the database was written steadily */
+        uint32_t earlier;         /* the error's streaks in the history */
     } streak;
 };
 
@@ -81,8 +92,11 @@ struct application_watch {
     uint64_t rules_changed_ms;
     char prefix[REASON_LEN];
     const char *unwatched; /* why failing applications cannot be noticed; NULL if they can */
-    unsigned open_error;   /* 1 + the index of the error whose further lines may follow in the log; 0 none */
-    bool in_statement;     /* those lines have reached its statement */
+    uint64_t dropped_ms;   /* when an error last found no room */
+    struct error_history history;
+    bool open_writes;    /* the further lines so far have shown a write */
+    unsigned open_error; /* 1 + the index of the error whose further lines may follow in the log; 0 none */
+    bool in_statement;   /* those lines have reached its statement */
     unsigned databases_nr, logins_nr, roles_nr, errors_nr;
     struct watched_database databases[WATCHED_DATABASES_MAX];
     struct watched_login logins[WATCHED_LOGINS_MAX];
@@ -100,11 +114,22 @@ const struct watched_database *watched_database(const struct application_watch *
 const struct watched_login *watched_login(const struct application_watch *watch, const struct logged_error *error);
 const struct watched_role *watched_role(const struct application_watch *watch, const char *name);
 
-/* Whether an application that was succeeding has had only this error for `limit_ms`. */
-bool application_fails(const struct application_watch *watch, const struct counted_error *e, uint32_t limit_ms);
+bool streak_has_ended(const struct application_watch *watch, const struct counted_error *e, uint64_t now_ms);
 
-/* For member_status.applications: a JSON object with the lists "databases" and "errors" of GET /clients, and
- * "unwatched". To be freed; NULL if there is nothing to say. */
+struct failure {
+    const char *what; /* that the application has had; NULL if there is nothing to report */
+    enum finding_level level;
+    bool confirmed; /* by the server, so that the error's message is unlikely to be forged */
+};
+
+/* What is known about an error once it has repeated for `limit_ms`. */
+struct failure application_failure(const struct application_watch *watch, const struct counted_error *e,
+                                   uint32_t limit_ms);
+/* How many streaks of this error the history should have by now; 0 if this one does not count. */
+uint32_t application_streaks(const struct application_watch *watch, const struct counted_error *e);
+
+/* For member_status.applications: a JSON object with the lists "databases" and "errors" of GET /clients,
+ * "unwatched" and "history". To be freed; NULL if there is nothing to say. */
 char *application_watch_text(const struct application_watch *watch);
 
 #endif

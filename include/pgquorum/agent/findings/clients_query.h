@@ -127,6 +127,7 @@
 /* One JSON object, for applications.h. $1 is the "xid" of the previous one. This is a format, whose argument is the
  * expression for a database's number of sessions.
  *
+ *   day         the date, counted from 1970
  *   committed   whether one of the transactions since then has committed a write
  *   databases   their counters, which are NULL if reading them would wait for the collector
  *   sessions    by database and role, when the newest began. The agent's and a local superuser's are left out
@@ -136,11 +137,13 @@
  * The other keys are the log's settings. */
 #define APPLICATIONS_QUERY                                                                                       \
     "SELECT json_build_object('xid', xid, 'primary', NOT pg_is_in_recovery(),"                                   \
+    " 'day', current_date - date '1970-01-01',"                                                                  \
     " 'committed', CASE WHEN $1 > 0 AND NOT pg_is_in_recovery() THEN EXISTS (SELECT"                             \
     "  FROM generate_series(xid - 1, greatest($1, xid - 10000), -1) x WHERE txid_status(x) = 'committed') END,"  \
     " 'databases', (SELECT json_agg(d) FROM (SELECT datname AS name, datname = current_database() AS is_agents," \
     "   (SELECT rolname FROM pg_authid a WHERE a.oid = datdba AND NOT rolsuper) AS owner,"                       \
     "   CASE WHEN counts THEN pg_stat_get_db_xact_commit(oid) END AS commits,"                                   \
+    "   CASE WHEN counts THEN pg_stat_get_db_xact_rollback(oid) END AS rollbacks,"                               \
     "   CASE WHEN counts THEN pg_stat_get_db_tuples_inserted(oid) + pg_stat_get_db_tuples_updated(oid)"          \
     "    + pg_stat_get_db_tuples_deleted(oid) END AS rows, CASE WHEN counts THEN %s END AS sessions"             \
     "  FROM pg_database WHERE NOT datistemplate ORDER BY oid LIMIT 500) d),"                                     \

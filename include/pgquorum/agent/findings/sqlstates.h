@@ -7,7 +7,7 @@
 enum error_kind {
     ERROR_ROUTINE,   /* healthy applications cause it too, or it is unknown */
     ERROR_LOGIN,     /* a refused login */
-    ERROR_WRITE,     /* the failed statement was probably a write */
+    ERROR_WRITE,     /* only a write fails so */
     ERROR_STATEMENT, /* any other failed statement */
 };
 

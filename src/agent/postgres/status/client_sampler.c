@@ -132,6 +132,11 @@ void client_sampler_logged(struct pg *pg, const char *piece, bool torn)
         application_watch_log(&s->applications, line, now_ms);
 }
 
+struct error_history *pg_error_history(struct pg *pg)
+{
+    return &pg->client_sampler.applications.history;
+}
+
 void client_sampler_reset(struct pg *pg)
 {
     struct client_sampler *s = &pg->client_sampler;

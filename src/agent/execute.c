@@ -127,6 +127,25 @@ static uint64_t agent_fork_lsn(const struct agent *a, const struct ha_view *v)
     return candidate_fork_lsn(dcs_state(a->cfg.dcs), ha_view_timeline(v));
 }
 
+/* Whether the election at this fork has promised every commit that a synchronous standby had confirmed. Without the
+ * commit module, a client that cancels its wait is told of a success all the same. Only messages depend on this. */
+static bool agent_fork_is_lossless(const struct agent *a, const struct ha_view *v, uint64_t fork_lsn)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    const struct state_history *last = s->history_nr > 0 ? &s->history[s->history_nr - 1] : NULL;
+
+    if (!a->dynconf.hold_commit_cancel || last == NULL || last->lsn != fork_lsn ||
+        last->timeline != ha_view_timeline(v))
+        return false;
+    EACH_PEER(a->cfg.dcs, peer) {
+        const struct member_status *winner = peer->status;
+
+        if (winner != NULL && winner->epoch == last->epoch && winner->promised_lsn != 0)
+            return winner->promised_lsn <= fork_lsn;
+    }
+    return false;
+}
+
 static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const struct ha_plan *plan)
 {
     bool again = a->memory.outcomes.start_failed_ms != 0;
@@ -188,12 +207,14 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.kind = PG_ORDER_REWIND;
         order.keep = plan->keep;
         order.lsn = agent_fork_lsn(a, v);
+        order.unconfirmed = agent_fork_is_lossless(a, v, order.lsn);
         trace_event(a->cfg.trace, "data.rewind", "\"from\":\"%s\"", plan->upstream.name);
         agent_order(a, &order);
         break;
     case HA_CLONE:
         order.kind = PG_ORDER_CLONE;
         order.lsn = agent_fork_lsn(a, v);
+        order.unconfirmed = agent_fork_is_lossless(a, v, order.lsn);
         order.may_replace = plan->may_replace;
         order.keep = plan->keep;
         memcpy(order.differences, a->requests.reinit_differences, sizeof(order.differences));

@@ -5,7 +5,11 @@
 #include <assert.h>
 #include <string.h>
 
-enum { ROUTE_LIMIT_MS = 10000 };
+enum {
+    ROUTE_LIMIT_MS = 10000,
+    ABSENT_MS = 15000,  /* longer than a Raft election */
+    GREETING_MS = 3000, /* a status arrives with the connection, up to so long before the majority is back */
+};
 
 const char *change_phase_name(enum change_phase phase)
 {
@@ -56,7 +60,8 @@ static void end_phase(struct change_watch *w, enum change_phase phase, uint64_t 
 static void watch_primary(struct change_watch *w, const struct change_input *in)
 {
     assert(in->holder != NULL);
-    *w = (struct change_watch){.state = WATCH_SERVING, .since_ms = in->heard_ms};
+    *w = (struct change_watch){
+        .state = WATCH_SERVING, .since_ms = in->heard_ms, .contact_ms = w->contact_ms, .returned_ms = w->returned_ms};
     w->granted_request = in->granted_request;
     memcpy(w->change.from, in->lock->holder, NAME_LEN);
     w->change.from_timeline = in->holder->timeline;
@@ -116,10 +121,31 @@ static void await_primary(struct change_watch *w, const struct change_input *in)
     }
 }
 
+/* A change that was made while this node was cut off or frozen is not new, and this node knows neither its time nor its
+ * cause. The members that were present have recorded it. */
+static void forget_missed_change(struct change_watch *w, const struct change_input *in)
+{
+    bool newer = in->newest_epoch > w->change.epoch || in->lock->epoch > w->change.epoch;
+    bool has_won = in->holds && in->lock->epoch > w->change.epoch;
+    bool returned = w->contact_ms != 0 && in->now_ms >= w->contact_ms + ABSENT_MS;
+
+    if (returned)
+        w->returned_ms = in->now_ms;
+    if (in->quorum)
+        w->contact_ms = in->now_ms;
+    if (w->returned_ms == 0 || !in->quorum)
+        return;
+    if (newer && !has_won && w->state <= WATCH_ELECT)
+        w->state = WATCH_UNKNOWN;
+    if (newer || in->newest_ms + GREETING_MS >= w->returned_ms)
+        w->returned_ms = 0;
+}
+
 bool change_watch_step(struct change_watch *w, const struct change_input *in, struct primary_change *ret)
 {
     bool serving = serves(in), complete = false;
 
+    forget_missed_change(w, in);
     if (w->state == WATCH_PROMOTE && serving && strcmp(in->lock->holder, w->change.from) != 0) {
         end_phase(w, CHANGE_PROMOTE, in->now_ms);
         memcpy(w->change.to, in->lock->holder, NAME_LEN);

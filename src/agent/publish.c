@@ -117,7 +117,9 @@ static void status_candidate(const struct ha_view *v, struct member_status *s)
     s->replay_speed = self.replay_speed;
     s->readable_lsn = self.damaged ? self.lsn : 0;
     s->maybe_short = self.maybe_short;
-    s->damaged_us = v->own_wal.damaged_us;
+    s->damaged_us = v->own_wal.damage.found_us;
+    s->damaged_lsn = v->own_wal.damage.lsn;
+    memcpy(s->damaged_writer, v->own_wal.damage.writer, sizeof(s->damaged_writer));
     s->query_error[0] = 0;
     s->query_age_ms = 0;
     if (candidate_query_broken(v)) {
@@ -311,6 +313,7 @@ static bool agent_make_status(struct agent *a)
         s->stop_lsn = v->lock.converting ? ha_view_stop_lsn(v) : 0;
     s->raft_full = !v->raft.has_space;
     s->seen_epoch = v->lock.epoch;
+    s->promised_lsn = v->lock.ours && a->grant.promised_epoch == v->lock.epoch ? a->grant.promised_lsn : 0;
     s->holder_lsn = a->memory.holder_lsn;
     s->seen_free = v->raft.ready && v->lock.phase == LOCK_FREE && v->lock.free_since_ms != 0 &&
                    (s->obstacles & OBSTACLE_BIT(OBSTACLE_DETACHING)) == 0 &&

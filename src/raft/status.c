@@ -280,6 +280,9 @@ static const struct field fields[] = {
     FIELD(ignored_slots, FIELD_OBJECT),
     FIELD(lost_slots, FIELD_OBJECT),
     URGENT(archive.given_up, FIELD_UTF8),
+    FIELD(damaged_lsn, FIELD_U64),
+    FIELD(damaged_writer, FIELD_UTF8),
+    FIELD(promised_lsn, FIELD_U64),
     {.kind = FIELD_END},
 };
 

@@ -533,11 +533,42 @@ static void unlisted_output_plugin(void **state)
     expect_none(t, "slot_plugin_unlisted");
 }
 
+static void one_damaged_record_on_two_standbys_blames_the_primary(void **state)
+{
+    struct judge_scene *t = *state;
+
+    for (unsigned i = 1; i <= 2; i++) {
+        t->s[i].damaged_us = t->f.view.wall_us;
+        t->s[i].damaged_lsn = 500 + i;
+        strcpy(t->s[i].damaged_writer, "n0");
+    }
+    expect(t, "wal_was_damaged", "n1", FINDING_RISK, "n1 found damage in its WAL");
+    assert_null(judgement_find(&t->j, "wal_was_damaged", "n0"));
+    t->s[2].damaged_lsn = t->s[1].damaged_lsn;
+    expect(t, "wal_was_damaged", "n0", FINDING_RISK, "n1 and n2 found damage in the same record of n0's WAL");
+    assert_null(judgement_find(&t->j, "wal_was_damaged", "n1"));
+}
+
+static void a_member_that_has_missed_a_failover_is_catching_up(void **state)
+{
+    struct judge_scene *t = *state;
+
+    t->in.leader_ready = false;
+    t->s[0].role = ROLE_REPLICA;
+    t->s[1].epoch = t->f.view.lock.epoch + 1;
+    assert_non_null(judgement_find(judged(t), "no_primary", ""));
+    t->s[1].role = ROLE_PRIMARY;
+    expect(t, "catching_up", "n3", FINDING_RISK, "");
+    expect_none(t, "no_primary");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         JUDGE_TEST(healthy_cluster_has_no_finding),
         JUDGE_TEST(worst_comes_first),
+        JUDGE_TEST(one_damaged_record_on_two_standbys_blames_the_primary),
+        JUDGE_TEST(a_member_that_has_missed_a_failover_is_catching_up),
         JUDGE_TEST(texts_stay_text),
         JUDGE_TEST(unlisted_output_plugin),
         JUDGE_TEST(hung_primary),

@@ -67,6 +67,25 @@ static void test_lost_host(void **state)
     assert_false(step(1, LOCK_HELD, PG_RUNNING));
 }
 
+static void test_a_missed_change_is_not_new(void **state)
+{
+    for (int missed = 0; missed <= 1; missed++) {
+        setup(state);
+        in.quorum = true;
+        assert_false(step(1000, LOCK_HELD, PG_RUNNING));
+        in.quorum = false;
+        assert_false(step(60000, LOCK_HELD, PG_STOPPED));
+        in.quorum = true; /* without the majority, the others could either go on or not */
+        in.newest_ms = in.now_ms;
+        in.newest_epoch = lock.epoch + (uint64_t)missed;
+        assert_false(step(1000, LOCK_HELD, PG_STOPPED));
+        assert_false(step(10, LOCK_FREE, PG_STOPPED));
+        grant("b");
+        assert_false(step(10, LOCK_HELD, PG_STARTING));
+        assert_int_equal(step(10, LOCK_HELD, PG_RUNNING), !missed);
+    }
+}
+
 static void test_switchover_and_route(void **state)
 {
     (void)state;
@@ -136,6 +155,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_lost_host, setup),
+        cmocka_unit_test_setup(test_a_missed_change_is_not_new, setup),
         cmocka_unit_test_setup(test_switchover_and_route, setup),
         cmocka_unit_test_setup(test_switchover_whose_request_was_never_seen, setup),
         cmocka_unit_test_setup(test_crash_with_a_failed_candidate_and_no_route, setup),

@@ -120,6 +120,9 @@ static void fill(struct member_status *s)
     s->query_age_ms = 19;
     s->vip = (struct vip_status){"10.0.0.9/24", "eth0", true, "no carrier", "02:00:00:00:00:01", "10.0.0.8"};
     s->slots_nr = 2;
+    s->damaged_lsn = 0x4000028;
+    strcpy(s->damaged_writer, "node1");
+    s->promised_lsn = 0x4000000;
     s->slots = calloc(2, sizeof(*s->slots));
     s->slots[0] = (struct slot_status){.name = "node2", .active = true, .restart_lsn = 9, .generation = SLOT_MEMBER};
     s->slots[1] = (struct slot_status){.name = "cdc",

@@ -343,6 +343,7 @@ struct pg_facts {
     char files_without_room[REASON_LEN]; /* why the last operation with KEEP_FILES_OR_FAIL has failed; "" it has not */
     char discarded[REASON_LEN]; /* the last rewind or base backup of this agent that discarded commits, ... */
     uint64_t discarded_ms;      /* ... and when; 0 none */
+    bool discarded_unconfirmed; /* that order's `unconfirmed` */
     /* the running order */
     unsigned order; /* enum pg_order_kind until `done` is called, 0 none */
     uint64_t order_started_ms;
@@ -451,6 +452,9 @@ struct pg_keep {
 
 #define RECORDS_LAST UINT64_MAX /* those of the last segment that both sides should have */
 
+#define TEXT_UNCONFIRMED \
+    "no client was told that these commits had succeeded, unless it has lowered synchronous_commit: "
+
 struct pg_order {
     enum pg_order_kind kind;
     struct pg_upstream upstream;
@@ -482,6 +486,7 @@ struct pg_order {
     bool upgrade;       /* LEND: to the conversion of a major upgrade */
     struct reinit_record reinits; /* CLONE, unless count is 0: stored before the data is changed */
     uint64_t epoch;   /* PROMOTE, START_PRIMARY. SALVAGE: the number in the name of the copy */
+    bool unconfirmed; /* REWIND, CLONE: no standby has confirmed a commit that is discarded */
     /* REWIND, CLONE: the WAL after `lsn` is discarded; 0 none, or not known */
     uint64_t lsn;     /* CHECK_LOSSLESS: from this record boundary (standby's replayed LSN) ... */
     uint64_t lsn_end; /* ... is anything there that ends after this (standby's received LSN)?

@@ -39,7 +39,10 @@ struct change_input {
     bool restore;                       /* a switch or undo awaits its grant */
     const struct member_status *holder; /* of the lock's last holder; NULL if never heard */
     uint64_t heard_ms;                  /* when that status arrived */
-    enum change_route route;            /* of the virtual IP and the poolers to that member */
+    bool quorum;
+    bool holds;                       /* this node is the lock's last holder */
+    uint64_t newest_epoch, newest_ms; /* the highest that another member has seen; when the last status arrived */
+    enum change_route route;          /* of the virtual IP and the poolers to that member */
 };
 
 struct primary_change {
@@ -63,6 +66,8 @@ struct change_watch {
     uint64_t since_ms;
     uint64_t granted_request; /* while the primary served */
     struct primary_change change;
+    uint64_t contact_ms;  /* when this node last had a majority */
+    uint64_t returned_ms; /* when it got one after a long absence; 0 once it knows that it has missed nothing */
 };
 
 /* Starts from a zeroed struct. True if a change is complete; it is then in *ret. */

@@ -299,6 +299,9 @@ struct member_status {
     char *stalled;         /* JSON object text or NULL; owned: its stalled standbys (arrival.h), as keys */
     char commits_await[REASON_LEN]; /* those of them that commits wait for: "a, b"; may be cut */
     uint64_t damaged_us;   /* when damage was last found in its WAL, also if it has been repaired; 0 never */
+    uint64_t damaged_lsn; /* where, ... */
+    char damaged_writer[NAME_LEN]; /* ... and which member was the primary */
+    uint64_t promised_lsn; /* by the election that it has won (salvage.h); 0 nothing, or not known */
     /* Since 0.4.0. */
     char *trials; /* JSON object text (trials.h) or NULL; owned */
     enum session_state session;

@@ -13,12 +13,28 @@
 
 enum { OWN_TEXT_MAX = 12000 }; /* below the limit of an object in a status */
 
+/* A returning member has contact before it has the entries that it has missed. */
+static bool has_missed_promotion(const struct judge_input *in)
+{
+    EACH_MEMBER(in, m)
+    {
+        const struct member_status *s = m->shown.status;
+
+        if (judge_present(m) && s->epoch > in->forecast->view.lock.epoch && s->state == PG_RUNNING &&
+            s->role == ROLE_PRIMARY)
+            return true;
+    }
+    return false;
+}
+
 bool judge_informed(const struct judge_input *in)
 {
     const struct ha_raft *raft = &in->forecast->view.raft;
 
     if (other_side_objects(&in->forecast->view.other_side))
         return false; /* this node's majority may have been superseded by a takeover */
+    if (has_missed_promotion(in))
+        return false;
     return raft->quorum && raft->caught_up && !raft->replays_past && !raft->superseded && !in->removed;
 }
 

@@ -34,16 +34,52 @@ static void judge_given_up(struct judgement *j, const struct forecast_member *m,
         FINDING_ADD(j, slot_given_up, owner->shown.name, m->shown.name, owner->shown.name)->grace_ms = GRACE_MOMENT_MS;
 }
 
+static bool had_damaged_wal(const struct judge_input *in, const struct member_status *s)
+{
+    return s != NULL && clock_recent(s->damaged_us, repair_shown_us, in->forecast->view.wall_us);
+}
+
+/* Lists the members that have found the same record damaged as this one, and returns whether there are others. */
+static bool shares_damage(const struct judge_input *in, const struct member_status *s, char ret[REASON_LEN])
+{
+    unsigned nr = 0;
+
+    ret[0] = '\0';
+    EACH_MEMBER(in, m)
+    {
+        if (had_damaged_wal(in, m->shown.status) && m->shown.status->damaged_lsn == s->damaged_lsn) {
+            text_append_item(ret, REASON_LEN, " and ", m->shown.name);
+            nr++;
+        }
+    }
+    return nr > 1 && s->damaged_lsn != 0 && s->damaged_writer[0] != '\0';
+}
+
+/* Two disks do not damage the same record. It was damaged on the primary, before it was sent. */
+static void judge_wal_damage(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
+{
+    const struct member_status *s = m->shown.status;
+    const char *name = m->shown.name, *writer = s->damaged_writer;
+    char finders[REASON_LEN], whose[2 * NAME_LEN];
+    bool shared = had_damaged_wal(in, s) && shares_damage(in, s, finders);
+
+    if (m->candidate.damaged)
+        FINDING_ADD(j, wal_damaged, name, name, m->candidate.known_lsn - m->candidate.lsn, shared ? writer : name);
+    else if (had_damaged_wal(in, s) && !shared)
+        FINDING_ADD(j, wal_was_damaged, name, name, "its", name);
+    if (shared && judgement_find(j, "wal_was_damaged", writer) == NULL) {
+        snprintf(whose, sizeof(whose), "the same record of %s's", writer);
+        FINDING_ADD(j, wal_was_damaged, writer, finders, whose, writer);
+    }
+}
+
 void judge_repairs(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
 {
-    uint64_t reinit_us = m->shown.status->reinit_us, damaged_us = m->shown.status->damaged_us;
+    uint64_t reinit_us = m->shown.status->reinit_us;
 
     if (clock_recent(reinit_us, repair_shown_us, in->forecast->view.wall_us))
         FINDING_ADD(j, auto_reinit, m->shown.name, m->shown.name);
-    if (m->candidate.damaged)
-        FINDING_ADD(j, wal_damaged, m->shown.name, m->shown.name, m->candidate.known_lsn - m->candidate.lsn);
-    else if (clock_recent(damaged_us, repair_shown_us, in->forecast->view.wall_us))
-        FINDING_ADD(j, wal_was_damaged, m->shown.name, m->shown.name);
+    judge_wal_damage(j, in, m);
     if (strcmp(m->shown.status->reason_code, reason_name(REASON_ahead_of_primary)) == 0)
         FINDING_ADD(j, ahead_of_primary, m->shown.name, m->shown.name, m->shown.name);
     if (strcmp(m->shown.status->reason_code, reason_name(REASON_old_data_kept)) == 0)
@@ -131,7 +167,8 @@ void judge_own_commits(struct judgement *j, const struct judge_input *in)
             v->hand_start.unverified ? 0 : GRACE_REBOOT_MS;
     }
     if (pg->discarded_ms != 0 && v->now_ms < pg->discarded_ms + repair_shown_us / 1000)
-        FINDING_ADD(j, commits_discarded, v->name, v->name, pg->discarded);
+        FINDING_ADD(j, commits_discarded, v->name, pg->discarded_unconfirmed ? TEXT_UNCONFIRMED : "", v->name,
+                    pg->discarded);
 }
 
 static bool has_restored_since(const struct state_procedures *all, uint64_t us)

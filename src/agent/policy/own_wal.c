@@ -68,7 +68,7 @@ static void begin_again(struct own_wal *w, const struct ha_view *v)
                           .lost = w->lost && same_data && !pg_is_open(pg),
                           .copied = w->copied && !pg_is_open(pg),
                           .contradicted = w->contradicted && same_data && !pg_is_open(pg),
-                          .damaged_us = w->damaged_us};
+                          .damage = w->damage};
 }
 
 /* Detects that this standby has replayed WAL which its primary has lost. A postmaster can recover from a crash without
@@ -128,12 +128,20 @@ static void observe(struct own_wal *w, const struct ha_view *v)
     w->replayed_lsn = pg->replayed_lsn;
 }
 
+static void note_damage(struct own_wal *w, const struct ha_view *v)
+{
+    if (w->damage.lsn != w->readable_lsn)
+        memcpy(w->damage.writer, v->lock.holder, sizeof(w->damage.writer));
+    w->damage.lsn = w->readable_lsn;
+    w->damage.found_us = v->wall_us;
+}
+
 void own_wal_advance(struct own_wal *w, const struct ha_view *v, const struct ha_event *e)
 {
     if (e->kind == EVENT_VIEW) {
         observe(w, v);
     } else if (e->kind == EVENT_SUCCEEDED && event_replaces_wal(e)) {
-        *w = (struct own_wal){.copied = true, .damaged_us = w->damaged_us};
+        *w = (struct own_wal){.copied = true, .damage = w->damage};
     } else if (event_is(e, EVENT_SUCCEEDED, PG_ORDER_CHECK_DIVERGENCE)) {
         /* A standby that cannot stream learns only from this check that it is ahead of the primary (S64). */
         w->contradicted = w->contradicted || (e->result->ahead && v->dynconf->standby_cluster == NULL);
@@ -149,7 +157,8 @@ void own_wal_advance(struct own_wal *w, const struct ha_view *v, const struct ha
         w->asked_lsn = MAX(w->asked_lsn, e->result->written_lsn);
         w->readable_lsn = e->result->lsn < w->asked_lsn ? e->result->lsn : w->asked_lsn;
         w->known_lsn = MAX(w->known_lsn, w->asked_lsn);
-        w->damaged_us = e->result->finding == PG_FOUND_DAMAGED ? v->wall_us : w->damaged_us;
+        if (e->result->finding == PG_FOUND_DAMAGED)
+            note_damage(w, v);
         w->lost = w->lost || (w->wrote && w->phase == OWN_WAL_DAMAGED);
     } else if (event_is(e, EVENT_BEGUN, PG_ORDER_RESTART) && w->phase == OWN_WAL_DAMAGED) {
         w->restarts++;

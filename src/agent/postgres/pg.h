@@ -96,7 +96,7 @@ enum pg_event {
  * ops/salvage.c              salvage_pending salvage_code
  * ops/keep_files.c           files_without_room
  * status/kept_watch.c        kept
- * ops/discard.c              discarded discarded_ms
+ * ops/discard.c              discarded discarded_ms discarded_unconfirmed
  * io/layout.c                purge_deletes_data
  * status/monitor.c           recovery timeline flush_lsn received_lsn replayed_lsn replayed_us replay_paused
  *                            receiver_streaming receiver_host receiver_port latest_end_lsn archive_recovery detached

@@ -430,6 +430,26 @@ static void pass_without_checksums(struct procedure_call *c, const struct proced
     procedure_go(c, FIRST_STEP, "");
 }
 
+/* finish() gives the cause. */
+static void pass_failed(struct procedure_call *c, const struct procedure_member *m, const char *why)
+{
+    procedure_say(c, "Member %s could not be scrubbed%s", m->name, why);
+    json_object_set_new(c->scrub.read, m->name, json_null());
+    c->scrub.incomplete = true;
+    procedure_go(c, FIRST_STEP, "");
+}
+
+/* A server that keeps failing to start would look busy for the whole wait. */
+static void await_start(struct procedure_call *c, const struct procedure_member *m)
+{
+    if (m->status != NULL && m->status->procedure_error[0] != '\0') {
+        pass_failed(c, m, ": its PostgreSQL fails to start");
+        return;
+    }
+    c->failing = m->status == NULL || m->status->task[0] == '\0';
+    procedure_wait(c, m, m->status == NULL ? "it does not answer" : "its PostgreSQL does not run");
+}
+
 static void read_member(struct procedure_call *c)
 {
     const struct procedure_member *m = &c->turn, *primary = procedure_primary(c->view);
@@ -439,8 +459,7 @@ static void read_member(struct procedure_call *c)
     struct job_report report;
 
     if (!member_runs(m)) {
-        c->failing = m->status == NULL || m->status->task[0] == '\0';
-        procedure_wait(c, m, m->status == NULL ? "it does not answer" : "its PostgreSQL does not run");
+        await_start(c, m);
         return;
     }
     report = procedure_job(c, m, "scrub",
@@ -450,10 +469,7 @@ static void read_member(struct procedure_call *c)
     if (primary != NULL && !m->leader && report.code == CODE_AWAITS_CHECKPOINT) {
         (void)procedure_job(c, primary, "checkpoint", NULL);
     } else if (report.error != NULL) {
-        procedure_say(c, "Member %s could not be scrubbed", m->name);
-        json_object_set_new(c->scrub.read, m->name, json_null());
-        c->scrub.incomplete = true;
-        procedure_go(c, FIRST_STEP, "");
+        pass_failed(c, m, "");
     } else if (found.ended_us != 0 && m->status->damage.scrubbed_us != found.ended_us) {
         procedure_wait(c, m, "it has not noted the result");
     } else if (found.no_checksums && found.pages == 0) {

@@ -14,6 +14,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #define FILE_NAME "changes.json"
 
@@ -97,7 +98,7 @@ static void record(struct change_log *c, const struct primary_change *change)
     c->unsaved = true;
 }
 
-static void find_holder(struct agent *a, struct change_input *in)
+static void read_statuses(struct agent *a, struct change_input *in)
 {
     struct dcs_peer peers[MEMBERS_MAX];
     unsigned peers_nr = dcs_peers(agent_dcs(a), peers, MEMBERS_MAX);
@@ -105,6 +106,13 @@ static void find_holder(struct agent *a, struct change_input *in)
     if (strcmp(in->lock->holder, agent_config(a)->name) == 0) {
         in->holder = agent_self(a);
         in->heard_ms = in->now_ms;
+        in->holds = true;
+    }
+    for (unsigned i = 0; i < peers_nr; i++) {
+        if (peers[i].status != NULL) {
+            in->newest_epoch = MAX(in->newest_epoch, peers[i].status->seen_epoch);
+            in->newest_ms = MAX(in->newest_ms, peers[i].status_ms);
+        }
     }
     for (unsigned i = 0; i < peers_nr && in->holder == NULL; i++) {
         if (peers[i].status != NULL && strcmp(peers[i].status->name, in->lock->holder) == 0) {
@@ -134,7 +142,8 @@ void change_log_run(struct change_log *c, struct agent *a)
     if (text_code_of(IN_REQUEST_END, "", s->request.last_reason) == CODE_GRANTED)
         in.granted_request = s->request.last_id;
     in.restore = s->transition.heir[0] != '\0';
-    find_holder(a, &in);
+    in.quorum = agent_quorum(a);
+    read_statuses(a, &in);
     if (c->watch.state == WATCH_PROMOTE || c->watch.state == WATCH_ROUTE)
         in.route = route_to(in.holder);
     if (change_watch_step(&c->watch, &in, &change))

@@ -142,6 +142,13 @@ def test_keyboard(make_cluster, page):
     assert page.read("html", "scrollWidth")[0] <= 360
 
 
+def test_one_finding_on_all_members_is_one_row(cluster, page):
+    page.open(cluster.primary())
+    cluster.cli("edit-config", "--force", "-p", "max_files_per_process=900")
+    wait_for(lambda: (rows := page.read("[data-finding=pending_restart]")) and len(rows) == 1 and
+             all(node.name in rows[0] for node in cluster.nodes), "one row with all members")
+
+
 def test_degraded_leaderless_and_stale(shared, page):
     primary = shared.primary()
     watched, other = shared.standbys()

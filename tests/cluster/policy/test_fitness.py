@@ -76,6 +76,10 @@ def test_member_waits_for_its_tablespace(make_cluster, role):
         seen_everywhere(other, "postgres_down", "wrong", node, f"the tablespace in {space_of(node)} is missing")
         wait_for(lambda: "another member has tables" in node.log(), "an attempt that knows the other member's status")
         assert not node.postgres_pids()
+        said = cluster.cli("scrub", node=other, check=False)
+        said = said.stdout + said.stderr
+        assert said.count(f"the tablespace in {space_of(node)} is missing") == 1 and "[hidden]" not in said, said
+        assert f"Member {other.name} is clean" in said or "could not be compared" in said, said
     cluster.settle()
     cluster.wait_caught_up()
     assert node.value("select count(*) from t") == 5001

@@ -50,6 +50,20 @@ def test_break_inside_a_tablespace(make_cluster, fault):
     assert not [name for name in os.listdir(node.raft) if "tablespaces" in name]
 
 
+def test_tablespace_inside_the_data_directory_is_named(make_cluster):
+    cluster = make_cluster(size=1)
+    primary = cluster.start().wait_healthy()
+    node = cluster.add_node("n2")
+    source, target = (os.path.join(member.data, "space") for member in (primary, node))
+    cluster.make_directory(source)
+    primary.sql(f"create tablespace inside location '{source}'")
+    configure(node, basebackup={"tablespace-mapping": f"{source}={target}"})  # as if the hosts had the same paths
+    node.start()
+    wait_for(lambda: f"the tablespace in {target} lies inside the data directory" in node.log(), "the cause")
+    primary.sql("drop tablespace inside")
+    cluster.wait_healthy()
+
+
 def test_no_wal_is_kept_between_attempts(shared):
     primary = shared.wait_healthy()
     node, other = shared.standbys()

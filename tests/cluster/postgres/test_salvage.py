@@ -126,6 +126,7 @@ def test_unacknowledged_commits_are_only_counted(make_cluster, how):
     new = cluster.settle()
     assert re.search(TIMES, seen_everywhere(new, "commits_discarded", "note", old, f"{how} discarded 7 commits"))
     assert f"{how} discarded 7 commits" in old.log()
+    assert in_api(new)["commits_discarded", "note", old.name].startswith("no client was told")
     assert not copies(old) and not any(level == "wrong" for _, level, _ in in_api(new))
 
 

@@ -29,13 +29,16 @@ struct own_wal {
     uint64_t replayed_ms;  /* ... and since when it has had WAL before it without advancing */
     unsigned restarts;     /* to fetch the damaged record again */
     uint64_t restarted_ms;
-    bool wrote;          /* this data was the primary's on that timeline, and has not been shut down cleanly */
-    bool unrecovered;    /* its last start found, or its next will find, the pg_control of a running primary */
-    bool lost;           /* that primary's WAL was damaged: its tables may have changes that no WAL describes */
-    bool copied;         /* the data is a base backup, or was rewound, and has not been a primary's since */
-    uint64_t ahead_ms;   /* since when replay stands beyond the end of its primary's WAL; 0 it does not */
-    bool contradicted;   /* its primary has lost WAL that was replayed here, and has kept its timeline */
-    uint64_t damaged_us; /* when damage was last found, by the wall clock; outlives the data */
+    bool wrote;         /* this data was the primary's on that timeline, and has not been shut down cleanly */
+    bool unrecovered;   /* its last start found, or its next will find, the pg_control of a running primary */
+    bool lost;          /* that primary's WAL was damaged: its tables may have changes that no WAL describes */
+    bool copied;        /* the data is a base backup, or was rewound, and has not been a primary's since */
+    uint64_t ahead_ms;  /* since when replay stands beyond the end of its primary's WAL; 0 it does not */
+    bool contradicted;  /* its primary has lost WAL that was replayed here, and has kept its timeline */
+    struct wal_damage { /* the last that was found; it outlives the data, and serves only the findings */
+        uint64_t found_us, lsn;
+        char writer[NAME_LEN]; /* the lock's holder at that time */
+    } damage;
 };
 
 void own_wal_advance(struct own_wal *w, const struct ha_view *v, const struct ha_event *e);

@@ -197,6 +197,10 @@ static void run_basebackup(struct pg *pg, int err)
     buf_auto conninfo = {.max = 1 << 16}, words = {.max = 1 << 16}, refused = {.max = 1024};
     unsigned n = 5, more = 0;
 
+    if (err == ERR_EXISTS) { /* a later method may cope with that tablespace */
+        clone_copied(pg, err);
+        return;
+    }
     if (op_return_if_error(pg, err))
         return;
     options.own_login = true; /* pg_basebackup drops the empty values that would neutralise the environment */

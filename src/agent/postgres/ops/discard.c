@@ -41,8 +41,9 @@ void discard_begins(struct pg *pg)
     snprintf(pg->facts.discarded, sizeof(pg->facts.discarded), "%s discarded %.200s",
              pg->op.order.kind == PG_ORDER_REWIND ? "pg_rewind" : "a base backup", pg->discarding);
     pg->facts.discarded_ms = pg_now_ms(pg);
+    pg->facts.discarded_unconfirmed = pg->op.order.unconfirmed;
     pg->discarding[0] = '\0';
-    log_warning(pg->cfg.log, "%s", pg->facts.discarded);
+    log_warning(pg->cfg.log, "%s%s", pg->op.order.unconfirmed ? TEXT_UNCONFIRMED : "", pg->facts.discarded);
     pg_changed(pg);
 }
 

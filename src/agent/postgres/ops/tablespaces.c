@@ -26,13 +26,22 @@ enum { QUERY_MS = 5000 };
 
 struct claim_task {
     struct job job;
-    char record[PATH_MAX];
+    char record[PATH_MAX], data_dir[PG_PATH_LEN];
     struct buf paths; /* each ends with a NUL */
 };
 
 static void record_path(const struct pg *pg, char ret[PATH_MAX])
 {
     snprintf(ret, PATH_MAX, "%s-tablespaces", sure_marker(pg));
+}
+
+static bool is_entry_of(const char *path, const char *directory)
+{
+    char above[PATH_MAX];
+    struct stat a, b;
+
+    return stat(path_join(above, path, ".."), &a) == 0 && stat(directory, &b) == 0 && a.st_dev == b.st_dev &&
+           a.st_ino == b.st_ino;
 }
 
 /* The record has two lines for each directory: its claim and its path. */
@@ -44,11 +53,18 @@ static void claim_run(struct job *job)
     buf_auto text = {.max = FILE_LEN_MAX / 2};
 
     for (const char *path = paths; path < paths + work->paths.len; path += strlen(path) + 1) {
-        (void)mkdir(path, 0700); /* else pg_basebackup creates it, or says what is wrong */
+        (void)mkdir(path, 0700);                 /* else pg_basebackup creates it, or says what is wrong */
+        if (is_entry_of(path, work->data_dir)) { /* pg_basebackup would only say that the data directory is not empty */
+            job_error(job, ERR_EXISTS,
+                      "the tablespace in %.300s lies inside the data directory, so no base backup can be taken: move "
+                      "its tables to a tablespace outside, and drop it",
+                      path);
+            break;
+        }
         if (strchr(path, '\n') == NULL && claim_empty(path, claim))
             buf_printf(&text, "%s%s\n", claim, path);
     }
-    if (text.len > 0 && !text.failed)
+    if (job->err == 0 && text.len > 0 && !text.failed)
         write_atomically(job, work->record, buf_cstr(&text), 0600, true);
 }
 
@@ -64,6 +80,7 @@ static void listed(struct pg *pg, int err)
     char path[PG_PATH_LEN];
 
     record_path(pg, work.record);
+    snprintf(work.data_dir, sizeof(work.data_dir), "%s", pg->data_dir);
     for (int i = 0; i < rows; i++) {
         pgconf_tablespace(pg_setting(pg, "basebackup"), PQgetvalue(pg->op.res, i, 0), path, sizeof(path));
         buf_append(&work.paths, path, strlen(path) + 1);

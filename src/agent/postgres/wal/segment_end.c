@@ -47,7 +47,7 @@ static bool may_write(const struct pg *pg)
 {
     const struct pg_facts *facts = &pg->facts;
 
-    return !pg->op.running && !pg->closing && !facts->disk_full && facts->archive.error[0] == '\0' &&
+    return !pg->op.running && !pg->closing && !facts->disk_full && !pg->outage.state.forces_none &&
            pg_now_ms(pg) >= pg->segment_end.retry_ms;
 }
 

@@ -53,6 +53,7 @@ void agent_run(struct agent *a)
         return;
     a->dirty = false;
     agent_load_dynconf(a);
+    dcs_follow_ttl(a->cfg.dcs, a->dynconf.ttl_ms);
     agent_gather(a, &a->view);
     agent_observe(a, &a->view);
     if (a->view.pg->run != PG_RUN_NONE || a->view.last.start_failed_ms != 0)

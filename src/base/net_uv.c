@@ -89,6 +89,7 @@ struct net_uv {
     struct port_clock clock;
     struct log *log;
     uint64_t handshake_ms;
+    int user_timeout_ms;
     struct listener listeners[2 * LISTENERS_MAX]; /* while an address is changed there are the old ones and the new */
     unsigned listeners_open;
     bool moving; /* inside net_uv_listen */
@@ -424,7 +425,7 @@ void net_uv_flush(struct net_uv *net)
 
 static void set_options(struct net_conn *c)
 {
-    int user_timeout = NET_USER_TIMEOUT_MS, lowat = NOTSENT_LOWAT;
+    int user_timeout = c->net->user_timeout_ms, lowat = NOTSENT_LOWAT;
     uv_os_fd_t fd;
 
     uv_tcp_nodelay(&c->tcp, 1);
@@ -819,7 +820,7 @@ static int net_connect(void *ctx, const char *address, uint64_t timeout_ms,
     net->outbound++;
     c->state = CONN_CONNECT;
     c->port = port;
-    timeout_ms = timeout_ms == 0 ? NET_HANDSHAKE_MS : timeout_ms;
+    timeout_ms = timeout_ms == 0 ? net->handshake_ms : timeout_ms;
     c->until_ms = uv_now(net->loop) + timeout_ms;
     snprintf(c->remote, sizeof c->remote, "%s", address);
     if (numeric_address(host, port, &numeric)) {
@@ -850,6 +851,22 @@ static int net_connect(void *ctx, const char *address, uint64_t timeout_ms,
 }
 
 /* ---- the rest of the port ---- */
+
+/* A shorter time also applies to the handshakes under way, since a rotation waits only that long for them. */
+static void net_set_timeouts(void *ctx, struct net_timeouts timeouts)
+{
+    struct net_uv *net = ctx;
+
+    net->handshake_ms = timeouts.handshake_ms;
+    net->user_timeout_ms = (int)timeouts.silence_ms;
+    for (struct net_conn *c = TAILQ_FIRST(&net->conns); c != NULL; c = TAILQ_NEXT(c, list)) {
+        if (c->closing || c->state < CONN_HANDSHAKE)
+            continue;
+        set_options(c);
+        if (c->state == CONN_HANDSHAKE && uv_timer_get_due_in(&c->timer) > net->handshake_ms)
+            uv_timer_start(&c->timer, deadline_cb, net->handshake_ms, 0);
+    }
+}
 
 static void net_set_refusal(void *ctx, enum secret_refusal refusal)
 {
@@ -1074,6 +1091,7 @@ int net_uv_new(uv_loop_t *loop, const struct net_uv_config *cfg, struct net_uv *
     net->clock = *cfg->clock;
     net->log = cfg->log;
     net->handshake_ms = cfg->handshake_ms == 0 ? NET_HANDSHAKE_MS : cfg->handshake_ms;
+    net->user_timeout_ms = NET_USER_TIMEOUT_MS;
     rv = listen_all(net, cfg->bind_addr, errmsg);
     if (rv != 0) {
         net_uv_close(net, NULL, NULL);
@@ -1083,6 +1101,7 @@ int net_uv_new(uv_loop_t *loop, const struct net_uv_config *cfg, struct net_uv *
     *ret_port = (struct port_net){.ctx = net,
                                   .connect = net_connect,
                                   .on_accept = net_on_accept,
+                                  .set_timeouts = net_set_timeouts,
                                   .set_refusal = net_set_refusal,
                                   .set_user = net_set_user,
                                   .send = net_send,

@@ -227,6 +227,16 @@ bool dcs_renew_connections(struct dcs *d, uint64_t since_ms)
     return peers_renew(d->peers, since_ms);
 }
 
+void dcs_follow_ttl(struct dcs *d, uint32_t ttl_ms)
+{
+    peers_follow_ttl(d->peers, ttl_ms);
+}
+
+uint32_t dcs_handshake_ms(const struct dcs *d)
+{
+    return peers_handshake_ms(d->peers);
+}
+
 void dcs_frame(void *ctx, uint64_t from, enum frame_kind kind, const void *bytes, size_t len)
 {
     struct dcs *d = ctx;

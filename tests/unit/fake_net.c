@@ -164,7 +164,7 @@ static int net_connect(void *ctx, const char *address, uint64_t timeout_ms,
     c = conn_new(node, remote);
     c->user = *user;
     c->has_user = true;
-    c->deadline_ms = w->now_ms + (timeout_ms == 0 ? 2000 : timeout_ms);
+    c->deadline_ms = w->now_ms + (timeout_ms == 0 ? node->handshake_ms : timeout_ms);
     schedule(w, arrival_ms(w, node, remote), EVENT_SYN, c);
     *ret_conn = c;
     return 0;
@@ -175,6 +175,13 @@ static const enum net_end refusal_ends[] = {
     [REFUSAL_HAS_MAJORITY] = NET_HAS_MAJORITY,
     [REFUSAL_NO_CLUSTER] = NET_NO_CLUSTER,
 };
+
+static void net_set_timeouts(void *ctx, struct net_timeouts timeouts)
+{
+    struct fake_node *node = ctx;
+
+    node->handshake_ms = timeouts.handshake_ms;
+}
 
 static void net_set_refusal(void *ctx, enum secret_refusal refusal)
 {
@@ -365,9 +372,11 @@ struct fake_node *fake_node_init(struct fake_world *w, unsigned index, const cha
     snprintf(node->address, sizeof node->address, "%s", address);
     node->clock = (struct port_clock){
         .ctx = node, .now_ms = clock_now_ms, .wall_us = clock_wall_us, .random = clock_random};
+    node->handshake_ms = 2000;
     node->net = (struct port_net){.ctx = node,
                                   .connect = net_connect,
                                   .on_accept = net_on_accept,
+                                  .set_timeouts = net_set_timeouts,
                                   .set_refusal = net_set_refusal,
                                   .set_user = net_set_user,
                                   .send = net_send,

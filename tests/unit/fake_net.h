@@ -34,6 +34,7 @@ struct fake_node {
     void (*accept_cb)(void *ctx, struct net_conn *conn, const char *cert_name);
     void *accept_ctx;
     enum secret_refusal refusal;
+    uint32_t handshake_ms;
     bool frozen; /* SIGSTOP: the kernel goes on, no callback runs */
     bool down;   /* no power: nothing is answered, nobody is told */
     bool called; /* a callback ran since the user of this flag cleared it */

@@ -897,6 +897,33 @@ static void silent_acceptor_side_closes(void **state)
     rig_close(&r);
 }
 
+static void a_long_ttl_allows_for_a_slow_link(void **state)
+{
+    struct rig r;
+
+    (void)state;
+    rig_init(&r, 1);
+    r.world.latency_ms = 1500;
+    start_all(&r, 2);
+    run_ms(&r, 20000);
+    assert_false(seen(&r, 0, 1)->connected);
+    for (unsigned i = 0; i < 2; i++)
+        peers_follow_ttl(r.nodes[i].peers, 60000);
+    run_ms(&r, 20000);
+    assert_true(seen(&r, 0, 1)->connected && seen(&r, 1, 0)->connected);
+
+    r.world.latency_ms = 1;
+    run_ms(&r, 3000);
+    fake_block(&r.world, 0, 1, true);
+    fake_block(&r.world, 1, 0, true);
+    run_ms(&r, 9500);
+    assert_true(seen(&r, 0, 1)->connected && seen(&r, 1, 0)->connected);
+    run_ms(&r, 600);
+    assert_false(seen(&r, 1, 0)->connected);
+    assert_string_equal(seen(&r, 1, 0)->refusal, "silent for 10000 ms");
+    rig_close(&r);
+}
+
 /* ---- verdicts ---- */
 
 static void expect_refusal(struct rig *r, unsigned by, unsigned of, enum hello_verdict v)
@@ -1758,6 +1785,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(black_hole_is_bounded),
         cmocka_unit_test(own_stall_is_not_silence),
         cmocka_unit_test(silent_acceptor_side_closes),
+        cmocka_unit_test(a_long_ttl_allows_for_a_slow_link),
         cmocka_unit_test(refuses_cluster),
         cmocka_unit_test(refusal_ends_with_the_refused),
         cmocka_unit_test(refuses_generation),

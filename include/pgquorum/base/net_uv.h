@@ -9,7 +9,7 @@
 /* The real network port: TCP with TLS on a libuv loop. Names are resolved off the loop, addresses
  * given as numbers never wait for the thread pool. The program must ignore SIGPIPE.
  *
- * Strangers: an inbound connection has 2 s to finish its handshake; of those that have not, the
+ * Strangers: an inbound connection has 2 s (or as set) for its handshake; of those that have not finished it, the
  * oldest gives way when there are more than 64, so that a flood of idle connections does not lock
  * nodes out. Without a TLS context only loopback addresses are bound, accepted and dialled. */
 

@@ -87,16 +87,23 @@ struct net_user {
     /* everything queued was handed to the kernel */
     void (*drained)(void *ctx, struct net_conn *conn);
 };
+struct net_timeouts {
+    uint32_t silence_ms;   /* for data to be acknowledged */
+    uint32_t handshake_ms; /* for a connection to open, in either direction */
+};
+
 struct port_net {
     void *ctx;
     /* Start to resolve, connect and handshake to "host:port". 0 and *ret_conn, or ERR_*: no callback
-     * then. Bounded by its own deadline of timeout_ms (0: 2000). */
+     * then. Bounded by its own deadline of timeout_ms (0: that of a handshake). */
     int (*connect)(void *ctx, const char *address, uint64_t timeout_ms, const struct net_user *user,
                    struct net_conn **ret_conn);
     /* The one acceptor: called for each inbound connection after its handshake; it must call
      * set_user on conn before it returns, or close it. */
     void (*on_accept)(void *ctx, void (*cb)(void *cb_ctx, struct net_conn *conn, const char *cert_name),
                       void *cb_ctx);
+    /* For all connections from now on. They begin as 1500 and 2000 ms. */
+    void (*set_timeouts)(void *ctx, struct net_timeouts timeouts);
     /* What a caller with another secret is told from now on. */
     void (*set_refusal)(void *ctx, enum secret_refusal refusal);
     void (*set_user)(void *ctx, struct net_conn *conn, const struct net_user *user);

@@ -16,7 +16,7 @@
  * first may not know it (yet, or any more), or not its new address. A node that is not in the membership yet (joining) dials
  * everybody. After 400 ms of silence the dialler opens a second connection beside the first; the
  * first finished hello wins and what the old one still buffers is dropped (C5). The acceptor closes a
- * connection that has been silent for 1500 ms.
+ * connection that has been silent for 1500 ms, or longer with a long ttl.
  *
  * Hello (fixed size, both ways, right after TLS): magic, protocol version, cluster id, generation, node
  * id, incarnation, flags, name, address, digest of the first list. It is answered by a verdict; nothing
@@ -184,8 +184,12 @@ void peers_judge_guests(struct peers *p);
 bool peers_call_back(struct peers *p, uint64_t id);
 /* Compares the logs on the connections that stand. Call it whenever the node runs; it needs no timer of its own. */
 void peers_compare(struct peers *p);
-/* Ends the connections that were opened until since_ms. A member's gets 2 s to be replaced first, so that it sees no
- * gap. Repeat the call until it returns true: none is left. */
+/* Lets a connection be silent, and a handshake take, half of the ttl: at most 10 s, and at least 1.5 and 2 s. This
+ * costs no safety, since a lease rests on the times of renewals and promises, never on the state of a connection. */
+void peers_follow_ttl(struct peers *p, uint32_t ttl_ms);
+uint32_t peers_handshake_ms(const struct peers *p);
+/* Ends the connections that were opened until since_ms. A member's gets a handshake's time to be replaced first, so
+ * that it sees no gap. Repeat the call until it returns true: none is left. */
 bool peers_renew(struct peers *p, uint64_t since_ms);
 uint64_t peers_due_ms(struct peers *p);
 void peers_run(struct peers *p);

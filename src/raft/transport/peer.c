@@ -195,7 +195,7 @@ static uint64_t dial_due_ms(const struct peers *p, const struct peer *peer)
     uint64_t wait = peer->backoff_ms, silent;
 
     if (peer->call_back && peer->current != NULL)
-        return peer->dialled_ms + (peer_dials(p, peer) > 0 ? HELLO_MS : REDIAL_MS);
+        return peer->dialled_ms + (peer_dials(p, peer) > 0 ? p->timeouts.handshake_ms : REDIAL_MS);
     if (peer->passed_untried && peer->current == NULL && peer->listed)
         return 0;
     if (!we_dial(p, peer))
@@ -209,20 +209,32 @@ static uint64_t dial_due_ms(const struct peers *p, const struct peer *peer)
     return wait == 0 ? 0 : peer->dialled_ms + wait;
 }
 
+/* The dial that gives way to a new one. It is the oldest, unless the ttl allows for a slow link: there no handshake
+ * would ever finish between the dials, so the oldest runs until its deadline. */
+static struct link *dial_to_drop(const struct peers *p, const struct peer *peer)
+{
+    struct link *oldest = NULL, *second = NULL;
+
+    for (struct link *l = p->links; l != NULL; l = l->next) {
+        if (link_is_dial(l, peer)) {
+            second = oldest;
+            oldest = l;
+        }
+    }
+    assert(second != NULL);
+    return p->timeouts.silence_ms > SILENCE_MIN_MS ? second : oldest;
+}
+
 static void dial(struct peers *p, struct peer *peer)
 {
-    struct link *l, *oldest = NULL;
+    struct link *l;
     struct peer_info *info = peers_info(p, peer);
     char passed[ADDR_LEN];
     bool elsewhere = peer_dials_passed(p, peer, passed);
     int rv;
 
-    for (l = p->links; l != NULL; l = l->next) {
-        if (link_is_dial(l, peer))
-            oldest = l;
-    }
-    if (oldest != NULL && peer_dials(p, peer) >= DIALS_MAX)
-        link_drop(oldest);
+    if (peer_dials(p, peer) >= DIALS_MAX)
+        link_drop(dial_to_drop(p, peer));
     peer->dialled_ms = peers_now_ms(p);
     if (peer->current == NULL) {
         peer->backoff_ms = peer->backoff_ms == 0 ? BACKOFF_MIN_MS : MIN(peer->backoff_ms * 2, BACKOFF_MAX_MS);
@@ -251,9 +263,32 @@ static void peer_cancel_dials(struct peers *p, struct peer *peer)
 
 /* ---- time ---- */
 
+static struct net_timeouts timeouts_for(uint32_t ttl_ms)
+{
+    uint32_t silence_ms = MIN(MAX(ttl_ms / 2, SILENCE_MIN_MS), SILENCE_MAX_MS);
+
+    return (struct net_timeouts){.silence_ms = silence_ms, .handshake_ms = MAX(silence_ms, HANDSHAKE_MIN_MS)};
+}
+
+void peers_follow_ttl(struct peers *p, uint32_t ttl_ms)
+{
+    struct net_timeouts timeouts = timeouts_for(ttl_ms);
+
+    if (timeouts.silence_ms == p->timeouts.silence_ms)
+        return;
+    p->timeouts = timeouts;
+    p->due_known = false;
+    p->net->set_timeouts(p->net->ctx, timeouts);
+}
+
+uint32_t peers_handshake_ms(const struct peers *p)
+{
+    return p->timeouts.handshake_ms;
+}
+
 static uint64_t silence_due_ms(const struct peers *p, const struct peer *peer)
 {
-    uint64_t due = peer->current->heard_ms + SILENT_CLOSE_MS;
+    uint64_t due = peer->current->heard_ms + p->timeouts.silence_ms;
 
     return due < p->grace_ms ? p->grace_ms : due;
 }
@@ -314,7 +349,10 @@ void peers_ping(struct peers *p)
 static void run_peer(struct peers *p, struct peer *peer, uint64_t now)
 {
     if (peer->current != NULL && now >= silence_due_ms(p, peer)) {
-        link_end(peer->current, NET_LOST, "silent for 1500 ms");
+        char reason[REASON_LEN];
+
+        snprintf(reason, sizeof(reason), "silent for %u ms", (unsigned)p->timeouts.silence_ms);
+        link_end(peer->current, NET_LOST, reason);
         if (peer->removed)
             return;
     }
@@ -392,6 +430,8 @@ int peers_new(const struct peers_config *cfg, const struct peers_hooks *hooks, s
     p->identity = cfg->identity;
     p->log = cfg->log;
     p->hooks = *hooks;
+    p->timeouts = timeouts_for(0);
+    p->net->set_timeouts(p->net->ctx, p->timeouts);
     memcpy(p->list_digest, cfg->list_digest, sizeof p->list_digest);
     p->generation = cfg->identity->generation;
     p->fresh = !cfg->identity->joined;
@@ -577,7 +617,7 @@ bool peers_renew(struct peers *p, uint64_t since_ms)
         if (l->state == LINK_DEAD || l->since_ms > since_ms)
             continue;
         none = false;
-        if (l->state == LINK_UP && l->peer->listed && peers_now_ms(p) < since_ms + HELLO_MS)
+        if (l->state == LINK_UP && l->peer->listed && peers_now_ms(p) < since_ms + p->timeouts.handshake_ms)
             call_back(p, l->peer);
         else
             link_end(l, NET_LOST, "the Raft secret was replaced");

@@ -23,7 +23,7 @@
  * everything from the old link comes before anything from the new one, or not at all.
  *
  * Failure modes: silence (dialler: second connection after 400 ms, one more every 300 ms, at most
- * DIALS_MAX at once, the oldest gives way; both: closed after 1500 ms), refusal (the verdict is
+ * DIALS_MAX at once, the oldest gives way; both: closed, see peers_follow_ttl), refusal (the verdict is
  * sent, the link closed shortly after), garbage (closed), the other end gone (dialled again at
  * once, then with back-off). */
 
@@ -824,10 +824,10 @@ uint64_t link_due_ms(const struct link *l)
     switch (l->state) {
     case LINK_HELLO:
     case LINK_VERDICT:
-        return l->since_ms + HELLO_MS;
+        return l->since_ms + l->peers->timeouts.handshake_ms;
     case LINK_REFUSING:
         if (!l->heard_verdict && l->hello.claim.committed.index != 0) /* it may prove this node stale */
-            return l->since_ms + HELLO_MS;
+            return l->since_ms + l->peers->timeouts.handshake_ms;
         return l->since_ms + (link_queued(l) == 0 ? REFUSED_MS : REFUSING_MS);
     default:
         return UINT64_MAX;

@@ -22,9 +22,10 @@ enum {
     FRESH_DIAL_MS = 2000,
     ASK_DIAL_MS = 5000, /* between dials of one that does not know us, or whose part it is to dial */
     REDIAL_MS = 300,
-    SILENT_CLOSE_MS = 1500,
+    SILENCE_MIN_MS = 1500, /* the limits of peers_follow_ttl() */
+    SILENCE_MAX_MS = 10000,
     LIVE_MS = 2000, /* duplicate names: a frame within this time */
-    HELLO_MS = 2000,
+    HANDSHAKE_MIN_MS = 2000,
     REFUSED_MS = 100,  /* a refused link waits so long for the other one's verdict */
     REFUSING_MS = 500, /* and so long until ours has left */
     BACKOFF_MIN_MS = 100,
@@ -101,6 +102,7 @@ struct peers {
     const struct identity *identity;
     struct log *log;
     struct peers_hooks hooks;
+    struct net_timeouts timeouts;
     uint8_t list_digest[16];
     uint64_t generation;
     bool fresh, established, new_nonvoter;

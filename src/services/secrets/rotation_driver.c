@@ -8,7 +8,6 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
-#include "pgquorum/base/net_uv.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/config.h"
 #include "pgquorum/config/managed.h"
@@ -311,7 +310,7 @@ static const char *lack(struct rotation_driver *k, const struct state_procedure 
         return tokens_revoked(k) ? NULL : "a join token is not revoked yet";
     if (stage_in(k->want, PART_RAFT) == STAGE_DROP) {
         if (k->renewed_ms == 0) /* handshakes with the old secret may still be under way */
-            k->renewed_ms = now_ms + NET_HANDSHAKE_MS;
+            k->renewed_ms = now_ms + dcs_handshake_ms(agent_dcs(k->store->agent));
         if (now_ms <= k->renewed_ms || !dcs_renew_connections(agent_dcs(k->store->agent), k->renewed_ms))
             return "it still has connections by the old Raft secret";
     }

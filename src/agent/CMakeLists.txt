@@ -102,6 +102,7 @@ target_sources(core PRIVATE
   procedures/upgrade_jobs.c
   procedures/upgrade_trial.c
   procedures/rolling_restart.c
+  procedures/agent_restarts.c
   procedures/rotate.c
   procedures/scrub.c
   procedures/session_switchover.c

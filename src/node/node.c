@@ -31,6 +31,7 @@
 #include "services/reserve/reserve_driver.h"
 #include "services/secrets/rotation_driver.h"
 #include "services/secrets/secret_store.h"
+#include "services/health/own_restart.h"
 #include "services/health/self_check.h"
 #include "services/health/trials.h"
 
@@ -98,6 +99,7 @@ struct node {
     struct trials trials;
     struct notifier notifier;
     struct self_check self_check;
+    struct own_restart own_restart;
     struct damage_store damage;
     struct error_store errors;
     struct reserve_driver reserve;
@@ -235,6 +237,7 @@ static void node_run_local(struct node *n, uint64_t now_ms)
     rotation_driver_run(&n->rotation, now_ms);
     trials_run(&n->trials, now_ms);
     self_check_run(&n->self_check, &n->trials, &n->local, now_ms);
+    own_restart_run(&n->own_restart, n->agent);
     damage_store_run(&n->damage, n->jobs, now_ms, n->clock.wall_us(n->clock.ctx));
     error_store_run(&n->errors, now_ms);
     if (certificates_run(&n->certificates, n->config, server, now_ms, &n->local))
@@ -337,6 +340,7 @@ static void node_close(struct node *n, int code)
     n->http = NULL;
     join_server_close(n->join);
     api_watch_close(&n->api_watch);
+    own_restart_cancel(&n->own_restart);
     role_check_reset(&n->rotation.roles);
     binding_check_reset(&n->rotation.binding);
     trials_close(&n->trials);
@@ -1057,6 +1061,8 @@ int node_run(struct config *config, const char *config_path, char *const *enviro
         n->config = config;
         n->config_path = config_path;
         n->environ_vars = environ_vars;
+        n->own_restart = (struct own_restart){
+            .loop = &n->loop, .log = log, .config_path = config_path, .environ_vars = environ_vars};
         n->guard = guard;
         n->log = log;
         node_serve(n);

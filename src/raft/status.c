@@ -277,6 +277,7 @@ static const struct field fields[] = {
     FIELD(replay_speed, FIELD_U64),
     URGENT(still_open, FIELD_BOOL),
     URGENT(holds_received_wal, FIELD_BOOL),
+    FIELD(agent_library_replaced, FIELD_BOOL),
     FIELD(ignored_slots, FIELD_OBJECT),
     FIELD(lost_slots, FIELD_OBJECT),
     URGENT(archive.given_up, FIELD_UTF8),

@@ -152,11 +152,18 @@ def maintenance_window(reader, example):
     (window,) = re.findall(r"maintenance_window=([^']+)", example.commands)
     assert window in standby.text("pgquorum show-config")
     standby.run("pgquorum edit-config -p max_connections=110 --force")
+    agents = {host: host.unit("MainPID") for host in reader.hosts}
+    for host in reader.hosts:  # as a package manager does
+        host.run("file=$(realpath /usr/lib/*/libpq.so.5) && cp $file $file.new && mv $file.new $file")
+    wait_for(lambda: standby.run("pgquorum doctor", check=False).stdout.count("agent_library_replaced") == 3,
+             "the replaced library to be noticed")
     now, hour = datetime.datetime.now(datetime.timezone.utc), datetime.timedelta(hours=1)
     present = example.commands.replace(window, f"{now - hour:%H:%M}-{now + hour:%H:%M}")
     assert as_dba(standby, present).returncode == 0
     restarted = "cd /; sudo -u postgres psql -Atc 'show max_connections' | grep -x 110"
     wait_for(lambda: all(host.succeeds(restarted) for host in reader.hosts), "the restart of every member", 180)
+    wait_for(lambda: all(host.unit("MainPID") not in (pid, "0") for host, pid in agents.items()), "new agents", 180)
+    assert "Rolling restart complete" in standby.text("pgquorum procedure attach")
 
 
 def automatic_updates(reader, example):

@@ -281,6 +281,81 @@ static void test_window_restarts_only_a_cluster_at_rest(void **state)
     sim_close(&sim);
 }
 
+/* Plays the part of own_restart.c and of the supervisor. Returns how many agents still are in `lives`. */
+static unsigned run_outdated_agents(const uint64_t lives[3], const struct sim_node *refusing, uint64_t ms)
+{
+    unsigned outdated = 0;
+
+    for (uint64_t passed_ms = 0; passed_ms < ms; passed_ms += TICK_MS) {
+        outdated = 0;
+        for (struct sim_node *n = sim.nodes; n < sim.nodes + 3; n++) {
+            struct self_report report = {.agent_library_replaced = n->lives == lives[n->index]};
+
+            outdated += report.agent_library_replaced;
+            if (!n->agent_up)
+                continue;
+            agent_publish_self_report(n->agent, &report);
+            n->touched = true;
+            if (!agent_begin_own_restart(n->agent))
+                continue;
+            assert_true(sim_complete(&sim));
+            if (n == refusing) {
+                agent_own_restart_failed(n->agent, "no supervisor");
+                continue;
+            }
+            sim_kill_agent(n);
+            run(300);
+            sim_start_agent(n);
+        }
+        run(TICK_MS);
+    }
+    return outdated;
+}
+
+static void test_window_restarts_agents_one_at_a_time(void **state)
+{
+    (void)state;
+    for (unsigned variant = 0; variant < 4; variant++) {
+        bool witness = variant % 2 == 1, refused = variant >= 2;
+        struct sim_node *primary, *other;
+        uint64_t lives[3], server;
+
+        start(5 + variant, 3, witness, QUORUM);
+        primary = sim_primary(&sim);
+        server = primary->pg.life;
+        for (unsigned i = 0; i < 3; i++)
+            lives[i] = sim.nodes[i].lives;
+        open_window(5);
+        assert_int_equal(run_outdated_agents(lives, NULL, 10000), 3);
+        other = sim.nodes + (primary->index == 1 ? 2 : 1);
+        open_window(0);
+        assert_int_equal(run_outdated_agents(lives, refused ? other : NULL, 60000), refused);
+        assert_int_equal(procedures()->nr, 1);
+        assert_int_equal(procedures()->list[0].state, refused ? PROCEDURE_FAILED : PROCEDURE_SUCCEEDED);
+        assert_true(sim_primary(&sim) == primary && primary->pg.life == server);
+        sim_close(&sim);
+    }
+}
+
+static void test_window_restarts_no_agent_beside_a_lost_witness(void **state)
+{
+    uint64_t lives[3];
+
+    (void)state;
+    start(5, 3, true, QUORUM);
+    for (unsigned i = 0; i < 3; i++)
+        lives[i] = sim.nodes[i].lives;
+    open_window(0);
+    while (sim.nodes[1].lives == lives[1] && sim.nodes[2].lives == lives[2]) {
+        assert_true(sim.world.now_ms < LONG_MS);
+        (void)run_outdated_agents(lives, NULL, TICK_MS);
+    }
+    sim_kill_agent(&sim.nodes[0]);
+    run(3000);
+    assert_int_equal(run_outdated_agents(lives, NULL, 60000), 2);
+    sim_close(&sim);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -291,6 +366,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_no_reboot_if_the_switchover_fails),
         cmocka_unit_test(test_when_the_window_is_open),
         cmocka_unit_test(test_window_restarts_only_a_cluster_at_rest),
+        cmocka_unit_test(test_window_restarts_agents_one_at_a_time),
+        cmocka_unit_test(test_window_restarts_no_agent_beside_a_lost_witness),
     };
 
     if (argc > 1)

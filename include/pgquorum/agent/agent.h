@@ -119,6 +119,10 @@ unsigned agent_members(const struct agent *a, struct agent_member *ret, unsigned
 const char *agent_membership(const struct agent *a);
 /* What the running procedure waits for, as "member NAME: why"; "" nothing. Borrowed likewise. */
 const char *agent_procedure_wait(const struct agent *a);
+/* The maintenance window's restart of this agent. The second is true once in a turn, when the restart may begin. */
+bool agent_has_turn_to_restart(const struct agent *a);
+bool agent_begin_own_restart(struct agent *a);
+void agent_own_restart_failed(struct agent *a, const char *why);
 /* The view of the last decision, with the newest statuses of the other members. Valid for this turn of the loop. */
 struct ha_view;
 void agent_view(const struct agent *a, struct ha_view *ret);

@@ -43,6 +43,7 @@ struct self_report {
     bool sorts_by_glibc;             /* it uses a collation of glibc whose version the catalog does not record */
     char replaced_library[NAME_LEN]; /* a loaded library that an update has replaced; "" none */
     int postmaster;                  /* the ID of the process that loaded it */
+    bool agent_library_replaced;     /* an update has replaced a library that the agent has loaded */
 };
 
 /* Formats a server_version_num as "17.5", and returns `ret`. */

@@ -315,6 +315,7 @@ struct member_status {
     struct damage_status damage;
     char damaged_source[NAME_LEN]; /* its base backup from this member has failed on a wrong checksum, ... */
     uint64_t damaged_source_ms;    /* ... at this time; else 0. The server does not count a file's only bad page */
+    bool agent_library_replaced;   /* as in struct self_report */
     uint64_t agent_started_us;     /* wall clock; it tells one process from the next */
     uint64_t cache_intake;         /* as in struct pg_facts */
     bool keeps_old_data;           /* since 0.5.0: pg_keeps_old_data() */

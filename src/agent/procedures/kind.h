@@ -157,6 +157,10 @@ bool procedure_job_failed(struct procedure_call *c, const struct procedure_membe
 
 void rolling_restart_next(struct procedure_call *c);
 const char *rolling_restart_refusal(const struct state *s, json_t *arguments);
+/* The agents' turns in the maintenance window (agent_restarts.c). The first returns NULL if none is due. */
+const struct procedure_member *agent_restart_next(const struct procedure_view *v, const json_t *done);
+void agent_restart_give_turn(struct procedure_call *c, const struct procedure_member *m);
+void agent_restart_await(struct procedure_call *c);
 void single_restart_next(struct procedure_call *c);
 void session_switchover_next(struct procedure_call *c);
 bool session_switchover_due(const struct procedure_view *v, struct state_procedure *ret); /* as procedure_due() */

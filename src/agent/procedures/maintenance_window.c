@@ -23,7 +23,7 @@ bool window_restart_due(const struct procedure_view *v, struct state_procedure *
 {
     const struct state_procedure *last = procedure_newest(v->procedures, PROCEDURE_ROLLING_RESTART, false);
     uint64_t opened_us = window_opened_us(v->dynconf, v->wall_us), last_us = procedure_changed_us(last, v->wall_us);
-    bool pending = false;
+    bool pending = agent_restart_next(v, NULL) != NULL;
 
     if (opened_us == 0 || v->stop == STOP_NOT_NOW || !clocks_trusted(v) ||
         procedure_conflict(v->state, PROCEDURE_ROLLING_RESTART, NO_REQUEST, true) != NULL)

@@ -1,7 +1,8 @@
 /* Restarts the standbys one at a time, and then replaces the leader's restart by a switchover.
  *
  *   "" (choose a member) ──► restart ───────────────► ""
- *                        └─► switchover ──► rejoin ──► ""
+ *                        ├─► switchover ──► rejoin ──► ""
+ *                        └─► agent ─────────────────► ""   (agent_restarts.c)
  *
  * A standby may not run with certain limits below the primary's. If one is lowered, a promoted standby would keep the
  * old value, so the primary restarts in place, and the standbys once they have replayed that. */
@@ -181,6 +182,8 @@ static void finish(struct procedure_call *c)
                           s->server_version / 10000, s->server_version % 10000);
         }
     }
+    if (c->restart.agent_refused)
+        procedure_say(c, "Failed: not every agent could be restarted");
     procedure_end(c, json_array_size(c->log) > lines ? PROCEDURE_FAILED : PROCEDURE_SUCCEEDED, "");
     if (json_array_size(c->log) == lines) {
         procedure_say(c, c->restart.steps > 0 ? "Rolling restart complete"
@@ -191,6 +194,8 @@ static void finish(struct procedure_call *c)
 static void choose(struct procedure_call *c)
 {
     const struct procedure_member *leader = serving_leader(c), *next = NULL;
+    bool in_window = same_text(c->record->author, AUTHOR_WINDOW);
+    const struct procedure_member *agent = in_window ? agent_restart_next(c->view, c->restart.agents) : NULL;
 
     if (!cluster_ready(c))
         return;
@@ -203,6 +208,8 @@ static void choose(struct procedure_call *c)
         begin(c, leader);
     else if (next != NULL)
         give_turn(c, next);
+    else if (agent != NULL)
+        agent_restart_give_turn(c, agent);
     else
         finish(c);
 }
@@ -326,7 +333,11 @@ static void await_rejoin(struct procedure_call *c)
 void rolling_restart_next(struct procedure_call *c)
 {
     static procedure_handler *const steps[UNKNOWN_STEP] = {
-        [RESTART_MEMBER] = await_restart, [RESTART_SWITCHOVER] = await_switchover, [RESTART_REJOIN] = await_rejoin};
+        [RESTART_MEMBER] = await_restart,
+        [RESTART_SWITCHOVER] = await_switchover,
+        [RESTART_REJOIN] = await_rejoin,
+        [RESTART_AGENT] = agent_restart_await,
+    };
     bool canceled = false;
 
     /* A member that is down keeps its turn for a while, so that no other procedure stops a second one. */
@@ -335,5 +346,6 @@ void rolling_restart_next(struct procedure_call *c)
     if (!canceled && !procedure_dispatch(c, steps))
         choose(c);
     INVARIANT(c, c->step->task != TASK_RESTART || !c->turn.leader || c->restart.in_place);
+    INVARIANT(c, c->step->task != TASK_RESTART_AGENT || c->view->stop != STOP_NOT_NOW);
     INVARIANT(c, c->step->task != TASK_SWITCHOVER || c->turn.leader);
 }

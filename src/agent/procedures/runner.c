@@ -82,8 +82,10 @@ static const char *site_successor(const struct ha_view *v, const struct agent_me
 
 static enum stop_verdict judge_stop(struct agent *a)
 {
-    bool needed = reboot_turn(&agent_state(a)->procedures) != NULL ||
-                  (agent_procedure(a) == NULL && window_opened_us(&a->dynconf, a->view.wall_us) != 0);
+    const struct state_procedure *p = agent_procedure(a);
+    bool in_window =
+        p != NULL ? strcmp(p->author, AUTHOR_WINDOW) == 0 : window_opened_us(&a->dynconf, a->view.wall_us) != 0;
+    bool needed = reboot_turn(&agent_state(a)->procedures) != NULL || in_window;
     struct forecast *f = needed ? forecast_new(a) : NULL;
     enum stop_verdict verdict = f != NULL ? forecast_stop(f, (char[EXPLAIN_LEN]){0}) : STOP_NOT_NOW;
 
@@ -259,6 +261,29 @@ bool agent_must_heal(const struct agent *a)
 {
     return has_task(a, TASK_RECREATE) && a->procedure.clock.version == agent_state(a)->procedures.version &&
            a->procedure.epoch == agent_state(a)->lock.epoch;
+}
+
+bool agent_has_turn_to_restart(const struct agent *a)
+{
+    const struct state_procedure *p = agent_procedure(a);
+
+    return p != NULL && procedure_at(p) == RESTART_AGENT && strcmp(p->member, a->view.name) == 0 && !a->view.asked.stop;
+}
+
+bool agent_begin_own_restart(struct agent *a)
+{
+    uint64_t version = agent_state(a)->procedures.version;
+
+    if (!has_task(a, TASK_RESTART_AGENT) || a->procedure.clock.version != version)
+        return false;
+    a->procedure.restarted_version = version;
+    return true;
+}
+
+void agent_own_restart_failed(struct agent *a, const char *why)
+{
+    restarted(a, ERR_CHILD, why);
+    agent_touch(a);
 }
 
 /* On the Raft leader, ends a member's turn to reboot once it is over. If no procedure runs (`idle`), starts one that is

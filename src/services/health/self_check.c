@@ -188,6 +188,10 @@ void self_check_run(struct self_check *c, struct trials *trials, struct local_st
 
     if (now_ms >= c->scan_ms)
         start_scan(c, trials, local, now_ms);
+    if (c->report.agent_library_replaced != (local->replaced_library[0] != '\0')) {
+        c->report.agent_library_replaced = local->replaced_library[0] != '\0';
+        agent_publish_self_report(trials->agent, &c->report);
+    }
     if (trials->pg == NULL || c->running || now_ms < c->due_ms || agent_self(trials->agent)->state != PG_RUNNING)
         return;
     c->due_ms = now_ms + TICK_MS;

@@ -71,6 +71,7 @@ enum procedure_task { TASK_NONE,
                       TASK_RESTART,
                       TASK_SWITCHOVER,
                       TASK_OWN_RESTART,
+                      TASK_RESTART_AGENT,
                       TASK_RECREATE };
 
 struct job_request {             /* see jobs.h */

@@ -46,6 +46,9 @@ JSON_STRUCT(restart_arguments, RESTART_ARGUMENTS)
     X(U64, lsn) /* the leader's, at the start of each pass */ \
     X(JSON, done) /* the names of the restarted members */ \
     X(U64, steps) /* the number of turns given so far */ \
+    X(JSON, agents) /* the names of the members whose agents have had their turns */ \
+    X(U64, agent_started_us) /* of the agent whose turn it is */ \
+    X(FLAG, agent_refused) \
     X(BOOL, leads) /* the member whose turn it is led when it began */
 JSON_STRUCT(restart_data, RESTART_DATA)
 

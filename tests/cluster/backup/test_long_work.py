@@ -190,19 +190,21 @@ def test_a_scrub_gives_way_to_the_backup_that_closes_a_gap(make_cluster):
         assert command.wait() == 0 and GONE_ON in said, said
 
 
+@pytest.mark.test_build
 def test_damage_does_not_wait_for_a_scheduled_proof(make_cluster):
     cluster = backed_up_cluster(make_cluster, size=1)
     node = cluster.nodes[0]
     fill(cluster)
     cluster.cli("restart", node.name, "--force")  # empties shared_buffers
     cluster.settle()
-    configure(cluster, "-s", f"scrub_rate={SLOW}", "-s", "backup.verify_every=7d")
-    wait_for(lambda: proof_copies(cluster), "the copy")
-    damage(node)
-    with pytest.raises(psycopg2.Error, match="invalid page"):
-        node.value(CONTENTS)
-    wait_for(lambda: newest(node, "scrub"), "the scrub")
-    assert newest(node, "backup_verify")["state"] == "canceled"
+    with node.held_at("copy.before_replay") as point:
+        configure(cluster, "-s", "backup.verify_every=7d")
+        point.reached()
+        damage(node)
+        with pytest.raises(psycopg2.Error, match="invalid page"):
+            node.value(CONTENTS)
+        wait_for(lambda: newest(node, "scrub"), "the scrub")
+        assert newest(node, "backup_verify")["state"] == "canceled"
     wait_for(lambda: not proof_copies(cluster), "the removal of the copy")
 
 

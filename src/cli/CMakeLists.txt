@@ -36,6 +36,7 @@ add_library(cli STATIC
   client/login.c
   client/member_args.c
   client/members.c
+  client/move_losses.c
   client/outdated.c
   client/request.c
   client/request_local.c
@@ -63,7 +64,6 @@ add_library(cli STATIC
   control/certificate_files.c
   control/certificate_verb.c
   control/members_verbs.c
-  control/move_losses.c
   control/notify_verb.c
   control/pause_verb.c
   control/procedure_verb.c

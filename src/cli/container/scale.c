@@ -5,8 +5,8 @@
 #include "container.h"
 
 #include "cli/client/local.h"
+#include "cli/client/move_losses.h"
 #include "cli/client/request.h"
-#include "cli/control/move_losses.h"
 #include "cli/internal.h"
 #include "cli/setup/init.h"
 #include "cli/wait.h"

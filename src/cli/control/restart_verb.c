@@ -1,6 +1,6 @@
 /* The restart subcommand: its options and questions, and the choice of members. */
 
-#include "cli/control/move_losses.h"
+#include "cli/client/move_losses.h"
 #include "cli/internal.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"

@@ -1,7 +1,7 @@
 /* `pgquorum scrub` starts and follows the procedure that reads every member's data to find damaged pages
  * (agent/procedures/scrub.c). */
 
-#include "cli/control/move_losses.h"
+#include "cli/client/move_losses.h"
 #include "cli/internal.h"
 #include "pgquorum/agent/procedures/procedure.h"
 

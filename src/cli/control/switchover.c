@@ -1,4 +1,4 @@
-#include "cli/control/move_losses.h"
+#include "cli/client/move_losses.h"
 #include "cli/internal.h"
 #include "pgquorum/agent/procedures/procedure.h"
 

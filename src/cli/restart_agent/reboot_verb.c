@@ -4,7 +4,7 @@
  * The long wait is in this command, because a procedure that waited would hold up the backups. */
 
 #include "agent_process.h"
-#include "cli/control/move_losses.h"
+#include "cli/client/move_losses.h"
 #include "cli/internal.h"
 #include "cli/wait.h"
 #include "os/program.h"

@@ -1,7 +1,7 @@
 /* Tells the operator what a change of the primary loses: slots that are not declared, and the rows of unlogged tables.
  * A command calls this before it asks for confirmation. The warnings go to standard error, and refuse nothing. */
-#ifndef PGQUORUM_CLI_CONTROL_MOVE_LOSSES_H
-#define PGQUORUM_CLI_CONTROL_MOVE_LOSSES_H
+#ifndef PGQUORUM_CLI_CLIENT_MOVE_LOSSES_H
+#define PGQUORUM_CLI_CLIENT_MOVE_LOSSES_H
 
 #include "cli/internal.h"
 

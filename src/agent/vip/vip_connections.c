@@ -55,16 +55,21 @@ void vip_connections_sort(struct vip_connections *c)
         qsort(c->list.bytes, vip_connections_count(c), RECORD_LEN, compare);
 }
 
+bool vip_connections_contain(const struct vip_connections *sorted, const struct vip_connection *connection)
+{
+    size_t nr = vip_connections_count(sorted);
+
+    return nr > 0 && bsearch(connection, sorted->list.bytes, nr, RECORD_LEN, compare) != NULL;
+}
+
 void vip_connections_added(const struct vip_connections *before, const struct vip_connections *now,
                            struct vip_connections *ret)
 {
-    size_t before_nr = vip_connections_count(before);
-
     vip_connections_reset(ret, &now->address);
     for (size_t i = 0; i < vip_connections_count(now); i++) {
         const struct vip_connection *connection = vip_connections_at(now, i);
 
-        if (before_nr == 0 || bsearch(connection, before->list.bytes, before_nr, RECORD_LEN, compare) == NULL)
+        if (!vip_connections_contain(before, connection))
             vip_connections_add(ret, connection);
     }
 }

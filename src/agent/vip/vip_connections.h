@@ -28,6 +28,7 @@ void vip_connections_add(struct vip_connections *c, const struct vip_connection 
 void vip_connections_copy(const struct vip_connections *from, struct vip_connections *to);
 /* Afterwards each client's connections are adjacent. */
 void vip_connections_sort(struct vip_connections *c);
+bool vip_connections_contain(const struct vip_connections *sorted, const struct vip_connection *connection);
 /* Those of `now` that `before` lacks. Both are sorted. */
 void vip_connections_added(const struct vip_connections *before, const struct vip_connections *now,
                            struct vip_connections *ret);

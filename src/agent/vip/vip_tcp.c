@@ -11,11 +11,19 @@
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+enum { SEND_WAIT_MS = 20 };
+
+struct diag_request {
+    struct nlmsghdr header;
+    struct inet_diag_req_v2 query;
+};
 
 /* ---- listing ---- */
 
@@ -32,47 +40,83 @@ uint64_t vip_tcp_accepted(void)
     return value != NULL ? strtoull(value, NULL, 10) : 0;
 }
 
+/* Calls `callback` with each socket of this family that is in one of these states. */
+static int dump_sockets(uint32_t family, uint32_t states, mnl_cb_t callback, void *ctx)
+{
+    const struct diag_request request = {
+        .header = {.nlmsg_len = sizeof(request),
+                   .nlmsg_type = SOCK_DIAG_BY_FAMILY,
+                   .nlmsg_flags = NLM_F_REQUEST | NLM_F_DUMP},
+        .query = {.sdiag_family = (uint8_t)family, .sdiag_protocol = IPPROTO_TCP, .idiag_states = states},
+    };
+
+    return vip_netlink_exchange(NETLINK_SOCK_DIAG, &request.header, callback, ctx);
+}
+
+/* Returns the socket of a dump's message and its connection, or NULL if it is not at this address. */
+static const struct inet_diag_msg *socket_at(const struct nlmsghdr *header, const struct vip_address *address,
+                                             struct vip_connection *ret)
+{
+    const struct inet_diag_msg *socket = mnl_nlmsg_get_payload(header);
+
+    if (mnl_nlmsg_get_payload_len(header) < sizeof(*socket) ||
+        memcmp(socket->id.idiag_src, address->bytes, vip_address_size(address)) != 0)
+        return NULL;
+    *ret = (struct vip_connection){.client_port = socket->id.idiag_dport, .port = socket->id.idiag_sport};
+    memcpy(ret->client, socket->id.idiag_dst, vip_address_size(address));
+    return socket;
+}
+
 struct listing {
     const int *ports;
     struct vip_connections *found;
 };
 
-static int read_socket(const struct nlmsghdr *header, void *ctx)
+static int list_socket(const struct nlmsghdr *header, void *ctx)
 {
     const struct listing *listing = ctx;
-    const struct vip_address *address = &listing->found->address;
-    const struct inet_diag_msg *socket = mnl_nlmsg_get_payload(header);
-    struct vip_connection connection = {0};
+    struct vip_connection connection;
 
-    if (mnl_nlmsg_get_payload_len(header) < sizeof(*socket))
-        return MNL_CB_OK;
-    if (memcmp(socket->id.idiag_src, address->bytes, vip_address_size(address)) != 0 ||
-        !ANY_OF(listing->ports, VIP_PORTS, port, *port == ntohs(socket->id.idiag_sport)))
-        return MNL_CB_OK;
-    memcpy(connection.client, socket->id.idiag_dst, vip_address_size(address));
-    connection.client_port = socket->id.idiag_dport;
-    connection.port = socket->id.idiag_sport;
-    vip_connections_add(listing->found, &connection);
+    if (socket_at(header, &listing->found->address, &connection) != NULL &&
+        ANY_OF(listing->ports, VIP_PORTS, port, *port == ntohs(connection.port)))
+        vip_connections_add(listing->found, &connection);
     return MNL_CB_OK;
 }
 
 /* A client still waits if it has not acknowledged the server's close. */
 int vip_tcp_list(const int ports[VIP_PORTS], struct vip_connections *ret)
 {
-    struct listing listing = {ports, ret};
-    const struct {
-        struct nlmsghdr header;
-        struct inet_diag_req_v2 query;
-    } request = {
-        .header = {.nlmsg_len = sizeof(request),
-                   .nlmsg_type = SOCK_DIAG_BY_FAMILY,
-                   .nlmsg_flags = NLM_F_REQUEST | NLM_F_DUMP},
-        .query = {.sdiag_family = (uint8_t)ret->address.family,
-                  .sdiag_protocol = IPPROTO_TCP,
-                  .idiag_states = 1U << TCP_ESTABLISHED | 1U << TCP_CLOSE_WAIT | 1U << TCP_FIN_WAIT1},
+    const uint32_t states = 1U << TCP_ESTABLISHED | 1U << TCP_CLOSE_WAIT | 1U << TCP_FIN_WAIT1;
+
+    return dump_sockets(ret->address.family, states, list_socket, &(struct listing){ports, ret});
+}
+
+/* ---- closed sockets from this host's earlier time with the address ---- */
+
+static int destroy_if_listed(const struct nlmsghdr *header, void *ctx)
+{
+    const struct vip_connections *connections = *(const struct vip_connections **)ctx;
+    struct vip_connection connection;
+    const struct inet_diag_msg *socket = socket_at(header, &connections->address, &connection);
+    struct diag_request request = {
+        .header = {.nlmsg_len = sizeof(request), .nlmsg_type = SOCK_DESTROY, .nlmsg_flags = NLM_F_REQUEST | NLM_F_ACK},
+        .query = {.sdiag_family = (uint8_t)connections->address.family, .sdiag_protocol = IPPROTO_TCP},
     };
 
-    return vip_netlink_exchange(NETLINK_SOCK_DIAG, &request.header, read_socket, &listing);
+    if (socket == NULL || !vip_connections_contain(connections, &connection))
+        return MNL_CB_OK;
+    request.query.id = socket->id; /* with its cookie, so that no later socket is hit */
+    (void)vip_netlink_exchange(NETLINK_SOCK_DIAG, &request.header, NULL, NULL);
+    return MNL_CB_OK;
+}
+
+/* A client may have used the same port for a connection to this host, shortly before. That socket would answer the
+ * client with an ACK, and not with a reset. In these two states it has nothing left to send. */
+static void destroy_closed_sockets(const struct vip_connections *connections)
+{
+    const uint32_t states = 1U << TCP_FIN_WAIT2 | 1U << TCP_TIME_WAIT;
+
+    (void)dump_sockets(connections->address.family, states, destroy_if_listed, (void *)&connections);
 }
 
 /* ---- tickle ACKs ---- */
@@ -118,18 +162,37 @@ static uint16_t checksum(const struct vip_address *from, const struct vip_connec
     return htons((uint16_t)~sum);
 }
 
-/* Errors are ignored: the client may be gone, and a later round tries again. */
-static void send_tickle(int fd, const struct vip_address *from, const struct vip_connection *to)
+/* Returns false if the socket's buffer stays full. Other errors are ignored: a later round tries again. */
+static bool send_header(int fd, const struct tcphdr *header, const union socket_address *client)
+{
+    struct pollfd room = {.fd = fd, .events = POLLOUT};
+
+    if (poll(&room, 1, SEND_WAIT_MS) == 0)
+        return false;
+    (void)sendto(fd, header, sizeof(*header), MSG_DONTWAIT, &client->any, sizeof(*client));
+    return true;
+}
+
+/* A stateful firewall or NAT passes old sequence and acknowledgment numbers, but drops those that are ahead of the
+ * connection. Of two numbers that are half their range apart one is old, so one of the four pairs passes. */
+static bool send_tickles(int fd, const struct vip_address *from, const struct vip_connection *to)
 {
     union socket_address client = socket_address(from->family, to->client);
-    struct tcphdr header = {.th_sport = to->port,
-                            .th_dport = to->client_port,
-                            .th_off = sizeof(header) / 4,
-                            .th_flags = TH_ACK,
-                            .th_win = htons(1024)};
+    bool has_room = true;
 
-    header.th_sum = checksum(from, to, &header);
-    (void)sendto(fd, &header, sizeof(header), MSG_DONTWAIT, &client.any, sizeof(client));
+    for (uint32_t pair = 0; pair < 4 && has_room; pair++) {
+        struct tcphdr header = {.th_sport = to->port,
+                                .th_dport = to->client_port,
+                                .th_seq = htonl((pair / 2) << 31),
+                                .th_ack = htonl((pair % 2) << 31),
+                                .th_off = sizeof(header) / 4,
+                                .th_flags = TH_ACK,
+                                .th_win = htons(1024)};
+
+        header.th_sum = checksum(from, to, &header);
+        has_room = send_header(fd, &header, &client);
+    }
+    return has_room;
 }
 
 /* Sends to the client of the connection at *index, and advances that past its connections. Each client gets a socket
@@ -140,6 +203,7 @@ static int tickle_client(const struct vip_connections *connections, size_t *inde
     const uint8_t *client = vip_connections_at(connections, *index)->client;
     union socket_address source = socket_address(from->family, from->bytes);
     fd_auto fd = socket((int)from->family, SOCK_RAW | SOCK_CLOEXEC, IPPROTO_TCP);
+    bool has_room = true;
 
     if (fd < 0 || bind(fd, &source.any, sizeof(source)) != 0)
         return errno;
@@ -148,7 +212,7 @@ static int tickle_client(const struct vip_connections *connections, size_t *inde
 
         if (memcmp(connection->client, client, sizeof(connection->client)) != 0)
             break;
-        send_tickle(fd, from, connection);
+        has_room = has_room && send_tickles(fd, from, connection);
     }
     return 0;
 }
@@ -158,6 +222,7 @@ int vip_tcp_tickle(const struct vip_connections *connections)
     size_t index = 0;
     int error = 0;
 
+    destroy_closed_sockets(connections);
     while (error == 0 && index < vip_connections_count(connections))
         error = tickle_client(connections, &index);
     return error;

@@ -13,8 +13,9 @@ uint64_t vip_tcp_accepted(void);
 
 /* Adds the connections at ret->address and one of these ports. */
 int vip_tcp_list(const int ports[VIP_PORTS], struct vip_connections *ret);
-/* Sends each connection an ACK with wrong numbers, from the address, which this host must have. The client answers with
- * the right ones. A kernel that does not know the connection then resets it, and one that does ignores the answer. */
+/* Sends each connection ACKs with wrong numbers, from the address, which this host must have. The client answers with
+ * the right ones. A kernel that does not know the connection then resets it, and one that does ignores the answer. The
+ * list must be sorted. */
 int vip_tcp_tickle(const struct vip_connections *connections);
 
 #endif

@@ -52,8 +52,26 @@ def test_behind_a_stateful_firewall(make_cluster):
     cluster = vip_cluster(make_cluster)
     command("nft", "add table inet client; add chain inet client in { type filter hook input priority 0; };"
                    f"add rule inet client in ip saddr {cluster.host} ct state != established drop")
-    with reported_connections(cluster, 1) as (waiting,):
+    with reported_connections(cluster, 40) as waiting:  # what passes depends on each connection's random numbers
         lose(cluster, cluster.primary())
+        wait_for(lambda: all(map(was_reset, waiting)), "the reset of the connections")
+
+
+def test_the_successor_remembers_the_same_client_port(make_cluster):
+    """It has closed that connection first, so it keeps a socket in TIME_WAIT."""
+    cluster = vip_cluster(make_cluster)
+    first = cluster.primary()
+    address = (cluster.host, first.pg_port)
+    with socket.create_connection(address) as earlier:
+        source = earlier.getsockname()
+        earlier.send(b"\0\0\0\1")
+        assert earlier.recv(100) == b""
+    second = cluster.switchover()
+    served_by(cluster, second)
+    first.edit({"tags": {"failover_priority": 2}})
+    with socket.create_connection(address, source_address=source) as waiting, reported_connections(cluster, 2):
+        cluster.wait_caught_up()
+        assert lose(cluster, second) is first
         wait_for(lambda: was_reset(waiting), "the reset of the connection")
 
 

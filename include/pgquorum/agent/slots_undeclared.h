@@ -4,6 +4,7 @@
 #define PGQUORUM_AGENT_SLOTS_UNDECLARED_H
 
 #include "pgquorum/agent/postgres.h"
+#include "pgquorum/raft/state.h"
 #include "pgquorum/raft/status.h"
 
 #include <jansson.h>
@@ -35,10 +36,14 @@ struct undeclared_watch {
         uint64_t since_ms;
     } lost[UNDECLARED_WATCHED_MAX];
     bool was_standby; /* since its server last answered as the primary */
+    bool heard;       /* this agent has seen a primary's status */
 };
 
 /* Call with each status of the lock holder. `own`: that is this member. */
 void undeclared_see_primary(struct undeclared_watch *w, const struct member_status *primary, bool own);
+/* Until then, as after a power cut of all hosts, the replicated record of the last primary's slots must do. It does not
+ * say which are logical, so all count. `self` is the name of this member's slot, and `declared` the map `slots`. */
+void undeclared_see_record(struct undeclared_watch *w, const struct state *s, const char *self, const json_t *declared);
 /* Call with each answer of this member's server. Returns how many slots its promotion has just lost: they are the last
  * ones of `lost`. */
 unsigned undeclared_see_own(struct undeclared_watch *w, const struct pg_facts *pg, uint64_t now_ms);

@@ -107,7 +107,7 @@ static void judge_last_change(struct judgement *j, const struct judge_input *in)
     if (judge_is_failover(cause))
         FINDING_ADD(j, recent_failover, NULL, member_text(change, "to"), member_text(change, "from"),
                     change_cause_text(cause));
-    if (in->forecast->view.dynconf->standby_cluster == NULL)
+    if (in->forecast->view.dynconf->standby_cluster == NULL && member_is(change, "to", in->forecast->view.lock.holder))
         FINDING_ADD(j, autovacuum_reset, NULL, member_text(change, "to"));
 }
 

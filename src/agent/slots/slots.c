@@ -723,8 +723,10 @@ static void say_undeclared(struct agent *a)
 }
 
 /* `primary`: the status of the lock holder, NULL none. */
-static void hear_undeclared(struct agent *a, const struct member_status *primary)
+static void hear_undeclared(struct agent *a, const struct member_status *primary, const char *self)
 {
+    if (a->view.raft.ready)
+        undeclared_see_record(&a->slots.watch, dcs_state(a->cfg.dcs), self, a->dynconf.slots);
     if (primary != NULL)
         undeclared_see_primary(&a->slots.watch, primary, primary == &a->status);
     undeclared_forget(&a->slots.watch, primary, a->dynconf.ignore_slots, a->view.now_ms);
@@ -865,7 +867,7 @@ bool agent_run_slots(struct agent *a)
     slot_name(v->name, self);
     peers_nr = dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX);
     primary = hear_primary(a, peers, peers_nr);
-    hear_undeclared(a, holder && !a->slots.memory.standby ? &a->status : primary);
+    hear_undeclared(a, holder && !a->slots.watch.was_standby ? &a->status : primary, self);
     if (v->raft.ready && !(v->pg->run == PG_RUN_UP && v->pg->query_ms != 0 && !v->pg->recovery)) /* an open one: await() */
         tell_recorded(a, self);
     if (v->raft.ready)

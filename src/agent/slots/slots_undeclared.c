@@ -3,6 +3,7 @@
 #include "pgquorum/agent/slots.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/pgdata/pgparse.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -47,27 +48,66 @@ bool undeclared_at_risk(const struct member_status *primary, const struct slot_s
     return !member_flag(ignored, slot->name);
 }
 
-void undeclared_see_primary(struct undeclared_watch *w, const struct member_status *primary, bool own)
+/* Replaces the expected slots, and keeps what is known of those that stay. */
+static void expect(struct undeclared_watch *w, const char *const *names, unsigned nr)
 {
     struct expected_slot before[UNDECLARED_WATCHED_MAX];
     unsigned before_nr = w->expected_nr;
 
+    assert(nr <= UNDECLARED_WATCHED_MAX);
+    memcpy(before, w->expected, before_nr * sizeof(*before));
+    w->expected_nr = nr;
+    for (unsigned i = 0; i < nr; i++) {
+        const struct expected_slot *known = FIND_NAMED(before, before_nr, names[i]);
+
+        snprintf(w->expected[i].name, NAME_LEN, "%s", names[i]);
+        w->expected[i].absent = known != NULL && known->absent;
+    }
+}
+
+void undeclared_see_primary(struct undeclared_watch *w, const struct member_status *primary, bool own)
+{
+    const char *names[UNDECLARED_WATCHED_MAX];
+    unsigned nr = 0;
+
     if (primary->role != ROLE_PRIMARY || primary->state != PG_RUNNING)
         return;
+    w->heard = true;
     w->was_standby = w->was_standby || !own;
-    memcpy(before, w->expected, before_nr * sizeof(*before));
-    w->expected_nr = 0;
     EACH_OF(primary->slots, primary->slots_nr, slot) {
-        const struct expected_slot *known;
-        struct expected_slot *expected;
-
-        if (w->expected_nr == UNDECLARED_WATCHED_MAX || !slot->logical || !undeclared_at_risk(primary, slot))
-            continue;
-        known = FIND_NAMED(before, before_nr, slot->name);
-        expected = &w->expected[w->expected_nr++];
-        memcpy(expected->name, slot->name, NAME_LEN);
-        expected->absent = known != NULL && known->absent;
+        if (nr < UNDECLARED_WATCHED_MAX && slot->logical && undeclared_at_risk(primary, slot))
+            names[nr++] = slot->name;
     }
+    expect(w, names, nr);
+}
+
+static bool is_members_slot(const struct state *s, const char *name)
+{
+    char slot[NAME_LEN];
+
+    EACH_OF(s->members, s->members_nr, m) {
+        slot_name(m->name, slot);
+        if (strcmp(slot, name) == 0)
+            return true;
+    }
+    return false;
+}
+
+void undeclared_see_record(struct undeclared_watch *w, const struct state *s, const char *self, const json_t *declared)
+{
+    const char *names[UNDECLARED_WATCHED_MAX];
+    unsigned nr = 0;
+
+    if (w->heard || s->status.slots_nr == 0)
+        return;
+    w->was_standby = w->was_standby || strcmp(s->status.slots[0].name, self) != 0; /* the first is the primary */
+    EACH_OF(s->status.slots, s->status.slots_nr, slot) {
+        if (slot->generation != 0 || slot->lsn == 0 || json_object_get(declared, slot->name) != NULL)
+            continue;
+        if (nr < UNDECLARED_WATCHED_MAX && !is_for_first_copy(slot->name) && !is_members_slot(s, slot->name))
+            names[nr++] = slot->name;
+    }
+    expect(w, names, nr);
 }
 
 static void remove_lost(struct undeclared_watch *w, struct lost_slot *lost)

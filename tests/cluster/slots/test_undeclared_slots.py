@@ -90,6 +90,19 @@ def test_a_lost_primary_takes_the_slot_along(logical):
     wait_for(lambda: "warehouse" in in_api(new).get(("slot_lost", "wrong", None), ""), "the finding")
 
 
+def test_a_loss_is_noticed_after_all_hosts_were_off(logical):
+    primary, standbys = logical.primary(), logical.standbys()
+    create_slot(primary, "warehouse")
+    wait_for(lambda: all("warehouse" in str(node.rest("/state")[1]) for node in standbys), "the record of the slot")
+    for node in (*standbys, primary):
+        node.kill_all()
+    for node in standbys:
+        node.start()
+    new = logical.wait_primary(other_than=primary)
+    wait_for(lambda: "warehouse" in in_api(new).get(("slot_lost", "wrong", None), ""), "the finding")
+    assert len(findings(new, "slot_lost")) == 1
+
+
 def test_a_primary_that_admits_nobody_is_still_switched(cluster):
     primary = cluster.settle()
     primary.sql("create database locked")

@@ -53,6 +53,7 @@ jobs:
           - lint-deep
           - simulation-more
           - simulation-fresh
+          - ten-years-short
           - fuzz
     uses: ./.github/workflows/test.yml
     with:

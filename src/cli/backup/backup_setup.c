@@ -2,8 +2,8 @@
 
 #include "backup.h"
 
-#include "cli/client/request.h"
 #include "cli/client/move_losses.h"
+#include "cli/client/request.h"
 #include "cli/internal.h"
 #include "cli/setup/init.h"
 #include "os/fs.h"

@@ -1252,6 +1252,18 @@ static void test_findings(void **scene)
     expect_none(t, "backup_proof_failed");
 }
 
+static void test_a_skipped_timeline_is_no_lasting_alarm_with_managed_backups(void **scene)
+{
+    struct judge_scene *t = *scene;
+
+    t->f.view.lock.ours = true;
+    t->scene.pg.timelines = (struct timeline_facts){.timeline = 38, .skipped_nr = 1, .skipped = {37}};
+    t->state.config.json = (char[]){"{}"};
+    expect(t, "timeline_skipped", "", FINDING_RISK, "skips timeline 37");
+    t->state.config.json = (char[]){CONFIG};
+    expect(t, "timeline_skipped", "", FINDING_NOTE, "skips timeline 37");
+}
+
 static void test_findings_of_clocks(void **scene)
 {
     struct judge_scene *t = *scene;
@@ -1349,6 +1361,7 @@ int main(int argc, char **argv)
         TEST(test_a_restore_outlasts_a_moments_silence_of_the_primary),
         TEST(test_the_backlog_of_a_diverged_member_does_not_fail_a_restore),
         TEST(test_the_last_success_stays),
+        JUDGE_TEST(test_a_skipped_timeline_is_no_lasting_alarm_with_managed_backups),
         JUDGE_TEST(test_findings_of_clocks),
         JUDGE_TEST(test_findings),
         JUDGE_TEST(test_findings_of_a_gap),

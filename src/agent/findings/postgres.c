@@ -8,6 +8,8 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/traits.h"
+#include "pgquorum/config/backup.h"
+#include "pgquorum/raft/state_config.h"
 #include "pgquorum/raft/state_transition.h"
 #include "rules.h"
 
@@ -215,12 +217,17 @@ void judge_disabled_subscriptions(struct judgement *j, const struct judge_input 
     }
 }
 
-void judge_timeline_facts(struct judgement *j, const char *name, const struct timeline_facts *facts, bool with_skipped)
+static void judge_skipped_timelines(struct judgement *j, const struct timeline_facts *facts, enum finding_level level)
 {
-    if (facts->skipped_nr > 0 && with_skipped) {
-        FINDING_ADD(j, timeline_skipped, NULL, facts->timeline, facts->skipped[0],
-                    facts->skipped_nr > 1 ? " and older ones" : "", facts->timeline);
-    }
+    const char *more = facts->skipped_nr > 1 ? " and older ones" : "";
+    uint32_t timeline = facts->timeline;
+
+    if (facts->skipped_nr > 0)
+        FINDING_ADD(j, timeline_skipped, NULL, timeline, facts->skipped[0], more, timeline)->level = level;
+}
+
+static void judge_history_files(struct judgement *j, const char *name, const struct timeline_facts *facts)
+{
     if (facts->unarchived_nr > 0) {
         FINDING_ADD(j, history_not_archived, name, name, facts->unarchived_newest,
                     facts->unarchived_nr > 1 ? " and older history files" : "", facts->timeline);
@@ -229,6 +236,22 @@ void judge_timeline_facts(struct judgement *j, const char *name, const struct ti
         FINDING_ADD(j, timeline_foreign, name, name, facts->foreign, facts->timeline);
     if (facts->unfiltered)
         FINDING_ADD(j, restore_command_unfiltered, name, name);
+}
+
+void judge_timeline_facts(struct judgement *j, const char *name, const struct timeline_facts *facts)
+{
+    judge_skipped_timelines(j, facts, FINDING_RISK);
+    judge_history_files(j, name, facts);
+}
+
+/* A skipped ID stays in the history for good, and one power cut in a promotion makes one. It does not affect the
+ * backups that we manage, whose archive gets a history file for it; history_not_archived reports if that fails. */
+static enum finding_level level_of_skipped(const struct judge_input *in)
+{
+    json_auto_t *config = state_config_in_use(in->state);
+    struct backup_settings settings;
+
+    return backup_configured(config, &settings) ? FINDING_NOTE : FINDING_RISK;
 }
 
 /* All members share the skipped timeline IDs, so only the leader reports them. */
@@ -242,6 +265,8 @@ void judge_own_postgres(struct judgement *j, const struct judge_input *in)
         FINDING_ADD(j, replay_fails, v->name, v->name, v->pg->failure, v->name)->grace_ms = GRACE_MOMENT_MS;
     if (v->pg->purge_deletes_data)
         FINDING_ADD(j, purge_deletes_data, v->name, v->name);
+    if (v->lock.ours && v->pg->timelines.skipped_nr > 0)
+        judge_skipped_timelines(j, &v->pg->timelines, level_of_skipped(in));
     if (v->lock.ours || v->pg->receiver_streaming)
-        judge_timeline_facts(j, v->name, &v->pg->timelines, v->lock.ours);
+        judge_history_files(j, v->name, &v->pg->timelines);
 }

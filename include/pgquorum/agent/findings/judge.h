@@ -41,6 +41,6 @@ void judge(const struct judge_input *in, struct judge_memory *memory, struct jud
 char *judge_own_text(const struct judgement *j);
 
 /* The rule for this node's timelines, which GET /explain also shows. */
-void judge_timeline_facts(struct judgement *j, const char *name, const struct timeline_facts *facts, bool with_skipped);
+void judge_timeline_facts(struct judgement *j, const char *name, const struct timeline_facts *facts);
 
 #endif

@@ -55,7 +55,7 @@ class Box(Host):
     def new_disks(self, system):
         """They are in memory. It is allocated here, so that it does not count as the box's."""
         for path, megabytes in DISK_MB.items():
-            image = self.disks[path] = self.site.store / f"{self.name}-{Path(path).name}"
+            image = self.disks[path] = self.site.store / f"{self.cgroup.name}-{Path(path).name}"
             image.unlink(missing_ok=True)
             command("fallocate", "--length", f"{megabytes}M", image)
             command(*MKFS[system], image)
@@ -113,7 +113,7 @@ def cut_power(boxes):
             input="".join(f"link set {box.site.network.port_of[box.address]} down\n" for box in boxes))
     for box in boxes:
         for path, image in box.disks.items():
-            assert backing_file(box.path(path)).parts[-2:] == image.parts[-2:], "this is not the box's own disk"
+            assert backing_file(box.path(path)).name == image.name, "this is not the box's own disk"
             cut_power_of_disk(box.path(path))
     for box in boxes:
         (box.cgroup / "cgroup.kill").write_text("1")
@@ -132,8 +132,10 @@ class Shop(Site):
     def __enter__(self):
         super().__enter__()
         self.shared, self.names = self.directory / "shared", self.directory / "hosts"
-        self.store = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="pgquorum-", dir="/dev/shm")))
+        self.store = self.directory / "disks"
         try:
+            command("mount", "--mkdir", "-t", "tmpfs", "-o", "size=7g", "tmpfs", self.store)
+            self.callback(command, "umount", "--lazy", self.store)
             self.build_image()
             for number in (1, 2, 3):
                 self.hosts.append(Box(self, number))

@@ -31,6 +31,7 @@ target_sources(core PRIVATE
   findings/trials.c
   findings/writes.c
   findings/bottlenecks.c
+  findings/client_load.c
   findings/clients.c
   member_forecast.c
   pause_forecast.c

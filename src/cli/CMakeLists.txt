@@ -145,22 +145,26 @@ add_library(cli STATIC
   setup/sizing.c
   setup/volume.c
   setup/write.c
+  status/disks.c
   status/doctor_bundle.c
   status/doctor_essentials.c
   status/doctor_verb.c
   status/dsn_verb.c
   status/explain_verb.c
+  status/activity_past.c
   status/activity_read.c
   status/activity_verb.c
   status/health_verb.c
   status/history_verb.c
   status/list.c
+  status/log_period.c
   status/logs_verb.c
   status/query_verb.c
   status/slots_verb.c
   status/state_verb.c
   terminal/controls.c
   terminal/diff.c
+  terminal/period.c
   terminal/prompt.c
   terminal/table.c
   terminal/when.c

@@ -295,6 +295,8 @@ static const struct cli_option replace_options[] = {
 static const struct cli_option logs_options[] = {
     {'f', "follow", NULL, "Keep printing new lines"},
     {'n', "lines", "NUMBER", "How many lines of each log; default 50"},
+    {0, "since", "TIME", "Print all lines from then on, as in 'yesterday 22:00' or '2 hours ago'"},
+    {0, "until", "TIME", "Print all lines up to then"},
     OPTIONS_END,
 };
 static const struct cli_option database_options[] = {
@@ -327,6 +329,8 @@ static const struct cli_option vip_options[] = {
 };
 static const struct cli_option activity_options[] = {
     {'m', "member", "NAME", "Name of a member; default the primary"},
+    {0, "since", "TIME", "Show the history from then on, as in 'yesterday 22:00' or '2 hours ago'"},
+    {0, "until", "TIME", "Show the history up to then; without --since, one hour"},
     {'f', "format", "FORMAT", "Output format: pretty, json, yaml"},
     OPTIONS_END,
 };

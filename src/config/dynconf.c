@@ -65,8 +65,11 @@ static void warn_value(struct buf *warnings, const char *key, int64_t value, int
 
 static void field_store(struct dynconf *d, const struct config_key *field, int64_t value)
 {
-    char *at = (char *)d + field->at;
+    char *at;
 
+    if (field->at == KEY_NOWHERE) /* it is only checked, and read from the document */
+        return;
+    at = (char *)d + field->at;
     switch (field->type) {
     case KEY_BOOL:
         *(bool *)at = value != 0;

@@ -30,6 +30,11 @@ add_library(http STATIC
   relay/relay.c
   relay/relay_send.c
   relay/relay_serve.c
+  samples/api_samples.c
+  samples/recorder.c
+  samples/sample.c
+  samples/sample_file.c
+  samples/summary.c
   server/access.c
   server/conceal.c
   server/connection.c

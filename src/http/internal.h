@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_HTTP_INTERNAL_H
 #define PGQUORUM_HTTP_INTERNAL_H
 
+#include "http/samples/recorder.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -26,6 +27,7 @@
  *   api/          the handlers
  *   status/       the status documents, health checks and metrics
  *   explain/      what would follow the loss of a member, and how to end an outage
+ *   samples/      the activity history
  *   dashboard/    the page, its server-sent events and recent activity */
 
 enum {
@@ -346,6 +348,12 @@ void activity_close(struct activity *a);
 void api_activity(struct http_request *r);
 void api_clients(struct http_request *r);
 
+/* ---- api_samples.c ---- */
+void api_samples(struct http_request *r);
+void samples_metrics(const struct http *h, const char *labels, struct buf *out);
+const struct volume *shown_volume(const struct http *h); /* the disk whose free space the history keeps */
+json_t *disk_outlook(const struct http *h);              /* how full it is, and when it will be; NULL unknown */
+
 /* ---- api_findings.c ---- */
 void findings_metrics(struct http *h, const char *labels, struct buf *out);
 void api_findings(struct http_request *r);
@@ -537,6 +545,7 @@ struct http {
     uint64_t version; /* grows by one at each http_notify() */
     bool notified;    /* waiting requests are to be looked at */
     struct activity activity;
+    struct recorder recorder;
     struct judge_memory judge_memory;
     uint64_t watch_due_ms;
     struct notify_test notify_tests[CHANNELS]; /* until the next judgement */

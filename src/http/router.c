@@ -37,6 +37,7 @@ static const struct route routes[] = {
     {HTTP_METHOD_GET, "explain", api_explain, PLAIN},
     {HTTP_METHOD_GET, "events", api_events, PLAIN},
     {HTTP_METHOD_GET, "activity", api_activity, PLAIN},
+    {HTTP_METHOD_GET, "samples", api_samples, PLAIN},
     {HTTP_METHOD_GET, "clients", api_clients, PLAIN},
     {HTTP_METHOD_GET, "dashboard", api_dashboard, PLAIN},
     {HTTP_METHOD_GET, "docs", api_docs, PLAIN},

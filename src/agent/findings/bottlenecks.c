@@ -199,6 +199,7 @@ void client_watch_advance(struct client_watch *watch, const json_t *sample, uint
     watch->sampled_ms = now_ms;
     watch->failures = sample == NULL ? before.failures + 1 : 0;
     watch->nr = 0;
+    client_load_take(&watch->load, sample);
     EACH_ITEM(json_object_get(sample, "full"), limit) {
         add_limit(watch, limit);
     }

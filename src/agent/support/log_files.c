@@ -23,20 +23,27 @@ int open_regular(const char *path)
 }
 
 /* Each line of current_logfiles is "FORMAT PATH". */
-int open_collector_file(const char *data_dir)
+bool collector_file_path(const char *data_dir, char *ret)
 {
     char line[PG_PATH_LEN] = "", path[2 * PG_PATH_LEN];
     const char *name;
 
     snprintf(path, sizeof(path), "%s/current_logfiles", data_dir);
     if (!file_head(path, line, sizeof(line)))
-        return -1;
+        return false;
     line[strcspn(line, "\n")] = '\0';
     name = strchr(line, ' ');
     if (name == NULL)
-        return -1;
-    snprintf(path, sizeof(path), "%s/%s", name[1] == '/' ? "" : data_dir, name + 1);
-    return open_regular(path);
+        return false;
+    snprintf(ret, sizeof(path), "%s/%s", name[1] == '/' ? "" : data_dir, name + 1);
+    return true;
+}
+
+int open_collector_file(const char *data_dir)
+{
+    char path[2 * PG_PATH_LEN];
+
+    return collector_file_path(data_dir, path) ? open_regular(path) : -1;
 }
 
 /* Returns the end of the file as a JSON string, and closes `opened`. The file must belong to `owner`, who could

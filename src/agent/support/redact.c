@@ -167,3 +167,22 @@ json_t *support_redact(const char *text, const json_t *secrets, bool sql)
     regfree(&prose);
     return out.failed ? NULL : json_string(buf_cstr(&out));
 }
+
+json_t *support_statement(const char *query)
+{
+    size_t len = sql_first_literal(query);
+    buf_auto line = {.max = REDACTED_MAX};
+    json_auto_t *redacted = NULL;
+
+    for (size_t i = 0; i < len; i++) {
+        if ((unsigned char)query[i] > ' ')
+            buf_append(&line, &query[i], 1);
+        else if (i > 0 && (unsigned char)query[i - 1] > ' ')
+            buf_append(&line, " ", 1);
+    }
+    buf_printf(&line, "%s\n", query[len] != '\0' ? TEXT_CONCEALED : "");
+    redacted = support_redact(buf_cstr(&line), NULL, true);
+    if (redacted == NULL)
+        return json_null();
+    return json_stringn(json_string_value(redacted), strcspn(json_string_value(redacted), "\n"));
+}

@@ -11,10 +11,8 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/utf8.h"
-#include "pgquorum/pgdata/sql_literal.h"
 
 #include <libpq-fe.h>
 #include <stdio.h>
@@ -131,26 +129,6 @@ static bool log_in(struct reading *r, const char *database)
     return PQstatus(r->conn) == CONNECTION_OK;
 }
 
-/* Returns the query on one line, cut before its first literal and redacted as in the support bundle. */
-static json_t *without_secrets(const char *query)
-{
-    size_t len = sql_first_literal(query);
-    buf_auto line = {.max = SQL_MAX};
-    json_auto_t *redacted = NULL;
-
-    for (size_t i = 0; i < len; i++) {
-        if ((unsigned char)query[i] > ' ')
-            buf_append(&line, &query[i], 1);
-        else if (i > 0 && (unsigned char)query[i - 1] > ' ')
-            buf_append(&line, " ", 1);
-    }
-    buf_printf(&line, "%s\n", query[len] != '\0' ? TEXT_CONCEALED : "");
-    redacted = support_redact(buf_cstr(&line), NULL, true);
-    if (redacted == NULL)
-        return json_null();
-    return json_stringn(json_string_value(redacted), strcspn(json_string_value(redacted), "\n"));
-}
-
 /* Returns the query's JSON value, or null after an error. Clients' statements may hold passwords, so the "query" of
  * every row is redacted here (S121). */
 static json_t *read_json(struct reading *r, const char *subject, const char *sql)
@@ -166,7 +144,7 @@ static json_t *read_json(struct reading *r, const char *subject, const char *sql
     }
     EACH_ITEM(value, row) {
         if (json_given(row, "query") != NULL)
-            json_object_set_new(row, "query", without_secrets(member_text(row, "query")));
+            json_object_set_new(row, "query", support_statement(member_text(row, "query")));
     }
     return value != NULL ? value : json_null();
 }

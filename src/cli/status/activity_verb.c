@@ -1,5 +1,6 @@
 /* `pgquorum activity` shows why a server may be slow: its connections, lock waits, old transactions, costly statements
- * and large tables, which activity_read.c reads. The databases' commits and errors come from the agents. */
+ * and large tables, which activity_read.c reads. The databases' commits and errors come from the agents. With
+ * --since or --until it shows the past instead, which activity_past.c reads. */
 
 #include "activity.h"
 
@@ -17,7 +18,7 @@
 #include <string.h>
 
 enum {
-    COLUMNS_MAX = 7,
+    COLUMNS_MAX = 12,
     ERRORS_SHOWN = 10,
     MESSAGE_WIDTH = 100,
     CELL_WIDTH = 24,
@@ -44,6 +45,20 @@ static const struct section {
      {"member", "database", "role", "sqlstate", "count", "seconds_ago", "message"}},
 };
 
+static const struct section past_sections[] = {
+    {"steps",
+     " Load; on_* are sessions, in the worst minute ",
+     {"time", "commits/s", "errors/s", "rows/s", "connections", "on_cpu", "on_disk", "on_lock", "on_standby", "cpu%",
+      "lag", "free"}},
+    {"statements",
+     " Costliest statements ",
+     {"first", "database", "application", "seconds", "longest_ms", "mostly", "statement"}},
+    {"waits", " Who waited for what ", {"first", "seconds", "what"}},
+    {"errors", " Errors ", {"first", "database", "sqlstate", "count", "meaning"}},
+    {"findings", " Findings ", {"first", "level", "seconds", "what"}},
+    {"events", " Events ", {"time", "what"}},
+};
+
 /* Clients choose these texts, so no control character of theirs may reach the terminal. */
 static json_t *printable(const char *text, size_t width)
 {
@@ -68,8 +83,10 @@ static json_t *cell_of(const json_t *row, const char *key)
     text_auto *list = json_is_array(value) ? json_dumps(value, JSON_EMBED) : NULL;
     bool is_long = same_text(key, "query") || same_text(key, "table");
 
-    if (same_text(key, "message"))
+    if (same_text(key, "message") || same_text(key, "meaning") || same_text(key, "statement"))
         return printable(member_text(row, key), MESSAGE_WIDTH);
+    if (same_text(key, "what"))
+        return printable(member_text(row, key), LINE_WIDTH);
     if (json_is_integer(value))
         return json_incref(value);
     if (json_is_real(value))
@@ -85,8 +102,9 @@ static void print_section(const struct cli *cli, const struct section *section, 
 
     for (const char *const *key = section->columns; *key != NULL; key++) {
         const json_t *first = json_object_get(json_array_get(objects, 0), *key);
+        bool right = json_is_number(first) || same_text(section->key, "steps");
 
-        columns[n++] = (struct column){.title = *key, .right = json_is_number(first)};
+        columns[n++] = (struct column){.title = *key, .right = right};
     }
     EACH_ITEM(objects, object) {
         json_t *row = json_array();
@@ -213,20 +231,58 @@ static int show_member(const struct cli *cli, const struct cluster *c, const jso
     return 0;
 }
 
+static void print_history(const struct cli *cli, const json_t *history)
+{
+    json_auto_t *tables = activity_past_tables(history);
+    bool has_steps = json_array_size(json_object_get(tables, "steps")) > 0;
+
+    cli_say(cli, has_steps ? "History of %s:" : "%s has no sample of that period.", member_text(history, "member"));
+    EACH_OF(past_sections, LENGTH_OF(past_sections), section) {
+        if (json_array_size(json_object_get(tables, section->key)) > 0)
+            print_section(cli, section, json_object_get(tables, section->key));
+    }
+    if (member_count(history, "events_omitted") > 0)
+        cli_say(cli, "%u earlier events are left out.", (unsigned)member_count(history, "events_omitted"));
+}
+
+static int show_past(const struct cli *cli, const struct cluster *c, const char *name, const struct cli_period *period,
+                     enum format format)
+{
+    json_auto_t *past = NULL;
+
+    if (name != NULL && cluster_member(c, name) == NULL)
+        return cli_error(cli, "the cluster has no member %s; see `pgquorum list`", name);
+    past = activity_past_read(cli, c, name, period);
+    if (format == FORMAT_PRETTY) {
+        EACH_ITEM(json_object_get(past, "members"), history)
+            print_history(cli, history);
+        EACH_ITEM(json_object_get(past, "notes"), note)
+            print_line(cli, "", json_string_value(note));
+    } else {
+        objects_print(cli->io.out, format, json_incref(past));
+    }
+    return json_array_size(json_object_get(past, "members")) > 0 ? 0 : 1;
+}
+
 int activity_verb(struct cli *cli)
 {
     const char *name = cli_text(cli, "member");
     cluster_auto c = {0};
     const json_t *member;
+    struct cli_period period;
     enum format format;
     int rv = format_get(cli, &format);
 
     if (rv == 0 && format == FORMAT_TSV)
         rv = cli_usage_error(cli, "activity prints several tables, so its formats are pretty, json and yaml.");
     if (rv == 0)
+        rv = period_get(cli, &period);
+    if (rv == 0)
         rv = cluster_find(cli, NULL, &c);
     if (rv != 0)
         return rv;
+    if (period.given)
+        return show_past(cli, &c, name, &period, format);
     cluster_say_quorum(cli, &c);
     member = name != NULL ? cluster_member(&c, name) : cluster_leader(&c);
     if (member_text(member, "host")[0] != '\0' && !foreign_at_member(cli, member))

@@ -87,8 +87,8 @@ static bool write_route(struct bundle *b, const char *name, const char *base, co
 static void write_member(struct bundle *b, const json_t *member)
 {
     static const char *const paths[] = {"/patroni", "/findings", "/cluster", "/explain", "/raft", "/state", "/slots",
-                                        "/config-status", "/backups", "/procedures", "/changes", "/activity", "/logs",
-                                        NULL};
+                                        "/config-status", "/backups", "/procedures", "/changes", "/activity",
+                                        "/samples?since=-86400&step=900", "/logs", NULL};
     char base[URL_LEN];
     bool answers = member_base(member, base);
 

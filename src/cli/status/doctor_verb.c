@@ -4,6 +4,7 @@
 #include "cli/client/connection.h"
 #include "cli/client/foreign.h"
 #include "cli/config/validate.h"
+#include "disks.h"
 #include "doctor.h"
 
 #include "pgquorum/base/scoped.h"
@@ -229,6 +230,7 @@ static void print_status(const struct cli *cli, const struct cluster *c, const s
     cluster_print(cli, c, FORMAT_PRETTY, false);
     print_route(cli, c, connection_usual_route(c));
     print_route(cli, c, VIA_PGBOUNCER);
+    disks_print(cli, c);
     if (kept[0] != '\0')
         cli_say(cli, "%s", kept);
     if (json_given(backups, "last_backup") != NULL)

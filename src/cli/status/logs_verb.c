@@ -1,11 +1,13 @@
 /* logs: the newest lines of this host's agent and PostgreSQL, each marked with its source. They come from the journal,
- * or else from the agent's memory, and from the files of log.dir and of the logging collector. */
+ * or else from the agent's memory, and from the files of log.dir and of the logging collector. With --since or
+ * --until it prints all lines of that period. */
 
 #include "cli/client/request.h"
 #include "cli/internal.h"
 #include "cli/terminal/controls.h"
 #include "cli/wait.h"
 #include "jobs/backup/copy.h"
+#include "log_period.h"
 #include "os/program.h"
 #include "pgquorum/agent/support.h"
 #include "pgquorum/base/buf.h"
@@ -15,6 +17,7 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/dynconf.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,6 +31,7 @@ enum { LINES_DEFAULT = 50,
 struct logs {
     const struct cli *cli;
     int64_t lines;
+    bool muted;    /* it only finds the ends of the logs */
     json_t *shown; /* "cursor" of the journal, and by source the end of the text that is printed */
 };
 
@@ -36,6 +40,8 @@ static void print_line(const struct logs *l, const char *source, const char *bef
 {
     buf_auto line = {.max = len + 1};
 
+    if (l->muted)
+        return;
     buf_append(&line, text, len);
     controls_hide(line.bytes, line.len, "\t");
     fprintf(l->cli->io.out, "%-8s | %s%s\n", source, before, buf_cstr(&line));
@@ -68,18 +74,24 @@ static void print_entry(const void *ctx, const char *line, size_t len)
     json_object_set(l->shown, "cursor", json_object_get(entry, "__CURSOR"));
 }
 
+/* `to` may be NULL. */
+static void run_journalctl(const struct logs *l, const char *from, const char *to)
+{
+    const char *const argv[] = {"journalctl", "--unit=pgquorum", "--output=json", "--all", "--quiet", from, to, NULL};
+    buf_auto errors = {.max = ERRMSG_LEN};
+
+    (void)program_run(&(struct program){.argv = argv, .capture = CAPTURE_STDERR, .line = print_entry, .ctx = l},
+                      &errors);
+}
+
 /* Returns whether the journal has ever had a line of the unit. */
 static bool print_journal(const struct logs *l)
 {
     const char *cursor = member_text(l->shown, "cursor");
     json_auto_t *from = cursor[0] != '\0' ? json_sprintf("--after-cursor=%s", cursor)
                                           : json_sprintf("--lines=%d", (int)l->lines);
-    const char *const argv[] = {"journalctl", "--unit=pgquorum", "--output=json", "--all", "--quiet",
-                                json_string_value(from), NULL};
-    buf_auto errors = {.max = ERRMSG_LEN};
 
-    (void)program_run(&(struct program){.argv = argv, .capture = CAPTURE_STDERR, .line = print_entry, .ctx = l},
-                      &errors);
+    run_journalctl(l, json_string_value(from), NULL);
     return json_object_get(l->shown, "cursor") != NULL;
 }
 
@@ -103,6 +115,11 @@ static void print_new(const struct logs *l, const char *name, const char *text)
     json_object_set_new(l->shown, name, json_stringn_nocheck(text + whole - kept, kept));
 }
 
+static uid_t owner_of_files(const struct cli *cli)
+{
+    return cli->config_owner != 0 ? cli->config_owner : geteuid();
+}
+
 /* False, with errmsg, if there is no log to read. */
 static bool print_logs(const struct logs *l, char errmsg[ERRMSG_LEN])
 {
@@ -111,13 +128,38 @@ static bool print_logs(const struct logs *l, char errmsg[ERRMSG_LEN])
     json_auto_t *texts = journal ? NULL : request_local(cli, "GET", "/logs", NULL, errmsg);
 
     texts = texts != NULL ? texts : json_object();
-    support_read_logs(texts, cli->config->log.dir, cli->config->postgresql.data_dir,
-                      cli->config_owner != 0 ? cli->config_owner : geteuid());
+    support_read_logs(texts, cli->config->log.dir, cli->config->postgresql.data_dir, owner_of_files(cli));
     if (json_object_get(texts, "agent_file") != NULL)
         json_object_del(texts, "agent");
     EACH_KEY(texts, name)
         print_new(l, name, member_text(texts, name));
     return journal || json_object_size(texts) > 0;
+}
+
+static void print_read_line(const void *ctx, const char *source, const char *line, size_t len)
+{
+    print_line(ctx, source, "", line, len);
+}
+
+/* Call after print_logs(), which has found out whether the journal is in use. */
+static void print_period(const struct logs *l, const struct cli_period *period)
+{
+    const struct cli *cli = l->cli;
+    const struct log_reader reader = {cli, period, owner_of_files(cli), print_read_line, l};
+    json_auto_t *from = json_sprintf("--since=@%" PRId64, period->since_s);
+    json_auto_t *to = json_sprintf("--until=@%" PRId64, period->until_s + 1);
+    bool journal = json_object_get(l->shown, "cursor") != NULL, agent_has_file;
+    char errmsg[ERRMSG_LEN];
+    json_auto_t *recent = journal ? NULL : request_local(cli, "GET", "/logs", NULL, errmsg);
+
+    if (journal)
+        run_journalctl(l, json_string_value(from), json_string_value(to));
+    agent_has_file = log_period_of_agent(&reader, cli->config->log.dir);
+    if (!agent_has_file)
+        log_period_of_text(&reader, "agent", member_text(recent, "agent"));
+    log_period_of_text(&reader, "postgres", member_text(recent, "postgresql"));
+    if ((!log_period_of_collector(&reader, cli->config->postgresql.data_dir) || !agent_has_file) && !journal)
+        fprintf(cli->io.err, "Note: without the journal or log files, only the most recent lines are known\n");
 }
 
 int logs_verb(struct cli *cli)
@@ -127,8 +169,16 @@ int logs_verb(struct cli *cli)
     struct wait wait = wait_begin(cli, NULL, WAIT_FOREVER, FOLLOW_MS);
     const char *lines = cli_text(cli, "lines");
     char errmsg[ERRMSG_LEN] = "";
-    int rv;
+    struct cli_period period;
+    int rv = period_get(cli, &period);
 
+    if (rv != 0)
+        return rv;
+    if (period.given && lines != NULL)
+        return cli_usage_error(cli, "--since and --until print all lines of the period, so --lines does not apply.");
+    if (cli_text(cli, "until") != NULL && cli_flag(cli, "follow"))
+        return cli_usage_error(cli, "--follow cannot be combined with --until.");
+    l.muted = period.given;
     if (lines != NULL && (!value_parse_int_text(lines, NULL, &l.lines) || l.lines < 1 || l.lines > LINES_MAX))
         return cli_usage_error(cli, "--lines: expected 1 to %d", LINES_MAX);
     rv = cli_open(cli);
@@ -136,6 +186,9 @@ int logs_verb(struct cli *cli)
         return rv;
     if (!print_logs(&l, errmsg))
         return cli_error(cli, "the journal has no line of pgquorum that this user may read, and: %s", errmsg);
+    l.muted = false;
+    if (period.given)
+        print_period(&l, &period);
     while (cli_flag(cli, "follow") && fflush(cli->io.out) == 0 && wait_again(&wait))
         (void)print_logs(&l, errmsg);
     return 0;

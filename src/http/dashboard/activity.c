@@ -28,6 +28,15 @@ static void append(const struct http *h, json_t **list, json_t *row, size_t max)
         json_array_remove(*list, 0);
 }
 
+/* Takes `event`. The activity history keeps it too. */
+static void add_event(struct http *h, json_t *event)
+{
+    json_auto_t *kept = json_incref(event);
+
+    append(h, &h->activity.events, event, EVENTS_MAX);
+    recorder_event(h, kept);
+}
+
 /* The first state seen of a member is no event. */
 static void note_states(struct http *h, const struct agent_member *members, unsigned n)
 {
@@ -37,10 +46,8 @@ static void note_states(struct http *h, const struct agent_member *members, unsi
     for (const struct agent_member *m = members; m < members + n; m++) {
         const char *before = json_string_value(json_object_get(a->states, m->name));
 
-        if (before != NULL && strcmp(before, m->state) != 0) {
-            append(h, &a->events, json_pack("{s:s, s:s, s:s}", "member", m->name, "from", before, "to", m->state),
-                   EVENTS_MAX);
-        }
+        if (before != NULL && strcmp(before, m->state) != 0)
+            add_event(h, json_pack("{s:s, s:s, s:s}", "member", m->name, "from", before, "to", m->state));
         json_add(states, m->name, json_string(m->state));
     }
     json_replace(&a->states, states);
@@ -61,14 +68,14 @@ static void note_findings(struct http *h, const struct judgement *j)
 
         snprintf(key, sizeof(key), "%s %s %s", j->list[i].code, j->list[i].member, j->list[i].subject);
         if (json_object_get(a->wrong, key) == NULL)
-            append(h, &a->events, json_pack("{s:O}", "began", finding), EVENTS_MAX);
+            add_event(h, json_pack("{s:O}", "began", finding));
         json_add(wrong, key, finding);
     }
     if (!agent_quorum(h->agent))
         json_object_update_missing(wrong, a->wrong);
     EACH_PAIR(a->wrong, known, finding) {
         if (json_object_get(wrong, known) == NULL)
-            append(h, &a->events, json_pack("{s:O}", "resolved", finding), EVENTS_MAX);
+            add_event(h, json_pack("{s:O}", "resolved", finding));
     }
     json_replace(&a->wrong, wrong);
 }
@@ -91,6 +98,7 @@ void activity_note(struct http *h, const struct judgement *j)
     struct agent_member members[MEMBERS_MAX];
     unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
 
+    recorder_run(h, members, n, j);
     note_states(h, members, n);
     note_findings(h, j);
     if (http_now(h) >= a->sample_ms) {
@@ -112,7 +120,7 @@ void api_activity(struct http_request *r)
     const struct activity *a = &r->http->activity;
 
     reply_json(r, 200, NULL,
-               json_pack("{s:o, s:o, s:o}", "time", now_json(r->http), "events",
+               json_pack("{s:o, s:o*, s:o, s:o}", "time", now_json(r->http), "disk", disk_outlook(r->http), "events",
                          a->events != NULL ? json_incref(a->events) : json_array(), "samples",
                          a->samples != NULL ? json_incref(a->samples) : json_array()));
 }

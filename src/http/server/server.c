@@ -218,6 +218,7 @@ void http_close(struct http *h, void (*cb)(void *ctx), void *ctx)
     (void)relay_expire(h, UINT64_MAX);
     connection_close_all(h);
     op_detach_all(h);
+    recorder_stop(h);
     access_close(h->access);
     uv_close((uv_handle_t *)&h->timer, http_released_cb);
     uv_close((uv_handle_t *)&h->turn, http_released_cb);

@@ -310,6 +310,7 @@ void api_metrics(struct http_request *r)
     local_status_metrics(h, m.labels, &m.out);
     pgbouncer_metrics(agent_self(h->agent), m.labels, &m.out);
     slots_metrics(h, m.labels, &m.out);
+    samples_metrics(h, m.labels, &m.out);
     findings_metrics(h, m.labels, &m.out);
     if (m.out.failed)
         reply_error(r, 500, err_text(ERR_NOMEM));

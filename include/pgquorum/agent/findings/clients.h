@@ -7,6 +7,7 @@
 #ifndef PGQUORUM_CLIENTS_H
 #define PGQUORUM_CLIENTS_H
 
+#include "pgquorum/agent/findings/client_load.h"
 #include "pgquorum/base/limits.h"
 
 #include <jansson.h>
@@ -45,6 +46,7 @@ struct client_watch {
     char error[REASON_LEN];
     unsigned nr;
     struct bottleneck list[BOTTLENECKS_MAX];
+    struct client_load load;
 };
 
 /* Takes the next sample, which is NULL if the query has failed. */

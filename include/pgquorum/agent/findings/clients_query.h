@@ -1,4 +1,5 @@
-/* The SQL that shows how a server's clients are served. It writes nothing, and reads no statement's text (S121). */
+/* The SQL that shows how a server's clients are served. It writes nothing. Statements' texts are read only for the
+ * activity history (S121). */
 #ifndef PGQUORUM_CLIENTS_QUERY_H
 #define PGQUORUM_CLIENTS_QUERY_H
 
@@ -22,6 +23,29 @@
     "  ) AS held(pid, slot, xid) LEFT JOIN backends USING (pid), age(xid)"                                         \
     "  WHERE age > 0 ORDER BY age DESC, xact_start, slot, pid LIMIT 1) h)"
 
+/* Part of the sample, for client_load.h: the busy sessions, and those whose last statement was slow, grouped by
+ * cause and statement. Each cause gets a row before any gets a second. A statement is passed as bytes, because it has
+ * the encoding of its own database, and an error here would cost the whole sample. */
+#define CLIENTS_LOAD                                                                                             \
+    "(SELECT json_agg(l) FROM (SELECT cause, blocks,"                                                            \
+    "   (SELECT datname FROM pg_database WHERE oid = datid) AS database,"                                        \
+    "   application_name AS application, encode(substr(textsend(query), 1, 1000), 'hex') AS statement,"          \
+    "   count(*) AS sessions, (sum(count(*)) OVER (PARTITION BY cause))::int AS of_cause,"                       \
+    "   (extract(epoch FROM max(took)) * 1000)::bigint AS ms"                                                    \
+    "  FROM (SELECT datid, application_name, query,"                                                             \
+    "    NOT blocked AND pid IN (SELECT blocker FROM waits) IS TRUE AS blocks,"                                  \
+    "    CASE state WHEN 'active' THEN clock_timestamp() ELSE state_change END - query_start AS took,"           \
+    "    CASE WHEN state = 'idle' THEN NULL WHEN state <> 'active' THEN 'client'"                                \
+    "     WHEN wait_event_type IS NULL THEN 'cpu'"                                                               \
+    "     WHEN wait_event_type = 'Lock' THEN 'lock' WHEN wait_event = 'SyncRep' THEN 'standby'"                  \
+    "     WHEN wait_event_type = 'IO' THEN 'disk' ELSE 'other' END AS cause"                                     \
+    "   FROM backends WHERE backend_type IN ('client backend', 'autovacuum worker') AND query_start IS NOT NULL" \
+    "    AND pid <> pg_backend_pid() AND NOT starts_with(application_name, 'pgquorum') AND (state <> 'idle'"     \
+    "     OR state_change > now() - interval '10 s' AND state_change > query_start + interval '10 ms')) busy"    \
+    "  GROUP BY cause, blocks, datid, application_name, query"                                                   \
+    "  ORDER BY blocks DESC, row_number() OVER (PARTITION BY cause ORDER BY count(*) DESC, max(took) DESC)"      \
+    "  LIMIT 24) l)"
+
 /* One JSON object, for clients.h:
  *
  *   connections, limit   of clients; the limit is that for ordinary roles
@@ -34,16 +58,18 @@
  *                        stands for the prepared transactions, as in pg_blocking_pids()
  *   unconfirmed          the oldest commit that waits for a standby
  *   horizon              on a primary, what keeps vacuum from removing the oldest dead rows
+ *   load, rows_read      for client_load.h; the second is a counter, from PostgreSQL 15 on
  *
  * Only locks that last until the end of a transaction count: applications wait for advisory locks on purpose, and the
  * others are held for a moment. pg_blocking_pids() locks the whole lock table, so its calls are limited. */
 #define CLIENTS_SAMPLE_QUERY                                                                                          \
     "WITH backends AS MATERIALIZED (SELECT pid, datid, usesysid, application_name, state, backend_type, wait_event,"  \
-    "  client_addr, backend_xmin,"                                                                                    \
+    "  client_addr, backend_xmin, wait_event_type, state_change, query,"                                              \
     "  xact_start, query_start, backend_xid, wait_event_type IS NOT DISTINCT FROM 'Lock'"                             \
     "   AND wait_event IN ('relation', 'transactionid', 'tuple', 'object', 'virtualxid') AS blocked"                  \
     "  FROM pg_stat_get_activity(NULL)"                                                                               \
-    "  UNION ALL (SELECT 0, dbid, ownerid, '', '', 'prepared', NULL, NULL, NULL, prepared, NULL, transaction, false"  \
+    "  UNION ALL (SELECT 0, dbid, ownerid, '', '', 'prepared', NULL, NULL, NULL, NULL, NULL, NULL,"                   \
+    "   prepared, NULL, transaction, false"                                                                           \
     "   FROM pg_prepared_xact() ORDER BY prepared LIMIT 1)),"                                                         \
     " clients AS NOT MATERIALIZED (SELECT * FROM backends WHERE backend_type = 'client backend'),"                    \
     " server AS (SELECT count(*) AS used, count(*) FILTER (WHERE blocked OR wait_event = 'SyncRep') AS waiting,"      \
@@ -83,6 +109,8 @@
     " 'unconfirmed', CASE WHEN waiting > 0 THEN (SELECT to_json(c) FROM (SELECT count(*) OVER (),"                    \
     "   concat(pid, ' ', extract(epoch FROM query_start), ' ', backend_xid) AS transaction"                           \
     "  FROM clients WHERE wait_event = 'SyncRep' ORDER BY query_start, pid LIMIT 1) c) END,"                          \
+    " 'load', " CLIENTS_LOAD ", 'rows_read', CASE WHEN current_setting('server_version_num')::int >= 150000"          \
+    "  THEN (SELECT sum(pg_stat_get_db_tuples_returned(oid))::bigint FROM pg_database) END,"                          \
     " 'horizon', CASE WHEN NOT pg_is_in_recovery() THEN " CLIENTS_HORIZON " END)"                                     \
     " FROM server"
 

@@ -80,14 +80,17 @@ static void take_applications(struct pg *pg, const char *text)
     text_replace(&pg->facts.applications, application_watch_text(&s->applications));
 }
 
-static uint32_t commits_per_second(const struct pg *pg, uint64_t commits, uint64_t now_ms)
+static uint64_t commits_since(const struct pg *pg, uint64_t commits)
 {
     const struct client_sampler *s = &pg->client_sampler;
     uint64_t before = s->commits + (pg->major >= 15 ? s->own_commits : 0); /* ours take no transaction ID */
 
-    if (s->commits == 0 || commits <= before || now_ms <= s->watch.sampled_ms)
-        return 0;
-    return (uint32_t)((commits - before) * 1000 / (now_ms - s->watch.sampled_ms));
+    return s->commits != 0 && commits > before ? commits - before : 0;
+}
+
+static uint32_t commits_per_second(const struct client_watch *watch, uint64_t now_ms)
+{
+    return now_ms > watch->sampled_ms ? (uint32_t)(watch->load.commits * 1000 / (now_ms - watch->sampled_ms)) : 0;
 }
 
 void client_sampler_answered(struct pg *pg, const PGresult *res, const char *error)
@@ -97,10 +100,11 @@ void client_sampler_answered(struct pg *pg, const PGresult *res, const char *err
     uint64_t now_ms = pg_now_ms(pg), commits = member_count(sample, "commits");
     uint32_t connections = pg->facts.clients.connections;
 
+    s->watch.load.commits = commits_since(pg, commits);
     pg->facts.clients = (struct client_figures){.connections = (uint32_t)member_count(sample, "connections"),
                                                 .limit = (uint32_t)member_count(sample, "limit"),
                                                 .waiting = (uint32_t)member_count(sample, "waiting"),
-                                                .commits_per_second = commits_per_second(pg, commits, now_ms)};
+                                                .commits_per_second = commits_per_second(&s->watch, now_ms)};
     s->commits = commits;
     s->own_commits = 0;
     snprintf(s->watch.error, sizeof(s->watch.error), "%s", error);

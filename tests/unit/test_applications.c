@@ -71,6 +71,7 @@ static void sample(const struct story *story)
         json_add(answer, "sessions",
                  json_pack("[{s:s, s:s, s:i}]", "database", "shop", "role", story->pool, "start", 1));
     application_watch_advance(&watch, answer, true, server.now_ms);
+    application_watch_remember(&watch);
 }
 
 static void goes_on(unsigned seconds, struct story story)

@@ -3,6 +3,7 @@
 
 #include "pgquorum/agent/findings/applications.h"
 
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/text.h"
 
 enum {
@@ -204,9 +205,10 @@ struct failure application_failure(const struct application_watch *watch, const 
     return e->kind == ERROR_LOGIN ? judge_logins(watch, db, e, limit_ms) : judge_statements(watch, db, e, limit_ms);
 }
 
-/* An outage never makes its error familiar, and neither do lines that the counters contradict. A streak that a restart
- * or failover has cut in two counts once. */
-uint32_t application_streaks(const struct application_watch *watch, const struct counted_error *e)
+/* How many streaks of this error the history should have by now; 0 if this one does not count. An outage never makes
+ * its error familiar, and neither do lines that the counters contradict. A streak that a restart or failover has cut in
+ * two counts once. */
+static uint32_t streaks_of(const struct application_watch *watch, const struct counted_error *e)
 {
     const struct watched_database *db = watched_database(watch, e->last.database);
 
@@ -222,4 +224,14 @@ uint32_t application_streaks(const struct application_watch *watch, const struct
     if (came_with_application(e) || is_sustained(watch, e, DAY_MS))
         return STREAKS_FAMILIAR;
     return e->streak.earlier + (is_sustained(watch, e, NEW_MS) && !is_inherited(db, e));
+}
+
+void application_watch_remember(struct application_watch *watch)
+{
+    EACH_OF(watch->errors, watch->errors_nr, e) {
+        uint32_t streaks = streaks_of(watch, e);
+
+        if (streaks > 0)
+            error_history_note(&watch->history, e->id, streaks);
+    }
 }

@@ -267,18 +267,6 @@ static void age_errors(struct application_watch *watch, uint64_t now_ms)
     watch->open_error = 0;
 }
 
-static void extend_history(struct application_watch *watch, const json_t *sample)
-{
-    error_history_advance(&watch->history, (uint32_t)member_count(sample, "day"));
-    watch->history.begun |= watch->primary && watch->unwatched == NULL;
-    EACH_OF(watch->errors, watch->errors_nr, e) {
-        uint32_t streaks = application_streaks(watch, e);
-
-        if (streaks > 0)
-            error_history_note(&watch->history, e->id, streaks);
-    }
-}
-
 void application_watch_advance(struct application_watch *watch, const json_t *sample, bool readable, uint64_t now_ms)
 {
     bool inherited = member_flag(sample, "primary") && !watch->primary;
@@ -300,7 +288,8 @@ void application_watch_advance(struct application_watch *watch, const json_t *sa
     take_roles(watch, json_object_get(sample, "roles"), now_ms);
     age_errors(watch, now_ms);
     watch->sampled_ms = now_ms;
-    extend_history(watch, sample);
+    error_history_advance(&watch->history, (uint32_t)member_count(sample, "day"));
+    watch->history.begun |= watch->primary && watch->unwatched == NULL;
 }
 
 /* ---- the log ---- */

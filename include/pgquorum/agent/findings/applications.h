@@ -125,8 +125,8 @@ struct failure {
 /* What is known about an error once it has repeated for `limit_ms`. */
 struct failure application_failure(const struct application_watch *watch, const struct counted_error *e,
                                    uint32_t limit_ms);
-/* How many streaks of this error the history should have by now; 0 if this one does not count. */
-uint32_t application_streaks(const struct application_watch *watch, const struct counted_error *e);
+/* Adds the harmless streaks to the history. Call after each application_watch_advance(). */
+void application_watch_remember(struct application_watch *watch);
 
 /* For member_status.applications: a JSON object with the lists "databases" and "errors" of GET /clients,
  * "unwatched" and "history". To be freed; NULL if there is nothing to say. */

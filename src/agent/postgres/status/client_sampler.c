@@ -76,6 +76,7 @@ static void take_applications(struct pg *pg, const char *text)
     s->lacks_collector = !member_flag(sample, "collector");
     s->was_readable = log_is_readable(pg);
     application_watch_advance(&s->applications, sample, s->was_readable, pg_now_ms(pg));
+    application_watch_remember(&s->applications);
     pg->facts.application_watch = &s->applications;
     text_replace(&pg->facts.applications, application_watch_text(&s->applications));
 }

@@ -22,11 +22,16 @@ CUTS = int(os.environ.get("PGQUORUM_POWER_CUTS", "10"))
 SEED = int(os.environ.get("PGQUORUM_POWER_SEED", "1"))
 DAY = 86400
 END = 12 * 365.25 * DAY
-PERIODS = 10  # each has its share of the cuts and of the years, and ends with a measurement
+# The dates on which the periods end. Each has its share of the cuts. After years without a backup the schedule takes no
+# full one and expires nothing, so the last periods are ordinary weeks.
+WEEK = 8 * DAY
+DATES = [(END - 5 * WEEK) * number / 5 for number in range(1, 6)]
+DATES += [END + DAY - WEEK * left for left in range(4, -1, -1)]
+PERIODS = len(DATES)
 ABSENCE, REPLACEMENTS = 1, {2: "box1", 4: "box2"}  # by period
 WAL_STEP_MB = 8
 WAL = f"select pg_logical_emit_message(true, 'load', repeat('x', 1 << 20)) from generate_series(1, {WAL_STEP_MB})"
-SLACK = {"memory": 32, "data": 64, "backups": 64}  # MB by which two measurements of a level may differ
+SLACK = {"memory": 32, "data": 64, "backups": 8}  # MB by which two measurements of a level may differ
 
 
 class Years:
@@ -37,6 +42,9 @@ class Years:
 
     def say(self, text):
         print(time.strftime("%T"), text, flush=True)
+
+    def date(self, offset):
+        return time.strftime("%F", time.gmtime(time.time() + offset))
 
     def switch_on(self, boxes, faulty=True):
         """A battery may be empty, or a clock far ahead."""
@@ -114,7 +122,7 @@ class Years:
 
     def measure(self):
         primary = wait_whole(self.boxes, 300)
-        date = time.strftime("%F", time.gmtime(time.time() + self.today - DAY))
+        date = self.date(self.today - DAY)
         wait_for(lambda: (get(primary, "/backups")["last_backup"] or "") >= date, f"a backup after {date}", 900)
         self.app.check()
         self.samples.append({"memory": max(box.memory.used_mb() for box in self.boxes),
@@ -141,8 +149,10 @@ class Years:
         else:
             for _ in range(cuts - 1):
                 self.cut()
-        self.cut(until=END * (period + 1) / PERIODS + DAY)
+        self.cut(until=DATES[period])
         self.measure()
+        if DATES[period] > END - 6 * WEEK:  # nothing expires while a proof is unfinished
+            self.rest()
 
 
 def test_nobody_visits(shop):
@@ -156,7 +166,6 @@ def test_nobody_visits(shop):
         for period in range(PERIODS):
             years.live(period)
         years.say(dict(years.counts))
-        years.rest()
         years.measure()
         wait_no_alarm(shop.hosts)
 
@@ -165,6 +174,8 @@ def test_nobody_visits(shop):
     for box in shop.hosts:
         wait_for(lambda: query(app.dsn(), rows) == query(f"{app.dsn()} host={box.address}", rows),
                  f"{box} to have the rows of {primary}")
+    starts = [backup["start"] for backup in get(primary, "/backups")["backups"]]
+    assert min(starts) > years.date(END - 6 * WEEK), "the old backups have expired"
     assert years.counts["cuts"] == CUTS and years.today >= END
     assert [box for box in shop.hosts if box.memory.kills()] == []
     before, last = years.samples[-6:-3], years.samples[-3:]

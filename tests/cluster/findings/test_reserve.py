@@ -73,6 +73,7 @@ def test_one_table_fills_all_disks(make_cluster):
     cluster = shop_cluster(make_cluster, 3)
     first = cluster.nodes[0]
     # This standby falls behind by more than its reserve, so it must also give up its old WAL.
+    cluster.cli("edit-config", "-p", "wal_keep_size=128MB", "--force")  # as on a disk of 1 GB or more
     Path(cluster.nodes[2].disk, "other").write_bytes(bytes(70 << 20))
     query(first.dsn(dbname="shop"), "insert into log select repeat('x', 4000) from generate_series(1, 14000)",
           "checkpoint")

@@ -28,7 +28,7 @@ void judge_slots(struct judgement *j, const struct judge_input *in)
 
     EACH_OF(state->slots, state->slots_nr, slot) {
         if (slot->previous != 0 && clock_recent(slot->wall_us, GAP_SHOWN_US, v->wall_us))
-            FINDING_ADD(j, slot_gap, NULL, slot->name);
+            finding_about(FINDING_ADD(j, slot_gap, NULL, slot->name), "%s", slot->name);
     }
     EACH_MEMBER(in, m)
     {
@@ -37,11 +37,13 @@ void judge_slots(struct judgement *j, const struct judge_input *in)
         EACH_OF(m->shown.status->slots, m->shown.status->slots_nr, slot) {
             if (json_object_get(v->dynconf->slots, slot->name) == NULL)
                 continue;
-            if (slot->condition == SLOT_LAGGING)
-                FINDING_ADD(j, slot_copy_lags, m->shown.name, slot->name, m->shown.name);
+            if (slot->condition == SLOT_LAGGING) {
+                finding_about(FINDING_ADD(j, slot_copy_lags, m->shown.name, slot->name, m->shown.name), "%s",
+                              slot->name);
+            }
             if (m->shown.leader && slots_owner(state, v->dynconf->slots, slot->name) == NULL &&
                 slots_consumer_missing(state, m->shown.status, slot))
-                FINDING_ADD(j, slot_consumer_missing, m->shown.name, slot->name);
+                finding_about(FINDING_ADD(j, slot_consumer_missing, m->shown.name, slot->name), "%s", slot->name);
         }
     }
 }

@@ -180,6 +180,7 @@ add_library(agent STATIC
   fencing/watchdog_sysfs.c
   postgres/pg.c
   postgres/configured.c
+  postgres/dead_ends.c
   postgres/fast_shutdown.c
   postgres/ops/op.c
   postgres/ops/dispatch.c

@@ -440,6 +440,44 @@ unsigned procfs_terminate_sessions(int postmaster, int spared_pid)
     return n;
 }
 
+/* A child has the postmaster's title until it has read a startup packet. Every other kind of child has that title too
+ * for a moment after the fork, but does not sleep before it sets its own. The sample reads the state first. */
+static bool awaits_startup_packet(int pid, const char *postmaster_title)
+{
+    struct procfs_sample child;
+
+    procfs_sample(pid, &child);
+    return child.state == 'S' && strcmp(child.title, postmaster_title) == 0;
+}
+
+static bool has_titled_child(int postmaster, const char *postmaster_title)
+{
+    children_auto children = children_open(postmaster);
+    int logger = procfs_auxiliary(postmaster, "logger");
+    char title[PROCFS_TITLE_LEN];
+
+    for (int pid = children_next(&children); pid != 0; pid = children_next(&children)) {
+        read_title(pid, title); /* empty if it has exited */
+        if (pid != logger && title[0] != '\0' && strcmp(title, postmaster_title) != 0)
+            return true;
+    }
+    return false;
+}
+
+unsigned procfs_terminate_dead_ends(int postmaster)
+{
+    children_auto children = children_open(postmaster);
+    char title[PROCFS_TITLE_LEN];
+    unsigned n = 0;
+
+    read_title(postmaster, title);
+    if (title[0] == '\0' || has_titled_child(postmaster, title))
+        return 0;
+    for (int pid = children_next(&children); pid != 0; pid = children_next(&children))
+        n += awaits_startup_packet(pid, title) && process_signal_child(postmaster, pid, SIGTERM);
+    return n;
+}
+
 void procfs_kill_descendants(int ancestor)
 {
     int doomed[DESCENDANTS_MAX], pidfds[DESCENDANTS_MAX];

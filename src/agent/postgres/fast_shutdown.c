@@ -4,6 +4,7 @@
 
 #include "fast_shutdown.h"
 
+#include "agent/postgres/dead_ends.h"
 #include "agent/postgres/io/submit.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/process.h"
@@ -79,6 +80,7 @@ void fast_shutdown_begin(struct pg *pg)
 {
     if (pg->process.pid == 0)
         return;
+    dead_ends_watch(pg);
     if (pg->facts.recovery || !pg->facts.sync_names_set)
         process_signal(pg, SIGINT);
     else if (!submit(pg, shut_down_run))

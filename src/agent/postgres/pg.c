@@ -329,7 +329,7 @@ static void each_timer(struct pg *pg, void (*apply)(struct pg *pg, uv_timer_t *t
         &pg->op.timer, &pg->op.deadline, &pg->monitor.timer, &pg->settings.timer, &pg->process.again,
         &pg->probe.timer, &pg->control_watch.timer, &pg->senders.timer, &pg->startup.timer, &pg->archiver.timer,
         &pg->file_status.timer, &pg->advance.timer, &pg->liveness.timer, &pg->file_status.stopped_timer,
-        &pg->segment_end.timer};
+        &pg->segment_end.timer, &pg->dead_ends.timer};
 
     for (size_t i = 0; i < sizeof(timers) / sizeof(timers[0]); i++)
         apply(pg, timers[i]);

@@ -21,6 +21,7 @@
 #include "agent/postgres/conf/settings.h"
 #include "agent/postgres/conf/shut_out.h"
 #include "agent/postgres/configured.h"
+#include "agent/postgres/dead_ends.h"
 #include "agent/postgres/io/kept_file.h"
 #include "agent/postgres/io/layout.h"
 #include "agent/postgres/io/submit.h"
@@ -215,6 +216,7 @@ struct pg {
     struct log_follow log_follow;
     struct read_errors read_errors;
     struct senders senders;
+    struct dead_ends dead_ends;
     struct callback callbacks[CALLBACKS];
     struct background background;
     struct control_watch control_watch;

@@ -8,6 +8,7 @@
 #include "agent/postgres/archive/archiver.h"
 #include "agent/postgres/conf/connections.h"
 #include "agent/postgres/configured.h"
+#include "agent/postgres/dead_ends.h"
 #include "agent/postgres/fast_shutdown.h"
 #include "agent/postgres/ops/keep_wal.h"
 #include "agent/postgres/ops/on_disk.h"
@@ -74,7 +75,8 @@ static void stop_signal(struct pg *pg, int err)
     pg->op.result.errmsg[0] = '\0';
     if (pg->process.pid != 0) {
         senders_stop(pg);
-        monitor_stop(pg); /* or the server would have to break the connection */
+        dead_ends_watch(pg); /* an immediate shutdown waits for them too */
+        monitor_stop(pg);    /* or the server would have to break the connection */
         pg->process.ordered = true;
         pg_run_move(pg, PG_RUN_STOPPING);
         if (self(pg)->immediate)

@@ -90,8 +90,6 @@ static bool inspect_tables(const struct cli *cli, const json_t *leader)
     int status = 0;
     pid_t child;
 
-    if (!superuser_known(cli))
-        return false;
     fflush(NULL);
     child = fork();
     if (child < 0)
@@ -117,21 +115,23 @@ static void warn_of_unknown_tables(const struct cli *cli)
           cli->io.err);
 }
 
-void move_losses_warn(const struct cli *cli, const struct cluster *c)
+/* Without an inspection the note would come every time, so only a person gets it: scripts may read both streams. */
+static void warn(const struct cli *cli, const struct cluster *c, bool inspects)
 {
     if (!can_move(c))
         return;
     fflush(cli->io.out);
     warn_of_slots(cli, c);
-    if (!inspect_tables(cli, cluster_leader(c)))
+    if (inspects ? !inspect_tables(cli, cluster_leader(c)) : cli->terminal)
         warn_of_unknown_tables(cli);
+}
+
+void move_losses_warn(const struct cli *cli, const struct cluster *c)
+{
+    warn(cli, c, superuser_known(cli));
 }
 
 void move_losses_warn_at_once(const struct cli *cli, const struct cluster *c)
 {
-    if (!can_move(c))
-        return;
-    fflush(cli->io.out);
-    warn_of_slots(cli, c);
-    warn_of_unknown_tables(cli);
+    warn(cli, c, false);
 }

@@ -231,6 +231,22 @@ static json_t *abandoned_timelines(const struct state *s)
     return timelines;
 }
 
+/* Whether a member has given up unarchived WAL, or may have and cannot say. Otherwise a former primary's last segments
+ * are only late, as for some seconds after each switchover. */
+static bool may_have_given_up_wal(const struct jobs *j)
+{
+    struct agent_member members[MEMBERS_MAX];
+    unsigned nr = agent_members(j->cfg.agent, members, MEMBERS_MAX);
+
+    EACH_OF(members, nr, m) {
+        bool is_silent = m->status == NULL || m->absent;
+
+        if (is_silent ? j->cfg.pg->outage.consent : m->status->archive.given_up[0] != '\0')
+            return true;
+    }
+    return false;
+}
+
 static json_t *host_json(const struct jobs *j, const struct job_request *request)
 {
     const struct config *c = agent_config(j->cfg.agent);
@@ -260,6 +276,7 @@ static json_t *host_json(const struct jobs *j, const struct job_request *request
          * check at once. */
         json_add(host, "archive_changes", json_integer(pg != NULL ? pg->archive.command_changes + j->gaps_filled : 0));
         json_add(host, "archive_mode", json_integer(pg != NULL ? pg->archive.mode : ARCHIVE_UNKNOWN)); /* likewise */
+        json_add_true(host, "expects_fork", pg != NULL && may_have_given_up_wal(j));
         if (pg != NULL && pg->facts.archive.given_up[0] != '\0') {
             json_add_text(host, "given_up", pg->facts.archive.given_up);
             json_add(host, "given_up_system", json_sprintf("%" PRIu64, pg->facts.system_id));

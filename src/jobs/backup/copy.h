@@ -17,6 +17,7 @@ struct copy {
     const char *home;        /* is created; for the server's socket and log, and the WAL that a plan reads */
     const char *own_wal;     /* the member's pg_wal, whose history the archive must agree with; NULL none */
     const json_t *abandoned; /* for copy_window(): the IDs of timelines whose successors may need a failover note */
+    bool expects_fork;       /* for copy_window(): the archive must reach the point of the last promotion */
     /* data_dir is the copy's own, and is emptied. Nothing outside it is touched, apart from a new directory for
      * tablespaces, because another server of the cluster may have its files on this host (S43). */
     bool beside;

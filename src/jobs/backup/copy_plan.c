@@ -593,8 +593,9 @@ json_t *copy_window(struct copy *c, const struct copy_target *target, const char
     if (ok && segment_parse(archived, s.archive.segment_size, &timeline, &last) && timeline == target->timeline &&
         wal_is_segment(archived) && last > newest)
         newest = last;
-    /* This primary's archiver begins at its fork. A former one may have lost or given up the segments before it. */
-    if (ok && s.path.n > 0 && s.path.lines[s.path.n - 1].lsn / s.archive.segment_size > newest)
+    /* This primary's archiver begins at its fork. A former one may have given up the segments before it. */
+    if (ok && c->expects_fork && s.path.n > 0 &&
+        s.path.lines[s.path.n - 1].lsn / s.archive.segment_size > newest)
         newest = s.path.lines[s.path.n - 1].lsn / s.archive.segment_size - 1;
     if (ok) {
         archived_note_failovers(&s.archive, &s.path);

@@ -95,9 +95,11 @@ static struct restorable_window window_of(struct backup_job *job, PGconn *conn, 
     copy_for_job(job, &c);
     c.home = path_join(home, job->directory, "check");
     c.abandoned = json_object_get(job->host, "abandoned");
+    c.expects_fork = member_flag(job->host, "expects_fork");
     newest = strcmp(given_up, PQgetvalue(res, 0, 1)) > 0 ? given_up : PQgetvalue(res, 0, 1);
-    key = json_pack("[O, s, O, O?, O?, s, i]", backups, PQgetvalue(res, 0, 0), json_object_get(job->host, "settings"),
-                    c.abandoned, json_object_get(job->host, "archive_changes"), given_up, hour);
+    key = json_pack("[O, s, O, O?, O?, s, b, i]", backups, PQgetvalue(res, 0, 0),
+                    json_object_get(job->host, "settings"), c.abandoned, json_object_get(job->host, "archive_changes"),
+                    given_up, c.expects_fork, hour);
     cached = json_load_file(path_join(path, job->directory, "gaps.json"), 0, NULL);
     window = restorable_window_of(json_equal(key, restorable_window_of(cached).key) ? cached : NULL);
     if ((uint64_t)time(NULL) < window.until)

@@ -10,7 +10,8 @@ import pytest
 
 from lab import isolation
 from lab.features.archive import Archive
-from lab.features.backups import UNSCHEDULED, archive, assert_restorable, backup, backup_json, new_directory, rows
+from lab.features.backups import (UNSCHEDULED, archive, assert_restorable, backed_up_cluster, backup, backup_json,
+                                  new_directory, rows)
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.restore import insert, refused
 from lab.features.small_disk import SmallHost
@@ -186,3 +187,17 @@ def test_consent_frees_a_primary_that_is_down_already(make_cluster):
         assert set(written) <= set(rows(cluster.wait_primary(limit=180)))
         seen_everywhere(node, "wal_given_up", "wrong", node)
         wait_reserves(cluster)
+
+
+def test_a_former_primarys_last_segment_is_only_late(make_cluster):
+    """After a switchover, the archive lacks that segment until the former primary has pushed it."""
+    cluster = backed_up_cluster(make_cluster, size=2)
+    cluster.cli("edit-config", "--force", "-s", "backup.give_up_wal=true")
+    former = cluster.settle()
+    for _ in range(2):
+        former.sql("create table if not exists late (i int); insert into late values (1)")
+        primary = cluster.switchover()
+        archive(cluster)
+        wait_for(lambda: "NOT restorable" not in backup(cluster, "list").stdout, "a window without a gap")
+        former = primary
+    assert not [node for node in cluster.nodes if "backup_unrestorable" in node.log()]

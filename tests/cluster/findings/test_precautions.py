@@ -105,7 +105,7 @@ def test_wal_that_slots_retain(make_cluster):
     cluster.patch({"ignore_slots": [{"name": "forgotten"}]})
     standby.sql("select pg_create_physical_replication_slot('forgotten', true)")
     write_segments(primary, 5)
-    assert "forgotten" in seen(cluster, "slot_near_limit", "risk", standby)
+    seen_everywhere(primary, "slot_near_limit", "risk", standby, "forgotten")  # at first a member's may keep as much
     standby.sql("select pg_drop_replication_slot('forgotten')")
     wait_gone(cluster, "slot_near_limit")
 

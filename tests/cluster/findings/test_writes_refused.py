@@ -51,6 +51,8 @@ def test_wraparound(make_cluster):
     margin = 3_000_000 if int(node.value("SHOW server_version_num")) >= 140000 else 1_000_000
     skip_transactions(node, LIMIT - margin - 1000)
     assert "has used 99 percent of its transaction IDs" in seen_everywhere(node, "wraparound", "wrong", node)
+    held = "SELECT bool_and(age(datfrozenxid) <= age(catalog_xmin)) FROM pg_database, pg_replication_slots"
+    wait_for(lambda: node.value(held), "autovacuum to free the few IDs that the slot does not hold")
     with pytest.raises(psycopg2.Error, match="wraparound"):
         node.sql("DO 'BEGIN FOR i IN 1..2000 LOOP PERFORM txid_current(); COMMIT; END LOOP; END'")
     retry(node)

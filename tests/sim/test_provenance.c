@@ -80,10 +80,10 @@ static void test_only_standbys_are_blocked(void **state)
 }
 
 /* While no agent runs there, and out of reach of the simulated clients. */
-static struct sim_pos promote_and_write(struct sim_node *n)
+static struct sim_pos promote_and_write(struct sim_node *n, uint32_t timeline)
 {
     struct sim_data *d = &n->pg.data;
-    struct sim_branch branch = {.timeline = pg_timeline(&n->pg) + 1, .system_id = d->system_id, .node = n->index};
+    struct sim_branch branch = {.timeline = timeline, .system_id = d->system_id, .node = n->index};
 
     sim_power_off(n);
     branch.parent = d->wal.branch;
@@ -103,7 +103,7 @@ static void test_promoted_standby_keeps_its_commits(void **state)
 
     (void)state;
     start(0);
-    written = promote_and_write(standby);
+    written = promote_and_write(standby, 2);
     sim_power_on(standby);
     await(sim_healthy);
     assert_true(sim_wal_has(&sim.wals, standby->pg.salvaged, written));
@@ -115,12 +115,34 @@ static void test_promoted_standby_is_not_elected(void **state)
 {
     (void)state;
     start(0);
-    (void)promote_and_write(standby);
+    (void)promote_and_write(standby, 2);
     run(500);
     sim_power_off(primary);
     sim_power_on(standby);
     run(LONG_MS);
     assert_false(sim_pg_lives(&standby->pg));
+    sim_close(&sim);
+}
+
+/* The owner restores the primary to an earlier time, which also removes the record. Its timeline is then the newest. */
+static void test_restored_primary_is_not_elected(void **state)
+{
+    struct sim_data backup;
+
+    (void)state;
+    start(0);
+    assert_true(sim_configure(primary, "{\"maximum_lag_on_failover\": 1073741824}"));
+    backup = primary->pg.data;
+    run(SOON_MS);
+    for (unsigned i = 0; i < 3; i++)
+        sim_power_off(&sim.nodes[i]);
+    primary->pg.data = backup;
+    primary->pg.data.provenance[0] = '\0';
+    (void)promote_and_write(primary, 3); /* an earlier attempt has used timeline 2 */
+    for (unsigned i = 0; i < 3; i++)
+        sim_power_on(&sim.nodes[i]);
+    await(sim_writable);
+    assert_ptr_not_equal(sim_primary(&sim), primary);
     sim_close(&sim);
 }
 
@@ -274,6 +296,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_only_standbys_are_blocked),
         cmocka_unit_test(test_promoted_standby_keeps_its_commits),
         cmocka_unit_test(test_promoted_standby_is_not_elected),
+        cmocka_unit_test(test_restored_primary_is_not_elected),
         cmocka_unit_test(test_primary_keeps_what_it_committed_alone),
         cmocka_unit_test(test_power_fails_as_commits_stop_waiting),
         cmocka_unit_test(test_torn_record_keeps_the_commits),

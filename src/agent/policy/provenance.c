@@ -99,9 +99,6 @@ static bool was_restored_by_hand(const struct provenance *p, const struct ha_vie
     bool is_clusters = (v->lock.ours && v->pg->run != PG_RUN_NONE) || strcmp(v->transition.heir, v->name) == 0 ||
                        transition_sets_aside(&v->transition, v->name);
 
-    /* This agent has already accepted or replaced the data. After a rewind, its facts still show the old timeline. */
-    if (p->recall_ended && timeline != v->pg->hand_restore.timeline)
-        return false;
     return v->raft.ready && v->cluster.timeline != 0 && v->pg->system_id == v->cluster.system_id && is_unknown &&
            !is_clusters;
 }

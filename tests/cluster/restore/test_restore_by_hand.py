@@ -9,7 +9,11 @@ from lab.features.backups import archive, rows
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.restore import assert_everywhere, restore, with_an_accident
 from lab.plain_postgres import bin_dir
-from lab.processes import run, wait_for
+from lab.processes import run, thaw, wait_for
+
+
+def run_pgbackrest(node, *options):
+    run(["pgbackrest", f"--config={node.raft}/backup/pgbackrest.conf", "--stanza=main", "--delta", *options, "restore"])
 
 
 def restore_by_hand(cluster, *options):
@@ -17,9 +21,13 @@ def restore_by_hand(cluster, *options):
     primary = cluster.primary()
     for node in (*cluster.standbys(), primary):
         node.stop()
-    run(["pgbackrest", f"--config={primary.raft}/backup/pgbackrest.conf", "--stanza=main", "--delta", *options,
-         "restore"])
+    run_pgbackrest(primary, *options)
     return primary
+
+
+def remove_target(node):
+    settings = Path(node.data, "postgresql.auto.conf")
+    settings.write_text("".join(line for line in settings.open() if not line.startswith("recovery_target")))
 
 
 def finish_recovery(node):
@@ -67,8 +75,7 @@ def test_a_restore_that_has_left_no_target_does_not_lead(make_cluster):
     cluster.cli("edit-config", "--force", "-s", f"maximum_lag_on_failover={1 << 30}")
     restored = restore_by_hand(cluster, "--type=time", f"--target={target}", "--target-action=promote")
     finish_recovery(restored)
-    settings = Path(restored.data, "postgresql.auto.conf")
-    settings.write_text("".join(line for line in settings.open() if not line.startswith("recovery_target")))
+    remove_target(restored)
     for node in cluster.nodes:
         node.start()
     other = next(node for node in cluster.nodes if node is not restored)
@@ -78,6 +85,26 @@ def test_a_restore_that_has_left_no_target_does_not_lead(make_cluster):
 
     cluster.cli("failover", "--candidate", restored.name, "--force", check=False)  # the owner's choice is obeyed
     assert cluster.wait_primary() is restored and rows(restored) == [1, 2]
+
+
+def test_a_restore_in_pause_does_not_lead(make_cluster):
+    """S112: the agent has accepted the data before, and the whole restore falls between two of its inspections."""
+    cluster, target = with_an_accident(make_cluster)
+    cluster.cli("edit-config", "--force", "-s", f"maximum_lag_on_failover={1 << 30}")
+    archive(cluster)
+    restored, other = cluster.primary(), cluster.standbys()[0]
+    cluster.cli("pause", "--wait")
+    run([Path(bin_dir(), "pg_ctl"), "-D", restored.data, "stop"])
+    wait_for(lambda: "released the leader lock" in restored.log().rpartition("by another program")[2], "the release")
+    frozen = restored.freeze_agent()
+    run_pgbackrest(restored, "--type=time", f"--target={target}", "--target-action=promote")
+    finish_recovery(restored)
+    remove_target(restored)
+    thaw(frozen)
+    seen_everywhere(other, "promoted_outside", "risk", restored)
+    cluster.cli("resume", "--wait")
+
+    assert rows(cluster.wait_primary()) == [1, 2, 3]
 
 
 def test_a_restore_without_a_target_is_no_alarm(make_cluster):

@@ -104,12 +104,28 @@ static void rewound(struct pg *pg, int err)
     seq_release_wal(pg, self(pg)->held, err == 0, rewind_released);
 }
 
+/* The data is whole even if pg_control cannot be read now. */
+static void new_control_read(struct pg *pg, int err)
+{
+    (void)err;
+    rewound(pg, pg->op.abort_err);
+}
+
+static void rewind_synced(struct pg *pg, int err)
+{
+    pg->facts.control.valid = false; /* it describes the discarded timeline */
+    if (err != 0)
+        rewound(pg, err);
+    else
+        seq_control(pg, new_control_read);
+}
+
 static void rewind_exited(struct pg *pg, int err)
 {
     if (err != 0)
         rewound(pg, err);
     else
-        seq_sync_copy(pg, "rewind", rewound);
+        seq_sync_copy(pg, "rewind", rewind_synced);
 }
 
 static void rewind_line(struct pg *pg, bool is_error, const char *line)

@@ -241,6 +241,8 @@ static bool may_have_given_up_wal(const struct jobs *j)
     EACH_OF(members, nr, m) {
         bool is_silent = m->status == NULL || m->absent;
 
+        if (m->record != NULL && m->record->role == MEMBER_WITNESS)
+            continue;
         if (is_silent ? j->cfg.pg->outage.consent : m->status->archive.given_up[0] != '\0')
             return true;
     }

@@ -187,6 +187,19 @@ def working_in(directory):
     return found
 
 
+def using(directory):
+    """The command lines of the processes that have a file or their working directory below `directory`, by pid."""
+    found = {}
+    for pid in all_pids():
+        try:
+            links = [f"/proc/{pid}/cwd", *(f"/proc/{pid}/fd/{fd}" for fd in os.listdir(f"/proc/{pid}/fd"))]
+            if any(f"{os.readlink(link)}/".startswith(f"{directory}/") for link in links if os.path.islink(link)):
+                found[pid] = _read(f"/proc/{pid}/cmdline").replace(b"\0", b" ").decode(errors="replace")
+        except OSError:
+            pass
+    return found
+
+
 def send(pids, number):
     for pid in pids:
         try:

@@ -7,7 +7,7 @@ import pwd
 import pytest
 
 from lab.backends.namespaces import command, cut_power_of_disk
-from lab.processes import run_user
+from lab.processes import run_user, using
 
 
 class Disk:
@@ -43,6 +43,7 @@ class Disk:
         cut_power_of_disk(self.path)
 
     def repair(self):
+        assert not (users := using(self.path)), f"these still use {self.path}: {users}"
         command("umount", self.path)
         self.mount()
 

@@ -35,12 +35,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { POLL_MS = 500,
        SERVER_PAUSE_MS = 2000,
        ROOM_PAUSE_MS = 60000,
        RECEIVED_DELAY_MS = 3000, /* the clients that have waited for the promotion go first */
        RECHECK_S = 10,           /* at the latest, after an error, a gap or a promotion */
+       QUICK_RECHECK_S = 1,      /* after the first errors, ... */
+       QUICK_RECHECKS = 5,       /* ... which fill the grace of repository_unusable */
        BACKUP_STALL_MS = 600000,
        JOB_SILENCE_MS = 3600000,
        CHECK_SILENCE_MS = 120000 };
@@ -66,6 +69,7 @@ struct jobs {
     uint64_t primary_ms;        /* ... and since when */
     uint32_t received_timeline; /* for which "archive_received" has last succeeded */
     unsigned gaps_filled;       /* by that job */
+    unsigned check_failures;    /* in a row */
     struct warm_schedule schedule;
     unsigned standbys; /* how many standbys could warm their caches when the round began */
     struct comparison_schedule comparisons;
@@ -315,6 +319,7 @@ static void publish_check(struct jobs *j)
 
     if (error[0] != '\0' && strcmp(error, repository_report_of(j->cfg.local->repository).error) != 0)
         log_warning(j->cfg.log, "backups: %s", error);
+    j->check_failures = error[0] != '\0' ? j->check_failures + 1 : 0;
     /* After an error, the backups that were last seen stay. */
     if (result != NULL || j->cfg.local->repository == NULL) {
         json_replace(&j->cfg.local->repository, result != NULL ? json_incref(result) : json_object());
@@ -580,6 +585,20 @@ static void repeat(struct run *r, const struct job_request *request, uint64_t pa
         start(r, request, json_incref(input));
 }
 
+/* An error counts as lasting until the next check. So a new one is checked again at once: the repository may have been
+ * away only for a moment, as while its server restarts with a new certificate. */
+static int64_t check_pause_s(const struct jobs *j, const struct backup_settings *settings)
+{
+    struct repository_report seen = repository_report_of(j->cfg.local->repository);
+    bool primary = j->cfg.pg != NULL && j->cfg.pg->facts.run == PG_RUN_UP && !j->cfg.pg->facts.recovery;
+
+    if (j->check_failures > 0 && j->check_failures <= QUICK_RECHECKS)
+        return QUICK_RECHECK_S;
+    if (seen.error[0] != '\0' || seen.unprotected[0] != '\0' || (primary && seen.gaps == NULL))
+        return MIN(RECHECK_S, settings->check_every_s);
+    return settings->check_every_s;
+}
+
 static void run_repository(struct jobs *j)
 {
     const struct state_procedures *procedures = &agent_state(j->cfg.agent)->procedures;
@@ -599,13 +618,8 @@ static void run_repository(struct jobs *j)
     else
         cancel(&j->server);
     if (configured && (j->cfg.pg != NULL || holds)) {
-        struct repository_report seen = repository_report_of(j->cfg.local->repository);
-        bool primary = j->cfg.pg != NULL && j->cfg.pg->facts.run == PG_RUN_UP && !j->cfg.pg->facts.recovery;
-        bool soon = settings.check_every_s > RECHECK_S &&
-                    (seen.error[0] != '\0' || seen.unprotected[0] != '\0' || (primary && seen.gaps == NULL));
-
         repeat(&j->check, &(struct job_request){.kind = "check", .version = j->idle_version},
-               (uint64_t)(soon ? RECHECK_S : settings.check_every_s) * 1000);
+               (uint64_t)check_pause_s(j, &settings) * 1000);
         end_if_silent(&j->check, CHECK_SILENCE_MS, "the repository has not answered for two minutes");
     } else {
         cancel(&j->check);

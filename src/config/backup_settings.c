@@ -167,6 +167,8 @@ bool backup_blocks_allowed(const char *version, char *errmsg)
     return false;
 }
 
+#define PUSH "archive-push \"%p\""
+
 /* Appends a path as one shell word. Percent signs are doubled, because PostgreSQL expands them first. */
 static void put_path(struct buf *out, const char *before, const char *directory, const char *file)
 {
@@ -211,6 +213,17 @@ static void put_fetch(struct buf *out, const char *directory, const struct backu
     buf_printf(out, "; exit 1; }");
 }
 
+/* Appends archive_command's upload to a member, which waits for its turn. After three failures, PostgreSQL would not
+ * archive for a minute. pgBackRest has no exit status of its own for this case. */
+static void put_patient_push(struct buf *out, const char *directory, const char *stanza)
+{
+    buf_printf(out, "{ for try in $(seq %d); do said=$(", BACKUP_PUSH_TRIES);
+    put_program(out, directory, stanza, PUSH " 2>&1");
+    buf_printf(out, ") && exit 0; case $said in *'" BACKUP_PUSH_BUSY "'*) sleep %d.%03d;; *) break;; esac; done; ",
+               BACKUP_PUSH_PAUSE_MS / 1000, BACKUP_PUSH_PAUSE_MS % 1000);
+    buf_printf(out, "echo \"$said\" >&2; false; } || exit 1");
+}
+
 static void put_id_test(struct buf *out, const char *id, const char *directory, const char *file)
 {
     buf_printf(out, "timeout -s KILL 30 grep -qe %s", id);
@@ -237,7 +250,10 @@ json_t *backup_parameters(const struct backup_settings *settings, const char *di
         put_id_test(&push, settings->repository_id, directory, BACKUP_CONFIG);
     if (settings->repository_id[0] != '\0' && settings->type == REPOSITORY_DIRECTORY)
         put_id_test(&push, settings->repository_id, settings->path, mark);
-    backup_command(directory, settings->stanza, "archive-push \"%p\"", &push);
+    if (settings->type == REPOSITORY_MEMBER)
+        put_patient_push(&push, directory, settings->stanza);
+    else
+        backup_command(directory, settings->stanza, PUSH, &push);
     put_fetch(&get, directory, settings);
     return json_pack("{s:s, s:s, s:s, s:s}", "archive_mode", "on", "archive_timeout", "60s", "archive_command",
                      buf_cstr(&push), "restore_command", buf_cstr(&get));

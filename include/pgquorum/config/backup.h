@@ -17,6 +17,12 @@
 /* The first pgBackRest that may write or read block-level backups. docs/pgbackrest.md has the reasons. */
 #define BACKUP_BLOCKS_VERSION "2.55"
 
+/* A member that holds the repository takes one upload of WAL at a time, and refuses others with these words. After a
+ * change of the primary, two members upload. */
+#define BACKUP_PUSH_BUSY "unable to acquire lock"
+enum { BACKUP_PUSH_TRIES = 100,
+       BACKUP_PUSH_PAUSE_MS = 100 };
+
 enum { DAY_S = 86400 };
 enum repository_type { REPOSITORY_DIRECTORY,
                        REPOSITORY_S3,

@@ -173,7 +173,7 @@ static bool push(struct received *r, const char *name, int fd)
     (void)unlink(path_join(link, r->copy.home, name));
     if (symlink(target, link) != 0)
         return copy_fail(&r->copy, "cannot create %s: %s", link, strerror(errno));
-    pushed = pgbackrest_run(r->copy.repository, (const char *[]){"archive-push", link, NULL}, NULL);
+    pushed = pgbackrest_push(r->copy.repository, link);
     (void)unlink(link);
     return pushed;
 }

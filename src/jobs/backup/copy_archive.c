@@ -211,7 +211,7 @@ static void add_history(struct archive *a, uint32_t id)
         has_file(c->own_wal, path))
         return;
     path_join(path, c->own_wal, name);
-    (void)pgbackrest_run(c->repository, (const char *[]){"archive-push", path, NULL}, NULL);
+    (void)pgbackrest_push(c->repository, path);
     json_object_set_new(a->files, name, json_true());
 }
 
@@ -237,7 +237,7 @@ void archived_note_failovers(struct archive *a, const struct ancestry *own)
         (void)mkdir(c->home, 0700);
         path_join(path, c->home, name);
         if (copy_write(c, c->home, name, "pgquorum has promoted this timeline. Its parent's later WAL is abandoned.\n"))
-            (void)pgbackrest_run(c->repository, (const char *[]){"archive-push", path, NULL}, NULL);
+            (void)pgbackrest_push(c->repository, path);
         (void)unlink(path);
     }
 }

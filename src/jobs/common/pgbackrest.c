@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <libpq-fe.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -306,6 +307,16 @@ bool pgbackrest_run(struct pgbackrest *b, const char *const *arguments, struct b
     return run(b, argv, arguments[0], output);
 }
 
+bool pgbackrest_push(struct pgbackrest *b, const char *path)
+{
+    for (unsigned tries = 1; !pgbackrest_run(b, (const char *[]){"archive-push", path, NULL}, NULL); tries++) {
+        if (tries == BACKUP_PUSH_TRIES || strstr(b->errmsg, BACKUP_PUSH_BUSY) == NULL)
+            return false;
+        poll(NULL, 0, BACKUP_PUSH_PAUSE_MS);
+    }
+    return true;
+}
+
 /* 2.52 and 2.53 know only the first betas of PostgreSQL 17, and 2.59.0 and 2.59.1 those of 19. */
 unsigned pgbackrest_version(struct pgbackrest *b, unsigned major)
 {
@@ -455,4 +466,12 @@ json_t *pgbackrest_info(struct pgbackrest *b)
         return stanza_json(b, stanza);
     set_error(b, "info", status != NULL ? member_text(status, "message") : "its answer is not readable");
     return NULL;
+}
+
+bool pgbackrest_can_read(const struct pgbackrest *b)
+{
+    struct pgbackrest reader = *b;
+    json_auto_t *info = pgbackrest_info(&reader);
+
+    return info != NULL;
 }

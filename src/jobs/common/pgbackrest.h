@@ -50,6 +50,8 @@ void s3_append_reason(struct buf *out, const char *xml);
 bool pgbackrest_configure(struct pgbackrest *b, const struct pgbackrest_site *site);
 /* `arguments` are a command and its options, ended by NULL. Each line that it prints is progress. */
 bool pgbackrest_run(struct pgbackrest *b, const char *const *arguments, struct buf *output);
+/* Archives a WAL file, and waits for its turn as archive_command does. */
+bool pgbackrest_push(struct pgbackrest *b, const char *path);
 /* The programs that this process starts from now on connect with this login, which has libpq's keywords. */
 void login_export(const json_t *login);
 /* Returns pgBackRest's version, as 24500 for 2.45 and 25501 for 2.55.1. 0 if it is missing, or too old for this
@@ -63,6 +65,8 @@ bool pgbackrest_knows_blocks(struct pgbackrest *b);
  * database. The backups are backup_rows, oldest first. It has "blocks" if the newest of them has.
  * "id" is the database's number in the stanza, and "former" counts the backups of the others. */
 json_t *pgbackrest_info(struct pgbackrest *b);
+/* Whether pgbackrest_info() succeeds. The error message of an earlier command stays. */
+bool pgbackrest_can_read(const struct pgbackrest *b);
 /* The text of a backup's manifest. Close *ret in any case. */
 bool pgbackrest_manifest(struct pgbackrest *b, const char *label, struct buf *ret);
 

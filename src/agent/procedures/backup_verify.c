@@ -9,7 +9,9 @@
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/raft/status.h"
 
@@ -268,7 +270,11 @@ static void prove(struct procedure_call *c)
                       json_pack("{s:I, s:I, s:b}", "timeline", (json_int_t)timeline_to_prove(c->view, m), "rate",
                                 (json_int_t)c->view->dynconf->scrub_rate, "files_only", c->proof.files_only));
     lack = proof_lack_of(r.result);
-    if (r.error != NULL) {
+    if (r.error != NULL && r.code == CODE_REPOSITORY_LOST) {
+        /* The finding repository_unusable reports that, and the schedule tries again soon. */
+        procedure_say(c, "Canceled: member %s cannot read the repository: " TEXT_CONCEALED, m->name);
+        procedure_end(c, PROCEDURE_CANCELED, m->name);
+    } else if (r.error != NULL) {
         procedure_job_failed(c, m, "the proof");
     } else if (lack.no_room && c->proof.files_only) {
         c->proof.verified = lack.verified;

@@ -43,6 +43,7 @@ struct proof {
     json_t *plan;
     struct copy_parts parts;
     uint64_t needed; /* after a lack of room: the free space to ask for */
+    bool reading;    /* the present stage needs the repository */
 };
 
 /* The copy goes beside the data directory, whose disk is meant for a database, if a directory can be made there. */
@@ -136,12 +137,17 @@ static bool remove_databases(struct copy *c, const json_t *oids)
 }
 
 /* amcheck comes last, because it changes the catalogs of every database. */
-static bool restore_and_check(struct backup_job *job, struct copy *c, const json_t *plan, const json_t *left_out,
+static bool restore_and_check(struct backup_job *job, struct proof *p, const json_t *left_out,
                               struct proof_result *result)
 {
-    if (!copy_restore(c, plan) || !copy_replay(c, plan) || !end_recovery(c, plan) || !remove_databases(c, left_out))
+    struct copy *c = &p->copy;
+
+    if (!copy_restore(c, p->plan) || !copy_replay(c, p->plan))
         return false;
-    return run_checksums(c, result) && proof_compare_pages(job, c, plan, left_out, result) &&
+    p->reading = false;
+    if (!end_recovery(c, p->plan) || !remove_databases(c, left_out))
+        return false;
+    return run_checksums(c, result) && proof_compare_pages(job, c, p->plan, left_out, result) &&
            amcheck_copy(c, left_out, result);
 }
 
@@ -152,12 +158,13 @@ static bool take_turn(struct backup_job *job, struct proof *p, const json_t *cho
     pid_t watcher;
     bool ok;
 
+    p->reading = true;
     if (!copy_parts_choose(&p->copy, &p->parts, chosen, p->plan))
         return false;
     watcher = copy_watch_start(&p->copy, p->rate, WATCH_DISK);
     if (watcher < 0)
         return false;
-    ok = restore_and_check(job, &p->copy, p->plan, left_out, result);
+    ok = restore_and_check(job, p, left_out, result);
     ok = copy_watch_stop(&p->copy, watcher) && ok;
     return proof_remove(p) && ok;
 }
@@ -199,6 +206,7 @@ static bool read_repository(struct backup_job *job, struct proof *p, bool verify
 
     if (watcher < 0)
         return false;
+    p->reading = true;
     p->plan = copy_plan(&p->copy, &target);
     if (p->plan == NULL && p->copy.tablespace_lsn != 0) { /* as far as is possible on this host */
         target.lsn = p->copy.tablespace_lsn;
@@ -206,6 +214,14 @@ static bool read_repository(struct backup_job *job, struct proof *p, bool verify
     }
     ok = p->plan != NULL && (!verify_files || copy_verify(&p->copy, p->plan, "; run `pgquorum backup now --full`"));
     return copy_watch_stop(&p->copy, watcher) && ok;
+}
+
+/* A repository that has gone away says nothing about the backup. A fault that the copy has shown stays one. */
+static json_t *fail(struct backup_job *job, const struct proof *p)
+{
+    if (p->reading && !pgbackrest_can_read(&job->repository))
+        job->error_code = CODE_REPOSITORY_LOST;
+    return NULL;
 }
 
 /* With the argument "files_only", nothing is restored. Its result has "no_room" too, so that no release takes it for a
@@ -223,11 +239,14 @@ json_t *job_prove(struct backup_job *job)
     (void)setpriority(PRIO_PROCESS, 0, NICE);
     (void)proof_lock(job, UINT_MAX); /* until this process ends */
     if (!proof_remove(&p) || !read_repository(job, &p, files_only))
-        return NULL;
+        return fail(job, &p);
     if (files_only)
         return proof_lack_json((struct proof_lack){.no_room = true, .verified = restore_plan_of(p.plan).backup});
-    if (!check_all_parts(job, &p, &result))
-        return p.copy.lacks_room ? proof_lack_json((struct proof_lack){.no_room = true, .needed = p.needed}) : NULL;
+    if (!check_all_parts(job, &p, &result)) {
+        if (p.copy.lacks_room)
+            return proof_lack_json((struct proof_lack){.no_room = true, .needed = p.needed});
+        return fail(job, &p);
+    }
     plan = restore_plan_of(p.plan);
     commit = json_time(plan.commit_us, 'T');
     result.backup = plan.backup;

@@ -304,21 +304,13 @@ static bool repository_has_refused(const char *errmsg)
     return ANY_OF(signs, LENGTH_OF(signs), sign, strstr(errmsg, *sign) != NULL);
 }
 
-/* A member that cannot even read has uploaded nothing, and the refusal may be of its own address or clock. */
-static bool can_read_repository(const struct backup_job *job)
-{
-    struct pgbackrest reader = job->repository; /* the job's error message stays */
-    json_auto_t *info = pgbackrest_info(&reader);
-
-    return info != NULL;
-}
-
 /* `expiry_error` is of the expiry that was to make room; "" none. pgBackRest writes backup.info before it deletes. */
 static void explain_failure(struct backup_job *job, const char *expiry_error)
 {
     static const char advice[] = " (if the repository is full, first enlarge it or raise its quota)";
     const char *errmsg = job->repository.errmsg;
-    bool readable = can_read_repository(job);
+    /* A member that cannot even read has uploaded nothing, and the refusal may be of its own address or clock. */
+    bool readable = pgbackrest_can_read(&job->repository);
     bool refused = readable && (job->error_code == CODE_REPOSITORY_ERROR || repository_has_refused(errmsg));
     const char *prefix = refused ? TEXT_REPOSITORY_ERROR : "";
     const char *hint = strstr(errmsg, " HINT: ");

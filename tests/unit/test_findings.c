@@ -46,6 +46,23 @@ static void worst_comes_first(void **state)
     assert_string_equal(t->j.list[2].code, "member_cloning");
 }
 
+static void kept_wal_is_a_risk_only_if_it_stays(void **state)
+{
+    struct judge_scene *t = *state;
+    struct archive_status *archive = &t->s[1].archive;
+
+    archive->kept_files = 1;
+    expect(t, "unarchived_wal_kept", "n1", FINDING_NOTE, "keeps 1");
+    archive->age_s = 61;
+    expect(t, "unarchived_wal_kept", "n1", FINDING_RISK, "keeps 1");
+    archive->age_s = 0;
+    strcpy(archive->error, "exit code 1");
+    expect(t, "unarchived_wal_kept", "n1", FINDING_RISK, "keeps 1");
+    archive->error[0] = '\0';
+    lasts(t, 61);
+    expect(t, "unarchived_wal_kept", "n1", FINDING_RISK, "keeps 1");
+}
+
 static void texts_stay_text(void **state)
 {
     struct judge_scene *t = *state;
@@ -570,6 +587,7 @@ int main(void)
         JUDGE_TEST(worst_comes_first),
         JUDGE_TEST(one_damaged_record_on_two_standbys_blames_the_primary),
         JUDGE_TEST(a_member_that_has_missed_a_failover_is_catching_up),
+        JUDGE_TEST(kept_wal_is_a_risk_only_if_it_stays),
         JUDGE_TEST(texts_stay_text),
         JUDGE_TEST(unlisted_output_plugin),
         JUDGE_TEST(hung_primary),

@@ -113,14 +113,17 @@ void judge_archive(struct judgement *j, const struct judge_input *in, const stru
 {
     const struct archive_status *a = &m->shown.status->archive;
     const char *name = m->shown.name;
+    bool behind = a->error[0] != 0 || a->age_s > ARCHIVE_BEHIND_S;
 
     (void)in;
     if (a->error[0] != 0)
         FINDING_ADD(j, archiving_fails, name, name, a->error);
-    if (a->pending_files > 0 && (a->error[0] != 0 || a->age_s > ARCHIVE_BEHIND_S))
+    if (a->pending_files > 0 && behind)
         FINDING_ADD(j, archive_behind, name, name, a->pending_files, a->pending_bytes >> 20);
-    if (a->kept_files > 0)
-        FINDING_ADD(j, unarchived_wal_kept, name, name, a->kept_files, a->kept_bytes >> 20, a->kept_dir);
+    if (a->kept_files > 0) { /* as for a moment after each switchover */
+        FINDING_ADD(j, unarchived_wal_kept, name, name, a->kept_files, a->kept_bytes >> 20, a->kept_dir)->grace_ms =
+            behind ? 0 : GRACE_OPERATION_MS;
+    }
 }
 
 void judge_summaries(struct judgement *j, const struct judge_input *in)

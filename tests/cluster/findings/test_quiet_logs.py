@@ -1,7 +1,10 @@
 """What an operator reads when nothing is wrong."""
 
 import re
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+
+import pytest
 
 from lab.processes import wait_for
 
@@ -61,3 +64,22 @@ def test_a_stop_ends_the_agents_own_statement(make_cluster):
         wait_for(lambda: node.sql(waiting), "the agent's statement to wait")
         assert node.stop() == 0
     assert [line for line in alarms(cluster) if "replication slot" in line] == []
+
+
+@pytest.mark.test_build
+def test_a_slow_promotion_has_not_overridden_synchronous_standby_names(cluster):
+    new = cluster.standbys()[0]
+    last_query = "select query_start from pg_stat_activity where application_name = 'pgquorum heartbeat'"
+    queries = set()
+
+    def enough_queries():
+        queries.update(new.sql(last_query))
+        return len(queries) > 60  # the agent suspects an override after 50
+
+    with ThreadPoolExecutor() as pool, new.held_at("promote.before_promote") as point:
+        switchover = pool.submit(cluster.cli, "switchover", "--candidate", new.name, "--force")
+        point.reached()
+        wait_for(enough_queries, "the agent's status queries")
+        point.release()
+        switchover.result()
+    assert [line for line in alarms(cluster) if "synchronous_standby_names" in line] == []

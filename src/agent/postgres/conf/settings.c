@@ -541,11 +541,16 @@ void settings_apply(struct pg *pg)
     settings->running = job_submit(pg, &files->job, applied) == 0;
 }
 
+bool settings_are_written(const struct pg *pg)
+{
+    return may_apply(pg) && !pg->settings.running;
+}
+
 bool settings_loaded(const struct pg *pg)
 {
     const struct settings *settings = &pg->settings;
 
-    return pg->facts.run == PG_RUN_UP && pg->in_effect.contexts != NULL && may_apply(pg) && !settings->running &&
+    return pg->facts.run == PG_RUN_UP && pg->in_effect.contexts != NULL && settings_are_written(pg) &&
            !pg->restore_command.apply && settings->sql == NULL && !uv_is_active((const uv_handle_t *)&settings->timer);
 }
 

@@ -41,6 +41,8 @@ void settings_access_text(const struct pg *pg, const json_t *dynamic, const char
                           struct buf *out);
 /* The running server has the newest settings, and has been asked about them. */
 bool settings_loaded(const struct pg *pg);
+/* Whether no operation holds the wanted settings back from the files, and none are being written. */
+bool settings_are_written(const struct pg *pg);
 /* Applies the wanted settings to the running server, in the background. */
 void settings_apply(struct pg *pg);
 /* The port's admit_clients(). */

@@ -412,7 +412,8 @@ static uint64_t interval_ms(const struct pg *pg)
     }
     if (pg->op.until != NULL && pg->op.poll_ms != 0)
         return monitor->sql != NULL ? pg->op.poll_ms : 20; /* each attempt to connect forks a process */
-    if (monitor->sync_looks > 0 && monitor->sync_looks < SYNC_LOOKS)
+    if ((monitor->sync_looks > 0 && monitor->sync_looks < SYNC_LOOKS) ||
+        (monitor->sync_ignored_looks > 0 && monitor->sync_ignored_looks < SYNC_LOOKS))
         return 20;
     if (pg->facts.run == PG_RUN_STARTING)
         return 50;

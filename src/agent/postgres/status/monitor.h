@@ -86,6 +86,7 @@ struct monitor {
     struct log_once said;
     char sync_names[SYNC_NAMES_LEN]; /* as loaded by our backend; the facts' value follows */
     unsigned sync_looks;             /* since the two, or the wanted one, differ */
+    unsigned sync_ignored_looks;     /* since the wanted one was written, while the server shows another */
     uint64_t sync_changed_ms;        /* when our backend first showed this value */
 };
 void monitor_server_started(struct pg *pg);

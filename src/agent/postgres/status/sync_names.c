@@ -13,11 +13,32 @@
 #include <stdio.h>
 #include <string.h>
 
-/* These waits are counted in status queries, which are 20 ms apart. */
+/* These waits are counted in status queries, which are 20 ms apart, and less during an operation. */
 enum {
     SYNC_AGAIN = 50,   /* after this many, the value is taken to be overridden, and is set again */
     SYNC_CLEANUP = 10, /* after this many, archive_cleanup_command may be holding up the checkpointer */
 };
+
+/* Only the time in which the server could have loaded the value counts. An operation, such as a promotion, writes the
+ * files itself, and the wait for the checkpointer may be one for an earlier value. */
+static void repeat_if_overridden(struct pg *pg, bool other)
+{
+    struct monitor *monitor = &pg->monitor;
+
+    if (!other)
+        monitor->sync_ignored_looks = 0;
+    if (!other || !settings_are_written(pg))
+        return;
+    monitor->sync_ignored_looks++;
+    if (monitor->sync_ignored_looks % SYNC_AGAIN != 0)
+        return;
+    log_warning(pg->cfg.log,
+                "synchronous_standby_names is still '%.200s', not '%.200s' as synchronous mode needs it: setting "
+                "it again, also if ALTER SYSTEM has changed it",
+                monitor->sync_names, pg->sync_names);
+    pg->settings.reload_forced = true;
+    settings_apply(pg);
+}
 
 /* Commits begin to wait only once the checkpointer has reloaded the configuration, which it does not do during a
  * requested checkpoint. So it must have been seen idle after the change. The walsenders, which release waiting commits,
@@ -53,14 +74,7 @@ void sync_names_read(struct pg *pg)
      * off. A checkpoint that is requested after the change proves the reload too. */
     if (!other && pg->major < 14 && !pg->facts.recovery && monitor->sync_looks % SYNC_AGAIN == SYNC_AGAIN - 1)
         checkpoint_want(pg);
-    if (other && monitor->sync_looks % SYNC_AGAIN == SYNC_AGAIN - 1) {
-        log_warning(pg->cfg.log,
-                    "synchronous_standby_names is still '%.200s', not '%.200s' as synchronous mode needs it: setting "
-                    "it again, also if ALTER SYSTEM has changed it",
-                    monitor->sync_names, pg->sync_names);
-        pg->settings.reload_forced = true;
-        settings_apply(pg);
-    }
+    repeat_if_overridden(pg, other);
 }
 
 void sync_names_reset(struct pg *pg)
@@ -70,4 +84,5 @@ void sync_names_reset(struct pg *pg)
     pg->facts.commits_blocked = false;
     pg->monitor.sync_names[0] = '\0';
     pg->monitor.sync_looks = 0;
+    pg->monitor.sync_ignored_looks = 0;
 }

@@ -408,6 +408,15 @@ void child_detach(struct child *child)
     end(child);
 }
 
+void child_abandon(struct child **child)
+{
+    if (*child == NULL)
+        return;
+    child_kill(*child);
+    child_detach(*child);
+    *child = NULL;
+}
+
 static void pipe_init(struct child *child, struct child_pipe *pipe, uv_loop_t *loop, bool is_error)
 {
     pipe->child = child;

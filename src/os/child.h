@@ -44,6 +44,8 @@ void child_kill(struct child *child);
 int child_pid(const struct child *child);
 /* No callback any more; the program goes on alone. */
 void child_detach(struct child *child);
+/* Kills *child without a callback, and sets it to NULL. It may be NULL already. */
+void child_abandon(struct child **child);
 /* Delivers what is in the pipe now, without waiting. For a timer that gives the pipe up: after a stall, the loop runs
  * its timers before it polls. */
 void child_read_pending(uv_pipe_t *pipe, uv_alloc_cb alloc, uv_read_cb deliver);

@@ -55,9 +55,5 @@ void own_restart_run(struct own_restart *r, struct agent *agent)
 
 void own_restart_cancel(struct own_restart *r)
 {
-    if (r->child == NULL)
-        return;
-    child_kill(r->child);
-    child_detach(r->child);
-    r->child = NULL;
+    child_abandon(&r->child);
 }

@@ -185,9 +185,5 @@ void delivery_start(struct delivery *d, struct channel *c, const json_t *secret,
 
 void delivery_stop(struct delivery *d)
 {
-    if (d->child == NULL)
-        return;
-    child_kill(d->child);
-    child_detach(d->child);
-    d->child = NULL;
+    child_abandon(&d->child);
 }

@@ -51,23 +51,24 @@ static void only_slots_with_a_consumer_are_at_risk(void **state)
     struct rig *r = *state;
     json_auto_t *ignore = json_pack("[{s:s}]", "database", "app");
     text_auto *ignored = NULL;
+    json_auto_t *names = NULL;
 
-    assert_true(undeclared_at_risk(&r->primary, &r->slot));
+    assert_true(undeclared_at_risk(NULL, &r->slot));
     r->slot.logical = false;
-    assert_false(undeclared_at_risk(&r->primary, &r->slot));
+    assert_false(undeclared_at_risk(NULL, &r->slot));
     r->slot.active = true;
-    assert_true(undeclared_at_risk(&r->primary, &r->slot));
+    assert_true(undeclared_at_risk(NULL, &r->slot));
 
     strcpy(r->slot.name, "pg_16400_sync_16390_7123456789012345678");
-    assert_false(undeclared_at_risk(&r->primary, &r->slot));
+    assert_false(undeclared_at_risk(NULL, &r->slot));
     strcpy(r->slot.name, "pg_16400_sync_16390_7_mine");
-    assert_true(undeclared_at_risk(&r->primary, &r->slot));
+    assert_true(undeclared_at_risk(NULL, &r->slot));
 
     strcpy(r->slot.name, "cdc");
     r->pg.slots_nr = 1;
     ignored = undeclared_ignored_text(&r->pg, ignore);
-    r->primary.ignored_slots = ignored;
-    assert_false(undeclared_at_risk(&r->primary, &r->slot));
+    names = json_from_text(ignored);
+    assert_false(undeclared_at_risk(names, &r->slot));
 }
 
 static void a_slot_that_the_standby_lacked_is_lost(void **state)
@@ -122,16 +123,16 @@ static void a_loss_is_shown_longer_while_the_slot_is_missing(void **state)
     undeclared_see_primary(&r->watch, &r->primary, false);
     assert_int_equal(promote(r), 1);
     lost = r->watch;
-    undeclared_forget(&r->watch, &r->primary, NULL, LOST_SLOT_LEAST_MS);
+    assert_false(undeclared_forget(&r->watch, &r->primary, NULL, LOST_SLOT_LEAST_MS));
     assert_int_equal(r->watch.lost_nr, 1);
-    undeclared_forget(&r->watch, &r->primary, NULL, 1000 + LOST_SLOT_LEAST_MS);
+    assert_true(undeclared_forget(&r->watch, &r->primary, NULL, 1000 + LOST_SLOT_LEAST_MS));
     assert_null(undeclared_lost_text(&r->watch));
 
     r->watch = lost;
     r->primary.slots_nr = 0;
-    undeclared_forget(&r->watch, &r->primary, NULL, LOST_SLOT_MOST_MS);
+    assert_false(undeclared_forget(&r->watch, &r->primary, NULL, LOST_SLOT_MOST_MS));
     assert_int_equal(r->watch.lost_nr, 1);
-    undeclared_forget(&r->watch, &r->primary, NULL, 1000 + LOST_SLOT_MOST_MS);
+    assert_true(undeclared_forget(&r->watch, &r->primary, NULL, 1000 + LOST_SLOT_MOST_MS));
     assert_int_equal(r->watch.lost_nr, 0);
 }
 

@@ -14,9 +14,9 @@
 /* For member_status.ignored_slots. To be freed; NULL if `ignore_slots` matches none of this server's slots. */
 char *undeclared_ignored_text(const struct pg_facts *pg, const json_t *ignore);
 
-/* Whether a change of the primary would cost a consumer this slot of `primary`. A logical slot counts while it is
- * unused too, because many consumers connect only now and then. */
-bool undeclared_at_risk(const struct member_status *primary, const struct slot_status *slot);
+/* Whether a change of the primary would cost a consumer this slot of the primary, whose ignored_slots are parsed in
+ * `ignored`. A logical slot counts while it is unused too, because many consumers connect only now and then. */
+bool undeclared_at_risk(const json_t *ignored, const struct slot_status *slot);
 
 enum {
     LOST_SLOT_LEAST_MS = 600 * 1000,  /* some consumers recreate their slot at once, and miss changes in silence */
@@ -47,8 +47,9 @@ void undeclared_see_record(struct undeclared_watch *w, const struct state *s, co
 /* Call with each answer of this member's server. Returns how many slots its promotion has just lost: they are the last
  * ones of `lost`. */
 unsigned undeclared_see_own(struct undeclared_watch *w, const struct pg_facts *pg, uint64_t now_ms);
-/* Forgets the losses that the owner need not hear of any more. `primary` is NULL if there is none. */
-void undeclared_forget(struct undeclared_watch *w, const struct member_status *primary, const json_t *ignore,
+/* Forgets the losses that the owner need not hear of any more, and returns whether there were any. `primary` is NULL
+ * if there is none. */
+bool undeclared_forget(struct undeclared_watch *w, const struct member_status *primary, const json_t *ignore,
                        uint64_t now_ms);
 /* For member_status.lost_slots. To be freed; NULL if there are none. */
 char *undeclared_lost_text(const struct undeclared_watch *w);

@@ -87,16 +87,18 @@ void judge_own_undeclared_slots(struct judgement *j, const struct judge_input *i
     const struct ha_view *v = &in->forecast->view;
     const struct forecast_member *self = forecast_holder(in->forecast);
     bool has_successor = ANY_OF(v->peers, v->peers_nr, peer, !peer->witness);
+    json_auto_t *ignored = NULL;
     struct finding *last = NULL;
     unsigned count = 0;
 
     if (!v->lock.ours || self == NULL || !judge_has_postgres(self) || v->pg->recovery || !has_successor)
         return;
+    ignored = json_from_text(self->shown.status->ignored_slots);
     EACH_OF(v->pg->slots, v->pg->slots_nr, slot) {
         const struct slot_status *shown = member_status_slot(self->shown.status, slot->name);
         buf_auto command = {.max = FINDING_TEXT_LEN};
 
-        if (shown == NULL || !undeclared_at_risk(self->shown.status, shown))
+        if (shown == NULL || !undeclared_at_risk(ignored, shown))
             continue;
         if (++count > FINDINGS_OF_ONE_CAUSE)
             continue;

@@ -729,14 +729,19 @@ static void hear_undeclared(struct agent *a, const struct member_status *primary
         undeclared_see_record(&a->slots.watch, dcs_state(a->cfg.dcs), self, a->dynconf.slots);
     if (primary != NULL)
         undeclared_see_primary(&a->slots.watch, primary, primary == &a->status);
-    undeclared_forget(&a->slots.watch, primary, a->dynconf.ignore_slots, a->view.now_ms);
+    if (undeclared_forget(&a->slots.watch, primary, a->dynconf.ignore_slots, a->view.now_ms))
+        text_replace(&a->status.lost_slots, undeclared_lost_text(&a->slots.watch));
 }
 
+/* Runs with each plan. The next status carries what it sets. */
 static void watch_undeclared(struct agent *a)
 {
     struct undeclared_watch *w = &a->slots.watch;
     unsigned lost_nr = undeclared_see_own(w, a->view.pg, a->view.now_ms);
 
+    text_replace(&a->status.ignored_slots, undeclared_ignored_text(a->view.pg, a->dynconf.ignore_slots));
+    if (lost_nr > 0)
+        text_replace(&a->status.lost_slots, undeclared_lost_text(w));
     for (unsigned i = w->lost_nr - lost_nr; i < w->lost_nr; i++) {
         log_warning(a->cfg.log,
                     "replication slot %s was not declared, and this primary does not have it: its consumer misses "
@@ -976,8 +981,6 @@ bool agent_tell_slots(const struct agent *a, struct member_status *to)
     free(to->slots);
     to->slots = slots;
     to->slots_nr = slots_to_tell(a);
-    text_replace(&to->ignored_slots, undeclared_ignored_text(a->view.pg, a->dynconf.ignore_slots));
-    text_replace(&to->lost_slots, undeclared_lost_text(&a->slots.watch));
     to->slots_version = a->slots.planned_version;
     to->slots_read_ms = plan->read_ms;
     to->slots_restart = a->slots.restart;

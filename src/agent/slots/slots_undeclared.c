@@ -36,15 +36,12 @@ static bool is_for_first_copy(const char *name)
     return len > 0 && name[len] == '\0';
 }
 
-bool undeclared_at_risk(const struct member_status *primary, const struct slot_status *slot)
+bool undeclared_at_risk(const json_t *ignored, const struct slot_status *slot)
 {
-    json_auto_t *ignored = NULL;
-
     if (slot->condition != SLOT_FOREIGN || slot->generation != 0) /* one of ours is dropped on purpose */
         return false;
     if (!(slot->logical || slot->active) || slot->wal == SLOT_WAL_LOST || is_for_first_copy(slot->name))
         return false;
-    ignored = json_from_text(primary->ignored_slots);
     return !member_flag(ignored, slot->name);
 }
 
@@ -67,6 +64,7 @@ static void expect(struct undeclared_watch *w, const char *const *names, unsigne
 
 void undeclared_see_primary(struct undeclared_watch *w, const struct member_status *primary, bool own)
 {
+    json_auto_t *ignored = json_from_text(primary->ignored_slots);
     const char *names[UNDECLARED_WATCHED_MAX];
     unsigned nr = 0;
 
@@ -75,7 +73,7 @@ void undeclared_see_primary(struct undeclared_watch *w, const struct member_stat
     w->heard = true;
     w->was_standby = w->was_standby || !own;
     EACH_OF(primary->slots, primary->slots_nr, slot) {
-        if (nr < UNDECLARED_WATCHED_MAX && slot->logical && undeclared_at_risk(primary, slot))
+        if (nr < UNDECLARED_WATCHED_MAX && slot->logical && undeclared_at_risk(ignored, slot))
             names[nr++] = slot->name;
     }
     expect(w, names, nr);
@@ -165,13 +163,16 @@ static bool is_still_news(const struct lost_slot *lost, const struct member_stat
     return now_ms < lost->since_ms + (is_back ? LOST_SLOT_LEAST_MS : LOST_SLOT_MOST_MS);
 }
 
-void undeclared_forget(struct undeclared_watch *w, const struct member_status *primary, const json_t *ignore,
+bool undeclared_forget(struct undeclared_watch *w, const struct member_status *primary, const json_t *ignore,
                        uint64_t now_ms)
 {
-    for (unsigned i = w->lost_nr; i-- > 0;) {
+    unsigned before_nr = w->lost_nr;
+
+    for (unsigned i = before_nr; i-- > 0;) {
         if (!is_still_news(&w->lost[i], primary, ignore, now_ms))
             remove_lost(w, &w->lost[i]);
     }
+    return w->lost_nr < before_nr;
 }
 
 char *undeclared_lost_text(const struct undeclared_watch *w)

@@ -191,6 +191,7 @@ static json_t *slot_row(struct http *h, const char *name, const json_t *declared
 /* What else the leader has: nobody keeps a copy. */
 static void add_undeclared(json_t *document, const struct agent_member *leader)
 {
+    json_auto_t *ignored = leader->status != NULL ? json_from_text(leader->status->ignored_slots) : NULL;
     json_t *slots = json_object();
 
     for (unsigned i = 0; leader->status != NULL && i < leader->status->slots_nr; i++) {
@@ -200,7 +201,7 @@ static void add_undeclared(json_t *document, const struct agent_member *leader)
         if (slot->condition == SLOT_FOREIGN)
             json_add(slots, slot->name,
                      json_pack("{s:s, s:b, s:{s:o}}", "type", slot->logical ? "logical" : "physical", "at_risk",
-                               undeclared_at_risk(leader->status, slot), "members", leader->name,
+                               undeclared_at_risk(ignored, slot), "members", leader->name,
                                slot_on_member(leader, slot, SLOT_ABSENT, &ready)));
     }
     json_add(document, "undeclared", slots);

@@ -6,6 +6,7 @@
 #include "pgquorum/agent/findings/clients_query.h"
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/base/array.h"
+#include "pgquorum/base/databases.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
 #include "rules.h"

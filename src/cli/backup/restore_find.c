@@ -12,6 +12,7 @@
 #include "pgdata/wal/wal_changes.h"
 #include "pgdata/wal/wal_classes.h"
 #include "pgquorum/base/array.h"
+#include "pgquorum/base/databases.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -85,7 +86,7 @@ static bool use_database(struct finder *f, uint32_t oid)
 
 static bool list_databases(struct finder *f, PGconn *primary)
 {
-    static const char sql[] = "SELECT oid, datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2";
+    static const char sql[] = "SELECT oid, datname FROM pg_database WHERE " DATABASE_IS_OPEN;
     const char *wanted = cli_text(f->cli, "dbname");
     result_auto *all = RESTORE_QUERY(f->cli, primary, sql);
 

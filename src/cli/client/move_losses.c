@@ -4,6 +4,7 @@
 #include "cli/client/superuser.h"
 #include "cli/terminal/controls.h"
 #include "cli/wait.h"
+#include "pgquorum/base/databases.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 
@@ -20,7 +21,7 @@ enum {
 };
 
 static const char databases_sql[] = "SELECT datname FROM pg_database"
-                                    " WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY oid";
+                                    " WHERE " DATABASE_IS_ORDINARY " ORDER BY oid";
 
 /* It reads the size of each file, which takes no lock on the table. The largest tables come first. */
 static const char unlogged_sql[] =

@@ -10,6 +10,7 @@
 #include "pgquorum/agent/support.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
+#include "pgquorum/base/databases.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/utf8.h"
@@ -76,7 +77,7 @@ static const char temporary_view_sql[] =
 
 static const char databases_sql[] =
     "SELECT json_agg(r) FROM (SELECT datname AS name, pg_database_size(oid) AS bytes FROM pg_database"
-    " WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY 2 DESC) r";
+    " WHERE " DATABASE_IS_ORDINARY " ORDER BY 2 DESC) r";
 
 /* Lists the largest tables, counting their indexes and TOAST data. pg_relation_size() would wait for a locked relation,
  * so there we take the catalog's estimate or the size of its first file. */

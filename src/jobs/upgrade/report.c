@@ -2,6 +2,7 @@
 
 #include "os/blocking_sql.h"
 #include "pgquorum/base/buf.h"
+#include "pgquorum/base/databases.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/utf8.h"
@@ -106,7 +107,7 @@ json_t *report_values(struct report *r, const char *sql)
 
 json_t *report_databases(struct report *r)
 {
-    return report_values(r, "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2");
+    return report_values(r, "SELECT datname FROM pg_database WHERE " DATABASE_IS_OPEN);
 }
 
 json_t *report_values_everywhere(struct report *r, const char *sql)

@@ -5,6 +5,7 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/fill_pace.h"
 #include "pgquorum/base/array.h"
+#include "pgquorum/base/databases.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/text.h"
 
@@ -17,10 +18,9 @@ enum { QUERY_MS = 2000,
        PIDS_LEN = MEMBERS_MAX * 12,
        QUERY_LEN = PIDS_LEN + 256 };
 
-/* A session in a template would block CREATE DATABASE. A limit of -2 marks a half-dropped database. */
 static const char database_query[] =
     "SELECT datname, datname = current_database() AS connected FROM pg_database"
-    " WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2"
+    " WHERE " DATABASE_IS_ORDINARY
     " AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE datoid = pg_database.oid)"
     " ORDER BY connected DESC, oid LIMIT 1";
 

@@ -4,6 +4,7 @@
 #include "pgquorum/agent/findings/applications.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
 
 #define FAILING "application_failing"
 
@@ -502,6 +503,39 @@ static void one_cause_in_many_databases_hides_no_other(void **state)
     assert_non_null(judgement_find_about(judged(t), FAILING, "n3", "database db299, SQLSTATE 23514"));
 }
 
+/* The primary n0 publishes the watch, and has found the shop read-only beside other databases. */
+static void expect_read_only(struct judge_scene *t, enum finding_level level)
+{
+    strcpy(t->s[0].name, "n0");
+    text_replace(&t->s[0].applications, application_watch_text(&watch));
+    text_replace(&t->s[0].trials, strdup("{\"writes\": {\"result\": {\"refused\": {\"cause\": \"database_read_only\","
+                                         " \"database\": \"shop\", \"name\": \"shop\"}}}}"));
+    assert_int_equal(expect(t, "read_only", "n0", level, "database shop")->alarm_after_s != 0, level == FINDING_RISK);
+}
+
+/* libpq gives up a read-only session by itself, so the log has no error. */
+static void a_read_only_database_is_a_risk_while_its_writers_keep_coming(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(60, .writes = true, .logins = true); /* an archive is loaded, and then read */
+    GOES_ON(900, .reads = true, .logins = true);
+    expect_read_only(t, FINDING_NOTE);
+
+    GOES_ON(660, .writes = true, .pool = "shop");
+    expect_read_only(t, FINDING_RISK);
+    GOES_ON(7200, .logins = true);
+    expect_read_only(t, FINDING_RISK);
+    t->scene.dynconf.read_only_intended = true;
+    expect_read_only(t, FINDING_NOTE);
+    t->scene.dynconf.read_only_intended = false;
+
+    GOES_ON(90, .writes = false); /* the application is switched off, and readers come later */
+    expect_read_only(t, FINDING_NOTE);
+    GOES_ON(300, .reads = true, .logins = true);
+    expect_read_only(t, FINDING_NOTE);
+}
+
 static void it_says_what_is_not_watched(void **state)
 {
     struct judge_scene *t = watching(state);
@@ -546,6 +580,7 @@ int main(void)
         JUDGE_TEST(forged_lines_are_never_wrong_nor_quoted),
         JUDGE_TEST(an_old_server_confirms_nothing),
         JUDGE_TEST(one_cause_in_many_databases_hides_no_other),
+        JUDGE_TEST(a_read_only_database_is_a_risk_while_its_writers_keep_coming),
         JUDGE_TEST(it_says_what_is_not_watched),
     };
 

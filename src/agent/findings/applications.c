@@ -93,6 +93,8 @@ static void note_write(struct watched_database *db, uint64_t now_ms)
 {
     if (!is_being_written(db, now_ms))
         db->writing_ms = now_ms;
+    if (db->writing_ms + STEADY_MS <= now_ms)
+        db->steady_ms = now_ms;
     push_time(db->write_ms, LENGTH_OF(db->write_ms), now_ms);
     db->written_samples++;
 }
@@ -493,6 +495,22 @@ static void append_if_room(json_t *list, json_t *row, size_t *len)
     json_decref(row);
 }
 
+/* Whether the use that has written the database steadily goes on without a pause. An idle session does not count. */
+static bool has_writers(const struct application_watch *watch, const struct watched_database *db)
+{
+    return db->steady_ms != 0 && db->using_ms <= db->steady_ms &&
+           MAX(db->logins_ms, db->steady_ms) + ERROR_PAUSE_MS >= watch->sampled_ms;
+}
+
+static json_t *database_json(const struct application_watch *watch, const struct watched_database *db)
+{
+    json_t *row = json_pack("{s:s, s:I, s:I}", "database", db->name, "commits", (json_int_t)db->commits,
+                            "commits_per_second", (json_int_t)db->commits_per_second);
+
+    json_add_true(row, "has_writers", has_writers(watch, db));
+    return row;
+}
+
 /* Those that clients use come first. */
 static json_t *databases_json(const struct application_watch *watch)
 {
@@ -506,10 +524,7 @@ static json_t *databases_json(const struct application_watch *watch)
             if (is_used != used || (db->is_agents && !is_used) || db->listed_ms != watch->sampled_ms ||
                 json_array_size(list) == PUBLISHED_DATABASES_MAX)
                 continue;
-            append_if_room(list,
-                           json_pack("{s:s, s:I, s:I}", "database", db->name, "commits", (json_int_t)db->commits,
-                                     "commits_per_second", (json_int_t)db->commits_per_second),
-                           &len);
+            append_if_room(list, database_json(watch, db), &len);
         }
     }
     return list;

@@ -11,11 +11,13 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum {
     WRAP_AGE = INT32_MAX,
     STOP_MARGIN = 3000000,     /* PostgreSQL refuses new IDs so early */
     VACUUM_MARGIN = 300000000, /* IDs that a busy server may use while a forced vacuum runs */
+    READ_ONLY_AFTER_S = 120,   /* longer than a stopped application counts as a writer */
 };
 
 /* What can hold vacuum back. The trial's result has an object "holder", whose "kind" is the index here. The advice
@@ -109,9 +111,23 @@ static void expand(const char *text, const json_t *refused, char ret[FINDING_TEX
     text_append(ret, FINDING_TEXT_LEN, "%s", text);
 }
 
-/* False if the row names no cause that this release knows. */
-static bool judge_refused_login(struct judgement *j, const char *name, const json_t *refused, bool intended)
+/* Clients with target_session_attrs=read-write give up a read-only session by themselves, so no error is logged. */
+static bool turns_writers_away(const struct member_status *s, const json_t *refused)
 {
+    json_auto_t *published = member_is(refused, "cause", "database_read_only") ? json_from_text(s->applications) : NULL;
+
+    EACH_ITEM(json_object_get(published, "databases"), database) {
+        if (member_is(database, "database", member_text(refused, "name")))
+            return member_flag(database, "has_writers");
+    }
+    return false;
+}
+
+/* False if the row names no cause that this release knows. */
+static bool judge_refused_login(struct judgement *j, const struct member_status *s, const json_t *refused,
+                                const struct dynconf *dynconf)
+{
+    const char *name = s->name;
     const struct refusal *refusal = FIND_NAMED(refusals, LENGTH_OF(refusals), member_text(refused, "cause"));
     char what[FINDING_TEXT_LEN], undo[FINDING_TEXT_LEN];
     struct finding *f;
@@ -125,25 +141,35 @@ static bool judge_refused_login(struct judgement *j, const char *name, const jso
     else
         f = FINDING_ADD(j, database_closed, name, name, member_text(refused, "database"), what, undo);
     finding_about(f, "database %s", member_text(refused, "database"));
-    f->level = member_flag(refused, "urgent") && !intended ? FINDING_WRONG : FINDING_NOTE;
+    f->level = FINDING_NOTE;
+    if (dynconf->read_only_intended)
+        return true;
+    if (member_flag(refused, "urgent")) {
+        f->level = FINDING_WRONG;
+    } else if (dynconf->alarm_failing_after_ms != 0 && turns_writers_away(s, refused)) {
+        f->level = FINDING_RISK;
+        if (json_given(dynconf->document, "alarm_failing_after") != NULL)
+            f->alarm_after_s = MAX(READ_ONLY_AFTER_S, dynconf->alarm_failing_after_ms / 1000);
+    }
     return true;
 }
 
 /* Reports a database or role that is closed or read-only. That is usually only a note while others work, because the
  * database may be an archive, and the role may be meant for migrations. */
-static void judge_refusals(struct judgement *j, const char *name, const json_t *result, bool intended)
+static void judge_refusals(struct judgement *j, const struct member_status *s, const json_t *result,
+                           const struct dynconf *dynconf)
 {
     const json_t *setting = json_given(result, "read_only"), *refused = json_given(result, "refused");
     bool for_all = member_flag(setting, "all");
     struct finding *f;
 
-    if (!for_all && judge_refused_login(j, name, refused, intended)) {
+    if (!for_all && judge_refused_login(j, s, refused, dynconf)) {
         EACH_ITEM(json_object_get(refused, "others"), other)
-            (void)judge_refused_login(j, name, other, intended);
+            (void)judge_refused_login(j, s, other, dynconf);
     } else if (setting != NULL) {
-        f = FINDING_ADD(j, read_only, name, name, member_text(setting, "for"), member_text(setting, "undo"));
+        f = FINDING_ADD(j, read_only, s->name, s->name, member_text(setting, "for"), member_text(setting, "undo"));
         finding_about(f, "%s", member_text(setting, "for"));
-        f->level = for_all && !intended ? FINDING_WRONG : FINDING_NOTE;
+        f->level = for_all && !dynconf->read_only_intended ? FINDING_WRONG : FINDING_NOTE;
     }
 }
 
@@ -157,7 +183,7 @@ void judge_writes(struct judgement *j, const struct judge_input *in, const struc
     /* PostgreSQL vacuums ever harder from one half to three quarters of this space. From 19 it has no limit. */
     if (s->server_version < 190000)
         judge_age(j, s, result, "members", "multixact member space", (uint64_t)WRAP_AGE * 2 / 3);
-    judge_refusals(j, s->name, result, in->forecast->view.dynconf->read_only_intended);
+    judge_refusals(j, s, result, in->forecast->view.dynconf);
 }
 
 static void judge_sequence(struct judgement *j, const char *name, const json_t *sequence)

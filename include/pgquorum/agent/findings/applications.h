@@ -41,6 +41,7 @@ struct watched_database {
     /* The counters include the agent's trials and autovacuum, so a single event proves nothing. */
     uint64_t write_ms[2]; /* the newest samples with committed writes, newest first */
     uint64_t writing_ms;  /* since when it has had those without a pause */
+    uint64_t steady_ms;   /* the newest of them that had followed ten minutes of such writes */
     uint64_t rollback_ms; /* the newest sample with a rollback */
     uint64_t login_ms[3]; /* the newest logins, likewise */
     uint64_t logins_ms;   /* when it last had logins regularly */
@@ -129,7 +130,8 @@ struct failure application_failure(const struct application_watch *watch, const 
 void application_watch_remember(struct application_watch *watch);
 
 /* For member_status.applications: a JSON object with the lists "databases" and "errors" of GET /clients,
- * "unwatched" and "history". To be freed; NULL if there is nothing to say. */
+ * "unwatched" and "history". A database "has_writers" if the clients that wrote it steadily still write or log in.
+ * To be freed; NULL if there is nothing to say. */
 char *application_watch_text(const struct application_watch *watch);
 
 #endif

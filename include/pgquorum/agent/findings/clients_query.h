@@ -141,7 +141,7 @@
     "   AND datconnlimit <> -2 AND (datname <> 'postgres' OR datname = current_database()"                         \
     "   AND EXISTS (SELECT FROM pg_class WHERE oid >= 16384 AND relkind = 'r'))),"                                 \
     " found AS (SELECT quote_ident(datname) AS database, quote_ident(rolname) AS role, cause, is_owner,"           \
-    "  bool_and(cause IS NOT NULL) OVER () OR cause = 'password_expired'"                                          \
+    "  datname AS name, bool_and(cause IS NOT NULL) OVER () OR cause = 'password_expired'"                         \
     "   AND (bool_and(cause IS NOT NULL) OVER (PARTITION BY dbid)"                                                 \
     "    OR (dbid, roleid) IN (SELECT datid, usesysid FROM pg_stat_get_activity(NULL))) IS TRUE AS urgent"         \
     "  FROM logins),"                                                                                              \

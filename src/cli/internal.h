@@ -245,6 +245,8 @@ struct when {
 };
 /* A time as people type it (docs/reference/times.md). */
 bool when_parse(const struct cli *cli, const char *text, struct when *ret);
+/* Likewise for a bound of a search, where "yesterday" and "today" are exact enough: they mean that day's start. */
+bool when_parse_bound(const struct cli *cli, const char *text, struct when *ret);
 /* The time of `action` from --scheduled or a question, in ISO 8601; empty for "now". 0 or the exit code. */
 int when_ask(const struct cli *cli, const struct cluster *c, const char *action, char *ret, size_t len);
 

@@ -465,17 +465,15 @@ static void print_list(struct finder *f, enum format format)
 
 static int read_options(const struct cli *cli, struct wal_changes *ret)
 {
-    static const char *const days[] = {"yesterday", "today", NULL}; /* too vague for a target, but not for a search */
     const char *since = cli_text(cli, "since"), *min_rows = cli_text(cli, "min-rows");
     struct when time;
-    char midnight[NAME_LEN], *end = NULL;
+    char *end = NULL;
 
     if (since == NULL)
         return cli_usage_error(cli, "Expected --since TIME, such as yesterday or '2 hours ago'.");
     if (cli_flag(cli, "table"))
         return cli_usage_error(cli, "--table is for dump; find lists all tables.");
-    snprintf(midnight, sizeof(midnight), "%s 00:00", since);
-    if (!when_parse(cli, text_listed(days, since) ? midnight : since, &time))
+    if (!when_parse_bound(cli, since, &time))
         return cli_usage_error(cli, "--since: cannot use '%s' as a time. %s.", since, time.text);
     if (time.us > cli_wall_us(cli))
         return cli_usage_error(cli, "--since: %s is in the future.", time.text);

@@ -146,6 +146,15 @@ bool when_parse(const struct cli *cli, const char *text, struct when *ret)
     return r.n == 1;
 }
 
+bool when_parse_bound(const struct cli *cli, const char *text, struct when *ret)
+{
+    static const char *const days[] = {"yesterday", "today", NULL};
+    char midnight[NAME_LEN];
+
+    snprintf(midnight, sizeof(midnight), "%s 00:00", text);
+    return when_parse(cli, text_listed(days, text) ? midnight : text, ret);
+}
+
 int when_ask(const struct cli *cli, const struct cluster *c, const char *action, char *ret, size_t len)
 {
     const char *given = cli_text(cli, "scheduled");

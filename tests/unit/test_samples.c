@@ -1,5 +1,6 @@
 /* The activity history, through GET /samples over a fake agent and a fake clock, with its real file. */
 #include "http_rig.h"
+#include "pgquorum/agent/findings/applications.h"
 #include "pgquorum/agent/findings/clients.h"
 
 #include <fcntl.h>
@@ -305,6 +306,44 @@ static void test_a_crowded_minute_keeps_what_matters(void **state)
     expect_commits("[10,10,null]");
 }
 
+static void test_routine_errors_leave_room_for_a_rarer_one(void **state)
+{
+    static const char *const sqlstates[] = {"23505", "40001", "40P01", "55P03", "42703"};
+    static struct application_watch applications;
+    json_auto_t *document = NULL;
+
+    (void)state;
+    EACH_OF(sqlstates, LENGTH_OF(sqlstates), sqlstate) {
+        struct counted_error *e = &applications.errors[applications.errors_nr++];
+
+        snprintf(e->last.sqlstate, sizeof(e->last.sqlstate), "%s", *sqlstate);
+        e->count = 100 - applications.errors_nr;
+    }
+    rig.agent.facts.application_watch = &applications;
+    run_for(65, 10, NULL);
+    document = ask("/samples?details=true", NULL);
+    assert_string_equal(member_text(json_array_get(json_object_get(document, "errors"), 4), "sqlstate"), "42703");
+}
+
+static void test_an_urgent_risk_is_an_event_once(void **state)
+{
+    struct finding list[] = {{.code = "application_failing", .level = FINDING_RISK, .alarm_after_s = 15},
+                             {.code = "paused", .level = FINDING_RISK}};
+    json_auto_t *document = NULL;
+    const json_t *events, *began;
+
+    (void)state;
+    judgement = (struct judgement){.list = list, .nr = LENGTH_OF(list)};
+    run_for(125, 10, NULL);
+    judgement = (struct judgement){0};
+    document = ask("/samples", NULL);
+    events = json_object_get(document, "events");
+    assert_int_equal(json_array_size(events), 2); /* after the agent's start */
+    began = json_object_get(json_array_get(events, 1), "began");
+    assert_string_equal(member_text(began, "code"), "application_failing");
+    assert_string_equal(member_text(began, "level"), "risk");
+}
+
 /* The disk loses 10 MB an hour. For two hours it also holds a large temporary file. */
 static void test_the_disk_forecast(void **state)
 {
@@ -370,6 +409,8 @@ int main(void)
         TEST(test_a_jumping_clock_causes_no_more_writes),
         TEST(test_statements_need_the_login_and_have_no_values),
         TEST(test_a_crowded_minute_keeps_what_matters),
+        TEST(test_routine_errors_leave_room_for_a_rarer_one),
+        TEST(test_an_urgent_risk_is_an_event_once),
         TEST(test_the_disk_forecast),
         TEST(test_off),
         TEST(test_bad_requests),

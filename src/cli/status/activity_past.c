@@ -150,15 +150,15 @@ static json_t *step_row(const json_t *history, size_t step)
 
 static json_t *event_text(const json_t *event)
 {
-    const json_t *change = json_given(event, "change");
+    const json_t *change = json_given(event, "change"), *began = json_given(event, "began");
     const char *member = member_text(event, "member");
 
     if (change != NULL) {
         return json_sprintf("the primary changed from %s to %s (%s)", member_text(change, "from"),
                             member_text(change, "to"), member_text(change, "cause"));
     }
-    if (json_given(event, "began") != NULL)
-        return json_sprintf("wrong: %s", member_text(json_given(event, "began"), "what"));
+    if (began != NULL)
+        return json_sprintf("%s: %s", member_is(began, "level", "risk") ? "risk" : "wrong", member_text(began, "what"));
     if (json_given(event, "resolved") != NULL)
         return json_sprintf("resolved: %s", member_text(json_given(event, "resolved"), "what"));
     if (json_given(event, "agent") != NULL)

@@ -141,7 +141,8 @@ static void end_minute(struct http *h)
 
 static json_t *brief_finding(const json_t *finding)
 {
-    return json_pack("{s:s, s:o, s:o}", "code", member_text(finding, "code"), "about",
+    return json_pack("{s:s, s:s, s:o, s:o}", "code", member_text(finding, "code"), "level",
+                     member_text(finding, "level"), "about",
                      about(member_text(finding, "member"), member_text(finding, "subject")), "what",
                      brief(member_text(finding, "what")));
 }
@@ -163,12 +164,37 @@ void recorder_event(struct http *h, const json_t *event)
         events_drop_one(current->events);
 }
 
+static json_t *this_second(const struct http *h)
+{
+    return json_time(h->clock->wall_us(h->clock->ctx) / 1000000 * 1000000, 'T');
+}
+
 static void note_agent(struct http *h, const char *what)
 {
-    json_auto_t *event = json_pack("{s:s, s:s, s:o}", "member", h->config->name, "agent", what, "time",
-                                   json_time(h->clock->wall_us(h->clock->ctx) / 1000000 * 1000000, 'T'));
+    json_auto_t *event = json_pack("{s:s, s:s, s:o}", "member", h->config->name, "agent", what, "time", this_second(h));
 
     recorder_event(h, event);
+}
+
+/* GET /activity has events only for what is wrong. But an owner who was sent an urgent risk looks for it too. */
+static void note_urgent_risks(struct http *h, const struct judgement *j)
+{
+    json_t *urgent = json_object();
+
+    EACH_OF(j->list, j->nr, f) {
+        char key[2 * NAME_LEN + FINDING_SUBJECT_LEN] = "";
+        json_auto_t *event = NULL;
+
+        if (f->level != FINDING_RISK || f->alarm_after_s == 0)
+            continue;
+        text_append(key, sizeof(key), "%s %s %s", f->code, f->member, f->subject);
+        json_object_set_new_nocheck(urgent, key, json_true());
+        if (json_object_get(h->recorder.urgent_risks, key) != NULL)
+            continue;
+        event = json_pack("{s:o, s:o}", "began", finding_json(f), "time", this_second(h));
+        recorder_event(h, event);
+    }
+    json_replace(&h->recorder.urgent_risks, urgent);
 }
 
 /* Of GET /changes; NULL none. */
@@ -402,6 +428,7 @@ void recorder_run(struct http *h, const struct agent_member *members, unsigned n
         note_disk(h, seconds);
         note_members(h, members, n, seconds);
         note_findings(r, j, MIN(now_ms - r->ticked_ms, GAP_MS) / 1000);
+        note_urgent_risks(h, j);
         r->ticked_ms = now_ms;
     }
 }
@@ -414,4 +441,5 @@ void recorder_stop(struct http *h)
     note_agent(h, "stopped");
     store(h, false);
     json_replace(&h->recorder.error_counts, NULL);
+    json_replace(&h->recorder.urgent_risks, NULL);
 }

@@ -24,6 +24,7 @@ struct recorder { /* starts zeroed */
     uint64_t primary_lsn, primary_epoch;
     uint64_t change_epoch; /* of the newest change of primary that is recorded */
     json_t *error_counts;
+    json_t *urgent_risks; /* those that have their event, as the keys of an object */
     struct disk_forecast disk;
     uint64_t forecast_ms; /* when the next one is due */
     int write_error;      /* errno of the last write */

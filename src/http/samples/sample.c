@@ -195,10 +195,12 @@ void details_merge(json_t **details, const json_t *other)
     }
 }
 
-void details_trim(json_t *details, size_t statements, size_t others)
+void details_trim(json_t *details, size_t of_long_lists, size_t of_others)
 {
+    static const char *const long_lists[] = {"statements", "errors", NULL};
+
     EACH_KEY(details, list)
-        trim_list(details, list, same_text(list, "statements") ? statements : others);
+        trim_list(details, list, text_listed(long_lists, list) ? of_long_lists : of_others);
 }
 
 static size_t character_start(const char *text, size_t at)

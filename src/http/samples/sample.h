@@ -79,8 +79,8 @@ json_t *measure_json(const struct measure *measure); /* null if it is unknown */
  * and "severity" the higher one stays. What a client has chosen belongs in the row's "quote". */
 void details_add(json_t **details, const char *list, const char *identity, json_t *row);
 void details_merge(json_t **details, const json_t *other);
-/* Keeps the costliest rows, in that order: so many statements, and so many rows of each other list. */
-void details_trim(json_t *details, size_t statements, size_t others);
+/* Keeps the costliest rows, in that order: so many statements and errors, and so many rows of each other list. */
+void details_trim(json_t *details, size_t of_long_lists, size_t of_others);
 /* Removes what may be a secret from the statements, and shortens them. It is slow, and must precede any output. */
 void details_redact(json_t *details);
 

@@ -88,6 +88,26 @@ def test_a_lock_queue_a_switchover_and_a_restart(make_cluster, page):
     page.shows("#gaps", f"No history of {second.name}: activity_history is off")
 
 
+def test_a_parallel_statement_runs_and_a_period_ends_now(make_cluster):
+    cluster = make_cluster(size=1)
+    node = cluster.start().wait_primary()
+    setting = "force_parallel_mode" if int(node.value("show server_version_num")) < 160000 else "debug_parallel_query"
+    node.sql("create function endless() returns int parallel safe language plpgsql"
+             " as 'begin loop perform pg_sleep(1); end loop; end'")
+
+    def causes():
+        (member,) = history(cluster, "--until", "in 30 days")["members"]
+        return [row["causes"] for row in member["statements"] if "select endless" in row["quote"]["query"]]
+
+    with contextlib.closing(node.connect()) as session:
+        session.cursor().execute(f"set {setting} = on; set statement_timeout = 0")
+        execute_in_background(session, "select endless()")
+        try:
+            assert list(wait_for(causes, "a sample of the statement")[0]) == ["cpu"]
+        finally:
+            session.cancel()
+
+
 def test_logs_of_a_period(make_cluster):
     cluster = make_cluster(size=0)
     home = Path(cluster.directory)
@@ -112,6 +132,7 @@ def test_logs_of_a_period(make_cluster):
 
     period = ("--since", "2026-03-01 22:00", "--until", "2026-03-01 23:00")
     assert [line.split()[-1] for line in logs(*period).stdout.splitlines()] == ["rotated", "current", "two", "lines"]
+    assert "current" not in logs("--since", "yesterday").stdout
     assert "must be before" in logs("--since", "in 1 hour", check=False).stderr
     assert "cannot read the time" in logs("--since", "soon", check=False).stderr
 

@@ -25,7 +25,8 @@
 
 /* Part of the sample, for client_load.h: the busy sessions, and those whose last statement was slow, grouped by
  * cause and statement. Each cause gets a row before any gets a second. A statement is passed as bytes, because it has
- * the encoding of its own database, and an error here would cost the whole sample. */
+ * the encoding of its own database, and an error here would cost the whole sample. A session that waits for its
+ * parallel workers counts as running. */
 #define CLIENTS_LOAD                                                                                             \
     "(SELECT json_agg(l) FROM (SELECT cause, blocks,"                                                            \
     "   (SELECT datname FROM pg_database WHERE oid = datid) AS database,"                                        \
@@ -37,6 +38,8 @@
     "    CASE state WHEN 'active' THEN clock_timestamp() ELSE state_change END - query_start AS took,"           \
     "    CASE WHEN state = 'idle' THEN NULL WHEN state <> 'active' THEN 'client'"                                \
     "     WHEN wait_event_type IS NULL THEN 'cpu'"                                                               \
+    "     WHEN wait_event_type = 'IPC' AND wait_event ~* '^(BgWorker|ExecuteGather|Hash|MessageQueue|Parallel)'" \
+    "      THEN 'cpu'"                                                                                           \
     "     WHEN wait_event_type = 'Lock' THEN 'lock' WHEN wait_event = 'SyncRep' THEN 'standby'"                  \
     "     WHEN wait_event_type = 'IO' THEN 'disk' ELSE 'other' END AS cause"                                     \
     "   FROM backends WHERE backend_type IN ('client backend', 'autovacuum worker') AND query_start IS NOT NULL" \

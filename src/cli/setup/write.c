@@ -251,12 +251,13 @@ static int store(struct setup *s, const char *name, const char *pem, mode_t mode
     return write_text(s, path, &text, mode);
 }
 
-/* PostgreSQL's certificate is lasting if the authority is. The agent replaces it if lasting_certificates is off. */
-static struct validity first_validity(const json_t *authority, const char *cert_file)
+/* PostgreSQL's certificate is lasting if the authority is. A container's authority always is, whatever the cluster has
+ * chosen, so there the agent decides: it can extend a certificate, but never shortens one. */
+static struct validity first_validity(const struct setup *s, const json_t *authority, const char *cert_file)
 {
     if (authority == NULL) /* no agent renews a self-signed one */
         return validity_of_ten_years(time(NULL));
-    if (strcmp(cert_file, SERVER_CERT) == 0 &&
+    if (strcmp(cert_file, SERVER_CERT) == 0 && !is_container(s) &&
         validity_is_lasting(certificate_validity(member_text(authority, "ca_cert"))))
         return VALIDITY_LASTING;
     return validity_renewed((struct validity){0}, time(NULL));
@@ -280,7 +281,7 @@ static int write_certificate(struct setup *s, json_t *authority, const json_t *d
     if (json_object_get(authority, "cert") != NULL)
         pair = json_incref(authority);
     else
-        pair = certificate_issue(authority, names, first_validity(authority, cert_file));
+        pair = certificate_issue(authority, names, first_validity(s, authority, cert_file));
     if (pair == NULL)
         return setup_fail(s, SETUP_FAILED, "cannot issue the certificate %s", cert_file);
     rv = store(s, key_file, member_text(pair, "key"), 0600);

@@ -209,14 +209,13 @@ static bool is_fit(const struct managed_task *m, const char *pem, bool lasting)
            validity_is_lasting(validity) == lasting && (lasting || !validity_needs_renewal(validity, m->now_s));
 }
 
-/* The dates of the certificate that replaces `former`. Only the operator can bring the end forward, by a new authority
- * or by turning lasting_certificates off. */
-static struct validity next_validity(const struct managed_task *m, const char *former, bool lasting)
+/* The dates of the certificate that replaces `former`. Only a new authority can bring the end forward. */
+static struct validity next_validity(const struct managed_task *m, const char *former, enum lasting_setting setting)
 {
     struct validity validity = certificate_validity(former);
     bool same_authority = certificate_judge(former, m->authority, NULL) == CERTIFICATE_FIT;
 
-    if (lasting)
+    if (setting == LASTING_ON || (validity_is_lasting(validity) && (same_authority || setting == LASTING_UNKNOWN)))
         return VALIDITY_LASTING;
     if (validity_is_lasting(validity) || (!same_authority && !clock_unset((uint64_t)m->now_s * 1000000)))
         validity = (struct validity){0};
@@ -275,8 +274,8 @@ static void keep_certificate(struct managed_task *m, json_t *managed, const char
     bool reissued = file_is_named(path, MANAGED_PEM) || file_is_named(path, MANAGED_LASTING_PEM);
     bool ours = file_is_named(path, API_CERT) || file_is_named(path, SERVER_CERT) || reissued;
     text_auto *pem = NULL;
+    struct validity validity;
     const char *file;
-    bool lasting;
 
     if (path == NULL || managed_authority_path(m->document, authority_key) == NULL)
         return;
@@ -290,9 +289,9 @@ static void keep_certificate(struct managed_task *m, json_t *managed, const char
         m->foreign = true;
         return;
     }
-    lasting = setting == LASTING_UNKNOWN ? validity_is_lasting(certificate_validity(pem)) : setting == LASTING_ON;
-    file = lasting ? "./" MANAGED_LASTING_PEM : "./" MANAGED_PEM;
-    if (is_fit(m, pem, lasting) || !reissue(m, file + strlen("./"), next_validity(m, pem, lasting)))
+    validity = next_validity(m, pem, setting);
+    file = validity_is_lasting(validity) ? "./" MANAGED_LASTING_PEM : "./" MANAGED_PEM;
+    if (is_fit(m, pem, validity_is_lasting(validity)) || !reissue(m, file + strlen("./"), validity))
         return;
     set_text(m, managed, cert_key, file);
     set_text(m, managed, key_key, file);

@@ -1,13 +1,14 @@
-"""`pgquorum container new-secret`: a stopped cluster whose secret is lost."""
+"""What follows from the secret, and `pgquorum container new-secret` for a stopped cluster whose secret is lost."""
 
+import re
 from pathlib import Path
 
 import psycopg2
 import pytest
 import yaml
 
-from lab.backends.containers import Container, needs_namespaces, settled_three, wait_logged
-from lab.processes import wait_for
+from lab.backends.containers import Container, Containers, needs_namespaces, settled_three, wait_logged
+from lab.processes import run, wait_for
 
 pytestmark = needs_namespaces
 IN_EFFECT = "The new secret is in effect"
@@ -40,6 +41,27 @@ def wait_in_effect(cluster, nodes, usual_rules):
         wait_logged(node, IN_EFFECT)
         wait_for(lambda: rules(node) == usual_rules, f"the usual rules of {node}")
     return cluster.wait_healthy(nodes)
+
+
+def end_of_certificate(node):
+    shown = run(["openssl", "s_client", "-starttls", "postgres", "-connect", f"{node.address}:{node.pg_port}"], False)
+    return re.findall(r"NotAfter: .* (\d+) GMT", shown.stdout)
+
+
+def test_a_start_does_not_choose_the_certificates_lifetime(make_cluster):
+    """Each start issues a certificate anew, from an authority that always lasts. Earlier releases lack the setting."""
+    cluster = make_cluster(kind=Containers, size=1, PGQUORUM_SETTINGS="bootstrap: {dcs: {lasting_certificates: false}}")
+    (node,) = cluster.start().nodes
+    cluster.wait_primary()
+    assert int(*end_of_certificate(node)) < 9999
+
+    node.cli("edit-config", "--force", "-s", "lasting_certificates=true")
+    wait_for(lambda: end_of_certificate(node) == ["9999"], "a lasting certificate")
+    node.cli("edit-config", "--force", "-s", "lasting_certificates=false")
+    node.stop()
+    node.start()
+    cluster.wait_primary()
+    assert end_of_certificate(node) == ["9999"]
 
 
 def test_a_lost_secret_loses_no_commit(make_cluster):

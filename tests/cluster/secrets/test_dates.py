@@ -75,11 +75,28 @@ def test_boots_in_1970_and_in_the_future(make_cluster):
     cluster.settle([node for node in cluster.nodes if node is not leader])
 
 
-def end_authority(node):
-    """Gives the member's copy of the authority the dates of an earlier release's, eleven years ago."""
-    certificate, key = (Path(node.directory, f"postgresql-ca.{suffix}") for suffix in ("crt", "key"))
-    certificate.write_text(run(["faketime", "-f", "-4000d", "openssl", "x509", "-in", certificate, "-signkey", key,
-                                "-days", 3650]).stdout)
+def test_only_a_new_authority_brings_an_end_forward(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+    (node,) = cluster.nodes
+    cluster.cli("edit-config", "--force", "-s", "lasting_certificates=false")
+    undo = node.edit({"postgresql": {"connect_address": f"127.0.0.2:{node.pg_port}"}})
+    wait_for(lambda: "127.0.0.2" in str(presented(node, node.pg_port, cluster.created["ca_file"])), "a reissue")
+    assert is_lasting(node)
+
+    undo()  # `rotate` needs the comment with which `init` has signed the file
+    cluster.cli("rotate", "--force", "--now", "authority")
+    wait_for(lambda: period(node, node.pg_port) == 801, "a certificate of 800 days")
+
+
+def end_certificates(node):
+    """Gives the member's authority and PostgreSQL the dates of an earlier release's, eleven years ago."""
+    def sign(file, words):
+        command = ["faketime", "-f", "-4000d", "openssl", *words.split(), "-days", 3650]
+        Path(node.directory, file).write_text(run(command, cwd=node.directory).stdout)
+
+    sign("postgresql-ca.crt", "x509 -in postgresql-ca.crt -signkey postgresql-ca.key")
+    sign("postgresql.crt", f"req -config /dev/null -key postgresql.key -subj /CN={node.address} "
+                           f"-addext subjectAltName=IP:{node.address} -CA postgresql-ca.crt -CAkey postgresql-ca.key")
 
 
 def test_opting_in_after_the_authority_has_ended(make_cluster):
@@ -89,11 +106,10 @@ def test_opting_in_after_the_authority_has_ended(make_cluster):
     clients_copy = Path(cluster.directory, "copy.crt")
     clients_copy.write_text(Path(printed).read_text())
     cluster.cli("edit-config", "--force", "-s", "lasting_certificates=null")
-    wait_for(lambda: all(period(node, node.pg_port) == 801 for node in cluster.nodes), "certificates of 800 days")
 
     for node in cluster.nodes:
         node.kill_all()
-        end_authority(node)
+        end_certificates(node)
     cluster.start()
     wait_for(lambda: "lasting_certificates=true" in cluster.doctor(), "the remedy")
     assert "api_unreachable" not in {code for code, _, _ in in_doctor(first)}

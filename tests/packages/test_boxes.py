@@ -1,14 +1,26 @@
 """pgquorum-container.service as shipped, on boxes that follow docs/appliance.md. test_ten_years.py is the long test."""
 
+import re
+
 from lab.backends.boxes import cut_power, page
 from lab.backends.systemd import boot
 from lab.features.boxes import application, wait_no_alarm, wait_whole
+from lab.features.examples import DOCS
 from lab.features.fuse_watchdog import FuseWatchdog
 from lab.processes import wait_for
 
 
 def agent(box):
     return box.run("pgrep --oldest --full '^/usr/bin/pgquorum run '", check=False).stdout.strip()
+
+
+def mount_of_backups(box):
+    """The unit that systemd makes of the page's fstab. The lab mounts the disks itself."""
+    (fstab,) = re.findall(r"^PARTLABEL=.*?(?=```)", (DOCS / "appliance.md").read_text(), re.M | re.S)
+    box.path("/tmp/fstab").write_text(fstab)
+    box.run("mkdir /tmp/units; SYSTEMD_FSTAB=/tmp/fstab SYSTEMD_SYSFS_CHECK=0 "
+            "/usr/lib/systemd/system-generators/systemd-fstab-generator /tmp/units /tmp/units /tmp/units")
+    return box.text("cat /tmp/units/var-lib-pgbackrest.mount")
 
 
 def test_unit(shop, next_deb):
@@ -20,6 +32,7 @@ def test_unit(shop, next_deb):
     first = wait_whole(boxes)
     assert not first.succeeds("touch /etc/file || touch /var/lib/file"), "the root is read-only"
     assert "pgquorum" not in first.text("systemd-analyze verify pgquorum-container.service")
+    assert "Before=local-fs.target" in mount_of_backups(first), "tmpfiles.d gives the mounted partition its owner"
     assert (first.unit("Id"), first.unit("ActiveState")) == ("pgquorum-container.service", "active")
     assert [box for box in boxes if "timeout=" in box.watchdog.text] == [first]
 

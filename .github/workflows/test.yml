@@ -19,6 +19,8 @@ jobs:
     container:
       image: buildpack-deps:${{ inputs.debian }}-scm # Debian with Git, without which the checkout has no history
       options: --privileged --init --shm-size=2g # the tests make namespaces and mounts, and leave orphans to reap
+      volumes:
+        - /var/tmp # the hosts' overlays are there, and cannot lie on the container's own overlay
     steps:
       - uses: actions/checkout@v4
         with:
@@ -28,6 +30,8 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - run: scripts/dev/prepare-job-container
+        if: startsWith(inputs.layer, 'ten-years')
       - run: scripts/test ${LAYER:+"$LAYER"}
         env:
           LAYER: ${{ inputs.layer }}

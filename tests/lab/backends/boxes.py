@@ -48,6 +48,7 @@ class Box(Host):
         self.log = site.shared / f"{self.name}.log"
         (self.directory / "meminfo").write_text(
             "".join(f"{key}: {MEMORY_MB << 10} kB\n" for key in ("MemTotal", "MemFree", "MemAvailable")))
+        self.cgroup = cgroups.with_memory_controller(self.cgroup.parent) / self.cgroup.name
         self.memory = cgroups.Memory(f"{site.directory.name}-{self.name}", self.cgroup)
         self.set_clock(0)
         self.new_disks("xfs" if number % 2 == 0 else "ext4")

@@ -1,4 +1,4 @@
-"""Control groups below those of this process."""
+"""Control groups for the hosts of a test."""
 
 import os
 from pathlib import Path
@@ -15,6 +15,16 @@ def own(types="cgroup,cgroup2"):
         for target, kind, options in map(str.split, mounts):
             if controllers.split(",")[0] in options.split(",") if controllers else kind == "cgroup2":
                 yield Path(target + path)
+
+
+def with_memory_controller(group):
+    """The nearest group, from this one of version 2 upwards, whose children can have a memory limit; else this one. A
+    group with processes, such as the test's own, cannot give its children a controller."""
+    for path in (group, *group.parents):
+        file = path / "cgroup.subtree_control"
+        if file.exists() and "memory" in file.read_text().split():
+            return path
+    return group
 
 
 def joining(*cgroups):
@@ -45,7 +55,7 @@ class Memory:
     def apply(self, megabytes):
         """Once `unified` exists."""
         if not self.legacy:
-            assert (self.path / "memory.max").exists(), f"{self.path.parent} must delegate the memory controller"
+            assert (self.path / "memory.max").exists(), f"no group above {self.path} delegates the memory controller"
             (self.path / "memory.max").write_text(f"{megabytes}M")
 
     def remove(self):

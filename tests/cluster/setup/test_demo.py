@@ -1,5 +1,6 @@
 """`scripts/demo --once` shows the README's promise. test_manual.py runs the README's own lines."""
 
+import os
 import re
 import subprocess
 import tempfile
@@ -17,3 +18,29 @@ def test_once_finds_every_acknowledged_row():
         assert result.returncode == 0 and not demo.exists(), result.stdout
     found, acknowledged = re.search(r"Writes paused for [\d.]+ s, and (\d+) of (\d+) ack", result.stdout).groups()
     assert found == acknowledged and int(found) >= 40
+
+
+def test_stopping_spares_a_shell_in_a_node_and_removes_a_copys_segments(tmp_path):
+    node = tmp_path / "demo/n1"
+    node.mkdir(parents=True)
+    (node.parent / ".pgquorum-demo").touch()
+    segment = Path(f"/dev/shm/PostgreSQL.{2**32 + os.getpid()}")  # beyond the numbers of a real server
+    maps = f"""
+import mmap, os, signal
+signal.signal(signal.SIGQUIT, lambda *_: (os.unlink("{segment}"), os._exit(2)))  # as a postmaster does
+mapped = mmap.mmap(os.open("{segment}", os.O_RDWR), 0)
+print(flush=True)
+input()"""
+    pipes = {"cwd": node, "stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "start_new_session": True}
+    master, terminal = os.openpty()
+    segment.write_bytes(b"x")
+    try:
+        with (subprocess.Popen(["/usr/bin/python3", "-c", maps], **pipes) as copy,
+              subprocess.Popen(["sh", "-c", f"exec 3<>{os.ttyname(terminal)}; echo; cat"], **pipes) as shell):
+            assert copy.stdout.readline() and shell.stdout.readline()
+            subprocess.run([Path(ROOT, "scripts/demo"), "--stop", "--dir", node.parent], check=True)
+        assert (copy.returncode, shell.returncode, segment.exists()) == (2, 0, False)
+    finally:
+        segment.unlink(missing_ok=True)
+        os.close(master)
+        os.close(terminal)

@@ -15,6 +15,7 @@
 #include "agent/postgres/ops/stop.h"
 #include "agent/postgres/ops/sync_copy.h"
 #include "agent/postgres/pg.h"
+#include "agent/postgres/status/control.h"
 #include "dispatch.h"
 #include "os/procfs.h"
 #include "pgdata/wal/prefetch.h"
@@ -113,7 +114,7 @@ static void new_control_read(struct pg *pg, int err)
 
 static void rewind_synced(struct pg *pg, int err)
 {
-    pg->facts.control.valid = false; /* it describes the discarded timeline */
+    control_forget(pg); /* it describes the discarded timeline */
     if (err != 0)
         rewound(pg, err);
     else

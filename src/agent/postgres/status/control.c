@@ -37,6 +37,11 @@ void control_set(struct pg *pg, const struct controldata *data)
     pg->facts.system_id = data->control.system_id;
 }
 
+void control_forget(struct pg *pg)
+{
+    pg->facts.control.valid = false;
+}
+
 void control_set_checkpoint(struct pg *pg, uint32_t timeline, uint64_t redo_lsn)
 {
     control_outdate(&pg->facts.control);
@@ -68,7 +73,7 @@ void control_server_started(struct pg *pg)
 
 void control_server_gone(struct pg *pg, bool read_by_order)
 {
-    pg->facts.control.valid = false;
+    control_forget(pg);
     uv_timer_stop(&pg->control_watch.timer);
     if (read_by_order)
         return;

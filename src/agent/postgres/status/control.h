@@ -19,6 +19,8 @@ struct control_watch {
 /* Whether the pg_control at `path` shows a clean shutdown. It blocks, so call it in the thread pool. */
 bool control_shut_down(const char *path);
 void control_set(struct pg *pg, const struct controldata *data);
+/* The file has changed, and nothing of it is known until the next read. */
+void control_forget(struct pg *pg);
 /* The latest checkpoint of the running server. */
 void control_set_checkpoint(struct pg *pg, uint32_t timeline, uint64_t redo_lsn);
 void control_server_started(struct pg *pg);

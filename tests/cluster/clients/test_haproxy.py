@@ -365,6 +365,9 @@ def test_the_file_of_compose(cluster, program):
                 assert successor != primary.address and has_ended(writer)
             command("ip", "link", "set", primary.machine.port, "master", "lab")
             addresses[name] = primary.address
+            cluster.settle()
+            (other,) = (node for node in cluster.standbys() if node is not primary)
+            other.stop()  # of two standbys, the hash of this machine's name may choose either
             wait_for(lambda: leads_to(cluster, STANDBYS_PORT) == primary.address, "the former primary as a standby")
             assert leads_to(cluster) == successor
             with urllib.request.urlopen("http://127.0.0.1:5003/dashboard", timeout=10 * PATIENCE) as dashboard:

@@ -353,8 +353,9 @@ def test_the_file_of_compose(cluster, program):
         text = text.replace(f"{each}:8008", f"{each}:{node.rest_port}")
     with name_server(addresses) as port:
         text = text.replace("parse-resolv-conf", f"nameserver lab 127.0.0.1:{port}")
-        with haproxy(cluster, text=text, program=program):
+        with haproxy(cluster, text=text, program=program) as proxy:
             addresses.update({each: node.address for each, node in nodes.items()})
+            wait_for(lambda: f"Server primary/{name} is UP" in proxy.log.read_text(), "the first checks")
             wait_for(lambda: leads_to(cluster) == primary.address != leads_to(cluster, STANDBYS_PORT), "both ports")
             with session(cluster) as writer:
                 with silent_rest_ports(*cluster.nodes, only_for=OUR_ADDRESS):

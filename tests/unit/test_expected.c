@@ -68,6 +68,23 @@ static void test_it_waits_for_a_standby_that_catches_up(void **state)
     assert_false(expected_after(1000));
 }
 
+static void test_it_waits_while_the_standbys_agent_connects_anew(void **state)
+{
+    for (unsigned lost = 0; lost < 2; lost++) {
+        crashed_primary(state);
+        recover_with_n2_listed();
+        set_sender("catchup", "quorum");
+        assert_true(expected_after(2 * EXPECTED_FOLLOW_MS));
+        n2->fresh = false;
+        assert_true(expected_after(1));
+        if (lost == 0)
+            n2->sync_usable = false; /* the silence lasts */
+        else
+            s.pg.senders_nr = 0; /* its server has gone too */
+        assert_false(expected_after(1));
+    }
+}
+
 static void test_it_waits_for_a_standby_that_has_not_reached_the_fork(void **state)
 {
     (void)state;
@@ -214,6 +231,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_catches_up, crashed_primary),
+        cmocka_unit_test(test_it_waits_while_the_standbys_agent_connects_anew),
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_has_not_reached_the_fork, crashed_primary),
         cmocka_unit_test(test_it_waits_for_the_comparison_after_the_fork),
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_replays, crashed_primary),

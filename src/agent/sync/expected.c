@@ -60,6 +60,13 @@ static bool awaits_report(const struct expected *e, const struct ha_view *v, con
     return v->now_ms < s.agent.reported_by_ms && s.synchronous && p->in_sync && pg_is_open(v->pg) && is_connected(v, p);
 }
 
+/* On a link that its WAL fills, a standby's agent is late, or connects anew. It may be silent for as long as that of a
+ * streaming standby. */
+static bool is_heard(const struct ha_view *v, const struct ha_peer *p)
+{
+    return p->fresh || (p->sync_usable && is_connected(v, p));
+}
+
 /* While the primary opens, a standby may be restarting to follow it, or withhold itself until it is compared
  * (fork_gate.h). Later those would mean that it leaves, unless it is still on an older timeline or has just left that:
  * the last comparison comes only when it has got past the fork. */
@@ -73,7 +80,7 @@ bool expected_may_follow(const struct expected *e, const struct ha_view *v, cons
 
     if (awaits_report(e, v, p) && (!p->data_known || (p->obstacles & lasting) == 0))
         return true;
-    if (!p->fresh || p->nostream || (p->obstacles & lasting) != 0 || ha_peer_outdated(v, p))
+    if (!is_heard(v, p) || p->nostream || (p->obstacles & lasting) != 0 || ha_peer_outdated(v, p))
         return false;
     if (p->replicatefrom[0] != '\0' && strcmp(p->replicatefrom, v->name) != 0)
         return false;

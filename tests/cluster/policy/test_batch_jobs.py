@@ -7,7 +7,7 @@ from lab.features.findings import seen_everywhere
 from lab.features.procedures import terminal
 from lab.features.replicas import says
 from lab.features.synchronous import names, record, wait_standbys
-from lab.processes import freeze, wait_for
+from lab.processes import freeze, thaw, wait_for
 from lab.shape import SteadyWriters, shaped_cluster, wait_lag_known
 
 
@@ -69,6 +69,16 @@ def break_connections(_, primary):
     primary.sql("select pg_terminate_backend(pid) from pg_stat_replication")
 
 
+def delay_agents(cluster, primary):
+    """As when their messages queue behind the WAL: too late to be news, but well within ttl."""
+    configure(cluster, "-s", "ttl=30")
+    break_connections(cluster, primary)
+    wait_for(lambda: primary.value("select count(*) from pg_stat_replication where state = 'catchup'") == 2, "both")
+    frozen = [pid for standby in cluster.standbys() for pid in standby.freeze_agent()]
+    wait_for(lambda: all(peer["silent_ms"] > 3000 for peer in primary.rest("/raft")[1]["peers"]), "their silence")
+    thaw(frozen)
+
+
 def lose_beside_a_slower_standby(cluster, primary):
     configure(cluster, "-s", "failover_catch_up_timeout=120")
     slower = cluster.standbys()[0]
@@ -79,7 +89,7 @@ def lose_beside_a_slower_standby(cluster, primary):
     primary.lose_power()
 
 
-@pytest.mark.parametrize("fault", [crash, break_connections, lose_beside_a_slower_standby])
+@pytest.mark.parametrize("fault", [crash, break_connections, delay_agents, lose_beside_a_slower_standby])
 def test_commits_wait_for_standbys_that_catch_up(make_cluster, fault):
     cluster, old = shaped(make_cluster)
     catching_up = "select count(*) from pg_stat_replication where state = 'catchup' and now() - backend_start > '5s'"

@@ -96,8 +96,10 @@ static bool was_restored_by_hand(const struct provenance *p, const struct ha_vie
 {
     uint32_t timeline = ha_view_timeline(v);
     bool is_unknown = timeline > v->cluster.timeline && timeline > v->local.led_timeline && timeline > p->timeline;
-    bool is_clusters = (v->lock.ours && v->pg->run != PG_RUN_NONE) || strcmp(v->transition.heir, v->name) == 0 ||
-                       transition_sets_aside(&v->transition, v->name);
+    /* In a pause, a running primary takes a free lock. If it cannot, it is stopped, and is judged then. */
+    bool may_lead = v->pg->run != PG_RUN_NONE && (v->lock.ours || v->dynconf->pause);
+    bool is_clusters =
+        may_lead || strcmp(v->transition.heir, v->name) == 0 || transition_sets_aside(&v->transition, v->name);
 
     return v->raft.ready && v->cluster.timeline != 0 && v->pg->system_id == v->cluster.system_id && is_unknown &&
            !is_clusters;

@@ -89,6 +89,7 @@ def test_one_table_fills_all_disks(make_cluster):
         assert_kept_out(primary)
         seen_everywhere(first, "applications_kept_out", "wrong", primary)
         cluster.cli("psql", "-d", "shop", "-c", "drop table log", "-c", "checkpoint")
+        gone_everywhere(first, "disk_full")  # until then, the primary may hand over to a standby that has measured room
         cluster.settle()
     primary, absent = cluster.primary(), cluster.standbys()[0]
     assert absent.stop() == 0

@@ -114,6 +114,11 @@ static void test_streaming_errors(void **state)
         if (logs[i].error != NULL)
             assert_string_equal(error, logs[i].error);
     }
+    assert_true(server_log_streaming_error("[7] FATAL:  highest timeline 1 of the primary is "
+                                           "behind recovery timeline 12\n",
+                                           error));
+    assert_int_equal(server_log_refused_timeline(error), 12);
+    assert_int_equal(server_log_refused_timeline("FATAL: could not connect to the primary server"), 0);
     server_log_mask("Benutzer »SECRET«\tx\nsecond line", error);
     assert_string_equal(error, "Benutzer \"...\" x");
     server_log_mask("FATAL:  x\nDETAIL:  \"SECRET\" is missing.\nLOCATION:  y", error);

@@ -17,6 +17,8 @@ bool server_log_fatal(const char *log, int postmaster, char ret[REASON_LEN]);
 bool server_log_last_words(const char *log, char ret[REASON_LEN]);
 /* The newest error of the WAL receiver, with server_log_mask() applied. It knows only English messages. */
 bool server_log_streaming_error(const char *log, char ret[REASON_LEN]);
+/* The timeline that the WAL receiver has asked for, if such an error says that its upstream is behind that; else 0. */
+uint32_t server_log_refused_timeline(const char *error);
 /* An error's first line and DETAIL, with "..." for all that they quote: a user, host or path from a local file. */
 void server_log_mask(const char *error, char ret[REASON_LEN]);
 

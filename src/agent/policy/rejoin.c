@@ -88,7 +88,7 @@ static void succeeded(struct rejoin *r, const struct ha_view *v, const struct ha
 {
     if (event_started(e)) {
         r->streaming_ms = e->now_ms;
-        r->foreign_target = false;
+        r->foreign_target = 0;
     }
     if (r->start == REJOIN_DEMOTED && (event_started(e) || e->operation == PG_ORDER_PROMOTE))
         r->start = REJOIN_PLAIN;

@@ -39,7 +39,7 @@ static bool waits_for_foreign_timeline(const struct ha_view *v)
 {
     if (v->dynconf->standby_cluster != NULL || v->pg->replay_paused || v->pg->replay_delayed)
         return false;
-    return v->rejoin.divergence == PG_FOUND_SAME && v->rejoin.foreign_target && !v->dynconf->pause &&
+    return v->rejoin.divergence == PG_FOUND_SAME && v->rejoin.foreign_target != 0 && !v->dynconf->pause &&
            v->now_ms - v->rejoin.streaming_ms >= FOREIGN_TARGET_MS;
 }
 
@@ -94,7 +94,7 @@ void decide_standby_running(const struct ha_view *v, struct ha_plan *plan)
     }
     if (waits_for_foreign_timeline(v)) {
         plan->role = HA_STOP;
-        say(plan, REASON_leaving_foreign_timeline, v->pg->timeline);
+        say(plan, REASON_leaving_foreign_timeline, v->rejoin.foreign_target);
         return;
     }
     if (decide_auto_reinit(v, plan) || decide_wal_repair(v, plan))

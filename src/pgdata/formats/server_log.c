@@ -12,6 +12,7 @@
 #include "pgquorum/base/utf8.h"
 
 #include <ctype.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -298,6 +299,14 @@ bool server_log_streaming_error(const char *log, char ret[REASON_LEN])
         }
     }
     return found;
+}
+
+uint32_t server_log_refused_timeline(const char *error)
+{
+    uint32_t timeline = 0;
+
+    (void)sscanf(error, "FATAL: highest timeline %*u of the primary is behind recovery timeline %" SCNu32, &timeline);
+    return timeline;
 }
 
 /* ---- messages about blocks ---- */

@@ -37,7 +37,7 @@ struct rejoin {
     uint64_t rewind_failed_ms;          /* in this epoch, 0 not */
     unsigned rewind_failures;           /* in a row */
     bool checksums_differ, wal_missing; /* as in the pg_result of the last one */
-    bool foreign_target;                /* as in the pg_result of the last comparison, until the server starts again */
+    uint32_t foreign_target;            /* as in the pg_result of the last comparison, until the server starts again */
     uint64_t wal_gone_lsn;              /* the primary has removed the WAL after this position of ours; 0 unknown */
 };
 

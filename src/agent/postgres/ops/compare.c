@@ -17,11 +17,13 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/pgdata/server_log.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { QUERY_MS = 5000,
        CONNECT_MS = 5000,
@@ -101,6 +103,17 @@ static bool leader_has(const struct compare *compare, const struct pg_history_li
     return id == compare->leader_timeline || ANY_OF(lines, n, line, line->timeline == id);
 }
 
+/* A status query seldom meets a WAL receiver that is refused at once, so that receiver's error counts too. */
+static uint32_t foreign_target(struct pg *pg, const struct pg_history_line *lines, unsigned n)
+{
+    const struct compare *compare = self(pg);
+    uint32_t target = MAX(pg->facts.timeline, server_log_refused_timeline(pg->facts.streaming_error));
+
+    if (pg->facts.run != PG_RUN_UP || target <= compare->local.timeline || leader_has(compare, lines, n, target))
+        return 0;
+    return target;
+}
+
 static int judge(struct pg *pg, const char *history)
 {
     struct pg_history_line *lines;
@@ -117,8 +130,7 @@ static int judge(struct pg *pg, const char *history)
         pg->op.result.lsn = compare->local.lsn;
         pg->op.result.own_timeline = compare->local.timeline;
         pg->op.result.own_timeline_shared = leader_has(compare, lines, n, compare->local.timeline);
-        pg->op.result.foreign_target = pg->facts.run == PG_RUN_UP && pg->facts.timeline > compare->local.timeline &&
-                                       !leader_has(compare, lines, n, pg->facts.timeline);
+        pg->op.result.foreign_target = foreign_target(pg, lines, n);
         pg->op.result.fork_lsn = history_fork(lines, n, compare->leader_timeline, &compare->local);
         if (pg_found_diverged(pg->op.result.finding)) {
             pg->op.result.fork_lsn =

@@ -6,6 +6,7 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
+#include <arpa/inet.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
@@ -203,6 +204,37 @@ struct validity certificate_validity(const char *pem)
     X509_free(cert);
     ERR_clear_error();
     return validity;
+}
+
+json_t *certificate_names_of(const X509 *cert)
+{
+    GENERAL_NAMES *all = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
+    char address[INET6_ADDRSTRLEN];
+    json_t *names = json_array();
+
+    for (int i = 0; i < sk_GENERAL_NAME_num(all); i++) {
+        int type;
+        const ASN1_STRING *name = GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(all, i), &type);
+
+        if (type == GEN_DNS)
+            json_array_append_new(names, json_stringn((const char *)name->data, (size_t)name->length));
+        if (type == GEN_IPADD && (name->length == 4 || name->length == 16)) {
+            json_array_append_new(names, json_string(inet_ntop(name->length == 4 ? AF_INET : AF_INET6, name->data,
+                                                               address, sizeof(address))));
+        }
+    }
+    GENERAL_NAMES_free(all);
+    return names;
+}
+
+json_t *certificate_names(const char *pem)
+{
+    X509 *cert = read_certificate(pem);
+    json_t *names = cert != NULL ? certificate_names_of(cert) : json_array();
+
+    X509_free(cert);
+    ERR_clear_error();
+    return names;
 }
 
 /* Also true for a name that no certificate of ours can list. */

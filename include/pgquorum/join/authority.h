@@ -6,10 +6,12 @@
 #include "pgquorum/join/validity.h"
 
 #include <jansson.h>
+#include <openssl/types.h>
 
 #define AUTHORITY_ORGANISATION "pgquorum authority" /* in its subject */
 
-enum { AUTHORITY_SEED_LEN = 32 };
+enum { AUTHORITY_SEED_LEN = 32,
+       CERTIFICATE_NAMES_MAX = 64 }; /* in one that `init`, `join` or a container writes */
 /* {"ca_cert", "ca_key"}; NULL on failure. The key is random if `seed` is NULL. All authorities of one scope and seed
  * verify each other's certificates. */
 json_t *certificate_authority(const char *scope, const unsigned char *seed, struct validity validity);
@@ -23,6 +25,8 @@ json_t *certificate_issue(const json_t *authority, const char *const *names, str
 json_t *certificate_issue_peer(const json_t *authority, const char *const *names);
 /* Of the first certificate in `pem`, which may be NULL. */
 struct validity certificate_validity(const char *pem);
+json_t *certificate_names(const char *pem); /* an array of its host names and addresses */
+json_t *certificate_names_of(const X509 *cert);
 
 enum certificate_verdict {
     CERTIFICATE_FOREIGN, /* unreadable, or from another kind of authority than `init`'s */

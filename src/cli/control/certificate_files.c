@@ -6,9 +6,9 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/secrets.h"
 #include "pgquorum/config/managed.h"
+#include "pgquorum/join/authority.h"
 #include "pgquorum/join/installed_chain.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
@@ -27,24 +27,10 @@ json_t *certificates_installed(const struct cli *cli, const json_t *state)
 
 json_t *certificate_describe(X509 *cert)
 {
-    GENERAL_NAMES *all = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
     BIO *pem = BIO_new(BIO_s_mem()), *issuer = BIO_new(BIO_s_mem());
-    char address[INET6_ADDRSTRLEN];
-    json_t *names = json_array();
+    json_t *names = certificate_names_of(cert);
     struct tm end = {0};
 
-    for (int i = 0; i < sk_GENERAL_NAME_num(all); i++) {
-        int type;
-        const ASN1_STRING *name = GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(all, i), &type);
-
-        if (type == GEN_DNS)
-            json_array_append_new(names, json_stringn((const char *)name->data, (size_t)name->length));
-        if (type == GEN_IPADD && (name->length == 4 || name->length == 16)) {
-            json_array_append_new(names, json_string(inet_ntop(name->length == 4 ? AF_INET : AF_INET6, name->data,
-                                                               address, sizeof(address))));
-        }
-    }
-    GENERAL_NAMES_free(all);
     (void)PEM_write_bio_X509(pem, cert);
     (void)X509_NAME_print_ex(issuer, X509_get_issuer_name(cert), 0, XN_FLAG_RFC2253);
     (void)ASN1_TIME_to_tm(X509_get0_notAfter(cert), &end);

@@ -28,8 +28,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { OWN_NAMES = 6, /* in a certificate */
-       NAMES_MAX = 64 };
+enum { OWN_NAMES = 6 }; /* in a certificate */
 
 static const struct {
     const char *name, *comment;
@@ -270,11 +269,11 @@ static int write_certificate(struct setup *s, json_t *authority, const json_t *d
 {
     const char *vip_prefix = member_text(json_object_get(document, "vip"), "address");
     char host[HOST_NAME_MAX + 1] = "", vip[SETUP_HOST_LEN];
-    const char *names[NAMES_MAX + 1] = {s->address, vip, host, "localhost", "127.0.0.1", "::1"};
+    const char *names[CERTIFICATE_NAMES_MAX + 1] = {s->address, vip, host, "localhost", "127.0.0.1", "::1"};
     json_auto_t *pair = NULL;
     int rv;
 
-    for (size_t i = 0; i < NAMES_MAX - OWN_NAMES; i++)
+    for (size_t i = 0; i < CERTIFICATE_NAMES_MAX - OWN_NAMES; i++)
         names[OWN_NAMES + i] = json_string_value(json_array_get(s->more_names, i));
     (void)gethostname(host, sizeof(host) - 1);
     snprintf(vip, sizeof(vip), "%.*s", (int)strcspn(vip_prefix, "/"), vip_prefix);

@@ -19,7 +19,8 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { NAMES_MAX = 8 };
+enum { NAMES_MAX = 4 + CERTIFICATE_NAMES_MAX, /* the member's addresses, and the names of the configured certificate */
+       COMMON_NAMES = 4 };
 
 static void set_text(struct managed_task *m, json_t *managed, const char *key, const char *text)
 {
@@ -192,13 +193,34 @@ static void take_stage(struct managed_task *m, json_t *managed, enum rotation_pa
 
 json_t *managed_issue(const json_t *authority, const json_t *names, const char *host_name, struct validity validity)
 {
-    const char *all[NAMES_MAX + 1] = {NULL}, *const common[] = {host_name, "localhost", "127.0.0.1", "::1"};
+    const char *const common[COMMON_NAMES] = {host_name, "localhost", "127.0.0.1", "::1"};
+    const char *all[NAMES_MAX + COMMON_NAMES + 1] = {NULL};
     size_t n = 0;
 
-    for (; n < json_array_size(names) && n < NAMES_MAX / 2; n++)
+    for (; n < json_array_size(names) && n < NAMES_MAX; n++)
         all[n] = json_string_value(json_array_get(names, n));
-    memcpy(all + n, common, sizeof(common));
+    for (size_t i = 0; i < COMMON_NAMES; i++) {
+        if (!json_has_text(names, common[i]))
+            all[n++] = common[i];
+    }
     return certificate_issue(authority, all, validity);
+}
+
+/* Clients may verify any name of the certificate that the configuration file names, such as a container's
+ * PGQUORUM_TLS_NAMES. So its successors need them too. */
+static void add_configured_names(struct managed_task *m)
+{
+    const char *path = document_text(m->written, "postgresql.parameters.ssl_cert_file");
+    text_auto *pem = !m->witness && file_is_named(path, SERVER_CERT) ? file_read(path, NULL) : NULL;
+    json_auto_t *names = certificate_names(pem);
+
+    if (certificate_judge(pem, m->authority, NULL) == CERTIFICATE_FOREIGN)
+        return;
+    json_replace(&m->names, json_copy(m->names)); /* the loop's thread may still have the array */
+    EACH_ITEM(names, name) {
+        if (json_array_size(m->names) < NAMES_MAX && !json_has_text(m->names, json_string_value(name)))
+            json_array_append(m->names, name);
+    }
 }
 
 static bool is_fit(const struct managed_task *m, const char *pem, bool lasting)
@@ -321,6 +343,7 @@ static void keep_certificates(struct managed_task *m, json_t *managed)
                 set_text(m, managed, keys[i], "./" CLUSTER_CA_CERT);
         }
     }
+    add_configured_names(m);
     keep_certificate(m, managed, "restapi.cafile", "restapi.certfile", "restapi.keyfile", LASTING_OFF);
     keep_certificate(m, managed, REPLICATION_KEY("sslrootcert"), "postgresql.parameters.ssl_cert_file",
                      "postgresql.parameters.ssl_key_file", m->lasting);

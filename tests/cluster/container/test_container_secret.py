@@ -1,5 +1,6 @@
 """What follows from the secret, and `pgquorum container new-secret` for a stopped cluster whose secret is lost."""
 
+import contextlib
 import re
 from pathlib import Path
 
@@ -61,6 +62,30 @@ def test_a_start_does_not_choose_the_certificates_lifetime(make_cluster):
     node.stop()
     node.start()
     cluster.wait_primary()
+    assert end_of_certificate(node) == ["9999"]
+
+
+def test_a_reissued_certificate_has_the_further_names(make_cluster):
+    """The agent's lasting certificate replaces the one of each start, and outlives it."""
+    cluster = make_cluster(kind=Containers, size=1, PGQUORUM_TLS_NAMES="first.test")
+    (node,) = cluster.start().nodes
+
+    def is_verified_as(name):
+        with contextlib.suppress(psycopg2.OperationalError):
+            authority = node.volume / "config/postgresql-ca.crt"
+            node.connect(host=name, hostaddr=node.address, sslmode="verify-full", sslrootcert=authority).close()
+            return True
+
+    cluster.wait_primary()
+    wait_for(lambda: end_of_certificate(node) == ["9999"], "a lasting certificate")
+    assert is_verified_as("first.test")
+
+    most = [f"name{number}.test" for number in range(58)]
+    cluster.variables["PGQUORUM_TLS_NAMES"] = ",".join(most)
+    node.stop()
+    node.start()
+    wait_for(lambda: is_verified_as(most[-1]), "the new names")
+    assert is_verified_as(most[0]) and not is_verified_as("first.test")
     assert end_of_certificate(node) == ["9999"]
 
 

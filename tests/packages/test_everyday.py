@@ -10,7 +10,7 @@ from lab.backends.namespaces import inside
 from lab.backends.systemd import Site, boot, output, wait_streaming
 from lab.features.appliance import ADD_DBA, HOME, as_dba, init_and_join, install
 from lab.features.application import Application
-from lab.features.examples import examples
+from lab.features.examples import examples, not_printed
 from lab.processes import wait_for
 from lab.sql import query
 
@@ -41,6 +41,7 @@ class Reader:
         result = as_dba(host, example.commands)
         print(f"everyday.md:{example.line} on {host}:\n{example.commands}\n{result.stdout}", flush=True)
         assert result.returncode == 0, result.stdout
+        assert not_printed(example.shown, result.stdout) == [], result.stdout
         return result.stdout
 
     def login(self, **parameters):
@@ -101,11 +102,12 @@ def allow(reader, add, remove):
 def database(reader, example):
     standby = reader.standby()
     printed = reader.type(standby, example)
-    owner, _, *read_only = re.findall(r"postgresql://\S+", printed)  # each directly, and through PgBouncer
+    owner = re.search(r"postgresql://shop@\S+", printed)[0]
+    read_only = re.findall(r"postgresql://shop_reader@\S+", printed)  # for libpq, for frameworks, through PgBouncer
     passwords = [standby.text(f"cat {file}") for file in re.findall(r"/\S+\.password", printed)]
     reader.type(standby, example)
     query(owner, "create table items as select 7", password=passwords[0])
-    assert [query(uri, "table items", password=passwords[1]) for uri in read_only] == [[(7,)], [(7,)]]
+    assert [query(uri, "table items", password=passwords[1]) for uri in read_only] == [[(7,)]] * 3
     for statement in ("insert into items values (8)", "create table other ()"):
         with pytest.raises(psycopg2.errors.InsufficientPrivilege):
             query(read_only[0], statement, password=passwords[1])
@@ -136,7 +138,8 @@ def certificate(reader, example):
 def reboot(reader, example):
     """A lab host ends when it reboots, and its terminal with it."""
     primary = reader.settle()
-    print(as_dba(primary, example.commands).stdout)
+    printed = as_dba(primary, example.commands).stdout
+    assert not_printed(example.shown, printed) == [], printed
     primary.wait_off()
     reader.writer.check()
     boot([primary])

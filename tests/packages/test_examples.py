@@ -16,6 +16,7 @@ from lab.features.examples import PAGES, examples, not_printed
 from lab.processes import wait_for
 
 FIRST = ["tutorial.md", "install.md"]  # they install the packages
+FIRST += ["monitoring.md"]  # it shows a cluster without risks, and a removed member is one until `rotate`
 LAST = ["security.md", "recovery.md"]  # one replaces the passwords, and the other leaves one member
 APART = [*FIRST, *LAST, "everyday.md"]  # test_everyday.py runs that one
 APART += ["tasks/leaving.md", "tasks/off-site-copy.md"]  # tests/cluster has a test of the same name for each

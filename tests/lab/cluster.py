@@ -584,6 +584,16 @@ class Cluster:
                     limit,
                 )
 
+    def wait_known_caught_up(self, standbys):
+        """Until its agent has seen a new server catch up, an election waits for the former primary (S63)."""
+        position = self.wait_primary().value("select (pg_current_wal_flush_lsn() - '0/0')::bigint")
+
+        def seen(standby):
+            status = standby.rest("/patroni")[1]
+            return status.get("replication_state") == "streaming" and status["xlog"]["received_location"] >= position
+
+        wait_for(lambda: all(map(seen, standbys)), f"the agents of {standbys} to see them catch up")
+
     def patch(self, change, node=None):
         """PATCH /config through any node; waits until every running one shows it."""
         node = node or next(n for n in self.nodes if n.running())

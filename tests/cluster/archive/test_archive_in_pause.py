@@ -26,6 +26,7 @@ def start(make_cluster, mode):
     wait_archived(primary, write(primary, "before"))
     primary.sql("insert into t values ('streamed')")
     cluster.wait_caught_up()
+    cluster.wait_known_caught_up(cluster.standbys())
     wait_skipping(cluster.standbys())
     for node in cluster.nodes:
         Path(node.directory, "asked").unlink(missing_ok=True)

@@ -5,17 +5,6 @@ from pathlib import Path
 from lab.processes import wait_for
 
 
-def wait_known_caught_up(standby, primary):
-    """Until its agent has seen a new server catch up, an election waits for the former primary, which may then win."""
-    position = primary.value("select (pg_current_wal_flush_lsn() - '0/0')::bigint")
-
-    def seen():
-        status = standby.rest("/patroni")[1]
-        return status.get("replication_state") == "streaming" and status["xlog"]["received_location"] >= position
-
-    wait_for(seen, f"the agent of {standby} to see it catch up")
-
-
 def test_standby_streams_after_two_promotions_in_one_segment(make_cluster):
     """The archive is away, so it cannot supply the segment."""
     parameters = {"archive_mode": "on", "archive_command": "/bin/false"}
@@ -28,7 +17,7 @@ def test_standby_streams_after_two_promotions_in_one_segment(make_cluster):
     first.sql("insert into kept values (2)")
 
     for old, new in ((first, second), (second, first)):
-        wait_known_caught_up(new, old)
+        cluster.wait_known_caught_up([new])
         old.kill_postmaster()
         assert cluster.wait_primary(other_than=old) is new
         cluster.settle([first, second])

@@ -2,9 +2,9 @@
 
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
-from lab.features.member_slots import slots
 from lab.features.procedures import application, assert_rows, ended, procedures, terminal
 from lab.features.sites import hosts_in, join_site, site_cluster
+from lab.features.slots import slots
 from lab.processes import wait_for
 
 
@@ -78,7 +78,9 @@ def test_a_standby_site_and_the_way_there_and_back(make_cluster):
     assert "bootstrap from replica 'west1'" in west2.whole_log()
     wait_names(east1, "ANY 1 (east2)")
     assert wait_relay(east1, "west") is west1
-    wait_for(lambda: slots(east1).keys() == {"east2", "west1"} and "west2" in slots(west1), "the slots to follow")
+    read_from = {"east2": (True,), "west1": (True,), "west2": (False,)}  # west2 needs its slot if west1 is lost
+    wait_for(lambda: slots(east1, "active") == read_from and slots(west1, "active")["west2"] == (True,),
+             "the slots to follow")
 
     for arguments, words in [(["--candidate", "west1"], "--site"), (["--site", "east"], "already"),
                              (["--site", "north"], "no database host"),

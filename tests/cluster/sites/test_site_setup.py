@@ -41,9 +41,9 @@ def site_mode(cluster):
     return cluster.nodes[0].rest("/config")[1].get("site_mode")
 
 
-def wait_clean(node):
+def wait_clean(node, usual=USUAL):
     def clean():
-        if found := {key: what for key, what in in_api(node).items() if key[0] not in USUAL}:
+        if found := {key: what for key, what in in_api(node).items() if key[0] not in usual}:
             raise ValueError(found)
         return True
 
@@ -114,7 +114,7 @@ def test_a_site_switchover_raises_no_finding(make_cluster):
     for node, offset in offsets.items():
         assert "(wrong)" not in node.log()[offset:]
         assert not {code for code in findings_since(node, offset) if code.startswith("site") or "voter" in code}
-        wait_clean(node)
+        wait_clean(node, USUAL | {"autovacuum_reset"})  # a note that follows every promotion
 
 
 def test_the_forecast_for_two_and_two_comes_true(make_cluster):

@@ -1,4 +1,5 @@
 #include "pgquorum/agent/jobs.h"
+#include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/text.h"
 #include "sim_pg_private.h"
@@ -144,6 +145,14 @@ static bool awaits_checkpoint(struct sim_node *n)
            n->sim->world.now_ms < d->patience_ms;
 }
 
+/* A repair that a wrong clock has dated far ahead does not count, or the member would not be healed again for years. */
+static bool healed_lately(const struct sim_node *n)
+{
+    uint64_t healed_us = n->damage.healed_us;
+
+    return healed_us != 0 && wall_us(n) < healed_us + return_us && healed_us / 1000000 <= wall_us(n) / 1000000 + CLOCK_LEAP_S;
+}
+
 json_t *sim_scrub_end(struct sim_node *n)
 {
     struct sim_damage *d = &n->damage;
@@ -158,7 +167,7 @@ json_t *sim_scrub_end(struct sim_node *n)
         d->news.scrub.obstacle = "its data cannot be kept beside a new copy";
     d->kept = d->kept && (bad || d->incomplete);
 
-    d->returned = bad && (d->returned || d->replaced || (d->healed_us != 0 && wall_us(n) < d->healed_us + return_us));
+    d->returned = bad && (d->returned || d->replaced || healed_lately(n));
     if (!bad && (d->confirmed || d->replaced))
         d->healed_us = wall_us(n);
     d->known = bad || (d->known && d->reported);

@@ -247,6 +247,21 @@ static void test_damage_returns_in_the_new_copy_or_soon_after(void **state)
     assert_int_equal(scrub(1), DAMAGE_CONFIRMED);
 }
 
+static void test_a_repair_in_the_future_is_not_recent(void **state)
+{
+    (void)state;
+    begin();
+    news.wall_us += 3650 * day_us;
+    scrub(1);
+    replace();
+    assert_int_equal(scrub(0), DAMAGE_NONE);
+    news.wall_us -= 3650 * day_us;
+    assert_int_equal(scrub(1), DAMAGE_CONFIRMED);
+    replace();
+    assert_int_equal(scrub(0), DAMAGE_NONE);
+    assert_int_equal(scrub(1), DAMAGE_RETURNED);
+}
+
 static uint64_t compare_files(const char *holder)
 {
     news.files = (struct comparison){.ended_us = 1, .holder = holder, .lacks = holder, .error = ""};
@@ -428,6 +443,7 @@ int main(void)
         cmocka_unit_test(test_a_report_during_a_scrub_needs_another),
         cmocka_unit_test(test_a_report_leaves_confirmed_damage),
         cmocka_unit_test(test_damage_returns_in_the_new_copy_or_soon_after),
+        cmocka_unit_test(test_a_repair_in_the_future_is_not_recent),
         cmocka_unit_test(test_which_pages_have_contents),
         cmocka_unit_test(test_an_older_version_of_a_page),
         cmocka_unit_test(test_names_of_files),

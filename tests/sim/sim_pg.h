@@ -205,6 +205,7 @@ struct sim_pg {
     uint64_t order_due_ms, order_deadline_ms;
     bool ended;
     bool storage_probe, sync_wanted;
+    bool sync_managed; /* the agent has chosen the wanted names, which it does only in a synchronous mode */
     bool may_commit_alone; /* by the configuration */
     struct sim_record_write record_writes[PG_FILES];
     struct {

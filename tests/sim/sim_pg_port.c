@@ -1525,11 +1525,12 @@ static void port_want_sync_names(void *ctx, const char *value)
     struct sim_pg *pg = ctx;
     const char *text = value != NULL ? value : ""; /* the user's own: none here */
 
+    pg->sync_managed = value != NULL;
     if (pg->sync_wanted && strcmp(pg->sync_names, text) == 0)
         return;
     pg->sync_wanted = true;
     snprintf(pg->sync_names, sizeof(pg->sync_names), "%s", text);
-    if (pg->open && value != NULL && pg->sync.need > 0)
+    if (pg->open && pg->sync.need > 0)
         sim_records_check(pg);
     apply_soon(pg);
 }

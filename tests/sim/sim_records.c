@@ -83,6 +83,7 @@ void sim_records_check(const struct sim_pg *pg)
     /* Data has no record until the cluster that it founds is complete. */
     bool says_not_alone = strstr(pg->data.provenance, "\nalone 0\n") != NULL;
 
-    if (pg->may_commit_alone && pg->sync_wanted && pg->sync_names[0] == '\0' && says_not_alone)
+    /* A server that is still asynchronous just after the mode was turned on has promised nothing. */
+    if (pg->may_commit_alone && pg->sync_wanted && pg->sync_managed && pg->sync_names[0] == '\0' && says_not_alone)
         sim_fail(pg->node->sim, "S210: %s may commit alone, but its record on disk does not say so", pg->node->name);
 }

@@ -72,6 +72,9 @@ def test_with_backups(site, deb):
     old.path("/root/time").write_text(old_time)
     at_a_terminal(old, f'sudo pgquorum init --from-backup {repository} --to "$(cat time)"')
     assert (old.sql(VERSION), old.sql(ROWS)) == ("15", old_rows)
+    # The shared directory needs one user ID on all hosts, and these packages would choose another than the old ones.
+    user_id = first.text("id -u postgres")
+    new.run(f"sudo useradd --system --uid {user_id} --user-group --home-dir /var/lib/postgresql -s /bin/bash postgres")
     install(deb, [new])
     at_a_terminal(new, f"sudo pgquorum join {new_token(first)}")
     wait_streaming([*hosts, new])

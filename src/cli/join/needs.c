@@ -140,7 +140,8 @@ static int check_backups(struct setup *setup, const json_t *answer)
         return 0;
     if (!account_can(setup, "-w", job.settings.path)) { /* with a time limit, since a mount can hang */
         return setup_fail(setup, JOIN_CHECK_FAILED,
-                          "the user %s cannot write to the backup repository %s on this host. Mount it and " REPEAT,
+                          "the user %s cannot write to the backup repository %s on this host. Mount it, and give "
+                          "that user the same user ID as on the members. Then " REPEAT,
                           setup->user, job.settings.path);
     }
     rv = account_require(setup, &scope);

@@ -77,7 +77,8 @@ def test_a_host_that_could_not_archive(make_cluster):
     assert "2.33 is too old" in refusal(second, before=["env", f"PATH={old.parent}:{os.environ['PATH']}"])
 
     mounted = cluster.repository.rename(Path(cluster.directory, "elsewhere"))
-    assert "cannot write to the backup repository" in refusal(second)
+    said = refusal(second)
+    assert "cannot write to the backup repository" in said and "same user ID" in said
     new_directory(cluster)
     assert "is not the repository that was set up" in refusal(second)
     mounted.rename(cluster.repository)

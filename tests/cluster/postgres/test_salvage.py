@@ -87,7 +87,10 @@ def test_without_room_not_even_reinit_touches_the_data(make_cluster):
     wal, tablespace = Path(standby.directory, "wal"), Path(standby.directory, "tablespace")
     Path(standby.data, "pg_wal").rename(wal)
     Path(standby.data, "pg_wal").symlink_to(wal)
+    version = Path(standby.data, "PG_VERSION").read_text().strip()
+    catalog = cluster.wait_primary().value("select catalog_version_no from pg_control_system()")
     cluster.make_directory(tablespace)
+    cluster.make_directory(tablespace / f"PG_{version}_{catalog}")  # or it would count as not mounted
     Path(standby.data, "pg_tblspc", "99999").symlink_to(tablespace)
     ballast = tablespace / "table"
     with ballast.open("wb") as file:

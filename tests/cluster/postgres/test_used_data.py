@@ -94,7 +94,18 @@ def test_dynamic_json_founds_the_cluster(make_cluster):
     holds(node, NEW_DEFAULTS | found)
 
 
-@pytest.mark.parametrize("text, words", [('{"ttl": "soon"}', "ttl"), ("{", "JSON"), ("x" * 70000, "bytes")], ids=["value", "syntax", "size"])
+def test_an_invalid_value_in_dynamic_json_costs_only_its_key(make_cluster):
+    cluster, node = used_node(make_cluster)
+    found = {"loop_wait": 2, "postgresql": {"parameters": {"max_connections": 77}}}
+    leave(node, json.dumps(found | {"ttl": "soon"}))
+    cluster.start()
+    assert cluster.wait_healthy().value("show max_connections") == "77"
+    assert node.rest("/config")[1] == NEW_DEFAULTS | found | {"ttl": 30}
+    assert len([line for line in node.complaints() if "ttl: expected seconds" in line]) == 1
+    holds(node, NEW_DEFAULTS | found | {"ttl": 30})
+
+
+@pytest.mark.parametrize("text, words", [("{", "JSON"), ("x" * 70000, "bytes")], ids=["syntax", "size"])
 def test_useless_dynamic_json(make_cluster, text, words):
     cluster, node = used_node(make_cluster)
     leave(node, text)

@@ -148,9 +148,9 @@ static bool awaits_checkpoint(struct sim_node *n)
 /* A repair that a wrong clock has dated far ahead does not count, or the member would not be healed again for years. */
 static bool healed_lately(const struct sim_node *n)
 {
-    uint64_t healed_us = n->damage.healed_us;
+    uint64_t healed_us = n->damage.healed_us, now_us = wall_us(n);
 
-    return healed_us != 0 && wall_us(n) < healed_us + return_us && healed_us / 1000000 <= wall_us(n) / 1000000 + CLOCK_LEAP_S;
+    return healed_us != 0 && now_us < healed_us + return_us && !clock_in_future(healed_us / 1000000, now_us);
 }
 
 json_t *sim_scrub_end(struct sim_node *n)

@@ -30,6 +30,8 @@
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/status.h"
 
+#include <sys/param.h>
+
 void agent_note(struct agent *a, struct ha_event e)
 {
     struct agent_memory *m = &a->memory;
@@ -136,7 +138,7 @@ static void observe_holder_lsn(struct agent *a, struct ha_view *v)
         m->holder_lsn = holder->lsn;
     else if (v->lock.ours && a->status.role == ROLE_STANDBY_LEADER)
         m->holder_lsn = member_status_lsn(&a->status);
-    v->lock.holder_lsn = status_leader_lsn(s, m->holder_lsn);
+    v->lock.holder_lsn = MAX(m->holder_lsn, status_leader_lsn(s));
     if (m->lag_reference_ms != pg_position_ms(v->pg)) {
         m->lag_reference_ms = pg_position_ms(v->pg);
         m->lag_reference_lsn = v->lock.holder_lsn;

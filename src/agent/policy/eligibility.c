@@ -188,9 +188,22 @@ static uint64_t lag_reference(const struct ha_view *v, const struct ha_peer *p,
     return lsn;
 }
 
+/* A former primary may be elected again with WAL beyond its successor's fork, and be lost before its promotion. That
+ * WAL then counts for no candidate, not even for that member. It must not bar that member or its synchronous standbys,
+ * or nobody could lead. It does bar the others, since an operator may have chosen that member for those commits. */
+static bool may_ignore_grant(const struct ha_view *v, const struct ha_peer *p, uint64_t reference_lsn)
+{
+    return v->lock.phase == LOCK_FREE && v->lock.grant_fork_lsn != 0 && reference_lsn <= v->lock.grant_lsn &&
+           (strcmp(p->name, v->lock.holder) == 0 || (v->sync.active && p->in_sync));
+}
+
 static uint64_t lag(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
 {
-    return candidate_lag(lag_reference(v, p, purpose), p->lsn, p->fork_lsn);
+    uint64_t reference_lsn = lag_reference(v, p, purpose);
+
+    if (may_ignore_grant(v, p, reference_lsn))
+        reference_lsn = MIN(reference_lsn, v->lock.grant_fork_lsn);
+    return candidate_lag(reference_lsn, p->lsn, p->fork_lsn);
 }
 
 bool eligibility_lags(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)

@@ -1,10 +1,8 @@
 #include "pgquorum/agent/policy/recorded_status.h"
 
-#include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/pgdata/pgparse.h"
 
 #include <string.h>
-#include <sys/param.h>
 
 bool status_is_from(const struct state *s, const char *slot)
 {
@@ -13,25 +11,15 @@ bool status_is_from(const struct state *s, const char *slot)
 
 /* A standby that lagged may be promoted, and be lost before it has recorded its own position. Its predecessor's WAL
  * beyond the fork is abandoned, and the next election must not measure every member against it. */
-static uint64_t recorded_lsn(const struct state *s)
+uint64_t status_leader_lsn(const struct state *s)
 {
     const struct state_history *fork = s->history_nr > 0 ? &s->history[s->history_nr - 1] : NULL;
     bool promoted =
-        fork != NULL && strcmp(fork->holder, s->lock.holder) == 0 && fork->timeline == s->lock.grant_timeline;
+        fork != NULL && strcmp(fork->holder, s->lock.holder) == 0 && fork->timeline <= s->lock.grant_timeline;
     char slot[NAME_LEN];
 
     if (!promoted || s->status.lsn <= fork->lsn || s->status.slots_nr == 0)
         return s->status.lsn;
     slot_name(s->lock.holder, slot);
     return status_is_from(s, slot) ? s->status.lsn : fork->lsn;
-}
-
-/* A former primary may be elected again with WAL beyond its successor's fork, and be lost before its promotion. That
- * WAL counts for no candidate, not even for that member, so it must not count for the leader either. */
-uint64_t status_leader_lsn(const struct state *s, uint64_t seen_lsn)
-{
-    uint64_t lsn = MAX(seen_lsn, recorded_lsn(s)), fork_lsn = candidate_fork_lsn(s, s->lock.grant_timeline);
-    bool forked_before_grant = fork_lsn != 0 && s->history[s->history_nr - 1].epoch < s->lock.epoch;
-
-    return forked_before_grant && lsn <= s->lock.grant_lsn ? MIN(lsn, fork_lsn) : lsn;
 }

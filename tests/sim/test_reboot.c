@@ -345,6 +345,7 @@ static void test_window_restarts_no_agent_beside_a_lost_witness(void **state)
     start(5, 3, true, QUORUM);
     for (unsigned i = 0; i < 3; i++)
         lives[i] = sim.nodes[i].lives;
+    lives[0] = UINT64_MAX; /* the witness is up to date, or the next turn could be its own */
     open_window(0);
     while (sim.nodes[1].lives == lives[1] && sim.nodes[2].lives == lives[2]) {
         assert_true(sim.world.now_ms < LONG_MS);
@@ -352,7 +353,7 @@ static void test_window_restarts_no_agent_beside_a_lost_witness(void **state)
     }
     sim_kill_agent(&sim.nodes[0]);
     run(3000);
-    assert_int_equal(run_outdated_agents(lives, NULL, 60000), 2);
+    assert_int_equal(run_outdated_agents(lives, NULL, 60000), 1);
     sim_close(&sim);
 }
 

@@ -39,6 +39,7 @@ struct node_seen {
     struct sim_pos rival; /* its WAL when the lock became free, if it could have taken that; else branch 0 */
     bool wiped; /* and no voter again yet */
     bool outside; /* the cluster was recovered without it */
+    uint64_t abandoned_id; /* the survivor of a recovery had not heard of its admission under this ID */
     bool recalled;     /* ... by a takeover, and its data has not followed the new primary since */
     uint64_t apart_ms; /* when it was last out of contact with the member that took over */
 };
@@ -1114,9 +1115,9 @@ void sim_check_wiped(struct sim_node *n, bool empty)
     struct sim_check *c = n->sim->check;
 
     if (empty) {
-        if (c->nodes[n->index].id != 0)
+        if (c->nodes[n->index].id != 0 && c->nodes[n->index].id != c->nodes[n->index].abandoned_id)
             *list_at(&c->lost, c->lost_nr++) = c->nodes[n->index].id;
-        c->nodes[n->index].id = 0;
+        c->nodes[n->index].id = c->nodes[n->index].abandoned_id = 0;
         c->nodes[n->index].outside = false;
     }
     c->nodes[n->index].wiped = c->any_wiped = true;
@@ -1139,9 +1140,16 @@ void sim_check_recovered(struct sim_node *survivor, const struct state *state)
         if (i == survivor->index)
             continue;
         seen->outside = true;
+        if (state_admission(seen->id) > state->index)
+            seen->abandoned_id = seen->id;
         seen->promised_epoch = seen->promised_to_ms = 0;
     }
-    /* Log indexes, terms, epochs and versions that the survivor had not heard of are given once more. */
+    /* Log indexes, terms, epochs and versions that the survivor had not heard of are given once more. So are
+     * the IDs that come from those indexes; their former owners are of an older generation, and are refused (R2). */
+    for (size_t i = c->lost_nr; i > 0; i--) {
+        if (state_admission(*list_at(&c->lost, i - 1)) > state->index)
+            *list_at(&c->lost, i - 1) = *list_at(&c->lost, --c->lost_nr);
+    }
     forget(&c->digests);
     forget(&c->holders);
     forget(&c->leaders);

@@ -493,6 +493,24 @@ static void test_an_empty_member_copies_the_clean_standby(void **state)
 
 /* ---- damage is healed whichever node loses power at whichever step (L22) ---- */
 
+static bool is_healthy_or_refuses_rewind(struct sim *s)
+{
+    return sim_healthy(s) || (standby->agent_up && agent_reason_code(standby->agent) == REASON_source_damaged);
+}
+
+/* Of two hosts, the clean one was lost just after the handover, so the damaged one has led again (L28). The clean one
+ * then needs a rewind from it. That could destroy the only good copy, so it waits for the owner. */
+static void finish_with_the_clean_copy_kept(void)
+{
+    run(LONG_MS);
+    assert_ptr_equal(sim_primary(&sim), primary);
+    assert_int_equal(agent_reason_code(standby->agent), REASON_source_damaged);
+    assert_true(standby->pg.data.kind == PG_DATA_USED && standby->pg.data.pages == SIM_PAGES_CLEAN);
+    sim_clients_audit(&sim);
+    assert_string_equal(sim.failure, "");
+    sim_close(&sim);
+}
+
 /* False: the scrub has ended before that change of its record. After a failure the schedule tries again. */
 static bool heal_with_power_cut(const struct layout *layout, unsigned changes, unsigned lost, uint64_t seed)
 {
@@ -516,7 +534,12 @@ static bool heal_with_power_cut(const struct layout *layout, unsigned changes, u
         sim_power_on(&sim.nodes[lost]);
     }
     await(none_runs);
-    await(sim_healthy);
+    await(is_healthy_or_refuses_rewind);
+    if (!sim_healthy(&sim)) {
+        assert_true(layout->witness && &sim.nodes[lost] == standby);
+        finish_with_the_clean_copy_kept();
+        return cut;
+    }
     if (!clean(&sim))
         skip_time(6 * HOUR_S);
     await(clean);

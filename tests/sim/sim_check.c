@@ -39,9 +39,9 @@ struct node_seen {
     struct sim_pos rival; /* its WAL when the lock became free, if it could have taken that; else branch 0 */
     bool wiped; /* and no voter again yet */
     bool outside; /* the cluster was recovered without it */
-    uint64_t abandoned_id; /* the survivor of a recovery had not heard of its admission under this ID */
     bool recalled;     /* ... by a takeover, and its data has not followed the new primary since */
     uint64_t apart_ms; /* when it was last out of contact with the member that took over */
+    uint64_t abandoned_id; /* the survivor of a recovery had not heard of its admission under this ID */
 };
 
 struct sim_check {

@@ -76,7 +76,7 @@ static void copy_name(char ret[NAME_LEN], const json_t *row, const char *key)
 
 void client_load_take(struct client_load *load, const json_t *sample)
 {
-    char statement[SEEN_STATEMENT_LEN];
+    char statement[SEEN_STATEMENT_LEN] = "";
 
     load->rows_read = member_count(sample, "rows_read");
     load->statements_nr = 0;

@@ -6,6 +6,7 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/utf8.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fts.h>
 #include <stdio.h>
@@ -60,6 +61,7 @@ bool relation_is_unlogged(const struct relation_path *file)
 
 bool suspects_add(struct backup_job *job, struct suspects *list, struct suspect suspect)
 {
+    assert(list->nr <= list->room && (list->all != NULL || list->room == 0));
     if (list->nr == list->room) {
         size_t room = 2 * list->room + 1;
         struct suspect *all = reallocarray(list->all, room, sizeof(*all));

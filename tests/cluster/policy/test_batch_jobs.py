@@ -1,5 +1,8 @@
 """Failovers, switchovers and the synchronous set while a batch job's WAL outruns the links (S133, L20)."""
 
+import os
+import signal
+
 import pytest
 
 from lab.features.configuration import configure
@@ -65,8 +68,12 @@ def crash(cluster, primary):
     primary.kill_postmaster()
 
 
-def break_connections(_, primary):
-    primary.sql("select pg_terminate_backend(pid) from pg_stat_replication")
+def break_connections(cluster, _):
+    """At the standbys' end. A terminated WAL sender first empties its buffer and reads no confirmation meanwhile. On
+    this link that can take the 10 seconds after which a standby counts as stalled, which is another fault."""
+    for standby in cluster.standbys():
+        (receiver,) = standby.backends("walreceiver")
+        os.kill(receiver, signal.SIGTERM)
 
 
 def delay_agents(cluster, primary):

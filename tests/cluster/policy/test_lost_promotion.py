@@ -13,8 +13,7 @@ BULK = "insert into t select repeat('x', 1000) from generate_series(1, {})"
 
 
 def send_no_more_wal(primary):
-    senders = [pid for (pid,) in primary.sql("select pid from pg_stat_replication")]
-    processes.freeze(lambda: senders)
+    processes.freeze(lambda: primary.backends("walsender"))
 
 
 def test_a_primary_follows_the_loss_of_that_member(make_cluster):

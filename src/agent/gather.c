@@ -252,6 +252,7 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
     v->lock.grant_fork_lsn = s->history_nr > 0 && s->history[s->history_nr - 1].epoch < lock->epoch
                                  ? candidate_fork_lsn(s, lock->grant_timeline)
                                  : 0;
+    v->lock.elected = state_holder_was_elected(s);
     v->lock.unenforced = lock->unenforced;
     v->lock.deposed = state_holder_deposed(s);
     v->lock.converting = state_converting(s);

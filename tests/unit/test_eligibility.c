@@ -378,11 +378,18 @@ static void test_a_grant_past_a_fork_bars_only_the_others(void **state)
     (void)state;
     scene_standby(&s);
     s.v.lock.phase = LOCK_FREE;
+    s.v.lock.elected = true;
     s.v.lock.holder_lsn = s.v.lock.grant_lsn = s.pg.received_lsn = FAR_LSN;
     s.v.lock.grant_fork_lsn = s.v.local.fork_lsn = 200;
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    s.v.sync.active = s.v.sync.member = s.pg.detached = true;
+    s.v.sync.commit_wait = COMMIT_WAIT_NOT_ALL;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
     strcpy(s.v.lock.holder, "n1");
     assert_int_not_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    s.v.lock.elected = false;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    s.v.lock.elected = true;
     s.v.lock.holder_lsn++; /* it was promoted after all, and has written */
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
 }

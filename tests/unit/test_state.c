@@ -1199,6 +1199,29 @@ static void test_requests(void **unused)
     state_close(&s);
 }
 
+static void test_a_grant_is_known_as_elected_only_if_no_request_can_have_made_it(void **unused)
+{
+    struct command c = grant("n2", 2);
+    struct state s;
+
+    (void)unused;
+    state_init(&s);
+    ACCEPT(&s, STATE_LOCK, grant("n1", 1));
+    assert_true(state_holder_was_elected(&s));
+    ACCEPT(&s, STATE_LOCK, release("n1", 1));
+    ACCEPT(&s, STATE_REQUEST, request(7, REQUEST_FAILOVER));
+    c.grant.request_id = 7;
+    accepted(&s, &c, STATE_LOCK | STATE_REQUEST);
+    ACCEPT(&s, STATE_LOCK, release("n2", 2));
+    assert_false(state_holder_was_elected(&s));
+    ACCEPT(&s, STATE_LOCK, grant("n2", 3));
+    assert_true(state_holder_was_elected(&s));
+    ACCEPT(&s, STATE_REQUEST, request(8, REQUEST_FAILOVER));
+    ACCEPT(&s, STATE_REQUEST, request_clear(8));
+    assert_false(state_holder_was_elected(&s));
+    state_close(&s);
+}
+
 /* ---- repetitions ---- */
 
 static struct command from(struct command c, uint64_t proposer, uint64_t sequence)
@@ -1645,6 +1668,7 @@ int main(void)
         cmocka_unit_test(test_remove_synchronous),
         cmocka_unit_test(test_removed_bounded),
         cmocka_unit_test(test_requests),
+        cmocka_unit_test(test_a_grant_is_known_as_elected_only_if_no_request_can_have_made_it),
         cmocka_unit_test(test_repetition),
         cmocka_unit_test(test_repetition_of_nobody),
         cmocka_unit_test(test_forgotten),

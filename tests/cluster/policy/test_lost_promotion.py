@@ -1,11 +1,15 @@
-"""A former primary gets the leader lock again, with WAL beyond its successor's fork, and is not promoted."""
+"""A member gets the leader lock with WAL beyond the last primary's fork, and is not promoted."""
 
 import contextlib
 import functools
+import re
 from pathlib import Path
+
+import pytest
 
 from lab import processes
 from lab.backends.vip import CabledHost, VipCluster
+from lab.features.findings import seen_everywhere
 from lab.host import init_cluster
 from lab.processes import wait_for
 
@@ -14,6 +18,24 @@ BULK = "insert into t select repeat('x', 1000) from generate_series(1, {})"
 
 def send_no_more_wal(primary):
     processes.freeze(lambda: primary.backends("walsender"))
+
+
+def has_role(cluster, node, role):
+    return cluster.members(node)[node.name]["role"] == role
+
+
+def commit_without(standby, primary, rows):
+    primary.sql(BULK.format(rows))
+    wait_for(lambda: primary.cluster.members(standby)[standby.name]["lag"] > rows * 1000, "news of that WAL")
+
+
+def wait_follows(standby):
+    wait_for(lambda: standby.value("select received_tli from pg_stat_wal_receiver") == 2, "the standby to follow")
+
+
+def wait_behind(node, told=0):
+    refusal = re.compile(r"this node may not lead: it is \d+ bytes behind")
+    wait_for(lambda: refusal.search(node.log()[told:]), f"an election that {node} may not win")
 
 
 def test_a_primary_follows_the_loss_of_that_member(make_cluster):
@@ -41,37 +63,68 @@ def test_a_primary_follows_the_loss_of_that_member(make_cluster):
     assert cluster.settle().sql("select note from t") == [("acknowledged",)]
 
 
-def test_a_failed_manual_failover_promotes_no_standby_that_lacks_its_commits(make_cluster):
+@pytest.mark.parametrize("mode, role", [("false", "replica"), ("true", "sync_standby")])
+def test_a_failed_manual_failover_promotes_no_standby_that_lacks_its_commits(make_cluster, mode, role):
     cluster = init_cluster(make_cluster)
-    cluster.cli("edit-config", "--force", "-s", "synchronous_mode=false")
+    cluster.cli("edit-config", "--force", "-s", f"synchronous_mode={mode}", "-p", "synchronous_commit=local")
     first = cluster.settle()
-    second, third = cluster.standbys()
-    wait_for(lambda: first.value("show synchronous_standby_names") == "", "asynchronous replication")
+    wait_for(lambda: all(node.value("show synchronous_commit") == "local" for node in cluster.nodes), "local commits")
+    third = wait_for(lambda: next((n for n in cluster.standbys() if has_role(cluster, n, role)), None), f"a {role}")
+    (second,) = set(cluster.standbys()) - {third}
     first.sql("create table t (note text)")
     cluster.wait_caught_up()
     first.edit({"postgresql": {"pre_promote": "false"}})
 
     def commit_alone_and_die(primary, rows):
+        if mode == "true":
+            seen_everywhere(primary, "local_commits", "risk", primary)
         send_no_more_wal(primary)
-        primary.sql(BULK.format(rows))
-        wait_for(lambda: cluster.members(third)[third.name]["lag"] > rows * 1000, "the others to know of that WAL")
+        commit_without(third, primary, rows)
         primary.kill_all()
 
-    def wait_barred(told):
-        wait_for(lambda: "bytes behind" in third.log()[told:], f"an election that {third} may not win")
-
     commit_alone_and_die(first, 8000)
-    wait_barred(0)
+    wait_behind(third)
     cluster.cli("failover", "--candidate", second.name, "--force", node=second)
-    wait_for(lambda: third.value("select received_tli from pg_stat_wal_receiver") == 2, "the standby to follow")
+    wait_follows(third)
+    wait_for(lambda: has_role(cluster, third, role), f"the {role} of {second}")
     told = len(third.log())
     commit_alone_and_die(second, 5000)
     first.start()
-    wait_barred(told)
+    wait_behind(third, told)
     wait_for(lambda: first.value("select pg_is_in_recovery()"), "the former primary to run as a standby")
 
     told = len(third.log())
     assert cluster.cli("failover", "--candidate", first.name, "--force", node=third, check=False).returncode == 1
     assert "pre_promote" in first.log()
-    wait_barred(told)
+    wait_behind(third, told)
     assert not cluster.primaries() and first.value("select count(*) from t") == 8000
+
+
+def test_a_failed_manual_failover_does_not_repeat_itself(make_cluster):
+    """The operator may since have decided to wait for the last primary."""
+    cluster = init_cluster(make_cluster, size=4, witness=True)
+    cluster.cli("edit-config", "--force", "-s", "synchronous_mode=false")
+    first = cluster.settle()
+    forked, last, lagging = (node for node in cluster.databases() if node is not first)
+    wait_for(lambda: first.value("show synchronous_standby_names") == "", "asynchronous replication")
+    first.sql("create table t (note text)")
+    cluster.wait_caught_up()
+    forked.edit({"postgresql": {"pre_promote": "false"}})
+    others = "select pid from pg_stat_replication where application_name <> %s"
+    processes.freeze(lambda: [pid for (pid,) in first.sql(others, forked.name)])
+    commit_without(lagging, first, 8000)
+    wait_for(lambda: forked.value("select count(*) from t") == 8000, f"{forked} to get ahead")
+    forked.kill_all()
+    first.kill_all()
+    wait_behind(lagging)
+    cluster.cli("failover", "--candidate", last.name, "--force", node=last)
+    wait_follows(lagging)
+    send_no_more_wal(last)
+    commit_without(lagging, last, 5000)
+    last.kill_all()
+    forked.start()
+    wait_behind(forked)
+
+    assert cluster.cli("failover", "--candidate", forked.name, "--force", node=forked, check=False).returncode == 1
+    wait_behind(forked, forked.log().index("pre_promote failed"))
+    assert forked.log().count("acquiring the leader lock") == 1

@@ -126,6 +126,7 @@ struct ha_lock { /* as applied */
     uint32_t ttl_ms;
     uint64_t grant_lsn;  /* the holder's position when it got the lock */
     uint64_t grant_fork_lsn; /* where an earlier holder's promotion had left the timeline of that position; 0 none */
+    bool elected;            /* state_holder_was_elected() */
     uint32_t grant_timeline;
     uint64_t holder_lsn; /* its greatest position known to anybody who answered */
     uint32_t reserved_timeline; /* for a promotion in this epoch; 0 none, it takes the lock anew */

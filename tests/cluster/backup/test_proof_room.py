@@ -22,6 +22,9 @@ pytestmark = [pytest.mark.test_build, pytest.mark.skipif(os.geteuid() != 0, reas
 
 DISK_MB, RESERVE_MB = 600, 60
 FOR_ONE_MB, FOR_NONE_MB = 105, 50  # beyond the reserve; a large database has 60 MB, and every copy 10 MB and the WAL
+# A snapshot of the agent can keep a vacuum from marking pages. A later vacuum would then put all of them into the WAL,
+# and replay would write them into a copy that leaves their database out.
+ALL_VISIBLE = "SELECT relallvisible = relpages FROM pg_class WHERE relname = 'history'"
 
 
 def run_in(node, database, *statements):
@@ -49,7 +52,8 @@ def one_small_host(make_cluster):
     for database in ("postgres", "shop"):
         run_in(node, database, "CREATE TABLE history (n int PRIMARY KEY, line text) WITH (fillfactor = 10)",
                "INSERT INTO history SELECT n, repeat('x', 600) FROM generate_series(1, 6600) n",
-               "CREATE TABLE orders AS SELECT generate_series(1, 100) id", "VACUUM")
+               "CREATE TABLE orders AS SELECT generate_series(1, 100) id")
+        wait_for(lambda name=database: run_in(node, name, "VACUUM", ALL_VISIBLE)[0][0], "a vacuum of all pages")
     cluster.repository = new_directory(cluster)
     backup(cluster, "setup", "--repository", str(cluster.repository), *UNSCHEDULED)
     cluster.settle()

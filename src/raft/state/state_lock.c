@@ -1,6 +1,7 @@
 #include "state_private.h"
 
 #include "pgquorum/base/matched_texts.h"
+#include "pgquorum/base/text.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -142,8 +143,8 @@ bool state_holder_was_elected(const struct state *s)
     char granted[REASON_LEN];
 
     describe_grant(&s->lock, granted);
-    return s->request.last_id == 0 || (strncmp(s->request.last_reason, TEXT_GRANTED, strlen(TEXT_GRANTED)) == 0 &&
-                                       strcmp(s->request.last_reason, granted) != 0);
+    return s->request.last_id == 0 ||
+           (starts_with(s->request.last_reason, TEXT_GRANTED) && strcmp(s->request.last_reason, granted) != 0);
 }
 
 unsigned state_rule_grant(struct state *s, struct command *c, struct state_result *ret)

@@ -173,6 +173,8 @@ static void words_for_end(const struct child *child, struct child_result *result
         errmsg_set(result->errmsg, "%s did not end in time", child->name);
     else if (child->canceled)
         errmsg_set(result->errmsg, "%s was canceled", child->name);
+    else if (result->signal == SIGABRT && len > 0) /* as after PostgreSQL's PANIC; other signals come without a word */
+        errmsg_set(result->errmsg, "%s was killed by signal %d: %.*s", child->name, result->signal, len, why);
     else if (result->signal != 0)
         errmsg_set(result->errmsg, "%s was killed by signal %d", child->name, result->signal);
     else if (len > 0)

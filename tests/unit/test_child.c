@@ -117,12 +117,35 @@ static void test_a_grandchild_does_not_hold_the_result(void **state)
     run_close(&r);
 }
 
+static void expect_panic(void *ctx, const struct child_result *result)
+{
+    struct run *r = ctx;
+
+    assert_string_equal(result->errmsg, "sh was killed by signal 6: PANIC:  no room");
+    r->lines++;
+}
+
+static void test_an_abort_is_explained(void **state)
+{
+    const char *script = "ulimit -c 0; echo '[7] PANIC:  no room' >&2; kill -ABRT $$";
+    struct child_options options = {.argv = (const char *[]){"sh", "-c", script, NULL}};
+    struct run r = {0};
+
+    (void)state;
+    assert_int_equal(uv_loop_init(&r.loop), 0);
+    (void)run_unseen(&r, &options, expect_panic);
+    assert_int_equal(uv_run(&r.loop, UV_RUN_DEFAULT), 0);
+    assert_int_equal(r.lines, 1);
+    assert_int_equal(uv_loop_close(&r.loop), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_stalled_loop_loses_no_output),
         cmocka_unit_test(test_a_stalled_loop_loses_no_line),
         cmocka_unit_test(test_a_grandchild_does_not_hold_the_result),
+        cmocka_unit_test(test_an_abort_is_explained),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

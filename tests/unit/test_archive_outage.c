@@ -40,6 +40,23 @@ static void test_wal_is_given_up_only_if_all_holds(void **state)
     EXPECT_KEPT_IF(removable_bytes = MB(16));
 }
 
+static void test_wal_is_given_up_for_a_rewind_only_if_that_then_fits(void **state)
+{
+    struct outage_view v = desperate;
+
+    (void)state;
+    v.primary_runs = false;
+    v.wal_disk.free = MB(2000);
+    v.rewind_needed_bytes = v.wal_disk.free; /* somebody has made room since the attempt */
+    assert_false(outage_gives_up(&v));
+    v.rewind_needed_bytes = v.wal_disk.free + v.unarchived_bytes + 1;
+    assert_false(outage_gives_up(&v));
+    v.rewind_needed_bytes--;
+    assert_true(outage_gives_up(&v));
+    v.consent = false;
+    assert_false(outage_gives_up(&v));
+}
+
 static void test_a_small_disk_is_short_earlier(void **state)
 {
     (void)state;
@@ -105,6 +122,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_wal_is_given_up_only_if_all_holds),
+        cmocka_unit_test(test_wal_is_given_up_for_a_rewind_only_if_that_then_fits),
         cmocka_unit_test(test_a_small_disk_is_short_earlier),
         cmocka_unit_test(test_no_segment_is_forced_until_the_archive_has_caught_up),
         cmocka_unit_test(test_shedding_lasts_until_nothing_is_removable),

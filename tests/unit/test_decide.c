@@ -1834,7 +1834,7 @@ static void test_rewind_that_lacked_wal_is_tried_again(void **state)
     s.dynconf.auto_reinit_per_day = 4;
     s.pg.run = PG_RUN_NONE;
     s.pg.standby_signal = s.pg.recovery = false;
-    s.v.rejoin = (struct rejoin){.divergence = PG_FOUND_DIVERGED, .wal_missing = true, .rewind_failures = 3};
+    s.v.rejoin = (struct rejoin){.divergence = PG_FOUND_DIVERGED, .obstacle = REWIND_WAL_MISSING, .rewind_failures = 3};
     s.v.rejoin.rewind_failed_ms = s.v.last.clone_failed_ms = NOW;
     s.v.last.old_data_kept = true;
     assert_int_equal(decide(&s).code, REASON_old_data_kept);
@@ -1842,10 +1842,48 @@ static void test_rewind_that_lacked_wal_is_tried_again(void **state)
     assert_int_equal(decide(&s).role, HA_REWIND);
 }
 
+static void fail_rewinds(struct scene *s, enum rewind_obstacle obstacle, unsigned times)
+{
+    struct pg_result result = {.err = ERR_CHILD, .obstacle = obstacle};
+    struct ha_event e = {.kind = EVENT_FAILED, .operation = PG_ORDER_REWIND, .now_ms = s->v.now_ms, .result = &result};
+
+    while (times-- > 0)
+        rejoin_advance(&s->v.rejoin, &s->v, &e);
+}
+
+static void test_rewind_retries_depend_on_the_obstacle(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    scene_init(&s);
+    s.v.lock.phase = LOCK_HELD;
+    snprintf(s.v.lock.holder, sizeof(s.v.lock.holder), "n2");
+    scene_peer(&s, "n2")->primary = true;
+    s.pg.run = PG_RUN_NONE;
+    s.pg.standby_signal = s.pg.recovery = false;
+    s.v.rejoin = (struct rejoin){.divergence = PG_FOUND_DIVERGED};
+
+    fail_rewinds(&s, REWIND_NO_ROOM, 20);
+    s.v.now_ms += 59000;
+    assert_int_equal(decide(&s).code, REASON_rewind_failed);
+    s.v.now_ms += 2000;
+    assert_int_equal(decide(&s).role, HA_REWIND);
+
+    /* The archive may have been down, however often the room has lacked before. */
+    fail_rewinds(&s, REWIND_WAL_MISSING, 1);
+    assert_false(rejoin_wal_missing(&s.v.rejoin));
+    s.v.now_ms += 16000;
+    assert_int_equal(decide(&s).role, HA_REWIND);
+    fail_rewinds(&s, REWIND_WAL_MISSING, 2);
+    assert_true(rejoin_wal_missing(&s.v.rejoin));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_rewind_that_lacked_wal_is_tried_again),
+        cmocka_unit_test(test_rewind_retries_depend_on_the_obstacle),
         cmocka_unit_test(test_witness),
         cmocka_unit_test(test_holder_idle),
         cmocka_unit_test(test_full_disk),

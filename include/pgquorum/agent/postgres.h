@@ -505,6 +505,13 @@ struct pg_order {
     uint64_t deadline_ms; /* absolute, 0 = the kind's default */
 };
 
+enum rewind_obstacle {
+    REWIND_OTHER_OBSTACLE,
+    REWIND_CHECKSUMS_DIFFER, /* only one of the two has data checksums */
+    REWIND_WAL_MISSING,      /* the WAL back to the last common checkpoint is gone */
+    REWIND_NO_ROOM,          /* for the source's files, or for the crash recovery that comes first */
+};
+
 struct pg_result {
     enum pg_order_kind kind;
     int err; /* 0, ERR_TIMEOUT, ERR_CANCELED, ERR_CHILD, ERR_SQL, ERR_IO, ... */
@@ -531,8 +538,8 @@ struct pg_result {
     uint64_t written_lsn; /* CHECK_WAL: the files show that WAL was written at least up to here */
     bool old_data_kept; /* CLONE that failed for `keep.until_copied` */
     bool files_not_kept; /* CLONE that failed for KEEP_DIFFERING_OR_FAIL */
-    bool checksums_differ; /* REWIND that did not begin: only one of the two has data checksums */
-    bool wal_missing;      /* REWIND that did not begin: the WAL back to the last common checkpoint is gone */
+    enum rewind_obstacle obstacle; /* REWIND that did not begin */
+    uint64_t needed_bytes;         /* ... for REWIND_NO_ROOM: the free space that the WAL's disk needs; 0 unknown */
     bool number_used; /* PROMOTE that failed after it had begun to use the number of the timeline */
     bool may_open; /* ... and after the server was told: it may still open */
 };

@@ -26,9 +26,20 @@ static bool is_stuck(const struct outage_view *v)
     return v->waited_ms >= OUTAGE_STUCK_MS;
 }
 
+/* pg_rewind copies the new primary's backlog, so the disk would have to hold both. Without the failover, one primary
+ * would have had all that WAL, and given it up. */
+static bool backlog_blocks_rewind(const struct outage_view *v)
+{
+    uint64_t needed = v->rewind_needed_bytes;
+
+    return needed > v->wal_disk.free && needed <= v->wal_disk.free + v->unarchived_bytes;
+}
+
 static bool service_comes_first(const struct outage_view *v)
 {
-    return v->consent && v->managed && !v->paused && is_stuck(v) && outage_disk_is_short(&v->wal_disk);
+    bool needs_room = outage_disk_is_short(&v->wal_disk) || backlog_blocks_rewind(v);
+
+    return v->consent && v->managed && !v->paused && is_stuck(v) && needs_room;
 }
 
 void outage_advance(struct outage *o, const struct outage_view *v)

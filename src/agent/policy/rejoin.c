@@ -13,10 +13,12 @@
 #include "pgquorum/raft/state_transition.h"
 
 #include <assert.h>
+#include <sys/param.h>
 
 enum {
     RECOMPARE_MS = 30000, /* a standby that does not stream is compared again */
     REWIND_RETRY_MS = 15000,
+    ROOM_RETRY_MAX_MS = 60000,
 };
 
 static bool invariant(const struct rejoin *r, const struct ha_view *v)
@@ -118,9 +120,10 @@ static void succeeded(struct rejoin *r, const struct ha_view *v, const struct ha
 
 static void rewind_refused(struct rejoin *r, const struct ha_event *e)
 {
-    r->checksums_differ = e->result->checksums_differ;
-    r->wal_missing = e->result->wal_missing;
-    r->rewind_failures = r->rewind_failed_ms != 0 ? r->rewind_failures + 1 : 1;
+    bool again = r->rewind_failed_ms != 0 && r->obstacle == e->result->obstacle;
+
+    r->obstacle = e->result->obstacle;
+    r->rewind_failures = again ? r->rewind_failures + 1 : 1;
     r->rewind_failed_ms = e->now_ms;
 }
 
@@ -158,10 +161,18 @@ static bool warn_of_source(const struct ha_view *v, struct ha_plan *plan, const 
     return true;
 }
 
+/* Room appears without a person, when this member or its source is rid of unarchived WAL. */
+static uint64_t rewind_retry_ms(const struct rejoin *r)
+{
+    uint64_t ms = ha_backoff_ms(REWIND_RETRY_MS, r->rewind_failures);
+
+    return r->obstacle == REWIND_NO_ROOM ? MIN(ms, ROOM_RETRY_MAX_MS) : ms;
+}
+
 static void standby_diverged(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *from)
 {
     bool twin = v->rejoin.divergence == PG_FOUND_TWIN;
-    uint64_t retry_ms = ha_backoff_ms(REWIND_RETRY_MS, v->rejoin.rewind_failures);
+    uint64_t retry_ms = rewind_retry_ms(&v->rejoin);
 
     assert(from != NULL);
     if (rejoin_checksums_differ(&v->rejoin) && !rejoin_may_replace_rewound(v)) {

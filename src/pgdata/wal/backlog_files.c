@@ -681,6 +681,15 @@ static int walk_directory(struct room_walk *w, const char *dir)
     return err;
 }
 
+static uint64_t oldest_retained(const char *data_dir, const struct wal_retention *retention)
+{
+    uint64_t redo_lsn = retention->redo_lsn;
+
+    if (retention->rewinds)
+        return redo_lsn;
+    return MIN(redo_lsn - MIN(redo_lsn, retention->keep_bytes), slots_retain(data_dir));
+}
+
 static int walk_room(struct room_walk *w)
 {
     uint64_t size = w->node->control.control.wal_segment_size, redo_lsn = w->retention->redo_lsn;
@@ -690,7 +699,7 @@ static int walk_room(struct room_walk *w)
     /* With a backup_label, recovery begins elsewhere than pg_control says. */
     if (size == 0 || redo_lsn == 0 || has_file(w->node->data_dir, "backup_label"))
         return 0;
-    w->retained = MIN(redo_lsn - MIN(redo_lsn, w->retention->keep_bytes), slots_retain(w->node->data_dir)) / size;
+    w->retained = oldest_retained(w->node->data_dir, w->retention) / size;
     find_places(w->node, &w->places);
     err = walk_directory(w, w->places.wal);
     for (int place = 0; place < PLACES && err == 0; place++)

@@ -12,6 +12,7 @@ from lab import isolation
 from lab.features.archive import Archive
 from lab.features.backups import (UNSCHEDULED, archive, assert_restorable, backed_up_cluster, backup, backup_json,
                                   new_directory, rows)
+from lab.features.divergence import diverge
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.restore import insert, refused
 from lab.features.small_disk import SmallHost
@@ -187,6 +188,55 @@ def test_consent_frees_a_primary_that_is_down_already(make_cluster):
         assert set(written) <= set(rows(cluster.wait_primary(limit=180)))
         seen_everywhere(node, "wal_given_up", "wrong", node)
         wait_reserves(cluster)
+
+
+def diverge_with_a_backlog(cluster, written, megabytes):
+    """Returns the former primary, which is off. Unarchived WAL leaves so much of its disk free, and the checkpoint of
+    its crash recovery needs a new segment."""
+    old = cluster.primary()
+    make_room_short(cluster, written, old)
+    last = old.value("select pg_walfile_name(pg_current_wal_insert_lsn())")
+    diverge(cluster)
+    for spare in Path(old.data, "pg_wal").glob("?" * len(last)):
+        if spare.name > last:
+            spare.unlink()
+    old.leave_free(megabytes)
+    return old
+
+
+@needs_root
+def test_full_former_primary_is_rewound_when_the_repository_returns(make_cluster):
+    cluster, written = boxes(make_cluster, 3), []
+    with repository_away(cluster):
+        old = diverge_with_a_backlog(cluster, written, 8)
+        same_data = old.watch_data()
+        old.start()
+        wait_for(lambda: "MB of free space" in old.log(), "the refusal")
+    assert set(written) <= set(rows(cluster.settle(limit=180)))
+    assert same_data()
+    assert "killed by signal" not in old.log()
+    assert not any("gave up" in node.whole_log() for node in cluster.nodes)
+    wait_reserves(cluster)
+
+
+@needs_root
+@pytest.mark.parametrize("free", [8, 160], ids=["full", "too_small_for_both_backlogs"])
+def test_former_primary_gives_its_backlog_up_for_a_rewind(make_cluster, free):
+    cluster, written = boxes(make_cluster, 3), []
+    with repository_away(cluster):
+        old = diverge_with_a_backlog(cluster, written, free)
+        same_data, new = old.watch_data(), cluster.primary()
+        for node in cluster.nodes:
+            if node is not old:
+                node.leave_free(400)
+        while int(new.value("select sum(size) >> 20 from (select size::int from pg_ls_waldir()) w")) < free + 64:
+            write_segment(cluster, written)
+        cluster.cli("edit-config", "--force", "-s", "backup.give_up_wal=true", node=new)
+        old.start()
+        wait_for(lambda: "MB of free space" in old.log(), "the refusal")
+        assert set(written) <= set(rows(cluster.settle(limit=180)))
+        assert same_data()
+        seen_everywhere(new, "wal_given_up", "wrong", old)
 
 
 def test_a_former_primarys_last_segment_is_only_late(make_cluster):

@@ -30,3 +30,9 @@ class SmallHost(Host):
         with contextlib.suppress(OSError), open(Path(self.disk, name), "ab", buffering=0) as file:
             while True:
                 file.write(bytes(1 << 20))
+
+    def leave_free(self, megabytes):
+        """Enlarges or shrinks the disk."""
+        disk = os.statvfs(self.disk)
+        used = (disk.f_blocks - disk.f_bfree) * disk.f_frsize
+        run(["mount", "-o", f"remount,size={used + (megabytes << 20)}", self.disk], as_root=True)

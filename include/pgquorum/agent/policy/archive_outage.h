@@ -8,9 +8,9 @@
  * To shed is to request a checkpoint that recycles nothing. A server that needs room for that checkpoint borrows it
  * from the disk's reserve.
  *
- * Invariant (S231): unarchived WAL is given up only with the owner's consent, while the archive is stuck, near a full
- * disk, and if that frees room. Invariant (S125): a loan is at most half of what the checkpoint will free, and no
- * running primary gets one. */
+ * Invariant (S231): unarchived WAL is given up only with the owner's consent, while the archive is stuck, and if that
+ * frees room near a full disk, or all the room that a rewind lacks. Invariant (S125): a loan is at most half of what
+ * the checkpoint or rewind will free, and no running primary gets one. */
 #ifndef PGQUORUM_ARCHIVE_OUTAGE_H
 #define PGQUORUM_ARCHIVE_OUTAGE_H
 
@@ -27,8 +27,9 @@ struct outage_view {
     bool primary_runs;
     bool disk_full; /* as in struct pg_facts */
     struct volume wal_disk;
+    uint64_t rewind_needed_bytes; /* the free space there for which this member's rewind waits; 0 none does */
     /* Of the WAL that no recovery, slot or setting retains: what is archived, and what is not. Both are 0 unless
-     * outage_measures(). */
+     * outage_measures(), or a rewind waits for room. */
     uint64_t removable_bytes, unarchived_bytes;
 };
 

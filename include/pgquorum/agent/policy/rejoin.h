@@ -32,21 +32,26 @@ struct rejoin {
     uint64_t fork_lsn;          /* as in pg_result */
     enum rejoin_start start;
     uint64_t epoch;
-    uint64_t check_epoch, compared_ms;  /* of the last comparison, and when it ended */
-    uint64_t streaming_ms;              /* last seen streaming, or without a reason to */
-    uint64_t rewind_failed_ms;          /* in this epoch, 0 not */
-    unsigned rewind_failures;           /* in a row */
-    bool checksums_differ, wal_missing; /* as in the pg_result of the last one */
-    uint32_t foreign_target;            /* as in the pg_result of the last comparison, until the server starts again */
-    uint64_t wal_gone_lsn;              /* the primary has removed the WAL after this position of ours; 0 unknown */
+    uint64_t check_epoch, compared_ms; /* of the last comparison, and when it ended */
+    uint64_t streaming_ms;             /* last seen streaming, or without a reason to */
+    uint64_t rewind_failed_ms;         /* in this epoch, 0 not */
+    enum rewind_obstacle obstacle;     /* of the last one, ... */
+    unsigned rewind_failures;          /* ... and how many in a row have met that */
+    uint32_t foreign_target;           /* as in the pg_result of the last comparison, until the server starts again */
+    uint64_t wal_gone_lsn;             /* the primary has removed the WAL after this position of ours; 0 unknown */
 };
 
 void rejoin_advance(struct rejoin *r, const struct ha_view *v, const struct ha_event *e);
 
+static inline bool rejoin_rewind_met(const struct rejoin *r, enum rewind_obstacle obstacle)
+{
+    return r->divergence == PG_FOUND_DIVERGED && r->rewind_failed_ms != 0 && r->obstacle == obstacle;
+}
+
 /* Whether a rewind has failed because the settings for data checksums differ. Only a base backup helps then. */
 static inline bool rejoin_checksums_differ(const struct rejoin *r)
 {
-    return r->divergence == PG_FOUND_DIVERGED && r->rewind_failed_ms != 0 && r->checksums_differ;
+    return rejoin_rewind_met(r, REWIND_CHECKSUMS_DIFFER);
 }
 
 /* Whether rewinds keep failing because a checkpoint beyond the fork has removed the WAL that they need, as in a long
@@ -55,8 +60,7 @@ static inline bool rejoin_wal_missing(const struct rejoin *r)
 {
     enum { ATTEMPTS = 3 };
 
-    return r->divergence == PG_FOUND_DIVERGED && r->rewind_failed_ms != 0 && r->wal_missing &&
-           r->rewind_failures >= ATTEMPTS;
+    return rejoin_rewind_met(r, REWIND_WAL_MISSING) && r->rewind_failures >= ATTEMPTS;
 }
 
 /* Whether a failed rewind was refused, as opposed to being interrupted or not reaching its source. */

@@ -328,7 +328,7 @@ static void log_given_up(struct pg *pg, const struct backlog_task *b)
 {
     if (b->given_up.unarchived_bytes > 0) {
         log_error(pg->cfg.log,
-                  "gave up %" PRIu64 " MB of unarchived WAL, from %s to %s, because the disk is nearly full and "
+                  "gave up %" PRIu64 " MB of unarchived WAL, from %s to %s, because the disk lacks room and "
                   "backup.give_up_wal is set; no later time can be restored until the next backup",
                   b->given_up.unarchived_bytes >> 20, b->given_up.oldest, b->given_up.newest);
     }

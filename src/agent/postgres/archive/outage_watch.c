@@ -18,16 +18,33 @@ enum {
     START_MS = 30000, /* several attempts to start */
 };
 
+void outage_note_result(struct pg *pg)
+{
+    if (pg->op.order.kind == PG_ORDER_LOOK)
+        return;
+    pg->outage.rewind_lacks_room = pg->op.result.obstacle == REWIND_NO_ROOM;
+    pg->outage.rewind_needed_bytes = pg->op.result.needed_bytes;
+}
+
+static bool rewind_awaits_room(const struct pg *pg)
+{
+    bool idle = pg->facts.order == PG_ORDER_NONE || pg->facts.order == PG_ORDER_LOOK;
+
+    return pg->outage.rewind_lacks_room && pg->facts.run == PG_RUN_NONE && idle;
+}
+
 struct outage_probe outage_probe_of(const struct pg *pg)
 {
+    bool rewinds = rewind_awaits_room(pg);
     /* Without a position, nothing counts as removable. That of data which is being replaced means nothing. */
     bool settled = pg->facts.data == PG_DATA_USED && pg->facts.order != PG_ORDER_REWIND &&
-                   pg->facts.order != PG_ORDER_CLONE && pg->settings.wal_keep_bytes != 0;
+                   pg->facts.order != PG_ORDER_CLONE && (rewinds || pg->settings.wal_keep_bytes != 0);
     uint64_t redo_lsn = MAX(pg->facts.checkpoint.redo_lsn, pg->control.control.redo_lsn);
 
     return (struct outage_probe){.state = pg->outage.state,
                                  .retention = {.redo_lsn = settled ? redo_lsn : 0,
-                                               .keep_bytes = pg->settings.wal_keep_bytes}};
+                                               .keep_bytes = pg->settings.wal_keep_bytes,
+                                               .rewinds = rewinds}};
 }
 
 void outage_probe_run(struct outage_probe *probe, const struct backlog_node *node, const struct backlog_scan *scan)
@@ -40,7 +57,7 @@ void outage_probe_run(struct outage_probe *probe, const struct backlog_node *nod
     probe->wal_disk = (struct volume){.size = (uint64_t)fs.f_blocks * fs.f_frsize,
                                       .free = (uint64_t)fs.f_bavail * fs.f_frsize};
     memcpy(probe->retention.next, scan->segment, sizeof(probe->retention.next));
-    if (outage_measures(&probe->state, &probe->wal_disk))
+    if (probe->retention.rewinds || outage_measures(&probe->state, &probe->wal_disk))
         backlog_measure(node, &probe->retention, &probe->room);
 }
 
@@ -80,6 +97,7 @@ static struct outage_view view_of(struct pg *pg, const struct backlog_scan *scan
         .primary_runs = pg->facts.run == PG_RUN_UP && !pg->facts.recovery,
         .disk_full = pg->facts.disk_full,
         .wal_disk = probe->wal_disk,
+        .rewind_needed_bytes = probe->retention.rewinds ? watch->rewind_needed_bytes : 0,
         .removable_bytes = probe->room.removable_bytes,
         .unarchived_bytes = probe->room.unarchived_bytes,
     };
@@ -107,9 +125,9 @@ static void borrow(struct pg *pg, const struct outage_view *v)
     if (loan != 0 && pg->facts.reserve_loan == 0) {
         if (pushes)
             return;
-        log_warning(pg->cfg.log, "the disk is full, but the next checkpoint will remove %" PRIu64 " MB of WAL: "
+        log_warning(pg->cfg.log, "the disk is full, but %s will remove %" PRIu64 " MB of WAL: "
                                  "lending PostgreSQL the room for it from the disk's reserve",
-                    v->removable_bytes >> 20);
+                    pg->outage.rewind_lacks_room ? "pg_rewind" : "the next checkpoint", v->removable_bytes >> 20);
         pg->outage.lent_ms = pg_now_ms(pg);
     }
     if (loan != pg->facts.reserve_loan)

@@ -15,6 +15,8 @@ struct outage_watch {
     uint64_t waiting_ms;            /* ... and since when it has taken nothing */
     uint64_t shed_bytes, shed_ms;   /* what was removable at the last checkpoint that was requested, and when */
     uint64_t lent_ms;               /* when the newest loan began */
+    bool rewind_lacks_room;         /* the last operation was a rewind that met REWIND_NO_ROOM, ... */
+    uint64_t rewind_needed_bytes;   /* ... as in its pg_result */
     struct log_once said;
 };
 
@@ -33,6 +35,8 @@ void outage_probe_run(struct outage_probe *probe, const struct backlog_node *nod
 bool outage_scanned(struct pg *pg, const struct backlog_scan *scan, const struct outage_probe *probe);
 /* The archive has taken a file from the agent. */
 void outage_note_progress(struct pg *pg);
+/* The running operation has its result. */
+void outage_note_result(struct pg *pg);
 /* Whether a loan is about to let the server start. Its archiver must not push a file while the agent does. */
 bool outage_start_is_near(const struct pg *pg);
 

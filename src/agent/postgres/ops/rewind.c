@@ -136,7 +136,7 @@ static void rewind_line(struct pg *pg, bool is_error, const char *line)
     if (strstr(line, "need to copy") != NULL)
         self(pg)->writing = true;
     if (strstr(line, "could not find previous WAL record") != NULL)
-        pg->op.result.wal_missing = true;
+        pg->op.result.obstacle = REWIND_WAL_MISSING;
     if (op_progress(pg, line)) {
         self(pg)->writing = true;
     } else if (strstr(line, "error: ") != NULL || strstr(line, "fatal: ") != NULL) {
@@ -228,12 +228,22 @@ static int end_prefetch(struct files *files, const struct file_action *action)
     return 0;
 }
 
+/* Most steps before pg_rewind write something, the crash recovery a whole segment. */
+static void blame_full_disk(struct pg *pg, int err)
+{
+    bool local = err == ERR_CHILD || err == ERR_NOSPACE || err == ERR_BUSY;
+
+    if (local && pg->facts.disk_full)
+        pg->op.result.obstacle = REWIND_NO_ROOM;
+}
+
 static void rewind_mark(struct pg *pg, int err)
 {
     char wal_dir[PG_PATH_LEN];
     struct files *files;
 
     if (err != 0) {
+        blame_full_disk(pg, err);
         rewind_end(pg, err);
         return;
     }
@@ -283,6 +293,7 @@ static void rewind_prepare(struct pg *pg, int err)
 {
     static const op_step steps[] = {check, seq_count_discarded, seq_repair, seq_recover, seq_keep_files, NULL};
 
+    blame_full_disk(pg, err);
     if (!op_return_if_error(pg, err))
         op_steps(pg, steps, rewind_mark);
 }

@@ -66,6 +66,7 @@ struct target {
     char *source_files;      /* lines of "./PATH", without the directories of databases */
     int64_t growth[AREA_NR]; /* bytes on the source minus bytes here */
     int64_t removed_wal;     /* bytes in pg_wal that pg_rewind will unlink */
+    uint64_t needed_bytes;   /* as in pg_result */
     bool wal_fits;
     struct buf made_writable;
 };
@@ -140,6 +141,8 @@ static void check_space(struct target *target)
         check_fits(target, target->data_dir, target->growth[AREA_DATA]);
     else
         on_wal_disk += target->growth[AREA_DATA];
+    if (target->job.err == 0 && on_wal_disk > 0) /* room on the disk of the WAL would not be enough otherwise */
+        target->needed_bytes = (uint64_t)on_wal_disk;
     check_fits(target, wal_dir, on_wal_disk);
     target->wal_fits = fits(wal_dir, on_wal_disk + target->removed_wal + SPARE_BYTES);
 }
@@ -212,6 +215,10 @@ static void target_checked(struct pg *pg, int err)
     self(pg)->ret->wal_fits = target != NULL && target->wal_fits;
     if (target != NULL)
         buf_append(&self(pg)->ret->made_writable, target->made_writable.bytes, target->made_writable.len);
+    if (target != NULL && err == ERR_NOSPACE) {
+        pg->op.result.obstacle = REWIND_NO_ROOM;
+        pg->op.result.needed_bytes = target->needed_bytes;
+    }
     op_return(pg, err);
 }
 
@@ -237,7 +244,7 @@ static void source_listed(struct pg *pg, int err)
         return;
     }
     if (same_text(PQgetvalue(res, 0, COL_CHECKSUMS), "off") == pg->facts.control.checksums) { /* the settings differ */
-        pg->op.result.checksums_differ = true;
+        pg->op.result.obstacle = REWIND_CHECKSUMS_DIFFER;
         errmsg_set(pg->op.result.errmsg, "data_checksums is %s there, and %s here", PQgetvalue(res, 0, COL_CHECKSUMS),
                    pg->facts.control.checksums ? "on" : "off");
         source_failed(pg, ERR_SQL);

@@ -379,6 +379,7 @@ static void test_a_grant_past_a_fork_bars_only_the_others(void **state)
     scene_standby(&s);
     s.v.lock.phase = LOCK_FREE;
     s.v.lock.elected = true;
+    s.v.lock.grant_timeline = s.pg.timeline;
     s.v.lock.holder_lsn = s.v.lock.grant_lsn = s.pg.received_lsn = FAR_LSN;
     s.v.lock.grant_fork_lsn = s.v.local.fork_lsn = 200;
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
@@ -392,6 +393,22 @@ static void test_a_grant_past_a_fork_bars_only_the_others(void **state)
     s.v.lock.elected = true;
     s.v.lock.holder_lsn++; /* it was promoted after all, and has written */
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+}
+
+static void test_a_grant_past_a_fork_does_not_bar_the_later_timeline(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    scene_standby(&s);
+    s.v.lock.phase = LOCK_FREE;
+    s.v.lock.grant_timeline = s.pg.timeline++;
+    s.v.lock.holder_lsn = s.v.lock.grant_lsn = FAR_LSN;
+    s.v.lock.grant_fork_lsn = 200;
+    s.pg.received_lsn = s.pg.replayed_lsn = 300;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    s.v.lock.elected = true;
+    assert_int_not_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
 }
 
 static void test_forecast_knows_timeline_and_failsafe(void **state)
@@ -499,6 +516,7 @@ int main(void)
         cmocka_unit_test(test_old_position_is_not_lag),
         cmocka_unit_test(test_wal_past_a_fork_does_not_count),
         cmocka_unit_test(test_a_grant_past_a_fork_bars_only_the_others),
+        cmocka_unit_test(test_a_grant_past_a_fork_does_not_bar_the_later_timeline),
         cmocka_unit_test(test_forecast_knows_timeline_and_failsafe),
         cmocka_unit_test(test_quorum_votes),
         cmocka_unit_test(test_no_step_down_for_a_lagging_standby),

@@ -189,12 +189,15 @@ static uint64_t lag_reference(const struct ha_view *v, const struct ha_peer *p,
 }
 
 /* A former primary may be elected again with WAL beyond its successor's fork, and be lost before its promotion. That
- * WAL then counts for no candidate, not even for that member. It must not bar that member, or nobody could lead. It
- * does bar the others. After an operator's failover it bars all, since that has accepted a loss only once (S133). */
+ * WAL then counts for no candidate, not even for that member. It must not bar that member, or nobody could lead, nor
+ * one on a later timeline, whose commits that member would discard. It does bar the others. After an operator's
+ * failover it bars all, since that has accepted a loss only once (S133). */
 static bool may_ignore_grant(const struct ha_view *v, const struct ha_peer *p, uint64_t reference_lsn)
 {
-    return v->lock.phase == LOCK_FREE && v->lock.elected && strcmp(p->name, v->lock.holder) == 0 &&
-           v->lock.grant_fork_lsn != 0 && reference_lsn <= v->lock.grant_lsn;
+    bool as_good = strcmp(p->name, v->lock.holder) == 0 || p->timeline > v->lock.grant_timeline;
+
+    return v->lock.phase == LOCK_FREE && v->lock.elected && as_good && v->lock.grant_fork_lsn != 0 &&
+           reference_lsn <= v->lock.grant_lsn;
 }
 
 static uint64_t lag(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)

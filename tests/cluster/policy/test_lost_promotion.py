@@ -10,7 +10,7 @@ import pytest
 from lab import processes
 from lab.backends.vip import CabledHost, VipCluster
 from lab.features.findings import seen_everywhere
-from lab.host import init_cluster
+from lab.host import Host, init_cluster, token
 from lab.processes import wait_for
 
 BULK = "insert into t select repeat('x', 1000) from generate_series(1, {})"
@@ -18,6 +18,11 @@ BULK = "insert into t select repeat('x', 1000) from generate_series(1, {})"
 
 def send_no_more_wal(primary):
     processes.freeze(lambda: primary.backends("walsender"))
+
+
+def send_only_to(standby, primary):
+    others = "select pid from pg_stat_replication where application_name <> %s"
+    processes.freeze(lambda: [pid for (pid,) in primary.sql(others, standby.name)])
 
 
 def has_role(cluster, node, role):
@@ -61,6 +66,37 @@ def test_a_primary_follows_the_loss_of_that_member(make_cluster):
     first.start()
     second.start()
     assert cluster.settle().sql("select note from t") == [("acknowledged",)]
+
+
+def test_the_last_primary_wins_against_that_member(make_cluster):
+    cluster = init_cluster(make_cluster, size=3, witness=True)
+    Host(cluster, "w2").join(token(cluster.nodes[0], "create", "--witness")["token"])
+    cluster.cli("edit-config", "--force", "-s", "synchronous_mode=false")
+    first = cluster.settle()
+    forked, last = (node for node in cluster.databases() if node is not first)
+    wait_for(lambda: first.value("show synchronous_standby_names") == "", "asynchronous replication")
+    wait_for(lambda: len(first.rest("/cluster")[1]["voters"]) == 5, "five voters")
+    first.sql("create table t (note text)")
+    cluster.wait_caught_up()
+    send_only_to(forked, first)
+    commit_without(last, first, 8000)
+    wait_for(lambda: forked.value("select count(*) from t") == 8000, f"{forked} to get ahead")
+    forked.kill_all()
+    first.kill_all()
+    wait_behind(last)
+    cluster.cli("failover", "--candidate", last.name, "--force", node=last)
+    wait_for(lambda: last.rest("/history")[1], "the record of the promotion")
+    last.sql("insert into t values ('acknowledged')")
+    last.kill_all()
+    with forked.held_at("promote.before_promote") as point:
+        forked.start()
+        point.reached()
+        forked.kill_all()
+
+    last.start()
+    wait_for(lambda: last.value("select true"), "the last primary's PostgreSQL")
+    forked.start()
+    assert cluster.wait_healthy([forked, last]).sql("select note from t") == [("acknowledged",)]
 
 
 @pytest.mark.parametrize("mode, role", [("false", "replica"), ("true", "sync_standby")])
@@ -110,8 +146,7 @@ def test_a_failed_manual_failover_does_not_repeat_itself(make_cluster):
     first.sql("create table t (note text)")
     cluster.wait_caught_up()
     forked.edit({"postgresql": {"pre_promote": "false"}})
-    others = "select pid from pg_stat_replication where application_name <> %s"
-    processes.freeze(lambda: [pid for (pid,) in first.sql(others, forked.name)])
+    send_only_to(forked, first)
     commit_without(lagging, first, 8000)
     wait_for(lambda: forked.value("select count(*) from t") == 8000, f"{forked} to get ahead")
     forked.kill_all()

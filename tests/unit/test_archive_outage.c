@@ -46,15 +46,37 @@ static void test_wal_is_given_up_for_a_rewind_only_if_that_then_fits(void **stat
 
     (void)state;
     v.primary_runs = false;
-    v.wal_disk.free = MB(2000);
+    v.rewind_waits = true;
     v.rewind_needed_bytes = v.wal_disk.free; /* somebody has made room since the attempt */
     assert_false(outage_gives_up(&v));
     v.rewind_needed_bytes = v.wal_disk.free + v.unarchived_bytes + 1;
     assert_false(outage_gives_up(&v));
     v.rewind_needed_bytes--;
     assert_true(outage_gives_up(&v));
+    v.wal_disk.free = MB(2000); /* not short */
+    assert_true(outage_gives_up(&v));
     v.consent = false;
     assert_false(outage_gives_up(&v));
+}
+
+static void test_wal_is_given_up_for_a_rewind_only_if_its_recovery_gets_room(void **state)
+{
+    struct outage_view v = desperate;
+
+    (void)state;
+    v.primary_runs = false;
+    v.rewind_waits = v.disk_full = true;
+    v.wal_disk.free = MB(8);
+    assert_false(outage_gives_up(&v));
+    v.has_reserve = true;
+    assert_true(outage_gives_up(&v));
+    v.unarchived_bytes = MB(48);
+    assert_false(outage_gives_up(&v));
+    v.removable_bytes = MB(16);
+    assert_true(outage_gives_up(&v));
+    v.removable_bytes = MB(64); /* enough for a loan */
+    assert_false(outage_gives_up(&v));
+    assert_int_equal(outage_loan(&v), MB(32));
 }
 
 static void test_a_small_disk_is_short_earlier(void **state)
@@ -106,6 +128,7 @@ static void test_a_loan_is_covered(void **state)
     struct outage_view v = {.disk_full = true, .wal_disk.size = MB(8000), .unarchived_bytes = MB(5000)};
 
     (void)state;
+    v.has_reserve = true;
     assert_int_equal(outage_loan(&v), 0);
     v.removable_bytes = MB(112);
     assert_int_equal(outage_loan(&v), 0);
@@ -123,6 +146,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_wal_is_given_up_only_if_all_holds),
         cmocka_unit_test(test_wal_is_given_up_for_a_rewind_only_if_that_then_fits),
+        cmocka_unit_test(test_wal_is_given_up_for_a_rewind_only_if_its_recovery_gets_room),
         cmocka_unit_test(test_a_small_disk_is_short_earlier),
         cmocka_unit_test(test_no_segment_is_forced_until_the_archive_has_caught_up),
         cmocka_unit_test(test_shedding_lasts_until_nothing_is_removable),

@@ -271,7 +271,7 @@ static void test_only_wal_that_frees_room_is_given_up(void **state)
     assert_string_equal(scan("").status.given_up, "");
 }
 
-static void test_a_rewind_frees_all_before_the_checkpoint(void **state)
+static void test_nothing_is_retained_through_a_rewind(void **state)
 {
     struct wal_retention retention = put_outage();
 
@@ -280,7 +280,7 @@ static void test_a_rewind_frees_all_before_the_checkpoint(void **state)
     retention.keep_bytes = retention.redo_lsn;
     assert_int_equal(measure(&retention).unarchived_bytes, 0);
     retention.rewinds = true;
-    assert_string_equal(measure(&retention).newest, SEGMENT(7));
+    assert_string_equal(measure(&retention).newest, SEGMENT(8));
 }
 
 static void test_nothing_is_given_up_without_a_record(void **state)
@@ -324,7 +324,7 @@ int main(void)
         TEST(test_only_files_that_no_recovery_needs_are_given_up),
         TEST(test_stray_wal_is_not_kept),
         TEST(test_only_wal_that_frees_room_is_given_up),
-        TEST(test_a_rewind_frees_all_before_the_checkpoint),
+        TEST(test_nothing_is_retained_through_a_rewind),
         TEST(test_nothing_is_given_up_without_a_record),
         TEST(test_kept_wal_is_given_up_too),
         TEST(test_the_oldest_pending_partial_segment_is_named),

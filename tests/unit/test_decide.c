@@ -1866,7 +1866,7 @@ static void test_rewind_retries_depend_on_the_obstacle(void **state)
 
     fail_rewinds(&s, REWIND_NO_ROOM, 20);
     s.v.now_ms += 59000;
-    assert_int_equal(decide(&s).code, REASON_rewind_failed);
+    assert_int_equal(decide(&s).code, REASON_rewind_lacks_room);
     s.v.now_ms += 2000;
     assert_int_equal(decide(&s).role, HA_REWIND);
 

@@ -4,9 +4,10 @@
 #include <sys/param.h>
 
 enum {
-    SHORT_BYTES = 128 << 20, /* a tenth of a small disk would not last until a checkpoint has ended */
-    SHORT_SHARE = 4,         /* but more than a quarter of a disk is not short */
-    LOAN_MIN = 64 << 20,     /* with less, a disk that was full still counts as full */
+    SHORT_BYTES = 128 << 20,    /* a tenth of a small disk would not last until a checkpoint has ended */
+    SHORT_SHARE = 4,            /* but more than a quarter of a disk is not short */
+    LOAN_MIN = 64 << 20,        /* with less, a disk that was full still counts as full */
+    REWIND_LOAN_MIN = 32 << 20, /* for the checkpoints of a crash recovery */
 };
 
 bool outage_disk_is_short(const struct volume *wal_disk)
@@ -26,18 +27,30 @@ static bool is_stuck(const struct outage_view *v)
     return v->waited_ms >= OUTAGE_STUCK_MS;
 }
 
-/* pg_rewind copies the new primary's backlog, so the disk would have to hold both. Without the failover, one primary
- * would have had all that WAL, and given it up. */
-static bool backlog_blocks_rewind(const struct outage_view *v)
+static uint64_t loan_against(const struct outage_view *v, uint64_t removable_bytes)
 {
-    uint64_t needed = v->rewind_needed_bytes;
+    uint64_t loan = removable_bytes / 2, least = v->rewind_waits ? REWIND_LOAN_MIN : LOAN_MIN;
 
-    return needed > v->wal_disk.free && needed <= v->wal_disk.free + v->unarchived_bytes;
+    /* The clients of a primary would use the room up, and it needs none for a checkpoint. */
+    if (!v->disk_full || !outage_disk_is_short(&v->wal_disk) || v->primary_runs || v->paused || loan < least)
+        return 0;
+    return v->has_reserve ? loan : 0;
+}
+
+/* pg_rewind copies the new primary's backlog, so the disk would have to hold both. Without the failover, one primary
+ * would have had all that WAL, and given it up. The room is free only after the rewind, so on a full disk the crash
+ * recovery before it needs a loan. */
+static bool has_room_for_rewind(const struct outage_view *v, uint64_t given_up_bytes)
+{
+    bool recovers = !v->disk_full || loan_against(v, v->removable_bytes + given_up_bytes) > 0;
+
+    return recovers && v->rewind_needed_bytes <= v->wal_disk.free + given_up_bytes;
 }
 
 static bool service_comes_first(const struct outage_view *v)
 {
-    bool needs_room = outage_disk_is_short(&v->wal_disk) || backlog_blocks_rewind(v);
+    bool needs_room = v->rewind_waits ? !has_room_for_rewind(v, 0) && has_room_for_rewind(v, v->unarchived_bytes)
+                                      : outage_disk_is_short(&v->wal_disk);
 
     return v->consent && v->managed && !v->paused && is_stuck(v) && needs_room;
 }
@@ -61,10 +74,5 @@ bool outage_gives_up(const struct outage_view *v)
 
 uint64_t outage_loan(const struct outage_view *v)
 {
-    uint64_t loan = v->removable_bytes / 2;
-
-    /* The clients of a primary would use the room up, and it needs none for a checkpoint. */
-    if (!v->disk_full || !outage_disk_is_short(&v->wal_disk) || v->primary_runs || v->paused || loan < LOAN_MIN)
-        return 0;
-    return loan;
+    return loan_against(v, v->removable_bytes);
 }

@@ -211,6 +211,10 @@ static void standby_diverged(const struct ha_view *v, struct ha_plan *plan, cons
             say(plan, REASON_recreating_diverged);
         return;
     }
+    if (rejoin_rewind_met(&v->rejoin, REWIND_NO_ROOM)) { /* a base backup may not fit either, and deletes the data */
+        say(plan, REASON_rewind_lacks_room, from->name);
+        return;
+    }
     if (warn_of_source(v, plan, from))
         return;
     if (!twin && v->rejoin.rewind_failed_ms != 0)

@@ -160,6 +160,7 @@ static void port_want_settings(void *ctx, const struct dynconf *dynconf)
     }
     json_replace(&pg->archiving, pg_archiving(pg, dynconf->document));
     pg->outage.consent = backup_configured(dynconf->document, &backup) && backup.give_up_wal;
+    pg->outage.has_reserve = dynconf->disk_reserve != 0;
     if (pg->archiving == NULL && dynconf->keep_wal) /* S185: without a command, PostgreSQL keeps the segments */
         pg->archiving = json_pack("{s:s}", "archive_mode", "on");
     if (pg->facts.run == PG_RUN_UP && pg->commit_module.wanted != dynconf->hold_commit_cancel)

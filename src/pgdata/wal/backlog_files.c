@@ -686,7 +686,7 @@ static uint64_t oldest_retained(const char *data_dir, const struct wal_retention
     uint64_t redo_lsn = retention->redo_lsn;
 
     if (retention->rewinds)
-        return redo_lsn;
+        return UINT64_MAX;
     return MIN(redo_lsn - MIN(redo_lsn, retention->keep_bytes), slots_retain(data_dir));
 }
 

@@ -64,7 +64,7 @@ int backlog_remove(const struct backlog_node *node, const char *name, char *errm
 struct wal_retention {
     uint64_t redo_lsn;              /* of the last checkpoint or restartpoint; 0: all is retained */
     uint64_t keep_bytes;            /* wal_keep_size */
-    bool rewinds;                   /* pg_rewind will remove the WAL, and heeds neither that setting nor the slots */
+    bool rewinds;                   /* pg_rewind will replace all of the WAL, so nothing retains any */
     char next[BACKLOG_NAME_LEN];    /* the segment that PostgreSQL's archiver has, or takes next, ... */
     char running[BACKLOG_NAME_LEN]; /* ... and the file that the agent's command has; "" none */
 };

@@ -211,7 +211,7 @@ def test_full_former_primary_is_rewound_when_the_repository_returns(make_cluster
         old = diverge_with_a_backlog(cluster, written, 8)
         same_data = old.watch_data()
         old.start()
-        wait_for(lambda: "MB of free space" in old.log(), "the refusal")
+        wait_for(lambda: old.rest("/patroni")[1]["pgquorum"]["reason_code"] == "rewind_lacks_room", "the refusal")
     assert set(written) <= set(rows(cluster.settle(limit=180)))
     assert same_data()
     assert "killed by signal" not in old.log()

@@ -27,7 +27,9 @@ struct outage_view {
     bool primary_runs;
     bool disk_full; /* as in struct pg_facts */
     struct volume wal_disk;
-    uint64_t rewind_needed_bytes; /* the free space there for which this member's rewind waits; 0 none does */
+    bool has_reserve;
+    bool rewind_waits;            /* for room, so the server does not run, ... */
+    uint64_t rewind_needed_bytes; /* ... and the free space that it needs on the WAL's disk; 0 unknown */
     /* Of the WAL that no recovery, slot or setting retains: what is archived, and what is not. Both are 0 unless
      * outage_measures(), or a rewind waits for room. */
     uint64_t removable_bytes, unarchived_bytes;

@@ -97,7 +97,9 @@ static struct outage_view view_of(struct pg *pg, const struct backlog_scan *scan
         .primary_runs = pg->facts.run == PG_RUN_UP && !pg->facts.recovery,
         .disk_full = pg->facts.disk_full,
         .wal_disk = probe->wal_disk,
-        .rewind_needed_bytes = probe->retention.rewinds ? watch->rewind_needed_bytes : 0,
+        .has_reserve = watch->has_reserve,
+        .rewind_waits = probe->retention.rewinds,
+        .rewind_needed_bytes = watch->rewind_needed_bytes,
         .removable_bytes = probe->room.removable_bytes,
         .unarchived_bytes = probe->room.unarchived_bytes,
     };
@@ -127,7 +129,7 @@ static void borrow(struct pg *pg, const struct outage_view *v)
             return;
         log_warning(pg->cfg.log, "the disk is full, but %s will remove %" PRIu64 " MB of WAL: "
                                  "lending PostgreSQL the room for it from the disk's reserve",
-                    pg->outage.rewind_lacks_room ? "pg_rewind" : "the next checkpoint", v->removable_bytes >> 20);
+                    v->rewind_waits ? "pg_rewind" : "the next checkpoint", v->removable_bytes >> 20);
         pg->outage.lent_ms = pg_now_ms(pg);
     }
     if (loan != pg->facts.reserve_loan)

@@ -11,6 +11,7 @@ struct pg;
 struct outage_watch {
     struct outage state;
     bool consent;                   /* backup.give_up_wal */
+    bool has_reserve;               /* disk_reserve is set */
     char waiting[BACKLOG_NAME_LEN]; /* the file that the archive should take next, "" none, ... */
     uint64_t waiting_ms;            /* ... and since when it has taken nothing */
     uint64_t shed_bytes, shed_ms;   /* what was removable at the last checkpoint that was requested, and when */

@@ -124,7 +124,7 @@ static bool fits(const char *path, int64_t bytes)
 
 static void check_fits(struct target *target, const char *path, int64_t bytes)
 {
-    if (!fits(path, bytes)) {
+    if (target->job.err == 0 && !fits(path, bytes)) {
         job_error(&target->job, ERR_NOSPACE, "pg_rewind needs at least %" PRId64 " MB of free space in %s",
                   (bytes >> 20) + 1, path);
     }

@@ -91,6 +91,7 @@ static void kick_cb(uv_timer_t *timer)
     if (pg->op.ended && !pg->closing) {
         struct pg_result result = pg->op.result;
 
+        outage_note_result(pg);
         op_delivered(pg); /* no earlier: a stop without its position would pass for one that was forced */
         pg->hooks.done(pg->hooks.ctx, &result);
         file_status_check_stopped(pg);

@@ -1,5 +1,4 @@
 #include "op.h"
-#include "agent/postgres/archive/outage_watch.h"
 #include "agent/postgres/pg.h"
 
 #include <assert.h>
@@ -97,7 +96,6 @@ void op_end(struct pg *pg, int err)
         keep_words(op, err_text(err));
     if (op->order.kind == PG_ORDER_CLONE || op->order.kind == PG_ORDER_REWIND || op->order.kind == PG_ORDER_RECLAIM)
         pg_notify(pg, PG_EVENT_DATA_REPLACED);
-    outage_note_result(pg);
     op->ended = true;
     pg_changed(pg);
 }

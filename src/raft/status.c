@@ -557,5 +557,7 @@ static bool field_differs(const struct field *field, const struct member_status 
 
 bool member_status_differs(const struct member_status *x, const struct member_status *y)
 {
+    if (x->slots_nr != y->slots_nr) /* a standby can report a lost slot only if it saw it while the primary ran */
+        return true;
     return ANY_OF(fields, FIELDS_NR, field, field->mark != PERIODIC && field_differs(field, x, y));
 }

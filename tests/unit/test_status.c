@@ -473,6 +473,7 @@ static void test_changes_published_at_once(void **state)
     assert_true(DIFFERS_AFTER(task[1] = 0));
     assert_true(DIFFERS_AFTER(pgbouncer[12] = '8'));
     assert_true(DIFFERS_AFTER(rest.lsn++));
+    assert_true(DIFFERS_AFTER(slots_nr--));
     assert_true(DIFFERS_AFTER(archive.kept_files = 0));
     assert_false(DIFFERS_AFTER(archive.kept_files++));
     assert_false(DIFFERS_AFTER(task[10] = 'x')); /* behind its end */

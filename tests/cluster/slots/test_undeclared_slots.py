@@ -90,6 +90,19 @@ def test_a_lost_primary_takes_the_slot_along(logical):
     wait_for(lambda: "warehouse" in in_api(new).get(("slot_lost", "wrong", None), ""), "the finding")
 
 
+def test_a_slot_from_just_before_a_crash_is_reported(logical):
+    """The standbys show the risk, but their next regular cycle is far off, and so is the next record of the slots."""
+    primary = logical.primary()
+    logical.cli("edit-config", "-s", "ttl=40", "-s", "loop_wait=20", "-s", "primary_start_timeout=0", "--force")
+    create_slot(primary, "first")
+    wait_for(lambda: all("first" in str(node.rest("/state")[1]) for node in logical.nodes), "the record of the slot")
+    create_slot(primary, "warehouse")
+    wait_for(lambda: all("warehouse" in str(findings(node, "slot_undeclared")) for node in logical.nodes), "the risk")
+    primary.kill_postmaster()
+    new = logical.wait_primary(other_than=primary)
+    assert "warehouse" in str(wait_for(lambda: findings(new, "slot_lost"), "the finding"))
+
+
 def test_a_loss_is_noticed_after_all_hosts_were_off(logical):
     primary, standbys = logical.primary(), logical.standbys()
     create_slot(primary, "warehouse")

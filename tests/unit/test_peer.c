@@ -1354,6 +1354,38 @@ static void refuses_copy(void **state)
     rig_close(&r);
 }
 
+/* How n2 stands with a copy of n1 after it has refused the copy for `refusing_ms`, and has then been lost. */
+static enum standing standing_of_lost_refuser(uint64_t refusing_ms)
+{
+    enum standing standing;
+    struct rig r;
+
+    rig_init(&r, 1);
+    start_all(&r, 2);
+    peers_describe(r.nodes[1].peers, true, false);
+    run_ms(&r, 100);
+    node_init(&r, 2);
+    r.nodes[2].identity = r.nodes[0].identity;
+    node_start(&r.nodes[2]);
+    node_set(&r.nodes[2], 1u << 1);
+    run_ms(&r, refusing_ms);
+    assert_int_equal(seen(&r, 2, 1)->dispute.standing, STANDING_REFUSED);
+    fake_crash(&r.world, 1);
+    node_stop(&r.nodes[1]);
+    r.nodes[1].net->listening = false;
+    run_ms(&r, 30000);
+    standing = seen(&r, 2, 1)->dispute.standing;
+    rig_close(&r);
+    return standing;
+}
+
+static void only_a_repeated_refusal_as_a_copy_outlasts_its_author(void **state)
+{
+    (void)state;
+    assert_int_equal(standing_of_lost_refuser(500), STANDING_NONE);
+    assert_int_equal(standing_of_lost_refuser(10000), STANDING_REFUSED);
+}
+
 /* ---- raw connections ---- */
 
 struct raw {
@@ -1804,6 +1836,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(refuses_name_of_live_peer),
         cmocka_unit_test(knows_end_after_silence),
         cmocka_unit_test(refuses_copy),
+        cmocka_unit_test(only_a_repeated_refusal_as_a_copy_outlasts_its_author),
         cmocka_unit_test(refuses_version),
         cmocka_unit_test(no_relay_frame_for_an_older_peer),
         cmocka_unit_test(call_back_and_renewal),

@@ -101,10 +101,25 @@ static void note_tls_failure(struct peers *p, struct peer_info *info, enum net_e
     peers_changed(p);
 }
 
+/* After a quick reboot, a peer refuses this node until the former connection has been silent for LIVE_MS. If that peer
+ * is lost before the next call, its refusal would keep this node from leading for ever (L28). A true copy is refused
+ * again later, and that refusal stays (S102). */
+static void forget_early_refusal(struct peers *p, struct peer *peer)
+{
+    struct peer_info *info = peers_info(p, peer);
+
+    if (!peer->mistook_us || info->dispute.standing != STANDING_REFUSED)
+        return;
+    peer->mistook_us = false;
+    info->dispute = (struct dispute){0};
+    peers_changed(p);
+}
+
 void link_end(struct link *l, enum net_end end, const char *reason)
 {
     struct peers *p = l->peers;
     struct peer *peer = l->peer;
+    bool unanswered = l->state == LINK_DIALING;
     bool dial_failed = l->state == LINK_DIALING || l->state == LINK_HELLO;
 
     if (l->state == LINK_DEAD)
@@ -122,6 +137,8 @@ void link_end(struct link *l, enum net_end end, const char *reason)
         snprintf(peers_info(p, peer)->refusal, REASON_LEN, "cannot connect: %s", reason);
         peers_info(p, peer)->refusal_code = end_codes[end];
     }
+    if (unanswered && peer->current == NULL)
+        forget_early_refusal(p, peer);
     if (dial_failed && peer->current == NULL && end_codes[end] != CODE_NONE)
         note_tls_failure(p, peers_info(p, peer), end, reason);
     peer_forget_guest(p, peer);
@@ -410,6 +427,7 @@ static struct dispute link_settle(struct link *l, enum hello_verdict theirs)
         struct peer_info *info = peers_info(p, peer);
 
         news = news || info->dispute.standing != d.standing;
+        peer->mistook_us = theirs == HELLO_REFUSED_COPY && d.at_ms <= peer->added_ms + LIVE_MS;
         info->dispute = d;
         info->committed = (struct commit_point){0};
     } else if (two_histories) {

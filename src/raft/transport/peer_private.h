@@ -78,6 +78,7 @@ struct peer {
     bool call_back; /* dial, although the current link works */
     bool crossed;  /* beside the current link there is one that goes first, and is not up yet */
     bool gone;     /* the other end closed the last connection: it is not alive under that name */
+    bool mistook_us; /* its last refusal called this node a copy, but may have been about our former connection */
     struct peer *next_removed;
     struct link *current;
     uint64_t added_ms;

@@ -261,6 +261,7 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
     v->lock.release_lsn = lock->release_lsn;
     v->lock.release_timeline = lock->release_timeline;
     memcpy(v->lock.successor, lock->successor, sizeof(v->lock.successor));
+    v->cluster.forked_timeline = s->history_nr > 0 ? s->history[s->history_nr - 1].timeline : 0;
     v->cluster.timeline = lock->grant_timeline;
     if (s->history_nr > 0 && s->history[s->history_nr - 1].timeline + 1 > v->cluster.timeline)
         v->cluster.timeline = s->history[s->history_nr - 1].timeline + 1;

@@ -562,9 +562,11 @@ static void test_race(void **state)
     assert_true(decide(&s).also & HA_TAKE_LOCK);
     n2->lsn = 1001;
     assert_false(decide(&s).also & HA_TAKE_LOCK); /* ahead: four seconds more */
-    s.v.lock.free_since_ms = NOW - 4099;
+    s.v.lock.free_since_ms = s.v.lock.answered_ms = NOW - 4099;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
     s.v.lock.free_since_ms = NOW - 4100;
+    assert_false(decide(&s).also & HA_TAKE_LOCK); /* these too from the last answer */
+    s.v.lock.answered_ms = NOW - 4100;
     assert_true(decide(&s).also & HA_TAKE_LOCK);
     scene_free(&s);
     n2 = scene_peer(&s, "n2");
@@ -585,6 +587,30 @@ static void test_race(void **state)
     assert_true(decide(&s).also & HA_TAKE_LOCK);
     s.v.config.priority = 3; /* the first rank waits for nobody's turn */
     s.v.lock.answered_ms = NOW - 1;
+    assert_true(decide(&s).also & HA_TAKE_LOCK);
+}
+
+static void test_race_awaits_the_boot_timeout_of_a_rival_with_more_wal(void **state)
+{
+    struct scene s;
+    struct ha_peer *n2;
+
+    (void)state;
+    scene_free(&s);
+    s.dynconf.boot_timeout_ms = 10000;
+    strcpy(s.v.lock.holder, "n3");
+    scene_peer(&s, "n3")->fresh = false;
+    n2 = scene_peer(&s, "n2");
+    n2->maybe_short = s.pg.maybe_short = true;
+    s.v.lock.leaderless_ms = s.v.lock.free_since_ms = NOW - 20000;
+    s.v.lock.answered_ms = NOW - 14099;
+    assert_true(decide(&s).also & HA_TAKE_LOCK); /* the same WAL is worth no wait */
+    n2->lsn++;
+    assert_false(decide(&s).also & HA_TAKE_LOCK);
+    s.v.lock.answered_ms--;
+    assert_true(decide(&s).also & HA_TAKE_LOCK);
+    s.v.lock.answered_ms = NOW - 4100;
+    s.pg.maybe_short = false; /* neither has to wait */
     assert_true(decide(&s).also & HA_TAKE_LOCK);
 }
 
@@ -1902,6 +1928,7 @@ int main(void)
         cmocka_unit_test(test_switchover),
         cmocka_unit_test(test_failover_after_forced_stop),
         cmocka_unit_test(test_race),
+        cmocka_unit_test(test_race_awaits_the_boot_timeout_of_a_rival_with_more_wal),
         cmocka_unit_test(test_race_not_eligible),
         cmocka_unit_test(test_race_slots),
         cmocka_unit_test(test_switchover_slots),

@@ -411,6 +411,25 @@ static void test_a_grant_past_a_fork_does_not_bar_the_later_timeline(void **stat
     assert_int_not_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
 }
 
+static void test_an_abandoned_timeline_does_not_count(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    scene_standby(&s);
+    s.v.lock.phase = LOCK_FREE;
+    s.v.lock.holder_lsn = s.pg.received_lsn = s.pg.replayed_lsn = FAR_LSN;
+    s.v.cluster.forked_timeline = s.v.lock.grant_timeline = 1;
+    s.pg.timeline = 2;
+    s.v.cluster.timeline = 3;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    s.v.lock.grant_timeline = 2; /* the last primary came from there, and has not recorded its fork */
+    assert_int_not_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    s.v.lock.grant_timeline = 1;
+    s.pg.timeline = 3;
+    assert_int_not_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+}
+
 static void test_forecast_knows_timeline_and_failsafe(void **state)
 {
     struct scene s;
@@ -517,6 +536,7 @@ int main(void)
         cmocka_unit_test(test_wal_past_a_fork_does_not_count),
         cmocka_unit_test(test_a_grant_past_a_fork_bars_only_the_others),
         cmocka_unit_test(test_a_grant_past_a_fork_does_not_bar_the_later_timeline),
+        cmocka_unit_test(test_an_abandoned_timeline_does_not_count),
         cmocka_unit_test(test_forecast_knows_timeline_and_failsafe),
         cmocka_unit_test(test_quorum_votes),
         cmocka_unit_test(test_no_step_down_for_a_lagging_standby),

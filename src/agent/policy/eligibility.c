@@ -200,10 +200,21 @@ static bool may_ignore_grant(const struct ha_view *v, const struct ha_peer *p, u
            reference_lsn <= v->lock.grant_lsn;
 }
 
+/* Two promotions have forked from one timeline, and the member followed the first. The history keeps only the second
+ * fork, so nothing tells how much of the member's WAL is the cluster's (S133). The timeline of the last grant is not
+ * meant: the fork from it may not be recorded yet. */
+static bool is_on_abandoned_timeline(const struct ha_view *v, const struct ha_peer *p)
+{
+    return v->cluster.forked_timeline != 0 && p->timeline > v->cluster.forked_timeline &&
+           p->timeline < v->cluster.timeline && p->timeline != v->lock.grant_timeline;
+}
+
 static uint64_t lag(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
 {
     uint64_t reference_lsn = lag_reference(v, p, purpose);
 
+    if (is_on_abandoned_timeline(v, p))
+        return reference_lsn;
     if (may_ignore_grant(v, p, reference_lsn))
         reference_lsn = MIN(reference_lsn, v->lock.grant_fork_lsn);
     return candidate_lag(reference_lsn, p->lsn, p->fork_lsn);
@@ -378,10 +389,10 @@ static bool position_may_be_short(const struct ha_view *v, const struct ha_peer 
 }
 
 /* Each acknowledged commit is on the former primary and on a synchronous standby, and one disk may have lost it (S63).
- * Returns one of those members that has not reported its position, or has more WAL; NULL if there is none. */
-static const char *unheard_member(const struct ha_view *v, const struct ha_peer *candidate)
+ * Returns one of those members that has not reported its position, or has more WAL; NULL if there is none. Once they
+ * are `overdue`, only those count that are in recovery. */
+static const char *awaited_member(const struct ha_view *v, const struct ha_peer *candidate, bool overdue)
 {
-    bool overdue = v->now_ms >= v->lock.leaderless_ms + v->dynconf->boot_timeout_ms;
     struct ha_peer self;
 
     if (v->dynconf->boot_timeout_ms == 0 || !position_may_be_short(v, candidate))
@@ -399,6 +410,16 @@ static const char *unheard_member(const struct ha_view *v, const struct ha_peer 
             return i < v->peers_nr ? v->peers[i].name : v->name;
     }
     return NULL;
+}
+
+static const char *unheard_member(const struct ha_view *v, const struct ha_peer *candidate)
+{
+    return awaited_member(v, candidate, v->now_ms >= v->lock.leaderless_ms + v->dynconf->boot_timeout_ms);
+}
+
+bool eligibility_needs_boot_timeout(const struct ha_view *v, const struct ha_peer *candidate)
+{
+    return awaited_member(v, candidate, false) != NULL;
 }
 
 bool eligibility_has_all_commits(const struct ha_view *v, const struct ha_peer *candidate)

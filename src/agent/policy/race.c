@@ -173,6 +173,15 @@ static bool race_gives_head_start(const struct ha_view *v, const struct ha_peer 
     return self->away && !rival->away && rival->unfit <= self->unfit;
 }
 
+/* Until when a rival with more WAL goes first (S12). It may have started long after the lock became free, and its own
+ * waits count from then, that is at the latest from its answer. */
+static uint64_t race_behind_until_ms(const struct ha_view *v, const struct ha_peer *self)
+{
+    uint64_t wait_ms = eligibility_needs_boot_timeout(v, self) ? v->dynconf->boot_timeout_ms : 0;
+
+    return MAX(race_start_ms(v), v->lock.answered_ms + wait_ms) + RACE_BEHIND_MS;
+}
+
 /* Set the reason, and give the result of race_won(). */
 #define TAKE(...) (say(__VA_ARGS__), true)
 #define WAIT(...) (say(__VA_ARGS__), false)
@@ -254,8 +263,8 @@ static bool race_won(const struct ha_view *v, struct ha_plan *plan)
             assert((p->unfit > self.unfit || p->away) && eligibility_has_all_commits(v, &self)); /* S70 */
         }
     }
-    turn_ms = race_start_ms(v) + overdue_ms + (uint64_t)rank * RACE_RANK_MS +
-              (ahead != NULL ? RACE_BEHIND_MS : head_start_ms);
+    turn_ms = (ahead != NULL ? race_behind_until_ms(v, &self) : race_start_ms(v) + head_start_ms) + overdue_ms +
+              (uint64_t)rank * RACE_RANK_MS;
     /* A better candidate may have waited for the last answer, too. It may also have seen the lock free only just before
      * its own answer, and waits for a missing one from then on. */
     if (rank > 0 && turn_ms < v->lock.answered_ms + overdue_ms + (uint64_t)rank * RACE_RANK_MS)

@@ -1,4 +1,4 @@
-"""A member gets the leader lock with WAL beyond the last primary's fork, and is not promoted."""
+"""Who is elected after several losses, such as that of a member that got the leader lock and was not promoted."""
 
 import contextlib
 import functools
@@ -36,11 +36,25 @@ def commit_without(standby, primary, rows):
 
 def wait_follows(standby):
     wait_for(lambda: standby.value("select received_tli from pg_stat_wal_receiver") == 2, "the standby to follow")
+    wait_for(lambda: standby.rest("/history")[1], "the record of the fork")  # until then it shows the former lag
 
 
 def wait_behind(node, told=0):
     refusal = re.compile(r"this node may not lead: it is \d+ bytes behind")
     wait_for(lambda: refusal.search(node.log()[told:]), f"an election that {node} may not win")
+
+
+def asynchronous_cluster(make_cluster):
+    """Three database hosts, each of which has a majority with the two witnesses."""
+    cluster = init_cluster(make_cluster, size=3, witness=True)
+    Host(cluster, "w2").join(token(cluster.nodes[0], "create", "--witness")["token"])
+    cluster.cli("edit-config", "--force", "-s", "synchronous_mode=false")
+    first = cluster.settle()
+    wait_for(lambda: first.value("show synchronous_standby_names") == "", "asynchronous replication")
+    wait_for(lambda: len(first.rest("/cluster")[1]["voters"]) == 5, "five voters")
+    first.sql("create table t (note text)")
+    cluster.wait_caught_up()
+    return cluster
 
 
 def test_a_primary_follows_the_loss_of_that_member(make_cluster):
@@ -69,15 +83,9 @@ def test_a_primary_follows_the_loss_of_that_member(make_cluster):
 
 
 def test_the_last_primary_wins_against_that_member(make_cluster):
-    cluster = init_cluster(make_cluster, size=3, witness=True)
-    Host(cluster, "w2").join(token(cluster.nodes[0], "create", "--witness")["token"])
-    cluster.cli("edit-config", "--force", "-s", "synchronous_mode=false")
-    first = cluster.settle()
+    cluster = asynchronous_cluster(make_cluster)
+    first = cluster.primary()
     forked, last = (node for node in cluster.databases() if node is not first)
-    wait_for(lambda: first.value("show synchronous_standby_names") == "", "asynchronous replication")
-    wait_for(lambda: len(first.rest("/cluster")[1]["voters"]) == 5, "five voters")
-    first.sql("create table t (note text)")
-    cluster.wait_caught_up()
     send_only_to(forked, first)
     commit_without(last, first, 8000)
     wait_for(lambda: forked.value("select count(*) from t") == 8000, f"{forked} to get ahead")
@@ -97,6 +105,53 @@ def test_the_last_primary_wins_against_that_member(make_cluster):
     wait_for(lambda: last.value("select true"), "the last primary's PostgreSQL")
     forked.start()
     assert cluster.wait_healthy([forked, last]).sql("select note from t") == [("acknowledged",)]
+
+
+def test_a_standby_on_an_abandoned_timeline_is_not_elected(make_cluster):
+    cluster = asynchronous_cluster(make_cluster)
+    follower = cluster.primary()
+    last, abandoned = (node for node in cluster.databases() if node is not follower)
+    send_only_to(last, follower)
+    commit_without(abandoned, follower, 4000)
+    wait_for(lambda: last.value("select count(*) from t") == 4000, f"{last} to get ahead")
+    last.kill_all()
+    follower.kill_all()
+    wait_behind(abandoned)
+    cluster.cli("failover", "--candidate", abandoned.name, "--force", node=abandoned)
+    follower.start()
+    wait_follows(follower)
+    abandoned.sql(BULK.format(5000))
+    wait_for(lambda: follower.value("select count(*) from t") == 5000, f"{follower} to follow")
+    follower.kill_all()
+    abandoned.kill_all()
+    last.start()
+    wait_for(lambda: last.value("select true"), f"{last}'s PostgreSQL")
+    failover = functools.partial(cluster.cli, "failover", "--candidate", last.name, "--force", node=last, check=False)
+    wait_for(lambda: cluster.primary() is last or failover().returncode == 0, "the second failover")
+    wait_for(lambda: last.name in str(last.rest("/history")[1]), "the record of the promotion")
+    last.kill_all()
+
+    follower.start()
+    wait_behind(follower)
+    last.start()
+    assert cluster.wait_healthy([last, follower]).value("select count(*) from t") == 4000
+
+
+def test_the_standby_with_the_most_wal_wins_although_it_boots_later(make_cluster):
+    cluster = asynchronous_cluster(make_cluster)
+    cluster.cli("edit-config", "--force", "-s", "boot_timeout=15")
+    first = cluster.primary()
+    early, late = (node for node in cluster.databases() if node is not first)
+    send_only_to(late, first)
+    first.sql(BULK.format(500))
+    wait_for(lambda: late.value("select count(*) from t") == 500, f"{late} to get ahead")
+    for node in (early, late, first):
+        node.kill_all()
+
+    early.start()
+    wait_for(lambda: "a disk may have lost WAL" in early.log(), "the wait for the primary")
+    late.start()
+    assert cluster.wait_healthy([early, late]).value("select count(*) from t") == 500
 
 
 @pytest.mark.parametrize("mode, role", [("false", "replica"), ("true", "sync_standby")])

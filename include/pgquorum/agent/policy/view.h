@@ -156,6 +156,7 @@ struct ha_cluster {
     bool initialized; /* system identifier known */
     uint64_t system_id;
     uint32_t timeline;         /* newest one known to be in use, 0 unknown */
+    uint32_t forked_timeline;  /* the one that ends at the last recorded fork, 0 none */
     uint64_t config_version;   /* 0: no dynamic configuration stored yet */
     bool config_bootstrapping; /* stored by a node that was about to run initdb */
     bool config_provisional;   /* that of a backup, which bootstrap.method restores, is still to follow */

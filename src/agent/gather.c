@@ -117,6 +117,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->fresh_at_free = agent_fresh_at_free(a, from->info->id);
     p->tablespaces = peer_tablespaces(record, st);
     p->standing = from->info->dispute.standing;
+    p->refusal_doubtful = from->info->dispute.doubtful;
     p->log_ahead = a->memory.other_side.phase != OTHER_SIDE_STARTED && dcs_lacks_entries_of(a->cfg.dcs, from->info);
     candidate_place(v, p);
     if (st == NULL)
@@ -173,6 +174,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->lsn = p->damaged ? st->readable_lsn : member_status_lsn(st);
     p->known_lsn = st->known_lsn;
     p->maybe_short = st->maybe_short;
+    p->waited_out = st->waited_out;
     p->recovering = st->state == PG_STARTING && st->task_idle_ms < a->dynconf.promotion_timeout_ms;
     p->stop_lsn = st->stop_lsn;
     p->fork_lsn = candidate_fork_lsn(s, st->timeline);
@@ -253,6 +255,9 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
                                  ? candidate_fork_lsn(s, lock->grant_timeline)
                                  : 0;
     v->lock.elected = state_holder_was_elected(s);
+    v->lock.promoted = lock->timeline > lock->grant_timeline &&
+                       ANY_OF(s->members, s->members_nr, m,
+                              m->led_timeline == lock->timeline && strcmp(m->name, lock->holder) == 0);
     v->lock.unenforced = lock->unenforced;
     v->lock.deposed = state_holder_deposed(s);
     v->lock.converting = state_converting(s);

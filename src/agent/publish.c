@@ -319,6 +319,7 @@ static bool agent_make_status(struct agent *a)
     s->seen_free = v->raft.ready && v->lock.phase == LOCK_FREE && v->lock.free_since_ms != 0 &&
                    (s->obstacles & OBSTACLE_BIT(OBSTACLE_DETACHING)) == 0 &&
                    (pg->run != PG_RUN_UP || pg_position_ms(pg) >= v->lock.free_since_ms);
+    s->waited_out = eligibility_has_waited_out(v);
     s->epoch = v->lock.ours && v->lock.phase == LOCK_HELD ? v->lock.epoch : 0;
     /* An inspection reads the system ID last. The data counts as known only then, because admission to the cluster
      * depends on that ID. */

@@ -1,3 +1,4 @@
+#include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/fitness.h"
 #include "scene.h"
 
@@ -590,28 +591,72 @@ static void test_race(void **state)
     assert_true(decide(&s).also & HA_TAKE_LOCK);
 }
 
-static void test_race_awaits_the_boot_timeout_of_a_rival_with_more_wal(void **state)
+/* After a power cut, n1 and n2 wait 10 s for the primary n3. Returns n2. */
+static struct ha_peer *scene_primary_stays_down(struct scene *s, uint64_t waited_ms)
+{
+    struct ha_peer *n2;
+
+    scene_free(s);
+    s->dynconf.boot_timeout_ms = 10000;
+    strcpy(s->v.lock.holder, "n3");
+    scene_peer(s, "n3")->fresh = false;
+    n2 = scene_peer(s, "n2");
+    n2->maybe_short = s->pg.maybe_short = true;
+    s->v.lock.leaderless_ms = s->v.lock.free_since_ms = s->v.lock.answered_ms = NOW - waited_ms;
+    return n2;
+}
+
+static void test_the_turns_begin_after_boot_timeout(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    scene_primary_stays_down(&s, 9999)->lsn++;
+    assert_false(eligibility_has_waited_out(&s.v));
+    scene_primary_stays_down(&s, 14099)->lsn++;
+    assert_true(eligibility_has_waited_out(&s.v));
+    assert_false(decide(&s).also & HA_TAKE_LOCK);
+    s.v.config.nofailover = true; /* it threatens no rival */
+    assert_false(eligibility_has_waited_out(&s.v));
+    scene_primary_stays_down(&s, 14100)->lsn++;
+    assert_true(decide(&s).also & HA_TAKE_LOCK);
+    scene_primary_stays_down(&s, 10000); /* the same WAL is worth no wait */
+    assert_true(decide(&s).also & HA_TAKE_LOCK);
+}
+
+static void test_boot_timeout_ends_with_that_of_a_rival_with_less_wal(void **state)
 {
     struct scene s;
     struct ha_peer *n2;
 
     (void)state;
-    scene_free(&s);
-    s.dynconf.boot_timeout_ms = 10000;
-    strcpy(s.v.lock.holder, "n3");
-    scene_peer(&s, "n3")->fresh = false;
-    n2 = scene_peer(&s, "n2");
-    n2->maybe_short = s.pg.maybe_short = true;
-    s.v.lock.leaderless_ms = s.v.lock.free_since_ms = NOW - 20000;
-    s.v.lock.answered_ms = NOW - 14099;
-    assert_true(decide(&s).also & HA_TAKE_LOCK); /* the same WAL is worth no wait */
+    n2 = scene_primary_stays_down(&s, 1000);
+    n2->lsn--;
+    assert_false(decide(&s).also & HA_TAKE_LOCK);
+    n2->waited_out = true;
+    assert_true(decide(&s).also & HA_TAKE_LOCK);
     n2->lsn++;
     assert_false(decide(&s).also & HA_TAKE_LOCK);
-    s.v.lock.answered_ms--;
-    assert_true(decide(&s).also & HA_TAKE_LOCK);
-    s.v.lock.answered_ms = NOW - 4100;
-    s.pg.maybe_short = false; /* neither has to wait */
-    assert_true(decide(&s).also & HA_TAKE_LOCK);
+}
+
+static void test_only_a_witness_overrules_a_doubtful_refusal(void **state)
+{
+    for (unsigned i = 0; i < 4; i++) {
+        struct other_side side = {0};
+        struct ha_peer *partner;
+        struct scene s;
+
+        (void)state;
+        scene_free(&s);
+        s.v.raft.sole_voter = (i & 1) != 0;
+        scene_peer(&s, "n3")->witness = true;
+        partner = scene_peer(&s, "n2");
+        partner->fresh = false;
+        partner->standing = STANDING_REFUSED;
+        partner->refusal_doubtful = (i & 2) != 0;
+        other_side_advance(&side, &s.v, &(struct ha_event){.kind = EVENT_VIEW});
+        assert_int_equal(side.phase == OTHER_SIDE_REFUSED, s.v.raft.sole_voter || !partner->refusal_doubtful);
+    }
 }
 
 static void test_race_not_eligible(void **state)
@@ -1928,7 +1973,9 @@ int main(void)
         cmocka_unit_test(test_switchover),
         cmocka_unit_test(test_failover_after_forced_stop),
         cmocka_unit_test(test_race),
-        cmocka_unit_test(test_race_awaits_the_boot_timeout_of_a_rival_with_more_wal),
+        cmocka_unit_test(test_the_turns_begin_after_boot_timeout),
+        cmocka_unit_test(test_boot_timeout_ends_with_that_of_a_rival_with_less_wal),
+        cmocka_unit_test(test_only_a_witness_overrules_a_doubtful_refusal),
         cmocka_unit_test(test_race_not_eligible),
         cmocka_unit_test(test_race_slots),
         cmocka_unit_test(test_switchover_slots),

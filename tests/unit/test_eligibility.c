@@ -430,6 +430,27 @@ static void test_an_abandoned_timeline_does_not_count(void **state)
     assert_int_not_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
 }
 
+static void test_a_timeline_that_was_passed_by_counts_up_to_the_fork(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    for (uint32_t forked = 1; forked <= 2; forked++) { /* 1 -> 2, then perhaps 2 -> 3, and then 1 -> 4 */
+        scene_standby(&s);
+        s.v.lock.phase = LOCK_FREE;
+        s.v.lock.promoted = true;
+        s.v.lock.grant_timeline = 1;
+        s.v.cluster.forked_timeline = forked;
+        s.v.cluster.timeline = 4;
+        s.pg.timeline = 2;
+        s.pg.received_lsn = s.pg.replayed_lsn = FAR_LSN;
+        s.v.lock.holder_lsn = s.v.lock.grant_lsn = s.v.lock.grant_fork_lsn = FAR_LSN / 2;
+        assert_int_not_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+        s.v.lock.holder_lsn = FAR_LSN;
+        assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    }
+}
+
 static void test_forecast_knows_timeline_and_failsafe(void **state)
 {
     struct scene s;
@@ -537,6 +558,7 @@ int main(void)
         cmocka_unit_test(test_a_grant_past_a_fork_bars_only_the_others),
         cmocka_unit_test(test_a_grant_past_a_fork_does_not_bar_the_later_timeline),
         cmocka_unit_test(test_an_abandoned_timeline_does_not_count),
+        cmocka_unit_test(test_a_timeline_that_was_passed_by_counts_up_to_the_fork),
         cmocka_unit_test(test_forecast_knows_timeline_and_failsafe),
         cmocka_unit_test(test_quorum_votes),
         cmocka_unit_test(test_no_step_down_for_a_lagging_standby),

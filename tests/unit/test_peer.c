@@ -1354,10 +1354,10 @@ static void refuses_copy(void **state)
     rig_close(&r);
 }
 
-/* How n2 stands with a copy of n1 after it has refused the copy for `refusing_ms`, and has then been lost. */
-static enum standing standing_of_lost_refuser(uint64_t refusing_ms)
+/* n2 refuses a copy of n1 for `refusing_ms`, and is then lost. */
+static bool refusal_is_doubtful(uint64_t refusing_ms)
 {
-    enum standing standing;
+    bool doubtful;
     struct rig r;
 
     rig_init(&r, 1);
@@ -1370,20 +1370,22 @@ static enum standing standing_of_lost_refuser(uint64_t refusing_ms)
     node_set(&r.nodes[2], 1u << 1);
     run_ms(&r, refusing_ms);
     assert_int_equal(seen(&r, 2, 1)->dispute.standing, STANDING_REFUSED);
+    assert_false(seen(&r, 2, 1)->dispute.doubtful);
     fake_crash(&r.world, 1);
     node_stop(&r.nodes[1]);
     r.nodes[1].net->listening = false;
     run_ms(&r, 30000);
-    standing = seen(&r, 2, 1)->dispute.standing;
+    assert_int_equal(seen(&r, 2, 1)->dispute.standing, STANDING_REFUSED);
+    doubtful = seen(&r, 2, 1)->dispute.doubtful;
     rig_close(&r);
-    return standing;
+    return doubtful;
 }
 
-static void only_a_repeated_refusal_as_a_copy_outlasts_its_author(void **state)
+static void only_an_early_refusal_as_a_copy_is_doubtful(void **state)
 {
     (void)state;
-    assert_int_equal(standing_of_lost_refuser(500), STANDING_NONE);
-    assert_int_equal(standing_of_lost_refuser(10000), STANDING_REFUSED);
+    assert_true(refusal_is_doubtful(500));
+    assert_false(refusal_is_doubtful(10000));
 }
 
 /* ---- raw connections ---- */
@@ -1836,7 +1838,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(refuses_name_of_live_peer),
         cmocka_unit_test(knows_end_after_silence),
         cmocka_unit_test(refuses_copy),
-        cmocka_unit_test(only_a_repeated_refusal_as_a_copy_outlasts_its_author),
+        cmocka_unit_test(only_an_early_refusal_as_a_copy_is_doubtful),
         cmocka_unit_test(refuses_version),
         cmocka_unit_test(no_relay_frame_for_an_older_peer),
         cmocka_unit_test(call_back_and_renewal),

@@ -46,6 +46,7 @@ struct dispute {
     enum standing standing;
     bool diverged;
     bool gives_way; /* the peer's side leads, so a primary here must stop */
+    bool doubtful;  /* the peer may have taken this node's restart for a copy, and has not answered since */
     uint64_t at_ms;
     char text[REASON_LEN];
 };

@@ -338,6 +338,7 @@ struct member_status {
     uint64_t receive_speed, replay_speed; /* of a standby, in bytes a second; 0 unknown (wal_speed.h) */
     bool still_open; /* the state is PG_STOPPING, but the primary accepts writes while it prepares that stop */
     bool holds_received_wal; /* as in struct pg_facts */
+    bool waited_out;         /* eligibility_has_waited_out() */
     /* JSON object texts whose keys are names of slots, or NULL; owned (slots_undeclared.h). */
     char *ignored_slots; /* those of `slots` that `ignore_slots` matches */
     char *lost_slots;    /* logical ones that were not declared, and that this member's promotion has lost */

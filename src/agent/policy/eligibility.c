@@ -200,12 +200,19 @@ static bool may_ignore_grant(const struct ha_view *v, const struct ha_peer *p, u
            reference_lsn <= v->lock.grant_lsn;
 }
 
-/* Two promotions have forked from one timeline, and the member followed the first. The history keeps only the second
- * fork, so nothing tells how much of the member's WAL is the cluster's (S133). The timeline of the last grant is not
- * meant: the fork from it may not be recorded yet. */
-static bool is_on_abandoned_timeline(const struct ha_view *v, const struct ha_peer *p)
+/* The last primary has forked from an earlier timeline than the member's. The history lacks that fork if it has one at
+ * the same position, or one from a later timeline. It then still has the fork that the member followed (S133). */
+static bool is_passed_by(const struct ha_view *v, const struct ha_peer *p)
 {
-    return v->cluster.forked_timeline != 0 && p->timeline > v->cluster.forked_timeline &&
+    return v->lock.promoted && v->lock.grant_fork_lsn != 0 && p->timeline > v->lock.grant_timeline &&
+           p->timeline < v->cluster.timeline;
+}
+
+/* Otherwise the later of two forks from one timeline has replaced the record of the earlier one, and nothing tells how
+ * much WAL a follower of that one shares (S133). The fork from the last grant's timeline may not be recorded yet. */
+static bool has_unknown_fork(const struct ha_view *v, const struct ha_peer *p)
+{
+    return !is_passed_by(v, p) && v->cluster.forked_timeline != 0 && p->timeline > v->cluster.forked_timeline &&
            p->timeline < v->cluster.timeline && p->timeline != v->lock.grant_timeline;
 }
 
@@ -213,8 +220,10 @@ static uint64_t lag(const struct ha_view *v, const struct ha_peer *p, enum lead_
 {
     uint64_t reference_lsn = lag_reference(v, p, purpose);
 
-    if (is_on_abandoned_timeline(v, p))
+    if (has_unknown_fork(v, p))
         return reference_lsn;
+    if (is_passed_by(v, p))
+        return candidate_lag(reference_lsn, p->lsn, MIN(v->lock.grant_fork_lsn, v->lock.grant_lsn));
     if (may_ignore_grant(v, p, reference_lsn))
         reference_lsn = MIN(reference_lsn, v->lock.grant_fork_lsn);
     return candidate_lag(reference_lsn, p->lsn, p->fork_lsn);
@@ -412,14 +421,29 @@ static const char *awaited_member(const struct ha_view *v, const struct ha_peer 
     return NULL;
 }
 
-static const char *unheard_member(const struct ha_view *v, const struct ha_peer *candidate)
+static bool boot_timeout_has_passed(const struct ha_view *v)
 {
-    return awaited_member(v, candidate, v->now_ms >= v->lock.leaderless_ms + v->dynconf->boot_timeout_ms);
+    return v->now_ms >= v->lock.leaderless_ms + v->dynconf->boot_timeout_ms;
 }
 
-bool eligibility_needs_boot_timeout(const struct ha_view *v, const struct ha_peer *candidate)
+/* Each member waits from its own start. The wait also ends with that of a member with less WAL, which would otherwise
+ * be elected (S12). */
+static const char *unheard_member(const struct ha_view *v, const struct ha_peer *candidate)
 {
-    return awaited_member(v, candidate, false) != NULL;
+    bool ended = ANY_OF(v->peers, v->peers_nr, p,
+                        p->fresh && p->final && p->waited_out && ranking_compare_wal(candidate, p) > 0);
+
+    return awaited_member(v, candidate, ended || boot_timeout_has_passed(v));
+}
+
+bool eligibility_has_waited_out(const struct ha_view *v)
+{
+    struct ha_peer self;
+
+    if (v->lock.phase != LOCK_FREE || v->dynconf->pause || !boot_timeout_has_passed(v))
+        return false;
+    candidate_self(v, &self);
+    return self.final && eligible_for(v, &self, LEAD_ELECTION) && awaited_member(v, &self, false) != NULL;
 }
 
 bool eligibility_has_all_commits(const struct ha_view *v, const struct ha_peer *candidate)
@@ -549,9 +573,15 @@ enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer
                  candidate->timeline, v->cluster.timeline);
         break;
     case OBSTACLE_LAG:
-        snprintf(ret_text, REASON_LEN,
-                 "it is %" PRIu64 " bytes behind, more than maximum_lag_on_failover",
-                 lag(v, candidate, purpose));
+        if (has_unknown_fork(v, candidate)) {
+            snprintf(ret_text, REASON_LEN,
+                     "it is on the abandoned timeline %u, and may lack more than maximum_lag_on_failover",
+                     candidate->timeline);
+        } else {
+            snprintf(ret_text, REASON_LEN,
+                     "it is %" PRIu64 " bytes behind, more than maximum_lag_on_failover",
+                     lag(v, candidate, purpose));
+        }
         break;
     case OBSTACLE_OLD_TIMELINE:
         snprintf(ret_text, REASON_LEN, "it is on timeline %u, the cluster on %u (check_timeline)",

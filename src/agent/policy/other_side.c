@@ -39,9 +39,11 @@ static bool only_witnesses_agree(const struct ha_view *v)
     return ANY_OF(v->peers, v->peers_nr, p, p->witness) && !ANY_OF(v->peers, v->peers_nr, p, !p->witness && agrees(p));
 }
 
+/* A doubtful refusal may be about a true copy. A witness would refuse that as well while the original runs, so it can
+ * overrule the refusal (L28). A side that is its own majority has nobody who could (S102). */
 static bool refusal_counts(const struct ha_view *v, const struct ha_peer *p)
 {
-    return could_have_taken_over(v, p) || (!p->witness && only_witnesses_agree(v));
+    return could_have_taken_over(v, p) || (!p->witness && !p->refusal_doubtful && only_witnesses_agree(v));
 }
 
 /* Whether another member's refusal keeps this node from leading. A refusal without proof of a newer history may come

@@ -173,13 +173,13 @@ static bool race_gives_head_start(const struct ha_view *v, const struct ha_peer 
     return self->away && !rival->away && rival->unfit <= self->unfit;
 }
 
-/* Until when a rival with more WAL goes first (S12). It may have started long after the lock became free, and its own
- * waits count from then, that is at the latest from its answer. */
-static uint64_t race_behind_until_ms(const struct ha_view *v, const struct ha_peer *self)
+/* Until when a rival with more WAL goes first (S12). It may have started long after the lock became free. If it waits
+ * for an absent member, it stops only when it hears that this node has. */
+static uint64_t race_behind_until_ms(const struct ha_view *v)
 {
-    uint64_t wait_ms = eligibility_needs_boot_timeout(v, self) ? v->dynconf->boot_timeout_ms : 0;
+    uint64_t waited_ms = eligibility_has_waited_out(v) ? v->lock.leaderless_ms + v->dynconf->boot_timeout_ms : 0;
 
-    return MAX(race_start_ms(v), v->lock.answered_ms + wait_ms) + RACE_BEHIND_MS;
+    return MAX(MAX(race_start_ms(v), v->lock.answered_ms), waited_ms) + RACE_BEHIND_MS;
 }
 
 /* Set the reason, and give the result of race_won(). */
@@ -263,7 +263,7 @@ static bool race_won(const struct ha_view *v, struct ha_plan *plan)
             assert((p->unfit > self.unfit || p->away) && eligibility_has_all_commits(v, &self)); /* S70 */
         }
     }
-    turn_ms = (ahead != NULL ? race_behind_until_ms(v, &self) : race_start_ms(v) + head_start_ms) + overdue_ms +
+    turn_ms = (ahead != NULL ? race_behind_until_ms(v) : race_start_ms(v) + head_start_ms) + overdue_ms +
               (uint64_t)rank * RACE_RANK_MS;
     /* A better candidate may have waited for the last answer, too. It may also have seen the lock free only just before
      * its own answer, and waits for a missing one from then on. */

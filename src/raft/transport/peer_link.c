@@ -101,17 +101,14 @@ static void note_tls_failure(struct peers *p, struct peer_info *info, enum net_e
     peers_changed(p);
 }
 
-/* After a quick reboot, a peer refuses this node until the former connection has been silent for LIVE_MS. If that peer
- * is lost before the next call, its refusal would keep this node from leading for ever (L28). A true copy is refused
- * again later, and that refusal stays (S102). */
-static void forget_early_refusal(struct peers *p, struct peer *peer)
+/* After a quick reboot, a peer refuses this node as a copy until the former connection has been silent for LIVE_MS. If
+ * that peer is lost before the next call, nothing tells whether it was right. */
+static void doubt_early_refusal(struct peers *p, struct peer *peer)
 {
-    struct peer_info *info = peers_info(p, peer);
-
-    if (!peer->mistook_us || info->dispute.standing != STANDING_REFUSED)
+    if (!peer->mistook_us)
         return;
     peer->mistook_us = false;
-    info->dispute = (struct dispute){0};
+    peers_info(p, peer)->dispute.doubtful = true;
     peers_changed(p);
 }
 
@@ -138,7 +135,7 @@ void link_end(struct link *l, enum net_end end, const char *reason)
         peers_info(p, peer)->refusal_code = end_codes[end];
     }
     if (unanswered && peer->current == NULL)
-        forget_early_refusal(p, peer);
+        doubt_early_refusal(p, peer);
     if (dial_failed && peer->current == NULL && end_codes[end] != CODE_NONE)
         note_tls_failure(p, peers_info(p, peer), end, reason);
     peer_forget_guest(p, peer);
@@ -538,6 +535,7 @@ static void link_up(struct link *l)
     info->connections++;
     info->committed = l->hello.claim.committed;
     info->dispute = (struct dispute){0};
+    peer->mistook_us = false;
     info->refused = HELLO_OK;
     info->refusal[0] = 0;
     info->refusal_code = CODE_NONE;

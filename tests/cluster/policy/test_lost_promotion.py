@@ -132,7 +132,7 @@ def test_a_standby_on_an_abandoned_timeline_is_not_elected(make_cluster):
     last.kill_all()
 
     follower.start()
-    wait_behind(follower)
+    wait_for(lambda: "it is on the abandoned timeline 2" in follower.log(), "an election that it may not win")
     last.start()
     assert cluster.wait_healthy([last, follower]).value("select count(*) from t") == 4000
 

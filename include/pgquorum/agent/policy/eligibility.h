@@ -98,8 +98,8 @@ const char *obstacle_text(enum obstacle obstacle);
 bool eligibility_ranks_before(const struct ha_view *v, const struct ha_peer *a, const struct ha_peer *b);
 /* Finds the eligible member of the highest rank, this node included. False if there is none. */
 bool eligibility_successor(const struct ha_view *v, enum lead_purpose purpose, struct ha_peer *ret);
-/* Whether the candidate has to wait out boot_timeout, or has done so, since a member that it must hear is absent. */
-bool eligibility_needs_boot_timeout(const struct ha_view *v, const struct ha_peer *candidate);
+/* Whether this node may be elected only because it has waited boot_timeout for an absent member. */
+bool eligibility_has_waited_out(const struct ha_view *v);
 /* Whether the candidate is proven to have every commit that was acknowledged to a client. */
 bool eligibility_has_all_commits(const struct ha_view *v, const struct ha_peer *candidate);
 /* Whether the member is further behind than maximum_lag_on_failover, even if that does not bar it. */

@@ -43,6 +43,7 @@ struct ha_peer { /* another member, known by its record or its status */
     bool fresh;        /* its newest status is at most 2 s old */
     bool log_ahead;    /* dcs_lacks_entries_of(); known only until this node has started (other_side.h) */
     enum standing standing; /* of this node against it */
+    bool refusal_doubtful;  /* as in struct dispute */
     bool fresh_at_free;/* it was fresh when the lock became free */
     bool final;        /* it has answered with positions taken after the lock became free */
     bool after_crash;  /* its newest status arrived after our PostgreSQL crashed */
@@ -90,6 +91,7 @@ struct ha_peer { /* another member, known by its record or its status */
     uint64_t known_lsn; /* as in member_status: it votes with this, if that is more than lsn */
     bool damaged;       /* its WAL cannot be read that far; lsn is what can */
     bool maybe_short;   /* as in pg_facts */
+    bool waited_out;    /* eligibility_has_waited_out() */
     bool recovering;    /* its PostgreSQL is starting, and advances */
     uint64_t stop_lsn; /* as in member_status */
     uint64_t fork_lsn; /* where the cluster's history leaves its timeline; 0 if it does not */
@@ -127,6 +129,7 @@ struct ha_lock { /* as applied */
     uint64_t grant_lsn;  /* the holder's position when it got the lock */
     uint64_t grant_fork_lsn; /* where an earlier holder's promotion had left the timeline of that position; 0 none */
     bool elected;            /* state_holder_was_elected() */
+    bool promoted;           /* the holder has begun the newest timeline since its grant */
     uint32_t grant_timeline;
     uint64_t holder_lsn; /* its greatest position known to anybody who answered */
     uint32_t reserved_timeline; /* for a promotion in this epoch; 0 none, it takes the lock anew */

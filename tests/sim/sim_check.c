@@ -61,6 +61,7 @@ struct sim_check {
     size_t lost_nr;
     struct state_sync sync;     /* as of `index` */
     uint64_t sync_off_index;    /* greatest at which an agent has seen the mode off */
+    struct sim_pos sync_began;  /* what was promised when the set last became active, as by a restore */
     bool sync_changed;          /* since S13 was looked at last, ... */
     struct sim_pos sync_judged; /* ... when so much was acknowledged */
     struct state_lock lock; /* as of that index */
@@ -618,6 +619,15 @@ static void say_sync(const struct sim *s, const struct state_sync *sync)
     sim_note(s, NULL, "SET of %s, quorum %" PRIu32 ":%s", sync->active ? sync->primary : "nobody", sync->quorum, names);
 }
 
+/* A candidate has recorded the first set after the mode was switched on, and has given up before any commit. */
+static bool takes_back_unused_set(const struct sim *s, const struct state *state)
+{
+    struct sim_pos began = s->check->sync_began, acked = s->clients.acked_sync;
+
+    return state->lock.phase == LOCK_FREE && state->sync_before_epoch == state->lock.epoch &&
+           !state->sync_before.active && acked.branch == began.branch && acked.lsn == began.lsn;
+}
+
 /* Somebody applied what nobody had applied before. */
 static void check_newest(struct sim_node *n, const struct state *state)
 {
@@ -662,7 +672,10 @@ static void check_newest(struct sim_node *n, const struct state *state)
         sim_moment(s, SIM_SYNCED);
     if (state->sync.version != c->sync.version) {
         s->stats.situations[SIM_SYNC_SWITCHED] += c->sync.version != 0 && c->sync.active != state->sync.active;
-        if (!state->sync.active && s->clients.acked_sync.branch != 0 && c->sync_off_index < c->sync.version)
+        if (!c->sync.active)
+            c->sync_began = s->clients.acked_sync;
+        if (!state->sync.active && s->clients.acked_sync.branch != 0 && c->sync_off_index < c->sync.version &&
+            !takes_back_unused_set(s, state))
             sim_fail(s, "S13: the synchronous set was given up, and nobody has switched the mode off");
         say_sync(s, &state->sync);
         c->sync = state->sync;

@@ -241,6 +241,7 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
     const struct state_lock *lock = &s->lock;
     const struct guard_facts *page = &v->page;
     bool page_holds;
+    const struct state_member *holder = state_find_member(s, lock->holder);
 
     a->cfg.guard.facts(a->cfg.guard.ctx, &v->page);
     v->lock.phase = dcs_bound(a->cfg.dcs) ? LOCK_SEALED : lock->phase; /* free, but not for this node yet */
@@ -255,9 +256,7 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
                                  ? candidate_fork_lsn(s, lock->grant_timeline)
                                  : 0;
     v->lock.elected = state_holder_was_elected(s);
-    v->lock.promoted = lock->timeline > lock->grant_timeline &&
-                       ANY_OF(s->members, s->members_nr, m,
-                              m->led_timeline == lock->timeline && strcmp(m->name, lock->holder) == 0);
+    v->lock.promoted = lock->timeline > lock->grant_timeline && holder != NULL && holder->led_timeline == lock->timeline;
     v->lock.unenforced = lock->unenforced;
     v->lock.deposed = state_holder_deposed(s);
     v->lock.converting = state_converting(s);

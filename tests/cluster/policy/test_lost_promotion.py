@@ -44,6 +44,16 @@ def wait_behind(node, told=0):
     wait_for(lambda: refusal.search(node.log()[told:]), f"an election that {node} may not win")
 
 
+def lose_rows_with(ahead, primary, lagging, rows):
+    """Only `ahead` receives the rows. It is lost together with the primary, and `lagging` may not take over."""
+    send_only_to(ahead, primary)
+    commit_without(lagging, primary, rows)
+    wait_for(lambda: ahead.value("select count(*) from t") == rows, f"{ahead} to get ahead")
+    ahead.kill_all()
+    primary.kill_all()
+    wait_behind(lagging)
+
+
 def asynchronous_cluster(make_cluster):
     """Three database hosts, each of which has a majority with the two witnesses."""
     cluster = init_cluster(make_cluster, size=3, witness=True)
@@ -86,12 +96,7 @@ def test_the_last_primary_wins_against_that_member(make_cluster):
     cluster = asynchronous_cluster(make_cluster)
     first = cluster.primary()
     forked, last = (node for node in cluster.databases() if node is not first)
-    send_only_to(forked, first)
-    commit_without(last, first, 8000)
-    wait_for(lambda: forked.value("select count(*) from t") == 8000, f"{forked} to get ahead")
-    forked.kill_all()
-    first.kill_all()
-    wait_behind(last)
+    lose_rows_with(forked, first, last, 8000)
     cluster.cli("failover", "--candidate", last.name, "--force", node=last)
     wait_for(lambda: last.rest("/history")[1], "the record of the promotion")
     last.sql("insert into t values ('acknowledged')")
@@ -111,12 +116,7 @@ def test_a_standby_on_an_abandoned_timeline_is_not_elected(make_cluster):
     cluster = asynchronous_cluster(make_cluster)
     follower = cluster.primary()
     last, abandoned = (node for node in cluster.databases() if node is not follower)
-    send_only_to(last, follower)
-    commit_without(abandoned, follower, 4000)
-    wait_for(lambda: last.value("select count(*) from t") == 4000, f"{last} to get ahead")
-    last.kill_all()
-    follower.kill_all()
-    wait_behind(abandoned)
+    lose_rows_with(last, follower, abandoned, 4000)
     cluster.cli("failover", "--candidate", abandoned.name, "--force", node=abandoned)
     follower.start()
     wait_follows(follower)
@@ -201,12 +201,7 @@ def test_a_failed_manual_failover_does_not_repeat_itself(make_cluster):
     first.sql("create table t (note text)")
     cluster.wait_caught_up()
     forked.edit({"postgresql": {"pre_promote": "false"}})
-    send_only_to(forked, first)
-    commit_without(lagging, first, 8000)
-    wait_for(lambda: forked.value("select count(*) from t") == 8000, f"{forked} to get ahead")
-    forked.kill_all()
-    first.kill_all()
-    wait_behind(lagging)
+    lose_rows_with(forked, first, lagging, 8000)
     cluster.cli("failover", "--candidate", last.name, "--force", node=last)
     wait_follows(lagging)
     send_no_more_wal(last)

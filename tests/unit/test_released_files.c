@@ -1,24 +1,30 @@
 /* The files that releases keep in and beside the data directory, where a package upgrade leaves them. Releases 0.5.0
- * and 0.6.0 use these names and texts: never change them. A failure here means that an upgraded member would forget
+ * to 0.7.0 use these names and texts: never change them. A failure here means that an upgraded member would forget
  * what its data has been through, or lose sight of data that it keeps. */
 
+#include "http/samples/sample.h"
 #include "jobs/common/job.h"
 #include "jobs/scrub/place.h"
 #include "os/fs.h"
 #include "pgdata/conf/promotion_block.h"
 #include "pgdata/files/kept_data.h"
 #include "pgdata/files/reserve_files.h"
+#include "pgdata/wal/gap_record.h"
 #include "pgquorum/agent/known_members.h"
 #include "pgquorum/agent/policy/hand_start.h"
+#include "pgquorum/agent/policy/inheritance.h"
 #include "pgquorum/agent/policy/provenance.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
+#include "pgquorum/base/err.h"
 #include "pgquorum/base/file_head.h"
+#include "pgquorum/base/json.h"
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/raft/timeline.h"
 #include "scene.h"
 
+#include <fcntl.h>
 #include <ftw.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -77,6 +83,7 @@ static void test_names_in_the_data_directory(void **unused)
     assert_string_equal(KEPT_UNTOUCHED_FILE, "pgsql_tmp.pgquorum-untouched");
     assert_string_equal(KEPT_SCRUB_FILE, "pgsql_tmp.pgquorum-scrub");
     assert_string_equal(KEPT_STARTS_FILE, "pgsql_tmp.pgquorum-starts");
+    assert_string_equal(KEPT_INHERITANCE_FILE, "pgsql_tmp.pgquorum-inheritance");
     assert_string_equal(BLOCK_POINTER_FILE, "pgsql_tmp.pgquorum-block");
     assert_string_equal(SLOT_NOTE_FILE, "pgquorum");
 }
@@ -288,6 +295,117 @@ static void test_reserve(void **unused)
     assert_true(reserve_is_marked("raft"));
 }
 
+static void test_inheritance(void **unused)
+{
+    static const char stored[] = "postmaster 4711 123456 1799053200000000\ncertain 1\ncommit_wait 2\n";
+    static struct scene s;
+    struct inheritance read;
+    char text[INHERITANCE_LEN];
+
+    (void)unused;
+    scene_init(&s);
+    s.pg = (struct pg_facts){.run = PG_RUN_UP, .query_ms = 1, .recovery = true, .adopted = true};
+    s.pg.pid = 4711;
+    s.pg.start_ticks = 123456;
+    s.pg.postmaster_start_us = 1799053200000000;
+    snprintf(s.pg.inheritance, sizeof(s.pg.inheritance), "%s", stored);
+    read = inheritance_of(&s.pg);
+    assert_true(read.position_certain);
+    assert_int_equal(read.commit_wait, COMMIT_WAIT_NOT_ALL);
+
+    s.v.sync.commit_wait = read.commit_wait;
+    assert_true(inheritance_text(&s.v, text));
+    assert_string_equal(text, stored);
+}
+
+static void test_given_up_wal(void **unused)
+{
+    char segment[WAL_NAME_LEN], errmsg[ERRMSG_LEN];
+
+    (void)unused;
+    put("raft/wal-given-up-7171682213660700852-0000000200000001000000A5", "");
+    gap_record_read("raft", 7171682213660700852, segment);
+    assert_string_equal(segment, "0000000200000001000000A5");
+    assert_int_equal(gap_record_extend("raft", 7171682213660700852, "0000000200000001000000B0", errmsg), 0);
+    assert_true(has_file("raft", "wal-given-up-7171682213660700852-0000000200000001000000B0"));
+}
+
+enum { STORED_MINUTE = 29984220,
+       STORED_SLOT = 6300,
+       STORED_SLOT_BYTES = 4096 };
+
+static const char *const stored_figures[] = {
+    "sessions_cpu",
+    "sessions_disk",
+    "sessions_lock",
+    "sessions_standby",
+    "sessions_other",
+    "sessions_client",
+    "primary",
+    "commits_per_second",
+    "errors_per_second",
+    "rows_read_per_second",
+    "connections",
+    "connection_limit",
+    "replay_lag_bytes",
+    "cpu_percent",
+    "disk_free_bytes",
+    "disk_size_bytes",
+    "primary_wal_bytes_per_second",
+    "primary_commits_per_second",
+    "primary_connections",
+    "primary_waiting",
+};
+
+static void append_double(struct buf *out, double value)
+{
+    uint64_t bits;
+
+    memcpy(&bits, &value, sizeof(bits));
+    buf_u64(out, bits);
+}
+
+/* One minute. Its figures have the values 1, 2, 3 and so on, each measured for 60 s. */
+static void put_activity_history(const char *path)
+{
+    buf_auto slot = {.max = STORED_SLOT_BYTES};
+    fd_auto fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+
+    buf_u32(&slot, 0xc69ec8fe); /* CRC-32C */
+    buf_u32(&slot, 485);        /* length */
+    buf_u32(&slot, 1);          /* version */
+    buf_u64(&slot, STORED_MINUTE);
+    buf_u32(&slot, LENGTH_OF(stored_figures));
+    for (unsigned i = 0; i < LENGTH_OF(stored_figures); i++) {
+        append_double(&slot, i + 1);
+        append_double(&slot, 60);
+    }
+    buf_str(&slot, "[{\"member\":\"n1\",\"agent\":\"started\",\"time\":\"2027-01-04T09:00:05+00:00\"}]");
+    buf_str(&slot, "{\"errors\":{\"0badf00d\":{\"database\":\"app\",\"sqlstate\":\"40P01\",\"count\":3}}}");
+    assert_int_equal(ftruncate(fd, 41287680), 0);
+    assert_int_equal(pwrite(fd, slot.bytes, slot.len, (off_t)STORED_SLOT * STORED_SLOT_BYTES), slot.len);
+}
+
+static void test_activity_history(void **unused)
+{
+    fd_auto fd = -1;
+    struct sample sample;
+    const json_t *error;
+
+    (void)unused;
+    put_activity_history("raft/activity-history");
+    fd = sample_file_open("raft/" SAMPLE_FILE);
+    assert_true(sample_file_read(fd, STORED_MINUTE, READ_ALL, &sample));
+    for (unsigned i = 0; i < LENGTH_OF(stored_figures); i++) {
+        assert_string_equal(figure_rows[i].name, stored_figures[i]);
+        assert_true(sample.figures.of[i].value == i + 1 && sample.figures.of[i].seconds == 60);
+    }
+    assert_string_equal(member_text(json_array_get(sample.events, 0), "agent"), "started");
+    error = json_object_get(json_object_get(sample.details, "errors"), "0badf00d");
+    assert_int_equal(member_count(error, "count"), 3);
+    sample_close(&sample);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -300,6 +418,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_kept_directories, enter_directory, remove_directory),
         cmocka_unit_test_setup_teardown(test_notes_of_kept_data, enter_directory, remove_directory),
         cmocka_unit_test_setup_teardown(test_reserve, enter_directory, remove_directory),
+        cmocka_unit_test(test_inheritance),
+        cmocka_unit_test_setup_teardown(test_given_up_wal, enter_directory, remove_directory),
+        cmocka_unit_test_setup_teardown(test_activity_history, enter_directory, remove_directory),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

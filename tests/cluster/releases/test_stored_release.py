@@ -15,7 +15,7 @@ from stored_release import SITES, STORED, StoredCluster, place_in_sites, replica
 pytestmark = pytest.mark.gate
 
 
-@pytest.fixture(params=["03f9f78", "c9458f8", "3b46ea49", "0c106702", "4e13a12f", "f9aa6b70"])
+@pytest.fixture(params=["03f9f78", "c9458f8", "3b46ea49", "0c106702", "4e13a12f", "f9aa6b70", "ff35119b"])
 def cluster(request):
     with StoredCluster() as made, tarfile.open(STORED / f"{request.param}.tar.xz") as archive:
         archive.extractall(made.directory)
@@ -58,7 +58,8 @@ def test_raft_directories(cluster):
     cluster.patch({"maximum_lag_on_failover": 4711})
 
 
-@pytest.mark.parametrize("cluster", ["c9458f8", "3b46ea49", "0c106702", "4e13a12f", "f9aa6b70"], indirect=True)
+@pytest.mark.parametrize("cluster", ["c9458f8", "3b46ea49", "0c106702", "4e13a12f", "f9aa6b70", "ff35119b"],
+                         indirect=True)
 def test_join_tokens(cluster):
     def lasting(tokens):
         """Whether a token has expired depends on today's date."""
@@ -73,7 +74,7 @@ def test_join_tokens(cluster):
             assert_contains(found, row, row)
 
 
-@pytest.mark.parametrize("cluster", ["3b46ea49", "0c106702", "4e13a12f", "f9aa6b70"], indirect=True)
+@pytest.mark.parametrize("cluster", ["3b46ea49", "0c106702", "4e13a12f", "f9aa6b70", "ff35119b"], indirect=True)
 def test_procedures(cluster):
     stored = json.loads(Path(cluster.directory, "procedures.json").read_text())["procedures"]
     assert [row["state"] for row in stored] == ["succeeded"] * 2  # snapshot, then log
@@ -84,7 +85,8 @@ def test_procedures(cluster):
             assert_contains(found, row, row)
 
 
-@pytest.mark.parametrize("cluster", ["0c106702-incidents", "4e13a12f-incidents", "f9aa6b70-incidents"], indirect=True)
+@pytest.mark.parametrize("cluster", ["0c106702-incidents", "4e13a12f-incidents", "f9aa6b70-incidents",
+                                     "ff35119b-incidents"], indirect=True)
 def test_sites_takeover_scrub_and_damage(cluster):
     stored = stored_state(cluster)
     (scrub,) = json.loads(Path(cluster.directory, "procedures.json").read_text())["procedures"]

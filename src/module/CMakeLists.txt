@@ -2,7 +2,7 @@
 # runtime that the server lacks. It is stripped, so no path gets into its bytes.
 get_directory_property(warnings COMPILE_OPTIONS)
 list(FILTER warnings INCLUDE REGEX "^-W")
-add_library(commit_module MODULE early_login.c hold_cancel.c)
+add_library(commit_module MODULE early_login.c hold_commit.c hold_stream.c module.c server.c)
 set_target_properties(commit_module PROPERTIES
   COMPILE_OPTIONS "${warnings}"
   LINK_OPTIONS "-s;-Wl,-z,relro,-z,now,--build-id=none"

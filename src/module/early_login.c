@@ -1,9 +1,12 @@
 #include "early_login.h"
 
+#include "server.h"
 #include "server_abi.h"
 
 #include <stdio.h>
 #include <string.h>
+
+enum { WORKER_SLEEP_MS = 100 };
 
 static bool clients_are_shut_out(void)
 {
@@ -28,6 +31,18 @@ static void on_report(struct ErrorData *unused)
     if (clients_are_shut_out()) {
         errcode(ABI_ERRCODE_CANNOT_CONNECT_NOW);
         errmsg_internal("the database system is starting up: pgquorum admits clients when a standby has caught up");
+    }
+}
+
+/* A parallel worker serves a session that has been admitted. Another may not have unblocked its signals yet. */
+void early_login_keep_worker(void)
+{
+    if (MyBgworkerEntry == NULL || ParallelWorkerNumber >= 0)
+        return;
+    while (clients_are_shut_out()) {
+        if (server_stops())
+            proc_exit(1);
+        server_sleep(WORKER_SLEEP_MS);
     }
 }
 

@@ -1,4 +1,4 @@
-/* What the agent and the commit module (hold_cancel.c) agree on. A server outlives its agent, so the agent of a later
+/* What the agent and the commit module (module.c) agree on. A server outlives its agent, so the agent of a later
  * release reads these values too. */
 #ifndef PGQUORUM_HOLD_CANCEL_H
 #define PGQUORUM_HOLD_CANCEL_H
@@ -8,6 +8,10 @@
 #define MODULE_PARAMETER "pgquorum.commit_module"
 #define MODULE_NOT_LOADED "not loaded"
 #define MODULE_LOADED "loaded by postmaster %d"
+/* The module sets this one to MODULE_LOADED too. That of 0.7.0, which holds only cancel requests, does not. */
+#define MODULE_HOLDS_ALL "pgquorum.commit_module_holds_all"
+/* The agent sets this one to "on" in postgresql.conf while it chooses the synchronous standbys. */
+#define MODULE_MANAGED_SET "pgquorum.manages_synchronous_set"
 
 /* The versions whose headers test_commit_module.py compares with server_abi.h. */
 #define MODULE_OLDEST_MAJOR 12

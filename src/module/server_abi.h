@@ -5,6 +5,7 @@
 
 #include <signal.h>
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 /* PostgreSQL has these names without the prefix. */
@@ -15,11 +16,20 @@ enum {
     ABI_XACT_EVENT_PRE_COMMIT = 5,
     ABI_XACT_EVENT_PRE_PREPARE = 7,
     ABI_SYNCHRONOUS_COMMIT_LOCAL_FLUSH = 1,
+    ABI_SYNC_REP_WAIT_FLUSH = 1,
+    ABI_SYNC_REP_WAIT_APPLY = 2,
+    ABI_NUM_SYNC_REP_WAIT_MODE = 3,
+    ABI_DestNone = 0,
+    ABI_WL_TIMEOUT = 1 << 3,
+    ABI_WL_EXIT_ON_PM_DEATH = 1 << 5,
+    ABI_PG_WAIT_EXTENSION = 0x07000000,
     ABI_PGC_POSTMASTER = 1,
+    ABI_PGC_SIGHUP = 2,
     ABI_PGC_S_ARGV = 4,
     ABI_ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION = 0x202,
     ABI_ERRCODE_CANNOT_CONNECT_NOW = 0x30201c5,
 };
+#define ABI_PM_STATUS_STOPPING "stopping"
 
 /* Pg_magic_struct of a 64-bit server. Older versions have only its beginning. */
 struct magic_block {
@@ -35,25 +45,86 @@ struct magic_block {
 #define MAGIC_LEN_FROM_15(major) ((major) < 18 ? 56 : 72)
 #define MAGIC_LEN(major) ((major) < 15 ? MAGIC_LEN_BEFORE_15(major) : MAGIC_LEN_FROM_15(major))
 
+enum { WAL_PAGE_MIN = 1024,
+       WAL_PAGE_HEADER_MAX = 40 };
+
+/* PQcommMethods. From version 14 on it lacks the last two. */
+struct comm_methods {
+    void (*comm_reset)(void);
+    int (*flush)(void);
+    int (*flush_if_writable)(void);
+    bool (*is_send_pending)(void);
+    int (*putmessage)(char type, const char *data, size_t len);
+    void (*putmessage_noblock)(char type, const char *data, size_t len);
+    void (*of_copy[2])(void);
+};
+#define COMM_METHODS_LEN(major) ((major) < 14 ? sizeof(struct comm_methods) : offsetof(struct comm_methods, of_copy))
+
+/* The beginning of WalSnd. */
+struct wal_sender {
+    int pid, state;
+    uint64_t sent_lsn; /* of a logical sender: the end of the last record that it has decoded */
+};
+#define SENDER_PRIORITY_OFFSET(major) ((major) == 12 ? 88 : 72)
+
+/* The beginning of WalSndCtlData. Other processes write the positions, and 64-bit machines read them in one piece. */
+struct wal_senders {
+    void *queues[ABI_NUM_SYNC_REP_WAIT_MODE][2];
+    volatile uint64_t lsn[ABI_NUM_SYNC_REP_WAIT_MODE];
+};
+
+union command_tag {
+    const char *name; /* 12 */
+    unsigned number;
+};
+
+struct ErrorData;
+struct Latch;
+
 void RegisterXactCallback(void (*callback)(unsigned event, void *argument), void *argument);
 uint32_t GetTopTransactionIdIfAny(void);
+bool IsTransactionBlock(void);
 int64_t GetCurrentStatementStartTimestamp(void);
+int64_t GetCurrentTimestamp(void);
 const char *GetConfigOption(const char *name, bool missing_ok, bool restrict_privileged);
 void SetConfigOption(const char *name, const char *value, unsigned context, unsigned source);
+void ProcessConfigFile(unsigned context);
+void SyncRepInitConfig(void);
+bool RecoveryInProgress(void);
 bool PostmasterIsAliveInternal(void);
+int WaitLatch(struct Latch *latch, int events, long timeout_ms, uint32_t wait_event);
+void SetLatch(struct Latch *latch);
+void ProcessInterrupts(void);
+void proc_exit(int code);
 int geterrcode(void);
 int errcode(int code);
 int errmsg_internal(const char *format, ...);
 
-extern volatile sig_atomic_t QueryCancelPending;
-extern int synchronous_commit;
+extern volatile sig_atomic_t InterruptPending, QueryCancelPending, ProcDiePending, ConfigReloadPending;
+extern int synchronous_commit, ParallelWorkerNumber;
+extern unsigned whereToSendOutput;
+extern bool am_db_walsender;
+extern char *SyncRepStandbyNames;
 extern struct Port *MyProcPort;
+extern struct Latch *MyLatch;
 extern struct BackgroundWorker *MyBgworkerEntry;
 extern struct PortalData *ActivePortal;
-struct ErrorData;
+extern struct ReplicationSlot *MyReplicationSlot;
 extern void (*emit_log_hook)(struct ErrorData *error);
-#ifndef ANALYZE_H /* its arguments differ between versions, and the module reads none */
-extern void (*post_parse_analyze_hook)(void);
+
+/* These have other types in the real headers, or in some versions. The test checks what the module relies on. */
+#ifndef POSTGRES_H
+extern const struct comm_methods *PqCommMethods;
+extern struct wal_sender *MyWalSnd;
+extern struct wal_senders *WalSndCtl;
+uint64_t GetFlushRecPtr(uint32_t *ret_timeline); /* before version 15 it reads no argument */
+extern void (*post_parse_analyze_hook)(void);    /* the module reads none of its arguments */
+/* Each argument fits into a pointer, and the module only passes them on. Before version 14 there are seven. */
+typedef void utility_function(void *, void *, void *, void *, void *, void *, void *, void *);
+utility_function standard_ProcessUtility;
+extern utility_function *ProcessUtility_hook;
+union command_tag CreateCommandTag(void *statement);
+__attribute__((weak)) const char *GetCommandTagName(unsigned tag); /* from version 13 */
 #endif
 
 #endif

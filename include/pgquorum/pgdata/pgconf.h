@@ -34,6 +34,7 @@ struct pgconf_in {
     const char *config_dir;
     const char *include;          /* file that the generated one includes */
     const char *sync_names;       /* the agent's synchronous_standby_names; NULL = the user's own */
+    bool sync_mode;               /* the agent chooses the synchronous standbys */
     uint64_t epoch;               /* pgquorum.epoch, 0 = none */
     bool standby;                 /* will run as a standby */
     bool paused;                  /* nobody would start it again */
@@ -91,6 +92,8 @@ int64_t pgconf_control_limit(const struct controldata *control, const char *name
 int pgconf_raise_limits(const struct pgconf_in *in, json_t *parameters);
 /* Whether a parameter belongs to recovery; name in any case. */
 bool pgconf_is_recovery(const char *name);
+/* Whether it is one of the parameters that pgquorum adds to PostgreSQL's; name in any case. */
+bool pgconf_is_custom(const char *name);
 
 /* Option list or map (configuration.md 3.4) as "--key=value" or "--key" arguments, NUL-terminated
  * one behind the other, appended to out; *n counts up. Forbidden names (NULL-terminated list) are

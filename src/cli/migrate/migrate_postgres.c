@@ -92,7 +92,7 @@ static bool is_managed(const char *name, const struct migration *m)
         return json_object_size(m->dynconf.slots) > 0;
     return strncmp(name, "primary_", strlen("primary_")) == 0 || strcmp(name, "hba_file") == 0 ||
            strcmp(name, "ident_file") == 0 || strncmp(name, "recovery_target", strlen("recovery_target")) == 0 ||
-           strcmp(name, "pgquorum.epoch") == 0;
+           pgconf_is_custom(name);
 }
 
 static bool same_value(const char *name, const json_t *a, const json_t *b)

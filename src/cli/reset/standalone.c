@@ -75,11 +75,11 @@ static void keep_tls_file(struct standalone *a, const char *parameter, const cha
 static bool needs_cluster(const json_t *values, const char *name)
 {
     static const char *const of_agent[] = {"synchronous_standby_names", "synchronized_standby_slots",
-                                           "restart_after_crash", "pgquorum.epoch", NULL};
+                                           "restart_after_crash", NULL};
     static const char *const of_backups[] = {"archive_mode", "archive_command", "archive_timeout", "restore_command",
                                              NULL};
 
-    return text_listed(of_agent, name) ||
+    return text_listed(of_agent, name) || pgconf_is_custom(name) ||
            (text_listed(of_backups, name) && backup_is_own_command(member_text(values, "archive_command")));
 }
 

@@ -62,12 +62,12 @@ static bool is_tls(const char *name)
 static bool is_tried(const char *name)
 {
     static const char *const names[] = {
-        "pgquorum.epoch", "synchronous_standby_names", "synchronized_standby_slots", "sync_replication_slots",
+        "synchronous_standby_names", "synchronized_standby_slots", "sync_replication_slots",
         "hot_standby_feedback", "wal_receiver_status_interval", "wal_retrieve_retry_interval", "restart_after_crash",
         "max_standby_streaming_delay", "max_standby_archive_delay", "wal_recycle", "recovery_init_sync_method",
         "listen_addresses", "port", "cluster_name", "hba_file", "ident_file", "summarize_wal", NULL};
 
-    return !pgconf_is_recovery(name) && !text_listed(names, name);
+    return !pgconf_is_recovery(name) && !pgconf_is_custom(name) && !text_listed(names, name);
 }
 
 /* The part of a value that does not follow from the member's role. NULL if it is absent. */

@@ -1,6 +1,7 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/pgdata/pgconf.h"
 
+#include "module/hold_cancel.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/base/json.h"
@@ -299,6 +300,11 @@ bool pgconf_is_recovery(const char *name)
     return ANY_OF(recovery_names, LENGTH_OF(recovery_names), entry, strcasecmp(*entry, name) == 0);
 }
 
+bool pgconf_is_custom(const char *name)
+{
+    return strcasecmp(name, "pgquorum.epoch") == 0 || strcasecmp(name, MODULE_MANAGED_SET) == 0;
+}
+
 /* Recovery settings the user may give for a running standby; the others belong to the agent. */
 static bool recovery_user(const char *name)
 {
@@ -404,7 +410,7 @@ static int put_free(const struct pgconf_in *in, json_t *out, const json_t *param
     EACH_PAIR(parameters, key, value) {
         if (controlled_find(key) != NULL || pgconf_is_recovery(key))
             continue;
-        if (strcasecmp(key, "pgquorum.epoch") == 0)
+        if (pgconf_is_custom(key))
             continue;
         if (!name_is_plain(key)) {
             warn(warnings, key, "", "no parameter name, left out");
@@ -529,6 +535,8 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
         else
             rv |= put(out, "synchronous_standby_names", in->sync_names);
     }
+    if (in->sync_mode)
+        rv |= put(out, MODULE_MANAGED_SET, "on");
     if (in->epoch != 0) {
         snprintf(text, sizeof(text), "%" PRIu64, in->epoch);
         rv |= put(out, "pgquorum.epoch", text);

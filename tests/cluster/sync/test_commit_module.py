@@ -28,6 +28,42 @@ QUALIFIED = "unless its client has canceled the commit"
 on_every_version = pytest.mark.parametrize("major", range(OLDEST, NEWEST + 1))
 
 
+def is_of_type(expression, type_name):
+    return f"__builtin_types_compatible_p(typeof({expression}), {type_name})"
+
+
+def same_field(ours, theirs, field, their_field=None):
+    their_field = their_field or field
+    return (f"offsetof({ours}, {field}) == offsetof({theirs}, {their_field}) && "
+            + is_of_type(f"(({ours} *)0)->{field}", f"typeof((({theirs} *)0)->{their_field})"))
+
+
+def claims_about(major):
+    """What server_abi.h cannot declare as the real headers do."""
+    constants = re.findall(r"\bABI_(\w+) =", (SOURCES / "server_abi.h").read_text())
+    assert "XACT_EVENT_PRE_COMMIT" in constants
+    utility = ("void (PlannedStmt *, const char *, " + "bool, " * (major >= 14) + "ProcessUtilityContext, "
+               f"ParamListInfo, QueryEnvironment *, DestReceiver *, {'QueryCompletion' if major >= 13 else 'char'} *)")
+    methods = ("flush_if_writable", "is_send_pending", "putmessage", "putmessage_noblock")
+    tags = [is_of_type("CreateCommandTag", "unsigned (Node *)"),
+            is_of_type("GetCommandTagName", "const char *(unsigned)")]
+    return [f"PG_VERSION_NUM / 10000 == {major}", f"MAGIC_LEN({major}) == sizeof(Pg_magic_struct)",
+            "sizeof(struct magic_block) >= sizeof(Pg_magic_struct)",
+            *(f"(int)ABI_{name} == (int){name}" for name in constants),
+            "__builtin_strcmp(ABI_PM_STATUS_STOPPING, PM_STATUS_STOPPING) == 0",
+            is_of_type(f"post_parse_analyze_hook(0, 0{', 0' * (major >= 14)})", "void"),
+            is_of_type("standard_ProcessUtility", utility), is_of_type("*ProcessUtility_hook", utility),
+            *(tags if major >= 13 else [is_of_type("CreateCommandTag", "const char *(Node *)")]),
+            is_of_type("GetFlushRecPtr", f"uint64_t ({'uint32_t *' if major >= 15 else 'void'})"),
+            is_of_type("PqCommMethods", "const PQcommMethods *"), f"COMM_METHODS_LEN({major}) == sizeof(PQcommMethods)",
+            *(same_field("struct comm_methods", "PQcommMethods", method) for method in methods),
+            is_of_type("MyWalSnd", "WalSnd *"), same_field("struct wal_sender", "WalSnd", "sent_lsn", "sentPtr"),
+            f"SENDER_PRIORITY_OFFSET({major}) == offsetof(WalSnd, sync_standby_priority)",
+            is_of_type("MyWalSnd->sync_standby_priority", "int"),
+            is_of_type("WalSndCtl", "WalSndCtlData *"), same_field("struct wal_senders", "WalSndCtlData", "lsn"),
+            "SizeOfXLogLongPHD == WAL_PAGE_HEADER_MAX", "XLOG_BLCKSZ % WAL_PAGE_MIN == 0"]
+
+
 @on_every_version
 def test_declarations_match_the_real_headers(major, tmp_path):
     """The compiler refuses a second declaration of another type."""
@@ -36,19 +72,22 @@ def test_declarations_match_the_real_headers(major, tmp_path):
     include = next((place for place in places if place.exists()), None)
     if include is None:
         pytest.skip(f"the server headers of PostgreSQL {major} are not installed")
-    headers = ("postgres fmgr miscadmin access/xact parser/analyze postmaster/bgworker tcop/pquery utils/guc "
-               "storage/pmsignal server_abi").split()
-    constants = re.findall(r"\bABI_(\w+) =", (SOURCES / "server_abi.h").read_text())
-    assert "XACT_EVENT_PRE_COMMIT" in constants
-    claims = [f"PG_VERSION_NUM / 10000 == {major}", f"MAGIC_LEN({major}) == sizeof(Pg_magic_struct)",
-              "sizeof(struct magic_block) >= sizeof(Pg_magic_struct)",
-              f"__builtin_types_compatible_p(void, typeof(post_parse_analyze_hook(0, 0{', 0' * (major >= 14)})))",
-              *(f"(int)ABI_{name} == (int){name}" for name in constants)]
-    lines = [*(f'#include "{name}.h"' for name in headers),
-             *(f'_Static_assert({claim}, "{claim}");' for claim in claims)]
+    headers = ("fmgr miscadmin pgstat access/parallel access/xact access/xlog access/xlog_internal libpq/libpq "
+               "parser/analyze postmaster/bgworker replication/slot replication/syncrep replication/walsender "
+               "replication/walsender_private storage/ipc storage/latch storage/pmsignal tcop/pquery tcop/tcopprot "
+               "tcop/utility utils/guc utils/pidfile utils/timestamp").split()
+    headers += ["postmaster/interrupt"] * (major >= 13)
+    shared = (SOURCES / "server_abi.h").read_text().split("struct Latch;")[1].split("#ifndef POSTGRES_H")[0]
+    declared = {*re.findall(r"^(?!extern)[\w *]+[ *](\w+)\(", shared, re.M),
+                *re.findall(r"(\w+)[;,]", " ".join(re.findall(r"^extern [^(\n]*;", shared, re.M)))}
+    assert {"WaitLatch", "ProcDiePending", "SyncRepStandbyNames"} <= declared
+    lines = ['#include "postgres.h"', "#undef ENABLE_GSS",  # libpq.h would need Kerberos's headers
+             *(f'#include "{name}.h"' for name in headers),
+             *(f"typeof({name}) *has_{name};" for name in sorted(declared)),  # or ours would be the only declaration
+             '#include "server_abi.h"', *(f'_Static_assert({claim}, "{claim}");' for claim in claims_about(major))]
     (tmp_path / "xlocale.h").touch()  # conda-forge builds with a glibc that still has it
     subprocess.run(["gcc", "-fsyntax-only", "-D_GNU_SOURCE", f"-I{include}", f"-I{SOURCES}", f"-I{tmp_path}",
-                    "-xc", "-"], input="\n".join(lines), text=True, check=True)
+                    f"-idirafter{prefix}/include", "-xc", "-"], input="\n".join(lines), text=True, check=True)
 
 
 def single(make_cluster, **more):

@@ -239,6 +239,7 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
         .config_dir = pg->config_dir,
         .include = include,
         .sync_names = blocked ? "" : sync_names,
+        .sync_mode = pg->sync_mode,
         .epoch = pg->epoch,
         .standby = standby,
         .paused = pg->paused,

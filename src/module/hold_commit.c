@@ -1,0 +1,190 @@
+#include "hold_commit.h"
+
+#include "server.h"
+#include "server_abi.h"
+
+#include <signal.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+static volatile sig_atomic_t held;
+
+/* Some background workers make up a MyProcPort. */
+static bool serves_client(void)
+{
+    return MyProcPort != NULL && MyBgworkerEntry == NULL;
+}
+
+/* ---- cancel requests: the signal is blocked ---- */
+
+static sigset_t cancel_signal;
+static int64_t canceled_message; /* the start time of the client's message whose cancel is postponed; 0 none */
+
+static void hold_cancel(void)
+{
+    sigprocmask(SIG_BLOCK, &cancel_signal, NULL);
+    if (QueryCancelPending) { /* it came a moment ago, and would end the wait too */
+        QueryCancelPending = false;
+        raise(SIGINT);
+    }
+}
+
+/* A statement that has committed must not fail, or the client would repeat it. A cancel delivered now would make it
+ * fail as soon as the server logs its duration. So the cancel is kept for a further statement of the same message. */
+static void postpone_cancel(void)
+{
+    const struct timespec no_wait = {0};
+
+    while (sigtimedwait(&cancel_signal, NULL, &no_wait) == SIGINT) /* raise() and kill() can each have left one */
+        canceled_message = GetCurrentStatementStartTimestamp();
+}
+
+static void on_statement(void)
+{
+    if (canceled_message != 0 && canceled_message == GetCurrentStatementStartTimestamp())
+        raise(SIGINT);
+    canceled_message = 0;
+}
+
+/* ---- exits: the signals are intercepted, since a stop must get through ---- */
+
+static struct sigaction servers_sigterm, servers_sigquit;
+static volatile sig_atomic_t terminated; /* while held */
+
+/* The message with which a session ends would also send the result that it has buffered for the extended protocol, and
+ * some drivers take that for the commit. A worker's own handler may only set a flag, which would not end the wait. */
+static void end_in_silence(void)
+{
+    whereToSendOutput = ABI_DestNone;
+    ProcDiePending = true;
+    InterruptPending = true;
+    SetLatch(MyLatch);
+}
+
+static void on_exit_signal(int signo, siginfo_t *info, void *context)
+{
+    const struct sigaction *servers = signo == SIGTERM ? &servers_sigterm : &servers_sigquit;
+
+    if (held && signo == SIGTERM && !server_stops()) {
+        terminated = true;
+        return;
+    }
+    if (held)
+        end_in_silence();
+    if (servers->sa_flags & SA_SIGINFO)
+        servers->sa_sigaction(signo, info, context);
+    else
+        servers->sa_handler(signo);
+}
+
+static void intercept(int signo, struct sigaction *ret_servers)
+{
+    struct sigaction ours;
+
+    sigaction(signo, NULL, ret_servers);
+    if (ret_servers->sa_handler == SIG_DFL || ret_servers->sa_handler == SIG_IGN)
+        return;
+    ours = *ret_servers;
+    ours.sa_sigaction = on_exit_signal;
+    ours.sa_flags |= SA_SIGINFO;
+    sigaction(signo, &ours, NULL);
+}
+
+/* The handlers are wrapped at the first commit, when a worker has set its own, and never again: a library that has put
+ * its handler in front of ours may call ours. */
+static void hold_exit(void)
+{
+    static bool intercepting;
+
+    if (!intercepting) {
+        intercept(SIGTERM, &servers_sigterm);
+        intercept(SIGQUIT, &servers_sigquit);
+        intercepting = true;
+    }
+    if (ProcDiePending) { /* it came a moment ago, and would end the wait too */
+        ProcDiePending = false;
+        raise(SIGTERM);
+    }
+}
+
+/* S184. The postmaster's death ends every wait for a standby too, and those rows become visible. A process that still
+ * runs could find one, and report the success of a retry without any write. It exits without a message, which would
+ * also send the results that it has buffered. */
+static void exit_without_postmaster(void)
+{
+    if ((MyProcPort != NULL || MyBgworkerEntry != NULL) && !PostmasterIsAliveInternal())
+        _exit(2);
+}
+
+/* ---- commits ---- */
+
+static void hold(void)
+{
+    if (held || synchronous_commit <= ABI_SYNCHRONOUS_COMMIT_LOCAL_FLUSH)
+        return;
+    held = true;
+    hold_cancel();
+    hold_exit();
+}
+
+static void release(bool statement_complete)
+{
+    if (!held)
+        return;
+    if (ProcDiePending) /* or a subscription's worker would go on, and confirm the commit to its publisher */
+        exit_without_postmaster();
+    if (statement_complete && serves_client())
+        postpone_cancel();
+    held = false;
+    sigprocmask(SIG_UNBLOCK, &cancel_signal, NULL);
+    if (terminated) {
+        terminated = false;
+        raise(SIGTERM);
+    }
+}
+
+void hold_commit_event(unsigned event)
+{
+    switch (event) {
+    case ABI_XACT_EVENT_PRE_COMMIT:
+    case ABI_XACT_EVENT_PRE_PREPARE:
+        exit_without_postmaster();
+        if (GetTopTransactionIdIfAny() != 0)
+            hold();
+        break;
+    case ABI_XACT_EVENT_COMMIT:
+    case ABI_XACT_EVENT_PREPARE:
+        release(ActivePortal == NULL); /* a CALL, for one, commits inside its portal and goes on */
+        break;
+    case ABI_XACT_EVENT_ABORT:
+        release(false);
+        break;
+    default:
+        break;
+    }
+}
+
+static bool commits_prepared(void *statement)
+{
+    union command_tag tag = CreateCommandTag(statement);
+
+    return strcmp(GetCommandTagName != NULL ? GetCommandTagName(tag.number) : tag.name, "COMMIT PREPARED") == 0;
+}
+
+/* COMMIT PREPARED waits before any callback. It runs only outside a transaction block, so its own transaction ends at
+ * once, and that releases it. */
+static void on_utility(void *statement, void *b, void *c, void *d, void *e, void *f, void *g, void *h)
+{
+    if (!IsTransactionBlock() && commits_prepared(statement))
+        hold();
+    standard_ProcessUtility(statement, b, c, d, e, f, g, h);
+}
+
+void hold_commit_init(void)
+{
+    sigemptyset(&cancel_signal);
+    sigaddset(&cancel_signal, SIGINT);
+    post_parse_analyze_hook = on_statement;
+    ProcessUtility_hook = on_utility;
+}

@@ -1,0 +1,17 @@
+/* What several parts of the commit module ask of the server that they run in. */
+#ifndef PGQUORUM_MODULE_SERVER_H
+#define PGQUORUM_MODULE_SERVER_H
+
+#include <stdbool.h>
+
+#pragma GCC visibility push(hidden)
+int server_number(const char *setting);
+int server_major(void);
+/* Whether the postmaster has begun a shutdown. It may be called in a signal handler. */
+bool server_stops(void);
+/* Sleeps, and then acts on a cancel request, a termination or the postmaster's death as PostgreSQL does. So it may not
+ * return. */
+void server_sleep(long ms);
+#pragma GCC visibility pop
+
+#endif

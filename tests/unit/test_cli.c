@@ -786,6 +786,10 @@ static void connection_strings(void **state)
                "");
     assert_run(f, 0, "", "dsn -f asyncpg -r replica",
                "postgresql://10.0.0.11:5432,10.0.0.12:5432/postgres?target_session_attrs=prefer-standby\n", "");
+    assert_run(f, 0, "", "dsn -f postgres.js",
+               "postgresql://10.0.0.11:5432,10.0.0.12:5432/postgres?connect_timeout=2&keep_alive=1&"
+               "target_session_attrs=primary\n",
+               "");
     assert_int_equal(run(f, "", "dsn -f go --answer-timeout 5"), 2);
     assert_int_equal(run(f, "", "dsn -f uri --answer-timeout 5"), 2);
     assert_int_equal(run(f, "", "dsn -f jdbc --answer-timeout 0"), 2);

@@ -205,13 +205,14 @@ static const char *separator(struct buf *url)
     return strchr(buf_cstr(url), '?') != NULL ? "&" : "?";
 }
 
+/* For `read-write`, postgres.js 3 reads only default_transaction_read_only, which a standby has off too. */
 static void write_wanted_role(struct buf *out, const struct cluster *c, const struct connection *how,
                               const json_t *servers)
 {
-    if (chooses_by_role(c, how, servers)) {
-        buf_printf(out, "%starget_session_attrs=%s", separator(out),
-                   how->prefer_standby ? "prefer-standby" : "read-write");
-    }
+    const char *primary = how->driver == FOR_POSTGRES_JS ? "primary" : "read-write";
+
+    if (chooses_by_role(c, how, servers))
+        buf_printf(out, "%starget_session_attrs=%s", separator(out), how->prefer_standby ? "prefer-standby" : primary);
 }
 
 static void write_hostaddr(struct buf *out, const json_t *servers)

@@ -4,7 +4,7 @@ import contextlib
 from concurrent.futures import ThreadPoolExecutor
 
 from lab import processes
-from lab.features.canceled_commits import begin_commit, cancel_in_vain
+from lab.features.canceled_commits import HELD, begin_commit, cancel_in_vain, terminate
 from lab.features.configuration import cli, configure
 from lab.features.findings import in_api
 from lab.features.procedures import everywhere, postmasters
@@ -30,6 +30,7 @@ def test_replication(cluster):
         a_standby_cascades,
         a_rolling_restart_raises_wal_level,
         a_physical_slot_follows_its_consumer,
+        a_consumer_waits_for_the_standbys,
         a_logical_slot_outlives_two_primaries,
     )
 
@@ -101,7 +102,7 @@ def tags_choose_the_synchronous_standby(cluster, leader, writers):
 
 
 def strict_mode_waits_for_a_standby(cluster, leader, writers):
-    """The synchronous set does not become empty now, and a cancel request does not end the wait."""
+    """The synchronous set does not become empty now, and neither a cancel request nor a termination ends the wait."""
     configure(cluster, "-s", "synchronous_mode_strict=true")
     standby, other = synchronous_and_other(cluster, leader)
     tag(other, nosync=True)
@@ -113,12 +114,17 @@ def strict_mode_waits_for_a_standby(cluster, leader, writers):
     frozen = processes.freeze(lambda: standby.backends("walreceiver"))
     with contextlib.closing(leader.connect()) as connection, ThreadPoolExecutor() as pool:
         try:
+            other_session = leader.connect()
+            other_pid = other_session.get_backend_pid()
+            begin_commit(pool, leader, other_session, "insert into strict default values")
+            assert terminate(leader, other_pid)
             commit = begin_commit(pool, leader, connection, "insert into strict default values")
             cancel_in_vain(connection, commit)
             assert leader.value("select count(*) from strict") == 0 and not commit.done()
         finally:
             processes.thaw(frozen)
         assert (commit.result(), connection.notices) == (None, [])
+    wait_for(lambda: not processes.alive(other_pid), "the terminated session to end")
     for node in (standby, other):
         tag(node)
 
@@ -184,6 +190,26 @@ def a_physical_slot_follows_its_consumer(cluster, leader, writers):
         wait_for(lambda: slots(node, "restart_lsn::text")["archive"] == position, f"{position} on {node}")
     wait_for(lambda: "stray" not in slots(standby), "the undeclared slot to be dropped")
     assert "mine" in slots(standby)
+
+
+def a_consumer_waits_for_the_standbys(cluster, leader, writers):
+    leader.sql("create table held (id bigint)")
+    sender = f"select 1 from pg_stat_activity where backend_type = 'walsender' and {HELD}"
+    leader.sql("select pg_create_logical_replication_slot('held', 'test_decoding')")
+    consumer = Consumer(leader.dsn(), "held", "held")
+    consumer.start()
+    try:
+        writers.pause()
+        standbys = cluster.standbys()
+        receivers = processes.freeze(lambda: [pid for node in standbys for pid in node.backends("walreceiver")])
+        with ThreadPoolExecutor() as pool, processes.thawing(receivers):
+            begin_commit(pool, leader, leader.connect(), "insert into held values (1)")
+            wait_for(lambda: consumer.seen or leader.sql(sender), "the sender to reach the commit")
+            assert consumer.seen == []
+        consumer.wait_for([1])
+    finally:
+        consumer.stop()
+    wait_for(lambda: leader.sql("select pg_drop_replication_slot('held')"), "the slot to be free")
 
 
 def a_logical_slot_outlives_two_primaries(cluster, leader, writers):

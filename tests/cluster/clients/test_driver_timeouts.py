@@ -1,8 +1,9 @@
-"""Real drivers time out while their commits wait for the standbys, and then the primary's host is lost."""
+"""Real drivers time out while their commits wait for the standbys, and then the primary is lost."""
 
 import contextlib
 import os
 import shutil
+import signal
 import subprocess
 from pathlib import Path
 
@@ -17,7 +18,9 @@ from lab.postgres_versions import programs_of
 from lab.processes import environment, wait_for
 from lab.sql import query
 
-NAMES = ("libpq", "psycopg 3", "jdbc", "pgx", "lib/pq", "asyncpg")
+CANCELING = ("libpq", "psycopg 3", "jdbc", "pgx", "lib/pq", "asyncpg")
+EAGER = "postgres.js 3"  # 3.4.7 has no timeout, but takes a statement's result for its commit
+NAMES = (*CANCELING, EAGER)
 pytestmark = pytest.mark.skipif(not (DRIVERS and os.path.exists(JDBC) and shutil.which("javac")),
                                 reason="needs PGQUORUM_TEST_DRIVERS, pgJDBC and a JDK")
 
@@ -40,7 +43,7 @@ class Impatient:
 
     def is_held(self, node):
         waiting = "select pid from pg_stat_activity where wait_event = 'SyncRep' and strpos(query, %s) > 0"
-        return any(holds_a_cancel(pid) for pid, in node.sql(waiting, f"'{self.driver}'"))
+        return any(self.driver == EAGER or holds_a_cancel(pid) for pid, in node.sql(waiting, f"'{self.driver}'"))
 
 
 def wait_for_rows(clients, what, unless=lambda client: False):
@@ -49,7 +52,27 @@ def wait_for_rows(clients, what, unless=lambda client: False):
     wait_for(lambda: all(len(client.acknowledged()) >= wanted[client] or unless(client) for client in clients), what)
 
 
-def drivers_that_lose_rows(cluster):
+def lost_host(_cluster, _old):
+    pass
+
+
+def fencing(cluster, old):
+    postmaster = old.postmaster()
+    with processes.thawing([pid for node in cluster.standbys() for pid in node.freeze_agent()]):
+        wait_for(lambda: not processes.alive(postmaster), "the fencing")
+        old.kill_all()
+
+
+def crashed_backend(_cluster, old):
+    """The frozen agent hands no WAL over."""
+    sessions = [pid for pid, in old.sql("select pid from pg_stat_activity where usename = 'app'")]
+    with contextlib.closing(old.connect()) as victim:
+        old.freeze_agent()
+        processes.send([victim.get_backend_pid()], signal.SIGKILL)
+        wait_for(lambda: not any(map(processes.alive, sessions)), "the sessions to end")
+
+
+def drivers_that_lose_rows(cluster, fault):
     old = cluster.settle()
     password = Path(cluster.created["password_file"]).read_text().strip()
     query(old.dsn(dbname="app"), "create table orders (driver text, n int, primary key (driver, n));"
@@ -59,6 +82,7 @@ def drivers_that_lose_rows(cluster):
         wait_for_rows(clients, "the first rows")
         processes.freeze(lambda: old.backends("walsender"))
         wait_for_rows(clients, "each driver's timeout", unless=lambda client: client.is_held(old))
+        fault(cluster, old)
         old.kill_all()
         new = cluster.wait_primary(other_than=old)
         wait_for_rows(clients, "rows on the new primary")
@@ -71,13 +95,14 @@ def strict_cluster(make_cluster, major):
     return init_cluster(make_cluster, options=["--strict", "--database", "app"], bin_dir=programs_of(major))
 
 
+@pytest.mark.parametrize("fault", [lost_host, fencing, crashed_backend], ids=lambda fault: fault.__name__)
 @pytest.mark.parametrize("major", [13, 15, 18])
-def test_no_driver_loses_a_row(make_cluster, major):
-    assert drivers_that_lose_rows(strict_cluster(make_cluster, major)) == set()
+def test_no_driver_loses_a_row(make_cluster, major, fault):
+    assert drivers_that_lose_rows(strict_cluster(make_cluster, major), fault) == set()
 
 
 def test_every_driver_loses_rows_without_the_module(make_cluster):
     cluster = strict_cluster(make_cluster, 15)
     configure(cluster, "-s", "hold_commit_cancel=false")
     cluster.cli("restart", "--rolling", "--pending", "--force")
-    assert drivers_that_lose_rows(cluster) == set(NAMES)
+    assert drivers_that_lose_rows(cluster, crashed_backend) == set(NAMES)

@@ -7,9 +7,11 @@ import random
 import pytest
 
 from lab.features import blows
+from lab.features.canceled_commits import HELD
 from lab.features.debezium import (Debezium, application, debezium_cluster, declare, generation, in_app, missing,
                                    needs_debezium, out_of_order, repeated, wait_slots)
 from lab.processes import wait_for
+from lab.shape import wait_lag_known
 
 pytestmark = needs_debezium
 FAULTS = int(os.environ.get("PGQUORUM_DEBEZIUM_FAULTS", "20"))
@@ -101,7 +103,7 @@ def test_no_change_is_missing(major):
             undone = consumer.ids() - present
             print(f"{consumer}: {len(writers.ok())} acknowledged, {len(undone)} undone")
             assert not missing(consumer, writers) and not out_of_order(consumer, writers), consumer
-            assert major < 17 or not undone, consumer
+            assert not undone, consumer
         assert [generation(cluster, consumer.slot) for consumer in consumers] == generations
 
 
@@ -123,3 +125,32 @@ def test_an_undeclared_slot_loses_changes():
         in_app(cluster, "insert into events values (0)")
         by_slot.wait_for([0])
         assert missing(by_offset, writers) and missing(by_slot, writers)
+
+
+def test_offsets_in_memory_survive_a_host_that_is_lost_in_a_batch_job():
+    """Debezium reconnects with the position that it has reached, and would skip the new primary's commits up to it."""
+    in_memory = {"offset.storage": "org.apache.kafka.connect.storage.MemoryOffsetBackingStore"}
+    with (debezium_cluster(15, "--ttl", "6") as cluster, application(cluster) as writers,
+          Debezium(cluster, settings=in_memory) as debezium):
+        debezium.wait_streaming()
+        declare(cluster, "cdc")
+        old = wait_slots(cluster)
+        debezium.wait_for([writers.wait_writes(5).id])
+        standbys = cluster.standbys()
+        for standby in standbys:
+            cluster.network.slow(standby.address, "8mbit")
+        old.sql("set synchronous_commit = local; create table job as select repeat(md5(n::text), 50)"
+                " from generate_series(1, 25000) n")
+        wait_lag_known(old)
+        sender = ("select 1 from pg_stat_activity join pg_stat_replication using (pid) where datname = 'app'"
+                  f" and ({HELD} or flush_lsn >"
+                  " (select max(flush_lsn) from pg_stat_replication where usename <> 'debezium'))")
+        wait_for(lambda: old.sql(sender), "Debezium to be held, or to get ahead")
+        host_is_lost(cluster, old, [debezium])
+        for standby in standbys:
+            cluster.network.slow(standby.address, None)
+        writers.wait_writes(20)
+        writers.stop()
+        present = {number for (number,) in in_app(cluster, "select id from events")}
+        debezium.wait_for(present)
+        assert not writers.history.lost(present) and debezium.ids() == present and debezium.exits == 0

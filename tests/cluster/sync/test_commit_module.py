@@ -1,4 +1,4 @@
-"""A cancel request cannot end a commit's wait for a standby (S190), and the module for that harms nothing (S191)."""
+"""Nothing but a stop ends a commit's wait for a standby (S190), and the module for that harms nothing (S191)."""
 
 import contextlib
 import os
@@ -11,21 +11,19 @@ import psycopg2.errors
 import pytest
 
 from lab import isolation, plain_postgres
-from lab.cluster import ROOT
 from lab.features import releases
-from lab.features.canceled_commits import begin_commit, cancel_in_vain, has_module, holds_a_cancel
+from lab.features.canceled_commits import (MAJORS, SOURCES, begin_commit, cancel_in_vain, has_module, holds_a_cancel,
+                                           terminate)
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.host import init_cluster
 from lab.postgres_versions import programs_of
-from lab.processes import run, thaw, wait_for
+from lab.processes import alive, run, thaw, wait_for
 from lab.story import step, with_long_lease
 
-SOURCES = Path(ROOT, "src/module")
-OLDEST, NEWEST = map(int, re.findall(r"_MAJOR (\d+)", (SOURCES / "hold_cancel.h").read_text()))
 LIBRARIES = "shared_preload_libraries"
 QUALIFIED = "unless its client has canceled the commit"
-on_every_version = pytest.mark.parametrize("major", range(OLDEST, NEWEST + 1))
+on_every_version = pytest.mark.parametrize("major", MAJORS)
 
 
 def is_of_type(expression, type_name):
@@ -161,8 +159,19 @@ def test_only_a_waiting_commit_is_held(make_cluster, major):
             assert canceled_while_waiting(node, session, "commit") is None
             execute("begin; insert into t values ('plain')")
             assert canceled_while_waiting(node, session, "prepare transaction 'one'") is None
-            execute("commit prepared 'one'")
+            assert canceled_while_waiting(node, session, "commit prepared 'one'") is None
             assert rows("plain") == 3
+
+        with step("a termination ends a session after its commit, or at once if it does not wait"):
+            with stalled(node) as pool:
+                other, idle = node.connect(), node.connect()
+                other_pid = other.get_backend_pid()
+                begin_commit(pool, node, other, "insert into t values ('terminated')")
+                assert terminate(node, other_pid) and rows("terminated") == 0
+                idle.cursor().execute("set synchronous_commit = local; insert into t values ('idle')")
+                assert not terminate(node, idle.get_backend_pid())
+            wait_for(lambda: not alive(other_pid), "the session's end")
+            assert rows("terminated") == 1
 
         with step("the cancel ends a procedure or a script after that commit"):
             assert isinstance(canceled_while_waiting(node, session, "call fill('call')"), canceled)
@@ -201,6 +210,7 @@ def test_only_a_waiting_commit_is_held(make_cluster, major):
             await_standby(node, "absent")
             commit = begin_commit(pool, node, session, "insert into t values ('stop')")
             cancel_in_vain(session, commit)
+            assert terminate(node, pid)
             assert node.stop() == 0
             assert isinstance(commit.exception(), psycopg2.OperationalError)
             assert "database system is shut down" in node.whole_log()
@@ -253,6 +263,50 @@ def test_the_owners_libraries_stay(make_cluster):
         cluster.cli("restart", node.name, "--force", check=False)
         seen_everywhere(node, "config_fallback", "wrong", node, LIBRARIES)
         runs_with("auto_explain", "auto_explain")
+
+
+def test_beside_other_libraries(make_cluster):
+    """They have hooks for utility statements, and pg_cron's workers have their own handlers of signals."""
+    libraries = ("pg_stat_statements", "pg_cron", "pgaudit")
+    directory = run([f"{plain_postgres.bin_dir()}/pg_config", "--pkglibdir"]).stdout.strip()
+    if not all(Path(directory, f"{name}.so").exists() for name in libraries):
+        pytest.skip("needs pg_cron and pgaudit for this PostgreSQL")
+    cluster, node = single(make_cluster)
+    configure(cluster, "-s", "synchronous_mode=off", "-p", f"{LIBRARIES}={','.join(libraries)}",
+              "-p", "max_prepared_transactions=1")
+    restart(node)
+    node.sql("create table t (what text); create extension pg_stat_statements; create extension pg_cron;"
+             "create extension pgaudit")
+    node.sql("alter system set cron.use_background_workers = on")
+
+    with step("their hooks see a held statement"), contextlib.closing(node.connect()) as session:
+        session.cursor().execute("set pgaudit.log = 'all'; set pg_stat_statements.track_utility = on")
+        session.cursor().execute("begin; insert into t values ('prepared'); prepare transaction 'one'")
+        assert canceled_while_waiting(node, session, "commit prepared 'one'") is None
+        assert node.sql("select 1 from pg_stat_statements where query like 'commit prepared%%'")
+        wait_for(lambda: re.search(r"AUDIT: .*COMMIT PREPARED", node.whole_log()), "the audit record")
+
+    def waiting(kind):
+        found = "select pid from pg_stat_activity where wait_event = 'SyncRep' and backend_type = %s"
+        return wait_for(lambda: node.sql(found, kind), f"a commit of {kind}")[0][0]
+
+    with step("a job's termination waits for its commit"):
+        node.sql("create table gate ()")
+        at_gate = "do $$ begin while not exists (select from gate) loop perform pg_sleep(0.1); end loop; end $$"
+        for job in (at_gate, f"{at_gate}; insert into t values ('job')"):
+            node.sql("select cron.schedule('@reboot', %s)", job)
+        restart(node)
+        wait_for(lambda: node.value("select count(*) from cron.job_run_details where status = 'running'") == 2, "both")
+        await_standby(node, "absent")
+        node.sql("set synchronous_commit = local; insert into gate default values")
+        assert terminate(node, waiting("pg_cron")) and not node.sql("select 1 from t where what = 'job'")
+
+    with step("a stop waits neither for that job, nor for the launcher, which records the end of the other"):
+        waiting("pg_cron launcher")
+        logged = len(node.whole_log())
+        assert node.stop() == 0
+        assert "checkpoint starting: shutdown" in node.whole_log()[logged:]
+    assert "PANIC" not in node.whole_log()
 
 
 def test_a_bad_file_refuses_nothing(make_cluster):

@@ -19,4 +19,18 @@ async function write(mode) {
   }
 }
 
-process.env.MODES.split(" ").forEach(write);
+// This driver has no timeout for a statement, so it only repeats.
+async function writeUntilSuccess() {
+  const { default: postgres } = await import(process.argv[2]);
+  const sql = postgres(process.argv[3], { onnotice() {} });
+  for (let number = 0; ; await sleep(100)) {
+    try {
+      await sql.unsafe(process.env.INSERT.replace("%d", () => "$1"), [number], { prepare: true });
+      console.log(`${number++}`);
+    } catch (error) {
+      console.error(`impatient: ${error}`);
+    }
+  }
+}
+
+process.env.MODES.split(" ").forEach((mode) => (mode === "impatient" ? writeUntilSuccess() : write(mode)));

@@ -136,7 +136,8 @@ class Batch:
 
 def unsent_megabytes(primary):
     """The WAL that no standby has yet."""
-    least = "select min(pg_current_wal_flush_lsn() - flush_lsn)::float8 from pg_stat_replication"
+    least = ("select min(pg_current_wal_flush_lsn() - flush_lsn)::float8 from pg_stat_replication"
+             " join pg_stat_activity using (pid) where datid is null")  # a logical consumer is no standby
     return (primary.value(least) or 0) / 2**20
 
 

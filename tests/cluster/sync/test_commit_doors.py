@@ -48,12 +48,19 @@ def wait_ended(pids):
     wait_for(lambda: not any(map(alive, pids)), "the waiting sessions, workers and senders to end")
 
 
+def hear_last_words(cluster, doors):
+    """Of a server that has ended. They may still be queued behind its WAL."""
+    cluster.limit_links(None)
+    wait_for(lambda: all(door.has_ended() for door in doors), "each connection to end")
+
+
 # A fault returns when the old primary can tell nobody anything more.
 
 
-def partition(cluster, old, waiting, _doors, _stack):
+def partition(cluster, old, waiting, doors, _stack):
     cluster.isolate(old)
     wait_ended(waiting)
+    hear_last_words(cluster, doors)
     old.lose_power()
 
 
@@ -68,11 +75,12 @@ def crash(_cluster, old, waiting, doors, _stack):
     old.lose_power()
 
 
-def dead_postmaster(_cluster, old, waiting, _doors, _stack):
+def dead_postmaster(cluster, old, waiting, doors, _stack):
     """The frozen agent ends no process."""
     old.freeze_agent()
     old.kill_postmaster()
     wait_ended(waiting)
+    hear_last_words(cluster, doors)
     old.lose_power()
 
 

@@ -75,6 +75,9 @@ class Door:
     def has_learned(self) -> bool:
         return succeeded(self.commit)
 
+    def has_ended(self) -> bool:
+        return self.commit is None or self.commit.done()
+
 
 # ---- clients ----
 
@@ -166,10 +169,16 @@ class Worker(Door):
         (self.pid,), = wait_for(lambda: self.primary.sql(
             "select pid from pg_stat_subscription join pg_stat_activity using (pid)"
             " where subname = %s and wait_event = 'SyncRep'", self.name), "the worker's commit to wait")
+        self.sender = self.of_slot("active_pid")
 
     def has_learned(self) -> bool:
-        slot = f"select confirmed_flush_lsn > '{self.end}' from pg_replication_slots where slot_name = '{self.name}'"
-        return bool(query(self.publisher, slot)[0][0])
+        return bool(self.of_slot(f"confirmed_flush_lsn > '{self.end}'"))
+
+    def has_ended(self) -> bool:
+        return bool(self.of_slot("active_pid") != self.sender)
+
+    def of_slot(self, value: str) -> Any:
+        return query(self.publisher, f"select {value} from pg_replication_slots where slot_name = '{self.name}'")[0][0]
 
 
 class CanceledWorker(Worker):

@@ -60,15 +60,14 @@ static int install(struct job *job, const char *directory, char ret_path[PG_PATH
     return 0;
 }
 
-/* Without the owner's files and libraries, which a test start must not depend on or run. The overrides are for what
- * ALTER SYSTEM may have set. */
+/* Without the owner's files and libraries, which a test start must not depend on or run. */
 static int try_loading(struct job *job, const struct server_program *program, const char *path)
 {
-    json_auto_t *overrides = json_pack("{s:s, s:s, s:s, s:s}", "shared_preload_libraries", path, MODULE_PARAMETER,
-                                       MODULE_NOT_LOADED, "ssl", "off", "wal_consistency_checking", "");
+    json_auto_t *overrides =
+        json_pack("{s:s, s:s}", "shared_preload_libraries", path, MODULE_PARAMETER, MODULE_NOT_LOADED);
     buf_auto log = {.max = 1 << 16};
     enum program_result result =
-        overrides != NULL ? server_program_try_start(program, "/dev/null", overrides, &log) : PROGRAM_UNKNOWN;
+        overrides != NULL ? server_program_try_start(program, NULL, overrides, &log) : PROGRAM_UNKNOWN;
     const char *error = buf_cstr(&log);
 
     if (result == PROGRAM_OK)

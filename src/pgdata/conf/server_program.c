@@ -20,6 +20,7 @@ enum { SILENCE_MS = 20000,
        TEST_ARGV_MAX = 48 };
 
 #define TEST_DIRECTORY "/tmp/pgquorum-check-XXXXXX" /* short enough for a socket */
+#define TWO_LARGEST_SEGMENTS "2GB"
 
 void server_program_limit(struct server_program *program, uint64_t limit_ms)
 {
@@ -122,15 +123,18 @@ static bool copy_file(const char *from, const char *to, const char *name)
     return bytes != NULL && put_file(to, name, bytes, len);
 }
 
+/* Writes the least configuration with which a postmaster starts, and adds `settings`, which may be NULL. The control
+ * file is the real one, and both WAL sizes must be at least two of its segments. */
 static bool put_configuration(const char *directory, const json_t *settings)
 {
     static const char no_logins[] = "local all all reject\n";
     const struct pgconf_in in = {.config_dir = directory};
-    json_auto_t *all = json_pack("{s:s, s:s, s:s, s:s, s:s, s:s}", "listen_addresses", "", "unix_socket_directories",
-                                 directory, "shared_buffers", "1MB", "huge_pages", "off", "lc_messages", "C",
-                                 "cluster_name", "pgquorum check");
+    json_auto_t *all = json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "listen_addresses", "",
+                                 "unix_socket_directories", directory, "shared_buffers", "1MB", "huge_pages", "off",
+                                 "lc_messages", "C", "cluster_name", "pgquorum check", "min_wal_size",
+                                 TWO_LARGEST_SEGMENTS, "max_wal_size", TWO_LARGEST_SEGMENTS);
     buf_auto text = {.max = 1 << 16};
-    bool written = json_object_update(all, (json_t *)settings) == 0;
+    bool written = all != NULL && (settings == NULL || json_object_update(all, (json_t *)settings) == 0);
 
     pgconf_text(&in, all, NULL, &text);
     return written && !text.failed && put_file(directory, "postgresql.conf", text.bytes, text.len) &&
@@ -162,6 +166,13 @@ bool server_program_test(const struct server_program *program, const json_t *set
     return tried;
 }
 
+static bool put_auto_conf(const struct server_program *program, const char *directory)
+{
+    static const char name[] = "postgresql.auto.conf";
+
+    return !has_file(program->data_dir, name) || copy_file(program->data_dir, directory, name);
+}
+
 /* From PostgreSQL 15, `-C shared_memory_size` ends a start just before it allocates shared memory. An older postmaster
  * gets little of that, and ends when it finds that it has no socket. Either way no command of the user is run. */
 enum program_result server_program_try_start(const struct server_program *program, const char *conf,
@@ -180,6 +191,7 @@ enum program_result server_program_try_start(const struct server_program *progra
     enum program_result result = PROGRAM_UNKNOWN;
     buf_auto options = {.max = 1 << 16};
     size_t n = 0, at = 0;
+    bool configured;
 
     assert(argv[0] != NULL);
     if (server_program_time_is_up(program) || mkdtemp(directory) == NULL)
@@ -190,7 +202,9 @@ enum program_result server_program_try_start(const struct server_program *progra
         argv[n++] = before_15[i];
     if (program->major >= 15)
         argv[n++] = "-Cshared_memory_size";
-    buf_printf(&options, "-D%s%c--data_directory=%s%c--config-file=%s%c", directory, 0, directory, 0, conf, 0);
+    buf_printf(&options, "-D%s%c--data_directory=%s%c", directory, 0, directory, 0);
+    if (conf != NULL)
+        buf_printf(&options, "--config-file=%s%c", conf, 0);
     EACH_PAIR(overrides, name, value)
         buf_printf(&options, "--%s=%s%c", name, json_string_value(value), 0);
     while (!options.failed && at < options.len) {
@@ -200,9 +214,8 @@ enum program_result server_program_try_start(const struct server_program *progra
         argv[n++] = option;
         at += strlen(option) + 1;
     }
-    if (!options.failed && put_data(program, directory) &&
-        (!has_file(program->data_dir, "postgresql.auto.conf") ||
-         copy_file(program->data_dir, directory, "postgresql.auto.conf")))
+    configured = conf != NULL ? put_auto_conf(program, directory) : put_configuration(directory, NULL);
+    if (configured && !options.failed && put_data(program, directory))
         result = run(argv, CAPTURE_STDERR, program, log);
     if (result == PROGRAM_FAILED && strstr(buf_cstr(log), "no socket created for listening") != NULL)
         result = PROGRAM_OK;

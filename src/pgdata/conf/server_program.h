@@ -41,7 +41,8 @@ enum program_result server_program_finds(const struct server_program *program, c
  * ends by itself after loading them. False if it could not be run. */
 bool server_program_test(const struct server_program *program, const json_t *settings, struct buf *log);
 /* Lets a postmaster read all of `conf`, with `overrides` (name: text), in a temporary directory. It loads libraries and
- * sets up TLS, and ends before it has a socket or a child process. Replaces `log` with the error of a failed test. */
+ * sets up TLS, and ends before it has a socket or a child process. Replaces `log` with the error of a failed test.
+ * If `conf` is NULL, it reads none of the owner's settings, not even those of ALTER SYSTEM. */
 enum program_result server_program_try_start(const struct server_program *program, const char *conf,
                                              const json_t *overrides, struct buf *log);
 

@@ -122,6 +122,7 @@ target_sources(core PRIVATE
   slots/slots_plan.c
   slots/copy_progress.c
   slots/slots_awaited.c
+  slots/slots_laggard.c
   slots/slots_members.c
   slots/slots_undeclared.c
   postgres/conf/fallback_plan.c)

@@ -48,6 +48,20 @@ static void gather_members(const struct agent *agent, struct forecast *f)
         m->lag_s = lag_s(agent, f, m);
 }
 
+/* The positions are those of the last status query, so the time since then is no lag. */
+static void gather_laggard(const struct agent *agent, struct forecast *f)
+{
+    const struct ha_view *v = &f->view;
+    uint64_t age_ms, others_ms;
+
+    if (!v->lock.ours || !pg_is_open(v->pg) || v->pg->query_failing || !slots_laggard(v, &f->laggard))
+        return;
+    age_ms = agent_wal_age_ms(agent, f->laggard.lsn);
+    others_ms = MAX(agent_wal_age_ms(agent, f->laggard.others_lsn), v->now_ms - MIN(v->now_ms, v->pg->query_ms));
+    if (age_ms > others_ms)
+        f->laggard_s = (unsigned)((age_ms - others_ms) / 1000);
+}
+
 static bool connected(const struct dcs *dcs, uint64_t id)
 {
     EACH_PEER(dcs, peer) {
@@ -138,6 +152,7 @@ struct forecast *forecast_new(struct agent *agent)
     dcs_waiting(agent_dcs(agent), f->waiting, sizeof(f->waiting));
     gather_members(agent, f);
     gather_voters(agent, f);
+    gather_laggard(agent, f);
     gather_last_known(agent, f);
     return f;
 }

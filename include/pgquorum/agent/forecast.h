@@ -4,6 +4,7 @@
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/procedures/procedure.h"
+#include "pgquorum/agent/slots_laggard.h"
 
 /* What would follow the loss of a member, as one node sees the cluster now. It is the source of
  * `explain`, `doctor`, the dashboard and the metrics. */
@@ -40,6 +41,8 @@ struct forecast {
     bool has_backups;            /* `backup setup` has been run */
     uint32_t ttl_ms;
     uint64_t leader_lsn;
+    struct laggard laggard; /* only the primary knows it, ... */
+    unsigned laggard_s;     /* ... and by how many seconds it delays the consumers; 0 none */
     unsigned members_nr;
     struct forecast_member members[MEMBERS_MAX];
 };

@@ -4,6 +4,7 @@
 
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/policy/wall_clock.h"
+#include "pgquorum/agent/slots.h"
 #include "pgquorum/agent/slots_members.h"
 #include "pgquorum/agent/slots_undeclared.h"
 #include "pgquorum/base/array.h"
@@ -12,11 +13,13 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgconf.h"
+#include "pgquorum/pgdata/pgparse.h"
 
 #include <stdio.h>
 #include <string.h>
 
 enum { GAP_SHOWN_US = 600 * 1000 * 1000,
+       STALLED_S = 10,
        PLUGIN_LIST_SINCE = 140000 }; /* earlier versions had no more updates */
 
 static const char default_plugins[] = "pgoutput, test_decoding";
@@ -46,6 +49,40 @@ void judge_slots(struct judgement *j, const struct judge_input *in)
                 finding_about(FINDING_ADD(j, slot_consumer_missing, m->shown.name, slot->name), "%s", slot->name);
         }
     }
+}
+
+static const char *member_of_slot(const struct judge_input *in, const char *slot)
+{
+    EACH_MEMBER(in, m)
+    {
+        char own[NAME_LEN];
+
+        slot_name(m->shown.name, own);
+        if (same_text(own, slot))
+            return m->shown.name;
+    }
+    return NULL;
+}
+
+/* One finding stands for all consumers, since they wait for the same standby. The agent takes a standby that does not
+ * stream off its own list, and gets the time for that. */
+void judge_own_stalled_consumers(struct judgement *j, const struct judge_input *in)
+{
+    const struct forecast *f = in->forecast;
+    const struct pg_facts *pg = f->view.pg;
+    const struct pg_slot *stalled = FIRST_OF(pg->slots, pg->slots_nr, slot, slot->failover && slot->active);
+    const char *member = member_of_slot(in, f->laggard.slot);
+    char stranger[REASON_LEN], state[NAME_LEN] = "does not stream";
+    struct finding *finding;
+
+    if (stalled == NULL || f->laggard_s < STALLED_S)
+        return;
+    snprintf(stranger, sizeof(stranger), "the standby of slot %s", f->laggard.slot);
+    if (f->laggard.streams)
+        snprintf(state, sizeof(state), "is %u s behind", f->laggard_s);
+    finding = FINDING_ADD(j, slot_consumer_stalled, member != NULL ? member : f->view.name, stalled->name,
+                          member != NULL ? member : stranger, state);
+    finding->grace_ms = f->laggard.streams ? GRACE_MOMENT_MS : AWAITED_MS + GRACE_MOMENT_MS;
 }
 
 void judge_lost_slots(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)

@@ -1,5 +1,6 @@
 """Declared replication slots and their copies."""
 
+from lab.features.configuration import configure
 from lab.processes import wait_for
 
 LOGICAL = {
@@ -55,3 +56,14 @@ def confirmed(node):
 def inserted(node):
     changes = node.sql("select data from pg_logical_slot_peek_changes('cdc', null, null)")
     return [int(data.rsplit(":", 1)[1]) for (data,) in changes if "INSERT" in data]
+
+
+def declare_slot(cluster):
+    """Gives a cluster made by `init` the logical slot cdc and the table events. Returns the primary."""
+    configure(cluster, "-p", "wal_level=logical")
+    cluster.cli("restart", "--force", cluster.nodes[0].settings()["scope"])
+    primary = cluster.settle()
+    primary.sql("create table events (id bigint)")
+    configure(cluster, "-s", "slots.cdc={type: logical, database: postgres, plugin: test_decoding}")
+    wait_for(lambda: told(primary)["members"][primary.name]["condition"] == "ready", "the slot")
+    return primary

@@ -1,0 +1,58 @@
+"""A standby that stalls the consumers through synchronized_standby_slots is named, and the runbook's way out works."""
+
+import contextlib
+import functools
+import os
+
+import pytest
+
+from lab import isolation
+from lab.backends.vip import CabledHost, VipCluster
+from lab.features.configuration import configure
+from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.slot_consumer import Consumer
+from lab.features.slots import declare_slot
+from lab.features.slow_link import far_behind
+from lab.host import init_cluster
+from lab.postgres_versions import programs_of
+from lab.processes import wait_for
+from lab.story import step
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
+STALLED = "slot_consumer_stalled"
+
+
+def awaited(primary):
+    return set(primary.value("show synchronized_standby_slots").replace(",", " ").split())
+
+
+def test_a_slow_or_absent_standby(make_cluster):
+    cluster = init_cluster(functools.partial(make_cluster, VipCluster), options=["--ttl=20"], host_type=CabledHost,
+                           bin_dir=programs_of(18))
+    primary = declare_slot(cluster)
+    fast, slow = cluster.standbys()
+    consumer = Consumer(primary.dsn(), "cdc", "events")
+    with contextlib.ExitStack() as stack:
+        consumer.start()
+        stack.callback(consumer.stop)
+        wait_for(lambda: awaited(primary) == {fast.name, slow.name}, "consumers to wait for both standbys")
+
+        with step("a slow standby"), far_behind(cluster, slow, megabytes=24) as still_behind:
+            primary.sql("insert into events values (1)")
+            seen_everywhere(fast, STALLED, "risk", slow, f"replication slot cdc waits for {slow}, which is")
+            assert consumer.seen == []
+            slow.edit({"tags": {"nofailover": True}})
+            consumer.wait_for([1])
+            gone_everywhere(fast, STALLED)
+            assert still_behind()
+
+        with step("an absent standby in the owner's list"):
+            configure(cluster, "-p", f"synchronized_standby_slots={fast},{slow}")
+            wait_for(lambda: slow.name in awaited(primary), "the owner's list")
+            assert slow.stop() == 0
+            primary.sql("insert into events values (2)")
+            seen_everywhere(fast, STALLED, "risk", slow, f"waits for {slow}, which does not stream")
+            assert consumer.seen == [1]
+            configure(cluster, "-p", "synchronized_standby_slots=null")
+            consumer.wait_for([2])
+            gone_everywhere(fast, STALLED)

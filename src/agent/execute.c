@@ -128,7 +128,8 @@ static uint64_t agent_fork_lsn(const struct agent *a, const struct ha_view *v)
 }
 
 /* Whether the election at this fork has promised every commit that a synchronous standby had confirmed. Without the
- * commit module, a client that cancels its wait is told of a success all the same. Only messages depend on this. */
+ * present commit module, a client can be told of a success all the same. An agent that has not seen this member's
+ * server run, as after a reboot, goes by the winner's module. Only messages depend on this. */
 static bool agent_fork_is_lossless(const struct agent *a, const struct ha_view *v, uint64_t fork_lsn)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
@@ -137,11 +138,13 @@ static bool agent_fork_is_lossless(const struct agent *a, const struct ha_view *
     if (!a->dynconf.hold_commit_cancel || last == NULL || last->lsn != fork_lsn ||
         last->timeline != ha_view_timeline(v))
         return false;
+    if (v->pg->server_version != 0 && !v->pg->holds_all)
+        return false;
     EACH_PEER(a->cfg.dcs, peer) {
         const struct member_status *winner = peer->status;
 
         if (winner != NULL && winner->epoch == last->epoch && winner->promised_lsn != 0)
-            return winner->promised_lsn <= fork_lsn;
+            return winner->holds_all && winner->promised_lsn <= fork_lsn;
     }
     return false;
 }

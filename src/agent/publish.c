@@ -285,6 +285,7 @@ static bool agent_make_status(struct agent *a)
     memcpy(s->local_commits, pg->local_commits, sizeof(s->local_commits));
     s->commits_checked = s->role == ROLE_PRIMARY && pg->commits_checked;
     s->cancel_held = pg->cancel_held;
+    s->holds_all = pg->holds_all;
     s->still_open = pg->order == PG_ORDER_STOP && pg_is_open(pg) && !pg->shut_out;
     text_replace(&s->applications, pg->applications != NULL ? strdup(pg->applications) : NULL);
     free(s->subscriptions);

@@ -285,6 +285,7 @@ static const struct field fields[] = {
     FIELD(damaged_writer, FIELD_UTF8),
     FIELD(promised_lsn, FIELD_U64),
     URGENT(waited_out, FIELD_BOOL),
+    URGENT(holds_all, FIELD_BOOL),
     {.kind = FIELD_END},
 };
 

@@ -1371,6 +1371,22 @@ static void slots_ready(void **state)
     assert_non_null(strstr(f->out, "cdc will be lost at the next checkpoint"));
 }
 
+static void slots_of_an_agent_that_holds_no_consumers(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, "{\"members\": [{\"name\": \"n1\", \"role\": \"leader\"}], \"scope\": \"demo\", \"quorum\": true}", STATE);
+    on(f, "GET", "/slots", 200,
+       "{\"safe_to_fail_over\": true, \"slots\": {\"cdc\": {\"type\": \"logical\", \"ready\": true},"
+       " \"wal\": {\"type\": \"physical\", \"ready\": true}}}", NULL);
+    assert_int_equal(run(f, "", "slots wait"), 0);
+    assert_non_null(strstr(f->out, "would survive a failover now\nBut a failover can undo changes"));
+    assert_int_equal(run(f, "", "slots"), 0);
+    assert_non_null(strstr(f->out, "Safe to fail over now: yes\nBut a failover can undo changes"));
+    assert_int_equal(run(f, "", "slots wait wal"), 0);
+    assert_string_equal(f->out, "wal would survive a failover now\n");
+}
+
 static void state_and_version(void **state)
 {
     struct fixture *f = *state;
@@ -1907,6 +1923,7 @@ int main(void)
         TEST(slots_check_after_switchovers),
         TEST(slots_check_with_an_agent_that_lists_no_forks),
         TEST(slots_ready),
+        TEST(slots_of_an_agent_that_holds_no_consumers),
         TEST(state_and_version),
         TEST(dsn_is_printed),
         TEST(members_are_chosen),

@@ -464,12 +464,18 @@ static void commit_module(void **state)
     t->s[0].server_version = t->s[1].server_version = 180000;
     expect(t, "cancel_not_held", "", FINDING_NOTE, "hold_commit_cancel is off");
     t->scene.dynconf.hold_commit_cancel = true;
-    t->s[0].cancel_held = true;
+    t->s[0].cancel_held = t->s[0].holds_all = true;
     expect_none(t, "cancel_not_held");
     expect(t, "commit_module_missing", "n1", FINDING_NOTE, "without the commit module");
     t->s[1].cancel_held = true;
     expect_none(t, "commit_module_missing");
-    t->s[1].cancel_held = false;
+    t->s[1].pending_restart = true;
+    t->s[1].pending_restart_reason = strdup("{\"commit_module\": {}}");
+    expect(t, "commit_module_outdated", "n1", FINDING_NOTE, "an older commit module");
+    expect_none(t, "pending_restart");
+    t->s[1].holds_all = true;
+    expect_none(t, "commit_module_outdated");
+    t->s[1].cancel_held = t->s[1].holds_all = false;
     t->scene.dynconf.sync_mode = SYNC_OFF; /* no commit waits anyway */
     expect_none(t, "commit_module_missing");
 }

@@ -288,6 +288,7 @@ struct pg_facts {
     /* The server has proven that it has the commit module, so no cancel request ends a commit's wait for a standby.
      * It keeps its value after that server's end, until the next start. */
     bool cancel_held;
+    bool holds_all; /* likewise, that its module also holds terminations, background workers and logical senders */
     bool pending_restart;
     char *pending_restart_reason; /* JSON object text or NULL; owned by the port */
     char config_refused[REASON_LEN];  /* settings that PostgreSQL refuses, and why; "" none */

@@ -342,6 +342,8 @@ struct member_status {
     /* JSON object texts whose keys are names of slots, or NULL; owned (slots_undeclared.h). */
     char *ignored_slots; /* those of `slots` that `ignore_slots` matches */
     char *lost_slots;    /* logical ones that were not declared, and that this member's promotion has lost */
+    /* Since 0.8.0. */
+    bool holds_all; /* as in struct pg_facts */
 };
 
 void member_status_init(struct member_status *s);

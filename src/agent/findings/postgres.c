@@ -160,7 +160,7 @@ void judge_durability(struct judgement *j, const struct judge_input *in, const s
         FINDING_ADD(j, local_commits, m->shown.name, s->local_commits);
 }
 
-/* A member of an older release cannot prove that its server has the module, so it is named too. */
+/* A member of an older release cannot prove that its server has the present module, so it is named too. */
 void judge_commit_module(struct judgement *j, const struct judge_input *in)
 {
     const struct dynconf *d = in->forecast->view.dynconf;
@@ -171,13 +171,15 @@ void judge_commit_module(struct judgement *j, const struct judge_input *in)
     {
         const struct member_status *s = m->shown.status;
 
-        if (s == NULL || !m->candidate.fresh || s->state != PG_RUNNING || s->server_version == 0 || s->cancel_held)
+        if (s == NULL || !m->candidate.fresh || s->state != PG_RUNNING || s->server_version == 0 || s->holds_all)
             continue;
         if (!d->hold_commit_cancel) {
             FINDING_ADD(j, cancel_not_held, NULL);
             return;
         }
-        if (s->query_error[0] == '\0')
+        if (s->cancel_held)
+            FINDING_ADD(j, commit_module_outdated, m->shown.name, m->shown.name);
+        else if (s->query_error[0] == '\0')
             FINDING_ADD(j, commit_module_missing, m->shown.name, m->shown.name);
     }
 }

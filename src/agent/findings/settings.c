@@ -62,9 +62,11 @@ void judge_configuration(struct judgement *j, const struct judge_input *in, cons
     const struct member_status *s = m->shown.status;
     const char *name = m->shown.name;
     json_auto_t *pending = json_from_text(s->pending_restart_reason);
-    /* `pending` has a key for each parameter that awaits a restart. These two keys stand for replaced files instead,
-     * and have findings of their own. A member reports at most one of the two. */
+    /* `pending` has a key for each parameter that awaits a restart. These three keys stand for replaced files instead,
+     * and have findings of their own. */
     const json_t *update = json_object_get(pending, "server_version"), *library = json_object_get(pending, "library");
+    const json_t *module = json_object_get(pending, "commit_module");
+    size_t files = (size_t)(update != NULL) + (library != NULL) + (module != NULL);
     char advice[REASON_LEN];
 
     if (update != NULL)
@@ -75,7 +77,7 @@ void judge_configuration(struct judgement *j, const struct judge_input *in, cons
         FINDING_ADD(j, config_refused, name, name, s->config_refused, removal(in, s->config_refused, advice));
     if (s->config_fallback[0] != 0)
         FINDING_ADD(j, config_fallback, name, name, s->config_fallback);
-    else if (s->pending_restart && ((update == NULL && library == NULL) || json_object_size(pending) > 1))
+    else if (s->pending_restart && (files == 0 || json_object_size(pending) > files))
         FINDING_ADD(j, pending_restart, name, name);
 }
 

@@ -68,6 +68,21 @@ static void say_takeover(const struct cli *cli, const json_t *answer)
                      "have read.", loss);
 }
 
+/* Likewise, for the slot `only`, or for any if that is NULL. An agent before 0.8.0 holds no consumers. */
+static void say_consumers_ahead(const struct cli *cli, const json_t *answer, const char *only)
+{
+    bool logical = false;
+
+    EACH_PAIR(json_object_get(answer, "slots"), name, slot) {
+        if (only == NULL || strcmp(name, only) == 0)
+            logical = logical || member_is(slot, "type", "logical");
+    }
+    if (logical && !member_flag(answer, "consumers_held"))
+        cli_say(cli, "But a failover can undo changes that a logical consumer has read, unless its slot has the failover "
+                     "option of PostgreSQL 17 or later: replication is asynchronous, or the primary lacks the present commit "
+                     "module. See `pgquorum doctor`.");
+}
+
 /* The leader's position of the slot, "" unknown. */
 static const char *served_position(const struct cluster *c, const json_t *slot)
 {
@@ -237,6 +252,8 @@ static int slots_print(const struct cli *cli, const json_t *answer, enum format 
     say_notes(cli, slots);
     if (json_object_size(slots) > 0)
         cli_say(cli, "Safe to fail over now: %s", json_is_true(json_object_get(answer, "safe_to_fail_over")) ? "yes" : "no");
+    if (member_flag(answer, "safe_to_fail_over"))
+        say_consumers_ahead(cli, answer, NULL);
     say_takeover(cli, answer);
     return 0;
 }
@@ -285,6 +302,7 @@ static int wait_ready(const struct cli *cli, const struct cluster *c)
         }
         if (words[0] == '\0') {
             cli_say(cli, "%s would survive a failover now", only != NULL ? only : "every declared slot");
+            say_consumers_ahead(cli, answer, only);
             say_takeover(cli, answer);
             return 0;
         }

@@ -207,6 +207,12 @@ static void add_undeclared(json_t *document, const struct agent_member *leader)
     json_add(document, "undeclared", slots);
 }
 
+/* Whether the primary's logical senders wait for the synchronous standbys. */
+static bool consumers_held(const struct ha_view *view, const struct agent_member *members, unsigned n)
+{
+    return view->sync.active && ANY_OF(members, n, m, m->leader && m->status != NULL && m->status->holds_all);
+}
+
 void api_slots(struct http_request *r)
 {
     struct http *h = r->http;
@@ -230,6 +236,7 @@ void api_slots(struct http_request *r)
     else if (dcs_votes(agent_dcs(h->agent)).pair)
         json_add_text(document, "needs_takeover", "host");
     json_add(document, "slots", slots);
+    json_add(document, "consumers_held", json_boolean(consumers_held(&view, members, n)));
     json_add(document, "forks", forks_json(agent_state(h->agent)));
     for (unsigned i = 0; i < n; i++) {
         if (members[i].leader)

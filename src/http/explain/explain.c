@@ -40,9 +40,15 @@ static void add_subscriptions(const struct member_status *s, char ret[EXPLAIN_LE
                     name, others);
 }
 
-static const char *cancel_exception(const struct member_status *s)
+/* What a primary without the present commit module can let out before a standby has it. */
+static const char *module_exception(const struct member_status *s)
 {
-    return s != NULL && s->cancel_held ? "" : ", unless its client has canceled the commit (pgquorum doctor)";
+    if (s == NULL || !s->cancel_held)
+        return ", unless its client has canceled the commit or its session was ended; a logical consumer can be ahead "
+               "(pgquorum doctor)";
+    if (!s->holds_all)
+        return ", unless its session was ended during the commit; a logical consumer can be ahead (pgquorum doctor)";
+    return "";
 }
 
 static void leader_lost(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
@@ -70,7 +76,7 @@ static void leader_lost(const struct forecast *f, const struct forecast_member *
                  next.name, pause_s, lost->shown.status->local_commits);
     else if (f->view.sync.active)
         snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; no acknowledged write is lost%s", next.name,
-                 pause_s, cancel_exception(lost->shown.status));
+                 pause_s, module_exception(lost->shown.status));
     else
         snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; replication is asynchronous: what it has not "
                                 "received by then is lost (now %" PRIu64 " bytes)",

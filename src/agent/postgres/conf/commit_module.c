@@ -106,6 +106,7 @@ void seq_commit_module(struct pg *pg, struct buf *arguments, unsigned *arguments
 void commit_module_server_started(struct pg *pg)
 {
     pg->facts.cancel_held = false;
+    pg->facts.holds_all = false;
     pg->commit_module.tried = false;
 }
 
@@ -116,16 +117,22 @@ void commit_module_status_read(struct pg *pg)
 
     snprintf(proof, sizeof(proof), MODULE_LOADED, pg->process.pid);
     pg->facts.cancel_held = strcmp(shown, proof) == 0;
+    pg->facts.holds_all = strcmp(monitor_text(pg, COL_MODULE_HOLDS_ALL), proof) == 0;
     pg->commit_module.tried = shown[0] != '\0';
 }
 
-/* After a failed try nothing is pending, or each maintenance window would restart this server in vain. */
+/* After a failed try nothing is pending, or each maintenance window would restart this server in vain. A
+ * restart always replaces an older module: with the present one, or after a failed try with none. */
 void commit_module_pending(const struct pg *pg, json_t *reasons)
 {
     bool wanted = pg->commit_module.wanted;
 
-    if (pg->dynconf_known && (wanted ? !pg->commit_module.tried : pg->facts.cancel_held)) {
+    if (!pg->dynconf_known)
+        return;
+    if (wanted ? !pg->commit_module.tried : pg->facts.cancel_held) {
         json_add(reasons, "hold_commit_cancel",
                  json_pack("{s:s, s:s}", "old_value", wanted ? "off" : "on", "new_value", wanted ? "on" : "off"));
+    } else if (pg->facts.cancel_held && !pg->facts.holds_all) {
+        json_add(reasons, "commit_module", json_pack("{s:s, s:s}", "old_value", "old", "new_value", "new"));
     }
 }

@@ -19,7 +19,8 @@ struct commit_module {
 void seq_commit_module(struct pg *pg, struct buf *arguments, unsigned *arguments_nr, op_next after);
 void commit_module_server_started(struct pg *pg);
 void commit_module_status_read(struct pg *pg);
-/* Adds hold_commit_cancel to the pending restarts, if a restart would apply it. */
+/* Adds hold_commit_cancel to the pending restarts, if a restart would apply it, or else commit_module, if the server
+ * has an older module. */
 void commit_module_pending(const struct pg *pg, json_t *reasons);
 
 #endif

@@ -31,6 +31,7 @@ enum status_column {
     COL_WAL_BLOCKED,
     COL_EPOCH,
     COL_COMMIT_MODULE,
+    COL_MODULE_HOLDS_ALL,
     COL_ARCHIVE_MODE,
     COL_RESTORE,
     COL_LOADED_US,

@@ -1,0 +1,60 @@
+"""A server that still runs the commit module of 0.7.0 is known as such, until a pending restart replaces it."""
+
+from lab.features import releases
+from lab.features.configuration import configure
+from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.features.slots import declare_slot, wait_copied
+from lab.host import init_cluster
+from lab.processes import wait_for
+from lab.story import step, with_long_lease
+
+OUTDATED = "commit_module_outdated"
+QUALIFIERS = {("explain",): "a logical consumer can be ahead", ("slots",): "But a failover can undo changes",
+              ("slots", "wait"): "But a failover can undo changes"}
+
+
+def qualified(cluster, node):
+    """The commands that qualify their promise."""
+    return {words for words, text in QUALIFIERS.items() if text in cluster.cli(*words, node=node).stdout}
+
+
+def pending(node):
+    return set(node.rest("/patroni")[1].get("pending_restart_reason", ()))
+
+
+def test_upgrade_from_0_7_0(make_cluster):
+    cluster = make_cluster(size=0)
+    current, cluster.binary = cluster.binary, releases.install(cluster, "0.7.0")
+    with_long_lease(init_cluster(lambda **_: cluster))
+    primary = declare_slot(cluster)
+    wait_copied(cluster)
+    cluster.settle()
+    first, second = cluster.standbys()
+    cluster.binary = current
+
+    with step("the primary's agent is of the older release"):
+        releases.use(first, current)
+        cluster.settle()
+        seen_everywhere(first, OUTDATED, "note", primary)
+        wait_for(lambda: qualified(cluster, first) == set(QUALIFIERS), "qualified promises")
+
+    with step("all agents are new"):
+        for node in (second, primary):
+            releases.use(node, current)
+        cluster.settle()
+        for node in cluster.nodes:
+            seen_everywhere(first, OUTDATED, "note", node)
+            wait_for(lambda node=node: pending(node) == {"commit_module"}, f"a pending restart of {node}")
+        assert "pending_restart" not in {code for code, _, _ in in_api(first)}
+        wait_for(lambda: qualified(cluster, first) == set(QUALIFIERS), "qualified promises")
+
+    with step("the note's advice"):
+        cluster.cli("restart", "--rolling", "--pending", "--force")
+        cluster.settle()
+        gone_everywhere(first, OUTDATED)
+        wait_copied(cluster)
+        assert qualified(cluster, first) == set() and not any(map(pending, cluster.nodes))
+
+    with step("no module holds a consumer of an asynchronous cluster"):
+        configure(cluster, "-s", "synchronous_mode=off")
+        wait_for(lambda: ("slots", "wait") in qualified(cluster, first), "a qualified promise")

@@ -1,6 +1,7 @@
 #include "gatekeeper.h"
 
 #include "agent/postgres/conf/connections.h"
+#include "pgquorum/agent/findings/clients_query.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/scoped.h"
@@ -15,15 +16,17 @@
  * only its sessions are ended.
  *
  * Ending a session whose commit waits for a standby makes that commit visible, and a retry that finds the row succeeds
- * without a wait. So those sessions are ended last, when no other is left or can log in (S181). */
+ * without a wait. So those sessions are ended last, when no other is left or can log in (S181). They are not counted:
+ * the commit module postpones their end until a standby confirms, which may need the reserve. */
 #define QUERY                                                                                                   \
     "WITH applications AS (SELECT oid, rolname, rolcanlogin FROM pg_roles"                                      \
     "  WHERE NOT rolsuper AND NOT rolreplication AND rolname <> %s),"                                           \
-    " sessions AS (SELECT pid, wait_event IS NOT DISTINCT FROM 'SyncRep' AS commits"                            \
+    " sessions AS (SELECT pid, " CLIENTS_COMMIT_WAITS " AS commits"                                             \
     "  FROM pg_stat_activity JOIN applications ON oid = usesysid WHERE %s)"                                     \
     " SELECT rules, position(textsend(rules) IN file) > 0, position('" KEPT_OUT_NOTICE "'::bytea IN file) > 0," \
-    "  (SELECT count(pg_terminate_backend(pid)) FROM sessions WHERE NOT commits"                                \
-    "   OR (position(textsend(rules) IN file) > 0 AND (SELECT bool_and(commits) FROM sessions)))"               \
+    "  (SELECT count(*) FILTER (WHERE NOT commits) FROM (SELECT commits, pg_terminate_backend(pid)"             \
+    "   FROM sessions WHERE NOT commits"                                                                        \
+    "    OR (position(textsend(rules) IN file) > 0 AND (SELECT bool_and(commits) FROM sessions))) AS ended)"    \
     " FROM pg_read_binary_file(current_setting('hba_file')) AS file,"                                           \
     "  (SELECT concat('" KEPT_OUT_NOTICE "',"                                                                   \
     "   string_agg(E'\\nlocal all \"' || rolname || E'\" reject\\nhost all \"' || rolname ||"                   \

@@ -3,6 +3,7 @@
 #include "agent/postgres/conf/connections.h"
 #include "managed_task.h"
 #include "os/fs.h"
+#include "pgquorum/agent/findings/clients_query.h"
 #include "pgquorum/agent/procedures/rotation.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -56,7 +57,8 @@ static const char *plain(struct buf *out, const char *text)
 }
 
 /* Appends SQL for the role of a pair that is not in use. `change` gives it the new password, or disables it. `test`
- * checks that the change has arrived and ends the role's sessions, which all predate the change. */
+ * checks that the change has arrived and ends the role's sessions, which all predate the change. It does not wait for
+ * a session whose commit waits for a standby: that one ends before it can run another statement. */
 static void append_role(const struct role_check *check, bool superuser, struct buf *change, struct buf *test)
 {
     const char *key = superuser ? "verifier" : "replication_verifier";
@@ -73,8 +75,10 @@ static void append_role(const struct role_check *check, bool superuser, struct b
         buf_printf(change, "IF " EXISTS "'%s') THEN ALTER ROLE \"%s\" NOLOGIN PASSWORD NULL; END IF; ", role, role);
         buf_printf(test, " AND CASE WHEN NOT " EXISTS "'%s' AND rolcanlogin)", role);
     }
-    buf_printf(test, " THEN (SELECT count(pg_terminate_backend(pid)) = 0 FROM pg_stat_activity WHERE usename = '%s'"
-                     " AND backend_type IN ('client backend', 'walsender')) END",
+    buf_printf(test, " THEN (SELECT count(*) FILTER (WHERE NOT commits) = 0"
+                     " FROM (SELECT " CLIENTS_COMMIT_WAITS " AS commits, pg_terminate_backend(pid)"
+                     "  FROM pg_stat_activity WHERE usename = '%s'"
+                     "  AND backend_type IN ('client backend', 'walsender')) AS ended) END",
                role);
 }
 

@@ -5,6 +5,12 @@
 
 #define CLIENTS_TERMINATE "SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity WHERE "
 
+/* For a row of pg_stat_activity: whether its commit waits for a standby, or is queued behind such a commit for the lock
+ * of NOTIFY. The commit module postpones the termination of such a session, so nothing may wait for its end. */
+#define CLIENTS_COMMIT_WAITS                                                                           \
+    "(wait_event = 'SyncRep' OR wait_event = 'object' AND pid IN (SELECT pid FROM pg_catalog.pg_locks" \
+    " WHERE locktype = 'object' AND classid = 'pg_catalog.pg_database'::regclass AND objid = 0)) IS TRUE"
+
 /* For a row of pg_stat_activity: the statement that ends its transaction. It ends no other if it is run too late, or on
  * the wrong member. */
 #define CLIENTS_END_TRANSACTION \
@@ -56,7 +62,8 @@
  *   commits              a counter. Before PostgreSQL 15 a reader of statistics would wait for the collector, so it
  *                        counts transaction IDs there
  *   xid                  the next transaction ID
- *   full                 the connection limits that are reached, each with its largest group of sessions
+ *   full                 the connection limits that are reached, each with its largest group of sessions, and how
+ *                        many of those are "commits" that wait for a standby
  *   sessions             by process ID: those that have waited longest for a lock, and one "blocker" of each. Process 0
  *                        stands for the prepared transactions, as in pg_blocking_pids()
  *   unconfirmed          the oldest commit that waits for a standby
@@ -100,7 +107,8 @@
     "     CASE WHEN pg_is_in_recovery() THEN ' AND pg_catalog.pg_is_in_recovery()'"                                   \
     "      WHEN state = 'active' THEN ' AND wait_event IS DISTINCT FROM ''SyncRep''' END) AS condition"               \
     "  FROM reached, LATERAL (SELECT pg_get_userbyid(usesysid) AS role, application_name AS application, state,"      \
-    "   count(*) FROM clients WHERE id = CASE kind WHEN 'database' THEN datid WHEN 'role' THEN usesysid ELSE id END"  \
+    "   count(*), count(*) FILTER (WHERE " CLIENTS_COMMIT_WAITS ") AS commits FROM clients"                           \
+    "   WHERE id = CASE kind WHEN 'database' THEN datid WHEN 'role' THEN usesysid ELSE id END"                        \
     "   GROUP BY 1, 2, 3 ORDER BY 4 DESC, 1, 2, 3 LIMIT 1) g) f),"                                                    \
     " 'sessions', CASE WHEN waiting > 0 THEN (SELECT json_object_agg(pid, s) FROM (SELECT pid, blocker::text, state," \
     "   backend_type AS type, application_name AS application, pg_get_userbyid(usesysid) AS role,"                    \

@@ -111,6 +111,19 @@ static void some_holders_must_not_be_ended(void **state)
     }
 }
 
+static void waiting_commits_that_fill_the_server_get_no_statement(void **state)
+{
+    struct judge_scene *t = watching(state);
+    json_t *limit = json_pack("{s:s, s:i, s:i, s:i}", "kind", "server", "allowed", 97, "count", 90, "commits", 45);
+    json_auto_t *sample = json_pack("{s:[o]}", "full", limit);
+
+    sample_for(sample, 35);
+    assert_non_null(strstr(expect(t, "connections_full", "n3", FINDING_WRONG, "")->advice, "terminate"));
+    json_add(limit, "commits", json_integer(46));
+    sample_for(sample, 5);
+    assert_null(strstr(expect(t, "connections_full", "n3", FINDING_WRONG, "")->advice, "terminate"));
+}
+
 static void a_full_server_is_wrong_but_a_small_limit_is_not(void **state)
 {
     struct judge_scene *t = watching(state);
@@ -171,6 +184,7 @@ int main(void)
         JUDGE_TEST(a_moving_queue_is_no_finding),
         JUDGE_TEST(clients_that_time_out_and_several_holders_count),
         JUDGE_TEST(some_holders_must_not_be_ended),
+        JUDGE_TEST(waiting_commits_that_fill_the_server_get_no_statement),
         JUDGE_TEST(a_full_server_is_wrong_but_a_small_limit_is_not),
         JUDGE_TEST(only_a_snapshot_that_stays_holds_vacuum_back),
         JUDGE_TEST(a_port_counts_only_while_its_member_is_heard),

@@ -45,6 +45,8 @@ static void test_only_a_real_cause_is_named(void **state)
 
     publish(t, "xid", 900, 200, SLOT);
     expect(t, "wraparound", "n0", FINDING_RISK, "the replication slot feed holds vacuum back");
+    publish(t, "multixact", 900, 200, ",\"holder\":{\"kind\":4,\"name\":\"7\",\"argument\":\"7\"}");
+    assert_null(strstr(expect(t, "wraparound", "n0", FINDING_RISK, "commit of process 7")->advice, "terminate"));
     publish(t, "xid", 1400, 1000, SLOT ",\"autovacuum\":false");
     expect(t, "wraparound", "n0", FINDING_RISK, "autovacuum is off");
     publish(t, "multixact", 900, 200, SLOT);

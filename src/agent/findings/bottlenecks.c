@@ -16,6 +16,10 @@ enum {
     FEW_TRANSACTIONS = 10000,
 };
 
+#define REPAIR_STANDBY                                                                                                \
+    "repair the standby (pgquorum list); see docs/runbooks/clients-wait.md#commits-wait-for-a-standby. Do not end a " \
+    "waiting session, and never use kill -9"
+
 /* NULL if the list is full. */
 static struct bottleneck *add(struct client_watch *watch, enum bottleneck_kind kind)
 {
@@ -52,6 +56,10 @@ static void add_limit(struct client_watch *watch, const json_t *limit)
     text_append(b->what, sizeof(b->what), "all %u connections for %s are in use, %u of them by one client", allowed,
                 of_server ? "applications" : b->key, (unsigned)member_count(limit, "count"));
     append_client(b, limit);
+    if (member_count(limit, "commits") > member_count(limit, "count") / 2) {
+        b->advice = "their commits wait for a standby, so " REPAIR_STANDBY;
+        return;
+    }
     if (of_server)
         b->advice = "let that client open fewer, or raise max_connections. To end its sessions, run on that member:";
     else
@@ -69,7 +77,7 @@ static void add_commit(struct client_watch *watch, const json_t *commit)
     snprintf(b->key, sizeof(b->key), "%s", member_text(commit, "transaction"));
     snprintf(b->subject, sizeof(b->subject), "commits");
     snprintf(b->what, sizeof(b->what), "%u commit(s) wait for a synchronous standby", b->sessions);
-    b->advice = "check that the standbys stream and, for synchronous_commit = remote_apply, replay: pgquorum list";
+    b->advice = REPAIR_STANDBY;
 }
 
 /* Only a standby or a forgotten transaction counts. A statement that runs on the primary ends by itself. */
@@ -98,8 +106,8 @@ static void add_horizon(struct client_watch *watch, const json_t *holder)
     }
 }
 
-/* Ending the startup process would stop the standby. Ending a session that waits for a standby would show its commit to
- * the others, although a failover could still lose it. */
+/* Ending the startup process would stop the standby. The commit module does not let a session end while it waits for a
+ * standby. Without the module, the others would see its commit, although a failover could still lose it. */
 static void describe_holder(struct bottleneck *b, const json_t *holder)
 {
     unsigned pid = (unsigned)member_count(holder, "pid");
@@ -112,7 +120,7 @@ static void describe_holder(struct bottleneck *b, const json_t *holder)
         b->advice = "let it finish, or end it there; `pgquorum activity` lists the oldest";
     } else if (member_is(holder, "wait", "SyncRep")) {
         text_append(b->what, sizeof(b->what), "process %u, whose commit waits for a standby", pid);
-        b->advice = "do not end that session, but repair the standby: pgquorum list";
+        b->advice = REPAIR_STANDBY;
     } else {
         text_append(b->what, sizeof(b->what), "process %u", pid);
         append_client(b, holder);

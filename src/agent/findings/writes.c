@@ -26,6 +26,7 @@ enum holder { HOLDER_SESSION,
               HOLDER_PREPARED,
               HOLDER_SLOT,
               HOLDER_STANDBY,
+              HOLDER_COMMIT,
               HOLDERS };
 static const struct {
     const char *what, *before, *after;
@@ -34,6 +35,7 @@ static const struct {
     {"a prepared transaction in database", "in that database, COMMIT PREPARED or ROLLBACK PREPARED ", ""},
     {"the replication slot", "let its consumer catch up, or: SELECT pg_catalog.pg_drop_replication_slot(", ")"},
     {"the feedback of the standby", "end the oldest query or drop the oldest slot on ", ""},
+    {"the waiting commit of process", "repair the standby that process ", " waits for (pgquorum list)"},
 };
 
 /* A holder explains an age of transaction IDs only if a vacuum could not get below the setting. Multixacts are held
@@ -43,8 +45,9 @@ static void find_cause(const json_t *result, bool multixacts, char what[REASON_L
     const json_t *holder = json_object_get(result, "holder");
     uint64_t kind = member_count(holder, "kind");
     bool is_old = member_count(holder, "age") > member_count(result, "freeze_max_age");
+    bool is_transaction = kind != HOLDER_SLOT && kind != HOLDER_STANDBY;
 
-    if (json_is_object(holder) && kind < HOLDERS && (multixacts ? kind <= HOLDER_PREPARED : is_old)) {
+    if (json_is_object(holder) && kind < HOLDERS && (multixacts ? is_transaction : is_old)) {
         snprintf(what, REASON_LEN, "%s %s holds vacuum back", holders[kind].what, member_text(holder, "name"));
         snprintf(advice, FINDING_TEXT_LEN, "%s%s%s", holders[kind].before, member_text(holder, "argument"),
                  holders[kind].after);

@@ -33,7 +33,8 @@ static const char *const by_hand[ROTATION_PARTS] = {
                  "also in ctl.authentication and in your clients; 3. remove it.",
     [PART_DATABASE] = "1. run `pgquorum pause`, and \\password for each role of postgresql.authentication on the "
                       "primary; 2. write the passwords into the configuration; 3. run `pgquorum resume`, and end the "
-                      "sessions of former members with pg_terminate_backend.",
+                      "sessions of former members with pg_terminate_backend. One whose commit waits for a standby ends "
+                      "when the standby confirms it.",
     [PART_POSTGRES] = "run \\password postgres on the primary.",
     [PART_AUTHORITY] = "1. add a new CA to sslrootcert, restapi.cafile and your clients; 2. install certificates that "
                        "it has issued; 3. remove the old CA.",

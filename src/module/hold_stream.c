@@ -5,6 +5,7 @@
 #include "server_abi.h"
 
 #include <endian.h>
+#include <poll.h>
 #include <stddef.h>
 #include <string.h>
 #include <sys/param.h>
@@ -78,8 +79,16 @@ static bool senders_wait(void)
     return managed != NULL && strcmp(managed, "on") == 0;
 }
 
-/* Keeps the consumer from giving up, and finds out if it has gone: a failed write ends the process at its next sleep.
- * The sender reads no reply before the wait ends. It needs one then, or it would time the consumer out. */
+/* A sender that outlived its consumer would keep the slot, and one of the max_wal_senders that the standbys need. */
+static bool consumer_has_left(void)
+{
+    struct pollfd connection = {.fd = *(const int *)(const void *)MyProcPort, .events = POLLRDHUP};
+
+    return poll(&connection, 1, 0) > 0;
+}
+
+/* Keeps the consumer from giving up. The sender reads no reply before the wait ends. It needs one then, or it would
+ * time the consumer out. */
 static void send_keepalive(bool wants_reply)
 {
     struct keepalive message = {.type = KEEPALIVE,
@@ -108,7 +117,7 @@ static bool await_standbys(uint64_t lsn, uint64_t record_start, bool streaming)
             return false;
         if (waited_ms / KEEPALIVE_MS > keepalives) {
             keepalives++;
-            if (server_stops())
+            if (server_stops() || consumer_has_left())
                 raise(SIGTERM);
             else if (streaming)
                 send_keepalive(keepalives == 1);

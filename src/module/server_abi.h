@@ -105,7 +105,7 @@ extern int synchronous_commit, ParallelWorkerNumber;
 extern unsigned whereToSendOutput;
 extern bool am_db_walsender;
 extern char *SyncRepStandbyNames;
-extern struct Port *MyProcPort;
+extern struct Port *MyProcPort; /* it begins with the socket */
 extern struct Latch *MyLatch;
 extern struct BackgroundWorker *MyBgworkerEntry;
 extern struct PortalData *ActivePortal;

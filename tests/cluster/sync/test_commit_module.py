@@ -55,6 +55,7 @@ def claims_about(major):
             is_of_type("GetFlushRecPtr", f"uint64_t ({'uint32_t *' if major >= 15 else 'void'})"),
             is_of_type("PqCommMethods", "const PQcommMethods *"), f"COMM_METHODS_LEN({major}) == sizeof(PQcommMethods)",
             *(same_field("struct comm_methods", "PQcommMethods", method) for method in methods),
+            "offsetof(Port, sock) == 0", is_of_type("MyProcPort->sock", "int"),
             is_of_type("MyWalSnd", "WalSnd *"), same_field("struct wal_sender", "WalSnd", "sent_lsn", "sentPtr"),
             f"SENDER_PRIORITY_OFFSET({major}) == offsetof(WalSnd, sync_standby_priority)",
             is_of_type("MyWalSnd->sync_standby_priority", "int"),

@@ -2,6 +2,7 @@
 
 import contextlib
 import signal
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -14,7 +15,7 @@ from lab.host import init_cluster
 from lab.plain_postgres import PlainPostgres
 from lab.ports import free_ports
 from lab.postgres_versions import programs_of
-from lab.processes import alive, freeze, send, thawing, wait_for
+from lab.processes import alive, environment, freeze, send, thawing, wait_for
 from lab.sql import query
 from lab.story import step, with_long_lease
 
@@ -93,6 +94,16 @@ def test_a_sender_waits_as_a_commit_does(make_cluster, major):
                 consumer.down.clear()
                 wait_held(primary)
         consumer.wait_for([3])
+
+    with step("the creation of a slot waits too, and ends with its client"), stalled(primary, first, second):
+        program = [f"{programs_of(major)}/pg_recvlogical", "--create-slot", "--slot=new", "-d", primary.dsn()]
+        creating = f"select pid from pg_stat_activity join pg_replication_slots on pid = active_pid where {HELD}"
+        with subprocess.Popen(program, env=environment()) as client:
+            try:
+                ((sender,),) = wait_for(lambda: primary.sql(f"{creating} and slot_name = 'new'"), "the held creation")
+            finally:
+                client.kill()
+        wait_for(lambda: not alive(sender), "its end")  # or such senders would use up those that the standbys need
 
 
 @pytest.mark.parametrize("major", MAJORS)

@@ -50,7 +50,7 @@ static void on_statement(void)
 /* ---- exits: the signals are intercepted, since a stop must get through ---- */
 
 static struct sigaction servers_sigterm, servers_sigquit;
-static volatile sig_atomic_t terminated; /* while held */
+static volatile sig_atomic_t terminated; /* the process has had a SIGTERM, and may not have acted on it yet */
 
 /* The message with which a session ends would also send the result that it has buffered for the extended protocol, and
  * some drivers take that for the commit. A worker's own handler may only set a flag, which would not end the wait. */
@@ -66,10 +66,10 @@ static void on_exit_signal(int signo, siginfo_t *info, void *context)
 {
     const struct sigaction *servers = signo == SIGTERM ? &servers_sigterm : &servers_sigquit;
 
-    if (held && signo == SIGTERM && !server_stops()) {
+    if (signo == SIGTERM)
         terminated = true;
+    if (held && signo == SIGTERM && !server_stops())
         return;
-    }
     if (held)
         end_in_silence();
     if (servers->sa_flags & SA_SIGINFO)
@@ -102,7 +102,9 @@ static void hold_exit(void)
         intercept(SIGQUIT, &servers_sigquit);
         intercepting = true;
     }
-    if (ProcDiePending) { /* it came a moment ago, and would end the wait too */
+    /* An earlier signal counts as if it came now. It would end the wait, or it was a stop's only one: a process that
+     * exits commits once more to drop its temporary tables. */
+    if (ProcDiePending || terminated) {
         ProcDiePending = false;
         raise(SIGTERM);
     }
@@ -138,10 +140,8 @@ static void release(bool statement_complete)
         postpone_cancel();
     held = false;
     sigprocmask(SIG_UNBLOCK, &cancel_signal, NULL);
-    if (terminated) {
-        terminated = false;
+    if (terminated)
         raise(SIGTERM);
-    }
 }
 
 void hold_commit_event(unsigned event)

@@ -207,14 +207,16 @@ def test_only_a_waiting_commit_is_held(make_cluster, major):
                 execute("select pg_sleep(60)")
             execute("reset statement_timeout")
 
-        with step("a stop does not wait for a held commit"), ThreadPoolExecutor() as pool:
+        with step("a stop waits neither for a held commit nor for one at an exit"), ThreadPoolExecutor() as pool:
+            pooled = node.connect()
+            pooled.cursor().execute("create temporary table dropped_at_exit ()")
             await_standby(node, "absent")
             commit = begin_commit(pool, node, session, "insert into t values ('stop')")
             cancel_in_vain(session, commit)
             assert terminate(node, pid)
             assert node.stop() == 0
             assert isinstance(commit.exception(), psycopg2.OperationalError)
-            assert "database system is shut down" in node.whole_log()
+            assert "database system is shut down" in node.whole_log() and "killing PostgreSQL" not in node.whole_log()
 
 
 def test_the_owners_libraries_stay(make_cluster):

@@ -5,6 +5,7 @@
 
 #include <signal.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -49,7 +50,7 @@ static void on_statement(void)
 
 /* ---- exits: the signals are intercepted, since a stop must get through ---- */
 
-static struct sigaction servers_sigterm, servers_sigquit;
+static struct sigaction servers_handlers[SIGTERM + 1];
 static volatile sig_atomic_t terminated; /* the process has had a SIGTERM, and may not have acted on it yet */
 
 /* The message with which a session ends would also send the result that it has buffered for the extended protocol, and
@@ -62,15 +63,20 @@ static void end_in_silence(void)
     SetLatch(MyLatch);
 }
 
-static void on_exit_signal(int signo, siginfo_t *info, void *context)
+/* A library may have started threads, as PL/Python can. One of those gets a signal that the main thread has blocked. */
+static void on_signal(int signo, siginfo_t *info, void *context)
 {
-    const struct sigaction *servers = signo == SIGTERM ? &servers_sigterm : &servers_sigquit;
+    const struct sigaction *servers = &servers_handlers[signo];
 
+    if (syscall(SYS_gettid) != getpid()) {
+        (void)syscall(SYS_tgkill, getpid(), getpid(), signo);
+        return;
+    }
     if (signo == SIGTERM)
         terminated = true;
     if (held && signo == SIGTERM && !server_stops())
         return;
-    if (held)
+    if (held && signo != SIGINT)
         end_in_silence();
     if (servers->sa_flags & SA_SIGINFO)
         servers->sa_sigaction(signo, info, context);
@@ -78,32 +84,37 @@ static void on_exit_signal(int signo, siginfo_t *info, void *context)
         servers->sa_handler(signo);
 }
 
-static void intercept(int signo, struct sigaction *ret_servers)
+static void intercept(int signo)
 {
     struct sigaction ours;
 
-    sigaction(signo, NULL, ret_servers);
-    if (ret_servers->sa_handler == SIG_DFL || ret_servers->sa_handler == SIG_IGN)
+    sigaction(signo, NULL, &ours);
+    if (ours.sa_handler == SIG_DFL || ours.sa_handler == SIG_IGN)
         return;
-    ours = *ret_servers;
-    ours.sa_sigaction = on_exit_signal;
+    servers_handlers[signo] = ours;
+    ours.sa_sigaction = on_signal;
     ours.sa_flags |= SA_SIGINFO;
     sigaction(signo, &ours, NULL);
 }
 
 /* The handlers are wrapped at the first commit, when a worker has set its own, and never again: a library that has put
  * its handler in front of ours may call ours. */
-static void hold_exit(void)
+static void intercept_once(void)
 {
     static bool intercepting;
 
-    if (!intercepting) {
-        intercept(SIGTERM, &servers_sigterm);
-        intercept(SIGQUIT, &servers_sigquit);
-        intercepting = true;
-    }
-    /* An earlier signal counts as if it came now. It would end the wait, or it was a stop's only one: a process that
-     * exits commits once more to drop its temporary tables. */
+    if (intercepting)
+        return;
+    intercept(SIGINT);
+    intercept(SIGQUIT);
+    intercept(SIGTERM);
+    intercepting = true;
+}
+
+/* An earlier signal counts as if it came now. It would end the wait, or it was a stop's only one: a process that exits
+ * commits once more to drop its temporary tables. */
+static void hold_exit(void)
+{
     if (ProcDiePending || terminated) {
         ProcDiePending = false;
         raise(SIGTERM);
@@ -125,6 +136,7 @@ static void hold(void)
 {
     if (held || synchronous_commit <= ABI_SYNCHRONOUS_COMMIT_LOCAL_FLUSH)
         return;
+    intercept_once();
     held = true;
     hold_cancel();
     hold_exit();

@@ -312,6 +312,32 @@ def test_beside_other_libraries(make_cluster):
     assert "PANIC" not in node.whole_log()
 
 
+THREAD = """
+#include <pthread.h>
+#include <unistd.h>
+static void *idle(void *unused) { for (;;) pause(); }
+void _PG_init(void) { pthread_t thread; pthread_create(&thread, 0, idle, 0); }
+"""
+
+
+def test_a_librarys_thread_lets_no_signal_through(make_cluster):
+    """Such a thread blocks no signal, like that of a PL/Python function with a ThreadPoolExecutor."""
+    cluster, node = single(make_cluster)
+    configure(cluster, "-s", "synchronous_mode=off")
+    restart(node)
+    node.sql("create table t (n int)")
+    (module,) = Path(node.raft).glob("commit-module-*")  # the library takes its magic block from there
+    library = f"{cluster.directory}/thread.so"
+    subprocess.run(["gcc", "-shared", "-fPIC", "-o", library, "-xc", "-", "-xnone", "-Wl,--no-as-needed", module],
+                   input=THREAD, text=True, check=True)
+    with contextlib.closing(node.connect()) as session, stalled(node) as pool:
+        pid = session.get_backend_pid()
+        session.cursor().execute("load %s", (library,))
+        assert len(os.listdir(f"/proc/{pid}/task")) == 2
+        cancel_in_vain(session, begin_commit(pool, node, session, "insert into t values (1)"))
+        assert terminate(node, pid) and not node.sql("select from t")
+
+
 def test_a_bad_file_refuses_nothing(make_cluster):
     _, node = single(make_cluster)
     (module,) = Path(node.raft).glob("commit-module-*")

@@ -12,7 +12,7 @@ from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.slot_consumer import Consumer
 from lab.features.slots import declare_slot
-from lab.features.slow_link import far_behind
+from lab.features.slow_link import far_behind, slow_links
 from lab.host import init_cluster
 from lab.postgres_versions import programs_of
 from lab.processes import wait_for
@@ -37,10 +37,16 @@ def test_a_slow_or_absent_standby(make_cluster):
         stack.callback(consumer.stop)
         wait_for(lambda: awaited(primary) == {fast.name, slow.name}, "consumers to wait for both standbys")
 
+        with step("a batch job delays both standbys, and is no stall"), slow_links([fast, slow], "8mbit"):
+            primary.sql("select pg_logical_emit_message(false, '', repeat('x', 22 << 20));"
+                        "set synchronous_commit = local; insert into events values (0)")
+            consumer.wait_for([0])
+            assert STALLED not in primary.log()
+
         with step("a slow standby"), far_behind(cluster, slow, megabytes=24) as still_behind:
             primary.sql("insert into events values (1)")
             seen_everywhere(fast, STALLED, "risk", slow, f"replication slot cdc waits for {slow}, which is")
-            assert consumer.seen == []
+            assert consumer.seen == [0]
             slow.edit({"tags": {"nofailover": True}})
             consumer.wait_for([1])
             gone_everywhere(fast, STALLED)
@@ -52,7 +58,7 @@ def test_a_slow_or_absent_standby(make_cluster):
             assert slow.stop() == 0
             primary.sql("insert into events values (2)")
             seen_everywhere(fast, STALLED, "risk", slow, f"waits for {slow}, which does not stream")
-            assert consumer.seen == [1]
+            assert consumer.seen == [0, 1]
             configure(cluster, "-p", "synchronized_standby_slots=null")
             consumer.wait_for([2])
             gone_everywhere(fast, STALLED)

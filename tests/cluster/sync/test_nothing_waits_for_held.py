@@ -4,12 +4,14 @@ A single member in strict mode has no standby, so nothing there ever releases th
 
 import os
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
 from lab import isolation
 from lab.features import major_upgrade
 from lab.features.backups import backed_up_cluster
+from lab.features.canceled_commits import begin_commit
 from lab.features.configuration import configure
 from lab.features.held import HELD_SENDER, make_strict, stall
 from lab.features.restore import restore
@@ -47,7 +49,8 @@ def test_reserve_release_on_a_full_disk(make_cluster):
     wait_for(lambda: "64" in cluster.cli("reserve").stdout, "the reserve")
     with stall(node) as held:
         node.fill()
-        assert "released 64 MB" in cluster.cli("reserve", "release", "--force").stdout
+        released = cluster.cli("reserve", "release", "--force")
+        assert "released 64 MB" in released.stdout and released.stderr == ""
         assert held.is_held()
 
         with step("the sessions end as soon as their commits are released"):
@@ -139,6 +142,30 @@ def test_major_upgrade(make_cluster):
         thaw(receivers)
         assert command.wait(180 * PATIENCE) == 0, command.stdout.read()
     assert major_upgrade.major_running(cluster.wait_primary()) == 18
+
+
+def test_an_import_gives_up(make_cluster):
+    """The empty database that it would replace has a session that waits for replay, while other commits go on.
+    The import then removes its own database, and from PostgreSQL 15 on every DROP DATABASE waits for such a commit."""
+    cluster = init_cluster(make_cluster, 2, options=["--ttl=20"])
+    primary, standby = cluster.nodes
+    dump = Path(cluster.directory, "dump.sql")
+    dump.write_text("CREATE TABLE public.orders (n int);\n")
+    words = ("database", "import", dump, "--dbname=shop")
+    dropping = "select 1 from pg_stat_activity where starts_with(query, 'DROP DATABASE')"
+    primary.sql("create database shop")
+    standby.sql("select pg_wal_replay_pause()")
+    with ThreadPoolExecutor() as pool:
+        try:
+            commit = begin_commit(pool, primary, primary.connect(dbname="shop"),
+                                  "set synchronous_commit = remote_apply; select pg_logical_emit_message(true, '', '')")
+            command = pool.submit(cluster.cli, *words, check=False)
+            wait_for(lambda: command.done() or primary.sql(dropping), "the import to give up")
+            assert not commit.done()
+        finally:
+            standby.sql("select pg_wal_replay_resume()")
+    assert command.result().returncode == 1 and "is being accessed by other users" in command.result().stderr
+    cluster.cli(*words)
 
 
 def test_restore(make_cluster):

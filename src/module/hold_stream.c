@@ -106,7 +106,8 @@ static void send_keepalive(bool wants_reply)
  * do not wait.
  *
  * PostgreSQL's own wait has no timeout and loads no settings, so this one polls. A fast shutdown only asks a sender to
- * finish its work, and pg_upgrade needs that. So a held one goes on while the standbys advance, and then ends itself. */
+ * finish its work, and pg_upgrade needs that. So a held one goes on while the standbys advance, and then ends
+ * itself. */
 static bool await_standbys(uint64_t lsn, uint64_t record_start, bool streaming)
 {
     long waited_ms = 0, advanced_ms = 0, keepalives = 0;

@@ -80,7 +80,7 @@ static void check_store(struct loading *l)
     if (config_value(l, "raft") == NULL && store != NULL) {
         require_raft(l, store,
                      "pgquorum keeps the cluster's state itself and uses no external store: the "
-                     "section `raft` is missing");
+                     "section `raft` is missing (`pgquorum migrate FILE` converts a running Patroni's file)");
     } else if (config_value(l, "raft.self_addr") == NULL) {
         require_raft(l, "raft.self_addr", "is missing");
     }

@@ -146,6 +146,8 @@ static void print_steps(const struct migration *m)
     cli_say(cli, "4. On the leader, %s, first and then on the others: systemctl disable --now patroni",
             member_text(m->leader, "name"));
     cli_say(cli, "   The unit must have KillMode=process, or systemd stops PostgreSQL too.");
+    cli_say(cli, "   Then on every member: systemctl mask patroni");
+    cli_say(cli, "   A disabled unit can still be started, and would overwrite PostgreSQL's files.");
     cli_say(cli, "5. On every member: systemctl enable --now pgquorum");
     if (strcmp(m->output, CLI_NODE_FILE) != 0)
         cli_say(cli, "   The unit's ExecStart must name %s.", m->output);

@@ -222,6 +222,8 @@ def test_migrate_checks(make_cluster):
 
         result = patroni.migrate(node, "--witness", "127.0.0.9:7008")
         assert "two voters" in result.stderr and "pause --wait" in result.stdout
+        assert "systemctl mask patroni" in result.stdout
+        assert "pgquorum migrate" in cluster.cli("validate-config", patroni.file(node), check=False).stderr
         written = yaml.safe_load(Path(node.config_path).read_text())
         assert "etcd3" not in written and written["raft"]["partner_addrs"] == ["127.0.0.9:7008"]
         assert written["bootstrap"]["dcs"] == merge(FIRST, {"maximum_lag_on_failover": 4711}) == node.rest("/config")[1]

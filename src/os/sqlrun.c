@@ -9,17 +9,21 @@
 
 #include "sqlrun.h"
 #include "pgquorum/base/address.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
+#include "pgquorum/base/limits.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/utf8.h"
 
 #include <assert.h>
 #include <netdb.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { ADDRESSES_MAX = 8 };
+enum { ADDRESSES_MAX = 8,
+       RECENT_SESSIONS = 64 };
 
 enum sql_state {
     SQL_NEW,
@@ -50,6 +54,25 @@ struct sql {
     bool refused_for_now, server_full;
     char errmsg[ERRMSG_LEN];
 };
+
+/* The sessions that this process has opened last, as a ring. Only the event loop uses it. */
+static struct {
+    int pid;
+    char role[NAME_LEN];
+} recent[RECENT_SESSIONS];
+static unsigned recent_next;
+
+static void remember_session(const PGconn *conn)
+{
+    recent[recent_next].pid = PQbackendPID(conn);
+    snprintf(recent[recent_next].role, NAME_LEN, "%s", PQuser(conn));
+    recent_next = (recent_next + 1) % RECENT_SESSIONS;
+}
+
+bool sql_opened_recently(int pid, const char *role)
+{
+    return ANY_OF(recent, RECENT_SESSIONS, session, session->pid == pid && strcmp(session->role, role) == 0);
+}
 
 void sql_param(struct sql_params *p, const char *key, const char *value)
 {
@@ -217,6 +240,7 @@ static void connect_step(struct sql *sql)
     } else if (status == PGRES_POLLING_OK) {
         params_free(sql);
         sql->state = SQL_READY;
+        remember_session(sql->conn);
         step_end(sql, 0);
     }
 }

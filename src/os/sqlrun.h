@@ -42,6 +42,9 @@ void sql_on_lost(struct sql *sql, void (*cb)(void *ctx), void *ctx);
 bool sql_usable(const struct sql *sql);
 int sql_server_version(const struct sql *sql);
 int sql_backend_pid(const struct sql *sql); /* process that serves the connection, 0 unknown */
+/* Whether this process has lately opened a session with that backend and role. The role tells apart the backends of
+ * different hosts. */
+bool sql_opened_recently(int pid, const char *role);
 /* The server refused with cannot_connect_now: it starts, stops or recovers. */
 bool sql_refused_for_now(const struct sql *sql);
 bool sql_server_full(const struct sql *sql); /* it refused with too_many_connections */

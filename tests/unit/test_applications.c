@@ -555,6 +555,26 @@ static void it_says_what_is_not_watched(void **state)
     expect(t, "not_tried", "n3", FINDING_NOTE, "not watched: log_destination");
 }
 
+static void errors_of_own_sessions_are_not_counted(void **state)
+{
+    static const char *const lines[] = {
+        "2027-01-01 10:00:00.000 UTC [7] 57P01 pgquorum@postgres FATAL:  terminating connection",
+        "2027-01-01 10:00:00.000 UTC,\"pgquorum\",\"postgres\",7,\"\",a.7,1,\"\",b,3/0,0,FATAL,57P01,\"terminating\"",
+        "{\"timestamp\":\"\",\"user\":\"pgquorum\",\"dbname\":\"postgres\",\"pid\":7,\"error_severity\":\"FATAL\","
+        "\"state_code\":\"57P01\",\"message\":\"terminating\"}",
+    };
+
+    (void)watching(state);
+    watch.own_pids[0] = 7;
+    for (size_t i = 0; i < 3; i++)
+        application_watch_log(&watch, lines[i], server.now_ms);
+    assert_int_equal(watch.errors_nr, 0);
+    watch.own_pids[0] = 8; /* somebody else uses the role */
+    for (size_t i = 0; i < 3; i++)
+        application_watch_log(&watch, lines[i], server.now_ms);
+    assert_int_equal(watch.errors[0].count, 3);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -582,6 +602,7 @@ int main(void)
         JUDGE_TEST(one_cause_in_many_databases_hides_no_other),
         JUDGE_TEST(a_read_only_database_is_a_risk_while_its_writers_keep_coming),
         JUDGE_TEST(it_says_what_is_not_watched),
+        JUDGE_TEST(errors_of_own_sessions_are_not_counted),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -49,6 +49,7 @@ struct logged_error {
     char database[NAME_LEN], role[NAME_LEN]; /* of a refused login, these are a stranger's text */
     char sqlstate[SQLSTATE_LEN];
     char message[REASON_LEN];
+    int pid; /* of the session; 0 if the log does not offer it */
     bool fatal;
     bool names_write; /* csvlog and jsonlog have the statement in the same line: see server_log_names_write() */
 };

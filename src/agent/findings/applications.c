@@ -449,6 +449,14 @@ static void take_further_line(struct application_watch *watch, const char *line)
     }
 }
 
+static bool is_of_own_session(const struct application_watch *watch, const struct logged_error *logged)
+{
+    if (logged->pid == 0)
+        return false;
+    return ANY_OF(watch->own_pids, OWN_SESSIONS_MAX, pid, *pid == logged->pid) ||
+           (watch->opened_recently != NULL && watch->opened_recently(logged->pid, logged->role));
+}
+
 void application_watch_log(struct application_watch *watch, const char *line, uint64_t now_ms)
 {
     struct logged_error logged;
@@ -464,6 +472,8 @@ void application_watch_log(struct application_watch *watch, const char *line, ui
     if (logged.sqlstate[0] == '\0')
         guess_sqlstate(watch, line, &logged);
     if (same_text(logged.sqlstate, "57P03")) /* the server starts or stops, and the agent itself keeps asking */
+        return;
+    if (is_of_own_session(watch, &logged))
         return;
     id = error_id(&logged);
     e = FIRST_OF(watch->errors, watch->errors_nr, each, each->id == id && same_error(&each->last, &logged));

@@ -385,6 +385,7 @@ static const char *const error_severities[] = {
 
 enum { CSV_ROLE = 1,
        CSV_DATABASE = 2,
+       CSV_PID = 3,
        CSV_SEVERITY = 11,
        CSV_SQLSTATE = 12,
        CSV_MESSAGE = 13 };
@@ -493,6 +494,8 @@ static void take_value(char escape, const char *at, const char *end, struct logg
         snprintf(ret->database, sizeof(ret->database), "%.*s", (int)(end - at), at);
     else if (escape == 'e')
         (void)take_sqlstate(at, (size_t)(end - at), ret);
+    else if (escape == 'p')
+        ret->pid = (int)strtol(at, NULL, 10);
 }
 
 /* `at` is what precedes the severity. */
@@ -544,7 +547,8 @@ static bool begins_csv_record(const char *line)
 
 static bool error_of_csv(const char *at, struct logged_error *ret)
 {
-    static const char escapes[CSV_MESSAGE + 1] = {[CSV_ROLE] = 'u', [CSV_DATABASE] = 'd', [CSV_SQLSTATE] = 'e'};
+    static const char escapes[CSV_MESSAGE + 1] = {
+        [CSV_ROLE] = 'u', [CSV_DATABASE] = 'd', [CSV_PID] = 'p', [CSV_SQLSTATE] = 'e'};
     char field[REASON_LEN];
 
     for (unsigned i = 0; i <= CSV_MESSAGE; i++) {
@@ -579,6 +583,8 @@ static bool error_of_json(const char *line, struct logged_error *ret)
         return false;
     copy_json_value(line, ",\"state_code\":\"", word, sizeof(word));
     (void)take_sqlstate(word, strlen(word), ret);
+    copy_json_value(line, ",\"pid\":", word, sizeof(word));
+    ret->pid = (int)strtol(word, NULL, 10);
     copy_json_value(line, ",\"user\":\"", ret->role, sizeof(ret->role));
     copy_json_value(line, ",\"dbname\":\"", ret->database, sizeof(ret->database));
     copy_json_value(line, ",\"message\":\"", ret->message, sizeof(ret->message));

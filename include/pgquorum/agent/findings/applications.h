@@ -18,6 +18,7 @@ enum {
     WATCHED_LOGINS_MAX = 256,
     WATCHED_ROLES_MAX = 8,
     COUNTED_ERRORS_MAX = 64,
+    OWN_SESSIONS_MAX = 32,
     ERROR_PAUSE_MS = 70000,  /* a longer pause ends a streak of errors; a job that fails every minute has none */
     EVIDENCE_LAG_MS = 30000, /* a sample can show a success so much later */
     SURVIVED_ENOUGH = 4,
@@ -94,6 +95,9 @@ struct application_watch {
     char prefix[REASON_LEN];
     const char *unwatched; /* why failing applications cannot be noticed; NULL if they can */
     uint64_t dropped_ms;   /* when an error last found no room */
+    /* The errors of pgquorum's sessions are no application's. The sampler sets both ways to know such a session. */
+    int own_pids[OWN_SESSIONS_MAX];                     /* those that the last sample has seen; 0 none */
+    bool (*opened_recently)(int pid, const char *role); /* those that may be younger; may be NULL */
     struct error_history history;
     bool open_writes;    /* the further lines so far have shown a write */
     unsigned open_error; /* 1 + the index of the error whose further lines may follow in the log; 0 none */

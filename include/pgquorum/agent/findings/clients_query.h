@@ -68,6 +68,7 @@
  *                        stands for the prepared transactions, as in pg_blocking_pids()
  *   unconfirmed          the oldest commit that waits for a standby
  *   horizon              on a primary, what keeps vacuum from removing the oldest dead rows
+ *   own                  the process IDs of pgquorum's sessions: they have its role and one of its application names
  *   load, rows_read      for client_load.h; the second is a counter, from PostgreSQL 15 on
  *
  * Only locks that last until the end of a transaction count: applications wait for advisory locks on purpose, and the
@@ -122,6 +123,8 @@
     "  FROM clients WHERE wait_event = 'SyncRep' ORDER BY query_start, pid LIMIT 1) c) END,"                          \
     " 'load', " CLIENTS_LOAD ", 'rows_read', CASE WHEN current_setting('server_version_num')::int >= 150000"          \
     "  THEN (SELECT sum(pg_stat_get_db_tuples_returned(oid))::bigint FROM pg_database) END,"                          \
+    " 'own', (SELECT json_agg(pid) FROM clients WHERE starts_with(application_name, 'pgquorum ')"                     \
+    "  AND pg_get_userbyid(usesysid) = session_user),"                                                                \
     " 'horizon', CASE WHEN NOT pg_is_in_recovery() THEN " CLIENTS_HORIZON " END)"                                     \
     " FROM server"
 

@@ -2,6 +2,7 @@
 
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/rows.h"
+#include "os/sqlrun.h"
 #include "pgquorum/agent/findings/clients_query.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
@@ -81,6 +82,13 @@ static void take_applications(struct pg *pg, const char *text)
     text_replace(&pg->facts.applications, application_watch_text(&s->applications));
 }
 
+static void take_own_sessions(struct application_watch *watch, const json_t *pids)
+{
+    watch->opened_recently = sql_opened_recently;
+    for (size_t i = 0; i < OWN_SESSIONS_MAX; i++)
+        watch->own_pids[i] = (int)json_integer_value(json_array_get(pids, i));
+}
+
 static uint64_t commits_since(const struct pg *pg, uint64_t commits)
 {
     const struct client_sampler *s = &pg->client_sampler;
@@ -115,6 +123,8 @@ void client_sampler_answered(struct pg *pg, const PGresult *res, const char *err
                  member_count(sample, "xid") != s->xid;
     if (!s->is_busy && connections == 1 && !has_recent_errors(&s->applications)) /* it has only the agent's session */
         s->due_ms += EVERY_MS;
+    if (sample != NULL)
+        take_own_sessions(&s->applications, json_object_get(sample, "own"));
     if (sample != NULL && PQnfields(res) == 2)
         take_applications(pg, PQgetvalue(res, 0, 1));
 }

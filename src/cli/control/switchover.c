@@ -1,10 +1,14 @@
 #include "cli/client/move_losses.h"
 #include "cli/internal.h"
+#include "cli/wait.h"
 #include "pgquorum/agent/procedures/procedure.h"
 
 #include <string.h>
 
 /* switchover and failover: the dialogue, then one request. */
+
+enum { REJOIN_MS = 5000,
+       REJOIN_POLL_MS = 100 };
 
 struct order {
     bool failover;
@@ -262,6 +266,35 @@ static int order_member(const struct cli *cli, const struct cluster *c, struct o
     return rv == 0 ? order_send(cli, c, o) : rv;
 }
 
+/* The server answers a switchover as soon as the new primary runs. The former one is still stopped then, which would
+ * look like a failure in the final table. A paused cluster may leave it stopped. */
+static bool is_rejoining(const struct cluster *c, const struct order *o)
+{
+    const json_t *former = cluster_member(c, o->leader);
+
+    if (former == NULL || o->scheduled[0] != '\0' || member_flag(c->document, "pause"))
+        return false;
+    return !member_is_leader(former) && !member_is(former, "state", "streaming");
+}
+
+static int show_outcome(struct cli *cli, const char *name, const struct order *o)
+{
+    struct wait wait = wait_begin(cli, NULL, REJOIN_MS, REJOIN_POLL_MS);
+    cluster_auto c = {0};
+    int rv;
+
+    do {
+        cluster_close(&c);
+        rv = cluster_find(cli, name, &c);
+    } while (rv == 0 && is_rejoining(&c, o) && wait_again(&wait));
+    if (rv != 0)
+        return rv;
+    cluster_print(cli, &c, FORMAT_PRETTY, false);
+    if (is_rejoining(&c, o))
+        cli_say(cli, "%s has not yet rejoined as a standby; `pgquorum list` shows its progress.", o->leader);
+    return 0;
+}
+
 static int order_run(struct cli *cli, bool failover)
 {
     const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL;
@@ -278,12 +311,7 @@ static int order_run(struct cli *cli, bool failover)
         rv = order_leader(cli, &c, &order);
     if (rv == 0)
         rv = !failover && cli_text(cli, "site") != NULL ? order_site(cli, &c, &order) : order_member(cli, &c, &order);
-    cluster_close(&c);
-    if (rv == 0)
-        rv = cluster_find(cli, name, &c);
-    if (rv == 0)
-        cluster_print(cli, &c, FORMAT_PRETTY, false);
-    return rv;
+    return rv == 0 ? show_outcome(cli, name, &order) : rv;
 }
 
 int switchover_verb(struct cli *cli)

@@ -1,10 +1,12 @@
 /* The last step of `join TOKEN` polls the new node's REST API and prints its progress: admission, the base backup,
- * streaming and the vote. It then reports how many failures the cluster tolerates. */
+ * streaming and the vote. It then reports how many failures the cluster tolerates, and what it still lacks. */
 #include "joiner.h"
 
+#include "cli/client/connection.h"
 #include "cli/control/certificate_files.h"
 #include "cli/internal.h"
 #include "cli/setup/setup.h"
+#include "cli/wait.h"
 #include "jobs/common/pace.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text_code.h"
@@ -15,6 +17,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+
+enum { INFORMED_MS = 10000,
+       INFORMED_POLL_MS = 100 };
 
 struct standing {
     const json_t *own; /* this node's row of /cluster, or NULL */
@@ -207,4 +212,50 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
 int join_follow(struct setup *setup)
 {
     return setup_wait(setup, look, &(struct copying){0});
+}
+
+static bool has_finding(const json_t *report, const char *code)
+{
+    EACH_ITEM(json_object_get(report, "findings"), finding) {
+        if (member_is(finding, "code", code))
+            return true;
+    }
+    return false;
+}
+
+/* A new member has no findings about the cluster until it has read the Raft log. */
+static json_t *informed_findings(const struct setup *setup)
+{
+    struct wait wait = wait_begin(setup->cli, NULL, INFORMED_MS, INFORMED_POLL_MS);
+    json_t *report = NULL;
+
+    do {
+        json_replace(&report, setup_get(setup, "/findings"));
+    } while ((report == NULL || has_finding(report, "catching_up") || has_finding(report, "no_majority")) &&
+             wait_again(&wait));
+    return report;
+}
+
+void join_say_next_steps(const struct setup *setup)
+{
+    cluster_auto c = {.document = setup_get(setup, "/cluster")};
+    json_auto_t *report = informed_findings(setup);
+    bool lacks_address = cluster_vips_nr(&c) == 0, lacks_backups = has_finding(report, "no_backups");
+    bool lacks_notifications = has_finding(report, "no_notifications");
+
+    if (lacks_address || lacks_backups || lacks_notifications)
+        setup_say(setup, "\nBefore production, on a database host:");
+    if (lacks_address) {
+        setup_say(setup, "  One address for every driver. Take a free one of the hosts' subnet, or else use HAProxy:");
+        setup_say(setup, "    sudo pgquorum vip set ADDRESS/PREFIX    # or: sudo pgquorum dsn -f haproxy");
+    }
+    if (lacks_backups) {
+        setup_say(setup, "  Backups. There are none yet. This keeps them on %s; a bucket also survives its loss:",
+                  setup->name);
+        setup_say(setup, "    sudo pgquorum backup setup --repository member:%s", setup->name);
+    }
+    if (lacks_notifications) {
+        setup_say(setup, "  Notifications. Nobody is told of a failure yet. This asks for a webhook's URL:");
+        setup_say(setup, "    sudo pgquorum notify url                # for mail: pgquorum notify --help");
+    }
 }

@@ -365,7 +365,7 @@ int join_by_token(struct cli *cli)
     struct joiner joiner = {0};
     struct setup *setup = &joiner.setup;
     int rv = setup_open(setup, cli, "join");
-    bool configured;
+    bool configured, joined;
 
     if (rv == 0)
         rv = setup_check_names(setup, "");
@@ -382,15 +382,16 @@ int join_by_token(struct cli *cli)
     }
     if (rv == 0 && setup->running)
         rv = join_follow(setup);
-    if (rv == 0 && setup->running && !setup->witness) {
+    if (rv == 0 && setup->running && !setup->witness)
         rv = pgbouncer_start(setup);
-        if (rv == 0) {
-            setup_say(setup, "\nConnect:");
-            application_show(setup, NULL);
-        }
-    }
-    if (configured) /* the agent goes on joining, also if this command has stopped waiting */
+    joined = rv == 0 && setup->running;
+    if (joined && !setup->witness)
+        application_show_one(setup);
+    /* The agent goes on joining, also if this command has stopped waiting. */
+    if (configured && (!joined || cli_flag(cli, "replace")))
         say_outdated(setup);
+    if (joined && member_count(setup->result, "voters") >= 3)
+        join_say_next_steps(setup);
     json_decref(joiner.facts);
     return setup_close(setup, rv);
 }

@@ -59,5 +59,7 @@ int join_choose_for_site(struct joiner *joiner);
 const char *join_refusal(const json_t *raft, enum text_code *ret_code);
 /* Waits until this node streams and has the vote that it can get, then reports the cluster's fault tolerance. */
 int join_follow(struct setup *setup);
+/* Prints the commands for what the cluster still lacks for production. */
+void join_say_next_steps(const struct setup *setup);
 
 #endif

@@ -141,6 +141,8 @@ int application_check_name(struct setup *s);
 int application_create(struct setup *s, const char *name, const json_t *options);
 /* Prints the connection strings. Without a name, `init` takes `postgres`, and the others look for one. */
 void application_show(struct setup *s, const char *name);
+/* For a host that has joined: prints only libpq's string, which needs no virtual IP or proxy. */
+void application_show_one(struct setup *s);
 
 /* ---- pgbouncer.c ---- */
 

@@ -18,6 +18,7 @@ target_sources(core PRIVATE
   findings/judge.c
   findings/leader.c
   findings/notify.c
+  findings/planned.c
   findings/postgres.c
   findings/precautions.c
   findings/procedures.c

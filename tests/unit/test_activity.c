@@ -95,6 +95,59 @@ static void test_a_finding_is_resolved_only_with_a_majority(void **state)
     rig_close(&rig);
 }
 
+static size_t count_events(struct rig *rig, const char *kind)
+{
+    json_t *events = fetch_list(rig, "events");
+    size_t nr = 0;
+
+    for (size_t i = 0; i < json_array_size(events); i++)
+        nr += json_object_get(json_array_get(events, i), kind) != NULL;
+    json_decref(events);
+    return nr;
+}
+
+static void test_nothing_is_resolved_of_a_lost_member(void **state)
+{
+    struct finding list[] = {{.code = "member_unreachable", .member = "n1", .level = FINDING_WRONG},
+                             {.code = "disk_full", .member = "n1", .level = FINDING_WRONG}};
+    struct rig rig;
+
+    (void)state;
+    rig_open(&rig);
+    rig_start(&rig);
+    judgement = (struct judgement){.list = list, .nr = 2};
+    pass_time(&rig, 1000);
+    judgement.nr = 1; /* the member no longer reports its disk */
+    pass_time(&rig, 1000);
+    list[0].level = FINDING_RISK; /* the grace begins again when this node regains its majority */
+    pass_time(&rig, 1000);
+    assert_int_equal(count_events(&rig, "resolved"), 0);
+    judgement.nr = 0;
+    pass_time(&rig, 1000);
+    assert_int_equal(count_events(&rig, "resolved"), 2);
+    rig_close(&rig);
+}
+
+static void test_a_planned_finding_that_lasts_begins_again(void **state)
+{
+    struct finding finding = {.code = "no_primary", .level = FINDING_WRONG, .planned = true};
+    struct rig rig;
+
+    (void)state;
+    rig_open(&rig);
+    rig_start(&rig);
+    judgement = (struct judgement){.list = &finding, .nr = 1};
+    pass_time(&rig, 1000);
+    pass_time(&rig, 1000);
+    assert_int_equal(count_events(&rig, "began"), 1);
+    finding.planned = false;
+    pass_time(&rig, 1000);
+    pass_time(&rig, 1000);
+    assert_int_equal(count_events(&rig, "began"), 2);
+    judgement = (struct judgement){0};
+    rig_close(&rig);
+}
+
 static void test_unknown_lag_is_left_out(void **state)
 {
     struct rig rig;
@@ -147,6 +200,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_change_is_one_event),
         cmocka_unit_test(test_a_finding_is_resolved_only_with_a_majority),
+        cmocka_unit_test(test_nothing_is_resolved_of_a_lost_member),
+        cmocka_unit_test(test_a_planned_finding_that_lasts_begins_again),
         cmocka_unit_test(test_unknown_lag_is_left_out),
         cmocka_unit_test(test_the_lists_are_bounded),
     };

@@ -586,6 +586,25 @@ static void a_member_that_has_missed_a_failover_is_catching_up(void **state)
     expect_none(t, "no_primary");
 }
 
+static void only_a_passing_effect_of_a_switchover_is_planned(void **state)
+{
+    struct judge_scene *t = *state;
+
+    t->s[1].state = PG_STARTING;
+    assert_false(expect(t, "postgres_down", "n1", FINDING_RISK, "")->planned);
+    t->f.view.request.id = 1;
+    t->f.view.cluster.request_due = true;
+    assert_true(expect(t, "postgres_down", "n1", FINDING_RISK, "")->planned);
+
+    t->s[2].state = PG_CRASHED;
+    assert_false(expect(t, "postgres_down", "n2", FINDING_WRONG, "")->planned);
+    t->s[2].state = PG_STARTING;
+    assert_false(expect(t, "postgres_down", "n2", FINDING_RISK, "")->planned);
+
+    lasts(t, 61);
+    assert_false(expect(t, "postgres_down", "n1", FINDING_WRONG, "")->planned);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -621,6 +640,7 @@ int main(void)
         JUDGE_TEST(old_minor_version),
         JUDGE_TEST(commit_module),
         JUDGE_TEST(watchdog_that_doubles_its_timeout),
+        JUDGE_TEST(only_a_passing_effect_of_a_switchover_is_planned),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -2,11 +2,8 @@
 
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/policy/eligibility.h"
-#include "pgquorum/agent/procedures/procedure.h"
-#include "pgquorum/agent/procedures/procedure_data.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/text.h"
-#include "pgquorum/raft/state_procedures.h"
 #include "rules.h"
 
 #include <assert.h>
@@ -54,14 +51,10 @@ static bool stopped(const struct judge_input *in, const char *name)
 /* Whether planned work explains the finding: a stopped agent, a pause or a procedure. */
 static bool planned(const struct judge_input *in, const struct finding *f)
 {
-    const struct state_procedure *p = state_running_procedure(&in->state->procedures);
-    const char *const no_excuse[] = {PROCEDURE_BACKUP, PROCEDURE_BACKUP_VERIFY, PROCEDURE_SESSION_SWITCHOVER, NULL};
-    bool interrupts = p != NULL && !text_listed(no_excuse, p->kind) && procedure_at(p) != SCRUB_READ;
-
     if (text_listed((const char *[]){"member_unreachable", "postgres_down", "no_successor", NULL}, f->code) &&
         stopped(in, f->member))
         return true;
-    return (interrupts || in->forecast->view.dynconf->pause) && text_listed(interruptions, f->code);
+    return (judge_procedure_interrupts(in) || in->forecast->view.dynconf->pause) && text_listed(interruptions, f->code);
 }
 
 static bool alarm_is_over(const struct alarm *a, enum finding_level level)
@@ -168,6 +161,7 @@ static void add_new(struct alarms *all, const struct finding *f)
 {
     struct alarm *list;
 
+    assert(f != NULL);
     if (alarms_find(all, f) != NULL)
         return;
     list = realloc(all->list, (all->nr + 1) * sizeof(*list));

@@ -156,6 +156,8 @@ json_t *finding_json(const struct finding *f)
     json_add_text(finding, "subject", f->subject);
     if (f->alarm_after_s != 0)
         json_add(finding, "alarm_after", json_integer(f->alarm_after_s));
+    if (f->planned)
+        json_add(finding, "planned", json_true());
     return finding;
 }
 

@@ -127,6 +127,20 @@ static void apply_grace(struct judgement *j, struct judge_memory *memory, uint64
     }
 }
 
+/* A failure does not become planned work when its repair begins. */
+static void mark_planned(struct judgement *j, const struct judge_input *in, struct judge_memory *memory)
+{
+    for (unsigned i = 0; i < j->nr; i++) {
+        struct finding *f = &j->list[i];
+        struct judge_seen *seen = recall(memory, f);
+
+        if (seen == NULL || seen->is_failure)
+            continue;
+        f->planned = judge_is_planned(in, f);
+        seen->is_failure = !f->planned && !f->in_grace;
+    }
+}
+
 static void import_published(struct judgement *j, const struct member_status *status)
 {
     json_auto_t *published = status->findings != NULL ? json_loads(status->findings, 0, NULL) : NULL;
@@ -142,6 +156,7 @@ void judge(const struct judge_input *in, struct judge_memory *memory, struct jud
     assert(ret->nr == 0);
     run_rules(ret, in);
     apply_grace(ret, memory, in->forecast->view.now_ms);
+    mark_planned(ret, in, memory);
     EACH_MEMBER(in, m)
     {
         if (!m->shown.self && judge_present(m))

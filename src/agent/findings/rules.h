@@ -41,6 +41,10 @@ bool judge_in_transition(const struct forecast_member *m);
 bool judge_leader_changing(const struct judge_input *in);
 /* Whether a change of primary with this cause (change_cause_name) was not planned. */
 bool judge_is_failover(const char *cause);
+/* Whether a procedure runs that stops or restarts servers. */
+bool judge_procedure_interrupts(const struct judge_input *in);
+/* Whether the finding is a passing effect of planned work. Its grace must have been applied. */
+bool judge_is_planned(const struct judge_input *in, const struct finding *f);
 /* Formats Unix time, and returns `ret`. */
 const char *judge_date(int64_t seconds, char ret[32]);
 

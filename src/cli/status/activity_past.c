@@ -209,8 +209,11 @@ json_t *activity_past_tables(const json_t *history)
     for (size_t i = 0; i < json_array_size(json_object_get(json_object_get(history, "figures"), "primary")); i++)
         json_array_append_new(steps, step_row(history, i));
     EACH_ITEM(json_object_get(history, "events"), event) {
-        json_t *time = local_time(member_text(event, "time"), 0, "%a %T");
+        json_t *time;
 
+        if (member_flag(json_given(event, "began"), "planned") || member_flag(json_given(event, "resolved"), "planned"))
+            continue;
+        time = local_time(member_text(event, "time"), 0, "%a %T");
         json_array_append_new(events, json_pack("{s:o, s:o}", "time", time, "what", event_text(event)));
     }
     EACH_OF(lists, LENGTH_OF(lists), list) {

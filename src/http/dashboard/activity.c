@@ -2,6 +2,7 @@
  * them. They are kept in memory, so that a dashboard opened after an incident shows what led to it. */
 #include "http/internal.h"
 #include "pgquorum/agent/agent.h"
+#include "pgquorum/agent/findings/alarms.h"
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/base/json.h"
 
@@ -53,7 +54,19 @@ static void note_states(struct http *h, const struct agent_member *members, unsi
     json_replace(&a->states, states);
 }
 
-/* Without a majority little can be judged, so the absence of a finding then resolves nothing. */
+/* `known` is the finding as it was last seen, or NULL. Readers skip a planned one, so it begins again as a failure. */
+static bool begins(const json_t *known, const struct finding *f)
+{
+    return known == NULL || (member_flag(known, "planned") && !f->planned);
+}
+
+/* The absence of a finding resolves nothing while this node, or the member that it is about, is out of contact. */
+static bool can_be_judged(const struct http *h, const struct judgement *j, const json_t *finding)
+{
+    return agent_quorum(h->agent) && judgement_find(j, "catching_up", h->config->name) == NULL &&
+           !alarms_member_unknown(j, member_text(finding, "member"));
+}
+
 static void note_findings(struct http *h, const struct judgement *j)
 {
     struct activity *a = &h->activity;
@@ -67,15 +80,17 @@ static void note_findings(struct http *h, const struct judgement *j)
         json_t *finding = finding_json(&j->list[i]);
 
         snprintf(key, sizeof(key), "%s %s %s", j->list[i].code, j->list[i].member, j->list[i].subject);
-        if (json_object_get(a->wrong, key) == NULL)
+        if (begins(json_object_get(a->wrong, key), &j->list[i]))
             add_event(h, json_pack("{s:O}", "began", finding));
         json_add(wrong, key, finding);
     }
-    if (!agent_quorum(h->agent))
-        json_object_update_missing(wrong, a->wrong);
     EACH_PAIR(a->wrong, known, finding) {
-        if (json_object_get(wrong, known) == NULL)
+        if (json_object_get(wrong, known) != NULL)
+            continue;
+        if (can_be_judged(h, j, finding))
             add_event(h, json_pack("{s:O}", "resolved", finding));
+        else
+            json_object_set(wrong, known, finding);
     }
     json_replace(&a->wrong, wrong);
 }

@@ -141,10 +141,10 @@ static void end_minute(struct http *h)
 
 static json_t *brief_finding(const json_t *finding)
 {
-    return json_pack("{s:s, s:s, s:o, s:o}", "code", member_text(finding, "code"), "level",
+    return json_pack("{s:s, s:s, s:o, s:o, s:O*}", "code", member_text(finding, "code"), "level",
                      member_text(finding, "level"), "about",
                      about(member_text(finding, "member"), member_text(finding, "subject")), "what",
-                     brief(member_text(finding, "what")));
+                     brief(member_text(finding, "what")), "planned", json_object_get(finding, "planned"));
 }
 
 void recorder_event(struct http *h, const json_t *event)
@@ -379,6 +379,8 @@ static void note_findings(struct recorder *r, const struct judgement *j, uint64_
 
         if (f->level == FINDING_NOTE)
             break;
+        if (f->planned)
+            continue;
         text_append(identity, sizeof(identity), "%s %s %s", f->code, f->member, f->subject);
         details_add(&r->current.details, "findings", identity,
                     json_pack("{s:s, s:o, s:i, s:I, s:o}", "code", f->code, "about", about(f->member, f->subject),

@@ -31,6 +31,7 @@ struct judge_memory {
         char code[NAME_LEN], member[NAME_LEN], subject[FINDING_SUBJECT_LEN];
         uint64_t since_ms;
         uint32_t grace_ms; /* the longest that it was given */
+        bool is_failure;   /* it has had its full level without planned work as its cause */
     } seen[JUDGE_REMEMBERED];
 };
 

@@ -84,6 +84,13 @@ static void on_signal(int signo, siginfo_t *info, void *context)
         servers->sa_handler(signo);
 }
 
+static void on_plain_signal(int signo)
+{
+    on_signal(signo, NULL, NULL);
+}
+
+/* In version 17, the kernel knows only a wrapper, which looks the handler up in a table. A library such as PostGIS
+ * later puts its own handler into that table, and calls ours, so ours must not call the wrapper. */
 static void intercept(int signo)
 {
     struct sigaction ours;
@@ -91,6 +98,10 @@ static void intercept(int signo)
     sigaction(signo, NULL, &ours);
     if (ours.sa_handler == SIG_DFL || ours.sa_handler == SIG_IGN)
         return;
+    if (server_major() == 17) {
+        servers_handlers[signo].sa_handler = pqsignal(signo, on_plain_signal);
+        return;
+    }
     servers_handlers[signo] = ours;
     ours.sa_sigaction = on_signal;
     ours.sa_flags |= SA_SIGINFO;
@@ -102,12 +113,16 @@ static void intercept(int signo)
 static void intercept_once(void)
 {
     static bool intercepting;
+    sigset_t all, before;
 
     if (intercepting)
         return;
+    sigfillset(&all);
+    sigprocmask(SIG_BLOCK, &all, &before);
     intercept(SIGINT);
     intercept(SIGQUIT);
     intercept(SIGTERM);
+    sigprocmask(SIG_SETMASK, &before, NULL);
     intercepting = true;
 }
 
@@ -134,9 +149,9 @@ static void exit_without_postmaster(void)
 
 static void hold(void)
 {
+    intercept_once(); /* also if this commit does not wait, since that of the exit may */
     if (held || synchronous_commit <= ABI_SYNCHRONOUS_COMMIT_LOCAL_FLUSH)
         return;
-    intercept_once();
     held = true;
     hold_cancel();
     hold_exit();

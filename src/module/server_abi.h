@@ -78,6 +78,8 @@ union command_tag {
     unsigned number;
 };
 
+typedef void signal_handler(int signo);
+
 struct ErrorData;
 struct Latch;
 
@@ -124,7 +126,8 @@ typedef void utility_function(void *, void *, void *, void *, void *, void *, vo
 utility_function standard_ProcessUtility;
 extern utility_function *ProcessUtility_hook;
 union command_tag CreateCommandTag(void *statement);
-__attribute__((weak)) const char *GetCommandTagName(unsigned tag); /* from version 13 */
+__attribute__((weak)) const char *GetCommandTagName(unsigned tag);                  /* from version 13 */
+__attribute__((weak)) signal_handler *pqsignal(int signo, signal_handler *handler); /* up to version 17 */
 #endif
 
 #endif

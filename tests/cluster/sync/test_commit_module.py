@@ -52,6 +52,7 @@ def claims_about(major):
             is_of_type(f"post_parse_analyze_hook(0, 0{', 0' * (major >= 14)})", "void"),
             is_of_type("standard_ProcessUtility", utility), is_of_type("*ProcessUtility_hook", utility),
             *(tags if major >= 13 else [is_of_type("CreateCommandTag", "const char *(Node *)")]),
+            *[is_of_type("pqsignal", "signal_handler *(int, signal_handler *)")] * (major == 17),
             is_of_type("GetFlushRecPtr", f"uint64_t ({'uint32_t *' if major >= 15 else 'void'})"),
             is_of_type("PqCommMethods", "const PQcommMethods *"), f"COMM_METHODS_LEN({major}) == sizeof(PQcommMethods)",
             *(same_field("struct comm_methods", "PQcommMethods", method) for method in methods),
@@ -209,7 +210,7 @@ def test_only_a_waiting_commit_is_held(make_cluster, major):
 
         with step("a stop waits neither for a held commit nor for one at an exit"), ThreadPoolExecutor() as pool:
             pooled = node.connect()
-            pooled.cursor().execute("create temporary table dropped_at_exit ()")
+            pooled.cursor().execute("set local synchronous_commit = off; create temporary table dropped_at_exit ()")
             await_standby(node, "absent")
             commit = begin_commit(pool, node, session, "insert into t values ('stop')")
             cancel_in_vain(session, commit)
@@ -318,24 +319,52 @@ THREAD = """
 static void *idle(void *unused) { for (;;) pause(); }
 void _PG_init(void) { pthread_t thread; pthread_create(&thread, 0, idle, 0); }
 """
+CHAINED_HANDLER = """
+#include <signal.h>
+void (*pqsignal(int signo, void (*handler)(int)))(int);
+static void (*earlier)(int);
+static void handle(int signo) { earlier(signo); }
+void _PG_init(void) { earlier = pqsignal(SIGINT, handle); }
+"""
 
 
-def test_a_librarys_thread_lets_no_signal_through(make_cluster):
-    """Such a thread blocks no signal, like that of a PL/Python function with a ThreadPoolExecutor."""
-    cluster, node = single(make_cluster)
+def with_library(make_cluster, source, **more):
+    """A server with the table t, and the path of a library that it can load."""
+    cluster, node = single(make_cluster, **more)
     configure(cluster, "-s", "synchronous_mode=off")
     restart(node)
     node.sql("create table t (n int)")
     (module,) = Path(node.raft).glob("commit-module-*")  # the library takes its magic block from there
-    library = f"{cluster.directory}/thread.so"
+    library = f"{cluster.directory}/library.so"
     subprocess.run(["gcc", "-shared", "-fPIC", "-o", library, "-xc", "-", "-xnone", "-Wl,--no-as-needed", module],
-                   input=THREAD, text=True, check=True)
+                   input=source, text=True, check=True)
+    return node, library
+
+
+def test_a_librarys_thread_lets_no_signal_through(make_cluster):
+    """Such a thread blocks no signal, like that of a PL/Python function with a ThreadPoolExecutor."""
+    node, library = with_library(make_cluster, THREAD)
     with contextlib.closing(node.connect()) as session, stalled(node) as pool:
         pid = session.get_backend_pid()
         session.cursor().execute("load %s", (library,))
         assert len(os.listdir(f"/proc/{pid}/task")) == 2
         cancel_in_vain(session, begin_commit(pool, node, session, "insert into t values (1)"))
         assert terminate(node, pid) and not node.sql("select from t")
+
+
+@pytest.mark.parametrize("major", [16, 17])
+@pytest.mark.parametrize("loads_first", [False, True])
+def test_a_library_may_chain_its_handler(make_cluster, major, loads_first):
+    """As PostGIS does. From version 18 on, pqsignal() does not return the earlier handler."""
+    node, library = with_library(make_cluster, CHAINED_HANDLER, bin_dir=programs_of(major))
+    statements = [f"load '{library}'", "insert into t values (1)"]
+    with contextlib.closing(node.connect()) as session:
+        for statement in statements if loads_first else reversed(statements):
+            session.cursor().execute(statement)
+        with pytest.raises(psycopg2.Error) as error:
+            session.cursor().execute("set statement_timeout = '100ms'; select pg_sleep(60)")
+        assert isinstance(error.value, psycopg2.errors.QueryCanceled)
+        assert canceled_while_waiting(node, session, "insert into t values (2)") is None
 
 
 def test_a_bad_file_refuses_nothing(make_cluster):

@@ -5,6 +5,7 @@
  * data that must not start. pg_rewind tells when it begins to change things; before that a failure
  * leaves the directory as it was. */
 
+#include "agent/postgres/conf/connections.h"
 #include "agent/postgres/ops/discard.h"
 #include "agent/postgres/ops/keep_files.h"
 #include "agent/postgres/ops/on_disk.h"
@@ -18,6 +19,7 @@
 #include "agent/postgres/status/control.h"
 #include "dispatch.h"
 #include "os/procfs.h"
+#include "os/sqlrun.h"
 #include "pgdata/wal/prefetch.h"
 #include "pgquorum/pgdata/timeline_archive.h"
 
@@ -26,6 +28,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+enum { SOURCE_WRITE_MS = 5000 };
 
 static const char *const rewind_forbidden[] = {"target-pgdata",
                                                "source-pgdata",
@@ -112,13 +116,37 @@ static void new_control_read(struct pg *pg, int err)
     rewound(pg, pg->op.abort_err);
 }
 
+static void source_has_written(struct pg *pg, int err)
+{
+    if (err != 0 && pg->op.abort_err == 0)
+        log_warning(pg->cfg.log, "this standby opens only after the next write on %s: %s", pg->op.order.upstream.name,
+                    pg->op.result.errmsg);
+    pg->op.result.errmsg[0] = '\0';
+    op_sql_close(pg);
+    seq_control(pg, new_control_read);
+}
+
+/* The standby is consistent at the position where the source was to insert its next record. That can lie behind a page
+ * header, which is sent only with such a record. This transaction has only a commit record, so it waits for no standby. */
+static void write_on_source(struct pg *pg, int err)
+{
+    if (err != 0)
+        source_has_written(pg, err);
+    else
+        op_sql_query(pg, "SELECT txid_current() WHERE NOT pg_is_in_recovery()", SOURCE_WRITE_MS, source_has_written);
+}
+
 static void rewind_synced(struct pg *pg, int err)
 {
+    struct sql_params params = {.n = 0};
+
     control_forget(pg); /* it describes the discarded timeline */
-    if (err != 0)
+    if (err != 0) {
         rewound(pg, err);
-    else
-        seq_control(pg, new_control_read);
+        return;
+    }
+    (void)settings_upstream_params(pg, settings_rewind_role(pg), 0, &params);
+    op_sql_open(pg, &params, write_on_source);
 }
 
 static void rewind_exited(struct pg *pg, int err)

@@ -1,7 +1,8 @@
 /* Detects a standby that cannot reach a consistent state with the WAL in its pg_wal.
  *
  * A standby opens only after it has replayed from its last checkpoint's redo position to its minimum recovery point.
- * PostgreSQL fetches a damaged segment again, but waits for ever if the upstream has removed it. */
+ * PostgreSQL fetches a damaged segment again, but waits for ever if the upstream has removed it. It also waits for ever
+ * if that checkpoint is not on the way to that point. */
 
 #include "consistency.h"
 
@@ -10,8 +11,12 @@
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
 #include "os/fs.h"
+#include "pgdata/wal/history_io.h"
 #include "pgdata/wal/wal_end.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/pgdata/pgparse.h"
+
+#include <stdlib.h>
 
 enum { IDLE_MS = 5000 };
 
@@ -19,9 +24,22 @@ struct consistency_task {
     struct job job;
     char dir[PG_PATH_LEN];
     struct controldata data;
-    bool in_backup;
+    bool in_backup, stands_still;
     uint64_t unreadable_lsn;
 };
+
+/* Whether the history of `timeline` leaves the last checkpoint's timeline before that checkpoint. The standby has then
+ * replayed WAL that a rewind had discarded, so no other WAL can help it. */
+static bool checkpoint_is_discarded(const char *dir, const struct pg_control *control, uint32_t timeline)
+{
+    unsigned nr = 0;
+    struct pg_history_line *ancestors = history_read(dir, timeline, &nr);
+    bool discarded = ANY_OF(ancestors, nr, ancestor,
+                            ancestor->timeline == control->timeline && ancestor->lsn <= control->checkpoint_lsn);
+
+    free(ancestors);
+    return discarded;
+}
 
 static void consistency_run(struct job *job)
 {
@@ -31,6 +49,12 @@ static void consistency_run(struct job *job)
     bool exact;
 
     control_position(control, &needed.timeline, &needed.lsn, &exact);
+    if (checkpoint_is_discarded(check->dir, control, needed.timeline)) {
+        check->unreadable_lsn = control->checkpoint_lsn;
+        return;
+    }
+    if (!check->stands_still)
+        return;
     if (directory_empty(check->dir) != 0 || needed.lsn < end.lsn) /* its volume may not be mounted */
         return;
     (void)wal_end_find_through(check->dir, control->wal_segment_size, check->data.wal_block_size,
@@ -46,9 +70,22 @@ static void checked(struct pg *pg, int err)
     op_return(pg, pg->op.abort_err);
 }
 
+static bool fails_to_open(const struct pg *pg)
+{
+    if (pg->facts.run == PG_RUN_NONE)
+        return pg->failure_step == FAILURE_START;
+    return pg->facts.query_ms == 0 && pg->startup.process.pid != 0;
+}
+
+/* Replay that is still busy may get the WAL from elsewhere when it needs it. */
+static bool stands_still(const struct pg *pg)
+{
+    return pg->facts.run == PG_RUN_NONE || pg->startup.sample_ms >= pg->startup.worked_ms + IDLE_MS;
+}
+
 static void control_known(struct pg *pg, int err)
 {
-    struct consistency_task check = {.job.run = consistency_run, .data = pg->control};
+    struct consistency_task check = {.job.run = consistency_run, .data = pg->control, .stands_still = stands_still(pg)};
 
     pg_data_path(pg, "pg_wal", check.dir);
     check.in_backup = pg->control.in_backup && pg->facts.run != PG_RUN_NONE; /* it waits for the backup's end */
@@ -58,18 +95,9 @@ static void control_known(struct pg *pg, int err)
         checked(pg, err);
 }
 
-/* Replay that is still busy may get the WAL from elsewhere when it needs it. */
-static bool stands_still(const struct pg *pg)
-{
-    if (pg->facts.run == PG_RUN_NONE)
-        return pg->failure_step == FAILURE_START;
-    return pg->facts.query_ms == 0 && pg->startup.process.pid != 0 &&
-           pg->startup.sample_ms >= pg->startup.worked_ms + IDLE_MS;
-}
-
 void seq_consistency(struct pg *pg, op_next after)
 {
-    if (!pg->facts.standby_signal || !stands_still(pg)) {
+    if (!pg->facts.standby_signal || !fails_to_open(pg)) {
         after(pg, 0);
         return;
     }

@@ -17,6 +17,7 @@
 #include "os/fs.h"
 #include "pgdata/wal/history_io.h"
 #include "pgdata/wal/segment.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/pgdata/pgparse.h"
@@ -44,7 +45,7 @@ struct held_wal {
     char data_dir[PG_PATH_LEN];
     uint32_t segment_size;
     uint64_t fork_lsn; /* 0: nothing was rewound */
-    uint32_t fork_timeline;
+    uint32_t fork_timeline, source_timeline;
     unsigned nr;
     struct held_segment segments[HELD_MAX];
 };
@@ -126,13 +127,26 @@ static bool needed(const struct held_wal *held, const char *name, uint64_t redo_
            strcmp(name + TIMELINE_DIGITS, fork + TIMELINE_DIGITS) < 0;
 }
 
-/* pg_rewind also spares the first segment of the timeline that it discards, but not its history file. After a promotion
+/* Whether the source's history has left `timeline` within this segment, or before it. */
+static bool is_superseded(const struct held_wal *held, const struct pg_history_line *ancestors, unsigned ancestors_nr,
+                          uint32_t timeline, uint64_t number)
+{
+    return ANY_OF(ancestors, ancestors_nr, ancestor,
+                  ancestor->timeline >= timeline && number >= ancestor->lsn / held->segment_size);
+}
+
+/* pg_rewind spares the old timeline's segment with the fork. Recovery falls back on that file whenever it cannot get
+ * the new timeline's, as while the archive is away, and would then replay the discarded records.
+ *
+ * pg_rewind also spares the first segment of the timeline that it discards, but not its history file. After a promotion
  * by hand, that timeline's ID is above the cluster's. The member would pass for the one with the newest WAL in an
  * election, and could replay the segment once the cluster has used the same ID. */
 static void remove_discarded_timelines(struct job *job, const struct held_wal *held)
 {
     char directory[PG_PATH_LEN], path[PG_PATH_LEN], history[HISTORY_NAME_LEN];
     dir_auto *list = opendir(path_join(directory, held->data_dir, "pg_wal"));
+    unsigned ancestors_nr = 0;
+    struct pg_history_line *ancestors = history_read(directory, held->source_timeline, &ancestors_nr);
 
     if (list == NULL)
         file_failed(job, "read", directory);
@@ -143,9 +157,11 @@ static void remove_discarded_timelines(struct job *job, const struct held_wal *h
         if (!wal_is_segment(name) || !segment_parse(name, held->segment_size, &timeline, &number))
             continue;
         history_name(timeline, history);
-        if (timeline > held->fork_timeline && !has_file(directory, history))
+        if ((timeline > held->fork_timeline && !has_file(directory, history)) ||
+            is_superseded(held, ancestors, ancestors_nr, timeline, number))
             file_unlink(job, path_join(path, directory, name));
     }
+    free(ancestors);
 }
 
 static void release_run(struct job *job)
@@ -185,6 +201,7 @@ void seq_hold_wal(struct pg *pg, struct held_wal **ret, bool fits, op_next after
     if (held != NULL) {
         memcpy(held->data_dir, pg->data_dir, PG_PATH_LEN);
         held->segment_size = pg->control.control.wal_segment_size;
+        held->source_timeline = pg->compared.timeline;
     }
     if (fits) {
         submit(pg, held, hold_run, after);

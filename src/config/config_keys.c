@@ -278,6 +278,7 @@ static const struct config_key keys[] = {
     {"bootstrap.dcs.alarm_api_after", KEY_SECONDS, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(alarm_api_after_ms), 5, 0, SECONDS_MAX, NULL, NULL},
     {"bootstrap.dcs.activity_history", KEY_BOOL, KEY_IN_DYNCONF | KEY_COPIED, NONE, 1, 0, 0, NULL, NULL},
     {"bootstrap.dcs.read_only_intended", KEY_BOOL, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(read_only_intended), 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.member_slots_vacuum_ttl", KEY_SECONDS, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(member_slots_vacuum_ttl_ms), 0, 0, SECONDS_MAX, NULL, NULL},
     {"bootstrap.dcs.member_slots_protect_disk", KEY_BOOL, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(member_slots_protect_disk), 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.disk_reserve", KEY_SIZE, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(disk_reserve), 0, 0, INT64_MAX, NULL, NULL},
     {"bootstrap.dcs.auto_reinit_per_day", KEY_INT, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(auto_reinit_per_day), 0, 0, 1000, NULL, NULL},

@@ -157,6 +157,38 @@ static void test_member_slots_ttl(void **state)
     }
 }
 
+/* A slot that holds vacuum back goes early, on every member. */
+static void test_member_slots_vacuum_ttl(void **state)
+{
+    (void)state;
+    for (unsigned logical = 0; logical < 2; logical++) {
+        struct sim_node *primary, *away;
+        struct sim_setup setup;
+        struct sim s;
+
+        sim_setup_default(&setup);
+        setup.slots = logical;
+        sim_open(&s, &setup);
+        s.trace = getenv("SIM_TRACE") != NULL;
+        expect_complete(&s, 3);
+        primary = sim_primary(&s);
+        away = &s.nodes[(primary->index + 1) % s.nodes_nr];
+        assert_true(sim_configure(primary, "{\"member_slots_ttl\": 300, \"member_slots_vacuum_ttl\": 10}"));
+        sim_run(&s, MINUTE);
+        sim_kill_agent(away);
+        sim_kill_postgres(away);
+        sim_run(&s, MINUTE);
+        for (unsigned i = 0; i < s.nodes_nr; i++) {
+            if (i != away->index)
+                assert_int_equal(s.nodes[i].pg.data.slots[away->index].exists, !logical);
+        }
+        sim_run(&s, 5 * MINUTE);
+        assert_false(primary->pg.data.slots[away->index].exists);
+        assert_string_equal(s.failure, "");
+        sim_close(&s);
+    }
+}
+
 /* With that slot go the catalog rows that the member's copies of logical slots need, and it can replay their removal from
  * any standby or the archive. It comes back when no primary is there to tell it. */
 static void test_copies_after_member_slots_ttl(void **state)
@@ -388,6 +420,7 @@ int main(void)
                                        cmocka_unit_test(test_fraction_ends_with_the_synchronous_mode),
                                        cmocka_unit_test(test_stored_fraction_stays_rounded),
                                        cmocka_unit_test(test_member_slots_ttl),
+                                       cmocka_unit_test(test_member_slots_vacuum_ttl),
                                        cmocka_unit_test(test_copies_after_member_slots_ttl)};
 
     return cmocka_run_group_tests_name("ttl", tests, NULL, NULL);

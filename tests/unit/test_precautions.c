@@ -89,6 +89,24 @@ static void test_slot_against_the_limit(void **state)
     assert_int_equal(judged(t)->nr, 0);
 }
 
+static void test_wal_for_an_absent_member(void **state)
+{
+    struct judge_scene *t = *state;
+    struct member_status *s = &t->s[0];
+    struct slot_status *slot = retain(s, GB(3));
+
+    s->slot_wal_limit = GB(5);
+    slot->active = false;
+    strcpy(slot->name, "n2");
+    expect(t, "slot_near_limit", "n0", FINDING_RISK, "slot n2");
+    t->p[2].fresh = false;
+    expect_none(t, "slot_near_limit");
+    expect_none(t, "slot_retains_wal");
+    s->slot_wal_limit = SLOT_WAL_UNLIMITED;
+    s->volumes[VOLUME_WAL] = (struct volume){.size = GB(100), .free = GB(10)};
+    expect(t, "slot_fills_disk", "n0", FINDING_RISK, "slot n2");
+}
+
 static void test_no_limit(void **state)
 {
     struct judge_scene *t = *state;
@@ -204,6 +222,7 @@ int main(void)
         JUDGE_TEST(test_raft_disk_of_a_witness),
         JUDGE_TEST(test_slot_against_free_space),
         JUDGE_TEST(test_slot_against_the_limit),
+        JUDGE_TEST(test_wal_for_an_absent_member),
         JUDGE_TEST(test_no_limit),
         JUDGE_TEST(test_streaming_error),
         JUDGE_TEST(test_throttling_and_stalls),

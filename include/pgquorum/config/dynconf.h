@@ -46,6 +46,7 @@ struct dynconf {
                                     (false: Patroni's plain local restart) */
     bool crash_election;         /* ours: an election if that handover fails (policy/crash_election.c) */
     uint32_t member_slots_ttl_ms; /* 1800000 */
+    uint32_t member_slots_vacuum_ttl_ms; /* ours: the limit for a slot that holds vacuum back; 0 none */
     bool session_switchover;        /* ours: a primary that has lost shared memory or files is replaced */
     bool member_slots_protect_disk; /* ours: an unused member slot is given up before the disk is full */
     uint64_t disk_reserve;          /* ours: bytes on each disk, 0 = none */

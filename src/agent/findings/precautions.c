@@ -6,6 +6,7 @@
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/status.h"
 
 #include <stdio.h>
@@ -117,6 +118,32 @@ void judge_hosts(struct judgement *j, const struct judge_input *in)
 
 /* The slot that retains most counts, since it retains the WAL of the others too. Positions of slots stand still in the
  * status while an operation runs or the status query fails. */
+/* Whether this is the slot of a member that is away, and that the agents give up by themselves. That member has its own
+ * finding. */
+static bool awaits_absent_member(const struct judge_input *in, const struct slot_status *slot)
+{
+    if (json_object_get(in->forecast->view.dynconf->slots, slot->name) != NULL)
+        return false;
+    EACH_MEMBER(in, m)
+    {
+        char name[NAME_LEN];
+
+        slot_name(m->shown.name, name);
+        if (strcmp(name, slot->name) == 0)
+            return !m->candidate.fresh;
+    }
+    return false;
+}
+
+/* The slot is no danger to the disk if max_slot_wal_keep_size invalidates it well before the disk is full. */
+static bool crowds_disk(const struct member_status *s, uint64_t held)
+{
+    const struct volume *disk = &s->volumes[VOLUME_WAL];
+    bool limited = s->slot_wal_limit != 0 && s->slot_wal_limit != SLOT_WAL_UNLIMITED;
+
+    return disk->size != 0 && held >= disk->free / 4 && !(limited && s->slot_wal_limit < held + disk->free / 2);
+}
+
 void judge_retained_wal(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
 {
     const struct member_status *s = m->shown.status;
@@ -124,20 +151,19 @@ void judge_retained_wal(struct judgement *j, const struct judge_input *in, const
     const struct slot_status *slot = NULL;
     const char *name = m->shown.name;
     uint64_t held = MB(32); /* any slot may retain two segments */
-    bool limited = s->slot_wal_limit != 0 && s->slot_wal_limit != SLOT_WAL_UNLIMITED, crowds;
+    bool limited = s->slot_wal_limit != 0 && s->slot_wal_limit != SLOT_WAL_UNLIMITED;
 
-    (void)in;
-    for (unsigned i = 0; i < s->slots_nr; i++) {
-        if (member_status_retained(s, &s->slots[i]) > held) {
-            slot = &s->slots[i];
-            held = member_status_retained(s, slot);
+    EACH_OF(s->slots, s->slots_nr, each) {
+        uint64_t retained = member_status_retained(s, each);
+
+        if (retained > held && (crowds_disk(s, retained) || !awaits_absent_member(in, each))) {
+            slot = each;
+            held = retained;
         }
     }
     if (slot == NULL || s->state != PG_RUNNING || s->task[0] != 0 || s->query_error[0] != 0)
         return;
-    /* The slot is no danger to the disk if max_slot_wal_keep_size invalidates it well before the disk is full. */
-    crowds = disk->size != 0 && held >= disk->free / 4 && !(limited && s->slot_wal_limit < held + disk->free / 2);
-    if (crowds) {
+    if (crowds_disk(s, held)) {
         FINDING_ADD(j, slot_fills_disk, name, slot->name, held >> 20, name, disk->free >> 20)->level =
             held >= disk->free && disk->free < volume_low_bytes(disk->size) ? FINDING_WRONG : FINDING_RISK;
     } else if (limited && held >= s->slot_wal_limit / 2) {

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 /* Replication slots: from the configuration, facts and statuses to the policy's view (slots.h), and its
  * steps handed to PostgreSQL. A plan is made for each new answer of the server. */
@@ -55,12 +56,30 @@ static uint64_t member_slots_ttl_ms(const struct agent *a)
     return a->dynconf.member_slots_ttl_ms > a->dynconf.ttl_ms ? a->dynconf.member_slots_ttl_ms : a->dynconf.ttl_ms;
 }
 
-/* Not heard of for member_slots_ttl, as far as this agent has lived long enough to say so. */
-static bool expired(const struct agent *a, const struct dcs_peer *peer, uint64_t since_ms)
+/* For this long a silent member has a slot in any case. */
+static uint64_t assured_slot_ms(const struct agent *a)
 {
-    uint64_t seen_ms = peer != NULL && peer->status != NULL && peer->status_ms > since_ms ? peer->status_ms : since_ms;
+    uint64_t vacuum_ms = a->dynconf.member_slots_vacuum_ttl_ms;
 
-    return a->view.now_ms > seen_ms + member_slots_ttl_ms(a);
+    return vacuum_ms != 0 ? MIN(MAX(vacuum_ms, a->dynconf.ttl_ms), member_slots_ttl_ms(a)) : member_slots_ttl_ms(a);
+}
+
+/* Whether this slot costs nothing but WAL, and still has all of it. Only the primary's slot has the member's
+ * catalog_xmin, so the standbys go by its record (S19). */
+static bool only_keeps_wal(const struct agent *a, const char *name)
+{
+    const struct pg_slot *slot = FIND_NAMED(a->view.pg->slots, a->view.pg->slots_nr, name);
+
+    return slot != NULL && !slot->has_xmin && slot->catalog_xmin == 0 && slot->restart_lsn != 0 &&
+           slot->wal != SLOT_WAL_LOST && slots_promised(&dcs_state(a->cfg.dcs)->status, name);
+}
+
+/* Whether a member has been silent for too long to keep this slot, as far as this agent has lived long enough to say. */
+static bool expired(const struct agent *a, const struct dcs_peer *peer, const char *slot)
+{
+    uint64_t seen_ms = MAX(a->slots.since_ms, peer != NULL && peer->status != NULL ? peer->status_ms : 0);
+
+    return a->view.now_ms > seen_ms + (only_keeps_wal(a, slot) ? member_slots_ttl_ms(a) : assured_slot_ms(a));
 }
 
 /* Whether the lock holder's WAL reaches this member through another standby. After a change of leader, a member still
@@ -137,7 +156,7 @@ static void want_members(struct agent *a, const struct dcs_peer *peers, unsigned
         slot_name(m->name, name); /* nothing else than [a-z0-9_] goes into a statement */
         kept = permanent(a, name);
         if (strcmp(m->name, a->view.name) == 0 ||
-            (!kept && !keeper && (!may_have_postgres(a, m, name) || expired(a, peer, a->slots.since_ms) || useless)))
+            (!kept && !keeper && (!may_have_postgres(a, m, name) || expired(a, peer, name) || useless)))
             continue;
         want = name[0] != 0 ? add(a, wants, name) : NULL;
         if (want == NULL)
@@ -534,7 +553,7 @@ static const struct member_status *hear_primary(struct agent *a, const struct dc
 static bool own_slot_dropped(const struct agent *a, const char *self)
 {
     const struct state_status *status = &dcs_state(a->cfg.dcs)->status;
-    uint64_t kept_ms = slots_given_up(status, self) ? FRESH_MS : member_slots_ttl_ms(a);
+    uint64_t kept_ms = slots_given_up(status, self) ? FRESH_MS : assured_slot_ms(a);
 
     return (a->slots.heard_ms == 0 || a->view.now_ms > a->slots.heard_ms + kept_ms) && status->slots_nr > 0 &&
            !slots_promised(status, self);

@@ -365,6 +365,18 @@ static json_t *initdb_options(const struct setup *s)
     return options;
 }
 
+/* A repair can take days, and a new base backup costs the whole database. A week is safe only if slots are bounded. */
+static void keep_wal_for_absent_members(json_t *dcs, const json_t *parameters)
+{
+    enum { WEEK_S = 7 * 24 * 3600,
+           HALF_HOUR_S = 1800 };
+
+    if (json_object_get(parameters, "max_slot_wal_keep_size") == NULL)
+        return;
+    json_object_set_new(dcs, "member_slots_ttl", json_integer(WEEK_S));
+    json_object_set_new(dcs, "member_slots_vacuum_ttl", json_integer(HALF_HOUR_S));
+}
+
 json_t *defaults_new_cluster(struct setup *s, uint64_t memory_mb)
 {
     json_t *description = defaults_description(s, "replicator"), *parameters;
@@ -391,5 +403,6 @@ json_t *defaults_new_cluster(struct setup *s, uint64_t memory_mb)
     add_keepalives(parameters);
     memory_size(s, memory_mb, parameters);
     sizing_add(s, parameters);
+    keep_wal_for_absent_members(section_at(description, "config.bootstrap.dcs"), parameters);
     return description;
 }

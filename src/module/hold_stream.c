@@ -11,8 +11,7 @@
 #include <sys/param.h>
 
 enum { SLEEP_MAX_MS = 20,
-       KEEPALIVE_MS = 500,
-       STALLED_MS = 2000 };
+       KEEPALIVE_MS = 500 };
 
 /* Types of messages, and of the replication messages inside COPY_DATA. */
 enum { DATA_ROW = 'D',
@@ -106,27 +105,19 @@ static void send_keepalive(bool wants_reply)
  * do not wait.
  *
  * PostgreSQL's own wait has no timeout and loads no settings, so this one polls. A fast shutdown only asks a sender to
- * finish its work, and pg_upgrade needs that. So a held one goes on while the standbys advance, and then ends
- * itself. */
+ * finish its work, so one that is still held ends itself. */
 static bool await_standbys(uint64_t lsn, uint64_t record_start, bool streaming)
 {
-    long waited_ms = 0, advanced_ms = 0, keepalives = 0;
-    uint64_t last_confirmed = confirmed_lsn();
+    long waited_ms = 0, keepalives = 0;
 
     while (confirmed_lsn() < lsn && confirmed_record_end() <= record_start) {
         long sleep_ms = MIN(1 + waited_ms / 8, SLEEP_MAX_MS);
 
         if (!senders_wait())
             return false;
-        if (last_confirmed != confirmed_lsn()) {
-            last_confirmed = confirmed_lsn();
-            advanced_ms = waited_ms;
-        }
         if (waited_ms / KEEPALIVE_MS > keepalives) {
-            bool stalled = waited_ms - advanced_ms >= STALLED_MS;
-
             keepalives++;
-            if ((stalled && server_stops()) || consumer_has_left())
+            if (server_stops() || consumer_has_left())
                 raise(SIGTERM);
             else if (streaming)
                 send_keepalive(keepalives == 1);

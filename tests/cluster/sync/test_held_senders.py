@@ -1,14 +1,12 @@
 """A logical sender waits exactly when commits do, and that wait harms neither its consumer nor a stop (S190)."""
 
 import contextlib
-import functools
 import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from lab import shape
 from lab.features.canceled_commits import HELD, MAJORS, begin_commit
 from lab.features.configuration import configure
 from lab.features.slot_consumer import Consumer
@@ -212,18 +210,3 @@ def test_a_backlog_is_sent_while_newer_wal_waits(make_cluster):
             wait_held(primary)
             assert consumer.seen == [1]
         consumer.wait_for([2])
-
-
-@pytest.mark.skipif(bool(shape.obstacle()), reason=str(shape.obstacle()))
-def test_a_shutdown_serves_the_consumer_while_the_standby_advances(make_cluster):
-    """A major upgrade relies on that. The standby needs about ten seconds."""
-    cluster, primary = publisher(functools.partial(make_cluster, shape.ShapedCluster), 2, host_type=shape.ShapedHost)
-    (standby,) = wait_standbys(cluster, 1)
-    with consuming(primary) as consumer:
-        cluster.cli("pause", "--wait")
-        cluster.network.slow(standby.address, "8mbit")
-        primary.sql("set synchronous_commit = local; create table job as select repeat(md5(n::text), 30)"
-                    " from generate_series(1, 10000) n; insert into orders values (1)")
-        wait_held(primary)
-        send([primary.postmaster()], signal.SIGINT)
-        consumer.wait_for([1], 60)

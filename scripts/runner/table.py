@@ -189,8 +189,9 @@ LAYERS = [
     *(Layer(f"deploy-{path.removeprefix('tests/deploy/test_').removesuffix('.py')}", RELEASE, ALONE,
             f"{HOSTS} 0.4.0 0.3.0 --deploy kubernetes", DEPLOY, pytest((path,)))
       for path in pytest_files("deploy")),
-    Layer("bench-failover", RELEASE, ALONE, "root models released minio", BENCH,
-          benchmarks("failover --released --json build/test-results/bench.json")),
+    Layer("bench-failover", RELEASE, ALONE, "root models released minio", BENCH, benchmarks(
+        "failover --released --json build/test-results/bench.json",
+        "failover --released --no-consumers --only equal/power-cut:standby:for-good")),
     Layer("bench-backup", RELEASE, ALONE, "models released 0.4.0 pgbackrest13", BENCH,
           benchmarks("backup --released", "backup --by-hand", "rejoin", "scrub", "import")),
     Layer("bench-outage", RELEASE, ALONE, "root models minio", BENCH, benchmarks(

@@ -175,9 +175,9 @@ class SteadyWriters(Writers):
     `on_one_disk` are the commits for which that is not so. `positions` has the time and the LSN of each commit.
     """
 
-    def __init__(self, cluster, interval=0.02, limit=60):
+    def __init__(self, cluster, interval=0.02, limit=60, table=None):
         dsns = [node.dsn(options="'-c log_min_messages=fatal'", **KEEPALIVES) for node in cluster.databases()]
-        super().__init__(dsns, cluster.new_table(), interval, limit, session=PositionSession)
+        super().__init__(dsns, table or cluster.new_table(), interval, limit, session=PositionSession)
         self.members, self.on_one_disk = [node.name for node in cluster.databases()], []
         self.positions = []
 

@@ -1,13 +1,16 @@
 """The pure parts of tests/bench/failover."""
 
+import json
+import subprocess
 import sys
 from collections import Counter
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "bench"))
-from scorecard import columns, plan, restorable, table  # noqa: E402
+BENCH = Path(__file__).resolve().parents[1] / "bench"
+sys.path.append(str(BENCH))
+from scorecard import columns, deliveries, plan, restorable, table  # noqa: E402
 from scorecard.columns import NEVER  # noqa: E402
 from scorecard.restorable import SEGMENT  # noqa: E402
 
@@ -28,6 +31,8 @@ def report(*results, label="new", ttl=3):
     ("pause", [9], [], "9.0"),
     ("announced", [30], [4], "30 (4)"),
     ("lost", [0, 0, 1], [0], "! 1 (0)"),
+    ("missing", [0, 0, 3], [0], "! 3 (0)"),
+    ("phantom", [0], [None], "0 (-)"),
     ("one_disk", [1], [0], "! 1 (0)"),
     ("person", [["commits_kept"]], [[]], "! 1 (0)"),
 ])
@@ -40,6 +45,33 @@ def test_what_fails_a_run():
     assert not columns.failures({"lost": 0, "person": [], "pause": 85, "remarks": ["refused"]})
     for result in ({"lost": 1}, {}, {"lost": 0, "person": ["no primary"]}, {"lost": 0, "errors": ["two primaries"]}):
         assert len(columns.failures(result)) == 1
+
+
+def test_the_rows_of_consumers_fail_a_run():
+    assert not columns.failures({"lost": 0, "missing": 0, "phantom": 0})
+    for key in ("missing", "phantom"):
+        assert len(columns.failures({"lost": 0, key: 1})) == 1
+
+
+def test_a_consumer_is_compared_with_the_table():
+    received, present = [1, 2, 2, 5], [1, 2, 3, 4]
+    assert deliveries.missing(received, present) == [3, 4]
+    assert deliveries.phantom(received, present) == [2, 5]
+
+
+def test_only_a_repeated_transaction_counts_once():
+    def transaction(xid, number, table="t"):
+        return f"BEGIN {xid}\ntable public.{table}: INSERT: id[bigint]:{number} client[text]:'c0'\nCOMMIT {xid}\n"
+
+    text = transaction(700, 1) * 2 + transaction(701, 2) + transaction(702, 2) + transaction(703, 3, "other")
+    assert deliveries.decoded_rows(text + "BEGIN 704\ntable public.t: INSERT: id[bigint]:4", "t") == [1, 2, 2]
+
+
+def test_results_without_consumers_are_shown(tmp_path):
+    saved = tmp_path / "saved.json"
+    saved.write_text(json.dumps(report({"event": "equal/none", "lost": 0})))
+    shown = subprocess.run([BENCH / "failover", "--show", saved, "--against", saved], capture_output=True, text=True)
+    assert shown.returncode == 0 and "consumers False" in shown.stdout, shown
 
 
 def test_the_table_compares_each_event_with_the_same_one():

@@ -33,6 +33,8 @@ class Column(NamedTuple):
 
 COLUMNS = (
     Column("lost", "Rows lost", 0, summary=max),
+    Column("missing", "Missing", 0, summary=max),
+    Column("phantom", "Phantom", 0, summary=max),
     Column("pause", "Pause s", 2, 0.3, digits=1),
     Column("announced", "Announced s", None),
     Column("job_alone", "Job alone s", 2, 0.3, digits=1),
@@ -69,4 +71,8 @@ def failures(result):
         found.append("the rows could not be checked")
     elif result["lost"]:
         found.append(f"{result['lost']} acknowledged rows are lost")
+    if result.get("missing"):
+        found.append(f"the consumers lack {result['missing']} rows")
+    if result.get("phantom"):
+        found.append(f"the consumers have {result['phantom']} rows that the table lacks")
     return found

@@ -1,5 +1,6 @@
 """Runs the rounds of one program on as few clusters as it can, and saves the report after each."""
 
+import contextlib
 import functools
 import hashlib
 import json
@@ -20,6 +21,7 @@ from lab.processes import PATIENCE
 from scorecard import layouts, plan, table
 from scorecard.application import Database
 from scorecard.columns import COLUMNS, failures
+from scorecard.consumers import consumers_of
 from scorecard.trial import REJOIN_LIMIT, Trial
 
 DIRECTORY = Path(ROOT, "build", "bench-failover")
@@ -30,6 +32,7 @@ def load(path):
     report = json.loads(Path(path).read_text())
     if not isinstance(report, dict) or not {"label", "settings", "results"} <= report.keys():
         raise ValueError(f"{path} has no results of the scorecard")
+    report["settings"].setdefault("consumers", False)  # the scorecard of 0.7.0 has none
     return report
 
 
@@ -38,11 +41,13 @@ def save(path, report):
     path.write_text(json.dumps(report, indent=1) + "\n")
 
 
-def keep_logs(cluster):
+def keep_logs(cluster, consumers):
     directory = DIRECTORY / f"{time.strftime('%Y%m%d-%H%M%S')}-{Path(cluster.directory).name}"
     directory.mkdir(parents=True)
     for host in cluster.nodes:
         shutil.copy(host.log_path, directory)
+    if consumers:
+        consumers.keep_logs(directory)
     return directory
 
 
@@ -64,7 +69,7 @@ def run_trial(trial, last):
     result["errors"] += cluster.crashes()
     result.update(seconds=round(time.monotonic() - since), load=round(os.getloadavg()[0], 1))
     if failures(result):
-        result["remarks"].append(f"logs in {keep_logs(cluster)}")
+        result["remarks"].append(f"logs in {keep_logs(cluster, trial.consumers)}")
     return result
 
 
@@ -72,10 +77,14 @@ def run_on_one_cluster(program, left, report, path):
     """Adds to the report until a round needs other hosts or has left the cluster in doubt."""
     witness = left[0].event.layout == "witness"
     left = [each for each in left if (each.event.layout == "witness") == witness]
-    with layouts.running_cluster(program, witness, report["settings"]) as cluster, haproxy(cluster):
+    settings = report["settings"]
+    with contextlib.ExitStack() as stack:
+        cluster = stack.enter_context(layouts.running_cluster(program, witness, settings))
+        stack.enter_context(haproxy(cluster))
+        consumers = stack.enter_context(consumers_of(cluster)) if settings["consumers"] else None
         database = Database(cluster)
         for planned in left:
-            result = run_trial(Trial(cluster, database, planned, report["settings"]), planned is left[-1])
+            result = run_trial(Trial(cluster, database, consumers, planned, settings), planned is left[-1])
             report["results"].append(result)
             save(path, report)
             figures = ", ".join(f"{column.key} {table.figure(column, [result])}" for column in COLUMNS)

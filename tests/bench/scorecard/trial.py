@@ -1,15 +1,17 @@
 """One round: an event on a settled cluster, and its figure for each column."""
 
 import contextlib
+import functools
 import time
 
 from lab import checkers
 from lab.processes import PATIENCE, Timeout, wait_for
 from lab.shape import SteadyWriters
 from lab.sql import query
-from scorecard import actions, layouts, probes, restorable
+from scorecard import actions, deliveries, layouts, probes, restorable
 from scorecard.application import NAME, Application, hot_row_pages
 from scorecard.columns import NEVER, announced_pause
+from scorecard.consumers import PLUGINS, TABLE, table_rows
 
 # Seconds. They define the columns, so PGQUORUM_TEST_PATIENCE does not change them.
 PRIMARY_LIMIT = 75  # for a primary; it covers the slow standby's replay
@@ -19,6 +21,7 @@ ABSENCE = layouts.SENDER_TIMEOUT + 15  # after which a host that never returns i
 REJOIN_LIMIT = 120
 ARCHIVE_LIMIT = 60  # for the primary's own WAL
 GAP_LIMIT = 15  # for that of a former primary
+DELIVERY_LIMIT = 60  # for a consumer to catch up, once all copies have
 VACUUM_LIMIT = 12  # for the standbys' next feedback
 ALARM_LIMIT = 60  # as the alert PgquorumFindingWrong
 
@@ -39,8 +42,9 @@ def sleep_until(moment):
 class Trial:
     """run() fills `result`, which keeps what was measured before an error."""
 
-    def __init__(self, cluster, database, planned, settings):
+    def __init__(self, cluster, database, consumers, planned, settings):
         self.cluster, self.database, self.planned, self.settings = cluster, database, planned, settings
+        self.consumers = consumers  # None in a run without them
         self.event = planned.event
         self.result = {**planned.fields(), "person": [], "errors": [], "remarks": []}
         self.hosts = list(cluster.nodes)  # without one that the fault has taken away
@@ -66,13 +70,17 @@ class Trial:
                 self.count_rows(primary)
             if whole:
                 self.check_archive()
+                self.count_deliveries(primary)
                 self.measure_hot_row(primary)
                 self.check_findings(primary)
             self.result["alarms"] = sorted(self.alarms.seen)
 
     @contextlib.contextmanager
     def clients(self):
-        self.steady = SteadyWriters(self.cluster, interval=0.05, limit=PRIMARY_LIMIT + WRITES_LIMIT)
+        self.steady = SteadyWriters(self.cluster, interval=0.05, limit=PRIMARY_LIMIT + WRITES_LIMIT,
+                                    table=TABLE if self.consumers else None)
+        if self.consumers:
+            self.steady.ids = self.consumers.ids
         with self.steady, contextlib.closing(Application(self.database)) as self.application:
             wait_for(lambda: all(session.connection for session in self.application.sessions.values()), "the logins")
             self.steady.wait_writes(1)
@@ -85,6 +93,8 @@ class Trial:
 
     def prepare(self):
         """Each round begins after a checkpoint, in a new segment, and with all WAL archived and replayed."""
+        if self.consumers:
+            self.consumers.begin_round()
         primary = self.cluster.settle()
         self.database.reset(primary)
         primary.sql("checkpoint")
@@ -210,6 +220,31 @@ class Trial:
         self.result["unrestorable"] = restorable.unrestorable_seconds(commits, missing, backups)
         if missing:
             self.result["remarks"].append(f"not in the archive: {', '.join(missing)}")
+
+    def count_deliveries(self, primary):
+        """A consumer has caught up when it has all rows, or when its slot has passed them."""
+        if not self.consumers:
+            return
+        due, position = table_rows(primary), primary.value("select pg_current_wal_flush_lsn()::text")
+
+        def caught_up(slot):
+            return (not deliveries.missing(self.consumers.received(slot), due)
+                    or self.consumers.has_confirmed(primary, slot, position))
+
+        counts = {"missing": 0, "phantom": 0}
+        for slot in PLUGINS:
+            if not within(DELIVERY_LIMIT, functools.partial(caught_up, slot)):
+                self.result["remarks"].append(f"{slot} has not caught up in {DELIVERY_LIMIT} s")
+            received = self.consumers.received(slot)
+            wrong = {"missing": deliveries.missing(received, due),
+                     "phantom": deliveries.phantom(received, table_rows(primary))}
+            for key, rows in wrong.items():
+                counts[key] += len(rows)
+                if rows:
+                    self.result["remarks"].append(f"{slot}: {len(rows)} {key}, IDs {rows[0]} to {rows[-1]}")
+        self.result.update(counts, published=len(due))
+        if any(counts.values()):
+            self.consumers.stop()  # or the next round would inherit the fault
 
     def measure_hot_row(self, primary):
         within(VACUUM_LIMIT, lambda: hot_row_pages(primary) <= CLEAN_PAGES)

@@ -201,6 +201,7 @@ LAYERS = [
     Layer("bench-wal-size", RELEASE, ALONE, "root models minio", BENCH, benchmarks("wal-size")),
     Layer("bench-idle", RELEASE, ALONE, "models released-optimised", BENCH,
           benchmarks("idle --repeat 1", "cost --idle-minutes 1")),
+    Layer("bench-commits", RELEASE, ALONE, "root models released-optimised --valgrind", BENCH, benchmarks("commits")),
     Layer("bench-upgrade", RELEASE, ALONE, "models pg15 pg17", BENCH, benchmarks("upgrade --repeat 1")),
     Layer("bench-network", RELEASE, ALONE, "root models node-postgres drivers --drivers", BENCH, benchmarks(
         "vip --repeat 2", "vip --ttl 0.5", "false-failovers --minutes 0.5", "clients --repeat 2",

@@ -100,7 +100,8 @@ def consumers_of(cluster: ShapedCluster) -> Iterator[Consumers]:
     primary = cluster.settle()
     if primary.value("show wal_level") != "logical":
         cluster.cli("edit-config", "--force", "--pg=wal_level=logical", node=primary)
-        wait_for(lambda: all(row.get("pending_restart") for row in cluster.members(primary).values()),
+        names = [host.name for host in cluster.databases()]
+        wait_for(lambda: all(cluster.members(primary)[name].get("pending_restart") for name in names),
                  "the pending restarts")
         cluster.cli("restart", "--rolling", "--pending", "--force", node=primary, limit=300)
     query(cluster.settle().dsn(), CREATE.format(table=TABLE),

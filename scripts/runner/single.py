@@ -41,7 +41,9 @@ def targets(test: str) -> list[str]:
         return ["pgquorum", "manual", "copy_driver", "upgrade_driver"]
     if test.startswith(("seeds-", "sim_")):
         return ["sim_driver"]
-    return ["model_lock"] if test.startswith("model_lock") else [test] if test.startswith(("test_", "fuzz_")) else []
+    if test.startswith("model_"):
+        return ["model_lock" if test.startswith("model_lock") else "model_election"]
+    return [test] if test.startswith(("test_", "fuzz_")) else []
 
 
 def command(test: str, directory: str) -> Command:

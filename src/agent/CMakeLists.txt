@@ -57,6 +57,8 @@ target_sources(core PRIVATE
   policy/fork_gate.c
   policy/candidate.c
   policy/eligibility.c
+  policy/lag.c
+  policy/lag_legacy.c
   policy/placement.c
   policy/ranking.c
   policy/recorded_status.c

@@ -2,6 +2,7 @@
 #include "agent_private.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/fitness.h"
+#include "pgquorum/agent/policy/lag_legacy.h"
 #include "pgquorum/config/managed.h"
 #include "pgquorum/pgdata/pgconf.h"
 #include "pgquorum/agent/procedures/procedure.h"
@@ -165,6 +166,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->data_empty = st->data_empty;
     p->data_standby = st->data_standby;
     p->timeline = st->timeline;
+    p->origin = st->origin;
     p->system_id = st->system_id;
     p->received_lsn = st->received_lsn;
     p->replayed_lsn = st->replayed_lsn;
@@ -252,10 +254,7 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
     v->lock.ttl_ms = lock->ttl_ms;
     v->lock.grant_lsn = lock->grant_lsn;
     v->lock.grant_timeline = lock->grant_timeline;
-    v->lock.grant_fork_lsn = s->history_nr > 0 && s->history[s->history_nr - 1].epoch < lock->epoch
-                                 ? candidate_fork_lsn(s, lock->grant_timeline)
-                                 : 0;
-    v->lock.elected = state_holder_was_elected(s);
+    v->lock.elected = lag_legacy_holder_was_elected(s);
     v->lock.promoted = lock->timeline > lock->grant_timeline && holder != NULL && holder->led_timeline == lock->timeline;
     v->lock.unenforced = lock->unenforced;
     v->lock.deposed = state_holder_deposed(s);
@@ -265,7 +264,9 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
     v->lock.release_lsn = lock->release_lsn;
     v->lock.release_timeline = lock->release_timeline;
     memcpy(v->lock.successor, lock->successor, sizeof(v->lock.successor));
-    v->cluster.forked_timeline = s->history_nr > 0 ? s->history[s->history_nr - 1].timeline : 0;
+    v->cluster.origins = s->origins;
+    v->cluster.origins_nr = s->origins_nr;
+    v->cluster.timeline_top = lock->timeline_top;
     v->cluster.timeline = lock->grant_timeline;
     if (s->history_nr > 0 && s->history[s->history_nr - 1].timeline + 1 > v->cluster.timeline)
         v->cluster.timeline = s->history[s->history_nr - 1].timeline + 1;

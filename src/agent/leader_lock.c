@@ -86,6 +86,7 @@ void agent_take_lock(struct agent *a, const struct ha_view *v, const struct ha_p
     c.grant.override |= sync_given_back(dcs_state(a->cfg.dcs), v->name, v->node_id);
     a->grant.unused_epoch = c.grant.epoch;
     a->grant.unordered_epoch = plan->request_id == 0 ? c.grant.epoch : 0;
+    agent_record_origin(a, v); /* the grant tells of this timeline, whose primary may have been lost too early */
     agent_propose(a, PROPOSAL_GRANT, &c);
 }
 

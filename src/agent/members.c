@@ -1,7 +1,6 @@
 #include "agent_private.h"
 #include "gather.h"
 #include "pgquorum/agent/policy/eligibility.h"
-#include "pgquorum/agent/policy/recorded_status.h"
 #include "pgquorum/agent/jobs.h"
 #include "pgquorum/base/utf8.h"
 
@@ -225,7 +224,7 @@ bool agent_failsafe_active(const struct agent *a)
 uint64_t agent_leader_lsn(const struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    uint64_t lsn = MAX(a->memory.holder_lsn, status_leader_lsn(s));
+    uint64_t lsn = agent_last_primary(a).lsn;
 
     if (strcmp(s->lock.holder, a->config->name) == 0 && a->status.flush_lsn > lsn)
         lsn = a->status.flush_lsn;

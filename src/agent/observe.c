@@ -13,10 +13,11 @@
 #include "pgquorum/agent/policy/hand_start.h"
 #include "pgquorum/agent/policy/hang.h"
 #include "pgquorum/agent/policy/inheritance.h"
+#include "pgquorum/agent/policy/lag.h"
+#include "pgquorum/agent/policy/lag_legacy.h"
 #include "pgquorum/agent/policy/other_side.h"
 #include "pgquorum/agent/policy/outcomes.h"
 #include "pgquorum/agent/policy/own_wal.h"
-#include "pgquorum/agent/policy/recorded_status.h"
 #include "pgquorum/agent/policy/rejoin.h"
 #include "pgquorum/agent/policy/salvage.h"
 #include "pgquorum/agent/policy/stop_handover.h"
@@ -115,30 +116,53 @@ static void observe_answers(struct agent_memory *m, struct ha_view *v)
     v->lock.answered_ms = m->answered_ms;
 }
 
+struct tree_position agent_last_primary(const struct agent *a)
+{
+    const struct agent_memory *m = &a->memory;
+    const struct state *s = dcs_state(a->cfg.dcs);
+    struct tree_position last = lag_last_primary(s, (struct tree_position){m->holder_timeline, m->holder_lsn});
+
+    /* A standby cluster's timelines are those of the remote primary, and nobody records them. */
+    if (last.timeline != 0 && a->dynconf.standby_cluster == NULL)
+        return last;
+    return (struct tree_position){.lsn = lag_legacy_of(s, m->holder_lsn).holder_lsn};
+}
+
 /* Finds the holder's highest position in this epoch that any member knows. This node may have missed the holder's last
  * statuses, and the replicated position is updated only now and then. */
 static void observe_holder_lsn(struct agent *a, struct ha_view *v)
 {
     struct agent_memory *m = &a->memory;
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
-    const struct state *s = dcs_state(a->cfg.dcs);
+    struct tree_position last;
 
     if (m->holder_lsn_epoch != v->lock.epoch) {
         m->holder_lsn_epoch = v->lock.epoch;
-        m->holder_lsn = s->lock.grant_lsn;
+        m->holder_lsn = v->lock.grant_lsn;
+        m->holder_timeline = 0;
     }
-    if (holder != NULL && holder->epoch == v->lock.epoch && holder->primary && holder->lsn > m->holder_lsn)
-        m->holder_lsn = holder->lsn;
+    if (holder != NULL && holder->epoch == v->lock.epoch && holder->primary) {
+        m->holder_lsn = MAX(m->holder_lsn, holder->lsn);
+        m->holder_timeline = holder->timeline;
+    } else if (v->lock.ours && pg_is_open(v->pg)) {
+        m->holder_timeline = v->pg->timeline;
+    }
     for (unsigned i = 0; i < v->peers_nr; i++) {
         if (v->peers[i].holder_lsn > m->holder_lsn)
             m->holder_lsn = v->peers[i].holder_lsn;
     }
     /* A standby leader's position can also fall within an epoch, when it is rewound. */
-    if (holder != NULL && holder->fresh && holder->epoch == v->lock.epoch && holder->standby_leader)
+    if (holder != NULL && holder->fresh && holder->epoch == v->lock.epoch && holder->standby_leader) {
         m->holder_lsn = holder->lsn;
-    else if (v->lock.ours && a->status.role == ROLE_STANDBY_LEADER)
+        m->holder_timeline = holder->timeline;
+    } else if (v->lock.ours && a->status.role == ROLE_STANDBY_LEADER) {
         m->holder_lsn = member_status_lsn(&a->status);
-    v->lock.holder_lsn = MAX(m->holder_lsn, status_leader_lsn(s));
+        m->holder_timeline = a->status.timeline;
+    }
+    last = agent_last_primary(a);
+    v->lock.holder_timeline = last.timeline;
+    v->lock.holder_lsn = last.lsn;
+    v->lag_legacy = lag_legacy_of(dcs_state(a->cfg.dcs), m->holder_lsn);
     if (m->lag_reference_ms != pg_position_ms(v->pg)) {
         m->lag_reference_ms = pg_position_ms(v->pg);
         m->lag_reference_lsn = v->lock.holder_lsn;

@@ -3,6 +3,7 @@
 
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/agent/policy/archive_use.h"
+#include "pgquorum/agent/policy/lag.h"
 #include "pgquorum/agent/policy/view.h"
 #include "wal_age.h"
 
@@ -36,6 +37,7 @@ struct agent_memory {
     unsigned answers_nr; /* the most final positions that were known at once since the lock became free */
     uint64_t answered_ms;
     uint64_t holder_lsn, holder_lsn_epoch;
+    uint32_t holder_timeline;                     /* on which it was seen to lead in that epoch; 0: it was not */
     uint64_t lag_reference_lsn, lag_reference_ms; /* holder_lsn at the last reading of our position, and its time */
     enum commit_wait commit_wait;                 /* as in struct ha_sync */
     struct wal_age wal_age;
@@ -43,6 +45,8 @@ struct agent_memory {
 
 /* Advances the memory by a view that was just gathered, and completes that view with it. */
 void agent_observe(struct agent *a, struct ha_view *v);
+/* The last primary's position, by the records and that memory. With timeline 0, the LSN is an estimate. */
+struct tree_position agent_last_primary(const struct agent *a);
 /* Passes an event to every state machine. */
 void agent_note(struct agent *a, struct ha_event e);
 /* PostgreSQL came up after its start had been given up. */

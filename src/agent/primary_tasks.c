@@ -2,6 +2,7 @@
 #include "agent_private.h"
 #include "failsafe.h"
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/lag.h"
 #include "pgquorum/agent/policy/salvage.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
@@ -35,7 +36,7 @@ static void agent_run_history(struct agent *a, const struct ha_view *v)
     time_t seconds = (time_t)(a->cfg.clock->wall_us(a->cfg.clock->ctx) / 1000000);
     struct tm tm;
 
-    if (n == 0 || lines[n - 1].timeline >= v->pg->timeline)
+    if (n == 0 || lines[n - 1].timeline >= v->pg->timeline || !promotion_is_announced(s, v->pg))
         return;
     last = s->history_nr > 0 ? &s->history[s->history_nr - 1] : NULL;
     if (last != NULL && (last->timeline > lines[n - 1].timeline ||
@@ -82,17 +83,33 @@ void agent_run_ttl(struct agent *a, const struct ha_view *v)
     agent_propose(a, PROPOSAL_TTL, &c);
 }
 
-/* Records the primary's timeline, once after each promotion. A former primary on an older timeline must then be
- * compared before it may lead, and the ID is never used again. */
-static void agent_run_timeline(struct agent *a, const struct ha_view *v)
+/* The status query that follows lets the primary record its position. */
+static void origin_proposed(struct agent *a, int err, uint64_t index)
 {
-    struct command c = {.type = COMMAND_TIMELINE};
+    (void)index;
+    if (err == 0)
+        a->cfg.postgres.refresh(a->cfg.postgres.ctx);
+}
 
-    if (v->pg->timeline <= dcs_state(a->cfg.dcs)->lock.timeline)
-        return;
-    c.timeline.epoch = v->lock.epoch;
-    c.timeline.timeline = v->pg->timeline;
-    agent_propose(a, PROPOSAL_TIMELINE, &c);
+void agent_record_origin(struct agent *a, const struct ha_view *v)
+{
+    struct command c = {.type = COMMAND_ORIGIN, .origin = v->pg->origin};
+
+    if (promotion_origin_is_due(dcs_state(a->cfg.dcs), v->pg))
+        agent_propose_then(a, PROPOSAL_ORIGIN, &c, origin_proposed);
+}
+
+/* Records a promotion, in the order of lag.h; slots.c records the position. Once the timeline is recorded, a former
+ * primary on an older one must be compared before it may lead, and the ID is never used again. */
+static void agent_run_promotion(struct agent *a, const struct ha_view *v)
+{
+    enum promotion_step step = promotion_next_step(dcs_state(a->cfg.dcs), v->pg);
+    struct command c = {.type = COMMAND_TIMELINE, .timeline = {.epoch = v->lock.epoch, .timeline = v->pg->timeline}};
+
+    if (step == PROMOTION_ORIGIN)
+        agent_record_origin(a, v);
+    else if (step == PROMOTION_TIMELINE)
+        agent_propose(a, PROPOSAL_TIMELINE, &c);
 }
 
 /* Switches to the segment for which a stranded standby waits. The primary first waits a moment, because right after a
@@ -207,7 +224,7 @@ void agent_run_primary(struct agent *a, const struct ha_view *v)
     if (!pg_is_open(v->pg) || !v->lease.valid)
         return;
     agent_run_checkpoint(a, v);
-    agent_run_timeline(a, v);
+    agent_run_promotion(a, v);
     agent_run_history(a, v);
     agent_run_failsafe(a, v);
     agent_run_stranded(a, v);

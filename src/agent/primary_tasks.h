@@ -15,6 +15,8 @@ struct agent_primary {
 };
 
 void agent_run_primary(struct agent *a, const struct ha_view *v);
+/* Records the origin of this server's timeline, if that is due (lag.h). */
+void agent_record_origin(struct agent *a, const struct ha_view *v);
 void agent_run_ttl(struct agent *a, const struct ha_view *v);
 /* Requests the checkpoint that follows a promotion. A large one waits a few seconds, unless a rewind needs it. */
 void agent_want_checkpoint(struct agent *a, uint64_t now_ms);

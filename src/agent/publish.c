@@ -112,6 +112,7 @@ static void status_candidate(const struct ha_view *v, struct member_status *s)
     s->can_lead = self.can_lead;
     s->obstacles = self.obstacles;
     s->lag_reference_lsn = self.lag_reference_lsn;
+    s->origin = pg->origin;
     s->known_lsn = self.known_lsn;
     s->receive_speed = self.receive_speed;
     s->replay_speed = self.replay_speed;

@@ -1,7 +1,8 @@
 /* Collects what is known about timeline IDs, passes it to the PostgreSQL port, and replicates it for skipped IDs.
  *
- * Only a skipped ID needs the replicated record, so a cluster without one stays at command format 1. While a member
- * does not know format 2, each node works from its own notes. */
+ * Only a skipped ID raises the command format for that record, so a cluster without one stays at format 1. While a
+ * member does not know format 2, each node works from its own notes. From format 2 on, every primary also records
+ * its own origin (lag.h). */
 
 #include "agent_private.h"
 

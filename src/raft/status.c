@@ -95,6 +95,7 @@ enum urgency { PERIODIC, AT_ONCE, IF_EMPTIED };
 _Static_assert(sizeof(enum pg_state) == sizeof(uint32_t), "an enum is stored as FIELD_U32");
 _Static_assert(sizeof(enum pg_role) == sizeof(uint32_t), "an enum is stored as FIELD_U32");
 _Static_assert(sizeof(unsigned) == sizeof(uint32_t), "unsigned is stored as FIELD_U32");
+_Static_assert(sizeof(struct timeline_origin) == 16, "an origin is stored as its bytes");
 
 static const struct field slot_fields[] = {
     FIELD_SIZED_OF(FIELD_UTF8, struct slot_status, name),
@@ -286,6 +287,8 @@ static const struct field fields[] = {
     FIELD(promised_lsn, FIELD_U64),
     URGENT(waited_out, FIELD_BOOL),
     URGENT(holds_all, FIELD_BOOL),
+    /* As one field, since few are left. Members that replicate to each other have the same byte order. */
+    FIELD_WITH(AT_ONCE, origin, FIELD_BYTES, sizeof(struct timeline_origin)),
     {.kind = FIELD_END},
 };
 

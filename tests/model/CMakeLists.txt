@@ -22,3 +22,19 @@ add_test(NAME model_lock_mutants
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/mutants --cc ${CMAKE_C_COMPILER} --source ${CMAKE_SOURCE_DIR}
           --library $<TARGET_FILE:lockmodel> --library $<TARGET_FILE:core>)
 set_tests_properties(model_lock_mutants PROPERTIES LABELS model-long TIMEOUT 600)
+
+# It includes the agent's files that fill a view, and the linker drops what it does not call of them.
+add_executable(model_election model_election.c election_agent.c election_judge.c)
+target_include_directories(model_election PRIVATE ${CMAKE_SOURCE_DIR}/src ${CMAKE_SOURCE_DIR}/src/agent)
+target_compile_options(model_election PRIVATE -ffunction-sections -fdata-sections)
+target_link_options(model_election PRIVATE -Wl,--gc-sections)
+target_link_libraries(model_election PRIVATE core)
+
+function(election_model label)
+  foreach(scope ${ARGN})
+    add_test(NAME model_election_${scope} COMMAND model_election ${scope})
+    set_tests_properties(model_election_${scope} PROPERTIES LABELS ${label} TIMEOUT 7200)
+  endforeach()
+endfunction()
+election_model(model async witness refused on quorum local mixed older)
+election_model(model-long async-3 witness-3 on-3 quorum-3 local-3 mixed-3 older-3)

@@ -6,6 +6,7 @@ add_library(sim STATIC
   sim_command.c
   sim_fault.c
   sim_forecast.c
+  sim_lag.c
   sim_lost_host.c
   sim_members.c
   sim_node.c

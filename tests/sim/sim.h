@@ -3,6 +3,7 @@
 
 #include "sim_client.h"
 #include "sim_lost_host.h"
+#include "sim_lag.h"
 #include "sim_one_disk.h"
 #include "sim_pg.h"
 #include "sim_reboot.h"
@@ -147,6 +148,7 @@ struct sim {
     struct sim_consumer consumer; /* sim_slots.h */
     struct sim_stop stop;
     struct sim_lost_host lost_host;
+    struct sim_lag lag;
     struct sim_one_disk one_disk;
     struct sim_reboot reboot;
     struct sim_restore restore;

@@ -655,6 +655,7 @@ static void check_newest(struct sim_node *n, const struct state *state)
         sim_fail(s, "S13: %s was elected as synchronous after it had lost its Raft directory", state->lock.holder);
     if (state->lock.granted_index == state->index && !c->failover_requested && !c->heir_awaited)
         sim_sites_granted(s, state, dynconf, c->lock.holder);
+    sim_lag_applied(s, state, state->lock.granted_index == state->index && !c->failover_requested && !c->heir_awaited);
     c->heir_awaited = state->transition.heir[0] != 0;
     c->failover_requested = state->request.id != 0 && state->request.kind == REQUEST_FAILOVER;
     check_fractional_ttl(s, state);

@@ -207,6 +207,11 @@ static void fill_history(struct sim_pg *pg)
 {
     const struct sim_branch *branch = &pg->wals->branches[pg->data.wal.branch];
 
+    pg->facts.origin = (struct timeline_origin){.id = branch->timeline};
+    if (branch->parent != 0) {
+        pg->facts.origin.parent = pg->wals->branches[branch->parent].timeline;
+        pg->facts.origin.lsn = branch->start;
+    }
     pg->history_nr = !pg->recovery && branch->parent != 0;
     if (pg->history_nr == 0 ||
         (pg->history[0].lsn == branch->start && pg->history[0].timeline == pg->wals->branches[branch->parent].timeline))

@@ -276,6 +276,7 @@ static const struct {
     {"failsafe", FORM_BOOL, offsetof(struct sim_setup, failsafe)},
     {"crash_handover", FORM_BOOL, offsetof(struct sim_setup, crash_handover)},
     {"init_defaults", FORM_BOOL, offsetof(struct sim_setup, init_defaults)},
+    {"origins", FORM_BOOL, offsetof(struct sim_setup, origins)},
     {"sync_mode", FORM_SYNC, offsetof(struct sim_setup, sync_mode)},
     {"sync_strict", FORM_BOOL, offsetof(struct sim_setup, sync_strict)},
     {"snapshot_entries", FORM_NUMBER, offsetof(struct sim_setup, snapshot_entries)},

@@ -106,7 +106,7 @@ static void simpler_setup(struct shrink *k)
         {"witnesses", "0"},   {"nonvoters", "0"},     {"failsafe", "0"},     {"slots", "0"},
         {"link_kb_s", "0"},   {"slow_links", "0"},    {"slow_replays", "0"}, {"restartpoint_s", "0"},
         {"compare_ms", "0"},  {"operation_ms", "0"},  {"restore_ms", "0"},   {"archive_ms", "0"},
-        {"record_ms", "0"},
+        {"record_ms", "0"},   {"origins", "0"},
     };
     struct sim_plan candidate;
 

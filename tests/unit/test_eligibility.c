@@ -381,7 +381,7 @@ static void test_a_grant_past_a_fork_bars_only_the_others(void **state)
     s.v.lock.elected = true;
     s.v.lock.grant_timeline = s.pg.timeline;
     s.v.lock.holder_lsn = s.v.lock.grant_lsn = s.pg.received_lsn = FAR_LSN;
-    s.v.lock.grant_fork_lsn = s.v.local.fork_lsn = 200;
+    s.v.lag_legacy.grant_fork_lsn = s.v.local.fork_lsn = 200;
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
     s.v.sync.active = s.v.sync.member = s.pg.detached = true;
     s.v.sync.commit_wait = COMMIT_WAIT_NOT_ALL;
@@ -404,7 +404,7 @@ static void test_a_grant_past_a_fork_does_not_bar_the_later_timeline(void **stat
     s.v.lock.phase = LOCK_FREE;
     s.v.lock.grant_timeline = s.pg.timeline++;
     s.v.lock.holder_lsn = s.v.lock.grant_lsn = FAR_LSN;
-    s.v.lock.grant_fork_lsn = 200;
+    s.v.lag_legacy.grant_fork_lsn = 200;
     s.pg.received_lsn = s.pg.replayed_lsn = 300;
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
     s.v.lock.elected = true;
@@ -419,7 +419,7 @@ static void test_an_abandoned_timeline_does_not_count(void **state)
     scene_standby(&s);
     s.v.lock.phase = LOCK_FREE;
     s.v.lock.holder_lsn = s.pg.received_lsn = s.pg.replayed_lsn = FAR_LSN;
-    s.v.cluster.forked_timeline = s.v.lock.grant_timeline = 1;
+    s.v.lag_legacy.forked_timeline = s.v.lock.grant_timeline = 1;
     s.pg.timeline = 2;
     s.v.cluster.timeline = 3;
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
@@ -440,11 +440,11 @@ static void test_a_timeline_that_was_passed_by_counts_up_to_the_fork(void **stat
         s.v.lock.phase = LOCK_FREE;
         s.v.lock.promoted = true;
         s.v.lock.grant_timeline = 1;
-        s.v.cluster.forked_timeline = forked;
+        s.v.lag_legacy.forked_timeline = forked;
         s.v.cluster.timeline = 4;
         s.pg.timeline = 2;
         s.pg.received_lsn = s.pg.replayed_lsn = FAR_LSN;
-        s.v.lock.holder_lsn = s.v.lock.grant_lsn = s.v.lock.grant_fork_lsn = FAR_LSN / 2;
+        s.v.lock.holder_lsn = s.v.lock.grant_lsn = s.v.lag_legacy.grant_fork_lsn = FAR_LSN / 2;
         assert_int_not_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
         s.v.lock.holder_lsn = FAR_LSN;
         assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);

@@ -123,6 +123,7 @@ static void fill(struct member_status *s)
     s->damaged_lsn = 0x4000028;
     strcpy(s->damaged_writer, "node1");
     s->promised_lsn = 0x4000000;
+    s->origin = (struct timeline_origin){.id = 7, .parent = 5, .lsn = 0x3000000};
     s->slots = calloc(2, sizeof(*s->slots));
     s->slots[0] = (struct slot_status){.name = "node2", .active = true, .restart_lsn = 9, .generation = SLOT_MEMBER};
     s->slots[1] = (struct slot_status){.name = "cdc",
@@ -170,6 +171,7 @@ static void test_round_trip(void **state)
     assert_string_equal(t.reason_code, "following");
     assert_string_equal(t.reason_cause, "start_failed");
     assert_true(t.cancel_held && t.holds_all && t.still_open && t.holds_received_wal && t.waited_out);
+    assert_true(t.origin.id == 7 && t.origin.parent == 5 && t.origin.lsn == 0x3000000);
     assert_true(t.receive_speed == 20 && t.replay_speed == 21);
     assert_string_equal(t.pending_restart_reason, s.pending_restart_reason);
     assert_string_equal(t.pgbouncer, s.pgbouncer);

@@ -407,13 +407,16 @@ static void test_the_commit_needs_the_epoch_and_both_partners(void **unused)
 static void test_the_commit_is_one_command(void **unused)
 {
     (void)unused;
+    assert_true(apply((struct command){.type = COMMAND_ORIGIN, .origin = {3, 2, 100}}));
     convert();
     assert_true(upgrade(TRANSITION_COMMIT, "n2", "n3", 0));
+    assert_int_equal(state.origins_nr, 0);
     assert_true(state.cluster.system_id == NEW && t->upgrade.major == 17 && transition_supersedes(t, OLD));
     assert_true(state.lock.timeline == 1 && state.lock.timeline_top == 1 && !state_holder_deposed(&state));
     assert_true(state.history_nr == 0 && state.status.lsn == 0 && state.slots[0].generation == 4);
     assert_true(state_sync_has(&state, "n1") && state_sync_has(&state, "n3") && !state_sync_has(&state, "n2"));
     /* Late commands about the old version. */
+    assert_false(apply((struct command){.type = COMMAND_ORIGIN, .origin = {3, 2, 100}}));
     assert_false(apply((struct command){.type = COMMAND_TIMELINE, .timeline = {1, 3}}));
     assert_false(apply((struct command){.type = COMMAND_HISTORY, .history = {.epoch = 1, .timeline = 2, .lsn = 100}}));
     assert_false(step(PROCEDURE_FAILED, TRANSITION_KEEP, "", 0));

@@ -263,6 +263,8 @@ struct pg_facts {
     bool login_rejected;      /* the last attempt to connect failed on the role, password, database or pg_hba.conf */
     char problem[REASON_LEN]; /* why the server cannot be asked and what to do about it, "" nothing known */
     uint32_t timeline;  /* of the newest WAL that is here, also when nobody sends any: votes go by it */
+    /* Of the timeline whose history file was read last. Parent 0: no promotion began it, or the file is unreadable. */
+    struct timeline_origin origin;
     struct timeline_facts timelines;
     uint64_t flush_lsn; /* primary */
     uint64_t received_lsn, replayed_lsn;

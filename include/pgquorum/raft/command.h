@@ -51,7 +51,7 @@ enum command_type { /* on disk: never renumber or reuse */
     COMMAND_RELEASE_UNUSED = 29, /* RELEASE, and no promotion was begun in this epoch */
     /* format 2, closed: types from 35 on have format 3 */
     COMMAND_TTL_LOWER = 30, /* lower the epoch's ttl, after every longer lease has expired */
-    COMMAND_ORIGIN = 31,    /* what became of a skipped timeline ID */
+    COMMAND_ORIGIN = 31,    /* where a timeline has branched off, or that it was never created */
     COMMAND_TOKEN = 32,     /* a new join token */
     COMMAND_TOKEN_REVOKE = 33,
     COMMAND_TOKEN_USE = 34, /* a host uses a token, before it gets any secret */

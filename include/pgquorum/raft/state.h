@@ -169,7 +169,7 @@ struct state {
     struct state_request request;
     struct state_history *history; /* oldest first */
     unsigned history_nr;
-    struct timeline_origin origins[TIMELINE_ORIGINS_MAX]; /* of skipped timeline IDs, sorted */
+    struct timeline_origin origins[TIMELINE_ORIGINS_MAX]; /* of promotions and skipped timeline IDs, sorted */
     unsigned origins_nr;
     struct state_failsafe failsafe;
     struct state_slot *slots; /* sorted by name */
@@ -254,9 +254,8 @@ bool state_unfenced(const struct state *s);
 bool state_sync_has(const struct state *s, const char *name); /* primary or standby of `sync` */
 /* A transition has discarded or barred the holder's data. It has to stop PostgreSQL and release the lock. */
 bool state_holder_deposed(const struct state *s);
-/* The newest grant is known to have served no request. Only the end of the last request is stored, so this is also
- * false if that one ended without a grant. */
-bool state_holder_was_elected(const struct state *s);
+/* The reason with which a request ends when this grant serves it. */
+void state_describe_grant(const struct state_lock *lock, char ret[REASON_LEN]);
 /* A major upgrade stops the primary, and may still be committed. */
 bool state_converting(const struct state *s);
 /* The holder has had the lock since before the commit of a major upgrade. */

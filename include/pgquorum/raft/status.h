@@ -3,6 +3,7 @@
 
 #include "pgquorum/base/buf.h"
 #include "pgquorum/raft/command.h"
+#include "pgquorum/raft/timeline.h"
 #include "pgquorum/base/limits.h"
 #include "pgquorum/base/tablespace_set.h"
 #include "pgquorum/base/text_code.h"
@@ -339,6 +340,7 @@ struct member_status {
     bool still_open; /* the state is PG_STOPPING, but the primary accepts writes while it prepares that stop */
     bool holds_received_wal; /* as in struct pg_facts */
     bool waited_out;         /* eligibility_has_waited_out() */
+    struct timeline_origin origin; /* as in struct pg_facts */
     /* JSON object texts whose keys are names of slots, or NULL; owned (slots_undeclared.h). */
     char *ignored_slots; /* those of `slots` that `ignore_slots` matches */
     char *lost_slots;    /* logical ones that were not declared, and that this member's promotion has lost */

@@ -3,6 +3,8 @@
 #include "decide_private.h"
 
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/lag.h"
+#include "pgquorum/agent/policy/lag_legacy.h"
 #include "pgquorum/raft/state_transition.h"
 
 #include <assert.h>
@@ -164,14 +166,11 @@ uint64_t yield_reference_lsn(const struct ha_view *v)
     return legacy->release_lsn > lsn ? legacy->release_lsn : lsn;
 }
 
-/* The leader's position against which the candidate's lag is measured. */
-static uint64_t lag_reference(const struct ha_view *v, const struct ha_peer *p,
-                              enum lead_purpose purpose)
+/* The LSN against which the candidate's lag is measured, if `lsn` is the last that the members know of the leader. */
+static uint64_t lag_reference(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose, uint64_t lsn)
 {
-    uint64_t lsn = v->lock.holder_lsn;
-
     if (purpose == LEAD_YIELD)
-        return yield_reference_lsn(v);
+        return MAX(lsn, yield_reference_lsn(v));
     if (v->lock.phase == LOCK_FREE)
         return v->lock.released && v->lock.release_lsn != 0 ? v->lock.release_lsn : lsn;
     if (v->lock.ours) {
@@ -188,45 +187,66 @@ static uint64_t lag_reference(const struct ha_view *v, const struct ha_peer *p,
     return lsn;
 }
 
-/* A former primary may be elected again with WAL beyond its successor's fork, and be lost before its promotion. That
- * WAL then counts for no candidate, not even for that member. It must not bar that member, or nobody could lead, nor
- * one on a later timeline, whose commits that member would discard. It does bar the others. After an operator's
- * failover it bars all, since that has accepted a loss only once (S133). */
-static bool may_ignore_grant(const struct ha_view *v, const struct ha_peer *p, uint64_t reference_lsn)
+/* The position against which the candidate's lag is measured. A standby that gives the lock back can release it with
+ * its own position. On an older timeline than the last primary's, that counts only for the successor that it names. */
+static struct tree_position reference_position(const struct ha_view *v, const struct ha_peer *p,
+                                               enum lead_purpose purpose)
 {
-    bool as_good = strcmp(p->name, v->lock.holder) == 0 || p->timeline > v->lock.grant_timeline;
+    struct tree_position reference = {v->lock.holder_timeline, lag_reference(v, p, purpose, v->lock.holder_lsn)};
+    bool is_released = v->lock.phase == LOCK_FREE && v->lock.released && v->lock.release_lsn != 0;
 
-    return v->lock.phase == LOCK_FREE && v->lock.elected && as_good && v->lock.grant_fork_lsn != 0 &&
-           reference_lsn <= v->lock.grant_lsn;
+    if (!is_released || v->lock.release_timeline == 0 || reference.timeline == 0)
+        return reference;
+    if (v->lock.release_timeline >= reference.timeline || strcmp(v->lock.successor, p->name) == 0)
+        reference.timeline = v->lock.release_timeline;
+    else
+        reference.lsn = v->lock.holder_lsn;
+    return reference;
 }
 
-/* The last primary has forked from an earlier timeline than the member's. The history lacks that fork if it has one at
- * the same position, or one from a later timeline. It then still has the fork that the member followed (S133). */
-static bool is_passed_by(const struct ha_view *v, const struct ha_peer *p)
+/* An operator may choose a member for WAL that the last primary has abandoned. If its promotion fails, both that WAL
+ * and the last primary's are wanted, and no member has both. So it counts against every member, until the operator
+ * chooses again (S133). */
+static bool lag_behind_chosen(const struct ha_view *v, const struct ha_peer *p, uint64_t *ret)
 {
-    return v->lock.promoted && v->lock.grant_fork_lsn != 0 && p->timeline > v->lock.grant_timeline &&
-           p->timeline < v->cluster.timeline;
+    struct tree_position chosen = {v->lock.grant_timeline, v->lock.grant_lsn};
+    struct tree_position last = {v->lock.holder_timeline, UINT64_MAX};
+    uint64_t fork_lsn;
+
+    *ret = 0;
+    if (v->lock.elected || v->lock.promoted || chosen.timeline >= last.timeline)
+        return true;
+    if (!lag_shared_lsn(v, chosen, last, &fork_lsn) || !lag_behind(v, p, chosen, ret))
+        return false;
+    *ret = MAX(*ret, chosen.lsn - fork_lsn);
+    return true;
 }
 
-/* Otherwise the later of two forks from one timeline has replaced the record of the earlier one, and nothing tells how
- * much WAL a follower of that one shares (S133). The fork from the last grant's timeline may not be recorded yet. */
-static bool has_unknown_fork(const struct ha_view *v, const struct ha_peer *p)
+/* False if the tree of timelines is not known well enough. */
+static bool exact_lag(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose, uint64_t *ret)
 {
-    return !is_passed_by(v, p) && v->cluster.forked_timeline != 0 && p->timeline > v->cluster.forked_timeline &&
-           p->timeline < v->cluster.timeline && p->timeline != v->lock.grant_timeline;
+    uint64_t behind_chosen;
+
+    if (!lag_behind(v, p, reference_position(v, p, purpose), ret) || !lag_behind_chosen(v, p, &behind_chosen))
+        return false;
+    *ret = MAX(*ret, behind_chosen);
+    return true;
 }
 
 static uint64_t lag(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
 {
-    uint64_t reference_lsn = lag_reference(v, p, purpose);
+    uint64_t bytes, estimated_lsn = v->lock.holder_timeline == 0 ? v->lock.holder_lsn : v->lag_legacy.holder_lsn;
 
-    if (has_unknown_fork(v, p))
-        return reference_lsn;
-    if (is_passed_by(v, p))
-        return candidate_lag(reference_lsn, p->lsn, MIN(v->lock.grant_fork_lsn, v->lock.grant_lsn));
-    if (may_ignore_grant(v, p, reference_lsn))
-        reference_lsn = MIN(reference_lsn, v->lock.grant_fork_lsn);
-    return candidate_lag(reference_lsn, p->lsn, p->fork_lsn);
+    if (exact_lag(v, p, purpose, &bytes))
+        return bytes;
+    return lag_legacy_estimate(v, p, lag_reference(v, p, purpose, estimated_lsn));
+}
+
+bool eligibility_lag_is_exact(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
+{
+    uint64_t bytes;
+
+    return exact_lag(v, p, purpose, &bytes);
 }
 
 bool eligibility_lags(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
@@ -573,7 +593,7 @@ enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer
                  candidate->timeline, v->cluster.timeline);
         break;
     case OBSTACLE_LAG:
-        if (has_unknown_fork(v, candidate)) {
+        if (!eligibility_lag_is_exact(v, candidate, purpose) && lag_legacy_has_unknown_fork(v, candidate)) {
             snprintf(ret_text, REASON_LEN,
                      "it is on the abandoned timeline %u, and may lack more than maximum_lag_on_failover",
                      candidate->timeline);

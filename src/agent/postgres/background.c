@@ -156,13 +156,31 @@ struct history_job *history_job_new(const struct pg *pg, uint32_t timeline)
     return (struct history_job *)(void *)JOB_COPY(history);
 }
 
+/* Members rebuild history files from recorded origins, which is exact only for the line that a promotion writes. */
+static struct timeline_origin origin_in(const struct history_job *history)
+{
+    const struct pg_history_line *last = history->n > 0 ? &history->lines[history->n - 1] : NULL;
+
+    if (history->job.err != 0 || last == NULL || strcmp(last->reason, HISTORY_PROMOTION_REASON) != 0)
+        return (struct timeline_origin){.id = history->timeline};
+    return (struct timeline_origin){.id = history->timeline, .parent = last->timeline, .lsn = last->lsn};
+}
+
 static void history_done(struct pg *pg, struct job *job)
 {
     struct history_job *history = (struct history_job *)(void *)job;
 
     pg->background.history_running = false;
+    /* A promotion creates a timeline's first segment before its history file, so a standby can read too early. */
+    if (pg->background.history_of_standby && (job->err != 0 || history->n == 0)) {
+        if (!pg->facts.recovery)
+            history_check(pg);
+        return;
+    }
     pg->background.history_timeline = history->timeline;
+    pg->facts.origin = origin_in(history);
     pg->history_nr = 0;
+    pg_changed(pg);
     if (job->err != 0) {
         log_warning(pg->cfg.log, "timeline history: %s", job->errmsg);
         return;
@@ -171,7 +189,6 @@ static void history_done(struct pg *pg, struct job *job)
     pg->history = history->lines;
     pg->history_nr = history->n;
     history->lines = NULL;
-    pg_changed(pg);
 }
 
 void history_check(struct pg *pg)
@@ -179,16 +196,22 @@ void history_check(struct pg *pg)
     struct background *background = &pg->background;
     uint32_t timeline = pg->facts.timeline;
 
-    if (pg->facts.recovery) /* after a major upgrade, a promotion may take the same ID again */
+    if (background->history_running || pg->closing)
+        return;
+    if (background->history_system_id != pg->facts.system_id) { /* a major upgrade uses the same IDs again */
+        background->history_system_id = pg->facts.system_id;
         background->history_timeline = 0;
-    if (pg->facts.recovery || timeline == 0 || background->history_running ||
-        background->history_timeline == timeline || pg->closing)
+        pg->facts.origin = (struct timeline_origin){0};
+    }
+    if (timeline == 0 || background->history_timeline == timeline)
         return;
     if (timeline == 1) {
         background->history_timeline = timeline;
+        pg->facts.origin = (struct timeline_origin){.id = timeline};
         pg->history_nr = 0;
         return;
     }
+    background->history_of_standby = pg->facts.recovery;
     background->history_running = job_submit(pg, (struct job *)history_job_new(pg, timeline), history_done) == 0;
 }
 

@@ -105,6 +105,7 @@ enum pg_event {
  *                            sender_timeout_ms upstream_silent insert_lsn has_plugin_list plugin_list
  *                            server_version postmaster_start_us epoch_loaded query_ms query_failing login_rejected
  *                            problem replay_delayed login_settings logs_connections checksum_failure cache_intake
+ * background.c               origin
  * status/catch_up.c          maybe_short
  * status/sync_names.c        sync_names sync_names_loading sync_names_set commits_blocked
  * status/file_status.c       files_ms copies_timeline wal_end_lsn wal_end_timeline wal_end_commit_us

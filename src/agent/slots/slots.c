@@ -1,6 +1,7 @@
 #include "agent/agent_private.h"
 
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/lag.h"
 #include "pgquorum/agent/policy/recorded_status.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/agent/slots_members.h"
@@ -421,6 +422,8 @@ static void agent_run_status(struct agent *a, const struct awaited_plan *awaited
     bool urgent = behind || awaited->propose || recorded_slot_gone(a) || drop_needs_proposal(a);
     unsigned n = 1;
 
+    if (!promotion_is_announced(s, a->view.pg))
+        return;
     if ((a->view.now_ms < a->slots.status_proposed_ms + STATUS_EVERY_MS && !urgent) || a->view.pg->flush_lsn == 0)
         return;
     memset(slots, 0, sizeof(slots[0]));

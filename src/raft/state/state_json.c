@@ -91,14 +91,45 @@ static json_t *history_json(const struct state *s)
     return lines;
 }
 
-static json_t *origins_json(const struct state *s)
+/* Whether the cluster's timeline is this one or descends from it. Below an origin that is not recorded, the history
+ * has to tell. */
+static bool is_in_use(const struct state *s, uint32_t id)
 {
-    json_t *origins = s->origins_nr > 0 ? json_array() : NULL;
+    uint32_t timeline = s->lock.timeline;
 
-    for (const struct timeline_origin *o = s->origins; o < s->origins + s->origins_nr; o++)
+    while (timeline > id) {
+        const struct timeline_origin *origin = timeline_origin_find(s->origins, s->origins_nr, timeline);
+
+        if (origin == NULL || origin->parent == 0)
+            return ANY_OF(s->history, s->history_nr, line, line->timeline == id);
+        timeline = origin->parent;
+    }
+    return timeline == id;
+}
+
+static json_t *origins_json(const struct state *s, bool in_use)
+{
+    json_t *origins = NULL;
+
+    EACH_OF(s->origins, s->origins_nr, o) {
+        if (is_in_use(s, o->id) != in_use)
+            continue;
+        if (origins == NULL)
+            origins = json_array();
         json_array_append_new(origins, json_pack("{s:o, s:o, s:o}", "timeline", number_json(o->id), "parent",
                                                  number_json(o->parent), "lsn", number_json(o->lsn)));
+    }
     return origins;
+}
+
+static json_t *timelines_json(const struct state *s)
+{
+    return origins_json(s, true);
+}
+
+static json_t *skipped_timelines_json(const struct state *s)
+{
+    return origins_json(s, false);
 }
 
 static json_t *sync_json(const struct state *s)
@@ -305,7 +336,8 @@ static const struct {
     {"config", config_json},   {"status", status_json},
     {"sync", sync_json},       {"failover", failover_json},
     {"history", history_json}, {"failsafe", failsafe_json},
-    {"skipped_timelines", origins_json},
+    {"timelines", timelines_json},
+    {"skipped_timelines", skipped_timelines_json},
     {"transition", transition_json},
     {"removed", removed_json}, {"slots", slots_json},
     {"replace", replace_json},

@@ -133,18 +133,9 @@ static uint32_t next_timeline(const struct state_lock *lock, uint32_t timeline, 
     return promotion && top < UINT32_MAX ? top + 1 : top;
 }
 
-static void describe_grant(const struct state_lock *lock, char ret[REASON_LEN])
+void state_describe_grant(const struct state_lock *lock, char ret[REASON_LEN])
 {
     snprintf(ret, REASON_LEN, TEXT_GRANTED "%s has the lock in epoch %" PRIu64, lock->holder, lock->epoch);
-}
-
-bool state_holder_was_elected(const struct state *s)
-{
-    char granted[REASON_LEN];
-
-    describe_grant(&s->lock, granted);
-    return s->request.last_id == 0 ||
-           (starts_with(s->request.last_reason, TEXT_GRANTED) && strcmp(s->request.last_reason, granted) != 0);
 }
 
 unsigned state_rule_grant(struct state *s, struct command *c, struct state_result *ret)
@@ -171,9 +162,8 @@ unsigned state_rule_grant(struct state *s, struct command *c, struct state_resul
     s->transition.heir[0] = '\0';
     if (c->grant.request_id == 0)
         return STATE_LOCK;
-    describe_grant(&s->lock, granted);
+    state_describe_grant(&s->lock, granted);
     state_end_request(s, "%s", granted);
-    assert(!state_holder_was_elected(s)); /* S133 */
     return STATE_LOCK | STATE_REQUEST;
 }
 

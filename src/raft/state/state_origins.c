@@ -5,9 +5,9 @@
 #include <inttypes.h>
 #include <string.h>
 
-/* Records in the replicated state where the timelines that the cluster's history skips have branched off, or that they
- * were never created. Members rebuild their history files from that (timeline.h). Any member may report an origin, and
- * the first report stands. */
+/* Records in the replicated state where timelines have branched off, or that they were never created. Elections
+ * measure the lag by that (lag.h), and members rebuild the history files of skipped timelines from it (timeline.h). Any
+ * member may report an origin, and the first report stands. When the table is full, the lowest ID makes room. */
 
 static bool origin_valid(const struct timeline_origin *origin)
 {

@@ -132,9 +132,51 @@ def test_a_standby_on_an_abandoned_timeline_is_not_elected(make_cluster):
     last.kill_all()
 
     follower.start()
-    wait_for(lambda: "it is on the abandoned timeline 2" in follower.log(), "an election that it may not win")
+    wait_behind(follower)
     last.start()
     assert cluster.wait_healthy([last, follower]).value("select count(*) from t") == 4000
+
+
+def test_a_standby_is_measured_from_where_its_timeline_was_abandoned(make_cluster):
+    """Timelines 2 and 3 both leave timeline 1. The history keeps only the second fork, although both are within the
+    limit of each other, and release 0.7.0 therefore barred a standby on timeline 2."""
+    cluster = asynchronous_cluster(make_cluster)
+    cluster.cli("edit-config", "--force", "-s", "boot_timeout=1")
+    follower = cluster.primary()
+    last, abandoned = (node for node in cluster.databases() if node is not follower)
+    send_only_to(last, follower)
+    follower.sql(BULK.format(10))
+    wait_for(lambda: last.value("select count(*) from t") == 10, f"{last} to get ahead")
+    last.kill_all()
+    follower.kill_all()
+    wait_for(lambda: cluster.primary() is abandoned, f"the election of {abandoned}")
+    follower.start()
+    wait_follows(follower)
+    follower.kill_all()
+    abandoned.kill_all()
+    last.start()
+    wait_for(lambda: last.value("select true"), f"{last}'s PostgreSQL")
+    failover = functools.partial(cluster.cli, "failover", "--candidate", last.name, "--force", node=last, check=False)
+    wait_for(lambda: cluster.primary() is last or failover().returncode == 0, "the second failover")
+    wait_for(lambda: last.name in str(last.rest("/history")[1]), "the record of the promotion")
+    last.kill_all()
+
+    follower.start()
+    wait_for(lambda: cluster.primary() is follower, f"the election of {follower}")
+
+
+def test_every_promotion_records_its_origin(make_cluster):
+    cluster = init_cluster(make_cluster)
+    for _ in range(2):
+        former = cluster.settle()
+        cluster.cli("switchover", "--force")
+        primary = cluster.wait_primary(other_than=former)
+    wait_for(lambda: primary.rest("/state")[1]["lock"]["timeline"] == 3, "the record of the timeline")
+    wait_for(lambda: len(primary.rest("/history")[1]) == 2, "the record of the fork")
+    forks = [(parent + 1, parent, lsn) for parent, lsn, *_ in primary.rest("/history")[1]]
+    state = primary.rest("/state")[1]
+    assert [(origin["timeline"], origin["parent"], origin["lsn"]) for origin in state["timelines"]] == forks
+    assert not state.get("skipped_timelines")
 
 
 def test_the_standby_with_the_most_wal_wins_although_it_boots_later(make_cluster):

@@ -6,7 +6,5 @@
 
 /* Whether the member with this slot has recorded it, and has therefore been the primary. */
 bool status_is_from(const struct state *s, const char *slot);
-/* The recorded position, unless the holder's promotion has abandoned it; then that of the fork. */
-uint64_t status_leader_lsn(const struct state *s);
 
 #endif

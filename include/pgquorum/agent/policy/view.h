@@ -9,6 +9,7 @@
 #include "pgquorum/agent/policy/guard_state.h"
 #include "pgquorum/agent/policy/hand_start.h"
 #include "pgquorum/agent/policy/hang.h"
+#include "pgquorum/agent/policy/lag_legacy.h"
 #include "pgquorum/agent/policy/other_side.h"
 #include "pgquorum/agent/policy/outcomes.h"
 #include "pgquorum/agent/policy/own_wal.h"
@@ -84,6 +85,7 @@ struct ha_peer { /* another member, known by its record or its status */
     uint64_t slots_from_lsn; /* its replication slots keep the WAL from here on; 0: it has none */
     bool slots_trailing;    /* a switchover is due, and a copy there has not reached what its consumer had confirmed by then */
     uint32_t timeline;
+    struct timeline_origin origin; /* of that timeline; parent 0 unknown */
     uint32_t led_timeline; /* as in its member record */
     uint64_t system_id;
     uint64_t lsn, received_lsn, replayed_lsn;
@@ -127,11 +129,11 @@ struct ha_lock { /* as applied */
     uint64_t epoch;
     uint32_t ttl_ms;
     uint64_t grant_lsn;  /* the holder's position when it got the lock */
-    uint64_t grant_fork_lsn; /* where an earlier holder's promotion had left the timeline of that position; 0 none */
-    bool elected;            /* state_holder_was_elected() */
+    bool elected;            /* lag_legacy_holder_was_elected() */
     bool promoted;           /* the holder has begun the newest timeline since its grant */
     uint32_t grant_timeline;
-    uint64_t holder_lsn; /* its greatest position known to anybody who answered */
+    uint32_t holder_timeline; /* with the next, agent_last_primary(); 0: that LSN is an estimate */
+    uint64_t holder_lsn; /* the last primary's greatest position known to anybody who answered */
     uint32_t reserved_timeline; /* for a promotion in this epoch; 0 none, it takes the lock anew */
     bool paused_before;         /* ours since a pause that we had not heard of when we asked for it */
     bool unenforced;
@@ -159,7 +161,9 @@ struct ha_cluster {
     bool initialized; /* system identifier known */
     uint64_t system_id;
     uint32_t timeline;         /* newest one known to be in use, 0 unknown */
-    uint32_t forked_timeline;  /* the one that ends at the last recorded fork, 0 none */
+    const struct timeline_origin *origins; /* as in struct state */
+    unsigned origins_nr;
+    uint32_t timeline_top; /* as in struct state_lock */
     uint64_t config_version;   /* 0: no dynamic configuration stored yet */
     bool config_bootstrapping; /* stored by a node that was about to run initdb */
     bool config_provisional;   /* that of a backup, which bootstrap.method restores, is still to follow */
@@ -237,6 +241,7 @@ struct ha_view {
     struct ha_lock lock;
     struct ha_lease lease;
     struct ha_cluster cluster;
+    struct lag_legacy lag_legacy;
     struct ha_sync sync;
     struct state_request request; /* switchover or failover; id 0: none */
     struct state_transition transition;

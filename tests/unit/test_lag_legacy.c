@@ -1,4 +1,4 @@
-#include "pgquorum/agent/policy/recorded_status.h"
+#include "pgquorum/agent/policy/lag_legacy.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -45,18 +45,18 @@ static void record(const char *member)
 static void test_only_a_position_from_before_the_fork_is_abandoned(void **state)
 {
     (void)state;
-    assert_int_equal(status_leader_lsn(&s), FORK_LSN);
+    assert_int_equal(lag_legacy_recorded_lsn(&s), FORK_LSN);
     grant("n2", 2);
-    assert_int_equal(status_leader_lsn(&s), FORK_LSN);
+    assert_int_equal(lag_legacy_recorded_lsn(&s), FORK_LSN);
     record("n2");
-    assert_int_equal(status_leader_lsn(&s), RECORDED_LSN);
+    assert_int_equal(lag_legacy_recorded_lsn(&s), RECORDED_LSN);
 
     /* n3 is promoted at the same position, which adds nothing to the history. Then an operator chooses n2. */
     grant("n3", 1);
     s.members[2].led_timeline = 3;
     record("n3");
     grant("n2", 3);
-    assert_int_equal(status_leader_lsn(&s), RECORDED_LSN);
+    assert_int_equal(lag_legacy_recorded_lsn(&s), RECORDED_LSN);
 }
 
 int main(void)

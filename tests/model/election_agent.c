@@ -1,0 +1,369 @@
+/* The product's side of the model: the replicated state, and an agent that fills views from it and proposes records. */
+
+#include "election_model.h"
+
+/* NOLINTBEGIN(bugprone-suspicious-include): their static functions are what the model runs */
+#include "agent/gather.c"
+#include "agent/observe.c"
+#include "agent/primary_tasks.c"
+/* NOLINTEND(bugprone-suspicious-include) */
+#include "pgquorum/base/scoped.h"
+
+#include <stdlib.h>
+
+enum { TTL_MS = 3000 };
+
+const char *const host_names[HOSTS] = {"n1", "n2", "n3"};
+
+static struct state state;
+static struct agent agent;
+static struct pg_facts facts;
+static struct pg_history_line history_line;
+
+/* ---- the agent's surroundings ---- */
+
+const struct state *dcs_state(const struct dcs *d)
+{
+    (void)d;
+    return &state;
+}
+
+const struct identity *dcs_identity(const struct dcs *d)
+{
+    static const struct identity identity;
+
+    (void)d;
+    return &identity;
+}
+
+bool dcs_bound(const struct dcs *d)
+{
+    (void)d;
+    return false;
+}
+
+uint64_t dcs_lease_holding(const struct dcs *d)
+{
+    (void)d;
+    return 0;
+}
+
+uint64_t dcs_lease_until(const struct dcs *d)
+{
+    (void)d;
+    return 0;
+}
+
+bool dcs_lease_counted(const struct dcs *d)
+{
+    (void)d;
+    return false;
+}
+
+uint32_t agent_ttl_ms(const struct agent *a)
+{
+    (void)a;
+    return TTL_MS;
+}
+
+uint64_t agent_leader_lsn(const struct agent *a)
+{
+    (void)a;
+    return 0;
+}
+
+struct guard_times guard_times(uint64_t until_ms, uint32_t ttl_ms)
+{
+    (void)until_ms;
+    (void)ttl_ms;
+    return (struct guard_times){0};
+}
+
+static void no_page(void *ctx, struct guard_facts *ret)
+{
+    (void)ctx;
+    *ret = (struct guard_facts){0};
+}
+
+static uint64_t no_time(void *ctx)
+{
+    (void)ctx;
+    return 0;
+}
+
+static unsigned last_history_line(void *ctx, const struct pg_history_line **ret)
+{
+    (void)ctx;
+    *ret = &history_line;
+    return 1;
+}
+
+static void apply(const struct command *c)
+{
+    buf_auto encoded = {.max = COMMAND_LEN_MAX};
+    struct state_result result;
+
+    command_encode(c, &encoded);
+    state_apply(&state, state.index + 1, encoded.bytes, encoded.len, &result);
+    if (result.err != 0) {
+        fprintf(stderr, "%s: %s\n", command_type_name(c->type), result.reason);
+        exit(2);
+    }
+}
+
+bool agent_propose(struct agent *a, enum agent_proposal kind, const struct command *c)
+{
+    (void)a;
+    (void)kind;
+    apply(c);
+    return true;
+}
+
+bool agent_propose_then(struct agent *a, enum agent_proposal kind, const struct command *c, agent_proposed_fn *done)
+{
+    (void)done;
+    return agent_propose(a, kind, c);
+}
+
+/* ---- the replicated state ---- */
+
+void cluster_save(struct saved_state *ret)
+{
+    ret->lock = state.lock;
+    ret->request = state.request;
+    ret->history_nr = state.history_nr;
+    for (unsigned i = 0; i < state.history_nr; i++)
+        ret->history[i] = state.history[i];
+    ret->origins_nr = state.origins_nr;
+    memcpy(ret->origins, state.origins, sizeof(ret->origins));
+    ret->author = state.status.slots[0];
+    ret->lsn = state.status.lsn;
+    for (unsigned i = 0; i < HOSTS; i++)
+        ret->led_timelines[i] = state.members[i].led_timeline;
+}
+
+void cluster_restore(const struct saved_state *saved)
+{
+    state.lock = saved->lock;
+    state.request = saved->request;
+    state.history_nr = saved->history_nr;
+    for (unsigned i = 0; i < saved->history_nr; i++)
+        state.history[i] = saved->history[i];
+    state.origins_nr = saved->origins_nr;
+    memcpy(state.origins, saved->origins, sizeof(saved->origins));
+    state.status.slots[0] = saved->author;
+    state.status.lsn = saved->lsn;
+    for (unsigned i = 0; i < HOSTS; i++)
+        state.members[i].led_timeline = saved->led_timelines[i];
+}
+
+static bool is_older(const struct world *w, unsigned host)
+{
+    return (w->older >> host & 1) != 0;
+}
+
+/* At command format 1 the product records no origin and uses none, which is the behaviour of release 0.7.0. */
+static void act_as(bool older)
+{
+    state.cluster.format = older ? 1 : 2;
+}
+
+static struct timeline_origin own_origin(const struct world *w, unsigned host)
+{
+    uint32_t timeline = w->at[host].timeline;
+
+    return (struct timeline_origin){timeline, w->branches[timeline].timeline, w->branches[timeline].lsn};
+}
+
+static struct ha_view *begin_view(const char *name)
+{
+    struct ha_view *v = &agent.view;
+
+    memset(v, 0, offsetof(struct ha_view, peers));
+    snprintf(v->name, sizeof(v->name), "%s", name);
+    v->raft.ready = true;
+    v->dynconf = &agent.dynconf;
+    v->pg = &facts;
+    gather_lock(&agent, v);
+    return v;
+}
+
+static struct ha_view *holders_view(const struct world *w, bool is_open)
+{
+    act_as(is_older(w, w->holder));
+    facts.timeline = w->at[w->holder].timeline;
+    facts.flush_lsn = is_open ? w->at[w->holder].lsn : 0;
+    facts.origin = own_origin(w, w->holder);
+    history_line.timeline = facts.origin.parent;
+    history_line.lsn = facts.origin.lsn;
+    return begin_view(host_names[w->holder]);
+}
+
+static void grant(const struct world *w, enum command_type type, uint64_t request_id)
+{
+    struct command c = {.type = type,
+                        .grant = {.incarnation = w->holder + 1,
+                                  .epoch = state.lock.epoch + 1,
+                                  .ttl_ms = TTL_MS,
+                                  .timeline = w->at[w->holder].timeline,
+                                  .lsn = w->at[w->holder].lsn,
+                                  .request_id = request_id}};
+
+    snprintf(c.grant.name, sizeof(c.grant.name), "%s", host_names[w->holder]);
+    apply(&c);
+}
+
+void cluster_create(const struct world *w)
+{
+    static const struct port_clock clock = {.now_ms = no_time, .wall_us = no_time};
+
+    agent.cfg.clock = &clock;
+    agent.cfg.guard.facts = no_page;
+    agent.cfg.postgres.history = last_history_line;
+    agent.dynconf.maximum_lag_on_failover = LIMIT;
+    state_close(&state);
+    state_init(&state);
+    apply(&(struct command){.type = COMMAND_CLUSTER, .cluster.generation = 1});
+    for (unsigned i = 0; i < HOSTS; i++) {
+        struct command c = {.type = COMMAND_MEMBER, .member = {.node_id = i + 1, .incarnation = i + 1, .tags = "{}"}};
+
+        snprintf(c.member.name, sizeof(c.member.name), "%s", host_names[i]);
+        snprintf(c.member.raft_addr, sizeof(c.member.raft_addr), "%s", host_names[i]);
+        apply(&c);
+    }
+    grant(w, COMMAND_GRANT_PRIMARY, 0);
+    apply(&(struct command){.type = COMMAND_TIMELINE, .timeline = {.epoch = 1, .timeline = 1}});
+}
+
+static uint64_t request(enum request_kind kind)
+{
+    uint64_t id = state_next_request_id(&state, 0);
+
+    apply(&(struct command){.type = COMMAND_REQUEST, .request = {.id = id, .kind = kind}});
+    return id;
+}
+
+uint32_t cluster_grant(const struct world *w, bool chosen)
+{
+    agent_record_origin(&agent, holders_view(w, false)); /* as agent_take_lock() does */
+    grant(w, COMMAND_GRANT, chosen ? request(REQUEST_FAILOVER) : 0);
+    return state.lock.timeline_top;
+}
+
+void cluster_refuse_switchover(void)
+{
+    apply(&(struct command){.type = COMMAND_REQUEST_CLEAR,
+                            .request_clear = {.id = request(REQUEST_SWITCHOVER), .reason = "refused"}});
+}
+
+void cluster_expire_lease(void)
+{
+    apply(&(struct command){.type = COMMAND_SEAL, .seal.epoch = state.lock.epoch});
+    apply(&(struct command){.type = COMMAND_FREE, .free.epoch = state.lock.epoch});
+}
+
+/* As agent_run_status() does, but whenever the position has changed. */
+static void record_position(const struct ha_view *v)
+{
+    struct slot_position own = {.lsn = facts.flush_lsn};
+
+    if (!promotion_is_announced(&state, &facts) || state.status.lsn == facts.flush_lsn)
+        return;
+    slot_name(v->name, own.name);
+    apply(&(struct command){.type = COMMAND_STATUS,
+                            .status = {.epoch = state.lock.epoch, .lsn = own.lsn, .slots_nr = 1, .slots = &own}});
+}
+
+bool cluster_record(const struct world *w, enum record record)
+{
+    const struct ha_view *v = holders_view(w, true);
+    uint64_t index = state.index;
+
+    if (record == RECORD_PROMOTION)
+        agent_run_promotion(&agent, v);
+    else if (record == RECORD_POSITION)
+        record_position(v);
+    else
+        agent_run_history(&agent, v);
+    return state.index != index;
+}
+
+struct position cluster_recorded_position(void)
+{
+    struct tree_position last;
+
+    act_as(false);
+    last = lag_last_primary(&state, (struct tree_position){0});
+    return (struct position){last.timeline, last.lsn};
+}
+
+/* ---- an election, as a witness that has just started sees it ---- */
+
+/* As needs_comparison() in candidate.c. */
+static bool is_uncompared(const struct world *w, const struct ha_view *v, const struct ha_peer *p, unsigned host)
+{
+    bool synchronous = p->sync_primary || (p->in_sync && p->timeline == v->lock.grant_timeline);
+
+    return (w->led >> host & 1) != 0 && !synchronous && p->timeline < v->cluster.timeline;
+}
+
+static void add_peer(const struct world *w, struct ha_view *v, unsigned host, bool is_up)
+{
+    struct ha_peer *p = &v->peers[v->peers_nr++];
+
+    *p = (struct ha_peer){.in_sync = (w->set >> host & 1) != 0, .priority = 1};
+    p->sync_primary = p->in_sync && host == w->set_primary;
+    snprintf(p->name, sizeof(p->name), "%s", host_names[host]);
+    if (!is_up)
+        return;
+    p->fresh = p->final = p->running = p->can_lead = true;
+    p->timeline = w->at[host].timeline;
+    p->lsn = p->received_lsn = p->replayed_lsn = w->at[host].lsn;
+    p->fork_lsn = candidate_fork_lsn(&state, p->timeline);
+    if (!is_older(w, host))
+        p->origin = own_origin(w, host);
+    if (is_uncompared(w, v, p, host))
+        p->obstacles = OBSTACLE_BIT(OBSTACLE_UNCOMPARED);
+}
+
+/* The holder's last status, which the agent remembers for the rest of the epoch. */
+static void hear_holder(const struct world *w, struct ha_view *v)
+{
+    struct ha_peer *holder = &v->peers[w->holder];
+
+    holder->primary = true;
+    holder->epoch = v->lock.epoch;
+    observe_holder_lsn(&agent, v);
+    holder->primary = false;
+}
+
+struct ballot cluster_ballot(const struct world *w, unsigned up, bool by_older_rule)
+{
+    struct ballot ballot = {0};
+    struct ha_view *v;
+
+    act_as(by_older_rule);
+    facts.origin = (struct timeline_origin){0};
+    v = begin_view("witness");
+    v->config.witness = true;
+    v->sync.active = w->scope->mode != MODE_ASYNC;
+    v->sync.quorum = w->quorum;
+    v->sync.commit_wait = w->scope->mode == MODE_LOCAL ? COMMIT_WAIT_NOT_ALL : COMMIT_WAIT_ALL;
+    for (unsigned host = 0; host < w->scope->hosts; host++)
+        add_peer(w, v, host, (up >> host & 1) != 0 || (w->heard && host == w->holder));
+    agent.memory.holder_lsn_epoch = 0;
+    if (w->heard)
+        hear_holder(w, v);
+    v->peers[w->holder].fresh = (up >> w->holder & 1) != 0;
+    observe_holder_lsn(&agent, v);
+    for (unsigned host = 0; host < w->scope->hosts; host++) {
+        enum obstacle obstacle = eligibility(v, &v->peers[host], LEAD_ELECTION);
+
+        if (obstacle == OBSTACLE_UNREACHABLE)
+            continue;
+        ballot.eligible |= (unsigned)(obstacle == OBSTACLE_NONE) << host;
+        ballot.lagging |= (unsigned)(obstacle == OBSTACLE_LAG) << host;
+        ballot.estimated |= (unsigned)!eligibility_lag_is_exact(v, &v->peers[host], LEAD_ELECTION) << host;
+    }
+    return ballot;
+}

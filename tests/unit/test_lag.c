@@ -1,0 +1,290 @@
+/* What the model of the election does not reach: long histories, upgrades, releases and unknown origins. */
+
+#include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/lag.h"
+#include "pgquorum/base/scoped.h"
+#include "scene.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+enum {
+    STEP = 2 << 20, /* the WAL of each timeline, which is more than the limit */
+    SYSTEM_ID = 7,
+};
+
+static struct state state;
+static struct scene scene;
+static struct pg_facts primary;
+
+static void apply(struct command c)
+{
+    buf_auto encoded = {.max = COMMAND_LEN_MAX};
+    struct state_result result;
+
+    command_encode(&c, &encoded);
+    state_apply(&state, state.index + 1, encoded.bytes, encoded.len, &result);
+    assert_int_equal(result.err, 0);
+}
+
+static void grant(enum command_type type)
+{
+    struct command c = {.type = type, .grant = {.name = "n9", .incarnation = 9, .ttl_ms = 3000}};
+
+    c.grant.epoch = state.lock.epoch + 1;
+    c.grant.timeline = primary.timeline;
+    c.grant.lsn = primary.flush_lsn;
+    apply(c);
+}
+
+static void expire_lease(void)
+{
+    apply((struct command){.type = COMMAND_SEAL, .seal.epoch = state.lock.epoch});
+    apply((struct command){.type = COMMAND_FREE, .free.epoch = state.lock.epoch});
+}
+
+static void record_position(void)
+{
+    apply((struct command){.type = COMMAND_STATUS, .status = {.epoch = state.lock.epoch, .lsn = primary.flush_lsn}});
+}
+
+static void record_timeline(void)
+{
+    assert_int_equal(promotion_next_step(&state, &primary), PROMOTION_TIMELINE);
+    apply((struct command){.type = COMMAND_TIMELINE, .timeline = {state.lock.epoch, primary.timeline}});
+    assert_int_equal(promotion_next_step(&state, &primary), PROMOTION_RECORDED);
+}
+
+static void record_origin(void)
+{
+    assert_int_equal(promotion_next_step(&state, &primary), PROMOTION_ORIGIN);
+    apply((struct command){.type = COMMAND_ORIGIN, .origin = primary.origin});
+}
+
+static void promote_at(uint64_t lsn)
+{
+    expire_lease();
+    primary.flush_lsn = lsn;
+    grant(COMMAND_GRANT);
+    primary.origin = (struct timeline_origin){state.lock.timeline_top, primary.timeline, lsn};
+    primary.timeline = primary.origin.id;
+}
+
+static void fail_over_and_write(void)
+{
+    promote_at(primary.flush_lsn);
+    record_origin();
+    record_timeline();
+    primary.flush_lsn += STEP;
+    record_position();
+}
+
+/* The primary has written STEP bytes on timeline 1. */
+static int setup(void **unused)
+{
+    (void)unused;
+    state_init(&state);
+    apply((struct command){.type = COMMAND_CLUSTER});
+    apply((struct command){.type = COMMAND_SYSTEM_ID, .system_id.system_id = SYSTEM_ID});
+    state.cluster.format = 2;
+    primary = (struct pg_facts){.system_id = SYSTEM_ID, .timeline = 1, .origin.id = 1, .flush_lsn = STEP};
+    grant(COMMAND_GRANT_PRIMARY);
+    record_position();
+    record_timeline();
+    return 0;
+}
+
+static int teardown(void **unused)
+{
+    (void)unused;
+    state_close(&state);
+    return 0;
+}
+
+static struct tree_position last_primary(void)
+{
+    return lag_last_primary(&state, (struct tree_position){0});
+}
+
+static struct ha_view *view(void)
+{
+    scene_init(&scene);
+    scene.v.lock.phase = LOCK_FREE;
+    scene.v.lock.elected = true;
+    scene.v.lock.holder_timeline = last_primary().timeline;
+    scene.v.lock.holder_lsn = last_primary().lsn;
+    scene.v.lag_legacy = lag_legacy_of(&state, 0);
+    scene.v.cluster.system_id = SYSTEM_ID;
+    scene.v.cluster.timeline_top = state.lock.timeline_top;
+    scene.v.cluster.origins = state.origins;
+    scene.v.cluster.origins_nr = state.origins_nr;
+    return &scene.v;
+}
+
+/* UINT64_MAX: unknown. */
+static uint64_t behind(const struct ha_view *v, uint32_t timeline, uint64_t lsn)
+{
+    const struct ha_peer member = {.timeline = timeline, .lsn = lsn};
+    uint64_t bytes;
+
+    return lag_behind(v, &member, last_primary(), &bytes) ? bytes : UINT64_MAX;
+}
+
+static void test_more_promotions_than_the_table_holds(void **unused)
+{
+    enum { LAST = 3 * TIMELINE_ORIGINS_MAX };
+    const struct ha_peer too_old = {.timeline = LAST - TIMELINE_ORIGINS_MAX - 1, .lsn = STEP};
+
+    (void)unused;
+    for (uint32_t timeline = 2; timeline <= LAST; timeline++) {
+        fail_over_and_write();
+        assert_int_equal(behind(view(), timeline, primary.flush_lsn), 0);
+        assert_int_equal(behind(view(), timeline - 1, primary.flush_lsn), STEP);
+    }
+    assert_int_equal(behind(view(), LAST - TIMELINE_ORIGINS_MAX, UINT64_MAX), (uint64_t)TIMELINE_ORIGINS_MAX * STEP);
+    assert_false(eligibility_lag_is_exact(view(), &too_old, LEAD_ELECTION));
+    assert_true(eligibility_lags(view(), &too_old, LEAD_ELECTION));
+}
+
+static void test_a_standby_that_lagged_records_its_position_before_its_timeline(void **unused)
+{
+    (void)unused;
+    promote_at(100);
+    primary.origin.id = 1;
+    assert_int_equal(promotion_next_step(&state, &primary), PROMOTION_READ_ORIGIN);
+    primary.origin.id = 2;
+    assert_false(promotion_is_announced(&state, &primary));
+    record_origin();
+    assert_true(last_primary().timeline == 2 && last_primary().lsn == 100);
+    assert_int_equal(promotion_next_step(&state, &primary), PROMOTION_POSITION);
+    assert_true(promotion_is_announced(&state, &primary));
+    record_position();
+    record_timeline();
+}
+
+static void test_a_primary_that_answers_no_query_records_only_its_timeline(void **unused)
+{
+    (void)unused;
+    promote_at(100);
+    primary.query_failing = true;
+    record_timeline();
+    assert_int_equal(last_primary().timeline, 0);
+    primary.query_failing = false;
+    assert_false(promotion_origin_is_due(&state, &primary));
+    record_position();
+    record_origin();
+    assert_true(last_primary().timeline == 2 && last_primary().lsn == 100);
+}
+
+static void test_no_origin_raises_the_command_format(void **unused)
+{
+    (void)unused;
+    state.cluster.format = 1;
+    promote_at(100);
+    assert_false(promotion_origin_is_due(&state, &primary));
+    record_timeline();
+}
+
+static void test_a_timeline_that_no_promotion_began_has_no_origin(void **unused)
+{
+    (void)unused;
+    promote_at(STEP);
+    primary.origin = (struct timeline_origin){.id = 2};
+    record_timeline();
+    assert_int_equal(last_primary().timeline, 0);
+}
+
+/* The new version uses the same IDs again, and a member that was left behind still reports an old origin. */
+static void test_the_origins_of_another_major_version_do_not_count(void **unused)
+{
+    struct ha_view *v;
+
+    (void)unused;
+    promote_at(STEP);
+    v = view();
+    v->peers[0] = (struct ha_peer){.origin = {2, 1, 100}, .system_id = SYSTEM_ID};
+    v->peers_nr = 1;
+    assert_int_equal(behind(v, 2, STEP), STEP - 100);
+    v->peers[0].system_id = SYSTEM_ID - 1;
+    assert_int_equal(behind(v, 2, STEP), UINT64_MAX);
+    primary.system_id = SYSTEM_ID - 1;
+    assert_false(promotion_origin_is_due(&state, &primary));
+}
+
+/* As a standby cluster, all members have followed the remote primary onto timeline 2. The records still name timeline
+ * 1, and the standby leader's LSN is known only from another member. */
+static void test_a_remote_primarys_timeline_is_not_judged_by_the_records(void **unused)
+{
+    struct ha_view *v = view();
+
+    (void)unused;
+    v->peers[0] = (struct ha_peer){.timeline = 2, .lsn = UINT64_C(3) * STEP, .system_id = SYSTEM_ID};
+    v->peers[0].origin = (struct timeline_origin){2, 1, STEP};
+    v->peers_nr = 1;
+    v->lock.holder_lsn = v->lag_legacy.holder_lsn = v->peers[0].lsn;
+    assert_false(eligibility_lags(v, &v->peers[0], LEAD_ELECTION));
+}
+
+/* A recovery keeps the origins of the timelines that it gives up. */
+static void test_erased_positions_tell_of_no_primary(void **unused)
+{
+    (void)unused;
+    fail_over_and_write();
+    state.status.lsn = 0;
+    state.lock.timeline = 1;
+    assert_int_equal(last_primary().timeline, 0);
+}
+
+static void test_a_primary_that_was_heard_counts_before_it_has_recorded_anything(void **unused)
+{
+    struct tree_position last;
+
+    (void)unused;
+    promote_at(100);
+    last = lag_last_primary(&state, (struct tree_position){2, 200});
+    assert_true(last.timeline == 2 && last.lsn == 200);
+}
+
+static void test_a_standbys_release_counts_only_for_its_successor(void **unused)
+{
+    const struct ha_peer forked = {.name = "n2", .timeline = 1, .lsn = UINT64_C(3) * STEP};
+    const struct ha_peer last = {.name = "n3", .timeline = 2, .lsn = UINT64_C(2) * STEP};
+    struct ha_view *v;
+
+    (void)unused;
+    fail_over_and_write();
+    v = view();
+    v->lock.released = true;
+    v->lock.release_timeline = forked.timeline;
+    v->lock.release_lsn = forked.lsn;
+    assert_true(eligibility_lags(v, &forked, LEAD_ELECTION));
+    assert_false(eligibility_lags(v, &last, LEAD_ELECTION));
+    memcpy(v->lock.successor, forked.name, NAME_LEN);
+    assert_false(eligibility_lags(v, &forked, LEAD_ELECTION));
+
+    v->lock.release_timeline = last.timeline; /* the primary's own */
+    assert_true(eligibility_lags(v, &last, LEAD_ELECTION));
+}
+
+#define TEST(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(test_more_promotions_than_the_table_holds),
+        TEST(test_a_standby_that_lagged_records_its_position_before_its_timeline),
+        TEST(test_a_primary_that_answers_no_query_records_only_its_timeline),
+        TEST(test_no_origin_raises_the_command_format),
+        TEST(test_a_timeline_that_no_promotion_began_has_no_origin),
+        TEST(test_the_origins_of_another_major_version_do_not_count),
+        TEST(test_a_remote_primarys_timeline_is_not_judged_by_the_records),
+        TEST(test_erased_positions_tell_of_no_primary),
+        TEST(test_a_primary_that_was_heard_counts_before_it_has_recorded_anything),
+        TEST(test_a_standbys_release_counts_only_for_its_successor),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -232,7 +232,7 @@ static void leave_one_standby_behind(const char *patch)
     run_job(JOB_BYTES);
 }
 
-static void test_only_an_expired_lease_shortens_the_wait(void **state)
+static void test_a_missing_member_shortens_the_wait(void **state)
 {
     (void)state;
     leave_one_standby_behind(NULL);
@@ -251,7 +251,50 @@ static void test_only_an_expired_lease_shortens_the_wait(void **state)
     leave_one_standby_behind(NULL);
     sim_stop_agent(primary, 60000);
     assert_true(sim_until(&sim, FAILOVER_MS, has_successor));
-    assert_false(commits_within(20000));
+    assert_false(commits_within(8000));
+    assert_true(commits_within(4000));
+    finish();
+
+    leave_one_standby_behind(NULL);
+    assert_true(sim_switchover(&sim, standby->name));
+    assert_true(sim_until(&sim, FAILOVER_MS, has_successor));
+    sim_power_off(primary);
+    assert_true(commits_within(14000));
+    finish();
+}
+
+static bool lock_is_free(struct sim *s)
+{
+    (void)s;
+    return standby->agent_up && agent_state(standby->agent)->lock.epoch != 0 &&
+           agent_state(standby->agent)->lock.phase == LOCK_FREE;
+}
+
+static void test_an_expired_lease_shortens_the_wait_although_all_are_back(void **state)
+{
+    (void)state;
+    start(0, NULL);
+    run_job(JOB_BYTES);
+    for (unsigned i = 0; i < sim.nodes_nr; i++)
+        sim_power_off(&sim.nodes[i]);
+    sim_power_on(standby);
+    sim_power_on(third);
+    assert_true(sim_until(&sim, LONG_MS, lock_is_free));
+    sim_power_on(primary);
+    assert_true(sim_until(&sim, LONG_MS, has_primary));
+    assert_true(commits_within(12000));
+    finish();
+}
+
+static void test_a_member_that_restarts_does_not_shorten_the_wait(void **state)
+{
+    (void)state;
+    leave_one_standby_behind(NULL);
+    sim_pg_fault(&primary->pg, SIM_PG_SLOW_START, 20000);
+    assert_true(sim_switchover(&sim, standby->name));
+    assert_true(sim_until(&sim, FAILOVER_MS, has_successor));
+    assert_true(commits_within(LONG_MS));
+    assert_int_not_equal(standby->pg.sync.need, 0);
     finish();
 }
 
@@ -303,7 +346,9 @@ int main(void)
         cmocka_unit_test(test_clients_get_in_without_a_standby),
         cmocka_unit_test(test_a_restarted_agent_inherits_trust),
         cmocka_unit_test(test_a_restarted_agent_inherits_doubt),
-        cmocka_unit_test(test_only_an_expired_lease_shortens_the_wait),
+        cmocka_unit_test(test_a_missing_member_shortens_the_wait),
+        cmocka_unit_test(test_an_expired_lease_shortens_the_wait_although_all_are_back),
+        cmocka_unit_test(test_a_member_that_restarts_does_not_shorten_the_wait),
         cmocka_unit_test(test_a_pair_waits_for_the_former_primary),
         cmocka_unit_test(test_a_switchover_avoids_a_long_replay),
     };

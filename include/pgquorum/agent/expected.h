@@ -9,8 +9,9 @@
  * In the first EXPECTED_FOLLOW_MS after the primary has opened, every standby that may follow it is expected.
  * When its agent or ours has restarted, a connected standby in the synchronous set gets as long to report its state.
  *
- * How the previous holder has left changes two things. If its lease has expired, the standbys of that failover get only
- * failover_catch_up_timeout: the cluster has had its one fault, and writes must go on. After a switchover without
+ * Once another member of the set is missing, an expected standby gets only failover_catch_up_timeout: the cluster has
+ * had its one fault, and writes must go on. A former primary is in its successor's set, so it is missing whether its
+ * host was lost or shut down. An expired lease counts too, even if that primary is back. After a switchover without
  * another standby, the former primary is expected while it is compared and starts, for EXPECTED_RETURN_MS at most. */
 #ifndef PGQUORUM_EXPECTED_H
 #define PGQUORUM_EXPECTED_H
@@ -30,6 +31,7 @@ enum {
 
 struct expected_agent {
     bool silent;
+    bool listed;             /* in the synchronous set, now or since commits began to wait for a standby */
     uint64_t reported_by_ms; /* EXPECTED_FOLLOW_MS after its silence has ended, or this agent has begun to follow it */
 };
 
@@ -37,6 +39,7 @@ struct expected_standby {
     uint64_t id;             /* of the member */
     bool synchronous;        /* commits waited for it when it last streamed, and have not stopped expecting it */
     bool connected;          /* it has a walsender */
+    bool after_loss;         /* another member of the set has gone missing during this wait */
     uint64_t apart_ms;       /* since when it does not stream from the open primary; 0: it does, or none is open */
     uint64_t given_up_ms;    /* when that wait ends, however it advances */
     uint64_t advanced_ms;    /* when it last made progress since then */
@@ -45,16 +48,13 @@ struct expected_standby {
     struct expected_agent agent;
 };
 
-/* How the last primary has left. The grant erases that from the lock record. */
-struct expected_vacancy {
-    bool lease_expired;
-    uint64_t returning_id; /* the former primary of a switchover, if it will be the only standby; else 0 */
-};
-
 /* Starts zeroed. */
 struct expected {
-    struct expected_vacancy vacancy; /* until EXPECTED_RETURN_MS after the primary has opened */
-    uint64_t opening_ends_ms;        /* EXPECTED_FOLLOW_MS after the primary has opened; UINT64_MAX before that */
+    /* How the last primary has left, which the grant erases from the lock record. These two last until
+     * EXPECTED_RETURN_MS after the primary has opened. */
+    bool lease_expired;
+    uint64_t returning_id;    /* the former primary of a switchover, if it will be the only standby; else 0 */
+    uint64_t opening_ends_ms; /* EXPECTED_FOLLOW_MS after the primary has opened; UINT64_MAX before that */
     unsigned nr;
     struct expected_standby list[MEMBERS_MAX];
 };
@@ -66,7 +66,7 @@ void expected_advance(struct expected *e, const struct ha_view *v, const struct 
 bool expected_may_follow(const struct expected *e, const struct ha_view *v, const struct ha_peer *p);
 /* Whether commits wait for this member even if it does not stream. Before the primary opens: whether they will. */
 bool expected_includes(const struct expected *e, const struct ha_view *v, const struct ha_peer *p);
-/* How long commits wait at most for a standby that catches up, after a primary's lease has expired. */
+/* How long commits wait at most for a standby that catches up, once another member is missing. */
 uint64_t expected_failover_wait_ms(const struct dynconf *dynconf);
 /* When the next wait can end; UINT64_MAX if there is none. */
 uint64_t expected_due_ms(const struct expected *e, uint64_t now_ms);

@@ -27,7 +27,7 @@ static bool is_opening(const struct expected *e, const struct ha_view *v)
 
 static bool is_returning(const struct expected *e, const struct ha_peer *p)
 {
-    return e->vacancy.returning_id != 0 && e->vacancy.returning_id == p->id;
+    return e->returning_id != 0 && e->returning_id == p->id;
 }
 
 static bool is_busy(const struct ha_peer *p)
@@ -67,20 +67,27 @@ static bool is_heard(const struct ha_view *v, const struct ha_peer *p)
     return p->fresh || (p->sync_usable && is_connected(v, p));
 }
 
+/* It has to be rewound or recreated, or its agent is stopping. */
+static bool has_lasting_obstacle(const struct ha_peer *p)
+{
+    const uint32_t lasting = OBSTACLE_BIT(OBSTACLE_DIVERGED) | OBSTACLE_BIT(OBSTACLE_REINIT) |
+                             OBSTACLE_BIT(OBSTACLE_STOPPING) | OBSTACLE_BIT(OBSTACLE_WRONG_DATA);
+
+    return (p->obstacles & lasting) != 0;
+}
+
 /* While the primary opens, a standby may be restarting to follow it, or withhold itself until it is compared
  * (fork_gate.h). Later those would mean that it leaves, unless it is still on an older timeline or has just left that:
  * the last comparison comes only when it has got past the fork. */
 bool expected_may_follow(const struct expected *e, const struct ha_view *v, const struct ha_peer *p)
 {
-    const uint32_t lasting = OBSTACLE_BIT(OBSTACLE_DIVERGED) | OBSTACLE_BIT(OBSTACLE_REINIT) |
-                             OBSTACLE_BIT(OBSTACLE_STOPPING) | OBSTACLE_BIT(OBSTACLE_WRONG_DATA);
     bool runs = p->running || is_busy(p);
     bool may_withhold = is_opening(e, v) || is_before_fork(v, p) || v->now_ms < standby_of(e, p->id).compared_by_ms;
     bool was_synchronous = p->in_sync || standby_of(e, p->id).synchronous;
 
-    if (awaits_report(e, v, p) && (!p->data_known || (p->obstacles & lasting) == 0))
+    if (awaits_report(e, v, p) && (!p->data_known || !has_lasting_obstacle(p)))
         return true;
-    if (!is_heard(v, p) || p->nostream || (p->obstacles & lasting) != 0 || ha_peer_outdated(v, p))
+    if (!is_heard(v, p) || p->nostream || has_lasting_obstacle(p) || ha_peer_outdated(v, p))
         return false;
     if (p->replicatefrom[0] != '\0' && strcmp(p->replicatefrom, v->name) != 0)
         return false;
@@ -100,9 +107,16 @@ uint64_t expected_failover_wait_ms(const struct dynconf *dynconf)
     return dynconf->sync_strict ? EXPECTED_CATCH_UP_MS : dynconf->failover_catch_up_timeout_ms;
 }
 
-static uint64_t longest_wait_ms(const struct expected *e, const struct ha_view *v)
+/* A member whose PostgreSQL only restarts, as after a switchover or in a rolling restart, is not missing. */
+static bool another_is_missing(const struct expected *e, const struct ha_view *v, const struct ha_peer *p)
 {
-    return e->vacancy.lease_expired ? expected_failover_wait_ms(v->dynconf) : EXPECTED_CATCH_UP_MS;
+    EACH_OF(v->peers, v->peers_nr, other) {
+        bool is_gone = !is_heard(v, other) && !awaits_report(e, v, other);
+
+        if (other != p && standby_of(e, other->id).agent.listed && (is_gone || has_lasting_obstacle(other)))
+            return true;
+    }
+    return false;
 }
 
 /* A standby connects only when it has replayed all WAL that it has, so its replay counts as progress too. A connected
@@ -124,7 +138,11 @@ static struct expected_standby advance(const struct expected *e, const struct ha
     s.connected = is_connected(v, p);
     if (s.apart_ms == 0) {
         s.apart_ms = s.advanced_ms = v->now_ms;
-        s.given_up_ms = v->now_ms + longest_wait_ms(e, v);
+        s.given_up_ms = v->now_ms + EXPECTED_CATCH_UP_MS;
+    }
+    if (!s.after_loss && (e->lease_expired || another_is_missing(e, v, p))) {
+        s.after_loss = true;
+        s.given_up_ms = v->now_ms + expected_failover_wait_ms(v->dynconf);
     }
     if (s.connected || position != s.position || (is_returning(e, p) && is_busy(p)))
         s.advanced_ms = v->now_ms;
@@ -135,26 +153,31 @@ static struct expected_standby advance(const struct expected *e, const struct ha
 }
 
 /* A candidate can release the lock again before any primary has opened, so an expiry counts until one has. */
-static struct expected_vacancy vacancy_of(struct expected_vacancy before, const struct ha_view *v)
+static bool has_lease_expired(const struct expected *e, const struct ha_view *v)
 {
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
-    struct expected_vacancy vacancy = {.lease_expired = before.lease_expired};
 
-    if (v->lock.phase != LOCK_FREE) {
-        if (holder != NULL && holder->primary && holder->epoch == v->lock.epoch)
-            vacancy.lease_expired = false;
-    } else if (!v->lock.released) {
-        vacancy.lease_expired = v->lock.epoch != 0;
-    } else if (holder != NULL && v->cluster.request_due && v->lock.release_lsn != 0 &&
-               !ANY_OF(v->peers, v->peers_nr, p, p != holder && p->sync_usable)) {
-        vacancy.returning_id = holder->id;
-    }
-    return vacancy;
+    if (v->lock.phase == LOCK_FREE)
+        return v->lock.released ? e->lease_expired : v->lock.epoch != 0;
+    return e->lease_expired && !(holder != NULL && holder->primary && holder->epoch == v->lock.epoch);
+}
+
+/* The former primary of a switchover, if it will be the only standby; else 0. */
+static uint64_t returning_id(const struct ha_view *v)
+{
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+    bool handed_over = v->lock.phase == LOCK_FREE && v->lock.released && v->lock.release_lsn != 0;
+
+    if (!handed_over || holder == NULL || !v->cluster.request_due ||
+        ANY_OF(v->peers, v->peers_nr, p, p != holder && p->sync_usable))
+        return 0;
+    return holder->id;
 }
 
 /* Gives each peer an entry, in the order of the view. The record tells a restarted agent whom commits wait for. */
 static void follow_agents(struct expected *e, const struct ha_view *v, bool record_is_ours)
 {
+    bool commits_wait = is_opening(e, v) || ANY_OF(e->list, e->nr, s, s->synchronous && s->apart_ms != 0);
     struct expected_standby next[MEMBERS_MAX];
 
     for (unsigned i = 0; i < v->peers_nr; i++) {
@@ -166,6 +189,7 @@ static void follow_agents(struct expected *e, const struct ha_view *v, bool reco
         if (inherited || (next[i].agent.silent && p->fresh))
             next[i].agent.reported_by_ms = v->now_ms + EXPECTED_FOLLOW_MS;
         next[i].agent.silent = !p->fresh;
+        next[i].agent.listed = p->in_sync || (next[i].agent.listed && commits_wait);
     }
     memcpy(e->list, next, v->peers_nr * sizeof(next[0]));
     e->nr = v->peers_nr;
@@ -177,18 +201,20 @@ void expected_advance(struct expected *e, const struct ha_view *v, const struct 
     bool ours = strcmp(record->primary, v->name) == 0;
 
     if (!v->lock.ours) {
-        *e = (struct expected){.vacancy = vacancy_of(e->vacancy, v)};
+        *e = (struct expected){.lease_expired = has_lease_expired(e, v), .returning_id = returning_id(v)};
         return;
     }
-    /* A primary that has opened and then crashes or restarts begins another vacancy, in which no lease has expired. */
+    /* A primary that has opened and then crashes or restarts has not lost its lease. */
     if (!pg_is_open(v->pg) && e->opening_ends_ms != 0 && e->opening_ends_ms != UINT64_MAX)
-        e->vacancy.lease_expired = false;
+        e->lease_expired = false;
     if (!pg_is_open(v->pg))
         e->opening_ends_ms = UINT64_MAX;
     else if (e->opening_ends_ms == UINT64_MAX)
         e->opening_ends_ms = v->now_ms + EXPECTED_FOLLOW_MS;
-    else if (v->now_ms + EXPECTED_FOLLOW_MS >= e->opening_ends_ms + EXPECTED_RETURN_MS)
-        e->vacancy = (struct expected_vacancy){0};
+    if (pg_is_open(v->pg) && v->now_ms + EXPECTED_FOLLOW_MS >= e->opening_ends_ms + EXPECTED_RETURN_MS) {
+        e->lease_expired = false;
+        e->returning_id = 0;
+    }
     follow_agents(e, v, ours);
     for (unsigned i = 0; i < v->peers_nr; i++) {
         const struct ha_peer *p = &v->peers[i];

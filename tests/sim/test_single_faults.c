@@ -181,6 +181,46 @@ static void test_clients_get_in_without_a_standby(void **state)
     }
 }
 
+/* ---- a power cut ---- */
+
+static bool is_promoted(struct sim *s)
+{
+    (void)s;
+    return primary->pg.order.kind == PG_ORDER_PROMOTE && primary->pg.facts.order == PG_ORDER_PROMOTE;
+}
+
+/* The primary has WAL that no standby has, and so wins the election. */
+static void cut_power_in_a_job(unsigned witnesses, uint64_t unsent_ms)
+{
+    start(witnesses, NULL);
+    assert_true(sim_pg_burst(&primary->pg, unsent_ms * LINK_KB_S));
+    sim_run(&sim, 100);
+    for (unsigned i = 0; i < sim.nodes_nr; i++)
+        sim_power_off(&sim.nodes[i]);
+    for (unsigned i = 0; i < sim.nodes_nr; i++)
+        sim_power_on(&sim.nodes[i]);
+    assert_true(sim_until(&sim, LONG_MS, is_promoted));
+}
+
+static void test_the_winner_dies_as_the_power_returns(void **state)
+{
+    (void)state;
+    for (unsigned witnesses = 0; witnesses <= WITNESS; witnesses += WITNESS) {
+        cut_power_in_a_job(witnesses, 500);
+        sim_power_off(primary);
+        assert_true(sim_until(&sim, LONG_MS, has_successor));
+        finish();
+    }
+}
+
+static void test_the_winner_opens_without_standbys_that_lack_its_wal(void **state)
+{
+    (void)state;
+    cut_power_in_a_job(0, 30000);
+    assert_int_equal(sim_check_set(&sim)->standbys_nr, 0);
+    finish();
+}
+
 /* ---- a lost host ---- */
 
 static void test_a_restarted_agent_inherits_trust(void **state)
@@ -344,6 +384,8 @@ int main(void)
         cmocka_unit_test(test_the_host_dies_during_its_recovery),
         cmocka_unit_test(test_the_host_dies_as_the_clients_get_in),
         cmocka_unit_test(test_clients_get_in_without_a_standby),
+        cmocka_unit_test(test_the_winner_dies_as_the_power_returns),
+        cmocka_unit_test(test_the_winner_opens_without_standbys_that_lack_its_wal),
         cmocka_unit_test(test_a_restarted_agent_inherits_trust),
         cmocka_unit_test(test_a_restarted_agent_inherits_doubt),
         cmocka_unit_test(test_a_missing_member_shortens_the_wait),

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/param.h>
 
 /* Synchronous replication: from facts and statuses to the policy's view (sync.h), and its steps carried
  * out. The record is a compare-and-set on its version: the applied one counts as ours (fenced) when it is
@@ -249,6 +250,38 @@ static bool can_shut_out(const struct ha_view *v)
     return recovers && pg->can_shut_out && !pg->disk_low && v->last.start_failed_ms == 0 && !v->dynconf->pause;
 }
 
+/* S180 for a former primary that is about to be promoted. Its WAL can have commits that no standby has confirmed. It
+ * replays all of that WAL before it accepts a connection, and the standbys stream it from there. */
+static bool standbys_have_its_wal(const struct ha_view *v)
+{
+    struct final_position end = {
+        .timeline = v->pg->timeline, .lsn = MAX(v->pg->received_lsn, v->pg->replayed_lsn), .needs_replay = true};
+    unsigned lacking = 0;
+
+    end.lsn = MAX(end.lsn, v->lock.grant_lsn);
+    EACH_OF(v->peers, v->peers_nr, p)
+        lacking += p->in_sync && (!p->fresh || !p->running || last_wal_share(&end, p) == LACKS_COMMITS);
+    return pg_role_known(v->pg) && v->pg->recovery && lacking <= v->sync.quorum;
+}
+
+/* Whether the promotion waits for that. The record then keeps its standbys, which can take over if this host dies. It
+ * does not wait for one that is too far behind, or that withholds itself until it is compared with a primary. */
+static bool awaits_standbys(struct agent *a, const struct ha_view *v, const struct sync_view *s)
+{
+    struct agent_sync *sync = &a->sync;
+    unsigned late = 0;
+
+    if (!s->reopen || v->pg->run != PG_RUN_UP || s->mode == SYNC_OFF || s->record->standbys_nr == 0)
+        return false;
+    if (sync->sharing_epoch != v->lock.epoch) {
+        sync->sharing_epoch = v->lock.epoch;
+        sync->sharing_ms = v->now_ms + EXPECTED_FOLLOW_MS;
+    }
+    EACH_OF(v->peers, v->peers_nr, p)
+        late += p->in_sync && (!p->sync_usable || wal_catch_up_ms(p, v->lock.grant_lsn) > EXPECTED_FOLLOW_MS);
+    return late <= v->sync.quorum && v->now_ms < sync->sharing_ms;
+}
+
 static void view_init(struct agent *a, const struct ha_view *v, bool open, struct sync_view *s)
 {
     struct agent_sync *sync = &a->sync;
@@ -278,7 +311,8 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
                             .flush_lsn = v->pg->flush_lsn};
     s->fenced = !s->out && !sync->unsettled && sync->published != 0 && sync->published == state->sync.version &&
                 sync->published_epoch == v->lock.epoch && !outdated;
-    s->reopen = !open && strcmp(state->sync.primary, v->name) == 0 && sync->reopen_epoch == v->lock.epoch;
+    s->reopen = !open && strcmp(state->sync.primary, v->name) == 0 && sync->reopen_epoch == v->lock.epoch &&
+                !standbys_have_its_wal(v);
     s->can_shut_out = can_shut_out(v);
     view_lapse(a, v, s);
     view_sites(a, v, open, s);
@@ -416,6 +450,9 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
         if (pg->shut_out)
             decide_admission(&a->sync, v, &s);
         v->sync.ready = true;
+    } else if (awaits_standbys(a, v, &s)) {
+        snprintf(v->sync.waiting, sizeof(v->sync.waiting), "waiting for the synchronous standbys to get all WAL");
+        agent_wake_at(a, a->sync.sharing_ms);
     } else if (pg->run == PG_RUN_NONE || up) {
         sync_prepare(&s, &a->sync.step);
         v->sync.ready = a->sync.step.ready;

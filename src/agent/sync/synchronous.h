@@ -18,6 +18,7 @@ struct agent_sync {
     struct state_sync trusted;              /* the applied record without members that were admitted again */
     uint64_t readmission, readmission_ms;   /* log index of the newest such admission, and when it was seen */
     uint64_t reopen_epoch;                  /* the epoch in which a start of the primary is not its first */
+    uint64_t sharing_epoch, sharing_ms;     /* until then, its promotion in that epoch waits for the standbys */
     bool unsettled;                         /* a proposal with an unknown outcome may still take effect */
     /* The views in which sync_lapsed() was true: so far, and when each of those two records was proposed. */
     uint64_t lapses, published_lapses, proposed_lapses;

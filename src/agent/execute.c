@@ -65,10 +65,15 @@ static int agent_order(struct agent *a, const struct pg_order *order)
 
 static void agent_start_primary(struct agent *a, struct pg_order *order)
 {
+    char why[REASON_LEN] = "";
+
     order->kind = PG_ORDER_START_PRIMARY;
     order->shut_out = a->view.sync.shuts_out;
     trace_event(a->cfg.trace, "pg.start", "\"primary\":true");
-    agent_order(a, order);
+    if (a->view.pg->crashed && a->dynconf.crash_election && a->dynconf.crash_handover)
+        crash_election_describe(&a->view, why);
+    if (agent_order(a, order) == 0 && why[0] != '\0')
+        log_info(a->cfg.log, "recovering in place, without an election: %s", why);
 }
 
 /* Only a planned switchover has the time to fill the WAL segment. A primary that must leave does so at once. */

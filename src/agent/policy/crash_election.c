@@ -10,8 +10,10 @@
 #include "pgquorum/agent/policy/wal_speed.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/array.h"
+#include "pgquorum/base/text.h"
 
 #include <assert.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
 
@@ -92,17 +94,54 @@ static bool election_is_quicker(const struct ha_view *v, const struct ha_peer *w
     return in_place_ms > election_ms + WORTH_A_REWIND_MS;
 }
 
+/* What speaks against an election between these two, whenever they report; NULL: nothing. */
+static const char *obstacle_to_election(const struct ha_view *v, const struct ha_peer *winner,
+                                        const struct ha_peer *second)
+{
+    if (!v->dynconf->crash_election)
+        return "crash_election is off";
+    if (!v->pg->cancel_held)
+        return "the server did not hold back cancels (hold_commit_cancel)";
+    if (!v->crash.no_consumer_ahead)
+        return "a slot's consumer or another replication client may be ahead of the standbys";
+    if (v->sync.commit_wait != COMMIT_WAIT_ALL)
+        return "not all commits are known to wait for a standby";
+    /* With only one standby, a job that crashes each primary in turn would leave a single working copy. */
+    if (winner == NULL || second == NULL || !decide_failover_possible(v))
+        return "fewer than two standbys qualify";
+    if (!election_is_quicker(v, winner, second))
+        return "it would not save a second";
+    return NULL;
+}
+
+static const char *why_not_qualified(const struct ha_view *v, const struct ha_peer *p, char text[REASON_LEN])
+{
+    if (eligibility_describe(v, p, LEAD_HANDOVER, text) != OBSTACLE_NONE)
+        return text;
+    if (!eligibility_lag_is_harmless(v, p))
+        return "it is not proven to have every acknowledged commit";
+    return p->slots_missing ? "it lacks a replication slot" : "it is less fit";
+}
+
+void crash_election_describe(const struct ha_view *v, char ret[REASON_LEN])
+{
+    const struct ha_peer *best = best_standby(v, NULL);
+    const char *obstacle = obstacle_to_election(v, best, best_standby(v, best));
+    char text[REASON_LEN];
+
+    snprintf(ret, REASON_LEN, "%s", obstacle != NULL ? obstacle : "a standby has not reported its position in time");
+    EACH_OF(v->peers, v->peers_nr, p) {
+        if (!p->witness && !qualifies(v, p))
+            text_append(ret, REASON_LEN, "; %s: %s", p->name, why_not_qualified(v, p, text));
+    }
+}
+
 bool decide_crash_election(const struct ha_view *v, struct ha_plan *plan)
 {
     uint64_t until_ms = v->crash.down_ms + RECEIVERS_END_MS;
-    const struct ha_peer *winner, *second;
+    const struct ha_peer *winner = best_standby(v, NULL), *second = best_standby(v, winner);
 
-    if (!v->dynconf->crash_election || !v->pg->cancel_held || !v->crash.no_consumer_ahead)
-        return false;
-    /* With only one standby, a job that crashes each primary in turn would leave a single working copy. */
-    winner = best_standby(v, NULL);
-    second = best_standby(v, winner);
-    if (winner == NULL || second == NULL || !decide_failover_possible(v) || !election_is_quicker(v, winner, second))
+    if (obstacle_to_election(v, winner, second) != NULL)
         return false;
     /* A standby that still receives WAL could overtake the winner, and would need a rewind too. */
     if (!winner->after_crash || !second->after_crash) {

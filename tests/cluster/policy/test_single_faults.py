@@ -1,14 +1,17 @@
 """One fault at an awkward moment, on a cluster with the defaults of `init` (S180 to S183, L20, L31)."""
 
 import contextlib
+import os
 import random
 import re
+import signal
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import psycopg2
 import pytest
 
+from lab.cluster import Node
 from lab.features import slow_replay
 from lab.features.configuration import configure
 from lab.features.findings import seen_everywhere
@@ -64,12 +67,19 @@ def if_lost(node, lost):
 # ---- a crash ----
 
 
-def test_a_crash_in_a_batch_job_is_followed_by_an_election(make_cluster):
+def kill_backend(primary):
+    """As the kernel does when memory runs out. The postmaster then ends all other processes itself."""
+    with contextlib.closing(primary.connect()) as session:
+        os.kill(session.get_backend_pid(), signal.SIGKILL)
+
+
+@pytest.mark.parametrize("crash", [Node.kill_postmaster, kill_backend])
+def test_a_crash_in_a_batch_job_is_followed_by_an_election(make_cluster, crash):
     cluster, old = shaped(make_cluster)
     with SteadyWriters(cluster) as writers:
         writers.wait_writes()
         hold_back(cluster, old)
-        old.kill_postmaster()
+        crash(old)
         cluster.wait_primary(other_than=old)
         cluster.limit_links(None)
         writers.wait_writes()
@@ -85,6 +95,7 @@ def test_a_slots_consumer_keeps_the_crashed_primary_in_place(make_cluster):
     hold_back(cluster, primary)
     primary.kill_postmaster()
     says(primary, "clients are admitted once")
+    assert "without an election: a slot's consumer" in primary.whole_log()
     cluster.limit_links(None)
     assert cluster.settle() is primary
 

@@ -35,5 +35,7 @@ struct crash_handover {
 };
 
 void crash_handover_advance(struct crash_handover *c, const struct ha_view *v, const struct ha_event *e);
+/* Why a crashed primary recovers in place, and does not leave the standbys to an election. */
+void crash_election_describe(const struct ha_view *v, char ret[REASON_LEN]);
 
 #endif

@@ -321,7 +321,8 @@ static void test_crash_rest(void **state)
 }
 
 /* The primary answers once more, and then crashes with 100 MB that its two synchronous standbys lack. */
-static bool elects_after_crash(const struct pg_slot *slot, const char *sender, const char *awaited_slots)
+static bool elects_after_silence(const struct pg_slot *slot, const char *sender, const char *awaited_slots,
+                                 uint64_t silent_ms)
 {
     struct scene s;
 
@@ -338,11 +339,32 @@ static bool elects_after_crash(const struct pg_slot *slot, const char *sender, c
     strcpy(s.pg.senders[s.pg.senders_nr++].application_name, sender);
     strcpy(s.pg.awaited_slots, awaited_slots);
     crash_handover_advance(&s.v.crash, &s.v, &(struct ha_event){.kind = EVENT_VIEW});
+    if (silent_ms != 0) { /* only its files can be read */
+        s.pg.query_failing = true;
+        s.pg.files_ms = s.v.now_ms;
+        s.pg.query_ms = s.v.now_ms - silent_ms;
+        crash_handover_advance(&s.v.crash, &s.v, &(struct ha_event){.kind = EVENT_VIEW});
+    }
     s.pg.run = PG_RUN_NONE;
     s.pg.crashed = true;
     s.pg.senders_nr = 0;
     crash_handover_advance(&s.v.crash, &s.v, &(struct ha_event){.kind = EVENT_VIEW});
     return decide(&s).code == REASON_crash_election;
+}
+
+static bool elects_after_crash(const struct pg_slot *slot, const char *sender, const char *awaited_slots)
+{
+    return elects_after_silence(slot, sender, awaited_slots, 0);
+}
+
+static void test_a_crash_election_needs_a_recent_answer(void **state)
+{
+    const struct pg_slot member = {.generation = SLOT_MEMBER};
+
+    (void)state;
+    assert_true(elects_after_silence(&member, "n2", "", 1000));
+    assert_false(elects_after_silence(&member, "pg_receivewal", "", 1000));
+    assert_false(elects_after_silence(&member, "n2", "", 20000));
 }
 
 static void test_no_crash_election_beside_a_consumer(void **state)
@@ -1967,6 +1989,7 @@ int main(void)
         cmocka_unit_test(test_joining_unreadable),
         cmocka_unit_test(test_crash_rest),
         cmocka_unit_test(test_crash_without_handover),
+        cmocka_unit_test(test_a_crash_election_needs_a_recent_answer),
         cmocka_unit_test(test_no_crash_election_beside_a_consumer),
         cmocka_unit_test(test_crash_nobody_answers),
         cmocka_unit_test(test_holder_gives_up_when_it_cannot_start),

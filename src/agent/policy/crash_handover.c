@@ -53,8 +53,12 @@ static void observe(struct crash_handover *c, const struct ha_view *v)
         c->up_since_ms = v->now_ms;
     if (v->now_ms - c->up_since_ms >= STEADY_MS || !v->lock.ours)
         c->in_a_row = 0;
-    if (pg_is_open(pg))
-        c->no_consumer_ahead = pg->query_ms >= pg->files_ms && !crash_consumer_may_be_ahead(v);
+    /* A backend's crash also ends the status query, and the files can be read before the server refuses sessions. So
+     * the last answer counts until the next is overdue. */
+    if (pg_is_open(pg) && pg->query_ms >= pg->files_ms)
+        c->no_consumer_ahead = !crash_consumer_may_be_ahead(v);
+    else if (pg_is_open(pg) && (pg->query_ms == 0 || candidate_query_broken(v)))
+        c->no_consumer_ahead = false;
     if (c->phase <= CRASH_DOWN || pg_is_open(pg))
         reset(c);
     else if (c->phase == CRASH_SENDING_TAIL && (!down || !v->lock.ours))

@@ -36,11 +36,22 @@ static uint64_t repetition_ms(const struct forecast *f, const struct ha_peer *st
            standby->receive_speed;
 }
 
+/* A member whose election needs no position that may be short takes over while the others wait. */
+static uint64_t boot_wait_ms(const struct forecast *f)
+{
+    EACH_OF(f->members, f->members_nr, m) {
+        if (eligible_for(&f->view, &m->candidate, LEAD_ELECTION) &&
+            !eligibility_would_await_primary(&f->view, &m->candidate))
+            return 0;
+    }
+    return f->view.dynconf->boot_timeout_ms;
+}
+
 /* Replay goes on while the lease runs out. The first commit then waits for another standby to catch up (expected.h). */
 static uint64_t failover_ms(const struct forecast *f, const struct forecast_member *winner)
 {
     uint64_t fork_lsn = winner->candidate.lsn;
-    uint64_t promoted_ms = MAX(f->ttl_ms, wal_replay_ms(&winner->candidate));
+    uint64_t promoted_ms = MAX(f->ttl_ms + boot_wait_ms(f), wal_replay_ms(&winner->candidate));
     uint64_t confirmed_ms = UINT64_MAX;
 
     EACH_OF(f->members, f->members_nr, m) {
@@ -70,6 +81,42 @@ unsigned forecast_failover_s(const struct forecast *f, const struct ha_peer *suc
             pause_ms = MAX(pause_ms, failover_ms(f, m));
     }
     return (unsigned)((pause_ms + CHANGE_MS) / 1000);
+}
+
+/* Without a primary, its agent starts it as a standby. */
+static bool is_about_to_vote(const struct forecast *f, const struct forecast_member *m)
+{
+    const struct ha_peer *p = &m->candidate;
+    enum pg_state state = m->shown.status != NULL ? m->shown.status->state : PG_START_FAILED;
+
+    return m != forecast_holder(f) && p->in_sync && (state == PG_STOPPED || state == PG_STARTING) &&
+           eligibility(&f->view, p, LEAD_ELECTION) == OBSTACLE_NOT_RUNNING &&
+           (p->obstacles & OBSTACLE_BIT(OBSTACLE_STOPPING)) == 0;
+}
+
+const struct forecast_member *forecast_awaiting_vote(const struct forecast *f,
+                                                     const struct forecast_member **ret_voter)
+{
+    *ret_voter = FIRST_OF(f->members, f->members_nr, m, is_about_to_vote(f, m));
+    if (*ret_voter == NULL || f->view.sync.quorum != 1)
+        return NULL;
+    return FIRST_OF(f->members, f->members_nr, m,
+                    eligibility(&f->view, &m->candidate, LEAD_ELECTION) == OBSTACLE_VOTES);
+}
+
+unsigned forecast_recovery_s(const struct forecast *f)
+{
+    uint64_t caught_up_ms = UINT64_MAX;
+
+    if (f->view.dynconf->crash_election && forecast_eligible(f) > 1)
+        return 0;
+    EACH_OF(f->members, f->members_nr, m) {
+        if (confirms(f, m))
+            caught_up_ms = MIN(caught_up_ms, receive_ms(m, f->leader_lsn));
+    }
+    if (caught_up_ms == UINT64_MAX || f->view.dynconf->primary_start_timeout_ms == 0)
+        return 0;
+    return (unsigned)((f->view.dynconf->sync_strict ? caught_up_ms : MIN(caught_up_ms, EXPECTED_CATCH_UP_MS)) / 1000);
 }
 
 unsigned forecast_commit_wait_s(const struct forecast *f, const struct forecast_member *lost)

@@ -586,13 +586,12 @@ class Cluster:
 
     def wait_known_caught_up(self, standbys):
         """Until its agent has seen a new server catch up, an election waits for the former primary (S63)."""
-        position = self.wait_primary().value("select (pg_current_wal_flush_lsn() - '0/0')::bigint")
 
-        def seen(standby):
-            status = standby.rest("/patroni")[1]
-            return status.get("replication_state") == "streaming" and status["xlog"]["received_location"] >= position
+        def is_ready(standby):
+            (row,) = (row for row in standby.rest("/explain")[1]["members"] if row["name"] == standby.name)
+            return row["may_take_over"] and not row["awaits_former_primary"]
 
-        wait_for(lambda: all(map(seen, standbys)), f"the agents of {standbys} to see them catch up")
+        wait_for(lambda: all(map(is_ready, standbys)), f"explain to call {standbys} ready")
 
     def patch(self, change, node=None):
         """PATCH /config through any node; waits until every running one shows it."""

@@ -150,6 +150,61 @@ static void test_losses(void **state)
     expect_loss(&t, 1, "n0 goes on in failsafe mode");
 }
 
+/* n0 leads a quorum of n1 and n2, which stream. */
+static void quorum_init(struct situation *t)
+{
+    situation_init(t);
+    t->f.view.sync = (struct ha_sync){.active = true, .quorum = 1, .commit_wait = COMMIT_WAIT_ALL};
+    t->scene.dynconf.failover_catch_up_timeout_ms = 10000;
+    t->scene.dynconf.crash_election = true;
+    for (unsigned i = 1; i <= 2; i++) {
+        t->p[i].in_sync = t->p[i].streaming = true;
+        t->p[i].received_lsn = t->p[i].replayed_lsn = 10 * MB;
+    }
+}
+
+static void test_the_wait_for_a_lost_primary_is_announced(void **state)
+{
+    struct situation t;
+
+    (void)state;
+    quorum_init(&t);
+    t.scene.dynconf.boot_timeout_ms = 30000;
+    expect_loss(&t, 0, "takes over in about 4 s");
+    t.p[2].maybe_short = true;
+    expect_loss(&t, 0, "takes over in about 34 s");
+    t.f.view.sync.active = false; /* n1 needs no vote then */
+    expect_loss(&t, 0, "takes over in about 4 s");
+}
+
+static void test_a_successor_is_named_while_the_former_primary_starts(void **state)
+{
+    struct situation t;
+
+    (void)state;
+    quorum_init(&t);
+    t.p[2].running = t.p[2].streaming = false;
+    t.s[2].state = PG_STARTING;
+    expect_loss(&t, 0, "n1 or n2 takes over once n2 runs as a standby");
+    t.p[2].obstacles = OBSTACLE_BIT(OBSTACLE_DIVERGED);
+    expect_loss(&t, 0, "no member may take over");
+}
+
+static void test_a_recovery_in_place_is_announced(void **state)
+{
+    struct situation t;
+
+    (void)state;
+    quorum_init(&t);
+    t.f.leader_lsn += 20 * MB;
+    t.p[1].receive_speed = MB;
+    t.f.members[1].lag_s = t.f.members[2].lag_s = 1;
+    assert_int_equal(forecast_recovery_s(forecast_of(&t)), 0);
+    t.f.view.sync.quorum = 0;
+    t.p[2].in_sync = false;
+    expect_loss(&t, 0, "recovers in place, for at least 20 s");
+}
+
 static void test_failures_tolerated(void **state)
 {
     struct situation t;
@@ -334,6 +389,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_obstacles),
         cmocka_unit_test(test_losses),
+        cmocka_unit_test(test_the_wait_for_a_lost_primary_is_announced),
+        cmocka_unit_test(test_a_successor_is_named_while_the_former_primary_starts),
+        cmocka_unit_test(test_a_recovery_in_place_is_announced),
         cmocka_unit_test(test_failures_tolerated),
         cmocka_unit_test(test_leader),
         cmocka_unit_test(test_events),

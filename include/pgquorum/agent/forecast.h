@@ -74,8 +74,15 @@ enum stop_verdict forecast_stop(const struct forecast *f, char ret[EXPLAIN_LEN])
 
 /* ---- pause_forecast.c ---- */
 
+/* A standby that lacks only votes, and in *ret_voter a synchronous member that is about to run and could give one, as
+ * after a switchover. NULL if there is no such pair. */
+const struct forecast_member *forecast_awaiting_vote(const struct forecast *f,
+                                                     const struct forecast_member **ret_voter);
 /* Seconds from the loss of the holder's host to the first commit. `successor` is from forecast_successor(). */
 unsigned forecast_failover_s(const struct forecast *f, const struct ha_peer *successor);
+/* Seconds for which commits would at least wait for a standby if the holder's PostgreSQL crashed and recovered in
+ * place. 0 if a standby has caught up, or if an election could follow. */
+unsigned forecast_recovery_s(const struct forecast *f);
 /* Seconds for which commits would wait after the loss of this member, which is not the holder. */
 unsigned forecast_commit_wait_s(const struct forecast *f, const struct forecast_member *lost);
 

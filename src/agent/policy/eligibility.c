@@ -417,6 +417,13 @@ static bool position_may_be_short(const struct ha_view *v, const struct ha_peer 
     return successor.damaged || (candidate->maybe_short && !certain_rival_is_not_ahead(v, candidate));
 }
 
+bool eligibility_would_await_primary(const struct ha_view *v, const struct ha_peer *candidate)
+{
+    if (v->dynconf->boot_timeout_ms == 0 || v->dynconf->standby_cluster != NULL)
+        return false;
+    return v->sync.active ? !count_votes(v, candidate).certain : candidate->maybe_short;
+}
+
 /* Each acknowledged commit is on the former primary and on a synchronous standby, and one disk may have lost it (S63).
  * Returns one of those members that has not reported its position, or has more WAL; NULL if there is none. Once they
  * are `overdue`, only those count that are in recovery. */

@@ -51,6 +51,17 @@ static const char *module_exception(const struct member_status *s)
     return "";
 }
 
+static void no_successor(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
+{
+    const struct forecast_member *voter, *next = forecast_awaiting_vote(f, &voter);
+
+    if (next != NULL)
+        snprintf(ret, EXPLAIN_LEN, "%s or %s takes over once %s runs as a standby", next->shown.name, voter->shown.name,
+                 voter->shown.name);
+    else
+        snprintf(ret, EXPLAIN_LEN, "no member may take over: writes stop until %s is back", lost->shown.name);
+}
+
 static void leader_lost(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
 {
     struct ha_peer next;
@@ -63,7 +74,7 @@ static void leader_lost(const struct forecast *f, const struct forecast_member *
         return;
     }
     if (!forecast_successor(f, &next)) {
-        snprintf(ret, EXPLAIN_LEN, "no member may take over: writes stop until %s is back", lost->shown.name);
+        no_successor(f, lost, ret);
         return;
     }
     pause_s = forecast_failover_s(f, &next);
@@ -84,6 +95,9 @@ static void leader_lost(const struct forecast *f, const struct forecast_member *
     add_subscriptions(lost->shown.status, ret);
     if (next.slots_missing)
         text_append(ret, EXPLAIN_LEN, "; a replication slot is lost (pgquorum slots)");
+    if (forecast_recovery_s(f) > 0)
+        text_append(ret, EXPLAIN_LEN, "; if only its PostgreSQL crashes, that recovers in place, for at least %u s",
+                    forecast_recovery_s(f));
 }
 
 /* In failsafe mode the holder needs no majority while every member of the record answers. */
@@ -219,6 +233,8 @@ static json_t *explain_row(const struct forecast *f, const struct forecast_membe
         json_add_text(row, "obstacle", text);
         json_add_text(row, "obstacle_code", obstacle != OBSTACLE_NONE ? obstacle_code(obstacle) : NULL);
         json_add(row, "has_all_commits", json_boolean(forecast_has_all_commits(f, &m->candidate)));
+        json_add(row, "awaits_former_primary",
+                 json_boolean(obstacle == OBSTACLE_NONE && eligibility_would_await_primary(&f->view, &m->candidate)));
     }
     if (m->shown.status != NULL)
         json_add(row, "age_ms", json_integer((json_int_t)m->shown.age_ms));

@@ -98,6 +98,8 @@ const char *obstacle_text(enum obstacle obstacle);
 bool eligibility_ranks_before(const struct ha_view *v, const struct ha_peer *a, const struct ha_peer *b);
 /* Finds the eligible member of the highest rank, this node included. False if there is none. */
 bool eligibility_successor(const struct ha_view *v, enum lead_purpose purpose, struct ha_peer *ret);
+/* Whether its election would first wait boot_timeout for a primary that is lost now, since a position may be short. */
+bool eligibility_would_await_primary(const struct ha_view *v, const struct ha_peer *candidate);
 /* Whether this node may be elected only because it has waited boot_timeout for an absent member. */
 bool eligibility_has_waited_out(const struct ha_view *v);
 /* Whether the candidate is proven to have every commit that was acknowledged to a client. */

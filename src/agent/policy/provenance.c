@@ -1,5 +1,17 @@
-/* Keeps the record of what a data directory has been through (provenance.h), and tells from it whether the data may
- * hold acknowledged commits that the primary lacks. */
+/* Remembers what a data directory has been through, so that a rewind never destroys commits that nobody else has.
+ *
+ * A rewind discards a member's WAL beyond the point where the primary's timeline forks from it. Normally that is safe,
+ * because the election has made sure that the primary has every acknowledged commit. But an election knows only of
+ * commits that waited for the synchronous set. It knows nothing of these:
+ *
+ * - those of a primary that had no synchronous standby (`alone`);
+ * - those of a standby that somebody promoted by hand (`promoted`);
+ * - those that a takeover or a recovery has left behind (another `generation`);
+ * - those of a primary whose Raft directory has been replaced since (another `node_id`).
+ *
+ * This file notices each such event, and records it in the data directory (provenance.h). The data is then "in doubt".
+ * salvage.c compares data in doubt with the primary's, and copies it before the rewind if it has such a commit. A
+ * needless doubt costs only a comparison or a copy, so every rule here errs on that side. */
 
 #include "pgquorum/agent/policy/provenance.h"
 #include "decide_private.h"
@@ -28,9 +40,9 @@ void provenance_text(const struct provenance *p, const char *name, char ret[PROV
              p->alone, p->rewritten, p->stray, p->opened.proposer, p->opened.index, name);
 }
 
-/* Releases up to 0.6.0 did not sync the file, so a power cut could leave it empty or cut short. What it said is
- * unknown, so the data is compared with the primary's. `alone` keeps that doubt when the file is written again. The
- * Raft directory counts as unchanged, or a standby that only lags would be taken for a reverted primary. */
+/* Stands in for a file that a power cut has left empty or cut short; releases up to 0.6.0 did not sync it. We cannot
+ * know what it said, so we set `alone`, which puts the data in doubt and is stored when the file is written again. We
+ * assume that the Raft directory is unchanged, or a standby that only lags would be taken for a reverted primary. */
 static void load_torn(struct provenance *p, const struct ha_view *v)
 {
     p->generation = FIRST_GENERATION;
@@ -39,8 +51,9 @@ static void load_torn(struct provenance *p, const struct ha_view *v)
     p->torn = true;
 }
 
-/* Data without the file may be from before any takeover, so it counts as of the first generation. Loading this member's
- * own file never resets `promoted`, `alone` or `stray`, because its last update may have failed. */
+/* Reads the file's text, as the last inspection found it. Data without the file may be older than any takeover, so it
+ * counts as of the first generation. The flags that mean doubt are only ever set here, never reset: the memory can be
+ * newer than the file, whose last write may have failed. */
 static void load(struct provenance *p, const struct ha_view *v)
 {
     const char *text = v->pg->provenance;
@@ -72,7 +85,8 @@ static void load(struct provenance *p, const struct ha_view *v)
 
 /* ---- what happens to the data ---- */
 
-/* Somebody may have put standby.signal back, so pg_control decides. */
+/* Whether this data runs, or last ran, as a primary. For a stopped server pg_control tells, because somebody may have
+ * put standby.signal back. */
 static bool has_left_recovery(const struct pg_facts *pg)
 {
     if (pg_role_known(pg))
@@ -81,7 +95,7 @@ static bool has_left_recovery(const struct pg_facts *pg)
            (pg->control.state == PG_CONTROL_IN_PRODUCTION || pg->control.state == PG_CONTROL_SHUTDOWN);
 }
 
-/* The data has been replaced, and has no WAL of its own any more. */
+/* Forgets the WAL that this data wrote as a primary, after a rewind or a new copy has replaced it. */
 static void forget_own_wal(struct provenance *p)
 {
     p->timeline = 0;
@@ -90,8 +104,9 @@ static void forget_own_wal(struct provenance *p)
     p->stray = false;
 }
 
-/* Whether somebody has restored this data and promoted it, onto a timeline that the cluster never chose. Such a restore
- * also removes this record's file. The cluster's own promotions show in Raft a moment after they show in the data. */
+/* Whether somebody has restored a backup into this directory and promoted it. Such a restore removes our file, so the
+ * only sign is a timeline that is newer than any that the cluster or this record knows. The cluster's own promotions
+ * and restores look like that for a moment too, until Raft has recorded them, and so are excluded. */
 static bool was_restored_by_hand(const struct provenance *p, const struct ha_view *v)
 {
     uint32_t timeline = ha_view_timeline(v);
@@ -105,9 +120,12 @@ static bool was_restored_by_hand(const struct provenance *p, const struct ha_vie
            !is_clusters;
 }
 
-/* Notices a promotion outside pgquorum (S112). Such a server acknowledges no commit while its synchronous_standby_names
- * is SYNC_BLOCK. We rely on that only for the process in which this agent has seen it in force, because whoever
- * restarts the server may have changed the setting. */
+/* Notices a promotion outside pgquorum (S112): data that was a standby has left recovery, and the agent did not ask for
+ * that. Also keeps `standby` up to date.
+ *
+ * Such a promotion is harmless while synchronous_standby_names is SYNC_BLOCK, since no commit is then acknowledged.
+ * `blocked_pid` names the one process in which we have seen that setting in force. Whoever restarts the server may have
+ * changed it, so any other process puts the data in doubt. */
 static void observe_promotion(struct provenance *p, const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
@@ -129,14 +147,15 @@ static void observe_promotion(struct provenance *p, const struct ha_view *v)
         p->standby = true;
 }
 
+/* Whether the settings promise two copies, but let commits go on when no standby is left. */
 static bool may_commit_alone(const struct ha_view *v)
 {
     return v->dynconf->sync_mode != SYNC_OFF && !v->dynconf->sync_strict;
 }
 
-/* Whether this primary, in a synchronous mode, may acknowledge commits that no standby has (S113). The synchronous set
- * in Raft errs on the safe side: it loses its last standby before PostgreSQL stops waiting for that standby, and gains
- * only a standby that has all earlier commits. */
+/* Whether this primary may now be acknowledging commits that no standby has (S113). The synchronous set in Raft tells
+ * that early enough: it loses its last standby before PostgreSQL stops waiting, and gains one only when that standby
+ * has all earlier commits. */
 static bool commits_alone(const struct ha_view *v)
 {
     bool has_standby = ANY_OF(v->peers, v->peers_nr, peer, peer->in_sync);
@@ -173,6 +192,7 @@ static void observe_primary(struct provenance *p, const struct ha_view *v)
     p->alone = commits_alone(v);
 }
 
+/* Updates the record from one view. */
 static void observe(struct provenance *p, const struct ha_view *v)
 {
     if (p->generation == 0 || strcmp(p->loaded, v->pg->provenance) != 0)
@@ -203,7 +223,9 @@ static void observe(struct provenance *p, const struct ha_view *v)
     }
 }
 
-/* Raft then shows that the promotion was the agent's. That proof would end when the data reaches a later timeline. */
+/* Whether a comparison proves that this data is not stray after all: the primary's history includes its timeline, and
+ * Raft shows that this member has led that timeline. The proof has to be used at once, because it is lost when the data
+ * follows the primary onto a later timeline. */
 static bool follows_from_led_timeline(const struct ha_view *v, const struct pg_result *comparison)
 {
     return comparison->finding == PG_FOUND_SAME && comparison->own_timeline != 0 &&
@@ -263,7 +285,7 @@ const char *provenance_doubt(const struct provenance *p, const struct ha_view *v
     return NULL;
 }
 
-/* After a promotion, pg_control shows the former timeline until the next checkpoint. */
+/* The record's timeline can be the newer one, since pg_control shows a promotion only from the next checkpoint on. */
 uint32_t provenance_written_timeline(const struct provenance *p, const struct ha_view *v)
 {
     return p->timeline >= ha_view_timeline(v) && v->dynconf->standby_cluster == NULL ? p->timeline : 0;
@@ -276,9 +298,12 @@ bool provenance_is_stray(const struct provenance *p, const struct ha_view *v)
 
 /* ---- a comparison with the primary ---- */
 
-/* Whether this member has a new Raft directory, and may have been a primary that the cluster never knew of. Normally
- * `opened` shows that. But a snapshot that includes the memory resumes a running primary, which leaves `opened` as it
- * was. Such a primary has committed without a synchronous standby, or is one of an asynchronous pair. */
+/* Whether this member may have been a primary that the cluster never knew of. That happens when its host is reverted to
+ * a snapshot and runs on its own; it can rejoin only with a new Raft directory.
+ *
+ * Usually the cluster's log then lacks the command that `opened` names. But a snapshot that includes the memory resumes
+ * a running primary, and `opened` does not change. Such a primary can have acknowledged commits only if it had no
+ * synchronous standby, or is one of two asynchronous hosts and has the only vote. */
 static bool led_unseen(const struct provenance *p, const struct ha_view *v)
 {
     bool wrote = provenance_written_timeline(p, v) != 0;

@@ -123,7 +123,7 @@ static void test_the_guards_of_that_election(void **state)
 
     start(0, NULL);
     run_job(JOB_BYTES);
-    primary->pg.facts.cancel_held = false;
+    primary->pg.facts.holds_all = false;
     assert_false(crash_moves_the_primary());
 
     start(0, "{\"maximum_lag_on_failover\": 1000000000}");

@@ -327,7 +327,7 @@ static bool elects_after_silence(const struct pg_slot *slot, const char *sender,
     struct scene s;
 
     scene_holder(&s);
-    s.dynconf.crash_election = s.pg.cancel_held = true;
+    s.dynconf.crash_election = s.pg.holds_all = true;
     s.v.sync = (struct ha_sync){.active = true, .quorum = 1, .commit_wait = COMMIT_WAIT_ALL, .ready = true};
     for (unsigned i = 0; i < 2; i++) {
         struct ha_peer *p = scene_peer(&s, i == 0 ? "n2" : "n3");

@@ -100,8 +100,8 @@ static const char *obstacle_to_election(const struct ha_view *v, const struct ha
 {
     if (!v->dynconf->crash_election)
         return "crash_election is off";
-    if (!v->pg->cancel_held)
-        return "the server did not hold back cancels (hold_commit_cancel)";
+    if (!v->pg->holds_all)
+        return "the server ran without the present commit module (hold_commit_cancel)";
     if (!v->crash.no_consumer_ahead)
         return "a slot's consumer or another replication client may be ahead of the standbys";
     if (v->sync.commit_wait != COMMIT_WAIT_ALL)

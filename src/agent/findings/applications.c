@@ -561,9 +561,10 @@ static json_t *errors_json(const struct application_watch *watch)
 {
     const struct counted_error *sorted[COUNTED_ERRORS_MAX];
     json_t *list = json_array();
+    unsigned nr = watch->errors_nr;
     size_t len = 0;
 
-    for (unsigned i = 0; i < watch->errors_nr; i++) {
+    for (unsigned i = 0; i < nr; i++) {
         unsigned at = i;
 
         while (at > 0 && matters_less(sorted[at - 1], &watch->errors[i])) {
@@ -572,7 +573,7 @@ static json_t *errors_json(const struct application_watch *watch)
         }
         sorted[at] = &watch->errors[i];
     }
-    for (unsigned i = 0; i < watch->errors_nr && len <= PUBLISHED_LIST_LEN; i++)
+    for (unsigned i = 0; i < nr && len <= PUBLISHED_LIST_LEN; i++)
         append_if_room(list, error_json(watch, sorted[i]), &len);
     return list;
 }

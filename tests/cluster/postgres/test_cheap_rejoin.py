@@ -80,6 +80,21 @@ def test_a_member_that_has_replayed_discarded_commits_is_recreated(make_cluster)
     assert old.sql(BALANCES) == new.sql(BALANCES) == [(5001, 500001)]
 
 
+def test_a_rewound_member_whose_first_segment_is_gone_is_recreated(make_cluster):
+    """That segment also has the checkpoint from which its recovery begins."""
+    cluster = init_cluster(make_cluster)
+    configure(cluster, "-p", "wal_keep_size=16MB")
+    primary = cluster.settle()
+    primary.sql("select pg_switch_wal()")
+    primary.sql("checkpoint")
+    old, new = diverge(cluster)
+    wait_for(lambda: new.sql("select txid_current()"), "a commit")
+    remove_wal(new, [node for node in cluster.nodes if node is not old])
+    old.start()
+    cluster.wait_healthy(limit=300)
+    seen_everywhere(new, "auto_reinit", "note", old)
+
+
 def test_a_week_needs_a_bound_on_slots(make_cluster):
     """PostgreSQL 12 has no max_slot_wal_keep_size."""
     def limits(major):

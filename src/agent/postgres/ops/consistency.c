@@ -17,14 +17,15 @@
 #include "pgquorum/pgdata/pgparse.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 enum { IDLE_MS = 5000 };
 
 struct consistency_task {
     struct job job;
-    char dir[PG_PATH_LEN];
+    char data_dir[PG_PATH_LEN], dir[PG_PATH_LEN];
     struct controldata data;
-    bool in_backup, stands_still;
+    bool runs, stands_still;
     uint64_t unreadable_lsn;
 };
 
@@ -46,6 +47,9 @@ static void consistency_run(struct job *job)
     struct consistency_task *check = (struct consistency_task *)(void *)job;
     const struct pg_control *control = &check->data.control;
     struct wal_position end = {.timeline = control->timeline, .lsn = control->redo_lsn}, needed = {0};
+    /* It waits for the backup's end. While the label is there, it has not read the checkpoint from which a backup or a
+     * rewind begins, and pg_control still describes the source. */
+    bool in_backup = check->runs && (check->data.in_backup || has_file(check->data_dir, "backup_label"));
     bool exact;
 
     control_position(control, &needed.timeline, &needed.lsn, &exact);
@@ -58,8 +62,8 @@ static void consistency_run(struct job *job)
     if (directory_empty(check->dir) != 0 || needed.lsn < end.lsn) /* its volume may not be mounted */
         return;
     (void)wal_end_find_through(check->dir, control->wal_segment_size, check->data.wal_block_size,
-                               check->in_backup ? UINT64_MAX : needed.lsn - end.lsn + 1, needed, &end);
-    if (check->in_backup || end.lsn < needed.lsn || end.lsn <= control->checkpoint_lsn)
+                               in_backup ? UINT64_MAX : needed.lsn - end.lsn + 1, needed, &end);
+    if (in_backup || end.lsn < needed.lsn || end.lsn <= control->checkpoint_lsn)
         check->unreadable_lsn = end.lsn;
 }
 
@@ -88,7 +92,8 @@ static void control_known(struct pg *pg, int err)
     struct consistency_task check = {.job.run = consistency_run, .data = pg->control, .stands_still = stands_still(pg)};
 
     pg_data_path(pg, "pg_wal", check.dir);
-    check.in_backup = pg->control.in_backup && pg->facts.run != PG_RUN_NONE; /* it waits for the backup's end */
+    memcpy(check.data_dir, pg->data_dir, PG_PATH_LEN);
+    check.runs = pg->facts.run != PG_RUN_NONE;
     if (err == 0)
         op_job(pg, JOB_COPY(check), checked);
     else

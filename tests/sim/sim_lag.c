@@ -12,7 +12,9 @@ enum {
 static void judge(struct sim *s, const struct sim_node *winner, struct sim_pos reported)
 {
     struct sim_pos promised = sim_wal_common(&s->wals, s->clients.acked, reported);
-    uint64_t lacking = promised.lsn - sim_wal_common(&s->wals, promised, sim_pg_pos(&winner->pg)).lsn;
+    uint64_t shared_lsn = sim_wal_common(&s->wals, promised, sim_pg_pos(&winner->pg)).lsn;
+    /* A report can lie before the start of its timeline, as when the primary has not read its position yet. */
+    uint64_t lacking = promised.lsn > shared_lsn ? promised.lsn - shared_lsn : 0;
 
     if (lacking > agent_dynconf(winner->agent)->maximum_lag_on_failover) {
         sim_fail(s, "S133: %s was elected without %" PRIu64 " acknowledged bytes that a primary had reported",

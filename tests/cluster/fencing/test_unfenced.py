@@ -261,7 +261,8 @@ def test_defaults_that_wait_for_no_standby_are_named(quorum):
     assert scopes in quorum.cli("doctor", check=False).stdout
     primary.sql('drop role "Batch"')
     quorum.set_parameter("synchronous_commit", "on")
-    promise = "no acknowledged write is lost, unless its client has canceled the commit (pgquorum doctor)"
+    promise = ("no acknowledged write is lost, unless its client has canceled the commit or its session was ended; "
+               "a logical consumer can be ahead (pgquorum doctor)")
     wait_for(lambda: forecast().endswith(promise), "the warning to end")
 
 

@@ -133,5 +133,6 @@ def test_subscription_that_waits_for_no_standby(make_cluster):
     assert f"in database postgres: {remedy}" in findings and "subscription safe" not in findings
     assert primary.value("select subsynccommit from pg_subscription where subname = 'Feed 1'") == "off"
     primary.sql(remedy)
-    promise = "no acknowledged write is lost, unless its client has canceled the commit (pgquorum doctor)"
+    promise = ("no acknowledged write is lost, unless its client has canceled the commit or its session was ended; "
+               "a logical consumer can be ahead (pgquorum doctor)")
     wait_for(lambda: forecast().endswith(promise), "the warning to end")

@@ -6,7 +6,6 @@
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/status.h"
 
 #include <stdio.h>
@@ -122,17 +121,10 @@ void judge_hosts(struct judgement *j, const struct judge_input *in)
  * finding. */
 static bool awaits_absent_member(const struct judge_input *in, const struct slot_status *slot)
 {
-    if (json_object_get(in->forecast->view.dynconf->slots, slot->name) != NULL)
-        return false;
-    EACH_MEMBER(in, m)
-    {
-        char name[NAME_LEN];
+    const struct forecast_member *owner = judge_member_of_slot(in, slot->name);
+    bool declared = json_object_get(in->forecast->view.dynconf->slots, slot->name) != NULL;
 
-        slot_name(m->shown.name, name);
-        if (strcmp(name, slot->name) == 0)
-            return !m->candidate.fresh;
-    }
-    return false;
+    return owner != NULL && !owner->candidate.fresh && !declared;
 }
 
 /* The slot is no danger to the disk if max_slot_wal_keep_size invalidates it well before the disk is full. */

@@ -45,6 +45,8 @@ bool judge_is_failover(const char *cause);
 bool judge_procedure_interrupts(const struct judge_input *in);
 /* Whether the finding is a passing effect of planned work. Its grace must have been applied. */
 bool judge_is_planned(const struct judge_input *in, const struct finding *f);
+/* The member that this slot is named after; NULL if there is none. */
+const struct forecast_member *judge_member_of_slot(const struct judge_input *in, const char *slot);
 /* Formats Unix time, and returns `ret`. */
 const char *judge_date(int64_t seconds, char ret[32]);
 

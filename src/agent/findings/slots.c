@@ -51,7 +51,7 @@ void judge_slots(struct judgement *j, const struct judge_input *in)
     }
 }
 
-static const char *member_of_slot(const struct judge_input *in, const char *slot)
+const struct forecast_member *judge_member_of_slot(const struct judge_input *in, const char *slot)
 {
     EACH_MEMBER(in, m)
     {
@@ -59,7 +59,7 @@ static const char *member_of_slot(const struct judge_input *in, const char *slot
 
         slot_name(m->shown.name, own);
         if (same_text(own, slot))
-            return m->shown.name;
+            return m;
     }
     return NULL;
 }
@@ -71,7 +71,8 @@ void judge_own_stalled_consumers(struct judgement *j, const struct judge_input *
     const struct forecast *f = in->forecast;
     const struct pg_facts *pg = f->view.pg;
     const struct pg_slot *stalled = FIRST_OF(pg->slots, pg->slots_nr, slot, slot->failover && slot->active);
-    const char *member = member_of_slot(in, f->laggard.slot);
+    const struct forecast_member *owner = judge_member_of_slot(in, f->laggard.slot);
+    const char *member = owner != NULL ? owner->shown.name : NULL;
     char stranger[REASON_LEN], state[NAME_LEN] = "does not stream";
     struct finding *finding;
 

@@ -155,6 +155,12 @@ static void write_each(struct buf *out, const struct servers *servers, const cha
     }
 }
 
+/* How often the judge is asked during START_MS. */
+static unsigned checks_at_start(const struct servers *servers)
+{
+    return servers->nr * (START_MS / JUDGE_INTERVAL_MS);
+}
+
 static void write_head(struct buf *out, int ttl_s)
 {
     buf_printf(out,
@@ -212,9 +218,13 @@ static void write_primary(struct buf *out, const struct servers *servers, int tt
                "    http-check disable-on-404\n"
                "    # Without a primary, a new connection waits for up to %d s, by retrying a closed port.\n"
                "    server no:primary 127.0.0.1:1 backup\n"
-               "    use-server no:primary if { var(proc.checks) -m int eq 0 }\n"
+               "    # After a start, every member counts as up until its first check has ended. Connections wait "
+               "for that.\n"
+               "    tcp-request inspect-delay %dms\n"
+               "    tcp-request content accept if { var(proc.checks) -m int gt %u } || WAIT_END\n"
                "    default-server addr 127.0.0.1 port %d inter %dms fall 2 on-marked-down shutdown-sessions\n",
-               HAPROXY_PRIMARY_PORT, WAIT_TTLS * ttl_s, JUDGE_PORT, JUDGE_INTERVAL_MS);
+               HAPROXY_PRIMARY_PORT, WAIT_TTLS * ttl_s, START_MS, checks_at_start(servers), JUDGE_PORT,
+               JUDGE_INTERVAL_MS);
     write_each(out, servers, "    server $name $postgres check\n");
 }
 
@@ -249,7 +259,7 @@ static void write_judge(struct buf *out, const struct servers *servers, int ttl_
                "    # After a start, wait for the first results.\n"
                "    http-request set-var(proc.checks) var(proc.checks),add(1)\n"
                "    http-request return status 404 if { var(proc.checks) -m int le %u }\n",
-               JUDGE_PORT, servers->nr * (START_MS / JUDGE_INTERVAL_MS));
+               JUDGE_PORT, checks_at_start(servers));
     write_each(out, servers,
                "    http-request set-var(txn.yes) srv_is_up(says_primary/$name) if { hdr(member) $name }\n"
                "    http-request set-var(txn.no) srv_is_up(says_not_primary/$name) if { hdr(member) $name }\n"

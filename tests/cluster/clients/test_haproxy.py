@@ -11,6 +11,7 @@ import socket
 import socketserver
 import struct
 import subprocess
+import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -30,6 +31,7 @@ from lab.story import with_long_lease
 pytestmark = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
 
 LONGER_THAN_TTL = 8
+CLIENTS_AT_START = 30
 OUR_ADDRESS = "192.0.2.254"  # of the test, and so of its HAProxy, on the hosts' bridge
 
 
@@ -101,6 +103,32 @@ def test_a_new_connection_waits_for_the_next_primary(cluster, program):
     assert cluster.cli("dsn", "-f", "uri", node=new).stdout.startswith(f"postgresql://{old.address}:")
     wait_for(lambda: "lists it first waits 2 s" in cluster.cli("status", node=new, check=False).stdout, "the notice")
     assert "put it last in the clients' lists of hosts, or connect through HAProxy" in cluster.doctor(new)
+
+
+def test_the_first_connections_wait_for_the_first_checks(cluster, program):
+    """HAProxy takes every member for up until its first check, and it spreads those checks over 50 ms."""
+    primary = cluster.settle()
+
+    def is_open():
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", PRIMARY_PORT)) == 0
+
+    def connect_from_the_start(clients):
+        deadline = time.monotonic() + 60 * PATIENCE
+        while not is_open() and time.monotonic() < deadline:  # wait_for() would miss that moment
+            time.sleep(0.001)
+        attempts = []
+        for _ in range(CLIENTS_AT_START):
+            attempts.append(clients.submit(leads_to, cluster))
+            time.sleep(0.002)
+        return {attempt.result() for attempt in attempts}
+
+    text = printed_file(cluster)
+    for _ in range(3):
+        with ThreadPoolExecutor(CLIENTS_AT_START + 1) as clients:
+            reached = clients.submit(connect_from_the_start, clients)
+            with haproxy(cluster, text=text, program=program):
+                assert reached.result() == {primary.address}
 
 
 def test_a_healthy_primary_keeps_its_clients(cluster, program):

@@ -217,6 +217,19 @@ static void test_a_restarted_agent_gets_time_to_report(void **state)
     assert_false(expected_after(1));
 }
 
+static void test_a_restarted_agent_opens_before_it_hears_the_standby(void **state)
+{
+    (void)state;
+    n2->fresh = n2->sync_usable = n2->running = n2->data_known = false;
+    n2->in_sync = true;
+    assert_true(expected_after(0));
+    n2->in_sync = false; /* the record is emptied before the start */
+    s.pg.run = PG_RUN_UP;
+    assert_true(expected_after(1));
+    assert_true(expected_after(EXPECTED_FOLLOW_MS - 2));
+    assert_false(expected_after(1));
+}
+
 static void test_a_restarted_agent_goes_on_waiting(void **state)
 {
     (void)state;
@@ -240,6 +253,7 @@ int main(void)
         cmocka_unit_test_setup(test_a_broken_connection_is_awaited, crashed_primary),
         cmocka_unit_test(test_an_awaited_standby_does_not_pause_for_long),
         cmocka_unit_test_setup(test_a_restarted_agent_gets_time_to_report, crashed_primary),
+        cmocka_unit_test_setup(test_a_restarted_agent_opens_before_it_hears_the_standby, crashed_primary),
         cmocka_unit_test_setup(test_a_restarted_agent_goes_on_waiting, crashed_primary),
     };
 

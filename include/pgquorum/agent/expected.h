@@ -7,7 +7,8 @@
  *   expected --- no progress for EXPECTED_FOLLOW_MS, or EXPECTED_CATCH_UP_MS pass -----> not until it streams again
  *
  * In the first EXPECTED_FOLLOW_MS after the primary has opened, every standby that may follow it is expected.
- * When its agent or ours has restarted, a connected standby in the synchronous set gets as long to report its state.
+ * When its agent or ours has restarted, a standby in the synchronous set gets as long to report its state, if it is
+ * connected or the primary has only just opened.
  *
  * Once another member of the set is missing, an expected standby gets only failover_catch_up_timeout: the cluster has
  * had its one fault, and writes must go on. A former primary is in its successor's set, so it is missing whether its

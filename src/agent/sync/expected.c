@@ -52,12 +52,16 @@ static bool is_connected(const struct ha_view *v, const struct ha_peer *p)
     return sender_in(v->pg, p->name, "streaming") != NULL || sender_in(v->pg, p->name, "catchup") != NULL;
 }
 
-/* A restarted agent has to find its server, and may have to compare it. Replication goes on meanwhile. */
+/* A restarted agent has to find its server, and may have to compare it. Replication goes on meanwhile. If it is our
+ * agent, the primary can also open before the standby is heard or has connected. */
 static bool awaits_report(const struct expected *e, const struct ha_view *v, const struct ha_peer *p)
 {
     struct expected_standby s = standby_of(e, p->id);
+    bool replicates = p->in_sync && is_connected(v, p);
+    bool is_unheard_at_opening = is_opening(e, v) && s.agent.listed && !p->fresh;
 
-    return v->now_ms < s.agent.reported_by_ms && s.synchronous && p->in_sync && pg_is_open(v->pg) && is_connected(v, p);
+    return v->now_ms < s.agent.reported_by_ms && s.synchronous && pg_is_open(v->pg) &&
+           (replicates || is_unheard_at_opening);
 }
 
 /* On a link that its WAL fills, a standby's agent is late, or connects anew. It may be silent for as long as that of a

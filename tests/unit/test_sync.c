@@ -488,6 +488,21 @@ static void test_foreign_value_empties_the_record(void **unused)
     expect_publish(&s, "", 0);
 }
 
+static void test_two_leaving_standbys_leave_a_successor(void **unused)
+{
+    struct scene s;
+
+    (void)unused;
+    scene_init(&s, SYNC_QUORUM);
+    scene_peer(&s, "n2", "quorum")->usable = false;
+    scene_peer(&s, "n3", "quorum")->usable = false;
+    scene_peer(&s, "n4", "quorum")->flush_lsn = 1;
+    scene_loaded(&s, "ANY 2 (n2,n3,n4)");
+    scene_listed(&s, "n2", "n3", 1);
+    snprintf(s.record.standbys[s.record.standbys_nr++], NAME_LEN, "n4");
+    expect_publish(&s, "n2,n3,n4", 2);
+}
+
 static void test_leaving_standby_leaves_a_successor(void **unused)
 {
     struct scene s;
@@ -1395,6 +1410,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_quorum),
         cmocka_unit_test(test_returning_standby_leaves_a_successor),
         cmocka_unit_test(test_foreign_value_empties_the_record),
+        cmocka_unit_test(test_two_leaving_standbys_leave_a_successor),
         cmocka_unit_test(test_leaving_standby_leaves_a_successor),
         cmocka_unit_test(test_unknown_outcome),
         cmocka_unit_test(test_off),

@@ -565,7 +565,8 @@ static void next_record(const struct sync_view *v, const struct state_sync *base
         struct state_sync kept = *base; /* a standby that leaves stays listed while the others need its vote */
 
         admit(v, loaded, wish, &kept);
-        if (kept.quorum >= least_quorum_for_both(&kept, loaded, wish))
+        kept.quorum = MAX(kept.quorum, least_quorum_for_both(&kept, loaded, wish));
+        if (has_successor(&kept))
             *ret = kept;
     }
     assert(sync_agree(ret, loaded));

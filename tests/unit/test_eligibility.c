@@ -156,6 +156,37 @@ static void test_lag_bars_no_standby_with_all_commits(void **state)
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_NONE);
 }
 
+/* n1 won during a batch job, took the set for itself, and crashed before its promotion. */
+static void scene_crashed_winner(struct scene *s)
+{
+    scene_batch_job(s)->in_sync = false;
+    snprintf(s->v.lock.holder, NAME_LEN, "n1");
+    s->v.lock.grant_timeline = s->v.cluster.timeline = s->pg.timeline;
+    s->v.lock.grant_lsn = s->pg.received_lsn;
+    s->v.sync.primary = s->pg.maybe_short = true;
+    s->v.sync.quorum = 0;
+}
+
+static void test_lag_does_not_bar_the_last_winner_again(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    scene_crashed_winner(&s);
+    expect_successor(&s, "n1");
+    s.v.lock.grant_lsn++; /* its disk has lost WAL */
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    scene_crashed_winner(&s);
+    s.v.local.led_timeline = s.pg.timeline; /* it lacks its own commits */
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    scene_crashed_winner(&s);
+    s.v.cluster.timeline++; /* ... or its whole timeline */
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+    scene_crashed_winner(&s);
+    s.v.sync.commit_wait = COMMIT_WAIT_NOT_ALL;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+}
+
 static void test_lag_bars_a_standby_without_proof(void **state)
 {
     struct scene s;
@@ -544,6 +575,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_ranking),
         cmocka_unit_test(test_lag_bars_no_standby_with_all_commits),
+        cmocka_unit_test(test_lag_does_not_bar_the_last_winner_again),
         cmocka_unit_test(test_lag_bars_a_standby_without_proof),
         cmocka_unit_test(test_shared_fault_hides_no_other),
         cmocka_unit_test(test_fitter_member_may_answer_late),

@@ -101,6 +101,7 @@ void candidate_self(const struct ha_view *v, struct ha_peer *ret)
         .possible_faults = v->local.possible_faults,
         .slots_unready = v->local.slots_unready,
         .timeline = pg->timeline,
+        .led_timeline = v->local.led_timeline,
         .lsn = pg->recovery ? decide_own_lsn(pg) : pg->flush_lsn,
         .received_lsn = pg->received_lsn,
         .replayed_lsn = pg->replayed_lsn,

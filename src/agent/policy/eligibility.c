@@ -261,6 +261,19 @@ bool eligibility_lag_is_harmless(const struct ha_view *v, const struct ha_peer *
            p->in_sync && !p->damaged && count_votes(v, p).certain;
 }
 
+/* Whether this member has won the last election with a synchronous set, was never promoted, and still has the WAL with
+ * which it won. That election has accepted its lag, and has taken the set from the last primary. A crash since then has
+ * cost it nothing, and no commit was acknowledged meanwhile. */
+static bool has_won_with_this_wal(const struct ha_view *v, const struct ha_peer *p)
+{
+    bool has_won = v->lock.phase == LOCK_FREE && strcmp(p->name, v->lock.holder) == 0;
+    uint32_t newest_timeline = MAX(v->cluster.timeline, v->lock.holder_timeline);
+    bool never_promoted = newest_timeline == v->lock.grant_timeline && p->led_timeline < newest_timeline;
+
+    return v->sync.active && v->sync.commit_wait != COMMIT_WAIT_NOT_ALL && p->sync_primary && has_won &&
+           never_promoted && p->timeline == v->lock.grant_timeline && p->lsn >= v->lock.grant_lsn;
+}
+
 static bool is_barred_by_lag(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
 {
     if (!eligibility_lags(v, p, purpose))
@@ -277,6 +290,8 @@ static bool is_barred_by_lag(const struct ha_view *v, const struct ha_peer *p, e
     /* A holder that yields checks the synchronous set itself. */
     if (purpose == LEAD_YIELD)
         return !v->sync.active || v->sync.commit_wait != COMMIT_WAIT_ALL || p->maybe_short;
+    if (has_won_with_this_wal(v, p))
+        return false;
     return !eligibility_lag_is_harmless(v, p);
 }
 

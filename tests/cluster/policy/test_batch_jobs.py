@@ -33,7 +33,12 @@ def if_lost_now(cluster, primary):
 
 def test_the_lag_limit_stays_only_where_commits_wait_for_no_standby(make_cluster):
     cluster, old = shaped(make_cluster)
-    standby = cluster.standbys()[0]
+
+    def forecast_everywhere(words):
+        """Each standby judges by the primary's last status that has reached it over the narrow link."""
+        for node in cluster.nodes:
+            wait_for(lambda: words in if_lost_now(cluster, node), f"the forecast of {node}")
+
     old.sql("create role loader; alter role loader set synchronous_commit = local")
     seen_everywhere(old, "local_commits", "risk", old, "maximum_lag_on_failover")
     cluster.wait_caught_up()
@@ -41,9 +46,9 @@ def test_the_lag_limit_stays_only_where_commits_wait_for_no_standby(make_cluster
     wait_for(lambda: "no member may take over" in if_lost_now(cluster, old), "the forecast")
 
     old.sql("set synchronous_commit = local; alter role loader reset synchronous_commit")
-    wait_for(lambda: "no acknowledged write is lost" in if_lost_now(cluster, old), "the forecast")
+    forecast_everywhere("no acknowledged write is lost")
     old.sql("set synchronous_commit = local; alter role loader set synchronous_commit = off")
-    wait_for(lambda: "no member may take over" in if_lost_now(cluster, standby), "the standby's forecast")
+    forecast_everywhere("no member may take over")
     old.lose_power()
     for node in set(cluster.nodes) - {old}:
         says(node, "more than maximum_lag_on_failover")

@@ -92,6 +92,7 @@ add_library(cli STATIC
   database/tool.c
   join/checks.c
   join/needs.c
+  join/ports.c
   join/site.c
   join/exchange.c
   join/follow.c
@@ -140,6 +141,7 @@ add_library(cli STATIC
   setup/rebuild.c
   setup/rebuild_settings.c
   setup/rules.c
+  setup/server_units.c
   setup/service.c
   setup/setup.c
   setup/sizing.c

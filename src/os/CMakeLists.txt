@@ -10,6 +10,7 @@ add_library(os STATIC
   job.c
   kernel.c
   libpq_environment.c
+  packages.c
   procfs.c
   program.c
   sqlrun.c

@@ -30,56 +30,55 @@ enum {
     RAFT_RESERVE_MB = 16,
 };
 
-static const char *const port_names[JOIN_PORTS] = {"Raft", "REST API", "PostgreSQL"};
-
 struct checks {
     struct joiner *joiner;
     int listeners[JOIN_PORTS]; /* stand in for the agent and PostgreSQL; negative none */
-    json_t *platform;          /* this host's */
-    json_t *largest;           /* the answer of the member with the most data; owned */
-    unsigned certificates;     /* the FILES_* that this host will get */
-    bool pgbouncer;            /* the member that will send its file manages one */
-    bool compared;             /* with the platform of a member */
+    struct closed_ports closed;
+    json_t *platform;      /* this host's */
+    json_t *largest;       /* the answer of the member with the most data; owned */
+    unsigned certificates; /* the FILES_* that this host will get */
+    bool pgbouncer;        /* the member that will send its file manages one */
+    bool compared;         /* with the platform of a member */
 };
 
 /* ---- ports ---- */
 
-static int blocked(struct checks *checks, const json_t *member, enum join_port port, const char *address,
-                   const char *cause)
-{
-    return setup_fail(&checks->joiner->setup, JOIN_CHECK_FAILED,
-                      "this host cannot reach the %s port of %s at %s: %s. Open that port and repeat the command",
-                      port_names[port], member_text(member, "name"), address, cause);
-}
-
-static int check_outbound(struct checks *checks, const json_t *member, enum join_port port, const char *address)
+static void check_outbound(struct checks *checks, const json_t *member, enum join_port port, const char *address)
 {
     char errmsg[ERRMSG_LEN];
     fd_auto fd = -1;
 
     if (address[0] == 0)
-        return 0;
+        return;
     fd = tcp_connect(address, errmsg);
-    return fd >= 0 ? 0 : blocked(checks, member, port, address, errmsg);
+    if (fd < 0)
+        closed_outbound(&checks->closed, member_text(member, "name"), port, address, errmsg);
 }
 
-static int check_inbound(struct checks *checks, const json_t *member, const json_t *errors)
+static void check_services(struct checks *checks, const json_t *member)
+{
+    char api[ADDR_LEN] = "";
+
+    (void)sscanf(member_text(member, "api_url"), "%*[a-z]://%255[^/]", api);
+    check_outbound(checks, member, JOIN_PORT_API, api);
+    if (!checks->joiner->setup.witness)
+        check_outbound(checks, member, JOIN_PORT_POSTGRES, member_text(member, "postgres"));
+}
+
+static void check_inbound(struct checks *checks, const json_t *member, const json_t *errors)
 {
     const struct join_request *request = &checks->joiner->request;
     char address[ADDR_LEN];
 
-    for (size_t i = 0; i < JOIN_PORTS; i++) {
-        const char *error = json_string_value(json_array_get(errors, i));
+    for (enum join_port port = 0; port < JOIN_PORTS; port++) {
+        const char *error = json_string_value(json_array_get(errors, port));
 
         if (error != NULL && error[0] == 0)
             continue;
-        join_address(request->host, request->ports[i], address);
-        return setup_fail(&checks->joiner->setup, JOIN_CHECK_FAILED,
-                          "%s cannot reach this host's %s port at %s: %s. Open that port, or choose another address "
-                          "with --address, and repeat the command",
-                          member_text(member, "name"), port_names[i], address, error != NULL ? error : "no result");
+        join_address(request->host, request->ports[port], address);
+        closed_inbound(&checks->closed, member_text(member, "name"), port, address,
+                       error != NULL ? error : "no result");
     }
-    return 0;
 }
 
 /* ---- the platform and its programs ---- */
@@ -231,26 +230,25 @@ static int check_with_member(struct checks *checks, const json_t *member)
 {
     struct setup *setup = &checks->joiner->setup;
     const char *raft = member_text(member, "raft");
-    char errmsg[ERRMSG_LEN], api[ADDR_LEN] = "";
+    char errmsg[ERRMSG_LEN];
     json_auto_t *answer = NULL;
     enum exchange_result result = join_exchange(checks->joiner, JOIN_PROBE, raft, &answer, errmsg);
-    int rv;
+    int rv = 0;
 
-    if (result == EXCHANGE_UNREACHABLE)
-        return blocked(checks, member, JOIN_PORT_RAFT, raft, errmsg);
+    if (result == EXCHANGE_UNREACHABLE) {
+        closed_outbound(&checks->closed, member_text(member, "name"), JOIN_PORT_RAFT, raft, errmsg);
+        check_services(checks, member);
+        return 0;
+    }
     if (result == EXCHANGE_REFUSED)
         return setup_fail(setup, JOIN_REFUSED, "%s", errmsg);
     if (result != EXCHANGE_ANSWERED) { /* it may be joining itself */
         setup_warn(setup, "the checks with %s were left out: %s", member_text(member, "name"), errmsg);
         return 0;
     }
-    (void)sscanf(member_text(member, "api_url"), "%*[a-z]://%255[^/]", api);
-    rv = check_outbound(checks, member, JOIN_PORT_API, api);
-    if (rv == 0 && !setup->witness)
-        rv = check_outbound(checks, member, JOIN_PORT_POSTGRES, member_text(member, "postgres"));
-    if (rv == 0)
-        rv = check_inbound(checks, member, json_object_get(answer, "port_errors"));
-    if (rv == 0 && !checks->compared && !cli_flag(setup->cli, "ignore-programs")) /* that member will send its file */
+    check_services(checks, member);
+    check_inbound(checks, member, json_object_get(answer, "port_errors"));
+    if (!checks->compared && !cli_flag(setup->cli, "ignore-programs")) /* that member will send its file */
         rv = check_programs(setup, member, answer);
     if (rv == 0 && !checks->compared && !setup->witness) {
         checks->pgbouncer = member_flag(answer, "pgbouncer");
@@ -288,7 +286,7 @@ int join_check(struct joiner *joiner)
 {
     const json_t *members = json_object_get(joiner->facts, "members");
     json_auto_t *platform = joiner->setup.witness ? NULL : join_platform(joiner->setup.bin_dir);
-    struct checks checks = {.joiner = joiner, .platform = platform};
+    struct checks checks = {.joiner = joiner, .platform = platform, .closed.text.max = 1 << 16};
     int rv = 0;
 
     /* A server that setup_write will stop may have a port; it then answers in our place. */
@@ -303,6 +301,9 @@ int join_check(struct joiner *joiner)
         if (checks.listeners[i] >= 0)
             close(checks.listeners[i]);
     }
+    if (rv == 0)
+        rv = closed_ports_fail(&joiner->setup, &checks.closed);
+    buf_close(&checks.closed.text);
     if (rv == 0)
         rv = check_disks(&checks);
     if (rv == 0 && !joiner->setup.witness && !cli_flag(joiner->setup.cli, "ignore-programs"))

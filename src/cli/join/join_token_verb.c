@@ -122,6 +122,7 @@ static int attempt_write(struct joiner *joiner)
 static int find_route(struct joiner *joiner, unsigned *ret_first, char ret_host[JOIN_HOST_LEN])
 {
     char errmsg[ERRMSG_LEN] = "";
+    buf_auto advice = {.max = 1 << 16};
 
     for (unsigned i = 0; i < joiner->token.addresses_nr; i++) {
         fd_auto fd = tcp_connect(joiner->token.addresses[i], i == 0 ? errmsg : (char[ERRMSG_LEN]){0});
@@ -136,10 +137,12 @@ static int find_route(struct joiner *joiner, unsigned *ret_first, char ret_host[
         *ret_first = i;
         return 0;
     }
+    join_firewall_advice(&joiner->setup, &advice);
     return setup_fail(&joiner->setup, JOIN_CHECK_FAILED,
-                      "this host cannot reach the Raft port of the member at %s%s: %s. Check that pgquorum runs there "
-                      "and that the port is open",
-                      joiner->token.addresses[0], joiner->token.addresses_nr > 1 ? " or of another" : "", errmsg);
+                      "this host cannot reach the Raft port of the member at %s%s: %s. Check that pgquorum runs there, "
+                      "and that its Raft, REST API and PostgreSQL ports are open.%s",
+                      joiner->token.addresses[0], joiner->token.addresses_nr > 1 ? " or of another" : "", errmsg,
+                      buf_cstr(&advice));
 }
 
 static int fill_request(struct joiner *joiner)

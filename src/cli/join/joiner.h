@@ -5,6 +5,7 @@
 
 #include "cli/setup/setup.h"
 #include "os/tcp.h"
+#include "pgquorum/base/buf.h"
 #include "pgquorum/base/text_code.h"
 #include "pgquorum/join/join_protocol.h"
 
@@ -42,6 +43,22 @@ enum exchange_result join_exchange(const struct joiner *joiner, enum join_step s
 /* Ports in both directions, platform, programs, memory and disk space, against every running member. It changes
  * nothing, except that it installs a missing PgBouncer. */
 int join_check(struct joiner *joiner);
+
+/* ---- ports.c ---- */
+
+struct closed_ports {
+    struct buf text; /* a sentence for each; the caller closes it */
+    bool outbound, inbound[JOIN_PORTS];
+};
+/* This host cannot reach a port of that member, and the other way round. */
+void closed_outbound(struct closed_ports *closed, const char *member, enum join_port port, const char *address,
+                     const char *cause);
+void closed_inbound(struct closed_ports *closed, const char *member, enum join_port port, const char *address,
+                    const char *cause);
+/* 0 if none is closed. */
+int closed_ports_fail(struct setup *setup, struct closed_ports *closed);
+/* Appends lines with the command that opens a member's ports, if firewalld or ufw is active on this host. */
+void join_firewall_advice(const struct setup *setup, struct buf *out);
 
 /* ---- needs.c ---- */
 

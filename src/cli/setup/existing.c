@@ -234,6 +234,7 @@ static int read_locations(struct setup *s, struct existing *e)
 
 int existing_inspect(struct setup *s, struct existing *e)
 {
+    struct server_unit unit;
     unsigned major = 0;
     int rv;
 
@@ -248,6 +249,8 @@ int existing_inspect(struct setup *s, struct existing *e)
         json_array_append_new(e->options, json_sprintf("--config-file=%s/postgresql.conf", e->debian.config_dir));
     else if (e->pid != 0 && systemd_runs())
         find_unit(s, e);
+    else if (server_unit_find(s, 0, &unit))
+        memcpy(e->unit, unit.name, sizeof(e->unit));
     /* The options of a server that someone else stopped are ignored: they may be pg_upgrade's, with fsync off. */
     if (e->pid != 0 || stopped_by_us(s))
         rv = read_options(s, e);

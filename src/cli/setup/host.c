@@ -1,5 +1,5 @@
 /* Checks that this host has room for a new member, before `init` or `join` changes anything: the ports must be free and
- * the directories empty. If one of Debian's PostgreSQL servers has the port, the operator may agree to stop it. */
+ * the directories empty. If the server of a PostgreSQL package has the port, the operator may agree to stop it. */
 #include "private.h"
 
 #include "cli/config/validate.h"
@@ -96,38 +96,43 @@ static int check_data_dir(struct setup *s)
                       strcmp(s->command, "init") == 0 ? "--data-dir, or use this one with --adopt" : "--data-dir");
 }
 
-static int agree_to_stop(struct setup *s, const struct debian_cluster *cluster)
+static int agree_to_stop(struct setup *s, const char *server, bool running, const char *data_dir)
 {
     char situation[2 * CLI_TEXT_LEN], adopt[2 * CLI_TEXT_LEN] = "", choices[4 * CLI_TEXT_LEN];
-    int rv;
 
-    snprintf(situation, sizeof(situation), "Debian's PostgreSQL cluster %u/%s %s port %d%s. Its data is in %s.",
-             cluster->major, cluster->name, cluster->running ? "is running on" : "will take", cluster->port,
-             cluster->running ? "" : " at the next boot", cluster->data_dir);
-    if (strcmp(s->command, "init") == 0) {
-        snprintf(adopt, sizeof(adopt), "  --adopt %s\n      to make it the first member, with its data\n",
-                 cluster->data_dir);
-    }
+    snprintf(situation, sizeof(situation), "%s %s port %d%s. Its data is in %s.", server,
+             running ? "is running on" : "will take", s->port, running ? "" : " at the next boot", data_dir);
+    if (strcmp(s->command, "init") == 0)
+        snprintf(adopt, sizeof(adopt), "  --adopt %s\n      to make it the first member, with its data\n", data_dir);
     snprintf(choices, sizeof(choices),
              "  --stop-existing\n      to stop it and keep it from starting at boot; its data stays on disk, unused\n"
              "%s  --port PORT\n      to leave it alone and use another port",
              adopt);
-    rv = setup_consent(s, situation, "Stop it and keep it from starting at boot? Its data stays on disk, unused.",
-                       choices);
-    if (rv == 0)
-        s->to_stop = *cluster;
-    return rv;
+    return setup_consent(s, situation, "Stop it and keep it from starting at boot? Its data stays on disk, unused.",
+                         choices);
 }
 
 int setup_check_ports(struct setup *s, bool own_server)
 {
     struct debian_cluster cluster = {0};
+    struct server_unit unit = {0};
+    char server[2 * NAME_LEN];
     int rv;
 
-    if (!s->witness)
-        (void)debian_find(s, s->port, &cluster);
-    rv = check_ports(s, !s->witness && !cluster.running && !own_server);
-    return rv == 0 && cluster.major != 0 ? agree_to_stop(s, &cluster) : rv;
+    if (!s->witness && !debian_find(s, s->port, &cluster))
+        (void)server_unit_find(s, s->port, &unit);
+    rv = check_ports(s, !s->witness && !cluster.running && !unit.running && !own_server);
+    if (rv == 0 && cluster.major != 0) {
+        snprintf(server, sizeof(server), "Debian's PostgreSQL cluster %u/%s", cluster.major, cluster.name);
+        rv = agree_to_stop(s, server, cluster.running, cluster.data_dir);
+    } else if (rv == 0 && unit.name[0] != '\0') {
+        rv = agree_to_stop(s, unit.name, unit.running, unit.data_dir);
+    }
+    if (rv == 0) {
+        s->to_stop = cluster;
+        s->unit_to_stop = unit;
+    }
+    return rv;
 }
 
 int setup_check_host(struct setup *s)

@@ -1,6 +1,6 @@
 /* Installs, configures and starts a PgBouncer on this host, whose routes, logins and TLS the agent then manages. A node
- * with the default configuration file uses Debian's service and /etc/pgbouncer. Any other node keeps PgBouncer's files
- * beside its own. */
+ * with the default configuration file uses the package's service and /etc/pgbouncer. Any other node keeps
+ * PgBouncer's files beside its own. */
 
 #include "account.h"
 #include "init.h"
@@ -33,30 +33,39 @@ extern const unsigned long pgbouncer_ini_len;
 
 enum { LOGIN_TRIES = 10 };
 
-static bool is_debians(const struct setup *s)
+static bool uses_service(const struct setup *s)
 {
     return same_text(s->file, CLI_NODE_FILE) && same_text(s->user, "postgres") && geteuid() == 0;
 }
 
 static const char *ini_path(const struct setup *s, char ret[PATH_MAX])
 {
-    snprintf(ret, PATH_MAX, "%s/pgbouncer.ini", is_debians(s) ? "/etc/pgbouncer" : s->directory);
+    snprintf(ret, PATH_MAX, "%s/pgbouncer.ini", uses_service(s) ? "/etc/pgbouncer" : s->directory);
     return ret;
 }
 
 /* ---- checks ---- */
 
-/* dpkg knows the checksum of the file that the package has shipped. */
+/* `query` lists the package's files as " PATH CHECKSUM", and `summer` computes that kind of checksum. */
+static bool has_listed_checksum(const struct setup *s, const char *path, const char *const *query, const char *summer)
+{
+    buf_auto known = {0}, actual = {0};
+    char entry[PATH_MAX + 80];
+
+    if (!setup_run(s, &(struct setup_command){.argv = query}, &known) ||
+        !setup_run(s, &(struct setup_command){.argv = (const char *[]){summer, path, NULL}}, &actual))
+        return false;
+    snprintf(entry, sizeof(entry), " %s %.*s", path, (int)strcspn(buf_cstr(&actual), " "), buf_cstr(&actual));
+    return strstr(buf_cstr(&known), entry) != NULL;
+}
+
+/* Whether the file is as its package has shipped it. */
 static bool is_pristine(const struct setup *s, const char *path)
 {
-    const char *const query[] = {"dpkg-query", "-W", "-f=${Conffiles}", "pgbouncer", NULL};
-    buf_auto known = {0}, actual = {0};
-    bool same = setup_run(s, &(struct setup_command){.argv = query}, &known) &&
-                setup_run(s, &(struct setup_command){.argv = (const char *[]){"md5sum", path, NULL}}, &actual);
-    char entry[PATH_MAX + 40];
+    static const char *const dpkg[] = {"dpkg-query", "-W", "-f=${Conffiles}", "pgbouncer", NULL};
+    static const char *const rpm[] = {"rpm", "-q", "--qf=[ %{FILENAMES} %{FILEDIGESTS}\\n]", "pgbouncer", NULL};
 
-    snprintf(entry, sizeof(entry), " %s %.32s", path, buf_cstr(&actual));
-    return same && strstr(buf_cstr(&known), entry) != NULL;
+    return has_listed_checksum(s, path, dpkg, "md5sum") || has_listed_checksum(s, path, rpm, "sha256sum");
 }
 
 /* Sets *ret_ours if pgbouncer.ini already includes the agent's settings. Any other file would be replaced, so this
@@ -83,7 +92,7 @@ static int install(struct setup *s)
 
     if (program_succeeds(s, (const char *[]){"pgbouncer", "--version", NULL}, false))
         return 0;
-    if (is_debians(s) && access("/usr/bin/apt-get", X_OK) == 0) {
+    if (uses_service(s) && access("/usr/bin/apt-get", X_OK) == 0) {
         setup_say(s, "Installing the package pgbouncer.");
         s->changed = true;
         if (program_require(s, &(struct setup_command){.argv = apt, .patient = true}) == 0)
@@ -94,7 +103,7 @@ static int install(struct setup *s)
 
 static bool service_is(const struct setup *s, const char *question)
 {
-    return is_debians(s) && program_succeeds(s, (const char *[]){"systemctl", question, UNIT, NULL}, false);
+    return uses_service(s) && program_succeeds(s, (const char *[]){"systemctl", question, UNIT, NULL}, false);
 }
 
 int pgbouncer_check(struct setup *s)
@@ -124,7 +133,7 @@ void pgbouncer_describe(const struct setup *s, json_t *section)
 {
     json_object_update_new(section, json_pack("{s:o, s:b, s:s, s:i}", "include_file",
                                               json_sprintf("%s/pgbouncer-databases.ini",
-                                                           is_debians(s) ? STATE_DIR : s->directory),
+                                                           uses_service(s) ? STATE_DIR : s->directory),
                                               "manage_access", true, "host", setup_socket_dir(s), "port",
                                               s->pgbouncer_port));
 }
@@ -172,13 +181,14 @@ static int write_ini(struct setup *s, const char *path)
     return 0;
 }
 
-/* Debian's unit neither restarts PgBouncer nor allows it enough files for max_client_conn. */
+/* Debian's unit neither restarts PgBouncer nor allows it enough files for max_client_conn. That of an RPM runs it as a
+ * user of its own, who can read neither our files nor the server's key. */
 static int start_service(struct setup *s)
 {
     static const char path[] = DROP_IN_DIR "/pgquorum.conf";
     const struct setup root = {.uid = 0, .gid = 0};
-    static const char text[] = "[Unit]\nStartLimitIntervalSec=0\n\n[Service]\nRestart=on-failure\n"
-                               "RestartSec=1\nLimitNOFILE=65536\n";
+    static const char text[] = "[Unit]\nStartLimitIntervalSec=0\n\n[Service]\nUser=postgres\nGroup=postgres\n"
+                               "Restart=on-failure\nRestartSec=1\nLimitNOFILE=65536\n";
     int rv = directory_make(s, DROP_IN_DIR, false);
 
     if (rv == 0 && access(path, F_OK) != 0 && write_outcome(s, path, file_store(&root, path, text, 0644)) != 0)
@@ -261,7 +271,7 @@ int pgbouncer_start(struct setup *s)
         return rv;
     /* A PgBouncer that already runs with our file is not restarted, because that would disconnect its clients. */
     listens = ours && port_taken(s->address, s->cli->config->pgbouncer.port);
-    if (!listens && (!is_debians(s) || !systemd_runs() || cli_flag(s->cli, "no-start"))) {
+    if (!listens && (!uses_service(s) || !systemd_runs() || cli_flag(s->cli, "no-start"))) {
         json_object_set_new(s->result, "pgbouncer_ini", json_string(ini_path(s, path)));
         setup_say(s, "PgBouncer was not started. Run it as %s, also at every boot, with the file %s.", s->user, path);
         return 0;

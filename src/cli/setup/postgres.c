@@ -3,6 +3,7 @@
 #include "pgquorum/agent/postgres.h"
 #include "cli/internal.h"
 #include "cli/setup/setup.h"
+#include "os/packages.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/scoped.h"
@@ -72,6 +73,7 @@ static void search(struct setup *s, unsigned wanted, struct buf *seen)
 static int find_programs(struct setup *s, unsigned wanted)
 {
     buf_auto seen = {.max = 1 << 16};
+    char hint[INSTALL_HINT_LEN];
 
     if (s->bin_dir[0] != '\0') {
         s->major = major_of(s, s->bin_dir);
@@ -90,13 +92,14 @@ static int find_programs(struct setup *s, unsigned wanted)
         return 0;
     if (wanted == 0) {
         return setup_fail(s, SETUP_FAILED,
-                          "the PostgreSQL server is not installed; install it (apt install postgresql), or name its "
-                          "programs with --bin-dir");
+                          "the PostgreSQL server is not installed; install it (%s), or name its programs with "
+                          "--bin-dir",
+                          postgres_install_hint(0, hint));
     }
     return setup_fail(s, SETUP_FAILED,
-                      "PostgreSQL %u is needed, but this host has %s; install it (apt install postgresql-%u), or "
-                      "name its programs with --bin-dir",
-                      wanted, seen.len > 0 ? buf_cstr(&seen) : "none", wanted);
+                      "PostgreSQL %u is needed, but this host has %s; install it (%s), or name its programs with "
+                      "--bin-dir",
+                      wanted, seen.len > 0 ? buf_cstr(&seen) : "none", postgres_install_hint(wanted, hint));
 }
 
 int setup_find_postgres(struct setup *s, unsigned major)

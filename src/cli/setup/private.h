@@ -109,6 +109,11 @@ int debian_set_start(struct setup *s, const struct debian_cluster *cluster, cons
 /* pg_ctlcluster with "start" or "stop". */
 int debian_control(struct setup *s, const struct debian_cluster *cluster, const char *action);
 
+/* ---- server_units.c ---- */
+
+/* With port 0, the enabled unit whose data is in s->data_dir; else one that has the port now or at the next boot. */
+bool server_unit_find(const struct setup *s, int port, struct server_unit *ret);
+
 /* ---- host.c ---- */
 
 /* A non-blocking socket at a numeric address, or a negative errno. */

@@ -38,6 +38,13 @@ struct debian_cluster {
     bool running;
 };
 
+/* The systemd service of an RPM package of PostgreSQL. */
+struct server_unit {
+    char name[NAME_LEN]; /* "": none */
+    char data_dir[SETUP_PATH_LEN];
+    bool enabled, running;
+};
+
 struct setup {
     struct cli *cli;
     const char *command; /* "init", "join", "reset", "pgbouncer", "database" or "container" */
@@ -63,10 +70,11 @@ struct setup {
     int port, raft_port, api_port, pgbouncer_port;
     unsigned major;
     char bin_dir[SETUP_PATH_LEN], data_dir[SETUP_PATH_LEN];
-    char raft_dir[SETUP_PATH_LEN]; /* "": the default */
-    struct debian_cluster to_stop; /* the user has agreed that setup_write stops it */
-    json_t *own;                   /* a document that setup_write lays over the generated one, or NULL; owned */
-    json_t *more_names;            /* an array of further names for its certificates, or NULL */
+    char raft_dir[SETUP_PATH_LEN];   /* "": the default */
+    struct debian_cluster to_stop;   /* the user has agreed that setup_write stops it */
+    struct server_unit unit_to_stop; /* ... or this */
+    json_t *own;                     /* a document that setup_write lays over the generated one, or NULL; owned */
+    json_t *more_names;              /* an array of further names for its certificates, or NULL */
 };
 
 /* Reads SETUP_OPTIONS and -c. Fails if the file exists and neither `init` nor `join` wrote it, or if a flag contradicts
@@ -100,15 +108,15 @@ int setup_find_postgres(struct setup *s, unsigned major);
 
 /* ---- host.c ---- */
 
-/* The ports are free and the data directory is empty. If a Debian cluster has PostgreSQL's port, or would take it at
- * the next boot, this needs --stop-existing or asks, and sets s->to_stop. That cluster may listen until setup_write. */
+/* The ports are free and the data directory is empty. If a package's server has PostgreSQL's port, or would take it
+ * at the next boot, this needs --stop-existing or asks. That server may listen until setup_write stops it. */
 int setup_check_host(struct setup *s);
 /* Refuses options of a new host that break later (names.h). `scope` is "" if the host cannot choose it. */
 int setup_check_names(struct setup *s, const char *scope);
 
 /* ---- write.c ---- */
 
-/* Stops s->to_stop, then creates the directories, the certificate and the configuration file from a description of the
+/* Stops that server, then creates the directories, the certificate and the configuration file from a description of the
  * cluster (pgquorum/config/cluster_description.h) and this host's values. Afterwards cli->config is that file. */
 int setup_write(struct setup *s, const json_t *description);
 

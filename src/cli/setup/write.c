@@ -385,11 +385,24 @@ static int make_directory(struct setup *s, const char *path)
     return rv;
 }
 
+static int stop_unit(struct setup *s, const struct server_unit *unit)
+{
+    int rv = systemctl(s, "disable", "--now", unit->name);
+
+    if (rv != 0)
+        return rv;
+    s->changed = true;
+    setup_say(s, "%s is stopped and no longer starts at boot. Its data is still in %s.", unit->name, unit->data_dir);
+    return 0;
+}
+
 static int stop_existing(struct setup *s)
 {
     const struct debian_cluster *cluster = &s->to_stop;
     int rv = 0;
 
+    if (s->unit_to_stop.name[0] != '\0')
+        return stop_unit(s, &s->unit_to_stop);
     if (strcmp(cluster->start, "auto") == 0)
         rv = debian_set_start(s, cluster, "manual");
     if (rv == 0 && cluster->running)

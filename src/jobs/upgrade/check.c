@@ -8,6 +8,7 @@
 #include "jobs/common/pgbackrest.h"
 #include "os/blocking_sql.h"
 #include "os/fs.h"
+#include "os/packages.h"
 #include "pgdata/files/debian_clusters.h"
 #include "pgdata/files/upgrade_files.h"
 #include "pgquorum/base/buf.h"
@@ -61,9 +62,12 @@ static bool find_programs(struct report *r, char version[NAME_LEN])
         found = has_version(r, place, version);
     }
     if (!found) {
-        return report_refuse(r, "the programs of PostgreSQL %u are not %s%s; install them (apt install postgresql-%u), "
-                                "or name their directory with --bin-dir",
-                             r->to, given[0] != '\0' ? "in " : "installed", given, r->to);
+        char hint[INSTALL_HINT_LEN];
+
+        return report_refuse(r, "the programs of PostgreSQL %u are not %s%s; install them (%s), or name their "
+                                "directory with --bin-dir",
+                             r->to, given[0] != '\0' ? "in " : "installed", given,
+                             postgres_install_hint(r->to, hint));
     }
     snprintf(path, sizeof(path), PROGRAMS_RECORD, member_text(r->job->host, "state_dir"), r->to);
     snprintf(text, sizeof(text), "%s\n%s\n", member_text(r->job->host, "configured_bin_dir"), r->programs.bin_dir);

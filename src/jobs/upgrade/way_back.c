@@ -7,6 +7,7 @@
 #include "jobs/backup/copy_private.h"
 #include "jobs/common/job.h"
 #include "os/fs.h"
+#include "os/packages.h"
 #include "pgdata/conf/conf_judge.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
@@ -80,8 +81,11 @@ json_t *job_upgrade_return(struct backup_job *job)
     (void)copy_remove_scratch(&r.programs, empty);
     r.found.lacks_programs = !report_run(&r, NULL, initdb) || data_major(empty) != r.to;
     if (r.found.lacks_programs) {
-        report_line(&r, "refused", "PostgreSQL %u does not run here; install it (apt install postgresql-%u): %s", r.to,
-                    r.to, data_major(empty) != 0 ? "only another version was found" : job->repository.errmsg);
+        char hint[INSTALL_HINT_LEN];
+
+        report_line(&r, "refused", "PostgreSQL %u does not run here; install it (%s): %s", r.to,
+                    postgres_install_hint(r.to, hint),
+                    data_major(empty) != 0 ? "only another version was found" : job->repository.errmsg);
     } else {
         judge_parameters(&r, &judge, &in);
         judge_rules(&r, &judge, &in);

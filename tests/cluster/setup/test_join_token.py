@@ -248,6 +248,17 @@ def test_blocked_ports(founder):
     assert host.files() == [] and token(founder, "list")[0]["used"] == 0
 
 
+def test_all_closed_ports_are_named_at_once(founder):
+    if os.geteuid() != 0 or isolation.obstacle():
+        pytest.skip("a packet filter needs root and a network namespace of the test's own")
+    host = Host(founder.cluster, "n2")
+    own = (host.peer_port, host.rest_port, host.pg_port)
+    with blocked("{{ {}, {}, {}, {} }}".format(founder.pg_port, *own), "reject"):
+        result = host.setup("join", token(founder, "create")["token"])
+    assert result["code"] == CHECK_FAILED
+    assert re.findall(r"cannot reach .*?:(\d+): ", result["error"]) == [str(port) for port in (founder.pg_port, *own)]
+
+
 def test_a_lost_host_is_replaced(make_cluster):
     cluster = make_cluster(dcs={"synchronous_mode": "quorum"}).start()
     lost = cluster.wait_healthy()

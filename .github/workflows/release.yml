@@ -1,5 +1,6 @@
 # Needs the environment `release`, with the variable RELEASE_URL and the secret RELEASE_KEY: an armored secret key
-# without a passphrase. The artifact `release` is the directory to serve. The image goes to this repository's packages.
+# without a passphrase. The artifact `release` is the directory to serve. The image goes to this repository's packages,
+# and the files of this version to its release page.
 name: Release
 on:
   push:
@@ -37,6 +38,61 @@ jobs:
           name: release
           path: build-release
           if-no-files-found: error
+  page:
+    needs: packages
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+          path: build-release
+      - run: |
+          gh release view "$GITHUB_REF_NAME" >/dev/null ||
+            gh release create "$GITHUB_REF_NAME" --verify-tag --title "pgquorum ${GITHUB_REF_NAME#v}" \
+              --notes "CHANGELOG.md has the changes, UPGRADING.md the steps, and SECURITY.md how to check these files."
+          gh release upload "$GITHUB_REF_NAME" --clobber build-release/pgquorum.asc "build-release/releases/${GITHUB_REF_NAME#v}"/*
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+  install: # nothing waits for it
+    needs: packages
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        image: ["ubuntu:22.04", "ubuntu:24.04", "rockylinux/rockylinux:9", "rockylinux/rockylinux:10"]
+    container:
+      image: ${{ matrix.image }}
+      options: --init
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+          path: build-release
+      - name: Install the package
+        shell: bash
+        run: |
+          cd build-release/releases/*/
+          if command -v apt-get; then
+            apt-get update
+            DEBIAN_FRONTEND=noninteractive apt-get -y install ./pgquorum_*_amd64.deb
+          else
+            dnf -y install ./pgquorum-*.x86_64.rpm util-linux
+          fi
+      - name: Start a member, and write
+        shell: bash
+        run: |
+          cd /
+          init=(pgquorum init --address 127.0.0.1 --name one --memory 512MB --stop-existing --ignore-callers)
+          "${init[@]}" --no-start
+          runuser -u postgres -- pgquorum run /etc/pgquorum/pgquorum.yml &
+          timeout 60 sh -c 'until pgquorum health; do sleep 1; done'
+          "${init[@]}"
+          runuser -u postgres -- psql -v ON_ERROR_STOP=1 -c 'create table written as select 1'
   image:
     needs: packages
     runs-on: ubuntu-24.04

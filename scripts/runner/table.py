@@ -47,7 +47,7 @@ VERSIONS = "pg12 pg13 pg14 pg15 pg16 pg17 pg18 pg19"
 UPGRADE = "pg15 pg17 pg18"  # the scenario goes to 18 from the version of Debian 12 or 13
 NODES = ("models released 0.6.0 0.5.0 0.4.0 0.3.0 0.2.0 oldest minio node-postgres drivers haproxy13 pgbackrest13 "
          f"--browser --drivers --extensions --wal-e wal-e {VERSIONS}")
-HOSTS = "program --packages minio"
+HOSTS = "program --hosts minio"
 
 # Each folder of tests/cluster is a layer of --full, except that the tests of endurance/ wait for a release.
 # That of debezium/ has other needs.
@@ -132,7 +132,7 @@ LAYERS = [
           counted("LINT_DEPTH=medium scripts/lint")),
     Layer("simulation-more", FULL, BACK, "models", C_TESTS, counted("build/tests/sim/sim --seeds 101-1000")),
     Layer("simulation-fresh", FULL, BACK, "models", C_TESTS, counted(FRESH_SEEDS)),
-    Layer("ten-years-short", FULL, ALONE, "root program --packages", f"{PACKAGES} docs/appliance.md",
+    Layer("ten-years-short", FULL, ALONE, "root program --hosts", f"{PACKAGES} docs/appliance.md",
           pytest(TEN_YEARS)),
     Layer("fuzz", FULL, ALONE, "fuzz", C_TESTS, counted(f"tests/fuzz/run 10 2 | {FUZZ_COUNTS}")),
 
@@ -172,9 +172,9 @@ LAYERS = [
           ctest("build-assert", "-R '^test_(sim|sim_membership|sim_histories|engine|engine_workarounds)$'",
                 "SIM_SWITCHOVERS=${SIM_SWITCHOVERS:-100} SIM_SEEDS=${SIM_SEEDS:-30}")),
     # qemu-user lacks PR_SET_CHILD_SUBREAPER, which test_guard needs. The others take too long under emulation.
-    Layer("arm64", RELEASE, ALONE, "arm64-tests --packages", UNIT,
+    Layer("arm64", RELEASE, ALONE, "arm64-tests --hosts", UNIT,
           ctest("build-arm64", "-LE '^model' -E '^(sim_|test_sim|test_(guard|cli|net_uv|lease_explore)$)'")),
-    Layer("arm64-cluster", RELEASE, ALONE, "root arm64 --packages --emulator", PACKAGES,
+    Layer("arm64-cluster", RELEASE, ALONE, "root arm64 --hosts --emulator", PACKAGES,
           pytest(ARM64, "", "PGQUORUM_TEST_PATIENCE=${PGQUORUM_TEST_PATIENCE:-10}")),
     Layer("overload-host", RELEASE, ALONE, "models", CLUSTER, pytest(OVERLOAD, "-k 'cpu_hog or disk'")),
     Layer("overload-clients", RELEASE, ALONE, "models", CLUSTER, pytest(OVERLOAD, "-k 'not (cpu_hog or disk)'")),
@@ -183,7 +183,7 @@ LAYERS = [
     Layer("packages-examples", RELEASE, ALONE, HOSTS, f"{PACKAGES} {MANUAL}", pytest(EXAMPLES)),
     Layer("packages-operation", RELEASE, ALONE, HOSTS, f"{PACKAGES} {MANUAL}",
           pytest(pytest_files("packages", without=PACKAGE_APART))),
-    Layer("ten-years", RELEASE, ALONE, "root program --packages", f"{PACKAGES} docs/appliance.md",
+    Layer("ten-years", RELEASE, ALONE, "root program --hosts", f"{PACKAGES} docs/appliance.md",
           pytest(TEN_YEARS, "", "PGQUORUM_POWER_CUTS=${PGQUORUM_POWER_CUTS:-200}")),
     Layer("packages-release", RELEASE, ALONE, "root --release --deploy", "*", pytest(PACKAGE_RELEASE)),
     *(Layer(f"deploy-{path.removeprefix('tests/deploy/test_').removesuffix('.py')}", RELEASE, ALONE,
@@ -209,6 +209,6 @@ LAYERS = [
     Layer("bench-hosts", RELEASE, ALONE, f"root models {HOSTS} --deploy kubernetes", BENCH, benchmarks(
         "setup --repeat 1", "reboot --repeat 1", "members --repeat 1", "chart --repeat 2")),
     # It tests the last commit, not the working tree.
-    Layer("fresh-host", RELEASE, ALONE, "root --packages", "HEAD", each(
+    Layer("fresh-host", RELEASE, ALONE, "root --hosts", "HEAD", each(
         "scripts/dev/chroot-test trixie --user --remove sh -c 'scripts/demo && scripts/demo --stop && scripts/test'")),
 ]

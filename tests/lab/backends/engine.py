@@ -16,8 +16,8 @@ IMAGE = "localhost/pgquorum:latest"
 
 
 class Engine(Site):
-    def __init__(self):
-        super().__init__("base")
+    def __init__(self, release="base"):
+        super().__init__(release)
         self.variables = {**ENVIRONMENT, "PATH": f"{ENVIRONMENT['PATH']}:{os.environ['PATH']}"}
 
     def __enter__(self):

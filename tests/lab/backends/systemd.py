@@ -39,7 +39,7 @@ def image(release):
         return output(ROOT / "scripts/dev/debian-arm64-machine")
     if release in ("upgrade", "dnf"):
         return output(ROOT / f"scripts/dev/debian-{release}-root")
-    if release in ("ansible", "base"):
+    if release in ("ansible", "base", "builder"):
         return output(ROOT / "scripts/dev/debian-deploy-root", release)
     return output(ROOT / "scripts/dev/debian-root", release)
 

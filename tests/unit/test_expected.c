@@ -1,6 +1,7 @@
 /* Commits go on waiting for a standby that was synchronous just before, while it connects and advances (L20). */
 
 #include "pgquorum/agent/expected.h"
+#include "pgquorum/agent/policy/eligibility.h"
 #include "scene.h"
 
 #include <setjmp.h>
@@ -230,6 +231,26 @@ static void test_a_restarted_agent_opens_before_it_hears_the_standby(void **stat
     assert_false(expected_after(1));
 }
 
+/* n3 is usable, but it catches up outside the set. */
+static void test_it_waits_for_the_former_primary_beside_a_slow_standby(void **state)
+{
+    (void)state;
+    scene_peer(&s, "n3")->sync_usable = true;
+    s.v.lock = (struct ha_lock){.phase = LOCK_FREE, .released = true, .release_lsn = 1, .holder = "n2"};
+    s.v.cluster.request_due = true;
+    n2->in_sync = true;
+    n2->sync_usable = n2->running = false;
+    (void)expected_after(0);
+    s.v.lock = (struct ha_lock){.phase = LOCK_HELD, .ours = true, .holder = "n1"};
+    assert_true(expected_after(0));
+    s.pg.run = PG_RUN_UP;
+    n2->obstacles = OBSTACLE_BIT(OBSTACLE_BUSY); /* it starts as a standby */
+    assert_true(expected_after(0));
+    for (int i = 0; i < 3; i++)
+        assert_true(expected_after(EXPECTED_FOLLOW_MS - 1));
+    assert_false(expected_after(EXPECTED_RETURN_MS));
+}
+
 static void test_a_restarted_agent_goes_on_waiting(void **state)
 {
     (void)state;
@@ -254,6 +275,7 @@ int main(void)
         cmocka_unit_test(test_an_awaited_standby_does_not_pause_for_long),
         cmocka_unit_test_setup(test_a_restarted_agent_gets_time_to_report, crashed_primary),
         cmocka_unit_test_setup(test_a_restarted_agent_opens_before_it_hears_the_standby, crashed_primary),
+        cmocka_unit_test_setup(test_it_waits_for_the_former_primary_beside_a_slow_standby, crashed_primary),
         cmocka_unit_test_setup(test_a_restarted_agent_goes_on_waiting, crashed_primary),
     };
 

@@ -166,14 +166,14 @@ static bool has_lease_expired(const struct expected *e, const struct ha_view *v)
     return e->lease_expired && !(holder != NULL && holder->primary && holder->epoch == v->lock.epoch);
 }
 
-/* The former primary of a switchover, if it will be the only standby; else 0. */
+/* The former primary of a switchover, if it will be the only synchronous standby; else 0. */
 static uint64_t returning_id(const struct ha_view *v)
 {
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
     bool handed_over = v->lock.phase == LOCK_FREE && v->lock.released && v->lock.release_lsn != 0;
 
     if (!handed_over || holder == NULL || !v->cluster.request_due ||
-        ANY_OF(v->peers, v->peers_nr, p, p != holder && p->sync_usable))
+        ANY_OF(v->peers, v->peers_nr, p, p != holder && p->sync_usable && p->in_sync))
         return 0;
     return holder->id;
 }

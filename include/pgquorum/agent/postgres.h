@@ -300,6 +300,7 @@ struct pg_facts {
     char sync_names[SYNC_NAMES_LEN]; /* synchronous_standby_names as all of the server uses it */
     bool sync_names_loading;         /* it is set, but empty above until the checkpointer is known to have read it */
     bool sync_names_set;             /* it was neither empty nor SYNC_BLOCK when last read, perhaps before a restart */
+    char sync_names_shown[SYNC_NAMES_LEN]; /* as our backend has loaded it; sync_names follows */
     bool commits_blocked;            /* the last status query has shown a primary with SYNC_BLOCK */
     uint64_t sender_timeout_ms;      /* wal_sender_timeout, 0 off */
     uint64_t insert_lsn;             /* of a primary, read before `senders` */

@@ -174,8 +174,8 @@ static const char *sync_names_to_write(const struct pg *pg)
 {
     if (pg->sync_known)
         return pg->sync_names;
-    if (pg->facts.adopted && pg->monitor.sync_names[0] != '\0')
-        return pg->monitor.sync_names; /* as found, until the agent says otherwise */
+    if (pg->facts.adopted && pg->facts.sync_names_shown[0] != '\0')
+        return pg->facts.sync_names_shown; /* as found, until the agent says otherwise */
     return NULL;
 }
 

@@ -85,10 +85,9 @@ struct monitor {
     enum query_failure failure;
     char errmsg[ERRMSG_LEN];
     struct log_once said;
-    char sync_names[SYNC_NAMES_LEN]; /* as loaded by our backend; the facts' value follows */
-    unsigned sync_looks;             /* since the two, or the wanted one, differ */
-    unsigned sync_ignored_looks;     /* since the wanted one was written, while the server shows another */
-    uint64_t sync_changed_ms;        /* when our backend first showed this value */
+    unsigned sync_looks;         /* since the two, or the wanted one, differ */
+    unsigned sync_ignored_looks; /* since the wanted one was written, while the server shows another */
+    uint64_t sync_changed_ms;    /* when our backend first showed this value */
 };
 void monitor_server_started(struct pg *pg);
 void monitor_server_gone(struct pg *pg);

@@ -35,7 +35,7 @@ static void repeat_if_overridden(struct pg *pg, bool other)
     log_warning(pg->cfg.log,
                 "synchronous_standby_names is still '%.200s', not '%.200s' as synchronous mode needs it: setting "
                 "it again, also if ALTER SYSTEM has changed it",
-                monitor->sync_names, pg->sync_names);
+                pg->facts.sync_names_shown, pg->sync_names);
     pg->settings.reload_forced = true;
     settings_apply(pg);
 }
@@ -47,22 +47,23 @@ void sync_names_read(struct pg *pg)
 {
     struct monitor *monitor = &pg->monitor;
     const char *text = monitor_text(pg, COL_SYNC_NAMES);
-    bool same = strcmp(monitor->sync_names, text) == 0, other;
+    char *shown = pg->facts.sync_names_shown;
+    bool same = strcmp(shown, text) == 0, other;
     bool blocked = strcmp(text, SYNC_BLOCK) == 0;
 
     if (!same)
         monitor->sync_changed_ms = pg_now_ms(pg);
-    if (!same && text[0] != '\0' && !blocked && monitor->sync_names[0] != '\0')
+    if (!same && text[0] != '\0' && !blocked && shown[0] != '\0')
         sync_wake(pg);
-    snprintf(monitor->sync_names, sizeof(monitor->sync_names), "%s", text);
-    other = pg->sync_known && pg->sync_names != NULL && strcmp(pg->sync_names, monitor->sync_names) != 0;
-    if (pg->facts.sync_names[0] != '\0' || monitor->sync_names[0] == '\0' ||
+    snprintf(shown, SYNC_NAMES_LEN, "%s", text);
+    other = pg->sync_known && pg->sync_names != NULL && strcmp(pg->sync_names, shown) != 0;
+    if (pg->facts.sync_names[0] != '\0' || shown[0] == '\0' ||
         (same && monitor_bool(pg, COL_CHECKPOINTER)) ||
         pg->background.checkpoint.succeeded_ms > monitor->sync_changed_ms)
-        memcpy(pg->facts.sync_names, monitor->sync_names, sizeof(pg->facts.sync_names));
+        memcpy(pg->facts.sync_names, shown, sizeof(pg->facts.sync_names));
     pg->facts.commits_blocked = blocked && !pg->facts.recovery;
-    pg->facts.sync_names_set = monitor->sync_names[0] != '\0' && !blocked;
-    pg->facts.sync_names_loading = strcmp(pg->facts.sync_names, monitor->sync_names) != 0;
+    pg->facts.sync_names_set = shown[0] != '\0' && !blocked;
+    pg->facts.sync_names_loading = strcmp(pg->facts.sync_names, shown) != 0;
     if (pg->facts.sync_names_loading || other)
         monitor->sync_looks++;
     else
@@ -82,7 +83,7 @@ void sync_names_reset(struct pg *pg)
     pg->facts.sync_names[0] = '\0';
     pg->facts.sync_names_loading = false;
     pg->facts.commits_blocked = false;
-    pg->monitor.sync_names[0] = '\0';
+    pg->facts.sync_names_shown[0] = '\0';
     pg->monitor.sync_looks = 0;
     pg->monitor.sync_ignored_looks = 0;
 }

@@ -47,12 +47,16 @@ def test_the_packages(machine):
     assert machine.run("sh", "-c", "ls -d clone/build*; podman ps -aq") == "clone/build-packages"
 
 
+def listeners(machine):
+    return {line.split()[3] for line in machine.run("ss", "-Hltn").splitlines()}
+
+
 def test_the_demo(machine):
     assert "nothing runs" in machine.run("clone/scripts/demo", "--stop")
-    before = machine.run("ss", "-Hltn").splitlines()
+    before = listeners(machine)
     said = machine.run("clone/scripts/demo", limit=BUILD_S)
     uri = re.search(r"export APP='(.*)'", said)[1]
-    ports = [line.split()[3] for line in machine.run("ss", "-Hltn").splitlines() if line not in before]
+    ports = listeners(machine) - before
     assert len(ports) >= 9 and all(port.startswith("127.0.0.1:") for port in ports), ports
 
     machine.run("psql", uri, "-c", "create table kept as select 42")
@@ -64,4 +68,4 @@ def test_the_demo(machine):
     assert "is in use" in machine.run("clone/scripts/demo", check=False).stderr
 
     machine.run("clone/scripts/demo", "--stop")
-    assert machine.run("podman", "ps", "-aq") == "" and machine.run("ss", "-Hltn").splitlines() == before
+    assert machine.run("podman", "ps", "-aq") == "" and listeners(machine) == before

@@ -39,10 +39,10 @@ static bool clock_doubted(const struct procedure_member *m)
 }
 
 /* Whether a backup may be taken from this standby. Its data must be complete, because pgBackRest silently leaves out
- * the files that the standby lacks. */
+ * the files that the standby lacks. It must also replay, because pgBackRest waits for that. */
 static bool usable(const struct procedure_member *m)
 {
-    return member_runs(m) && m->status->role == ROLE_REPLICA &&
+    return member_runs(m) && m->status->role == ROLE_REPLICA && !m->status->replay_paused &&
            m->status->streaming && m->status->task[0] == '\0' && !m->barred && !clock_doubted(m) &&
            (member_unfitness(m->status) & (UNFIT_PAGES | UNFIT_TABLESPACE | UNFIT_DATABASE)) == 0;
 }
@@ -229,21 +229,6 @@ static bool await_backup(struct procedure_call *c, const char *type)
     return true;
 }
 
-/* Only one backup may run at a time, but pgBackRest's lock does not keep hosts apart (S41). The wait is bounded,
- * because a member that is cut off ends its job within FAILING_MS. */
-static bool earlier_jobs_ended(struct procedure_call *c)
-{
-    const struct procedure_member *end = c->view->members + c->view->members_nr + c->view->witnesses_nr;
-
-    if (c->waited_ms >= FAILING_MS)
-        return true;
-    for (const struct procedure_member *m = c->view->members; m < end; m++) {
-        if (m->status == NULL || m->status->procedure_version != c->view->version || procedure_job_runs(m->status))
-            return procedure_wait(c, m, "an earlier job may still run there");
-    }
-    return true;
-}
-
 void backup_take(struct procedure_call *c, const char *type)
 {
     struct backup_settings settings;
@@ -256,7 +241,7 @@ void backup_take(struct procedure_call *c, const char *type)
             procedure_end(c, PROCEDURE_SUCCEEDED, "");
     } else if (c->at == BACKUP_PAUSE && c->waited_ms < PAUSE_MS) {
         procedure_wait(c, NULL, "it pauses before the next attempt");
-    } else if (earlier_jobs_ended(c)) {
+    } else if (procedure_earlier_jobs_ended(c)) { /* pgBackRest's lock does not keep hosts apart (S41) */
         choose(c, &settings, type);
     }
 }

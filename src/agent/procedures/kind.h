@@ -81,6 +81,14 @@ static inline bool member_runs(const struct procedure_member *m)
     return m->status != NULL && m->status->state == PG_RUNNING;
 }
 
+/* It does not answer, but did a few seconds ago. */
+static inline bool member_just_silent(const struct procedure_member *m)
+{
+    enum { JUST_SILENT_MS = 10000 }; /* enough for a member to connect again */
+
+    return m->last_status != NULL && m->silent_ms < JUST_SILENT_MS;
+}
+
 /* If the condition is false, nothing that this call has decided is done, and the kind gives up. */
 #define INVARIANT(c, condition) procedure_require(c, condition, #condition)
 
@@ -110,6 +118,15 @@ const char *procedure_conflict(const struct state *s, const char *kind, enum pro
 
 /* The next record of the suspended procedure, to be closed. False without memory. */
 bool procedure_resume(const struct procedure_view *v, const struct state_procedure *p, struct state_procedure *ret);
+
+/* ---- silence.c ---- */
+
+/* If `p` is at a step of long work, gives each member that has been silent for less than a minute its last status. */
+void procedure_overlook_silence(struct procedure_view *v, const struct state_procedure *p);
+/* Whether the job of a backup that was given up or canceled has surely ended. Otherwise it waits, up to a deadline. */
+bool procedure_abandoned_backup_ended(struct procedure_call *c);
+/* Likewise, for every earlier job. */
+bool procedure_earlier_jobs_ended(struct procedure_call *c);
 
 /* ---- procedure.c ---- */
 

@@ -157,7 +157,7 @@ bool procedure_settled(struct procedure_call *c)
 
 bool procedure_silence_lasts(struct procedure_call *c)
 {
-    const struct procedure_member *m = FIRST_OF(c->view->members, c->view->members_nr, one, one->just_silent);
+    const struct procedure_member *m = FIRST_OF(c->view->members, c->view->members_nr, one, member_just_silent(one));
 
     return m == NULL || procedure_wait(c, m, "it does not answer");
 }
@@ -328,6 +328,11 @@ static void keep_waiting(struct procedure_call *c, struct procedure_clock *clock
     const char *name = c->awaited != NULL ? c->awaited->name : "";
     bool working = !c->working && s != NULL && (s->state != PG_RUNNING || s->task[0] != '\0') && s->reason[0] != '\0';
 
+    if (s != NULL && s == c->awaited->last_status) { /* silence.c has the deadline */
+        snprintf(c->step->waiting, sizeof(c->step->waiting), "member %s: it does not answer, but its work may go on",
+                 name);
+        return;
+    }
     snprintf(c->step->waiting, sizeof(c->step->waiting), "%s%s: %s", what, name, working ? s->reason : c->lack);
     if (!overdue(c, clock))
         return;
@@ -455,13 +460,16 @@ static void call(const struct procedure_view *v, const struct state_procedure *p
 void procedure_next(const struct procedure_view *v, const struct state_procedure *p, struct procedure_clock *clock,
                     struct procedure_step *ret)
 {
+    struct procedure_view view = *v;
+
     assert(p->state == PROCEDURE_RUNNING && v->version != 0);
+    procedure_overlook_silence(&view, p);
     if (clock->version != v->version)
         *clock = (struct procedure_clock){v->version, v->now_ms, v->now_ms, v->now_ms};
-    call(v, p, clock, NULL, ret);
+    call(&view, p, clock, NULL, ret);
     if (ret->breach != NULL) {
         procedure_step_close(ret);
-        call(v, p, clock, ret->breach, ret);
+        call(&view, p, clock, ret->breach, ret);
     }
 }
 

@@ -246,6 +246,8 @@ static void start(struct procedure_call *c)
 
     if (m == NULL || m->status == NULL || !m->may_lead)
         refuse(c, "the member that is to restore does not answer, or is tagged nofailover");
+    else if (procedure_primary(c->view) != NULL && !procedure_abandoned_backup_ended(c))
+        return; /* that job could still expire backups (S41) */
     else if (unpaused(c) && may_inherit(c, m->name))
         go_plan(c, c->given.restore.time_us != 0 || c->given.restore.lsn != 0);
 }

@@ -26,9 +26,6 @@
 
 enum { SCHEDULE_MS = 500 };
 enum { SWITCHOVER_RETRY_MS = 5000 };
-/* A job may go on for this long without a majority. The other members wait longer before they give its member up. */
-enum { JOB_ALONE_MS = 10000 };
-enum { JUST_SILENT_MS = 10000 }; /* since the last status; enough for a member to connect again */
 
 const struct state_procedure *agent_procedure(const struct agent *a)
 {
@@ -93,6 +90,13 @@ static enum stop_verdict judge_stop(struct agent *a)
     return verdict;
 }
 
+static struct procedure_member member_as_heard(const struct agent_member *m)
+{
+    if (m->absent)
+        return (struct procedure_member){.name = m->name, .last_status = m->status, .silent_ms = m->age_ms};
+    return (struct procedure_member){.name = m->name, .status = m->status};
+}
+
 /* Builds the view of the cluster from which a procedure decides. Database members come first, then witnesses. */
 static void gather(struct agent *a, struct agent_member members[MEMBERS_MAX], struct procedure_view *ret)
 {
@@ -105,6 +109,7 @@ static void gather(struct agent *a, struct agent_member members[MEMBERS_MAX], st
                                    .version = agent_state(a)->procedures.version,
                                    .self = a->view.name,
                                    .wall_us = a->view.wall_us,
+                                   .term_age_ms = a->view.now_ms - a->jobs.term_ms,
                                    .config = a->dynconf.document,
                                    .procedures = &agent_state(a)->procedures,
                                    .state = agent_state(a),
@@ -118,19 +123,21 @@ static void gather(struct agent *a, struct agent_member members[MEMBERS_MAX], st
                                    .request_due = a->view.cluster.request_due,
                                    .successor = found && successor.unfit <= holder.unfit};
     for (const struct agent_member *m = members; m < members + n; m++) {
+        struct procedure_member member = member_as_heard(m);
+
+        if (m->record->role == MEMBER_WITNESS)
+            continue;
         candidate_named(&a->view, m->name, &candidate);
-        if (m->record->role != MEMBER_WITNESS) {
-            ret->members[ret->members_nr++] = (struct procedure_member){
-                m->name, m->absent ? NULL : m->status, m->leader, m->status == NULL || !m->status->nofailover,
-                transition_bars(&a->view.transition, m->name), transition_sets_aside(&a->view.transition, m->name),
-                candidate.standby_site, m->absent && m->age_ms < JUST_SILENT_MS};
-        }
+        member.leader = m->leader;
+        member.may_lead = m->status == NULL || !m->status->nofailover;
+        member.barred = transition_bars(&a->view.transition, m->name);
+        member.set_aside = transition_sets_aside(&a->view.transition, m->name);
+        member.standby_site = candidate.standby_site;
+        ret->members[ret->members_nr++] = member;
     }
     for (const struct agent_member *m = members; m < members + n; m++) {
-        if (m->record->role == MEMBER_WITNESS) {
-            ret->members[ret->members_nr + ret->witnesses_nr++] =
-                (struct procedure_member){.name = m->name, .status = m->absent ? NULL : m->status};
-        }
+        if (m->record->role == MEMBER_WITNESS)
+            ret->members[ret->members_nr + ret->witnesses_nr++] = member_as_heard(m);
     }
 }
 
@@ -197,7 +204,8 @@ static void note_suspended(struct agent *a)
 static void want_job(struct agent *a, const struct procedure_step *step)
 {
     struct agent_jobs *jobs = &a->jobs;
-    bool undecided = step != NULL ? step->changed : a->view.now_ms < jobs->quorum_ms + JOB_ALONE_MS;
+    bool undecided =
+        step != NULL ? step->changed : a->view.now_ms < jobs->quorum_ms + procedure_alone_ms(agent_state(a));
 
     if (a->view.raft.quorum)
         jobs->quorum_ms = a->view.now_ms;
@@ -309,6 +317,15 @@ static void propose_if_due(struct agent *a, bool idle)
     }
 }
 
+static void note_term(struct agent *a)
+{
+    uint64_t term = a->view.raft.ready && a->view.raft.quorum ? engine_term(dcs_engine(a->cfg.dcs)) : 0;
+
+    if (term == 0 || term != a->jobs.term)
+        a->jobs.term_ms = a->view.now_ms;
+    a->jobs.term = term;
+}
+
 void agent_run_procedure(struct agent *a)
 {
     const struct state_procedure *p = agent_procedure(a);
@@ -317,6 +334,7 @@ void agent_run_procedure(struct agent *a)
     struct procedure_view view;
     bool leads = a->view.raft.ready && engine_leader_id(dcs_engine(a->cfg.dcs)) == a->view.node_id;
 
+    note_term(a);
     if (leads && a->view.raft.quorum)
         propose_if_due(a, p == NULL);
     note_suspended(a);

@@ -22,6 +22,8 @@ struct agent_jobs {
     struct job_request wanted;
     uint64_t beside;    /* procedure_beside() */
     uint64_t quorum_ms; /* when this node last had a majority */
+    uint64_t term;      /* the Raft term in which it has one, 0 none, ... */
+    uint64_t term_ms;   /* ... and since when */
     struct clock_watch clock;
     struct schedule_clock schedule;
     uint64_t schedule_ms; /* when the schedule is next consulted */

@@ -266,7 +266,7 @@ static void build(struct procedure_call *c)
     bool usable = primary != NULL && c->turn.status != NULL && c->turn.status->lent && can_catch_up(c, primary);
     struct job_report report = {.error = ""};
 
-    if (kept && !usable && (c->waited_ms < FACTS_MS || c->turn.just_silent)) {
+    if (kept && !usable && (c->waited_ms < FACTS_MS || member_just_silent(&c->turn))) {
         procedure_wait(c, &c->turn, "it does not answer, or no primary has its WAL");
         return;
     }

@@ -70,9 +70,11 @@ static void survey(struct sequence *q)
         s->procedure_version = q->view.version;
         s->settings_loading = json_is_false(json_object_get(config, "loaded"));
         snprintf(s->config_fallback, sizeof(s->config_fallback), "%s", member_text(config, "config_fallback"));
-        q->view.members[i] = (struct procedure_member){member_text(row, "name"), document != NULL ? s : NULL,
-                                                       s->role == ROLE_PRIMARY || s->role == ROLE_STANDBY_LEADER,
-                                                       member_may_lead(row), false, false, false, false};
+        q->view.members[i] =
+            (struct procedure_member){.name = member_text(row, "name"),
+                                      .status = document != NULL ? s : NULL,
+                                      .leader = s->role == ROLE_PRIMARY || s->role == ROLE_STANDBY_LEADER,
+                                      .may_lead = member_may_lead(row)};
     }
     q->view.now_ms = monotonic_ms();
 }

@@ -31,7 +31,9 @@ struct procedure_member {
     bool leader, may_lead;
     bool barred, set_aside; /* by a transition (state_transition.h) */
     bool standby_site;      /* no switchover goes there, except one to its site */
-    bool just_silent;       /* it does not answer, but did a few seconds ago */
+    /* If it does not answer: its last status, NULL none, and for how long it has been silent (silence.c). */
+    const struct member_status *last_status;
+    uint64_t silent_ms;
 };
 
 enum stop_verdict { STOP_NOT_NOW,
@@ -50,6 +52,7 @@ struct procedure_view {
     /* Zero where a terminal runs the procedure: */
     const char *self; /* the name of the node that asks */
     uint64_t wall_us;
+    uint64_t term_age_ms; /* how long that node has had a majority in this Raft term */
     const json_t *config; /* the dynamic configuration */
     const struct state_procedures *procedures;
     const struct state *state;
@@ -124,6 +127,8 @@ bool procedure_may_suspend(const struct state *s, const struct state_procedure *
 const struct state_procedure *procedure_suspended(const struct state_procedures *all); /* NULL none */
 /* The ID of the suspended procedure if its job goes on beside the backup; else 0. */
 uint64_t procedure_beside(const struct procedure_view *v);
+/* How long a member's job goes on after that member has lost the majority (silence.c). */
+uint64_t procedure_alone_ms(const struct state *s);
 /* Since when one node has seen the primary on its timeline, and the records unchanged. Starts zeroed. */
 struct schedule_clock {
     uint32_t timeline;

@@ -79,6 +79,15 @@ static void read_input(struct backup_job *job)
     job->major = (unsigned)member_count(host, "major");
 }
 
+/* A job with arguments waits for one that an earlier agent has left. The procedures' jobs share a lock, except that a
+ * proof may run beside a backup, and locks for itself. Received WAL is archived beside any procedure. */
+static bool take_lock(struct backup_job *job, const struct kind *kind)
+{
+    if (job->arguments == NULL || kind->run == job_prove)
+        return true;
+    return job_lock(job, kind->run == job_archive_received ? "received.lock" : "job.lock") >= 0;
+}
+
 int job_main(const char *name)
 {
     static struct backup_job job; /* what it holds lives as long as the process */
@@ -93,10 +102,7 @@ int job_main(const char *name)
     read_input(&job);
     session_export(SESSION_SUPERUSER, job.major, NULL);
     job_progress("starting");
-    /* A procedure's job has arguments. It waits for one that an earlier agent has left. A proof may run beside a
-     * backup, and has a lock of its own. */
-    if ((job.arguments == NULL || kind->run == job_prove || job_lock(&job, "job.lock") >= 0) &&
-        (!kind->needs_repository || job_configure(&job)))
+    if (take_lock(&job, kind) && (!kind->needs_repository || job_configure(&job)))
         result = kind->run(&job);
     if (result != NULL)
         job_print("result", result);

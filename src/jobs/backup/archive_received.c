@@ -82,6 +82,27 @@ static void find_segments(struct received *r)
     }
 }
 
+/* Lists only the directories that may have the remaining segments, or their neighbours. Listing a whole archive takes a
+ * request for every 256 segments in it. */
+static bool list_archive(struct received *r)
+{
+    json_auto_t *directories = json_object();
+    char name[WAL_NAME_LEN];
+
+    EACH_KEY(r->segments, segment) {
+        for (uint64_t number = number_of(r, segment) - 1; number <= number_of(r, segment) + 1; number++) {
+            name_in_history(r, number, name);
+            json_object_setn_new(directories, name, ARCHIVE_DIRECTORY_LEN, json_true());
+        }
+    }
+    json_replace(&r->archive.files, json_object());
+    EACH_KEY(directories, directory) {
+        if (!archived_list_directory(&r->archive, directory))
+            return false;
+    }
+    return true;
+}
+
 /* Forgets the segments that the archive has, and those before its oldest, which no backup needs. Returns how many. */
 static size_t forget_archived(struct received *r)
 {
@@ -221,7 +242,7 @@ static bool archive_missing(struct received *r)
     char name[WAL_NAME_LEN];
 
     r->archive = (struct archive){.copy = &r->copy, .info = pgbackrest_info(r->copy.repository)};
-    if (r->archive.info == NULL || !job_sees_repository(r->job) || !archived_list_files(&r->archive))
+    if (r->archive.info == NULL || !job_sees_repository(r->job) || !list_archive(r))
         return false;
     (void)forget_archived(r);
     while (json_object_size(r->segments) > 0) {
@@ -233,7 +254,7 @@ static bool archive_missing(struct received *r)
             if (!archive_segment(r, name))
                 return false;
         }
-        if (!archived_list_files(&r->archive))
+        if (!list_archive(r))
             return false;
         others_archive = forget_archived(r) > 0;
     }

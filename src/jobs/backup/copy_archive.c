@@ -27,6 +27,13 @@ enum { LIST_MAX = 1 << 30,
        CONTROL_LEN = 8192,
        SIZES_AT = 32 }; /* of xlp_seg_size and xlp_xlog_blcksz in a segment */
 
+/* A segment's file is "SEGMENT-CHECKSUM.zst", and has another ending while it is written. */
+static bool is_segment_file(const char *name)
+{
+    return strspn(name, "0123456789ABCDEF") == WAL_NAME_LEN - 1 && name[WAL_NAME_LEN - 1] == '-' &&
+           strstr(name, ".pgbackrest.tmp") == NULL;
+}
+
 /* Lines are "15-1/00000002.history" and "15-1/0000000100000000/SEGMENT-CHECKSUM.zst". The number behind the version
  * counts the stanza's major upgrades. After a rollback a database has two numbers, and recovery sees the timelines of
  * both. */
@@ -53,7 +60,7 @@ static void read_list(struct archive *a, char *text)
             a->top_timeline = 1;
         }
         newest = upgrade;
-        if (digits == WAL_NAME_LEN - 1 && name[digits] == '-' && strstr(name, ".pgbackrest.tmp") == NULL)
+        if (name != NULL && is_segment_file(name))
             json_object_setn_new(a->files, name, digits, json_true());
         else if (digits == 8 &&
                  (strcmp(name + digits, ".history") == 0 || strcmp(name + digits, FAILOVER_NOTE_ENDING) == 0))
@@ -66,7 +73,7 @@ static void read_list(struct archive *a, char *text)
     a->top_timeline = later > a->top_timeline ? later : a->top_timeline;
 }
 
-bool archived_list_files(struct archive *a)
+static bool archived_list_files(struct archive *a)
 {
     struct pgbackrest *b = a->copy->repository;
     char path[PG_PATH_LEN];
@@ -80,6 +87,25 @@ bool archived_list_files(struct archive *a)
         return copy_fail(a->copy, "%s has too many files", path);
     if (buf_cstr(&text)[0] != '\0')
         read_list(a, (char *)text.bytes);
+    return true;
+}
+
+bool archived_list_directory(struct archive *a, const char *directory)
+{
+    struct pgbackrest *b = a->copy->repository;
+    buf_auto text = {.max = LIST_MAX};
+    char path[PG_PATH_LEN], *rest;
+
+    snprintf(path, sizeof(path), "archive/%s/%u-%u/%s", b->stanza, (unsigned)member_count(a->info, "major"),
+             (unsigned)member_count(a->info, "id"), directory);
+    if (!pgbackrest_run(b, (const char *[]){"repo-ls", path, NULL}, &text))
+        return false;
+    if (buf_cstr(&text)[0] == '\0')
+        return true;
+    for (char *name = strtok_r((char *)text.bytes, "\n", &rest); name != NULL; name = strtok_r(NULL, "\n", &rest)) {
+        if (is_segment_file(name))
+            json_object_setn_new(a->files, name, WAL_NAME_LEN - 1, json_true());
+    }
     return true;
 }
 

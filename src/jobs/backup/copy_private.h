@@ -65,8 +65,10 @@ struct archive {
 bool archived_open(struct archive *a, struct copy *c, uint32_t timeline, const json_t *sizes);
 /* The same with only `info` and `files`, for which this host needs no PostgreSQL. It takes the reference to `info`. */
 bool archived_list(struct archive *a, struct copy *c, json_t *info, uint32_t timeline);
-/* Replaces `files` by a new listing, without the texts of the history files. It needs only `copy` and `info`. */
-bool archived_list_files(struct archive *a);
+/* Adds to `files` the segments whose names begin with these ARCHIVE_DIRECTORY_LEN digits, which pgBackRest keeps in one
+ * directory. It needs only `copy`, `info` and `files`, and its cost does not grow with the archive. */
+enum { ARCHIVE_DIRECTORY_LEN = 16 };
+bool archived_list_directory(struct archive *a, const char *directory);
 /* Archives the failover notes (ancestry.h) that the running primary's ancestry needs. */
 void archived_note_failovers(struct archive *a, const struct ancestry *own);
 json_t *archived_sizes(const struct archive *a); /* a new object */

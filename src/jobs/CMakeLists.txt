@@ -28,6 +28,7 @@ add_library(jobs STATIC
   common/job.c
   common/lock_table.c
   common/pace.c
+  common/archive_wait.c
   common/pgbackrest.c
   common/query.c
   common/rate_limit.c

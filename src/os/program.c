@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 enum { POLL_MS = 5,
+       IDLE_MS = 1000,
        GRACE_MS = 10000,
        STREAMS = 3 };
 
@@ -142,17 +143,33 @@ static int run_test(const struct program *p, struct buf *output)
     return ended ? status : -1;
 }
 
-/* Closes `fd`. */
-static void read_lines(const struct program *p, int fd)
+struct line_source {
+    const struct program *program;
+    pid_t pid;
+    int fd;
+};
+
+static ssize_t read_source(void *cookie, char *bytes, size_t len)
 {
-    FILE *stream = fdopen(fd, "r");
+    const struct line_source *source = cookie;
+    const struct program *p = source->program;
+
+    while (p->idle != NULL && poll(&(struct pollfd){.fd = source->fd, .events = POLLIN}, 1, IDLE_MS) == 0) {
+        if (!p->idle(p->ctx) && source->pid > 0)
+            kill(source->pid, SIGTERM);
+    }
+    return read(source->fd, bytes, len);
+}
+
+static void read_lines(const struct program *p, pid_t pid, int fd)
+{
+    struct line_source source = {p, pid, fd};
+    FILE *stream = fopencookie(&source, "r", (cookie_io_functions_t){.read = read_source});
     text_auto *line = NULL;
     size_t size = 0;
 
-    if (stream == NULL) {
-        close(fd);
+    if (stream == NULL)
         return;
-    }
     for (ssize_t len = getline(&line, &size, stream); len > 0; len = getline(&line, &size, stream))
         p->line(p->ctx, line, (size_t)len);
     (void)fclose(stream);
@@ -185,7 +202,8 @@ int program_run(const struct program *p, struct buf *output)
     }
     if (lines[0] >= 0) {
         close(lines[1]);
-        read_lines(p, lines[0]);
+        read_lines(p, pid, lines[0]);
+        close(lines[0]);
     }
     if (pid > 0)
         status = wait_for(pid, p->limit_ms);

@@ -26,6 +26,8 @@ struct program {
     bool (*cancelled)(const void *ctx);
     /* Called with each line of the standard output as it arrives. Not allowed with `limit_ms` or `silence_ms`. */
     void (*line)(const void *ctx, const char *text, size_t len);
+    /* Optional with `line`: called after each second without output. If it returns false, the program gets SIGTERM. */
+    bool (*idle)(const void *ctx);
     const void *ctx;
 };
 

@@ -6,6 +6,7 @@
 #include "chain.h"
 #include "copy_private.h"
 #include "expiry.h"
+#include "jobs/common/archive_wait.h"
 #include "jobs/common/heartbeat.h"
 #include "jobs/common/job.h"
 #include "window_start.h"
@@ -258,8 +259,9 @@ static bool writes_blocks(const struct backup_job *job)
  * the date of the full backup, so only a full one can follow an incremental one from the future. */
 static bool take(struct backup_job *job, bool full, bool room)
 {
-    const char *words[WORDS_MAX] = {"backup", full ? "--type=full" : "--type=incr", "--no-expire-auto"};
-    unsigned n = 3;
+    const char *words[WORDS_MAX] = {"backup", full ? "--type=full" : "--type=incr", "--no-expire-auto",
+                                    ARCHIVE_WAIT_OPTION};
+    unsigned n = 4;
 
     if (member_flag(job->arguments, "standby"))
         words[n++] = "--backup-standby";
@@ -299,7 +301,7 @@ static bool wants_full(struct backup_job *job)
 static bool repository_has_refused(const char *errmsg)
 {
     static const char *const signs[] = {PGBACKREST_HTTP_ERROR, "No space left on device", "Disk quota exceeded",
-                                        "was not archived before"};
+                                        PGBACKREST_NOT_ARCHIVED};
 
     return ANY_OF(signs, LENGTH_OF(signs), sign, strstr(errmsg, *sign) != NULL);
 }

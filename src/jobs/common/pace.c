@@ -16,10 +16,18 @@ const char *pace_time_left(struct pace *p, double percent)
         p->first_ms = monotonic_ms();
         p->first_percent = percent;
     }
+    if (percent > p->percent || percent < p->percent)
+        p->lapse_ms = 0;
+    p->percent = percent;
+    p->left[0] = '\0';
     seconds = (double)(monotonic_ms() - p->first_ms) / 1000;
     if (seconds < 2 || percent <= p->first_percent || percent >= 100) /* an earlier estimate would be noise */
         return "";
     seconds *= (100 - percent) / (percent - p->first_percent);
+    if (p->lapse_ms == 0)
+        p->lapse_ms = monotonic_ms() + ((uint64_t)seconds + 1) * 1000;
+    if (monotonic_ms() >= p->lapse_ms)
+        return "";
     if (seconds < 2 * MINUTE_S)
         snprintf(p->left, sizeof(p->left), ", about %u s left", (unsigned)seconds + 1);
     else if (seconds < 3 * HOUR_S)
@@ -27,6 +35,11 @@ const char *pace_time_left(struct pace *p, double percent)
     else
         snprintf(p->left, sizeof(p->left), ", about %.0f hours left", seconds / HOUR_S);
     return p->left;
+}
+
+bool pace_lapsed(const struct pace *p)
+{
+    return p->left[0] != '\0' && monotonic_ms() >= p->lapse_ms;
 }
 
 const char *pace_text(struct pace *p, double percent, double total_bytes)

@@ -1,5 +1,7 @@
 #include "pgbackrest.h"
 
+#include "archive_wait.h"
+#include "os/clock.h"
 #include "os/program.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/postgres.h"
@@ -28,6 +30,10 @@ enum { ARGUMENTS_MAX = 64,
        ERRORS_LEN = 8192,
        OUTPUT_MAX = 64 << 20,
        MANIFEST_MAX = 1 << 30 };
+
+#define DEAD_ARCHIVE                                                                                               \
+    "the primary's WAL " PGBACKREST_NOT_ARCHIVED " the backup could begin, and the archive has received nothing " \
+    "for a minute; see `pgquorum doctor`"
 
 /* ---- the configuration ---- */
 
@@ -169,6 +175,8 @@ struct command_run {
     double bytes, percent, total_bytes; /* of the files so far; the total follows from them with each whole percent */
     struct pace pace;
     unsigned limit_s; /* 0 none */
+    struct archive_wait archive;
+    bool archive_is_dead; /* so the command was ended */
 };
 
 static bool prepare(const void *ctx)
@@ -182,6 +190,12 @@ static bool prepare(const void *ctx)
     set_environment(b->login);
     alarm(((const struct command_run *)ctx)->limit_s);
     return true;
+}
+
+static void show_progress(struct command_run *r)
+{
+    if (r->b->progress != NULL)
+        r->b->progress(r->b->ctx, r->percent >= 1 ? pace_text(&r->pace, r->percent, r->total_bytes) : "0%");
 }
 
 /* A line about a file has "(8KB, 12.34%)". Before the size may stand its bundle, and the size of the blocks that were
@@ -203,8 +217,39 @@ static void read_line(const void *ctx, const char *line, size_t len)
     }
     if (r->output != NULL)
         buf_append(r->output, line, len);
-    if (r->b->progress != NULL)
-        r->b->progress(r->b->ctx, r->percent >= 1 ? pace_text(&r->pace, r->percent, r->total_bytes) : "0%");
+    else
+        archive_wait_line(&r->archive, line, monotonic_ms());
+    show_progress(r);
+}
+
+/* Returns false if the backup is to end. */
+static bool watch_archive(struct command_run *r)
+{
+    struct pgbackrest reader = *r->b;
+    json_auto_t *info = NULL;
+    char text[REASON_LEN];
+    bool is_still;
+
+    reader.progress = NULL;
+    info = pgbackrest_info(&reader);
+    is_still = archive_wait_sample(&r->archive, member_text(info, "wal_max"), monotonic_ms());
+    snprintf(text, sizeof(text), "%d%%, and waits for the WAL archive, which %s", (int)r->percent,
+             is_still ? "has received nothing for over a minute; see `pgquorum doctor`" : "is behind");
+    r->b->progress(r->b->ctx, text);
+    r->archive_is_dead = is_still && r->archive.phase == ARCHIVE_BEFORE_FILES;
+    return !r->archive_is_dead;
+}
+
+/* pgBackRest prints a line only when a file is done. */
+static bool while_silent(const void *ctx)
+{
+    struct command_run *r = (struct command_run *)ctx;
+
+    if (pace_lapsed(&r->pace))
+        show_progress(r);
+    if (r->b->progress == NULL || r->archive_is_dead || !archive_wait_needs_sample(&r->archive, monotonic_ms()))
+        return true;
+    return watch_archive(r);
 }
 
 static void append_element(struct buf *out, const char *xml, const char *tag)
@@ -271,8 +316,12 @@ static bool run(struct pgbackrest *b, const char *const *argv, const char *comma
     bool brief = same_text(command, "info") || same_text(command, "check");
     struct command_run r = {.b = b, .output = output, .limit_s = brief ? ANSWER_S : 0};
     buf_auto errors = {.max = OUTPUT_MAX};
-    struct program program = {
-        .argv = argv, .capture = CAPTURE_STDERR, .prepare = prepare, .line = read_line, .ctx = &r};
+    struct program program = {.argv = argv,
+                              .capture = CAPTURE_STDERR,
+                              .prepare = prepare,
+                              .line = read_line,
+                              .idle = while_silent,
+                              .ctx = &r};
     int status = program_run(&program, &errors);
 
     b->code = status >= 0 && WIFEXITED(status) ? WEXITSTATUS(status) : -1;
@@ -283,7 +332,7 @@ static bool run(struct pgbackrest *b, const char *const *argv, const char *comma
     else if (errors.len == 0)
         buf_printf(&errors, "it has ended without a message, with status %d", b->code);
     if (status != 0)
-        set_error(b, command, cause(&errors));
+        set_error(b, command, r.archive_is_dead ? DEAD_ARCHIVE : cause(&errors));
     return status == 0;
 }
 

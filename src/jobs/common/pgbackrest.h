@@ -13,6 +13,7 @@ enum { PGBACKREST_OTHER_DATABASE = 28, /* status of stanza-create */
        PGBACKREST_LATER_LABEL = 106 }; /* of backup */
 
 #define PGBACKREST_HTTP_ERROR "HTTP request failed with " /* in a message, if an S3 server has answered */
+#define PGBACKREST_NOT_ARCHIVED "was not archived before" /* in a message, if a wait for the archive has failed */
 
 struct pgbackrest { /* starts zeroed */
     char config[PG_PATH_LEN], stanza[NAME_LEN];

@@ -96,6 +96,7 @@ add_library(cli STATIC
   join/site.c
   join/exchange.c
   join/follow.c
+  join/progress.c
   join/join_token_verb.c
   join/token_verb.c
   membership/join_verbs.c

@@ -1,20 +1,20 @@
 /* The last step of `join TOKEN` polls the new node's REST API and prints its progress: admission, the base backup,
  * streaming and the vote. It then reports how many failures the cluster tolerates, and what it still lacks. */
 #include "joiner.h"
+#include "progress.h"
 
 #include "cli/client/connection.h"
 #include "cli/control/certificate_files.h"
 #include "cli/internal.h"
 #include "cli/setup/setup.h"
 #include "cli/wait.h"
-#include "jobs/common/pace.h"
+#include "os/clock.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text_code.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/join/authority.h"
 #include "pgquorum/raft/votes.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -126,30 +126,6 @@ static bool awaits_synchronous_set(const struct setup *setup, const struct stand
     return mode != NULL && value_parse_bool(mode, &on) && on && standing->synchronous == 0;
 }
 
-struct copying { /* starts zeroed */
-    struct pace pace;
-    uint64_t mb;
-    const char *left;
-};
-
-/* A new message counts as progress, so the time left changes only with the megabytes. */
-static void describe_progress(const json_t *own, struct copying *copying, char progress[CLI_TEXT_LEN])
-{
-    const json_t *percent = json_object_get(own, "task_percent");
-    const char *reason = member_text(own, "reason");
-    uint64_t mb = member_count(own, "task_bytes") >> 20, total_mb = member_count(own, "task_total_bytes") >> 20;
-
-    if (json_is_integer(percent)) {
-        if (copying->left == NULL || mb != copying->mb)
-            copying->left = pace_time_left(&copying->pace, total_mb != 0 ? 100 * (double)mb / (double)total_mb : 0);
-        copying->mb = mb;
-        snprintf(progress, CLI_TEXT_LEN, "base backup: %d%%, %" PRIu64 " of %" PRIu64 " MB%s",
-                 (int)json_integer_value(percent), mb, total_mb, copying->left);
-    } else if (reason[0] != 0) {
-        snprintf(progress, CLI_TEXT_LEN, "%s", reason);
-    }
-}
-
 static void report(struct setup *setup, const struct standing *standing, const json_t *cluster)
 {
     unsigned majority = standing->voters / 2 + 1;
@@ -193,15 +169,17 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
     else if (waiting[0] != 0 || !member_flag(cluster, "quorum") || state == NULL)
         snprintf(progress, CLI_TEXT_LEN, "contacting the members");
     else if (!is_ready(standing.own))
-        describe_progress(standing.own, ctx, progress);
+        join_describe_task(ctx, standing.own, progress);
     else if (!is_settled(setup, &standing, cluster))
         snprintf(progress, CLI_TEXT_LEN, "%s", member_text(cluster, "membership"));
     else if (awaits_synchronous_set(setup, &standing, json_object_get(state, "config")))
         snprintf(progress, CLI_TEXT_LEN, "streaming; waiting to enter the synchronous set");
     else
         rv = 0;
-    if (rv != 0)
+    if (rv != 0) {
+        join_add_signs_of_work(ctx, standing.own, monotonic_ms(), progress);
         return rv;
+    }
     report(setup, &standing, cluster);
     installed = certificates_installed(setup->cli, state);
     if (installed != NULL && installed_for(installed, setup->name, setup->address) == NULL)
@@ -211,7 +189,7 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
 
 int join_follow(struct setup *setup)
 {
-    return setup_wait(setup, look, &(struct copying){0});
+    return setup_wait(setup, look, &(struct join_progress){.timeout_s = setup->timeout_s});
 }
 
 static bool has_finding(const json_t *report, const char *code)

@@ -1,0 +1,79 @@
+#include "progress.h"
+
+#include "pgquorum/base/text.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/param.h>
+
+enum { SIGN_MIN_S = 3,
+       SIGN_MAX_S = 10,
+       IDLE_MS = 2500, /* the agent samples an operation once a second */
+       FAR_BEHIND = 64 << 20 };
+
+/* The time left changes only with the megabytes, or a stalled copy would yield new messages. */
+void join_describe_task(struct join_progress *p, const json_t *own, char message[CLI_TEXT_LEN])
+{
+    const json_t *percent = json_object_get(own, "task_percent");
+    uint64_t mb = member_count(own, "task_bytes") >> 20, total_mb = member_count(own, "task_total_bytes") >> 20;
+
+    if (!json_is_integer(percent)) {
+        snprintf(message, CLI_TEXT_LEN, "%s", member_text(own, "reason"));
+        return;
+    }
+    if (p->left == NULL || mb != p->copied_mb)
+        p->left = pace_time_left(&p->pace, total_mb != 0 ? 100 * (double)mb / (double)total_mb : 0);
+    p->copied_mb = mb;
+    snprintf(message, CLI_TEXT_LEN, "base backup: %d%%, %" PRIu64 " of %" PRIu64 " MB%s",
+             (int)json_integer_value(percent), mb, total_mb, p->left);
+}
+
+/* A standby that has caught up replays for ever, so then its replay says nothing about what is still awaited. */
+static bool catches_up(struct join_progress *p, const json_t *own)
+{
+    uint64_t lag = member_count(own, "replay_lag"), lsn;
+    unsigned high, low;
+
+    if (lag == 0 || sscanf(member_text(own, "replay_lsn"), "%X/%X", &high, &low) != 2)
+        return false;
+    lsn = (uint64_t)high << 32 | low;
+    if (lsn <= p->replayed_lsn || (p->replay_lag != 0 && lag >= p->replay_lag && lag < FAR_BEHIND))
+        return false;
+    p->replayed_lsn = lsn;
+    p->replay_lag = p->replay_lag != 0 ? MIN(p->replay_lag, lag) : lag;
+    return true;
+}
+
+/* As while the copy is synced to the disk, or while PostgreSQL replays WAL before it accepts connections. */
+static bool operation_advances(const json_t *own)
+{
+    const json_t *operation = json_object_get(json_object_get(own, "pgquorum"), "operation");
+
+    return operation != NULL && member_count(operation, "idle_ms") < IDLE_MS;
+}
+
+/* An operation is described by its duration, so an attempt that fails and begins again repeats its messages. */
+void join_add_signs_of_work(struct join_progress *p, const json_t *own, uint64_t now_ms, char message[CLI_TEXT_LEN])
+{
+    uint64_t every_s = MAX(SIGN_MIN_S, MIN(SIGN_MAX_S, p->timeout_s / 3));
+    uint64_t signs;
+
+    if (p->message_ms == 0 || !same_text(message, p->message)) {
+        snprintf(p->message, sizeof(p->message), "%s", message);
+        p->message_ms = now_ms;
+        p->next_sign_ms = now_ms + every_s * 1000;
+    }
+    if (now_ms < p->next_sign_ms)
+        return;
+    signs = (now_ms - p->message_ms) / (every_s * 1000);
+    if (catches_up(p, own)) {
+        snprintf(message, CLI_TEXT_LEN, "replaying WAL at %s, %" PRIu64 " MB behind the primary",
+                 member_text(own, "replay_lsn"), member_count(own, "replay_lag") >> 20);
+    } else if (operation_advances(own)) {
+        text_append(message, CLI_TEXT_LEN, " (still working after %" PRIu64 " s)", signs * every_s);
+    } else {
+        return;
+    }
+    p->next_sign_ms = p->message_ms + (signs + 1) * every_s * 1000;
+}

@@ -1,0 +1,25 @@
+/* Describes what a joining member does, from its row of /cluster. setup_wait() gives up when no new message comes, so
+ * work that advances must yield new messages, and work that is stuck or keeps failing must not. */
+#ifndef PGQUORUM_CLI_JOIN_PROGRESS_H
+#define PGQUORUM_CLI_JOIN_PROGRESS_H
+
+#include "cli/internal.h"
+#include "jobs/common/pace.h"
+#include "pgquorum/base/json.h"
+
+struct join_progress { /* starts zeroed, except for timeout_s */
+    unsigned timeout_s;
+    struct pace pace; /* of the base backup */
+    uint64_t copied_mb;
+    const char *left;
+    char message[CLI_TEXT_LEN]; /* the last one, without signs of work */
+    uint64_t message_ms, next_sign_ms;
+    uint64_t replayed_lsn, replay_lag; /* the furthest position and the least lag that were reported */
+};
+
+/* The base backup's progress, or else the agent's reason. */
+void join_describe_task(struct join_progress *p, const json_t *own, char message[CLI_TEXT_LEN]);
+/* If the message has stayed the same for a while but the member's work advances, appends that. */
+void join_add_signs_of_work(struct join_progress *p, const json_t *own, uint64_t now_ms, char message[CLI_TEXT_LEN]);
+
+#endif

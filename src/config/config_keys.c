@@ -230,6 +230,7 @@ static const struct config_key keys[] = {
     {"postgresql.create_replica_methods", KEY_TEXTS, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.create_replica_method", KEY_TEXTS, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.basebackup", KEY_OPTIONS, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
+    {"postgresql.gentle_basebackup", KEY_BOOL, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
 
     {"bootstrap", KEY_SECTION, KEY_OPEN, AT(bootstrap), 0, 0, 0, NULL, NULL},
     {"bootstrap.method", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},

@@ -15,5 +15,6 @@ add_library(os STATIC
   program.c
   sqlrun.c
   systemd.c
-  tcp.c)
+  tcp.c
+  tcp_window.c)
 target_link_libraries(os PUBLIC base dep_pq)

@@ -100,6 +100,8 @@ bool pgconf_is_custom(const char *name);
  * skipped and named in `refused` (may be NULL). */
 void pgconf_options(const json_t *options, const char *const *forbidden, struct buf *out,
                     unsigned *n, struct buf *refused);
+/* Whether such options have one of these names, which end with NULL. */
+bool pgconf_has_option(const json_t *options, const char *const *names);
 /* The WAL directory that such options for initdb or pg_basebackup name, "" none. */
 void pgconf_waldir(const json_t *options, char *ret, size_t len);
 /* Where pg_basebackup with these options puts the tablespace that the source has at `location`. */

@@ -392,6 +392,7 @@ json_t *defaults_new_cluster(struct setup *s, uint64_t memory_mb)
     json_object_set_new(section_at(description, "config.bootstrap"), "initdb", initdb_options(s));
     json_object_set_new(section_at(description, "config.bootstrap.dcs.postgresql"), "pg_hba", new_rules(s));
     json_object_set_new(section_at(description, "config.bootstrap.dcs.postgresql"), "standby_feedback", json_true());
+    json_object_set_new(section_at(description, "config.bootstrap.dcs.postgresql"), "gentle_basebackup", json_true());
     parameters = section_at(description, "config.bootstrap.dcs.postgresql.parameters");
     json_object_set_new(parameters, "password_encryption", json_string(INIT_METHOD));
     json_object_set_new(parameters, "log_line_prefix", json_string("%m [%p] %q%e %u@%d "));

@@ -753,6 +753,16 @@ void pgconf_options(const json_t *options, const char *const *forbidden, struct 
     }
 }
 
+bool pgconf_has_option(const json_t *options, const char *const *names)
+{
+    buf_auto words = {.max = 1 << 16};
+    unsigned all = 0, others = 0;
+
+    pgconf_options(options, NULL, &words, &all, NULL);
+    pgconf_options(options, names, &words, &others, NULL);
+    return others < all;
+}
+
 void pgconf_waldir(const json_t *options, char *ret, size_t len)
 {
     static const char option[] = "--waldir=/";

@@ -19,8 +19,11 @@
 #include "agent/postgres/ops/tablespaces.h"
 #include "agent/postgres/pg.h"
 #include "dispatch.h"
+#include "os/child.h"
+#include "os/tcp_window.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -34,6 +37,10 @@ struct clone {
     bool made_room;         /* the old data was removed before the copy was complete */
     bool spares;            /* there is old data, and it must outlast the copy (S66) */
     bool has_programs;      /* of the source's version */
+    bool compresses;        /* the running pg_basebackup has our option for that */
+    bool cannot_compress;   /* an attempt has shown it */
+    bool limits_window;     /* of the running pg_basebackup */
+    struct tcp_window window;
 };
 OP_STATE(struct clone, NULL);
 
@@ -109,6 +116,14 @@ static bool no_room(const struct pg *pg)
            strstr(words, ":  ") == NULL; /* follows the severity, in every language */
 }
 
+/* Either side may be built without zstd. The source's message can be translated, but names the method. */
+static bool compression_failed(const struct pg *pg)
+{
+    const char *words = pg->op.result.errmsg;
+
+    return self(pg)->compresses && (strcasestr(words, "zstd") != NULL || strstr(words, "compress") != NULL);
+}
+
 static void clone_synced(struct pg *pg, int err)
 {
     char path[PG_PATH_LEN];
@@ -146,6 +161,10 @@ static void clone_copied(struct pg *pg, int err)
         refuse_to_delete(pg, "the disk cannot hold both");
     } else if (!self(pg)->made_room && no_room(pg)) {
         make_room(pg);
+    } else if (compression_failed(pg)) {
+        log_warning(pg->cfg.log, "repeating the base backup without compression");
+        self(pg)->cannot_compress = true;
+        try_method(pg, 0);
     } else {
         self(pg)->method++;
         self(pg)->without_directory = false;
@@ -159,9 +178,37 @@ static const char *const basebackup_forbidden[] = {
     "pgdata", "format", "wal-method", "xlog-method", "gzip",     "version",
     "dbname", "host",   "port",       "username",    "password", NULL};
 
+static bool is_gentle(const struct pg *pg)
+{
+    return pgconf_setting_bool(pg->config->postgresql.settings, pg->dynamic, "gentle_basebackup", false);
+}
+
+/* The source has the version of our programs. */
+static bool wants_compression(const struct pg *pg)
+{
+    enum { COMPRESSION_SINCE = 15 };
+
+    return is_gentle(pg) && pg->binary_major >= COMPRESSION_SINCE && !self(pg)->cannot_compress &&
+           !pgconf_has_option(pg_setting(pg, "basebackup"), (const char *const[]){"compress", NULL});
+}
+
+static void limit_window(struct pg *pg)
+{
+    if (!self(pg)->limits_window || pg->op.child == NULL ||
+        tcp_window_adjust(&self(pg)->window, child_pid(pg->op.child)))
+        return;
+    log_info(pg->cfg.log, "cannot limit the TCP window of pg_basebackup (%s); on a slow link it may delay commits",
+             strerror(errno));
+    self(pg)->limits_window = false;
+}
+
 static void progress_line(struct pg *pg, bool is_error, const char *line)
 {
-    if (is_error && !op_progress(pg, line) && strstr(line, "error") != NULL)
+    if (!is_error)
+        return;
+    if (op_progress(pg, line))
+        limit_window(pg);
+    else if (strstr(line, "error") != NULL)
         errmsg_set(pg->op.result.errmsg, "%.400s", line);
 }
 
@@ -212,6 +259,11 @@ static void run_basebackup(struct pg *pg, int err)
     if (refused.len > 0)
         log_warning(pg->cfg.log, "postgresql.basebackup: ignored: %s", buf_cstr(&refused));
     argv[n++] = "--checkpoint=fast"; /* an own value comes behind it and wins */
+    self(pg)->window = (struct tcp_window){0};
+    self(pg)->limits_window = is_gentle(pg);
+    self(pg)->compresses = wants_compression(pg);
+    if (self(pg)->compresses)
+        argv[n++] = "--compress=server-zstd:1"; /* tests/bench/base-backup compares the methods */
     if (!program_syncs_copy(pg, "basebackup"))
         argv[n++] = "--no-sync";
     if (!wal_directory(pg, wal) && wal[0] != '\0') {
@@ -399,6 +451,7 @@ static void run_method(struct pg *pg, int err)
     if (op_return_if_error(pg, err))
         return;
     pg->op.result.errmsg[0] = '\0';
+    self(pg)->compresses = false;
     self(pg)->by_basebackup = is_basebackup(pg, name);
     if (self(pg)->by_basebackup)
         seq_tablespaces_claim(pg, run_basebackup);

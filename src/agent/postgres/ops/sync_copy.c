@@ -7,7 +7,6 @@
 #include "os/kernel.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/scoped.h"
 #include "pgquorum/pgdata/pgconf.h"
 
 #include <stdio.h>
@@ -22,12 +21,8 @@ struct sync_task {
 bool program_syncs_copy(const struct pg *pg, const char *program)
 {
     static const char *const sync_options[] = {"no-sync", "sync-method", NULL};
-    buf_auto words = {.max = 1 << 16};
-    unsigned all = 0, others = 0;
 
-    pgconf_options(pg_setting(pg, program), NULL, &words, &all, NULL);
-    pgconf_options(pg_setting(pg, program), sync_options, &words, &others, NULL);
-    return others < all;
+    return pgconf_has_option(pg_setting(pg, program), sync_options);
 }
 
 /* An owner who has chosen the method for PostgreSQL's starts has the same reasons here. */

@@ -1,0 +1,83 @@
+#include "tcp_window.h"
+
+#include "clock.h"
+#include "pgquorum/base/file_head.h"
+#include "pgquorum/base/text.h"
+
+#include <limits.h>
+#include <linux/tcp.h>
+#include <netinet/in.h>
+#include <stdio.h>
+#include <sys/param.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+enum { QUEUE_US = 10000, /* the delay that the download may add on a short link */
+       SAMPLE_MS = 500,  /* a rate over less time would be noise */
+       SEGMENTS_MIN = 8,
+       DESCRIPTORS_MAX = 32 };
+
+/* The window exceeds what the best rate so far needs, so a rate that only the window limits grows with each sample. It
+ * never shrinks, so other traffic cannot starve the download. */
+uint64_t tcp_window_next(struct tcp_window *w, struct tcp_sample sample)
+{
+    uint64_t elapsed_ms = sample.now_ms - w->sampled_ms, window;
+    bool has_rate = w->sampled_ms != 0 && sample.received > w->received;
+
+    if (w->sampled_ms != 0 && elapsed_ms < SAMPLE_MS)
+        return 0;
+    if (has_rate)
+        w->peak_rate = MAX(w->peak_rate, (sample.received - w->received) * 1000 / elapsed_ms);
+    w->sampled_ms = sample.now_ms;
+    w->received = sample.received;
+    if (!has_rate || sample.min_rtt_us == 0 || sample.min_rtt_us == UINT32_MAX)
+        return 0;
+    window = w->peak_rate * ((uint64_t)sample.min_rtt_us * 3 / 2 + QUEUE_US) / 1000000;
+    return MAX(window, (uint64_t)SEGMENTS_MIN * sample.segment_size);
+}
+
+/* Only sockets are copied, because closing the copy of a file's descriptor can wait for the disk. */
+static bool is_socket(int pid, int number)
+{
+    char path[64], target[16] = "";
+
+    snprintf(path, sizeof(path), "/proc/%d/fd/%d", pid, number);
+    return readlink(path, target, sizeof(target) - 1) > 0 && starts_with(target, "socket:");
+}
+
+/* False if it is no TCP socket. */
+static bool adjust(struct tcp_window *w, int fd)
+{
+    struct tcp_info info = {0};
+    socklen_t len = sizeof(info);
+    uint64_t window;
+
+    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0)
+        return false;
+    window = tcp_window_next(w, (struct tcp_sample){.now_ms = monotonic_ms(),
+                                                    .received = info.tcpi_bytes_received,
+                                                    .min_rtt_us = info.tcpi_min_rtt,
+                                                    .segment_size = info.tcpi_advmss});
+    if (window != 0)
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_WINDOW_CLAMP, &(int){(int)MIN(window, INT_MAX)}, sizeof(int));
+    return true;
+}
+
+bool tcp_window_adjust(struct tcp_window *w, int pid)
+{
+    fd_auto pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
+
+    for (int number = STDERR_FILENO + 1; pidfd >= 0 && number < DESCRIPTORS_MAX; number++) {
+        fd_auto fd = -1;
+
+        if (!is_socket(pid, number))
+            continue;
+        fd = (int)syscall(SYS_pidfd_getfd, pidfd, number, 0);
+        if (fd < 0)
+            return false;
+        if (adjust(w, fd))
+            break;
+    }
+    return true;
+}

@@ -5,7 +5,7 @@ target_compile_definitions(test_cli PRIVATE SAMPLE_HAPROXY="${CMAKE_SOURCE_DIR}/
 unit_test(test_dump_statements cli)
 unit_test(test_wait cli)
 unit_test(test_when cli)
-unit_test(test_pace jobs)
+unit_test(test_pace cli jobs)
 unit_test(test_secret_files base)
 unit_test(test_service_unit cli)
 unit_test(test_sizing cli)

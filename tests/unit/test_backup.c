@@ -115,6 +115,9 @@ static void add(const char *kind, enum procedure_state how, const char *argument
 static const char *after(uint64_t ms)
 {
     view.now_ms += ms;
+    view.term_age_ms += ms;
+    for (unsigned i = 0; i < MEMBERS; i++)
+        view.members[i].silent_ms += view.members[i].last_status != NULL ? ms : 0;
     while (newest()->state == PROCEDURE_RUNNING) {
         procedure_step_close(&step);
         procedure_next(&view, newest(), &watch, &step);
@@ -141,6 +144,19 @@ static void expect_said(const char *words)
     if (last == NULL || strstr(last, words) == NULL)
         fail_msg("the log is %s", newest()->log);
     json_decref(log);
+}
+
+static void fall_silent(unsigned member)
+{
+    view.members[member].status = NULL;
+    view.members[member].last_status = &s[member];
+}
+
+static void answer_again(unsigned member)
+{
+    view.members[member].status = &s[member];
+    view.members[member].last_status = NULL;
+    view.members[member].silent_ms = 0;
 }
 
 /* Up to the job on n1, with n0's server. */
@@ -351,11 +367,155 @@ static void test_a_lost_runner_is_waited_out(void **unused)
 {
     (void)unused;
     begin_backup();
-    view.members[1].status = NULL;
+    view.members[1].status = NULL; /* this node has never heard it */
+    after(0);
+    after(59000);
+    assert_string_equal(newest()->step, "pause");
+    after(1000);
+    expect_said("from the standby n2");
+}
+
+static void test_a_backup_outlives_a_short_silence(void **unused)
+{
+    uint64_t version;
+
+    (void)unused;
+    begin_backup();
+    report(1, "backup", "\"running\": true, \"progress\": \"at 5 %\"");
+    version = view.version;
+    for (unsigned member = 0; member < 2; member++) {
+        fall_silent(member);
+        assert_string_equal(after(59000), "backup");
+        answer_again(member);
+        assert_string_equal(after(0), "backup");
+    }
+    assert_int_equal(view.version, version);
+    assert_in_range(procedure_alone_ms(&state), 40000, 55000);
+
+    fall_silent(1);
+    after(60000);
+    expect_said("interrupted on member n1: it does not answer");
+    assert_int_equal(procedure_alone_ms(&state), 10000);
+    after(3000);
+    expect_said("from the standby n2");
+}
+
+static void test_a_failover_ends_a_backup_within_that_time(void **unused)
+{
+    (void)unused;
+    begin_backup();
+    fall_silent(0);
+    lead(2);
+    after(5000);
+    expect_said("n0 is no longer the primary");
+}
+
+static void test_a_silent_member_of_a_mixed_cluster_keeps_the_short_limits(void **unused)
+{
+    (void)unused;
+    state.members_nr = 1;
+    strcpy(state.members[0].version, "0.7.0");
+    begin_backup();
+    assert_int_equal(procedure_alone_ms(&state), 10000);
+    fall_silent(1);
     after(0);
     after(14000);
     assert_string_equal(newest()->step, "pause");
     after(1000);
+    expect_said("from the standby n2");
+}
+
+static void cancel_backup_of_silent_runner(void)
+{
+    struct state_procedure canceled;
+
+    begin_backup();
+    fall_silent(1);
+    canceled = *newest();
+    canceled.state = PROCEDURE_CANCELED;
+    apply(&canceled);
+}
+
+static void test_a_canceled_backup_of_a_silent_member_is_waited_out(void **unused)
+{
+    (void)unused;
+    cancel_backup_of_silent_runner();
+    add(PROCEDURE_BACKUP, PROCEDURE_RUNNING, "{\"type\": \"full\"}");
+    after(0);
+    after(59000);
+    assert_string_equal(step.waiting, "member n1: an earlier job may still run there");
+    after(1000);
+    expect_said("from the standby n2");
+}
+
+static void test_a_restore_waits_out_a_backup_that_could_expire(void **unused)
+{
+    (void)unused;
+    cancel_backup_of_silent_runner();
+    add(PROCEDURE_RESTORE, PROCEDURE_RUNNING, "{\"worker\": \"n2\", \"place\": \"" PLACE_BESIDE "\"}");
+    after(0);
+    after(59000);
+    assert_int_equal(procedure_at(newest()), FIRST_STEP);
+    after(1000);
+    assert_int_equal(procedure_at(newest()), RESTORE_ARCHIVE);
+}
+
+static void test_a_new_raft_leader_counts_the_silence_again(void **unused)
+{
+    (void)unused;
+    begin_backup();
+    fall_silent(1);
+    view.members[1].silent_ms = 3600000; /* only the link between these two was down */
+    view.term_age_ms = 0;
+    after(0);
+    after(59000);
+    assert_string_equal(newest()->step, "pause");
+    after(1000);
+    expect_said("from the standby n2");
+}
+
+static void test_a_member_that_is_long_gone_delays_no_backup(void **unused)
+{
+    (void)unused;
+    fall_silent(2);
+    view.members[2].silent_ms = view.term_age_ms = 60000;
+    begin_backup();
+}
+
+static void test_a_proof_outlives_a_short_silence(void **unused)
+{
+    (void)unused;
+    add(PROCEDURE_BACKUP_VERIFY, PROCEDURE_RUNNING, "{}");
+    report(0, "flush", "\"result\": {}");
+    after(0);
+    report(1, "prove", "\"running\": true, \"progress\": \"at 5 %\"");
+    fall_silent(1);
+    assert_string_equal(after(59000), "prove");
+    assert_string_equal(step.waiting, "member n1: it does not answer, but its work may go on");
+    after(1000);
+    assert_non_null(strstr(newest()->log, "Member n1 does not answer"));
+}
+
+static void test_a_scrub_outlives_a_short_silence(void **unused)
+{
+    struct state_procedure scrub = {.kind = PROCEDURE_SCRUB, .step = "read", .member = "n1"};
+
+    (void)unused;
+    apply(&scrub);
+    report(1, "scrub", "\"running\": true, \"progress\": \"at 5 %\"");
+    after(0);
+    fall_silent(1);
+    assert_string_equal(after(59000), "scrub");
+    after(1000);
+    assert_non_null(strstr(newest()->log, "member n1 is not ready: it does not answer"));
+}
+
+static void test_a_standby_whose_replay_is_paused_is_not_backed_up(void **unused)
+{
+    (void)unused;
+    s[1].replay_paused = true;
+    add(PROCEDURE_BACKUP, PROCEDURE_RUNNING, "{\"type\": \"full\"}");
+    after(0);
     expect_said("from the standby n2");
 }
 
@@ -1144,12 +1304,6 @@ static void test_setup_restarts_a_member_that_answers_again(void **unused)
     expect_said("restarting standby n1");
 }
 
-static void fall_silent(unsigned member)
-{
-    view.members[member].status = NULL;
-    view.members[member].just_silent = true;
-}
-
 static void test_setup_leaves_no_member_out_for_a_moments_silence(void **unused)
 {
     (void)unused;
@@ -1161,7 +1315,7 @@ static void test_setup_leaves_no_member_out_for_a_moments_silence(void **unused)
     assert_string_equal(after(0), "inspect");
     assert_string_equal(step.waiting, "member n2: it does not answer");
 
-    view.members[2].just_silent = false;
+    view.members[2].silent_ms = 10000;
     after(0);
     expect_said("Every running host has pgBackRest 2.45");
 }
@@ -1319,6 +1473,16 @@ int main(int argc, char **argv)
         TEST(test_a_standby_that_never_streams_is_given_up),
         TEST(test_a_failover_is_no_fault_of_the_standby),
         TEST(test_a_lost_runner_is_waited_out),
+        TEST(test_a_backup_outlives_a_short_silence),
+        TEST(test_a_failover_ends_a_backup_within_that_time),
+        TEST(test_a_silent_member_of_a_mixed_cluster_keeps_the_short_limits),
+        TEST(test_a_canceled_backup_of_a_silent_member_is_waited_out),
+        TEST(test_a_restore_waits_out_a_backup_that_could_expire),
+        TEST(test_a_new_raft_leader_counts_the_silence_again),
+        TEST(test_a_member_that_is_long_gone_delays_no_backup),
+        TEST(test_a_proof_outlives_a_short_silence),
+        TEST(test_a_scrub_outlives_a_short_silence),
+        TEST(test_a_standby_whose_replay_is_paused_is_not_backed_up),
         TEST(test_nothing_expires_during_a_restore),
         TEST(test_nothing_expires_during_an_upgrade),
         TEST(test_a_gap_starts_one_backup),

@@ -1,8 +1,15 @@
+/* How long work shows its progress, and tells slow from stuck. */
+
+#include "cli/join/progress.h"
+#include "jobs/common/archive_wait.h"
 #include "jobs/common/pace.h"
+#include "os/tcp_window.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdio.h>
+#include <sys/param.h>
 
 #include <cmocka.h>
 
@@ -20,9 +27,124 @@ static void the_time_left_follows_from_the_speed(void **state)
     assert_string_equal(pace_text(&p, 100, 16 << 20), "100% of 16 MB");
 }
 
+static void an_estimate_that_has_run_out_is_dropped(void **state)
+{
+    struct pace p = {0};
+
+    (void)state;
+    pace_text(&p, 10, 16 << 20);
+    p.first_ms -= 630000;
+    assert_string_equal(pace_text(&p, 55, 16 << 20), "55% of 16 MB, about 11 min left");
+    assert_false(pace_lapsed(&p));
+    p.lapse_ms = 1;
+    assert_true(pace_lapsed(&p));
+    assert_string_equal(pace_text(&p, 55, 16 << 20), "55% of 16 MB");
+    assert_false(pace_lapsed(&p));
+    assert_string_equal(pace_text(&p, 56, 16 << 20), "56% of 16 MB, about 11 min left");
+}
+
+static void an_archive_that_is_behind_is_told_from_a_dead_one(void **state)
+{
+    struct archive_wait w = {0};
+
+    (void)state;
+    assert_false(archive_wait_needs_sample(&w, 100000));
+    archive_wait_line(&w, "P00   INFO: check archive for prior segment 000000010000000000000009\n", 1000);
+    assert_int_equal(w.phase, ARCHIVE_BEFORE_FILES);
+    assert_false(archive_wait_needs_sample(&w, 2000));
+    assert_true(archive_wait_needs_sample(&w, 6000));
+    assert_false(archive_wait_sample(&w, "1", 6000));
+    assert_false(archive_wait_sample(&w, "", 30000)); /* the repository does not answer */
+    assert_true(archive_wait_sample(&w, "1", 61000));
+    assert_false(archive_wait_sample(&w, "2", 62000));
+    assert_false(archive_wait_sample(&w, "2", 121000));
+    assert_true(archive_wait_sample(&w, "2", 122000));
+    archive_wait_line(&w, "P00   INFO: check archive for segment(s) 1:2\n", 200000);
+    assert_int_equal(w.phase, ARCHIVE_AFTER_FILES);
+    archive_wait_line(&w, "P00   INFO: new backup label = 20270104-130252F\n", 201000);
+    assert_false(archive_wait_needs_sample(&w, 900000));
+}
+
+static const char *join_says(struct join_progress *p, unsigned second, const char *row)
+{
+    static char message[CLI_TEXT_LEN];
+    json_auto_t *own = json_from_text(row);
+
+    join_describe_task(p, own, message);
+    join_add_signs_of_work(p, own, 1000 + second * 1000, message);
+    return message;
+}
+
+#define STARTING(idle_ms) "{\"reason\": \"starting\", \"pgquorum\": {\"operation\": {\"idle_ms\": " #idle_ms "}}}"
+#define REPLAYING(lsn, lag) "{\"reason\": \"following\", \"replay_lsn\": \"" lsn "\", \"replay_lag\": " #lag "}"
+
+static void join_has_news_only_while_a_start_advances(void **state)
+{
+    struct join_progress p = {.timeout_s = 120};
+
+    (void)state;
+    for (unsigned began = 0; began < 200; began += 100) { /* a start that fails again says nothing new */
+        assert_string_equal(join_says(&p, began, STARTING(0)), "starting");
+        assert_string_equal(join_says(&p, began + 10, STARTING(900)), "starting (still working after 10 s)");
+        assert_string_equal(join_says(&p, began + 11, STARTING(900)), "starting");
+        assert_string_equal(join_says(&p, began + 21, STARTING(900)), "starting (still working after 20 s)");
+        assert_string_equal(join_says(&p, began + 40, STARTING(15000)), "starting");
+        assert_string_equal(join_says(&p, began + 90, "{\"reason\": \"failed\"}"), "failed");
+    }
+}
+
+static void join_has_news_only_while_replay_catches_up(void **state)
+{
+    struct join_progress p = {.timeout_s = 120};
+
+    (void)state;
+    join_says(&p, 0, REPLAYING("0/1", 104857600));
+    assert_string_equal(join_says(&p, 10, REPLAYING("0/2", 104857600)),
+                        "replaying WAL at 0/2, 100 MB behind the primary");
+    assert_string_equal(join_says(&p, 20, REPLAYING("0/2", 209715200)), "following");
+    assert_string_equal(join_says(&p, 30, REPLAYING("1/0", 209715200)),
+                        "replaying WAL at 1/0, 200 MB behind the primary");
+    assert_string_equal(join_says(&p, 40, REPLAYING("1/1", 1048576)), "replaying WAL at 1/1, 1 MB behind the primary");
+    assert_string_equal(join_says(&p, 50, REPLAYING("1/2", 2097152)), "following");
+}
+
+/* Returns the window after half a minute on a link of `rate` bytes a second. The download begins at 100 kB a second. */
+static uint64_t settled_window(uint64_t rate, uint32_t rtt_us)
+{
+    struct tcp_sample sample = {.now_ms = 1000, .min_rtt_us = rtt_us, .segment_size = 1448};
+    struct tcp_window w = {0};
+    uint64_t window = tcp_window_next(&w, sample);
+
+    assert_int_equal(window, 0);
+    for (unsigned second = 0; second < 30; second++) {
+        sample.now_ms += 1000;
+        sample.received += window == 0 ? 100000 : MIN(rate, window * 1000000 / rtt_us);
+        window = tcp_window_next(&w, sample);
+    }
+    sample.now_ms += 1000;
+    sample.received += 1000; /* other traffic has taken the link */
+    assert_int_equal(tcp_window_next(&w, sample), window);
+    return window;
+}
+
+static void the_window_fills_the_link_but_not_its_queue(void **state)
+{
+    (void)state;
+    assert_in_range(settled_window(5000000, 200), 1000, 5000000 / 50);
+    assert_in_range(settled_window(125000000, 100000), 12500000, 2 * 12500000);
+    assert_true(settled_window(100000, 200) >= 4 * 1448);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(the_time_left_follows_from_the_speed)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_time_left_follows_from_the_speed),
+        cmocka_unit_test(an_estimate_that_has_run_out_is_dropped),
+        cmocka_unit_test(an_archive_that_is_behind_is_told_from_a_dead_one),
+        cmocka_unit_test(join_has_news_only_while_a_start_advances),
+        cmocka_unit_test(join_has_news_only_while_replay_catches_up),
+        cmocka_unit_test(the_window_fills_the_link_but_not_its_queue),
+    };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

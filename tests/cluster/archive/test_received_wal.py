@@ -1,5 +1,6 @@
 """S193: a new primary archives the segments that it has received, and that the lost primary had not archived."""
 
+import fcntl
 import hashlib
 import os
 from pathlib import Path
@@ -82,6 +83,16 @@ def test_host_that_does_not_return(make_cluster):
     assert "cannot archive" not in former.log() and all(len(archived(cluster, name)) == 1 for name in names)
     insert(cluster, 4)
     assert_restorable(make_cluster, cluster, cluster.repository)
+
+
+def test_the_job_shares_no_lock_with_the_procedures(make_cluster):
+    cluster = backed_up_cluster(make_cluster, size=2, witness=True)
+    names, _ = three_unarchived_segments(cluster)
+    (successor,) = set(cluster.databases()) - {cluster.primary()}
+    with Path(successor.raft, "backup", "job.lock").open("rb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        lose_primary(cluster)
+        wait_for(lambda: all(archived(cluster, name) for name in names), "the three segments in the archive")
 
 
 def test_damaged_segment_is_left_out_and_reported(make_cluster):

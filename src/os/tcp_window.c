@@ -14,27 +14,43 @@
 #include <unistd.h>
 
 enum { QUEUE_US = 10000, /* the delay that the download may add on a short link */
+       QUEUE_MAX_MS = 250,
        SAMPLE_MS = 500,  /* a rate over less time would be noise */
        SEGMENTS_MIN = 8,
        DESCRIPTORS_MAX = 32 };
 
-/* The window exceeds what the best rate so far needs, so a rate that only the window limits grows with each sample. It
- * never shrinks, so other traffic cannot starve the download. */
+/* Enough for the best rate so far, and more. So a rate that only the window limits grows with each sample. */
+static uint64_t window_for_idle_link(const struct tcp_window *w, struct tcp_sample sample)
+{
+    uint64_t window = w->peak_rate * ((uint64_t)sample.min_rtt_us * 3 / 2 + QUEUE_US) / 1000000;
+
+    return MAX(window, (uint64_t)SEGMENTS_MIN * sample.segment_size);
+}
+
+/* If other traffic fills the queue, a small window would starve the download and help no commit. So the window also
+ * moves towards the size that yields half of the best rate. */
+static uint64_t window_for_half_rate(const struct tcp_window *w, uint64_t rate)
+{
+    double factor = MIN(2, (double)w->peak_rate / 2 / (double)rate);
+
+    return MIN((uint64_t)((double)w->bytes * factor), w->peak_rate * QUEUE_MAX_MS / 1000);
+}
+
 uint64_t tcp_window_next(struct tcp_window *w, struct tcp_sample sample)
 {
-    uint64_t elapsed_ms = sample.now_ms - w->sampled_ms, window;
-    bool has_rate = w->sampled_ms != 0 && sample.received > w->received;
+    uint64_t elapsed_ms = sample.now_ms - w->sampled_ms, rate = 0;
 
     if (w->sampled_ms != 0 && elapsed_ms < SAMPLE_MS)
         return 0;
-    if (has_rate)
-        w->peak_rate = MAX(w->peak_rate, (sample.received - w->received) * 1000 / elapsed_ms);
+    if (w->sampled_ms != 0 && sample.received > w->received)
+        rate = (sample.received - w->received) * 1000 / elapsed_ms;
     w->sampled_ms = sample.now_ms;
     w->received = sample.received;
-    if (!has_rate || sample.min_rtt_us == 0 || sample.min_rtt_us == UINT32_MAX)
+    if (rate == 0 || sample.min_rtt_us == 0 || sample.min_rtt_us == UINT32_MAX)
         return 0;
-    window = w->peak_rate * ((uint64_t)sample.min_rtt_us * 3 / 2 + QUEUE_US) / 1000000;
-    return MAX(window, (uint64_t)SEGMENTS_MIN * sample.segment_size);
+    w->peak_rate = MAX(w->peak_rate, rate);
+    w->bytes = MAX(window_for_idle_link(w, sample), window_for_half_rate(w, rate));
+    return w->bytes;
 }
 
 /* Only sockets are copied, because closing the copy of a file's descriptor can wait for the disk. */

@@ -11,6 +11,7 @@
 struct tcp_window { /* starts zeroed */
     uint64_t sampled_ms, received;
     uint64_t peak_rate; /* bytes a second */
+    uint64_t bytes;     /* the present window; 0 none yet */
 };
 
 /* What the kernel knows of the connection. */

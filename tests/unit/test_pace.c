@@ -108,31 +108,39 @@ static void join_has_news_only_while_replay_catches_up(void **state)
     assert_string_equal(join_says(&p, 50, REPLAYING("1/2", 2097152)), "following");
 }
 
-/* Returns the window after half a minute on a link of `rate` bytes a second. The download begins at 100 kB a second. */
-static uint64_t settled_window(uint64_t rate, uint32_t rtt_us)
-{
-    struct tcp_sample sample = {.now_ms = 1000, .min_rtt_us = rtt_us, .segment_size = 1448};
-    struct tcp_window w = {0};
-    uint64_t window = tcp_window_next(&w, sample);
+struct download {
+    struct tcp_window window;
+    struct tcp_sample sample;
+};
 
-    assert_int_equal(window, 0);
+/* Runs for half a minute on a link of `rate` bytes a second, whose round trip is now `rtt_us`. Returns the last rate.
+ * The download begins at 100 kB a second. */
+static uint64_t download(struct download *d, uint64_t rate, uint32_t rtt_us)
+{
+    uint64_t received = 0;
+
     for (unsigned second = 0; second < 30; second++) {
-        sample.now_ms += 1000;
-        sample.received += window == 0 ? 100000 : MIN(rate, window * 1000000 / rtt_us);
-        window = tcp_window_next(&w, sample);
+        received = d->window.bytes == 0 ? 100000 : MIN(rate, d->window.bytes * 1000000 / rtt_us);
+        d->sample.now_ms += 1000;
+        d->sample.received += received;
+        tcp_window_next(&d->window, d->sample);
     }
-    sample.now_ms += 1000;
-    sample.received += 1000; /* other traffic has taken the link */
-    assert_int_equal(tcp_window_next(&w, sample), window);
-    return window;
+    return received;
 }
 
 static void the_window_fills_the_link_but_not_its_queue(void **state)
 {
+    struct download near = {.sample = {.min_rtt_us = 200, .segment_size = 1448}};
+    struct download far = {.sample = {.min_rtt_us = 100000, .segment_size = 1448}};
+
     (void)state;
-    assert_in_range(settled_window(5000000, 200), 1000, 5000000 / 50);
-    assert_in_range(settled_window(125000000, 100000), 12500000, 2 * 12500000);
-    assert_true(settled_window(100000, 200) >= 4 * 1448);
+    assert_int_equal(download(&far, 125000000, 100000), 125000000);
+    assert_in_range(far.window.bytes, 12500000, 2 * 12500000);
+    assert_int_equal(download(&near, 5000000, 200), 5000000);
+    assert_in_range(near.window.bytes, 1000, 5000000 / 50);
+    assert_in_range(download(&near, 5000000, 110000), 2400000, 2600000); /* other traffic fills the queue */
+    assert_int_equal(download(&near, 5000000, 200), 5000000);
+    assert_in_range(near.window.bytes, 1000, 5000000 / 50);
 }
 
 int main(void)

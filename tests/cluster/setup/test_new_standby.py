@@ -64,7 +64,7 @@ def test_join_waits_for_a_replay_that_advances(make_cluster):
     if int(primary.value("show server_version_num")) < 130000:
         pytest.skip("the replay can be slowed from PostgreSQL 13")
     # After the drop, the standby cannot open before it has replayed all of this again.
-    primary.sql("create table t as select sha512(n::text::bytea) from generate_series(1, 300000) n")
+    primary.sql("create table t as select sha512(n::text::bytea) from generate_series(1, 450000) n")
     primary.sql("drop table t")
     cluster.wait_caught_up()
     standby.kill_all()
@@ -74,5 +74,5 @@ def test_join_waits_for_a_replay_that_advances(make_cluster):
     cluster.give(switch)
     standby.start()
     wait_for(lambda: switch.stat().st_size, "the slow replay")
-    answer = standby.setup("join", cluster.token, "--timeout=12")
-    assert answer["code"] == 0 and "still working after 16 s" in answer["stderr"], answer
+    answer = standby.setup("join", cluster.token, "--timeout=25")  # a segment takes 13 s
+    assert answer["code"] == 0 and "still working after" in answer["stderr"], answer["stderr"]

@@ -197,6 +197,7 @@ LAYERS = [
     Layer("bench-outage", RELEASE, ALONE, "root models minio", BENCH, benchmarks(
         "loaded --repeat 2", "power-cut", "archive --repeat 5", "pgbouncer --calm-seconds 10")),
     Layer("bench-writes", RELEASE, ALONE, "root models", BENCH, benchmarks("writes --minutes 5")),
+    Layer("bench-size", RELEASE, ALONE, "root models", BENCH, benchmarks("base-backup", "size --size 1000")),
     Layer("bench-warm", RELEASE, ALONE, "models", BENCH, benchmarks("warm")),
     Layer("bench-wal-size", RELEASE, ALONE, "root models minio", BENCH, benchmarks("wal-size")),
     Layer("bench-idle", RELEASE, ALONE, "models released-optimised", BENCH,

@@ -15,7 +15,7 @@
 
 enum { QUEUE_US = 10000, /* the delay that the download may add on a short link */
        QUEUE_MAX_MS = 250,
-       SAMPLE_MS = 500,  /* a rate over less time would be noise */
+       SAMPLE_MS = 500, /* a rate over less time would be noise */
        SEGMENTS_MIN = 8,
        DESCRIPTORS_MAX = 32 };
 

@@ -460,6 +460,19 @@ static void test_a_restore_waits_out_a_backup_that_could_expire(void **unused)
     assert_int_equal(procedure_at(newest()), RESTORE_ARCHIVE);
 }
 
+static void test_a_runner_that_was_removed_is_waited_out(void **unused)
+{
+    (void)unused;
+    begin_backup();
+    view.members[1] = view.members[2];
+    view.members_nr = 2;
+    after(0);
+    after(59000);
+    assert_string_equal(newest()->step, "pause");
+    after(1000);
+    expect_said("from the standby n2");
+}
+
 static void test_a_new_raft_leader_counts_the_silence_again(void **unused)
 {
     (void)unused;
@@ -1478,6 +1491,7 @@ int main(int argc, char **argv)
         TEST(test_a_silent_member_of_a_mixed_cluster_keeps_the_short_limits),
         TEST(test_a_canceled_backup_of_a_silent_member_is_waited_out),
         TEST(test_a_restore_waits_out_a_backup_that_could_expire),
+        TEST(test_a_runner_that_was_removed_is_waited_out),
         TEST(test_a_new_raft_leader_counts_the_silence_again),
         TEST(test_a_member_that_is_long_gone_delays_no_backup),
         TEST(test_a_proof_outlives_a_short_silence),

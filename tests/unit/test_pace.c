@@ -71,7 +71,7 @@ static const char *join_says(struct join_progress *p, unsigned second, const cha
     json_auto_t *own = json_from_text(row);
 
     join_describe_task(p, own, message);
-    join_add_signs_of_work(p, own, 1000 + second * 1000, message);
+    join_add_signs_of_work(p, own, member_text(own, "segment"), 1000 + second * 1000, message);
     return message;
 }
 
@@ -106,6 +106,9 @@ static void join_has_news_only_while_replay_catches_up(void **state)
                         "replaying WAL at 1/0, 200 MB behind the primary");
     assert_string_equal(join_says(&p, 40, REPLAYING("1/1", 1048576)), "replaying WAL at 1/1, 1 MB behind the primary");
     assert_string_equal(join_says(&p, 50, REPLAYING("1/2", 2097152)), "following");
+    assert_string_equal(join_says(&p, 60, "{\"reason\": \"following\", \"segment\": \"2\"}"),
+                        "replaying WAL segment 2; the standby accepts no connections yet");
+    assert_string_equal(join_says(&p, 70, "{\"reason\": \"following\", \"segment\": \"2\"}"), "following");
 }
 
 struct download {

@@ -54,17 +54,34 @@ void procedure_overlook_silence(struct procedure_view *v, const struct state_pro
     }
 }
 
-/* Whether the newest attempt at a backup has ended without a result. Only then can its job still run. */
-static bool backup_was_abandoned(const struct procedure_view *v)
+/* The record of the newest attempt at a backup, if that has ended without a result. Only its job can still run. */
+static const struct state_procedure *abandoned_backup(const struct procedure_view *v)
 {
     for (unsigned i = v->procedures->nr; i > 0; i--) {
-        json_auto_t *data = json_from_text(v->procedures->list[i - 1].data);
+        const struct state_procedure *p = &v->procedures->list[i - 1];
+        json_auto_t *data = json_from_text(p->data);
         struct backup_data backup = backup_data_of(data);
 
         if (backup.attempts > 0)
-            return backup.result == NULL;
+            return backup.result == NULL ? p : NULL;
     }
-    return false;
+    return NULL;
+}
+
+/* Whether the host that had this name ("" none) when `p` began was removed or replaced. Nobody hears it any more. */
+static bool has_left(const struct procedure_view *v, const struct state_procedure *p, const char *name)
+{
+    const struct state_member *m = state_find_member(v->state, name);
+
+    return name[0] != '\0' && (procedure_find(v, name) == NULL || (m != NULL && state_admission(m->node_id) > p->id));
+}
+
+static bool runner_may_have_left(const struct procedure_view *v, const struct state_procedure *p)
+{
+    json_auto_t *data = json_from_text(p->data);
+    struct backup_data backup = backup_data_of(data);
+
+    return has_left(v, p, backup.primary) || has_left(v, p, backup.standby);
 }
 
 /* A member that this node has not heard for long may have followed an earlier Raft leader until its last moment. */
@@ -85,7 +102,13 @@ static bool jobs_ended(struct procedure_call *c, uint64_t limit_ms)
 
 bool procedure_abandoned_backup_ended(struct procedure_call *c)
 {
-    return !all_are_patient(c->view->state) || !backup_was_abandoned(c->view) || jobs_ended(c, SILENCE_MS);
+    const struct state_procedure *p = abandoned_backup(c->view);
+
+    if (p == NULL || !all_are_patient(c->view->state))
+        return true;
+    if (c->waited_ms < SILENCE_MS && runner_may_have_left(c->view, p))
+        return procedure_wait(c, NULL, "an earlier backup may still run on a host that was removed");
+    return jobs_ended(c, SILENCE_MS);
 }
 
 bool procedure_earlier_jobs_ended(struct procedure_call *c)

@@ -177,7 +177,10 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
     else
         rv = 0;
     if (rv != 0) {
-        join_add_signs_of_work(ctx, standing.own, monotonic_ms(), progress);
+        char segment[NAME_LEN];
+
+        join_replayed_segment(setup->cli->config->postgresql.data_dir, segment);
+        join_add_signs_of_work(ctx, standing.own, segment, monotonic_ms(), progress);
         return rv;
     }
     report(setup, &standing, cluster);

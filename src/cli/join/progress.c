@@ -1,5 +1,9 @@
 #include "progress.h"
 
+#include "os/fs.h"
+#include "os/procfs.h"
+#include "pgdata/files/lock_file.h"
+#include "pgquorum/base/file_head.h"
 #include "pgquorum/base/text.h"
 
 #include <inttypes.h>
@@ -29,6 +33,26 @@ void join_describe_task(struct join_progress *p, const json_t *own, char message
              (int)json_integer_value(percent), mb, total_mb, p->left);
 }
 
+const char *join_replayed_segment(const char *data_dir, char ret[NAME_LEN])
+{
+    char path[PG_PATH_LEN], lock[2 * PG_PATH_LEN];
+    struct procfs_sample startup;
+    const char *title;
+    uint64_t ticks;
+    bool stale;
+    int postmaster = data_dir != NULL ? server_in(data_dir, &ticks, &stale) : 0;
+
+    ret[0] = '\0';
+    if (postmaster == 0 || !file_head(path_join(path, data_dir, "postmaster.pid"), lock, sizeof(lock)) ||
+        strstr(lock, "\nstarting") == NULL)
+        return ret;
+    procfs_sample(procfs_auxiliary(postmaster, "startup"), &startup);
+    title = strstr(startup.title, " recovering ");
+    if (title != NULL)
+        (void)sscanf(title, " recovering %24[0-9A-F]", ret);
+    return ret;
+}
+
 /* A standby that has caught up replays for ever, so then its replay says nothing about what is still awaited. */
 static bool catches_up(struct join_progress *p, const json_t *own)
 {
@@ -45,7 +69,7 @@ static bool catches_up(struct join_progress *p, const json_t *own)
     return true;
 }
 
-/* As while the copy is synced to the disk, or while PostgreSQL replays WAL before it accepts connections. */
+/* As while the copy is synced to the disk. */
 static bool operation_advances(const json_t *own)
 {
     const json_t *operation = json_object_get(json_object_get(own, "pgquorum"), "operation");
@@ -54,7 +78,8 @@ static bool operation_advances(const json_t *own)
 }
 
 /* An operation is described by its duration, so an attempt that fails and begins again repeats its messages. */
-void join_add_signs_of_work(struct join_progress *p, const json_t *own, uint64_t now_ms, char message[CLI_TEXT_LEN])
+void join_add_signs_of_work(struct join_progress *p, const json_t *own, const char *segment, uint64_t now_ms,
+                            char message[CLI_TEXT_LEN])
 {
     uint64_t every_s = MAX(SIGN_MIN_S, MIN(SIGN_MAX_S, p->timeout_s / 3));
     uint64_t signs;
@@ -67,7 +92,10 @@ void join_add_signs_of_work(struct join_progress *p, const json_t *own, uint64_t
     if (now_ms < p->next_sign_ms)
         return;
     signs = (now_ms - p->message_ms) / (every_s * 1000);
-    if (catches_up(p, own)) {
+    if (strcmp(segment, p->segment) > 0) {
+        snprintf(p->segment, sizeof(p->segment), "%s", segment);
+        snprintf(message, CLI_TEXT_LEN, "replaying WAL segment %s; the standby accepts no connections yet", segment);
+    } else if (segment[0] == '\0' && catches_up(p, own)) {
         snprintf(message, CLI_TEXT_LEN, "replaying WAL at %s, %" PRIu64 " MB behind the primary",
                  member_text(own, "replay_lsn"), member_count(own, "replay_lag") >> 20);
     } else if (operation_advances(own)) {

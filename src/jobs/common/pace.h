@@ -10,7 +10,7 @@
 struct pace { /* starts zeroed */
     uint64_t first_ms;
     double first_percent;
-    double percent;   /* at the last call */
+    double percent;    /* at the last call */
     uint64_t lapse_ms; /* when the estimate that was made at that percentage is used up; 0 none */
     char text[NAME_LEN], left[NAME_LEN];
 };

@@ -31,7 +31,7 @@ enum { ARGUMENTS_MAX = 64,
        OUTPUT_MAX = 64 << 20,
        MANIFEST_MAX = 1 << 30 };
 
-#define DEAD_ARCHIVE                                                                                               \
+#define DEAD_ARCHIVE                                                                                              \
     "the primary's WAL " PGBACKREST_NOT_ARCHIVED " the backup could begin, and the archive has received nothing " \
     "for a minute; see `pgquorum doctor`"
 

@@ -33,13 +33,14 @@ def test_a_backup_outlives_a_flap(make_cluster):
     primary = cluster.settle()
     with terminal(primary, "backup", "now", "--full") as process:
         runner, held = hold_backup(cluster)
+        job = job_processes(runner, "backup")[0]
         with thawing(held):
             runner.machine.pull_cable()
             wait_for(lambda: "its work may go on" in newest(primary, "backup")["waiting"], "the silence to show")
             time.sleep(20)  # the flap
             command("ip", "link", "set", runner.machine.port, "master", "lab")
             cluster.settle()
-            assert set(held) <= set(job_processes(runner, "backup"))
+            assert job_processes(runner, "backup")[0] == job
         said = process.stdout.read()
     assert said.count("Taking a full backup") == 1 and "is complete" in said, said
 

@@ -14,7 +14,7 @@ WRAPPER = """#!/bin/sh
 case "$*" in *--pgdata=*) echo "$*" | grep -o -e '--compress=[^ ]*' | paste -s >> {calls} ;; esac
 case "$*" in *zstd*)
     if [ -e {lacks_zstd} ]; then
-        echo 'pg_basebackup: error: invalid compression specification: this build does not support compression with ZSTD' >&2
+        echo 'pg_basebackup: error: this build does not support compression with ZSTD' >&2
         exit 1
     fi ;;
 esac
@@ -75,4 +75,4 @@ def test_join_waits_for_a_replay_that_advances(make_cluster):
     standby.start()
     wait_for(lambda: switch.stat().st_size, "the slow replay")
     answer = standby.setup("join", cluster.token, "--timeout=25")  # a segment takes 13 s
-    assert answer["code"] == 0 and "still working after" in answer["stderr"], answer["stderr"]
+    assert answer["code"] == 0 and "replaying WAL segment" in answer["stderr"], answer["stderr"]

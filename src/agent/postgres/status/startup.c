@@ -19,7 +19,6 @@
 
 #include <inttypes.h>
 #include <signal.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -167,7 +166,6 @@ static void server_changed(struct pg *pg)
     }
     watch->postmaster = pg->process.pid;
     watch->backlog_lsn = 0;
-    watch->recovering[0] = '\0';
     watch->process.pid = watch->restore.pid = 0;
     watch->restore_suspect = false;
 }
@@ -283,17 +281,6 @@ static bool process_worked(const struct pg *pg, const struct procfs_sample *now)
             (now->state == 'D' && now->switches != before->switches)); /* fsync: I/O completes, but counts no bytes */
 }
 
-/* A slow replay stays below the rates of process_worked(), but its title shows each further segment. */
-static bool reached_later_segment(struct startup_watch *watch, const char *title)
-{
-    const char *segment = strstr(title, "recovering ");
-
-    if (segment == NULL || strncmp(segment, watch->recovering, sizeof(watch->recovering) - 1) <= 0)
-        return false;
-    snprintf(watch->recovering, sizeof(watch->recovering), "%s", segment);
-    return true;
-}
-
 static void sample_done(struct pg *pg, struct job *job)
 {
     const struct sample_task *sample = (const struct sample_task *)(void *)job;
@@ -318,8 +305,6 @@ static void sample_done(struct pg *pg, struct job *job)
     }
     if (promoting(pg) && sample->runs_command && sample->restore.pid == 0)
         advance_note_recovery(pg); /* recovery_end_command: pg_ctl_timeout is its limit */
-    if (pg->facts.run == PG_RUN_STARTING && reached_later_segment(watch, sample->process.title))
-        advance_note(pg);
     watch->sample_ms = pg_now_ms(pg);
     watch->process = sample->process;
     watch->restore = sample->restore;

@@ -20,7 +20,6 @@ struct startup_watch {
     bool busy;
     int postmaster; /* that the samples belong to */
     struct procfs_sample process;
-    char recovering[sizeof("recovering 000000010000000000000001")]; /* the furthest that its title has shown */
     char upstream[NAME_LEN];
     uint64_t backlog_lsn; /* received before the upstream changed: replay must get there before streaming goes on */
     uint64_t sample_ms;

@@ -1317,6 +1317,25 @@ static void test_setup_restarts_a_member_that_answers_again(void **unused)
     expect_said("restarting standby n1");
 }
 
+static void test_a_restore_switches_only_after_the_received_wal_is_archived(void **unused)
+{
+    struct state_procedure restore = {.kind = PROCEDURE_RESTORE, .step = "promote", .member = "n1"};
+
+    (void)unused;
+    restore.arguments = (char[]){"{\"worker\": \"n1\", \"place\": \"" PLACE_BESIDE "\"}"};
+    apply(&restore);
+    s[0].holds_received_wal = true;
+    report(1, "restore_promote", "\"result\": {\"lsn\": 1}");
+    after(0);
+    after(590000);
+    assert_string_equal(step.waiting, "member n0: it archives the WAL from before its promotion");
+
+    strcpy(s[0].archive.error, "AccessDenied"); /* it would keep that WAL for ever */
+    procedure_step_close(&step);
+    procedure_next(&view, newest(), &watch, &step);
+    assert_true(step.changed);
+}
+
 static void test_setup_leaves_no_member_out_for_a_moments_silence(void **unused)
 {
     (void)unused;
@@ -1535,6 +1554,7 @@ int main(int argc, char **argv)
         TEST(test_setup_restarts_a_member_that_answers_again),
         TEST(test_a_restore_waits_for_a_former_primarys_backlog),
         TEST(test_a_proof_waits_for_the_wal_that_a_new_primary_has_received),
+        TEST(test_a_restore_switches_only_after_the_received_wal_is_archived),
         TEST(test_setup_leaves_no_member_out_for_a_moments_silence),
         TEST(test_a_restore_outlasts_a_moments_silence_of_the_primary),
         TEST(test_the_backlog_of_a_diverged_member_does_not_fail_a_restore),

@@ -152,6 +152,9 @@ bool procedure_settled(struct procedure_call *c); /* every member that answers h
 bool procedure_silence_lasts(struct procedure_call *c);
 /* No former primary still has WAL to archive, or the wait for that has ended. */
 bool procedure_backlogs_archived(struct procedure_call *c);
+/* The primary no longer archives its predecessor's WAL. A kind asks before it gives up that primary's data, because no
+ * later primary would archive that WAL (S193). */
+bool procedure_received_wal_archived(struct procedure_call *c);
 /* Asks the leader, which must have the turn, to switch over, and waits with the message `lack`. The procedure fails if
  * the switchover does. `candidate` is "" for any standby, and NULL if none can take over yet. */
 void procedure_hand_over(struct procedure_call *c, const char *candidate, const char *lack);

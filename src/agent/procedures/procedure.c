@@ -189,6 +189,17 @@ bool procedure_backlogs_archived(struct procedure_call *c)
     return true;
 }
 
+/* The primary's report has a deadline of its own (received_wal.c), except while archiving fails. */
+bool procedure_received_wal_archived(struct procedure_call *c)
+{
+    const struct procedure_member *primary = procedure_primary(c->view);
+
+    if (primary == NULL || !primary->status->holds_received_wal || primary->status->archive.error[0] != '\0')
+        return true;
+    c->working = true;
+    return procedure_wait(c, primary, "it archives the WAL from before its promotion");
+}
+
 /* Until all have the record, the leader's error may be that of an earlier procedure. */
 void procedure_hand_over(struct procedure_call *c, const char *candidate, const char *lack)
 {

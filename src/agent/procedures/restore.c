@@ -308,6 +308,8 @@ static void plan(struct procedure_call *c)
                   "`pgquorum doctor`), or give the target as a time (see `pgquorum backup list`)");
         return;
     }
+    if (has_place(c, PLACE_OVERWRITE) && c->view->members_nr == 1 && !procedure_received_wal_archived(c))
+        return;
     c->restore.plan = result;
     if (has_place(c, PLACE_BESIDE))
         begin(c, TRANSITION_BEGIN_BESIDE);
@@ -413,7 +415,7 @@ static void promote(struct procedure_call *c)
     job.replaces = c->view->state->lock.timeline;
     job.plan = undo ? NULL : job.plan;
     result = run(c, "restore_promote", job, undo ? "the undo" : "the switch");
-    if (result == NULL || !unpaused(c) || !may_inherit(c, c->turn.name))
+    if (result == NULL || !unpaused(c) || !may_inherit(c, c->turn.name) || !procedure_received_wal_archived(c))
         return;
     promoted = restore_result_of(result);
     if (promoted.taken != 0 || !state_reservation_stands(c->view->state)) {

@@ -446,7 +446,7 @@ static void checkpoint(struct procedure_call *c)
         if (streams(m))
             (void)procedure_job(c, m, "upgrade_checkpoint", NULL);
     }
-    if (c->lack == NULL && procedure_silence_lasts(c) && is_calm(c))
+    if (c->lack == NULL && procedure_received_wal_archived(c) && procedure_silence_lasts(c) && is_calm(c))
         begin_conversion(c);
 }
 

@@ -76,7 +76,7 @@ static const char *join_says(struct join_progress *p, unsigned second, const cha
 }
 
 #define STARTING(idle_ms) "{\"reason\": \"starting\", \"pgquorum\": {\"operation\": {\"idle_ms\": " #idle_ms "}}}"
-#define REPLAYING(lsn, lag) "{\"reason\": \"following\", \"replay_lsn\": \"" lsn "\", \"replay_lag\": " #lag "}"
+#define REPLAYING(lag) "{\"reason\": \"following\", \"replay_lag\": " #lag "}"
 
 static void join_has_news_only_while_a_start_advances(void **state)
 {
@@ -98,17 +98,18 @@ static void join_has_news_only_while_replay_catches_up(void **state)
     struct join_progress p = {.timeout_s = 120};
 
     (void)state;
-    join_says(&p, 0, REPLAYING("0/1", 104857600));
-    assert_string_equal(join_says(&p, 10, REPLAYING("0/2", 104857600)),
-                        "replaying WAL at 0/2, 100 MB behind the primary");
-    assert_string_equal(join_says(&p, 20, REPLAYING("0/2", 209715200)), "following");
-    assert_string_equal(join_says(&p, 30, REPLAYING("1/0", 209715200)),
-                        "replaying WAL at 1/0, 200 MB behind the primary");
-    assert_string_equal(join_says(&p, 40, REPLAYING("1/1", 1048576)), "replaying WAL at 1/1, 1 MB behind the primary");
-    assert_string_equal(join_says(&p, 50, REPLAYING("1/2", 2097152)), "following");
-    assert_string_equal(join_says(&p, 60, "{\"reason\": \"following\", \"segment\": \"2\"}"),
+    join_says(&p, 0, REPLAYING(102400000));
+    assert_string_equal(join_says(&p, 10, REPLAYING(102400000)), "replaying WAL, 100000 kB behind the primary");
+    assert_string_equal(join_says(&p, 20, REPLAYING(102400000)), "following");
+    assert_string_equal(join_says(&p, 30, REPLAYING(307200000)),
+                        "the primary writes WAL faster than this standby receives or replays it");
+    assert_string_equal(join_says(&p, 40, REPLAYING(204800000)), "replaying WAL, 200000 kB behind the primary");
+    assert_string_equal(join_says(&p, 50, REPLAYING(1024)), "replaying WAL, 1 kB behind the primary");
+    assert_string_equal(join_says(&p, 60, REPLAYING(4096)), "following");
+    assert_string_equal(join_says(&p, 61, REPLAYING(2048)), "following");
+    assert_string_equal(join_says(&p, 70, "{\"reason\": \"following\", \"segment\": \"2\"}"),
                         "replaying WAL segment 2; the standby accepts no connections yet");
-    assert_string_equal(join_says(&p, 70, "{\"reason\": \"following\", \"segment\": \"2\"}"), "following");
+    assert_string_equal(join_says(&p, 80, "{\"reason\": \"following\", \"segment\": \"2\"}"), "following");
 }
 
 struct download {

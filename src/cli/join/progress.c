@@ -53,20 +53,22 @@ const char *join_replayed_segment(const char *data_dir, char ret[NAME_LEN])
     return ret;
 }
 
-/* A standby that has caught up replays for ever, so then its replay says nothing about what is still awaited. */
-static bool catches_up(struct join_progress *p, const json_t *own)
+/* Returns false if the lag is no news. That of a standby which has caught up goes up and down for ever. */
+static bool describe_lag(struct join_progress *p, const json_t *own, char message[CLI_TEXT_LEN])
 {
-    uint64_t lag = member_count(own, "replay_lag"), lsn;
-    unsigned high, low;
+    uint64_t lag = member_count(own, "replay_lag");
+    bool is_far = lag >= FAR_BEHIND, falls = lag < p->lag, grows = p->lag != 0 && lag > p->lag;
+    bool is_least = p->least_lag == 0 || lag < p->least_lag;
 
-    if (lag == 0 || sscanf(member_text(own, "replay_lsn"), "%X/%X", &high, &low) != 2)
+    if (lag == 0)
         return false;
-    lsn = (uint64_t)high << 32 | low;
-    if (lsn <= p->replayed_lsn || (p->replay_lag != 0 && lag >= p->replay_lag && lag < FAR_BEHIND))
-        return false;
-    p->replayed_lsn = lsn;
-    p->replay_lag = p->replay_lag != 0 ? MIN(p->replay_lag, lag) : lag;
-    return true;
+    p->lag = lag;
+    p->least_lag = is_least ? lag : p->least_lag;
+    if (is_least || (is_far && falls))
+        snprintf(message, CLI_TEXT_LEN, "replaying WAL, %" PRIu64 " kB behind the primary", lag >> 10);
+    else if (is_far && grows)
+        snprintf(message, CLI_TEXT_LEN, "the primary writes WAL faster than this standby receives or replays it");
+    return is_least || is_far;
 }
 
 /* As while the copy is synced to the disk. */
@@ -95,12 +97,9 @@ void join_add_signs_of_work(struct join_progress *p, const json_t *own, const ch
     if (strcmp(segment, p->segment) > 0) {
         snprintf(p->segment, sizeof(p->segment), "%s", segment);
         snprintf(message, CLI_TEXT_LEN, "replaying WAL segment %s; the standby accepts no connections yet", segment);
-    } else if (segment[0] == '\0' && catches_up(p, own)) {
-        snprintf(message, CLI_TEXT_LEN, "replaying WAL at %s, %" PRIu64 " MB behind the primary",
-                 member_text(own, "replay_lsn"), member_count(own, "replay_lag") >> 20);
     } else if (operation_advances(own)) {
         text_append(message, CLI_TEXT_LEN, " (still working after %" PRIu64 " s)", signs * every_s);
-    } else {
+    } else if (segment[0] != '\0' || !describe_lag(p, own, message)) {
         return;
     }
     p->next_sign_ms = p->message_ms + (signs + 1) * every_s * 1000;

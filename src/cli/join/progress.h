@@ -14,8 +14,8 @@ struct join_progress { /* starts zeroed, except for timeout_s */
     const char *left;
     char message[CLI_TEXT_LEN]; /* the last one, without signs of work */
     uint64_t message_ms, next_sign_ms;
-    uint64_t replayed_lsn, replay_lag; /* the furthest position and the least lag that were reported */
-    char segment[NAME_LEN];            /* the furthest that was reported */
+    uint64_t lag, least_lag; /* of the replay, at the last sign and at any; 0 unknown */
+    char segment[NAME_LEN];  /* the furthest that was reported */
 };
 
 /* The base backup's progress, or else the agent's reason. */

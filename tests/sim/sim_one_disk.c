@@ -8,6 +8,8 @@
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/sync.h"
 
+#include <string.h>
+
 /* docs/reference/elections.md: "That ends after 3 seconds without progress, and after 2 minutes at the latest." */
 enum {
     NO_PROGRESS_MS = 3000,
@@ -20,7 +22,7 @@ void sim_one_disk_closed(const struct sim_node *primary)
 {
     struct sim *s = primary->sim;
 
-    s->one_disk = (struct sim_one_disk){.closed_ms = s->world.now_ms};
+    s->one_disk = (struct sim_one_disk){.closed = primary, .closed_ms = s->world.now_ms};
     for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
         struct sim_awaited *a = &s->one_disk.nodes[n->index];
 
@@ -69,10 +71,30 @@ static bool another_was_missing(const struct sim *s, const struct sim_node *awai
     return s->one_disk.lease_expired;
 }
 
+/* A primary's last change of the set can be committed after its host is lost. A standby that it has removed was not
+ * synchronous at its end, and no successor can know that it had been listed. */
+static void follow_last_change(struct sim *s)
+{
+    const struct sim_node *closed = s->one_disk.closed;
+    const struct state_sync *set;
+
+    if (closed == NULL || closed->agent_up)
+        return;
+    set = sim_check_set(s);
+    if (strcmp(set->primary, closed->name) != 0 || set->standbys_nr == 0)
+        return;
+    for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (!sync_lists(set, n->name))
+            s->one_disk.nodes[n->index].synchronous = false;
+    }
+}
+
 void sim_one_disk_step(struct sim *s)
 {
     const struct sim_node *primary = s->one_disk.primary;
 
+    if (primary == NULL)
+        follow_last_change(s);
     for (const struct sim_node *n = s->nodes; primary != NULL && n < s->nodes + s->nodes_nr; n++) {
         struct sim_awaited *a = &s->one_disk.nodes[n->index];
         uint64_t position = n->pg.data.flush_lsn + n->pg.data.replay_lsn;

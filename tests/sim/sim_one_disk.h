@@ -28,6 +28,7 @@ struct sim_awaited {
 struct sim_one_disk {
     bool lease_expired;             /* since a primary was last open */
     const struct sim_node *primary; /* NULL: none has opened since the last one closed */
+    const struct sim_node *closed;  /* the one before it */
     uint64_t closed_ms, opened_ms;
     struct sim_awaited nodes[SIM_NODES_MAX];
 };

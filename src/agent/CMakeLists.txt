@@ -125,6 +125,7 @@ target_sources(core PRIVATE
   vip/vip_connections.c
   slots/slots_plan.c
   slots/copy_progress.c
+  slots/slots_automatic.c
   slots/slots_awaited.c
   slots/slots_laggard.c
   slots/slots_members.c

@@ -53,6 +53,7 @@ void agent_run(struct agent *a)
         return;
     a->dirty = false;
     agent_load_dynconf(a);
+    agent_load_automatic_slots(a);
     dcs_follow_ttl(a->cfg.dcs, a->dynconf.ttl_ms);
     agent_gather(a, &a->view);
     agent_observe(a, &a->view);

@@ -34,7 +34,7 @@ static bool is_owned(const struct field *f)
 /* First element of an array field, in place or owned (NULL when none). */
 static char *elements(const struct field *f, const char *at)
 {
-    return is_owned(f) ? load_pointer(at) : (char *)at;
+    return is_owned(f) || f->kind == FIELD_OWNED_REVISIT ? load_pointer(at) : (char *)at;
 }
 
 static void encode_text(const struct field *f, const char *text, size_t len, size_t most, struct buf *out)
@@ -100,6 +100,7 @@ void field_encode(const struct field *f, const void *object, struct buf *out)
     case FIELD_ARRAY:
     case FIELD_OWNED_ARRAY:
     case FIELD_REVISIT:
+    case FIELD_OWNED_REVISIT:
         encode_array(f, object, out);
         break;
     case FIELD_CUSTOM:
@@ -146,11 +147,12 @@ static int decode_owned_text(const struct field *f, struct reader *r, void *at)
 static int decode_array(const struct field *f, struct reader *r, char *base)
 {
     uint32_t count = reader_u32(r);
+    bool revisits = f->kind == FIELD_REVISIT || f->kind == FIELD_OWNED_REVISIT;
     char *at = base + f->at, *first;
     int rv;
 
     /* Every element takes a byte at least: a lying count is refused before memory is asked for. */
-    if (r->failed || count > f->max || count > r->left || (f->kind == FIELD_REVISIT && count != *count_of(f, base)))
+    if (r->failed || count > f->max || count > r->left || (revisits && count != *count_of(f, base)))
         return ERR_MALFORMED;
     if (f->kind == FIELD_OWNED_ARRAY && count > 0) {
         first = calloc(count, f->size);
@@ -206,6 +208,7 @@ int field_decode(const struct field *f, struct reader *r, void *object)
     case FIELD_ARRAY:
     case FIELD_OWNED_ARRAY:
     case FIELD_REVISIT:
+    case FIELD_OWNED_REVISIT:
         return decode_array(f, r, object);
     case FIELD_CUSTOM:
     case FIELD_END:

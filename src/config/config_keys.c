@@ -308,6 +308,7 @@ static const struct config_key keys[] = {
     {"bootstrap.dcs.vote_follows_primary", KEY_BOOL, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(vote_follows_primary), 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.returning_members", KEY_LIST, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.slots_strict", KEY_BOOL, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(slots_strict), 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.slots_automatic", KEY_BOOL, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(slots_automatic), 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.slots", KEY_MAP, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.permanent_slots", KEY_MAP, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.permanent_replication_slots", KEY_MAP, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},

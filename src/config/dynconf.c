@@ -29,6 +29,7 @@ const struct dynconf_default dynconf_new_defaults[] = {
     {"scrub_every", "604800", "look for damaged pages every week", false},
     {"auto_heal", "true", "heal damaged pages from a clean member", false},
     {"warm_standbys", "true", "keep the caches of its standbys warm", false},
+    {"slots_automatic", "true", NULL, false},
     {"scope_in_application_name", "true", "keep its source from taking it for one of that cluster's members", true},
     {NULL, NULL, NULL, false},
 };
@@ -228,6 +229,7 @@ static json_t *slot_normal(const json_t *value)
     bool decodable = text_in(value, "database") && text_in(value, "plugin");
     json_auto_t *slot = json_is_null(value) ? json_object() : json_deep_copy(value);
 
+    json_object_del(slot, "automatic"); /* only the agent marks a declaration so */
     if (json_object_get(slot, "type") == NULL)
         json_object_set_new(slot, "type", json_string(decodable ? "logical" : "physical"));
     if (member_is(slot, "type", "physical") || (member_is(slot, "type", "logical") && decodable))

@@ -39,6 +39,7 @@ static const struct guarded_key {
     {.name = "ignore_slots", .keep_slots = true},
     {.name = "member_slots_ttl", .keep_slots = true},
     {.name = "slots_strict"},
+    {.name = "slots_automatic"},
     {.name = "backup", .keep_wal = true},
     {.name = "backup.keep", .patch = "{\"backup\": {\"keep\": \"18250d\"}}"},
     {.name = "backup.full_every"},

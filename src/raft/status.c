@@ -74,6 +74,10 @@ static const struct {
     [SLOT_LAGGING] = {"lagging", "lags behind the consumer, which would get confirmed changes again after a failover; see "
                                  "this member's replay lag and PostgreSQL log"},
     [SLOT_GIVEN_UP] = {"given_up", "retains no WAL until its member streams or takes a base backup"},
+    [SLOT_NEW] = {"new", "not protected yet: the primary declares it when it has lasted 10 seconds"},
+    [SLOT_DEFERRED] = {"restart_deferred", "waits for a restart of this member, which happens at most once in ten minutes"},
+    [SLOT_NO_SPARE] = {"needs_restart", "needs a restart of this member, which would now leave commits on one disk: "
+                                        "use `pgquorum restart` when that suits you"},
 };
 _Static_assert(sizeof(conditions) / sizeof(conditions[0]) == SLOT_CONDITIONS, "each has its words");
 
@@ -289,6 +293,7 @@ static const struct field fields[] = {
     URGENT(holds_all, FIELD_BOOL),
     /* As one field, since few are left. Members that replicate to each other have the same byte order. */
     FIELD_WITH(AT_ONCE, origin, FIELD_BYTES, sizeof(struct timeline_origin)),
+    FIELD(unsynced_slots, FIELD_OBJECT),
     {.kind = FIELD_END},
 };
 

@@ -26,7 +26,7 @@ PASSWORD = "secret of the test"
 # What a bootstrap adds to the dynamic configuration (dynconf_new_defaults).
 NEW_DEFAULTS = {"primary_hang_timeout": 15, "boot_timeout": 30, "member_slots_protect_disk": True,
                 "session_switchover": True, "scrub_every": 604800, "auto_heal": True, "warm_standbys": True,
-                "scope_in_application_name": True}
+                "slots_automatic": True, "scope_in_application_name": True}
 
 # What a crash of ours or a sanitizer leaves in a log.
 BAD_WORDS = ("AddressSanitizer", "LeakSanitizer", "runtime error:", "Assertion `", "stack smashing")

@@ -52,6 +52,7 @@ struct pg_slot {
     enum slot_wal wal;
     uint64_t generation; /* our note in the slot's directory, which goes with the slot; 0 none; ... */
     uint32_t timeline;   /* ... and the one on which it was known to be decodable */
+    bool automatic;      /* the note says that the slot is its consumer's own (slots_automatic.h) */
     int active_pid;      /* 0 not in use */
     bool failover, synced; /* PostgreSQL 17 and newer */
 };
@@ -70,6 +71,7 @@ struct slot_want {
     bool awaited;      /* of a member whom consumers shall not get ahead of (PostgreSQL 17, docs/slots.md 5) */
     uint64_t keep_max; /* declared: bytes of WAL that it may keep ... */
     bool keep_drop;    /* ... before it is made anew; else that is only told */
+    bool automatic;    /* declared by a primary: only its consumer creates it */
 };
 
 enum { SLOT_WAL_FETCH = 128 << 20 }; /* bytes of older WAL that a standby fetches for copies of slots */
@@ -89,10 +91,11 @@ struct slot_step {
     bool logical;
     char database[NAME_LEN], plugin[NAME_LEN];
     bool unreserved;     /* CREATE: a physical slot that retains no WAL */
-    bool terminate;      /* DROP: end the session that uses it first (PostgreSQL 14 and newer) */
+    bool terminate;      /* DROP: end the session that uses it first */
     uint64_t lsn;        /* ADVANCE: to here. CLEAR_XMIN: a recent end of the WAL */
     uint64_t generation; /* NOTE, and CREATE unless it is 0: what to note in its directory, ... */
-    uint32_t timeline;   /* ... as in struct pg_slot */
+    uint32_t timeline;   /* ... as in struct pg_slot, ... */
+    bool automatic;      /* ... and so is this */
     const char *reason;  /* static words for the log, NULL: nothing to say */
 };
 

@@ -20,6 +20,7 @@ enum { SLOT_STEPS_MAX = SERVER_SLOTS_MAX }; /* all are known at once: some may f
 struct slots_promotion {
     uint64_t lsn;                       /* its own position when it got the lock; 0: it has all WAL of that primary */
     const struct member_status *former; /* that primary's last status, NULL none */
+    bool promised;                      /* its election has promised every commit that the synchronous standbys had */
 };
 
 struct slots_view {
@@ -39,8 +40,11 @@ struct slots_view {
     bool sync_off;             /* a standby: the user has turned sync_replication_slots off */
     bool upgraded;             /* state_holder_upgraded() */
     bool protect_disk;         /* member_slots_protect_disk */
+    bool keeps_automatic;      /* the holder: slots_automatic is on, and its consumers wait for the standbys */
+    bool adds_automatic;       /* ... and it may declare one more slot */
+    enum slot_condition automatic_turn; /* a standby: SLOT_TURN if it may restart for an automatic slot, else why not */
     struct volume wal_disk;
-    uint64_t now_ms;
+    uint64_t now_ms, wall_us;
     const struct state_status *status; /* the holder: the replicated record of its slots, NULL none; ... */
     bool unsettled;                    /* ... a proposal for it may still take effect */
     const struct slot_want *wanted;
@@ -94,6 +98,7 @@ struct slot_proof {
     struct copy_progress progress;
     uint64_t stalled_ms; /* a standby, PostgreSQL 17: since when only a restart seems to help the copy, 0 not */
     uint64_t unused_ms;  /* since when it has had an xmin that could be cleared, 0 not */
+    uint64_t new_ms;     /* the holder: since when it could have been declared automatically, 0 not */
 };
 struct slots_memory { /* zeroed at first; kept between calls */
     uint64_t epoch;
@@ -132,17 +137,20 @@ struct slots_plan {
     uint64_t replayed_lsn; /* a standby: it has the primary's WAL up to here, 0 unknown */
     bool restart;      /* a standby: copies wait for a restart, which would bring them */
     uint64_t restart_generation; /* the newest one of these */
+    bool restart_automatic; /* an automatic slot is among them */
     bool sync_stuck;   /* that restart takes the copies away from PostgreSQL's synchronization, which does not advance them */
     enum slots_alarm alarm; /* the holder: the worst of all slots, ... */
     char over[NAME_LEN];  /* ... the slot, of several the one that keeps the most WAL, "" none, ... */
     uint64_t over_bytes;  /* ... and how much it keeps */
     char given_up[NAME_LEN]; /* a member slot that these steps give up to protect the disk, "" none, ... */
     uint64_t given_up_bytes; /* ... and the WAL that it kept */
+    bool frees_wal;          /* they drop an automatic slot that was lost */
     char undeclared[REASON_LEN]; /* the holder: slots that are not declared and that nobody reads from, "a,b" */
     bool uncovered;    /* a standby: its feedback shall name no rows until the primary has let go of all for it */
     bool renewing;     /* the holder: a slot is getting a new generation, for which the replicated status is the evidence */
-    bool record;       /* the holder: `slot` is a generation that the replicated state does not know */
+    bool record;       /* the holder: `slot` is a generation that the replicated state does not know, ... */
     struct state_slot slot;
+    uint64_t replaces; /* ... and this the one that it has, 0 none */
 };
 
 void slots_plan(const struct slots_view *v, struct slots_memory *memory, struct slots_plan *ret);

@@ -14,6 +14,9 @@
 /* For member_status.ignored_slots. To be freed; NULL if `ignore_slots` matches none of this server's slots. */
 char *undeclared_ignored_text(const struct pg_facts *pg, const json_t *ignore);
 
+/* Whether a subscription has made this slot for the first copy of a table. */
+bool undeclared_for_first_copy(const char *name);
+
 /* Whether a change of the primary would cost a consumer this slot of the primary, whose ignored_slots are parsed in
  * `ignored`. A logical slot counts while it is unused too, because many consumers connect only now and then. */
 bool undeclared_at_risk(const json_t *ignored, const struct slot_status *slot);

@@ -20,6 +20,7 @@ enum field_kind {
     FIELD_OBJECT,     /* same, a JSON object in UTF-8; one that is too long is written as "" */
     FIELD_CUSTOM,     /* skipped: the owner of the table handles it */
     FIELD_REVISIT,    /* further fields of the elements of an earlier FIELD_ARRAY; the count is repeated */
+    FIELD_OWNED_REVISIT, /* same, of an earlier FIELD_OWNED_ARRAY */
     FIELD_ARRAY,      /* struct[max] in place, an unsigned at count_at says how many are used */
     FIELD_OWNED_ARRAY /* same, struct * allocated to the count */
 };

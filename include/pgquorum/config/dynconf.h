@@ -66,7 +66,8 @@ struct dynconf {
         unsigned start_s, length_s; /* UTC */
     } window;                       /* ours: maintenance_window; zero = none */
     bool slots_strict;            /* ours: nobody takes over who would lose a declared slot */
-    json_t *slots;           /* object or NULL: those that this kind of cluster keeps */
+    bool slots_automatic;         /* ours: the primary declares lasting logical slots */
+    json_t *slots;           /* object or NULL: those that this kind of cluster keeps; the agent adds automatic ones */
     json_t *slots_elsewhere; /* ... and the others, for when it becomes a standby cluster, or ceases to be one */
     json_t *ignore_slots;    /* array or NULL */
     json_t *standby_cluster; /* object or NULL: only when active */
@@ -109,7 +110,7 @@ static inline uint32_t dynconf_lease_ms(const struct dynconf *d, bool fractions)
 struct dynconf_default {
     const char *key;    /* NULL ends the table */
     const char *value;  /* JSON, and an argument of `edit-config -s` */
-    const char *effect; /* completes "This cluster does not ..." */
+    const char *effect; /* completes "This cluster does not ..."; NULL: another finding advises it when it matters */
     bool of_standby;    /* it has an effect only in a standby cluster, and that cluster's source notices it */
 };
 extern const struct dynconf_default dynconf_new_defaults[];

@@ -17,7 +17,7 @@
  * A command carries the format that introduced its type; COMMAND_FORMAT is the newest one known. To add a type, see
  * docs/internals/raft-storage.md, "Command formats". */
 
-enum { COMMAND_FORMAT = 3, COMMAND_TAGS_MAX = 8192 /* bytes of a member's tags as JSON */ };
+enum { COMMAND_FORMAT = 4, COMMAND_TAGS_MAX = 8192 /* bytes of a member's tags as JSON */ };
 
 enum command_type { /* on disk: never renumber or reuse */
     COMMAND_NOOP = 1,
@@ -55,10 +55,12 @@ enum command_type { /* on disk: never renumber or reuse */
     COMMAND_TOKEN = 32,     /* a new join token */
     COMMAND_TOKEN_REVOKE = 33,
     COMMAND_TOKEN_USE = 34, /* a host uses a token, before it gets any secret */
-    /* format 3 */
+    /* format 3, closed */
     COMMAND_PROCEDURE = 35, /* starts a procedure (ID 0) or replaces its record */
     COMMAND_CAUGHT_UP = 36, /* a member that a transition has barred is a standby like any other again */
     COMMAND_CONFIG_FRACTIONAL = 37, /* CONFIG that sets a fractional ttl; from then on, fractions are not rounded */
+    /* format 4 */
+    COMMAND_SLOT_AUTOMATIC = 38, /* SLOT that also sets or removes the automatic declaration; compare-and-set */
 };
 
 enum member_role { /* on disk and on the wire: never renumber */
@@ -80,6 +82,14 @@ enum {
     SLOT_RETAINED = 2, /* of a member that is not there: kept for member_slots_ttl */
     SLOT_AWAITED = 3,  /* of a member that has all that consumers of logical slots have seen; the holder's own entry,
                           which is the first: such members are kept account of */
+};
+
+/* The declaration that a primary has made for a consumer's own logical slot (agent/slots_automatic.h). */
+struct slot_declaration {
+    bool automatic; /* false: there is none, and the rest is zero */
+    char database[NAME_LEN], plugin[NAME_LEN];
+    uint64_t system_id; /* the last primary that served the slot had this database system ... */
+    uint32_t timeline;  /* ... and this timeline */
 };
 
 struct command {
@@ -209,7 +219,9 @@ struct command {
             uint64_t lsn, lost_lsn;
             uint64_t wall_us;
             char reason[REASON_LEN];
-        } slot;
+            uint64_t expected_generation;        /* SLOT_AUTOMATIC: of the record that it replaces, 0 none */
+            struct slot_declaration declaration; /* SLOT_AUTOMATIC */
+        } slot; /* SLOT, SLOT_AUTOMATIC */
         struct {
             uint64_t expected_version; /* of the record this one replaces, 0: none was ever written */
             char old_name[NAME_LEN], new_name[NAME_LEN]; /* both "": the order is taken back */

@@ -74,8 +74,11 @@ struct state_slot {
     uint32_t gaps;     /* generations replaced so far */
     uint64_t wall_us;
     char reason[REASON_LEN];
+    struct slot_declaration declaration;
 };
 
+/* An automatic slot has ended although its consumer has not dropped it. The record only remains to report that. */
+bool state_slot_lost(const struct state_slot *slot);
 /* S90. A takeover or recovery has ended this generation, and the next primary has yet to record another. */
 bool state_slot_recovered(const struct state_slot *slot);
 

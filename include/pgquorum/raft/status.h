@@ -67,6 +67,9 @@ enum slot_condition {
     SLOT_CLASH,        /* declared logical, with the name of a member's slot (1) */
     SLOT_LAGGING,      /* it would serve, but has not reached what the consumer confirmed seconds ago (11) */
     SLOT_GIVEN_UP,     /* a member's slot that retains no WAL until the member streams or takes a base backup */
+    SLOT_NEW,          /* the primary's: not declared yet, but it will be if it lasts */
+    SLOT_DEFERRED,     /* as SLOT_TURN, but this standby has restarted for an automatic slot too recently */
+    SLOT_NO_SPARE,     /* as SLOT_TURN, but no other standby would confirm commits meanwhile */
     SLOT_CONDITIONS
 };
 const char *slot_condition_name(enum slot_condition condition); /* "ready", "absent", ... for programs */
@@ -346,6 +349,7 @@ struct member_status {
     char *lost_slots;    /* logical ones that were not declared, and that this member's promotion has lost */
     /* Since 0.8.0. */
     bool holds_all; /* as in struct pg_facts */
+    char *unsynced_slots; /* like ignored_slots: logical ones that lack the failover option of PostgreSQL 17 */
 };
 
 void member_status_init(struct member_status *s);

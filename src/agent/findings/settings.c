@@ -33,7 +33,7 @@ void judge_settings(struct judgement *j, const struct judge_input *in)
     if (!pgconf_setting_bool(NULL, v->dynconf->postgresql, "background_workers", true))
         FINDING_ADD(j, background_jobs_off, NULL);
     for (const struct dynconf_default *setting = dynconf_new_defaults; setting->key != NULL; setting++) {
-        bool applies = !setting->of_standby || v->dynconf->standby_cluster != NULL;
+        bool applies = setting->effect != NULL && (!setting->of_standby || v->dynconf->standby_cluster != NULL);
 
         if (applies && dynconf_lacks_default(v->dynconf->document, setting))
             FINDING_ADD(j, default_missing, NULL, setting->effect, setting->key, setting->key, setting->value);

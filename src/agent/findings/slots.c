@@ -5,6 +5,7 @@
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/slots.h"
+#include "pgquorum/agent/slots_automatic.h"
 #include "pgquorum/agent/slots_members.h"
 #include "pgquorum/agent/slots_undeclared.h"
 #include "pgquorum/base/array.h"
@@ -24,13 +25,37 @@ enum { GAP_SHOWN_US = 600 * 1000 * 1000,
 
 static const char default_plugins[] = "pgoutput, test_decoding";
 
+/* A standby restarts for its copy by itself within seconds. These conditions last longer. */
+static void judge_automatic_copy(struct judgement *j, const struct forecast_member *m, const struct slot_status *slot)
+{
+    char advice[FINDING_TEXT_LEN];
+
+    if (slot->condition == SLOT_NO_SPARE) {
+        snprintf(advice, sizeof(advice),
+                 "the copy needs a restart, during which commits wait or are on one disk only. When that suits you: "
+                 "pgquorum restart %s",
+                 m->shown.name);
+    } else if (slot->condition == SLOT_DEFERRED) {
+        snprintf(advice, sizeof(advice), "it restarts for the copy within ten minutes; to have it now: pgquorum restart %s",
+                 m->shown.name);
+    } else if (slot->condition == SLOT_WAL_MISSING) {
+        snprintf(advice, sizeof(advice), "let the slot's consumer catch up, or drop the slot");
+    } else {
+        return;
+    }
+    finding_about(FINDING_ADD(j, slot_unprotected, m->shown.name, slot->name, m->shown.name, advice), "%s", slot->name)
+        ->grace_ms = GRACE_OPERATION_MS;
+}
+
 void judge_slots(struct judgement *j, const struct judge_input *in)
 {
     const struct ha_view *v = &in->forecast->view;
     const struct state *state = in->state;
 
     EACH_OF(state->slots, state->slots_nr, slot) {
-        if (slot->previous != 0 && clock_recent(slot->wall_us, GAP_SHOWN_US, v->wall_us))
+        if (state_slot_lost(slot))
+            finding_about(FINDING_ADD(j, slot_lost, NULL, slot->name, slot->reason), "%s", slot->name);
+        else if (slot->previous != 0 && clock_recent(slot->wall_us, GAP_SHOWN_US, v->wall_us))
             finding_about(FINDING_ADD(j, slot_gap, NULL, slot->name), "%s", slot->name);
     }
     EACH_MEMBER(in, m)
@@ -40,6 +65,8 @@ void judge_slots(struct judgement *j, const struct judge_input *in)
         EACH_OF(m->shown.status->slots, m->shown.status->slots_nr, slot) {
             if (json_object_get(v->dynconf->slots, slot->name) == NULL)
                 continue;
+            if (member_flag(json_object_get(v->dynconf->slots, slot->name), "automatic"))
+                judge_automatic_copy(j, m, slot);
             if (slot->condition == SLOT_LAGGING) {
                 finding_about(FINDING_ADD(j, slot_copy_lags, m->shown.name, slot->name, m->shown.name), "%s",
                               slot->name);
@@ -89,10 +116,12 @@ void judge_own_stalled_consumers(struct judgement *j, const struct judge_input *
 void judge_lost_slots(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
 {
     json_auto_t *lost = json_from_text(m->shown.status->lost_slots);
+    char reason[REASON_LEN];
 
     (void)in;
+    snprintf(reason, sizeof(reason), "it was not declared when %s became the primary", m->shown.name);
     EACH_KEY(lost, name) {
-        finding_about(FINDING_ADD(j, slot_lost, NULL, name, m->shown.name), "%s", name);
+        finding_about(FINDING_ADD(j, slot_lost, NULL, name, reason), "%s", name);
     }
 }
 
@@ -120,6 +149,16 @@ static void declaring_command(const struct pg_slot *slot, bool use_slots, struct
     buf_shell_word(ret, buf_cstr(&setting));
 }
 
+/* Whether turning slots_automatic on would declare this slot of the primary. */
+static bool setting_would_keep(const struct judge_input *in, const struct pg_slot *slot)
+{
+    const struct ha_view *v = &in->forecast->view;
+
+    return !v->dynconf->slots_automatic && automatic_possible(v->dynconf) && v->pg->holds_all &&
+           automatic_suits(slot, v->dynconf->ignore_slots) && json_object_size(v->dynconf->slots) < SLOTS_MAX &&
+           state_all_run(in->state, "0.8.0");
+}
+
 void judge_own_undeclared_slots(struct judgement *j, const struct judge_input *in)
 {
     const struct ha_view *v = &in->forecast->view;
@@ -136,11 +175,14 @@ void judge_own_undeclared_slots(struct judgement *j, const struct judge_input *i
         const struct slot_status *shown = member_status_slot(self->shown.status, slot->name);
         buf_auto command = {.max = FINDING_TEXT_LEN};
 
-        if (shown == NULL || !undeclared_at_risk(ignored, shown))
+        if (shown == NULL || shown->condition == SLOT_NEW || !undeclared_at_risk(ignored, shown))
             continue;
         if (++count > FINDINGS_OF_ONE_CAUSE)
             continue;
-        declaring_command(slot, v->dynconf->use_slots, &command);
+        if (setting_would_keep(in, slot))
+            buf_printf(&command, "pgquorum edit-config -s slots_automatic=true");
+        else
+            declaring_command(slot, v->dynconf->use_slots, &command);
         last = FINDING_ADD(j, slot_undeclared, v->name, slot->name,
                            slot->failover ? ", despite its failover option" : "", buf_cstr(&command));
         finding_about(last, "%s", slot->name);

@@ -4,6 +4,7 @@
 #include "pgquorum/agent/policy/lag.h"
 #include "pgquorum/agent/policy/recorded_status.h"
 #include "pgquorum/pgdata/pgparse.h"
+#include "pgquorum/agent/slots_automatic.h"
 #include "pgquorum/agent/slots_members.h"
 #include "pgquorum/agent/policy/upstream.h"
 #include "pgquorum/base/text.h"
@@ -194,9 +195,19 @@ static void want_declared(struct agent *a, struct wants *wants)
         want->logical = member_is(slot, "type", "logical");
         if (!want->logical)
             continue;
+        want->automatic = member_flag(slot, "automatic");
         snprintf(want->database, sizeof(want->database), "%s", json_string_value(json_object_get(slot, "database")));
         snprintf(want->plugin, sizeof(want->plugin), "%s", json_string_value(json_object_get(slot, "plugin")));
     }
+}
+
+void agent_load_automatic_slots(struct agent *a)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+
+    if (a->slots.merged_index != s->index && automatic_merge(&a->dynconf, s))
+        agent_slots_reload(a);
+    a->slots.merged_index = s->index;
 }
 
 /* ---- restarts that bring copies: one standby after the other ---- */
@@ -233,6 +244,21 @@ static void give_turn(struct agent *a, const struct dcs_peer *peers, unsigned pe
     snprintf(a->slots.turn, sizeof(a->slots.turn), "%s", a->dynconf.pause ? "" : turn);
 }
 
+/* Consumers that are set up together share one restart, since the next is ten minutes away. */
+static bool awaits_new_slots(struct agent *a, const struct member_status *primary)
+{
+    struct agent_slots *slots = &a->slots;
+
+    if (!slots->plan.restart_automatic) {
+        slots->restart_wanted_ms = 0;
+        return false;
+    }
+    if (slots->restart_wanted_ms == 0)
+        slots->restart_wanted_ms = a->view.now_ms;
+    return primary != NULL && a->view.now_ms < slots->restart_wanted_ms + AUTOMATIC_GATHER_MS &&
+           ANY_OF(primary->slots, primary->slots_nr, slot, slot->condition == SLOT_NEW);
+}
+
 static bool has_turn(struct agent *a, const struct member_status *primary)
 {
     struct agent_slots *slots = &a->slots;
@@ -240,7 +266,8 @@ static bool has_turn(struct agent *a, const struct member_status *primary)
 
     if (!slots->plan.restart)
         slots->restarted = (struct slots_restart){.ms = 0};
-    slots->restart = !v->asked.stop && slots_restart_due(&slots->plan, v->now_ms, v->lock.epoch, &slots->restarted);
+    slots->restart = !awaits_new_slots(a, primary) && !v->asked.stop &&
+                     slots_restart_due(&slots->plan, v->now_ms, v->lock.epoch, &slots->restarted);
     return slots->restart && primary != NULL && strcmp(primary->slots_turn, v->name) == 0;
 }
 
@@ -254,6 +281,8 @@ void agent_slots_restarting(struct agent *a)
                                 "says why): pgquorum advances them after this restart");
         slots->memory.sync_stuck = true;
     }
+    if (slots->plan.restart_automatic)
+        slots->automatic_restart_ms = v->now_ms;
     if (slots->restarted.epoch != v->lock.epoch || slots->restarted.generation != slots->plan.restart_generation)
         slots->restarted.times = 0;
     slots->restarted = (struct slots_restart){.ms = v->now_ms,
@@ -267,8 +296,15 @@ void agent_slots_restarting(struct agent *a)
 static void propose_generation(struct agent *a)
 {
     const struct state_slot *slot = &a->slots.plan.slot;
+    const struct state *s = dcs_state(a->cfg.dcs);
+    const struct state_slot *recorded = FIND_NAMED(s->slots, s->slots_nr, slot->name);
     struct command c = {.type = COMMAND_SLOT};
 
+    if (slot->declaration.automatic || (recorded != NULL && recorded->declaration.automatic)) {
+        c.type = COMMAND_SLOT_AUTOMATIC;
+        c.slot.expected_generation = a->slots.plan.replaces;
+        c.slot.declaration = slot->declaration;
+    }
     c.slot.epoch = a->view.lock.epoch;
     memcpy(c.slot.name, slot->name, sizeof(c.slot.name));
     c.slot.generation = slot->generation;
@@ -292,13 +328,18 @@ void agent_say_generations(struct agent *a)
     EACH_OF(s->slots, s->slots_nr, slot) {
         char from[LSN_LEN], to[LSN_LEN];
 
-        if (generation_logged(&a->slots, slot) || !a->view.raft.ready || slot->lsn == 0)
-            continue; /* said before, or by an earlier life of this agent; or it has not begun */
+        if (generation_logged(&a->slots, slot) || !a->view.raft.ready)
+            continue; /* said before, or by an earlier life of this agent */
+        if (state_slot_lost(slot))
+            log_warning(a->cfg.log, "replication slot %s is lost: %s. Its consumer must be resynchronized", slot->name,
+                        slot->reason);
+        if (slot->lsn == 0)
+            continue; /* it has not begun */
         lsn_text(slot->lost_lsn, from);
         lsn_text(slot->lsn, to);
         if (slot->previous == 0)
-            log_info(a->cfg.log, "replication slot %s: generation %" PRIu64 " begins at %s", slot->name,
-                     slot->generation, to);
+            log_info(a->cfg.log, "replication slot %s: generation %" PRIu64 " begins at %s%s", slot->name,
+                     slot->generation, to, slot->declaration.automatic ? "; it is declared automatically" : "");
         else if (slot->lost_lsn == slot->lsn)
             log_warning(a->cfg.log,
                         "replication slot %s has a new generation at %s (%" PRIu64 " after %" PRIu64 "): %s",
@@ -699,9 +740,11 @@ static void say_over(struct agent *a)
                   plan->over, mb);
     else if (plan->alarm == SLOTS_OVER)
         log_warning(a->cfg.log,
-                    "replication slot %s keeps %llu MB of WAL, more than its keep_max: start its consumer, or remove "
-                    "the slot from `slots`, before the disk is full",
-                    plan->over, mb);
+                    "replication slot %s keeps %llu MB of WAL, more than its keep_max: start its consumer, or %s, "
+                    "before the disk is full",
+                    plan->over, mb,
+                    member_flag(json_object_get(a->dynconf.slots, plan->over), "automatic") ? "drop the slot"
+                                                                                            : "remove the slot from `slots`");
     else
         log_warning(a->cfg.log,
                     "replication slot %s keeps %llu MB of WAL, more than max_wal_size: its consumer has stopped or is "
@@ -772,6 +815,17 @@ static void watch_undeclared(struct agent *a)
     }
 }
 
+/* For member_status.unsynced_slots. */
+static char *unsynced_text(const struct pg_facts *pg)
+{
+    json_auto_t *names = pg->server_version >= PG_SYNCS_SLOTS && !pg->recovery ? json_object() : NULL;
+
+    EACH_OF(pg->slots, pg->slots_nr, slot) {
+        json_add_true(names, slot->name, names != NULL && slot->logical && slot->generation != 0 && !slot->failover);
+    }
+    return json_object_size(names) > 0 ? json_dumps(names, JSON_COMPACT) : NULL;
+}
+
 static void await(struct agent *a, const struct wants *wants, const char *self)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
@@ -814,9 +868,9 @@ static void change(struct agent *a, const struct slot_step *steps, unsigned n)
 static void free_given_up(struct agent *a)
 {
     const struct slots_plan *plan = &a->slots.plan;
-    bool giving_up = plan->given_up[0] != '\0';
+    bool giving_up = plan->given_up[0] != '\0' || plan->frees_wal;
 
-    if (giving_up && !a->slots.giving_up) {
+    if (plan->given_up[0] != '\0' && !a->slots.giving_up) {
         log_warning(a->cfg.log,
                     "giving up replication slot %s: its member does not use it, and it keeps %" PRIu64
                     " MB of WAL. That member may need a new base backup; `pgquorum doctor` says why it does not stream",
@@ -857,7 +911,20 @@ static struct slots_promotion view_promotion(const struct agent *a, const char *
     if (a->slots.has_all_wal || status_is_from(s, self))
         return (struct slots_promotion){0};
     return (struct slots_promotion){.lsn = s->lock.grant_lsn,
-                                    .former = a->slots.heard_epoch + 1 == s->lock.epoch ? &a->slots.primary : NULL};
+                                    .former = a->slots.heard_epoch + 1 == s->lock.epoch ? &a->slots.primary : NULL,
+                                    .promised = a->grant.promised_epoch == s->lock.epoch && a->grant.promised_lsn != 0};
+}
+
+static void view_automatic(const struct agent *a, struct slots_view *view)
+{
+    const struct dynconf *d = &a->dynconf;
+    char why_not[REASON_LEN];
+
+    view->keeps_automatic = d->slots_automatic && automatic_possible(d) && a->view.pg->holds_all;
+    view->adds_automatic = view->holder && view->keeps_automatic && !view->paused && view->recorded_nr < SLOTS_MAX &&
+                           json_object_size(d->slots) < SLOTS_MAX &&
+                           dcs_supports(a->cfg.dcs, COMMAND_SLOT_AUTOMATIC, why_not);
+    view->automatic_turn = automatic_turn(&a->view, a->slots.automatic_restart_ms);
 }
 
 bool agent_run_slots(struct agent *a)
@@ -874,6 +941,7 @@ bool agent_run_slots(struct agent *a)
                               .epoch = v->lock.epoch,
                               .granted_index = s->lock.granted_index,
                               .now_ms = v->now_ms,
+                              .wall_us = v->wall_us,
                               .status = &s->status,
                               .unsettled = !status_settled(a),
                               .timeline_top = s->lock.timeline_top,
@@ -929,6 +997,7 @@ bool agent_run_slots(struct agent *a)
     view.behind = slots_behind(&s->status, self, last);
     view_losses(a, self, last, &view);
     view.promotion = view_promotion(a, self);
+    view_automatic(a, &view);
     view.wanted = wants.slots;
     view.wanted_nr = wants.nr;
     if (!holder && v->lock.epoch != 0 && a->slots.heard_epoch == v->lock.epoch)
@@ -948,6 +1017,7 @@ bool agent_run_slots(struct agent *a)
     change(a, a->slots.plan.steps, a->slots.plan.steps_nr);
     free_given_up(a);
     watch_undeclared(a);
+    text_replace(&a->status.unsynced_slots, unsynced_text(v->pg));
     if (holder) {
         if (a->slots.plan.record)
             propose_generation(a);
@@ -964,7 +1034,7 @@ bool agent_run_slots(struct agent *a)
 
 void agent_slots_reload(struct agent *a)
 {
-    a->slots.told_version = 0; /* tags may have changed */
+    a->slots.told_version = 0; /* tags or automatic declarations may have changed */
 }
 
 static bool slots_moved(const struct slots_plan *plan, const struct member_status *before)

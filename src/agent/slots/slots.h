@@ -26,6 +26,9 @@ struct agent_slots {
     uint64_t since_ms, since_epoch; /* a member's absence counts only from this time, in this epoch */
     bool restart;                   /* a restart would bring copies, and none was tried lately */
     struct slots_restart restarted; /* the last such restart; .ms is 0 if there was none, or it succeeded */
+    uint64_t automatic_restart_ms;  /* the last one that was for an automatic slot; 0 none */
+    uint64_t restart_wanted_ms;     /* since when the plans have wanted such a restart; 0 they do not */
+    uint64_t merged_index;          /* of the state whose automatic declarations are in `dynconf` */
     char turn[NAME_LEN];            /* on the lock holder: the standby that may restart now; "" none */
     bool giving_up;                 /* the newest plan has `given_up` */
     struct {
@@ -45,6 +48,8 @@ struct agent_slots {
     struct undeclared_watch watch;
 };
 
+/* Adds the automatic declarations to the configuration in use. Call this after each agent_load_dynconf(). */
+void agent_load_automatic_slots(struct agent *a);
 /* Plans and maintains the slots. Returns true if a restart would load copies of slots, and it is this standby's
  * turn. */
 bool agent_run_slots(struct agent *a);

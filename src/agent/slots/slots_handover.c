@@ -13,7 +13,7 @@
 
 static bool is_served(const struct slot_status *slot)
 {
-    return slot->logical && slot->condition != SLOT_FOREIGN && slot->generation != 0;
+    return slot->logical && slot->condition != SLOT_FOREIGN && slot->condition != SLOT_NEW && slot->generation != 0;
 }
 
 static bool has_logical_slot(const struct slots_plan *plan)

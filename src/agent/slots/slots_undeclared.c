@@ -28,7 +28,7 @@ char *undeclared_ignored_text(const struct pg_facts *pg, const json_t *ignore)
 }
 
 /* A subscription makes the slot pg_SUBSCRIPTION_sync_TABLE_SYSTEM for the first copy of each table. */
-static bool is_for_first_copy(const char *name)
+bool undeclared_for_first_copy(const char *name)
 {
     int len = 0;
 
@@ -38,9 +38,11 @@ static bool is_for_first_copy(const char *name)
 
 bool undeclared_at_risk(const json_t *ignored, const struct slot_status *slot)
 {
+    if (slot->condition == SLOT_NEW)
+        return true;
     if (slot->condition != SLOT_FOREIGN || slot->generation != 0) /* one of ours is dropped on purpose */
         return false;
-    if (!(slot->logical || slot->active) || slot->wal == SLOT_WAL_LOST || is_for_first_copy(slot->name))
+    if (!(slot->logical || slot->active) || slot->wal == SLOT_WAL_LOST || undeclared_for_first_copy(slot->name))
         return false;
     return !member_flag(ignored, slot->name);
 }
@@ -102,7 +104,7 @@ void undeclared_see_record(struct undeclared_watch *w, const struct state *s, co
     EACH_OF(s->status.slots, s->status.slots_nr, slot) {
         if (slot->generation != 0 || slot->lsn == 0 || json_object_get(declared, slot->name) != NULL)
             continue;
-        if (nr < UNDECLARED_WATCHED_MAX && !is_for_first_copy(slot->name) && !is_members_slot(s, slot->name))
+        if (nr < UNDECLARED_WATCHED_MAX && !undeclared_for_first_copy(slot->name) && !is_members_slot(s, slot->name))
             names[nr++] = slot->name;
     }
     expect(w, names, nr);

@@ -7,6 +7,7 @@
 #include "pgquorum/base/databases.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
 
 #include <inttypes.h>
 #include <signal.h>
@@ -17,6 +18,8 @@
 enum {
     INSPECTION_MS = 5000,
     POLL_MS = 10,
+    NEW_SLOT_MS = 45000,
+    SLOTS_POLL_MS = 500,
     DATABASES_NAMED_MAX = 10,
 };
 
@@ -40,10 +43,53 @@ static bool can_move(const struct cluster *c)
     return false;
 }
 
-static void warn_of_slots(const struct cli *cli, const struct cluster *c)
-{
-    json_auto_t *answer = cli_get_json(cli, c->base, "/slots");
+/* Conditions of GET /slots in which a member has no usable copy. The first ones pass within seconds. */
+static const char *const passing[] = {"new", "absent", "waits_for_restart", "unproven", "idle", NULL};
+static const char *const lasting[] = {"restart_deferred", "needs_restart", "wal_missing", NULL};
 
+/* Returns a running member on which the slot is in one of these conditions, or NULL. */
+static const char *member_in(const struct cluster *c, const json_t *slot, const char *const *conditions)
+{
+    EACH_ITEM(cluster_members(c), member) {
+        const json_t *on = json_object_get(json_object_get(slot, "members"), member_text(member, "name"));
+        bool runs = member == cluster_leader(c) || member_is(member, "state", "streaming");
+
+        if (runs && starts_with_any(member_text(on, "condition"), conditions))
+            return member_text(member, "name");
+    }
+    return NULL;
+}
+
+static bool protection_is_near(const struct cluster *c, const json_t *answer)
+{
+    EACH_PAIR(json_object_get(answer, "undeclared"), name, slot) {
+        if (member_in(c, slot, passing) != NULL)
+            return true;
+    }
+    EACH_PAIR(json_object_get(answer, "slots"), name, slot) {
+        if (member_flag(slot, "automatic") && member_in(c, slot, passing) != NULL)
+            return true;
+    }
+    return false;
+}
+
+static void warn_of_slots(const struct cli *cli, const struct cluster *c, bool waits)
+{
+    struct wait wait = wait_begin(cli, "the standbys to copy a new replication slot", NEW_SLOT_MS, SLOTS_POLL_MS);
+    json_auto_t *answer = NULL;
+
+    do {
+        json_replace(&answer, cli_get_json(cli, c->base, "/slots"));
+    } while (waits && protection_is_near(c, answer) && wait_again(&wait));
+    EACH_PAIR(json_object_get(answer, "slots"), name, slot) {
+        const char *member = member_in(c, slot, lasting) != NULL ? member_in(c, slot, lasting) : member_in(c, slot, passing);
+
+        if (member_flag(slot, "automatic") && member != NULL)
+            fprintf(cli->io.err,
+                    "Warning: a change of the primary to %s loses the replication slot %s, of which that member has no "
+                    "copy yet. `pgquorum slots` shows why.\n",
+                    member, name);
+    }
     EACH_PAIR(json_object_get(answer, "undeclared"), name, slot) {
         if (!member_flag(slot, "at_risk"))
             continue;
@@ -117,19 +163,19 @@ static void warn_of_unknown_tables(const struct cli *cli)
 }
 
 /* Without an inspection the note would come every time, so only a person gets it: scripts may read both streams. */
-static void warn(const struct cli *cli, const struct cluster *c, bool inspects)
+static void warn(const struct cli *cli, const struct cluster *c, bool planned)
 {
     if (!can_move(c))
         return;
     fflush(cli->io.out);
-    warn_of_slots(cli, c);
-    if (inspects ? !inspect_tables(cli, cluster_leader(c)) : cli->terminal)
+    warn_of_slots(cli, c, planned);
+    if (planned && superuser_known(cli) ? !inspect_tables(cli, cluster_leader(c)) : cli->terminal)
         warn_of_unknown_tables(cli);
 }
 
 void move_losses_warn(const struct cli *cli, const struct cluster *c)
 {
-    warn(cli, c, superuser_known(cli));
+    warn(cli, c, true);
 }
 
 void move_losses_warn_at_once(const struct cli *cli, const struct cluster *c)

@@ -40,7 +40,8 @@ static void say_notes(const struct cli *cli, const json_t *slots)
         const json_t *gap = json_object_get(slot, "last_gap");
 
         if (json_is_true(json_object_get(slot, "over_keep_max")))
-            cli_say(cli, "%s keeps more WAL than its keep_max: start its consumer, or remove it from `slots`.", name);
+            cli_say(cli, "%s keeps more WAL than its keep_max: start its consumer, or %s.", name,
+                    member_flag(slot, "automatic") ? "drop the slot" : "remove it from `slots`");
         if (json_is_true(json_object_get(slot, "consumer_missing")))
             cli_say(cli, "%s has had no consumer since the last promotion: see docs/runbooks/slot-consumer.md.", name);
         if (member_is(slot, "wal_status", "extended"))
@@ -48,13 +49,16 @@ static void say_notes(const struct cli *cli, const json_t *slots)
         if (member_is(slot, "wal_status", "unreserved"))
             cli_say(cli, "%s will be lost at the next checkpoint: start its consumer now, or raise max_slot_wal_keep_size.", name);
         if (member_is(slot, "wal_status", "lost"))
-            cli_say(cli, "%s is lost: PostgreSQL has removed WAL that it needs. It will be recreated.", name);
+            cli_say(cli, "%s is lost: PostgreSQL has removed WAL that it needs.%s", name,
+                    member_flag(slot, "automatic") ? "" : " It will be recreated.");
         if (gap != NULL && member_is(gap, "from", member_text(gap, "to")))
             cli_say(cli, "%s has a new generation since %s: %s.", name, member_text(slot, "since"), member_text(gap, "reason"));
         else if (gap != NULL)
             cli_say(cli, "%s was recreated at %s, %s: %s. What was not read between %s and %s is not delivered.", name,
                     member_text(slot, "since"), member_text(gap, "to"), member_text(gap, "reason"),
                     member_text(gap, "from"), member_text(gap, "to"));
+        if (gap != NULL && !member_flag(slot, "automatic"))
+            cli_say(cli, "If %s is no longer needed: pgquorum edit-config -s slots.%s=null", name, name);
     }
 }
 
@@ -250,6 +254,10 @@ static int slots_print(const struct cli *cli, const json_t *answer, enum format 
     if (format != FORMAT_PRETTY)
         return 0;
     say_notes(cli, slots);
+    EACH_PAIR(json_object_get(answer, "lost"), name, slot) {
+        cli_say(cli, "%s was lost at %s: %s. Its consumer must be resynchronized.", name, member_text(slot, "since"),
+                member_text(slot, "reason"));
+    }
     if (json_object_size(slots) > 0)
         cli_say(cli, "Safe to fail over now: %s", json_is_true(json_object_get(answer, "safe_to_fail_over")) ? "yes" : "no");
     if (member_flag(answer, "safe_to_fail_over"))
@@ -280,6 +288,17 @@ static void missing(const char *name, const json_t *slot, char ret[REASON_LEN])
     }
 }
 
+/* Likewise, for a slot that the primary is about to declare. */
+static void missing_declaration(const json_t *answer, const char *only, char ret[REASON_LEN])
+{
+    EACH_PAIR(json_object_get(answer, "undeclared"), name, slot) {
+        EACH_PAIR(json_object_get(slot, "members"), member, on) {
+            if (member_is(on, "condition", "new") && (only == NULL || strcmp(name, only) == 0))
+                snprintf(ret, REASON_LEN, "%s on %s: %s", name, member, member_text(on, "reason"));
+        }
+    }
+}
+
 static int wait_ready(const struct cli *cli, const struct cluster *c)
 {
     const char *only = cli->args.texts_nr > 1 ? cli->args.texts[1] : NULL, *text = cli_text(cli, "timeout");
@@ -300,6 +319,7 @@ static int wait_ready(const struct cli *cli, const struct cluster *c)
             if (only == NULL && words[0] == '\0')
                 missing(name, slot, words);
         }
+        missing_declaration(answer, only, words);
         if (words[0] == '\0') {
             cli_say(cli, "%s would survive a failover now", only != NULL ? only : "every declared slot");
             say_consumers_ahead(cli, answer, only);

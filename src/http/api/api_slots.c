@@ -198,13 +198,24 @@ static void add_undeclared(json_t *document, const struct agent_member *leader)
         const struct slot_status *slot = &leader->status->slots[i];
         bool ready;
 
-        if (slot->condition == SLOT_FOREIGN)
+        if (slot->condition == SLOT_FOREIGN || slot->condition == SLOT_NEW)
             json_add(slots, slot->name,
                      json_pack("{s:s, s:b, s:{s:o}}", "type", slot->logical ? "logical" : "physical", "at_risk",
                                undeclared_at_risk(ignored, slot), "members", leader->name,
                                slot_on_member(leader, slot, SLOT_ABSENT, &ready)));
     }
     json_add(document, "undeclared", slots);
+}
+
+static json_t *lost_json(const struct state *s)
+{
+    json_t *lost = json_object();
+
+    EACH_OF(s->slots, s->slots_nr, slot) {
+        if (state_slot_lost(slot))
+            json_add(lost, slot->name, json_pack("{s:o, s:s}", "since", json_time(slot->wall_us, 'T'), "reason", slot->reason));
+    }
+    return lost;
 }
 
 /* Whether the primary's logical senders wait for the synchronous standbys. */
@@ -229,6 +240,10 @@ void api_slots(struct http_request *r)
         json_add(slots, name, slot_row(h, name, declared, members, n, &view, &safe));
         all = all && safe;
     }
+    EACH_OF(members, n, m) {
+        if (m->leader && m->status != NULL && ANY_OF(m->status->slots, m->status->slots_nr, slot, slot->condition == SLOT_NEW))
+            all = false;
+    }
     json_add(document, "scope", json_string(h->config->scope));
     json_add(document, "safe_to_fail_over", json_boolean(all));
     if (ANY_OF(members, n, m, in_standby_site(&view, m)))
@@ -236,6 +251,7 @@ void api_slots(struct http_request *r)
     else if (dcs_votes(agent_dcs(h->agent)).pair)
         json_add_text(document, "needs_takeover", "host");
     json_add(document, "slots", slots);
+    json_add(document, "lost", lost_json(agent_state(h->agent)));
     json_add(document, "consumers_held", json_boolean(consumers_held(&view, members, n)));
     json_add(document, "forks", forks_json(agent_state(h->agent)));
     for (unsigned i = 0; i < n; i++) {

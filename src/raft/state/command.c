@@ -124,6 +124,12 @@ static const struct {
                                                U32(procedure.transition.from), U32(procedure.transition.to), END}},
     [COMMAND_CAUGHT_UP] = {"caught_up", FIELDS{U64(caught_up.expected_version), TEXT(caught_up.name), END}},
     [COMMAND_CONFIG_FRACTIONAL] = {"config_fractional", config_fields},
+    [COMMAND_SLOT_AUTOMATIC] = {"slot_automatic",
+                                FIELDS{U64(slot.epoch), TEXT(slot.name), U64(slot.generation), U64(slot.lsn),
+                                       U64(slot.lost_lsn), U64(slot.wall_us), TEXT(slot.reason),
+                                       U64(slot.expected_generation), BOOL(slot.declaration.automatic),
+                                       TEXT(slot.declaration.database), TEXT(slot.declaration.plugin),
+                                       U64(slot.declaration.system_id), U32(slot.declaration.timeline), END}},
 };
 enum { COMMAND_TYPES = sizeof command_table / sizeof command_table[0] };
 

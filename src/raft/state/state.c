@@ -79,6 +79,7 @@ static const struct {
     [COMMAND_PROCEDURE] = {state_rule_procedure, ORDER_NONE},
     [COMMAND_CAUGHT_UP] = {state_rule_caught_up, ORDER_NONE},
     [COMMAND_CONFIG_FRACTIONAL] = {state_rule_config, ORDER_NONE},
+    [COMMAND_SLOT_AUTOMATIC] = {state_rule_slot_automatic, ORDER_NONE},
 };
 
 static struct state_proposer *proposer_find(const struct state *s, uint64_t proposer)
@@ -159,7 +160,7 @@ static int reserve(struct state *s, const struct command *c, struct state_propos
     struct state_outcome *outcomes = NULL;
 
     if ((c->type == COMMAND_HISTORY && state_history_reserve(s) != 0) ||
-        (c->type == COMMAND_SLOT && state_slots_reserve(s) != 0))
+        ((c->type == COMMAND_SLOT || c->type == COMMAND_SLOT_AUTOMATIC) && state_slots_reserve(s) != 0))
         return ERR_NOMEM;
     *ret = NULL;
     if (c->proposer == 0)

@@ -285,6 +285,7 @@ static json_t *slots_json(const struct state *s)
         put_number(object, "generation", slot->generation);
         put_number(object, "lsn", slot->lsn);
         put_number(object, "gaps", slot->gaps);
+        json_add_true(object, "automatic", slot->declaration.automatic);
         json_object_set_new(object, "time", json_time(slot->wall_us, 'T'));
         if (slot->previous != 0) {
             put_number(object, "previous_generation", slot->previous);

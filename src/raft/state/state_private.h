@@ -85,7 +85,7 @@ unsigned state_transition_apply(struct state *s, uint64_t index, const struct st
 bool state_transition_valid(const struct state *s);
 
 /* state_slots.c */
-state_rule state_rule_slot;
+state_rule state_rule_slot, state_rule_slot_automatic;
 /* Room for one more generation: 0 or ERR_NOMEM. */
 int state_slots_reserve(struct state *s);
 void state_slots_recover(struct state *s); /* makes state_slot_recovered() true of each slot */

@@ -25,10 +25,17 @@ static const char recovered[] = "the cluster was recovered";
 void state_slots_recover(struct state *s)
 {
     for (struct state_slot *slot = s->slots; slot < s->slots + s->slots_nr; slot++) {
+        if (state_slot_lost(slot))
+            continue;
         slot->lsn = 0;
         slot->previous = 0;
         memcpy(slot->reason, recovered, sizeof(recovered));
     }
+}
+
+bool state_slot_lost(const struct state_slot *slot)
+{
+    return slot->declaration.automatic && slot->lsn == 0 && slot->previous != 0;
 }
 
 bool state_slot_recovered(const struct state_slot *slot)
@@ -85,6 +92,25 @@ unsigned state_rule_slot(struct state *s, struct command *c, struct state_result
         memmove(s->slots + at + 1, s->slots + at, (s->slots_nr - at) * sizeof s->slots[0]);
         s->slots_nr++;
     }
+    next.declaration = c->slot.declaration;
     s->slots[at] = next;
+    return STATE_SLOTS;
+}
+
+/* A consumer can drop its slot and create another of that name at any time, so a proposal that comes late must not
+ * apply to the next one. With the recorded generation, only the declaration changes. */
+unsigned state_rule_slot_automatic(struct state *s, struct command *c, struct state_result *ret)
+{
+    unsigned at = slot_place(s, c->slot.name);
+    bool known = at < s->slots_nr && strcmp(s->slots[at].name, c->slot.name) == 0;
+    uint64_t generation = known ? s->slots[at].generation : 0;
+
+    if (!state_led_at(s, c->slot.epoch, ret))
+        return 0;
+    if (c->slot.expected_generation != generation)
+        return state_reject(ret, "slot %s has generation %" PRIu64 " now", c->slot.name, generation);
+    if (!known || c->slot.generation != generation)
+        return state_rule_slot(s, c, ret);
+    s->slots[at].declaration = c->slot.declaration;
     return STATE_SLOTS;
 }

@@ -269,6 +269,21 @@ const struct field state_fields_12[] = {
     END,
 };
 
+static const struct field declaration_fields[] = {
+    BOOL(state_slot, declaration.automatic),
+    TEXT(state_slot, declaration.database),
+    TEXT(state_slot, declaration.plugin),
+    U64(state_slot, declaration.system_id),
+    U32(state_slot, declaration.timeline),
+    END,
+};
+
+/* Since version 13: state that only commands of format 4 set. */
+static const struct field state_fields_13[] = {
+    FIELD_LIST_OF(FIELD_OWNED_REVISIT, struct state, slots, slots_nr, SLOTS_MAX, declaration_fields),
+    END,
+};
+
 static bool has_tokens(const struct state *s)
 {
     return s->tokens.records_nr > 0 || s->tokens.joiners_nr > 0;
@@ -398,6 +413,8 @@ void state_snapshot(const struct state *s, struct buf *out)
         fields_encode(state_fields_tokens, s, out);
     if (version >= 12)
         fields_encode(state_fields_12, s, out);
+    if (version >= 13)
+        fields_encode(state_fields_13, s, out);
     if (!out->failed)
         buf_u32(out, crc32c(0, out->bytes + start, out->len - start));
 }
@@ -430,6 +447,8 @@ int state_restore(struct state *s, const void *bytes, size_t len)
         rv = fields_decode(state_fields_tokens, &r, &fresh);
     if (rv == 0 && version >= 12)
         rv = fields_decode(state_fields_12, &r, &fresh);
+    if (rv == 0 && version >= 13)
+        rv = fields_decode(state_fields_13, &r, &fresh);
     if (rv == 0 && (fresh.cluster.format > COMMAND_FORMAT || version != format_snapshot_version(fresh.cluster.format)))
         rv = ERR_MALFORMED;
     if (rv == 0 && (!reader_done(&r) || !state_valid(&fresh)))

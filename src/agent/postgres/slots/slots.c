@@ -21,6 +21,7 @@ enum {
     HURRY_MS = 500,
     WAKE_MS = 100,
     STATEMENT_LEN = 1024,
+    TERMINATION_WAITS = 140000, /* from this version, pg_terminate_backend() can wait for the end of the process */
 };
 
 static void next(struct slots_lane *lane);
@@ -117,7 +118,7 @@ static void write_note(struct slots_lane *lane, const struct slot_step *step)
     struct pg *pg = lane->pg;
     const struct pg_slot *slot = FIND_NAMED(pg->facts.slots, pg->facts.slots_nr, step->name);
     struct files *files = files_new();
-    char path[PG_PATH_LEN], text[40];
+    char path[PG_PATH_LEN], text[48];
 
     /* The WAL before a new logical slot may switch decoding off. A standby that replays it again loses its copy. */
     if (pg->major >= PG_DECODES_ON_DEMAND && !pg->facts.recovery && step->timeline != 0 &&
@@ -128,7 +129,8 @@ static void write_note(struct slots_lane *lane, const struct slot_step *step)
         return;
     }
     snprintf(path, sizeof(path), "%.*s/pg_replslot/%s/" SLOT_NOTE_FILE, PG_PATH_LEN - 128, pg->data_dir, step->name);
-    snprintf(text, sizeof(text), "%" PRIu64 " %" PRIu32 "\n", step->generation, step->timeline);
+    snprintf(text, sizeof(text), "%" PRIu64 " %" PRIu32 "%s\n", step->generation, step->timeline,
+             step->automatic ? SLOT_NOTE_AUTOMATIC : "");
     files_add(files, FILE_MARK, path, NULL, text, 0600, false);
     lane->note = &files->job;
     job_submit(pg, &files->job, noted);
@@ -144,8 +146,11 @@ static bool statement(struct slots_lane *lane, const struct slot_step *step, cha
     case SLOT_DROP:
         if (step->terminate)
             snprintf(ret, STATEMENT_LEN,
-                     "SELECT CASE WHEN coalesce(pg_terminate_backend(active_pid, 1000), true)"
+                     "SELECT CASE WHEN active_pid IS NULL OR %s"
                      " THEN pg_drop_replication_slot(slot_name) END FROM pg_replication_slots WHERE slot_name = '%s'",
+                     sql_server_version(lane->sql) >= TERMINATION_WAITS
+                         ? "pg_terminate_backend(active_pid, 1000)"
+                         : "pg_terminate_backend(active_pid) AND pg_sleep(0.1) IS NOT NULL",
                      step->name);
         else
             snprintf(ret, STATEMENT_LEN, "SELECT pg_drop_replication_slot('%s')", step->name);

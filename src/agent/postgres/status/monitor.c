@@ -12,6 +12,7 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/rows.h"
 #include "module/hold_cancel.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/agent/policy/view.h"
 
@@ -280,7 +281,8 @@ static void read_slots(struct pg *pg)
         slot->failover = member_is(row, "failover", "true"); /* columns that only some versions have come as text */
         slot->synced = member_is(row, "synced", "true");
         slot->generation = strtoull(member_text(row, "generation"), &rest, 10); /* "GENERATION TIMELINE" */
-        slot->timeline = (uint32_t)strtoul(rest, NULL, 10);
+        slot->timeline = (uint32_t)strtoul(rest, &rest, 10);
+        slot->automatic = starts_with(rest, SLOT_NOTE_AUTOMATIC);
         slot->restart_lsn = member_lsn(row, "restart");
         slot->confirmed_lsn = member_lsn(row, "confirmed");
     }

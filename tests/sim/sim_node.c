@@ -712,7 +712,7 @@ static void make_config(struct sim_node *n)
                             json_string(setup->site_mode == SITES_STANDBY ? "standby" : "synchronous"));
     if (setup->vote_follows)
         json_object_set_new(json_object_get(c->bootstrap, "dcs"), "vote_follows_primary", json_true());
-    if (setup->slots)
+    if (setup->slots && !setup->automatic_slots)
         json_object_set_new(json_object_get(c->bootstrap, "dcs"), "slots",
                             json_pack("{s:{s:s, s:s, s:s}}", "cdc", "type", "logical", "database", "app", "plugin",
                                       "pgoutput"));

@@ -584,6 +584,8 @@ void sim_plan_draw(struct sim_plan *plan, uint64_t seed)
     *plan = (struct sim_plan){0};
     sim_setup_draw(&plan->setup, seed);
     plan->setup.init_defaults = seed > 32 && seed % 3 != 0;
+    plan->setup.automatic_slots = plan->setup.slots && plan->setup.init_defaults && plan->setup.sync_mode != SYNC_OFF &&
+                                  seed % 5 != 0;
     plan->setup.origins = seed > 32 && seed % 11 != 0;
     if (sim_seed_has_bursts(seed) && !sim_plan_has_procedures(seed)) /* a restore has its own model of the archive */
         sim_setup_draw_hosts(&plan->setup);

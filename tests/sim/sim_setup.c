@@ -286,6 +286,7 @@ static const struct {
     {"fault_ms", FORM_NUMBER, offsetof(struct sim_setup, fault_ms)},
     {"aimed", FORM_BOOL, offsetof(struct sim_setup, aimed)},
     {"slots", FORM_BOOL, offsetof(struct sim_setup, slots)},
+    {"automatic_slots", FORM_BOOL, offsetof(struct sim_setup, automatic_slots)},
     {"end", FORM_END, offsetof(struct sim_setup, end)},
     {"end_mask", FORM_NUMBER, offsetof(struct sim_setup, end_mask)},
 };

@@ -72,6 +72,7 @@ struct sim_setup {
     enum sync_mode sync_mode;
     bool sync_strict;
     bool slots;                /* a logical slot is declared, and has a consumer */
+    bool automatic_slots;      /* ... by the primary: its consumer creates and drops it */
     unsigned snapshot_entries; /* a snapshot after so many, half of them stay in the log; 0: as in production */
     unsigned whole_log;        /* bit per node: its snapshots are as in production, whatever the others do */
     unsigned preallocate_kb;   /* of the Raft log: with little, a full disk is felt soon; 0: as in production */

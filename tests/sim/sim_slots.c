@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum {
     CONFIRM_MS = 200,
@@ -18,6 +19,8 @@ enum {
     SNAPSHOT_RECORDS = 64, /* WAL records between two at which old rows are let go */
     TOLD_MS = 800, /* the longest pause between two looks at a slot; what is seen is told at once */
     SLACK_MS = 200, /* clocks, and the time that a look takes */
+    WHIM_MS = 120000, /* a consumer keeps its own slot for up to so long */
+    OWED_MS = 15000,  /* for an undisturbed primary to end a slot, or to record that */
 };
 
 static const char name[] = "cdc";
@@ -76,10 +79,25 @@ void sim_slots_fill(struct sim_pg *pg)
                            .catalog_xmin = xmin(slot->rows_lsn),
                            .wal = slot->lsn < pg->data.removed_lsn ? SLOT_WAL_LOST : SLOT_WAL_RESERVED,
                            .generation = slot->generation,
-                           .timeline = slot->timeline};
+                           .timeline = slot->timeline,
+                           .automatic = slot->automatic};
     snprintf(to->name, sizeof(to->name), "%s", name);
     snprintf(to->database, sizeof(to->database), "app");
     snprintf(to->plugin, sizeof(to->plugin), "pgoutput");
+}
+
+static void create(struct sim_pg *pg)
+{
+    struct sim_consumer *c = &pg->node->sim->consumer;
+    struct sim_logical *slot = &pg->data.logical;
+
+    *slot = (struct sim_logical){.made = ++c->slots,
+                                 .lsn = pg->data.flush_lsn,
+                                 .rows_lsn = oldest_rows(pg, pg->data.flush_lsn),
+                                 .begun_lsn = pg->data.vacuumed_lsn};
+    confirmed_to(c, slot->lsn);
+    c->newest_at = sim_pg_durable(pg);
+    c->newest_begun_lsn = slot->begun_lsn;
 }
 
 bool sim_slots_change(struct sim_pg *pg, const struct slot_step *step)
@@ -91,17 +109,13 @@ bool sim_slots_change(struct sim_pg *pg, const struct slot_step *step)
         return false;
     switch (step->action) {
     case SLOT_CREATE:
+        if (s->setup.automatic_slots)
+            sim_fail(s, "S240: %s creates a slot that belongs to its consumer", pg->node->name);
         if (slot->made != 0 || pg->recovery)
             break;
-        *slot = (struct sim_logical){.made = ++s->consumer.slots,
-                                     .lsn = pg->data.flush_lsn,
-                                     .rows_lsn = oldest_rows(pg, pg->data.flush_lsn),
-                                     .begun_lsn = pg->data.vacuumed_lsn,
-                                     .generation = step->generation,
-                                     .timeline = step->timeline};
-        confirmed_to(&s->consumer, slot->lsn);
-        s->consumer.newest_at = sim_pg_durable(pg);
-        s->consumer.newest_begun_lsn = slot->begun_lsn;
+        create(pg);
+        slot->generation = step->generation;
+        slot->timeline = step->timeline;
         break;
     case SLOT_DROP:
         memset(slot, 0, sizeof(*slot));
@@ -124,6 +138,7 @@ bool sim_slots_change(struct sim_pg *pg, const struct slot_step *step)
             break;
         slot->generation = step->generation;
         slot->timeline = step->timeline;
+        slot->automatic = step->automatic;
         break;
     case SLOT_CLEAR_XMIN:
         sim_fail(s, "S186: %s clears the xmin of a declared slot", pg->node->name);
@@ -160,6 +175,7 @@ void sim_slots_copy(struct sim_pg *pg)
         return;
     *slot = from->data.logical;
     slot->generation = slot->timeline = 0;
+    slot->automatic = false;
     if (slot->lsn < pg->data.removed_lsn) /* WAL that is missing is fetched */
         pg->data.removed_lsn = slot->lsn;
 }
@@ -320,6 +336,121 @@ static void consume(struct sim *s, struct sim_pg *pg)
     slot->rows_lsn = rows_of(slot->lsn) > slot->rows_lsn ? rows_of(slot->lsn) : slot->rows_lsn;
 }
 
+/* ---- a consumer that owns its slot ---- */
+
+static const struct state_slot *record_on(const struct sim_pg *pg)
+{
+    const struct state *state = pg->node->agent_up ? dcs_state(pg->node->dcs) : NULL;
+
+    return state != NULL ? FIND_NAMED(state->slots, state->slots_nr, name) : NULL;
+}
+
+/* The time counts only while this primary's agent can act. */
+static void owe(struct sim *s, const struct sim_pg *pg, const char *what)
+{
+    struct sim_consumer *c = &s->consumer;
+
+    if (c->waiting_ms == 0 || c->calm_ms == 0)
+        c->waiting_ms = s->world.now_ms;
+    if (s->world.now_ms > c->waiting_ms + OWED_MS)
+        sim_fail(s, "S240: %s %s", pg->node->name, what);
+}
+
+static void drop_own(struct sim *s, struct sim_pg *pg)
+{
+    struct sim_consumer *c = &s->consumer;
+    const struct state_slot *record = record_on(pg);
+    bool served = record != NULL && record->generation == pg->data.logical.generation &&
+                  record->declaration.timeline == pg->facts.timeline;
+
+    sim_note(s, pg->node, "  slot: its consumer drops %" PRIu64, pg->data.logical.made);
+    memset(&pg->data.logical, 0, sizeof(pg->data.logical));
+    c->dropped_timeline = served ? pg->facts.timeline : 0;
+    c->made = c->declared = c->waiting_ms = 0;
+    c->connected = false;
+    if (c->whim_ms != UINT64_MAX)
+        c->whim_ms = s->world.now_ms + (sim_random(s, 2) == 0 ? 0 : sim_random(s, WHIM_MS / 4));
+}
+
+/* As the commit module has it, the creation returns once the synchronous standbys have the WAL up to there. */
+static void create_own(struct sim *s, struct sim_pg *pg)
+{
+    struct sim_consumer *c = &s->consumer;
+
+    if (s->world.now_ms < c->whim_ms || pg->ack_lsn < pg->data.flush_lsn)
+        return;
+    create(pg);
+    sim_note(s, pg->node, "  slot: its consumer creates %" PRIu64, pg->data.logical.made);
+    c->made = pg->data.logical.made;
+    c->confirmed = sim_pg_durable(pg);
+    c->whim_ms = s->world.now_ms + sim_random(s, WHIM_MS);
+}
+
+/* S240: a slot that was declared does not vanish without an alarm. */
+static void miss_own(struct sim *s, const struct sim_pg *pg)
+{
+    struct sim_consumer *c = &s->consumer;
+    const struct state_slot *record = record_on(pg);
+
+    c->connected = false;
+    if (c->declared == 0 || (record != NULL && state_slot_lost(record))) {
+        c->made = c->declared = c->waiting_ms = c->dropped_timeline = 0;
+        return;
+    }
+    if (record == NULL && pg->node->agent_up && agent_self(pg->node->agent)->role == ROLE_PRIMARY &&
+        dcs_state(pg->node->dcs)->lock.epoch == pg->epoch)
+        sim_fail(s, "S240: %s has forgotten a slot that its consumer has not dropped", pg->node->name);
+    owe(s, pg, "does not report the loss of an automatic slot");
+}
+
+/* S240: the consumer resumes at its own position, as a subscription does. It reads only what commits have returned. */
+static void read_own(struct sim *s, struct sim_pg *pg)
+{
+    struct sim_consumer *c = &s->consumer;
+    struct sim_logical *slot = &pg->data.logical;
+    const struct state_slot *record = record_on(pg);
+    bool recorded = record != NULL && record->generation == slot->generation;
+
+    if (!sim_wal_has(&s->wals, sim_pg_pos(pg), c->confirmed) || slot->lsn > c->confirmed.lsn) {
+        if (recorded && record->declaration.timeline == pg->facts.timeline && !pg->facts.recovery)
+            sim_fail(s, "S240: %s serves an automatic slot whose consumer would skip changes", pg->node->name);
+        owe(s, pg, "keeps an automatic slot whose consumer would skip changes");
+        return;
+    }
+    c->waiting_ms = 0;
+    c->connected = true;
+    c->node = pg->node->index;
+    if (recorded)
+        c->declared = slot->generation;
+    if (s->world.now_ms < c->confirm_ms || pg->ack_lsn < c->confirmed.lsn)
+        return;
+    c->confirm_ms = s->world.now_ms + CONFIRM_MS;
+    c->confirmed = sim_wal_cut(&s->wals, sim_pg_pos(pg), pg->ack_lsn);
+    slot->lsn = c->confirmed.lsn;
+    confirmed_to(c, slot->lsn);
+    slot->rows_lsn = MAX(rows_of(slot->lsn), slot->rows_lsn);
+}
+
+static void consume_own(struct sim *s, struct sim_pg *pg)
+{
+    struct sim_consumer *c = &s->consumer;
+    const struct sim_logical *slot = &pg->data.logical;
+    const struct state_slot *record = record_on(pg);
+    bool usable = slot->made != 0 && slot->made == c->made && slot->lsn >= pg->data.removed_lsn;
+
+    if (c->declared == 0 && c->dropped_timeline == pg->facts.timeline && c->dropped_timeline != 0 && record != NULL &&
+        state_slot_lost(record))
+        sim_fail(s, "S240: %s reports the loss of a slot that its consumer has dropped", pg->node->name);
+    if (c->made != 0 && !usable)
+        miss_own(s, pg);
+    else if (c->made == 0 && slot->made == 0)
+        create_own(s, pg);
+    else if (c->made == 0 || (s->world.now_ms >= c->whim_ms && c->waiting_ms == 0))
+        drop_own(s, pg); /* also one that is invalid, or that a failover has brought back just after its drop */
+    else
+        read_own(s, pg);
+}
+
 static struct sim_pg *newest_open(struct sim *s)
 {
     struct sim_pg *newest = NULL;
@@ -356,7 +487,10 @@ void sim_slots_step(struct sim *s)
         vacuum(pg);
     }
     replay_vacuum(s, pg);
-    consume(s, pg);
+    if (s->setup.automatic_slots)
+        consume_own(s, pg);
+    else
+        consume(s, pg);
 }
 
 void sim_slots_check_node(struct sim_node *n)
@@ -382,7 +516,7 @@ void sim_slots_audit(struct sim *s)
     const struct state *state;
     uint64_t recorded = 0;
 
-    if (!s->setup.slots || primary == NULL || !primary->agent_up)
+    if (!s->setup.slots || s->setup.automatic_slots || primary == NULL || !primary->agent_up)
         return;
     slot = &primary->pg.data.logical;
     state = dcs_state(primary->dcs);

@@ -4,7 +4,8 @@
 #include "sim_pg_wal.h"
 #include "pgquorum/agent/postgres.h"
 
-/* One declared logical slot and its consumer (docs/slots.md), as PostgreSQL up to 16 has them: a standby gets its
+/* One logical slot and its consumer (docs/slots.md), as PostgreSQL up to 16 has them. Either the configuration declares
+ * it, or its consumer creates and drops it at random moments. A standby gets its
  * copy when it starts, and nobody but the agent moves it. Old rows of the system catalogs are counted by the WAL that
  * needs them for its decoding, so an LSN stands for a catalog_xmin, too. */
 
@@ -18,7 +19,8 @@ struct sim_logical { /* in a data directory */
     uint64_t rows_lsn;   /* rows that WAL from here on needs are needed */
     uint64_t begun_lsn;  /* it was made when those before were gone: it needs none of them, whatever catalog_xmin says */
     uint64_t generation; /* the agent's note, ... */
-    uint32_t timeline;   /* ... both parts */
+    uint32_t timeline;   /* ... and its other parts */
+    bool automatic;
 };
 
 enum { SIM_LEFT = 8, SIM_PAST = 64 };
@@ -44,6 +46,11 @@ struct sim_consumer {
         uint64_t ms, lsn;
     } past[SIM_PAST]; /* confirmed when: a ring, of this session */
     unsigned past_nr;
+    /* With automatic_slots, `made` is the slot that it has created and not dropped. */
+    uint64_t declared;   /* the generation under which it has seen that slot declared, 0 none */
+    uint64_t whim_ms;    /* when it next creates or drops its slot */
+    uint64_t waiting_ms; /* since when a primary owes it something: the alarm for a loss, or the end of the slot; 0 not */
+    uint32_t dropped_timeline; /* of the primary on which it last dropped a slot, if that had served it; else 0 */
 };
 
 void sim_slots_step(struct sim *s);

@@ -18,7 +18,7 @@ static uint64_t random_next(uint64_t *seed)
     return *seed;
 }
 
-enum { COMMAND_LAST = COMMAND_CONFIG_FRACTIONAL };
+enum { COMMAND_LAST = COMMAND_SLOT_AUTOMATIC };
 
 /* One command of each type with every field set; what it points to is borrowed. */
 static void sample(enum command_type type, struct command *c)
@@ -154,6 +154,10 @@ static void sample(enum command_type type, struct command *c)
         c->timeline.epoch = 5;
         c->timeline.timeline = 9;
         break;
+    case COMMAND_SLOT_AUTOMATIC:
+        c->slot.expected_generation = 70;
+        c->slot.declaration = (struct slot_declaration){true, "app", "pgoutput", 12, 3};
+        __attribute__((fallthrough));
     case COMMAND_SLOT:
         c->slot.epoch = 5;
         strcpy(c->slot.name, "cdc");

@@ -100,6 +100,7 @@ static void fill(struct member_status *s)
     s->start_unverified = true;
     s->applications = strdup("{\"errors\":[]}");
     s->ignored_slots = strdup("{\"barman\":true}");
+    s->unsynced_slots = strdup("{\"tail\":true}");
     s->lost_slots = strdup("{\"cdc\":true}");
     strcpy(s->archive.given_up, "000000010000000000000009");
     s->foreign_senders = strdup("{\"n2\":\"10.0.0.9\"}");
@@ -179,6 +180,7 @@ static void test_round_trip(void **state)
     assert_string_equal(t.streams_from, s.streams_from);
     assert_string_equal(t.applications, s.applications);
     assert_string_equal(t.ignored_slots, s.ignored_slots);
+    assert_string_equal(t.unsynced_slots, s.unsynced_slots);
     assert_string_equal(t.lost_slots, s.lost_slots);
     assert_string_equal(t.archive.given_up, s.archive.given_up);
     assert_string_equal(t.foreign_senders, s.foreign_senders);

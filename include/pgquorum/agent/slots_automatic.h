@@ -6,7 +6,7 @@
  *        +------UNMARK------+----------------+    |             +--RECORD of a new slot--> declared, with a gap
  *                                                 +--FORGET, when its consumer has dropped it--> no record
  *
- * Invariant (S200): the agent never creates such a slot, and no primary serves one that may skip a change. Only the
+ * Invariant (S240): the agent never creates such a slot, and no primary serves one that may skip a change. Only the
  * primary that has served a slot can see its consumer drop it. Any other end is recorded as a loss. */
 #ifndef PGQUORUM_AGENT_SLOTS_AUTOMATIC_H
 #define PGQUORUM_AGENT_SLOTS_AUTOMATIC_H

@@ -1,4 +1,4 @@
-"""The real Debezium delivers every acknowledged change through random faults, if its slot is declared."""
+"""The real Debezium delivers every acknowledged change through random faults, once its slot is protected."""
 
 import contextlib
 import os
@@ -8,7 +8,7 @@ import pytest
 
 from lab.features import blows
 from lab.features.canceled_commits import HELD
-from lab.features.debezium import (Debezium, application, debezium_cluster, declare, generation, in_app, missing,
+from lab.features.debezium import (Debezium, application, debezium_cluster, generation, in_app, missing,
                                    needs_debezium, out_of_order, repeated, wait_slots)
 from lab.processes import wait_for
 from lab.shape import wait_lag_known
@@ -50,6 +50,13 @@ def rolling_restart(cluster, primary, _consumers):
     cluster.cli("restart", "--rolling", "--force", node=primary, limit=180)
 
 
+def reinit(cluster, _primary, _consumers):
+    standby = cluster.standbys()[0]
+    cluster.cli("reinit", standby.name, "--force", "--wait", limit=180)
+    wait_slots(cluster)
+    cluster.switchover(standby)
+
+
 def debezium_restarts(_cluster, _primary, consumers):
     for consumer in consumers:
         consumer.stop()
@@ -82,8 +89,7 @@ def test_no_change_is_missing(major):
             stack.enter_context(consumer)  # its snapshot runs while the application writes
         for consumer in consumers:
             consumer.wait_streaming()
-        declare(cluster, *(consumer.slot for consumer in consumers))
-        generations = [generation(cluster, consumer.slot) for consumer in consumers]
+        generations = [wait_for(lambda slot=consumer.slot: generation(cluster, slot), "a declaration") for consumer in consumers]
         for fault in random_faults(major):
             primary = wait_slots(cluster)
             stored = [consumer.wait_stored() for consumer in consumers]
@@ -111,6 +117,7 @@ def test_an_undeclared_slot_loses_changes():
     """The control. Debezium has created both slots, so they stay on the former primary."""
     with (debezium_cluster(15) as cluster, application(cluster) as writers,
           Debezium(cluster, "by_offset", "offset") as by_offset, Debezium(cluster, "by_slot", "slot") as by_slot):
+        cluster.cli("edit-config", "--force", "-s", "slots_automatic=false")
         for consumer in (by_offset, by_slot):
             consumer.wait_streaming()
             consumer.wait_stored()
@@ -127,13 +134,14 @@ def test_an_undeclared_slot_loses_changes():
         assert missing(by_offset, writers) and missing(by_slot, writers)
 
 
-def test_offsets_in_memory_survive_a_host_that_is_lost_in_a_batch_job():
+@pytest.mark.parametrize("major", [15, 18])
+def test_offsets_in_memory_survive_a_host_that_is_lost_in_a_batch_job(major):
     """Debezium reconnects with the position that it has reached, and would skip the new primary's commits up to it."""
     in_memory = {"offset.storage": "org.apache.kafka.connect.storage.MemoryOffsetBackingStore"}
-    with (debezium_cluster(15, "--ttl", "6") as cluster, application(cluster) as writers,
+    with (debezium_cluster(major, "--ttl", "6") as cluster, application(cluster) as writers,
           Debezium(cluster, settings=in_memory) as debezium):
         debezium.wait_streaming()
-        declare(cluster, "cdc")
+        wait_for(lambda: generation(cluster), "the declaration")
         old = wait_slots(cluster)
         debezium.wait_for([writers.wait_writes(5).id])
         standbys = cluster.standbys()
@@ -150,6 +158,10 @@ def test_offsets_in_memory_survive_a_host_that_is_lost_in_a_batch_job():
         for standby in standbys:
             cluster.network.slow(standby.address, None)
         writers.wait_writes(20)
+        for fault in (switchover, postgres_crashes, rolling_restart, reinit):
+            fault(cluster, wait_slots(cluster), [debezium])
+            cluster.settle()
+            debezium.wait_for([writers.wait_writes(5).id])
         writers.stop()
         present = {number for (number,) in in_app(cluster, "select id from events")}
         debezium.wait_for(present)

@@ -16,7 +16,7 @@ DATABASE = "it's: {a, \"shop\"}"
 
 @pytest.fixture
 def logical(cluster):
-    cluster.cli("edit-config", "-p", "wal_level=logical", "--force")
+    cluster.cli("edit-config", "-p", "wal_level=logical", "-s", "slots_automatic=false", "--force")
     cluster.cli("restart", "--rolling", "--pending", "--force")
     cluster.settle()
     return cluster
@@ -33,7 +33,8 @@ def findings(node, code):
 def test_the_printed_command_keeps_the_slot(logical):
     primary = logical.primary()
     primary.sql('create database "%s"' % DATABASE.replace('"', '""'))
-    logical.cli("edit-config", "-s", "ignore_slots=[{database: postgres, plugin: pgoutput}]", "--force")
+    logical.cli("edit-config", "-s", "ignore_slots=[{database: postgres, plugin: pgoutput}]", "-s", "synchronous_mode=off",
+                "--force")
     create_slot(primary, "ignored")
     create_slot(primary, "pg_16400_sync_16390_7000000000000000001", DATABASE)
     primary.sql("select pg_create_physical_replication_slot('unused', true)")

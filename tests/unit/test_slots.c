@@ -1803,7 +1803,9 @@ static void test_xmin_of_an_unused_member_slot(void **state)
         assert_null(find_step(r, SLOT_DROP, "n2"));
         assert_false(clears_xmin_after(r, 1000)); /* it has failed */
         assert_true(clears_xmin_after(r, 9000));
-        member->catalog_xmin = 700;
+        member->catalog_xmin = 700; /* the primary keeps that for the member's copies; a standby drops the slot */
+        assert_int_equal(clears_xmin_after(r, 10000), holder);
+        member->has_xmin = false;
         assert_false(clears_xmin_after(r, 10000));
         assert_false(clears_xmin_after(r, 10000));
         free(r);

@@ -1489,10 +1489,10 @@ static void test_snapshot_lies(void **unused)
     state_init(&t);
     buf_init(&b, FRAME_LEN_MAX);
     state_snapshot(&s, &b);
-    b.bytes[4] += 3; /* the next two versions are those of command formats 2 and 3 */
+    b.bytes[4] += COMMAND_FORMAT; /* each later command format has the next version */
     put_checksum(&b);
     assert_int_equal(state_restore(&t, b.bytes, b.len), ERR_NEWER);
-    b.bytes[4] -= 3;
+    b.bytes[4] -= COMMAND_FORMAT;
     for (size_t at = 4; at + 4 < b.len; at++) {
         for (unsigned bit = 0; bit < 8; bit += 3) {
             int rv;

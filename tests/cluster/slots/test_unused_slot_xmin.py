@@ -81,6 +81,7 @@ def test_copies_stay_protected_and_no_commit_is_confirmed(make_cluster):
                 wait_for(lambda: primary.value(waiting), "a commit to wait")
                 wait_for(lambda: column(primary, plain, "xmin is null and not active"), "the xmin to be cleared")
                 assert not commit.done()
+            wait_for(lambda: column(primary, with_copy, "xmin is null and not active"), "vacuum to go on beside copies")
             assert protected and column(primary, with_copy, "catalog_xmin") == protected
         finally:
             with_copy.start()

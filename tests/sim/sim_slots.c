@@ -139,6 +139,8 @@ bool sim_slots_change(struct sim_pg *pg, const struct slot_step *step)
         slot->generation = step->generation;
         slot->timeline = step->timeline;
         slot->automatic = step->automatic;
+        if (!pg->recovery && agent_dynconf(pg->node->agent)->sync_mode == SYNC_OFF)
+            s->consumer.declared = 0; /* the operator has withdrawn the declaration */
         break;
     case SLOT_CLEAR_XMIN:
         sim_fail(s, "S186: %s clears the xmin of a declared slot", pg->node->name);
@@ -364,6 +366,7 @@ static void drop_own(struct sim *s, struct sim_pg *pg)
                   record->declaration.timeline == pg->facts.timeline;
 
     sim_note(s, pg->node, "  slot: its consumer drops %" PRIu64, pg->data.logical.made);
+    c->dropped_generation = pg->data.logical.generation;
     memset(&pg->data.logical, 0, sizeof(pg->data.logical));
     c->dropped_timeline = served ? pg->facts.timeline : 0;
     c->made = c->declared = c->waiting_ms = 0;
@@ -439,7 +442,7 @@ static void consume_own(struct sim *s, struct sim_pg *pg)
     bool usable = slot->made != 0 && slot->made == c->made && slot->lsn >= pg->data.removed_lsn;
 
     if (c->declared == 0 && c->dropped_timeline == pg->facts.timeline && c->dropped_timeline != 0 && record != NULL &&
-        state_slot_lost(record))
+        state_slot_lost(record) && record->previous == c->dropped_generation)
         sim_fail(s, "S240: %s reports the loss of a slot that its consumer has dropped", pg->node->name);
     if (c->made != 0 && !usable)
         miss_own(s, pg);

@@ -50,7 +50,8 @@ struct sim_consumer {
     uint64_t declared;   /* the generation under which it has seen that slot declared, 0 none */
     uint64_t whim_ms;    /* when it next creates or drops its slot */
     uint64_t waiting_ms; /* since when a primary owes it something: the alarm for a loss, or the end of the slot; 0 not */
-    uint32_t dropped_timeline; /* of the primary on which it last dropped a slot, if that had served it; else 0 */
+    uint32_t dropped_timeline;   /* of the primary on which it last dropped a slot, if that had served it; else 0 */
+    uint64_t dropped_generation; /* of that slot */
 };
 
 void sim_slots_step(struct sim *s);

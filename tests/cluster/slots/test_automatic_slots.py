@@ -130,6 +130,7 @@ def test_consumers_need_no_declaration(make_cluster, major):
             return {number for number, in warehouse.fetchall()}
 
         with recvlogical(cluster) as received, Writers([cluster.multi_dsn()], "orders", interval=0.1, stays=False) as writers:
+            wait_for(lambda: "tail" in str(primary.rest("/slots")[1]), "the agent to see the slots")
             assert cluster.cli("switchover", "--force", limit=180).stderr.count("Warning") == 0  # it waits for the copies
             for fault in (crash, blows.node_lost, rolling_restart, reinit_and_switchover):
                 fault(cluster, protected(cluster, "warehouse", "tail"))

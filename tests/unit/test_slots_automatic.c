@@ -60,7 +60,8 @@ static int set_up(void **state)
     memset(&r, 0, sizeof(r));
     state_init(&r.state);
     r.state.index = 10;
-    r.state.lock = (struct state_lock){.phase = LOCK_HELD, .holder = "n1", .epoch = 1, .ttl_ms = 1000, .granted_index = 5};
+    r.state.lock = (struct state_lock){.phase = LOCK_HELD, .holder = "n1", .epoch = 1, .ttl_ms = 1000};
+    r.state.lock.granted_index = 5;
     configure("{\"slots_automatic\": true, \"synchronous_mode\": \"quorum\"}");
     r.pg.system_id = 77;
     r.pg.timeline = 1;
@@ -100,8 +101,9 @@ static void plan(void)
 static struct command proposal(void)
 {
     const struct state_slot *slot = &r.plan.slot;
-    struct command c = {.type = COMMAND_SLOT_AUTOMATIC, .slot = {1, "cdc", slot->generation, slot->lsn, slot->lost_lsn}};
+    struct command c = {.type = COMMAND_SLOT_AUTOMATIC, .slot = {1, "cdc", slot->generation, slot->lsn}};
 
+    c.slot.lost_lsn = slot->lost_lsn;
     c.slot.expected_generation = r.plan.replaces;
     c.slot.declaration = slot->declaration;
     memcpy(c.slot.reason, slot->reason, REASON_LEN);
@@ -353,10 +355,11 @@ static void test_a_snapshot_keeps_the_declaration(void **state)
 static void test_a_standby_restarts_only_in_its_turn(void **state)
 {
     static const enum slot_condition turns[] = {SLOT_NO_SPARE, SLOT_DEFERRED, SLOT_TURN};
-    struct slot_status theirs = {.name = "cdc", .logical = true, .restart_lsn = MB, .confirmed_lsn = MB, .generation = declared()};
+    struct slot_status theirs = {.name = "cdc", .logical = true, .restart_lsn = MB, .confirmed_lsn = MB};
     struct member_status primary = {.slots = &theirs, .slots_nr = 1, .unsynced_slots = "{\"cdc\": true}"};
 
     (void)state;
+    theirs.generation = declared();
     r.view.holder = false;
     r.view.primary = &primary;
     r.pg.recovery = true;
@@ -372,10 +375,11 @@ static void test_a_standby_restarts_only_in_its_turn(void **state)
 
 static void test_a_turn_needs_another_synchronous_standby(void **state)
 {
-    static struct ha_view v = {.dynconf = &r.dynconf, .pg = &r.pg, .lock.holder = "n1", .now_ms = 700000, .peers_nr = 1};
+    static struct ha_view v = {.dynconf = &r.dynconf, .pg = &r.pg, .lock.holder = "n1", .peers_nr = 1};
     struct ha_peer *other = &v.peers[0];
 
     (void)state;
+    v.now_ms = 700000;
     *other = (struct ha_peer){.fresh = true, .sync_usable = true, .streaming = true, .upstream = "n1"};
     assert_int_equal(automatic_turn(&v, 0), SLOT_NO_SPARE);
     r.dynconf.sync_mode = SYNC_ON;

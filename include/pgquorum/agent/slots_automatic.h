@@ -22,8 +22,8 @@ enum {
     AUTOMATIC_GATHER_MS = 15000,   /* a restart waits so long for slots that are about to be declared */
 };
 
-/* Whether slots_automatic would take effect. Without a synchronous mode, a failover can undo changes that a consumer has
- * read. A kept slot would then skip rows in silence, whereas a lost one gives an error. */
+/* Whether slots_automatic would take effect. Without a synchronous mode, a failover can undo changes that a consumer
+ * has read. A kept slot would then skip rows in silence, whereas a lost one gives an error. */
 bool automatic_possible(const struct dynconf *d);
 /* Whether a slot of this kind is declared once it has lasted. */
 bool automatic_suits(const struct pg_slot *slot, const json_t *ignore);
@@ -53,7 +53,8 @@ struct automatic_case {
 };
 
 /* *ret_reason is static text for LOSE and DROP. */
-enum automatic_action automatic_next(const struct slots_view *v, const struct automatic_case *c, const char **ret_reason);
+enum automatic_action automatic_next(const struct slots_view *v, const struct automatic_case *c,
+                                     const char **ret_reason);
 /* Whether the record names this primary as the last one that served the slot. */
 bool automatic_served_here(const struct pg_facts *pg, const struct state_slot *recorded);
 struct slot_declaration automatic_declaration(const struct pg_facts *pg, const struct pg_slot *slot);

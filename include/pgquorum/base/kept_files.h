@@ -14,6 +14,7 @@
  * anything else, so the data is untouched as long as the two are one file. No backup includes this name. */
 #define KEPT_UNTOUCHED_FILE "pgsql_tmp.pgquorum-untouched"
 #define SLOT_NOTE_FILE "pgquorum" /* in a slot's own directory: its generation, as text */
-#define SLOT_NOTE_AUTOMATIC " auto" /* follows the generation and the timeline of an automatic slot */
+/* Follows the generation and the timeline of an automatic slot there. */
+#define SLOT_NOTE_AUTOMATIC " auto"
 
 #endif

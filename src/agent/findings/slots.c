@@ -36,8 +36,8 @@ static void judge_automatic_copy(struct judgement *j, const struct forecast_memb
                  "pgquorum restart %s",
                  m->shown.name);
     } else if (slot->condition == SLOT_DEFERRED) {
-        snprintf(advice, sizeof(advice), "it restarts for the copy within ten minutes; to have it now: pgquorum restart %s",
-                 m->shown.name);
+        snprintf(advice, sizeof(advice),
+                 "it restarts for the copy within ten minutes; to have it now: pgquorum restart %s", m->shown.name);
     } else if (slot->condition == SLOT_WAL_MISSING) {
         snprintf(advice, sizeof(advice), "let the slot's consumer catch up, or drop the slot");
     } else {

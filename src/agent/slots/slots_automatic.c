@@ -28,6 +28,7 @@ bool automatic_suits(const struct pg_slot *slot, const json_t *ignore)
 
 bool automatic_merge(struct dynconf *d, const struct state *s)
 {
+    bool on = d->slots_automatic && automatic_possible(d);
     json_auto_t *merged = json_object();
 
     EACH_PAIR(d->slots, name, slot) {
@@ -36,10 +37,10 @@ bool automatic_merge(struct dynconf *d, const struct state *s)
     }
     EACH_OF(s->slots, s->slots_nr, slot) {
         const struct slot_declaration *declaration = &slot->declaration;
-        bool owners = json_object_get(merged, slot->name) != NULL || json_object_get(d->slots_elsewhere, slot->name) != NULL;
+        bool owners = json_object_get(merged, slot->name) != NULL ||
+                      json_object_get(d->slots_elsewhere, slot->name) != NULL;
 
-        if (!d->slots_automatic || !automatic_possible(d) || !declaration->automatic || state_slot_lost(slot) || owners ||
-            json_object_size(merged) >= SLOTS_MAX)
+        if (!on || !declaration->automatic || state_slot_lost(slot) || owners || json_object_size(merged) >= SLOTS_MAX)
             continue;
         json_add(merged, slot->name,
                  json_pack("{s:s, s:s, s:s, s:b}", "type", "logical", "database", declaration->database, "plugin",
@@ -133,7 +134,8 @@ static bool loss_is_news(const struct slots_view *v, const struct state_slot *lo
     return !slot_ignored(v->ignore, &named) && v->wall_us < lost->wall_us + (uint64_t)LOST_SLOT_MOST_MS * 1000;
 }
 
-enum automatic_action automatic_next(const struct slots_view *v, const struct automatic_case *c, const char **ret_reason)
+enum automatic_action automatic_next(const struct slots_view *v, const struct automatic_case *c,
+                                     const char **ret_reason)
 {
     const struct pg_slot *slot = c->slot;
     const struct state_slot *recorded = c->recorded;

@@ -82,8 +82,10 @@ static void warn_of_slots(const struct cli *cli, const struct cluster *c, bool w
         json_replace(&answer, cli_get_json(cli, c->base, "/slots"));
     } while (waits && protection_is_near(c, answer) && wait_again(&wait));
     EACH_PAIR(json_object_get(answer, "slots"), name, slot) {
-        const char *member = member_in(c, slot, lasting) != NULL ? member_in(c, slot, lasting) : member_in(c, slot, passing);
+        const char *member = member_in(c, slot, lasting);
 
+        if (member == NULL)
+            member = member_in(c, slot, passing);
         if (member_flag(slot, "automatic") && member != NULL)
             fprintf(cli->io.err,
                     "Warning: a change of the primary to %s loses the replication slot %s, of which that member has no "

@@ -89,7 +89,8 @@ def test_no_change_is_missing(major):
             stack.enter_context(consumer)  # its snapshot runs while the application writes
         for consumer in consumers:
             consumer.wait_streaming()
-        generations = [wait_for(lambda slot=consumer.slot: generation(cluster, slot), "a declaration") for consumer in consumers]
+        generations = [wait_for(lambda slot=consumer.slot: generation(cluster, slot), "a declaration")
+                       for consumer in consumers]
         for fault in random_faults(major):
             primary = wait_slots(cluster)
             stored = [consumer.wait_stored() for consumer in consumers]

@@ -88,7 +88,8 @@ def recvlogical(cluster):
     words = [f"{cluster.bin_dir}/pg_recvlogical", "-d", cluster.multi_dsn(), "-S", "tail"]
     subprocess.run([*words, "--create-slot"], check=True, env=environment())
     path = f"{cluster.directory}/tail"
-    process = subprocess.Popen([*words, "--start", "-s1", "-F1", "-f", path], env=environment(), stderr=subprocess.DEVNULL)
+    process = subprocess.Popen([*words, "--start", "-s1", "-F1", "-f", path], env=environment(),
+                               stderr=subprocess.DEVNULL)
 
     def rows():
         with open(path) as lines:
@@ -129,9 +130,10 @@ def test_consumers_need_no_declaration(make_cluster, major):
             warehouse.execute("select id from orders")
             return {number for number, in warehouse.fetchall()}
 
-        with recvlogical(cluster) as received, Writers([cluster.multi_dsn()], "orders", interval=0.1, stays=False) as writers:
+        with (recvlogical(cluster) as received,
+              Writers([cluster.multi_dsn()], "orders", interval=0.1, stays=False) as writers):
             wait_for(lambda: "tail" in str(primary.rest("/slots")[1]), "the agent to see the slots")
-            assert cluster.cli("switchover", "--force", limit=180).stderr.count("Warning") == 0  # it waits for the copies
+            assert "Warning" not in cluster.cli("switchover", "--force", limit=180).stderr  # it waits for the copies
             for fault in (crash, blows.node_lost, rolling_restart, reinit_and_switchover):
                 fault(cluster, protected(cluster, "warehouse", "tail"))
                 cluster.settle()
@@ -175,6 +177,23 @@ def test_a_later_slot_waits_and_its_loss_is_loud(make_cluster, major):
     gone_everywhere(new, "slot_lost")
 
 
+def test_a_failover_slot_is_synchronized_by_postgresql(make_cluster):
+    cluster, primary = publisher(make_cluster, 18)
+    with Writers([cluster.multi_dsn()], "orders", interval=0.1, stays=False) as writers:
+        for _ in range(2):
+            primary.sql("select pg_create_logical_replication_slot('cdc', 'test_decoding', failover => true)")
+            first = writers.wait_writes(2).id
+            with consuming(cluster) as consumer:
+                blows.node_lost(cluster, protected(cluster, "cdc"))
+                primary = protected(cluster, "cdc")
+                writers.wait_writes(5)
+                consumer.wait_for([op.id for op in writers.ok() if op.id > first])
+            assert told(primary)["gaps"] == 0
+            wait_for(lambda: primary.sql("select pg_drop_replication_slot('cdc')"), "the drop")
+            gone(cluster)
+    assert not slot_findings(primary) & {"slot_lost", "slot_gap"}
+
+
 def test_a_forced_failover_ends_the_slot(make_cluster):
     """Nothing proves that the consumer has not read more than the candidate has."""
     cluster, primary = publisher(make_cluster, 15)
@@ -205,7 +224,8 @@ def test_the_setting_is_advised_only_where_it_is_safe(make_cluster):
     cluster, primary = publisher(make_cluster, 15)
 
     def advice():
-        return "".join(row["advice"] for row in primary.rest("/findings")[1]["findings"] if row["code"] == "slot_undeclared")
+        findings = primary.rest("/findings")[1]["findings"]
+        return "".join(row["advice"] for row in findings if row["code"] == "slot_undeclared")
 
     configure(cluster, "-s", "slots_automatic=null")
     create(primary)

@@ -33,8 +33,8 @@ def findings(node, code):
 def test_the_printed_command_keeps_the_slot(logical):
     primary = logical.primary()
     primary.sql('create database "%s"' % DATABASE.replace('"', '""'))
-    logical.cli("edit-config", "-s", "ignore_slots=[{database: postgres, plugin: pgoutput}]", "-s", "synchronous_mode=off",
-                "--force")
+    logical.cli("edit-config", "-s", "ignore_slots=[{database: postgres, plugin: pgoutput}]",
+                "-s", "synchronous_mode=off", "--force")
     create_slot(primary, "ignored")
     create_slot(primary, "pg_16400_sync_16390_7000000000000000001", DATABASE)
     primary.sql("select pg_create_physical_replication_slot('unused', true)")

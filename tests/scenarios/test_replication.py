@@ -193,6 +193,7 @@ def a_physical_slot_follows_its_consumer(cluster, leader, writers):
 
 
 def a_consumer_waits_for_the_standbys(cluster, leader, writers):
+    configure(cluster, "-s", "slots_automatic=false")  # from here on, a slot stays undeclared however long it lasts
     leader.sql("create table held (id bigint)")
     sender = f"select 1 from pg_stat_activity where backend_type = 'walsender' and {HELD}"
     leader.sql("select pg_create_logical_replication_slot('held', 'test_decoding')")

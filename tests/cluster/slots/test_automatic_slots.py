@@ -7,7 +7,7 @@ import subprocess
 import psycopg2
 import pytest
 
-from lab.features import blows
+from lab.features import blows, releases
 from lab.features.backups import backed_up_cluster
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
@@ -206,6 +206,36 @@ def test_a_forced_failover_ends_the_slot(make_cluster):
         cluster.cli("failover", "--candidate", candidate.name, "--unfenced", primary.name, "--force", node=candidate)
         seen_everywhere(candidate, "slot_lost", "wrong", words="may have undone changes")
         wait_for(lambda: 'slot "cdc" does not exist' in "".join(consumer.errors[-1:]), "the consumer's error")
+
+
+def test_a_takeover_ends_the_slot(make_cluster):
+    cluster, primary = publisher(make_cluster, 12)
+    create(primary)
+    protected(cluster, "cdc")
+    survivor, other = cluster.standbys()
+    with consuming(cluster) as consumer:
+        blows.power_cut([primary, other])
+        wait_for(lambda: cluster.cli("takeover", f"--lost={primary.name}", f"--lost={other.name}", node=survivor,
+                                     check=False).returncode == 0, "the takeover")
+        seen_everywhere(survivor, "slot_lost", "wrong", words="a takeover")
+        wait_for(lambda: 'slot "cdc" does not exist' in "".join(consumer.errors[-1:]), "the consumer's error")
+
+
+def test_an_older_member_holds_it_back(make_cluster):
+    cluster = make_cluster(size=0)
+    current, cluster.binary = cluster.binary, releases.install(cluster, "0.7.0")
+    init_cluster(lambda **_: cluster)
+    cluster.binary = current
+    older = cluster.standbys()[0]
+    for node in cluster.nodes:
+        if node is not older:
+            releases.use(node, current)
+    _, primary = with_decoding(cluster)
+    configure(cluster, "-s", "slots_automatic=true")
+    create(primary)
+    seen_everywhere(primary, "slot_undeclared", "risk", primary, "cdc")
+    releases.use(older, current)
+    protected(cluster, "cdc")
 
 
 def test_the_only_standby_is_left_to_the_owner(make_cluster):

@@ -61,10 +61,13 @@ void recover_say_others(const struct recover *r)
 void recover_say_slots(const struct recover *r, bool renewed)
 {
     const struct state *state = &r->replay->state;
-    buf_auto names = {.max = (size_t)SLOTS_MAX * (NAME_LEN + 2)};
+    buf_auto names = {.max = (size_t)SLOTS_MAX * 2 * NAME_LEN};
 
-    EACH_OF(state->slots, state->slots_nr, slot)
-        buf_printf(&names, "%s%s", names.len > 0 ? ", " : "", slot->name);
+    EACH_OF(state->slots, state->slots_nr, slot) {
+        if (!state_slot_lost(slot))
+            buf_printf(&names, "%s%s%s", names.len > 0 ? ", " : "", slot->name,
+                       slot->declaration.automatic ? " (automatic: a new primary drops it)" : "");
+    }
     if (names.len > 0)
         cli_say(r->cli, "These replication slots %s: %s\n"
                         "Their consumers may have read commits that will be missing. Stop them now, and resynchronize "

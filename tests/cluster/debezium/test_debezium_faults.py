@@ -152,7 +152,7 @@ def test_offsets_in_memory_survive_a_host_that_is_lost_in_a_batch_job(major):
                 " from generate_series(1, 25000) n")
         wait_lag_known(old)
         sender = ("select 1 from pg_stat_activity join pg_stat_replication using (pid) where datname = 'app'"
-                  f" and ({HELD} or flush_lsn >"
+                  f" and ({HELD} or wait_event = 'WaitForStandbyConfirmation' or flush_lsn >"
                   " (select max(flush_lsn) from pg_stat_replication where usename <> 'debezium'))")
         wait_for(lambda: old.sql(sender), "Debezium to be held, or to get ahead")
         host_is_lost(cluster, old, [debezium])

@@ -101,7 +101,7 @@ def staged(make_cluster, major, stack):
     """Strict mode, or a slow test would see the primary give up on its standbys."""
     cluster = init_cluster(functools.partial(make_cluster, shape.ShapedCluster), options=["--strict", "--ttl", "6"],
                            host_type=shape.ShapedHost, bin_dir=programs_of(major))
-    configure(cluster, "-p", "wal_level=logical", "-p", "max_prepared_transactions=1")
+    configure(cluster, "-p", "wal_level=logical", "-p", "max_prepared_transactions=1", "-s", "slots_automatic=false")
     cluster.cli("restart", "--force", cluster.nodes[0].settings()["scope"])
     primary = cluster.settle()
     primary.sql("create table orders (id bigint primary key)")

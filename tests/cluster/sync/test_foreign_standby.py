@@ -98,7 +98,8 @@ def test_a_standby_cluster_that_brings_its_data_keeps_its_name(make_cluster):
 
 
 def test_a_subscription_and_pg_receivewal(make_cluster):
-    cluster = make_cluster(dcs=QUORUM | {"postgresql": {"parameters": {"wal_level": "logical"}}}).start()
+    cluster = make_cluster(dcs=QUORUM | {"slots_automatic": False,
+                                         "postgresql": {"parameters": {"wal_level": "logical"}}}).start()
     primary, (relay, leaf) = cluster.settle(), cluster.standbys()
     primary.sql("create table t (n int); create publication p for table t")
     source = primary.dsn().replace("application_name=test", "")

@@ -23,9 +23,9 @@ SENDER = "select active_pid from pg_replication_slots where slot_name = 'cdc'"
 
 
 def publisher(make_cluster, size, *settings, **more):
-    """Strict mode, or a slow test would see the primary give up on its standbys."""
+    """Strict mode, or a slow test would see the primary give up on its standbys. No slot restarts them."""
     cluster = with_long_lease(init_cluster(make_cluster, size=size, **more))
-    configure(cluster, "-p", "wal_level=logical", *settings)
+    configure(cluster, "-p", "wal_level=logical", "-s", "slots_automatic=false", *settings)
     cluster.cli("restart", "--force", cluster.nodes[0].settings()["scope"])
     primary = cluster.settle()
     primary.sql("create table orders (id bigint primary key); create publication orders for table orders")

@@ -145,10 +145,6 @@ void sim_forecast_check(struct sim *s, uint64_t recovery_ms)
     const struct sim_node *predicted;
     const struct sim_node *actual;
 
-    if (s->setup.automatic_slots) { /* a new slot restarts the standbys */
-        s->consumer.whim_ms = UINT64_MAX;
-        sim_run(s, PROOF_MS);
-    }
     prepare(s, primary);
     (void)sim_until(s, PROOF_MS, slots_proven); /* a copy that stays unproven is settled too */
     /* a copy that is about to lag would change its member's rank after the forecast */

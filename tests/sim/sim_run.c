@@ -514,6 +514,8 @@ void sim_run_plan(const struct sim_plan *plan, bool trace, struct sim_outcome *r
     }
     if (s->failure[0] == 0 && sim_primary(s) != NULL)
         sim_clients_audit(s);
+    if (s->failure[0] == 0)
+        sim_slots_settle(s);
     if (s->setup.end == SIM_END_HEAL && s->setup.seed % 3 != 0) /* each needs a settled cluster and damages it */
         check_stuck(s);
     else

@@ -4,6 +4,7 @@
 #include "sim_check.h"
 #include "sim_pg_private.h"
 #include "pgquorum/agent/policy/view.h"
+#include "pgquorum/agent/slots_automatic.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -510,6 +511,14 @@ void sim_slots_check_node(struct sim_node *n)
     agent_view(n->agent, &view);
     if (view.local.slots_missing != missing)
         sim_fail(n->sim, "L11: the forecast of %s judges its slots differently from the status that it has published", n->name);
+}
+
+void sim_slots_settle(struct sim *s)
+{
+    if (!s->setup.automatic_slots)
+        return;
+    s->consumer.whim_ms = UINT64_MAX;
+    sim_run(s, AUTOMATIC_RESTART_MS + WHIM_MS);
 }
 
 void sim_slots_audit(struct sim *s)

@@ -59,6 +59,8 @@ void sim_slots_step(struct sim *s);
 void sim_slots_check_node(struct sim_node *n);
 /* S19, when all is well again: the slot is there, and the replicated state knows its generation. */
 void sim_slots_audit(struct sim *s);
+/* The consumer keeps what it has from now on, and the standbys get the time to restart for its slot. */
+void sim_slots_settle(struct sim *s);
 
 /* From the model of PostgreSQL. */
 void sim_slots_want(struct sim_pg *pg, const struct slot_want *slots, unsigned n);

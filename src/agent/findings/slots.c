@@ -149,14 +149,13 @@ static void declaring_command(const struct pg_slot *slot, bool use_slots, struct
     buf_shell_word(ret, buf_cstr(&setting));
 }
 
-/* Whether turning slots_automatic on would declare this slot of the primary. */
-static bool setting_would_keep(const struct judge_input *in, const struct pg_slot *slot)
+/* Whether the primary would declare this slot, given slots_automatic and the present commit module. */
+static bool could_be_automatic(const struct judge_input *in, const struct pg_slot *slot)
 {
     const struct ha_view *v = &in->forecast->view;
 
-    return !v->dynconf->slots_automatic && automatic_possible(v->dynconf) && v->pg->holds_all &&
-           automatic_suits(slot, v->dynconf->ignore_slots) && json_object_size(v->dynconf->slots) < SLOTS_MAX &&
-           state_all_run(in->state, "0.8.0");
+    return automatic_possible(v->dynconf) && automatic_suits(slot, v->dynconf->ignore_slots) &&
+           json_object_size(v->dynconf->slots) < SLOTS_MAX && state_all_run(in->state, "0.8.0");
 }
 
 void judge_own_undeclared_slots(struct judgement *j, const struct judge_input *in)
@@ -173,18 +172,23 @@ void judge_own_undeclared_slots(struct judgement *j, const struct judge_input *i
     ignored = json_from_text(self->shown.status->ignored_slots);
     EACH_OF(v->pg->slots, v->pg->slots_nr, slot) {
         const struct slot_status *shown = member_status_slot(self->shown.status, slot->name);
+        const char *detail = slot->failover ? ", despite its failover option" : "";
+        bool automatic = could_be_automatic(in, slot);
         buf_auto command = {.max = FINDING_TEXT_LEN};
 
         if (shown == NULL || shown->condition == SLOT_NEW || !undeclared_at_risk(ignored, shown))
             continue;
         if (++count > FINDINGS_OF_ONE_CAUSE)
             continue;
-        if (setting_would_keep(in, slot))
+        if (automatic && !v->dynconf->slots_automatic && v->pg->holds_all) {
             buf_printf(&command, "pgquorum edit-config -s slots_automatic=true");
-        else
+        } else if (automatic && v->dynconf->slots_automatic && v->pg->cancel_held && !v->pg->holds_all) {
+            detail = "; slots_automatic waits for a restart in place, which replaces the primary's older commit module";
+            buf_printf(&command, "pgquorum restart %s", v->name);
+        } else {
             declaring_command(slot, v->dynconf->use_slots, &command);
-        last = FINDING_ADD(j, slot_undeclared, v->name, slot->name,
-                           slot->failover ? ", despite its failover option" : "", buf_cstr(&command));
+        }
+        last = FINDING_ADD(j, slot_undeclared, v->name, slot->name, detail, buf_cstr(&command));
         finding_about(last, "%s", slot->name);
     }
     if (count > FINDINGS_OF_ONE_CAUSE)

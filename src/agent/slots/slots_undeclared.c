@@ -142,7 +142,7 @@ unsigned undeclared_see_own(struct undeclared_watch *w, const struct pg_facts *p
     for (unsigned i = 0; i < w->expected_nr; i++) {
         struct expected_slot *expected = &w->expected[i];
         const struct pg_slot *slot = FIND_NAMED(pg->slots, pg->slots_nr, expected->name);
-        bool absent = slot == NULL || slot->temporary;
+        bool absent = slot == NULL || slot->temporary || slot->automatic; /* the last is dropped after a promotion */
 
         if (promoted && (absent || expected->absent)) {
             add_lost(w, expected->name, now_ms);

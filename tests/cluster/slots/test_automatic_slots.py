@@ -194,6 +194,17 @@ def test_a_failover_slot_is_synchronized_by_postgresql(make_cluster):
     assert not slot_findings(primary) & {"slot_lost", "slot_gap"}
 
 
+def test_a_synchronized_copy_of_a_withdrawn_slot_is_not_served(make_cluster):
+    cluster, primary = publisher(make_cluster, 18)
+    primary.sql("select pg_create_logical_replication_slot('cdc', 'test_decoding', failover => true)")
+    protected(cluster, "cdc")
+    configure(cluster, "-s", "slots_automatic=false")
+    seen_everywhere(cluster.standbys()[0], "slot_undeclared", "risk", primary)
+    new = cluster.switchover()
+    seen_everywhere(new, "slot_lost", "wrong", words="cdc")
+    gone(cluster)
+
+
 def test_a_forced_failover_ends_the_slot(make_cluster):
     """Nothing proves that the consumer has not read more than the candidate has."""
     cluster, primary = publisher(make_cluster, 15)
@@ -235,6 +246,20 @@ def test_an_older_member_holds_it_back(make_cluster):
     create(primary)
     seen_everywhere(primary, "slot_undeclared", "risk", primary, "cdc")
     releases.use(older, current)
+    protected(cluster, "cdc")
+
+
+def test_an_older_module_holds_it_back(make_cluster):
+    cluster = make_cluster(size=0)
+    current, cluster.binary = cluster.binary, releases.install(cluster, "0.7.0")
+    _, primary = with_decoding(init_cluster(lambda **_: cluster))
+    cluster.binary = current
+    for node in cluster.nodes:
+        releases.use(node, current)
+    configure(cluster, "-s", "slots_automatic=true")
+    create(primary)
+    seen_everywhere(primary, "slot_undeclared", "risk", primary, "waits for a restart in place")
+    cluster.cli("restart", primary.name, "--force")
     protected(cluster, "cdc")
 
 

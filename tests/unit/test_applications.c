@@ -21,6 +21,7 @@ static struct server {
 /* What happens between two samples. */
 struct story {
     bool writes, reads, logins, rolls_back;
+    bool commits_slowly;                    /* a transaction that the last sample has seen open */
     bool forged;                            /* the error is only in the log */
     const char *pool;                       /* the role of a session that stays open */
     const char *role, *severity, *sqlstate; /* of an error in each second */
@@ -29,6 +30,7 @@ struct story {
 
 #define FAILS(state) .role = "shop", .severity = "ERROR", .sqlstate = (state)
 #define WRITE_FAILS(state) FAILS(state), .statement = {"INSERT INTO t VALUES (1)"}
+#define READ_FAILS(state) FAILS(state), .statement = {"SELECT v FROM t"}
 #define REFUSED(name, state) .role = (name), .severity = "FATAL", .sqlstate = (state)
 #define GOES_ON(seconds, ...) goes_on(seconds, (struct story){__VA_ARGS__})
 
@@ -62,6 +64,7 @@ static void sample(const struct story *story)
         server.shop_version, "name", "former", "version", server.shop_version, "retired", true);
 
     json_add(answer, "day", json_integer(20000 + (json_int_t)(server.now_ms / 86400000)));
+    json_add_true(database, "committed", story->commits_slowly);
     if (!server.old) {
         json_add(database, "commits", json_integer(server.commits + server.sessions)); /* a login commits too */
         json_add(database, "rollbacks", json_integer(server.rollbacks));
@@ -197,15 +200,15 @@ static void routine_errors_and_background_noise_are_harmless(void **state)
         GOES_ON(300, WRITE_FAILS(routine[i]));
         expect_none(t, FAILING);
     }
-    GOES_ON(180, .writes = true, FAILS("42P01"));
+    GOES_ON(180, .writes = true, FAILS("22012"));
     expect(t, FAILING, "n3", FINDING_NOTE, "failing queries");
-    GOES_ON(300, FAILS("42P01"));
+    GOES_ON(300, FAILS("22012"));
     expect_at_most_a_note(t);
 }
 
 static void a_failing_query_among_good_ones_is_harmless_where_writes_are_rare(void **state)
 {
-    static const char *const sqlstates[] = {"42601", "42P01", "42501", "57014"};
+    static const char *const sqlstates[] = {"22012", "P0001", "57014"};
     struct judge_scene *t = watching(state);
 
     for (size_t i = 0; i < LENGTH_OF(sqlstates); i++) {
@@ -215,10 +218,72 @@ static void a_failing_query_among_good_ones_is_harmless_where_writes_are_rare(vo
             expect_at_most_a_note(t);
         }
     }
-    GOES_ON(180, FAILS("42601"), .statement = {"selec 1"});
+    GOES_ON(180, FAILS("22P02"), .statement = {"SELECT v FROM pg_stat_activity WHERE query LIKE 'UPDATE%'"});
     expect_at_most_a_note(t);
-    GOES_ON(180, FAILS("42703"), .statement = {"SELECT v FROM pg_stat_activity WHERE query LIKE 'UPDATE%'"});
-    expect_at_most_a_note(t);
+}
+
+static void a_new_read_that_does_not_fit_the_schema_is_a_risk(void **state)
+{
+    struct judge_scene *t = watching(state);
+    const struct finding *f;
+
+    GOES_ON(25, .writes = true);
+    GOES_ON(130, .writes = true, .forged = true, FAILS("42703"));
+    expect_none(t, FAILING);
+    GOES_ON(115, .writes = true, READ_FAILS("42P01"));
+    expect_none(t, FAILING);
+    GOES_ON(10, .writes = true, READ_FAILS("42P01"));
+    f = expect(t, FAILING, "n3", FINDING_RISK, "failing queries");
+    assert_int_not_equal(f->alarm_after_s, 0);
+    assert_non_null(strstr(f->advice, "restore find"));
+    for (int restart = 0; restart < 5; restart++) {
+        watch_anew();
+        GOES_ON(300, .writes = true, READ_FAILS("42P01"));
+        expect(t, FAILING, "n3", FINDING_RISK, "failing queries");
+    }
+}
+
+static void so_it_is_for_an_application_that_only_reads(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(180, .reads = true, .pool = "shop");
+    GOES_ON(125, .pool = "shop", READ_FAILS("42501"));
+    expect(t, FAILING, "n3", FINDING_RISK, "a privilege is missing");
+}
+
+static void a_tools_old_error_stays_a_note_after_a_restart(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(5, .writes = true);
+    for (int restart = 0; restart < 3; restart++) {
+        GOES_ON(300, .pool = "shop", READ_FAILS("42703"));
+        expect(t, FAILING, "n3", FINDING_NOTE, "failing queries");
+        watch_anew();
+    }
+}
+
+static void and_after_an_upgrade_from_a_history_without_reads(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    memset(&watch, 0, sizeof(watch));
+    watch.history.begun = true;
+    for (int restart = 0; restart < 3; restart++) {
+        GOES_ON(300, .writes = true, READ_FAILS("42703"));
+        expect(t, FAILING, "n3", FINDING_NOTE, "failing queries");
+        watch_anew();
+    }
+}
+
+static void a_commit_that_no_counter_shows_is_a_write(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(30, .writes = true);
+    GOES_ON(125, .commits_slowly = true, FAILS("23503"));
+    expect(t, FAILING, "n3", FINDING_RISK, "failing writes");
 }
 
 static void a_failing_write_is_wrong_although_reads_succeed(void **state)
@@ -584,6 +649,11 @@ int main(void)
         JUDGE_TEST(autovacuum_hides_nothing_and_a_stopped_application_is_no_finding),
         JUDGE_TEST(routine_errors_and_background_noise_are_harmless),
         JUDGE_TEST(a_failing_query_among_good_ones_is_harmless_where_writes_are_rare),
+        JUDGE_TEST(a_new_read_that_does_not_fit_the_schema_is_a_risk),
+        JUDGE_TEST(so_it_is_for_an_application_that_only_reads),
+        JUDGE_TEST(a_tools_old_error_stays_a_note_after_a_restart),
+        JUDGE_TEST(and_after_an_upgrade_from_a_history_without_reads),
+        JUDGE_TEST(a_commit_that_no_counter_shows_is_a_write),
         JUDGE_TEST(a_failing_write_is_wrong_although_reads_succeed),
         JUDGE_TEST(only_writes_that_wait_in_vain_for_a_lock_are_wrong),
         JUDGE_TEST(a_failing_query_is_wrong_only_if_steady_writes_end),

@@ -37,18 +37,27 @@ static bool is_inherited(const struct watched_database *db, const struct counted
     return db->inherited_ms != 0 && db->inherited_ms + INHERITED_MS >= e->streak.since_ms;
 }
 
-/* Whether the error was there as soon as the database was first seen to work. */
-static bool came_with_application(const struct counted_error *e)
-{
-    return !e->streak.after_history &&
-           e->streak.written_samples < WORKED_SAMPLES + e->streak.longest_pause_ms / SAMPLE_MS;
-}
-
 /* ---- statements ---- */
 
 static bool is_of_writes(const struct counted_error *e)
 {
     return e->kind == ERROR_WRITE || e->streak.writes >= STREAK_MIN;
+}
+
+/* Applications read a row before they write it, so a missing table, column or privilege often stops them at a read. */
+static bool is_misfit_read(const struct counted_error *e)
+{
+    return !is_of_writes(e) && starts_with(e->last.sqlstate, "42");
+}
+
+/* Whether the error was there as soon as the database was first seen to work. For a read, any use counts as work. */
+static bool came_with_application(const struct counted_error *e)
+{
+    if (e->streak.written_samples >= WORKED_SAMPLES + e->streak.longest_pause_ms / SAMPLE_MS)
+        return false;
+    if (is_of_writes(e))
+        return !e->streak.after_history;
+    return !e->streak.after_read_history && !e->streak.after_use;
 }
 
 /* Pollers with NOWAIT and migrations expect to be refused a lock. A write that waits for one in vain does not. */
@@ -96,6 +105,8 @@ static struct failure judge_statements(const struct application_watch *watch, co
         return (struct failure){"errors and no committed write", FINDING_WRONG, true};
     if (is_of_writes(e) && is_new)
         return (struct failure){"failing writes", FINDING_RISK, confirmed};
+    if (is_misfit_read(e) && is_new && confirmed)
+        return (struct failure){"failing queries", FINDING_RISK, true};
     if (!confirmed && db->counts_rollbacks)
         return (struct failure){0};
     return (struct failure){is_of_writes(e) ? "the usual failing writes" : "failing queries", FINDING_NOTE, confirmed};
@@ -219,7 +230,11 @@ static uint32_t streaks_of(const struct application_watch *watch, const struct c
 
         return harmless && is_sustained(watch, e, NEW_MS) ? STREAKS_FAMILIAR : 0;
     }
-    if (!is_of_writes(e) || may_have_ended_writes(db, e) || (db->counts_rollbacks && !is_confirmed(watch, db, e)))
+    if (db->counts_rollbacks && !is_confirmed(watch, db, e))
+        return 0;
+    if (is_misfit_read(e) && came_with_application(e))
+        return STREAKS_FAMILIAR;
+    if (!(is_of_writes(e) || is_misfit_read(e)) || may_have_ended_writes(db, e))
         return 0;
     if (came_with_application(e) || is_sustained(watch, e, DAY_MS))
         return STREAKS_FAMILIAR;

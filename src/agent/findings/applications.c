@@ -142,8 +142,10 @@ static void take_database(struct application_watch *watch, const json_t *row, bo
     db->counts_logins = json_given(row, "sessions") != NULL && !db->is_agents;
     db->counts_rollbacks = json_given(row, "rollbacks") != NULL;
     db->listed_ms = now_ms;
-    if (inherited || !watch->primary)
+    if (inherited || !watch->primary) {
         db->has_history = watch->history.begun;
+        db->has_read_history = error_history_streaks(&watch->history, HISTORY_HAS_READS) > 0;
+    }
     if (inherited)
         db->inherited_ms = now_ms;
     if (watch->sampled_ms == 0 || now_ms <= watch->sampled_ms)
@@ -151,7 +153,8 @@ static void take_database(struct application_watch *watch, const json_t *row, bo
     db->commits_per_second = (uint32_t)(commits * 1000 / (now_ms - watch->sampled_ms));
     if (rollbacks > 0)
         note_rollbacks(watch, db, rollbacks, now_ms);
-    if (has_written(watch, db, rows > 0 || json_given(row, "rows") == NULL, now_ms))
+    /* A transaction that a sample has seen open needs no counter, which a procedure updates only at its end. */
+    if (member_flag(row, "committed") || has_written(watch, db, rows > 0 || json_given(row, "rows") == NULL, now_ms))
         note_write(db, now_ms);
     note_logins(db, db->counts_logins ? logins : 0, now_ms);
     note_use(db, MAX(db->logins_ms, db->write_ms[1]));
@@ -291,7 +294,10 @@ void application_watch_advance(struct application_watch *watch, const json_t *sa
     age_errors(watch, now_ms);
     watch->sampled_ms = now_ms;
     error_history_advance(&watch->history, (uint32_t)member_count(sample, "day"));
-    watch->history.begun |= watch->primary && watch->unwatched == NULL;
+    if (watch->primary && watch->unwatched == NULL) {
+        watch->history.begun = true;
+        error_history_note(&watch->history, HISTORY_HAS_READS, 1);
+    }
 }
 
 /* ---- the log ---- */
@@ -417,10 +423,14 @@ static void begin_streak(const struct application_watch *watch, struct counted_e
 {
     const struct watched_database *db = watched_database(watch, e->last.database);
     bool steady = db != NULL && is_being_written(db, now_ms) && db->writing_ms + STEADY_MS <= now_ms;
+    bool used = db != NULL && db->used_ms + ERROR_PAUSE_MS >= now_ms &&
+                db->using_ms + 2 * ERROR_PAUSE_MS <= db->used_ms;
 
     e->streak = (struct streak){.since_ms = now_ms,
                                 .written_samples = db != NULL ? db->written_samples : 0,
                                 .after_history = db != NULL && db->has_history,
+                                .after_read_history = db != NULL && db->has_read_history,
+                                .after_use = used,
                                 .ended_writes = steady,
                                 .earlier = error_history_streaks(&watch->history, e->id)};
 }

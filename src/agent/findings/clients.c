@@ -114,6 +114,8 @@ static struct finding *add_failing(struct judgement *j, const struct ha_view *v,
         (unsigned)((e->last_ms - e->streak.since_ms) / 1000), sqlstate_meaning(last->sqlstate), last->sqlstate,
         may_hasten ? ". To be told at once: pgquorum edit-config -s alarm_failing_after=120" : "");
 
+    if (same_text(last->sqlstate, "42P01"))
+        text_append(f->advice, sizeof(f->advice), ". If a table was dropped: pgquorum restore find --since yesterday");
     f->level = is_chosen ? failing->failure.level : MIN(failing->failure.level, FINDING_RISK);
     f->alarm_after_s = is_chosen && f->level == FINDING_RISK ? ALARM_WRONG_S : 0;
     if (failing->failure.confirmed)

@@ -13,6 +13,7 @@ from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.notifications import Receiver
 from lab.host import init_cluster
 from lab.processes import wait_for
+from lab.sql import query
 
 SECRET = "4111-1111"
 
@@ -119,7 +120,8 @@ def test_a_new_error_is_sent_beside_a_heartbeat_and_an_old_one_never(make_cluste
     with Receiver() as receiver:
         receiver.subscribe(cluster)
         with running(first, statements):
-            wait_for(lambda: "[" in Path(second.raft, "known-errors.json").read_text()[1:], "the shared history", 120)
+            history = Path(second.raft, "known-errors.json")
+            wait_for(lambda: any(error for error, _, _ in json.loads(history.read_text())), "the shared history", 120)
             assert failing(first, "note") == ["legacy"]
         cluster.switchover()
         second.kill_agent()
@@ -130,6 +132,29 @@ def test_a_new_error_is_sent_beside_a_heartbeat_and_an_old_one_never(make_cluste
             receiver.wait("began", "application_failing", second.name, limit=120)
             assert (failing(first, "risk"), failing(first, "note")) == (["shop"], ["legacy"])
         assert "legacy" not in str(receiver.messages)
+
+
+BATCHES = """create procedure batches() language plpgsql as $$ begin
+    loop insert into orders default values; perform pg_sleep(8); commit; end loop; end $$"""
+
+
+def test_slow_commits_count_as_writes(make_cluster):
+    """Later transactions end before each batch does, and the procedure's rows reach no counter while it runs."""
+    cluster = init_cluster(make_cluster, 1, options=("--ttl", "30"))
+    primary = cluster.primary()
+    cluster.cli("edit-config", "--force", "-s", "alarm_failing_after=30")
+    create(primary, "shop")
+    assert not error_of(primary, "shop", f"create table items (of_order int references orders); {BATCHES}")
+    loader = threading.Thread(target=error_of, args=(primary, "shop", "call batches()"))
+    loader.start()
+    try:
+        wait_for(lambda: query(primary.dsn(dbname="shop"), "table public.orders offset 3"), "four batches", 90)
+        with running(primary, {"shop": "insert into items values (-1)"}):
+            wait_for(lambda: "SQLSTATE 23503" in str(in_api(primary)), "the finding", 90)
+            assert (failing(primary), failing(primary, "risk")) == ([], ["shop"])
+    finally:
+        primary.sql("select pg_terminate_backend(pid) from pg_stat_activity where usename = 'shop'")
+        loader.join()
 
 
 @pytest.mark.parametrize("destination", ["pipe", "stderr", "csvlog", "jsonlog"])

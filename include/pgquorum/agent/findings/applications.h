@@ -37,7 +37,8 @@ struct watched_database {
     uint64_t listed_ms;
     /* When this agent found the server as a primary, or it became one. What its clients did before is unknown. */
     uint64_t inherited_ms;
-    bool has_history; /* the history of errors covers that time */
+    bool has_history;      /* the history of errors covers that time */
+    bool has_read_history; /* with the failing reads */
     unsigned written_samples;
     /* The counters include the agent's trials and autovacuum, so a single event proves nothing. */
     uint64_t write_ms[2]; /* the newest samples with committed writes, newest first */
@@ -80,6 +81,8 @@ struct counted_error {
         /* As of its start: */
         unsigned written_samples; /* the database's */
         bool after_history;       /* the database's has_history */
+        bool after_read_history;  /* and its has_read_history */
+        bool after_use;           /* the database had been in use for longer than an error of this streak can pause */
         bool ended_writes;        /* the database was written steadily */
         uint32_t earlier;         /* the error's streaks in the history */
     } streak;

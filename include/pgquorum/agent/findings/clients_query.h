@@ -166,41 +166,50 @@
     " FROM (SELECT * FROM ranked WHERE rank IN (SELECT min(rank) FROM ranked GROUP BY database)"                   \
     "  ORDER BY rank LIMIT 4) r)"
 
-/* One JSON object, for applications.h. $1 is the "xid" of the previous one. This is a format, whose argument is the
- * expression for a database's number of sessions.
+/* One JSON object, for applications.h. $1 and $2 are the "xid" and "open" of the previous one. This is a format, whose
+ * argument is the expression for a database's number of sessions.
  *
  *   day         the date, counted from 1970
  *   committed   whether one of the transactions since then has committed a write
- *   databases   their counters, which are NULL if reading them would wait for the collector
+ *   open        by transaction ID, the database of the newest transactions that have written and not yet ended
+ *   databases   their counters, which are NULL if reading them would wait for the collector. "committed" says whether
+ *               one of its open transactions has committed since then
  *   sessions    by database and role, when the newest began. The agent's and a local superuser's are left out
  *   roles       those that were altered last
  *   rules       a digest of pg_hba.conf
  *
  * The other keys are the log's settings. */
-#define APPLICATIONS_QUERY                                                                                       \
-    "SELECT json_build_object('xid', xid, 'primary', NOT pg_is_in_recovery(),"                                   \
-    " 'day', current_date - date '1970-01-01',"                                                                  \
-    " 'committed', CASE WHEN $1 > 0 AND NOT pg_is_in_recovery() THEN EXISTS (SELECT"                             \
-    "  FROM generate_series(xid - 1, greatest($1, xid - 10000), -1) x WHERE txid_status(x) = 'committed') END,"  \
-    " 'databases', (SELECT json_agg(d) FROM (SELECT datname AS name, datname = current_database() AS is_agents," \
-    "   (SELECT rolname FROM pg_authid a WHERE a.oid = datdba AND NOT rolsuper) AS owner,"                       \
-    "   CASE WHEN counts THEN pg_stat_get_db_xact_commit(oid) END AS commits,"                                   \
-    "   CASE WHEN counts THEN pg_stat_get_db_xact_rollback(oid) END AS rollbacks,"                               \
-    "   CASE WHEN counts THEN pg_stat_get_db_tuples_inserted(oid) + pg_stat_get_db_tuples_updated(oid)"          \
-    "    + pg_stat_get_db_tuples_deleted(oid) END AS rows, CASE WHEN counts THEN %s END AS sessions"             \
-    "  FROM pg_database WHERE NOT datistemplate ORDER BY oid LIMIT 500) d),"                                     \
-    " 'sessions', (SELECT json_agg(s) FROM (SELECT datname AS database, rolname AS role,"                        \
-    "   (extract(epoch FROM max(backend_start)) * 1e6)::bigint AS start FROM pg_stat_get_activity(NULL)"         \
-    "   JOIN pg_database d ON d.oid = datid JOIN pg_authid a ON a.oid = usesysid"                                \
-    "  WHERE backend_type = 'client backend' AND state <> 'starting' AND application_name NOT LIKE 'pgquorum%%'" \
-    "   AND NOT (rolsuper AND client_addr IS NULL) GROUP BY 1, 2 ORDER BY count(*) DESC LIMIT 250) s),"          \
-    " 'roles', (SELECT json_agg(r) FROM (SELECT rolname AS name, xmin::text::bigint AS version,"                 \
-    "   NOT rolcanlogin OR (rolvaliduntil < now()) IS TRUE AS retired FROM pg_authid"                            \
-    "  ORDER BY age(xmin), oid LIMIT 8) r),"                                                                     \
-    " 'rules', encode(sha256(pg_read_binary_file(current_setting('hba_file'), 0, 1000000, true)), 'hex'),"       \
-    " 'prefix', current_setting('log_line_prefix'), 'destination', lower(current_setting('log_destination')),"   \
-    " 'collector', current_setting('logging_collector')::bool, 'level', current_setting('log_min_messages'))"    \
-    " FROM txid_snapshot_xmax(txid_current_snapshot()) AS xid, CAST(current_setting('track_counts')::bool"       \
+#define APPLICATIONS_QUERY                                                                                        \
+    "SELECT json_build_object('xid', xid, 'primary', NOT pg_is_in_recovery(),"                                    \
+    " 'day', current_date - date '1970-01-01',"                                                                   \
+    " 'committed', CASE WHEN $1 > 0 AND NOT pg_is_in_recovery() THEN EXISTS (SELECT"                              \
+    "  FROM generate_series(xid - 1, greatest($1, xid - 10000), -1) x WHERE txid_status(x) = 'committed') END,"   \
+    " 'open', (SELECT json_object_agg(x, datid::bigint) FROM (SELECT datid,"                                      \
+    "   xid + (held::text::bigint - (xid & 4294967295))::bit(32)::int AS x"                                       \
+    "  FROM (SELECT datid, backend_xid FROM pg_stat_get_activity(NULL) WHERE backend_type <> 'autovacuum worker'" \
+    "   UNION ALL SELECT dbid, transaction FROM pg_prepared_xact()) t(datid, held)"                               \
+    "  WHERE held IS NOT NULL AND datid IS NOT NULL ORDER BY x DESC LIMIT 100) o),"                               \
+    " 'databases', (SELECT json_agg(d) FROM (SELECT datname AS name, datname = current_database() AS is_agents,"  \
+    "   oid IN (SELECT value::oid FROM json_each_text($2) WHERE CASE WHEN key::bigint < xid"                      \
+    "    AND NOT pg_is_in_recovery() THEN txid_status(key::bigint) = 'committed' END) AS committed,"              \
+    "   (SELECT rolname FROM pg_authid a WHERE a.oid = datdba AND NOT rolsuper) AS owner,"                        \
+    "   CASE WHEN counts THEN pg_stat_get_db_xact_commit(oid) END AS commits,"                                    \
+    "   CASE WHEN counts THEN pg_stat_get_db_xact_rollback(oid) END AS rollbacks,"                                \
+    "   CASE WHEN counts THEN pg_stat_get_db_tuples_inserted(oid) + pg_stat_get_db_tuples_updated(oid)"           \
+    "    + pg_stat_get_db_tuples_deleted(oid) END AS rows, CASE WHEN counts THEN %s END AS sessions"              \
+    "  FROM pg_database WHERE NOT datistemplate ORDER BY oid LIMIT 500) d),"                                      \
+    " 'sessions', (SELECT json_agg(s) FROM (SELECT datname AS database, rolname AS role,"                         \
+    "   (extract(epoch FROM max(backend_start)) * 1e6)::bigint AS start FROM pg_stat_get_activity(NULL)"          \
+    "   JOIN pg_database d ON d.oid = datid JOIN pg_authid a ON a.oid = usesysid"                                 \
+    "  WHERE backend_type = 'client backend' AND state <> 'starting' AND application_name NOT LIKE 'pgquorum%%'"  \
+    "   AND NOT (rolsuper AND client_addr IS NULL) GROUP BY 1, 2 ORDER BY count(*) DESC LIMIT 250) s),"           \
+    " 'roles', (SELECT json_agg(r) FROM (SELECT rolname AS name, xmin::text::bigint AS version,"                  \
+    "   NOT rolcanlogin OR (rolvaliduntil < now()) IS TRUE AS retired FROM pg_authid"                             \
+    "  ORDER BY age(xmin), oid LIMIT 8) r),"                                                                      \
+    " 'rules', encode(sha256(pg_read_binary_file(current_setting('hba_file'), 0, 1000000, true)), 'hex'),"        \
+    " 'prefix', current_setting('log_line_prefix'), 'destination', lower(current_setting('log_destination')),"    \
+    " 'collector', current_setting('logging_collector')::bool, 'level', current_setting('log_min_messages'))"     \
+    " FROM txid_snapshot_xmax(txid_current_snapshot()) AS xid, CAST(current_setting('track_counts')::bool"        \
     "  AND current_setting('server_version_num')::int >= 150000 AS bool) AS counts"
 
 /* For the trial `databases`: the sequence that is nearest to its end, if it has used 80 percent of its range. That

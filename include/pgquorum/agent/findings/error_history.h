@@ -12,6 +12,8 @@
 enum {
     PAST_ERRORS_MAX = 48,
     STREAKS_FAMILIAR = 3, /* an error that has had so many is familiar */
+    /* Releases before 0.8.0 remember no failing reads. An entry with this ID shows that the history has those too. */
+    HISTORY_HAS_READS = 0,
 };
 
 /* Starts zeroed. Days are counted from 1970. */

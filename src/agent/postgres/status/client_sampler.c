@@ -21,7 +21,7 @@ enum {
 #define BRIEFLY "SET LOCAL statement_timeout = 500; SET LOCAL lock_timeout = 50; "
 #define PREPARE_SAMPLES                                     \
     "PREPARE pgquorum_clients AS " CLIENTS_SAMPLE_QUERY ";" \
-    " PREPARE pgquorum_applications(bigint) AS SELECT (" CLIENTS_SAMPLE_QUERY "), ("
+    " PREPARE pgquorum_applications(bigint, json) AS SELECT (" CLIENTS_SAMPLE_QUERY "), ("
 
 static bool log_is_readable(const struct pg *pg)
 {
@@ -58,12 +58,21 @@ char *client_sampler_query(struct pg *pg, bool prepared)
         buf_printf(&text, "%s" APPLICATIONS_QUERY "); ", PREPARE_SAMPLES,
                    pg->major >= 15 ? "pg_stat_get_db_sessions(oid)" : "0");
     }
-    if (applications_due(pg))
-        buf_printf(&text, "SET LOCAL plan_cache_mode = force_generic_plan; EXECUTE pgquorum_applications(%" PRIu64 ")",
-                   s->xid);
-    else
+    if (applications_due(pg)) {
+        buf_printf(&text,
+                   "SET LOCAL plan_cache_mode = force_generic_plan; EXECUTE pgquorum_applications(%" PRIu64 ", '%s')",
+                   s->xid, s->open[0] != '\0' ? s->open : "{}");
+    } else {
         buf_printf(&text, "EXECUTE pgquorum_clients");
+    }
     return text.failed ? NULL : strdup(buf_cstr(&text));
+}
+
+static void take_open_transactions(struct client_sampler *s, const json_t *open)
+{
+    size_t len = json_dumpb(open, s->open, sizeof(s->open), JSON_COMPACT);
+
+    s->open[len < sizeof(s->open) ? len : 0] = '\0';
 }
 
 static void take_applications(struct pg *pg, const char *text)
@@ -74,6 +83,7 @@ static void take_applications(struct pg *pg, const char *text)
     if (sample == NULL)
         return;
     s->xid = member_count(sample, "xid");
+    take_open_transactions(s, json_given(sample, "open"));
     s->lacks_collector = !member_flag(sample, "collector");
     s->was_readable = log_is_readable(pg);
     application_watch_advance(&s->applications, sample, s->was_readable, pg_now_ms(pg));
@@ -158,6 +168,7 @@ void client_sampler_reset(struct pg *pg)
 
     s->watch = (struct client_watch){0};
     s->due_ms = s->commits = s->xid = 0;
+    s->open[0] = '\0';
     s->own_commits = 0;
     s->lacks_collector = false;
     pg->facts.clients = (struct client_figures){0};

@@ -18,6 +18,7 @@ struct client_sampler {
     /* This outlasts the server, so that a former primary knows which applications wrote to it. */
     struct application_watch applications;
     uint64_t xid;         /* of its last sample */
+    char open[4096];      /* and its open transactions, as JSON that has only numbers; "" none */
     bool is_busy;         /* the last sample has shown sessions or writes */
     bool lacks_collector; /* known to be off */
     bool was_readable;    /* the log, at that time */

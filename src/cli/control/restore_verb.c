@@ -248,6 +248,20 @@ static void explain_switch(const struct restore *r)
                     "The restored data has no standby until another member has followed it.");
 }
 
+static void advise_restart(const struct restore *r)
+{
+    cli_say(r->cli, "RESTART YOUR APPLICATIONS, and empty their caches: they may remember rows that were discarded, "
+                    "and fail until then.");
+}
+
+static int request_switch(struct restore *r, const char *question)
+{
+    if (request(r, SWITCH_REQUEST, question) != 0)
+        return 1;
+    advise_restart(r);
+    return status(r);
+}
+
 static int switch_over(struct restore *r)
 {
     if (!is_at(r, RESTORE_READY))
@@ -256,7 +270,7 @@ static int switch_over(struct restore *r)
         return request(r, SWITCH_REQUEST, NULL);
     explain_caveat(r);
     explain_switch(r);
-    return request(r, SWITCH_REQUEST, "Switch?") != 0 ? 1 : status(r);
+    return request_switch(r, "Switch?");
 }
 
 static int undo(struct restore *r)
@@ -271,6 +285,7 @@ static int undo(struct restore *r)
     if (request(r, UNDO_REQUEST, "Return to the former data?") != 0)
         return 1;
     cli_say(r->cli, "The cluster has its former data again. The other members follow by themselves.");
+    advise_restart(r);
     return 0;
 }
 
@@ -545,6 +560,12 @@ static int read_arguments(const struct cli *cli, json_t *arguments)
     return 0;
 }
 
+/* An operator who names a table or database is not offered the switch of the whole cluster. */
+static bool wants_only_a_part(const struct cli *cli)
+{
+    return cli_flag(cli, "table") || cli_flag(cli, "dbname");
+}
+
 static int start(struct restore *r)
 {
     json_auto_t *arguments = json_object();
@@ -563,12 +584,12 @@ static int start(struct restore *r)
     if (cli_flag(r->cli, "switch"))
         return switch_over(r);
     rv = status(r);
-    if (rv != 0 || cli_flag(r->cli, "force") || !isatty(fileno(r->cli->io.in)))
+    if (rv != 0 || cli_flag(r->cli, "force") || wants_only_a_part(r->cli) || !isatty(fileno(r->cli->io.in)))
         return rv;
     explain_switch(r);
     if (prompt_confirm(r->cli, &yes, "Switch now?") != 0 || !yes)
         return 0;
-    return request(r, SWITCH_REQUEST, NULL) != 0 ? 1 : status(r);
+    return request_switch(r, NULL);
 }
 
 /* ---- single tables ---- */
@@ -767,7 +788,7 @@ int restore_verb(struct cli *cli)
         return cli_usage_error(cli, "Expected --to TARGET, find, table NAME, status, psql, dump, switch, cancel, undo, "
                                     "finish or allow-jobs.");
     }
-    if (action->run == start && (cli_flag(cli, "table") || cli_flag(cli, "dbname")))
+    if (action->run == start && wants_only_a_part(cli))
         fputs("Warning: this restores ALL databases. For one table, use `pgquorum restore table NAME`.\n", cli->io.err);
     rv = cluster_find(cli, NULL, &r.cluster);
     if (rv != 0)

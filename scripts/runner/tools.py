@@ -49,6 +49,7 @@ TOOLS = {
     ),
     "debezium": Tool("", "PGQUORUM_TEST_DEBEZIUM", "{cache}/debezium"),
     "wal2json": Tool("", "PGQUORUM_TEST_WAL2JSON", "{cache}/wal2json"),
+    "schemas": Tool("", "PGQUORUM_TEST_SCHEMAS", "{cache}/schemas"),
     "wal-e": Tool("", "PGQUORUM_TEST_WAL_E", "{cache}/wal-e/bin/wal-e"),
     "haproxy13": Tool("", "PGQUORUM_TEST_HAPROXY13", "{cache}/haproxy13/haproxy", UNPACKER),
     "pgbackrest13": Tool("", "PGQUORUM_TEST_PGBACKREST13", "{cache}/pgbackrest13/pgbackrest", UNPACKER),

@@ -17,6 +17,8 @@ add_library(cli STATIC
   backup/restore_sql.c
   backup/table_advice.c
   backup/table_compare.c
+  backup/table_definition.c
+  backup/table_dropped.c
   backup/table_load.c
   backup/table_select.c
   backup/table_statement.c

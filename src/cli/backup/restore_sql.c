@@ -4,8 +4,11 @@
 #include "cli/client/superuser.h"
 #include "cli/terminal/controls.h"
 #include "jobs/backup/copy.h"
+#include "os/program.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -65,6 +68,51 @@ PGconn *restore_connect_copy(const struct cli *cli, const struct restore_data *c
                                          "dbname", PQdb(primary), "channel_binding", "disable");
 
     return checked(cli, sql_connect(SESSION_SUPERUSER, (unsigned)PQserverVersion(primary) / 10000, login, keywords));
+}
+
+struct dump_login {
+    const struct restore_data *copy;
+    const PGconn *primary;
+};
+
+/* As an option, the database's name could be taken for a connection string. */
+static bool export_login(const void *ctx)
+{
+    const struct dump_login *login = ctx;
+
+    session_export(SESSION_SUPERUSER, (unsigned)PQserverVersion(login->primary) / 10000, options);
+    return setenv("PGHOST", login->copy->socket, 1) == 0 && setenv("PGPORT", COPY_PORT, 1) == 0 &&
+           setenv("PGUSER", login->copy->user, 1) == 0 && setenv("PGDATABASE", PQdb(login->primary), 1) == 0 &&
+           setenv("PGCHANNELBINDING", "disable", 1) == 0;
+}
+
+bool restore_dump_copy(const struct cli *cli, const struct restore_data *copy, const PGconn *primary,
+                       const json_t *more, struct buf *out)
+{
+    static const char *const usual[] = {"--no-password", "--encoding=UTF8", "--strict-names",
+                                        "--lock-wait-timeout=30s"};
+    const char **argv = calloc(1 + LENGTH_OF(usual) + json_array_size(more) + 1, sizeof(*argv));
+    struct dump_login login = {copy, primary};
+    struct program program = {.argv = argv, .capture = CAPTURE_STDOUT, .prepare = export_login, .ctx = &login};
+    char path[CLIENT_PATH_LEN];
+    size_t n = 0;
+    int status;
+
+    if (argv == NULL) {
+        cli_error(cli, "out of memory");
+        return false;
+    }
+    argv[n++] = client_path(cli, "pg_dump", path);
+    EACH_OF(usual, LENGTH_OF(usual), option)
+        argv[n++] = *option;
+    EACH_ITEM(more, option)
+        argv[n++] = json_string_value(option);
+    fflush(NULL);
+    status = program_run(&program, out);
+    if (status < 0)
+        cli_error(cli, "cannot run %s: %s", path, strerror(errno));
+    free(argv);
+    return status == 0 && !out->failed;
 }
 
 PGresult *restore_query(const struct cli *cli, PGconn *conn, const char *const *words)

@@ -13,6 +13,9 @@ bool restore_use_primary(const struct cli *cli, const struct cluster *c);
 PGconn *restore_connect_primary(const struct cli *cli, const struct cluster *c, const char *database);
 /* Connects to the database that `primary` is connected to. */
 PGconn *restore_connect_copy(const struct cli *cli, const struct restore_data *copy, const PGconn *primary);
+/* Runs pg_dump on that database of the copy, with an array of further options, and appends its output. */
+bool restore_dump_copy(const struct cli *cli, const struct restore_data *copy, const PGconn *primary,
+                       const json_t *more, struct buf *out);
 
 /* RESTORE_QUERY(cli, conn, statement, parameters...). Without parameters, there may be several statements. */
 #define RESTORE_QUERY(cli, conn, ...) restore_query(cli, conn, SQL_WORDS(__VA_ARGS__))

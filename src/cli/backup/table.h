@@ -8,7 +8,9 @@
  *   which refuses a view, and sequences by their OIDs.
  * - The new tables have no default, check or index, and only types whose input is written in C. A domain becomes its
  *   base type, and a type that could contain a domain becomes text. No value is cast.
- * - The tables go to their owners only at the end of the transaction that creates them. */
+ * - The tables go to their owners only at the end of the transaction that creates them.
+ * - The definition of a dropped table is only printed, for a session that cannot become a superuser's. The exception
+ *   is a definition that superusers alone have written (table_dropped.c). */
 #ifndef PGQUORUM_CLI_BACKUP_TABLE_H
 #define PGQUORUM_CLI_BACKUP_TABLE_H
 
@@ -25,7 +27,7 @@ struct table_request {
 /* Checks what can be checked before the copy is restored, which may take hours. *ret_oid is the database's. */
 int table_check(const struct cli *cli, const struct cluster *c, const struct table_request *request, uint64_t *ret_oid);
 /* Creates a schema with the tables, in one transaction. `advice` gets the text that says how to go on. *ret_undecided
- * is set if the operator must choose what becomes of a table, and may then need the copy again. */
+ * is set if that text leaves the operator work for which the copy may be needed again. */
 int table_load(const struct cli *cli, const struct cluster *c, const struct restore_data *copy,
                const struct table_request *request, struct buf *advice, bool *ret_undecided);
 
@@ -40,6 +42,10 @@ int table_load(const struct cli *cli, const struct cluster *c, const struct rest
     "WITH RECURSIVE tree(oid) AS (SELECT $1::oid UNION SELECT inhrelid FROM tree"                            \
     " JOIN pg_inherits ON inhparent = tree.oid JOIN pg_class c ON c.oid = inhrelid WHERE c.relispartition)," \
     " parts AS (SELECT * FROM tree JOIN pg_class USING (oid) WHERE relkind <> 'p') "
+
+/* The condition that the role `r` is a superuser, or can become one with SET ROLE. It needs no search_path. */
+#define MAY_BE_SUPERUSER \
+    "EXISTS (SELECT FROM pg_catalog.pg_roles s WHERE s.rolsuper AND pg_catalog.pg_has_role(r.oid, s.oid, 'MEMBER'))"
 
 enum { TABLES_MAX = 4 * CLI_ARGS_MAX };
 
@@ -59,6 +65,11 @@ enum column_field { COLUMNS_NAMES,
                     COLUMNS_GENERATED };
 enum reference_field { REFERENCE_OID, /* of the constraint */
                        REFERENCE_ROOT };
+enum relation_field { RELATION_NAME,
+                      RELATION_SCHEMA,
+                      RELATION_OWNER,
+                      RELATION_IS_SEQUENCE,
+                      RELATION_IS_LOGGED };
 enum compared_field { COMPARED_NAME,
                       COMPARED_IN_KEY,
                       COMPARED_IS_NUMBER,
@@ -92,13 +103,26 @@ struct table {
     const struct table *held_by; /* the reused table for whose sake this one gets no statement; NULL none */
 };
 
+/* How the dropped tables of a command come back. */
+struct definition {
+    struct buf oids;          /* of those tables, as an array; empty if there are none */
+    PGresult *relations;      /* in the copy: they, their partitions and their sequences, by enum relation_field */
+    struct buf obstacles;     /* why only their rows can come back, in sentences; empty if all can */
+    bool for_superuser;       /* a superuser owns one of the command's tables */
+    struct buf before, after; /* the statements that go before and after those for the live tables */
+    struct buf notes;         /* like the obstacles, without control characters */
+    bool needs_copy;
+};
+
 struct tables {
     const struct cli *cli;
+    const struct restore_data *restored;
     PGconn *copy, *primary;
     char schema[NAME_LEN];
     struct table *all; /* room for TABLES_MAX */
     unsigned nr;
     struct buf remarks; /* on related tables that are not loaded */
+    struct definition definition;
 };
 
 #define EACH_TABLE(set, t) for (struct table * (t) = (set)->all; (t) < (set)->all + (set)->nr; (t)++)
@@ -123,6 +147,24 @@ static inline bool table_has_live(const struct table *t)
     return PQntuples(t->live) > 0;
 }
 
+/* Whether the printed transaction creates the table. */
+static inline bool table_is_recreated(const struct table *t)
+{
+    return !table_has_live(t) && t->held_by == NULL;
+}
+
+/* The role whose rights the table's statements need, as a regrole. */
+static inline const char *table_acting_owner(const struct table *t)
+{
+    return table_has_live(t) ? table_live(t, TABLE_OWNER) : t->owner;
+}
+
+/* Whether the printed transaction refuses a superuser. */
+static inline bool definition_is_guarded(const struct definition *d)
+{
+    return d->before.len > 0 && !d->for_superuser;
+}
+
 static inline bool table_has_key(const struct table *t)
 {
     return result_flag(t->comparison.columns, 0, COMPARED_IN_KEY);
@@ -143,6 +185,20 @@ bool table_check_readable(const struct tables *set, const struct table *t);
 /* Fills t->comparison. The rows of a table that was not named are read only if its keys may have started again. */
 bool table_compare(const struct tables *set, struct table *t);
 
+/* ---- table_dropped.c ---- */
+
+/* Fills set->definition, once the tables are loaded. `out` gets what the operator must know or do before the
+ * transaction. */
+bool tables_define(struct tables *set, struct buf *out);
+void definition_close(struct definition *d);
+
+/* ---- table_definition.c ---- */
+
+/* Appends a line that may have names, for the terminal. */
+void definition_line(struct buf *out, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Fills d->before and d->after, or else adds an obstacle. */
+bool definition_write(const struct tables *set, struct definition *d);
+
 /* ---- table_statement.c ---- */
 
 /* Writes the transaction that would put the missing rows back, or nothing if there is nothing to do. `notes` gets what
@@ -151,6 +207,8 @@ bool tables_statement(const struct tables *set, struct buf *sql, struct buf *not
 
 /* ---- table_advice.c ---- */
 
-bool tables_advise(const struct tables *set, uint64_t commit_us, struct buf *out);
+/* Appends the command that opens a superuser's session in the tables' database. */
+void tables_write_psql(const struct tables *set, struct buf *out);
+bool tables_advise(struct tables *set, uint64_t commit_us, struct buf *out);
 
 #endif

@@ -83,7 +83,7 @@ static void explain_choice(const struct tables *set, struct buf *out)
 
 /* ---- the login ---- */
 
-static void write_psql(const struct tables *set, struct buf *out)
+void tables_write_psql(const struct tables *set, struct buf *out)
 {
     buf_printf(out, "`sudo pgquorum psql -d");
     buf_shell_word(out, PQdb(set->primary));
@@ -94,8 +94,7 @@ static void write_psql(const struct tables *set, struct buf *out)
  * owner, who perhaps could not read the original. So the operator decides whether that role gets the rows. */
 static bool add_owner(const struct tables *set, const struct table *t, json_t *owners, struct buf *out)
 {
-    result_auto *res = RESTORE_QUERY(set->cli, set->primary, "SELECT $1::regrole",
-                                     table_has_live(t) ? table_live(t, TABLE_OWNER) : t->owner);
+    result_auto *res = RESTORE_QUERY(set->cli, set->primary, "SELECT $1::regrole", table_acting_owner(t));
     const char *owner = result_text(res, 0, 0);
 
     if (res == NULL)
@@ -106,7 +105,7 @@ static bool add_owner(const struct tables *set, const struct table *t, json_t *o
     buf_printf(out, "%s belongs to %s, but the live table to %s.\n"
                     "If that role may read the old rows, first run this with ",
                SQL_SHOWN(t->name), SQL_SHOWN(t->owner), SQL_SHOWN(owner));
-    write_psql(set, out);
+    tables_write_psql(set, out);
     buf_printf(out, ":\nALTER SCHEMA %s OWNER TO %s; ALTER TABLE %s OWNER TO %s;\n\n", set->schema, SQL_SHOWN(owner),
                SQL_SHOWN(t->name), SQL_SHOWN(owner));
     return true;
@@ -115,7 +114,8 @@ static bool add_owner(const struct tables *set, const struct table *t, json_t *o
 #define OWNERS "WITH owners AS (SELECT DISTINCT value::regrole::oid AS owner FROM json_array_elements_text($1)) "
 
 /* The role that best runs the statements: it has the rights of all owners, and if possible can log in with a password.
- * The statements fire triggers, so that is a superuser only if a superuser owns a table. */
+ * The statements fire triggers, so that is a superuser only if a superuser owns a table. With $2, it must not even be
+ * able to become one. */
 static const char login_sql[] =
     OWNERS "SELECT oid::regrole, rolname, rolsuper OR rolcanlogin AND rolpassword IS NOT NULL"
            "  AND coalesce(rolvaliduntil > now(), true) AS works, rolsuper"
@@ -124,6 +124,7 @@ static const char login_sql[] =
            " AND (SELECT bool_and(pg_has_role(r.oid, owner, 'USAGE')) FROM owners)"
            " AND (NOT rolsuper OR oid IN (TABLE owners) OR rolname = session_user"
            "  AND EXISTS (SELECT FROM owners JOIN pg_authid o ON o.oid = owner WHERE o.rolsuper))"
+           " AND NOT ($2 AND " MAY_BE_SUPERUSER ")"
            " ORDER BY rolsuper, works DESC, oid IN (TABLE owners) DESC, rolname LIMIT 1";
 
 static void write_password_command(const char *role, struct buf *out)
@@ -141,7 +142,7 @@ static bool explain_new_role(const struct tables *set, const char *owners, struc
     result_auto *res = RESTORE_QUERY(set->cli, set->primary, sql, owners);
 
     buf_printf(out, "No role can connect with the rights of %s. Create one with ", result_text(res, 0, 0));
-    write_psql(set, out);
+    tables_write_psql(set, out);
     buf_printf(out, ":\nCREATE ROLE %s IN ROLE %s; GRANT CONNECT ON DATABASE %s TO %s;\n", set->schema,
                result_text(res, 0, 0), result_text(res, 0, 1), set->schema);
     buf_printf(out, "Remove it at the end with: DROP OWNED BY %s; DROP ROLE %s;\nGive it a password: ", set->schema,
@@ -162,7 +163,8 @@ static bool explain_login(const struct tables *set, struct buf *out)
             return false;
     }
     owners_text = json_dumps(owners, 0);
-    login = RESTORE_QUERY(set->cli, set->primary, login_sql, owners_text != NULL ? owners_text : "[]");
+    login = RESTORE_QUERY(set->cli, set->primary, login_sql, owners_text != NULL ? owners_text : "[]",
+                          definition_is_guarded(&set->definition) ? "true" : "false");
     if (login == NULL || (PQntuples(login) == 0 && !explain_new_role(set, owners_text, out)))
         return false;
     if (PQntuples(login) > 0 && !result_flag(login, 0, LOGIN_WORKS)) {
@@ -176,7 +178,7 @@ static bool explain_login(const struct tables *set, struct buf *out)
                PQntuples(login) > 0 ? result_text(login, 0, LOGIN_ROLE) : set->schema);
     if (result_flag(login, 0, LOGIN_IS_SUPERUSER)) {
         buf_printf(out, ", or use ");
-        write_psql(set, out);
+        tables_write_psql(set, out);
         buf_printf(out, ",");
     }
     buf_printf(out, " and run:\n\n");
@@ -185,7 +187,8 @@ static bool explain_login(const struct tables *set, struct buf *out)
 
 /* ---- the statements ---- */
 
-/* The file has names but no rows, and everybody may read it, since psql runs as another user. False with errno. */
+/* The file has names and definitions but no rows, and everybody may read it, since psql runs as another user.
+ * False with errno. */
 static bool write_file(const struct tables *set, struct buf *sql, char ret_path[PG_PATH_LEN])
 {
     static const char head[] = "SET client_encoding = UTF8;\n", suffix[] = ".sql";
@@ -246,7 +249,7 @@ static void show_statements(const struct tables *set, struct buf *sql, struct bu
     }
 }
 
-bool tables_advise(const struct tables *set, uint64_t commit_us, struct buf *out)
+bool tables_advise(struct tables *set, uint64_t commit_us, struct buf *out)
 {
     buf_auto head = {.max = FILE_LEN_MAX}, sql = {.max = FILE_LEN_MAX}, notes = {.max = FILE_LEN_MAX};
     char time[COPY_TIME_LEN];
@@ -260,11 +263,14 @@ bool tables_advise(const struct tables *set, uint64_t commit_us, struct buf *out
     if (ANY_OF(set->all, set->nr, t, t->held_by != NULL))
         explain_choice(set, &head);
     sql_show(out, buf_cstr(&head));
+    if (!tables_define(set, out))
+        return false;
     if (!tables_statement(set, &sql, &notes) || (sql.len > 0 && !explain_login(set, out)))
         return false;
     if (sql.len > 0)
         show_statements(set, &sql, out);
     sql_show(out, buf_cstr(&notes));
+    buf_append(out, set->definition.notes.bytes, set->definition.notes.len);
     buf_printf(out, "When you are done: DROP SCHEMA %s CASCADE;\n", set->schema);
     if (!head.failed && !sql.failed && !out->failed)
         return true;

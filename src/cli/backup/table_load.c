@@ -55,12 +55,14 @@ static bool check_room(const struct cli *cli, const struct cluster *c, uint64_t 
 
 static bool check_room_for_tables(const struct tables *set, const struct cluster *c)
 {
-    static const char sql[] = PARTS "SELECT sum(pg_table_size(oid)) FROM parts";
+    /* The printed transaction makes a second copy of a dropped table, with indexes. */
+    static const char sql[] = PARTS "SELECT sum(pg_table_size(oid) + $2::int * pg_total_relation_size(oid)) FROM parts";
     uint64_t bytes = 0;
 
     EACH_TABLE(set, t)
     {
-        result_auto *res = RESTORE_QUERY(set->cli, set->copy, sql, table_former(t, TABLE_OID));
+        result_auto *res = RESTORE_QUERY(set->cli, set->copy, sql, table_former(t, TABLE_OID),
+                                         table_is_recreated(t) ? "1" : "0");
 
         if (res == NULL)
             return false;
@@ -308,13 +310,14 @@ int table_load(const struct cli *cli, const struct cluster *c, const struct rest
 {
     conn_auto *primary = restore_use_primary(cli, c) ? restore_connect_primary(cli, c, request->database) : NULL;
     conn_auto *source = primary != NULL ? restore_connect_copy(cli, copy, primary) : NULL;
-    struct load l = {.set = {.cli = cli, .copy = source, .primary = primary, .remarks.max = FILE_LEN_MAX},
-                     .cluster = c};
+    struct load l = {
+        .set = {.cli = cli, .restored = copy, .copy = source, .primary = primary, .remarks.max = FILE_LEN_MAX},
+        .cluster = c};
     bool ok;
 
     if (source == NULL && primary != NULL && restore_plan_of(copy->plan).only != NULL) {
         return cli_error(cli, "the copy has only some databases. Cancel it, and repeat the command with a target, or "
-                              "make a whole copy: pgquorum restore --to TARGET --member NAME --new-directory");
+                              "make a whole copy: pgquorum restore --to TARGET --member NAME --new-directory --force");
     }
     if (source == NULL)
         return 1;
@@ -322,7 +325,7 @@ int table_load(const struct cli *cli, const struct cluster *c, const struct rest
     if (l.set.all == NULL)
         return cli_error(cli, "out of memory");
     ok = tables_select(&l.set, request) && load(&l, restore_plan_of(copy->plan).commit_us, advice);
-    *ret_undecided = false;
+    *ret_undecided = l.set.definition.needs_copy;
     EACH_TABLE(&l.set, t)
     {
         if (t->held_by != NULL)
@@ -331,5 +334,6 @@ int table_load(const struct cli *cli, const struct cluster *c, const struct rest
     }
     free(l.set.all);
     buf_close(&l.set.remarks);
+    definition_close(&l.set.definition);
     return ok ? 0 : 1;
 }

@@ -11,6 +11,7 @@
 #include "pgquorum/base/text.h"
 
 #include <assert.h>
+#include <string.h>
 
 /* ---- which table ---- */
 
@@ -211,6 +212,32 @@ static bool add_named(struct tables *set, const char *name)
     return true;
 }
 
+/* A dropped partition comes back with its partitioned table, if that is named too, as `restore find` does. */
+static bool remove_covered_partitions(struct tables *set)
+{
+    static const char sql[] = "SELECT relid::oid FROM pg_partition_ancestors($1::oid) WHERE relid <> $1::oid";
+
+    for (unsigned i = set->nr; i-- > 0;) {
+        struct table *t = &set->all[i];
+        result_auto *above = RESTORE_QUERY(set->cli, set->copy, sql, table_former(t, TABLE_OID));
+        bool covered = false;
+
+        if (above == NULL)
+            return false;
+        for (int row = 0; row < PQntuples(above); row++) {
+            if (ANY_OF(set->all, set->nr, other, same_text(table_former(other, TABLE_OID), result_text(above, row, 0))))
+                covered = true;
+        }
+        if (covered && !table_has_live(t)) {
+            table_close(t);
+            set->nr--;
+            memmove(t, t + 1, (set->nr - i) * sizeof(*t));
+            set->all[set->nr] = (struct table){0};
+        }
+    }
+    return true;
+}
+
 /* Old rows must not be attached to new ones that merely have the same keys. So a referenced table whose keys have
  * started again joins the set, although the operator has not named it. */
 static bool add_referenced(struct tables *set, const char *oid)
@@ -293,6 +320,8 @@ bool tables_select(struct tables *set, const struct table_request *request)
         if (!add_named(set, request->names[i]))
             return false;
     }
+    if (!remove_covered_partitions(set))
+        return false;
     EACH_TABLE(set, t)
     {
         if (!examine(set, t))

@@ -4,7 +4,7 @@
  * Referenced tables come first. The tables of a cycle are filled by one statement, since even a foreign key that cannot
  * be deferred is checked only at the statement's end. A row that clashes on another unique key is left out, and so is
  * each row whose parent is absent. The transaction ends by naming those rows, and those that are not as they were
- * (table_verify.c). */
+ * (table_verify.c). Dropped tables are created and filled first, and get their keys last (table_definition.c). */
 
 #include "table.h"
 
@@ -349,8 +349,8 @@ static void write_all_security(const struct writer *w, const char *mode)
     }
 }
 
-/* A dropped table is replaced by the restored one. */
-static bool write_move(const struct writer *w, const struct table *t, struct buf *notes)
+/* A dropped table whose definition cannot be used is replaced by the restored one. */
+static bool write_move(const struct writer *w, const struct table *t)
 {
     const char *schema = table_former(t, TABLE_SCHEMA), *name = table_former(t, TABLE_NAME);
     result_auto *gone = RESTORE_QUERY(w->set->cli, w->set->primary, "SELECT to_regnamespace($1) IS NULL", schema);
@@ -360,11 +360,6 @@ static bool write_move(const struct writer *w, const struct table *t, struct buf
     buf_printf(w->out, "  ALTER TABLE %s SET SCHEMA %s;\n", t->name, schema);
     if (!same_text(t->short_name, name))
         buf_printf(w->out, "  ALTER TABLE %s.%s RENAME TO %s;\n", schema, t->short_name, name);
-    buf_printf(notes,
-               "%s comes back with ONLY THE ROWS: no keys, indexes, defaults, triggers, partitions, policies or "
-               "grants.\n"
-               "To get those too, see docs/tasks/rows-back.md#a-dropped-table.\n",
-               table_former(t, TABLE_FULL_NAME));
     return gone != NULL;
 }
 
@@ -373,7 +368,7 @@ static bool prepare_table(struct writer *w, const struct table *t, struct buf *n
     if (t->held_by != NULL)
         return true;
     if (!table_has_live(t))
-        return write_move(w, t, notes);
+        return w->set->definition.obstacles.len == 0 || write_move(w, t);
     if (PQntuples(t->partition) > 0)
         buf_printf(w->out, "  %s;\n", result_text(t->partition, 0, 0));
     return target_add(w, t, notes);
@@ -383,6 +378,9 @@ static bool prepare_table(struct writer *w, const struct table *t, struct buf *n
  * after the guards. */
 static bool write_body(struct writer *w, struct buf *notes)
 {
+    const struct definition *dropped = &w->set->definition;
+
+    buf_append(w->out, dropped->before.bytes, dropped->before.len);
     EACH_TABLE(w->set, t)
     {
         if (!prepare_table(w, t, notes))
@@ -390,7 +388,7 @@ static bool write_body(struct writer *w, struct buf *notes)
     }
     if (!targets_read_foreign_keys(w))
         return false;
-    if (ANY_OF(w->targets, w->nr, t, may_leave_out(w, t)))
+    if (dropped->after.len > 0 || ANY_OF(w->targets, w->nr, t, may_leave_out(w, t)))
         buf_printf(w->out, "  SET LOCAL client_min_messages = warning;\n"); /* the role's setting may hide warnings */
     write_all_security(w, "NO FORCE");
     EACH_TARGET(w, t)
@@ -418,6 +416,7 @@ static bool write_body(struct writer *w, struct buf *notes)
     }
     if (!verify_write_after(w))
         return false;
+    buf_append(w->out, dropped->after.bytes, dropped->after.len);
     write_all_security(w, "FORCE");
     return true;
 }

@@ -71,12 +71,20 @@ int superuser_export(const struct cli *cli, const json_t *member)
     return 0;
 }
 
-int client_exec(const struct cli *cli, const char **argv)
+const char *client_path(const struct cli *cli, const char *name, char ret[CLIENT_PATH_LEN])
 {
-    char path[2 * BIN_DIR_LEN], bin_dir[BIN_DIR_LEN];
+    char bin_dir[BIN_DIR_LEN];
 
     (void)programs_of_node(cli->config, bin_dir);
-    snprintf(path, sizeof(path), "%s%s%s", bin_dir, bin_dir[0] != '\0' ? "/" : "", argv[0]);
+    snprintf(ret, CLIENT_PATH_LEN, "%s%s%s", bin_dir, bin_dir[0] != '\0' ? "/" : "", name);
+    return ret;
+}
+
+int client_exec(const struct cli *cli, const char **argv)
+{
+    char path[CLIENT_PATH_LEN];
+
+    client_path(cli, argv[0], path);
     fflush(NULL);
     execvp(path, (char *const *)argv);
     return cli_error(cli, "cannot run %s: %s", path, strerror(errno));

@@ -7,6 +7,8 @@ from lab.features.application import Application
 from lab.features.backups import backed_up_cluster
 from lab.features.configuration import configure
 from lab.features.restore import restore
+from lab.plain_postgres import bin_dir
+from lab.processes import run
 from lab.sql import query
 
 ORDER = "insert into orders (item) select 'tea ' || n from generate_series(1, {}) n"
@@ -35,6 +37,17 @@ def contents(app, names):
 
 def printed_statement(said):
     return "\n".join(line for line in said.splitlines() if line.startswith("  "))
+
+
+def psql(dsn, script, *options):
+    """Stops at the first error. Returns the warnings."""
+    return run(["psql", dsn, "-v", "ON_ERROR_STOP=1", *options, "-f", "-"], input=script).stderr
+
+
+def definition(node, dbname):
+    """All of the database but its rows, without the random key of psql's \\restrict."""
+    dump = run([f"{bin_dir()}/pg_dump", "--schema-only", node.dsn(dbname=dbname)]).stdout
+    return re.sub(r"^\\(un)?restrict .*", "", dump, flags=re.M)
 
 
 def restored_name(said):

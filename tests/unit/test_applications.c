@@ -208,7 +208,7 @@ static void routine_errors_and_background_noise_are_harmless(void **state)
 
 static void a_failing_query_among_good_ones_is_harmless_where_writes_are_rare(void **state)
 {
-    static const char *const sqlstates[] = {"22012", "P0001", "57014"};
+    static const char *const sqlstates[] = {"42601", "22012", "P0001", "57014"};
     struct judge_scene *t = watching(state);
 
     for (size_t i = 0; i < LENGTH_OF(sqlstates); i++) {
@@ -252,14 +252,23 @@ static void so_it_is_for_an_application_that_only_reads(void **state)
     expect(t, FAILING, "n3", FINDING_RISK, "a privilege is missing");
 }
 
+static void so_it_is_for_a_pool_whose_rollbacks_are_not_counted(void **state)
+{
+    struct judge_scene *t = watching(state);
+
+    GOES_ON(25, .writes = true, .pool = "shop");
+    GOES_ON(125, .writes = true, .pool = "shop", .forged = true, READ_FAILS("42P01"));
+    assert_string_equal(expect(t, FAILING, "n3", FINDING_RISK, "failing queries")->quote, "");
+}
+
 static void a_tools_old_error_stays_a_note_after_a_restart(void **state)
 {
     struct judge_scene *t = watching(state);
 
     GOES_ON(5, .writes = true);
     for (int restart = 0; restart < 3; restart++) {
-        GOES_ON(300, .pool = "shop", READ_FAILS("42703"));
-        expect(t, FAILING, "n3", FINDING_NOTE, "failing queries");
+        GOES_ON(300, .pool = "shop", .forged = restart == 0, READ_FAILS("42703"));
+        expect_at_most_a_note(t);
         watch_anew();
     }
 }
@@ -651,6 +660,7 @@ int main(void)
         JUDGE_TEST(a_failing_query_among_good_ones_is_harmless_where_writes_are_rare),
         JUDGE_TEST(a_new_read_that_does_not_fit_the_schema_is_a_risk),
         JUDGE_TEST(so_it_is_for_an_application_that_only_reads),
+        JUDGE_TEST(so_it_is_for_a_pool_whose_rollbacks_are_not_counted),
         JUDGE_TEST(a_tools_old_error_stays_a_note_after_a_restart),
         JUDGE_TEST(and_after_an_upgrade_from_a_history_without_reads),
         JUDGE_TEST(a_commit_that_no_counter_shows_is_a_write),

@@ -44,10 +44,11 @@ static bool is_of_writes(const struct counted_error *e)
     return e->kind == ERROR_WRITE || e->streak.writes >= STREAK_MIN;
 }
 
-/* Applications read a row before they write it, so a missing table, column or privilege often stops them at a read. */
+/* Applications read a row before they write it, so a missing table, column or privilege often stops them at a read.
+ * Syntax errors all count as one error, and mostly come from a person. */
 static bool is_misfit_read(const struct counted_error *e)
 {
-    return !is_of_writes(e) && starts_with(e->last.sqlstate, "42");
+    return !is_of_writes(e) && starts_with(e->last.sqlstate, "42") && !same_text(e->last.sqlstate, "42601");
 }
 
 /* Whether the error was there as soon as the database was first seen to work. For a read, any use counts as work. */
@@ -74,6 +75,17 @@ static bool is_confirmed(const struct application_watch *watch, const struct wat
 {
     return e->streak.rollbacks >= STREAK_MIN / 2 &&
            !none_since(db->rollback_ms, watch, ERROR_PAUSE_MS + EVIDENCE_LAG_MS);
+}
+
+/* A session publishes its rollbacks only together with other statistics, and a statement that fails at a name makes
+ * none. So for a pool, whose sessions last, the role's open session must do as evidence. */
+static bool is_real_misfit_read(const struct application_watch *watch, const struct watched_database *db,
+                                const struct counted_error *e)
+{
+    const struct watched_login *login = watched_login(watch, &e->last);
+    bool has_session = login != NULL && !none_since(login->seen_ms, watch, ERROR_PAUSE_MS);
+
+    return is_misfit_read(e) && (has_session || is_confirmed(watch, db, e));
 }
 
 /* Whether the database was being written, and has not gone on with that beside the error. */
@@ -105,8 +117,8 @@ static struct failure judge_statements(const struct application_watch *watch, co
         return (struct failure){"errors and no committed write", FINDING_WRONG, true};
     if (is_of_writes(e) && is_new)
         return (struct failure){"failing writes", FINDING_RISK, confirmed};
-    if (is_misfit_read(e) && is_new && confirmed)
-        return (struct failure){"failing queries", FINDING_RISK, true};
+    if (is_real_misfit_read(watch, db, e) && is_new)
+        return (struct failure){"failing queries", FINDING_RISK, confirmed};
     if (!confirmed && db->counts_rollbacks)
         return (struct failure){0};
     return (struct failure){is_of_writes(e) ? "the usual failing writes" : "failing queries", FINDING_NOTE, confirmed};
@@ -230,11 +242,13 @@ static uint32_t streaks_of(const struct application_watch *watch, const struct c
 
         return harmless && is_sustained(watch, e, NEW_MS) ? STREAKS_FAMILIAR : 0;
     }
-    if (db->counts_rollbacks && !is_confirmed(watch, db, e))
+    if (is_real_misfit_read(watch, db, e)) {
+        if (came_with_application(e))
+            return STREAKS_FAMILIAR;
+    } else if (!is_of_writes(e) || (db->counts_rollbacks && !is_confirmed(watch, db, e))) {
         return 0;
-    if (is_misfit_read(e) && came_with_application(e))
-        return STREAKS_FAMILIAR;
-    if (!(is_of_writes(e) || is_misfit_read(e)) || may_have_ended_writes(db, e))
+    }
+    if (may_have_ended_writes(db, e))
         return 0;
     if (came_with_application(e) || is_sustained(watch, e, DAY_MS))
         return STREAKS_FAMILIAR;

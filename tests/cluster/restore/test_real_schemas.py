@@ -17,7 +17,7 @@ from lab.features.notifications import Receiver
 from lab.features.restore import restore
 from lab.features.rows_back import definition, printed_statement, psql
 from lab.processes import wait_for
-from lab.sql import query
+from lab.sql import connect, query
 from lab.story import step
 
 SCHEMAS = os.environ.get("PGQUORUM_TEST_SCHEMAS")  # scripts/dev/schemas fills it
@@ -41,26 +41,37 @@ APPLICATIONS = {
                 " insert into event_edges (event_id, prev_event_id) select event_id, 'first' from e",
                 f"insert into user_ips values ('@a', {TOKEN}, 'a', '', '', 0)"),
 }
+# Synapse has none, since the tool's rollbacks would confirm its errors.
+TOOLS = dict.fromkeys(("roundcube", "tracker"), ("select total_time from pg_stat_statements",))
 
 
-def request(dsn, name):
+def request(name):
     central, writes, _ = APPLICATIONS[name]
-    query(dsn, f"select * from {central} limit 1", writes)
+    return f"select * from {central} limit 1", writes
 
 
 @contextlib.contextmanager
 def running(dsns):
-    """Yields the numbers of served requests. A monitoring tool has had an error of class 42 from the start."""
+    """Yields the numbers of served requests. A monitoring tool has had an error of class 42 from the start.
+    Roundcube connects for each request. The others keep their sessions, whose rollbacks the server then leaves out."""
     done, served = threading.Event(), dict.fromkeys(dsns, 0)
+    pools = {name: connect(dsns[name]) for name in ("tracker", "synapse")}
+
+    def serve(name):
+        if name not in pools:
+            query(dsns[name], *request(name))
+            return
+        for statement in request(name):
+            pools[name].cursor().execute(statement)
 
     def run():
         while not done.wait(1):
             for name, dsn in dsns.items():
-                for statement in (APPLICATIONS[name][2], "select total_time from pg_stat_statements"):
+                for statement in (APPLICATIONS[name][2], *TOOLS.get(name, ())):
                     with contextlib.suppress(psycopg2.Error):
                         query(dsn, statement)
                 with contextlib.suppress(psycopg2.Error):
-                    request(dsn, name)
+                    serve(name)
                     served[name] += 1
 
     thread = threading.Thread(target=run)
@@ -70,6 +81,8 @@ def running(dsns):
     finally:
         done.set()
         thread.join()
+        for session in pools.values():
+            session.close()
 
 
 def follow(cluster, dsn, name, since):
@@ -105,7 +118,7 @@ def test_a_central_table_is_dropped_and_emptied(make_cluster):
     with Receiver() as receiver, running(dsns) as served:
         receiver.subscribe(cluster)
         with step("healthy applications raise no alarm, although the tool's error is reported"):
-            wait_for(lambda: str(primary.rest("/findings")).count("failing queries") == len(dsns), "the notes", 240)
+            wait_for(lambda: str(primary.rest("/findings")).count("failing queries") == len(TOOLS), "the notes", 240)
             assert {row["level"] for row in primary.rest("/findings")[1]["findings"]
                     if row["code"] == "application_failing"} == {"note"}
             assert min(served.values()) > 20 and alarms() == []
@@ -132,4 +145,4 @@ def test_a_central_table_is_dropped_and_emptied(make_cluster):
             query(dsn, f"truncate {APPLICATIONS[name][0]} cascade")
             follow(cluster, dsn, name, since)
             assert definition(primary, name) == before[name] and rows(name) == former
-            request(dsn, name)
+            query(dsn, *request(name))

@@ -70,6 +70,8 @@ enum relation_field { RELATION_NAME,
                       RELATION_OWNER,
                       RELATION_IS_SEQUENCE,
                       RELATION_IS_LOGGED };
+enum parent_field { PARENT_NAME,
+                    PARENT_HIDES_ROWS }; /* from the owner, who can lift that */
 enum compared_field { COMPARED_NAME,
                       COMPARED_IN_KEY,
                       COMPARED_IS_NUMBER,
@@ -105,8 +107,9 @@ struct table {
 
 /* How the dropped tables of a command come back. */
 struct definition {
-    struct buf oids;          /* of those tables, as an array; empty if there are none */
+    struct buf oids;          /* of those tables and their lost sequences, as an array; empty if there are none */
     PGresult *relations;      /* in the copy: they, their partitions and their sequences, by enum relation_field */
+    PGresult *parents;        /* the live tables that they refer to, by enum parent_field */
     struct buf obstacles;     /* why only their rows can come back, in sentences; empty if all can */
     bool for_superuser;       /* a superuser owns one of the command's tables */
     struct buf before, after; /* the statements that go before and after those for the live tables */

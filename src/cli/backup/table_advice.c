@@ -22,6 +22,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#define FILE_IS_PUBLIC "Every user of this host can read the file. Delete it at the end.\n"
+
 enum { PASTED_BYTES_MAX = 4096 };
 
 enum login_field { LOGIN_ROLE,
@@ -239,10 +241,9 @@ static void show_statements(const struct tables *set, struct buf *sql, struct bu
     } else if (set->cli->terminal) {
         buf_printf(out, "  ");
         write_include(path, out);
-        buf_printf(out, "\n\nIn psql on this host, that runs a file with the statements. Delete it at the end.\n");
+        buf_printf(out, "\n\nIn psql on this host, that runs a file with the statements.\n" FILE_IS_PUBLIC);
     } else {
-        buf_printf(out, "%s\nThese statements are also in a file on this host. Delete it at the end.\n"
-                        "To run it in psql: ",
+        buf_printf(out, "%s\nThese statements are also in a file on this host.\n" FILE_IS_PUBLIC "To run it in psql: ",
                    buf_cstr(&shown));
         write_include(path, out);
         buf_printf(out, "\n");

@@ -1,8 +1,11 @@
 /* Writes the statements that create dropped tables again, from what pg_dump reads in the restored copy.
  *
- * They form two blocks. The first creates the tables, fills them from the restored ones, and sets their sequences. The
- * second adds keys, indexes, triggers, policies and grants, so no trigger fires for an old row. Each block begins by
- * refusing a superuser (S130). A statement of its own would not do, since psql's ON_ERROR_ROLLBACK goes on after it. */
+ * They form two blocks. The first creates the tables, fills them from the restored ones, and sets their sequences. Only
+ * then does it add keys, indexes and triggers, so no trigger fires for an old row. The second runs once the live tables
+ * have their rows, and adds foreign keys, policies and grants.
+ *
+ * Each block begins by refusing a superuser (S130). A statement of its own would not do, since psql's ON_ERROR_ROLLBACK
+ * goes on after it. */
 
 #include "table.h"
 
@@ -28,7 +31,8 @@ struct blocks {
     const struct tables *set;
     struct definition *definition;
     struct buf first, second;
-    struct buf grants; /* they end the second block, since an owner may have revoked its own privileges */
+    struct buf *current; /* which of them gets the next statement of pg_dump */
+    struct buf grants;   /* they end the second block, since an owner may have revoked its own privileges */
 };
 
 /* PostgreSQL's description of an object does not quote every name, so even line ends are hidden. */
@@ -150,23 +154,26 @@ static bool add_for_roles(struct blocks *b, const char *sql, bool is_policy)
 
 /* Of pg_dump's settings, only those for the next object are kept. That drops SET SESSION AUTHORIZATION too, so the
  * owner grants what other roles had passed on. */
-static bool add_statement(struct blocks *b, const char *sql, struct buf *block)
+static bool add_statement(struct blocks *b, const char *sql)
 {
     enum statement_kind kind = statement_kind(sql);
+    bool is_foreign_key = sql_begins(sql, "ALTER TABLE") && sql_has(sql, "FOREIGN KEY");
 
+    if (is_foreign_key || kind == STATEMENT_POLICY || sql_has(sql, "ENABLE ROW LEVEL SECURITY"))
+        b->current = &b->second;
     if (kind == STATEMENT_PRIVILEGE || kind == STATEMENT_POLICY)
         return add_for_roles(b, sql, kind == STATEMENT_POLICY);
     if (sql_begins(sql, "SET default_tablespace") || sql_begins(sql, "SET default_table_access_method"))
-        write_statement(block, "SET LOCAL", sql + strlen("SET"));
-    else if (sql_begins(sql, "ALTER TABLE") && sql_has(sql, "FOREIGN KEY"))
-        write_foreign_key(block, sql);
+        write_statement(b->current, "SET LOCAL", sql + strlen("SET"));
+    else if (is_foreign_key)
+        write_foreign_key(b->current, sql);
     else if (!sql_begins(sql, "SET") && !sql_begins(sql, "RESET") && !sql_begins(sql, "SELECT"))
-        write_statement(block, "", sql);
+        write_statement(b->current, "", sql);
     return true;
 }
 
 /* The names are quoted as in SQL, so pg_dump finds no pattern in them. */
-static bool add_section(struct blocks *b, const char *section, struct buf *block)
+static bool add_section(struct blocks *b, const char *section)
 {
     const PGresult *relations = b->definition->relations;
     json_auto_t *options = json_pack("[s, s]", "--schema-only", section);
@@ -186,8 +193,8 @@ static bool add_section(struct blocks *b, const char *section, struct buf *block
         if (!next_statement(&at, &sql))
             return true;
         if (sql.failed)
-            block->failed = true;
-        if (!add_statement(b, buf_cstr(&sql), block))
+            b->current->failed = true;
+        if (!add_statement(b, buf_cstr(&sql)))
             return false;
     }
 }
@@ -236,7 +243,7 @@ static bool write_rows(struct blocks *b, const struct table *t)
                result_text(t->columns, 0, COLUMNS_NAMES), result_text(values, 0, 0), t->name);
     if (forced)
         buf_printf(&b->first, "    ALTER TABLE %s FORCE ROW LEVEL SECURITY;\n", t->name);
-    buf_printf(&b->grants, "    ANALYZE %s;\n", name);
+    buf_printf(&b->first, "    ANALYZE %s;\n", name);
     return values != NULL;
 }
 
@@ -253,16 +260,19 @@ static bool write_setval(struct blocks *b, const char *sequence)
     return res != NULL;
 }
 
-/* pg_dump's grants assume that a new table has none, but default privileges may give it some. */
+/* pg_dump's grants assume that only the owner may use a new table, but default privileges may change that. */
 static bool write_revoke(struct blocks *b, const char *relation, const char *owner)
 {
     static const char sql[] =
-        "SELECT string_agg(DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, ', ')"
-        " FROM pg_default_acl, aclexplode(defaclacl) WHERE defaclobjtype IN ('r', 'S') AND grantee <> $1";
+        "SELECT string_agg(DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, ', '),"
+        " $1::oid::regrole FROM pg_default_acl LEFT JOIN aclexplode(defaclacl) ON true"
+        " WHERE defaclobjtype IN ('r', 'S') HAVING count(*) > 0";
     result_auto *res = RESTORE_QUERY(b->set->cli, b->set->primary, sql, owner);
 
     if (result_text(res, 0, 0)[0] != '\0')
         buf_printf(&b->first, "    REVOKE ALL ON %s FROM %s;\n", relation, result_text(res, 0, 0));
+    if (PQntuples(res) > 0)
+        buf_printf(&b->first, "    GRANT ALL ON %s TO %s;\n", relation, result_text(res, 0, 1));
     return res != NULL;
 }
 
@@ -270,19 +280,22 @@ static bool write_contents(struct blocks *b)
 {
     const PGresult *relations = b->definition->relations;
 
+    for (int row = 0; row < PQntuples(relations); row++) {
+        const char *name = result_text(relations, row, RELATION_NAME);
+        bool is_sequence = result_flag(relations, row, RELATION_IS_SEQUENCE);
+
+        if (is_sequence && !result_flag(relations, row, RELATION_IS_LOGGED)) {
+            definition_line(&b->definition->notes,
+                            "%s is unlogged, so it STARTS AGAIN. Advance it beyond the old keys with setval().", name);
+        } else if (is_sequence && !write_setval(b, name)) {
+            return false;
+        }
+        if (!write_revoke(b, name, result_text(relations, row, RELATION_OWNER)))
+            return false;
+    }
     EACH_TABLE(b->set, t)
     {
         if (table_is_recreated(t) && !write_rows(b, t))
-            return false;
-    }
-    for (int row = 0; row < PQntuples(relations); row++) {
-        const char *name = result_text(relations, row, RELATION_NAME);
-        bool has_value = result_flag(relations, row, RELATION_IS_SEQUENCE) &&
-                         result_flag(relations, row, RELATION_IS_LOGGED);
-
-        if (has_value && !write_setval(b, name))
-            return false;
-        if (!write_revoke(b, name, result_text(relations, row, RELATION_OWNER)))
             return false;
     }
     return true;
@@ -311,20 +324,54 @@ static void write_guarded(const struct definition *d, struct buf *statements, st
         out->failed = true;
 }
 
+/* PostgreSQL would apply a parent's policies while it validates a foreign key. */
+static void write_parents_security(struct blocks *b, const char *mode)
+{
+    const PGresult *parents = b->definition->parents;
+
+    for (int row = 0; row < PQntuples(parents); row++) {
+        const char *name = result_text(parents, row, PARENT_NAME);
+
+        if (result_flag(parents, row, PARENT_HIDES_ROWS))
+            buf_printf(&b->second, "    ALTER TABLE %s %s ROW LEVEL SECURITY;\n", name, mode);
+    }
+}
+
+/* A foreign key locks the table that it refers to, and the application would queue behind a wait for that lock. */
+static void limit_waits(struct blocks *b)
+{
+    const PGresult *parents = b->definition->parents;
+
+    if (PQntuples(parents) == 0)
+        return;
+    buf_printf(&b->second, "    SET LOCAL lock_timeout = '2s';\n");
+    for (int row = 0; row < PQntuples(parents); row++) {
+        definition_line(&b->definition->notes, "While it checks the foreign keys, the transaction BLOCKS %s %s.",
+                        result_flag(parents, row, PARENT_HIDES_ROWS) ? "ALL USE of" : "WRITES to",
+                        result_text(parents, row, PARENT_NAME));
+    }
+    buf_printf(&b->definition->notes, "It fails if it must wait 2 seconds for such a lock; then run it again.\n");
+}
+
 static bool fill_blocks(struct blocks *b)
 {
     struct definition *d = b->definition;
 
-    if (!write_schemas(b) || !add_section(b, "--section=pre-data", &b->first))
+    b->current = &b->first;
+    limit_waits(b);
+    write_parents_security(b, "NO FORCE");
+    if (!write_schemas(b) || !add_section(b, "--section=pre-data"))
         return false;
-    if (d->obstacles.len == 0 && !(write_contents(b) && add_section(b, "--section=post-data", &b->second)))
+    if (d->obstacles.len == 0 && !(write_contents(b) && add_section(b, "--section=post-data")))
         return false;
     if (d->obstacles.len > 0)
         return true;
+    write_parents_security(b, "FORCE");
     buf_printf(&b->second, "%s", buf_cstr(&b->grants));
     buf_printf(&d->before, "  SET LOCAL standard_conforming_strings = on;\n");
     write_guarded(d, &b->first, &d->before);
-    write_guarded(d, &b->second, &d->after);
+    if (b->second.len > 0)
+        write_guarded(d, &b->second, &d->after);
     if (!b->grants.failed && !d->before.failed && !d->after.failed)
         return true;
     cli_error(b->set->cli, "the definitions would be too long; name fewer tables");

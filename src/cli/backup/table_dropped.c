@@ -16,6 +16,8 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
+#include <string.h>
+
 #define DROPPED_TABLE "docs/tasks/rows-back.md#a-dropped-table"
 
 /* The tables $1, with all that belongs to them and that pg_dump writes for them. */
@@ -57,7 +59,7 @@ static bool check_owners(const struct tables *set, struct definition *d)
 {
     static const char former_sql[] =
         OWN " SELECT json_agg(o) FROM (SELECT relowner AS id, pg_get_userbyid(relowner) AS name,"
-            " min(oid::regclass::text) AS relation FROM relations WHERE relkind <> 'S' GROUP BY 1) o";
+            " min(oid::regclass::text) AS relation FROM relations GROUP BY 1) o";
     static const char live_sql[] =
         "SELECT relation, quote_ident(name), r.oid IS NULL, " MAY_BE_SUPERUSER
         " FROM json_to_recordset($1) o(id oid, name name, relation text)"
@@ -80,7 +82,8 @@ static bool check_owners(const struct tables *set, struct definition *d)
 }
 
 /* The objects are matched by name, as the statements will do. A foreign key needs its table, but no certain index or
- * partition. A trigger is created after the rows, so its function does not run. */
+ * partition. A trigger is created after the rows, so its function does not run. Any other object may run what its
+ * parts and the objects that it depends on do, such as a function in a domain's check. */
 static bool check_needs(const struct tables *set, struct definition *d)
 {
     static const char former_sql[] =
@@ -94,17 +97,25 @@ static bool check_needs(const struct tables *set, struct definition *d)
             " AND (classid, objid) NOT IN (SELECT tableoid, oid FROM pg_constraint WHERE conparentid <> 0)"
             " GROUP BY refclassid, refobjid) n";
     static const char live_sql[] =
-        "WITH needs AS (SELECT * FROM json_to_recordset(nullif($1, '')::json) n(catalog oid, what text, runs bool)),"
+        "WITH RECURSIVE needs AS (SELECT * FROM json_to_recordset(nullif($1, '')::json)"
+        "  n(catalog oid, what text, runs bool)),"
         " objects(catalog, id, owner) AS (SELECT tableoid, oid, relowner FROM pg_class WHERE relkind NOT IN ('i', 't')"
         "  UNION ALL SELECT tableoid, oid, typowner FROM pg_type UNION ALL SELECT tableoid, oid, proowner FROM pg_proc"
         "  UNION ALL SELECT tableoid, oid, oprowner FROM pg_operator"
         "  UNION ALL SELECT tableoid, oid, opcowner FROM pg_opclass"
         "  UNION ALL SELECT tableoid, oid, collowner FROM pg_collation"
         "  UNION ALL SELECT tableoid, oid, cfgowner FROM pg_ts_config),"
-        " present AS MATERIALIZED (SELECT pg_describe_object(catalog, id, 0) AS what, owner AS oid FROM objects"
-        "  WHERE id >= 16384 AND catalog IN (SELECT catalog FROM needs))"
-        " SELECT what, r.oid::regrole, runs AND NOT " MAY_BE_SUPERUSER
-        " FROM needs LEFT JOIN present r USING (what) ORDER BY 1";
+        " present AS MATERIALIZED (SELECT pg_describe_object(catalog, id, 0) AS what, id FROM objects"
+        "  WHERE id >= 16384 AND catalog IN (SELECT catalog FROM needs)),"
+        " running(catalog, id) AS (SELECT catalog, id FROM needs JOIN present USING (what) WHERE runs"
+        "  UNION SELECT next.* FROM running, LATERAL (SELECT refclassid, refobjid FROM pg_depend"
+        "   WHERE (classid, objid) = (catalog, id) AND refobjid >= 16384 AND deptype IN ('n', 'a', 'i')"
+        "   UNION ALL SELECT classid, objid FROM pg_depend WHERE (refclassid, refobjid) = (catalog, id)"
+        "   AND deptype IN ('a', 'i') AND classid <> 'pg_trigger'::regclass) next)"
+        " SELECT what, NULL FROM needs WHERE what NOT IN (SELECT what FROM present)"
+        " UNION ALL (SELECT DISTINCT ON (owner) pg_describe_object(catalog, id, 0), owner::regrole::text"
+        "  FROM running JOIN objects USING (catalog, id) JOIN pg_authid r ON r.oid = owner"
+        "  WHERE NOT " MAY_BE_SUPERUSER " ORDER BY owner, id) ORDER BY 1";
     result_auto *res = ask_both(set, d, former_sql, live_sql);
 
     for (int row = 0; row < PQntuples(res); row++) {
@@ -113,12 +124,29 @@ static bool check_needs(const struct tables *set, struct definition *d)
         if (owner[0] == '\0') {
             definition_line(&d->obstacles, "- The definition needs the %s, which is gone. %s", what,
                             starts_with(what, "table ") ? "Name that table too." : "Create it again.");
-        } else if (d->for_superuser && result_flag(res, row, 2)) {
+        } else if (d->for_superuser) {
             definition_line(&d->obstacles,
                             "- A superuser owns the table, but it uses the %s of the role %s, whose code a superuser "
                             "must not run.",
                             what, owner);
         }
+    }
+    return res != NULL;
+}
+
+/* A sequence, index or partition may have outlived the table, or another object may have got its name. */
+static bool check_names(const struct tables *set, struct definition *d)
+{
+    static const char former_sql[] =
+        OWN " SELECT json_agg(oid::regclass::text) FROM pg_class"
+            " WHERE (tableoid, oid) IN (TABLE own) AND relnamespace <> 'pg_toast'::regnamespace";
+    static const char live_sql[] = "SELECT name FROM json_array_elements_text($1) name"
+                                   " WHERE to_regclass(name) IS NOT NULL ORDER BY 1";
+    result_auto *res = ask_both(set, d, former_sql, live_sql);
+
+    for (int row = 0; row < PQntuples(res); row++) {
+        definition_line(&d->obstacles, "- The name %s is taken. Rename that object; a live table may need it.",
+                        result_text(res, row, 0));
     }
     return res != NULL;
 }
@@ -129,15 +157,22 @@ static void write_dump_command(const struct tables *set, struct buf *out)
     buf_shell_word(out, PQdb(set->primary));
 }
 
+static void write_schema_command(const struct tables *set, struct buf *out)
+{
+    buf_printf(out, "This prints all former definitions: ");
+    write_dump_command(set, out);
+    buf_printf(out, " -- --schema-only\n");
+}
+
 static void explain_obstacles(const struct tables *set, struct definition *d, struct buf *out)
 {
     buf_printf(out, "The statements below bring a dropped table back with ONLY THE ROWS: no keys, indexes, defaults, "
                     "triggers, partitions, policies or grants.\n%s",
                buf_cstr(&d->obstacles));
     buf_printf(out, "To get those too, do NOT run them. Remove the cause and repeat this command, or see " DROPPED_TABLE
-                    ".\nThis prints all former definitions: ");
-    write_dump_command(set, out);
-    buf_printf(out, " -- --schema-only\n\n");
+                    ".\n");
+    write_schema_command(set, out);
+    buf_printf(out, "\n");
     d->needs_copy = true;
 }
 
@@ -148,18 +183,24 @@ static bool explain_privileges(const struct tables *set, struct definition *d, s
 {
     static const char former_sql[] =
         OWN " SELECT json_agg(n) FROM (SELECT relowner AS owner, relnamespace::regnamespace::text AS schema,"
-            "  NULL AS parent FROM relations UNION SELECT relowner, NULL, confrelid::regclass::text"
-            " FROM relations JOIN pg_constraint ON conrelid = relations.oid WHERE contype = 'f' AND conparentid = 0) n";
+            "  NULL AS parent, NULL AS routine FROM relations"
+            " UNION SELECT relowner, NULL, confrelid::regclass::text, NULL"
+            "  FROM relations JOIN pg_constraint ON conrelid = relations.oid WHERE contype = 'f' AND conparentid = 0"
+            " UNION SELECT relowner, NULL, NULL, tgfoid::regprocedure::text"
+            "  FROM relations JOIN pg_trigger ON tgrelid = relations.oid WHERE NOT tgisinternal) n";
     static const char live_sql[] =
         "SELECT string_agg(format('GRANT %s TO %s;', privilege, owner::regrole), ' '),"
         " string_agg(format('REVOKE %s FROM %s;', privilege, owner::regrole), ' ')"
         " FROM (SELECT DISTINCT owner, CASE"
         "  WHEN NOT has_any_column_privilege(owner, to_regclass(parent), 'REFERENCES') THEN 'REFERENCES ON ' || parent"
         "  WHEN NOT has_schema_privilege(owner, to_regnamespace(schema), 'CREATE') THEN 'CREATE ON SCHEMA ' || schema"
-        "  WHEN parent IS NULL AND to_regnamespace(schema) IS NULL"
+        "  WHEN NOT has_function_privilege(owner, to_regprocedure(routine), 'EXECUTE')"
+        "   THEN 'EXECUTE ON FUNCTION ' || routine"
+        "  WHEN schema IS NOT NULL AND to_regnamespace(schema) IS NULL"
         "   AND NOT has_database_privilege(owner, current_database(), 'CREATE')"
         "   THEN format('CREATE ON DATABASE %I', current_database()) END AS privilege"
-        "  FROM json_to_recordset($1) n(owner oid, schema text, parent text)) p WHERE privilege IS NOT NULL";
+        "  FROM json_to_recordset($1) n(owner oid, schema text, parent text, routine text)) p"
+        " WHERE privilege IS NOT NULL";
     result_auto *res = ask_both(set, d, former_sql, live_sql);
 
     if (result_text(res, 0, 0)[0] != '\0') {
@@ -222,17 +263,67 @@ static bool explain_dependents(const struct tables *set, struct definition *d)
         write_dump_command(set, &d->notes);
         buf_printf(&d->notes, "%s > views.sql\n", buf_cstr(&views));
     }
-    if (has_others) {
-        buf_printf(&d->notes, "This prints all former definitions: ");
-        write_dump_command(set, &d->notes);
-        buf_printf(&d->notes, " -- --schema-only\n");
-    }
+    if (has_others)
+        write_schema_command(set, &d->notes);
     if (views.len > 0 || has_others)
         d->needs_copy = true;
     return res != NULL;
 }
 
+/* A dropped partition of a live table gets only what that table passes on. */
+static bool explain_partition(const struct tables *set, struct definition *d, const struct table *t)
+{
+    static const char sql[] =
+        "SELECT relkind = 'p' OR relacl IS NOT NULL OR relrowsecurity"
+        " OR EXISTS (SELECT FROM pg_index JOIN pg_class i ON i.oid = indexrelid"
+        "  WHERE indrelid = c.oid AND NOT i.relispartition)"
+        " OR EXISTS (SELECT FROM pg_constraint WHERE conrelid = c.oid AND coninhcount = 0)"
+        " OR EXISTS (SELECT FROM pg_trigger g WHERE tgrelid = c.oid AND NOT tgisinternal AND NOT EXISTS (SELECT"
+        "  FROM pg_depend WHERE (classid, objid, deptype) = (g.tableoid, g.oid, 'P')))"
+        " FROM pg_class c WHERE oid = $1";
+    result_auto *res = RESTORE_QUERY(set->cli, set->copy, sql, table_former(t, TABLE_OID));
+
+    if (result_flag(res, 0, 0)) {
+        definition_line(&d->notes, "%s comes back WITHOUT its own keys, indexes, triggers, grants or partitions.",
+                        table_former(t, TABLE_FULL_NAME));
+        write_schema_command(set, &d->notes);
+        d->needs_copy = true;
+    }
+    return res != NULL;
+}
+
 /* ---- the whole ---- */
+
+static bool list_parents(const struct tables *set, struct definition *d)
+{
+    static const char former_sql[] =
+        OWN " SELECT json_agg(n) FROM (SELECT relowner AS owner, confrelid::regclass::text AS parent"
+            " FROM relations JOIN pg_constraint ON conrelid = relations.oid WHERE contype = 'f' AND conparentid = 0) n";
+    static const char live_sql[] =
+        "SELECT parent, bool_or(relrowsecurity AND relforcerowsecurity AND pg_has_role(owner, relowner, 'USAGE'))"
+        " FROM json_to_recordset(nullif($1, '')::json) n(owner oid, parent text)"
+        " JOIN pg_class ON oid = to_regclass(parent) GROUP BY 1 ORDER BY 1";
+
+    d->parents = ask_both(set, d, former_sql, live_sql);
+    return d->parents != NULL;
+}
+
+/* A sequence that a default uses comes back too if it is gone, although the table did not own it. A new one would give
+ * out the old keys again. */
+static bool add_lost_sequences(const struct tables *set, struct definition *d)
+{
+    static const char former_sql[] =
+        OWN " SELECT json_object_agg(seqrelid, seqrelid::regclass::text) FROM pg_sequence"
+            " WHERE ('pg_class'::regclass, seqrelid) IN (SELECT refclassid, refobjid"
+            "  FROM own JOIN pg_depend USING (classid, objid) WHERE classid = 'pg_attrdef'::regclass)";
+    static const char live_sql[] = "SELECT string_agg(',' || key, '') FROM json_each_text(nullif($1, '')::json)"
+                                   " WHERE to_regclass(value) IS NULL";
+    result_auto *res = ask_both(set, d, former_sql, live_sql);
+
+    d->oids.len -= strlen("}");
+    buf_printf(&d->oids, "%s}", result_text(res, 0, 0));
+    return res != NULL;
+}
 
 static bool list_relations(const struct tables *set, struct definition *d)
 {
@@ -254,6 +345,8 @@ bool tables_define(struct tables *set, struct buf *out)
                              .notes.max = FILE_LEN_MAX};
     EACH_TABLE(set, t)
     {
+        if (PQntuples(t->partition) > 0 && t->held_by == NULL && !explain_partition(set, d, t))
+            return false;
         if (table_is_recreated(t))
             buf_printf(&d->oids, "%s%s", d->oids.len == 0 ? "{" : ",", table_former(t, TABLE_OID));
     }
@@ -261,9 +354,12 @@ bool tables_define(struct tables *set, struct buf *out)
         return true;
     buf_printf(&d->oids, "}");
 
-    if (!list_relations(set, d) || !find_superuser(set, d) || !check_owners(set, d) || !check_needs(set, d))
+    if (!add_lost_sequences(set, d) || !list_relations(set, d))
         return false;
-    if (d->obstacles.len == 0 && !definition_write(set, d))
+    if (!find_superuser(set, d) || !check_owners(set, d) || !check_needs(set, d) ||
+        !check_names(set, d))
+        return false;
+    if (d->obstacles.len == 0 && !(list_parents(set, d) && definition_write(set, d)))
         return false;
     if (d->obstacles.len > 0)
         explain_obstacles(set, d, out);
@@ -275,6 +371,7 @@ bool tables_define(struct tables *set, struct buf *out)
 void definition_close(struct definition *d)
 {
     PQclear(d->relations);
+    PQclear(d->parents);
     buf_close(&d->oids);
     buf_close(&d->obstacles);
     buf_close(&d->before);

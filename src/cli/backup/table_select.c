@@ -110,7 +110,9 @@ static bool list_parts(const struct tables *set, struct table *t)
 static bool list_columns(const struct tables *set, struct table *t)
 {
     static const char sql[] =
-        "WITH RECURSIVE columns AS (SELECT attnum AS n, quote_ident(attname) AS name, attnotnull AS required,"
+        "WITH RECURSIVE columns AS (SELECT attnum AS n, quote_ident(attname) AS name, attnotnull AND NOT EXISTS (SELECT"
+        "   FROM pg_constraint WHERE (conrelid, contype, conkey[1]) = (attrelid, 'n', attnum) AND NOT convalidated)"
+        "  AS required,"
         "  attgenerated <> '' AS generated, atttypid AS type, atttypmod AS modifier,"
         "  format_type(atttypid, atttypmod) AS declared"
         "  FROM pg_attribute WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped"

@@ -4,7 +4,8 @@
  * Referenced tables come first. The tables of a cycle are filled by one statement, since even a foreign key that cannot
  * be deferred is checked only at the statement's end. A row that clashes on another unique key is left out, and so is
  * each row whose parent is absent. The transaction ends by naming those rows, and those that are not as they were
- * (table_verify.c). Dropped tables are created and filled first, and get their keys last (table_definition.c). */
+ * (table_verify.c). Dropped tables are created and filled first, and get their foreign keys last
+ * (table_definition.c). */
 
 #include "table.h"
 
@@ -349,18 +350,33 @@ static void write_all_security(const struct writer *w, const char *mode)
     }
 }
 
-/* A dropped table whose definition cannot be used is replaced by the restored one. */
-static bool write_move(const struct writer *w, const struct table *t)
+/* Lets the restored table take the place of a dropped one. Each statement stands between `start` and `end`. */
+static bool write_move(const struct writer *w, const struct table *t, const char *start, const char *end,
+                       struct buf *out)
 {
     const char *schema = table_former(t, TABLE_SCHEMA), *name = table_former(t, TABLE_NAME);
     result_auto *gone = RESTORE_QUERY(w->set->cli, w->set->primary, "SELECT to_regnamespace($1) IS NULL", schema);
 
     if (result_flag(gone, 0, 0))
-        buf_printf(w->out, "  CREATE SCHEMA IF NOT EXISTS %s AUTHORIZATION %s;\n", schema, t->owner);
-    buf_printf(w->out, "  ALTER TABLE %s SET SCHEMA %s;\n", t->name, schema);
+        buf_printf(out, "%sCREATE SCHEMA IF NOT EXISTS %s AUTHORIZATION %s;%s", start, schema, t->owner, end);
+    buf_printf(out, "%sALTER TABLE %s SET SCHEMA %s;%s", start, t->name, schema, end);
     if (!same_text(t->short_name, name))
-        buf_printf(w->out, "  ALTER TABLE %s.%s RENAME TO %s;\n", schema, t->short_name, name);
+        buf_printf(out, "%sALTER TABLE %s.%s RENAME TO %s;%s", start, schema, t->short_name, name, end);
     return gone != NULL;
+}
+
+/* The definition can fail for reasons that are not known beforehand, such as a check that old rows violate by now. */
+static bool prepare_dropped(const struct writer *w, const struct table *t, struct buf *notes)
+{
+    if (w->set->definition.obstacles.len > 0)
+        return write_move(w, t, "  ", "\n", w->out);
+    buf_printf(notes, "If %s cannot be created, nothing is changed. Correct or remove the failing statement, and run "
+                      "the transaction again.\nAs a last resort, this gives you its rows without keys or defaults:",
+               table_former(t, TABLE_FULL_NAME));
+    if (!write_move(w, t, " ", "", notes))
+        return false;
+    buf_printf(notes, "\n");
+    return true;
 }
 
 static bool prepare_table(struct writer *w, const struct table *t, struct buf *notes)
@@ -368,7 +384,7 @@ static bool prepare_table(struct writer *w, const struct table *t, struct buf *n
     if (t->held_by != NULL)
         return true;
     if (!table_has_live(t))
-        return w->set->definition.obstacles.len == 0 || write_move(w, t);
+        return prepare_dropped(w, t, notes);
     if (PQntuples(t->partition) > 0)
         buf_printf(w->out, "  %s;\n", result_text(t->partition, 0, 0));
     return target_add(w, t, notes);

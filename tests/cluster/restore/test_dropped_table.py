@@ -3,6 +3,7 @@
 import os
 import re
 import shlex
+from contextlib import closing
 from pathlib import Path
 
 import psycopg2
@@ -12,7 +13,7 @@ from lab.features.procedures import terminal
 from lab.features.restore import beside, restore
 from lab.features.rows_back import contents, definition, now, printed_statement, psql, shop, table
 from lab.processes import run
-from lab.sql import query
+from lab.sql import connect, query
 from lab.story import step
 
 GUARD = """
@@ -42,6 +43,8 @@ create table early partition of events for values from (0) to (3);
 create table late partition of events for values from (3) to (999) partition by range (id);
 create table latest partition of late default;
 create index on early (customer);
+create sequence free;
+alter table customers add number int default nextval('free');
 create table orders (customer int references customers on delete cascade);
 create view "mail's $x" as select id from events;
 create materialized view counted as select count(*) from "mail's $x";
@@ -56,6 +59,7 @@ grant select, update (mail) on customers to reader with grant option;
 grant usage on customers_id_seq to reader;
 revoke insert on early from app;
 alter default privileges grant all on tables to reader, public;
+alter default privileges revoke truncate on tables from app;
 alter default privileges grant all on sequences to reader;
 """
 
@@ -67,7 +71,7 @@ def test_the_definition_comes_back_and_never_runs_as_a_superuser(make_cluster):
     query(superuser, "create role reader", "create role dba login password 'app' in role app, postgres")
     app.sql(SHOP)
     before, rows, since = definition(primary, "app"), contents(app, names), now(app)
-    app.sql(f"drop table customers, {ODD}, events cascade")
+    app.sql(f"drop table customers, {ODD}, events cascade; drop sequence free")
 
     (offer,) = re.findall(r"^  sudo pgquorum restore (.*)", restore(cluster, "find", "--since", since).stdout, re.M)
     said = restore(cluster, *shlex.split(offer), "--force").stdout
@@ -82,6 +86,12 @@ def test_the_definition_comes_back_and_never_runs_as_a_superuser(make_cluster):
             assert re.findall("ERROR: +(.{30})", errors) == ["a superuser must not run the c"] * 2
             assert app.sql("select to_regclass('customers')") == [(None,)]
 
+    with step("it gives up instead of holding up the writers of a parent"), closing(connect(app.dsn())) as writer:
+        assert "BLOCKS WRITES to public.regions" in said
+        writer.cursor().execute("begin; insert into regions values (3)")
+        with pytest.raises(psycopg2.errors.LockNotAvailable):
+            app.sql(statements)
+
     with step("the owner gets the rows, and no trigger fires"):
         assert psql(app.dsn(), f"set standard_conforming_strings = off;\n\\i '{path}'") == ""
         assert contents(app, names) == rows
@@ -93,11 +103,12 @@ def test_the_definition_comes_back_and_never_runs_as_a_superuser(make_cluster):
         dump = restore(cluster, *shlex.split(re.search(r"sudo pgquorum restore (dump .*) > views.sql", said)[1])).stdout
         psql(app.dsn(), "\n".join(re.findall(r"^ALTER TABLE .*|DROP SCHEMA .*", said, re.M)))
         psql(app.dsn(), dump)
-        app.sql("""revoke all on "mail's $x", counted from reader, public""")  # of the default privileges
+        app.sql("""revoke all on "mail's $x", counted from reader, public;
+                   grant all on "mail's $x", counted to app""")  # the default privileges have applied
         assert definition(primary, "app") == before
 
     with step("the sequences go on"):
-        assert app.sql("insert into customers (mail) values ('c') returning id > 2") == [(True,)]
+        assert app.sql("insert into customers (mail) values ('c') returning id > 2, number > 2") == [(True, True)]
         assert app.sql(f"insert into {ODD} default values returning id > 1") == [(True,)]
         assert app.sql("insert into events default values returning id") == [(500,)]
 
@@ -123,16 +134,38 @@ insert into moods values ('good');
 insert into side.t default values;
 insert into checked values (1);
 grant select on children to leaver;
+create table logs (n int) partition by list (n);
+create table log partition of logs (primary key (n)) default;
+create table tenants (id int primary key);
+create table seats (id serial primary key, tenant int references tenants);
+create table stock (id int primary key);
+create table counts (id int primary key);
+create function counted() returns trigger language plpgsql as
+    'begin insert into counts values (new.id) on conflict (id) do nothing; return new; end';
+create trigger counted after insert on stock for each row execute function counted();
+create table due (day timestamptz check (day > now()));
+insert into due values (now() + '1 microsecond');
+insert into stock values (1);
+insert into tenants values (1);
+insert into seats (tenant) values (1);
+create policy own on tenants using (id = current_setting('app.tenant')::int);
+alter table tenants enable row level security, force row level security;
 """
 OF_OTHERS = """
 create table public.plain (id serial primary key);
 create table public.borrowing (n int check (public.guard(n) > 0));
+create domain public.wrapped as int check (public.guard(value) > 0);
+create type public.wrapping as (w public.wrapped[]);
+create table public.indirect (w public.wrapping);
 create table public.orphaned (n int primary key);
 alter table public.orphaned owner to leaver;
 create schema closed;
 grant usage on schema closed to app;
 create table closed.given (n int primary key);
 alter table closed.given owner to app;
+create function public.audit() returns trigger language plpgsql as 'begin return new; end';
+revoke all on function public.audit from public;
+create trigger audit before insert on closed.given for each row execute function public.audit();
 """
 
 
@@ -144,8 +177,9 @@ def test_when_more_than_the_table_has_changed(make_cluster):
     query(superuser, OF_OTHERS)
     target = now(app)
     app.sql("drop table children, parted, moods, checked, closed.given; drop type mood; drop schema side cascade;"
-            "drop table elders cascade; delete from parents where id = 2")
-    query(superuser, "drop table public.plain, public.borrowing, public.orphaned; drop role leaver")
+            "drop table elders cascade; delete from parents where id = 2;"
+            "drop table seats, counts, due, log; delete from stock; create sequence seats_id_seq")
+    query(superuser, "drop table public.plain, public.borrowing, public.indirect, public.orphaned", "drop role leaver")
 
     def only_rows(*names):
         said = table(cluster, *names)
@@ -175,14 +209,32 @@ def test_when_more_than_the_table_has_changed(make_cluster):
         assert app.sql("select tableoid::regclass::text, parent from elders order by id") == [
             ("elders", 2), ("heirs", 1)]
 
+    with step("a name that is taken, a parent that hides its rows, and a live trigger that needs the table's key"):
+        assert "public.seats_id_seq is taken" in only_rows("seats")
+        app.sql("alter sequence seats_id_seq rename to other")
+        assert psql(app.dsn(), printed_statement(table(cluster, "seats", "stock", "counts"))) == ""
+        assert app.sql("select relforcerowsecurity from seats, stock, counts, pg_class where relname = 'tenants'") == [
+            (True,)]
+
+    with step("a partition that had a key of its own"):
+        assert "public.log comes back WITHOUT its own keys" in table(cluster, "log")
+
+    with step("if the definition fails, the rows alone can still come back"):
+        said = table(cluster, "due")
+        with pytest.raises(psycopg2.errors.CheckViolation):
+            app.sql(printed_statement(said))
+        app.sql(re.search("last resort.*?: (.*)", said)[1])
+        assert app.sql("select count(*) from due") == [(1,)]
+
     with step("a schema that is gone, and one in which the owner may not create"):
         said = table(cluster, "side.t", "closed.given")
-        query(superuser, re.search("^GRANT CREATE ON SCHEMA closed .*", said, re.M)[0])
+        query(superuser, re.search("^GRANT .*", said, re.M)[0])
         psql(app.dsn(), printed_statement(said))
         assert app.sql("insert into side.t default values returning id > 1") == [(True,)]
 
     with step("a superuser gets only definitions that superusers have written"):
-        assert "function public.guard(integer) of the role app" in only_rows("borrowing")
+        for name in ("borrowing", "indirect"):
+            assert "function public.guard(integer) of the role app" in only_rows(name)
         assert "separate commands" in only_rows("plain", "checked")
         assert "the role leaver, was dropped" in only_rows("orphaned")
         psql(superuser, printed_statement(table(cluster, "plain")))

@@ -115,6 +115,17 @@ static void write_foreign_key(struct buf *out, const char *sql)
     buf_printf(out, "    END;\n");
 }
 
+/* The PL/pgSQL of older servers would end the statement at the semicolon after a rule's first action. */
+static void write_rule(struct buf *out, const char *sql)
+{
+    buf_auto rule = {.max = FILE_LEN_MAX}, quoted = {.max = FILE_LEN_MAX};
+
+    buf_printf(&rule, "%s", sql);
+    write_quoted(&quoted, "rule", &rule);
+    buf_printf(&quoted, ";");
+    write_statement(out, "EXECUTE ", buf_cstr(&quoted));
+}
+
 static const char *collect_role(void *roles, enum name_use use, const char *name)
 {
     (void)use;
@@ -167,6 +178,8 @@ static bool add_statement(struct blocks *b, const char *sql)
         write_statement(b->current, "SET LOCAL", sql + strlen("SET"));
     else if (is_foreign_key)
         write_foreign_key(b->current, sql);
+    else if (sql_begins(sql, "CREATE RULE"))
+        write_rule(b->current, sql);
     else if (!sql_begins(sql, "SET") && !sql_begins(sql, "RESET") && !sql_begins(sql, "SELECT"))
         write_statement(b->current, "", sql);
     return true;

@@ -35,6 +35,7 @@ create table customers (id serial primary key, mail text not null unique, region
     twice int generated always as (id * 2) stored, motto text default E'a\\b\n\n'';') with (fillfactor = 70);
 create index on customers (guard(id)) where mail <> '';
 create trigger note before insert on customers for each row execute function note();
+create rule twice as on delete to customers do also (insert into audit values (1); insert into audit values (2));
 comment on table customers is E'two\n\nlines $do$ \\';
 create policy own on customers to app, reader using (id > 0);
 create table {ODD} (id bigint generated always as identity primary key, customer int references customers);

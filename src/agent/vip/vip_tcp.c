@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 enum { SEND_WAIT_MS = 20 };
+#define HALF_RANGE (UINT32_C(1) << 31) /* of TCP's sequence numbers */
 
 struct diag_request {
     struct nlmsghdr header;
@@ -174,25 +175,40 @@ static bool send_header(int fd, const struct tcphdr *header, const union socket_
 }
 
 /* A stateful firewall or NAT passes old sequence and acknowledgment numbers, but drops those that are ahead of the
- * connection. Of two numbers that are half their range apart one is old, so one of the four pairs passes. */
+ * connection. Of two numbers that are half their range apart one is old, so one of the four ACKs passes.
+ *
+ * The connection tracking of older Linux kernels, such as 5.10, drops old numbers too. But it passes any SYN-ACK, which
+ * the client answers with an ACK (RFC 5961, section 4). That packet comes last, because such a kernel sends only about
+ * 1000 of those answers in a second, and having withheld one, it would ignore the ACKs as well. */
+static const struct tickle {
+    uint8_t flags;
+    uint32_t seq, ack;
+} tickles[] = {
+    {TH_ACK, 0, 0},
+    {TH_ACK, 0, HALF_RANGE},
+    {TH_ACK, HALF_RANGE, 0},
+    {TH_ACK, HALF_RANGE, HALF_RANGE},
+    {TH_SYN | TH_ACK, 0, 0},
+};
+
 static bool send_tickles(int fd, const struct vip_address *from, const struct vip_connection *to)
 {
     union socket_address client = socket_address(from->family, to->client);
-    bool has_room = true;
 
-    for (uint32_t pair = 0; pair < 4 && has_room; pair++) {
+    EACH_OF(tickles, LENGTH_OF(tickles), tickle) {
         struct tcphdr header = {.th_sport = to->port,
                                 .th_dport = to->client_port,
-                                .th_seq = htonl((pair / 2) << 31),
-                                .th_ack = htonl((pair % 2) << 31),
+                                .th_seq = htonl(tickle->seq),
+                                .th_ack = htonl(tickle->ack),
                                 .th_off = sizeof(header) / 4,
-                                .th_flags = TH_ACK,
+                                .th_flags = tickle->flags,
                                 .th_win = htons(1024)};
 
         header.th_sum = checksum(from, to, &header);
-        has_room = send_header(fd, &header, &client);
+        if (!send_header(fd, &header, &client))
+            return false;
     }
-    return has_room;
+    return true;
 }
 
 /* Sends to the client of the connection at *index, and advances that past its connections. Each client gets a socket

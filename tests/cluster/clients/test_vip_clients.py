@@ -57,6 +57,17 @@ def test_behind_a_stateful_firewall(make_cluster):
         wait_for(lambda: all(map(was_reset, waiting)), "the reset of the connections")
 
 
+@pytest.mark.parametrize("dropped", ["ack", "syn | ack"])
+def test_behind_a_firewall_that_drops_one_kind_of_packet(make_cluster, dropped):
+    """Linux 5.10 takes every tickle ACK for invalid. The rule knows pgquorum's packets by their window."""
+    cluster = vip_cluster(make_cluster)
+    with reported_connections(cluster, 10) as waiting:
+        command("nft", "add table inet client; add chain inet client in { type filter hook input priority 0; };"
+                       f"add rule inet client in ip saddr {cluster.host} tcp window 1024 tcp flags == {dropped} drop")
+        lose(cluster, cluster.primary())
+        wait_for(lambda: all(map(was_reset, waiting)), "the reset of the connections")
+
+
 def test_the_successor_remembers_the_same_client_port(make_cluster):
     """It has closed that connection first, so it keeps a socket in TIME_WAIT."""
     cluster = vip_cluster(make_cluster)

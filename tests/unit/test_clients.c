@@ -124,6 +124,33 @@ static void waiting_commits_that_fill_the_server_get_no_statement(void **state)
     assert_null(strstr(expect(t, "connections_full", "n3", FINDING_WRONG, "")->advice, "terminate"));
 }
 
+static void a_queue_that_fills_the_server_is_listed_first(void **state)
+{
+    struct judge_scene *t = watching(state);
+    json_t *limit = json_pack("{s:s, s:i, s:i, s:i}", "kind", "server", "allowed", 97, "count", 20, "all_sessions", 97);
+    json_auto_t *sample = one_waits();
+    const struct finding *full;
+
+    add_session(sample, "3", "1");
+    json_add(sample, "full", json_pack("[o]", limit));
+    json_add(limit, "all_blocked", json_integer(48));
+    sample_for(sample, 35);
+    expect(t, "sessions_blocked", "n3", FINDING_NOTE, "");
+    assert_non_null(strstr(expect(t, "connections_full", "n3", FINDING_WRONG, "")->advice, "terminate"));
+
+    json_add(limit, "all_blocked", json_integer(49));
+    sample_for(sample, 5);
+    assert_non_null(strstr(expect(t, "sessions_blocked", "n3", FINDING_WRONG, "")->advice, "terminate_backend(1)"));
+    full = expect(t, "connections_full", "n3", FINDING_WRONG, "");
+    assert_null(strstr(full->advice, "terminate"));
+    assert_string_equal(full[-1].code, "sessions_blocked");
+
+    json_add(limit, "all_blocked", json_integer(9));
+    json_add(limit, "all_commits", json_integer(40));
+    sample_for(sample, 5);
+    assert_non_null(strstr(expect(t, "connections_full", "n3", FINDING_WRONG, "")->advice, "repair the standby"));
+}
+
 static void a_full_server_is_wrong_but_a_small_limit_is_not(void **state)
 {
     struct judge_scene *t = watching(state);
@@ -185,6 +212,7 @@ int main(void)
         JUDGE_TEST(clients_that_time_out_and_several_holders_count),
         JUDGE_TEST(some_holders_must_not_be_ended),
         JUDGE_TEST(waiting_commits_that_fill_the_server_get_no_statement),
+        JUDGE_TEST(a_queue_that_fills_the_server_is_listed_first),
         JUDGE_TEST(a_full_server_is_wrong_but_a_small_limit_is_not),
         JUDGE_TEST(only_a_snapshot_that_stays_holds_vacuum_back),
         JUDGE_TEST(a_port_counts_only_while_its_member_is_heard),

@@ -9,6 +9,7 @@
 
 #include <assert.h>
 #include <stdio.h>
+#include <string.h>
 
 enum {
     MISSED_MAX = 2,  /* clients that time out and try again are not in every sample */
@@ -46,18 +47,28 @@ static void add_limit(struct client_watch *watch, const json_t *limit)
 {
     struct bottleneck *b = add(watch, BOTTLENECK_CONNECTIONS);
     unsigned allowed = (unsigned)member_count(limit, "allowed");
+    uint64_t blocked = member_count(limit, "all_blocked"), commits = member_count(limit, "all_commits");
     bool of_server = member_is(limit, "kind", "server");
+    bool group_commits = member_count(limit, "commits") > member_count(limit, "count") / 2;
+    char key[2 * NAME_LEN];
 
     if (b == NULL)
         return;
-    snprintf(b->key, sizeof(b->key), "%s %s", member_text(limit, "kind"), member_text(limit, "name"));
-    snprintf(b->subject, sizeof(b->subject), "%s", of_server ? "server" : b->key);
+    snprintf(key, sizeof(key), "%s %s", member_text(limit, "kind"), member_text(limit, "name"));
+    snprintf(b->key, sizeof(b->key), "%s", key);
+    snprintf(b->subject, sizeof(b->subject), "%s", of_server ? "server" : key);
     b->minor = member_is(limit, "kind", "role") && allowed <= SMALL_LIMIT && !member_flag(limit, "owns_database");
     text_append(b->what, sizeof(b->what), "all %u connections for %s are in use, %u of them by one client", allowed,
                 of_server ? "applications" : b->key, (unsigned)member_count(limit, "count"));
     append_client(b, limit);
-    if (member_count(limit, "commits") > member_count(limit, "count") / 2) {
-        b->advice = "their commits wait for a standby, so " REPAIR_STANDBY;
+    /* A statement would end only the victims, whose successors would wait in their place. */
+    b->is_consequence = group_commits || blocked + commits > member_count(limit, "all_sessions") / 2;
+    if (b->is_consequence) {
+        if (group_commits || commits > blocked)
+            b->advice = "their commits wait for a standby, so " REPAIR_STANDBY;
+        else
+            b->advice = "most of them wait for a lock, so ending them does not help; `pgquorum activity` on that "
+                        "member shows the transaction that holds it";
         return;
     }
     if (of_server)
@@ -199,6 +210,19 @@ static void carry_over(struct client_watch *watch, const struct bottleneck *old)
     }
 }
 
+/* Findings and `activity` keep this order. The limits are added first only so that a full list cannot lack them. */
+static void put_consequences_last(struct client_watch *watch)
+{
+    for (unsigned i = watch->nr; i-- > 0;) {
+        struct bottleneck moved = watch->list[i];
+
+        if (moved.is_consequence) {
+            memmove(&watch->list[i], &watch->list[i + 1], (watch->nr - i - 1) * sizeof(moved));
+            watch->list[watch->nr - 1] = moved;
+        }
+    }
+}
+
 void client_watch_advance(struct client_watch *watch, const json_t *sample, uint64_t now_ms)
 {
     const struct client_watch before = *watch;
@@ -218,4 +242,5 @@ void client_watch_advance(struct client_watch *watch, const json_t *sample, uint
     EACH_OF(before.list, before.nr, old) {
         carry_over(watch, old);
     }
+    put_consequences_last(watch);
 }

@@ -43,6 +43,17 @@ static bool raises_alarm(const struct client_watch *watch, const struct bottlene
     return is_overdue(watch, b, limit_ms) && !b->minor && (b->kind != BOTTLENECK_LOCK || blocked > 1);
 }
 
+/* Whether this queue has filled a connection limit that raises an alarm. Findings are sorted by level, so the queue
+ * must raise one too, or it would be listed after its consequence. */
+static bool causes_alarm(const struct ha_view *v, const struct bottleneck *b)
+{
+    const struct client_watch *watch = v->pg->client_watch;
+
+    return b->sessions > 1 &&
+           ANY_OF(watch->list, watch->nr, limit,
+                  limit->is_consequence && raises_alarm(watch, limit, v->dynconf->alarm_full_after_ms));
+}
+
 static void judge_bottleneck(struct judgement *j, const struct ha_view *v, const struct bottleneck *b)
 {
     const struct client_watch *watch = v->pg->client_watch;
@@ -59,7 +70,7 @@ static void judge_bottleneck(struct judgement *j, const struct ha_view *v, const
     else
         f = FINDING_ADD(j, sessions_blocked, v->name, v->name, b->what, seconds, b->advice, space, b->statement);
     finding_about(f, "%s", b->subject);
-    f->level = raises_alarm(watch, b, limit_ms) ? FINDING_WRONG : FINDING_NOTE;
+    f->level = raises_alarm(watch, b, limit_ms) || causes_alarm(v, b) ? FINDING_WRONG : FINDING_NOTE;
 }
 
 static void judge_horizon(struct judgement *j, const struct ha_view *v, const struct bottleneck *b)

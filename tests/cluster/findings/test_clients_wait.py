@@ -124,6 +124,23 @@ def test_a_lock_queue_and_a_full_server(make_cluster):
             primary.sql(f"alter {limited} connection limit -1")
 
 
+def test_a_lock_queue_that_fills_the_server_comes_first(make_cluster):
+    shop = Shop(make_cluster, 1)
+    primary = shop.primary
+    shop.cluster.cli("edit-config", "--force", "-s", "alarm_blocked_after=3600")
+    primary.sql("alter role shop connection limit 8")
+    shop.connect("report").cursor().execute("begin; lock prices")
+    queue = [in_background(shop.connect(f"web{number}"), "select * from prices") for number in range(7)]
+    seen_everywhere(primary, "sessions_blocked", "wrong", primary)
+    seen_everywhere(primary, "connections_full", "wrong", primary)
+    shown = shop.cluster.doctor()
+    assert shown.index("wait for a lock of process") < shown.index("connections for role shop are in use")
+    assert shown.count("pg_terminate_backend") == 1
+    assert "wait for a lock of process" in shop.activity()["problems"][0]["what"]
+    shop.follow_advice("sessions_blocked")
+    wait_for(lambda: not any(thread.is_alive() for thread in queue), "the queue to end")
+
+
 def test_waits_that_involve_a_standby(make_cluster):
     shop = Shop(make_cluster, 2)
     primary, (standby,) = shop.primary, shop.cluster.standbys()

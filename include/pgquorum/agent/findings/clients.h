@@ -32,6 +32,7 @@ struct bottleneck {
     char subject[2 * NAME_LEN];          /* of its finding: the limit, or the database */
     unsigned sessions;                   /* the number of sessions that wait */
     bool minor;                          /* never wrong: a monitoring role's limit, or a snapshot on an idle server */
+    bool is_consequence;                 /* a limit that is reached because most of its sessions wait */
     char what[BOTTLENECK_TEXT_LEN];      /* a description, which never quotes a client's SQL (S121) */
     char statement[BOTTLENECK_TEXT_LEN]; /* SQL that would end it on this server; "" none */
     const char *advice;                  /* introduces `statement`, or replaces it if that is empty */

@@ -63,7 +63,7 @@
  *                        counts transaction IDs there
  *   xid                  the next transaction ID
  *   full                 the connection limits that are reached, each with its largest group of sessions, and how
- *                        many of those are "commits" that wait for a standby
+ *                        many of those are "commits" that wait for a standby. The keys "all_..." count in all groups
  *   sessions             by process ID: those that have waited longest for a lock, and one "blocker" of each. Process 0
  *                        stands for the prepared transactions, as in pg_blocking_pids()
  *   unconfirmed          the oldest commit that waits for a standby
@@ -108,7 +108,10 @@
     "     CASE WHEN pg_is_in_recovery() THEN ' AND pg_catalog.pg_is_in_recovery()'"                                   \
     "      WHEN state = 'active' THEN ' AND wait_event IS DISTINCT FROM ''SyncRep''' END) AS condition"               \
     "  FROM reached, LATERAL (SELECT pg_get_userbyid(usesysid) AS role, application_name AS application, state,"      \
-    "   count(*), count(*) FILTER (WHERE " CLIENTS_COMMIT_WAITS ") AS commits FROM clients"                           \
+    "   count(*), count(*) FILTER (WHERE " CLIENTS_COMMIT_WAITS ") AS commits,"                                       \
+    "   (sum(count(*)) OVER ())::int AS all_sessions,"                                                                \
+    "   (sum(count(*) FILTER (WHERE blocked)) OVER ())::int AS all_blocked,"                                          \
+    "   (sum(count(*) FILTER (WHERE wait_event = 'SyncRep')) OVER ())::int AS all_commits FROM clients"               \
     "   WHERE id = CASE kind WHEN 'database' THEN datid WHEN 'role' THEN usesysid ELSE id END"                        \
     "   GROUP BY 1, 2, 3 ORDER BY 4 DESC, 1, 2, 3 LIMIT 1) g) f),"                                                    \
     " 'sessions', CASE WHEN waiting > 0 THEN (SELECT json_object_agg(pid, s) FROM (SELECT pid, blocker::text, state," \

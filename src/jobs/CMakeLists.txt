@@ -52,6 +52,7 @@ add_library(jobs STATIC
   upgrade/convert.c
   upgrade/member.c
   upgrade/pg_upgrade.c
+  upgrade/pg_upgrade_failure.c
   upgrade/rehearse.c
   upgrade/report.c
   upgrade/scratch.c

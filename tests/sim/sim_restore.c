@@ -113,8 +113,11 @@ static void report(struct sim_node *n, const char *key, json_t *value)
 {
     json_t *line = json_pack("{s:I, s:s, s:b, s:o}", "version", (json_int_t)(n->job.canceled ? 0 : n->job.version),
                              "kind", n->job.kind, "running", n->job.due_ms != 0, key, value);
-    char *text = json_dumps(line, JSON_COMPACT);
+    char *text;
 
+    if (n->sim->upgrade.sender_lost && is(&n->job, "upgrade_receive") && same_text(key, "error"))
+        json_add_text(line, "code", "sender_lost");
+    text = json_dumps(line, JSON_COMPACT);
     agent_publish_job(n->agent, text);
     sim_touch(n);
     free(text);

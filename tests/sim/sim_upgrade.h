@@ -14,6 +14,7 @@ struct state_transition;
 
 struct sim_upgrade {
     uint64_t slow_ms;   /* pg_upgrade takes so much longer */
+    bool sender_lost;   /* is the error of a receiver's job */
     uint64_t committed; /* by the newest state that any node has applied */
 };
 

@@ -232,6 +232,23 @@ static void test_failed_jobs_lose_nothing(void **state)
     }
 }
 
+static void test_a_lost_connection_is_blamed_only_if_the_primarys_job_succeeds(void **state)
+{
+    (void)state;
+    for (int primary_fails = 0; primary_fails < 2; primary_fails++) {
+        start(1, THREE, SYNC_QUORUM, "finish");
+        sim.upgrade.slow_ms = 10000;
+        sim.upgrade.sender_lost = true;
+        sim.restore.failing = primary_fails ? "upgrade_convert" : NULL;
+        await(converting);
+        sim_run(&sim, 5000);
+        assert_true(sim_job_fail(story.keeper));
+        assert_int_equal(conclude(), PROCEDURE_FAILED);
+        assert_string_equal(procedure()->member, primary_fails ? story.primary->name : story.keeper->name);
+        sim_close(&sim);
+    }
+}
+
 static void test_the_pause_has_a_limit(void **state)
 {
     (void)state;
@@ -721,6 +738,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_shape),
         cmocka_unit_test(test_failed_jobs_lose_nothing),
+        cmocka_unit_test(test_a_lost_connection_is_blamed_only_if_the_primarys_job_succeeds),
         cmocka_unit_test(test_the_pause_has_a_limit),
         cmocka_unit_test(test_a_primary_lost_in_the_conversion_loses_nothing),
         cmocka_unit_test(test_the_commit_needs_the_keeper_and_a_standby),

@@ -457,6 +457,7 @@ struct receivers {
     const struct procedure_member *failed;  /* the keeper, or a possible standby, whose job has failed */
     bool keeper_ready, keeper_hopeful, standby_hopeful;
     bool working;            /* some receiver is not ready yet, but may still succeed */
+    bool sender_lost;        /* some receiver has lost its connection with the primary's job */
     bool ready[MEMBERS_MAX]; /* by place in the view */
 };
 
@@ -479,6 +480,7 @@ static void note_receiver(struct procedure_call *c, const struct procedure_membe
                         json_object_get(upgrade_result_of(converted).unsent, m->name) == NULL);
     all->ready[m - c->view->members] = ready;
     all->working = all->working || (hopeful && !ready);
+    all->sender_lost = all->sender_lost || report.code == CODE_SENDER_LOST;
     if (report.error != NULL && (keeps || (all->failed == NULL && may_be_standby(c, m))))
         all->failed = m;
     if (keeps) {
@@ -558,6 +560,9 @@ static void convert(struct procedure_call *c)
     if (report.error != NULL) {
         job_failed(c, &c->turn, "the conversion");
     } else if ((needs_keeper && !all.keeper_hopeful) || (needs_standby && !all.standby_hopeful)) {
+        /* A job that fails closes its connections, and the receivers may report that first. */
+        if (all.sender_lost && report.result == NULL && !overdue)
+            return;
         if (all.failed != NULL)
             job_failed(c, all.failed, "the conversion");
         else

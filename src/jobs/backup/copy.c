@@ -126,6 +126,10 @@ bool copy_run(struct copy *c, const char *const *argv, const char *input, struct
     heartbeat_stop(heartbeat);
     if (status < 0)
         return copy_fail(c, "cannot run %s: %s", path, strerror(error));
+    if (WIFSIGNALED(status)) {
+        buf_printf(output, "\nerror: %s was killed by signal %d\n", argv[0], WTERMSIG(status));
+        return copy_fail(c, "%s was killed by signal %d", argv[0], WTERMSIG(status));
+    }
     text = buf_cstr(output);
     for (size_t i = 0; i < sizeof(levels) / sizeof(levels[0]); i++) {
         const char *message = strstr(text, levels[i]);

@@ -27,7 +27,8 @@ struct builder {
     struct member_upgrade m;
     struct channel channel;
     char bundle[PG_PATH_LEN];
-    FILE *file; /* the keeper's bundle */
+    FILE *file;       /* the keeper's bundle */
+    bool sender_lost; /* the connection has ended before the bundle */
 };
 
 static size_t from_primary(void *ctx, void *bytes, size_t max)
@@ -35,7 +36,8 @@ static size_t from_primary(void *ctx, void *bytes, size_t max)
     struct builder *b = ctx;
     size_t len = channel_read(&b->channel, bytes, max);
 
-    if (len == 0)
+    b->sender_lost = len == 0;
+    if (b->sender_lost)
         member_fail(&b->m, b->channel.errmsg);
     else if (b->file != NULL && fwrite(bytes, len, 1, b->file) != 1)
         file_failed(&b->m.io, "write", b->bundle);
@@ -99,6 +101,14 @@ static int complete(struct member_upgrade *m)
     return job_error(&m->io, ERR_REJECTED, "%s; this member needs a base backup", difference);
 }
 
+/* This also happens when the primary's job fails, so the code tells the procedure to ask that job for the cause. */
+static json_t *fail_without_sender(struct builder *b)
+{
+    job_fail(b->m.job, "%s", b->channel.errmsg);
+    b->m.job->error_code = CODE_SENDER_LOST;
+    return NULL;
+}
+
 json_t *job_upgrade_receive(struct backup_job *job)
 {
     struct upgrade_job a = upgrade_job_of(job->arguments);
@@ -118,6 +128,8 @@ json_t *job_upgrade_receive(struct backup_job *job)
         return job_fail(job, "%s", b.channel.errmsg);
     bundle_read(&m->io, &m->paths, !a.keep, from_primary, &b, &m->summary);
     channel_close(&b.channel);
+    if (b.sender_lost)
+        return fail_without_sender(&b);
     if (m->io.err == 0 && a.keep)
         store_bundle(&b);
     else if (m->io.err == 0)

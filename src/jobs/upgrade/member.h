@@ -25,5 +25,7 @@ int member_carry(struct member_upgrade *m);
 json_t *member_result(struct member_upgrade *m);
 /* Leaves the new directory unsynced, and without configuration files. After an error, upgrade_resolve() cleans up. */
 int pg_upgrade_run(struct member_upgrade *m);
+/* Sets the error from the wait status and the output of a pg_upgrade that has failed (pg_upgrade_failure.c). */
+int pg_upgrade_explain(struct member_upgrade *m, int status, const char *output);
 
 #endif

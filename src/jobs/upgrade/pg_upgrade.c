@@ -81,33 +81,6 @@ static int carry_generations(struct member_upgrade *m)
     return m->io.err;
 }
 
-/* Sets the error to the line with the cause in the log file that pg_upgrade's output names, or else its own last
- * paragraph. */
-static int explain(struct member_upgrade *m, const char *output)
-{
-    static const char *const levels[] = {"ERROR: ", "FATAL: ", "PANIC: ", "error: "};
-    const char *failure = strstr(output, "\nFailure, exiting"), *named = strstr(output, "few lines of \"");
-    const char *cause = failure != NULL ? failure : output + strlen(output);
-    char path[PG_PATH_LEN] = "";
-    text_auto *log = NULL;
-
-    fputs(output, stderr);
-    while (cause > output && cause[-1] == '\n')
-        cause--;
-    while (cause > output && !starts_with(cause - 1, "\n\n"))
-        cause--;
-    cause += strspn(cause, "\n");
-    if (named != NULL && strstr(named, "\" or \"") != NULL) /* the second is the server's */
-        named = strstr(named, " or \"");
-    if (named != NULL)
-        (void)sscanf(named, "%*[^\"]\"%1000[^\"]", path);
-    log = file_read(path, NULL);
-    for (size_t i = sizeof(levels) / sizeof(levels[0]); log != NULL && i-- > 0;)
-        cause = strstr(log, levels[i]) != NULL ? strstr(log, levels[i]) : cause;
-    return job_error(&m->io, ERR_CHILD, "pg_upgrade has failed: %.*s (the member's log has its output)",
-                     (int)strcspn(cause, "\n"), cause);
-}
-
 static int run(struct member_upgrade *m, const char *hba)
 {
     const struct upgrade_paths *p = &m->paths;
@@ -139,7 +112,7 @@ static int run(struct member_upgrade *m, const char *hba)
     if (status < 0)
         file_failed(&m->io, "run", program);
     else if (status > 0)
-        explain(m, buf_cstr(&output));
+        pg_upgrade_explain(m, status, buf_cstr(&output));
     return m->io.err;
 }
 

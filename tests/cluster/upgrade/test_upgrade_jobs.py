@@ -4,6 +4,7 @@ import os
 import re
 import signal
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -185,8 +186,24 @@ def test_write_during_pg_upgrade_cancels(site):
 def test_failure_names_its_cause(site):
     site.primary.sql("CREATE VIEW v AS SELECT daticulocale FROM pg_database")
     site.pause()
-    assert re.search('daticulocale"? does not exist', site.primary.convert().outcome()["error"])
+    error = site.primary.convert().outcome()["error"]
+    assert re.search('daticulocale"? does not exist', error)
     assert site.primary.cancel().start().sql("SELECT count(*) FROM unlogged") == [10]
+    log = Path(re.search(r"\(see (\S+) on that member", error)[1])
+    assert 'CREATE VIEW "public"."v"' in log.read_text() and log.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.parametrize("victim, cause", [
+    ("$$", "without an error message"),
+    ("$(ps -o ppid= $PPID)", "killed by signal 9"),  # pg_upgrade runs its programs with a shell
+])
+def test_a_kill_is_named_and_the_receiver_points_to_the_primary(site, victim, cause):
+    standby = site.standby("standby")
+    site.intercept("pg_resetwal", f'case "$*" in -o*) kill -9 {victim};; esac')
+    site.pause(standby)
+    receiver = standby.receive()
+    assert cause in site.primary.convert(standby).outcome()["error"]
+    assert receiver.outcome()["code"] == "sender_lost"
 
 
 # The program that pg_upgrade is about to run, and a pattern for its arguments.

@@ -91,7 +91,7 @@ char *cli_ask_secret(const struct cli *cli, const char *question, FILE *out);
 struct cluster {
     char name[NAME_LEN]; /* as asked for, else the scope of what was found */
     json_t *document;    /* answer of /cluster; an empty one when the nodes serve another cluster */
-    json_t *state;       /* answer of /state, an object */
+    json_t *state;       /* answer of /state, an object; see with_config_in_use() */
     bool quorum;
     uint64_t age_ms;
     char base[URL_LEN]; /* "http://host:port" of the node that answered, "" when the nodes serve another cluster */
@@ -105,6 +105,9 @@ int cluster_find_any(struct cli *cli, struct cluster *ret);
  * cluster's name, also if it was left out (member_args.c). */
 int cluster_find_members(struct cli *cli, unsigned trailing, struct cluster *ret);
 void cluster_close(struct cluster *c);
+/* Replaces "config" in an answer of /state, or NULL, by the values that the agents use (dynconf_stored.h). To show or
+ * change the stored document, read /config. Returns `state`. */
+json_t *with_config_in_use(json_t *state);
 /* Closed at the end of their block (scoped.h); start them as {0}. */
 #define cluster_auto __attribute__((cleanup(cluster_close))) struct cluster
 #define call_auto __attribute__((cleanup(http_call_close))) struct http_call

@@ -302,6 +302,11 @@ const struct dynconf *agent_dynconf(const struct agent *a)
     return &a->dynconf;
 }
 
+bool agent_dynconf_is_stored(const struct agent *a)
+{
+    return agent_state(a)->config.version != 0;
+}
+
 const struct state *agent_state(const struct agent *a)
 {
     return &a->state;

@@ -3,7 +3,9 @@
 #include "request.h"
 
 #include "os/clock.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/dynconf_stored.h"
 
 #include <string.h>
 #include <strings.h>
@@ -436,6 +438,21 @@ static void cluster_take(const struct cli *cli, struct search *s, size_t best, c
     }
 }
 
+/* An agent up to 0.7.0 does not send "config_in_use". The repair then lacks the earlier versions. */
+json_t *with_config_in_use(json_t *state)
+{
+    json_t *in_use = json_incref(json_object_get(state, "config_in_use"));
+
+    if (in_use == NULL) {
+        text_auto *stored = json_dumps(json_object_get(state, "config"), JSON_COMPACT);
+
+        in_use = dynconf_usable_document(stored, NULL, NULL, NULL);
+    }
+    if (in_use != NULL)
+        json_object_set_new(state, "config", in_use);
+    return state;
+}
+
 /* Subcommands decide by /state, so a missing answer must not pass for an empty state. */
 static int cluster_need_state(const struct cli *cli, struct cluster *c)
 {
@@ -443,7 +460,7 @@ static int cluster_need_state(const struct cli *cli, struct cluster *c)
 
     if (c->state == NULL)
         c->state = cli_get_json(cli, c->base, "/state");
-    if (json_is_object(c->state))
+    if (json_is_object(with_config_in_use(c->state)))
         return 0;
     rv = cli_error(cli, "%s answers /cluster but not /state: try again, or name another node with -d", c->base);
     cluster_close(c);

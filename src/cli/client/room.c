@@ -1,8 +1,6 @@
 #include "room.h"
 
-#include "cli/client/request.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/scoped.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/raft/status.h"
 
@@ -13,15 +11,14 @@
 enum { USUAL_WAL_MB = 2048 }; /* twice PostgreSQL's default max_wal_size */
 
 /* The WAL that a load of `bytes` leaves on a disk. Checkpoints recycle that of a longer one. */
-static uint64_t kept_wal_bytes(const struct cli *cli, const struct cluster *c, uint64_t bytes)
+static uint64_t kept_wal_bytes(const struct cluster *c, uint64_t bytes)
 {
-    json_auto_t *config = NULL;
+    const json_t *config = json_object_get(c->state, "config");
     const json_t *size;
     int64_t mb = 0;
 
     if (bytes <= (uint64_t)USUAL_WAL_MB << 20)
         return bytes;
-    config = request_read(cli, c, "/config", JSON_OBJECT, "the configuration");
     size = json_given(json_object_get(json_object_get(config, "postgresql"), "parameters"), "max_wal_size");
     if (size == NULL || !value_parse_int(size, "MB", &mb) || mb < USUAL_WAL_MB)
         mb = USUAL_WAL_MB;
@@ -43,7 +40,7 @@ static bool has_room(const struct cli *cli, const char *member, const char *what
 
 int members_need_room(const struct cli *cli, const struct cluster *c, uint64_t bytes)
 {
-    uint64_t wal_bytes = kept_wal_bytes(cli, c, bytes);
+    uint64_t wal_bytes = kept_wal_bytes(c, bytes);
     int rv = 0;
 
     EACH_ITEM(cluster_members(c), member) {

@@ -200,7 +200,7 @@ int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind
     json_auto_t *all = cli_get_json(cli, c->base, "/procedures");
     bool known = json_is_object(state) && member_flag(all, "quorum");
 
-    json_replace(&c->state, state);
+    json_replace(&c->state, with_config_in_use(state));
     EACH_ITEM(json_object_get(all, "procedures"), row) {
         if (member_is(row, "kind", kind))
             json_replace(newest, json_incref(row));

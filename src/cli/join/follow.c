@@ -158,7 +158,7 @@ static void report(struct setup *setup, const struct standing *standing, const j
 static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
 {
     json_auto_t *raft = setup_get(setup, "/raft"), *cluster = setup_get(setup, "/cluster");
-    json_auto_t *state = setup_get(setup, "/state"), *installed = NULL;
+    json_auto_t *state = with_config_in_use(setup_get(setup, "/state")), *installed = NULL;
     struct standing standing = read_standing(setup, cluster, state);
     enum text_code code;
     const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft, &code);

@@ -4,6 +4,7 @@
 #include "cli/container/container.h"
 #include "os/fs.h"
 #include "pgquorum/raft/peer.h"
+#include "pgquorum/raft/state_config.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/uv_ports.h"
 
@@ -326,7 +327,7 @@ static int look_at_self(struct recover *r)
 
 static bool is_paused(const struct state *s)
 {
-    json_t *config = s->config.json != NULL ? json_loads(s->config.json, 0, NULL) : NULL;
+    json_t *config = state_config_in_use(s);
     bool paused = json_is_true(json_object_get(config, "pause"));
 
     json_decref(config);

@@ -198,13 +198,13 @@ static const char *awaited(const struct recover *r, const struct cluster *c, con
 
 static int say_done(const struct cli *cli, const char *leader, const char *base)
 {
-    json_auto_t *config = cli_get_json(cli, base, "/config");
+    json_auto_t *state = with_config_in_use(cli_get_json(cli, base, "/state"));
     const char *wanted = cli_text(cli, "candidate");
 
     if (wanted != NULL && strcmp(wanted, leader) != 0)
         return cli_error(cli, "%s is the primary, not %s: use '%s switchover'", leader, wanted, cli->program);
     cli_say(cli, "%s is the primary. Missing members rejoin when they return; see '%s doctor'.", leader, cli->program);
-    if (member_flag(config, "synchronous_mode_strict"))
+    if (member_flag(json_object_get(state, "config"), "synchronous_mode_strict"))
         cli_say(cli, "With synchronous_mode_strict, commits wait while the required standby is missing.");
     return 0;
 }

@@ -336,8 +336,7 @@ static uint32_t configured_ttl_ms(const struct cluster *c)
     struct dynconf parsed;
 
     if (text != NULL && dynconf_parse_stored(text, NULL, &parsed, NULL, errmsg) == 0) {
-        if (json_object_get(parsed.invalid, "ttl") == NULL)
-            ttl_ms = dynconf_lease_ms(&parsed, fractions);
+        ttl_ms = dynconf_lease_ms(&parsed, fractions);
         dynconf_close(&parsed);
     }
     return ttl_ms;

@@ -23,13 +23,12 @@ static bool has_postgres(struct http_request *r)
 void api_config_status(struct http_request *r)
 {
     const struct state_config *stored = &agent_state(r->http->agent)->config;
-    json_auto_t *document = json_from_text(stored->json);
     json_t *report;
 
     if (!has_postgres(r))
         return;
     report = conf_report_current(r->http->pg);
-    if (!json_equal(document, agent_dynconf(r->http->agent)->document))
+    if (!agent_dynconf_is_stored(r->http->agent))
         json_add(report, "loaded", json_false());
     json_add(report, "version", json_integer((json_int_t)stored->version));
     reply_json(r, 200, NULL, report);

@@ -2,6 +2,7 @@
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text_code.h"
 #include "pgquorum/raft/sites.h"
+#include "pgquorum/raft/state_config.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -381,6 +382,15 @@ static void state_members(struct http *h, const char *key, json_t *value)
     }
 }
 
+/* A caller could not work this out, because an invalid value may be replaced by that of an earlier version. */
+static void add_config_in_use(const struct state *s, json_t *all)
+{
+    json_auto_t *in_use = state_config_in_use(s);
+
+    if (in_use != NULL && !json_equal(in_use, json_object_get(all, "config")))
+        json_add(all, "config_in_use", json_incref(in_use));
+}
+
 void api_state(struct http_request *r)
 {
     char key[NAME_LEN + 16] = "", headers[160];
@@ -393,8 +403,10 @@ void api_state(struct http_request *r)
         return;
     }
     state_members(r->http, key, value);
-    if (key[0] == 0)
+    if (key[0] == 0) {
         json_add(value, "voters", members_voters(r->http));
+        add_config_in_use(agent_state(r->http->agent), value);
+    }
     age_headers(r->http, headers);
     (strcmp(key, "config") == 0 ? reply_json_verbatim : reply_json)(r, 200, headers, value);
 }

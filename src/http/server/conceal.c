@@ -25,7 +25,8 @@ static const char *const public_after[] = {"parameter ", "server at ", "leader "
                                            "operation ", "subscription ", "is cluster ", "switched over to ",
                                            "use synchronous_standby_names = "};
 /* Fields with the replicated configuration, with what a member publishes on purpose, or with the program's own text. */
-static const char *const public_fields[] = {"config", "tags", "kept_directory", "advice", "command", NULL};
+static const char *const public_fields[] = {"config", "config_in_use", "tags", "kept_directory", "advice", "command",
+                                            NULL};
 
 static size_t begins_with_any(const char *at, const char *const *list, size_t n)
 {

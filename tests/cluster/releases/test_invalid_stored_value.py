@@ -3,6 +3,7 @@ virtual_ip nor backup."""
 
 from pathlib import Path
 
+from lab.features.backups import new_directory
 from lab.features.configuration import cli, start_again
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.releases import install, use
@@ -46,3 +47,22 @@ def test_wal_is_kept_while_the_repository_is_unknown(make_cluster):
     node.sql("checkpoint")
     assert node.value("show archive_command") == ""
     assert Path(node.data, "pg_wal/archive_status", f"{segment}.ready").exists()
+
+
+def test_the_commands_use_the_values_that_the_agents_use(make_cluster):
+    """Only the earlier version has a repository, so the command line cannot repair the stored one by itself."""
+    cluster = make_cluster(size=1, ttl=10)
+    (node,) = cluster.nodes
+    node.binary = install(cluster, "0.2.0")
+    cluster.start().wait_healthy()
+    cluster.patch({"backup": {"repository": str(new_directory(cluster)), "stanza": "demo"}})
+    cluster.patch({"backup": {"repository": "nowhere"}})
+    use(node, cluster.binary)
+    seen_everywhere(node, "stored_value_invalid", "wrong", words="last valid value")
+
+    assert "not set up" not in cluster.cli("restore", "find", check=False).stderr
+    edited = cluster.cli("edit-config", "--force", "-p", "work_mem=8MB").stdout
+    assert "applied: postgresql.parameters.work_mem" in edited and "not confirmed" not in edited
+    assert "repository: nowhere" in cluster.cli("show-config").stdout
+    assert node.rest("/config")[1]["backup"]["repository"] == "nowhere"
+    assert node.rest("/state")[1]["config"]["backup"]["repository"] == "nowhere"

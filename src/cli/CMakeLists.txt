@@ -12,6 +12,7 @@ add_library(cli STATIC
   cli.c
   backup/backup_setup.c
   backup/backup_verb.c
+  backup/target_zone.c
   backup/way_back.c
   backup/restore_find.c
   backup/restore_sql.c

@@ -245,11 +245,14 @@ struct when {
     uint64_t us;             /* since 1970 */
     char iso[NAME_LEN];      /* ISO 8601, in the zone that was named */
     char text[CLI_TEXT_LEN]; /* to echo: the time in this host's zone, or a sentence on why it is refused */
+    bool zone_assumed;       /* the text names none, so this host's was taken */
 };
 /* A time as people type it (docs/reference/times.md). */
 bool when_parse(const struct cli *cli, const char *text, struct when *ret);
 /* Likewise for a bound of a search, where "yesterday" and "today" are exact enough: they mean that day's start. */
 bool when_parse_bound(const struct cli *cli, const char *text, struct when *ret);
+/* Writes the time as in `text`, but in a zone of PostgreSQL's parameter TimeZone. False if this host lacks that zone. */
+bool when_in_zone(const struct when *time, const char *zone, char ret[CLI_TEXT_LEN]);
 /* The time of `action` from --scheduled or a question, in ISO 8601; empty for "now". 0 or the exit code. */
 int when_ask(const struct cli *cli, const struct cluster *c, const char *action, char *ret, size_t len);
 

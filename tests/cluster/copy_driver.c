@@ -56,7 +56,7 @@ int main(int argc, char **argv)
     snprintf(repository.config, sizeof(repository.config), "%s", member_text(in, "config"));
     result = run(&c, argv[1], in);
     if (result == NULL)
-        result = json_pack("{s:s}", "error", repository.errmsg);
+        result = json_pack("{s:s, s:o*}", "error", repository.errmsg, "rivals", c.rivals);
     json_dumpf(result, stdout, 0);
     json_decref(result);
     json_decref(c.config);

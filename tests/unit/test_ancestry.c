@@ -43,6 +43,15 @@ static json_t *backups_on(const char *timelines)
     return backups;
 }
 
+/* 0 if the operator must choose. */
+static uint32_t head_of(const json_t *files, const json_t *backups)
+{
+    json_auto_t *heads = timeline_heads(&(struct histories){files, backups}, SEGMENT);
+
+    assert_true(json_array_size(heads) > 0);
+    return json_array_size(heads) == 1 ? (uint32_t)json_integer_value(json_array_get(heads, 0)) : 0;
+}
+
 static void test_owner(void **state)
 {
     struct ancestry a;
@@ -91,20 +100,19 @@ static void test_the_branch_that_led_at_a_time(void **state)
 static void test_a_note_tells_a_failover_from_a_copy(void **state)
 {
     json_auto_t *files = archive_with(FORK, NULL, NULL), *backups = backups_on("");
-    const struct histories histories = {.files = files, .backups = backups};
-    char errmsg[ERRMSG_LEN], name[FAILOVER_NOTE_LEN];
+    char name[FAILOVER_NOTE_LEN];
     struct ancestry own;
 
     (void)state;
-    assert_int_equal(timeline_head(&histories, SEGMENT, errmsg), 0);
+    assert_int_equal(head_of(files, backups), 0);
     assert_true(ancestry_read(files, 2, &own));
-    assert_true(ancestry_lacks_note(&own, 0, files, SEGMENT, name));
+    assert_true(ancestry_lacks_note(&own, 0, files, name));
     assert_string_equal(name, "00000002.failover");
     json_object_set_new(files, name, json_true());
-    assert_false(ancestry_lacks_note(&own, 0, files, SEGMENT, name));
-    assert_int_equal(timeline_head(&histories, SEGMENT, errmsg), 2);
+    assert_false(ancestry_lacks_note(&own, 0, files, name));
+    assert_int_equal(head_of(files, backups), 2);
     json_array_append_new(backups, backup_at(1, 8)); /* the lost primary's last backup ended beyond the fork */
-    assert_int_equal(timeline_head(&histories, SEGMENT, errmsg), 0);
+    assert_int_equal(head_of(files, backups), 0);
     free(own.lines);
 }
 
@@ -124,16 +132,46 @@ static void test_the_head_is_never_guessed(void **state)
         {"1\t0/2000000" RESTORE(1, 9000000), NULL, "000000010000000000000005", 2},
     };
     json_auto_t *backups = backups_on("");
-    char errmsg[ERRMSG_LEN];
 
     (void)state;
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         json_t *files = json_pack("{s:s, s:s*, s:b}", "00000002.history", cases[i].second, "00000003.history",
                                   cases[i].third, cases[i].last_of_first, true);
 
-        assert_int_equal(timeline_head(&(struct histories){files, backups}, SEGMENT, errmsg), cases[i].head);
+        assert_int_equal(head_of(files, backups), cases[i].head);
         json_decref(files);
     }
+}
+
+static void test_backups_do_not_tell_a_clone_from_the_cluster(void **state)
+{
+    static const char *const taken[] = {"2", "22", "122", "1", "11", "211"};
+    json_auto_t *files = archive_with(FORK, NULL, NULL);
+    json_auto_t *both_promoted = archive_with(FORK, "1\t0/8000000" FAILOVER, NULL);
+    json_auto_t *after_expiry = json_pack("[o]", backup_at(1, 9));
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(taken) / sizeof(taken[0]); i++) {
+        json_auto_t *backups = backups_on(taken[i]);
+
+        assert_int_equal(head_of(files, backups), 0);
+        assert_int_equal(head_of(both_promoted, backups), 0);
+    }
+    assert_int_equal(head_of(files, after_expiry), 1);
+}
+
+static void test_one_commit_beyond_the_fork_is_a_doubt(void **state)
+{
+    static const char segment[] = "000000010000000000000005";
+    json_auto_t *files = json_pack("{s:s, s:i}", "00000002.history", FORK, segment, 0x50000D0);
+    json_auto_t *backups = backups_on("2");
+
+    (void)state;
+    assert_int_equal(head_of(files, backups), 2);
+    json_add(files, segment, json_integer(0x5000100));
+    assert_int_equal(head_of(files, backups), 0);
+    json_add_true(files, "00000002.failover", true);
+    assert_int_equal(head_of(files, backups), 2);
 }
 
 static void test_the_most_recoveries_win(void **state)
@@ -151,32 +189,30 @@ static void test_the_most_recoveries_win(void **state)
         /* Both have taken over, and then one of them again. */
         {TAKEOVER, MARK(3, 1, 8) FORK, NULL, "3", 0},
         {MARK(2, 2, 9) FORK, MARK(3, 1, 8) FORK, NULL, "3", 2},
-        /* The first promotion after the takeover was lost. */
-        {TAKEOVER, MARK(3, 1, 7) FORK, NULL, "3", 3},
+        /* The first promotion after the takeover was lost, or the second is a clone's. */
+        {TAKEOVER, MARK(3, 1, 7) FORK, NULL, "3", 0},
         /* A restore to before the takeover, also of a timeline that was never archived. */
         {TAKEOVER, "1\t0/4000000" RESTORE(2, 99), NULL, "21", 3},
         {MARK(2, 3, 9) FORK, NULL, "1\t0/4000000" RESTORE(3, 99), "21", 4},
         /* Trials count for nothing, also with the mark of a timeline that they have not reached. */
-        {"1\t0/4000000" RESTORE(0, 99), NULL, NULL, "1", 1},
+        {"1\t0/4000000" RESTORE(0, 99), NULL, NULL, "1", 0},
         {TAKEOVER, MARK(2, 1, 7) "1\t0/4000000" RESTORE(0, 99), NULL, "", 2},
         /* The owner has gone on with such a trial in the same stanza, or with a restore of the abandoned side. */
         {TAKEOVER, "1\t0/4000000" RESTORE(0, 99), NULL, "23", 0},
         {MARK(2, 2, 9) FORK, "1\t0/8000000" RESTORE(1, 99), NULL, "23", 0},
         /* An older release has left no mark. */
         {FORK, NULL, NULL, "21", 0},
-        {FORK, NULL, NULL, "2", 2},
+        {FORK, NULL, NULL, "2", 0},
     };
-    char errmsg[ERRMSG_LEN];
 
     (void)state;
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         json_auto_t *files = archive_with(cases[i].second, cases[i].third, cases[i].fourth);
         json_auto_t *backups = backups_on(cases[i].backups);
-        uint32_t head = timeline_head(&(struct histories){files, backups}, SEGMENT, errmsg);
+        uint32_t head = head_of(files, backups);
 
         if (head != cases[i].head)
             fail_msg("case %zu: timeline %u", i, head);
-        assert_true(head != 0 || strstr(errmsg, "--timeline") != NULL);
     }
 }
 
@@ -241,6 +277,8 @@ int main(void)
         cmocka_unit_test(test_the_branch_that_led_at_a_time),
         cmocka_unit_test(test_a_note_tells_a_failover_from_a_copy),
         cmocka_unit_test(test_the_head_is_never_guessed),
+        cmocka_unit_test(test_backups_do_not_tell_a_clone_from_the_cluster),
+        cmocka_unit_test(test_one_commit_beyond_the_fork_is_a_doubt),
         cmocka_unit_test(test_the_most_recoveries_win),
         cmocka_unit_test(test_expiry_spares_the_survivor),
         cmocka_unit_test(test_a_second_writer),

@@ -195,6 +195,28 @@ static void the_output_of_date_is_read(void **state)
     }
 }
 
+static void a_time_without_a_zone_is_shown_in_another(void **state)
+{
+    static const char *const named[] = {"10:30Z", "10:30 UTC", "10:30+02", "10:30 Asia/Manila", "10 minutes ago"};
+    static const char *const shown[][2] = {{"Etc/UTC", "2030-01-01 09:00:00.000000+0000"},
+                                           {"America/Chicago", "2030-01-01 03:00:00.000000-0600"},
+                                           {"<+03>-03", "2030-01-01 12:00:00.000000+0300"}};
+    char text[CLI_TEXT_LEN];
+    struct when time;
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(named) / sizeof(named[0]); i++)
+        assert_true(parse("Europe/Berlin", named[i], &time) && !time.zone_assumed);
+    assert_true(parse("Europe/Berlin", "2030-01-01 10:00", &time) && time.zone_assumed);
+    for (size_t i = 0; i < sizeof(shown) / sizeof(shown[0]); i++) {
+        assert_true(when_in_zone(&time, shown[i][0], text));
+        assert_string_equal(text, shown[i][1]);
+    }
+    assert_false(when_in_zone(&time, "Mars/Olympus", text));
+    assert_false(when_in_zone(&time, "../zoneinfo/UTC", text));
+    assert_string_equal(getenv("TZ"), "Europe/Berlin");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -203,6 +225,7 @@ int main(void)
         cmocka_unit_test(nonsense_is_refused),
         cmocka_unit_test(the_api_takes_only_a_whole_date),
         cmocka_unit_test(the_output_of_date_is_read),
+        cmocka_unit_test(a_time_without_a_zone_is_shown_in_another),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

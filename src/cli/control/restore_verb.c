@@ -3,6 +3,7 @@
 
 #include "cli/backup/restore_find.h"
 #include "cli/backup/table.h"
+#include "cli/backup/target_zone.h"
 #include "cli/client/request.h"
 #include "cli/client/superuser.h"
 #include "cli/internal.h"
@@ -428,7 +429,7 @@ static int run_client(struct restore *r)
 
 /* ---- the start ---- */
 
-static int add_target(const struct cli *cli, json_t *arguments)
+static int add_target(const struct cli *cli, const struct cluster *c, json_t *arguments)
 {
     const char *to = cli_text(cli, "to"), *point = cli_text(cli, "to-point");
     struct when time;
@@ -447,6 +448,7 @@ static int add_target(const struct cli *cli, json_t *arguments)
     if (!when_parse(cli, to, &time))
         return cli_usage_error(cli, "--to: cannot use '%s' as a time, an LSN or latest. %s.", to, time.text);
     cli_say(cli, "The target is %s.", time.text);
+    target_show_in_cluster_zones(cli, c, &time, cli->io.out);
     if (time.us > cli_wall_us(cli))
         return cli_error(cli, "the target is in the future; name its day or time zone, as in 'yesterday 10:30+01'");
     return json_object_set_new(arguments, "time_us", json_integer((json_int_t)time.us));
@@ -545,10 +547,10 @@ static int prepare(struct restore *r, json_t *arguments, const char *name, bool 
                : rv;
 }
 
-static int read_arguments(const struct cli *cli, json_t *arguments)
+static int read_arguments(const struct cli *cli, const struct cluster *c, json_t *arguments)
 {
     const char *label = cli_text(cli, "backup");
-    int rv = add_target(cli, arguments);
+    int rv = add_target(cli, c, arguments);
 
     if (rv != 0)
         return rv;
@@ -572,7 +574,7 @@ static int start(struct restore *r)
     bool spare = has_running_primary(r) && count(r, member_is_ready) >= 2;
     bool in_place = cli_flag(r->cli, "in-place") || (spare && !cli_flag(r->cli, "new-directory"));
     const char *member = cli_text(r->cli, "member");
-    int rv = read_arguments(r->cli, arguments);
+    int rv = read_arguments(r->cli, &r->cluster, arguments);
     bool yes = false;
 
     if (rv == 0)
@@ -666,7 +668,7 @@ static int restore_table(struct restore *r)
         return cli_usage_error(cli, "Expected table NAME... --dbname DATABASE --to TARGET.");
     if (cli_flag(cli, "switch") || cli_flag(cli, "member") || cli_flag(cli, "table"))
         return cli_usage_error(cli, "table makes its copy on this host, and takes no --switch, --member or --table.");
-    rv = has_target(cli) ? read_arguments(cli, arguments) : 0;
+    rv = has_target(cli) ? read_arguments(cli, &r->cluster, arguments) : 0;
     if (rv != 0)
         return rv;
     if (!makes_copy && has_target(cli) && !has_arguments(r, arguments)) {

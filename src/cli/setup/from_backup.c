@@ -6,6 +6,7 @@
 
 #include "account.h"
 #include "cli/backup/backup.h"
+#include "cli/backup/target_zone.h"
 #include "cli/internal.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
@@ -66,7 +67,15 @@ static json_t *inspect(struct rebuild *r)
 
 static json_t *plan(struct rebuild *r)
 {
-    return copy_plan(&r->copy, &r->target);
+    json_t *found = copy_plan(&r->copy, &r->target);
+    buf_auto error = {.max = FILE_LEN_MAX};
+
+    if (r->copy.rivals == NULL)
+        return found;
+    buf_printf(&error, "%s:", r->repository.errmsg);
+    EACH_ITEM(r->copy.rivals, line)
+        buf_printf(&error, "\n  %s", json_string_value(line));
+    return json_string(buf_cstr(&error));
 }
 
 static json_t *replay(struct rebuild *r)
@@ -121,14 +130,13 @@ static int read_repository(struct setup *s, json_t *section, json_t *secret, str
 static int read_flags(struct rebuild *r)
 {
     const char *to = cli_text(r->s->cli, "to"), *timeline = cli_text(r->s->cli, "timeline");
-    struct when time = {0};
     char *end = NULL;
 
-    if (to != NULL && !when_parse(r->s->cli, to, &time))
-        return setup_fail(r->s, SETUP_USAGE, "--to: cannot use '%s' as a time. %s", to, time.text);
+    if (to != NULL && !when_parse(r->s->cli, to, &r->to))
+        return setup_fail(r->s, SETUP_USAGE, "--to: cannot use '%s' as a time. %s", to, r->to.text);
     if (to != NULL)
-        setup_say(r->s, "The target is %s.", time.text);
-    r->target.time_us = time.us;
+        setup_say(r->s, "The target is %s.", r->to.text);
+    r->target.time_us = r->to.us;
     if (timeline != NULL) {
         unsigned long long id = strtoull(timeline, &end, 10);
 
@@ -162,6 +170,15 @@ static uint64_t backup_start_us(const struct rebuild *r)
     return 0;
 }
 
+/* The zone is known only once the backup's configuration files are restored. The archive keeps the later commits. */
+static void show_target_in_zones(struct rebuild *r)
+{
+    account_auto scope = {0};
+
+    if (!r->s->quiet && account_enter(r->s, &scope))
+        target_show_in_file_zones(r->s->data_dir, &r->to, r->s->json ? r->s->cli->io.err : r->s->cli->io.out);
+}
+
 static int restore(struct rebuild *r)
 {
     struct setup *s = r->s;
@@ -189,6 +206,8 @@ static int restore(struct rebuild *r)
         return rv;
     r->config = rebuild_step(r, replay);
     r->backup_us = backup_start_us(r);
+    if (r->config != NULL)
+        show_target_in_zones(r);
     if (r->config != NULL && rebuild_describe(r) == 0)
         promoted = rebuild_step(r, promote);
     rv = promoted != NULL ? setup_write(s, r->description) : SETUP_FAILED;

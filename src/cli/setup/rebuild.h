@@ -4,6 +4,7 @@
 #ifndef PGQUORUM_CLI_SETUP_REBUILD_H
 #define PGQUORUM_CLI_SETUP_REBUILD_H
 
+#include "cli/internal.h"
 #include "cli/setup/setup.h"
 #include "jobs/backup/copy.h"
 #include "jobs/common/pgbackrest.h"
@@ -25,6 +26,7 @@ struct rebuild {
 
     /* Only with a backup: */
     struct backup_settings settings;
+    struct when to; /* zeroed without --to */
     struct copy_target target;
     json_t *section, *secret, *info, *plan;
     uint64_t backup_us; /* its start */
@@ -35,8 +37,9 @@ struct rebuild {
 /* Sets up `copy`, for the data directory and the programs that `s` has by the time of a step. */
 void rebuild_open(struct rebuild *r);
 void rebuild_close(struct rebuild *r);
-/* Runs a step in a child process, as the agent's user. Returns the result, or NULL with the error recorded. A signal
- * ends the step, and this process cleans up. */
+/* Runs a step in a child process, as the agent's user. Returns the result, or NULL with the error recorded. A step
+ * fails by returning NULL, or a string if its error is too long for `repository`. A signal ends the step, and this
+ * process cleans up. */
 json_t *rebuild_step(struct rebuild *r, json_t *(*step)(struct rebuild *r));
 /* Appends the SQL that prepares the data for the cluster of the description. */
 void rebuild_statements(const struct rebuild *r, struct buf *sql);

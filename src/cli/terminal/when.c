@@ -5,6 +5,8 @@
 #include "cli/internal.h"
 #include "pgquorum/base/timestamp.h"
 
+#include <ctype.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define ZONE_FILES "/usr/share/zoneinfo"
@@ -91,27 +93,42 @@ static void read_date(struct readings *r, int month, int day, const char *abbrev
     r->skipped |= skipped;
 }
 
+/* `zone` is a value of TZ, or NULL for the system's. Returns the former one, to be freed. */
+static char *use_zone(const char *zone)
+{
+    const char *variable = getenv("TZ");
+    char *former = variable != NULL ? strdup(variable) : NULL;
+
+    (void)(zone != NULL ? setenv("TZ", zone, 1) : unsetenv("TZ"));
+    tzset();
+    return former;
+}
+
 /* `zone` is a value of TZ; NULL is this host's. */
 static void read_in(struct readings *r, const char *zone, const char *abbreviation)
 {
-    const char *variable = getenv("TZ");
-    text_auto *own = variable != NULL ? strdup(variable) : NULL;
+    text_auto *own = use_zone(zone != NULL ? zone : getenv("TZ"));
 
-    if (zone != NULL)
-        setenv("TZ", zone, 1);
-    tzset();
     read_date(r, r->t.tm.tm_mon, r->t.tm.tm_mday, abbreviation);
     if (r->t.parts & HAS_EITHER_ORDER)
         read_date(r, r->t.tm.tm_mday - 1, r->t.tm.tm_mon + 1, abbreviation);
-    (void)(own != NULL ? setenv("TZ", own, 1) : unsetenv("TZ"));
-    tzset();
+    free(use_zone(own));
+}
+
+/* The file is checked, because libc takes an unknown name for UTC. */
+static bool find_zone_file(const char *name, char ret[PG_PATH_LEN])
+{
+    char magic[5];
+
+    return strstr(name, "..") == NULL && file_head(path_join(ret, ZONE_FILES, name), magic, sizeof(magic)) &&
+           strcmp(magic, "TZif") == 0;
 }
 
 /* This host's own meaning of an abbreviation comes first. In the wrong season, as CET in July, it may still stand for
- * the local time. The zone's file is checked, because libc takes an unknown name for UTC. */
+ * the local time. */
 static void read_named(struct readings *r, const char *name)
 {
-    char path[PG_PATH_LEN], magic[5];
+    char path[PG_PATH_LEN];
     size_t len = strlen(name);
 
     read_in(r, NULL, name);
@@ -123,7 +140,7 @@ static void read_named(struct readings *r, const char *name)
         if (strcspn(abbreviations[i], "-0123456789") == len && strncasecmp(abbreviations[i], name, len) == 0)
             read_in(r, abbreviations[i], NULL);
     }
-    if (r->n == 0 && file_head(path_join(path, ZONE_FILES, name), magic, sizeof(magic)) && strcmp(magic, "TZif") == 0)
+    if (r->n == 0 && find_zone_file(name, path))
         read_in(r, path, NULL);
 }
 
@@ -132,8 +149,10 @@ bool when_parse(const struct cli *cli, const char *text, struct when *ret)
     struct readings r = {.now = (time_t)(cli_wall_us(cli) / SECOND_US), .last = &(struct when){0}};
 
     read_distance(&r, text);
-    if (r.n == 0 && timestamp_split(text, &r.t))
+    if (r.n == 0 && timestamp_split(text, &r.t)) {
         r.t.zone[0] != '\0' ? read_named(&r, r.t.zone) : read_in(&r, NULL, NULL);
+        r.last->zone_assumed = r.t.zone[0] == '\0' && !(r.t.parts & HAS_OFFSET);
+    }
     *ret = *r.last;
     if (r.n == 1)
         copy_time_text(ret->us, ret->text);
@@ -153,6 +172,25 @@ bool when_parse_bound(const struct cli *cli, const char *text, struct when *ret)
 
     snprintf(midnight, sizeof(midnight), "%s 00:00", text);
     return when_parse(cli, text_listed(days, text) ? midnight : text, ret);
+}
+
+/* PostgreSQL also takes rules in the form of TZ, such as UTC+3 or <+02>-02. */
+bool when_in_zone(const struct when *time, const char *zone, char ret[CLI_TEXT_LEN])
+{
+    bool is_rule = (isalpha((unsigned char)zone[0]) || zone[0] == '<') && strpbrk(zone, "0123456789") != NULL &&
+                   strchr(zone, '/') == NULL;
+    char path[PG_PATH_LEN];
+    text_auto *own = NULL;
+
+    if (find_zone_file(zone, path))
+        own = use_zone(path);
+    else if (is_rule || strcasecmp(zone, "UTC") == 0 || strcasecmp(zone, "GMT") == 0)
+        own = use_zone(zone);
+    else
+        return false;
+    copy_time_text(time->us, ret);
+    free(use_zone(own));
+    return true;
 }
 
 int when_ask(const struct cli *cli, const struct cluster *c, const char *action, char *ret, size_t len)

@@ -97,14 +97,15 @@ static uint64_t last_restore(const struct ancestry *a, uint32_t *ret_replaces)
     return 0;
 }
 
-/* Has the timeline a segment that begins at `lsn` or later? */
+/* Has the timeline a segment that begins at `lsn` or later, or a known commit from there on? */
 static bool goes_on(const json_t *files, uint32_t timeline, uint64_t lsn, uint32_t segment_size)
 {
     uint64_t number;
     uint32_t id;
 
     EACH_KEY(files, name) {
-        if (segment_parse(name, segment_size, &id, &number) && id == timeline && number * segment_size >= lsn)
+        if (segment_parse(name, segment_size, &id, &number) && id == timeline &&
+            (number * segment_size >= lsn || member_count(files, name) >= lsn))
             return true;
     }
     return false;
@@ -151,13 +152,9 @@ bool ancestry_has_note(const struct ancestry *a, uint32_t timeline, const json_t
     return false;
 }
 
-bool ancestry_lacks_note(const struct ancestry *a, unsigned line, const json_t *files, uint32_t segment_size,
-                         char ret_name[FAILOVER_NOTE_LEN])
+bool ancestry_lacks_note(const struct ancestry *a, unsigned line, const json_t *files, char ret_name[FAILOVER_NOTE_LEN])
 {
-    const struct pg_history_line *entry = &a->lines[line];
-
-    return !find_note(a, line, files, ret_name) && strcmp(entry->reason, HISTORY_PROMOTION_REASON) == 0 &&
-           goes_on(files, entry->timeline, entry->lsn, segment_size);
+    return !find_note(a, line, files, ret_name) && strcmp(a->lines[line].reason, HISTORY_PROMOTION_REASON) == 0;
 }
 
 /* Whether the promotion in this line has ended its parent timeline. */
@@ -167,7 +164,7 @@ static bool ends_parent(const struct ancestry *a, unsigned line, const json_t *f
     char note[FAILOVER_NOTE_LEN];
 
     if (strcmp(entry->reason, HISTORY_PROMOTION_REASON) == 0)
-        return !ancestry_lacks_note(a, line, files, segment_size, note);
+        return find_note(a, line, files, note) || !goes_on(files, entry->timeline, entry->lsn, segment_size);
     return strstr(entry->reason, "pgquorum") != NULL && !goes_on(files, entry->timeline, entry->lsn, segment_size);
 }
 

@@ -2,7 +2,7 @@
  * is a timeline with all its parents. Nothing here does I/O.
  *
  * `files` has a key for each archived WAL segment and failover note, and the text of each history file under its
- * name. */
+ * name. A segment's value is the LSN of its last commit if the caller has read that, and else true. */
 #ifndef PGQUORUM_BACKUP_ANCESTRY_H
 #define PGQUORUM_BACKUP_ANCESTRY_H
 
@@ -48,8 +48,8 @@ uint32_t timeline_at_time(const json_t *files, uint32_t head, uint64_t time_us, 
 bool ancestry_succeeds(const struct ancestry *a, uint32_t timeline, const json_t *files, uint32_t segment_size);
 /* Whether a failover note says that this ancestry has left `timeline`. */
 bool ancestry_has_note(const struct ancestry *a, uint32_t timeline, const json_t *files);
-/* Whether this line is a promotion whose note the archive needs and lacks. Gives the note's name in any case. */
-bool ancestry_lacks_note(const struct ancestry *a, unsigned line, const json_t *files, uint32_t segment_size,
+/* Whether this line is a promotion without a note in the archive. Gives the note's name in any case. */
+bool ancestry_lacks_note(const struct ancestry *a, unsigned line, const json_t *files,
                          char ret_name[FAILOVER_NOTE_LEN]);
 
 #endif

@@ -35,6 +35,7 @@ struct copy {
     /* Why a step has failed: */
     bool lacks_room, wrong_passphrase;
     uint64_t tablespace_lsn; /* a tablespace is created there */
+    json_t *rivals;          /* a line of text for each history that may be the cluster's; the caller frees it */
 };
 
 struct copy_parts;

@@ -251,14 +251,15 @@ static bool is_abandoned(const struct copy *c, uint32_t timeline)
     return false;
 }
 
-/* A note that cannot be pushed is tried again by the next check. Until then a restore asks for --timeline. */
+/* The lost primary may archive its last WAL at any later time, so the note does not wait for that. One that cannot be
+ * pushed is tried again by the next check. */
 void archived_note_failovers(struct archive *a, const struct ancestry *own)
 {
     char name[FAILOVER_NOTE_LEN], path[PG_PATH_LEN];
     struct copy *c = a->copy;
 
     for (unsigned i = 0; i < own->n; i++) {
-        if (!is_abandoned(c, own->lines[i].timeline) || !ancestry_lacks_note(own, i, a->files, a->segment_size, name))
+        if (!is_abandoned(c, own->lines[i].timeline) || !ancestry_lacks_note(own, i, a->files, name))
             continue;
         (void)mkdir(c->home, 0700);
         path_join(path, c->home, name);

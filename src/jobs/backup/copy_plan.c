@@ -65,7 +65,7 @@ struct search {
 
 /* ---- records ---- */
 
-static bool is_commit(const struct wal_record *r)
+bool wal_is_commit(const struct wal_record *r)
 {
     unsigned kind = r->info & XACT_MASK;
 
@@ -88,9 +88,9 @@ static uint64_t record_us(const struct wal_record *r)
 {
     uint64_t us;
 
-    if (!is_commit(r) && !is_restore_point(r))
+    if (!wal_is_commit(r) && !is_restore_point(r))
         return 0;
-    memcpy(&us, wal_main_data(r) + (is_commit(r) && (r->info & XACT_MASK) == XACT_PREPARE ? PREPARED_AT : 0),
+    memcpy(&us, wal_main_data(r) + (wal_is_commit(r) && (r->info & XACT_MASK) == XACT_PREPARE ? PREPARED_AT : 0),
            sizeof(us));
     return us + POSTGRES_EPOCH_US;
 }
@@ -186,7 +186,7 @@ static bool to_first_commit(void *ctx, const struct wal_record *r)
 {
     struct search *s = ctx;
 
-    if (is_commit(r) && r->lsn < s->bound_lsn)
+    if (wal_is_commit(r) && r->lsn < s->bound_lsn)
         s->last = *r;
     return s->last.lsn == 0 && r->end < s->bound_lsn;
 }
@@ -209,9 +209,9 @@ static bool to_target(void *ctx, const struct wal_record *r)
         s->cut_lsn = r->lsn;
         return false;
     }
-    if (is_commit(r))
+    if (wal_is_commit(r))
         s->commit_us = record_us(r);
-    if (is_commit(r) || r->lsn < s->stop_lsn) /* no copy is consistent before the end of its backup */
+    if (wal_is_commit(r) || r->lsn < s->stop_lsn) /* no copy is consistent before the end of its backup */
         s->last = *r;
     if (r->lsn >= s->start_lsn && s->tablespace_lsn == 0 && creates_foreign_tablespace(s->archive.copy, r))
         s->tablespace_lsn = r->lsn;
@@ -256,7 +256,6 @@ static bool check_history(struct search *s)
 static bool choose_timeline(struct search *s)
 {
     struct archive *a = &s->archive;
-    struct histories histories = archived_histories(a);
     uint32_t timeline;
 
     if (s->target.system_id != 0 && s->target.system_id != strtoull(member_text(a->info, "system_id"), NULL, 10)) {
@@ -264,7 +263,7 @@ static bool choose_timeline(struct search *s)
                          member_text(a->info, "system_id"));
     }
     if (s->target.timeline == 0)
-        s->target.timeline = timeline_head(&histories, a->segment_size, a->copy->repository->errmsg);
+        s->target.timeline = archived_head(a);
     if (s->target.timeline == 0)
         return false;
     timeline = s->target.timeline;

@@ -77,6 +77,16 @@ void archived_close(struct archive *a);
 /* A descriptor of the archived segment, for pread(); -1 if it is not listed, or after a failure. */
 int archived_fetch(struct archive *a, const char *name);
 
+/* ---- copy_head.c ---- */
+
+/* The last timeline of the cluster's history. 0 after an error, or with copy.rivals if the archive leaves a doubt. */
+uint32_t archived_head(struct archive *a);
+
+/* ---- copy_plan.c ---- */
+
+struct wal_record;
+bool wal_is_commit(const struct wal_record *r); /* PREPARE TRANSACTION and its end count too */
+
 /* ---- copy_server.c ---- */
 
 /* The arguments of a server that contacts nobody, for recovery up to the plan's target or, without a plan, to the end

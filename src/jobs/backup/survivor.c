@@ -2,8 +2,6 @@
 
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/array.h"
-#include "pgquorum/base/buf.h"
-#include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
@@ -18,7 +16,6 @@
 
 struct recoveries {
     size_t count;
-    uint64_t last;     /* tells the newest one from any other; 0 none */
     uint32_t timeline; /* whose they are */
     uint32_t restored; /* the timeline that its last restore has begun, if that was followed by a backup; 0 none */
 };
@@ -49,15 +46,13 @@ static void add_marked(const struct recovery_mark *mark, json_t *seen)
     }
 }
 
-/* Gives `seen` a key for each recovery behind this timeline, and returns recoveries.last. A restore to an earlier time
- * cuts marks off the history file, so it inherits those of the timeline that it replaces. A test restore
- * replaces none. */
-static uint64_t collect_recoveries(const json_t *files, uint32_t timeline, json_t *seen)
+/* Gives `seen` a key for each recovery behind this timeline. A restore to an earlier time cuts marks off the history
+ * file, so it inherits those of the timeline that it replaces. A test restore replaces none. */
+static void collect_recoveries(const json_t *files, uint32_t timeline, json_t *seen)
 {
     const char *text = ancestry_text(files, timeline);
     struct ancestry path;
     bool known = ancestry_parse(text, timeline, &path);
-    uint64_t last = 0;
 
     for (unsigned i = 0; known && i < path.n; i++) {
         const struct pg_history_line *line = &path.lines[i];
@@ -67,17 +62,14 @@ static uint64_t collect_recoveries(const json_t *files, uint32_t timeline, json_
 
         if (history_text_mark_of(text, ancestry_child(&path, i), &mark)) {
             add_marked(&mark, seen);
-            last = mark.generation;
         } else if (restore_entry(line, &replaced, &us) && replaced != 0) {
-            last = us;
             if (member_flag(seen, line->reason) || replaced >= timeline)
                 continue;
             json_add_true(seen, line->reason, true);
-            (void)collect_recoveries(files, nearest_archived(files, replaced), seen);
+            collect_recoveries(files, nearest_archived(files, replaced), seen);
         }
     }
     free(path.lines);
-    return last;
 }
 
 /* A test restore counts here too: it has backups in this stanza only if its owner has taken the stanza over. */
@@ -105,7 +97,7 @@ static struct recoveries recoveries_of(const struct histories *h, uint32_t timel
     struct recoveries r = {.timeline = timeline, .restored = last_restore_with_backup(h, timeline)};
     json_auto_t *seen = json_object();
 
-    r.last = collect_recoveries(h->files, timeline, seen);
+    collect_recoveries(h->files, timeline, seen);
     r.count = json_object_size(seen);
     return r;
 }
@@ -136,8 +128,7 @@ uint32_t timeline_outranking(const struct histories *h, uint32_t timeline)
 struct branch {
     struct ancestry path;
     struct recoveries recoveries;
-    unsigned backups_nr; /* on its path */
-    const json_t *newest_backup;
+    const json_t *newest_backup; /* on its path; NULL none */
     bool beaten;
 };
 
@@ -156,25 +147,20 @@ static void add_branch(struct branches *b, const struct histories *h, uint32_t t
     (void)ancestry_read(h->files, timeline, &branch->path); /* the plan reports a missing history file */
     branch->recoveries = recoveries_of(h, timeline);
     EACH_ITEM(h->backups, backup) {
-        if (ancestry_has_backup(&branch->path, backup)) {
-            branch->backups_nr++;
+        if (ancestry_has_backup(&branch->path, backup))
             branch->newest_backup = backup;
-        }
     }
 }
 
-/* After the same recoveries, the cluster is the branch that went on taking backups. The other one is a copy that
- * somebody has tried out, or a primary that was lost. Different recoveries are a tie until one side's backups
- * expire. */
+/* A clone of a machine archives and takes backups just as the cluster does, so their number and age decide nothing.
+ * But a branch without any backup cannot be restored, which ends a tie when one side's backups have expired. */
 static bool beats(const struct branch *a, const struct branch *b, const json_t *files)
 {
     if (a->recoveries.count != b->recoveries.count)
         return outranks(a->recoveries, b->recoveries);
-    /* A lost primary's last backup may end beyond the fork. That is a tie (is_head()). */
-    if (a->backups_nr <= b->backups_nr || ancestry_has_note(&b->path, a->path.timeline, files))
-        return false;
-    return b->backups_nr == 0 ||
-           (a->recoveries.last == b->recoveries.last && ancestry_has_backup(&a->path, b->newest_backup));
+    /* A timeline that a failover has begun is not given up for the lost primary's (is_head()). */
+    return a->newest_backup != NULL && b->newest_backup == NULL &&
+           !ancestry_has_note(&b->path, a->path.timeline, files);
 }
 
 static bool is_head(const struct branches *b, const struct branch *branch, const json_t *files, uint32_t segment_size)
@@ -189,27 +175,14 @@ static bool is_head(const struct branches *b, const struct branch *branch, const
     return !branch->beaten;
 }
 
-static void describe(const struct branch *branch, struct buf *out)
-{
-    const struct ancestry *path = &branch->path;
-
-    buf_printf(out, "%s%" PRIu32 " (", out->len > 0 ? ", " : "", path->timeline);
-    if (path->n == 0 || backup_row_of(branch->newest_backup).timeline == path->timeline)
-        buf_printf(out, "of the backup %s)", backup_row_of(branch->newest_backup).label);
-    else
-        buf_printf(out, "%s)", path->lines[path->n - 1].reason);
-}
-
-uint32_t timeline_head(const struct histories *h, uint32_t segment_size, char *errmsg)
+json_t *timeline_heads(const struct histories *h, uint32_t segment_size)
 {
     struct branches b = {.all = calloc(json_object_size(h->files) + json_array_size(h->backups), sizeof(*b.all))};
-    buf_auto list = {.max = ERRMSG_LEN};
-    unsigned heads = 0;
-    uint32_t head = 0;
+    json_t *heads = b.all != NULL ? json_array() : NULL;
 
-    if (b.all == NULL) {
-        errmsg_set(errmsg, "out of memory");
-        return 0;
+    if (heads == NULL) {
+        free(b.all);
+        return NULL;
     }
     EACH_ITEM(h->backups, backup)
         add_branch(&b, h, (uint32_t)backup_row_of(backup).timeline);
@@ -223,22 +196,14 @@ uint32_t timeline_head(const struct histories *h, uint32_t segment_size, char *e
         b.all[i].beaten = ANY_OF(b.all, b.n, other, beats(other, &b.all[i], h->files));
     EACH_OF(b.all, b.n, branch) {
         if (is_head(&b, branch, h->files, segment_size)) {
-            head = branch->path.timeline;
-            heads++;
-            describe(branch, &list);
+            assert(timeline_outranking(h, branch->path.timeline) == 0);
+            json_array_append_new(heads, json_integer(branch->path.timeline));
         }
     }
     for (unsigned i = 0; i < b.n; i++)
         free(b.all[i].path.lines);
     free(b.all);
-    if (heads != 1) {
-        errmsg_set(errmsg, "the repository has several histories, as when two sites or a restored copy have written "
-                           "into it; name the cluster's timeline with --timeline: %s",
-                   buf_cstr(&list));
-        return 0;
-    }
-    assert(timeline_outranking(h, head) == 0);
-    return head;
+    return heads;
 }
 
 /* ---- a running cluster and the backups of other histories ---- */

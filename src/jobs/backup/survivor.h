@@ -12,8 +12,9 @@ struct histories {
     const json_t *backups; /* of pgbackrest_info() */
 };
 
-/* The surviving history's last timeline. 0, with a message, if several may be that. */
-uint32_t timeline_head(const struct histories *h, uint32_t segment_size, char *errmsg);
+/* A new array with the last timeline of each history that may be the cluster's. Only pgquorum's own records exclude
+ * one: marks, restore entries and failover notes. NULL without memory. */
+json_t *timeline_heads(const struct histories *h, uint32_t segment_size);
 /* A timeline whose history has more recoveries than that of this one; 0 none. */
 uint32_t timeline_outranking(const struct histories *h, uint32_t timeline);
 /* The newest backup that another history has taken since this timeline began, in Unix time. NULL if there is none, or

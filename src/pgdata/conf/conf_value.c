@@ -5,6 +5,7 @@
 #include "pgquorum/base/scoped.h"
 
 #include <string.h>
+#include <strings.h>
 
 /* A quoted value of postgresql.conf. False if it is too long, or has an escape other than a doubled character. */
 static bool unquote(const char *at, char *ret, size_t size)
@@ -37,7 +38,7 @@ bool conf_file_value(const char *path, const char *name, char *ret, size_t size)
         char *at = strsep(&rest, "\n");
 
         at += strspn(at, " \t");
-        if (strcspn(at, " \t='") != strlen(name) || strncmp(at, name, strlen(name)) != 0)
+        if (strcspn(at, " \t='") != strlen(name) || strncasecmp(at, name, strlen(name)) != 0)
             continue;
         at += strlen(name);
         if (!unquote(at + strspn(at, " \t="), ret, size))

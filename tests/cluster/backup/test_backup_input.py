@@ -11,7 +11,7 @@ from lab.features import s3
 from lab.features.backups import INIT, UNSCHEDULED, archive, assert_restorable, backup, new_directory, rows
 from lab.features.releases import install
 from lab.host import Host, init_cluster
-from lab.processes import environment, run, wait_for
+from lab.processes import environment, kill, run, wait_for
 
 PHRASE = "correct horse battery staple"
 
@@ -61,6 +61,25 @@ def test_times_of_postgresql_and_date(make_cluster):
     assert "The time of the restart is 20" in result.stderr and "restart scheduled" in result.stdout
     result = cluster.cli("restore", "--to", "03/04/2020", check=False)
     assert "write 2020-04-03T00:00:00+00:00 or 2020-03-04T00:00:00+00:00" in result.stderr
+
+
+def test_a_target_without_a_zone_is_shown_in_the_databases_zones(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+    (node,) = cluster.nodes
+
+    def shown(time, zone="Europe/Berlin"):
+        return cluster.cli("restore", "--to", time, check=False, env=environment(TZ=zone)).stdout
+
+    cluster.cli("edit-config", "--force", "-p", "timezone=Asia/Tokyo", "-p", "log_timezone=Asia/Tokyo")
+    tokyo = "In the database's time zone, Asia/Tokyo, that is 2020-01-01 18:00:00.000000+0900."
+    assert tokyo in shown("2020-01-01 10:00")
+    assert "zone" not in shown("2020-01-01 10:00+01") + shown("2020-01-01 10:00", "Asia/Tokyo")
+    node.sql("create database shop")
+    node.sql("alter database shop set timezone = 'America/Chicago'")
+    assert "America/Chicago, that is 2020-01-01 03:00:00" in shown("2020-01-01 10:00")
+    cluster.cli("pause", "--wait")
+    kill(node.postgres_pids)
+    assert tokyo in shown("2020-01-01 10:00")
 
 
 @pytest.mark.parametrize("kind", ["directory", "s3"])

@@ -289,7 +289,7 @@ def test_timelines_after_a_switchover_a_foreign_trial_and_a_restore(site):
     second.archive()
 
     copy = Copy(site, "copy")
-    assert "--timeline: 2 (no recovery target specified), 3 (" in copy.step("plan")["error"]
+    assert [line.split(":")[0] for line in copy.step("plan")["rivals"]] == ["--timeline 2", "--timeline 3"]
     assert copy.pause_at(time_us=late, timeline=2).rows() == [1, 2, 3, 4]
     assert copy.planned["top_timeline"] == 3
     assert copy.do("plan", timeline=2, own_wal=f"{second.data}/pg_wal")
@@ -313,6 +313,40 @@ def test_timelines_after_a_switchover_a_foreign_trial_and_a_restore(site):
     second.pgbackrest("backup")  # the latest timeline does not descend from it
     assert again.pause_at(time_us=late, timeline=6).rows() == [1, 2, 3, 4]
     assert again.pause_at(timeline=2).rows() == [1, 2, 3, 4, 5]
+
+
+def test_a_clone_with_the_newest_backup_is_not_chosen(site):
+    """The cluster is quiet: it archives no segment after the one in which the clone has branched off."""
+    primary = site.begin()
+    clone = site.standby("clone", primary)
+    primary.insert(1)
+    wait_for(lambda: clone.sql("SELECT n FROM t") == [1], "the clone's row")
+    clone.promote()
+    clone.sql("DELETE FROM t")
+    clone.pgbackrest("backup")
+    primary.insert(2)
+    primary.archive()
+
+    copy = Copy(site, "copy")
+    refusal = copy.step("plan")
+    assert "--timeline" in refusal["error"]
+    time = r"20\d\d-\d\d-\d\d \d\d:\d\d:\d\d[-+]\d{4}"
+    assert re.fullmatch(f"--timeline 1: began by {time}, and last archived WAL at {time}\n"
+                        f"--timeline 2: began by {time} as a branch of timeline 1, and last archived WAL at {time}",
+                        "\n".join(refusal["rivals"]))
+    assert copy.pause_at(timeline=1).rows() == [1, 2]
+
+
+def test_a_segment_without_commits_beyond_the_fork_leaves_no_doubt(site):
+    first = site.begin()
+    second = site.standby("second", first)
+    first.insert(1)
+    wait_for(lambda: second.sql("SELECT n FROM t") == [1], "the standby's row")
+    second.promote()
+    first.archive()
+    second.insert(2)
+    second.archive()
+    assert Copy(site, "copy").pause_at().rows() == [1, 2]
 
 
 def test_limits_that_were_raised_after_the_backup(site):

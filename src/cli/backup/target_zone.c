@@ -73,8 +73,7 @@ static void show(const json_t *zones, const struct when *target, FILE *out)
         shown++;
     }
     if (shown > 0)
-        fputs("Your time was read in this host's zone. If it comes from the database or its log, add that zone to it.\n",
-              out);
+        fputs("Your time was read in this host's zone. If it is from the database or its log, add that zone.\n", out);
 }
 
 void target_show_in_cluster_zones(const struct cli *cli, const struct cluster *c, const struct when *target, FILE *out)

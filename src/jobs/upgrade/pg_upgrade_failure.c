@@ -104,16 +104,15 @@ static void cause_in_output(const char *output, char ret[CAUSE_LEN])
 {
     const char *failure = strstr(output, "\nFailure, exiting");
     const char *end = failure != NULL ? failure : output + strlen(output), *start, *line;
-    text_auto *paragraph = NULL;
-    char *stop;
+    char paragraph[2 * CAUSE_LEN], *stop;
 
     while (end > output && end[-1] == '\n')
         end--;
     start = end;
     while (start > output && !starts_with(start - 1, "\n\n"))
         start--;
-    paragraph = strndup(start, (size_t)(end - start));
-    line = report_complaint(paragraph != NULL ? paragraph : "");
+    snprintf(paragraph, sizeof(paragraph), "%.*s", (int)(end - start), start);
+    line = report_complaint(paragraph);
     snprintf(ret, CAUSE_LEN, "%s", line);
     stop = strlen(line) >= CAUSE_LEN ? strstr(ret, ". ") : NULL;
     if (stop != NULL)

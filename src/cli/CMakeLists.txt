@@ -12,7 +12,6 @@ add_library(cli STATIC
   cli.c
   backup/backup_setup.c
   backup/backup_verb.c
-  backup/target_zone.c
   backup/way_back.c
   backup/restore_find.c
   backup/restore_sql.c
@@ -45,6 +44,7 @@ add_library(cli STATIC
   client/request_local.c
   client/room.c
   client/superuser.c
+  client/target_zone.c
   config/allow_verb.c
   config/vip_verb.c
   config/config_outcome.c

@@ -24,6 +24,7 @@ add_library(jobs STATIC
   backup/server.c
   backup/setup.c
   backup/survivor.c
+  backup/timed_records.c
   backup/window_start.c
   common/heartbeat.c
   common/job.c

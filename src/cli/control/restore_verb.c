@@ -3,9 +3,9 @@
 
 #include "cli/backup/restore_find.h"
 #include "cli/backup/table.h"
-#include "cli/backup/target_zone.h"
 #include "cli/client/request.h"
 #include "cli/client/superuser.h"
+#include "cli/client/target_zone.h"
 #include "cli/internal.h"
 #include "cli/wait.h"
 #include "jobs/backup/copy.h"

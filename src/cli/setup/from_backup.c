@@ -6,7 +6,7 @@
 
 #include "account.h"
 #include "cli/backup/backup.h"
-#include "cli/backup/target_zone.h"
+#include "cli/client/target_zone.h"
 #include "cli/internal.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"

@@ -33,6 +33,8 @@ const char *ancestry_text(const json_t *files, uint32_t timeline)
 
 uint32_t ancestry_file_id(const json_t *files, const char *name)
 {
+    if (strstr(name, FAILOVER_NOTE_ENDING) != NULL)
+        return 0;
     return history_text_kind(member_text(files, name)) != HISTORY_PLACEHOLDER ? (uint32_t)strtoul(name, NULL, 16) : 0;
 }
 

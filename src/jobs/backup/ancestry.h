@@ -12,6 +12,8 @@
 /* A lost primary can have archived WAL beyond the point where its successor began. The archive then looks as if a copy
  * had been promoted beside a cluster that went on. So the successor archives a note under its timeline's ID. */
 #define FAILOVER_NOTE_ENDING ".failover"
+/* In 0.7.0 it had no time. */
+#define FAILOVER_NOTE_TEXT "pgquorum has promoted this timeline by Unix time %llu. Its parent's later WAL is abandoned.\n"
 enum { FAILOVER_NOTE_LEN = 8 + sizeof(FAILOVER_NOTE_ENDING) };
 
 struct ancestry {
@@ -22,7 +24,7 @@ struct ancestry {
 
 /* The timeline's history file; NULL if `files` lacks its text. */
 const char *ancestry_text(const json_t *files, uint32_t timeline);
-/* The timeline whose history `files` has under this name; 0 for a segment or a placeholder. */
+/* The timeline whose history `files` has under this name; 0 for a segment, a note or a placeholder. */
 uint32_t ancestry_file_id(const json_t *files, const char *name);
 /* `text` is the timeline's history file, NULL if it is missing. False if it is needed, and names no parent. */
 bool ancestry_parse(const char *text, uint32_t timeline, struct ancestry *ret);

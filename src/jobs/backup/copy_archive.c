@@ -20,6 +20,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 enum { LIST_MAX = 1 << 30,
@@ -255,21 +256,22 @@ static bool is_abandoned(const struct copy *c, uint32_t timeline)
  * pushed is tried again by the next check. */
 void archived_note_failovers(struct archive *a, const struct ancestry *own)
 {
-    char name[FAILOVER_NOTE_LEN], path[PG_PATH_LEN];
+    char name[FAILOVER_NOTE_LEN], path[PG_PATH_LEN], text[REASON_LEN];
     struct copy *c = a->copy;
 
+    snprintf(text, sizeof(text), FAILOVER_NOTE_TEXT, (unsigned long long)time(NULL));
     for (unsigned i = 0; i < own->n; i++) {
         if (!is_abandoned(c, own->lines[i].timeline) || !ancestry_lacks_note(own, i, a->files, name))
             continue;
         (void)mkdir(c->home, 0700);
         path_join(path, c->home, name);
-        if (copy_write(c, c->home, name, "pgquorum has promoted this timeline. Its parent's later WAL is abandoned.\n"))
+        if (copy_write(c, c->home, name, text))
             (void)pgbackrest_push(c->repository, path);
         (void)unlink(path);
     }
 }
 
-static bool read_history(struct archive *a, const char *name)
+bool archived_read_text(struct archive *a, const char *name)
 {
     struct pgbackrest *b = a->copy->repository;
     buf_auto text = {.max = FILE_LEN_MAX};
@@ -297,7 +299,7 @@ static bool read_histories(struct archive *a, uint32_t own_timeline)
     for (uint32_t id = oldest; a->copy->own_wal != NULL && id <= own_timeline; id++)
         add_history(a, id);
     EACH_KEY(a->files, name) {
-        if (strstr(name, ".history") != NULL && strtoul(name, NULL, 16) >= oldest && !read_history(a, name))
+        if (strstr(name, ".history") != NULL && strtoul(name, NULL, 16) >= oldest && !archived_read_text(a, name))
             return false;
     }
     return true;

@@ -12,6 +12,9 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
+#include "pgquorum/raft/timeline.h"
+#include "timed_records.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -19,53 +22,9 @@
 #include <string.h>
 #include <time.h>
 
-/* ---- the segments in which timelines branch off ---- */
+/* ---- the archive's files ---- */
 
-struct fork_segment {
-    struct archive *archive;
-    uint64_t number;
-    char name[WAL_NAME_LEN]; /* on the parent timeline */
-};
-
-static int open_fork_segment(void *ctx, uint64_t number)
-{
-    struct fork_segment *f = ctx;
-
-    return number == f->number ? archived_fetch(f->archive, f->name) : -1;
-}
-
-static bool note_commit(void *ctx, const struct wal_record *r)
-{
-    struct fork_segment *f = ctx;
-
-    if (wal_is_commit(r))
-        json_add(f->archive->files, f->name, json_integer((json_int_t)r->lsn));
-    return true;
-}
-
-/* A quiet cluster may have archived only one more segment after it was cloned. A lost primary can leave a segment of
- * the same name without any commit beyond the fork, so the content decides. A failover note saves the reading. */
-static void read_fork_segment(struct archive *a, uint32_t child)
-{
-    struct fork_segment f = {.archive = a};
-    struct wal_source source = {a->segment_size, a->block_size, open_fork_segment, note_commit, &f};
-    char note[FAILOVER_NOTE_LEN];
-    struct ancestry path;
-
-    if (ancestry_read(a->files, child, &path) && path.n > 0 && ancestry_lacks_note(&path, path.n - 1, a->files, note)) {
-        const struct pg_history_line *fork = &path.lines[path.n - 1];
-
-        f.number = fork->lsn / a->segment_size;
-        wal_name(fork->timeline, f.number, a->segment_size, f.name);
-        if (json_is_true(json_object_get(a->files, f.name)))
-            (void)wal_walk(&source, f.number);
-    }
-    free(path.lines);
-}
-
-/* ---- describing a history ---- */
-
-/* The Unix time at which the repository has stored a history file or a segment; 0 unknown. */
+/* The Unix time at which the repository has stored a file of `files`; 0 unknown. */
 static time_t stored_at(struct archive *a, const char *name)
 {
     struct pgbackrest *b = a->copy->repository;
@@ -88,16 +47,6 @@ static time_t stored_at(struct archive *a, const char *name)
     return 0;
 }
 
-static void append_time(struct buf *out, time_t at)
-{
-    char text[COPY_TIME_LEN] = "an unknown time";
-    struct tm local;
-
-    if (at != 0 && localtime_r(&at, &local) != NULL)
-        strftime(text, sizeof(text), "%Y-%m-%d %H:%M:%S%z", &local);
-    buf_printf(out, "%s", text);
-}
-
 /* Both are "" if the timeline has no segment in the archive. */
 static void find_segments(const struct archive *a, uint32_t timeline, const char **ret_first, const char **ret_last)
 {
@@ -114,6 +63,101 @@ static void find_segments(const struct archive *a, uint32_t timeline, const char
         if (strcmp(name, *ret_last) > 0)
             *ret_last = name;
     }
+}
+
+/* ---- what a parent timeline has committed beyond a fork ---- */
+
+struct commit_search {
+    struct archive *archive;
+    uint32_t timeline;
+    uint64_t end_lsn; /* of the segment that is read */
+    uint64_t lsn, us; /* of the last commit found; 0 none */
+};
+
+static int open_segment(void *ctx, uint64_t number)
+{
+    struct commit_search *s = ctx;
+    char name[WAL_NAME_LEN];
+
+    wal_name(s->timeline, number, s->archive->segment_size, name);
+    return archived_fetch(s->archive, name);
+}
+
+static bool note_commit(void *ctx, const struct wal_record *r)
+{
+    struct commit_search *s = ctx;
+
+    if (is_commit(r)) {
+        s->lsn = r->lsn;
+        s->us = record_us(r);
+    }
+    return r->end < s->end_lsn;
+}
+
+/* Enters the parent's last commit into `files`, as ancestry.h describes. Returns its Unix time if it is beyond the
+ * fork, and else 0. A lost primary can leave the segment of the fork without such a commit, and a quiet cluster that
+ * was cloned leaves it with one, so its name says nothing. */
+static uint64_t read_last_commit(struct archive *a, const struct pg_history_line *fork)
+{
+    struct commit_search s = {.archive = a, .timeline = fork->timeline};
+    struct wal_source source = {a->segment_size, a->block_size, open_segment, note_commit, &s};
+    char name[WAL_NAME_LEN];
+    const char *first, *last;
+    uint64_t number;
+    uint32_t id;
+
+    find_segments(a, fork->timeline, &first, &last);
+    if (!segment_parse(last, a->segment_size, &id, &number))
+        return 0;
+    for (uint64_t end = number + 1; end > fork->lsn / a->segment_size && s.lsn == 0 && !a->failed; end--) {
+        s.end_lsn = end * a->segment_size;
+        (void)wal_walk(&source, end - 1);
+    }
+    if (s.lsn < fork->lsn)
+        return 0;
+    wal_name(fork->timeline, s.lsn / a->segment_size, a->segment_size, name);
+    json_add(a->files, name, json_integer((json_int_t)s.lsn));
+    return s.us / 1000000;
+}
+
+/* 0 unknown. The text comes first, because a copy of the repository may not keep the files' times. */
+static uint64_t note_time(struct archive *a, const char *name)
+{
+    unsigned long long written;
+
+    if (archived_read_text(a, name) && sscanf(member_text(a->files, name), FAILOVER_NOTE_TEXT, &written) == 1)
+        return written;
+    return (uint64_t)stored_at(a, name);
+}
+
+/* Clones of a majority of the members hold an election and archive a note, as after a real failover. But a real one
+ * has fenced the former primary. So a note does not count if the parent has committed after it (S89). */
+static void examine_fork(struct archive *a, uint32_t child)
+{
+    char note[FAILOVER_NOTE_LEN];
+    struct ancestry path;
+
+    if (ancestry_read(a->files, child, &path) && path.n > 0 &&
+        same_text(path.lines[path.n - 1].reason, HISTORY_PROMOTION_REASON)) {
+        uint64_t committed_s = read_last_commit(a, &path.lines[path.n - 1]);
+
+        if (committed_s != 0 && !ancestry_lacks_note(&path, path.n - 1, a->files, note) &&
+            committed_s > note_time(a, note))
+            json_object_del(a->files, note);
+    }
+    free(path.lines);
+}
+
+/* ---- describing a history ---- */
+
+static void append_time(struct buf *out, time_t at)
+{
+    char text[COPY_TIME_LEN] = "an unknown time";
+    struct tm local;
+
+    if (at != 0 && localtime_r(&at, &local) != NULL)
+        strftime(text, sizeof(text), "%Y-%m-%d %H:%M:%S%z", &local);
+    buf_printf(out, "%s", text);
 }
 
 /* A later primary archives the history file again, and expiry removes the first segments. So the older of the two
@@ -156,10 +200,13 @@ uint32_t archived_head(struct archive *a)
         uint32_t id = ancestry_file_id(a->files, name);
 
         if (id != 0)
-            read_fork_segment(a, id);
+            examine_fork(a, id);
     }
-    if (a->failed)
+    if (a->failed) {
+        copy_fail(c, "%.350s. That file may be of an abandoned timeline; then name the cluster's with --timeline",
+                  c->repository->errmsg);
         return 0;
+    }
     heads = timeline_heads(&histories, a->segment_size);
     if (heads == NULL) {
         copy_fail(c, "out of memory");

@@ -29,6 +29,7 @@
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/timeline.h"
+#include "timed_records.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -65,34 +66,9 @@ struct search {
 
 /* ---- records ---- */
 
-bool wal_is_commit(const struct wal_record *r)
-{
-    unsigned kind = r->info & XACT_MASK;
-
-    return r->rmgr == RM_XACT &&
-           (kind == XACT_COMMIT || kind == XACT_PREPARE || kind == XACT_COMMIT_PREPARED || kind == XACT_ABORT_PREPARED);
-}
-
 static bool is_checkpoint(const struct wal_record *r)
 {
     return r->rmgr == RM_XLOG && (r->info == XLOG_CHECKPOINT_SHUTDOWN || r->info == XLOG_CHECKPOINT_ONLINE);
-}
-
-static bool is_restore_point(const struct wal_record *r)
-{
-    return r->rmgr == RM_XLOG && r->info == XLOG_RESTORE_POINT;
-}
-
-/* The Unix time, in microseconds, of a commit or restore point; 0 for other records. */
-static uint64_t record_us(const struct wal_record *r)
-{
-    uint64_t us;
-
-    if (!wal_is_commit(r) && !is_restore_point(r))
-        return 0;
-    memcpy(&us, wal_main_data(r) + (wal_is_commit(r) && (r->info & XACT_MASK) == XACT_PREPARE ? PREPARED_AT : 0),
-           sizeof(us));
-    return us + POSTGRES_EPOCH_US;
 }
 
 /* Whether the record creates a tablespace that the copy must not replay. Replay puts it where the primary had it, and
@@ -186,7 +162,7 @@ static bool to_first_commit(void *ctx, const struct wal_record *r)
 {
     struct search *s = ctx;
 
-    if (wal_is_commit(r) && r->lsn < s->bound_lsn)
+    if (is_commit(r) && r->lsn < s->bound_lsn)
         s->last = *r;
     return s->last.lsn == 0 && r->end < s->bound_lsn;
 }
@@ -209,9 +185,9 @@ static bool to_target(void *ctx, const struct wal_record *r)
         s->cut_lsn = r->lsn;
         return false;
     }
-    if (wal_is_commit(r))
+    if (is_commit(r))
         s->commit_us = record_us(r);
-    if (wal_is_commit(r) || r->lsn < s->stop_lsn) /* no copy is consistent before the end of its backup */
+    if (is_commit(r) || r->lsn < s->stop_lsn) /* no copy is consistent before the end of its backup */
         s->last = *r;
     if (r->lsn >= s->start_lsn && s->tablespace_lsn == 0 && creates_foreign_tablespace(s->archive.copy, r))
         s->tablespace_lsn = r->lsn;

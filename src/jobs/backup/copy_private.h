@@ -71,6 +71,8 @@ enum { ARCHIVE_DIRECTORY_LEN = 16 };
 bool archived_list_directory(struct archive *a, const char *directory);
 /* Archives the failover notes (ancestry.h) that the running primary's ancestry needs. */
 void archived_note_failovers(struct archive *a, const struct ancestry *own);
+/* Replaces the value of a history file or a note in `files` by its text. */
+bool archived_read_text(struct archive *a, const char *name);
 json_t *archived_sizes(const struct archive *a); /* a new object */
 struct histories archived_histories(const struct archive *a);
 void archived_close(struct archive *a);
@@ -81,11 +83,6 @@ int archived_fetch(struct archive *a, const char *name);
 
 /* The last timeline of the cluster's history. 0 after an error, or with copy.rivals if the archive leaves a doubt. */
 uint32_t archived_head(struct archive *a);
-
-/* ---- copy_plan.c ---- */
-
-struct wal_record;
-bool wal_is_commit(const struct wal_record *r); /* PREPARE TRANSACTION and its end count too */
 
 /* ---- copy_server.c ---- */
 

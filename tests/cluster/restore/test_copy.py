@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import subprocess
+import time
 from pathlib import Path
 
 import psycopg2.errors
@@ -330,11 +331,33 @@ def test_a_clone_with_the_newest_backup_is_not_chosen(site):
     copy = Copy(site, "copy")
     refusal = copy.step("plan")
     assert "--timeline" in refusal["error"]
-    time = r"20\d\d-\d\d-\d\d \d\d:\d\d:\d\d[-+]\d{4}"
-    assert re.fullmatch(f"--timeline 1: began by {time}, and last archived WAL at {time}\n"
-                        f"--timeline 2: began by {time} as a branch of timeline 1, and last archived WAL at {time}",
+    at = r"20\d\d-\d\d-\d\d \d\d:\d\d:\d\d[-+]\d{4}"
+    assert re.fullmatch(f"--timeline 1: began by {at}, and last archived WAL at {at}\n"
+                        f"--timeline 2: began by {at} as a branch of timeline 1, and last archived WAL at {at}",
                         "\n".join(refusal["rivals"]))
     assert copy.pause_at(timeline=1).rows() == [1, 2]
+
+
+@pytest.mark.parametrize("text", ["pgquorum has promoted this timeline by Unix time {}.", "a note of 0.7.0"])
+def test_a_failover_note_counts_until_the_parent_commits_after_it(site, text):
+    """Clones of a majority write the note as a real successor does."""
+    first = site.begin()
+    second = site.standby("second", first)
+    second.promote()
+    second.insert(2)
+    second.archive()
+    first.insert(-1)
+    first.archive()
+    (archive,) = site.root.glob("repository/archive/main/*-1")
+    run(["tee", archive / "00000002.failover"], input=text.format(int(time.time())))
+    noted = time.time()
+    assert Copy(site, "copy").pause_at().rows() == [2]
+
+    wait_for(lambda: time.time() > noted + 1, "a later second")
+    first.insert(-2)
+    first.archive()
+    first.archive()
+    assert len(Copy(site, "again").step("plan")["rivals"]) == 2
 
 
 def test_a_segment_without_commits_beyond_the_fork_leaves_no_doubt(site):

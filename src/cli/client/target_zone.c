@@ -15,10 +15,11 @@
 
 enum { ZONES_MAX = 4 }; /* that are shown */
 
-/* The server's zone, that of its log, and those of ALTER DATABASE and ALTER ROLE. */
+/* The server's zone, that of its log, and those of ALTER DATABASE and ALTER ROLE, which are stored as typed. */
 #define ZONES_SQL                                                                                          \
     "SELECT current_setting('TimeZone') UNION ALL SELECT current_setting('log_timezone') UNION ALL SELECT" \
-    " substr(s, 10) FROM pg_db_role_setting, unnest(setconfig) s WHERE lower(s) LIKE 'timezone=%'"
+    " coalesce(name, substr(s, 10)) FROM pg_db_role_setting CROSS JOIN unnest(setconfig) s"                \
+    " LEFT JOIN pg_timezone_names ON lower(name) = lower(substr(s, 10)) WHERE lower(s) LIKE 'timezone=%'"
 
 static void add_zone(json_t *zones, const char *name)
 {

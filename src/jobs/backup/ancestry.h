@@ -13,7 +13,8 @@
  * had been promoted beside a cluster that went on. So the successor archives a note under its timeline's ID. */
 #define FAILOVER_NOTE_ENDING ".failover"
 /* In 0.7.0 it had no time. */
-#define FAILOVER_NOTE_TEXT "pgquorum has promoted this timeline by Unix time %llu. Its parent's later WAL is abandoned.\n"
+#define FAILOVER_NOTE_TEXT \
+    "pgquorum has promoted this timeline by Unix time %llu. Its parent's later WAL is abandoned.\n"
 enum { FAILOVER_NOTE_LEN = 8 + sizeof(FAILOVER_NOTE_ENDING) };
 
 struct ancestry {

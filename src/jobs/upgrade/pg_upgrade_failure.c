@@ -99,22 +99,37 @@ static void cause_in_log(const char *path, char ret[CAUSE_LEN])
                              "disk");
 }
 
-/* The last paragraph before the first "Failure, exiting", as one line. A long one is cut after a sentence. */
+/* The start of the paragraph that ends at `end`, or before the empty lines there. */
+static const char *paragraph_before(const char *output, const char *end)
+{
+    while (end > output && end[-1] == '\n')
+        end--;
+    while (end > output && !starts_with(end - 1, "\n\n"))
+        end--;
+    return end + strspn(end, "\n");
+}
+
+/* Takes the last paragraph before the first "Failure, exiting": the whole sentences that fit, without the one that
+ * names a file which is about to be removed. From PostgreSQL 17 on, that sentence can be a paragraph of its own. */
 static void cause_in_output(const char *output, char ret[CAUSE_LEN])
 {
     const char *failure = strstr(output, "\nFailure, exiting");
     const char *end = failure != NULL ? failure : output + strlen(output), *start, *line;
-    char paragraph[2 * CAUSE_LEN], *stop;
+    char explanation[2 * CAUSE_LEN], *file, *stop = NULL;
 
-    while (end > output && end[-1] == '\n')
-        end--;
-    start = end;
-    while (start > output && !starts_with(start - 1, "\n\n"))
-        start--;
-    snprintf(paragraph, sizeof(paragraph), "%.*s", (int)(end - start), start);
-    line = report_complaint(paragraph);
+    start = paragraph_before(output, end);
+    if (starts_with(start, "A list of "))
+        start = paragraph_before(output, start);
+    snprintf(explanation, sizeof(explanation), "%.*s", (int)MAX(end - start, 0), start);
+    line = report_complaint(explanation);
     snprintf(ret, CAUSE_LEN, "%s", line);
-    stop = strlen(line) >= CAUSE_LEN ? strstr(ret, ". ") : NULL;
+    file = strstr(ret, " the file:");
+    if (file != NULL)
+        *file = '\0';
+    if (strlen(ret) == strlen(line))
+        return;
+    for (char *at = strstr(ret, ". "); at != NULL; at = strstr(at + 1, ". "))
+        stop = at;
     if (stop != NULL)
         *stop = '\0';
 }

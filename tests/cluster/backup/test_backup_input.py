@@ -75,7 +75,7 @@ def test_a_target_without_a_zone_is_shown_in_the_databases_zones(make_cluster):
     assert tokyo in shown("2020-01-01 10:00")
     assert "zone" not in shown("2020-01-01 10:00+01") + shown("2020-01-01 10:00", "Asia/Tokyo")
     node.sql("create database shop")
-    node.sql("alter database shop set timezone = 'America/Chicago'")
+    node.sql("alter database shop set timezone = 'america/chicago'")
     assert "America/Chicago, that is 2020-01-01 03:00:00" in shown("2020-01-01 10:00")
     cluster.cli("pause", "--wait")
     kill(node.postgres_pids)

@@ -141,6 +141,16 @@ def test_a_lock_queue_that_fills_the_server_comes_first(make_cluster):
     wait_for(lambda: not any(thread.is_alive() for thread in queue), "the queue to end")
 
 
+def test_a_queue_for_an_advisory_lock_is_not_offered_for_termination(make_cluster):
+    shop = Shop(make_cluster, 1)
+    shop.primary.sql("alter role shop connection limit 4")
+    shop.connect("report").cursor().execute("select pg_advisory_lock(1)")
+    for _ in range(3):
+        shop.queue("select pg_advisory_lock(1)")
+    wait_for(lambda: "most of them wait for a lock" in shop.cluster.doctor(), "the advice")
+    assert "pg_terminate_backend" not in shop.cluster.doctor()
+
+
 def test_waits_that_involve_a_standby(make_cluster):
     shop = Shop(make_cluster, 2)
     primary, (standby,) = shop.primary, shop.cluster.standbys()

@@ -193,6 +193,15 @@ def test_failure_names_its_cause(site):
     assert 'CREATE VIEW "public"."v"' in log.read_text() and log.stat().st_mode & 0o777 == 0o600
 
 
+def test_a_failed_check_is_quoted_without_its_removed_file(site):
+    site.primary.sql("CREATE TABLE refused (p regproc)")
+    site.pause()
+    error = site.primary.convert().outcome()["error"]
+    assert "Your installation contains one of the reg* data types" in error and ".txt" not in error
+    site.primary.cancel()
+    assert "public.refused.p" in Path(re.search(r"\(see (\S+) on that member", error)[1]).read_text()
+
+
 @pytest.mark.parametrize("victim, cause", [
     ("$$", "without an error message"),
     ("$(ps -o ppid= $PPID)", "killed by signal 9"),  # pg_upgrade runs its programs with a shell

@@ -63,7 +63,8 @@
  *                        counts transaction IDs there
  *   xid                  the next transaction ID
  *   full                 the connection limits that are reached, each with its largest group of sessions, and how
- *                        many of those are "commits" that wait for a standby. The keys "all_..." count in all groups
+ *                        many of those are "commits" that wait for a standby. The keys "all_..." count in all groups,
+ *                        and "all_blocked" includes waits for advisory locks
  *   sessions             by process ID: those that have waited longest for a lock, and one "blocker" of each. Process 0
  *                        stands for the prepared transactions, as in pg_blocking_pids()
  *   unconfirmed          the oldest commit that waits for a standby
@@ -110,7 +111,7 @@
     "  FROM reached, LATERAL (SELECT pg_get_userbyid(usesysid) AS role, application_name AS application, state,"      \
     "   count(*), count(*) FILTER (WHERE " CLIENTS_COMMIT_WAITS ") AS commits,"                                       \
     "   (sum(count(*)) OVER ())::int AS all_sessions,"                                                                \
-    "   (sum(count(*) FILTER (WHERE blocked)) OVER ())::int AS all_blocked,"                                          \
+    "   (sum(count(*) FILTER (WHERE wait_event_type = 'Lock')) OVER ())::int AS all_blocked,"                         \
     "   (sum(count(*) FILTER (WHERE wait_event = 'SyncRep')) OVER ())::int AS all_commits FROM clients"               \
     "   WHERE id = CASE kind WHEN 'database' THEN datid WHEN 'role' THEN usesysid ELSE id END"                        \
     "   GROUP BY 1, 2, 3 ORDER BY 4 DESC, 1, 2, 3 LIMIT 1) g) f),"                                                    \

@@ -194,6 +194,13 @@ static void test_the_most_recoveries_win(void **state)
         /* A restore to before the takeover, also of a timeline that was never archived. */
         {TAKEOVER, "1\t0/4000000" RESTORE(2, 99), NULL, "21", 3},
         {MARK(2, 3, 9) FORK, NULL, "1\t0/4000000" RESTORE(3, 99), "21", 4},
+        /* A restore on a clone replaces only the clone's timeline, also if the cluster has had a switchover since. */
+        {FORK, "1\t0/4000000" RESTORE(2, 99), NULL, "", 0},
+        {FORK, "1\t0/4000000" RESTORE(2, 99), "1\t0/9000100" FAILOVER, "", 0},
+        /* A restore after a failover, and its undo. */
+        {"1\t0/9000100" FAILOVER, "1\t0/4000000" RESTORE(2, 99), NULL, "2", 3},
+        {"1\t0/9000100" FAILOVER, "1\t0/4000000" RESTORE(2, 99), "1\t0/9000100" FAILOVER "\n2\t0/B000000" RESTORE(3, 100),
+         "23", 4},
         /* Trials count for nothing, also with the mark of a timeline that they have not reached. */
         {"1\t0/4000000" RESTORE(0, 99), NULL, NULL, "1", 0},
         {TAKEOVER, MARK(2, 1, 7) "1\t0/4000000" RESTORE(0, 99), NULL, "", 2},

@@ -16,6 +16,7 @@
 
 struct recoveries {
     size_t count;
+    size_t marked;     /* those that are no restores */
     uint32_t timeline; /* whose they are */
     uint32_t restored; /* the timeline that its last restore has begun, if that was followed by a backup; 0 none */
 };
@@ -99,6 +100,10 @@ static struct recoveries recoveries_of(const struct histories *h, uint32_t timel
 
     collect_recoveries(h->files, timeline, seen);
     r.count = json_object_size(seen);
+    EACH_KEY(seen, key) {
+        if (!starts_with(key, "restore"))
+            r.marked++;
+    }
     return r;
 }
 
@@ -152,12 +157,35 @@ static void add_branch(struct branches *b, const struct histories *h, uint32_t t
     }
 }
 
-/* A clone of a machine archives and takes backups just as the cluster does, so their number and age decide nothing.
- * But a branch without any backup cannot be restored, which ends a tie when one side's backups have expired. */
-static bool beats(const struct branch *a, const struct branch *b, const json_t *files)
+/* Whether `later` has taken the place of `timeline`, by its own failovers and restores or by those of a timeline that
+ * it has replaced. */
+static bool supersedes(const json_t *files, uint32_t later, uint32_t timeline, uint32_t segment_size)
 {
-    if (a->recoveries.count != b->recoveries.count)
-        return outranks(a->recoveries, b->recoveries);
+    struct ancestry path;
+    bool known = ancestry_read(files, later, &path);
+    bool found = later == timeline || (known && ancestry_succeeds(&path, timeline, files, segment_size));
+
+    for (unsigned i = 0; known && !found && i < path.n; i++) {
+        uint32_t replaced;
+        uint64_t us;
+
+        if (restore_entry(&path.lines[i], &replaced, &us) && replaced != 0 && replaced < later)
+            found = supersedes(files, nearest_archived(files, replaced), timeline, segment_size);
+    }
+    free(path.lines);
+    return found;
+}
+
+/* A clone of a machine archives and takes backups just as the cluster does, so their number and age decide nothing.
+ * But a branch without any backup cannot be restored, which ends a tie when one side's backups have expired. A restore
+ * may have been practiced on a clone, so it wins only over the history that it has replaced. */
+static bool beats(const struct branch *a, const struct branch *b, const json_t *files, uint32_t segment_size)
+{
+    if (a->recoveries.count != b->recoveries.count) {
+        return outranks(a->recoveries, b->recoveries) &&
+               (a->recoveries.marked > b->recoveries.marked || b->newest_backup == NULL ||
+                supersedes(files, a->path.timeline, b->path.timeline, segment_size));
+    }
     /* A timeline that a failover has begun is not given up for the lost primary's (is_head()). */
     return a->newest_backup != NULL && b->newest_backup == NULL &&
            !ancestry_has_note(&b->path, a->path.timeline, files);
@@ -193,16 +221,16 @@ json_t *timeline_heads(const struct histories *h, uint32_t segment_size)
             add_branch(&b, h, id);
     }
     for (unsigned i = 0; i < b.n; i++)
-        b.all[i].beaten = ANY_OF(b.all, b.n, other, beats(other, &b.all[i], h->files));
+        b.all[i].beaten = ANY_OF(b.all, b.n, other, beats(other, &b.all[i], h->files, segment_size));
     EACH_OF(b.all, b.n, branch) {
-        if (is_head(&b, branch, h->files, segment_size)) {
-            assert(timeline_outranking(h, branch->path.timeline) == 0);
+        if (is_head(&b, branch, h->files, segment_size))
             json_array_append_new(heads, json_integer(branch->path.timeline));
-        }
     }
     for (unsigned i = 0; i < b.n; i++)
         free(b.all[i].path.lines);
     free(b.all);
+    assert(json_array_size(heads) != 1 ||
+           timeline_outranking(h, (uint32_t)json_integer_value(json_array_get(heads, 0))) == 0);
     return heads;
 }
 

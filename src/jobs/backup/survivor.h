@@ -1,7 +1,8 @@
 /* Which history of a repository is the cluster's, when several have written into it (S89). Pure.
  *
  * A takeover, a `recover` and a restore each abandon a history, whose hosts may go on archiving and taking backups.
- * These "recoveries" are marked in the history files, and the history with the most of them survives. */
+ * These "recoveries" are marked in the history files, and the history with the most of them survives. A
+ * restore onto new hosts still asks if a restore has not replaced the other history, since it may be a clone's. */
 #ifndef PGQUORUM_BACKUP_SURVIVOR_H
 #define PGQUORUM_BACKUP_SURVIVOR_H
 

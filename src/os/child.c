@@ -512,6 +512,8 @@ int child_start(uv_loop_t *loop, unsigned *open_handles, const struct child_opti
         return errmsg_fail(ERR_NOMEM, errmsg, "out of memory");
     slash = strrchr(options->argv[0], '/');
     snprintf(child->name, sizeof(child->name), "%s", slash != NULL ? slash + 1 : options->argv[0]);
+    if (strcmp(options->argv[0], "/proc/self/exe") == 0)
+        snprintf(child->name, sizeof(child->name), "pgquorum's process");
     child->open_handles = open_handles;
     child->line = options->line;
     child->inherit = options->inherit;

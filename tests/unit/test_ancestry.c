@@ -199,8 +199,8 @@ static void test_the_most_recoveries_win(void **state)
         {FORK, "1\t0/4000000" RESTORE(2, 99), "1\t0/9000100" FAILOVER, "", 0},
         /* A restore after a failover, and its undo. */
         {"1\t0/9000100" FAILOVER, "1\t0/4000000" RESTORE(2, 99), NULL, "2", 3},
-        {"1\t0/9000100" FAILOVER, "1\t0/4000000" RESTORE(2, 99), "1\t0/9000100" FAILOVER "\n2\t0/B000000" RESTORE(3, 100),
-         "23", 4},
+        {"1\t0/9000100" FAILOVER, "1\t0/4000000" RESTORE(2, 99),
+         "1\t0/9000100" FAILOVER "\n2\t0/B000000" RESTORE(3, 100), "23", 4},
         /* Trials count for nothing, also with the mark of a timeline that they have not reached. */
         {"1\t0/4000000" RESTORE(0, 99), NULL, NULL, "1", 0},
         {TAKEOVER, MARK(2, 1, 7) "1\t0/4000000" RESTORE(0, 99), NULL, "", 2},

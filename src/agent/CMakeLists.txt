@@ -109,6 +109,7 @@ target_sources(core PRIVATE
   procedures/agent_restarts.c
   procedures/rotate.c
   procedures/scrub.c
+  procedures/earlier_jobs.c
   procedures/silence.c
   procedures/session_switchover.c
   procedures/single_restart.c

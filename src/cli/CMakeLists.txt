@@ -43,6 +43,7 @@ add_library(cli STATIC
   client/request.c
   client/request_local.c
   client/room.c
+  client/statement.c
   client/superuser.c
   client/target_zone.c
   config/allow_verb.c
@@ -91,7 +92,6 @@ add_library(cli STATIC
   database/source_file.c
   database/source_server.c
   database/stage.c
-  database/statement.c
   database/tool.c
   join/checks.c
   join/needs.c

@@ -1,4 +1,4 @@
-#include "cli/database/statement.h"
+#include "cli/client/statement.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/scoped.h"
 

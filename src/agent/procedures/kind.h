@@ -121,8 +121,14 @@ bool procedure_resume(const struct procedure_view *v, const struct state_procedu
 
 /* ---- silence.c ---- */
 
+enum { SILENCE_MS = 60000 }; /* after which a member's long work is given up */
+/* Whether every member knows that deadline. */
+bool silence_is_tolerated(const struct state *s);
 /* If `p` is at a step of long work, gives each member that has been silent for less than a minute its last status. */
 void procedure_overlook_silence(struct procedure_view *v, const struct state_procedure *p);
+
+/* ---- earlier_jobs.c ---- */
+
 /* Whether the job of a backup that was given up or canceled has surely ended. Otherwise it waits, up to a deadline. */
 bool procedure_abandoned_backup_ended(struct procedure_call *c);
 /* Likewise, for every earlier job. */

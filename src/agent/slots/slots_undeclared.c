@@ -14,6 +14,24 @@ static char *text_of(const json_t *names)
     return json_object_size(names) > 0 ? json_dumps(names, JSON_COMPACT) : NULL;
 }
 
+static bool field_equals(const json_t *matcher, const char *key, const char *value)
+{
+    const json_t *wanted = json_object_get(matcher, key);
+
+    return wanted == NULL || (json_is_string(wanted) && strcmp(json_string_value(wanted), value) == 0);
+}
+
+bool slot_ignored(const json_t *ignore, const struct pg_slot *slot)
+{
+    EACH_ITEM(ignore, matcher) {
+        if (json_object_size(matcher) > 0 && field_equals(matcher, "name", slot->name) &&
+            field_equals(matcher, "type", slot->logical ? "logical" : "physical") &&
+            field_equals(matcher, "database", slot->database) && field_equals(matcher, "plugin", slot->plugin))
+            return true;
+    }
+    return false;
+}
+
 char *undeclared_ignored_text(const struct pg_facts *pg, const json_t *ignore)
 {
     json_auto_t *names = NULL;

@@ -190,6 +190,8 @@ bool table_compare(const struct tables *set, struct table *t);
 
 /* ---- table_dropped.c ---- */
 
+/* Appends the command that opens a superuser's session in the tables' database. */
+void tables_write_psql(const struct tables *set, struct buf *out);
 /* Fills set->definition, once the tables are loaded. `out` gets what the operator must know or do before the
  * transaction. */
 bool tables_define(struct tables *set, struct buf *out);
@@ -210,8 +212,6 @@ bool tables_statement(const struct tables *set, struct buf *sql, struct buf *not
 
 /* ---- table_advice.c ---- */
 
-/* Appends the command that opens a superuser's session in the tables' database. */
-void tables_write_psql(const struct tables *set, struct buf *out);
 bool tables_advise(struct tables *set, uint64_t commit_us, struct buf *out);
 
 #endif

@@ -85,13 +85,6 @@ static void explain_choice(const struct tables *set, struct buf *out)
 
 /* ---- the login ---- */
 
-void tables_write_psql(const struct tables *set, struct buf *out)
-{
-    buf_printf(out, "`sudo pgquorum psql -d");
-    buf_shell_word(out, PQdb(set->primary));
-    buf_printf(out, "`");
-}
-
 /* Adds the role whose rights the table's statements need to `owners`. A table that was created again may have another
  * owner, who perhaps could not read the original. So the operator decides whether that role gets the rows. */
 static bool add_owner(const struct tables *set, const struct table *t, json_t *owners, struct buf *out)

@@ -11,7 +11,7 @@
 
 #include "cli/backup/restore_sql.h"
 #include "cli/backup/table_target.h"
-#include "cli/database/statement.h"
+#include "cli/client/statement.h"
 #include "cli/terminal/controls.h"
 #include "os/blocking_sql.h"
 #include "os/fs.h"

@@ -151,6 +151,13 @@ static bool check_names(const struct tables *set, struct definition *d)
     return res != NULL;
 }
 
+void tables_write_psql(const struct tables *set, struct buf *out)
+{
+    buf_printf(out, "`sudo pgquorum psql -d");
+    buf_shell_word(out, PQdb(set->primary));
+    buf_printf(out, "`");
+}
+
 static void write_dump_command(const struct tables *set, struct buf *out)
 {
     buf_printf(out, "sudo pgquorum restore dump --dbname");

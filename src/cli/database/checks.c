@@ -5,7 +5,7 @@
 #include "import.h"
 
 #include "cli/client/room.h"
-#include "cli/database/statement.h"
+#include "cli/client/statement.h"
 #include "cli/internal.h"
 #include "cli/setup/db.h"
 #include "cli/setup/setup.h"

@@ -10,7 +10,7 @@
 
 #include "import.h"
 
-#include "cli/database/statement.h"
+#include "cli/client/statement.h"
 #include "cli/setup/db.h"
 #include "cli/setup/setup.h"
 #include "os/blocking_sql.h"

@@ -14,9 +14,9 @@
 #ifndef PGQUORUM_CLI_DATABASE_IMPORT_H
 #define PGQUORUM_CLI_DATABASE_IMPORT_H
 
+#include "cli/client/statement.h"
 #include "cli/setup/application.h"
 #include "os/fs.h"
-#include "statement.h"
 
 #define STAGE_PREFIX "pgquorum_import_"
 #define STAGE_PATTERN "'^" STAGE_PREFIX "[0-9a-f]{12}$'"

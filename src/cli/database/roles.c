@@ -9,7 +9,7 @@
 
 #include "import.h"
 
-#include "cli/database/statement.h"
+#include "cli/client/statement.h"
 #include "cli/internal.h"
 #include "cli/setup/application.h"
 #include "cli/setup/db.h"

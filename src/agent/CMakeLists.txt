@@ -245,6 +245,7 @@ add_library(agent STATIC
   postgres/ops/restore.c
   postgres/ops/rewind.c
   postgres/ops/rewind_check.c
+  postgres/ops/rewind_filter.c
   postgres/ops/rewind_wal.c
   postgres/ops/compare.c
   postgres/ops/compare_records.c

@@ -13,49 +13,53 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define FILE_PREFIX "commit-module-"
-
 enum { HASH_BYTES = 8 };
 
-extern const unsigned char commit_module_bytes[];
-extern const unsigned long commit_module_bytes_len;
+extern const unsigned char commit_module_bytes[], wal_filter_bytes[];
+extern const unsigned long commit_module_bytes_len, wal_filter_bytes_len;
 
-/* ---- the library ---- */
+struct library {
+    const char *prefix; /* of its file's name */
+    const unsigned char *bytes;
+    size_t len;
+};
 
-static bool is_intact(const char *path)
+/* ---- the libraries ---- */
+
+static bool is_intact(const struct library *library, const char *path)
 {
     size_t len;
     text_auto *bytes = file_read(path, &len);
 
-    return bytes != NULL && len == commit_module_bytes_len && memcmp(bytes, commit_module_bytes, len) == 0;
+    return bytes != NULL && len == library->len && memcmp(bytes, library->bytes, len) == 0;
 }
 
 /* Those of other releases, and a damaged one. A process that has mapped such a file keeps it. */
-static void remove_modules(const char *directory)
+static void remove_versions(const struct library *library, const char *directory)
 {
     dir_auto *list = opendir(directory);
 
     for (const char *name = directory_next(list); name != NULL; name = directory_next(list)) {
-        if (starts_with(name, FILE_PREFIX))
+        if (starts_with(name, library->prefix))
             (void)unlinkat(dirfd(list), name, 0);
     }
 }
 
-/* No existing file is ever written to. A new one needs no sync, because it is compared before every start. */
-static int install(struct job *job, const char *directory, char ret_path[PG_PATH_LEN])
+/* No existing file is ever written to. A new one needs no sync, because it is compared before every use. */
+static int install(struct job *job, const struct library *library, const char *directory, char ret_path[PG_PATH_LEN])
 {
     unsigned char digest[SHA256_DIGEST_LENGTH] = {0};
     char hash[2 * HASH_BYTES + 1], name[64];
     fd_auto fd = -1;
 
-    SHA256(commit_module_bytes, commit_module_bytes_len, digest);
+    SHA256(library->bytes, library->len, digest);
     text_hex(hash, digest, HASH_BYTES);
-    snprintf(name, sizeof(name), FILE_PREFIX "%s.so", hash);
-    if (is_intact(path_join(ret_path, directory, name)))
+    snprintf(name, sizeof(name), "%s%s.so", library->prefix, hash);
+    if (is_intact(library, path_join(ret_path, directory, name)))
         return 0;
-    remove_modules(directory);
+    remove_versions(library, directory);
     fd = open(ret_path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (fd < 0 || write_all(fd, commit_module_bytes, commit_module_bytes_len) != 0)
+    if (fd < 0 || write_all(fd, library->bytes, library->len) != 0)
         return file_failed(job, "write", ret_path);
     return 0;
 }
@@ -80,13 +84,24 @@ static int try_loading(struct job *job, const struct server_program *program, co
 int module_provide(struct job *job, const struct server_program *program, const char *directory,
                    char ret_path[PG_PATH_LEN])
 {
+    const struct library module = {"commit-module-", commit_module_bytes, commit_module_bytes_len};
+
     if (program->major < MODULE_OLDEST_MAJOR || program->major > MODULE_NEWEST_MAJOR)
         return job_error(job, ERR_REFUSED, "it is not tested with PostgreSQL %u", program->major);
     if (strpbrk(directory, "\",") != NULL)
         return job_error(job, ERR_REFUSED, "the path of raft.data_dir has a comma or a double quote");
-    if (install(job, directory, ret_path) != 0)
+    if (install(job, &module, directory, ret_path) != 0)
         return job->err;
     return try_loading(job, program, ret_path);
+}
+
+int wal_filter_provide(struct job *job, const char *directory, char ret_path[PG_PATH_LEN])
+{
+    const struct library filter = {"wal-filter-", wal_filter_bytes, wal_filter_bytes_len};
+
+    if (strpbrk(directory, " :$") != NULL) /* LD_PRELOAD cannot name it */
+        return job_error(job, ERR_REFUSED, "the path of raft.data_dir has a space, a colon or a dollar sign");
+    return install(job, &filter, directory, ret_path);
 }
 
 /* ---- postmaster.opts ---- */

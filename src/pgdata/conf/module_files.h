@@ -1,4 +1,5 @@
-/* The commit module on disk (docs/internals/commit-module.md). These functions block. */
+/* The libraries that the program carries, on disk: the commit module (docs/internals/commit-module.md) and pg_rewind's
+ * WAL filter. These functions block. */
 #ifndef PGQUORUM_MODULE_FILES_H
 #define PGQUORUM_MODULE_FILES_H
 
@@ -14,6 +15,8 @@
  * the reason why it cannot be used. */
 int module_provide(struct job *job, const struct server_program *program, const char *directory,
                    char ret_path[PG_PATH_LEN]);
+/* Puts the WAL filter there. Returns 0 or job->err. */
+int wal_filter_provide(struct job *job, const char *directory, char ret_path[PG_PATH_LEN]);
 /* Removes the module's arguments from postmaster.opts, and keeps that file's modification time. */
 void module_forget_arguments(const char *data_dir);
 

@@ -65,3 +65,17 @@ int backup_label_cancel(struct job *job, const char *data_dir)
     job_log(job, "PostgreSQL has crashed during an exclusive backup, which must be repeated: renamed %s", label);
     return 0;
 }
+
+static bool is_label_of_rewind(const char *data_dir, const char *name)
+{
+    char path[PG_PATH_LEN], text[512];
+
+    return file_head(path_join(path, data_dir, name), text, sizeof(text)) &&
+           strstr(text, "\nBACKUP METHOD: pg_rewind\n") != NULL;
+}
+
+/* The first start renames the label, and notes in pg_control that recovery is within a backup. */
+bool rewind_is_unfinished(const char *data_dir, bool in_backup)
+{
+    return is_label_of_rewind(data_dir, "backup_label") || (in_backup && is_label_of_rewind(data_dir, "backup_label.old"));
+}

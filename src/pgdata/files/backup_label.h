@@ -27,5 +27,7 @@ bool label_is_left_over(const struct label_evidence *evidence);
 /* Renames such a label to backup_label.old, as a clean shutdown does. No server may be running. Blocks, and returns 0
  * or job->err. */
 int backup_label_cancel(struct job *job, const char *data_dir);
+/* Whether recovery has yet to reach the end of a pg_rewind. `in_backup` is that of pg_control. Blocks. */
+bool rewind_is_unfinished(const char *data_dir, bool in_backup);
 
 #endif

@@ -137,6 +137,7 @@ static int judge(struct pg *pg, const char *history)
                 history_fork(lines, n, compare->leader_timeline, first_diverged(compare, lines, n));
         }
         pg->compared.host = compare->host;
+        pg->compared.replicates = compare->login == LOGIN_REPLICATION;
         text_replace(&compare->history, strdup(history));
         err = compare->history != NULL ? 0 : ERR_NOMEM;
     }

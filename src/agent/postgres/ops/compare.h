@@ -10,6 +10,7 @@ struct pg;
 struct compared {
     uint32_t timeline; /* of the upstream */
     unsigned host;     /* which of its hosts answered */
+    bool replicates;   /* it has accepted a replication connection */
 };
 
 /* Last part of CHECK_DIVERGENCE: compares `local` with the upstream's timeline history, and ends the operation.

@@ -3,7 +3,10 @@
  * An uncleanly stopped directory is first recovered in single-user mode, which pg_rewind needs.
  * While pg_rewind changes the directory a marker stands beside it: an interrupted rewind leaves
  * data that must not start. pg_rewind tells when it begins to change things; before that a failure
- * leaves the directory as it was. */
+ * leaves the directory as it was.
+ *
+ * The rewind is complete only when the standby has replayed the source's WAL up to where pg_rewind has ended. If the
+ * cluster's history leaves the source's before that point, the data counts as that of an interrupted rewind. */
 
 #include "agent/postgres/conf/connections.h"
 #include "agent/postgres/ops/discard.h"
@@ -18,8 +21,10 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/control.h"
 #include "dispatch.h"
+#include "module/rewind/filter.h"
 #include "os/procfs.h"
 #include "os/sqlrun.h"
+#include "pgdata/files/backup_label.h"
 #include "pgdata/wal/prefetch.h"
 #include "pgquorum/pgdata/timeline_archive.h"
 
@@ -47,6 +52,7 @@ struct rewind {
     struct rewind_check check;
     struct held_wal *held;
     bool writing; /* pg_rewind has begun to change the data directory */
+    bool filtered; /* the WAL filter has narrowed its list of files */
     int err;      /* the outcome, while the last steps clean up */
 };
 
@@ -149,18 +155,36 @@ static void rewind_synced(struct pg *pg, int err)
     op_sql_open(pg, &params, write_on_source);
 }
 
+static void log_bytes(const struct pg *pg)
+{
+    uint64_t copied_mb = pg->facts.progress_total >> 20;
+
+    if (self(pg)->filtered) {
+        log_info(pg->cfg.log, "pg_rewind has copied %" PRIu64 " MB, and has skipped %" PRIu64 " MB of WAL files; "
+                              "this standby streams the WAL that it needs",
+                 copied_mb, self(pg)->check.skipped_bytes >> 20);
+    } else {
+        log_info(pg->cfg.log, "pg_rewind has copied %" PRIu64 " MB, with the source's WAL files", copied_mb);
+    }
+}
+
 static void rewind_exited(struct pg *pg, int err)
 {
-    if (err != 0)
+    if (err != 0) {
         rewound(pg, err);
-    else
-        seq_sync_copy(pg, "rewind", rewind_synced);
+        return;
+    }
+    if (self(pg)->writing)
+        log_bytes(pg);
+    seq_sync_copy(pg, "rewind", rewind_synced);
 }
 
 static void rewind_line(struct pg *pg, bool is_error, const char *line)
 {
     (void)is_error;
     held_wal_line(self(pg)->held, line);
+    if (strcmp(line, FILTER_APPLIED) == 0)
+        self(pg)->filtered = true;
     if (strstr(line, "need to copy") != NULL)
         self(pg)->writing = true;
     if (strstr(line, "could not find previous WAL record") != NULL)
@@ -200,12 +224,14 @@ static void rewind_run(struct pg *pg, int err)
     char own[sizeof(OWN_PROGRAM_VARIABLE) + PG_PATH_LEN] = OWN_PROGRAM_VARIABLE "=";
     char wal_dir[sizeof(WAL_DIR_VARIABLE "=/pg_wal") + PG_PATH_LEN];
     const char *const *service = settings_service(pg);
-    const char *variables[] = {own, wal_dir, service != NULL ? service[0] : NULL, NULL};
+    const char *variables[6] = {own, wal_dir};
+    const struct rewind_filter *filter = &self(pg)->check.filter;
     struct child_options options = {.argv = argv, .extra = variables, .passfile = pg->pgpass, .c_locale = true};
     bool restore = err == 0 && strcspn(buf_cstr(&pg->op.output), "\n") > 0;
     const char *base = pg->config->postgresql.config_base_name;
     buf_auto conninfo = {.max = 1 << 16}, words = {.max = 1 << 16};
-    unsigned n = 3, more = 0;
+    buf_auto preload = {.max = 1 << 16}, condition = {.max = 1 << 16};
+    unsigned n = 3, more = 0, variables_nr = 2;
 
     if (pg->op.abort_err != 0) {
         rewound(pg, err);
@@ -229,6 +255,15 @@ static void rewind_run(struct pg *pg, int err)
     pgconf_options(pg_setting(pg, "rewind"), rewind_forbidden, &words, &more, NULL);
     argv_append(argv, n, &words, more);
     log_info(pg->cfg.log, "running pg_rewind from %s", pg->op.order.upstream.name);
+    if (service != NULL)
+        variables[variables_nr++] = service[0];
+    if (rewind_is_filtered(filter)) {
+        rewind_filter_variables(filter, &preload, &condition);
+        variables[variables_nr++] = buf_cstr(&preload);
+        variables[variables_nr] = buf_cstr(&condition);
+    } else {
+        log_info(pg->cfg.log, "pg_rewind copies all of the source's WAL files, because %s", filter->doubt);
+    }
     op_child_lines(pg, &options, rewind_line, rewind_exited);
 }
 
@@ -311,6 +346,56 @@ static void end_if_following(struct pg *pg, op_next next)
     op_end(pg, 0);
 }
 
+static void unfinished_marked(struct pg *pg, int err)
+{
+    if (err != 0) {
+        op_end(pg, err);
+        return;
+    }
+    data_set(pg, PG_DATA_HALF, true);
+    op_fail(pg, ERR_REFUSED, "this standby had not become consistent since its last rewind, and %s lacks WAL that it "
+                             "needs for that: it needs a base backup",
+            pg->op.order.upstream.name);
+}
+
+struct label_task {
+    struct job job;
+    char data_dir[PG_PATH_LEN];
+    bool in_backup, unfinished;
+};
+
+static void label_run(struct job *job)
+{
+    struct label_task *task = (struct label_task *)(void *)job;
+
+    task->unfinished = rewind_is_unfinished(task->data_dir, task->in_backup);
+}
+
+/* S263. Such data has pages of the former source that no WAL here accounts for, so pg_rewind would not undo them. Crash
+ * recovery would not notice that either: it accepts an early end of the WAL under pg_rewind's label. */
+static void label_read(struct pg *pg, int err)
+{
+    struct files *files;
+
+    if (err != 0 || !((const struct label_task *)(void *)pg->op.done_job)->unfinished) {
+        op_continue(pg, err);
+        return;
+    }
+    files = files_new();
+    files_add(files, FILE_NO_SERVER, pg->data_dir, NULL, NULL, 0, false);
+    files_add_markers(files, pg, FILE_MARK, NULL, "rewind\n");
+    op_files(pg, files, unfinished_marked);
+}
+
+static void end_if_unfinished(struct pg *pg, op_next next)
+{
+    struct label_task task = {.job.run = label_run, .in_backup = pg->control.in_backup};
+
+    (void)next; /* op_continue() */
+    memcpy(task.data_dir, pg->data_dir, PG_PATH_LEN);
+    op_job(pg, JOB_COPY(task), label_read);
+}
+
 static void check(struct pg *pg, op_next next)
 {
     seq_rewind_check(pg, &self(pg)->check, next);
@@ -328,7 +413,8 @@ static void rewind_prepare(struct pg *pg, int err)
 
 void order_rewind(struct pg *pg)
 {
-    static const op_step steps[] = {stop_server, seq_control, end_if_following, seq_backlog_replace, NULL};
+    static const op_step steps[] = {stop_server, seq_control, end_if_following,
+                                    end_if_unfinished, seq_backlog_replace, NULL};
 
     if (pg->facts.data != PG_DATA_USED) {
         op_fail(pg, ERR_INVALID, "there is no complete data directory to rewind");

@@ -2,7 +2,8 @@
  *
  * pg_rewind opens a file only when it gets to it, and a failure at that point leaves a data directory
  * that cannot be used. So these are checked first: the source can read each of its files, this node
- * can write each file that will be overwritten, and the result fits on the disk.
+ * can write each file that will be overwritten, and the result fits on the disk. WAL that pg_rewind
+ * will not see (rewind_filter.c) counts in none of these checks.
  *
  * pg_rewind also copies the source's pg_control, which says whether pages have checksums. Where only the source has
  * them, it succeeds, and no page that stays here can be read afterwards. So the two settings must be the same. */
@@ -16,6 +17,7 @@
 #include "os/job.h"
 #include "os/sqlrun.h"
 #include "pgdata/wal/backlog_files.h"
+#include "pgdata/wal/segment.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/text.h"
@@ -42,23 +44,29 @@ enum area { AREA_DATA,
 enum { COL_OTHER_FILES = AREA_NR,
        COL_OPENED,
        COL_CHECKSUMS,
+       COL_SKIPPED,
        COL_NR };
 
 /* Uses only the functions that the rewind role may execute. A read of 0 bytes opens the file.
- * Empty files, which include sockets, are not opened by pg_rewind either. */
-static const char source_query[] =
+ * Empty files, which include sockets, are not opened by pg_rewind either. The filter's condition goes between the two
+ * parts. */
+static const char source_files_query[] =
     "SET statement_timeout = 0;"
     " WITH RECURSIVE f(path, size, isdir) AS (SELECT '.', 0::bigint, true UNION ALL"
     "  SELECT f.path || '/' || name, s.size, s.isdir"
     "  FROM f, pg_ls_dir(CASE WHEN f.isdir THEN f.path END, true, false) name,"
     "   pg_stat_file(f.path || '/' || name, true) s"
-    "  WHERE f.isdir AND name !~ '^(pgsql_tmp.*|pg_replslot|pg_dynshmem|pg_stat_tmp)$')"
-    " SELECT sum(size) FILTER (WHERE path !~ '^./(pg_wal|pg_tblspc)/'),"
-    "  sum(size) FILTER (WHERE path ~ '^./pg_wal/'),"
-    "  string_agg(path || chr(10), '') FILTER (WHERE path !~ '^./(base|pg_tblspc)/'),"
+    "  WHERE f.isdir AND name !~ '^(pgsql_tmp.*|pg_replslot|pg_dynshmem|pg_stat_tmp)$'),"
+    " files AS (SELECT substr(path, 3) AS path, size FROM f WHERE NOT isdir),"
+    " copied AS (SELECT * FROM files WHERE ";
+static const char source_sums_query[] =
+    ") SELECT sum(size) FILTER (WHERE path !~ '^(pg_wal|pg_tblspc)/'),"
+    "  sum(size) FILTER (WHERE path ~ '^pg_wal/'),"
+    "  string_agg('./' || path || chr(10), '') FILTER (WHERE path !~ '^(base|pg_tblspc)/'),"
     "  count(pg_read_binary_file(path, 0, 0, true)) FILTER (WHERE size > 0),"
-    "  current_setting('data_checksums')"
-    " FROM f WHERE NOT isdir";
+    "  current_setting('data_checksums'),"
+    "  (SELECT sum(size) FROM files) - sum(size)"
+    " FROM copied";
 
 struct target {
     struct job job;
@@ -66,6 +74,9 @@ struct target {
     char *source_files;      /* lines of "./PATH", without the directories of databases */
     int64_t growth[AREA_NR]; /* bytes on the source minus bytes here */
     int64_t removed_wal;     /* bytes in pg_wal that pg_rewind will unlink */
+    uint32_t segment_size;
+    uint64_t spared_from;    /* pg_rewind keeps the segments from this number on, ... */
+    uint64_t spared_end;     /* ... and below this one, although it does not see them on the source */
     uint64_t needed_bytes;   /* as in pg_result */
     bool wal_fits;
     struct buf made_writable;
@@ -99,6 +110,15 @@ static void check_writable(struct target *target, const FTSENT *entry, const cha
     }
 }
 
+static bool is_spared(const struct target *target, const char *file_name)
+{
+    uint32_t timeline;
+    uint64_t number;
+
+    return target->spared_end != 0 && segment_parse(file_name, target->segment_size, &timeline, &number) &&
+           number >= target->spared_from && number < target->spared_end;
+}
+
 static void visit(struct target *target, FTS *tree, FTSENT *entry)
 {
     const char *name = entry->fts_path + strlen(target->data_dir);
@@ -111,8 +131,11 @@ static void visit(struct target *target, FTS *tree, FTSENT *entry)
         check_writable(target, entry, name);
     if (entry->fts_info == FTS_F && starts_with(name, "pg_wal/") && entry->fts_statp->st_nlink > 1)
         return; /* kept for the archive, so its space is not freed */
-    if (entry->fts_info == FTS_F && starts_with(name, "pg_wal/") && will_be_removed(target, name))
+    if (entry->fts_info == FTS_F && starts_with(name, "pg_wal/") && will_be_removed(target, name)) {
+        if (is_spared(target, entry->fts_name))
+            return;
         target->removed_wal += entry->fts_statp->st_size;
+    }
     if (entry->fts_info == FTS_F && !starts_with(name, "pg_tblspc/"))
         target->growth[starts_with(name, "pg_wal/") ? AREA_WAL : AREA_DATA] -= entry->fts_statp->st_size;
 }
@@ -253,25 +276,43 @@ static void source_listed(struct pg *pg, int err)
     target.source_files = strdup(PQgetvalue(res, 0, COL_OTHER_FILES));
     for (int area = 0; area < AREA_NR; area++)
         target.growth[area] = strtoll(PQgetvalue(res, 0, area), NULL, 10);
+    self(pg)->ret->skipped_bytes = strtoull(PQgetvalue(res, 0, COL_SKIPPED), NULL, 10);
+    if (rewind_is_filtered(&self(pg)->ret->filter)) {
+        target.segment_size = pg->facts.control.wal_segment_size;
+        target.spared_from = pg->facts.control.checkpoint_lsn / target.segment_size;
+        target.spared_end = pg->op.order.lsn / target.segment_size;
+    }
     op_sql_close(pg); /* pg_rewind may need the connection slot */
     op_job(pg, JOB_COPY(target), target_checked);
 }
 
 static void list_source(struct pg *pg, int err)
 {
+    buf_auto query = {.max = 1 << 16};
+
+    if (err != 0) {
+        source_failed(pg, err);
+        return;
+    }
+    buf_printf(&query, "%s%s%s", source_files_query, self(pg)->ret->filter.condition, source_sums_query);
+    op_sql_query(pg, buf_cstr(&query), SOURCE_MS, source_listed);
+}
+
+static void choose_filter(struct pg *pg, int err)
+{
     if (err != 0)
         source_failed(pg, err);
     else
-        op_sql_query(pg, source_query, SOURCE_MS, source_listed);
+        seq_rewind_filter(pg, &self(pg)->ret->filter, list_source);
 }
 
 /* Before 14 pg_rewind creates a temporary table, and only after it has begun to change the target. */
 static void source_connected(struct pg *pg, int err)
 {
     if (err == 0 && pg->major < 14)
-        op_sql_query(pg, "BEGIN; CREATE TEMPORARY TABLE pgquorum_check (); ROLLBACK", SOURCE_MS, list_source);
+        op_sql_query(pg, "BEGIN; CREATE TEMPORARY TABLE pgquorum_check (); ROLLBACK", SOURCE_MS, choose_filter);
     else
-        list_source(pg, err);
+        choose_filter(pg, err);
 }
 
 void seq_rewind_check(struct pg *pg, struct rewind_check *ret, op_next after)

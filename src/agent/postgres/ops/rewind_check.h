@@ -3,8 +3,11 @@
 #define PGQUORUM_REWIND_CHECK_H
 
 #include "agent/postgres/ops/op.h"
+#include "agent/postgres/ops/rewind_filter.h"
 
 struct rewind_check {
+    struct rewind_filter filter;
+    uint64_t skipped_bytes;   /* of the source's WAL, which the filter leaves out */
     bool wal_fits;            /* the disk has room even if removed WAL segments stay allocated */
     struct buf made_writable; /* paths, each with its NUL; the caller closes it */
 };

@@ -189,6 +189,35 @@ static void test_member_slots_vacuum_ttl(void **state)
     }
 }
 
+/* Neither an agent's restart nor a change of leader brings a dropped slot back. Its member's return does. */
+static void test_dropped_slot_stays_dropped(void **state)
+{
+    struct sim_node *first, *second, *away;
+    struct sim s;
+
+    (void)state;
+    start(&s, "{\"member_slots_ttl\": 60, \"member_slots_vacuum_ttl\": 30}");
+    first = sim_primary(&s);
+    second = &s.nodes[(first->index + 1) % s.nodes_nr];
+    away = &s.nodes[(first->index + 2) % s.nodes_nr];
+    sim_power_off(away);
+    sim_run(&s, 2 * MINUTE);
+    assert_false(first->pg.data.slots[away->index].exists);
+    sim_kill_agent(second);
+    sim_start_agent(second);
+    sim_run(&s, 20000);
+    assert_false(second->pg.data.slots[away->index].exists);
+    first = sim_primary(&s);
+    assert_true(sim_switchover(&s, NULL));
+    sim_run(&s, 20000);
+    assert_ptr_not_equal(sim_primary(&s), first);
+    assert_false(sim_primary(&s)->pg.data.slots[away->index].exists);
+    sim_power_on(away);
+    expect_complete(&s, 3);
+    assert_true(sim_primary(&s)->pg.data.slots[away->index].exists);
+    sim_close(&s);
+}
+
 /* With that slot go the catalog rows that the member's copies of logical slots need, and it can replay their removal from
  * any standby or the archive. It comes back when no primary is there to tell it. */
 static void test_copies_after_member_slots_ttl(void **state)
@@ -421,6 +450,7 @@ int main(void)
                                        cmocka_unit_test(test_stored_fraction_stays_rounded),
                                        cmocka_unit_test(test_member_slots_ttl),
                                        cmocka_unit_test(test_member_slots_vacuum_ttl),
+                                       cmocka_unit_test(test_dropped_slot_stays_dropped),
                                        cmocka_unit_test(test_copies_after_member_slots_ttl)};
 
     return cmocka_run_group_tests_name("ttl", tests, NULL, NULL);

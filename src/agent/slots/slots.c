@@ -73,14 +73,31 @@ static bool only_keeps_wal(const struct agent *a, const char *name)
     const struct pg_slot *slot = FIND_NAMED(a->view.pg->slots, a->view.pg->slots_nr, name);
 
     return slot != NULL && !slot->has_xmin && slot->catalog_xmin == 0 && slot->restart_lsn != 0 &&
-           slot->wal != SLOT_WAL_LOST && slots_promised(&dcs_state(a->cfg.dcs)->status, name);
+           slot->wal != SLOT_WAL_LOST && slots_listed(&dcs_state(a->cfg.dcs)->status, name);
 }
 
-/* Whether a member has been silent for too long to keep this slot, as far as this agent has lived long enough to say. */
+static bool has_slot(const struct agent *a, const char *name)
+{
+    return FIND_NAMED(a->view.pg->slots, a->view.pg->slots_nr, name) != NULL;
+}
+
+/* Whether neither this server nor the primary's record has the slot. */
+static bool is_dropped(const struct agent *a, const char *name)
+{
+    const struct state_status *recorded = &dcs_state(a->cfg.dcs)->status;
+
+    return !has_slot(a, name) && recorded->slots_nr > 0 && FIND_NAMED(recorded->slots, recorded->slots_nr, name) == NULL;
+}
+
+/* Whether a member has been silent for too long to keep this slot, as far as this agent has lived long enough to say.
+ * A dropped slot returns only with its member: a new one would lack the WAL that the member needs. */
 static bool expired(const struct agent *a, const struct dcs_peer *peer, const char *slot)
 {
-    uint64_t seen_ms = MAX(a->slots.since_ms, peer != NULL && peer->status != NULL ? peer->status_ms : 0);
+    uint64_t heard_ms = peer != NULL && peer->status != NULL ? peer->status_ms : 0;
+    uint64_t seen_ms = is_dropped(a, slot) ? heard_ms : MAX(a->slots.since_ms, heard_ms);
 
+    if (seen_ms == 0)
+        return true;
     return a->view.now_ms > seen_ms + (only_keeps_wal(a, slot) ? member_slots_ttl_ms(a) : assured_slot_ms(a));
 }
 
@@ -100,11 +117,6 @@ static bool cascades(const struct ha_view *v, const struct ha_peer *p, const str
 static bool streams_elsewhere(const struct agent *a, const struct ha_peer *p, const struct member_status *st)
 {
     return p != NULL && (p->nostream || (a->view.lock.ours && st != NULL && cascades(&a->view, p, st)));
-}
-
-static bool has_slot(const struct agent *a, const char *name)
-{
-    return FIND_NAMED(a->view.pg->slots, a->view.pg->slots_nr, name) != NULL;
 }
 
 /* A member that has just been taken in says what it is when it has the replicated state: it may be a witness. Until

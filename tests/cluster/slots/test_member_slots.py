@@ -157,6 +157,24 @@ def test_a_lagging_cascade_outlives_its_upstream(make_cluster):
     assert os.stat(f"{leaf.data}/PG_VERSION").st_ctime_ns == data
 
 
+def test_an_absent_cascading_standby_keeps_its_slots(make_cluster):
+    """They hold no rows back, so the shorter limit does not apply."""
+    limit = 3
+    dcs = {"member_slots_ttl": 3600, "member_slots_vacuum_ttl": limit,
+           "postgresql": {"parameters": {"hot_standby_feedback": "off"}}}
+    cluster = make_cluster(dcs=dcs).start()
+    primary = cluster.wait_healthy()
+    upstream, leaf = cluster.standbys()
+    tag(leaf, replicatefrom=upstream.name)
+    follows(leaf, upstream)
+    write(primary)
+    wait_at_the_primary(primary, {primary: {upstream, leaf}})
+    leaf.kill_all()
+    time.sleep(4 * limit)
+    assert leaf.name in slots(primary) and leaf.name in slots(upstream)
+    assert f"replication slot {leaf.name}: dropped" not in primary.log() + upstream.log()
+
+
 def test_empty_value_declares_a_physical_slot(make_cluster):
     """test_releases.py has the value that a release stored."""
     physical = {"type": "physical"}

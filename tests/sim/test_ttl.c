@@ -192,7 +192,7 @@ static void test_member_slots_vacuum_ttl(void **state)
 /* Neither an agent's restart nor a change of leader brings a dropped slot back. Its member's return does. */
 static void test_dropped_slot_stays_dropped(void **state)
 {
-    struct sim_node *first, *second, *away;
+    struct sim_node *first, *second, *away, *before;
     struct sim s;
 
     (void)state;
@@ -200,19 +200,20 @@ static void test_dropped_slot_stays_dropped(void **state)
     first = sim_primary(&s);
     second = &s.nodes[(first->index + 1) % s.nodes_nr];
     away = &s.nodes[(first->index + 2) % s.nodes_nr];
-    sim_power_off(away);
+    sim_kill_agent(away);
+    sim_kill_postgres(away);
     sim_run(&s, 2 * MINUTE);
     assert_false(first->pg.data.slots[away->index].exists);
     sim_kill_agent(second);
     sim_start_agent(second);
     sim_run(&s, 20000);
     assert_false(second->pg.data.slots[away->index].exists);
-    first = sim_primary(&s);
-    assert_true(sim_switchover(&s, NULL));
+    before = sim_primary(&s);
+    assert_true(sim_switchover(&s, before == first ? second->name : first->name));
     sim_run(&s, 20000);
-    assert_ptr_not_equal(sim_primary(&s), first);
+    assert_ptr_not_equal(sim_primary(&s), before);
     assert_false(sim_primary(&s)->pg.data.slots[away->index].exists);
-    sim_power_on(away);
+    sim_start_agent(away);
     expect_complete(&s, 3);
     assert_true(sim_primary(&s)->pg.data.slots[away->index].exists);
     sim_close(&s);

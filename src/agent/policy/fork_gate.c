@@ -55,12 +55,23 @@ static bool is_settled(const struct fork_gate *g, const struct ha_view *v)
            has_followed || ends_before_fork(g, v);
 }
 
+static bool starts_without_progress(const struct ha_view *v)
+{
+    return v->pg->run == PG_RUN_STARTING && v->now_ms >= v->pg->progress_ms + INCONSISTENT_MS;
+}
+
 static void observe(struct fork_gate *g, const struct ha_view *v)
 {
     if (g->system_id != v->pg->system_id)
         *g = (struct fork_gate){.system_id = v->pg->system_id};
     if (pg_is_open(v->pg))
         g->timeline = v->pg->timeline;
+    if (v->pg->run == PG_RUN_UP)
+        g->rewound = false;
+    if (v->pg->run != PG_RUN_STARTING)
+        g->starved_epoch = 0;
+    else if (starts_without_progress(v))
+        g->starved_epoch = v->lock.epoch;
     if (!v->raft.ready || v->lock.phase == LOCK_FREE)
         return;
     if (is_settled(g, v)) {
@@ -96,6 +107,8 @@ void fork_gate_advance(struct fork_gate *g, const struct ha_view *v, const struc
 {
     bool replaces = event_replaces_wal(e);
 
+    if (e->kind == EVENT_SUCCEEDED && replaces)
+        g->rewound = e->operation == PG_ORDER_REWIND;
     if (e->kind == EVENT_VIEW) {
         observe(g, v);
     } else if (e->kind == EVENT_BEGUN && (replaces || e->operation == PG_ORDER_CHECK_DIVERGENCE)) {
@@ -112,12 +125,25 @@ void fork_gate_advance(struct fork_gate *g, const struct ha_view *v, const struc
     assert(g->phase == FORK_GATE_OPEN || g->closed_ms != 0);
 }
 
+/* A standby that is stuck before consistency may need the primary's WAL. Its replay has not reached its minimum
+ * recovery point, which PostgreSQL has found in the timeline history, so it may stream. That holds also once replay
+ * goes on, since all further WAL is the holder's.
+ *
+ * A rewound standby is known to need WAL, and does not wait to look stuck: rereading half of a large record looks like
+ * progress. It might yet pass the fork with the WAL that it has, so no commit may depend on it. */
+static bool needs_wal_to_open(const struct ha_view *v)
+{
+    const struct fork_gate *g = &v->fork_gate;
+    bool may_confirm = v->sync.active ? v->sync.member : v->pg->sync_names_set;
+    bool starved = starts_without_progress(v) || (g->starved_epoch != 0 && g->starved_epoch == v->lock.epoch);
+
+    return v->pg->run == PG_RUN_STARTING && (starved || (g->rewound && !may_confirm));
+}
+
 bool fork_gate_holds(const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
-    /* A standby that is stuck before consistency may need the primary's WAL. Its replay has not reached its minimum
-     * recovery point, which PostgreSQL has found in the timeline history, so it may stream. */
-    bool inconsistent = pg->run == PG_RUN_STARTING && v->now_ms >= pg->progress_ms + INCONSISTENT_MS;
+    bool inconsistent = needs_wal_to_open(v);
     /* A standby that an earlier agent has let stream goes on streaming, and is compared at once. */
     bool adopted = streams(v) && v->fork_gate.compared_ms == 0;
     /* Data in doubt (provenance.h) may be on a different timeline with the primary's ID. Streaming would then overwrite

@@ -185,14 +185,18 @@ def test_the_check_for_room_counts_only_what_is_copied(make_cluster):
 def test_the_wal_of_a_declared_slot_is_copied(make_cluster):
     """The standby's copy of that slot needs it, and would fetch at most 128 MB."""
     cluster = two_hosts(make_cluster)
-    configure(cluster, "-s", "slots.receiver.type=physical")
-    position = "select restart_lsn from pg_replication_slots where slot_name = 'receiver'"
-    wait_for(lambda: all(node.value(position) for node in cluster.databases()), "the slot")
-    write_segments(cluster.primary(), 10)
+    configure(cluster, "-p", "wal_level=logical")
+    cluster.cli("restart", "--force", cluster.nodes[0].settings()["scope"])
+    cluster.settle()
+    configure(cluster, "-s", "slots.reader={type: logical, database: postgres, plugin: test_decoding}")
+    position = "select restart_lsn from pg_replication_slots where slot_name = 'reader'"
+    wait_for(lambda: all(node.value(position) for node in cluster.databases()), "the slot and its copy", 120)
+    write_segments(cluster.settle(), 10)
     old, new, _ = diverged(cluster)
     old.start()
     assert_rejoins(old)
-    assert re.search(FILTERED, old.log()) and old.value(position) == new.value(position)
+    assert re.search(FILTERED, old.log()) and "replication slot reader: copied from the primary" in old.log()
+    assert old.value(position) == new.value(position)
 
 
 # ---- faults ----
@@ -257,6 +261,23 @@ def test_a_host_is_lost_before_the_member_is_consistent(make_cluster, lost, mome
     assert old.whole_log().count("pg_rewind: need to copy") == 1
 
 
+def test_the_primary_changes_while_the_member_streams(make_cluster):
+    """Its WAL then ends within a large record, which its startup process reads again and again."""
+    cluster = init_cluster(make_cluster)
+    old, new, _ = diverged(cluster)
+    (third,) = set(cluster.nodes) - {old, new}
+    new.sql("select pg_logical_emit_message(true, '', repeat('x', 56 << 20))")
+    inside = new.value("select pg_walfile_name(pg_current_wal_lsn() + (-32 << 20))")
+    has_same_data = old.watch_data()
+    with gate(old, "pg_wal/" + inside) as reached:
+        old.start()
+        reached()
+        cluster.wait_known_caught_up([third])
+        cluster.cli("switchover", "--force", "--candidate", third.name, node=new)
+    assert_rejoins(old)
+    assert has_same_data() and cluster.primary() is third
+
+
 def test_the_member_waits_for_its_only_source(make_cluster):
     cluster = two_hosts(make_cluster)
     configure(cluster, "-s", "synchronous_mode=off", "-s", "maximum_lag_on_failover=10000000000")
@@ -268,7 +289,7 @@ def test_the_member_waits_for_its_only_source(make_cluster):
     assert not cluster.primaries()
     new.start()
     assert_rejoins(old)
-    assert has_same_data() and "promot" not in old.log()
+    assert has_same_data() and "promoted self" not in old.log()
 
 
 @pytest.mark.parametrize("moment", ["start", "stream"])

@@ -169,6 +169,7 @@ def test_an_absent_cascading_standby_keeps_its_slots(make_cluster):
     follows(leaf, upstream)
     write(primary)
     wait_at_the_primary(primary, {primary: {upstream, leaf}})
+    wait_for(lambda: leaf.name in primary.rest("/state?key=status")[1]["slots"], "the slot to be recorded")
     leaf.kill_all()
     time.sleep(4 * limit)
     assert leaf.name in slots(primary) and leaf.name in slots(upstream)

@@ -17,11 +17,11 @@
 #include "agent/postgres/configured.h"
 #include "agent/postgres/io/submit.h"
 #include "agent/postgres/pg.h"
+#include "agent/postgres/slots/slots_copy.h"
 #include "module/rewind/filter.h"
 #include "os/fs.h"
 #include "pgdata/conf/module_files.h"
 #include "pgdata/wal/segment.h"
-#include "pgquorum/base/array.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgparse.h"
@@ -233,9 +233,8 @@ static void ask_source(struct pg *pg)
                " copied.* FROM pg_replication_slots,"
                " (SELECT min(restart_lsn), max(restart_lsn) FROM pg_replication_slots WHERE slot_name IN (''",
                segment_digits(pg, pg->op.order.lsn, fork));
-    EACH_OF(pg->slots.wanted, pg->slots.wanted_nr, wanted) {
-        buf_printf(&query, ", '%s'", wanted->name);
-    }
+    for (unsigned i = 0; slots_are_copied(pg) && i < pg->slots.wanted_nr; i++)
+        buf_printf(&query, ", '%s'", pg->slots.wanted[i].name);
     buf_printf(&query, ")) copied WHERE slot_type = 'physical' AND slot_name = '%s'", slot);
     op_sql_query(pg, buf_cstr(&query), QUERY_MS, source_answered);
 }

@@ -502,13 +502,17 @@ static struct copies *copies_new(const struct pg *pg, void (*run)(struct job *jo
     return copies;
 }
 
+bool slots_are_copied(const struct pg *pg)
+{
+    return pg->slots.wanted_nr > 0 && pg_allows_logical_slots(pg, json_string_value(parameter(pg, "wal_level")));
+}
+
 static void ask_primary(struct pg *pg, int err)
 {
-    bool decodes = pg_allows_logical_slots(pg, json_string_value(parameter(pg, "wal_level")));
     const struct pg_upstream *primary = &pg->slots.route.primary;
     struct sql_params params = {.n = 0};
 
-    self(pg)->copies = err == 0 && decodes && pg->slots.wanted_nr > 0 ? copies_new(pg, install_run) : NULL;
+    self(pg)->copies = err == 0 && slots_are_copied(pg) ? copies_new(pg, install_run) : NULL;
     if (self(pg)->copies == NULL) {
         op_return(pg, pg->op.abort_err);
         return;

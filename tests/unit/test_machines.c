@@ -1,6 +1,7 @@
 /* Every transition of the agent's state machines. Their invariants are asserted on each step. */
 
 #include "pgquorum/agent/policy/restart.h"
+#include "pgquorum/agent/policy/upstream.h"
 #include "scene.h"
 
 #include <setjmp.h>
@@ -579,6 +580,54 @@ static void test_restart_decisions(void **state)
     assert_int_equal(restart_decide(&s.v, &o, &self, false, &plan), RESTART_DROP_STALE);
 }
 
+static bool gate_lets_stream(void)
+{
+    struct pg_upstream upstream;
+
+    fork_gate_advance(&s.v.fork_gate, &s.v, &(struct ha_event){.kind = EVENT_VIEW});
+    return ha_upstream(&s.v, &upstream) && upstream.name[0] != '\0';
+}
+
+static void start_on_an_older_timeline(void)
+{
+    s.v.cluster.timeline = 4;
+    s.v.fork_gate.system_id = s.pg.system_id;
+    s.pg.run = PG_RUN_STARTING;
+    s.pg.query_ms = 0;
+    s.pg.progress_ms = s.v.now_ms;
+}
+
+/* Streaming makes its replay advance, which must not close the gate again. */
+static void test_fork_gate_and_a_standby_out_of_wal(void **state)
+{
+    (void)state;
+    start_on_an_older_timeline();
+    assert_false(gate_lets_stream());
+    s.v.now_ms += 2000;
+    assert_true(gate_lets_stream());
+    s.pg.progress_ms = s.v.now_ms;
+    assert_true(gate_lets_stream());
+    s.v.lock.epoch++;
+    assert_false(gate_lets_stream());
+}
+
+static void test_fork_gate_and_a_rewound_standby(void **state)
+{
+    struct ha_event rewound = {.kind = EVENT_SUCCEEDED, .operation = PG_ORDER_REWIND};
+
+    (void)state;
+    start_on_an_older_timeline();
+    fork_gate_advance(&s.v.fork_gate, &s.v, &rewound);
+    assert_true(gate_lets_stream());
+    s.v.sync.active = s.v.sync.member = true;
+    assert_false(gate_lets_stream());
+    s.v.sync.member = false;
+    s.pg.run = PG_RUN_UP;
+    assert_false(gate_lets_stream());
+    s.pg.run = PG_RUN_STARTING;
+    assert_false(gate_lets_stream());
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -598,6 +647,8 @@ int main(void)
         cmocka_unit_test(test_rejoin_by_streaming),
         cmocka_unit_test(test_rejoin_forgets_obstacles),
         cmocka_unit_test(test_rejoin_ends_with_a_promotion),
+        cmocka_unit_test_setup(test_fork_gate_and_a_standby_out_of_wal, as_standby),
+        cmocka_unit_test_setup(test_fork_gate_and_a_rewound_standby, as_standby),
         cmocka_unit_test_setup(test_restart_decisions, as_standby),
     };
 

@@ -8,12 +8,14 @@
 #include "cli/setup/setup.h"
 #include "jobs/backup/copy.h"
 #include "os/fs.h"
+#include "pgdata/files/backup_label.h"
 #include "pgdata/files/neighbours.h"
 #include "pgdata/files/upgrade_files.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/pgdata/pgparse.h"
 #include "rebuild.h"
 
 #include <errno.h>
@@ -24,12 +26,31 @@
 #include <string.h>
 #include <unistd.h>
 
-static bool is_unfinished(const char *data_dir)
+/* A rewound standby's first start renames the backup_label, long before its data is consistent. */
+static bool is_in_rewind(const struct setup *s)
 {
+    char program[PG_PATH_LEN];
+    const char *argv[] = {path_join(program, s->bin_dir, "pg_controldata"), "-D", s->data_dir, NULL};
+    struct controldata data;
+    buf_auto output = {0};
+
+    return setup_run_as_account(s, argv, &output) && controldata_parse(buf_cstr(&output), &data, NULL) == 0 &&
+           rewind_is_unfinished(s->data_dir, data.in_backup);
+}
+
+static int check_finished(struct setup *s)
+{
+    const char *data_dir = s->data_dir;
     char marker[PG_PATH_LEN];
 
-    return has_file(data_dir, "backup_label") || has_file(data_dir, KEPT_COPY_FILE) || upgrade_unresolved(data_dir) ||
-           access(neighbour_path(marker, data_dir, NEIGHBOUR_MARKER), F_OK) == 0;
+    if (has_file(data_dir, "backup_label") || has_file(data_dir, KEPT_COPY_FILE) || upgrade_unresolved(data_dir) ||
+        access(neighbour_path(marker, data_dir, NEIGHBOUR_MARKER), F_OK) == 0 || is_in_rewind(s)) {
+        return setup_fail(s, SETUP_FAILED,
+                          "a base backup, rewind, restore or upgrade of %s has not finished, so its data is not "
+                          "consistent. Use another member's directory, or `pgquorum init --from-backup`",
+                          data_dir);
+    }
+    return 0;
 }
 
 static int check_data(struct setup *s)
@@ -40,12 +61,6 @@ static int check_data(struct setup *s)
     }
     if (postmaster_of(s, s->data_dir) != 0)
         return setup_fail(s, SETUP_FAILED, "PostgreSQL is running on %s; stop it, and whatever starts it", s->data_dir);
-    if (is_unfinished(s->data_dir)) {
-        return setup_fail(s, SETUP_FAILED,
-                          "a base backup, rewind, restore or upgrade of %s has not finished, so its data is not "
-                          "consistent. Use another member's directory, or `pgquorum init --from-backup`",
-                          s->data_dir);
-    }
     return 0;
 }
 
@@ -96,6 +111,8 @@ static int prepare(struct rebuild *r)
         rv = read_config(r);
     if (rv == 0)
         rv = setup_find_postgres(s, major);
+    if (rv == 0)
+        rv = check_finished(s);
     if (rv == 0)
         rv = init_choose_address(s);
     if (rv == 0)

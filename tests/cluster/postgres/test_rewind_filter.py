@@ -11,7 +11,7 @@ from lab import isolation
 from lab.features.configuration import configure
 from lab.features.divergence import diverge
 from lab.features.scripts import script
-from lab.host import init_cluster
+from lab.host import Host, init_cluster
 from lab.plain_postgres import bin_dir
 from lab.postgres_versions import programs_of
 from lab.processes import freeze, preload, run, wait_for
@@ -276,6 +276,17 @@ def test_the_primary_changes_while_the_member_streams(make_cluster):
         cluster.cli("switchover", "--force", "--candidate", third.name, node=new)
     assert_rejoins(old)
     assert has_same_data() and cluster.primary() is third
+
+
+def test_a_member_that_is_not_consistent_becomes_no_new_cluster(make_cluster):
+    cluster = two_hosts(make_cluster)
+    old, _, segments = diverged(cluster)
+    with stopped_at("stream", old, segments):
+        for node in cluster.nodes:
+            node.kill_all()
+    host = Host(cluster, "elsewhere")
+    result = host.setup("init", "--adopt", old.data, "--original-gone", "--address", host.address)
+    assert "has not finished" in result["error"] and not result["changed"]
 
 
 def test_the_member_waits_for_its_only_source(make_cluster):

@@ -14,23 +14,23 @@
 #define FILTER_NEWEST_MAJOR 19
 
 /* The query with which pg_rewind lists the source's files, to the byte. */
-#define FILTER_LISTING                                                                  \
-    "WITH RECURSIVE files (path, filename, size, isdir) AS (\n"                         \
-    "  SELECT '' AS path, filename, size, isdir FROM\n"                                 \
-    "  (SELECT pg_ls_dir('.', true, false) AS filename) AS fn,\n"                       \
-    "        pg_stat_file(fn.filename, true) AS this\n"                                 \
-    "  UNION ALL\n"                                                                     \
-    "  SELECT parent.path || parent.filename || '/' AS path,\n"                         \
-    "         fn, this.size, this.isdir\n"                                              \
-    "  FROM files AS parent,\n"                                                         \
-    "       pg_ls_dir(parent.path || parent.filename, true, false) AS fn,\n"            \
-    "       pg_stat_file(parent.path || parent.filename || '/' || fn, true) AS this\n"  \
-    "       WHERE parent.isdir = 't'\n"                                                 \
-    ")\n"                                                                               \
-    "SELECT path || filename, size, isdir,\n"                                           \
-    "       pg_tablespace_location(pg_tablespace.oid) AS link_target\n"                 \
-    "FROM files\n"                                                                      \
-    "LEFT OUTER JOIN pg_tablespace ON files.path = 'pg_tblspc/'\n"                      \
+#define FILTER_LISTING                                                                 \
+    "WITH RECURSIVE files (path, filename, size, isdir) AS (\n"                        \
+    "  SELECT '' AS path, filename, size, isdir FROM\n"                                \
+    "  (SELECT pg_ls_dir('.', true, false) AS filename) AS fn,\n"                      \
+    "        pg_stat_file(fn.filename, true) AS this\n"                                \
+    "  UNION ALL\n"                                                                    \
+    "  SELECT parent.path || parent.filename || '/' AS path,\n"                        \
+    "         fn, this.size, this.isdir\n"                                             \
+    "  FROM files AS parent,\n"                                                        \
+    "       pg_ls_dir(parent.path || parent.filename, true, false) AS fn,\n"           \
+    "       pg_stat_file(parent.path || parent.filename || '/' || fn, true) AS this\n" \
+    "       WHERE parent.isdir = 't'\n"                                                \
+    ")\n"                                                                              \
+    "SELECT path || filename, size, isdir,\n"                                          \
+    "       pg_tablespace_location(pg_tablespace.oid) AS link_target\n"                \
+    "FROM files\n"                                                                     \
+    "LEFT OUTER JOIN pg_tablespace ON files.path = 'pg_tblspc/'\n"                     \
     "                             AND oid::text = files.filename\n"
 
 #endif

@@ -77,5 +77,6 @@ static bool is_label_of_rewind(const char *data_dir, const char *name)
 /* The first start renames the label, and notes in pg_control that recovery is within a backup. */
 bool rewind_is_unfinished(const char *data_dir, bool in_backup)
 {
-    return is_label_of_rewind(data_dir, "backup_label") || (in_backup && is_label_of_rewind(data_dir, "backup_label.old"));
+    return is_label_of_rewind(data_dir, "backup_label") ||
+           (in_backup && is_label_of_rewind(data_dir, "backup_label.old"));
 }

@@ -231,7 +231,7 @@ def stopped_at(moment, node, segments=()):
 
 def assert_is_no_copy(node, primary):
     assert {node.status(path) for path in ("/primary", "/replica", "/read-only", "/quorum")} == {503}
-    wait_for(lambda: node.name not in primary.value("show synchronous_standby_names"), f"a synchronous set without {node}")
+    wait_for(lambda: node.name not in primary.value("show synchronous_standby_names"), "the synchronous set")
 
 
 @pytest.mark.parametrize("moment", ["check", "copy", "start", "stream"])
@@ -285,7 +285,7 @@ def test_a_member_that_is_not_consistent_becomes_no_new_cluster(make_cluster):
         for node in cluster.nodes:
             node.kill_all()
     host = Host(cluster, "elsewhere")
-    result = host.setup("init", "--adopt", old.data, "--original-gone", "--address", host.address)
+    result = host.setup("init", "--adopt", old.data, "--original-gone", "--address", host.address, "--ignore-callers")
     assert "has not finished" in result["error"] and not result["changed"]
 
 

@@ -75,9 +75,9 @@ struct target {
     int64_t growth[AREA_NR]; /* bytes on the source minus bytes here */
     int64_t removed_wal;     /* bytes in pg_wal that pg_rewind will unlink */
     uint32_t segment_size;
-    uint64_t spared_from;    /* pg_rewind keeps the segments from this number on, ... */
-    uint64_t spared_end;     /* ... and below this one, although it does not see them on the source */
-    uint64_t needed_bytes;   /* as in pg_result */
+    uint64_t spared_from;  /* pg_rewind keeps the segments from this number on, ... */
+    uint64_t spared_end;   /* ... and below this one, although it does not see them on the source */
+    uint64_t needed_bytes; /* as in pg_result */
     bool wal_fits;
     struct buf made_writable;
 };

@@ -53,7 +53,7 @@ void rewind_filter_variables(const struct rewind_filter *filter, struct buf *pre
 {
     const char *others = getenv("LD_PRELOAD");
 
-    assert(rewind_is_filtered(filter) && filter->library[0] == '/');
+    assert(filter->library[0] == '/');
     buf_printf(preload, "LD_PRELOAD=%s", filter->library);
     if (others != NULL)
         buf_printf(preload, " %s", others);
@@ -65,7 +65,7 @@ static void give_up(struct pg *pg, const char *doubt)
 {
     struct rewind_filter *filter = self(pg)->ret;
 
-    assert(doubt[0] != '\0');
+    filter->library[0] = '\0';
     errmsg_set(filter->doubt, "%s", doubt);
     snprintf(filter->condition, sizeof(filter->condition), "true");
     if (pg->op.abort_err == 0)
@@ -84,9 +84,9 @@ struct library_task {
 static void find_in_path(char program[PG_PATH_LEN])
 {
     const char *variable = getenv("PATH");
-    text_auto *list = variable != NULL ? strdup(variable) : NULL;
-    char name[PG_PATH_LEN], *rest = list;
+    char name[PG_PATH_LEN], list[4 * PG_PATH_LEN], *rest = list;
 
+    snprintf(list, sizeof(list), "%s", variable != NULL ? variable : "");
     memcpy(name, program, sizeof(name));
     while (rest != NULL && strchr(program, '/') == NULL) {
         const char *directory = strsep(&rest, ":");
@@ -267,7 +267,6 @@ void seq_rewind_filter(struct pg *pg, struct rewind_filter *ret, op_next after)
 
     op_enter(pg, &sequence, after);
     self(pg)->ret = ret;
-    ret->doubt[0] = '\0';
     if (doubt != NULL)
         give_up(pg, doubt);
     else

@@ -5,14 +5,14 @@
 #include "agent/postgres/ops/op.h"
 
 struct rewind_filter {
-    char doubt[ERRMSG_LEN]; /* why pg_rewind copies all WAL; "" if it is filtered */
-    char condition[400];    /* SQL on `path`: the source's files that pg_rewind copies; "true" in any doubt */
-    char library[PG_PATH_LEN];
+    char doubt[ERRMSG_LEN];    /* why pg_rewind copies all WAL, if it does */
+    char condition[400];       /* SQL on `path`: the source's files that pg_rewind copies; "true" in any doubt */
+    char library[PG_PATH_LEN]; /* "" in any doubt */
 };
 
 static inline bool rewind_is_filtered(const struct rewind_filter *filter)
 {
-    return filter->doubt[0] == '\0';
+    return filter->library[0] != '\0';
 }
 
 /* Needs an open connection to the source. Only a cancellation is an error. */

@@ -71,11 +71,13 @@ def test_backlog_survives_restartpoints_restarts_and_reinit(make_cluster):
     assert "was killed" not in old.whole_log()  # an idle archiver exits by itself
 
 
-@pytest.mark.parametrize("mode", ["on", "always"])
-def test_backlog_survives_a_power_cut_and_a_rewind(make_cluster, mode):
-    """The .ready files are lost as well, since PostgreSQL does not sync them."""
+@pytest.mark.parametrize("mode, filtered", [("on", True), ("on", False), ("always", True)])
+def test_backlog_survives_a_power_cut_and_a_rewind(make_cluster, mode, filtered):
+    """The .ready files are lost as well, since PostgreSQL does not sync them.
+    Without slots, pg_rewind copies all WAL."""
     archive = Archive(make_cluster, archive_mode=mode)
     cluster, old = archive.cluster, archive.first
+    cluster.patch({"postgresql": {"use_slots": filtered}})
     archive.close()
     names = archive.write(old, 5)
     cluster.wait_caught_up()
@@ -94,7 +96,10 @@ def test_backlog_survives_a_power_cut_and_a_rewind(make_cluster, mode):
     assert "running pg_rewind" in old.log()
     (kept,) = glob.glob(f"{old.data}.unarchived-*")
     assert {name: digest(os.path.join(kept, name)) for name in names} == archive.expected
-    assert all(os.stat(os.path.join(kept, name)).st_nlink == 1 for name in names)
+    if filtered:  # pg_rewind has not overwritten the links in pg_wal, and PostgreSQL must not either
+        assert "has skipped" in old.log() and old.value("show wal_recycle") == "off"
+    else:
+        assert all(os.stat(os.path.join(kept, name)).st_nlink == 1 for name in names)
     archive.open()
     archive.wait_complete()
     wait_for(lambda: not os.path.exists(kept), "an empty backlog")

@@ -9,9 +9,10 @@ import pytest
 
 from lab import isolation
 from lab.features.configuration import configure
-from lab.features.divergence import diverge
+from lab.features.divergence import diverge, remove_wal
+from lab.features.findings import seen_everywhere
 from lab.features.scripts import script
-from lab.host import Host, init_cluster
+from lab.host import init_cluster
 from lab.plain_postgres import bin_dir
 from lab.postgres_versions import programs_of
 from lab.processes import freeze, preload, run, wait_for
@@ -24,7 +25,6 @@ UNFILTERED = r"pg_rewind has copied \d+ MB, with the source's WAL files"
 
 # A process waits before it opens the file that $GATE links to for writing, for as long as that link exists.
 GATE = r"""
-#define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -261,17 +261,34 @@ def test_a_host_is_lost_before_the_member_is_consistent(make_cluster, lost, mome
     assert old.whole_log().count("pg_rewind: need to copy") == 1
 
 
+@contextlib.contextmanager
+def within_a_large_record(node, primary):
+    """If its WAL ends there, the startup process reads that record again and again."""
+    primary.sql("select pg_logical_emit_message(true, '', repeat('x', 56 << 20))")
+    with gate(node, "pg_wal/" + primary.value("select pg_walfile_name(pg_current_wal_lsn() + (-16 << 20))")) as reached:
+        node.start()
+        reached()
+        yield
+
+
+def test_the_source_removes_the_wal_while_the_member_streams(make_cluster):
+    cluster = two_hosts(make_cluster)
+    configure(cluster, "-p", "wal_keep_size=16MB")
+    old, new, _ = diverged(cluster)
+    with within_a_large_record(old, new):
+        old.kill_all()
+    remove_wal(new, [new])
+    old.start()
+    assert_rejoins(old, limit=300)
+    seen_everywhere(new, "auto_reinit", "note", old)
+
+
 def test_the_primary_changes_while_the_member_streams(make_cluster):
-    """Its WAL then ends within a large record, which its startup process reads again and again."""
     cluster = init_cluster(make_cluster)
     old, new, _ = diverged(cluster)
     (third,) = set(cluster.nodes) - {old, new}
-    new.sql("select pg_logical_emit_message(true, '', repeat('x', 56 << 20))")
-    inside = new.value("select pg_walfile_name(pg_current_wal_lsn() + (-32 << 20))")
     has_same_data = old.watch_data()
-    with gate(old, "pg_wal/" + inside) as reached:
-        old.start()
-        reached()
+    with within_a_large_record(old, new):
         cluster.wait_known_caught_up([third])
         cluster.cli("switchover", "--force", "--candidate", third.name, node=new)
     assert_rejoins(old)
@@ -284,9 +301,9 @@ def test_a_member_that_is_not_consistent_becomes_no_new_cluster(make_cluster):
     with stopped_at("stream", old, segments):
         for node in cluster.nodes:
             node.kill_all()
-    host = Host(cluster, "elsewhere")
-    result = host.setup("init", "--adopt", old.data, "--original-gone", "--address", host.address, "--ignore-callers")
-    assert "has not finished" in result["error"] and not result["changed"]
+    result = run([old.binary, "-c", f"{old.directory}/new.yml", "init", "--adopt", old.data, "--original-gone",
+                  "--no-start", "--bin-dir", bin_dir(), "--raft-data-dir", f"{old.directory}/new-raft"], check=False)
+    assert result.returncode != 0 and "has not finished" in result.stderr
 
 
 def test_the_member_waits_for_its_only_source(make_cluster):

@@ -11,13 +11,17 @@
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
 #include "os/fs.h"
+#include "pgdata/files/backup_label.h"
 #include "pgdata/wal/history_io.h"
+#include "pgdata/wal/segment.h"
 #include "pgdata/wal/wal_end.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/pgdata/pgparse.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <time.h>
 
 enum { IDLE_MS = 5000 };
 
@@ -26,6 +30,7 @@ struct consistency_task {
     char data_dir[PG_PATH_LEN], dir[PG_PATH_LEN];
     struct controldata data;
     bool runs, stands_still;
+    uint64_t read_segment; /* the one that the startup process has opened last; 0 unknown */
     uint64_t unreadable_lsn;
 };
 
@@ -40,6 +45,27 @@ static bool checkpoint_is_discarded(const char *dir, const struct pg_control *co
 
     free(ancestors);
     return discarded;
+}
+
+static bool wal_arrives(const char *dir)
+{
+    dir_auto *list = opendir(dir);
+    time_t since = time(NULL) - IDLE_MS / 1000;
+    struct stat file;
+
+    for (const char *name = directory_next(list); name != NULL; name = directory_next(list)) {
+        if (fstatat(dirfd(list), name, &file, 0) == 0 && S_ISREG(file.st_mode) && file.st_mtime >= since)
+            return true;
+    }
+    return false;
+}
+
+/* A rewound standby streams the WAL that it needs, so its own can end within a large record. The startup process reads
+ * that again at each retry, and looks busy. It is stuck all the same if it is at the end of the WAL and no more comes. */
+static bool may_be_rereading(const struct consistency_task *check)
+{
+    return check->read_segment != 0 && rewind_is_unfinished(check->data_dir, check->data.in_backup) &&
+           !wal_arrives(check->dir);
 }
 
 static void consistency_run(struct job *job)
@@ -57,12 +83,14 @@ static void consistency_run(struct job *job)
         check->unreadable_lsn = control->checkpoint_lsn;
         return;
     }
-    if (!check->stands_still)
+    if (!check->stands_still && !may_be_rereading(check))
         return;
     if (directory_empty(check->dir) != 0 || needed.lsn < end.lsn) /* its volume may not be mounted */
         return;
     (void)wal_end_find_through(check->dir, control->wal_segment_size, check->data.wal_block_size,
                                in_backup ? UINT64_MAX : needed.lsn - end.lsn + 1, needed, &end);
+    if (!check->stands_still && check->read_segment < end.lsn / control->wal_segment_size)
+        return;
     if (in_backup || end.lsn < needed.lsn || end.lsn <= control->checkpoint_lsn)
         check->unreadable_lsn = end.lsn;
 }
@@ -87,12 +115,25 @@ static bool stands_still(const struct pg *pg)
     return pg->facts.run == PG_RUN_NONE || pg->startup.sample_ms >= pg->startup.worked_ms + IDLE_MS;
 }
 
+/* The process title ends in "recovering SEGMENT" or "waiting for SEGMENT". */
+static uint64_t read_segment(const struct pg *pg)
+{
+    const char *word = strrchr(pg->startup.process.title, ' ');
+    uint32_t timeline;
+    uint64_t number;
+
+    if (word == NULL || !segment_parse(word + 1, pg->control.control.wal_segment_size, &timeline, &number))
+        return 0;
+    return number;
+}
+
 static void control_known(struct pg *pg, int err)
 {
     struct consistency_task check = {.job.run = consistency_run, .data = pg->control, .stands_still = stands_still(pg)};
 
     pg_data_path(pg, "pg_wal", check.dir);
     memcpy(check.data_dir, pg->data_dir, PG_PATH_LEN);
+    check.read_segment = err == 0 ? read_segment(pg) : 0;
     check.runs = pg->facts.run != PG_RUN_NONE;
     if (err == 0)
         op_job(pg, JOB_COPY(check), checked);

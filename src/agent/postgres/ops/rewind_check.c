@@ -2,8 +2,8 @@
  *
  * pg_rewind opens a file only when it gets to it, and a failure at that point leaves a data directory
  * that cannot be used. So these are checked first: the source can read each of its files, this node
- * can write each file that will be overwritten, and the result fits on the disk. WAL that pg_rewind
- * will not see (rewind_filter.c) counts in none of these checks.
+ * can write each file that will be overwritten, and the result fits on the disk. WAL that the member
+ * neither copies nor streams (rewind_filter.c) counts in none of these checks.
  *
  * pg_rewind also copies the source's pg_control, which says whether pages have checksums. Where only the source has
  * them, it succeeds, and no page that stays here can be read afterwards. So the two settings must be the same. */
@@ -29,6 +29,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -74,6 +75,7 @@ struct target {
     char *source_files;      /* lines of "./PATH", without the directories of databases */
     int64_t growth[AREA_NR]; /* bytes on the source minus bytes here */
     int64_t removed_wal;     /* bytes in pg_wal that pg_rewind will unlink */
+    bool filtered;           /* the next three are set only then */
     uint32_t segment_size;
     uint64_t spared_from;  /* pg_rewind keeps the segments from this number on, ... */
     uint64_t spared_end;   /* ... and below this one, although it does not see them on the source */
@@ -115,7 +117,7 @@ static bool is_spared(const struct target *target, const char *file_name)
     uint32_t timeline;
     uint64_t number;
 
-    return target->spared_end != 0 && segment_parse(file_name, target->segment_size, &timeline, &number) &&
+    return target->filtered && segment_parse(file_name, target->segment_size, &timeline, &number) &&
            number >= target->spared_from && number < target->spared_end;
 }
 
@@ -164,6 +166,9 @@ static void check_space(struct target *target)
         check_fits(target, target->data_dir, target->growth[AREA_DATA]);
     else
         on_wal_disk += target->growth[AREA_DATA];
+    /* Crash recovery and the segment with the fork need room before pg_rewind has freed any. */
+    if (target->filtered)
+        on_wal_disk = MAX(on_wal_disk, 2 * (int64_t)target->segment_size);
     if (target->job.err == 0 && on_wal_disk > 0) /* room on the disk of the WAL would not be enough otherwise */
         target->needed_bytes = (uint64_t)on_wal_disk;
     check_fits(target, wal_dir, on_wal_disk);
@@ -277,7 +282,9 @@ static void source_listed(struct pg *pg, int err)
     for (int area = 0; area < AREA_NR; area++)
         target.growth[area] = strtoll(PQgetvalue(res, 0, area), NULL, 10);
     self(pg)->ret->skipped_bytes = strtoull(PQgetvalue(res, 0, COL_SKIPPED), NULL, 10);
-    if (rewind_is_filtered(&self(pg)->ret->filter)) {
+    target.filtered = rewind_is_filtered(&self(pg)->ret->filter);
+    if (target.filtered) {
+        target.growth[AREA_WAL] += (int64_t)self(pg)->ret->filter.streamed_bytes;
         target.segment_size = pg->facts.control.wal_segment_size;
         target.spared_from = pg->facts.control.checkpoint_lsn / target.segment_size;
         target.spared_end = pg->op.order.lsn / target.segment_size;

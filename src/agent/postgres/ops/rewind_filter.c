@@ -40,6 +40,7 @@ enum {
 enum { COL_RESTART_LSN,
        COL_SLOT_IS_SAFE,
        COL_FORK_SEGMENT,
+       COL_END_LSN,
        COL_OLDEST_COPIED_SLOT,
        COL_NEWEST_COPIED_SLOT,
        COL_NR };
@@ -181,8 +182,11 @@ static void write_condition(struct pg *pg, const char *fork_segment)
     uint64_t fork_lsn = pg->op.order.lsn;
     uint64_t first_lsn = MIN(fork_lsn, lsn_column(pg, COL_OLDEST_COPIED_SLOT, fork_lsn));
     uint64_t last_lsn = MAX(fork_lsn, lsn_column(pg, COL_NEWEST_COPIED_SLOT, fork_lsn));
+    uint64_t end_lsn = MAX(last_lsn, lsn_column(pg, COL_END_LSN, last_lsn));
     char first[WAL_NAME_LEN], last[WAL_NAME_LEN];
 
+    filter->streamed_bytes =
+        (segment_of(pg, end_lsn) - segment_of(pg, last_lsn)) * pg->control.control.wal_segment_size;
     snprintf(filter->condition, sizeof(filter->condition),
              "coalesce((SELECT substr(s, 9) BETWEEN '%s' AND '%s' AND (substr(s, 9) < '%s' OR s >= '%s')"
              " FROM substring(path COLLATE \"C\", '^pg_wal/(?:archive_status/)?([0-9A-F]{24})') s), true)"
@@ -230,7 +234,7 @@ static void ask_source(struct pg *pg)
     buf_printf(&query,
                "SELECT restart_lsn, coalesce(safe_wal_size > pg_current_wal_lsn() - restart_lsn, wal_status <> 'lost'),"
                " (SELECT max(f COLLATE \"C\") FROM pg_ls_dir('pg_wal', false, false) f WHERE substr(f, 9) = '%s'),"
-               " copied.* FROM pg_replication_slots,"
+               " pg_current_wal_lsn(), copied.* FROM pg_replication_slots,"
                " (SELECT min(restart_lsn), max(restart_lsn) FROM pg_replication_slots WHERE slot_name IN (''",
                segment_digits(pg, pg->op.order.lsn, fork));
     for (unsigned i = 0; slots_are_copied(pg) && i < pg->slots.wanted_nr; i++)

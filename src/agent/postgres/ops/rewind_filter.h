@@ -8,6 +8,7 @@ struct rewind_filter {
     char doubt[ERRMSG_LEN];    /* why pg_rewind copies all WAL, if it does */
     char condition[400];       /* SQL on `path`: the source's files that pg_rewind copies; "true" in any doubt */
     char library[PG_PATH_LEN]; /* "" in any doubt */
+    uint64_t streamed_bytes;   /* of WAL that the standby receives instead, before it is consistent */
 };
 
 static inline bool rewind_is_filtered(const struct rewind_filter *filter)

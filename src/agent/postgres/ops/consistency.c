@@ -61,7 +61,7 @@ static bool wal_arrives(const char *dir)
 }
 
 /* A rewound standby streams the WAL that it needs, so its own can end within a large record. The startup process reads
- * that again at each retry, and looks busy. It is stuck all the same if it is at the end of the WAL and no more comes. */
+ * that again at each retry, and looks busy. It is stuck if it is at the end of the WAL and no more comes. */
 static bool may_be_rereading(const struct consistency_task *check)
 {
     return check->read_segment != 0 && rewind_is_unfinished(check->data_dir, check->data.in_backup) &&

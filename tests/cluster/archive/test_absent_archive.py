@@ -229,7 +229,7 @@ def test_former_primary_gives_its_backlog_up_for_a_rewind(make_cluster, free):
         for node in cluster.nodes:
             if node is not old:
                 node.leave_free(400)
-        while int(new.value("select sum(size) >> 20 from (select size::int from pg_ls_waldir()) w")) < free + 64:
+        for _ in range(free // 16 + 1):  # a rewind needs room only for the WAL since the fork
             write_segment(cluster, written)
         cluster.cli("edit-config", "--force", "-s", "backup.give_up_wal=true", node=new)
         old.start()

@@ -45,15 +45,14 @@ jobs:
     permissions:
       contents: write
     steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
       - uses: actions/download-artifact@v4
         with:
           name: release
           path: build-release
-      - run: |
-          gh release view "$GITHUB_REF_NAME" >/dev/null ||
-            gh release create "$GITHUB_REF_NAME" --verify-tag --title "pgquorum ${GITHUB_REF_NAME#v}" \
-              --notes "CHANGELOG.md has the changes, UPGRADING.md the steps, and SECURITY.md how to check these files."
-          gh release upload "$GITHUB_REF_NAME" --clobber build-release/pgquorum.asc "build-release/releases/${GITHUB_REF_NAME#v}"/*
+      - run: scripts/release-page build-release "$GITHUB_REF_NAME"
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
@@ -69,30 +68,14 @@ jobs:
       image: ${{ matrix.image }}
       options: --init
     steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
       - uses: actions/download-artifact@v4
         with:
           name: release
           path: build-release
-      - name: Install the package
-        shell: bash
-        run: |
-          cd build-release/releases/*/
-          if command -v apt-get; then
-            apt-get update
-            DEBIAN_FRONTEND=noninteractive apt-get -y install ./pgquorum_*_amd64.deb
-          else
-            dnf -y install ./pgquorum-*.x86_64.rpm util-linux
-          fi
-      - name: Start a member, and write
-        shell: bash
-        run: |
-          cd /
-          init=(pgquorum init --address 127.0.0.1 --name one --memory 512MB --stop-existing --ignore-callers)
-          "${init[@]}" --no-start
-          runuser -u postgres -- pgquorum run /etc/pgquorum/pgquorum.yml &
-          timeout 60 sh -c 'until pgquorum health; do sleep 1; done'
-          "${init[@]}"
-          runuser -u postgres -- psql -v ON_ERROR_STOP=1 -c 'create table written as select 1'
+      - run: scripts/dev/try-package build-release
   image:
     needs: packages
     runs-on: ubuntu-24.04

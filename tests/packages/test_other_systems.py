@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from lab.backends.systemd import Site, reboot, wait_streaming
+from lab.backends.systemd import ROOT, Site, reboot, wait_streaming
 from lab.features.appliance import everywhere, install
 from lab.processes import wait_for
 from lab.sql import query
@@ -141,6 +141,12 @@ def test_join_prints_the_command_of_an_active_firewall(site, deb):
     assert "sudo ufw allow 7008,8008,5432/tcp" in advice("ufw", "Status: active")
     assert ("sudo firewall-cmd --permanent --add-port=7008/tcp --add-port=8008/tcp --add-port=5432/tcp && "
             "sudo firewall-cmd --reload") in advice("firewall-cmd", "running")
+
+
+def test_the_script_of_the_release_job(site, deb):
+    (host,) = site.add(1)
+    host.put(deb, ROOT / "scripts/dev/try-package")
+    assert "SELECT 1" in host.text("./try-package .")
 
 
 def test_the_package_adds_no_second_major_version(site, deb):

@@ -236,7 +236,7 @@ static void test_it_waits_for_the_former_primary_beside_a_slow_standby(void **st
 {
     (void)state;
     scene_peer(&s, "n3")->sync_usable = true;
-    s.v.lock = (struct ha_lock){.phase = LOCK_FREE, .released = true, .release_lsn = 1, .holder = "n2"};
+    s.v.lock = (struct ha_lock){.phase = LOCK_FREE, .released = true, .release_lsn = 1 << 30, .holder = "n2"};
     s.v.cluster.request_due = true;
     n2->in_sync = true;
     n2->sync_usable = n2->running = false;
@@ -249,6 +249,19 @@ static void test_it_waits_for_the_former_primary_beside_a_slow_standby(void **st
     for (int i = 0; i < 3; i++)
         assert_true(expected_after(EXPECTED_FOLLOW_MS - 1));
     assert_false(expected_after(EXPECTED_RETURN_MS));
+}
+
+/* As with the tag nofailover: n3 is outside the set, but can stand in at once. */
+static void test_it_does_not_wait_for_the_former_primary_beside_a_close_standby(void **state)
+{
+    struct ha_peer *n3 = scene_peer(&s, "n3");
+
+    (void)state;
+    n3->sync_usable = true;
+    s.v.lock = (struct ha_lock){.phase = LOCK_FREE, .released = true, .release_lsn = n3->lsn, .holder = "n2"};
+    s.v.cluster.request_due = true;
+    (void)expected_after(0);
+    assert_int_equal(expected.returning_id, 0);
 }
 
 static void test_a_restarted_agent_goes_on_waiting(void **state)
@@ -276,6 +289,7 @@ int main(void)
         cmocka_unit_test_setup(test_a_restarted_agent_gets_time_to_report, crashed_primary),
         cmocka_unit_test_setup(test_a_restarted_agent_opens_before_it_hears_the_standby, crashed_primary),
         cmocka_unit_test_setup(test_it_waits_for_the_former_primary_beside_a_slow_standby, crashed_primary),
+        cmocka_unit_test_setup(test_it_does_not_wait_for_the_former_primary_beside_a_close_standby, crashed_primary),
         cmocka_unit_test_setup(test_a_restarted_agent_goes_on_waiting, crashed_primary),
     };
 

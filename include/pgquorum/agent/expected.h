@@ -13,8 +13,8 @@
  * Once another member of the set is missing, an expected standby gets only failover_catch_up_timeout: the cluster has
  * had its one fault, and writes must go on. A former primary is in its successor's set, so it is missing whether its
  * host was lost or shut down. An expired lease counts too, even if that primary is back. After a switchover without
- * another synchronous standby, the former primary is expected while it is compared and starts, for EXPECTED_RETURN_MS
- * at most. */
+ * another standby that is synchronous or close behind, the former primary is expected while it is compared and starts,
+ * for EXPECTED_RETURN_MS at most. */
 #ifndef PGQUORUM_EXPECTED_H
 #define PGQUORUM_EXPECTED_H
 
@@ -55,7 +55,7 @@ struct expected {
     /* How the last primary has left, which the grant erases from the lock record. These two last until
      * EXPECTED_RETURN_MS after the primary has opened. */
     bool lease_expired;
-    uint64_t returning_id;    /* the former primary of a switchover, if no other standby is synchronous; else 0 */
+    uint64_t returning_id;    /* the former primary of a switchover, if no other standby will confirm commits; else 0 */
     uint64_t opening_ends_ms; /* EXPECTED_FOLLOW_MS after the primary has opened; UINT64_MAX before that */
     unsigned nr;
     struct expected_standby list[MEMBERS_MAX];

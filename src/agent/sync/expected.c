@@ -5,6 +5,7 @@
 #include "pgquorum/agent/arrival.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/view.h"
+#include "pgquorum/agent/policy/wal_speed.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/array.h"
 
@@ -166,14 +167,20 @@ static bool has_lease_expired(const struct expected *e, const struct ha_view *v)
     return e->lease_expired && !(holder != NULL && holder->primary && holder->epoch == v->lock.epoch);
 }
 
-/* The former primary of a switchover, if it will be the only synchronous standby; else 0. */
+/* One outside the set counts only if it can confirm the first commits in time. */
+static bool will_confirm(const struct ha_view *v, const struct ha_peer *p)
+{
+    return p->sync_usable && (p->in_sync || wal_catch_up_ms(p, v->lock.release_lsn) < EXPECTED_FOLLOW_MS);
+}
+
+/* The former primary of a switchover, if no other standby will confirm commits; else 0. */
 static uint64_t returning_id(const struct ha_view *v)
 {
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
     bool handed_over = v->lock.phase == LOCK_FREE && v->lock.released && v->lock.release_lsn != 0;
 
     if (!handed_over || holder == NULL || !v->cluster.request_due ||
-        ANY_OF(v->peers, v->peers_nr, p, p != holder && p->sync_usable && p->in_sync))
+        ANY_OF(v->peers, v->peers_nr, p, p != holder && will_confirm(v, p)))
         return 0;
     return holder->id;
 }

@@ -222,33 +222,6 @@ static void test_adopted_primary(void **unused)
     }
 }
 
-/* A batch job runs, so the standbys are behind, and the checkpointer is never seen idle. */
-static void restart_agent_in_checkpoint(struct scene *s, unsigned quorum, const char *shown)
-{
-    scene_init(s, SYNC_QUORUM);
-    scene_peer(s, "n2", "quorum")->flush_lsn = 1;
-    scene_peer(s, "n3", "quorum")->flush_lsn = 1;
-    scene_listed(s, "n2", "n3", quorum);
-    s->v.open = s->v.loading = true;
-    s->v.fenced = false;
-    s->v.loaded = "";
-    s->v.wanted = NULL;
-    sync_trust_shown(&s->v, shown);
-}
-
-static void test_restarted_agent_keeps_a_successor(void **unused)
-{
-    struct scene s;
-
-    (void)unused;
-    restart_agent_in_checkpoint(&s, 1, "ANY 1 (n2,n3)");
-    expect_publish(&s, "n2,n3", 1);
-    restart_agent_in_checkpoint(&s, 1, "other"); /* it was changed while no agent ran */
-    expect_publish(&s, "n2,n3", 2);
-    restart_agent_in_checkpoint(&s, 2, "ANY 1 (n2,n3)"); /* this record proves nothing */
-    assert_true(s.v.loading);
-}
-
 /* Whatever value a new agent finds, it keeps it only with a record of its own that agrees with it. */
 static void test_inherited_value_agrees_with_the_record(void **unused)
 {
@@ -1438,7 +1411,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_returning_standby_leaves_a_successor),
         cmocka_unit_test(test_foreign_value_empties_the_record),
         cmocka_unit_test(test_two_leaving_standbys_leave_a_successor),
-        cmocka_unit_test(test_restarted_agent_keeps_a_successor),
         cmocka_unit_test(test_leaving_standby_leaves_a_successor),
         cmocka_unit_test(test_unknown_outcome),
         cmocka_unit_test(test_off),

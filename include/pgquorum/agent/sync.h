@@ -139,8 +139,6 @@ struct sync_step {
     char reason[REASON_LEN]; /* of an action, or why it is waited; "" nothing to say */
 };
 
-/* For a view that is `loading` the value `shown`: takes that value as loaded if the record proves that it is. */
-void sync_trust_shown(struct sync_view *v, const char *shown);
 /* Whether the primary uses a value that was not ordered, and under which the record's standbys may lack a commit. */
 bool sync_lapsed(const struct sync_view *v, const struct state_sync *record);
 /* One step of the running primary. */

@@ -604,20 +604,6 @@ static void keep_inherited(const struct sync_view *v, const struct state_sync *b
         say(step, "keeping synchronous_standby_names = '%.100s' until pgquorum manages those standbys", v->loaded);
 }
 
-/* The checkpointer only tells the sessions whether the value is empty. A record gets a successor after it has done so, and
- * loses it before the value is emptied. So a restarted agent need not see the checkpointer idle, which in a batch job can
- * take minutes. If it took the value for empty meanwhile, it would give up every successor (L28). */
-void sync_trust_shown(struct sync_view *v, const char *shown)
-{
-    bool has_asked = v->wanted != NULL || v->wanted_user;
-    bool record_is_ours = v->record->active && strcmp(v->record->primary, v->name) == 0;
-
-    if (v->open && v->loading && !has_asked && record_is_ours && has_successor(v->record)) {
-        v->loaded = shown;
-        v->loading = false;
-    }
-}
-
 bool sync_lapsed(const struct sync_view *v, const struct state_sync *record)
 {
     struct sync_rule loaded;

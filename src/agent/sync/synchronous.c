@@ -314,7 +314,6 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
     s->reopen = !open && strcmp(state->sync.primary, v->name) == 0 && sync->reopen_epoch == v->lock.epoch &&
                 !standbys_have_its_wal(v);
     s->can_shut_out = can_shut_out(v);
-    sync_trust_shown(s, v->pg->sync_names_shown);
     view_lapse(a, v, s);
     view_sites(a, v, open, s);
     if (open) {

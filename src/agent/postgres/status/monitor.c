@@ -126,11 +126,12 @@ static void ask(struct pg *pg);
     "   (SELECT ('x' || max(left(name, 8) COLLATE \"C\"))::bit(32)::bigint FROM pg_ls_waldir()"    \
     "    WHERE name ~ '^[0-9A-F]{24}$') AS segments(newest)) END; " EXECUTE_STATUS
 
-static const char status_query[] = STATUS_QUERY("NULL, NULL");
+static const char status_query[] = STATUS_QUERY("NULL, NULL, NULL");
 /* The checkpointer reloads its configuration before either wait. The case of wait events differs between versions. */
 static const char status_query_activity[] =
     STATUS_QUERY("(SELECT wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay') FROM pg_stat_activity"
                  " WHERE backend_type = 'checkpointer'),"
+                 " EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND backend_type = 'client backend'),"
                  " CASE WHEN NOT pg_is_in_recovery() AND EXISTS (SELECT FROM pg_stat_activity"
                  "  WHERE wait_event_type IN ('IO', 'LWLock') AND wait_event COLLATE \"C\" ~* '^wal(write|sync|init)')"
                  "  THEN pg_current_wal_lsn() END");

@@ -40,6 +40,15 @@ static void repeat_if_overridden(struct pg *pg, bool other)
     settings_apply(pg);
 }
 
+/* A restarted agent finds a value that may have been in use for days, and a batch job can keep the checkpointer busy for
+ * minutes. Without a proof the agent would give up every successor meanwhile (L28). A commit that waits is one: only the
+ * checkpointer turns that wait on, and it ends every wait when it turns it off. The record is no proof, since the value
+ * may have been emptied and set again while no agent ran. */
+static bool found_value_is_in_use(const struct pg *pg)
+{
+    return !pg->sync_known && monitor_bool(pg, COL_COMMIT_WAITS);
+}
+
 /* Commits begin to wait only once the checkpointer has reloaded the configuration, which it does not do during a
  * requested checkpoint. So it must have been seen idle after the change. The walsenders, which release waiting commits,
  * reload at the top of their loop, so the new value applies to all WAL that they send after the change. */
@@ -58,7 +67,7 @@ void sync_names_read(struct pg *pg)
     snprintf(shown, SYNC_NAMES_LEN, "%s", text);
     other = pg->sync_known && pg->sync_names != NULL && strcmp(pg->sync_names, shown) != 0;
     if (pg->facts.sync_names[0] != '\0' || shown[0] == '\0' ||
-        (same && monitor_bool(pg, COL_CHECKPOINTER)) ||
+        (same && (monitor_bool(pg, COL_CHECKPOINTER) || found_value_is_in_use(pg))) ||
         pg->background.checkpoint.succeeded_ms > monitor->sync_changed_ms)
         memcpy(pg->facts.sync_names, shown, sizeof(pg->facts.sync_names));
     pg->facts.commits_blocked = blocked && !pg->facts.recovery;

@@ -40,10 +40,10 @@ static void repeat_if_overridden(struct pg *pg, bool other)
     settings_apply(pg);
 }
 
-/* A restarted agent finds a value that may have been in use for days, and a batch job can keep the checkpointer busy for
- * minutes. Without a proof the agent would give up every successor meanwhile (L28). A commit that waits is one: only the
- * checkpointer turns that wait on, and it ends every wait when it turns it off. The record is no proof, since the value
- * may have been emptied and set again while no agent ran. */
+/* A restarted agent finds a value that may have been in use for days, and a batch job can keep the checkpointer busy
+ * for minutes. Without a proof the agent would give up every successor meanwhile (L28). A waiting commit is one: only
+ * the checkpointer turns that wait on, and it ends every wait when it turns it off. The record is no proof, since the
+ * value may have been emptied and set again while no agent ran. */
 static bool found_value_is_in_use(const struct pg *pg)
 {
     return !pg->sync_known && monitor_bool(pg, COL_COMMIT_WAITS);

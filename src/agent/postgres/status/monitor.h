@@ -89,6 +89,7 @@ struct monitor {
     unsigned sync_looks;         /* since the two, or the wanted one, differ */
     unsigned sync_ignored_looks; /* since the wanted one was written, while the server shows another */
     uint64_t sync_changed_ms;    /* when our backend first showed this value */
+    bool sync_found;             /* the value was there before this agent asked for any */
 };
 void monitor_server_started(struct pg *pg);
 void monitor_server_gone(struct pg *pg);

@@ -46,7 +46,7 @@ static void repeat_if_overridden(struct pg *pg, bool other)
  * value may have been emptied and set again while no agent ran. */
 static bool found_value_is_in_use(const struct pg *pg)
 {
-    return !pg->sync_known && monitor_bool(pg, COL_COMMIT_WAITS);
+    return pg->monitor.sync_found && monitor_bool(pg, COL_COMMIT_WAITS);
 }
 
 /* Commits begin to wait only once the checkpointer has reloaded the configuration, which it does not do during a
@@ -60,8 +60,10 @@ void sync_names_read(struct pg *pg)
     bool same = strcmp(shown, text) == 0, other;
     bool blocked = strcmp(text, SYNC_BLOCK) == 0;
 
-    if (!same)
+    if (!same) {
         monitor->sync_changed_ms = pg_now_ms(pg);
+        monitor->sync_found = !pg->sync_known;
+    }
     if (!same && text[0] != '\0' && !blocked && shown[0] != '\0')
         sync_wake(pg);
     snprintf(shown, SYNC_NAMES_LEN, "%s", text);

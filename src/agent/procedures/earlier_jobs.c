@@ -1,5 +1,5 @@
-/* Waits until the jobs of earlier attempts have ended, so that two backups never run at once (S41). A silent member ends
- * its job by the deadline of silence.c, so the wait needs no answer from it. */
+/* Waits until the jobs of earlier attempts have ended, so that two backups never run at once (S41). A silent member
+ * ends its job by the deadline of silence.c, so the wait needs no answer from it. */
 
 #include "kind.h"
 

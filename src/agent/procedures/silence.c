@@ -30,7 +30,8 @@ static bool outlives_silence(const struct state *s, const struct state_procedure
 {
     enum step_id at = p != NULL ? procedure_at(p) : UNKNOWN_STEP;
 
-    return (at == BACKUP_TAKE || at == PROOF_PROVE || at == SCRUB_READ || at == RESTORE_COPY) && silence_is_tolerated(s);
+    return (at == BACKUP_TAKE || at == PROOF_PROVE || at == SCRUB_READ || at == RESTORE_COPY) &&
+           silence_is_tolerated(s);
 }
 
 uint64_t procedure_alone_ms(const struct state *s)

@@ -131,7 +131,8 @@ static const char status_query[] = STATUS_QUERY("NULL, NULL, NULL");
 static const char status_query_activity[] =
     STATUS_QUERY("(SELECT wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay') FROM pg_stat_activity"
                  " WHERE backend_type = 'checkpointer'),"
-                 " EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND backend_type = 'client backend'),"
+                 " EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'client backend'"
+                 "  AND wait_event_type = 'IPC' AND wait_event = 'SyncRep'),"
                  " CASE WHEN NOT pg_is_in_recovery() AND EXISTS (SELECT FROM pg_stat_activity"
                  "  WHERE wait_event_type IN ('IO', 'LWLock') AND wait_event COLLATE \"C\" ~* '^wal(write|sync|init)')"
                  "  THEN pg_current_wal_lsn() END");

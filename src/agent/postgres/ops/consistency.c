@@ -89,7 +89,8 @@ static void consistency_run(struct job *job)
         return;
     (void)wal_end_find_through(check->dir, control->wal_segment_size, check->data.wal_block_size,
                                in_backup ? UINT64_MAX : needed.lsn - end.lsn + 1, needed, &end);
-    if (!check->stands_still && check->read_segment < end.lsn / control->wal_segment_size)
+    /* Replay is only slow if it has not reached the last segment, or if the WAL goes as far as it needs. */
+    if (!check->stands_still && (check->read_segment < end.lsn / control->wal_segment_size || end.lsn >= needed.lsn))
         return;
     if (in_backup || end.lsn < needed.lsn || end.lsn <= control->checkpoint_lsn)
         check->unreadable_lsn = end.lsn;

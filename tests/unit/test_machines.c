@@ -597,7 +597,7 @@ static void start_on_an_older_timeline(void)
     s.pg.progress_ms = s.v.now_ms;
 }
 
-/* Streaming makes its replay advance, which must not close the gate again. */
+/* If it has only stalled, its own WAL can still lead it past the fork. */
 static void test_fork_gate_and_a_standby_out_of_wal(void **state)
 {
     (void)state;
@@ -606,8 +606,6 @@ static void test_fork_gate_and_a_standby_out_of_wal(void **state)
     s.v.now_ms += 2000;
     assert_true(gate_lets_stream());
     s.pg.progress_ms = s.v.now_ms;
-    assert_true(gate_lets_stream());
-    s.v.lock.epoch++;
     assert_false(gate_lets_stream());
 }
 
@@ -626,6 +624,8 @@ static void test_fork_gate_and_a_rewound_standby(void **state)
     assert_false(gate_lets_stream());
     s.pg.run = PG_RUN_STARTING;
     assert_false(gate_lets_stream());
+    s.pg.control.valid = s.pg.in_backup = true; /* as a restarted agent finds it */
+    assert_true(gate_lets_stream());
 }
 
 int main(void)

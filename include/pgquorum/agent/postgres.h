@@ -222,6 +222,7 @@ struct pg_facts {
     char inheritance[INHERITANCE_LEN];   /* likewise, of inheritance.h */
     struct pg_starts starts;
     struct pg_hand_restore hand_restore;
+    bool in_backup;    /* by pg_control, recovery has not reached the end of a base backup or rewind */
     bool new_copy;     /* it is a base backup on which no server has started, as its backup_label shows */
     bool half_rewound; /* PG_DATA_HALF by an interrupted rewind: it was a whole one before */
     bool lent;         /* PG_DATA_HALF by PG_ORDER_LEND: a job may write there */

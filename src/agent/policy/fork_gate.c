@@ -55,11 +55,6 @@ static bool is_settled(const struct fork_gate *g, const struct ha_view *v)
            has_followed || ends_before_fork(g, v);
 }
 
-static bool starts_without_progress(const struct ha_view *v)
-{
-    return v->pg->run == PG_RUN_STARTING && v->now_ms >= v->pg->progress_ms + INCONSISTENT_MS;
-}
-
 static void observe(struct fork_gate *g, const struct ha_view *v)
 {
     if (g->system_id != v->pg->system_id)
@@ -67,11 +62,9 @@ static void observe(struct fork_gate *g, const struct ha_view *v)
     if (pg_is_open(v->pg))
         g->timeline = v->pg->timeline;
     if (v->pg->run == PG_RUN_UP)
-        g->rewound = false;
-    if (v->pg->run != PG_RUN_STARTING)
-        g->starved_epoch = 0;
-    else if (starts_without_progress(v))
-        g->starved_epoch = v->lock.epoch;
+        g->needs_wal = false;
+    else if (v->pg->control.valid && v->pg->in_backup) /* which outlives this agent */
+        g->needs_wal = true;
     if (!v->raft.ready || v->lock.phase == LOCK_FREE)
         return;
     if (is_settled(g, v)) {
@@ -108,7 +101,7 @@ void fork_gate_advance(struct fork_gate *g, const struct ha_view *v, const struc
     bool replaces = event_replaces_wal(e);
 
     if (e->kind == EVENT_SUCCEEDED && replaces)
-        g->rewound = e->operation == PG_ORDER_REWIND;
+        g->needs_wal = e->operation == PG_ORDER_REWIND;
     if (e->kind == EVENT_VIEW) {
         observe(g, v);
     } else if (e->kind == EVENT_BEGUN && (replaces || e->operation == PG_ORDER_CHECK_DIVERGENCE)) {
@@ -125,25 +118,22 @@ void fork_gate_advance(struct fork_gate *g, const struct ha_view *v, const struc
     assert(g->phase == FORK_GATE_OPEN || g->closed_ms != 0);
 }
 
-/* A standby that is stuck before consistency may need the primary's WAL. Its replay has not reached its minimum
- * recovery point, which PostgreSQL has found in the timeline history, so it may stream. That holds also once replay
- * goes on, since all further WAL is the holder's.
- *
- * A rewound standby is known to need WAL, and does not wait to look stuck: rereading half of a large record looks like
+/* A rewound standby is known to need WAL, and does not wait to look stuck: rereading half of a large record looks like
  * progress. It might yet pass the fork with the WAL that it has, so no commit may depend on it. */
-static bool needs_wal_to_open(const struct ha_view *v)
+static bool streams_to_open(const struct ha_view *v)
 {
-    const struct fork_gate *g = &v->fork_gate;
     bool may_confirm = v->sync.active ? v->sync.member : v->pg->sync_names_set;
-    bool starved = starts_without_progress(v) || (g->starved_epoch != 0 && g->starved_epoch == v->lock.epoch);
 
-    return v->pg->run == PG_RUN_STARTING && (starved || (g->rewound && !may_confirm));
+    return v->pg->run == PG_RUN_STARTING && v->fork_gate.needs_wal && !may_confirm;
 }
 
 bool fork_gate_holds(const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
-    bool inconsistent = needs_wal_to_open(v);
+    /* A standby that is stuck before consistency may need the primary's WAL. Its replay has not reached its minimum
+     * recovery point, which PostgreSQL has found in the timeline history, so it may stream. That ends as soon as replay
+     * goes on: it may only have stalled, and can then still pass the fork with its own WAL. */
+    bool inconsistent = pg->run == PG_RUN_STARTING && v->now_ms >= pg->progress_ms + INCONSISTENT_MS;
     /* A standby that an earlier agent has let stream goes on streaming, and is compared at once. */
     bool adopted = streams(v) && v->fork_gate.compared_ms == 0;
     /* Data in doubt (provenance.h) may be on a different timeline with the primary's ID. Streaming would then overwrite
@@ -152,7 +142,7 @@ bool fork_gate_holds(const struct ha_view *v)
 
     if (in_doubt && !inconsistent)
         return true;
-    return v->fork_gate.phase == FORK_GATE_CLOSED && !inconsistent && !adopted;
+    return v->fork_gate.phase == FORK_GATE_CLOSED && !inconsistent && !adopted && !streams_to_open(v);
 }
 
 bool fork_gate_compares(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *holder)

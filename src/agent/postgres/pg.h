@@ -109,7 +109,7 @@ enum pg_event {
  * status/catch_up.c          maybe_short
  * status/sync_names.c        sync_names sync_names_loading sync_names_set sync_names_shown commits_blocked
  * status/file_status.c       files_ms copies_timeline wal_end_lsn wal_end_timeline wal_end_commit_us
- * status/control.c           control checkpoint system_id limits_short
+ * status/control.c           control checkpoint system_id limits_short in_backup
  * status/starts.c            starts
  * status/advance.c           advanced_ms progress_ms
  * status/liveness.c          liveness

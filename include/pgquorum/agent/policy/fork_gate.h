@@ -21,10 +21,9 @@ struct fork_gate {
     uint32_t timeline;   /* the timeline that replay is known to have reached, besides what pg_control says */
     uint64_t open_epoch; /* the epoch in which a comparison or rewind has opened the gate */
     uint64_t closed_ms, compared_ms;
-    uint64_t check_epoch;   /* of the running comparison, ... */
-    bool check_streamed;    /* ... and whether the standby streamed on the cluster's timeline when that began */
-    uint64_t starved_epoch; /* the epoch in which the starting standby has run out of WAL before it was consistent */
-    bool rewound;           /* the standby has not become consistent since its rewind */
+    uint64_t check_epoch; /* of the running comparison, ... */
+    bool check_streamed;  /* ... and whether the standby streamed on the cluster's timeline when that began */
+    bool needs_wal;       /* the standby has not become consistent since its rewind or base backup */
 };
 
 void fork_gate_advance(struct fork_gate *g, const struct ha_view *v, const struct ha_event *e);

@@ -33,6 +33,7 @@ void control_set(struct pg *pg, const struct controldata *data)
 {
     pg->control = *data;
     pg->facts.control = data->control;
+    pg->facts.in_backup = data->in_backup;
     pg->facts.checkpoint = (struct pg_checkpoint){0};
     pg->facts.system_id = data->control.system_id;
 }

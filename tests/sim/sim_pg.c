@@ -410,6 +410,7 @@ static void server_opens(struct sim_pg *pg)
     pg->data.state = PG_CONTROL_IN_PRODUCTION;
     pg->data.standby_signal = false;
     pg->ack_lsn = pg->cancelled_lsn = pg->data.flush_lsn;
+    pg->released_lsn = 0;
     pg->burst.from_lsn = pg->burst.to_lsn = 0;
     pg->checkpoint_due_ms = pg_now(pg) + pg_takes(pg, CHECKPOINT_EVERY_MS / 2);
     sample_push(pg, true);
@@ -946,6 +947,7 @@ static void acknowledge(struct sim_pg *pg)
         confirmed = pg->data.flush_lsn;
     if (confirmed > pg->burst.from_lsn && confirmed < pg->burst.to_lsn)
         confirmed = pg->burst.from_lsn;
+    pg->released_lsn = MAX(pg->released_lsn, confirmed);
     if (confirmed > pg->ack_lsn) {
         pg->ack_lsn = confirmed;
         sim_clients_acknowledged(pg);
@@ -967,7 +969,7 @@ static void primary_step(struct sim_pg *pg)
         if (pg->senders[i].connected)
             sender_step(pg, i);
     }
-    if (pg->open && pg->ack_lsn < pg->data.flush_lsn)
+    if (pg->open && pg->released_lsn < pg->data.flush_lsn)
         acknowledge(pg);
     if (pg->open && pg_now(pg) >= pg->checkpoint_due_ms && !pg_storage_hangs(pg))
         pg_checkpoint(pg);

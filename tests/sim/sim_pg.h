@@ -173,6 +173,7 @@ struct sim_pg {
     uint64_t starved_ms;                          /* until then the postmaster is runnable and gets no CPU */
     uint64_t started_ms;
     uint64_t ack_lsn;       /* primary: up to here commits have returned */
+    uint64_t released_lsn;  /* up to here the commit module lets senders go; 0 until a standby confirms this server's WAL */
     uint64_t cancelled_lsn; /* up to here waits were given up: visible */
     struct {
         uint64_t from_lsn, to_lsn;

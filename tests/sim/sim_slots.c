@@ -381,7 +381,7 @@ static void create_own(struct sim *s, struct sim_pg *pg)
 {
     struct sim_consumer *c = &s->consumer;
 
-    if (s->world.now_ms < c->whim_ms || pg->ack_lsn < pg->data.flush_lsn)
+    if (s->world.now_ms < c->whim_ms || pg->released_lsn < pg->data.flush_lsn)
         return;
     create(pg);
     sim_note(s, pg->node, "  slot: its consumer creates %" PRIu64, pg->data.logical.made);
@@ -407,7 +407,7 @@ static void miss_own(struct sim *s, const struct sim_pg *pg)
     owe(s, pg, "does not report the loss of an automatic slot");
 }
 
-/* S240: the consumer resumes at its own position, as a subscription does. It reads only what commits have returned. */
+/* S240: the consumer resumes at its own position, as a subscription does. It reads only what the module releases. */
 static void read_own(struct sim *s, struct sim_pg *pg)
 {
     struct sim_consumer *c = &s->consumer;
@@ -426,10 +426,10 @@ static void read_own(struct sim *s, struct sim_pg *pg)
     c->node = pg->node->index;
     if (recorded)
         c->declared = slot->generation;
-    if (s->world.now_ms < c->confirm_ms || pg->ack_lsn < c->confirmed.lsn)
+    if (s->world.now_ms < c->confirm_ms || pg->released_lsn < c->confirmed.lsn)
         return;
     c->confirm_ms = s->world.now_ms + CONFIRM_MS;
-    c->confirmed = sim_wal_cut(&s->wals, sim_pg_pos(pg), pg->ack_lsn);
+    c->confirmed = sim_wal_cut(&s->wals, sim_pg_pos(pg), pg->released_lsn);
     slot->lsn = c->confirmed.lsn;
     confirmed_to(c, slot->lsn);
     slot->rows_lsn = MAX(rows_of(slot->lsn), slot->rows_lsn);

@@ -50,6 +50,7 @@ target_sources(core PRIVATE
   policy/archive_use.c
   policy/damage.c
   policy/decide.c
+  policy/pause_end.c
   policy/plan.c
   policy/bootstrap.c
   policy/standby.c

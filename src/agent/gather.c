@@ -129,6 +129,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->after_crash = down_ms != 0 && from->status_ms > down_ms && !st->streaming;
     p->silent_since_rewind = from->status_ms <= a->memory.rejoin.rewind_failed_ms;
     p->address.major = (unsigned)st->server_version / 10000;
+    p->pause = st->pause;
     p->can_lead = st->can_lead;
     p->obstacles = st->obstacles;
     p->nofailover = st->nofailover;

@@ -81,11 +81,14 @@ static void observe_lock(struct agent *a, struct ha_view *v)
      * they still ask for the lock in the order of their rank. */
     bool other_rules = v->cluster.initialized && m->lock_rules != a->settings.version;
     bool still_free = is_free && m->free_since_ms != 0 && m->lock_epoch == v->lock.epoch;
+    bool resumed = m->lock_paused && !v->dynconf->pause;
 
     if (still_free && !other_rules)
         return;
+    if (resumed)
+        m->resumed_ms = v->now_ms;
     /* Deadlines must pass however often the configuration changes. */
-    if (!still_free || (m->lock_paused && !v->dynconf->pause))
+    if (!still_free || resumed)
         m->leaderless_ms = is_free ? v->now_ms : 0;
     m->lock_paused = v->dynconf->pause;
     m->lock_epoch = v->lock.epoch;
@@ -209,6 +212,7 @@ void agent_observe(struct agent *a, struct ha_view *v)
         observe_lock(a, v);
     v->lock.leaderless_ms = m->leaderless_ms;
     v->lock.free_since_ms = m->free_since_ms;
+    v->lock.resumed_ms = m->resumed_ms;
     observe_answers(m, v);
     observe_holder_lsn(a, v);
     observe_commit_wait(m, v);

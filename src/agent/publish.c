@@ -9,6 +9,7 @@
 #include "agent_private.h"
 #include "pgquorum/agent/policy/auto_reinit.h"
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/pause_end.h"
 #include "pgquorum/agent/policy/reason.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/policy/wall_clock.h"
@@ -277,7 +278,7 @@ static bool agent_make_status(struct agent *a)
     s->replay_delayed = pg->run == PG_RUN_UP && pg->recovery && pg->replay_delayed;
     s->server_version = pg->server_version;
     s->postmaster_start_us = pg->run == PG_RUN_UP ? pg->postmaster_start_us : 0;
-    s->pause = a->dynconf.pause;
+    s->pause = pause_lasts_here(v);
     status_damage(a, s);
     s->damaged_source_ms = v->last.source_damaged ? v->last.clone_failed_ms : 0;
     snprintf(s->damaged_source, NAME_LEN, "%s", s->damaged_source_ms != 0 ? v->last.clone_source : "");

@@ -290,6 +290,29 @@ static void test_a_start_by_hand_is_compared_first(void **state)
     sim_close(&sim);
 }
 
+/* S264 */
+static void test_a_pause_ends_with_an_inspection(void **state)
+{
+    uint64_t life;
+
+    (void)state;
+    start(0);
+    assert_true(sim_configure(primary, "{\"pause\": true}"));
+    run(SOON_MS);
+    pg_server_kill(&primary->pg, false);
+    run(1000);
+    assert_int_equal(dcs_state(standby->dcs)->lock.phase, LOCK_FREE);
+    assert_true(pg_server_start(&primary->pg, false));
+    life = primary->unfenced_life = primary->pg.life; /* no guard knows a server that was started by hand */
+    assert_true(sim_configure(standby, "{\"pause\": false}"));
+    run(SOON_MS);
+    assert_string_equal(dcs_state(standby->dcs)->lock.holder, primary->name);
+    assert_true(sim_pg_accepts(&primary->pg));
+    assert_int_equal(primary->pg.life, life);
+    assert_true(standby->pg.streaming && third->pg.streaming);
+    sim_close(&sim);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -304,6 +327,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_primary_that_opens_alone),
         cmocka_unit_test(test_data_in_doubt_is_compared_before_it_starts),
         cmocka_unit_test(test_a_start_by_hand_is_compared_first),
+        cmocka_unit_test(test_a_pause_ends_with_an_inspection),
     };
 
     if (argc > 1)

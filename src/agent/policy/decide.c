@@ -1,4 +1,5 @@
 #include "decide_private.h"
+#include "pgquorum/agent/policy/pause_end.h"
 #include "pgquorum/agent/policy/restart.h"
 
 #include "pgquorum/agent/policy/upstream.h"
@@ -49,6 +50,11 @@ static bool reopens(const struct ha_view *v)
 
 static void free_stopped(const struct ha_view *v, struct ha_plan *plan)
 {
+    if (pause_end_needs_inspection(v)) {
+        plan->role = HA_INSPECT;
+        say(plan, REASON_inspecting_data);
+        return;
+    }
     if (reopens(v)) {
         plan->also |= HA_TAKE_LOCK;
         plan->lsn = v->lock.holder_lsn;

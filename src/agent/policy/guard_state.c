@@ -1,5 +1,6 @@
 #include "pgquorum/agent/policy/guard_state.h"
 #include "pgquorum/agent/policy/event.h"
+#include "pgquorum/agent/policy/pause_end.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
 
@@ -10,7 +11,7 @@
 static bool invariant(const struct guard_state *g, const struct ha_view *v)
 {
     return (!v->page.armed || g->phase == GUARD_ENFORCING) &&
-           (!guard_state_manual(g) || (v->dynconf->pause && (v->lock.phase == LOCK_FREE || ha_view_holds(v))));
+           (!guard_state_manual(g) || (pause_admits_hand_start(v) && (v->lock.phase == LOCK_FREE || ha_view_holds(v))));
 }
 
 /* Whether an operator has started a primary in pause while the lock was free, and so wants it to lead. A standby that
@@ -24,7 +25,7 @@ static bool started_manually(const struct guard_state *g, const struct ha_view *
     bool next = v->lock.phase == LOCK_FREE || (guard_state_manual(g) && ha_view_holds(v) && !v->lease.valid);
 
     return v->raft.ready && (v->raft.quorum || pg->run == PG_RUN_STARTING) && v->cluster.initialized &&
-           v->dynconf->pause && unknown && next;
+           pause_admits_hand_start(v) && unknown && next;
 }
 
 static void observe(struct guard_state *g, const struct ha_view *v)

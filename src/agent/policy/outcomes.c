@@ -127,6 +127,8 @@ void outcomes_advance(struct outcomes *o, const struct ha_view *v, const struct 
         failed(o, v, e);
     } else if (e->kind == EVENT_KILLED || event_is(e, EVENT_BEGUN, PG_ORDER_STOP)) {
         o->stopped.lsn = 0;
+    } else if (event_is(e, EVENT_BEGUN, PG_ORDER_LOOK)) {
+        o->inspection_begun_ms = e->now_ms;
     } else if (event_is(e, EVENT_BEGUN, PG_ORDER_CLONE)) {
         o->source_damaged = false;
         memcpy(o->clone_source, e->order->upstream.name, NAME_LEN);

@@ -16,6 +16,7 @@
 #include "pgquorum/agent/policy/provenance.h"
 #include "decide_private.h"
 #include "pgquorum/agent/policy/event.h"
+#include "pgquorum/agent/policy/pause_end.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/array.h"
@@ -112,7 +113,7 @@ static bool was_restored_by_hand(const struct provenance *p, const struct ha_vie
     uint32_t timeline = ha_view_timeline(v);
     bool is_unknown = timeline > v->cluster.timeline && timeline > v->local.led_timeline && timeline > p->timeline;
     /* In a pause, a running primary takes a free lock. If it cannot, it is stopped, and is judged then. */
-    bool may_lead = v->pg->run != PG_RUN_NONE && (v->lock.ours || v->dynconf->pause);
+    bool may_lead = v->pg->run != PG_RUN_NONE && (v->lock.ours || pause_admits_hand_start(v));
     bool is_clusters =
         may_lead || strcmp(v->transition.heir, v->name) == 0 || transition_sets_aside(&v->transition, v->name);
 

@@ -1,4 +1,5 @@
 #include "decide_private.h"
+#include "pgquorum/agent/policy/pause_end.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -207,6 +208,10 @@ static bool race_won(const struct ha_view *v, struct ha_plan *plan)
     }
     if (v->dynconf->pause && purpose == LEAD_ELECTION)
         return WAIT(plan, REASON_paused_no_election);
+    if (pause_end_awaited_ms(v) != 0) {
+        wake_at(plan, pause_end_awaited_ms(v));
+        return WAIT(plan, REASON_election_awaits_resume);
+    }
     if (self.barred && decide_failover_possible(v)) /* do not advise --unfenced when it is not needed */
         return WAIT(plan, REASON_election_awaits_failsafe_member);
     obstacle = eligibility_describe(v, &self, purpose, text);

@@ -80,6 +80,20 @@ def test_started_by_hand(paused, recovery):
     assert cluster.standbys()[0].sql("select 1 from by_hand where a = %s", recovery)
 
 
+def test_resume_right_after_a_start_by_hand(paused):
+    """S264: the pause ends before the agent's next regular inspection would have found the server."""
+    cluster, leader = paused
+    timeline = leader.timeline()
+    leader.kill_postmaster()
+    wait_for(lambda: lock(leader)["phase"] == "free", "the lock of a dead primary is given back")
+    by_hand(leader)
+    postmaster = leader.postmaster()
+    cluster.patch({"pause": None})
+    wait_for(lambda: lock(leader)["phase"] == "held", "a holder of the lock")
+    assert cluster.wait_healthy() is leader
+    assert (leader.timeline(), leader.postmaster()) == (timeline, postmaster)
+
+
 def test_restart_of_the_stopped_primary(paused):
     """behaviour.md 12: an immediate restart is allowed. Its lock was given back meanwhile."""
     cluster, leader = paused

@@ -52,6 +52,7 @@ struct ha_peer { /* another member, known by its record or its status */
     bool can_lead, nofailover, watchdog_failed;
     uint32_t obstacles; /* its local obstacles (eligibility.h) */
     bool witness;
+    bool pause;        /* pause_lasts_here() */
     bool barred;       /* the failsafe record does not allow it the lock */
     bool restoring;    /* a transition bars it */
     bool misses_upgrade; /* upgrade_leaves_behind() */
@@ -146,6 +147,7 @@ struct ha_lock { /* as applied */
     uint32_t release_timeline;
     char successor[NAME_LEN];
     uint64_t leaderless_ms; /* when this node saw it free, or a pause end since; 0 not free */
+    uint64_t resumed_ms;    /* when this node last saw a pause end; 0 never */
     uint64_t free_since_ms; /* when the election began: then, or at a later change of the configuration */
     uint64_t answered_ms;   /* since then, when one more member, this node included, last reported its final position */
 };

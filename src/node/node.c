@@ -530,6 +530,11 @@ static void node_guard_note_released(void *ctx)
     guard_note_released(ctx);
 }
 
+static void node_guard_note_reload(void *ctx, uint64_t reload_us)
+{
+    guard_note_reload(ctx, reload_us);
+}
+
 static void node_guard_arm(void *ctx, uint64_t until_ms, uint64_t quit_ms, uint64_t kill_ms)
 {
     guard_arm(ctx, until_ms, quit_ms, kill_ms);
@@ -843,6 +848,7 @@ static int node_open(struct node *n, char *errmsg)
                   .facts = node_guard_facts,
                   .note_epoch = node_guard_note_epoch,
                   .note_released = node_guard_note_released,
+                  .note_reload = node_guard_note_reload,
                   .arm = node_guard_arm,
                   .disarm = node_guard_disarm,
                   .unenforce = node_guard_unenforce,

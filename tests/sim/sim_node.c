@@ -186,6 +186,13 @@ static void guard_port_note_epoch(void *ctx, uint64_t epoch)
     n->guard.page.released = false;
 }
 
+static void guard_port_note_reload(void *ctx, uint64_t reload_us)
+{
+    struct sim_node *n = ctx;
+
+    n->guard.page.reload_us = reload_us;
+}
+
 static void guard_port_note_released(void *ctx)
 {
     struct sim_node *n = ctx;
@@ -460,6 +467,7 @@ static void open_agent(struct sim_node *n)
                   .facts = guard_port_facts,
                   .note_epoch = guard_port_note_epoch,
                   .note_released = guard_port_note_released,
+                  .note_reload = guard_port_note_reload,
                   .arm = guard_port_arm,
                   .disarm = guard_port_disarm,
                   .unenforce = guard_port_unenforce,

@@ -21,6 +21,7 @@ struct port_guard { /* guard.h behind a table, for the simulator */
     void (*facts)(void *ctx, struct guard_facts *ret);
     void (*note_epoch)(void *ctx, uint64_t epoch);
     void (*note_released)(void *ctx);
+    void (*note_reload)(void *ctx, uint64_t reload_us);
     void (*arm)(void *ctx, uint64_t until_ms, uint64_t quit_ms, uint64_t kill_ms);
     void (*disarm)(void *ctx);
     void (*unenforce)(void *ctx, uint64_t epoch);

@@ -23,6 +23,7 @@ struct guard_facts {
     int postmaster_pid;
     uint64_t postmaster_start; /* start time in clock ticks, /proc/PID/stat field 22 */
     bool fired;        /* the guard killed PostgreSQL since the last arm */
+    uint64_t reload_us; /* PostgreSQL's last reload that an agent has accounted for; 0 none */
     struct vip_claim vip;
 };
 
@@ -45,6 +46,7 @@ void guard_facts(const struct guard *g, struct guard_facts *ret);
 /* Note the epoch (released = false) before its grant is proposed. */
 void guard_note_epoch(struct guard *g, uint64_t epoch);
 void guard_note_released(struct guard *g);
+void guard_note_reload(struct guard *g, uint64_t reload_us);
 /* Which processes to kill; data_dir is the real path. pid 0: nothing runs. */
 void guard_set_postmaster(struct guard *g, int pid, uint64_t start_ticks, const char *data_dir,
                           struct guard_inode inode, const char *postgres_exe);

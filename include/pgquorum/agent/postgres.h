@@ -295,6 +295,7 @@ struct pg_facts {
      * It keeps its value after that server's end, until the next start. */
     bool cancel_held;
     bool holds_all; /* likewise, that its module also holds terminations, background workers and logical senders */
+    uint64_t reload_us; /* pg_conf_load_time() in the last status; 0 none */
     bool pending_restart;
     char *pending_restart_reason; /* JSON object text or NULL; owned by the port */
     char config_refused[REASON_LEN];  /* settings that PostgreSQL refuses, and why; "" none */

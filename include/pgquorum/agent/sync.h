@@ -27,7 +27,7 @@
  *    this epoch and no other can still take effect (fenced).
  *
  * Another program can make PostgreSQL load a value that breaks S13 (a lapse). Once that is seen, the record loses all
- * standbys, and each has to be confirmed again.
+ * standbys, and each has to be confirmed again. A reload while no agent ran counts as a lapse.
  *
  * Invariant S180: crash recovery makes commits visible that no standby has confirmed. So clients get in only when every
  * set that suffices for a promotion has a member with all recovered WAL. An empty record has no such set.

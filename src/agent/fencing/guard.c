@@ -447,6 +447,7 @@ void guard_facts(const struct guard *g, struct guard_facts *ret)
         .quit_ms = slot.quit_ms,
         .postmaster_pid = (int)slot.postmaster_pid,
         .postmaster_start = slot.postmaster_start,
+        .reload_us = atomic_load(&g->page->reload_us),
         .vip = slot.vip,
         .fired = slot.period != 0 &&
                  atomic_load_explicit(&g->page->fired_period, memory_order_acquire) == slot.period,
@@ -470,6 +471,11 @@ void guard_note_released(struct guard *g)
     guard_page_read(g->page, &slot);
     slot.released = true;
     guard_publish(g, &slot, false);
+}
+
+void guard_note_reload(struct guard *g, uint64_t reload_us)
+{
+    atomic_store(&g->page->reload_us, reload_us);
 }
 
 static void path_copy(char ret[GUARD_PATH_LEN], const char *path)

@@ -43,6 +43,7 @@ struct guard_page {
     /* Written by the threads of the virtual IP in both processes; as in struct vip_moment. */
     _Atomic uint64_t vip_expires_ms, vip_yielded;
     _Atomic uint64_t vip_guard_errno; /* by the guard: why its thread has not started, 0 no failure */
+    _Atomic uint64_t reload_us;       /* by the agent, for the next one; as in struct guard_facts */
 };
 static_assert(sizeof(struct guard_page) <= GUARD_PAGE_LEN, "the page holds both slots");
 

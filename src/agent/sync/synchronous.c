@@ -223,6 +223,21 @@ static void view_link(const struct ha_view *v, struct sync_view *s)
     }
 }
 
+/* A reload that no agent has seen counts as a lapse, because another value may have been in use before it. A backend
+ * reloads after the postmaster, whose time a new connection shows. So only a later time is news. */
+static void observe_reload(struct agent *a, const struct ha_view *v)
+{
+    struct agent_sync *sync = &a->sync;
+    uint64_t reload_us = v->pg->reload_us, known_us = v->page.reload_us;
+
+    if (reload_us == 0)
+        return;
+    sync->lapses += !sync->reload_seen && !v->pg->recovery && v->pg->adopted && known_us != 0 && reload_us > known_us;
+    sync->reload_seen = true;
+    if (sync->lapses == sync->published_lapses && reload_us != known_us)
+        a->cfg.guard.note_reload(a->cfg.guard.ctx, reload_us);
+}
+
 /* Commits that were acknowledged in a lapse may be on no standby. So a record that was proposed before its end proves
  * nothing about them, even if the right value is back by now. */
 static void view_lapse(struct agent *a, const struct ha_view *v, struct sync_view *s)
@@ -422,6 +437,7 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
     v->sync.member = sync_trusts_node(dcs_state(a->cfg.dcs), v->name, dcs_identity(a->cfg.dcs)->id);
     v->sync.primary = v->sync.member && strcmp(record->primary, v->name) == 0;
     gather_asked(a, v);
+    observe_reload(a, v);
     arrivals_advance(&a->sync.arrivals, v);
     expected_advance(&a->sync.expected, v, record, &a->sync.arrivals);
     /* An old answer may show a value that has been cleared since, and standbys that have fallen behind. */

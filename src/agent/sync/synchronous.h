@@ -20,8 +20,9 @@ struct agent_sync {
     uint64_t reopen_epoch;                  /* the epoch in which a start of the primary is not its first */
     uint64_t sharing_epoch, sharing_ms;     /* until then, its promotion in that epoch waits for the standbys */
     bool unsettled;                         /* a proposal with an unknown outcome may still take effect */
-    /* The views in which sync_lapsed() was true: so far, and when each of those two records was proposed. */
+    /* The views that have shown a possible lapse: so far, and when each of those two records was proposed. */
     uint64_t lapses, published_lapses, proposed_lapses;
+    bool reload_seen; /* this agent has read the time of PostgreSQL's last reload */
     bool wanted_known, wanted_user;
     char wanted[SYNC_NAMES_LEN]; /* the synchronous_standby_names that was last requested */
     uint64_t wanted_ms;

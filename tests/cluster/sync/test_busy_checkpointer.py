@@ -1,5 +1,6 @@
 """An agent restarts beside a primary whose checkpointer is busy, so it cannot see that the checkpointer has read
-synchronous_standby_names. It keeps the successors only if a waiting commit proves that (S5, L28)."""
+synchronous_standby_names. It keeps the successors only if a waiting commit proves that, and if the server has not
+reloaded in its absence (S5, L28)."""
 
 import contextlib
 import os
@@ -9,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from lab.features.configuration import configure
 from lab.features.synchronous import names, wait_standbys
 from lab.host import init_cluster
 from lab.processes import freeze, thaw, wait_for
@@ -17,6 +19,7 @@ from lab.story import with_long_lease
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="strace needs root")
 
 CHECKPOINTER = "select wait_event from pg_stat_activity where backend_type = 'checkpointer'"
+RECORD = r"Quorum \d of|status assigned to \[.*\]"
 
 
 @contextlib.contextmanager
@@ -39,8 +42,15 @@ def set_names(primary, statement, done):
     wait_for(lambda: done(names(primary)), "the reload")
 
 
-@pytest.mark.parametrize("story, quorum", [("untouched", 1), ("emptied", 2)])
-def test_a_restarted_agent_needs_a_waiting_commit(make_cluster, story, quorum):
+def waiting_commit(primary, pool):
+    commit = pool.submit(primary.sql, "insert into t values (1)")
+    waiting = "select count(*) from pg_stat_activity where wait_event = 'SyncRep'"
+    wait_for(lambda: primary.value(waiting), "the commit to wait")
+    return commit
+
+
+@pytest.mark.parametrize("story", ["untouched", "reset"])
+def test_a_restarted_agent_keeps_successors_unless_it_missed_a_reload(make_cluster, story):
     cluster = with_long_lease(init_cluster(make_cluster))
     primary = cluster.settle()
     standbys = wait_standbys(cluster, 2, quorum=1)
@@ -49,16 +59,31 @@ def test_a_restarted_agent_needs_a_waiting_commit(make_cluster, story, quorum):
         receivers = freeze(lambda: [pid for standby in standbys for pid in standby.backends("walreceiver")])
         try:
             primary.kill_agent()
-            commit = pool.submit(primary.sql, "insert into t values (1)")
-            wait_for(lambda: primary.value("select count(*) from pg_stat_activity where wait_event = 'SyncRep'"),
-                     "the commit to wait")
-            if story == "emptied":
+            commit = waiting_commit(primary, pool)
+            if story == "reset":
                 set_names(primary, "set synchronous_standby_names = ''", lambda value: value == "")
                 commit.result()  # on no standby
-            with endless_checkpoint(primary, pool):
                 set_names(primary, "reset synchronous_standby_names", lambda value: value.startswith("ANY 1"))
+                wait_for(lambda: primary.value(CHECKPOINTER) == "CheckpointerMain", "an idle checkpointer")
+                waiting_commit(primary, pool)
+            with endless_checkpoint(primary, pool):
                 primary.start()
-                proposal = wait_for(lambda: re.search(r"Quorum (\d) of", primary.log()), "the new agent's record")
-                assert int(proposal[1]) == quorum
+                proposal = wait_for(lambda: re.search(RECORD, primary.log()), "the new agent's record")
+                assert proposal[0] == ("Quorum 1 of" if story == "untouched" else "status assigned to []")
         finally:
             thaw(receivers)
+
+
+def test_a_restarted_agent_needs_a_waiting_commit(make_cluster):
+    cluster = with_long_lease(init_cluster(make_cluster))
+    primary = cluster.settle()
+    configure(cluster, "-s", "synchronous_mode=false")
+    wait_for(lambda: names(primary) == "", "asynchronous replication")
+    primary.sql("checkpoint")  # so the checkpointer has loaded that
+    with ThreadPoolExecutor() as pool, endless_checkpoint(primary, pool):
+        configure(cluster, "-s", "synchronous_mode=quorum")
+        wait_for(lambda: names(primary).startswith("ANY"), "a value that the checkpointer has not loaded")
+        primary.kill_agent()
+        primary.start()
+        outcome = wait_for(lambda: re.search("no_successor lasts|Quorum 1 of", primary.log()), "an alarm or a record")
+        assert outcome[0] == "no_successor lasts"

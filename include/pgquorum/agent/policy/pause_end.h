@@ -4,8 +4,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* In a pause the operator may start a primary by hand, and the agent notices that only at its next inspection. A release
- * of the lock says nothing about such a server.
+/* In a pause the operator may start a primary by hand, and the agent notices that only at its next inspection. A
+ * release of the lock says nothing about such a server.
  *
  * S264: after a pause without a primary, a member whose PostgreSQL seems stopped inspects its data directory first. It
  * reports the pause until it has, and until a primary that it has found has the lock. Nobody is elected meanwhile. */

@@ -444,9 +444,9 @@ void settings_status_read(struct pg *pg)
 {
     struct settings *settings = &pg->settings;
     uint64_t loaded_us = monitor_number(pg, COL_LOADED_US);
-    bool reloaded = settings->loaded_us != 0 && settings->loaded_us != loaded_us;
+    bool reloaded = pg->facts.reload_us != 0 && pg->facts.reload_us != loaded_us;
 
-    settings->loaded_us = loaded_us;
+    pg->facts.reload_us = loaded_us;
     if (reloaded && !pg->closing && !uv_is_active((const uv_handle_t *)&settings->timer))
         uv_timer_start(&settings->timer, pending_timer_cb, PENDING_MS, 0);
 }
@@ -567,7 +567,7 @@ void settings_server_started(struct pg *pg)
 
 void settings_server_gone(struct pg *pg)
 {
-    pg->settings.loaded_us = 0;
+    pg->facts.reload_us = 0;
     pg->facts.pending_restart = false;
     text_replace(&pg->facts.pending_restart_reason, NULL);
 }

@@ -27,7 +27,6 @@ struct settings {
     bool pending_changed; /* the server must be asked again which settings need a restart */
     bool reload_forced;   /* reload although nothing changed (adoption, SIGHUP) */
     uv_timer_t timer;     /* pending restarts are asked for a while after a reload */
-    uint64_t loaded_us;   /* pg_conf_load_time() in the last status; 0 none */
     struct sql *sql;
     uint64_t warned_hash;
     struct own_files own_files;

@@ -262,6 +262,10 @@ static void test_it_does_not_wait_for_the_former_primary_beside_a_close_standby(
     s.v.cluster.request_due = true;
     (void)expected_after(0);
     assert_int_equal(expected.returning_id, 0);
+
+    strcpy(n3->replicatefrom, "n2"); /* it will not stream from the new primary */
+    (void)expected_after(0);
+    assert_int_equal(expected.returning_id, n2->id);
 }
 
 static void test_a_restarted_agent_goes_on_waiting(void **state)

@@ -81,6 +81,11 @@ static bool has_lasting_obstacle(const struct ha_peer *p)
     return (p->obstacles & lasting) != 0;
 }
 
+static bool follows_another(const struct ha_view *v, const struct ha_peer *p)
+{
+    return p->replicatefrom[0] != '\0' && strcmp(p->replicatefrom, v->name) != 0;
+}
+
 /* While the primary opens, a standby may be restarting to follow it, or withhold itself until it is compared
  * (fork_gate.h). Later those would mean that it leaves, unless it is still on an older timeline or has just left that:
  * the last comparison comes only when it has got past the fork. */
@@ -94,7 +99,7 @@ bool expected_may_follow(const struct expected *e, const struct ha_view *v, cons
         return true;
     if (!is_heard(v, p) || p->nostream || has_lasting_obstacle(p) || ha_peer_outdated(v, p))
         return false;
-    if (p->replicatefrom[0] != '\0' && strcmp(p->replicatefrom, v->name) != 0)
+    if (follows_another(v, p))
         return false;
     if (p->sync_usable || (is_returning(e, p) && was_synchronous && !p->running))
         return true;
@@ -170,7 +175,9 @@ static bool has_lease_expired(const struct expected *e, const struct ha_view *v)
 /* One outside the set counts only if it can confirm the first commits in time. */
 static bool will_confirm(const struct ha_view *v, const struct ha_peer *p)
 {
-    return p->sync_usable && (p->in_sync || wal_catch_up_ms(p, v->lock.release_lsn) < EXPECTED_FOLLOW_MS);
+    if (!p->sync_usable || follows_another(v, p))
+        return false;
+    return p->in_sync || wal_catch_up_ms(p, v->lock.release_lsn) < EXPECTED_FOLLOW_MS;
 }
 
 /* The former primary of a switchover, if no other standby will confirm commits; else 0. */

@@ -100,12 +100,13 @@ static bool is_unproven_and_behind(const struct sim *s, const struct sim_node *l
     return uncertain > 0 && certain <= sim_check_set(s)->quorum;
 }
 
-/* Its agent may not know that yet, if the primary was lost before their comparison had ended. */
+/* A rewind has ended when its data is consistent. The agent may not know of the need yet, if the primary was lost
+ * before their comparison had ended. */
 static bool needs_rewind(const struct sim_node *n, const struct sim_node *lost)
 {
     uint32_t obstacles = agent_self(n->agent)->obstacles;
 
-    if ((obstacles & OBSTACLE_BIT(OBSTACLE_DIVERGED)) != 0)
+    if ((obstacles & OBSTACLE_BIT(OBSTACLE_DIVERGED)) != 0 || sim_pg_end(&n->pg) < n->pg.data.consistent_lsn)
         return true;
     return (obstacles & OBSTACLE_BIT(OBSTACLE_UNCOMPARED)) != 0 &&
            !sim_wal_has(&n->sim->wals, lost->pg.data.wal, n->pg.data.wal);

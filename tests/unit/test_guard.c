@@ -303,6 +303,7 @@ static void body_short(struct fixture *f, struct guard *g)
 
 static void body_long(struct fixture *f, struct guard *g)
 {
+    guard_note_reload(g, 11);
     guard_note_epoch(g, 7);
     name_postmaster(f, g);
     arm_in(g, 3600 * 1000);
@@ -484,6 +485,7 @@ static void assert_facts_equal(const struct guard_facts *a, const struct guard_f
     assert_int_equal(a->postmaster_pid, b->postmaster_pid);
     assert_int_equal(a->postmaster_start, b->postmaster_start);
     assert_int_equal(a->fired, b->fired);
+    assert_int_equal(a->reload_us, b->reload_us);
 }
 
 static void new_agent_adopts(void **state)
@@ -497,6 +499,7 @@ static void new_agent_adopts(void **state)
     guard = f->board->guard_pid;
     first = f->board->facts;
     assert_int_equal(first.epoch, 7);
+    assert_int_equal(first.reload_us, 11);
     assert_false(first.released);
     agent_kill(agent);
 

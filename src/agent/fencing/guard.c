@@ -447,7 +447,7 @@ void guard_facts(const struct guard *g, struct guard_facts *ret)
         .quit_ms = slot.quit_ms,
         .postmaster_pid = (int)slot.postmaster_pid,
         .postmaster_start = slot.postmaster_start,
-        .reload_us = atomic_load(&g->page->reload_us),
+        .reload_us = slot.reload_us,
         .vip = slot.vip,
         .fired = slot.period != 0 &&
                  atomic_load_explicit(&g->page->fired_period, memory_order_acquire) == slot.period,
@@ -475,7 +475,11 @@ void guard_note_released(struct guard *g)
 
 void guard_note_reload(struct guard *g, uint64_t reload_us)
 {
-    atomic_store(&g->page->reload_us, reload_us);
+    struct guard_slot slot;
+
+    guard_page_read(g->page, &slot);
+    slot.reload_us = reload_us;
+    guard_publish(g, &slot, false);
 }
 
 static void path_copy(char ret[GUARD_PATH_LEN], const char *path)

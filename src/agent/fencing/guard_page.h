@@ -16,7 +16,7 @@
 static_assert(ATOMIC_LLONG_LOCK_FREE == 2, "the shared memory needs lock-free 64-bit atomics");
 
 enum {
-    GUARD_LAYOUT = 4, /* grows when struct guard_slot or a message changes */
+    GUARD_LAYOUT = 5, /* grows when struct guard_slot or a message changes */
     GUARD_BUILD_ID_LEN = 20,
     GUARD_PAGE_LEN = 8192,
 };
@@ -32,6 +32,7 @@ struct guard_slot {
     uint64_t unenforced; /* layout 2 */
     struct guard_inode data_inode; /* layout 3 */
     struct vip_claim vip;          /* layout 4 */
+    uint64_t reload_us;            /* layout 5 */
 };
 enum { GUARD_SLOT_WORDS = sizeof(struct guard_slot) / sizeof(uint64_t) };
 static_assert(sizeof(struct guard_slot) % sizeof(uint64_t) == 0, "a slot is whole words");
@@ -43,7 +44,6 @@ struct guard_page {
     /* Written by the threads of the virtual IP in both processes; as in struct vip_moment. */
     _Atomic uint64_t vip_expires_ms, vip_yielded;
     _Atomic uint64_t vip_guard_errno; /* by the guard: why its thread has not started, 0 no failure */
-    _Atomic uint64_t reload_us;       /* by the agent, for the next one; as in struct guard_facts */
 };
 static_assert(sizeof(struct guard_page) <= GUARD_PAGE_LEN, "the page holds both slots");
 

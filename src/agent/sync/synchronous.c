@@ -224,15 +224,19 @@ static void view_link(const struct ha_view *v, struct sync_view *s)
 }
 
 /* A reload that no agent has seen counts as a lapse, because another value may have been in use before it. A backend
- * reloads after the postmaster, whose time a new connection shows. So only a later time is news. */
+ * reloads after the postmaster, whose time a new connection shows. So only a later time is news.
+ *
+ * An agent of 0.7.0 has noted no time. Outside a pause it cannot have been away for longer than its lease, and a doubt
+ * would leave every upgrade without a successor. */
 static void observe_reload(struct agent *a, const struct ha_view *v)
 {
     struct agent_sync *sync = &a->sync;
     uint64_t reload_us = v->pg->reload_us, known_us = v->page.reload_us;
+    bool unseen = known_us != 0 ? reload_us > known_us : v->page.unenforced != 0;
 
     if (reload_us == 0)
         return;
-    sync->lapses += !sync->reload_seen && !v->pg->recovery && v->pg->adopted && known_us != 0 && reload_us > known_us;
+    sync->lapses += !sync->reload_seen && !v->pg->recovery && v->pg->adopted && unseen;
     sync->reload_seen = true;
     if (sync->lapses == sync->published_lapses && reload_us != known_us)
         a->cfg.guard.note_reload(a->cfg.guard.ctx, reload_us);

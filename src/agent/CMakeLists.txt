@@ -233,6 +233,7 @@ add_library(agent STATIC
   postgres/ops/detach.c
   postgres/ops/on_disk.c
   postgres/ops/initdb.c
+  postgres/ops/own_log.c
   postgres/ops/post_bootstrap.c
   postgres/ops/method.c
   postgres/ops/clone.c

@@ -114,10 +114,9 @@ def test_init_and_join(site, deb):
 
 def test_a_stopped_server_is_adopted(site, deb):
     (host,) = rpm_hosts(site, deb, 1)
-    (warning,) = set_up(host, f"init --ignore-callers --adopt {DATA}")["warnings"]
-    assert warning.startswith("logging_collector changes to off")
+    assert set_up(host, f"init --ignore-callers --adopt {DATA}")["warnings"] == []
     assert not host.succeeds("systemctl is-enabled postgresql-15")
-    assert host.sql("show logging_collector") == "off"
+    assert host.sql("show logging_collector") == "on"
 
 
 def test_a_service_on_another_port_is_left_alone(site, deb):

@@ -163,6 +163,7 @@ def test_one_module_makes_the_blocking_logins():
 def test_one_function_deletes_data():
     """Any other file may remove only these directories, which its own process or job has made for its working files."""
     scratch = {
+        "agent/postgres/ops/own_log.c": {"copied_log"},  # the source's log, which a rejoin has copied
         "cli/database/tool.c": {"nested_path(top, depth, path)", "top"},  # an import's dump
         "cli/setup/from_backup.c": {"r->home"},
         "jobs/backup/copy.c": {"path"},  # copy_remove_scratch() itself
@@ -181,7 +182,7 @@ def test_one_function_deletes_data():
     assert [source for source, text in texts.items() if re.search(r'\bnftw\(|"(/bin/)?rm[" ]|AT_REMOVEDIR', text)] == []
     assert {source for source, text in texts.items() if "rmdir(" in text and re.search("opendir|fts_open", text)} == {
         "os/fs.c", "pgdata/files/neighbours.c", "pgdata/files/salvage_files.c", "pgdata/wal/backlog_files.c",
-        "agent/postgres/slots/slots_copy.c", "jobs/backup/copy_restore.c"}
+        "agent/postgres/ops/own_log.c", "agent/postgres/slots/slots_copy.c", "jobs/backup/copy_restore.c"}
 
 
 def test_one_table_names_the_neighbours():

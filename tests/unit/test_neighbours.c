@@ -133,6 +133,7 @@ static void each_row_yields_only_to_its_proofs(void **state)
         {DATA ".pgquorum-empty", 0, false},
         {DATA ".pgquorum-unfinished-wal", 0, false},
         {DATA ".pgquorum-reserve", 0, false},
+        {DATA ".pgquorum-log", 0, false},
         {DATA, PROOF_MARKED | PROOF_DISABLED, true},
         {DATA "/pg_tblspc/16400/PG_15_202209061", PROOF_DISABLED | PROOF_UNUSED, false},
         {DATA "/pg_wal/archive_status", PROOF_UNUSED, true},

@@ -186,24 +186,6 @@ static void enable_replication(struct adoption *a)
         setup_warn(a->s, "wal_log_hints changes to on, for pg_rewind");
 }
 
-/* A rejoin replaces the files in the data directory with the primary's, including the log of a failure. */
-static void keep_own_log(struct adoption *a)
-{
-    const char *directory = setting(a, "log_directory", "log");
-    bool is_inside = directory[0] == '/' ? path_is_within(directory, a->s->data_dir) : !starts_with(directory, "..");
-
-    if (!setting_is_on(a, "logging_collector") || !is_inside)
-        return;
-    if (existing_pins(a->s, "logging_collector")) {
-        setup_warn(a->s, "a rejoin will replace this member's log with the primary's. To keep it, set log_directory to "
-                         "a directory outside the data directory");
-        return;
-    }
-    json_object_set_new(section_at(a->dynamic, "parameters"), "logging_collector", json_string("off"));
-    setup_warn(a->s, "logging_collector changes to off, because a rejoin replaces a log in the data directory. Read "
-                     "the log with `pgquorum logs`, or turn it on again with a log_directory elsewhere");
-}
-
 /* Keeps the server's existing replication slots and synchronous standbys working. */
 static void keep_consumers(struct adoption *a)
 {
@@ -337,7 +319,6 @@ static int describe(struct adoption *a)
     json_object_update(a->settings, json_object_get(a->facts, "command_line"));
     copy_parameters(a);
     enable_replication(a);
-    keep_own_log(a);
     keep_consumers(a);
     describe_host(a);
     choose_tls(a);

@@ -396,7 +396,7 @@ json_t *defaults_new_cluster(struct setup *s, uint64_t memory_mb)
     parameters = section_at(description, "config.bootstrap.dcs.postgresql.parameters");
     json_object_set_new(parameters, "password_encryption", json_string(INIT_METHOD));
     json_object_set_new(parameters, "log_line_prefix", json_string("%m [%p] %q%e %u@%d "));
-    /* RPM packages log into the data directory, where a rejoin replaces the files with the primary's. */
+    /* RPM packages log into the data directory, where every backup and rejoin would copy the log along. */
     json_object_set_new(parameters, "logging_collector", json_string("off"));
     json_object_set_new(parameters, "lc_messages", json_string("C")); /* the agent reads the server's messages */
     json_object_set_new(section_at(description, "config.bootstrap.dcs"), "alarm_failing_after", json_integer(120));

@@ -1,5 +1,6 @@
 #include "tree.h"
 
+#include "pgdata/files/neighbours.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/text.h"
@@ -14,10 +15,6 @@
 enum { PAGE_LEN = 8192,
        PAGE_HEADER_LEN = 24 };
 
-static const char *const made_anew[] = {
-    "PG_VERSION", "base", "global", "pg_commit_ts", "pg_dynshmem", "pg_logical", "pg_multixact",
-    "pg_notify", "pg_replslot", "pg_serial", "pg_snapshots", "pg_stat", "pg_stat_tmp", "pg_subtrans",
-    "pg_tblspc", "pg_twophase", "pg_wal", "pg_xact", NULL};
 /* These describe the old server or its past. A converted standby has the primary's pg_control, so with its old record
  * of provenance it would pass for one that was promoted by hand. */
 static const char *const left_behind[] = {
@@ -41,12 +38,12 @@ bool tree_is_tablespace(const char *path)
 
 bool tree_is_postgres(const char *path)
 {
-    return begins_with_one_of(path, made_anew) && strstr(path, "/.") == NULL && strstr(path, "//") == NULL;
+    return begins_with_one_of(path, postgres_entries) && strstr(path, "/.") == NULL && strstr(path, "//") == NULL;
 }
 
 bool tree_is_carried(const char *path)
 {
-    return !begins_with_one_of(path, made_anew) && !begins_with_one_of(path, left_behind);
+    return !begins_with_one_of(path, postgres_entries) && !begins_with_one_of(path, left_behind);
 }
 
 /* ---- walking ---- */

@@ -59,6 +59,8 @@ const struct neighbour neighbours[NEIGHBOUR_KINDS] = {
                           0, NOT_SHOWN, .moved_by_reset = true},
     [NEIGHBOUR_RESERVE] = {".pgquorum-reserve", "", "the disk's reserve", "`reserve` or `reset`",
                            0, NOT_SHOWN, .moved_by_reset = true},
+    [NEIGHBOUR_LOG] = {".pgquorum-log", "", "PostgreSQL's log, during a rejoin", "the next start, if it is empty",
+                       0, NOT_SHOWN, .moved_by_reset = true},
 
     /* The data directory and its parts. */
     [NEIGHBOUR_DATA] = {"", "", "the member's data", "a base backup or a bootstrap",
@@ -82,6 +84,11 @@ const struct neighbour neighbours[NEIGHBOUR_KINDS] = {
     [NEIGHBOUR_UNLINKED_WAL] = {NULL, "*", "WAL or other files", "the work whose marker file names it",
                                 PROOF_CLAIMED | PROOF_LINKED, NOT_SHOWN, .only_emptied = true},
 };
+
+const char *const postgres_entries[] = {
+    "PG_VERSION", "base", "global", "pg_commit_ts", "pg_dynshmem", "pg_logical", "pg_multixact",
+    "pg_notify", "pg_replslot", "pg_serial", "pg_snapshots", "pg_stat", "pg_stat_tmp", "pg_subtrans",
+    "pg_tblspc", "pg_twophase", "pg_wal", "pg_xact", NULL};
 
 char *neighbour_path(char ret[PG_PATH_LEN], const char *data_dir, enum neighbour_kind kind)
 {

@@ -24,6 +24,7 @@ enum neighbour_kind {
     NEIGHBOUR_PARKED,
     NEIGHBOUR_MARKER,
     NEIGHBOUR_RESERVE,
+    NEIGHBOUR_LOG,
     NEIGHBOUR_DATA,
     NEIGHBOUR_TABLESPACE,
     NEIGHBOUR_WAL_STATUS,
@@ -61,6 +62,8 @@ struct neighbour {
 };
 
 extern const struct neighbour neighbours[NEIGHBOUR_KINDS];
+/* The entries of the data directory that hold the database; ends with NULL. */
+extern const char *const postgres_entries[];
 
 /* Returns `ret`. The caller appends the number of a kind that has one. */
 char *neighbour_path(char ret[PG_PATH_LEN], const char *data_dir, enum neighbour_kind kind);

@@ -14,6 +14,7 @@
 #include "agent/postgres/ops/method.h"
 #include "agent/postgres/ops/old_data.h"
 #include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/ops/own_log.h"
 #include "agent/postgres/ops/stop.h"
 #include "agent/postgres/ops/sync_copy.h"
 #include "agent/postgres/ops/tablespaces.h"
@@ -588,6 +589,14 @@ static void count_reinit(struct pg *pg, op_next next)
     op_files(pg, files, next);
 }
 
+static void keep_own_log(struct pg *pg, op_next next)
+{
+    if (has_old_data(pg))
+        seq_own_log_aside(pg, next);
+    else
+        next(pg, 0);
+}
+
 static void find_wal_link(struct pg *pg, op_next next)
 {
     if (pg->op.order.reinits.count != 0) /* it is counted now */
@@ -691,8 +700,8 @@ void order_clone(struct pg *pg)
     static const op_step steps[] = {
         seq_version, /* the binaries may have been upgraded since the last inspection */
         record_programs, check_programs, check_old_data, check_tablespaces, check_login, seq_keep_files, stop_server,
-        seq_backlog_replace, count_reinit, find_wal_link, seq_discard, clone_prepare, seq_end_lost_upgrade,
-        choose_programs, NULL};
+        seq_backlog_replace, count_reinit, find_wal_link, seq_discard, keep_own_log, clone_prepare,
+        seq_end_lost_upgrade, choose_programs, NULL};
 
     if (has_old_data(pg) && !pg->op.order.may_replace) {
         op_fail(pg, ERR_EXISTS, "the data directory holds data that may not be replaced");

@@ -12,6 +12,7 @@
 #include "agent/postgres/ops/discard.h"
 #include "agent/postgres/ops/keep_files.h"
 #include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/ops/own_log.h"
 #include "agent/postgres/ops/recover.h"
 #include "agent/postgres/ops/repair.h"
 #include "agent/postgres/ops/rewind_check.h"
@@ -404,7 +405,8 @@ static void check(struct pg *pg, op_next next)
 /* From here on every exit leads through rewind_end(). */
 static void rewind_prepare(struct pg *pg, int err)
 {
-    static const op_step steps[] = {check, seq_count_discarded, seq_repair, seq_recover, seq_keep_files, NULL};
+    static const op_step steps[] = {seq_own_log_aside, check, seq_count_discarded, seq_repair,
+                                    seq_recover, seq_keep_files, NULL};
 
     blame_full_disk(pg, err);
     if (!op_return_if_error(pg, err))

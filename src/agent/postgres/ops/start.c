@@ -2,6 +2,7 @@
 
 #include "start.h"
 #include "agent/postgres/ops/on_disk.h"
+#include "agent/postgres/ops/own_log.h"
 #include "agent/postgres/ops/provenance_sync.h"
 #include "agent/postgres/ops/repair.h"
 #include "agent/postgres/ops/tablespace_check.h"
@@ -250,10 +251,10 @@ static void start_refused(struct pg *pg, int err)
 void seq_start(struct pg *pg, bool standby, op_next after)
 {
     static const op_step for_primary[] = {
-        seq_tablespace_check, seq_repair, seq_start_log, seq_control, find_backlog,
+        seq_tablespace_check, seq_own_log_back, seq_repair, seq_start_log, seq_control, find_backlog,
         seq_keep_positions, seq_provenance_synced, NULL};
     static const op_step for_standby[] = {
-        seq_tablespace_check, seq_repair, seq_start_log, seq_control, /* for the primary's limits */
+        seq_tablespace_check, seq_own_log_back, seq_repair, seq_start_log, seq_control, /* for the primary's limits */
         keep_backlog, seq_included_restore_command, seq_fetch_history, seq_copy_slots, NULL};
     struct start *start = op_enter(pg, &sequence, after);
 

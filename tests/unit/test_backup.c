@@ -1407,6 +1407,14 @@ static void test_findings(void **scene)
 
     t->state.config.json = (char[]){CONFIG};
     has(t, 0, 0, "");
+    assert_false(expect(t, "backup_missing", "", FINDING_RISK, "/r")->planned);
+    *proof = (struct state_procedure){.kind = PROCEDURE_BACKUP, .state = PROCEDURE_FAILED};
+    proof->changed_us = t->f.view.wall_us;
+    t->state.procedures.nr = 1;
+    assert_false(expect(t, "backup_missing", "", FINDING_RISK, "/r")->planned);
+    proof->state = PROCEDURE_SUCCEEDED;
+    assert_true(expect(t, "backup_missing", "", FINDING_RISK, "/r")->planned);
+    t->state.procedures.nr = 0;
     lasts(t, 60);
     expect(t, "backup_missing", "", FINDING_WRONG, "/r");
     has(t, 1, 47, ", \"size\": 100000000000, \"free\": 20000000000, \"full_bytes\": 5");

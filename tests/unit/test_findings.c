@@ -298,6 +298,21 @@ static void the_start_after_a_restore_is_not_wrong(void **state)
     expect(t, "no_primary", "", FINDING_WRONG, "the summary");
 }
 
+static void the_keeper_is_not_told_to_stream(void **state)
+{
+    struct judge_scene *t = *state;
+    struct slot_status slot = {.name = "n1", .condition = SLOT_GIVEN_UP};
+
+    t->s[0].slots = &slot;
+    t->s[0].slots_nr = 1;
+    lasts(t, 6);
+    expect(t, "slot_given_up", "n1", FINDING_RISK, "");
+    t->state.transition = (struct state_transition){.phase = TRANSITION_TRIAL, .keeper = "n1", .worker = "n0"};
+    expect_none(t, "slot_given_up");
+    t->s[0].slots = NULL;
+    t->s[0].slots_nr = 0;
+}
+
 static void crash_is_wrong_at_once(void **state)
 {
     struct judge_scene *t = *state;
@@ -628,6 +643,7 @@ int main(void)
         JUDGE_TEST(a_new_agent_of_the_leader_is_not_wrong_while_the_lease_lasts),
         JUDGE_TEST(a_server_that_a_new_agent_adopts_is_not_wrong),
         JUDGE_TEST(the_start_after_a_restore_is_not_wrong),
+        JUDGE_TEST(the_keeper_is_not_told_to_stream),
         JUDGE_TEST(crash_is_wrong_at_once),
         JUDGE_TEST(restart_of_the_only_successor),
         JUDGE_TEST(long_clone_is_not_wrong),

@@ -44,6 +44,14 @@ static bool primary_moves(const struct judge_input *in)
     return timestamp_parse(member_text(change, "time"), &(struct timestamp){0}, &us) && is_recent(in, (uint64_t)us);
 }
 
+/* The members read the repository again only after the procedure that has taken a backup. */
+static bool procedure_is_recent(const struct judge_input *in)
+{
+    return state_running_procedure(&in->state->procedures) != NULL ||
+           ANY_OF(in->state->procedures.list, in->state->procedures.nr, p,
+                  p->state == PROCEDURE_SUCCEEDED && is_recent(in, p->changed_us));
+}
+
 static bool has_just_started(const struct judge_input *in, const struct forecast_member *m)
 {
     return judge_present(m) && is_recent(in, m->shown.status->agent_started_us);
@@ -63,7 +71,7 @@ static bool is_bootstrapping(const struct judge_input *in)
 bool judge_is_planned(const struct judge_input *in, const struct finding *f)
 {
     if (same_text(f->code, "backup_missing")) /* the first backup is being taken */
-        return f->in_grace && state_running_procedure(&in->state->procedures) != NULL;
+        return f->in_grace && procedure_is_recent(in);
     if (same_text(f->code, "pending_restart"))
         return judge_procedure_interrupts(in);
     if (!text_listed(effects, f->code))

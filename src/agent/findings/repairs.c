@@ -11,6 +11,7 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/state_procedures.h"
+#include "pgquorum/raft/state_transition.h"
 #include "pgquorum/raft/status.h"
 
 #include <inttypes.h>
@@ -103,7 +104,9 @@ void judge_repairs(struct judgement *j, const struct judge_input *in, const stru
         return;
     EACH_MEMBER(in, owner)
     {
-        judge_given_up(j, m, owner);
+        /* The keeper of a restore or upgrade must not stream, and a base backup would destroy what it keeps. */
+        if (!transition_sets_aside(&in->state->transition, owner->shown.name))
+            judge_given_up(j, m, owner);
     }
 }
 

@@ -4,6 +4,7 @@
 
 #include "cli/internal.h"
 #include "cli/setup/private.h"
+#include "jobs/common/pgbackrest.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/scoped.h"
@@ -32,12 +33,13 @@ void closed_inbound(struct closed_ports *closed, const char *member, enum join_p
     closed->inbound[port] = true;
 }
 
-/* It opens all of a member's ports, since a port that answers now may only have been opened until the next boot. */
+/* It opens all of a member's ports, since a port that answers now may only have been opened until the next boot.
+ * That includes the port for backups, which are the next step after `join`. */
 void join_firewall_advice(const struct setup *setup, struct buf *out)
 {
     static const char *const firewalld[] = {"firewall-cmd", "--state", NULL}, *const ufw[] = {"ufw", "status", NULL};
-    const int ports[] = {setup->raft_port, setup->api_port, setup->port};
-    size_t ports_nr = setup->witness ? 2 : 3;
+    const int ports[] = {setup->raft_port, setup->api_port, pgbackrest_port(setup->raft_port), setup->port};
+    size_t ports_nr = setup->witness ? 3 : 4;
     buf_auto status = {0};
 
     if (program_succeeds(setup, firewalld, false)) {

@@ -22,8 +22,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { PORT_OFFSET = 8432 - 7008, /* from Raft's default port to pgBackRest's */
-       POLL_MS = 20,
+enum { POLL_MS = 20,
        REPEAT_MS = 60000 };
 
 json_t *job_endpoint(const struct backup_job *job, const char *name)
@@ -34,8 +33,7 @@ json_t *job_endpoint(const struct backup_job *job, const char *name)
 
     if (config_split_address(member_text(member, "address"), 0, host, sizeof(host), &port) != 0)
         return NULL;
-    return json_pack("{s:s, s:o}", "host", host, "port",
-                     json_sprintf("%d", port + PORT_OFFSET <= UINT16_MAX ? port + PORT_OFFSET : port - PORT_OFFSET));
+    return json_pack("{s:s, s:o}", "host", host, "port", json_sprintf("%d", pgbackrest_port(port)));
 }
 
 /* The file's first line names the host for which the certificate was issued. PEM allows text there. Only members see

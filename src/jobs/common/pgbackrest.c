@@ -524,3 +524,10 @@ bool pgbackrest_can_read(const struct pgbackrest *b)
 
     return info != NULL;
 }
+
+int pgbackrest_port(int raft_port)
+{
+    enum { OFFSET = 8432 - 7008 }; /* from Raft's default port to pgBackRest's */
+
+    return raft_port + OFFSET <= UINT16_MAX ? raft_port + OFFSET : raft_port - OFFSET;
+}

@@ -15,6 +15,9 @@ enum { PGBACKREST_OTHER_DATABASE = 28, /* status of stanza-create */
 #define PGBACKREST_HTTP_ERROR "HTTP request failed with " /* in a message, if an S3 server has answered */
 #define PGBACKREST_NOT_ARCHIVED "was not archived before" /* in a message, if a wait for the archive has failed */
 
+/* The port of a member's TLS server. */
+int pgbackrest_port(int raft_port);
+
 struct pgbackrest { /* starts zeroed */
     char config[PG_PATH_LEN], stanza[NAME_LEN];
     /* Optional: */

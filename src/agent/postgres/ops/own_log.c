@@ -1,6 +1,6 @@
 /* A rewind or base backup replaces a log in the data directory with the source's. On a former primary, that log is the
- * record of why it failed. So its directory is renamed into NEIGHBOUR_LOG first, and renamed back before the next start,
- * in place of the source's. That directory is the only state, so any step can be interrupted. */
+ * record of why it failed. So its directory is renamed into NEIGHBOUR_LOG first, and renamed back before the next
+ * start, in place of the source's. That directory is the only state, so any step can be interrupted. */
 
 #include "own_log.h"
 
@@ -19,7 +19,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* The disk holds both logs until the start. Ours may take this fraction of the free space, since the copy matters more. */
+/* The disk holds both logs until the start. The copy matters more, so ours may take only a part of the free space. */
 enum { FREE_SPACE_DIVISOR = 10 };
 
 struct own_log_task {
@@ -81,7 +81,7 @@ static int remove_copied_log(struct job *job, const char *copied_log)
     return file_unlink(job, copied_log);
 }
 
-/* Data with a backup_label has not run since it was copied, so its log is the source's. Any other log is not replaced. */
+/* Data with a backup_label has not run since it was copied, so its log is the source's. Any other log stays. */
 static void back_run(struct job *job)
 {
     const char *data_dir = ((struct own_log_task *)(void *)job)->data_dir;
@@ -125,8 +125,8 @@ static void go_on(struct pg *pg)
 static void aside_ended(struct pg *pg, int err)
 {
     if (err != 0 && pg->op.abort_err == 0) {
-        log_warning(pg->cfg.log, "cannot keep PostgreSQL's log through the rejoin: %s; set log_directory to a directory "
-                                 "outside the data directory",
+        log_warning(pg->cfg.log, "cannot keep PostgreSQL's log through the rejoin: %s; set log_directory to a "
+                                 "directory outside the data directory",
                     pg->op.result.errmsg);
     }
     go_on(pg);
@@ -135,8 +135,8 @@ static void aside_ended(struct pg *pg, int err)
 static void back_ended(struct pg *pg, int err)
 {
     if (err != 0 && pg->op.abort_err == 0) {
-        log_warning(pg->cfg.log, "PostgreSQL's log from before a rejoin stays beside the data directory; remove it when "
-                                 "you have read it: %s",
+        log_warning(pg->cfg.log, "PostgreSQL's log from before a rejoin stays beside the data directory; remove it "
+                                 "when you have read it: %s",
                     pg->op.result.errmsg);
     }
     go_on(pg);

@@ -166,6 +166,7 @@ def maintenance_window(reader, example):
     restarted = "cd /; sudo -u postgres psql -Atc 'show max_connections' | grep -x 110"
     wait_for(lambda: all(host.succeeds(restarted) for host in reader.hosts), "the restart of every member", 180)
     wait_for(lambda: all(host.unit("MainPID") not in (pid, "0") for host, pid in agents.items()), "new agents", 180)
+    reader.settle()  # the last agent has a process before it listens
     assert "Rolling restart complete" in standby.text("pgquorum procedure attach")
 
 

@@ -52,7 +52,8 @@ static void aside_run(struct job *job)
 
     if (!log_file_inside(data_dir, name))
         return;
-    has_directory = strchr(name, '/') != NULL;
+    /* A directory that only has the log somewhere below it could be a tablespace. */
+    has_directory = strchr(name, '/') != NULL && strchr(name, '/') == strrchr(name, '/');
     name[strcspn(name, "/")] = '\0';
     neighbour_path(aside, data_dir, NEIGHBOUR_LOG);
     if (has_file(aside, name)) /* from an earlier attempt, so the one in the data directory is the source's */

@@ -90,10 +90,11 @@ def check_often(cluster):
 
 
 def hold_backups(cluster):
-    """A backup then waits for its WAL, until the returned file is removed."""
+    """A backup then waits for its WAL, until the returned file is removed. The repository's check, on which the
+    schedule rests, pushes files too, and is not held."""
     (hold := Path(cluster.directory, "hold")).touch()
     for node in cluster.databases():
-        node.intercept(f'case "$*" in *archive-push*) while test -e {hold}; do sleep 0.1; done; esac')
+        node.intercept(f'case "$*" in *"archive-push pg_wal/"*) while test -e {hold}; do sleep 0.1; done; esac')
     return hold
 
 

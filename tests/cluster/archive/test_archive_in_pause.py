@@ -115,6 +115,10 @@ def test_a_standby_whose_replay_was_held_up_does_not_pass_the_fork(make_cluster)
     """A report delays its replay until after the failover. The archive has the lost primary's WAL beyond the fork."""
     cluster, old = start(make_cluster, "quorum")
     successor, reporting = cluster.standbys()
+    reporting.extra["tags"] = {"nosync": True}  # the agent would end the report on a standby that commits can wait for
+    reporting.write_config()
+    assert reporting.rest("/reload", "POST", {})[0] == 202
+    wait_for(lambda: old.value("show synchronous_standby_names") == f"ANY 1 ({successor.name})", "the synchronous set")
     old.sql("create table report (n int)")
     cluster.wait_caught_up()
     wait_for(lambda: reporting.value("select to_regclass('report') is not null"), "the table")

@@ -10,7 +10,7 @@ import threading
 import time
 from typing import Any
 
-INTERRUPTED = "unusable after an interrupted pg_rewind"
+INTERRUPTED = "unusable after an unfinished rewind"
 AUTOMATIC = re.compile(r"INFO: (.*): replacing the data directory with a base backup")
 LOST_IN_PAUSE = re.compile(r"not admitted to the cluster: (\S+) holds the lock .*--unfenced")
 # What pg_rewind reports when a fault takes away its source or its disk.

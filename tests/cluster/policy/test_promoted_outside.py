@@ -84,7 +84,7 @@ def test_a_rewind_fails_if_the_discarded_timeline_stays(make_cluster):
     promoted.sql("select pg_promote()")
     thaw(frozen)
     wait_for(lambda: "cannot remove the WAL that pg_rewind has discarded" in promoted.log(), "the rewind")
-    wait_for(lambda: promoted.postmaster() or "after an interrupted pg_rewind" in promoted.log(), "its outcome")
+    wait_for(lambda: promoted.postmaster() or "after an unfinished rewind" in promoted.log(), "its outcome")
     assert not promoted.postmaster()
 
 

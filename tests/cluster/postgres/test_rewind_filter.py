@@ -336,4 +336,5 @@ def test_a_member_that_cannot_become_consistent_is_not_rewound_again(make_cluste
         assert cluster.wait_primary(other_than=new) is third
     assert_rejoins(old, limit=240)
     assert "had not become consistent since its last rewind" in old.log()
+    assert "the last rewind could not be finished" in old.log()
     assert old.log().count("pg_rewind: connected to server") == 1

@@ -580,12 +580,18 @@ static void test_restart_decisions(void **state)
     assert_int_equal(restart_decide(&s.v, &o, &self, false, &plan), RESTART_DROP_STALE);
 }
 
-static bool gate_lets_stream(void)
+enum passage { HELD,
+               ANONYMOUS,
+               NAMED };
+
+static enum passage gate_passage(void)
 {
     struct pg_upstream upstream;
 
     fork_gate_advance(&s.v.fork_gate, &s.v, &(struct ha_event){.kind = EVENT_VIEW});
-    return ha_upstream(&s.v, &upstream) && upstream.name[0] != '\0';
+    if (!ha_upstream(&s.v, &upstream) || upstream.name[0] == '\0')
+        return HELD;
+    return upstream.anonymous ? ANONYMOUS : NAMED;
 }
 
 static void start_on_an_older_timeline(void)
@@ -597,35 +603,60 @@ static void start_on_an_older_timeline(void)
     s.pg.progress_ms = s.v.now_ms;
 }
 
+static void open_and_stream(void)
+{
+    s.pg.run = PG_RUN_UP;
+    s.pg.query_ms = s.v.now_ms;
+    s.pg.receiver_streaming = true;
+    s.pg.timeline = s.v.cluster.timeline;
+}
+
 /* If it has only stalled, its own WAL can still lead it past the fork. */
 static void test_fork_gate_and_a_standby_out_of_wal(void **state)
 {
+    struct ha_event comparison = {.kind = EVENT_BEGUN,
+                                  .operation = PG_ORDER_CHECK_DIVERGENCE,
+                                  .result = &(struct pg_result){.finding = PG_FOUND_SAME}};
+
     (void)state;
     start_on_an_older_timeline();
-    assert_false(gate_lets_stream());
+    assert_int_equal(gate_passage(), HELD);
     s.v.now_ms += 2000;
-    assert_true(gate_lets_stream());
+    assert_int_equal(gate_passage(), ANONYMOUS);
     s.pg.progress_ms = s.v.now_ms;
-    assert_false(gate_lets_stream());
+    assert_int_equal(gate_passage(), HELD);
+    open_and_stream();
+    assert_int_equal(gate_passage(), ANONYMOUS);
+    fork_gate_advance(&s.v.fork_gate, &s.v, &comparison);
+    comparison.kind = EVENT_SUCCEEDED;
+    fork_gate_advance(&s.v.fork_gate, &s.v, &comparison);
+    assert_int_equal(gate_passage(), NAMED);
+}
+
+/* Commits may be waiting for it. */
+static void test_fork_gate_and_an_adopted_standby(void **state)
+{
+    (void)state;
+    start_on_an_older_timeline();
+    open_and_stream();
+    s.v.fork_gate.phase = FORK_GATE_CLOSED;
+    s.v.fork_gate.closed_ms = s.v.now_ms;
+    assert_int_equal(gate_passage(), NAMED);
 }
 
 static void test_fork_gate_and_a_rewound_standby(void **state)
 {
-    struct ha_event rewound = {.kind = EVENT_SUCCEEDED, .operation = PG_ORDER_REWIND};
-
     (void)state;
     start_on_an_older_timeline();
-    fork_gate_advance(&s.v.fork_gate, &s.v, &rewound);
-    assert_true(gate_lets_stream());
-    s.v.sync.active = s.v.sync.member = true;
-    assert_false(gate_lets_stream());
-    s.v.sync.member = false;
+    s.pg.in_backup = true;
+    s.v.sync.active = s.v.sync.member = s.pg.sync_names_set = true;
+    assert_int_equal(gate_passage(), ANONYMOUS);
+    s.v.sync.active = s.v.sync.member = false; /* the owner's list may have a `*` */
+    assert_int_equal(gate_passage(), HELD);
+    s.pg.sync_names_set = false;
+    assert_int_equal(gate_passage(), ANONYMOUS);
     s.pg.run = PG_RUN_UP;
-    assert_false(gate_lets_stream());
-    s.pg.run = PG_RUN_STARTING;
-    assert_false(gate_lets_stream());
-    s.pg.control.valid = s.pg.in_backup = true; /* as a restarted agent finds it */
-    assert_true(gate_lets_stream());
+    assert_int_equal(gate_passage(), HELD);
 }
 
 int main(void)
@@ -648,6 +679,7 @@ int main(void)
         cmocka_unit_test(test_rejoin_forgets_obstacles),
         cmocka_unit_test(test_rejoin_ends_with_a_promotion),
         cmocka_unit_test_setup(test_fork_gate_and_a_standby_out_of_wal, as_standby),
+        cmocka_unit_test_setup(test_fork_gate_and_an_adopted_standby, as_standby),
         cmocka_unit_test_setup(test_fork_gate_and_a_rewound_standby, as_standby),
         cmocka_unit_test_setup(test_restart_decisions, as_standby),
     };

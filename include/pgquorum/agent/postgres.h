@@ -405,6 +405,7 @@ struct pg_upstream {
     int port;
     char ports[ADDR_LEN]; /* ... and theirs, if it is not the same one for all; else "" */
     bool remote; /* the primary or archive that a standby cluster follows: its own slot and settings count */
+    bool anonymous; /* the WAL receiver does not use this member's name, and so confirms no commit (fork_gate.h) */
     unsigned major; /* of the member's PostgreSQL, 0 unknown */
 };
 

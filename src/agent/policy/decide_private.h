@@ -74,6 +74,8 @@ void decide_other_side(const struct ha_view *v, struct ha_plan *plan);
 
 /* This standby must not stream from the holder. */
 bool fork_gate_holds(const struct ha_view *v);
+/* If it streams from the holder, it must not confirm commits. */
+bool fork_gate_hides(const struct ha_view *v);
 /* It runs, and is to be compared with the holder now. */
 bool fork_gate_compares(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *holder);
 

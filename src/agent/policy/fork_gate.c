@@ -61,10 +61,6 @@ static void observe(struct fork_gate *g, const struct ha_view *v)
         *g = (struct fork_gate){.system_id = v->pg->system_id};
     if (pg_is_open(v->pg))
         g->timeline = v->pg->timeline;
-    if (v->pg->run == PG_RUN_UP)
-        g->needs_wal = false;
-    else if (v->pg->control.valid && v->pg->in_backup) /* which outlives this agent */
-        g->needs_wal = true;
     if (!v->raft.ready || v->lock.phase == LOCK_FREE)
         return;
     if (is_settled(g, v)) {
@@ -76,6 +72,7 @@ static void observe(struct fork_gate *g, const struct ha_view *v)
         g->compared_ms = 0;
     }
     g->epoch = v->lock.epoch;
+    g->saw_start = g->phase == FORK_GATE_CLOSED && (g->saw_start || v->pg->run == PG_RUN_STARTING);
     if (g->phase == FORK_GATE_OPEN && streams(v))
         g->timeline = v->pg->timeline;
 }
@@ -100,8 +97,6 @@ void fork_gate_advance(struct fork_gate *g, const struct ha_view *v, const struc
 {
     bool replaces = event_replaces_wal(e);
 
-    if (e->kind == EVENT_SUCCEEDED && replaces)
-        g->needs_wal = e->operation == PG_ORDER_REWIND;
     if (e->kind == EVENT_VIEW) {
         observe(g, v);
     } else if (e->kind == EVENT_BEGUN && (replaces || e->operation == PG_ORDER_CHECK_DIVERGENCE)) {
@@ -119,20 +114,20 @@ void fork_gate_advance(struct fork_gate *g, const struct ha_view *v, const struc
 }
 
 /* A rewound standby is known to need WAL, and does not wait to look stuck: rereading half of a large record looks like
- * progress. It might yet pass the fork with the WAL that it has, so no commit may depend on it. */
+ * progress. It might yet pass the fork with the WAL that it has, and the owner's own synchronous_standby_names may
+ * accept any name. */
 static bool streams_to_open(const struct ha_view *v)
 {
-    bool may_confirm = v->sync.active ? v->sync.member : v->pg->sync_names_set;
+    bool may_confirm = !v->sync.active && v->pg->sync_names_set;
 
-    return v->pg->run == PG_RUN_STARTING && v->fork_gate.needs_wal && !may_confirm;
+    return v->pg->run == PG_RUN_STARTING && v->pg->in_backup && !may_confirm;
 }
 
 bool fork_gate_holds(const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
-    /* A standby that is stuck before consistency may need the primary's WAL. Its replay has not reached its minimum
-     * recovery point, which PostgreSQL has found in the timeline history, so it may stream. That ends as soon as replay
-     * goes on: it may only have stalled, and can then still pass the fork with its own WAL. */
+    /* A standby that is stuck before consistency may need the primary's WAL, so it may stream until replay goes on. It
+     * may only wait for its disk or the archive, though, and then pass the fork sooner than this agent notices. */
     bool inconsistent = pg->run == PG_RUN_STARTING && v->now_ms >= pg->progress_ms + INCONSISTENT_MS;
     /* A standby that an earlier agent has let stream goes on streaming, and is compared at once. */
     bool adopted = streams(v) && v->fork_gate.compared_ms == 0;
@@ -143,6 +138,11 @@ bool fork_gate_holds(const struct ha_view *v)
     if (in_doubt && !inconsistent)
         return true;
     return v->fork_gate.phase == FORK_GATE_CLOSED && !inconsistent && !adopted && !streams_to_open(v);
+}
+
+bool fork_gate_hides(const struct ha_view *v)
+{
+    return v->fork_gate.phase == FORK_GATE_CLOSED && v->fork_gate.saw_start;
 }
 
 bool fork_gate_compares(const struct ha_view *v, struct ha_plan *plan, const struct ha_peer *holder)

@@ -32,6 +32,14 @@ static void set(struct pg_upstream *ret, const struct ha_peer *p)
     memcpy(ret->name, p->name, sizeof(ret->name));
 }
 
+static void set_through_gate(const struct ha_view *v, struct pg_upstream *ret, const struct ha_peer *p)
+{
+    if (fork_gate_holds(v))
+        return;
+    set(ret, p);
+    ret->anonymous = fork_gate_hides(v);
+}
+
 bool ha_must_detach(const struct ha_view *v)
 {
     if (v->lock.phase == LOCK_HELD || v->lock.released || v->lock.epoch == 0 || !v->cluster.initialized ||
@@ -61,14 +69,15 @@ bool ha_upstream(const struct ha_view *v, struct pg_upstream *ret)
     if (ha_must_detach(v) || v->raft.replays_past)
         return false;
     if (serves(v, member) && (!member->primary || member == holder) && !is_ring(v, member)) {
-        if ((member != holder && !decide_awaits_comparison(v)) || !fork_gate_holds(v))
+        if (member != holder && !decide_awaits_comparison(v))
             set(ret, member);
+        else
+            set_through_gate(v, ret, member);
         return true;
     }
     if (holder == NULL || v->lock.phase == LOCK_FREE || holder->address.host[0] == 0)
         return false;
-    if (!fork_gate_holds(v))
-        set(ret, holder);
+    set_through_gate(v, ret, holder);
     return true;
 }
 

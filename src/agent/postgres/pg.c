@@ -189,7 +189,8 @@ static void port_want_upstream(void *ctx, const struct pg_upstream *upstream)
 
     if (pg->upstream_known && strcmp(pg->upstream.name, upstream->name) == 0 &&
         strcmp(pg->upstream.host, upstream->host) == 0 && pg->upstream.port == upstream->port &&
-        strcmp(pg->upstream.ports, upstream->ports) == 0 && pg->upstream.remote == upstream->remote)
+        strcmp(pg->upstream.ports, upstream->ports) == 0 && pg->upstream.remote == upstream->remote &&
+        pg->upstream.anonymous == upstream->anonymous)
         return;
     pg->upstream = *upstream;
     pg->upstream_known = true;

@@ -1,9 +1,13 @@
 """A crashed primary that starts as a standby can replay past the fork of a timeline that it finds in the archive."""
 
+import contextlib
 import glob
 import os
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from lab.features.configuration import configure
+from lab.features.scripts import script
 from lab.plain_postgres import bin_dir
 from lab.processes import freeze, run, thaw, wait_for
 
@@ -64,8 +68,8 @@ def test_open_standby_past_the_fork_loses_the_election(make_cluster):
     wait_for(lambda: old.sql("table t") == [(2,)], f"{old} to follow {other}")
 
 
-def test_standby_past_the_fork_does_not_stream(make_cluster):
-    """It crashes with WAL beyond the fork after it has got the history file, and its agent starts it."""
+def standby_past_the_fork(make_cluster):
+    """It has crashed with WAL beyond the fork after it had got the history file. Returns it, and the new primary."""
     cluster = make_cluster(size=5, ttl=5, dcs={"maximum_lag_on_failover": 1 << 30}).start()
     old = cluster.wait_healthy()
     ahead, *others = cluster.standbys()
@@ -83,7 +87,11 @@ def test_standby_past_the_fork_does_not_stream(make_cluster):
     new = cluster.wait_healthy(others)
     new.sql("insert into t select 2 from generate_series(1, 1000)")
     run(["cp", "-p", f"{new.data}/pg_wal/00000002.history", f"{ahead.data}/pg_wal"])
+    return ahead, new
 
+
+def test_standby_past_the_fork_does_not_stream(make_cluster):
+    ahead, new = standby_past_the_fork(make_cluster)
     log = Path(ahead.directory, "pglog/postgresql.log")
     before = len(log.read_text())
     ahead.start()
@@ -91,3 +99,28 @@ def test_standby_past_the_fork_does_not_stream(make_cluster):
     wait_for(lambda: "started streaming WAL" in log.read_text()[before:], "the stream")
     before_rewind = log.read_text()[before:].split("received fast shutdown request")[0]
     assert "redo starts" in before_rewind and "started streaming WAL" not in before_rewind
+
+
+def test_standby_past_the_fork_confirms_nothing_after_a_slow_archive(make_cluster):
+    """While it waits for restore_command, it looks like a standby that needs the primary's WAL to open."""
+    ahead, new = standby_past_the_fork(make_cluster)
+    configure(new.cluster, "-p", f"synchronous_standby_names={ahead.name}")
+    wait_for(lambda: new.value("show synchronous_standby_names") == ahead.name, "the synchronous standby")
+    log = Path(ahead.directory, "pglog/postgresql.log")
+    log.write_text("")
+    fetch = script(new.cluster, "fetch", f"""case $1 in *.history) exit 1;; esac
+        until grep -q -e 'primary_conninfo" changed' -e 'shutdown request' {log}; do sleep 0.05; done
+        exit 1""")
+    ahead.extra = {"postgresql": {"recovery_conf": {"restore_command": f"{fetch} %f %p"}}}
+    ahead.write_config()
+    with contextlib.closing(new.connect()) as session, ThreadPoolExecutor(1) as thread:
+        session.autocommit = True
+        commit = thread.submit(session.cursor().execute, "insert into t values (3)")
+        ahead.start()
+        try:
+            wait_for(commit.done, "the commit", 120)
+        finally:
+            session.cancel()
+        commit.result()
+    assert "running pg_rewind" in ahead.log()
+    wait_for(lambda: ahead.sql("select distinct id from t order by 1") == [(2,), (3,)], f"{ahead} to follow {new}")

@@ -7,7 +7,10 @@
  * confirms commits that it can never replay. So a standby that has not reached that timeline is held back (S69):
  *
  *   CLOSED -> COMPARED -> OPEN
- *      +-------------------^      all its WAL lies before the position with which the holder won; it was rewound */
+ *      +-------------------^      all its WAL lies before the position with which the holder won; it was rewound
+ *
+ * Only an open standby can be compared by its position, and a starting one may need the holder's WAL to open. So it may
+ * stream through the closed gate, but anonymously: under a name for which no commit waits. */
 enum fork_gate_phase {
     FORK_GATE_OPEN,
     FORK_GATE_CLOSED,   /* the standby does not follow the holder */
@@ -23,7 +26,7 @@ struct fork_gate {
     uint64_t closed_ms, compared_ms;
     uint64_t check_epoch; /* of the running comparison, ... */
     bool check_streamed;  /* ... and whether the standby streamed on the cluster's timeline when that began */
-    bool needs_wal;       /* the standby has not become consistent since its rewind or base backup */
+    bool saw_start;       /* the standby was starting at some time since the gate closed */
 };
 
 void fork_gate_advance(struct fork_gate *g, const struct ha_view *v, const struct ha_event *e);

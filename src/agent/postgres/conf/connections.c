@@ -226,6 +226,8 @@ static void put_receiver_name(const struct pg *pg, const struct pg_upstream *up,
 
     if (up->remote && pg->scope_in_application_name)
         snprintf(name, sizeof(name), "%.31s/%.31s", pg->config->scope, pg->config->name);
+    else if (up->anonymous)
+        snprintf(name, sizeof(name), "%.52s/uncompared", pg->config->name);
     else
         snprintf(name, sizeof(name), "%s", pg->config->name);
     utf8_sanitize(name, strlen(name)); /* it may be cut within a character */

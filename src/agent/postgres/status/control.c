@@ -125,13 +125,15 @@ static void control_cb(void *ctx, const struct child_result *result)
         pg_changed(pg);
     } else if (run == PG_RUN_STARTING) { /* pg->control keeps the limits that the server has started with */
         pg->facts.control = data.control;
+        pg->facts.in_backup = data.in_backup;
         pg_changed(pg);
     } else if (pg->facts.recovery && pg->facts.replay_paused && limits_grew(&pg->control, &data)) {
         pg->facts.limits_short = true;
         pg_changed(pg);
     }
     senders_check(pg);
-    if (pg->facts.run == PG_RUN_STOPPING)
+    /* A standby notes a backup or rewind in pg_control only after it has synced its files, which can take long. */
+    if (pg->facts.run == PG_RUN_STOPPING || (pg->facts.run == PG_RUN_STARTING && pg->facts.standby_signal))
         control_read_later(pg);
 }
 

@@ -14,15 +14,18 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
+#include <endian.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <linux/posix_acl.h>
+#include <linux/posix_acl_xattr.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
-#define FILE_IS_PUBLIC "Every user of this host can read the file. Delete it at the end.\n"
+#define FILE_IS_PRIVATE "Only you and PostgreSQL's user can read the file. Delete it at the end, with sudo.\n"
 
 enum { PASTED_BYTES_MAX = 4096 };
 
@@ -182,8 +185,28 @@ static bool explain_login(const struct tables *set, struct buf *out)
 
 /* ---- the statements ---- */
 
-/* The file has names and definitions but no rows, and everybody may read it, since psql runs as another user.
- * False with errno. */
+static struct posix_acl_xattr_entry acl_entry(uint16_t tag, uint16_t permissions, uint32_t id)
+{
+    return (struct posix_acl_xattr_entry){htole16(tag), htole16(permissions), htole32(id)};
+}
+
+/* This process has become the agent's user, but the user who has called sudo runs psql. False with errno. */
+static bool let_caller_read(const struct cli *cli, int fd)
+{
+    const char *sudo_uid = cli_environ(cli, "SUDO_UID");
+    uid_t caller = sudo_uid != NULL ? (uid_t)strtoul(sudo_uid, NULL, 10) : 0;
+    struct {
+        struct posix_acl_xattr_header header;
+        struct posix_acl_xattr_entry entries[5];
+    } acl = {{htole32(POSIX_ACL_XATTR_VERSION)},
+             {acl_entry(ACL_USER_OBJ, ACL_READ | ACL_WRITE, 0), acl_entry(ACL_USER, ACL_READ, caller),
+              acl_entry(ACL_GROUP_OBJ, 0, 0), acl_entry(ACL_MASK, ACL_READ, 0), acl_entry(ACL_OTHER, 0, 0)}};
+
+    return caller == 0 || caller == geteuid() || fsetxattr(fd, "system.posix_acl_access", &acl, sizeof(acl), 0) == 0;
+}
+
+/* The file has no rows, but a definition can hold a secret, such as a token in a trigger's argument. False with
+ * errno. */
 static bool write_file(const struct tables *set, struct buf *sql, char ret_path[PG_PATH_LEN])
 {
     static const char head[] = "SET client_encoding = UTF8;\n", suffix[] = ".sql";
@@ -197,7 +220,8 @@ static bool write_file(const struct tables *set, struct buf *sql, char ret_path[
     fd = mkstemps(ret_path, (int)strlen(suffix));
     if (fd < 0)
         return false;
-    ok = fchmod(fd, 0644) == 0 && write_all(fd, head, strlen(head)) == 0 && write_all(fd, sql->bytes, sql->len) == 0;
+    ok = let_caller_read(set->cli, fd) && write_all(fd, head, strlen(head)) == 0 &&
+         write_all(fd, sql->bytes, sql->len) == 0;
     if (close(fd) == 0 && ok)
         return true;
     (void)unlink(ret_path);
@@ -234,9 +258,9 @@ static void show_statements(const struct tables *set, struct buf *sql, struct bu
     } else if (set->cli->terminal) {
         buf_printf(out, "  ");
         write_include(path, out);
-        buf_printf(out, "\n\nIn psql on this host, that runs a file with the statements.\n" FILE_IS_PUBLIC);
+        buf_printf(out, "\n\nIn psql on this host, that runs a file with the statements.\n" FILE_IS_PRIVATE);
     } else {
-        buf_printf(out, "%s\nThese statements are also in a file on this host.\n" FILE_IS_PUBLIC "To run it in psql: ",
+        buf_printf(out, "%s\nThese statements are also in a file on this host.\n" FILE_IS_PRIVATE "To run it in psql: ",
                    buf_cstr(&shown));
         write_include(path, out);
         buf_printf(out, "\n");

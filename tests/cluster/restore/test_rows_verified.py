@@ -1,7 +1,9 @@
 """The transaction of `restore table` names each row that is not as it was, and how to fix it."""
 
+import os
 import re
 import shlex
+import subprocess
 from pathlib import Path
 
 from psycopg2.extensions import make_dsn
@@ -276,7 +278,7 @@ def test_long_statements_go_to_a_file(make_cluster):
     with step("a terminal shows only the command that runs the file"):
         said = on_screen(*names)
         (file,) = directory.iterdir()
-        assert "INSERT INTO" not in said and file.stat().st_mode & 0o777 == 0o644
+        assert "INSERT INTO" not in said and file.stat().st_mode & 0o777 == 0o600
         assert brings_all_back(said)
 
     with step("a script still finds the statements in the output"):
@@ -285,6 +287,17 @@ def test_long_statements_go_to_a_file(make_cluster):
         app.sql("delete from é0")
         app.sql(re.search(r"and run:\n\n(.*?)\n\n", said, re.S)[1])
         assert contents(app, names) == before
+
+    if os.geteuid() == 0:
+        with step("the user who has called sudo can read it, and no other"):
+            earlier = set(directory.iterdir())
+            table(cluster, *names, env=environment(TMPDIR=str(directory), SUDO_UID="61001"))
+            (file,) = set(directory.iterdir()) - earlier
+            with file.open("rb") as written:  # the test's directories may be closed
+                codes = [subprocess.run(["cat", "/proc/self/fd/0"], stdin=written, capture_output=True, user=uid,
+                                        group=popen_user()["group"], cwd="/", check=False).returncode
+                         for uid in (61001, 61002)]
+            assert codes == [0, 1]
 
     with step("without a place for the file, they are printed"):
         said = on_screen(*names, temporary=directory / "missing")

@@ -46,7 +46,7 @@ static json_t *backups_on(const char *timelines)
 /* 0 if the operator must choose. */
 static uint32_t head_of(const json_t *files, const json_t *backups)
 {
-    json_auto_t *heads = timeline_heads(&(struct histories){files, backups}, SEGMENT);
+    json_auto_t *heads = timeline_heads(&(struct histories){.files = files, .backups = backups}, SEGMENT);
 
     assert_true(json_array_size(heads) > 0);
     return json_array_size(heads) == 1 ? (uint32_t)json_integer_value(json_array_get(heads, 0)) : 0;
@@ -223,20 +223,64 @@ static void test_the_most_recoveries_win(void **state)
     }
 }
 
+static void test_no_record_ends_a_history_that_commits_after_it(void **state)
+{
+    static const struct {
+        const char *second, *third;
+        uint64_t began_s[2], commit_s[3]; /* from timeline 2 on, and from timeline 1 on */
+        const char *heads;
+    } cases[] = {
+        /* A failover with its note, a takeover and a restore, or the same on a clone. */
+        {FORK, NULL, {50}, {50, 90}, "[2]"},
+        {FORK, NULL, {50}, {51, 90}, "[1, 2]"},
+        {TAKEOVER, NULL, {50}, {49, 90}, "[2]"},
+        {TAKEOVER, NULL, {50}, {51, 90}, "[1, 2]"},
+        {"1\t0/4000000" RESTORE(1, 50), NULL, {50}, {49, 90}, "[2]"},
+        {"1\t0/4000000" RESTORE(1, 50), NULL, {50}, {51, 90}, "[1, 2]"},
+        /* The archive does not show when the takeover was. */
+        {TAKEOVER, NULL, {0}, {49}, "[1, 2]"},
+        /* The clone has been restarted, or restored, after the cluster's last commit. */
+        {TAKEOVER, TAKEOVER "\n2\t0/8000000" FAILOVER, {50, 70}, {60, 55, 90}, "[1, 3]"},
+        {TAKEOVER, "1\t0/4000000" RESTORE(2, 70), {50, 70}, {60, 55, 90}, "[1, 3]"},
+        /* The other side has had a switchover, and has stopped before the takeover or after it. */
+        {TAKEOVER, "1\t0/A000000" FAILOVER, {50, 40}, {30, 90, 45}, "[2]"},
+        {TAKEOVER, "1\t0/A000000" FAILOVER, {50, 70}, {60, 55, 90}, "[2, 3]"},
+        /* A restore and its undo. */
+        {"1\t0/4000000" RESTORE(1, 50), "1\t0/A000000" RESTORE(2, 70), {50, 70}, {49, 69, 90}, "[3]"},
+    };
+    json_auto_t *backups = backups_on("");
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        json_auto_t *files = archive_with(cases[i].second, cases[i].third, NULL);
+        struct timeline_use uses[] = {{1, 0, cases[i].commit_s[0], 0x9000100},
+                                      {2, cases[i].began_s[0], cases[i].commit_s[1], 0x7000100},
+                                      {3, cases[i].began_s[1], cases[i].commit_s[2], 0xB000100}};
+        json_auto_t *heads = NULL;
+        text_auto *text = NULL;
+
+        json_add_true(files, "00000002.failover", true);
+        heads = timeline_heads(&(struct histories){files, backups, uses, 3}, SEGMENT);
+        text = json_dumps(heads, 0);
+        if (strcmp(text, cases[i].heads) != 0)
+            fail_msg("case %zu: %s", i, text);
+    }
+}
+
 static void test_expiry_spares_the_survivor(void **state)
 {
     json_auto_t *marked = archive_with(TAKEOVER, NULL, NULL);
     json_auto_t *tied = archive_with(TAKEOVER, MARK(3, 1, 8) FORK, NULL);
     json_auto_t *backups = backups_on("2121");
     json_auto_t *of_both = backups_on("323");
-    struct histories h = {marked, backups};
+    struct histories h = {.files = marked, .backups = backups};
 
     (void)state;
     assert_true(expiry_spares_survivor(&h, 2, 11));
     assert_false(expiry_spares_survivor(&h, 2, 12)); /* pgBackRest would keep the abandoned side's backup */
     assert_true(expiry_spares_survivor(&h, 2, 13));
     assert_false(expiry_spares_survivor(&h, 1, 14));
-    h = (struct histories){tied, of_both};
+    h = (struct histories){.files = tied, .backups = of_both};
     assert_false(expiry_spares_survivor(&h, 3, 11));
     assert_true(expiry_spares_survivor(&h, 3, 13)); /* the other side has been silent for the whole retention */
 }
@@ -245,7 +289,7 @@ static void test_a_second_writer(void **state)
 {
     json_auto_t *files = archive_with(TAKEOVER, NULL, NULL);
     json_auto_t *backups = backups_on("21");
-    struct histories h = {files, backups};
+    struct histories h = {.files = files, .backups = backups};
 
     (void)state;
     assert_ptr_equal(backup_of_second_writer(&h, 2, 9), json_array_get(backups, 2));
@@ -287,6 +331,7 @@ int main(void)
         cmocka_unit_test(test_backups_do_not_tell_a_clone_from_the_cluster),
         cmocka_unit_test(test_one_commit_beyond_the_fork_is_a_doubt),
         cmocka_unit_test(test_the_most_recoveries_win),
+        cmocka_unit_test(test_no_record_ends_a_history_that_commits_after_it),
         cmocka_unit_test(test_expiry_spares_the_survivor),
         cmocka_unit_test(test_a_second_writer),
         cmocka_unit_test(test_a_mark_is_no_part_of_the_parents_file),

@@ -32,6 +32,7 @@ struct copy {
     json_t *config; /* the backup's dynamic configuration, once it is restored; the caller frees it */
     /* After copy_replay(): what a transaction that is open at the target makes unusable, for people; "" nothing. */
     char caveat[REASON_LEN];
+    bool has_rival; /* after copy_window(): another server has begun a timeline that could pass for our successor */
     /* Why a step has failed: */
     bool lacks_room, wrong_passphrase;
     uint64_t tablespace_lsn; /* a tablespace is created there */

@@ -9,6 +9,8 @@
 #include "pgdata/wal/history_io.h"
 #include "pgdata/wal/segment.h"
 #include "pgdata/wal/wal_end.h"
+#include "pgquorum/agent/job_results.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -20,6 +22,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <time.h>
 
 /* ---- the archive's files ---- */
@@ -65,87 +68,144 @@ static void find_segments(const struct archive *a, uint32_t timeline, const char
     }
 }
 
-/* ---- what a parent timeline has committed beyond a fork ---- */
+/* ---- when each timeline was in use ---- */
 
-struct commit_search {
+struct use_search {
     struct archive *archive;
-    uint32_t timeline;
-    uint64_t end_lsn; /* of the segment that is read */
-    uint64_t lsn, us; /* of the last commit found; 0 none */
+    struct timeline_use *use;
+    uint64_t fork_lsn; /* the timeline's first segment begins with its parent's records */
+    uint64_t end_lsn;  /* of the segment that is read */
 };
 
 static int open_segment(void *ctx, uint64_t number)
 {
-    struct commit_search *s = ctx;
+    struct use_search *s = ctx;
     char name[WAL_NAME_LEN];
 
-    wal_name(s->timeline, number, s->archive->segment_size, name);
+    wal_name(s->use->timeline, number, s->archive->segment_size, name);
     return archived_fetch(s->archive, name);
 }
 
-static bool note_commit(void *ctx, const struct wal_record *r)
+static bool note_use(void *ctx, const struct wal_record *r)
 {
-    struct commit_search *s = ctx;
+    struct use_search *s = ctx;
 
-    if (is_commit(r)) {
-        s->lsn = r->lsn;
-        s->us = record_us(r);
+    if (r->lsn >= s->fork_lsn && is_promotion(r))
+        s->use->began_s = promotion_us(r) / 1000000;
+    if (r->lsn >= MAX(s->fork_lsn, s->use->commit_lsn) && is_commit(r)) {
+        s->use->commit_lsn = r->lsn;
+        s->use->commit_s = record_us(r) / 1000000;
     }
     return r->end < s->end_lsn;
 }
 
-/* Enters the parent's last commit into `files`, as ancestry.h describes. Returns its Unix time if it is beyond the
- * fork, and else 0. A lost primary can leave the segment of the fork without such a commit, and a quiet cluster that
- * was cloned leaves it with one, so its name says nothing. */
-static uint64_t read_last_commit(struct archive *a, const struct pg_history_line *fork)
+static void read_segment(struct use_search *s, uint64_t number)
 {
-    struct commit_search s = {.archive = a, .timeline = fork->timeline};
-    struct wal_source source = {a->segment_size, a->block_size, open_segment, note_commit, &s};
-    char name[WAL_NAME_LEN];
-    const char *first, *last;
-    uint64_t number;
-    uint32_t id;
+    struct wal_source source = {s->archive->segment_size, s->archive->block_size, open_segment, note_use, s};
 
-    find_segments(a, fork->timeline, &first, &last);
-    if (!segment_parse(last, a->segment_size, &id, &number))
-        return 0;
-    for (uint64_t end = number + 1; end > fork->lsn / a->segment_size && s.lsn == 0 && !a->failed; end--) {
-        s.end_lsn = end * a->segment_size;
-        (void)wal_walk(&source, end - 1);
-    }
-    if (s.lsn < fork->lsn)
-        return 0;
-    wal_name(fork->timeline, s.lsn / a->segment_size, a->segment_size, name);
-    json_add(a->files, name, json_integer((json_int_t)s.lsn));
-    return s.us / 1000000;
+    s->end_lsn = (number + 1) * s->archive->segment_size;
+    (void)wal_walk(&source, number);
 }
 
-/* 0 unknown. The text comes first, because a copy of the repository may not keep the files' times. */
-static uint64_t note_time(struct archive *a, const char *name)
-{
-    unsigned long long written;
-
-    if (archived_read_text(a, name) && sscanf(member_text(a->files, name), FAILOVER_NOTE_TEXT, &written) == 1)
-        return written;
-    return (uint64_t)stored_at(a, name);
-}
-
-/* Clones of a majority of the members hold an election and archive a note, as after a real failover. But a real one
- * has fenced the former primary. So a note does not count if the parent has committed after it (S89). */
-static void examine_fork(struct archive *a, uint32_t child)
+/* For a timeline without a promotion in its archived WAL; 0 unknown. A copy of the repository may not keep the files'
+ * times, so they do not count. */
+static uint64_t recorded_beginning(struct archive *a, const struct ancestry *path)
 {
     char note[FAILOVER_NOTE_LEN];
+    unsigned long long noted_s;
+    uint32_t replaced;
+    uint64_t us;
+
+    if (restore_entry(&path->lines[path->n - 1], &replaced, &us))
+        return us / 1000000;
+    if (!ancestry_lacks_note(path, path->n - 1, a->files, note) && json_object_get(a->files, note) != NULL &&
+        archived_read_text(a, note) && sscanf(member_text(a->files, note), FAILOVER_NOTE_TEXT, &noted_s) == 1)
+        return noted_s;
+    return 0;
+}
+
+static void read_use(struct archive *a, struct timeline_use *use)
+{
+    struct use_search s = {.archive = a, .use = use};
+    struct ancestry path;
+    bool has_parent = ancestry_read(a->files, use->timeline, &path) && path.n > 0;
+    uint64_t oldest = 0, newest = 0;
+    const char *first, *last;
+    uint32_t id;
+
+    if (has_parent)
+        s.fork_lsn = path.lines[path.n - 1].lsn;
+    find_segments(a, use->timeline, &first, &last);
+    if (segment_parse(first, a->segment_size, &id, &oldest) && segment_parse(last, a->segment_size, &id, &newest)) {
+        for (uint64_t end = newest + 1; end > oldest && use->commit_lsn == 0 && !a->failed; end--)
+            read_segment(&s, end - 1);
+    }
+    if (has_parent && use->began_s == 0)
+        read_segment(&s, s.fork_lsn / a->segment_size);
+    if (has_parent && use->began_s == 0)
+        use->began_s = recorded_beginning(a, &path);
+    free(path.lines);
+}
+
+static void add_use(struct archive *a, uint32_t timeline, struct timeline_use *uses, unsigned *nr)
+{
+    if (timeline == 0 || FIND_BY(uses, *nr, timeline, timeline) != NULL)
+        return;
+    uses[*nr] = (struct timeline_use){.timeline = timeline};
+    read_use(a, &uses[*nr]);
+    (*nr)++;
+}
+
+/* Enters the last commit of this timeline's parent into `files`, as ancestry.h describes. A lost primary can leave the
+ * segment of the fork without a commit beyond it, and a quiet cluster that was cloned leaves it with one.
+ *
+ * A segment that was stored before the promotion is left out. A clone would have replayed it, since a server that
+ * starts asks the archive. Only an elected standby with every acknowledged commit does not (archive_use.h), and
+ * release 0.7.0 has written no note for that. */
+static void enter_parents_commit(struct archive *a, const struct histories *h, const struct timeline_use *child)
+{
+    char name[WAL_NAME_LEN];
     struct ancestry path;
 
-    if (ancestry_read(a->files, child, &path) && path.n > 0 &&
-        same_text(path.lines[path.n - 1].reason, HISTORY_PROMOTION_REASON)) {
-        uint64_t committed_s = read_last_commit(a, &path.lines[path.n - 1]);
+    if (ancestry_read(a->files, child->timeline, &path) && path.n > 0) {
+        const struct pg_history_line *fork = &path.lines[path.n - 1];
+        const struct timeline_use *parent = FIND_BY(h->uses, h->uses_nr, timeline, fork->timeline);
 
-        if (committed_s != 0 && !ancestry_lacks_note(&path, path.n - 1, a->files, note) &&
-            committed_s > note_time(a, note))
-            json_object_del(a->files, note);
+        if (same_text(fork->reason, HISTORY_PROMOTION_REASON) && parent != NULL && parent->commit_lsn >= fork->lsn) {
+            uint64_t stored_s;
+
+            wal_name(fork->timeline, parent->commit_lsn / a->segment_size, a->segment_size, name);
+            stored_s = (uint64_t)stored_at(a, name);
+            if (stored_s == 0 || stored_s >= child->began_s)
+                json_add(a->files, name, json_integer((json_int_t)parent->commit_lsn));
+        }
     }
     free(path.lines);
+}
+
+/* timeline_heads(), with all that it needs. NULL after an error. */
+static json_t *find_heads(struct archive *a)
+{
+    struct histories h = archived_histories(a);
+    struct timeline_use *uses = calloc(json_object_size(h.files) + json_array_size(h.backups), sizeof(*uses));
+    json_t *heads = NULL;
+
+    if (uses == NULL)
+        return NULL;
+    h.uses = uses;
+    EACH_ITEM(h.backups, backup)
+        add_use(a, (uint32_t)backup_row_of(backup).timeline, uses, &h.uses_nr);
+    EACH_KEY(a->files, name) {
+        add_use(a, ancestry_file_id(a->files, name), uses, &h.uses_nr);
+    }
+    if (!a->failed) {
+        EACH_OF(h.uses, h.uses_nr, use) {
+            enter_parents_commit(a, &h, use);
+        }
+        heads = timeline_heads(&h, a->segment_size);
+    }
+    free(uses);
+    return heads;
 }
 
 /* ---- describing a history ---- */
@@ -164,6 +224,7 @@ static void append_time(struct buf *out, time_t at)
  * stands for the timeline's beginning. */
 static json_t *describe(struct archive *a, uint32_t timeline)
 {
+    struct histories histories = archived_histories(a);
     buf_auto line = {.max = ERRMSG_LEN};
     char history[HISTORY_NAME_LEN];
     const char *first, *last;
@@ -187,27 +248,21 @@ static json_t *describe(struct archive *a, uint32_t timeline)
     } else {
         buf_printf(&line, ", and has archived no WAL");
     }
+    if (timeline_outranking(&histories, timeline) != 0)
+        buf_printf(&line, "; given up by a takeover, recover or restore, unless that ran on a clone");
     return json_string(buf_cstr(&line));
 }
 
 uint32_t archived_head(struct archive *a)
 {
-    struct histories histories = archived_histories(a);
-    json_auto_t *heads = NULL;
+    json_auto_t *heads = find_heads(a);
     struct copy *c = a->copy;
 
-    EACH_KEY(a->files, name) {
-        uint32_t id = ancestry_file_id(a->files, name);
-
-        if (id != 0)
-            examine_fork(a, id);
-    }
     if (a->failed) {
         copy_fail(c, "%.350s. That file may be of an abandoned timeline; then name the cluster's with --timeline",
                   c->repository->errmsg);
         return 0;
     }
-    heads = timeline_heads(&histories, a->segment_size);
     if (heads == NULL) {
         copy_fail(c, "out of memory");
         return 0;

@@ -549,6 +549,11 @@ static void find_other_writers(const struct search *s, struct restorable_window 
     struct stat file = {0};
 
     window->outranked_by = timeline_outranking(&histories, own);
+    s->archive.copy->has_rival = window->outranked_by != 0;
+    EACH_KEY(histories.files, file_name) {
+        if (ancestry_file_id(histories.files, file_name) > own)
+            s->archive.copy->has_rival = true;
+    }
     history_name(own, name);
     if (own == 1 || (wal != NULL && stat(path_join(path, wal, name), &file) == 0))
         window->foreign_backup = backup_row_of(backup_of_second_writer(&histories, own, (uint64_t)file.st_mtime)).label;

@@ -76,6 +76,14 @@ static void show_progress(void *ctx, const char *text)
     job_progress("the backup is at %s", text);
 }
 
+/* A clone of a machine looks like the successor of a primary that archives no more commits. So a primary that finds
+ * such a timeline commits an empty transaction, which waits for no standby. A restore onto new hosts then asks
+ * (S89). */
+static void prove_alive(PGconn *conn)
+{
+    PQclear(PQexec(conn, "SELECT txid_current()"));
+}
+
 /* Returns copy_window(), cached in a file because reading the archive is expensive. A result is reused for one check
  * interval per unit of its "cost", or one second per unit while the newest commits cannot be restored. It is empty on
  * a standby, which does not know what the archive should have. */
@@ -110,6 +118,8 @@ static struct restorable_window window_of(struct backup_job *job, PGconn *conn, 
     window = restorable_window_of(
         copy_window(&c, &(struct copy_target){.timeline = (uint32_t)strtoul(PQgetvalue(res, 0, 0), NULL, 16)},
                     newest, window.sizes));
+    if (c.has_rival)
+        prove_alive(conn);
     while (json_array_size(window.gaps) > GAPS_MAX) {
         window.from = window_gap_of(json_array_get(window.gaps, 0)).to;
         json_array_remove(window.gaps, 0);

@@ -134,6 +134,7 @@ struct branch {
     struct ancestry path;
     struct recoveries recoveries;
     const json_t *newest_backup; /* on its path; NULL none */
+    json_t *lineage;             /* of collect_lineage() */
     bool beaten;
 };
 
@@ -141,6 +142,37 @@ struct branches {
     struct branch *all;
     unsigned n;
 };
+
+static bool has_timeline(const json_t *lineage, uint32_t timeline)
+{
+    char key[NAME_LEN];
+
+    snprintf(key, sizeof(key), "%" PRIu32, timeline);
+    return member_flag(lineage, key);
+}
+
+/* Gives `lineage` a key for this timeline, and for each that its cluster has used before: the ancestors, and those that
+ * a restore has replaced. */
+static void collect_lineage(const json_t *files, uint32_t timeline, json_t *lineage)
+{
+    char key[NAME_LEN];
+    struct ancestry path;
+
+    if (has_timeline(lineage, timeline))
+        return;
+    snprintf(key, sizeof(key), "%" PRIu32, timeline);
+    json_add_true(lineage, key, true);
+    (void)ancestry_read(files, timeline, &path);
+    EACH_OF(path.lines, path.n, line) {
+        uint32_t replaced;
+        uint64_t us;
+
+        collect_lineage(files, line->timeline, lineage);
+        if (restore_entry(line, &replaced, &us) && replaced != 0)
+            collect_lineage(files, replaced, lineage);
+    }
+    free(path.lines);
+}
 
 static void add_branch(struct branches *b, const struct histories *h, uint32_t timeline)
 {
@@ -151,6 +183,8 @@ static void add_branch(struct branches *b, const struct histories *h, uint32_t t
     b->n++;
     (void)ancestry_read(h->files, timeline, &branch->path); /* the plan reports a missing history file */
     branch->recoveries = recoveries_of(h, timeline);
+    branch->lineage = json_object();
+    collect_lineage(h->files, timeline, branch->lineage);
     EACH_ITEM(h->backups, backup) {
         if (ancestry_has_backup(&branch->path, backup))
             branch->newest_backup = backup;
@@ -176,31 +210,59 @@ static bool supersedes(const json_t *files, uint32_t later, uint32_t timeline, u
     return found;
 }
 
+/* When `a` began its first timeline that `b` has never used; 0 unknown. */
+static uint64_t parted_at(const struct histories *h, const struct branch *a, const struct branch *b)
+{
+    uint64_t first_s = 0;
+
+    EACH_OF(h->uses, h->uses_nr, use) {
+        bool only_of_a = has_timeline(a->lineage, use->timeline) && !has_timeline(b->lineage, use->timeline);
+
+        if (only_of_a && use->began_s != 0 && (first_s == 0 || use->began_s < first_s))
+            first_s = use->began_s;
+    }
+    return first_s;
+}
+
+/* Whether `b` can be restored, and has a commit that `a` lacks and that may be newer than their parting. Two primaries
+ * have then run side by side, and no record tells which of them the applications have used. */
+static bool went_on_beside(const struct histories *h, const struct branch *b, const struct branch *a)
+{
+    uint64_t parted_s = parted_at(h, a, b);
+
+    EACH_OF(h->uses, h->uses_nr, use) {
+        bool is_of_b = use->timeline == b->path.timeline ||
+                       (!has_timeline(a->lineage, use->timeline) && has_timeline(b->lineage, use->timeline));
+
+        if (is_of_b && use->commit_s > parted_s && ancestry_owner(&a->path, use->commit_lsn + 1) != use->timeline)
+            return b->newest_backup != NULL;
+    }
+    return false;
+}
+
 /* A clone of a machine archives and takes backups just as the cluster does, so their number and age decide nothing.
  * But a branch without any backup cannot be restored, which ends a tie when one side's backups have expired. A restore
  * may have been practiced on a clone, so it wins only over the history that it has replaced. */
-static bool beats(const struct branch *a, const struct branch *b, const json_t *files, uint32_t segment_size)
+static bool beats(const struct histories *h, const struct branch *a, const struct branch *b, uint32_t segment_size)
 {
     if (a->recoveries.count != b->recoveries.count) {
-        return outranks(a->recoveries, b->recoveries) &&
+        return outranks(a->recoveries, b->recoveries) && !went_on_beside(h, b, a) &&
                (a->recoveries.marked > b->recoveries.marked || b->newest_backup == NULL ||
-                supersedes(files, a->path.timeline, b->path.timeline, segment_size));
+                supersedes(h->files, a->path.timeline, b->path.timeline, segment_size));
     }
-    /* A timeline that a failover has begun is not given up for the lost primary's (is_head()). */
+    /* A timeline that a failover has begun is not given up for the lost primary's (has_ended()). */
     return a->newest_backup != NULL && b->newest_backup == NULL &&
-           !ancestry_has_note(&b->path, a->path.timeline, files);
+           (!ancestry_has_note(&b->path, a->path.timeline, h->files) || went_on_beside(h, a, b));
 }
 
-static bool is_head(const struct branches *b, const struct branch *branch, const json_t *files, uint32_t segment_size)
+/* Whether a failover or a restore in the history of `a` has ended `b`, beyond doubt. */
+static bool has_ended(const struct histories *h, const struct branch *a, const struct branch *b, uint32_t segment_size)
 {
-    EACH_OF(b->all, b->n, other) {
-        bool disputed = ancestry_has_note(&other->path, branch->path.timeline, files) &&
-                        branch->newest_backup != NULL && !ancestry_has_backup(&other->path, branch->newest_backup);
+    bool backup_beyond_fork = ancestry_has_note(&a->path, b->path.timeline, h->files) && b->newest_backup != NULL &&
+                              !ancestry_has_backup(&a->path, b->newest_backup);
 
-        if (!other->beaten && !disputed && ancestry_succeeds(&other->path, branch->path.timeline, files, segment_size))
-            return false;
-    }
-    return !branch->beaten;
+    return !backup_beyond_fork && ancestry_succeeds(&a->path, b->path.timeline, h->files, segment_size) &&
+           !went_on_beside(h, b, a);
 }
 
 json_t *timeline_heads(const struct histories *h, uint32_t segment_size)
@@ -221,13 +283,15 @@ json_t *timeline_heads(const struct histories *h, uint32_t segment_size)
             add_branch(&b, h, id);
     }
     for (unsigned i = 0; i < b.n; i++)
-        b.all[i].beaten = ANY_OF(b.all, b.n, other, beats(other, &b.all[i], h->files, segment_size));
+        b.all[i].beaten = ANY_OF(b.all, b.n, other, beats(h, other, &b.all[i], segment_size));
     EACH_OF(b.all, b.n, branch) {
-        if (is_head(&b, branch, h->files, segment_size))
+        if (!branch->beaten && !ANY_OF(b.all, b.n, other, !other->beaten && has_ended(h, other, branch, segment_size)))
             json_array_append_new(heads, json_integer(branch->path.timeline));
     }
-    for (unsigned i = 0; i < b.n; i++)
-        free(b.all[i].path.lines);
+    EACH_OF(b.all, b.n, branch) {
+        free(branch->path.lines);
+        json_decref(branch->lineage);
+    }
     free(b.all);
     assert(json_array_size(heads) != 1 ||
            timeline_outranking(h, (uint32_t)json_integer_value(json_array_get(heads, 0))) == 0);

@@ -1,16 +1,27 @@
 /* Which history of a repository is the cluster's, when several have written into it (S89). Pure.
  *
  * A takeover, a `recover` and a restore each abandon a history, whose hosts may go on archiving and taking backups.
- * These "recoveries" are marked in the history files, and the history with the most of them survives. A
- * restore onto new hosts still asks if a restore has not replaced the other history, since it may be a clone's. */
+ * These "recoveries" are marked in the history files, and the history with the most of them survives.
+ *
+ * But a clone of a machine leaves the same records. So a restore onto new hosts asks if a history has committed after
+ * the record that would end it, or if a restore has replaced only another history. */
 #ifndef PGQUORUM_BACKUP_SURVIVOR_H
 #define PGQUORUM_BACKUP_SURVIVOR_H
 
 #include "ancestry.h"
 
+/* When a timeline was in use, in Unix time by its primary's clock. Each value is 0 if the archive does not show it. */
+struct timeline_use {
+    uint32_t timeline;
+    uint64_t began_s;
+    uint64_t commit_s, commit_lsn; /* of its last commit */
+};
+
 struct histories {
-    const json_t *files;   /* as in ancestry.h */
-    const json_t *backups; /* of pgbackrest_info() */
+    const json_t *files;             /* as in ancestry.h */
+    const json_t *backups;           /* of pgbackrest_info() */
+    const struct timeline_use *uses; /* only timeline_heads() needs them */
+    unsigned uses_nr;
 };
 
 /* A new array with the last timeline of each history that may be the cluster's. Only pgquorum's own records exclude

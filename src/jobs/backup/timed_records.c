@@ -27,3 +27,16 @@ uint64_t record_us(const struct wal_record *r)
            sizeof(us));
     return us + POSTGRES_EPOCH_US;
 }
+
+bool is_promotion(const struct wal_record *r)
+{
+    return r->rmgr == RM_XLOG && r->info == XLOG_END_OF_RECOVERY;
+}
+
+uint64_t promotion_us(const struct wal_record *r)
+{
+    uint64_t us;
+
+    memcpy(&us, wal_main_data(r), sizeof(us));
+    return us + POSTGRES_EPOCH_US;
+}

@@ -20,6 +20,7 @@ enum {
     XLOG_SWITCH = 0x40,
     XLOG_RESTORE_POINT = 0x70,
     XLOG_FPW_CHANGE = 0x80,
+    XLOG_END_OF_RECOVERY = 0x90,
     FULL_PAGE_WRITES_AT = 16, /* the offset of that setting in the record of a checkpoint */
 
     RM_XACT = 1,

@@ -1,5 +1,6 @@
 """Both sides of a takeover write into one repository. They take turns to run, so they never hear of each other."""
 
+import re
 from pathlib import Path
 
 from lab.features.backups import INIT, UNSCHEDULED, archive, backed_up_cluster, backup, rows
@@ -44,6 +45,12 @@ def restored_rows(make_cluster, cluster, *options):
     return found
 
 
+def offered_timelines(make_cluster, cluster):
+    result = Host(make_cluster(size=0), "spare").setup(*INIT, cluster.repository)
+    assert not result["ok"], result
+    return {int(timeline) for timeline in re.findall(r"--timeline (\d+):", result["error"])}
+
+
 def history(node, timeline):
     return Path(node.data, "pg_wal", f"{timeline:08X}.history").read_text()
 
@@ -56,7 +63,9 @@ def test_the_abandoned_side_takes_the_newest_backup(make_cluster):
     wait_for(lambda: history(west, parent) == unmarked, "the parent's history file as it was")
     insert(cluster, 2)
     backup(cluster, "now", "--full")
+    surviving = west.timeline()
     west.stop()
+    assert restored_rows(make_cluster, cluster) == [1, 2]
 
     east.start()
     insert(cluster, -2)
@@ -64,7 +73,7 @@ def test_the_abandoned_side_takes_the_newest_backup(make_cluster):
     seen_everywhere(east, "repository_taken_over", "wrong")
     abandoned = east.timeline()
     east.kill_all()
-    assert restored_rows(make_cluster, cluster) == [1, 2]
+    assert offered_timelines(make_cluster, cluster) == {surviving, abandoned}  # either side may be a clone
     assert restored_rows(make_cluster, cluster, f"--timeline={abandoned}") == [-2, 1]
 
     west.start()
@@ -97,9 +106,33 @@ def test_a_second_writer_is_reported_after_recover(make_cluster):
     cluster.wait_primary()
     cluster.cli("resume", "--wait", node=west)
     seen_everywhere(west, "repository_second_writer", "wrong", words=foreign)
-    assert restored_rows(make_cluster, cluster) == [1, 2]
+    assert len(offered_timelines(make_cluster, cluster)) == 2
+    assert restored_rows(make_cluster, cluster, f"--timeline={west.timeline()}") == [1, 2]
     backup(cluster, "now", "--full")
     gone_everywhere(west, "repository_second_writer")
+
+
+def test_an_idle_cluster_shows_that_it_has_outlived_another_timeline(make_cluster):
+    cluster = backed_up_cluster(make_cluster, size=1)
+    configure(cluster, "-s", "backup.check_every=1")
+    insert(cluster, 1)
+    archive(cluster)
+    primary = cluster.primary()
+
+    drill = make_cluster(size=0)
+    host = Host(drill, "m1")
+    host.complete(*INIT, cluster.repository, "--original-gone")
+    insert(drill, -2)
+    archive(drill)
+    drilled = host.timeline()
+    host.kill_all()
+
+    idle = primary.value("select txid_current_snapshot()::text")
+    wait_for(lambda: primary.value("select txid_current_snapshot()::text") != idle, "the agent's empty commit")
+    primary.sql("select pg_switch_wal()")  # as archive_timeout does
+    wait_for(lambda: primary.value("select count(*) from pg_ls_archive_statusdir() where name ~ 'ready'") == 0,
+             "the segment in the archive")
+    assert offered_timelines(make_cluster, cluster) == {primary.timeline(), drilled}
 
 
 def test_both_sides_take_over(make_cluster):

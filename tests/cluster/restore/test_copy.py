@@ -338,25 +338,55 @@ def test_a_clone_with_the_newest_backup_is_not_chosen(site):
     assert copy.pause_at(timeline=1).rows() == [1, 2]
 
 
-@pytest.mark.parametrize("text", ["pgquorum has promoted this timeline by Unix time {}.", "a note of 0.7.0"])
-def test_a_failover_note_counts_until_the_parent_commits_after_it(site, text):
-    """Clones of a majority write the note as a real successor does."""
+def next_second():
+    began = int(time.time())
+    wait_for(lambda: int(time.time()) > began, "a later second")
+
+
+def cut_off_standby(site):
+    """The primary archives a commit that the standby has not got."""
     first = site.begin()
     second = site.standby("second", first)
+    first.insert(1)
+    wait_for(lambda: second.sql("SELECT n FROM t") == [1], "the standby's row")
+    second.stop()
+    second.serve("primary_conninfo=", "restore_command=false")
+    first.insert(-1)
+    first.archive()
+    return first, second
+
+
+def test_a_failover_note_counts_until_the_parent_commits_after_the_promotion(site):
+    """Clones of a majority write the note as a real successor does."""
+    first, second = cut_off_standby(site)
+    first.insert(-2)
+    first.archive()
     second.promote()
     second.insert(2)
     second.archive()
-    first.insert(-1)
-    first.archive()
+    assert len(Copy(site, "unnoted").step("plan")["rivals"]) == 2
     (archive,) = site.root.glob("repository/archive/main/*-1")
-    run(["tee", archive / "00000002.failover"], input=text.format(int(time.time())))
-    noted = time.time()
-    assert Copy(site, "copy").pause_at().rows() == [2]
+    run(["tee", archive / "00000002.failover"], input="a note of 0.7.0")
+    assert Copy(site, "copy").pause_at().rows() == [1, 2]
 
-    wait_for(lambda: time.time() > noted + 1, "a later second")
-    first.insert(-2)
+    next_second()
+    first.insert(-3)
     first.archive()
     first.archive()
+    run(["touch", archive / "00000002.failover", archive / "00000002.history"])  # as in a copy of the repository
+    assert len(Copy(site, "again").step("plan")["rivals"]) == 2
+
+
+def test_a_segment_that_was_archived_before_the_promotion_needs_no_note(site):
+    """Release 0.7.0 leaves this after a failover by partition."""
+    _, second = cut_off_standby(site)
+    next_second()
+    second.promote()
+    second.insert(2)
+    second.archive()
+    assert Copy(site, "copy").pause_at().rows() == [1, 2]
+
+    run(["touch", *site.root.glob("repository/archive/main/*-1/00000001*/*")])
     assert len(Copy(site, "again").step("plan")["rivals"]) == 2
 
 

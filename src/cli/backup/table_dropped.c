@@ -316,17 +316,25 @@ static bool list_parents(const struct tables *set, struct definition *d)
 }
 
 /* A sequence that a default uses comes back too if it is gone, although the table did not own it. A new one would give
- * out the old keys again. */
+ * out the old keys again. If somebody has already created one, other tables may use it, so it is only named. */
 static bool add_lost_sequences(const struct tables *set, struct definition *d)
 {
     static const char former_sql[] =
         OWN " SELECT json_object_agg(seqrelid, seqrelid::regclass::text) FROM pg_sequence"
             " WHERE ('pg_class'::regclass, seqrelid) IN (SELECT refclassid, refobjid"
-            "  FROM own JOIN pg_depend USING (classid, objid) WHERE classid = 'pg_attrdef'::regclass)";
-    static const char live_sql[] = "SELECT string_agg(',' || key, '') FROM json_each_text(nullif($1, '')::json)"
-                                   " WHERE to_regclass(value) IS NULL";
+            "  FROM own JOIN pg_depend USING (classid, objid) WHERE classid = 'pg_attrdef'::regclass)"
+            " AND ('pg_class'::regclass::oid, seqrelid) NOT IN (TABLE own)";
+    static const char live_sql[] =
+        "SELECT string_agg(',' || key, '') FILTER (WHERE to_regclass(value) IS NULL),"
+        " string_agg(value, ', ') FILTER (WHERE to_regclass(value) <> key::oid)"
+        " FROM json_each_text(nullif($1, '')::json)";
     result_auto *res = ask_both(set, d, former_sql, live_sql);
 
+    if (result_text(res, 0, 1)[0] != '\0') {
+        definition_line(&d->notes,
+                        "%s was created again, so it may GIVE OUT OLD KEYS. Advance it beyond them with setval().",
+                        result_text(res, 0, 1));
+    }
     d->oids.len -= strlen("}");
     buf_printf(&d->oids, "%s}", result_text(res, 0, 0));
     return res != NULL;

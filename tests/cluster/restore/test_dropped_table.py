@@ -144,6 +144,8 @@ create table counts (id int primary key);
 create function counted() returns trigger language plpgsql as
     'begin insert into counts values (new.id) on conflict (id) do nothing; return new; end';
 create trigger counted after insert on stock for each row execute function counted();
+create sequence loose;
+create table numbered (id int default nextval('loose'));
 create table due (day timestamptz check (day > now()));
 insert into due values (now() + '1 microsecond');
 insert into stock values (1);
@@ -180,6 +182,7 @@ def test_when_more_than_the_table_has_changed(make_cluster):
     app.sql("drop table children, parted, moods, checked, closed.given; drop type mood; drop schema side cascade;"
             "drop table elders cascade; delete from parents where id = 2;"
             "drop table seats, counts, due, log; delete from stock; create sequence seats_id_seq")
+    app.sql("drop table numbered; drop sequence loose; create sequence loose")
     query(superuser, "drop table public.plain, public.borrowing, public.indirect, public.orphaned", "drop role leaver")
 
     def only_rows(*names):
@@ -216,6 +219,9 @@ def test_when_more_than_the_table_has_changed(make_cluster):
         assert psql(app.dsn(), printed_statement(table(cluster, "seats", "stock", "counts"))) == ""
         assert app.sql("select relforcerowsecurity from seats, stock, counts, pg_class where relname = 'tenants'") == [
             (True,)]
+
+    with step("a default's sequence that somebody has created again"):
+        assert "public.loose was created again" in table(cluster, "numbered")
 
     with step("a partition that had a key of its own"):
         assert "public.log comes back WITHOUT its own keys" in table(cluster, "log")

@@ -33,8 +33,9 @@ static uint64_t archived_until_s(const struct member_status *s, struct repositor
 {
     uint64_t copied_s = s->last_archived.wall_us / 1000000, waiting_s = now_s - s->archive.age_s;
 
-    /* The archiver goes on behind a gap, and only a check finds out where that begins. */
-    if (s->archive.given_up[0] != '\0')
+    /* The archiver goes on behind a gap, and only a check finds out where that begins. Kept files are such a gap until
+     * the agent has archived them. */
+    if (s->archive.given_up[0] != '\0' || s->archive.kept_files > 0)
         return 0;
     if (seen.error[0] != '\0' && seen.checked < copied_s)
         copied_s = seen.checked;

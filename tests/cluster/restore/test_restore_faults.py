@@ -11,7 +11,7 @@ import pytest
 
 from lab.features import s3
 from lab.features.backups import (UNSCHEDULED, archive, assert_restorable, backed_up_cluster, backup, backup_json,
-                                  new_directory)
+                                  new_directory, restorable_to)
 from lab.features.findings import in_api, seen_everywhere
 from lab.features.restore import (assert_everywhere, beside, insert, prepare, record, refused, restore, rows,
                                   with_an_accident)
@@ -108,6 +108,35 @@ def test_the_only_member_keeps_its_data_until_the_first_write(make_cluster, kind
     assert_given_back(lambda: restore(cluster, "cancel"))
     assert_given_back(power_cut)
     assert_restorable(make_cluster, cluster, *repository.options)
+
+
+def test_the_window_does_not_pass_wal_that_the_primary_has_kept(make_cluster):
+    """The agent archives the segment that the stop has completed, while PostgreSQL archives the later ones."""
+    cluster, target = with_an_accident(make_cluster, size=1)
+    (node,) = cluster.nodes
+    with ThreadPoolExecutor() as pool, node.held_at("restore_copy.before_job") as point:
+        command = pool.submit(refused, cluster, "--to", target, "--in-place", "--force")
+        point.reached()
+        kept = sorted(Path(node.data).parent.glob(f"{Path(node.data).name}.unarchived-*/0*"))
+        assert kept
+        for segment in kept:
+            segment.chmod(0)
+        restore(cluster, "cancel")
+    command.result()
+    cluster.settle()
+    wait_for(lambda: backup_json(cluster, "list").get("window_checked"), "a check of the repository")
+    later = "select clock_timestamp() > %s::timestamptz + '1s'"  # the window has whole seconds
+    wait_for(lambda since=insert(cluster, 4): node.value(later, since), "the next second")
+    behind_the_gap = node.value("select date_trunc('second', clock_timestamp())")
+    insert(cluster, 5)
+    archived = archive(cluster)
+    wait_for(lambda: cluster.members(node)[node.name]["pgquorum"].get("last_archived", {}).get("wal") == archived,
+             "the member's status")
+    assert restorable_to(cluster) < behind_the_gap
+
+    for segment in kept:
+        segment.chmod(0o600)
+    assert_restorable(make_cluster, cluster, cluster.repository)
 
 
 def test_unreadable_settings_are_not_left_behind(make_cluster):

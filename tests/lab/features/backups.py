@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from datetime import datetime
 from pathlib import Path
 
 from lab import saved
@@ -63,13 +64,19 @@ def rows(node):
     return [row[0] for row in node.sql("SELECT n FROM t ORDER BY n")]
 
 
+def restorable_to(cluster):
+    return datetime.fromisoformat(backup_json(cluster, "list")["restorable_to"])
+
+
 def assert_restorable(make_cluster, cluster, repository, *options, ledger=rows):
     """`backup list` calls the repository restorable, and a new host restores all of the primary's ledger from it.
     `options` are those of `init --from-backup`, such as the keys."""
     expected = ledger(cluster.wait_primary())
     assert expected, "the test has written nothing"
     archive(cluster)
-    wait_for(lambda: "Restorable from" in backup(cluster, "list").stdout, "a restorable window")
+    archived = cluster.primary().value("SELECT date_trunc('second', last_archived_time) FROM pg_stat_archiver")
+    wait_for(lambda: "Restorable from" in backup(cluster, "list").stdout and restorable_to(cluster) >= archived,
+             "a restorable window that has the newest commit")
     host = Host(make_cluster(size=0), "spare")
     host.complete(*INIT, str(repository).removeprefix("--repository="), *options)
     assert ledger(host) == expected

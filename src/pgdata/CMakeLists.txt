@@ -50,6 +50,7 @@ add_library(pgdata STATIC
   wal/wal_changes.c
   wal/wal_classes.c
   wal/wal_decode.c
+  wal/wal_growth.c
   wal/wal_image.c
   wal/wal_compare.c
   wal/wal_end.c)

@@ -214,6 +214,13 @@ bool copy_has_room(struct copy *c, uint64_t bytes)
                      c->data_dir, space >> 20, bytes >> 20, c->beside ? ", with a reserve for the live server" : "");
 }
 
+bool copy_fail_at_reserve(struct copy *c)
+{
+    c->lacks_room = true;
+    return copy_fail(c, "there is too little room for %s: it has grown up to the reserve of the live server",
+                     c->data_dir);
+}
+
 json_t *copy_marker(struct copy *c)
 {
     char path[PG_PATH_LEN];

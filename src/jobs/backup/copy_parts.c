@@ -14,6 +14,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { UNUSED_DATABASE_BYTES = 16 << 20 }; /* twice the size of its catalogs */
 
@@ -24,11 +25,30 @@ struct manifest {
     json_t *separable; /* a key for each OID that pgBackRest can leave out: those with a file PG_VERSION */
     json_t *oids;      /* by name */
     uint64_t total_bytes;
+    const struct wal_growth *growth;
+    json_t *rewritten;      /* by OID: the sum of file_use.written_bytes */
+    uint64_t reached_bytes; /* the sum of file_use.reached_bytes */
 };
 
 static void add_count(json_t *counts, const char *key, uint64_t more)
 {
     json_add(counts, key, json_integer((json_int_t)member_count(counts, key) + (json_int_t)more));
+}
+
+/* The files of a main fork are NODE, NODE.1 and so on. `name` ends with "=". */
+static void note_replay(struct manifest *m, const char *oid, const char *name, uint64_t bytes)
+{
+    char *end;
+    uint32_t node = (uint32_t)strtoul(name, &end, 10), segment = 0;
+    struct file_use use;
+
+    if (*end == '.')
+        segment = (uint32_t)strtoul(end + 1, &end, 10);
+    if (*end != '=')
+        return;
+    use = wal_growth_of_file(m->growth, (uint32_t)strtoul(oid, NULL, 10), node, segment, bytes);
+    m->reached_bytes += use.reached_bytes;
+    add_count(m->rewritten, oid, use.written_bytes);
 }
 
 /* A file's line is PATH={..."size":N...}, and a database's is NAME={"db-id":OID...}. */
@@ -52,15 +72,21 @@ static void read_manifest_line(struct manifest *m, const char *line)
         return;
     add_count(m->bytes, oid, bytes);
     json_add_true(m->separable, oid, starts_with(line + name_at, "PG_VERSION="));
+    if (m->growth != NULL)
+        note_replay(m, oid, line + name_at, bytes);
 }
 
-/* Close *ret in any case. */
-static bool manifest_read(struct copy *c, const char *label, struct manifest *ret)
+/* `growth` may be NULL. Close *ret in any case. */
+static bool manifest_read(struct copy *c, const char *label, const struct wal_growth *growth, struct manifest *ret)
 {
     buf_auto text = {0};
     char *rest;
 
-    *ret = (struct manifest){.bytes = json_object(), .separable = json_object(), .oids = json_object()};
+    *ret = (struct manifest){.bytes = json_object(),
+                             .separable = json_object(),
+                             .oids = json_object(),
+                             .growth = growth,
+                             .rewritten = json_object()};
     if (!pgbackrest_manifest(c->repository, label, &text))
         return false;
     if (text.failed || buf_cstr(&text)[0] == '\0')
@@ -75,6 +101,7 @@ static void manifest_close(struct manifest *m)
     json_decref(m->bytes);
     json_decref(m->separable);
     json_decref(m->oids);
+    json_decref(m->rewritten);
 }
 
 /* ---- the parts ---- */
@@ -117,21 +144,41 @@ static bool is_in_every_copy(const struct manifest *m, const char *oid)
     return number == member_count(m->oids, "template1");
 }
 
-bool copy_parts_find(struct copy *c, const char *label, const json_t *file_copies, bool page_images,
+/* A database that is created from another one's files gets all of them, with zeros for their holes. */
+static uint64_t new_bytes(const struct manifest *m, const struct copy_wal *wal)
+{
+    const struct wal_growth *growth = &wal->growth;
+    json_auto_t *sizes = json_copy(m->bytes);
+    uint64_t bytes = growth->created_peak + growth->reached_bytes - MIN(m->reached_bytes, growth->reached_bytes);
+
+    EACH_ITEM(wal->file_copies, pair) {
+        uint32_t created = (uint32_t)json_integer_value(json_array_get(pair, 0));
+        uint32_t source = (uint32_t)json_integer_value(json_array_get(pair, 1));
+        uint64_t size = member_count(sizes, NUMBER_TEXT(source)) + wal_growth_of_database(growth, source);
+
+        json_add(sizes, NUMBER_TEXT(created), json_integer((json_int_t)size));
+        bytes += size;
+    }
+    return bytes;
+}
+
+bool copy_parts_find(struct copy *c, const char *label, const struct copy_wal *wal, bool page_images,
                      struct copy_parts *ret)
 {
     struct manifest m;
-    bool ok = manifest_read(c, label, &m);
+    bool ok = manifest_read(c, label, &wal->growth, &m);
 
     *ret = (struct copy_parts){.part_of = json_object(),
                                .bytes = json_object(),
                                .in_backup = json_incref(m.separable),
                                .oids = json_incref(m.oids),
-                               .common_bytes = m.total_bytes};
+                               .common_bytes = m.total_bytes,
+                               .rewritten = json_object(),
+                               .new_bytes = new_bytes(&m, wal)};
     EACH_KEY(m.separable, oid) {
         json_add(ret->part_of, oid, json_string(page_images && !is_in_every_copy(&m, oid) ? oid : ""));
     }
-    EACH_ITEM(file_copies, pair) {
+    EACH_ITEM(wal->file_copies, pair) {
         follow_file_copy(ret, (uint64_t)json_integer_value(json_array_get(pair, 0)),
                          (uint64_t)json_integer_value(json_array_get(pair, 1)));
     }
@@ -140,6 +187,7 @@ bool copy_parts_find(struct copy *c, const char *label, const json_t *file_copie
 
         if (part[0] != '\0') {
             add_count(ret->bytes, part, member_count(m.bytes, oid));
+            add_count(ret->rewritten, part, member_count(m.rewritten, oid));
             ret->common_bytes -= member_count(m.bytes, oid);
         }
     }
@@ -153,6 +201,7 @@ void copy_parts_close(struct copy_parts *parts)
     json_decref(parts->bytes);
     json_decref(parts->in_backup);
     json_decref(parts->oids);
+    json_decref(parts->rewritten);
     *parts = (struct copy_parts){0};
 }
 
@@ -204,6 +253,27 @@ uint64_t copy_parts_bytes(const struct copy_parts *parts, const json_t *chosen)
     return bytes;
 }
 
+uint64_t copy_parts_peak(const struct copy_parts *parts, const json_t *chosen)
+{
+    uint64_t bytes = copy_parts_bytes(parts, chosen) + parts->new_bytes;
+
+    EACH_KEY(parts->rewritten, part) {
+        if (!member_flag(chosen, part))
+            bytes += member_count(parts->rewritten, part);
+    }
+    return bytes;
+}
+
+uint64_t copy_parts_largest_peak(const struct copy_parts *parts)
+{
+    uint64_t untouched = 0; /* the rewritten pages of a part are in every copy */
+
+    EACH_KEY(parts->bytes, part) {
+        untouched = MAX(untouched, member_count(parts->bytes, part) - member_count(parts->rewritten, part));
+    }
+    return copy_parts_peak(parts, NULL) + untouched;
+}
+
 json_t *copy_parts_left_out(const struct copy_parts *parts, const json_t *chosen)
 {
     json_t *oids = json_object();
@@ -228,7 +298,9 @@ bool copy_parts_choose(struct copy *c, const struct copy_parts *parts, const jso
     }
     changed.only = json_object_size(left_out) > 0 ? only : NULL;
     json_struct_write(restore_plan_keys(), &changed, plan);
-    return copy_has_room(c, copy_parts_bytes(parts, chosen));
+    if (copy_has_room(c, copy_parts_bytes(parts, chosen)))
+        return true;
+    return copy_has_room(c, copy_parts_peak(parts, chosen)); /* for its message */
 }
 
 /* ---- the files ---- */
@@ -241,7 +313,7 @@ json_t *copy_plan_left_out(struct copy *c, const json_t *plan)
 
     if (only == NULL)
         return json_object();
-    if (manifest_read(c, restore_plan_of(plan).backup, &m))
+    if (manifest_read(c, restore_plan_of(plan).backup, NULL, &m))
         oids = json_object();
     EACH_KEY(m.separable, oid) {
         json_add_true(oids, oid, !member_flag(only, oid));

@@ -57,11 +57,11 @@ struct search {
     /* What a walk has found: */
     struct wal_record last; /* to replay */
     uint64_t commit_us, tablespace_lsn;
-    uint64_t cut_lsn;    /* the first record after the target, 0 none */
-    json_t *file_copies; /* as for copy_parts_find(); NULL if the caller wants no parts */
-    bool lacks_images;   /* replay could not pass over the holes of a partial copy */
-    uint64_t redo_lsn;   /* of the last checkpoint, or where the walk has begun */
-    uint64_t kept_wal;   /* the most bytes that lay between such a position and a later record */
+    uint64_t cut_lsn;     /* the first record after the target, 0 none */
+    struct copy_wal *wal; /* NULL unless the search is for a plan */
+    bool lacks_images;    /* replay could not pass over the holes of a partial copy */
+    uint64_t redo_lsn;    /* of the last checkpoint, or where the walk has begun */
+    uint64_t kept_wal;    /* the most bytes that lay between such a position and a later record */
 };
 
 /* ---- records ---- */
@@ -82,14 +82,15 @@ static bool creates_foreign_tablespace(const struct copy *c, const struct wal_re
            (c->beside || (c->fresh && (strnlen(location, room) == room || directory_empty(location) == 0)));
 }
 
-/* Notes what decides whether a copy can do without some databases (copy_parts.h). */
+/* Notes what decides whether a copy can do without some databases, and how large it gets (copy_parts.h). */
 static void note_for_parts(struct search *s, const struct wal_record *r)
 {
     uint32_t oids[3];
 
+    wal_growth_read(&s->wal->growth, r);
     if (r->rmgr == RM_DATABASE && r->info == DATABASE_FILE_COPY) {
         memcpy(oids, wal_main_data(r), sizeof(oids));
-        json_array_append_new(s->file_copies, json_pack("[I, I]", (json_int_t)oids[0], (json_int_t)oids[2]));
+        json_array_append_new(s->wal->file_copies, json_pack("[I, I]", (json_int_t)oids[0], (json_int_t)oids[2]));
     } else if (is_checkpoint(r)) {
         s->lacks_images |= wal_main_data(r)[FULL_PAGE_WRITES_AT] == 0;
     } else if (r->rmgr == RM_XLOG && r->info == XLOG_FPW_CHANGE) {
@@ -154,8 +155,12 @@ static uint64_t walk(struct search *s, uint64_t segment, bool (*visit)(void *ctx
 
     s->last.lsn = s->commit_us = s->tablespace_lsn = s->cut_lsn = s->redo_lsn = s->kept_wal = 0;
     s->lacks_images = false;
-    json_array_clear(s->file_copies);
-    return wal_walk(&source, segment);
+    if (s->wal == NULL)
+        return wal_walk(&source, segment);
+    json_array_clear(s->wal->file_copies);
+    wal_growth_clear(&s->wal->growth);
+    s->wal->growth.major = (unsigned)member_count(s->archive.info, "major");
+    return wal_walk_whole(&source, segment);
 }
 
 static bool to_first_commit(void *ctx, const struct wal_record *r)
@@ -191,7 +196,7 @@ static bool to_target(void *ctx, const struct wal_record *r)
         s->last = *r;
     if (r->lsn >= s->start_lsn && s->tablespace_lsn == 0 && creates_foreign_tablespace(s->archive.copy, r))
         s->tablespace_lsn = r->lsn;
-    if (r->lsn >= s->start_lsn && s->file_copies != NULL)
+    if (r->lsn >= s->start_lsn && s->wal != NULL)
         note_for_parts(s, r);
     note_kept_wal(s, r);
     return true;
@@ -424,10 +429,21 @@ static bool find_parts(struct search *s, const json_t *backup)
     assert(c->beside && c->own_wal != NULL); /* so the walk has read all of the WAL */
     member.data_dir = dirname(path_join((char[PG_PATH_LEN]){0}, "", c->own_wal));
     images = !s->lacks_images && copy_control(&member, &data) && (data.control.checksums || data.control.wal_log_hints);
-    if (!copy_parts_find(c, backup_row_of(backup).label, s->file_copies, images, s->target.parts))
+    if (!copy_parts_find(c, backup_row_of(backup).label, s->wal, images, s->target.parts))
         return false;
     s->target.parts->common_bytes += room_for_wal(s) + (uint64_t)SPARE_SEGMENTS * s->archive.segment_size;
     return true;
+}
+
+static uint64_t room_for_replay(struct search *s, const json_t *backup)
+{
+    struct copy_parts whole;
+    uint64_t bytes = 0;
+
+    if (copy_parts_find(s->archive.copy, backup_row_of(backup).label, s->wal, false, &whole))
+        bytes = whole.new_bytes;
+    copy_parts_close(&whole);
+    return bytes;
 }
 
 /* What is overwritten makes room. The size of tablespaces, which have disks of their own, is not known. */
@@ -452,13 +468,17 @@ static bool check_room(struct search *s, const json_t *backup)
             line++;
     }
     tablespaces = c->beside ? NULL : backup_tablespaces(c, backup_row_of(backup).label);
-    return json_object_size(tablespaces) > 0 || copy_has_room(c, bytes > used ? bytes - used : 0);
+    bytes = bytes > used ? bytes - used : 0;
+    if (json_object_size(tablespaces) > 0 || copy_has_room(c, bytes))
+        return true;
+    return copy_has_room(c, bytes + room_for_replay(s, backup)); /* for its message */
 }
 
 json_t *copy_plan(struct copy *c, const struct copy_target *target)
 {
-    json_auto_t *file_copies = target->parts != NULL ? json_array() : NULL;
-    struct search s = {.target = *target, .file_copies = file_copies};
+    json_auto_t *file_copies = json_array();
+    struct copy_wal wal = {.file_copies = file_copies};
+    struct search s = {.target = *target, .wal = &wal};
     const json_t *backup = NULL;
     json_t *plan = NULL;
     struct timeval now;
@@ -487,6 +507,7 @@ json_t *copy_plan(struct copy *c, const struct copy_target *target)
                                   .blocks = row.blocks,
                                   .doubtful = is_doubtful(&s, backup)});
     }
+    wal_growth_clear(&wal.growth);
     free(s.path.lines);
     archived_close(&s.archive);
     return plan;

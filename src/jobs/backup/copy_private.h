@@ -35,6 +35,7 @@ bool copy_control(struct copy *c, struct controldata *ret);
 uint64_t copy_free_bytes(const struct copy *c, uint64_t *ret_reserve);
 /* That disk has room for this much and for the reserve. */
 bool copy_has_room(struct copy *c, uint64_t bytes);
+bool copy_fail_at_reserve(struct copy *c); /* false */
 /* The marker file in data_dir, {"plan", "timeline"}: written after a restore, and before a promotion to that timeline.
  * A new reference, NULL none. */
 json_t *copy_marker(struct copy *c);

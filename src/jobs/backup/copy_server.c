@@ -236,7 +236,7 @@ static bool watch(struct copy *c, const json_t *plan, struct replay *r)
         if (c->beside && !copy_has_room(c, 0)) {
             if (!r->failed) /* an orderly shutdown would first finish a record, which can copy a whole database */
                 kill(r->pid, SIGQUIT);
-            return false;
+            return copy_fail_at_reserve(c);
         }
         poll(NULL, 0, POLL_MS);
     }

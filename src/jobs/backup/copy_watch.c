@@ -170,7 +170,5 @@ bool copy_watch_stop(struct copy *c, pid_t watcher)
     (void)waitpid(watcher, &status, 0);
     if (!WIFEXITED(status) || WEXITSTATUS(status) != EXIT_NO_ROOM)
         return true;
-    c->lacks_room = true;
-    return copy_fail(c, "there is too little room for %s: it has grown up to the reserve of the live server",
-                     c->data_dir);
+    return copy_fail_at_reserve(c);
 }

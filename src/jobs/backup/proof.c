@@ -31,7 +31,7 @@
 #include <unistd.h>
 
 enum { NICE = 10,
-       REPLAY_SHARE = 10, /* advice about room allows for this part more, since replay and amcheck add to a copy */
+       SPARE_SHARE = 10, /* advice about room allows for this part more, for amcheck and the live server */
        LOCK_TRIES = 30,
        REMOVAL_TRIES = 6000,
        LOCK_RETRY_MS = 100 };
@@ -187,7 +187,9 @@ static bool check_all_parts(struct backup_job *job, struct proof *p, struct proo
         } else if (p->copy.lacks_room && json_object_size(chosen) > 1) {
             limit = p->parts.common_bytes + (bytes - p->parts.common_bytes) / 2;
         } else {
-            p->needed = MAX(bytes + reserve, space) + bytes / REPLAY_SHARE;
+            uint64_t peak = copy_parts_largest_peak(&p->parts);
+
+            p->needed = MAX(peak + reserve, space) + peak / SPARE_SHARE;
             return false;
         }
     }

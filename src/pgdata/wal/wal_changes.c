@@ -1,5 +1,5 @@
 /* A record has the ID of its subtransaction. So changes are summed up by that ID, and a commit takes those of the
- * subtransactions that it lists. The layouts are those of xact.h, heapam_xlog.h and standbydefs.h. */
+ * subtransactions that it lists. The layouts are those of heapam_xlog.h and standbydefs.h. */
 
 #include "wal_changes.h"
 
@@ -21,17 +21,6 @@ enum {
 
     RM_STANDBY = 8,
     STANDBY_LOCK = 0x00,
-
-    XACT_HAS_INFO = 0x80,
-    HAS_DATABASE = 1 << 0,
-    HAS_SUBTRANSACTIONS = 1 << 1,
-    HAS_FILES = 1 << 2,
-    HAS_INVALIDATIONS = 1 << 3,
-    HAS_PREPARED_XID = 1 << 4,
-    HAS_STATISTICS = 1 << 8,
-    INVALIDATION_LEN = 16,
-    STATISTIC_LEN = 16,
-    STATISTIC_LEN_BEFORE_18 = 12,
 };
 
 /* ---- open transactions ---- */
@@ -194,36 +183,6 @@ static void read_locks(struct wal_changes *w, const struct wal_record *record, s
 
 /* ---- commits and aborts ---- */
 
-struct ending {
-    uint32_t xid;
-    uint64_t time_us;
-    struct reader subtransactions, removed_files;
-};
-
-static struct reader read_array(struct reader *r, bool present, size_t item_len)
-{
-    size_t len = present ? reader_u32(r) * item_len : 0;
-    const uint8_t *bytes = reader_bytes(r, len);
-
-    return (struct reader){.at = bytes, .left = r->failed ? 0 : len};
-}
-
-static struct ending read_ending(const struct wal_record *record, struct reader r, unsigned major)
-{
-    struct ending ending = {.xid = record->xid, .time_us = reader_u64(&r) + POSTGRES_EPOCH_US};
-    uint32_t has = (record->info & XACT_HAS_INFO) != 0 ? reader_u32(&r) : 0;
-
-    if ((has & HAS_DATABASE) != 0)
-        (void)reader_u64(&r);
-    ending.subtransactions = read_array(&r, (has & HAS_SUBTRANSACTIONS) != 0, sizeof(uint32_t));
-    ending.removed_files = read_array(&r, (has & HAS_FILES) != 0, sizeof(struct relation_id));
-    (void)read_array(&r, (has & HAS_STATISTICS) != 0, major < 18 ? STATISTIC_LEN_BEFORE_18 : STATISTIC_LEN);
-    (void)read_array(&r, (has & HAS_INVALIDATIONS) != 0, INVALIDATION_LEN);
-    if ((has & HAS_PREPARED_XID) != 0)
-        ending.xid = reader_u32(&r);
-    return ending;
-}
-
 static void merge_subtransactions(struct wal_changes *w, uint32_t xid, struct reader subtransactions)
 {
     while (subtransactions.left > 0) {
@@ -316,7 +275,7 @@ static void add_commit(struct wal_changes *w, struct found_commit commit)
 
 static void end_transaction(struct wal_changes *w, const struct wal_record *record, struct reader data, bool commits)
 {
-    struct ending ending = read_ending(record, data, w->classes.major);
+    struct wal_ending ending = wal_read_ending(record, data, w->classes.major);
     struct change *changes;
 
     merge_subtransactions(w, ending.xid, ending.subtransactions);

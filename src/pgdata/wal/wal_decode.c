@@ -12,6 +12,17 @@ enum {
     IMAGE_PGLZ = 0x04,
     IMAGE_LZ4 = 0x08,
     IMAGE_ZSTD = 0x10,
+
+    XACT_HAS_INFO = 0x80,
+    HAS_DATABASE = 1 << 0,
+    HAS_SUBTRANSACTIONS = 1 << 1,
+    HAS_FILES = 1 << 2,
+    HAS_INVALIDATIONS = 1 << 3,
+    HAS_PREPARED_XID = 1 << 4,
+    HAS_STATISTICS = 1 << 8,
+    INVALIDATION_LEN = 16,
+    STATISTIC_LEN = 16,
+    STATISTIC_LEN_BEFORE_18 = 12,
 };
 
 static enum wal_compression compression_of(uint8_t flags, unsigned major)
@@ -105,4 +116,28 @@ bool wal_decode(const uint8_t *body, size_t len, unsigned major, struct wal_part
     }
     ret->main_data = r;
     return true;
+}
+
+static struct reader read_array(struct reader *r, bool present, size_t item_len)
+{
+    size_t len = present ? reader_u32(r) * item_len : 0;
+    const uint8_t *bytes = reader_bytes(r, len);
+
+    return (struct reader){.at = bytes, .left = r->failed ? 0 : len};
+}
+
+struct wal_ending wal_read_ending(const struct wal_record *record, struct reader r, unsigned major)
+{
+    struct wal_ending ending = {.xid = record->xid, .time_us = reader_u64(&r) + POSTGRES_EPOCH_US};
+    uint32_t has = (record->info & XACT_HAS_INFO) != 0 ? reader_u32(&r) : 0;
+
+    if ((has & HAS_DATABASE) != 0)
+        (void)reader_u64(&r);
+    ending.subtransactions = read_array(&r, (has & HAS_SUBTRANSACTIONS) != 0, sizeof(uint32_t));
+    ending.removed_files = read_array(&r, (has & HAS_FILES) != 0, sizeof(struct relation_id));
+    (void)read_array(&r, (has & HAS_STATISTICS) != 0, major < 18 ? STATISTIC_LEN_BEFORE_18 : STATISTIC_LEN);
+    (void)read_array(&r, (has & HAS_INVALIDATIONS) != 0, INVALIDATION_LEN);
+    if ((has & HAS_PREPARED_XID) != 0)
+        ending.xid = reader_u32(&r);
+    return ending;
 }

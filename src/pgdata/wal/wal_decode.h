@@ -3,6 +3,7 @@
 #ifndef PGQUORUM_WAL_DECODE_H
 #define PGQUORUM_WAL_DECODE_H
 
+#include "pgdata/wal/wal_end.h"
 #include "pgquorum/base/buf.h"
 
 enum { WAL_BLOCK_ID_MAX = 32 };
@@ -40,5 +41,13 @@ struct wal_parts {
 bool wal_read_block(struct reader *r, unsigned major, struct wal_block *block);
 /* `body` is all that follows the record's header. False if it is malformed. */
 bool wal_decode(const uint8_t *body, size_t len, unsigned major, struct wal_parts *ret);
+
+struct wal_ending { /* of a transaction (xact.h) */
+    uint32_t xid;
+    uint64_t time_us;
+    struct reader subtransactions, removed_files;
+};
+/* `r` is the main data of a commit or an abort. */
+struct wal_ending wal_read_ending(const struct wal_record *record, struct reader r, unsigned major);
 
 #endif

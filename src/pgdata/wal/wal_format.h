@@ -32,6 +32,9 @@ enum {
     XACT_ABORT_PREPARED = 0x40,
     PREPARED_AT = 16, /* the offset of the time in the record of PREPARE TRANSACTION */
 
+    RM_STORAGE = 2,
+    STORAGE_CREATE = 0x10, /* with the relation and its fork */
+
     RM_DATABASE = 4,
     DATABASE_FILE_COPY = 0x00, /* with the OIDs of the new database, its tablespace, the source and its tablespace */
 

@@ -22,9 +22,7 @@ pytestmark = [pytest.mark.test_build, pytest.mark.skipif(os.geteuid() != 0, reas
 
 DISK_MB, RESERVE_MB = 600, 60
 FOR_ONE_MB, FOR_NONE_MB = 105, 50  # beyond the reserve; a large database has 60 MB, and every copy 10 MB and the WAL
-# A snapshot of the agent can keep a vacuum from marking pages. A later vacuum would then put all of them into the WAL,
-# and replay would write them into a copy that leaves their database out.
-ALL_VISIBLE = "SELECT relallvisible = relpages FROM pg_class WHERE relname = 'history'"
+LIVE_MB = 5  # for the live server, whose WAL grows with each attempt
 
 
 def run_in(node, database, *statements):
@@ -33,6 +31,15 @@ def run_in(node, database, *statements):
         for statement in statements:
             cursor.execute(statement)
         return cursor.fetchall() if cursor.description else None
+
+
+def copy_files(node, source, name):
+    by_files = "STRATEGY file_copy" if int(node.value("SHOW server_version_num")) >= 150000 else ""
+    node.sql(f"CREATE DATABASE {name} TEMPLATE {source} {by_files}")
+
+
+def add_lines(table, first, last):
+    return f"INSERT INTO {table} SELECT n, repeat('x', 600) FROM generate_series({first}, {last}) n"
 
 
 def leave_room(node, megabytes):
@@ -50,10 +57,10 @@ def one_small_host(make_cluster):
     run(["mount", "-o", f"remount,size={DISK_MB}m", node.disk], as_root=True)
     node.sql("CREATE DATABASE shop")
     for database in ("postgres", "shop"):
-        run_in(node, database, "CREATE TABLE history (n int PRIMARY KEY, line text) WITH (fillfactor = 10)",
-               "INSERT INTO history SELECT n, repeat('x', 600) FROM generate_series(1, 6600) n",
-               "CREATE TABLE orders AS SELECT generate_series(1, 100) id")
-        wait_for(lambda name=database: run_in(node, name, "VACUUM", ALL_VISIBLE)[0][0], "a vacuum of all pages")
+        run_in(node, database, "CREATE TABLE history (n int PRIMARY KEY, line text) "
+                               "WITH (fillfactor = 10, autovacuum_enabled = off)",
+               add_lines("history", 1, 6600),
+               "CREATE TABLE orders AS SELECT generate_series(1, 100) id", "VACUUM")
     cluster.repository = new_directory(cluster)
     backup(cluster, "setup", "--repository", str(cluster.repository), *UNSCHEDULED)
     cluster.settle()
@@ -70,11 +77,14 @@ def test_the_proof_takes_the_databases_in_turn(node):
     with step("the WAL changes both databases, and one has a tablespace"):
         node.sql("CREATE TABLESPACE far LOCATION %s", str(new_directory(cluster, "far")))
         run_in(node, "shop", "ALTER TABLE history SET TABLESPACE far")
-        for database in ("postgres", "shop") if hashes else ():
-            run_in(node, database, "CREATE INDEX ON history USING hash ((n * 0))")  # one bucket, with overflow pages
+        for database in ("postgres", "shop"):
+            run_in(node, database, "CREATE TABLE queue AS SELECT generate_series(1, 6600) n")
+            if hashes:
+                run_in(node, database, "CREATE INDEX ON queue USING hash ((n * 0))")  # one bucket, with overflow pages
         backup(cluster, "now")
         for database in ("postgres", "shop"):
-            run_in(node, database, "DELETE FROM history WHERE n BETWEEN 3001 AND 3065 OR n > 6500", "VACUUM history")
+            run_in(node, database, "DELETE FROM history WHERE n BETWEEN 3001 AND 3065 OR n > 6500",
+                   "DELETE FROM queue WHERE n BETWEEN 3001 AND 3065 OR n > 6000", "VACUUM queue")
         node.sql("ALTER DATABASE shop RENAME TO store")
         leave_room(node, FOR_ONE_MB)
         result = backup_json(cluster, "verify")["result"]
@@ -95,8 +105,7 @@ def test_a_database_from_another_ones_files_shares_its_turn(node):
     run_in(node, "pattern", "CREATE TABLE history AS SELECT generate_series(1, 1000) n",
            "ALTER TABLE history ADD PRIMARY KEY (n)")
     backup(cluster, "now")
-    by_files = "STRATEGY file_copy" if int(node.value("SHOW server_version_num")) >= 150000 else ""
-    node.sql(f"CREATE DATABASE clone TEMPLATE pattern {by_files}")
+    copy_files(node, "pattern", "clone")
     node.sql("DROP DATABASE pattern")
     leave_room(node, FOR_ONE_MB + 15)
     assert backup_json(cluster, "verify")["result"]["turns"] > 1
@@ -155,6 +164,48 @@ def test_without_room_for_one_database_the_checksums_are_verified(node):
         seen_everywhere(node, "backup_proof_failed", "wrong")
 
 
+def rewrite_both(node):
+    for database in ("postgres", "shop"):
+        run_in(node, database, "UPDATE history SET line = 'short'")
+
+
+def refill_one_and_extend_it(node):
+    run_in(node, "shop", "DELETE FROM history", add_lines("history", 10001, 14000))
+
+
+def fill_and_drop_a_table_thrice(node):
+    for _ in range(3):
+        run_in(node, "shop", "CREATE TABLE staging (n int, line text) WITH (fillfactor = 10)",
+               add_lines("staging", 1, 5000), "DROP TABLE staging")
+
+
+def copy_and_drop_a_database(node):
+    copy_files(node, "shop", "clone")
+    node.sql("DROP DATABASE clone")
+
+
+@pytest.mark.parametrize("work", [rewrite_both, refill_one_and_extend_it, fill_and_drop_a_table_thrice,
+                                  copy_and_drop_a_database])
+def test_the_named_room_allows_for_what_replay_writes(node, work):
+    """Each work has little WAL for the pages that it writes."""
+    cluster = node.cluster
+    work(node)
+    run_in(node, "postgres", "INSERT INTO orders VALUES (101)")
+    leave_room(node, FOR_NONE_MB)
+    named = int(re.search(r"at least (\d+) MB free", failed_proof(cluster))[1]) - RESERVE_MB
+    leave_room(node, named)
+    backup(cluster, "verify")
+    assert named < 200, "a page that is written often, or room that is used again, counts once"
+
+    for words in (("table", "orders", "--dbname=postgres"), ("--new-directory",)):
+        with step(f"the same for `restore {words[0]}`"):
+            leave_room(node, FOR_NONE_MB)
+            said = refused(cluster, *words, "--to=latest", "--force")
+            leave_room(node, int(re.search(r"(\d+) MB are needed", said)[1]) - RESERVE_MB + LIVE_MB)
+            restore(cluster, *words, "--to=latest", "--force")
+            restore(cluster, "cancel", check=bool(beside(node)))
+
+
 def prolong_first_restore(node):
     """It goes on until it is interrupted, like one of a large backup. Returns a file that exists once all is copied."""
     script = new_directory(node.cluster, "bin") / "pgbackrest"
@@ -197,11 +248,9 @@ def test_a_restore_gives_its_room_to_a_growing_database(node):
 def test_replay_of_a_copied_database_does_not_fill_the_disk(node):
     """One record copies all of its files, with zeros for their holes."""
     cluster = node.cluster
-    run_in(node, "shop", "INSERT INTO history SELECT n, repeat('x', 600) FROM generate_series(10001, 22000) n")
+    run_in(node, "shop", add_lines("history", 10001, 22000))
     backup(cluster, "now")
-    by_files = "STRATEGY file_copy" if int(node.value("SHOW server_version_num")) >= 150000 else ""
-    node.sql(f"CREATE DATABASE clone TEMPLATE shop {by_files}")
-    node.sql("DROP DATABASE clone")
+    copy_and_drop_a_database(node)
     leave_room(node, FOR_ONE_MB)
     assert "too little room" in refused(cluster, "table", "orders", "--dbname=postgres", "--to=latest", "--force")
     assert "No space left" not in Path(node.raft, "backup/copy/postgresql.log").read_text()

@@ -200,8 +200,7 @@ LAYERS = [
     Layer("bench-size", RELEASE, ALONE, "root models", BENCH, benchmarks("base-backup", "size --size 1000")),
     Layer("bench-warm", RELEASE, ALONE, "models", BENCH, benchmarks("warm")),
     Layer("bench-wal-size", RELEASE, ALONE, "root models minio", BENCH, benchmarks("wal-size")),
-    Layer("bench-idle", RELEASE, ALONE, "models released-optimised", BENCH,
-          benchmarks("idle --repeat 1", "cost --idle-minutes 1")),
+    Layer("bench-idle", RELEASE, ALONE, "models 0.7.0-optimised", BENCH, benchmarks("idle", "cost --idle-minutes 1")),
     Layer("bench-commits", RELEASE, ALONE, "root models released-optimised --valgrind", BENCH, benchmarks("commits")),
     Layer("bench-upgrade", RELEASE, ALONE, "models pg15 pg17", BENCH, benchmarks("upgrade --repeat 1")),
     Layer("bench-network", RELEASE, ALONE, "root models node-postgres drivers --drivers", BENCH, benchmarks(

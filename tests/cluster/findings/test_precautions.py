@@ -87,7 +87,8 @@ def test_each_member_shows_its_measurements(make_cluster):
     assert shown["disks"]["wal"]["size_bytes"] == space.f_blocks * space.f_frsize > shown["disks"]["wal"]["free_bytes"]
     assert (shown["upstream"], shown["server_version"]) == (primary.name, int(standby.value("show server_version_num")))
     assert shown["version"] == standby.rest("/patroni")[1]["pgquorum"]["version"] and "operation" not in shown
-    assert [(slot["name"], slot["active"]) for slot in measured(cluster, primary)["slots"]] == [(standby.name, True)]
+    wait_for(lambda: [(slot["name"], slot["active"]) for slot in measured(cluster, primary)["slots"]] ==
+             [(standby.name, True)], "the slot of a standby that has just begun to stream")
 
 
 def test_wal_that_slots_retain(make_cluster):

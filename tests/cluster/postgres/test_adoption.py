@@ -8,6 +8,7 @@ import signal
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
+import psycopg2
 import pytest
 from psycopg2.extras import PhysicalReplicationConnection
 
@@ -70,8 +71,9 @@ def test_inherited_value_while_the_checkpointer_is_not_seen_idle(make_cluster):
             done = pool.submit(session.cursor().execute, "checkpoint")
             while not done.done():
                 os.kill(checkpointer, signal.SIGSTOP)
-                if primary.value(waits, (checkpointer,)) not in ("CheckpointerMain", "CheckpointWriteDelay"):
-                    return True
+                with contextlib.suppress(psycopg2.OperationalError):  # it was stopped with a lock that logins need
+                    if primary.value(waits, (checkpointer,)) not in ("CheckpointerMain", "CheckpointWriteDelay"):
+                        return True
                 os.kill(checkpointer, signal.SIGCONT)
                 wait([done], timeout=0.001)
             return False

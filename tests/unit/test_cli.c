@@ -983,6 +983,33 @@ static void switchover_errors(void **state)
     assert_null(request_seen(f, "POST"));
 }
 
+#define COPY_ON_N2(condition) \
+    "{\"slots\": {\"cdc\": {\"automatic\": true, \"members\": {\"n2\": {\"condition\": \"" condition "\"}}}}}"
+
+static void switchover_waits_while_the_other_standby_restarts(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER_OF(N1 ", " N2 ", {\"name\": \"n3\", \"role\": \"replica\", \"state\": \"starting\"}", ""), STATE);
+    on(f, "GET", "/slots", 200, COPY_ON_N2("needs_restart"), NULL);
+    on(f, "GET", "/slots", 200, COPY_ON_N2("ready"), NULL);
+    on(f, "POST", "/switchover", 202, "Switchover scheduled", NULL);
+    assert_int_equal(run(f, "", "switchover --force"), 0);
+    assert_null(strstr(f->err, "loses the replication slot"));
+}
+
+static void switchover_names_a_slot_that_the_only_standby_lacks(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER, STATE);
+    on(f, "GET", "/slots", 200, COPY_ON_N2("needs_restart"), NULL);
+    on(f, "GET", "/slots", 200, COPY_ON_N2("ready"), NULL);
+    on(f, "POST", "/switchover", 202, "Switchover scheduled", NULL);
+    assert_int_equal(run(f, "", "switchover --force"), 0);
+    assert_non_null(strstr(f->err, "to n2 loses the replication slot cdc"));
+}
+
 static void switchover_without_candidates(void **state)
 {
     struct fixture *f = *state;
@@ -1903,6 +1930,8 @@ int main(void)
         TEST(file_of_a_witness),
         TEST(switchover_dialogue),
         TEST(switchover_errors),
+        TEST(switchover_waits_while_the_other_standby_restarts),
+        TEST(switchover_names_a_slot_that_the_only_standby_lacks),
         TEST(switchover_without_candidates),
         TEST(switchover_paused),
         TEST(failover_dialogue),

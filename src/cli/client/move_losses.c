@@ -46,6 +46,7 @@ static bool can_move(const struct cluster *c)
 /* Conditions of GET /slots in which a member has no usable copy. The first ones pass within seconds. */
 static const char *const passing[] = {"new", "absent", "waits_for_restart", "unproven", "idle", NULL};
 static const char *const lasting[] = {"restart_deferred", "needs_restart", "wal_missing", NULL};
+static const char *const without_spare[] = {"needs_restart", NULL};
 
 /* Returns a running member on which the slot is in one of these conditions, or NULL. */
 static const char *member_in(const struct cluster *c, const json_t *slot, const char *const *conditions)
@@ -60,6 +61,18 @@ static const char *member_in(const struct cluster *c, const json_t *slot, const 
     return NULL;
 }
 
+/* The standbys restart in turn. While one does, the other reports that no standby could stand in for it. */
+static bool restarts_take_turns(const struct cluster *c)
+{
+    static const char *const active[] = {"streaming", "restarting", "starting", NULL};
+    unsigned standbys = 0;
+
+    EACH_ITEM(cluster_members(c), member) {
+        standbys += !member_is_leader(member) && text_listed(active, member_text(member, "state"));
+    }
+    return standbys > 1;
+}
+
 static bool protection_is_near(const struct cluster *c, const json_t *answer)
 {
     EACH_PAIR(json_object_get(answer, "undeclared"), name, slot) {
@@ -67,7 +80,9 @@ static bool protection_is_near(const struct cluster *c, const json_t *answer)
             return true;
     }
     EACH_PAIR(json_object_get(answer, "slots"), name, slot) {
-        if (member_flag(slot, "automatic") && member_in(c, slot, passing) != NULL)
+        bool awaits_turn = restarts_take_turns(c) && member_in(c, slot, without_spare) != NULL;
+
+        if (member_flag(slot, "automatic") && (awaits_turn || member_in(c, slot, passing) != NULL))
             return true;
     }
     return false;

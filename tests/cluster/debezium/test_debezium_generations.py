@@ -1,6 +1,7 @@
 """What the real Debezium does when its slot has a new generation, and the manual's way back."""
 
 import contextlib
+import time
 
 from lab.features.backups import UNSCHEDULED, backup, new_directory
 from lab.features.debezium import (Debezium, application, debezium_cluster, declare, generation, in_app, needs_debezium,
@@ -94,18 +95,22 @@ def resynchronize(cluster, writers, consumers):
 
 
 def test_failover_behind_debezium():
-    """Up to PostgreSQL 16. The standbys hear nothing of it, so only the position at which Debezium resumes shows it."""
-    with debezium_cluster(15, "--ttl", "20") as cluster, both_postures(cluster) as (writers, consumers):
-        old = cluster.settle()
-        session = old.connect(dbname="app").cursor()
-        senders = old.sql("select pid from pg_stat_replication where usename <> 'debezium'")
-        freeze(lambda: [old.process.pid, *(pid for (pid,) in senders)])
-        get_ahead(session, consumers)
-        old.kill_all()
-        cluster.wait_primary(other_than=old)
-        wait_new_generation(cluster, consumers)
-        assert_skips(cluster, consumers)
-        resynchronize(cluster, writers, consumers)
+    """Without the commit module, up to PostgreSQL 16. The standbys hear nothing of it, so only the position at which
+    Debezium resumes shows it."""
+    with debezium_cluster(15, "--ttl", "20") as cluster:
+        cluster.cli("edit-config", "--force", "-s", "hold_commit_cancel=false")
+        cluster.cli("restart", "main", "--force", limit=180)
+        with both_postures(cluster) as (writers, consumers):
+            old = cluster.settle()
+            session = old.connect(dbname="app").cursor()
+            senders = old.sql("select pid from pg_stat_replication where usename <> 'debezium'")
+            freeze(lambda: [old.process.pid, *(pid for (pid,) in senders)])
+            get_ahead(session, consumers)
+            old.kill_all()
+            cluster.wait_primary(other_than=old)
+            wait_new_generation(cluster, consumers)
+            assert_skips(cluster, consumers)
+            resynchronize(cluster, writers, consumers)
 
 
 def test_takeover():
@@ -175,6 +180,13 @@ def test_upgrade_from_15():
         resynchronize(cluster, writers, consumers)
 
 
+def upgrades_after(cluster, seconds):
+    """A heartbeat may be on its way, and the manual says to try again. Each attempt makes Debezium reconnect and send
+    one, so attempts at equal intervals could all meet it."""
+    time.sleep(seconds)
+    return upgrade(cluster, *to(18), "--force", check=False).returncode == 0
+
+
 def test_upgrade_from_17():
     """The slots survive if Debezium has confirmed everything. The new ones begin after its offset."""
     with debezium_cluster(17) as cluster, both_postures(cluster) as (writers, consumers):
@@ -186,8 +198,7 @@ def test_upgrade_from_17():
             wait_slots(cluster)
         for consumer in consumers:
             consumer.wait_for(op.id for op in writers.ok())
-        # A heartbeat may be on its way, and the manual says to try again.
-        assert any(upgrade(cluster, *to(18), "--force", check=False).returncode == 0 for _ in range(5))
+        assert any(upgrades_after(cluster, seconds) for seconds in range(0, 10, 2))
         upgrade(cluster, "finish", "--force")
         with writers:
             by_offset.wait_refusal()

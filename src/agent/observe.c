@@ -49,8 +49,9 @@ void agent_note(struct agent *a, struct ha_event e)
     a->view.rejoin.check_epoch = m->rejoin.check_epoch; /* a comparison can end before the next view is gathered */
     fork_gate_advance(&m->fork_gate, &a->view, &e);
     own_wal_advance(&m->own_wal, &a->view, &e);
-    salvage_advance(&m->salvage, &a->view, &e);
     hand_start_advance(&m->hand_start, &a->view, &e);
+    a->view.hand_start = m->hand_start; /* provenance.c reads this */
+    salvage_advance(&m->salvage, &a->view, &e);
     auto_reinit_advance(&m->reinit, &a->view, &e);
     outcomes_advance(&m->outcomes, &a->view, &e);
     if (e.kind != EVENT_VIEW) /* agent_observe() passes the view once it is complete */
@@ -236,7 +237,6 @@ void agent_observe(struct agent *a, struct ha_view *v)
     v->fork_gate = m->fork_gate;
     v->own_wal = m->own_wal;
     v->salvage = m->salvage;
-    v->hand_start = m->hand_start;
     v->reinit = m->reinit;
     v->last = m->outcomes;
     agent_observe_sync(a, v);

@@ -4,7 +4,7 @@
  * because the election has made sure that the primary has every acknowledged commit. But an election knows only of
  * commits that waited for the synchronous set. It knows nothing of these:
  *
- * - those of a primary that had no synchronous standby (`alone`);
+ * - those of a primary that had no synchronous standby, or that somebody else has started (`alone`);
  * - those of a standby that somebody promoted by hand (`promoted`);
  * - those that a takeover or a recovery has left behind (another `generation`);
  * - those of a primary whose Raft directory has been replaced since (another `node_id`).
@@ -16,6 +16,7 @@
 #include "pgquorum/agent/policy/provenance.h"
 #include "decide_private.h"
 #include "pgquorum/agent/policy/event.h"
+#include "pgquorum/agent/policy/hand_start.h"
 #include "pgquorum/agent/policy/pause_end.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
@@ -165,6 +166,13 @@ static bool commits_alone(const struct ha_view *v)
     return may_commit_alone(v) && (!has_standby || waits_for_nobody);
 }
 
+/* Whether somebody else has started a former primary's data (S113). No agent knows what its commits waited for, and its
+ * crash recovery has shown clients those that no standby had confirmed. */
+static bool ran_unwatched(const struct provenance *p, const struct ha_view *v)
+{
+    return v->dynconf->sync_mode != SYNC_OFF && hand_start_is_due(v) && p->timeline != 0 && !p->standby && !p->promoted;
+}
+
 bool decide_replaced(const struct ha_view *v)
 {
     return v->raft.superseded || v->raft.dispute.gives_way;
@@ -221,6 +229,8 @@ static void observe(struct provenance *p, const struct ha_view *v)
         p->recall_ended = true; /* data that is mounted later has its own generation */
     } else if (transition_discards(&v->transition, ha_view_timeline(v))) {
         p->alone = false; /* the operator's restore has given these commits up */
+    } else if (ran_unwatched(p, v)) {
+        p->alone = true;
     }
 }
 

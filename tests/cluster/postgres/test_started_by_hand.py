@@ -9,7 +9,7 @@ import pytest
 
 from lab.features.backups import backed_up_cluster
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
-from lab.features.kept_commits import copies, pg_ctl
+from lab.features.kept_commits import copies, pg_ctl, rescue
 from lab.host import init_cluster
 from lab.processes import run, wait_for
 
@@ -103,6 +103,29 @@ def test_a_harmless_start_is_cleared(make_cluster):
         cluster.cli("resume", "--wait")
         rejoins_unsuspected(standby, primary)
     cluster.verify(writers)
+
+
+@pytest.mark.parametrize("story", ["writes", "reads"])
+def test_a_former_primary_keeps_what_it_has_committed_without_its_agent(make_cluster, story):
+    """S113. The owner gets it going without the standbys, and tidies up afterwards."""
+    cluster = init_cluster(make_cluster)
+    former = cluster.settle()
+    former.sql("create table t as select 1 as n")
+    former.kill_all()
+    primary = cluster.wait_primary()
+
+    pg_ctl(former, "start")
+    former.sql("alter system set synchronous_standby_names = ''")
+    former.sql("select pg_reload_conf()")
+    wait_for(lambda: former.value("show synchronous_standby_names") == "", "the reload")
+    former.sql("insert into t values (2)" if story == "writes" else "select from t")
+    former.sql("alter system reset synchronous_standby_names")
+    pg_ctl(former, "stop")
+    former.start()
+    if story == "writes":
+        assert rescue(former, primary, "no synchronous standby") == [1, 2]
+    else:
+        rejoins_unsuspected(former, primary)
 
 
 def test_the_archive_has_what_the_primary_has_removed(make_cluster):

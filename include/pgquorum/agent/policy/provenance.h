@@ -25,7 +25,7 @@ struct provenance {
     uint64_t node_id;    /* in Raft, which a reseed changes */
     bool standby;        /* the data has run as a standby, and the agent has not begun to change that */
     bool promoted;       /* the standby was promoted outside pgquorum */
-    bool alone;          /* as the primary in a synchronous mode, it had no synchronous standby */
+    bool alone;          /* as the primary in a synchronous mode, it had no synchronous standby, or no agent */
     bool rewritten;      /* its WAL differs from the cluster's under one timeline ID, so it needs a base backup */
     bool stray;          /* set with `promoted`; reset when the data is replaced, or proves to be the cluster's */
     /* The last command of the Raft log when this data began to accept writes. A log that lacks this command belongs to

@@ -210,7 +210,8 @@ class Node:
         return [pid for pid in processes.with_mark(self.mark) if pid not in postgres]
 
     def pids(self):
-        return sorted(set(processes.with_mark(self.mark)) | set(self.postgres_pids()))
+        """pgBackRest lacks the mark, because the agent clears its environment."""
+        return processes.with_descendants(processes.with_mark(self.mark) + self.postgres_pids())
 
     def guard(self):
         """Pid of the guard: has the mark, runs our program and is not the agent."""

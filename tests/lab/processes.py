@@ -161,6 +161,14 @@ def children(pid):
     return [p for p in all_pids() if parent(p) == pid and alive(p)]
 
 
+def with_descendants(pids):
+    parents = {pid: parent(pid) for pid in all_pids()}
+    found = set(pids)
+    while more := {pid for pid, above in parents.items() if above in found and alive(pid)} - found:
+        found |= more
+    return sorted(found)
+
+
 def with_mark(value):
     """Processes that were started with MARK=value in their environment, and those forked from them."""
     wanted = f"{MARK}={value}".encode()

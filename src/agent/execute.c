@@ -134,7 +134,8 @@ static uint64_t agent_fork_lsn(const struct agent *a, const struct ha_view *v)
 
 /* Whether the election at this fork has promised every commit that a synchronous standby had confirmed. Without the
  * present commit module, a client can be told of a success all the same. An agent that has not seen this member's
- * server run, as after a reboot, goes by the winner's module. Only messages depend on this. */
+ * server run, as after a reboot, goes by the winner's module. Commits that needed a copy were unknown to the
+ * election. Only messages depend on this. */
 static bool agent_fork_is_lossless(const struct agent *a, const struct ha_view *v, uint64_t fork_lsn)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
@@ -143,7 +144,7 @@ static bool agent_fork_is_lossless(const struct agent *a, const struct ha_view *
     if (!a->dynconf.hold_commit_cancel || last == NULL || last->lsn != fork_lsn ||
         last->timeline != ha_view_timeline(v))
         return false;
-    if (v->pg->server_version != 0 && !v->pg->holds_all)
+    if ((v->pg->server_version != 0 && !v->pg->holds_all) || v->salvage.copied_epoch == v->lock.epoch)
         return false;
     EACH_PEER(a->cfg.dcs, peer) {
         const struct member_status *winner = peer->status;

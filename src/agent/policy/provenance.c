@@ -166,11 +166,12 @@ static bool commits_alone(const struct ha_view *v)
     return may_commit_alone(v) && (!has_standby || waits_for_nobody);
 }
 
-/* Whether somebody else has started a former primary's data (S113). No agent knows what its commits waited for, and its
- * crash recovery has shown clients those that no standby had confirmed. */
+/* Whether somebody else has started this data on a timeline that it wrote itself (S113). Such a server may have run as
+ * a primary, whatever it is now. No agent knows what its commits waited for, and its crash recovery has shown clients
+ * those that no standby had confirmed. */
 static bool ran_unwatched(const struct provenance *p, const struct ha_view *v)
 {
-    return v->dynconf->sync_mode != SYNC_OFF && hand_start_is_due(v) && p->timeline != 0 && !p->standby && !p->promoted;
+    return v->dynconf->sync_mode != SYNC_OFF && hand_start_is_due(v) && provenance_written_timeline(p, v) != 0;
 }
 
 bool decide_replaced(const struct ha_view *v)

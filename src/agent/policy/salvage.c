@@ -124,6 +124,8 @@ static void checked(struct salvage *s, const struct ha_view *v, const struct pg_
         s->checked_epoch = s->begun_epoch;
     if (s->begun_epoch == 0 || result->finding == PG_FOUND_MORE)
         provenance_clear(&s->provenance, v);
+    if (result->finding == PG_FOUND_MORE)
+        s->copied_epoch = v->lock.epoch;
     s->failed_ms = 0;
     s->failures = 0;
 }

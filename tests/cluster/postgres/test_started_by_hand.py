@@ -105,7 +105,7 @@ def test_a_harmless_start_is_cleared(make_cluster):
     cluster.verify(writers)
 
 
-@pytest.mark.parametrize("story", ["writes", "reads"])
+@pytest.mark.parametrize("story", ["writes", "writes and is a standby again", "reads"])
 def test_a_former_primary_keeps_what_it_has_committed_without_its_agent(make_cluster, story):
     """S113. The owner gets it going without the standbys, and tidies up afterwards."""
     cluster = init_cluster(make_cluster)
@@ -118,14 +118,18 @@ def test_a_former_primary_keeps_what_it_has_committed_without_its_agent(make_clu
     former.sql("alter system set synchronous_standby_names = ''")
     former.sql("select pg_reload_conf()")
     wait_for(lambda: former.value("show synchronous_standby_names") == "", "the reload")
-    former.sql("insert into t values (2)" if story == "writes" else "select from t")
+    former.sql("select from t" if story == "reads" else "insert into t values (2)")
     former.sql("alter system reset synchronous_standby_names")
     pg_ctl(former, "stop")
+    if "standby" in story:
+        run(["touch", f"{former.data}/standby.signal"])
+        pg_ctl(former, "start")
     former.start()
-    if story == "writes":
-        assert rescue(former, primary, "no synchronous standby") == [1, 2]
-    else:
+    if story == "reads":
         rejoins_unsuspected(former, primary)
+    else:
+        assert rescue(former, primary, "no synchronous standby") == [1, 2]
+        assert "no client was told" not in former.log()
 
 
 def test_the_archive_has_what_the_primary_has_removed(make_cluster):

@@ -38,6 +38,7 @@ struct salvage {
     struct salvage_fork fork;
     uint64_t checked_epoch; /* the promises up to this epoch have been checked */
     uint64_t begun_epoch;   /* the promise that is being checked; 0 for a doubt */
+    uint64_t copied_epoch;  /* the lock's, when this agent last kept a copy; 0 never */
     uint64_t failed_ms;
     unsigned failures;      /* in a row */
     uint64_t unrecorded_ms; /* since when the holder is a primary whose history record is missing; 0 not so */

@@ -634,8 +634,8 @@ static void errors_of_own_sessions_are_not_counted(void **state)
     static const char *const lines[] = {
         "2027-01-01 10:00:00.000 UTC [7] 57P01 pgquorum@postgres FATAL:  terminating connection",
         "2027-01-01 10:00:00.000 UTC,\"pgquorum\",\"postgres\",7,\"\",a.7,1,\"\",b,3/0,0,FATAL,57P01,\"terminating\"",
-        "{\"timestamp\":\"\",\"user\":\"pgquorum\",\"dbname\":\"postgres\",\"pid\":7,\"error_severity\":\"FATAL\","
-        "\"state_code\":\"57P01\",\"message\":\"terminating\"}",
+        ("{\"timestamp\":\"\",\"user\":\"pgquorum\",\"dbname\":\"postgres\",\"pid\":7,\"error_severity\":\"FATAL\","
+         "\"state_code\":\"57P01\",\"message\":\"terminating\"}"),
     };
 
     (void)watching(state);

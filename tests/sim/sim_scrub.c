@@ -2,6 +2,7 @@
 #include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/raft/state_transition.h"
 #include "sim_pg_private.h"
 
 #include <string.h>
@@ -221,7 +222,8 @@ static const char *breach(const struct sim_node *n, const struct pg_order *order
 }
 
 /* A node copies no member that it knows to be damaged while a clean one is usable. The exceptions are a synchronous
- * standby and `reinit --from-leader`, which need the primary's copy (S76). */
+ * standby and `reinit --from-leader`, which need the primary's copy (S76). A member that a restore or upgrade
+ * still bars is not usable, since nothing shows yet that it has the new data. */
 static void check_source(struct sim_node *n, const struct pg_order *order)
 {
     struct agent_member members[MEMBERS_MAX];
@@ -235,7 +237,8 @@ static void check_source(struct sim_node *n, const struct pg_order *order)
         return;
     for (const struct agent_member *m = members; m < members + nr; m++) {
         if (!m->self && !m->absent && m->status != NULL && m->status->state == PG_RUNNING && m->status->streaming &&
-            m->status->timeline == source->timeline && sim_status_clean(m->status))
+            m->status->timeline == source->timeline && sim_status_clean(m->status) &&
+            !transition_bars(&dcs_state(n->dcs)->transition, m->name))
             sim_fail(n->sim, "S76: %s copies the damaged %s, although %s is clean", n->name, source->name, m->name);
     }
 }

@@ -287,5 +287,5 @@ def test_wiped_founder_that_nobody_can_call(grown):
     assert founder.status("/primary") == 503
     for node in others:
         node.start()
-    leader = grown.wait_healthy()
-    assert leader is not founder
+    grown.wait_healthy()  # it may lead again, if it has the most WAL
+    assert "joined the cluster as node id" in founder.log() and "forming the cluster" not in founder.log()

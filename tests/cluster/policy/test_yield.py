@@ -19,6 +19,7 @@ def start(make_cluster, **dcs):
         standbys.sort(key=lambda node: node is not first)
     primary.sql("create table t as select 'first' as word")
     cluster.wait_caught_up()
+    cluster.wait_known_caught_up(standbys[:1])
     return cluster, primary, *standbys
 
 

@@ -101,7 +101,8 @@ static void plan(void)
 static struct command proposal(void)
 {
     const struct state_slot *slot = &r.plan.slot;
-    struct command c = {.type = COMMAND_SLOT_AUTOMATIC, .slot = {1, "cdc", slot->generation, slot->lsn}};
+    struct command c = {.type = COMMAND_SLOT_AUTOMATIC,
+                        .slot = {.epoch = 1, .name = "cdc", .generation = slot->generation, .lsn = slot->lsn}};
 
     c.slot.lost_lsn = slot->lost_lsn;
     c.slot.expected_generation = r.plan.replaces;

@@ -155,6 +155,25 @@ static void test_present(void **state)
     free(r);
 }
 
+/* S19: a crashed primary names the timeline of its last checkpoint, which may be from before its promotion. */
+static void test_timeline_of_a_crashed_primary(void **state)
+{
+    struct rig *r = rig(false);
+    struct pg_slot *cdc = have(r, "cdc");
+
+    (void)state;
+    r->pg.timeline = r->primary.timeline = cdc->timeline = 1;
+    r->view.timeline_top = 2;
+    r->theirs[2].confirmed_lsn = 810 * MB;
+    r->primary.state = PG_CRASHED;
+    plan(r);
+    assert_null(find_step(r, SLOT_ADVANCE, "cdc"));
+    r->primary.state = PG_RUNNING;
+    plan(r);
+    assert_non_null(find_step(r, SLOT_ADVANCE, "cdc"));
+    free(r);
+}
+
 /* 2: copies follow the consumer, and never pass it or what is replayed here. */
 static void test_never_ahead(void **state)
 {
@@ -1816,6 +1835,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_present),
+        cmocka_unit_test(test_timeline_of_a_crashed_primary),
         cmocka_unit_test(test_never_ahead),
         cmocka_unit_test(test_walk_never_ahead),
         cmocka_unit_test(test_generations),

@@ -359,17 +359,23 @@ static void owe(struct sim *s, const struct sim_pg *pg, const char *what)
         sim_fail(s, "S240: %s %s", pg->node->name, what);
 }
 
+/* The server's own. Just after a promotion, the agent's facts still show the former one. */
+static uint32_t timeline_of(const struct sim *s, const struct sim_pg *pg)
+{
+    return sim_wal_timeline(&s->wals, sim_pg_pos(pg));
+}
+
 static void drop_own(struct sim *s, struct sim_pg *pg)
 {
     struct sim_consumer *c = &s->consumer;
     const struct state_slot *record = record_on(pg);
     bool served = record != NULL && record->generation == pg->data.logical.generation &&
-                  record->declaration.timeline == pg->facts.timeline;
+                  record->declaration.timeline == timeline_of(s, pg);
 
     sim_note(s, pg->node, "  slot: its consumer drops %" PRIu64, pg->data.logical.made);
     c->dropped_generation = pg->data.logical.generation;
     memset(&pg->data.logical, 0, sizeof(pg->data.logical));
-    c->dropped_timeline = served ? pg->facts.timeline : 0;
+    c->dropped_timeline = served ? timeline_of(s, pg) : 0;
     c->made = c->declared = c->waiting_ms = 0;
     c->connected = false;
     if (c->whim_ms != UINT64_MAX)
@@ -442,7 +448,7 @@ static void consume_own(struct sim *s, struct sim_pg *pg)
     const struct state_slot *record = record_on(pg);
     bool usable = slot->made != 0 && slot->made == c->made && slot->lsn >= pg->data.removed_lsn;
 
-    if (c->declared == 0 && c->dropped_timeline == pg->facts.timeline && c->dropped_timeline != 0 && record != NULL &&
+    if (c->declared == 0 && c->dropped_timeline == timeline_of(s, pg) && c->dropped_timeline != 0 && record != NULL &&
         state_slot_lost(record) && record->previous == c->dropped_generation)
         sim_fail(s, "S240: %s reports the loss of a slot that its consumer has dropped", pg->node->name);
     if (c->made != 0 && !usable)

@@ -75,12 +75,14 @@ static bool restarts_take_turns(const struct cluster *c)
 
 static bool protection_is_near(const struct cluster *c, const json_t *answer)
 {
+    bool in_turn = restarts_take_turns(c);
+
     EACH_PAIR(json_object_get(answer, "undeclared"), name, slot) {
         if (member_in(c, slot, passing) != NULL)
             return true;
     }
     EACH_PAIR(json_object_get(answer, "slots"), name, slot) {
-        bool awaits_turn = restarts_take_turns(c) && member_in(c, slot, without_spare) != NULL;
+        bool awaits_turn = in_turn && member_in(c, slot, without_spare) != NULL;
 
         if (member_flag(slot, "automatic") && (awaits_turn || member_in(c, slot, passing) != NULL))
             return true;

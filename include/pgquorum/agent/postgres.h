@@ -533,6 +533,8 @@ struct pg_result {
     uint32_t own_timeline; /* CHECK_DIVERGENCE: of `lsn` */
     bool own_timeline_shared; /* CHECK_DIVERGENCE: that ID is the upstream's, or that of one of its ancestors */
     enum wal_agreement records; /* CHECK_DIVERGENCE with `records_lsn` */
+    /* CHECK_DIVERGENCE of data that wrote `own_timeline`: it has committed in a run of which the upstream has no WAL */
+    bool unreplicated_run;
     /* CHECK_DIVERGENCE of a running standby: a later timeline that it asks for, and that the upstream lacks; 0 none */
     uint32_t foreign_target;
     bool wal_gone; /* CHECK_DIVERGENCE of a running standby, PG_FOUND_SAME: the upstream has removed WAL

@@ -174,6 +174,14 @@ static bool ran_unwatched(const struct provenance *p, const struct ha_view *v)
     return v->dynconf->sync_mode != SYNC_OFF && hand_start_is_due(v) && provenance_written_timeline(p, v) != 0;
 }
 
+/* Whether a comparison has found commits of a run in which no standby confirmed anything (S113). This notices
+ * `postgres --single`, which leaves no record of its start. provenance_clear() resets `opened`, so a repeated
+ * comparison does not ask for a second copy. */
+static bool ran_unreplicated(const struct provenance *p, const struct ha_view *v, const struct pg_result *comparison)
+{
+    return v->dynconf->sync_mode != SYNC_OFF && comparison->unreplicated_run && p->opened.proposer != 0;
+}
+
 bool decide_replaced(const struct ha_view *v)
 {
     return v->raft.superseded || v->raft.dispute.gives_way;
@@ -270,6 +278,7 @@ void provenance_advance(struct provenance *p, const struct ha_view *v, const str
         }
         if (p->promoted && (pg_found_diverged(e->result->finding) || e->result->records == WAL_DIFFERS))
             p->promoted_ms = e->now_ms;
+        p->alone = p->alone || ran_unreplicated(p, v, e->result);
         p->rewritten = provenance_judge_fork(p, v, e->result) == FORK_REWRITTEN;
         if (!p->rewritten && follows_from_led_timeline(v, e->result))
             p->stray = false;

@@ -11,6 +11,7 @@ from lab.features.backups import backed_up_cluster
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.kept_commits import copies, pg_ctl, rescue
 from lab.host import init_cluster
+from lab.plain_postgres import bin_dir
 from lab.processes import run, wait_for
 
 AGREES = "agree with those of"
@@ -130,6 +131,31 @@ def test_a_former_primary_keeps_what_it_has_committed_without_its_agent(make_clu
     else:
         assert rescue(former, primary, "no synchronous standby") == [1, 2]
         assert "no client was told" not in former.log()
+
+
+@pytest.mark.parametrize("story", ["lost", "stopped", "killed session", "reads"])
+def test_a_former_primary_keeps_what_it_has_committed_in_single_user_mode(make_cluster, story):
+    """S113. No standby can connect in that mode, and it does not write postmaster.opts."""
+    cluster = init_cluster(make_cluster)
+    former = cluster.settle()
+    former.sql("create table t as select 1 as n")
+    if story == "stopped":  # the standbys then have the shutdown checkpoint, so no start lies wholly beyond the fork
+        former.stop()
+    else:
+        former.kill_all()
+    primary = cluster.wait_primary()
+
+    statements = "select from t\n" if story == "reads" else "insert into t values (2)\n"
+    if story == "killed session":
+        statements += "copy t to program 'kill -9 $(head -1 postmaster.pid | tr -d -)'\n"
+    Path(former.data, "standby.signal").unlink(missing_ok=True)
+    run([f"{bin_dir()}/postgres", "--single", "-D", former.data, "-c", "synchronous_standby_names=", "postgres"],
+        input=statements, check=story != "killed session")
+    former.start()
+    if story == "reads":
+        rejoins_unsuspected(former, primary)
+    else:
+        assert rescue(former, primary, "no synchronous standby") == [1, 2]
 
 
 def test_the_archive_has_what_the_primary_has_removed(make_cluster):

@@ -12,6 +12,7 @@
 #include "agent/postgres/ops/consistency.h"
 #include "agent/postgres/ops/op.h"
 #include "agent/postgres/pg.h"
+#include "agent/postgres/wal/wal_scan.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
@@ -57,6 +58,7 @@ struct compare {
     bool replay_checked;
     char error[ERRMSG_LEN]; /* of the first login that failed */
     char *history;          /* the leader's */
+    struct wal_scan own_wal; /* from the fork on */
 };
 
 static void compare_close(void *state)
@@ -155,10 +157,37 @@ static bool may_pass_fork(const struct pg *pg)
            self(pg)->local.timeline < self(pg)->leader_timeline;
 }
 
+/* WAL that cannot be read does not fail the comparison, or the member could not even be recreated. */
+static void own_wal_read(struct pg *pg, int err)
+{
+    (void)err;
+    if (op_return_if_error(pg, pg->op.abort_err))
+        return;
+    pg->op.result.errmsg[0] = '\0';
+    pg->op.result.unreplicated_run = self(pg)->own_wal.restart_committed;
+    op_end(pg, 0);
+}
+
+/* Every run of a primary follows a shutdown checkpoint, since crash recovery ends with one too. The scan begins before
+ * the fork, because the upstream can have that checkpoint as its last record. */
+static void look_for_unreplicated_run(struct pg *pg)
+{
+    const struct pg_result *result = &pg->op.result;
+    struct wal_scan_request request = {.timeline = result->own_timeline,
+                                       .start = wal_scan_start(pg, result->fork_lsn, 1),
+                                       .lsn = result->fork_lsn};
+
+    seq_wal_scan(pg, request, &self(pg)->own_wal, own_wal_read);
+}
+
 static void records_compared(struct pg *pg, int err)
 {
-    if (err == 0 && pg->op.result.finding == PG_FOUND_SAME)
+    const struct pg_result *result = &pg->op.result;
+
+    if (err == 0 && result->finding == PG_FOUND_SAME)
         seq_consistency(pg, op_end);
+    else if (err == 0 && result->fork_lsn != 0 && result->own_timeline == pg->op.order.timeline)
+        look_for_unreplicated_run(pg);
     else
         op_end(pg, err);
 }

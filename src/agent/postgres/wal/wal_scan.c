@@ -34,11 +34,16 @@ static uint64_t boundary(const struct wal_scan *scan, uint64_t lsn)
     return lsn + (lsn % scan->segment_size == 0 ? LONG_HEADER : SHORT_HEADER);
 }
 
-static void count_commit(struct commits *commits, const struct wal_record *record)
+static bool commits_transaction(const struct wal_record *record)
 {
     unsigned kind = record->info & XACT_MASK;
 
-    if (record->rmgr != RM_XACT || (kind != XACT_COMMIT && kind != XACT_COMMIT_PREPARED))
+    return record->rmgr == RM_XACT && (kind == XACT_COMMIT || kind == XACT_COMMIT_PREPARED);
+}
+
+static void count_commit(struct commits *commits, const struct wal_record *record)
+{
+    if (!commits_transaction(record))
         return;
     memcpy(&commits->last_us, wal_main_data(record), sizeof(commits->last_us));
     commits->last_us += POSTGRES_EPOCH_US;
@@ -65,7 +70,9 @@ static bool visit(void *ctx, const struct wal_record *record)
         /* WAL that could not be read may have held further commits. */
         scan->commits.more = scan->commits.more || gap || !scan->met;
         count_commit(&scan->commits, record);
+        scan->restart_committed = scan->restart_committed || (scan->restarted && commits_transaction(record));
     }
+    scan->restarted = scan->restarted || (wal_is_shutdown(record) && boundary(scan, record->end) >= wanted);
     scan->last = *record;
     return !scan->request.one;
 }

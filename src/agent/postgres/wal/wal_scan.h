@@ -24,6 +24,8 @@ struct wal_scan {
     struct wal_record last; /* end 0: there is no record */
     uint64_t gap_end;       /* of the last stretch without records between two valid ones, 0 none */
     struct commits commits; /* that end after request.lsn */
+    bool restarted;         /* a shutdown checkpoint ends at request.lsn or later, so a server has started after it */
+    bool restart_committed; /* one of `commits` follows such a checkpoint */
 };
 
 /* Ends with ERR_IO if a file cannot be read. A missing file is no error. */

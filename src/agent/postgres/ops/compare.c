@@ -56,8 +56,8 @@ struct compare {
     unsigned host;    /* ... and on which of the upstream's hosts */
     uint32_t leader_timeline;
     bool replay_checked;
-    char error[ERRMSG_LEN]; /* of the first login that failed */
-    char *history;          /* the leader's */
+    char error[ERRMSG_LEN];  /* of the first login that failed */
+    char *history;           /* the leader's */
     struct wal_scan own_wal; /* from the fork on */
 };
 

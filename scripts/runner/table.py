@@ -122,7 +122,7 @@ LAYERS = [
           counted(f"{WITH_BLOCKS} jepsen/run --profile life --seed 1 --time 180 --ttl 5 --shape production "
                   "--topology three --step 'lost primary'")),
     Layer("unit-long", FULL, FRONT, "gcc", UNIT, ctest("build", "-LE '^model(-large)?$'")),
-    Layer("mutants-postgresql", FULL, FRONT, "models pg18 pgbackrest13",
+    Layer("mutants-postgresql", FULL, FRONT, f"root models minio pgbackrest13 {UPGRADE}",
           f"{CLUSTER} tests/cluster/* tests/mutants/",
           counted("tests/mutants/run --build build --with-postgresql")),
     Layer("mutants", FULL, BACK, "models", f"{C_TESTS} tests/mutants/",

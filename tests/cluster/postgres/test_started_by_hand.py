@@ -2,12 +2,15 @@
 
 import os
 import shutil
+import signal
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from lab.features.backups import backed_up_cluster
+from lab.features.canceled_commits import begin_commit
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.kept_commits import copies, pg_ctl, rescue
 from lab.host import init_cluster
@@ -131,6 +134,27 @@ def test_a_former_primary_keeps_what_it_has_committed_without_its_agent(make_clu
     else:
         assert rescue(former, primary, "no synchronous standby") == [1, 2]
         assert "no client was told" not in former.log()
+
+
+def test_a_former_primary_keeps_a_waiting_commit_that_it_has_shown_without_its_agent(make_cluster):
+    """S113. No commit follows that start, so the WAL does not tell."""
+    cluster = init_cluster(make_cluster)
+    former = cluster.settle()
+    former.sql("create table t as select 1 as n")
+    for pid in former.backends("walsender"):
+        os.kill(pid, signal.SIGSTOP)
+    with ThreadPoolExecutor() as pool, closing(former.connect()) as session:
+        try:
+            begin_commit(pool, former, session, "insert into t values (2)")
+        finally:
+            former.kill_all()
+    primary = cluster.wait_primary()
+
+    pg_ctl(former, "start")
+    assert former.value("select max(n) from t") == 2
+    pg_ctl(former, "stop")
+    former.start()
+    assert rescue(former, primary, "no synchronous standby") == [1, 2]
 
 
 @pytest.mark.parametrize("story", ["lost", "stopped", "killed session", "reads"])

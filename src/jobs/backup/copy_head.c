@@ -147,13 +147,35 @@ static void read_use(struct archive *a, struct timeline_use *use)
     free(path.lines);
 }
 
-static void add_use(struct archive *a, uint32_t timeline, struct timeline_use *uses, unsigned *nr)
+/* A failed read does not end the search, but leaves its message in `ret_error`. */
+static void add_use(struct archive *a, uint32_t timeline, struct timeline_use *uses, unsigned *nr,
+                    char ret_error[ERRMSG_LEN])
 {
     if (timeline == 0 || FIND_BY(uses, *nr, timeline, timeline) != NULL)
         return;
     uses[*nr] = (struct timeline_use){.timeline = timeline};
     read_use(a, &uses[*nr]);
+    uses[*nr].unread = a->failed;
+    if (a->failed)
+        errmsg_set(ret_error, "%s", a->copy->repository->errmsg);
+    a->failed = false;
     (*nr)++;
+}
+
+/* What could not be read of this timeline counts as the earliest beginning and the latest commit. */
+static void assume_longest_use(const struct archive *a, struct timeline_use *use)
+{
+    const char *first, *last;
+    uint64_t newest;
+    uint32_t id;
+
+    if (use->began_s == 0)
+        use->began_s = 1;
+    find_segments(a, use->timeline, &first, &last);
+    if (use->commit_lsn == 0 && segment_parse(last, a->segment_size, &id, &newest)) {
+        use->commit_lsn = (newest + 1) * a->segment_size - 1;
+        use->commit_s = UINT64_MAX;
+    }
 }
 
 /* Enters the last commit of this timeline's parent into `files`, as ancestry.h describes. A lost primary can leave the
@@ -183,26 +205,43 @@ static void enter_parents_commit(struct archive *a, const struct histories *h, c
     free(path.lines);
 }
 
-/* timeline_heads(), with all that it needs. NULL after an error. */
+static json_t *judge_heads(struct archive *a, const struct histories *h)
+{
+    EACH_OF(h->uses, h->uses_nr, use) {
+        enter_parents_commit(a, h, use);
+    }
+    return timeline_heads(h, a->segment_size);
+}
+
+/* timeline_heads(), with all that it needs. NULL without memory. A segment that cannot be read sets `failed` only if
+ * its content could change the answer, since the restore itself may not need it. */
 static json_t *find_heads(struct archive *a)
 {
     struct histories h = archived_histories(a);
     struct timeline_use *uses = calloc(json_object_size(h.files) + json_array_size(h.backups), sizeof(*uses));
-    json_t *heads = NULL;
+    char error[ERRMSG_LEN] = "";
+    json_t *heads;
 
     if (uses == NULL)
         return NULL;
     h.uses = uses;
     EACH_ITEM(h.backups, backup)
-        add_use(a, (uint32_t)backup_row_of(backup).timeline, uses, &h.uses_nr);
+        add_use(a, (uint32_t)backup_row_of(backup).timeline, uses, &h.uses_nr, error);
     EACH_KEY(a->files, name) {
-        add_use(a, ancestry_file_id(a->files, name), uses, &h.uses_nr);
+        add_use(a, ancestry_file_id(a->files, name), uses, &h.uses_nr, error);
     }
-    if (!a->failed) {
-        EACH_OF(h.uses, h.uses_nr, use) {
-            enter_parents_commit(a, &h, use);
+    heads = judge_heads(a, &h);
+    if (ANY_OF(uses, h.uses_nr, use, use->unread)) {
+        json_auto_t *otherwise = NULL;
+
+        for (unsigned i = 0; i < h.uses_nr; i++) {
+            if (uses[i].unread)
+                assume_longest_use(a, &uses[i]);
         }
-        heads = timeline_heads(&h, a->segment_size);
+        otherwise = judge_heads(a, &h);
+        a->failed = !json_equal(heads, otherwise);
+        if (a->failed)
+            copy_fail(a->copy, "%s", error);
     }
     free(uses);
     return heads;

@@ -337,6 +337,11 @@ def test_a_clone_with_the_newest_backup_is_not_chosen(site):
                         "\n".join(refusal["rivals"]))
     assert copy.pause_at(timeline=1).rows() == [1, 2]
 
+    # Only this segment shows that the cluster has gone on, so its damage must not let the clone win.
+    max(site.root.rglob("archive/main/*/00000001*/00000001????????????????-*")).write_bytes(b"damaged")
+    error = Copy(site, "again").step("plan").get("error", "")
+    assert "cannot read 00000001" in error and "--timeline" in error
+
 
 def next_second():
     began = int(time.time())

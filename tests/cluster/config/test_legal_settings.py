@@ -267,4 +267,4 @@ def test_disk_is_full_below_two_large_segments(make_cluster):
         wait_for(lambda: "writes will soon fail" in node.log(), "the report of a full disk", 30)
     finally:
         node.kill_all()
-        subprocess.run(["umount", node.data], check=True)
+        subprocess.run(["umount", "--lazy", node.data], check=True)

@@ -149,6 +149,17 @@ def test_files_that_the_source_has_lost_are_kept(pair, how):
     gone_everywhere(new, "files_kept")
 
 
+def empty_queue(primary):
+    """VACUUM leaves the rows while any session has an older snapshot, as for a status query."""
+    def is_empty():
+        query(primary.dsn(), "vacuum queue, orders")
+        return primary.value("select pg_relation_size('queue')") == 0
+
+    query(primary.dsn(), "delete from queue")
+    wait_for(is_empty, "VACUUM to empty the table")
+    query(primary.dsn(), "checkpoint")
+
+
 @pytest.mark.parametrize("lost, level", [(None, "note"), ("before_vacuum", "risk"), ("after_vacuum", "wrong")])
 def test_a_shorter_table_whose_wal_is_gone(pair, lost, level):
     configure(pair, "-p", "wal_keep_size=16MB", *NO_FEEDBACK)
@@ -157,9 +168,7 @@ def test_a_shorter_table_whose_wal_is_gone(pair, lost, level):
     primary.sql("checkpoint")
     pair.wait_caught_up()
     standby.stop()
-    for statement in ("delete from queue", "vacuum queue, orders", "checkpoint"):
-        query(primary.dsn(), statement)
-    assert primary.value("select pg_relation_size('queue')") == 0
+    empty_queue(primary)
     if lost:
         os.truncate(Path(primary.data, orders), 2 * PAGE)
     if lost == "before_vacuum":
@@ -178,9 +187,7 @@ def return_late(cluster, lose):
     primary = cluster.primary()
     queue, orders = create(primary, "queue"), create(primary, "orders")
     old, new = diverge(cluster)
-    for statement in ("delete from queue", "vacuum queue, orders", "checkpoint"):
-        query(new.dsn(), statement)
-    assert new.value("select pg_relation_size('queue')") == 0
+    empty_queue(new)
     if lose:
         os.truncate(Path(new.data, orders), 2 * PAGE)
     remove_wal(new, [new])

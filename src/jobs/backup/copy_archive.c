@@ -305,11 +305,11 @@ static bool read_histories(struct archive *a, uint32_t own_timeline)
     return true;
 }
 
-/* Reads the sizes of WAL segments and pages from the header of the newest segment. */
-static bool read_sizes(struct archive *a)
+/* Reads the sizes of WAL segments and pages from the header of a segment. */
+static bool read_sizes(struct archive *a, const char *segment)
 {
     uint32_t sizes[2] = {0};
-    fd_auto fd = archived_fetch(a, member_text(a->info, "wal_max"));
+    fd_auto fd = archived_fetch(a, segment);
 
     if (fd >= 0 && pread(fd, sizes, sizeof(sizes), SIZES_AT) == sizeof(sizes)) {
         a->segment_size = sizes[0];
@@ -367,7 +367,17 @@ bool archived_open(struct archive *a, struct copy *c, uint32_t timeline, const j
 {
     return archived_list(a, c, copy_info(c), timeline) &&
            backup_files_list(c, json_object_get(a->info, "backups"), &a->backup_files) &&
-           (recall_sizes(a, sizes) || read_sizes(a));
+           (recall_sizes(a, sizes) || read_sizes(a, member_text(a->info, "wal_max")));
+}
+
+bool archived_open_for_restore(struct archive *a, struct copy *c, uint32_t timeline)
+{
+    if (archived_open(a, c, timeline, NULL))
+        return true;
+    if (!a->failed)
+        return false;
+    a->failed = false;
+    return read_sizes(a, member_text(a->info, "wal_min"));
 }
 
 struct histories archived_histories(const struct archive *a)

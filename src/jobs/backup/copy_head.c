@@ -19,35 +19,80 @@
 #include "timed_records.h"
 
 #include <inttypes.h>
+#include <openssl/evp.h>
+#include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <time.h>
+#include <unistd.h>
 
 /* ---- the archive's files ---- */
 
-/* The Unix time at which the repository has stored a file of `files`; 0 unknown. */
-static time_t stored_at(struct archive *a, const char *name)
+/* pgBackRest's facts about a file of `files`, under its full name in the repository. A new object; NULL unknown. */
+static json_t *list_stored(struct archive *a, const char *name)
 {
     struct pgbackrest *b = a->copy->repository;
     char directory[PG_PATH_LEN], filter[NAME_LEN];
     buf_auto text = {.max = FILE_LEN_MAX};
-    json_auto_t *listing = NULL;
 
     if (json_object_get(a->files, name) == NULL)
-        return 0;
+        return NULL;
     snprintf(directory, sizeof(directory), "archive/%s/%u-%u%s%.16s", b->stanza,
              (unsigned)member_count(a->info, "major"), (unsigned)member_count(a->info, "id"),
              wal_is_segment(name) ? "/" : "", wal_is_segment(name) ? name : "");
     snprintf(filter, sizeof(filter), "--filter=^%s(-|$)", name);
-    if (pgbackrest_run(b, (const char *[]){"repo-ls", "--output=json", filter, directory, NULL}, &text))
-        listing = json_from_text(buf_cstr(&text));
+    if (!pgbackrest_run(b, (const char *[]){"repo-ls", "--output=json", filter, directory, NULL}, &text))
+        return NULL;
+    return json_from_text(buf_cstr(&text));
+}
+
+/* The Unix time at which the repository has stored a file of `files`; 0 unknown. */
+static time_t stored_at(struct archive *a, const char *name)
+{
+    json_auto_t *listing = list_stored(a, name);
+
     EACH_PAIR(listing, file, facts) {
         if (member_is(facts, "type", "file"))
             return (time_t)member_count(facts, "time");
     }
     return 0;
+}
+
+static bool sha1_of(int fd, char ret_hex[2 * SHA_DIGEST_LENGTH + 1])
+{
+    EVP_MD_CTX *context = EVP_MD_CTX_new();
+    uint8_t bytes[BUFSIZ], digest[SHA_DIGEST_LENGTH];
+    bool ok = context != NULL && EVP_DigestInit_ex(context, EVP_sha1(), NULL) == 1;
+    ssize_t n = 0;
+
+    for (off_t at = 0; ok && (n = pread(fd, bytes, sizeof(bytes), at)) > 0; at += n)
+        ok = EVP_DigestUpdate(context, bytes, (size_t)n) == 1;
+    ok = ok && n == 0 && EVP_DigestFinal_ex(context, digest, NULL) == 1;
+    EVP_MD_CTX_free(context);
+    if (ok)
+        text_hex(ret_hex, digest, sizeof(digest));
+    return ok;
+}
+
+/* Sets `failed` if a segment differs from the checksum in its file's name, which archive-get does not compare. */
+static void check_segment(struct archive *a, const char *name)
+{
+    fd_auto fd = archived_fetch(a, name);
+    json_auto_t *listing = NULL;
+    char checksum[2 * SHA_DIGEST_LENGTH + 1];
+
+    if (fd < 0)
+        return;
+    if (sha1_of(fd, checksum))
+        listing = list_stored(a, name);
+    EACH_KEY(listing, file) {
+        if (strstr(file, checksum) != NULL)
+            return;
+    }
+    a->failed = true;
+    copy_fail(a->copy, "cannot read %s from the archive: no checksum there matches its content", name);
 }
 
 /* Both are "" if the timeline has no segment in the archive. */
@@ -70,11 +115,15 @@ static void find_segments(const struct archive *a, uint32_t timeline, const char
 
 /* ---- when each timeline was in use ---- */
 
+/* A timeline's use lies between these two. They differ only if a segment could not be read. */
 struct use_search {
     struct archive *archive;
-    struct timeline_use *use;
+    struct timeline_use *shortest, *longest;
+    struct ancestry path;
     uint64_t fork_lsn; /* the timeline's first segment begins with its parent's records */
     uint64_t end_lsn;  /* of the segment that is read */
+    bool reached_end;
+    char *error; /* ERRMSG_LEN, of the last failed read */
 };
 
 static int open_segment(void *ctx, uint64_t number)
@@ -82,100 +131,119 @@ static int open_segment(void *ctx, uint64_t number)
     struct use_search *s = ctx;
     char name[WAL_NAME_LEN];
 
-    wal_name(s->use->timeline, number, s->archive->segment_size, name);
+    wal_name(s->shortest->timeline, number, s->archive->segment_size, name);
     return archived_fetch(s->archive, name);
 }
 
 static bool note_use(void *ctx, const struct wal_record *r)
 {
     struct use_search *s = ctx;
+    struct timeline_use *use = s->shortest;
 
     if (r->lsn >= s->fork_lsn && is_promotion(r))
-        s->use->began_s = promotion_us(r) / 1000000;
-    if (r->lsn >= MAX(s->fork_lsn, s->use->commit_lsn) && is_commit(r)) {
-        s->use->commit_lsn = r->lsn;
-        s->use->commit_s = record_us(r) / 1000000;
+        use->began_s = promotion_us(r) / 1000000;
+    if (r->lsn >= MAX(s->fork_lsn, use->commit_lsn) && is_commit(r)) {
+        use->commit_lsn = r->lsn;
+        use->commit_s = record_us(r) / 1000000;
     }
-    return r->end < s->end_lsn;
+    s->reached_end = r->end >= s->end_lsn;
+    return !s->reached_end;
 }
 
-static void read_segment(struct use_search *s, uint64_t number)
+/* False if the segment may have records that were not seen. A failure does not hinder later reads. */
+static bool read_segment(struct use_search *s, uint64_t number)
 {
-    struct wal_source source = {s->archive->segment_size, s->archive->block_size, open_segment, note_use, s};
+    struct archive *a = s->archive;
+    struct wal_source source = {a->segment_size, a->block_size, open_segment, note_use, s};
+    char name[WAL_NAME_LEN];
 
-    s->end_lsn = (number + 1) * s->archive->segment_size;
+    s->end_lsn = (number + 1) * a->segment_size;
+    s->reached_end = false;
     (void)wal_walk(&source, number);
+    wal_name(s->shortest->timeline, number, a->segment_size, name);
+    if (!s->reached_end && !a->failed) /* an unfinished record, or damage */
+        check_segment(a, name);
+    if (!a->failed)
+        return true;
+    errmsg_set(s->error, "%s", a->copy->repository->errmsg);
+    a->failed = false;
+    return false;
 }
 
-/* For a timeline without a promotion in its archived WAL; 0 unknown. A copy of the repository may not keep the files'
- * times, so they do not count. */
-static uint64_t recorded_beginning(struct archive *a, const struct ancestry *path)
+static void find_last_commit(struct use_search *s)
+{
+    const struct archive *a = s->archive;
+    uint64_t oldest, newest;
+    const char *first, *last;
+    bool whole = true;
+    uint32_t id;
+
+    find_segments(a, s->shortest->timeline, &first, &last);
+    if (!segment_parse(first, a->segment_size, &id, &oldest) || !segment_parse(last, a->segment_size, &id, &newest))
+        return;
+    for (uint64_t end = newest + 1; end > oldest && s->shortest->commit_lsn == 0 && whole; end--)
+        whole = read_segment(s, end - 1);
+    s->longest->commit_lsn = whole ? s->shortest->commit_lsn : s->end_lsn - 1;
+    s->longest->commit_s = whole ? s->shortest->commit_s : UINT64_MAX;
+}
+
+/* The time in a failover note, which is written some time after the promotion; 0 unknown. */
+static uint64_t noted_at(struct archive *a, const struct ancestry *path)
 {
     char note[FAILOVER_NOTE_LEN];
     unsigned long long noted_s;
-    uint32_t replaced;
-    uint64_t us;
 
-    if (restore_entry(&path->lines[path->n - 1], &replaced, &us))
-        return us / 1000000;
     if (!ancestry_lacks_note(path, path->n - 1, a->files, note) && json_object_get(a->files, note) != NULL &&
         archived_read_text(a, note) && sscanf(member_text(a->files, note), FAILOVER_NOTE_TEXT, &noted_s) == 1)
         return noted_s;
     return 0;
 }
 
-static void read_use(struct archive *a, struct timeline_use *use)
+/* The promotion record tells, or else one of pgquorum's own records. A copy of the repository may not keep the files'
+ * times, so they do not count. */
+static void find_beginning(struct use_search *s)
 {
-    struct use_search s = {.archive = a, .use = use};
-    struct ancestry path;
-    bool has_parent = ancestry_read(a->files, use->timeline, &path) && path.n > 0;
-    uint64_t oldest = 0, newest = 0;
-    const char *first, *last;
-    uint32_t id;
+    bool whole = s->shortest->began_s != 0 || read_segment(s, s->fork_lsn / s->archive->segment_size);
+    uint32_t replaced;
+    uint64_t us;
 
-    if (has_parent)
-        s.fork_lsn = path.lines[path.n - 1].lsn;
-    find_segments(a, use->timeline, &first, &last);
-    if (segment_parse(first, a->segment_size, &id, &oldest) && segment_parse(last, a->segment_size, &id, &newest)) {
-        for (uint64_t end = newest + 1; end > oldest && use->commit_lsn == 0 && !a->failed; end--)
-            read_segment(&s, end - 1);
-    }
-    if (has_parent && use->began_s == 0)
-        read_segment(&s, s.fork_lsn / a->segment_size);
-    if (has_parent && use->began_s == 0)
-        use->began_s = recorded_beginning(a, &path);
-    free(path.lines);
-}
-
-/* A failed read does not end the search, but leaves its message in `ret_error`. */
-static void add_use(struct archive *a, uint32_t timeline, struct timeline_use *uses, unsigned *nr,
-                    char ret_error[ERRMSG_LEN])
-{
-    if (timeline == 0 || FIND_BY(uses, *nr, timeline, timeline) != NULL)
+    if (s->shortest->began_s == 0 && restore_entry(&s->path.lines[s->path.n - 1], &replaced, &us))
+        s->shortest->began_s = us / 1000000;
+    if (s->shortest->began_s != 0) {
+        s->longest->began_s = s->shortest->began_s;
         return;
-    uses[*nr] = (struct timeline_use){.timeline = timeline};
-    read_use(a, &uses[*nr]);
-    uses[*nr].unread = a->failed;
-    if (a->failed)
-        errmsg_set(ret_error, "%s", a->copy->repository->errmsg);
-    a->failed = false;
-    (*nr)++;
+    }
+    s->shortest->began_s = noted_at(s->archive, &s->path);
+    s->longest->began_s = whole ? s->shortest->began_s : 1;
+    if (!whole && s->shortest->began_s == 0)
+        s->shortest->began_s = UINT64_MAX;
 }
 
-/* What could not be read of this timeline counts as the earliest beginning and the latest commit. */
-static void assume_longest_use(const struct archive *a, struct timeline_use *use)
-{
-    const char *first, *last;
-    uint64_t newest;
-    uint32_t id;
+struct uses {
+    struct timeline_use *shortest, *longest;
+    unsigned n;
+    char error[ERRMSG_LEN]; /* "" if all segments could be read */
+};
 
-    if (use->began_s == 0)
-        use->began_s = 1;
-    find_segments(a, use->timeline, &first, &last);
-    if (use->commit_lsn == 0 && segment_parse(last, a->segment_size, &id, &newest)) {
-        use->commit_lsn = (newest + 1) * a->segment_size - 1;
-        use->commit_s = UINT64_MAX;
-    }
+static void add_use(struct archive *a, uint32_t timeline, struct uses *uses)
+{
+    struct use_search s = {.archive = a,
+                           .shortest = &uses->shortest[uses->n],
+                           .longest = &uses->longest[uses->n],
+                           .error = uses->error};
+    bool has_parent;
+
+    if (timeline == 0 || FIND_BY(uses->shortest, uses->n, timeline, timeline) != NULL)
+        return;
+    uses->n++;
+    s.shortest->timeline = s.longest->timeline = timeline;
+    has_parent = ancestry_read(a->files, timeline, &s.path) && s.path.n > 0;
+    if (has_parent)
+        s.fork_lsn = s.path.lines[s.path.n - 1].lsn;
+    find_last_commit(&s);
+    if (has_parent)
+        find_beginning(&s);
+    free(s.path.lines);
 }
 
 /* Enters the last commit of this timeline's parent into `files`, as ancestry.h describes. A lost primary can leave the
@@ -205,45 +273,44 @@ static void enter_parents_commit(struct archive *a, const struct histories *h, c
     free(path.lines);
 }
 
-static json_t *judge_heads(struct archive *a, const struct histories *h)
+static json_t *judge_heads(struct archive *a, const struct timeline_use *uses, unsigned n)
 {
-    EACH_OF(h->uses, h->uses_nr, use) {
-        enter_parents_commit(a, h, use);
+    struct histories h = archived_histories(a);
+
+    h.uses = uses;
+    h.uses_nr = n;
+    EACH_OF(uses, n, use) {
+        enter_parents_commit(a, &h, use);
     }
-    return timeline_heads(h, a->segment_size);
+    return timeline_heads(&h, a->segment_size);
 }
 
 /* timeline_heads(), with all that it needs. NULL without memory. A segment that cannot be read sets `failed` only if
  * its content could change the answer, since the restore itself may not need it. */
 static json_t *find_heads(struct archive *a)
 {
-    struct histories h = archived_histories(a);
-    struct timeline_use *uses = calloc(json_object_size(h.files) + json_array_size(h.backups), sizeof(*uses));
-    char error[ERRMSG_LEN] = "";
+    const json_t *backups = archived_histories(a).backups;
+    size_t room = json_object_size(a->files) + json_array_size(backups);
+    struct uses uses = {.shortest = calloc(2 * room, sizeof(*uses.shortest))};
     json_t *heads;
 
-    if (uses == NULL)
+    if (uses.shortest == NULL)
         return NULL;
-    h.uses = uses;
-    EACH_ITEM(h.backups, backup)
-        add_use(a, (uint32_t)backup_row_of(backup).timeline, uses, &h.uses_nr, error);
+    uses.longest = uses.shortest + room;
+    EACH_ITEM(backups, backup)
+        add_use(a, (uint32_t)backup_row_of(backup).timeline, &uses);
     EACH_KEY(a->files, name) {
-        add_use(a, ancestry_file_id(a->files, name), uses, &h.uses_nr, error);
+        add_use(a, ancestry_file_id(a->files, name), &uses);
     }
-    heads = judge_heads(a, &h);
-    if (ANY_OF(uses, h.uses_nr, use, use->unread)) {
-        json_auto_t *otherwise = NULL;
+    heads = judge_heads(a, uses.shortest, uses.n);
+    if (uses.error[0] != '\0') {
+        json_auto_t *otherwise = judge_heads(a, uses.longest, uses.n);
 
-        for (unsigned i = 0; i < h.uses_nr; i++) {
-            if (uses[i].unread)
-                assume_longest_use(a, &uses[i]);
-        }
-        otherwise = judge_heads(a, &h);
         a->failed = !json_equal(heads, otherwise);
         if (a->failed)
-            copy_fail(a->copy, "%s", error);
+            copy_fail(a->copy, "%s", uses.error);
     }
-    free(uses);
+    free(uses.shortest);
     return heads;
 }
 

@@ -485,7 +485,7 @@ json_t *copy_plan(struct copy *c, const struct copy_target *target)
 
     gettimeofday(&now, NULL);
     c->tablespace_lsn = 0;
-    if (archived_open(&s.archive, c, target->timeline, NULL) && choose_timeline(&s) &&
+    if (archived_open_for_restore(&s.archive, c, target->timeline) && choose_timeline(&s) &&
         (target->name == NULL || find_restore_point(&s)))
         backup = choose_backup(&s);
     if (backup != NULL && check_tablespaces(&s) &&

@@ -64,6 +64,8 @@ struct archive {
 /* Fails unless there is a backup. Close it in any case. `timeline` is the cluster's, 0 unknown. It reads the newest
  * segment, unless `sizes`, an earlier archived_sizes() or NULL, shows that this has been done. */
 bool archived_open(struct archive *a, struct copy *c, uint32_t timeline, const json_t *sizes);
+/* The same, but the newest segment may be damaged, since it can lie after the target or on another history. */
+bool archived_open_for_restore(struct archive *a, struct copy *c, uint32_t timeline);
 /* The same with only `info` and `files`, for which this host needs no PostgreSQL. It takes the reference to `info`. */
 bool archived_list(struct archive *a, struct copy *c, json_t *info, uint32_t timeline);
 /* Adds to `files` the segments whose names begin with these ARCHIVE_DIRECTORY_LEN digits, which pgBackRest keeps in one

@@ -15,7 +15,6 @@ struct timeline_use {
     uint32_t timeline;
     uint64_t began_s;
     uint64_t commit_s, commit_lsn; /* of its last commit */
-    bool unread;                   /* a segment that may show more could not be read */
 };
 
 struct histories {

@@ -337,11 +337,6 @@ def test_a_clone_with_the_newest_backup_is_not_chosen(site):
                         "\n".join(refusal["rivals"]))
     assert copy.pause_at(timeline=1).rows() == [1, 2]
 
-    # Only this segment shows that the cluster has gone on, so its damage must not let the clone win.
-    max(site.root.rglob("archive/main/*/00000001*/00000001????????????????-*")).write_bytes(b"damaged")
-    error = Copy(site, "again").step("plan").get("error", "")
-    assert "cannot read 00000001" in error and "--timeline" in error
-
 
 def next_second():
     began = int(time.time())
@@ -404,6 +399,83 @@ def test_a_segment_without_commits_beyond_the_fork_leaves_no_doubt(site):
     first.archive()
     second.insert(2)
     second.archive()
+    assert Copy(site, "copy").pause_at().rows() == [1, 2]
+
+
+def write_failover_note(site, timeline):
+    (archive,) = site.root.glob("repository/archive/main/*-1")
+    now = int(time.time())
+    text = f"pgquorum has promoted this timeline by Unix time {now}. Its parent's later WAL is abandoned.\n"
+    run(["tee", archive / f"{timeline:08X}.failover"], input=text)
+
+
+def choices_with_damage(copy, **target):
+    """By the name of each archived segment: the timeline of a plan while it is damaged, or else the error."""
+    choices = {}
+    for path in sorted(copy.site.root.glob(f"repository/archive/main/*-1/*/{'?' * 24}-*")):
+        content, facts = path.read_bytes(), path.stat()
+        path.write_bytes(b"damaged")
+        plan = copy.step("plan", **target)
+        choices[path.name[:24]] = plan.get("error") or plan["head"]
+        path.write_bytes(content)
+        os.utime(path, ns=(facts.st_atime_ns, facts.st_mtime_ns))
+    return choices
+
+
+def clone_beside_its_primary(site):
+    """Returns the primary, and the segment and offset at which it has gone on. The clone has the newest backup."""
+    primary = site.begin()
+    clone = site.standby("clone", primary)
+    primary.insert(1)
+    wait_for(lambda: clone.sql("SELECT n FROM t") == [1], "the clone's row")
+    clone.promote()
+    clone.sql("DELETE FROM t")
+    clone.archive()
+    next_second()
+    (offset,) = primary.sql("SELECT file_offset FROM pg_walfile_name_offset(pg_current_wal_insert_lsn())")
+    primary.insert(2)
+    segment = primary.archive()
+    next_second()
+    write_failover_note(site, 2)
+    clone.pgbackrest("backup")
+    return primary, segment, offset
+
+
+def test_no_damaged_segment_lets_a_clone_win(site):
+    _, went_on, _ = clone_beside_its_primary(site)
+    copy = Copy(site, "copy")
+    choices = choices_with_damage(copy)
+    assert all("--timeline" in str(choice) for choice in choices.values()), choices
+    promoted = min(name for name in choices if name.startswith("00000002"))
+    assert f"cannot read {went_on}" in choices[went_on] and f"cannot read {promoted}" in choices[promoted]
+
+    # The clone's segments include the newest of the archive.
+    choices = choices_with_damage(copy, timeline=1)
+    assert {choice for name, choice in choices.items() if name.startswith("00000002")} == {1}
+
+
+def test_a_flipped_bit_that_pgbackrest_accepts_lets_no_clone_win(site):
+    primary, segment, offset = clone_beside_its_primary(site)
+    stored, content = site.archived(segment), bytearray(Path(primary.data, "pg_wal", segment).read_bytes())
+    content[offset + 4] ^= 1
+    stored.write_bytes(content)
+    stored.rename(stored.with_suffix(""))  # uncompressed
+    assert f"cannot read {segment}" in Copy(site, "copy").step("plan").get("error", "")
+
+
+def test_a_damaged_segment_before_the_fork_decides_nothing(site):
+    first = site.begin()
+    second = site.standby("second", first)
+    first.insert(1)
+    before_fork = first.archive()
+    (lsn,) = first.sql("CHECKPOINT", "SELECT pg_current_wal_flush_lsn()")
+    wait_for(lambda: second.sql(f"SELECT pg_last_wal_replay_lsn() >= '{lsn}'") == [True], "the standby's replay")
+    second.promote()
+    next_second()
+    first.archive()
+    second.insert(2)
+    second.pgbackrest("backup")
+    site.archived(before_fork).write_bytes(b"damaged")
     assert Copy(site, "copy").pause_at().rows() == [1, 2]
 
 

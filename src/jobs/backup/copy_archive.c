@@ -15,6 +15,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <openssl/evp.h>
+#include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -26,6 +28,7 @@
 enum { LIST_MAX = 1 << 30,
        KEPT_SEGMENT_MAX = 16 << 20, /* of larger ones, only the last is kept */
        CONTROL_LEN = 8192,
+       CHECKSUM_DIGITS = 2 * SHA_DIGEST_LENGTH,
        SIZES_AT = 32 }; /* of xlp_seg_size and xlp_xlog_blcksz in a segment */
 
 /* A segment's file is "SEGMENT-CHECKSUM.zst", and has another ending while it is written. */
@@ -33,6 +36,15 @@ static bool is_segment_file(const char *name)
 {
     return strspn(name, "0123456789ABCDEF") == WAL_NAME_LEN - 1 && name[WAL_NAME_LEN - 1] == '-' &&
            strstr(name, ".pgbackrest.tmp") == NULL;
+}
+
+static void add_segment(struct archive *a, const char *file)
+{
+    const char *checksum = file + WAL_NAME_LEN;
+
+    json_object_setn_new(a->files, file, WAL_NAME_LEN - 1, json_true());
+    json_object_setn_new(a->checksums, file, WAL_NAME_LEN - 1,
+                         json_stringn(checksum, strnlen(checksum, CHECKSUM_DIGITS)));
 }
 
 /* Lines are "15-1/00000002.history" and "15-1/0000000100000000/SEGMENT-CHECKSUM.zst". The number behind the version
@@ -62,7 +74,7 @@ static void read_list(struct archive *a, char *text)
         }
         newest = upgrade;
         if (name != NULL && is_segment_file(name))
-            json_object_setn_new(a->files, name, digits, json_true());
+            add_segment(a, name);
         else if (digits == 8 &&
                  (strcmp(name + digits, ".history") == 0 || strcmp(name + digits, FAILOVER_NOTE_ENDING) == 0))
             json_object_set_new(a->files, name, json_true());
@@ -82,6 +94,7 @@ static bool archived_list_files(struct archive *a)
     buf_auto text = {.max = LIST_MAX};
 
     json_replace(&a->files, json_object());
+    json_replace(&a->checksums, json_object());
     if (!pgbackrest_run(b, argv, &text))
         return false;
     if (text.failed)
@@ -119,6 +132,7 @@ uint32_t copy_top_timeline(struct copy *c)
     json_decref(pgbackrest_info(c->repository));
     ok = c->repository->code != -1 && archived_list_files(&a);
     json_decref(a.files);
+    json_decref(a.checksums);
     return ok ? a.top_timeline : 0;
 }
 
@@ -223,6 +237,36 @@ int archived_fetch(struct archive *a, const char *name)
     return fcntl(fd, F_DUPFD_CLOEXEC, 0);
 }
 
+static bool has_checksum(int fd, const char *checksum)
+{
+    EVP_MD_CTX *context = EVP_MD_CTX_new();
+    uint8_t bytes[BUFSIZ], digest[SHA_DIGEST_LENGTH];
+    bool ok = context != NULL && EVP_DigestInit_ex(context, EVP_sha1(), NULL) == 1;
+    char digits[CHECKSUM_DIGITS + 1];
+    ssize_t n = 0;
+
+    for (off_t at = 0; ok && (n = pread(fd, bytes, sizeof(bytes), at)) > 0; at += n)
+        ok = EVP_DigestUpdate(context, bytes, (size_t)n) == 1;
+    ok = ok && n == 0 && EVP_DigestFinal_ex(context, digest, NULL) == 1;
+    EVP_MD_CTX_free(context);
+    if (!ok)
+        return false;
+    text_hex(digits, digest, sizeof(digest));
+    return same_text(digits, checksum);
+}
+
+int archived_fetch_intact(struct archive *a, const char *name)
+{
+    int fd = archived_fetch(a, name);
+
+    if (fd < 0 || has_checksum(fd, member_text(a->checksums, name)))
+        return fd;
+    close(fd);
+    a->failed = true;
+    copy_fail(a->copy, "cannot read %s from the archive: it does not match its checksum", name);
+    return -1;
+}
+
 /* Pushes a missing history file from our pg_wal. PostgreSQL archives a history file once, so a later repository lacks
  * it. Of two simultaneous pushes one fails, so a file that PostgreSQL has yet to archive is left to it, and only the
  * later fetch decides. */
@@ -309,7 +353,7 @@ static bool read_histories(struct archive *a, uint32_t own_timeline)
 static bool read_sizes(struct archive *a, const char *segment)
 {
     uint32_t sizes[2] = {0};
-    fd_auto fd = archived_fetch(a, segment);
+    fd_auto fd = archived_fetch_intact(a, segment);
 
     if (fd >= 0 && pread(fd, sizes, sizeof(sizes), SIZES_AT) == sizeof(sizes)) {
         a->segment_size = sizes[0];
@@ -396,4 +440,5 @@ void archived_close(struct archive *a)
     backup_files_close(&a->backup_files);
     json_decref(a->info);
     json_decref(a->files);
+    json_decref(a->checksums);
 }

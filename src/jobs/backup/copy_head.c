@@ -19,80 +19,35 @@
 #include "timed_records.h"
 
 #include <inttypes.h>
-#include <openssl/evp.h>
-#include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <time.h>
-#include <unistd.h>
 
 /* ---- the archive's files ---- */
-
-/* pgBackRest's facts about a file of `files`, under its full name in the repository. A new object; NULL unknown. */
-static json_t *list_stored(struct archive *a, const char *name)
-{
-    struct pgbackrest *b = a->copy->repository;
-    char directory[PG_PATH_LEN], filter[NAME_LEN];
-    buf_auto text = {.max = FILE_LEN_MAX};
-
-    if (json_object_get(a->files, name) == NULL)
-        return NULL;
-    snprintf(directory, sizeof(directory), "archive/%s/%u-%u%s%.16s", b->stanza,
-             (unsigned)member_count(a->info, "major"), (unsigned)member_count(a->info, "id"),
-             wal_is_segment(name) ? "/" : "", wal_is_segment(name) ? name : "");
-    snprintf(filter, sizeof(filter), "--filter=^%s(-|$)", name);
-    if (!pgbackrest_run(b, (const char *[]){"repo-ls", "--output=json", filter, directory, NULL}, &text))
-        return NULL;
-    return json_from_text(buf_cstr(&text));
-}
 
 /* The Unix time at which the repository has stored a file of `files`; 0 unknown. */
 static time_t stored_at(struct archive *a, const char *name)
 {
-    json_auto_t *listing = list_stored(a, name);
+    struct pgbackrest *b = a->copy->repository;
+    char directory[PG_PATH_LEN], filter[NAME_LEN];
+    buf_auto text = {.max = FILE_LEN_MAX};
+    json_auto_t *listing = NULL;
 
+    if (json_object_get(a->files, name) == NULL)
+        return 0;
+    snprintf(directory, sizeof(directory), "archive/%s/%u-%u%s%.16s", b->stanza,
+             (unsigned)member_count(a->info, "major"), (unsigned)member_count(a->info, "id"),
+             wal_is_segment(name) ? "/" : "", wal_is_segment(name) ? name : "");
+    snprintf(filter, sizeof(filter), "--filter=^%s(-|$)", name);
+    if (pgbackrest_run(b, (const char *[]){"repo-ls", "--output=json", filter, directory, NULL}, &text))
+        listing = json_from_text(buf_cstr(&text));
     EACH_PAIR(listing, file, facts) {
         if (member_is(facts, "type", "file"))
             return (time_t)member_count(facts, "time");
     }
     return 0;
-}
-
-static bool sha1_of(int fd, char ret_hex[2 * SHA_DIGEST_LENGTH + 1])
-{
-    EVP_MD_CTX *context = EVP_MD_CTX_new();
-    uint8_t bytes[BUFSIZ], digest[SHA_DIGEST_LENGTH];
-    bool ok = context != NULL && EVP_DigestInit_ex(context, EVP_sha1(), NULL) == 1;
-    ssize_t n = 0;
-
-    for (off_t at = 0; ok && (n = pread(fd, bytes, sizeof(bytes), at)) > 0; at += n)
-        ok = EVP_DigestUpdate(context, bytes, (size_t)n) == 1;
-    ok = ok && n == 0 && EVP_DigestFinal_ex(context, digest, NULL) == 1;
-    EVP_MD_CTX_free(context);
-    if (ok)
-        text_hex(ret_hex, digest, sizeof(digest));
-    return ok;
-}
-
-/* Sets `failed` if a segment differs from the checksum in its file's name, which archive-get does not compare. */
-static void check_segment(struct archive *a, const char *name)
-{
-    fd_auto fd = archived_fetch(a, name);
-    json_auto_t *listing = NULL;
-    char checksum[2 * SHA_DIGEST_LENGTH + 1];
-
-    if (fd < 0)
-        return;
-    if (sha1_of(fd, checksum))
-        listing = list_stored(a, name);
-    EACH_KEY(listing, file) {
-        if (strstr(file, checksum) != NULL)
-            return;
-    }
-    a->failed = true;
-    copy_fail(a->copy, "cannot read %s from the archive: no checksum there matches its content", name);
 }
 
 /* Both are "" if the timeline has no segment in the archive. */
@@ -122,8 +77,7 @@ struct use_search {
     struct ancestry path;
     uint64_t fork_lsn; /* the timeline's first segment begins with its parent's records */
     uint64_t end_lsn;  /* of the segment that is read */
-    bool reached_end;
-    char *error; /* ERRMSG_LEN, of the last failed read */
+    char *error;       /* ERRMSG_LEN, of the last failed read */
 };
 
 static int open_segment(void *ctx, uint64_t number)
@@ -132,7 +86,7 @@ static int open_segment(void *ctx, uint64_t number)
     char name[WAL_NAME_LEN];
 
     wal_name(s->shortest->timeline, number, s->archive->segment_size, name);
-    return archived_fetch(s->archive, name);
+    return archived_fetch_intact(s->archive, name);
 }
 
 static bool note_use(void *ctx, const struct wal_record *r)
@@ -146,8 +100,7 @@ static bool note_use(void *ctx, const struct wal_record *r)
         use->commit_lsn = r->lsn;
         use->commit_s = record_us(r) / 1000000;
     }
-    s->reached_end = r->end >= s->end_lsn;
-    return !s->reached_end;
+    return r->end < s->end_lsn;
 }
 
 /* False if the segment may have records that were not seen. A failure does not hinder later reads. */
@@ -155,14 +108,9 @@ static bool read_segment(struct use_search *s, uint64_t number)
 {
     struct archive *a = s->archive;
     struct wal_source source = {a->segment_size, a->block_size, open_segment, note_use, s};
-    char name[WAL_NAME_LEN];
 
     s->end_lsn = (number + 1) * a->segment_size;
-    s->reached_end = false;
     (void)wal_walk(&source, number);
-    wal_name(s->shortest->timeline, number, a->segment_size, name);
-    if (!s->reached_end && !a->failed) /* an unfinished record, or damage */
-        check_segment(a, name);
     if (!a->failed)
         return true;
     errmsg_set(s->error, "%s", a->copy->repository->errmsg);

@@ -273,6 +273,23 @@ static bool find_restore_point(struct search *s)
            (s->last.lsn != 0 || copy_fail(s->archive.copy, "the archive has no restore point '%s'", s->target.name));
 }
 
+/* Whether the valid records end early. Only the archive's last record may be unfinished, and only in intact files. */
+static bool ends_at_damage(struct search *s, uint64_t end, uint64_t newest)
+{
+    uint64_t size = s->archive.segment_size;
+    char name[WAL_NAME_LEN];
+
+    if ((end + size - 1) / size < newest)
+        return true;
+    for (uint64_t segment = end / size; segment <= newest && archived(s, segment, name); segment++) {
+        fd_auto fd = archived_fetch_intact(&s->archive, name);
+
+        if (fd < 0)
+            return true;
+    }
+    return false;
+}
+
 /* Finds the last record to replay on top of this backup. It is an error if the WAL ends before the target. */
 static bool find_cut(struct search *s, const json_t *backup)
 {
@@ -301,7 +318,7 @@ static bool find_cut(struct search *s, const json_t *backup)
         return copy_fail(c, "the WAL segment %s is missing from the archive; the last reachable time is %s", name,
                          time);
     }
-    if (end / size < newest && (end + size - 1) / size < newest)
+    if (ends_at_damage(s, end, newest))
         return copy_fail(c, "the archived WAL is damaged at %s; the last reachable time is %s", lsn, time);
     if (s->target.lsn != 0 || (s->target.time_us != 0 && !s->target.complete))
         return copy_fail(c, "the archive ends before the target, at %s; the last reachable time is %s", lsn, time);

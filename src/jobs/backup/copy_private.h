@@ -49,8 +49,9 @@ bool copy_has_promoted(const struct copy *c, const struct controldata *data);
 enum { KEPT_SEGMENTS = 4 };
 struct archive {
     struct copy *copy;
-    json_t *info;  /* pgbackrest_info() */
-    json_t *files; /* as in ancestry.h */
+    json_t *info;      /* pgbackrest_info() */
+    json_t *files;     /* as in ancestry.h */
+    json_t *checksums; /* of the segments, from their files' names; only archived_list() fills it */
     struct backup_files backup_files;
     uint32_t top_timeline, segment_size, block_size;
     char scratch[PG_PATH_LEN];
@@ -81,6 +82,9 @@ struct histories archived_histories(const struct archive *a);
 void archived_close(struct archive *a);
 /* A descriptor of the archived segment, for pread(); -1 if it is not listed, or after a failure. */
 int archived_fetch(struct archive *a, const char *name);
+/* The same, but also fails unless the segment has its checksum, which archive-get does not compare. Each record has a
+ * CRC of its own, so this is needed only to trust a header, or to conclude that no further record exists. */
+int archived_fetch_intact(struct archive *a, const char *name);
 
 /* ---- copy_head.c ---- */
 

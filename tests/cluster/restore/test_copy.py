@@ -19,6 +19,7 @@ from lab.ports import free_ports
 from lab.processes import kill, run, wait_for, working_in
 
 DRIVER = os.environ.get("PGQUORUM_COPY_DRIVER") or Path(BINARY).parents[1] / "tests" / "cluster" / "copy_driver"
+SEGMENT_SIZE_AT = 32  # xlp_seg_size
 
 
 class Server(PlainPostgres):
@@ -422,6 +423,17 @@ def choices_with_damage(copy, **target):
     return choices
 
 
+def next_offset(primary):
+    return primary.sql("SELECT file_offset FROM pg_walfile_name_offset(pg_current_wal_insert_lsn())")[0]
+
+
+def flip_archived_bit(primary, segment, offset):
+    stored, content = primary.site.archived(segment), bytearray(Path(primary.data, "pg_wal", segment).read_bytes())
+    content[offset] ^= 1
+    stored.write_bytes(content)
+    stored.rename(stored.with_suffix(""))  # uncompressed
+
+
 def clone_beside_its_primary(site):
     """Returns the primary, and the segment and offset at which it has gone on. The clone has the newest backup."""
     primary = site.begin()
@@ -432,7 +444,7 @@ def clone_beside_its_primary(site):
     clone.sql("DELETE FROM t")
     clone.archive()
     next_second()
-    (offset,) = primary.sql("SELECT file_offset FROM pg_walfile_name_offset(pg_current_wal_insert_lsn())")
+    offset = next_offset(primary)
     primary.insert(2)
     segment = primary.archive()
     next_second()
@@ -456,11 +468,32 @@ def test_no_damaged_segment_lets_a_clone_win(site):
 
 def test_a_flipped_bit_that_pgbackrest_accepts_lets_no_clone_win(site):
     primary, segment, offset = clone_beside_its_primary(site)
-    stored, content = site.archived(segment), bytearray(Path(primary.data, "pg_wal", segment).read_bytes())
-    content[offset + 4] ^= 1
-    stored.write_bytes(content)
-    stored.rename(stored.with_suffix(""))  # uncompressed
+    flip_archived_bit(primary, segment, offset + 4)
     assert f"cannot read {segment}" in Copy(site, "copy").step("plan").get("error", "")
+
+
+def test_a_flipped_bit_in_the_newest_segment_is_not_its_end(site):
+    primary = site.begin()
+    primary.insert(1)
+    offset = next_offset(primary)
+    primary.insert(2)
+    flip_archived_bit(primary, primary.archive(), offset + 4)
+    copy = Copy(site, "copy")
+    error = copy.step("plan").get("error", "")
+    reachable = re.fullmatch("the archived WAL is damaged at .*; the last reachable time is (.*)", error)
+    assert reachable, error
+    (time_us,) = primary.sql(f"SELECT (extract(epoch FROM '{reachable[1]}'::timestamptz) * 1e6)::bigint")
+    assert copy.pause_at(time_us=time_us).rows() == [1]
+
+
+def test_a_damaged_header_of_the_newest_segment_allows_an_earlier_target(site):
+    primary = site.begin()
+    target = primary.insert(1)
+    primary.insert(2)
+    primary.archive()
+    primary.insert(3)
+    flip_archived_bit(primary, primary.archive(), SEGMENT_SIZE_AT)
+    assert Copy(site, "copy", beside=True).pause_at(time_us=target).rows() == [1]
 
 
 def test_a_damaged_segment_before_the_fork_decides_nothing(site):

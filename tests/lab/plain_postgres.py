@@ -66,10 +66,10 @@ class PlainPostgres:
         if run_user():
             shutil.chown(self.directory, run_user())
 
-    def create(self):
+    def create(self, *options):
         self._prepare()
         run([f"{self.programs}/initdb", "-D", self.data, "-U", "postgres", "-A", "trust", "--no-sync",
-             "--locale=C.UTF-8"])
+             "--locale=C.UTF-8", *options])
 
     def clone(self, primary):
         self._prepare()

@@ -42,8 +42,7 @@
 
 enum { SECOND_US = 1000000,
        DISORDER_US = SECOND_US, /* commit times are assumed to be in order apart from this */
-       SPARE_SEGMENTS = 3,      /* the unused parts of the first and the last, and that of a new timeline */
-       COPY_MAX_WAL_SIZE = 1 << 30 /* PostgreSQL's default */ };
+       SPARE_SEGMENTS = 3 };    /* the unused parts of the first and the last, and that of a new timeline */
 
 struct search {
     struct archive archive;
@@ -264,8 +263,10 @@ static bool find_restore_point(struct search *s)
 
     (void)segment_parse(member_text(s->archive.info, "wal_min"), s->archive.segment_size, &timeline, &oldest);
     for (uint64_t end = newest_segment(s) + 1; end > oldest && s->last.lsn == 0; end--) {
+        fd_auto intact = archived(s, end - 1, name) ? archived_fetch_intact(&s->archive, name) : -1;
+
         s->bound_lsn = end * s->archive.segment_size;
-        if (archived(s, end - 1, name))
+        if (intact >= 0)
             (void)walk(s, end - 1, to_restore_point);
     }
     s->target.lsn = s->last.lsn;
@@ -296,6 +297,7 @@ static bool find_cut(struct search *s, const json_t *backup)
     uint64_t size = s->archive.segment_size, first = s->start_lsn / size, gap = first, newest = newest_segment(s), end;
     char name[WAL_NAME_LEN], time[COPY_TIME_LEN], lsn[LSN_LEN];
     struct copy *c = s->archive.copy;
+    uint64_t reachable_us;
 
     while (archived(s, gap, name))
         gap++;
@@ -304,10 +306,11 @@ static bool find_cut(struct search *s, const json_t *backup)
     end = walk(s, c->beside || c->fresh || c->only_copy ? first : bisect(s, first, gap - 1), to_target);
     if (s->archive.failed || s->cut_lsn != 0)
         return !s->archive.failed;
-    if (end >= s->stop_lsn && (s->target.time_us != 0 ? s->commit_us == s->target.time_us
+    reachable_us = MAX(s->commit_us, backup_row_of(backup).stop * SECOND_US);
+    if (end >= s->stop_lsn && (s->target.time_us != 0 ? reachable_us == s->target.time_us
                                                       : s->target.lsn != 0 && end >= s->target.lsn))
         return true;
-    copy_time_text(s->commit_us != 0 ? s->commit_us : backup_row_of(backup).stop * SECOND_US, time);
+    copy_time_text(reachable_us, time);
     lsn_text(end, lsn);
     if (end < s->stop_lsn) {
         return copy_fail(c, "the backup %s is unusable: its WAL is missing or damaged at %s; the first missing segment "
@@ -709,7 +712,8 @@ bool copy_read_wal(struct copy *c, const struct copy_target *target, const struc
     bool ok;
 
     quiet.progress = NULL;
-    ok = archived_open(&s->archive, &quiet, target->timeline, NULL) && choose_timeline(s) && take_oldest_backup(s);
+    ok = archived_open_for_restore(&s->archive, &quiet, target->timeline) && choose_timeline(s) &&
+         take_oldest_backup(s);
     if (ok) {
         s->target.time_us = target->time_us; /* only now, or it would choose a branch that a restore has discarded */
         r.newest = newest_segment(s);

@@ -28,12 +28,14 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <libgen.h>
 #include <libpq-fe.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -83,6 +85,7 @@ static void add_restore_command(const struct copy *c, const json_t *plan, uint64
 
 void server_options(const struct copy *c, const json_t *plan, const struct controldata *limits, struct options *ret)
 {
+    uint64_t two_segments = 2 * (uint64_t)limits->control.wal_segment_size; /* PostgreSQL refuses less */
     char lsn[LSN_LEN];
 
     *ret = (struct options){.words.max = FILE_LEN_MAX};
@@ -91,6 +94,8 @@ void server_options(const struct copy *c, const json_t *plan, const struct contr
         ADD_OPTION(ret, "--%s", fixed_settings[i]);
     for (size_t i = 0; i < LIMITS; i++)
         ADD_OPTION(ret, "--%s=%lld", limit_names[i], (long long)pgconf_control_limit(limits, limit_names[i]));
+    ADD_OPTION(ret, "--min_wal_size=%" PRIu64 "MB", MAX(two_segments, COPY_MIN_WAL_SIZE) >> 20);
+    ADD_OPTION(ret, "--max_wal_size=%" PRIu64 "MB", MAX(two_segments, COPY_MAX_WAL_SIZE) >> 20);
     if (data_major(c->data_dir) >= 17) /* a login trigger that writes would refuse every login */
         ADD_OPTION(ret, "--event_triggers=off");
     if (data_major(c->data_dir) >= 18)

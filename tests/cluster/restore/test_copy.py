@@ -112,8 +112,8 @@ class Site:
         )
         self.primary = Server(self, "primary")
 
-    def begin(self, *settings, before=()):
-        self.primary.create()
+    def begin(self, *settings, before=(), initdb=()):
+        self.primary.create(*initdb)
         self.primary.serve(*settings).sql("CREATE TABLE t (n int)", *before)
         self.primary.pgbackrest("stanza-create")
         self.primary.pgbackrest("backup")
@@ -472,9 +472,10 @@ def test_a_flipped_bit_that_pgbackrest_accepts_lets_no_clone_win(site):
     assert f"cannot read {segment}" in Copy(site, "copy").step("plan").get("error", "")
 
 
-def test_a_flipped_bit_in_the_newest_segment_is_not_its_end(site):
+@pytest.mark.parametrize("rows", [[], [1]], ids=["first", "later"])
+def test_a_flipped_bit_in_the_newest_segment_is_not_its_end(site, rows):
     primary = site.begin()
-    primary.insert(1)
+    primary.insert(*rows)
     offset = next_offset(primary)
     primary.insert(2)
     flip_archived_bit(primary, primary.archive(), offset + 4)
@@ -483,7 +484,19 @@ def test_a_flipped_bit_in_the_newest_segment_is_not_its_end(site):
     reachable = re.fullmatch("the archived WAL is damaged at .*; the last reachable time is (.*)", error)
     assert reachable, error
     (time_us,) = primary.sql(f"SELECT (extract(epoch FROM '{reachable[1]}'::timestamptz) * 1e6)::bigint")
-    assert copy.pause_at(time_us=time_us).rows() == [1]
+    assert copy.pause_at(time_us=time_us).rows() == rows
+
+
+def test_a_flipped_bit_hides_no_later_restore_point_of_the_same_name(site):
+    primary = site.begin()
+    primary.sql("SELECT pg_create_restore_point('deploy')")
+    primary.archive()
+    primary.insert(1)
+    offset = next_offset(primary)
+    primary.sql("SELECT pg_create_restore_point('deploy')")
+    segment = primary.archive()
+    flip_archived_bit(primary, segment, offset + 4)
+    assert f"cannot read {segment}" in Copy(site, "copy").step("plan", name="deploy").get("error", "")
 
 
 def test_a_damaged_header_of_the_newest_segment_allows_an_earlier_target(site):
@@ -510,6 +523,15 @@ def test_a_damaged_segment_before_the_fork_decides_nothing(site):
     second.pgbackrest("backup")
     site.archived(before_fork).write_bytes(b"damaged")
     assert Copy(site, "copy").pause_at().rows() == [1, 2]
+
+
+def test_segments_that_are_too_large_for_the_default_min_wal_size(site):
+    primary = site.begin(initdb=["--wal-segsize=64"])
+    primary.insert(1)
+    primary.archive()
+    copy = Copy(site, "copy").pause_at()
+    assert copy.rows() == [1]
+    copy.do("promote", timeline=2)
 
 
 def test_limits_that_were_raised_after_the_backup(site):

@@ -72,9 +72,8 @@ def free_megabytes(node):
     return disk.f_bavail * disk.f_frsize >> 20
 
 
-def write_segment(cluster, written):
+def write_segment(primary, written):
     """One row in a segment of its own. It is added to `written` once it is acknowledged."""
-    primary = cluster.primary()
     written.append(primary.value("insert into t select max(n) + 1 from t returning n"))
     primary.sql("select pg_switch_wal()")
 
@@ -86,7 +85,8 @@ def fill_until_no_start(cluster, written):
             "No space left" in node.log() and re.search(failed, node.log()) for node in cluster.nodes)
 
     def fill():
-        return write_segment(cluster, written) if cluster.primary() else no_start()
+        primary = cluster.primary()
+        return write_segment(primary, written) if primary else no_start()
 
     wait_for(fill, "a primary that cannot start", 240)
 
@@ -132,7 +132,7 @@ def make_room_short(cluster, written, node):
     """Returns a time in the middle of the segments that this takes."""
     times = []
     while free_megabytes(node) > 100:
-        write_segment(cluster, written)
+        write_segment(cluster.primary(), written)
         cluster.wait_caught_up()
         cluster.primary().sql("checkpoint")
         times.append(cluster.primary().value("select clock_timestamp()::text"))
@@ -230,7 +230,7 @@ def test_former_primary_gives_its_backlog_up_for_a_rewind(make_cluster, free):
             if node is not old:
                 node.leave_free(400)
         for _ in range(free // 16 + 1):  # a rewind needs room only for the WAL since the fork
-            write_segment(cluster, written)
+            write_segment(cluster.primary(), written)
         cluster.cli("edit-config", "--force", "-s", "backup.give_up_wal=true", node=new)
         old.start()
         wait_for(lambda: "MB of free space" in old.log(), "the refusal")

@@ -158,6 +158,11 @@ def test_unreadable_settings_are_not_left_behind(make_cluster):
     assert (copy / "own.d/memory.conf").read_text() == "work_mem = 7MB\n"
 
 
+def holds_received_wal(node):
+    (member,) = node.rest("/cluster")[1]["members"]
+    return member.get("holds_received_wal", False)
+
+
 def test_a_ready_copy_needs_no_repository(make_cluster, kind):
     cluster = init_cluster(make_cluster, size=1)
     repository, (node,) = Repository(cluster, kind), cluster.nodes
@@ -174,7 +179,9 @@ def test_a_ready_copy_needs_no_repository(make_cluster, kind):
     assert restore(cluster, "psql", "--", "-Atc", "table t").stdout.endswith("1\n")
     restore(cluster, "switch", "--force")
     assert_everywhere(cluster, [1])
+    assert holds_received_wal(node)
     cluster.cli("edit-config", "-s", "backup=null", "--force")
+    wait_for(lambda: not holds_received_wal(node), "the release of WAL that no repository will take")
     restore(cluster, "undo", "--force")
     assert_everywhere(cluster, [1, 2])
     assert not beside(node)

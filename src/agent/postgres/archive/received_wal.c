@@ -47,7 +47,7 @@ void received_wal_check(struct pg *pg)
     }
     if (!pg->facts.holds_received_wal || pg->op.running)
         return;
-    if (pg->facts.recovery || !pg->archive.own) {
+    if (pg->facts.recovery || !pg->archive.own || settings_archiving_ended(pg)) {
         received_wal_release(pg);
     } else if (pg->facts.disk_low) {
         received_wal_give_way(pg);

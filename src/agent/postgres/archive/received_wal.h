@@ -1,7 +1,7 @@
 /* Keeps a new primary's checkpoints from removing the WAL that it has received as a standby, until the job
  * "archive_received" has given the archive what it lacks of that WAL.
  *
- *   free --- a promotion, with managed backups ---> held --- the job has succeeded, or its time is up ---> free
+ *   free --- a promotion, with managed backups ---> held --- the job succeeds or times out, or backups end ---> free
  *                                                     `--- space runs short ---> sheds --- a checkpoint ---> free
  *
  * Invariant: a standby that is not being promoted keeps no WAL for this. */

@@ -230,7 +230,7 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
         .dynamic = pg->dynamic,
         .standby_cluster = pg->standby_cluster,
         .archiving = pg->archiving,
-        .archiving_ended = pg->archiving == NULL && pg->dynconf_known && pg->archive.own,
+        .archiving_ended = settings_archiving_ended(pg),
         .major = pg->major != 0 ? pg->major : 15,
         .syncfs = kernel_syncfs_reports_errors() && !pg->settings.no_syncfs,
         .scope = pg->config->scope,
@@ -545,6 +545,11 @@ void settings_apply(struct pg *pg)
 bool settings_are_written(const struct pg *pg)
 {
     return may_apply(pg) && !pg->settings.running;
+}
+
+bool settings_archiving_ended(const struct pg *pg)
+{
+    return pg->archiving == NULL && pg->dynconf_known && pg->archive.own;
 }
 
 bool settings_loaded(const struct pg *pg)

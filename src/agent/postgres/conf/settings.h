@@ -38,6 +38,8 @@ json_t *settings_files(struct pg *pg, bool standby, struct files *files);
 void seq_standby_settings(struct pg *pg, op_next after);
 void settings_access_text(const struct pg *pg, const json_t *dynamic, const char *setting, const json_t *list,
                           struct buf *out);
+/* The cluster takes no backups any more, but the running server still archives for them. */
+bool settings_archiving_ended(const struct pg *pg);
 /* The running server has the newest settings, and has been asked about them. */
 bool settings_loaded(const struct pg *pg);
 /* Whether no operation holds the wanted settings back from the files, and none are being written. */

@@ -20,6 +20,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/param.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
@@ -172,6 +173,8 @@ static void set_environment(const json_t *login)
 struct command_run {
     const struct pgbackrest *b;
     struct buf *output;
+    int output_fd; /* a file in memory; -1 without `output` */
+    off_t output_read;
     double bytes, percent, total_bytes; /* of the files so far; the total follows from them with each whole percent */
     struct pace pace;
     unsigned limit_s; /* 0 none */
@@ -179,16 +182,21 @@ struct command_run {
     bool archive_is_dead; /* so the command was ended */
 };
 
+/* A signal that stops pgBackRest, as those of copy_watch.c do, cuts its write into a pipe short. It then leaves the rest
+ * out, and succeeds. So an answer goes into a file. The pipe stays open, because while_silent() runs until it ends. */
 static bool prepare(const void *ctx)
 {
-    const struct pgbackrest *b = ((const struct command_run *)ctx)->b;
+    const struct command_run *r = ctx;
+    const struct pgbackrest *b = r->b;
 
     signal(SIGTERM, SIG_DFL);
+    if (r->output != NULL && (dup(STDOUT_FILENO) < 0 || dup2(r->output_fd, STDOUT_FILENO) < 0))
+        return false;
     if (b->prepare != NULL && !b->prepare(b->ctx))
         return false;
     prctl(PR_SET_PDEATHSIG, SIGTERM); /* after a change of user, which resets it */
     set_environment(b->login);
-    alarm(((const struct command_run *)ctx)->limit_s);
+    alarm(r->limit_s);
     return true;
 }
 
@@ -215,11 +223,24 @@ static void read_line(const void *ctx, const char *line, size_t len)
         r->percent = percent;
         break;
     }
-    if (r->output != NULL)
-        buf_append(r->output, line, len);
-    else
-        archive_wait_line(&r->archive, line, monotonic_ms());
+    (void)len;
+    archive_wait_line(&r->archive, line, monotonic_ms());
     show_progress(r);
+}
+
+/* Takes what the answer has grown by. That is a sign of life too. */
+static void read_output(struct command_run *r)
+{
+    off_t before = r->output_read;
+    char bytes[BUFSIZ];
+    ssize_t len;
+
+    while (r->output != NULL && (len = pread(r->output_fd, bytes, sizeof(bytes), r->output_read)) > 0) {
+        buf_append(r->output, bytes, (size_t)len);
+        r->output_read += len;
+    }
+    if (r->output_read > before)
+        show_progress(r);
 }
 
 /* Returns false if the backup is to end. */
@@ -245,6 +266,7 @@ static bool while_silent(const void *ctx)
 {
     struct command_run *r = (struct command_run *)ctx;
 
+    read_output(r);
     if (pace_lapsed(&r->pace))
         show_progress(r);
     if (r->b->progress == NULL || r->archive_is_dead || !archive_wait_needs_sample(&r->archive, monotonic_ms()))
@@ -314,7 +336,8 @@ static const char *cause(struct buf *errors)
 static bool run(struct pgbackrest *b, const char *const *argv, const char *command, struct buf *output)
 {
     bool brief = same_text(command, "info") || same_text(command, "check");
-    struct command_run r = {.b = b, .output = output, .limit_s = brief ? ANSWER_S : 0};
+    fd_auto output_fd = output != NULL ? memfd_create("pgbackrest", MFD_CLOEXEC) : -1;
+    struct command_run r = {.b = b, .output = output, .output_fd = output_fd, .limit_s = brief ? ANSWER_S : 0};
     buf_auto errors = {.max = OUTPUT_MAX};
     struct program program = {.argv = argv,
                               .capture = CAPTURE_STDERR,
@@ -325,6 +348,8 @@ static bool run(struct pgbackrest *b, const char *const *argv, const char *comma
     int status = program_run(&program, &errors);
 
     b->code = status >= 0 && WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+    if (status >= 0)
+        read_output(&r);
     if (status < 0)
         buf_printf(&errors, "cannot run it: %s; install the package pgbackrest", strerror(errno));
     else if (WIFSIGNALED(status) && WTERMSIG(status) == SIGALRM)

@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import subprocess
 import time
 from pathlib import Path
@@ -16,7 +17,7 @@ from lab.backends.debian import files_below
 from lab.cluster import BINARY
 from lab.plain_postgres import PlainPostgres, bin_dir, temporary_directory
 from lab.ports import free_ports
-from lab.processes import kill, run, wait_for, working_in
+from lab.processes import environment, kill, popen_user, run, wait_for, working_in
 
 DRIVER = os.environ.get("PGQUORUM_COPY_DRIVER") or Path(BINARY).parents[1] / "tests" / "cluster" / "copy_driver"
 SEGMENT_SIZE_AT = 32  # xlp_seg_size
@@ -532,6 +533,23 @@ def test_segments_that_are_too_large_for_the_default_min_wal_size(site):
     copy = Copy(site, "copy").pause_at()
     assert copy.rows() == [1]
     copy.do("promote", timeline=2)
+
+
+def test_pauses_cut_no_answer_of_pgbackrest_short(site):
+    """A proof's rate limit stops its processes again and again. The manifest is larger than a pipe."""
+    site.begin().archive()
+    copy = Copy(site, "copy")
+    place = {"data_dir": copy.data, "home": copy.home, "bin_dir": bin_dir(), "config": str(site.config)}
+    for _ in range(5):
+        shutil.rmtree(copy.home, ignore_errors=True)  # with its verdict on the manifest
+        command = [site.driver, "plan", json.dumps({**place, "member_dir": copy.data})]
+        with subprocess.Popen(command, cwd="/", stdout=subprocess.PIPE, env=environment(), start_new_session=True,
+                              **popen_user()) as plan:
+            while plan.poll() is None:
+                os.killpg(plan.pid, signal.SIGSTOP)
+                os.killpg(plan.pid, signal.SIGCONT)
+                time.sleep(0.0002)
+            assert json.load(plan.stdout).get("error") is None
 
 
 def test_limits_that_were_raised_after_the_backup(site):

@@ -182,8 +182,9 @@ struct command_run {
     bool archive_is_dead; /* so the command was ended */
 };
 
-/* A signal that stops pgBackRest, as those of copy_watch.c do, cuts its write into a pipe short. It then leaves the rest
- * out, and succeeds. So an answer goes into a file. The pipe stays open, because while_silent() runs until it ends. */
+/* A signal that stops pgBackRest, as those of copy_watch.c do, cuts its write into a pipe short. It then leaves the
+ * rest out, and succeeds. So an answer goes into a file. The pipe stays open, because while_silent() runs until it
+ * ends. */
 static bool prepare(const void *ctx)
 {
     const struct command_run *r = ctx;

@@ -253,9 +253,9 @@ static void test_no_record_ends_a_history_that_commits_after_it(void **state)
     (void)state;
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         json_auto_t *files = archive_with(cases[i].second, cases[i].third, NULL);
-        struct timeline_use uses[] = {{1, 0, cases[i].commit_s[0], 0x9000100, false},
-                                      {2, cases[i].began_s[0], cases[i].commit_s[1], 0x7000100, false},
-                                      {3, cases[i].began_s[1], cases[i].commit_s[2], 0xB000100, false}};
+        struct timeline_use uses[] = {{1, 0, cases[i].commit_s[0], 0x9000100},
+                                      {2, cases[i].began_s[0], cases[i].commit_s[1], 0x7000100},
+                                      {3, cases[i].began_s[1], cases[i].commit_s[2], 0xB000100}};
         json_auto_t *heads = NULL;
         text_auto *text = NULL;
 

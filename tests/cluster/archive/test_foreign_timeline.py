@@ -109,7 +109,7 @@ def test_running_standby_behind_the_fork(make_cluster):
     cluster.cli("switchover", "--force")
     assert check(cluster, {"before", "after"}, 3) is standby
     wait_archived(primary, write(standby, "later"))
-    assert "does not use" not in cluster.doctor(primary)
+    wait_for(lambda: "does not use" not in cluster.doctor(primary), "the end of the report on both members")
     assert text(cluster.archive, 2) == foreign and offered(cluster, 2) <= {foreign}
     fetch = f"restore_command={cluster.restore}"
     assert recovered_rows(cluster, "latest", restore, fetch) == {"before", "after", "later"}

@@ -255,15 +255,21 @@ static bool has_checksum(int fd, const char *checksum)
     return same_text(digits, checksum);
 }
 
-int archived_fetch_intact(struct archive *a, const char *name)
+bool archived_fail_damaged(struct archive *a, const char *name)
+{
+    a->failed = true;
+    return copy_fail(a->copy, "cannot read %s from the archive: it is damaged", name);
+}
+
+/* Also fails unless the segment has its checksum, which archive-get does not compare. No CRC covers its header. */
+static int fetch_intact(struct archive *a, const char *name)
 {
     int fd = archived_fetch(a, name);
 
     if (fd < 0 || has_checksum(fd, member_text(a->checksums, name)))
         return fd;
     close(fd);
-    a->failed = true;
-    copy_fail(a->copy, "cannot read %s from the archive: it does not match its checksum", name);
+    (void)archived_fail_damaged(a, name);
     return -1;
 }
 
@@ -353,7 +359,7 @@ static bool read_histories(struct archive *a, uint32_t own_timeline)
 static bool read_sizes(struct archive *a, const char *segment)
 {
     uint32_t sizes[2] = {0};
-    fd_auto fd = archived_fetch_intact(a, segment);
+    fd_auto fd = fetch_intact(a, segment);
 
     if (fd >= 0 && pread(fd, sizes, sizeof(sizes), SIZES_AT) == sizeof(sizes)) {
         a->segment_size = sizes[0];

@@ -86,7 +86,7 @@ static int open_segment(void *ctx, uint64_t number)
     char name[WAL_NAME_LEN];
 
     wal_name(s->shortest->timeline, number, s->archive->segment_size, name);
-    return archived_fetch_intact(s->archive, name);
+    return archived_fetch(s->archive, name);
 }
 
 static bool note_use(void *ctx, const struct wal_record *r)
@@ -108,9 +108,15 @@ static bool read_segment(struct use_search *s, uint64_t number)
 {
     struct archive *a = s->archive;
     struct wal_source source = {a->segment_size, a->block_size, open_segment, note_use, s};
+    char name[WAL_NAME_LEN];
+    bool damaged;
 
     s->end_lsn = (number + 1) * a->segment_size;
-    (void)wal_walk(&source, number);
+    (void)wal_walk_archived(&source, number, false, &damaged);
+    if (damaged) {
+        wal_name(s->shortest->timeline, number, a->segment_size, name);
+        (void)archived_fail_damaged(a, name);
+    }
     if (!a->failed)
         return true;
     errmsg_set(s->error, "%s", a->copy->repository->errmsg);

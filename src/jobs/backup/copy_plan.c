@@ -57,6 +57,7 @@ struct search {
     struct wal_record last; /* to replay */
     uint64_t commit_us, tablespace_lsn;
     uint64_t cut_lsn;     /* the first record after the target, 0 none */
+    bool damaged;         /* it has ended at an invalid record */
     struct copy_wal *wal; /* NULL unless the search is for a plan */
     bool lacks_images;    /* replay could not pass over the holes of a partial copy */
     uint64_t redo_lsn;    /* of the last checkpoint, or where the walk has begun */
@@ -154,12 +155,12 @@ static uint64_t walk(struct search *s, uint64_t segment, bool (*visit)(void *ctx
 
     s->last.lsn = s->commit_us = s->tablespace_lsn = s->cut_lsn = s->redo_lsn = s->kept_wal = 0;
     s->lacks_images = false;
-    if (s->wal == NULL)
-        return wal_walk(&source, segment);
-    json_array_clear(s->wal->file_copies);
-    wal_growth_clear(&s->wal->growth);
-    s->wal->growth.major = (unsigned)member_count(s->archive.info, "major");
-    return wal_walk_whole(&source, segment);
+    if (s->wal != NULL) {
+        json_array_clear(s->wal->file_copies);
+        wal_growth_clear(&s->wal->growth);
+        s->wal->growth.major = (unsigned)member_count(s->archive.info, "major");
+    }
+    return wal_walk_archived(&source, segment, s->wal != NULL, &s->damaged);
 }
 
 static bool to_first_commit(void *ctx, const struct wal_record *r)
@@ -263,32 +264,16 @@ static bool find_restore_point(struct search *s)
 
     (void)segment_parse(member_text(s->archive.info, "wal_min"), s->archive.segment_size, &timeline, &oldest);
     for (uint64_t end = newest_segment(s) + 1; end > oldest && s->last.lsn == 0; end--) {
-        fd_auto intact = archived(s, end - 1, name) ? archived_fetch_intact(&s->archive, name) : -1;
-
+        if (!archived(s, end - 1, name))
+            continue;
         s->bound_lsn = end * s->archive.segment_size;
-        if (intact >= 0)
-            (void)walk(s, end - 1, to_restore_point);
+        (void)walk(s, end - 1, to_restore_point);
+        if (s->damaged) /* a later point of that name may lie behind the damage */
+            return archived_fail_damaged(&s->archive, name);
     }
     s->target.lsn = s->last.lsn;
     return !s->archive.failed &&
            (s->last.lsn != 0 || copy_fail(s->archive.copy, "the archive has no restore point '%s'", s->target.name));
-}
-
-/* Whether the valid records end early. Only the archive's last record may be unfinished, and only in intact files. */
-static bool ends_at_damage(struct search *s, uint64_t end, uint64_t newest)
-{
-    uint64_t size = s->archive.segment_size;
-    char name[WAL_NAME_LEN];
-
-    if ((end + size - 1) / size < newest)
-        return true;
-    for (uint64_t segment = end / size; segment <= newest && archived(s, segment, name); segment++) {
-        fd_auto fd = archived_fetch_intact(&s->archive, name);
-
-        if (fd < 0)
-            return true;
-    }
-    return false;
 }
 
 /* Finds the last record to replay on top of this backup. It is an error if the WAL ends before the target. */
@@ -321,7 +306,7 @@ static bool find_cut(struct search *s, const json_t *backup)
         return copy_fail(c, "the WAL segment %s is missing from the archive; the last reachable time is %s", name,
                          time);
     }
-    if (ends_at_damage(s, end, newest))
+    if (s->damaged)
         return copy_fail(c, "the archived WAL is damaged at %s; the last reachable time is %s", lsn, time);
     if (s->target.lsn != 0 || (s->target.time_us != 0 && !s->target.complete))
         return copy_fail(c, "the archive ends before the target, at %s; the last reachable time is %s", lsn, time);

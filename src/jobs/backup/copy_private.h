@@ -82,9 +82,7 @@ struct histories archived_histories(const struct archive *a);
 void archived_close(struct archive *a);
 /* A descriptor of the archived segment, for pread(); -1 if it is not listed, or after a failure. */
 int archived_fetch(struct archive *a, const char *name);
-/* The same, but also fails unless the segment has its checksum, which archive-get does not compare. Each record has a
- * CRC of its own, so this is needed only to trust a header, or to conclude that no further record exists. */
-int archived_fetch_intact(struct archive *a, const char *name);
+bool archived_fail_damaged(struct archive *a, const char *name); /* sets `failed`; false */
 
 /* ---- copy_head.c ---- */
 

@@ -435,7 +435,7 @@ static uint64_t first_record(struct wal_reader *r, uint64_t lsn)
     return lsn;
 }
 
-static uint64_t walk(const struct wal_source *source, uint64_t lsn, struct buf *whole)
+static uint64_t walk(const struct wal_source *source, uint64_t lsn, struct buf *whole, bool *ret_ends_inside)
 {
     struct wal_reader r = {.source = source,
                            .whole = whole,
@@ -454,25 +454,35 @@ static uint64_t walk(const struct wal_source *source, uint64_t lsn, struct buf *
         if (!source->visit(source->ctx, &r.record))
             break;
     }
+    if (ret_ends_inside != NULL)
+        *ret_ends_inside = r.record.end == 0 && r.fd >= 0;
     close_segment(&r);
     return lsn;
 }
 
 uint64_t wal_walk(const struct wal_source *source, uint64_t segment)
 {
-    return walk(source, segment * source->segment_size, NULL);
+    return walk(source, segment * source->segment_size, NULL, NULL);
 }
 
 uint64_t wal_walk_from(const struct wal_source *source, uint64_t lsn)
 {
-    return walk(source, lsn, NULL);
+    return walk(source, lsn, NULL, NULL);
 }
 
 uint64_t wal_walk_whole(const struct wal_source *source, uint64_t segment)
 {
     buf_auto whole = {.max = RECORD_LEN_MAX};
 
-    return walk(source, segment * source->segment_size, &whole);
+    return walk(source, segment * source->segment_size, &whole, NULL);
+}
+
+uint64_t wal_walk_archived(const struct wal_source *source, uint64_t segment, bool whole, bool *ret_damaged)
+{
+    buf_auto body = {.max = RECORD_LEN_MAX};
+
+    *ret_damaged = false;
+    return walk(source, segment * source->segment_size, whole ? &body : NULL, ret_damaged);
 }
 
 /* ---- every valid record, also behind damage ---- */

@@ -1,5 +1,6 @@
 """Restored copies (src/jobs/backup/copy.h), with real PostgreSQL and pgBackRest but without agents."""
 
+import hashlib
 import json
 import os
 import re
@@ -428,11 +429,12 @@ def next_offset(primary):
     return primary.sql("SELECT file_offset FROM pg_walfile_name_offset(pg_current_wal_insert_lsn())")[0]
 
 
-def flip_archived_bit(primary, segment, offset):
+def flip_archived_bit(primary, segment, offset, before_archiving=True):
     stored, content = primary.site.archived(segment), bytearray(Path(primary.data, "pg_wal", segment).read_bytes())
     content[offset] ^= 1
     stored.write_bytes(content)
-    stored.rename(stored.with_suffix(""))  # uncompressed
+    checksum = hashlib.sha1(content).hexdigest() if before_archiving else stored.stem.split("-")[1]
+    stored.rename(stored.with_name(f"{segment}-{checksum}"))  # uncompressed
 
 
 def clone_beside_its_primary(site):
@@ -488,6 +490,25 @@ def test_a_flipped_bit_in_the_newest_segment_is_not_its_end(site, rows):
     assert copy.pause_at(time_us=time_us).rows() == rows
 
 
+def test_a_flipped_bit_before_an_intact_segment_is_not_the_end(site):
+    primary = site.begin()
+    primary.insert(1)
+    offset = next_offset(primary)
+    primary.insert(2)
+    flip_archived_bit(primary, primary.archive(), offset + 4)
+    primary.insert(3)
+    primary.archive()
+    assert "the archived WAL is damaged" in Copy(site, "copy", beside=True).step("plan").get("error", "")
+
+
+def test_the_archive_may_end_within_a_record(site):
+    primary = site.begin()
+    primary.insert(1)
+    primary.sql("SELECT pg_logical_emit_message(false, '', repeat('x', 40 << 20))")
+    site.archived(primary.archive()).unlink()
+    assert Copy(site, "copy").pause_at().rows() == [1]
+
+
 def test_a_flipped_bit_hides_no_later_restore_point_of_the_same_name(site):
     primary = site.begin()
     primary.sql("SELECT pg_create_restore_point('deploy')")
@@ -506,7 +527,7 @@ def test_a_damaged_header_of_the_newest_segment_allows_an_earlier_target(site):
     primary.insert(2)
     primary.archive()
     primary.insert(3)
-    flip_archived_bit(primary, primary.archive(), SEGMENT_SIZE_AT)
+    flip_archived_bit(primary, primary.archive(), SEGMENT_SIZE_AT, before_archiving=False)
     assert Copy(site, "copy", beside=True).pause_at(time_us=target).rows() == [1]
 
 

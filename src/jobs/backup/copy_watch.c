@@ -25,6 +25,7 @@ enum { BUSY_MS = 2, /* between two inspections while the work is ahead of the ra
        USUAL_MS = 20,
        IDLE_MS = 100,        /* while no bytes move; the heartbeat would take more reading of /proc for progress */
        PAUSE_MAX_MS = 10000, /* well below the time limits of pgBackRest's connections */
+       PIPE_BYTES = 1 << 20, /* the default of fs.pipe-max-size */
        PROCESSES_MAX = 256,
        EXIT_NO_ROOM = 3 };
 
@@ -70,23 +71,40 @@ static void signal_descendants(const struct watch *w, int signo)
     }
 }
 
-/* Starts to write the dirty pages of a process's open files. Otherwise its fsync() would write up to a gigabyte at
- * once, and the live server's commits would wait behind that. */
-static void start_writeback(int pid)
+/* Calls `act` with a descriptor of each file of this type, such as S_IFREG, that a descendant has open. */
+static void each_open_file(const struct watch *w, mode_t type, void (*act)(int fd))
 {
-    char directory[64];
-    dir_auto *list = NULL;
+    for (unsigned i = 0; i < w->nr; i++) {
+        char directory[64];
+        dir_auto *list = NULL;
 
-    snprintf(directory, sizeof(directory), "/proc/%d/fd", pid);
-    list = opendir(directory);
-    for (const char *name = directory_next(list); name != NULL; name = directory_next(list)) {
-        struct stat st;
-        bool is_file = fstatat(dirfd(list), name, &st, 0) == 0 && S_ISREG(st.st_mode);
-        fd_auto fd = is_file ? openat(dirfd(list), name, O_RDONLY | O_NONBLOCK | O_CLOEXEC) : -1;
+        if (w->pids[i] == getpid())
+            continue;
+        snprintf(directory, sizeof(directory), "/proc/%d/fd", w->pids[i]);
+        list = opendir(directory);
+        for (const char *name = directory_next(list); name != NULL; name = directory_next(list)) {
+            struct stat st;
+            bool wanted = fstatat(dirfd(list), name, &st, 0) == 0 && (st.st_mode & S_IFMT) == type;
+            fd_auto fd = wanted ? openat(dirfd(list), name, O_RDONLY | O_NONBLOCK | O_CLOEXEC) : -1;
 
-        if (fd >= 0)
-            (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+            if (fd >= 0)
+                act(fd);
+        }
     }
+}
+
+/* Otherwise a process's fsync() would write up to a gigabyte at once, and the live server's commits would wait behind
+ * that. */
+static void start_writeback(int fd)
+{
+    (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+}
+
+/* SIGSTOP cuts a write short only if the pipe is full. pgBackRest then leaves the rest out, and its processes wait for
+ * each other for half an hour. Their largest message, the list of a bundle's files, fits into the enlarged pipe. */
+static void enlarge_pipe(int fd)
+{
+    (void)fcntl(fd, F_SETPIPE_SZ, PIPE_BYTES);
 }
 
 /* Returns false if the watch is to end. */
@@ -103,11 +121,9 @@ static bool pause_work(const struct watch *w, uint64_t ms)
     bool goes_on;
 
     kill(w->job, SIGSTOP);
+    each_open_file(w, S_IFIFO, enlarge_pipe);
     signal_descendants(w, SIGSTOP);
-    for (unsigned i = 0; i < w->nr; i++) {
-        if (w->pids[i] != getpid())
-            start_writeback(w->pids[i]);
-    }
+    each_open_file(w, S_IFREG, start_writeback);
     now_ms = monotonic_ms();
     goes_on = rest(w, end_ms > now_ms ? end_ms - now_ms : 0);
     signal_descendants(w, SIGCONT);

@@ -8,6 +8,7 @@
 struct adopted {
     char conninfo[4096];       /* primary_conninfo in its configuration file, "" none */
     char socket_dir[ADDR_LEN]; /* where it has its first Unix socket, "" nowhere in the file system */
+    char wal_keep[NAME_LEN];   /* wal_keep_size or wal_keep_segments in that file, "" none */
 };
 
 /* Blocking. What cannot be read stays empty. */

@@ -27,6 +27,8 @@ void adopted_read(const char *data_dir, const char *config_file, struct adopted 
     memset(ret, 0, sizeof(*ret));
     read_socket_dir(data_dir, ret);
     (void)conf_file_value(config_file, "primary_conninfo", ret->conninfo, sizeof(ret->conninfo));
+    if (!conf_file_value(config_file, "wal_keep_size", ret->wal_keep, sizeof(ret->wal_keep)))
+        (void)conf_file_value(config_file, "wal_keep_segments", ret->wal_keep, sizeof(ret->wal_keep));
 }
 
 /* Timeouts do not change where the connection goes or how it is secured. Only slot synchronization uses dbname. */

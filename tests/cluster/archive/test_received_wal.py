@@ -85,6 +85,23 @@ def test_host_that_does_not_return(make_cluster):
     assert_restorable(make_cluster, cluster, cluster.repository)
 
 
+def test_a_restart_of_the_agent_keeps_the_wal(make_cluster):
+    cluster = backed_up_cluster(make_cluster)
+    names, _ = three_unarchived_segments(cluster)
+    cluster.repository.rename(away := cluster.repository.with_name("away"))
+    _, primary = lose_primary(cluster)
+    primary.kill_agent()
+    primary.start()
+    assert cluster.wait_primary() is primary
+    cluster.cli("edit-config", "--force", "-p", "work_mem=5MB", node=primary)
+    wait_for(lambda: primary.value("show work_mem") == "5MB", "the new agent's settings")
+    assert keeps_all_wal(primary)
+
+    away.rename(cluster.repository)
+    wait_for(lambda: all(archived(cluster, name) for name in names), "the three segments in the archive", 120)
+    wait_for(lambda: not keeps_all_wal(primary), "the release of the WAL")
+
+
 def test_the_job_shares_no_lock_with_the_procedures(make_cluster):
     cluster = backed_up_cluster(make_cluster, size=2, witness=True)
     names, _ = three_unarchived_segments(cluster)

@@ -5,8 +5,10 @@
 
 #include "agent/postgres/background.h"
 #include "agent/postgres/conf/settings.h"
+#include "agent/postgres/ops/keep_wal.h"
 #include "agent/postgres/pg.h"
 #include "pgquorum/base/log.h"
+#include "pgquorum/base/text.h"
 
 /* The setting keeps new WAL too. That costs nothing while archiving fails, so the limit then does not apply. */
 enum { HOLD_MS = 10 * 60 * 1000 };
@@ -14,6 +16,12 @@ enum { HOLD_MS = 10 * 60 * 1000 };
 void received_wal_hold(struct pg *pg)
 {
     pg->facts.holds_received_wal = pg->archive.own && pg->archive.mode == ARCHIVE_ON && !pg->facts.disk_low;
+    pg->received_wal = (struct received_wal){.held_ms = pg_now_ms(pg)};
+}
+
+void received_wal_adopt(struct pg *pg)
+{
+    pg->facts.holds_received_wal = same_text(pg->adopted.wal_keep, KEEP_ALL_WAL);
     pg->received_wal = (struct received_wal){.held_ms = pg_now_ms(pg)};
 }
 

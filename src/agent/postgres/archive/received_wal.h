@@ -20,6 +20,8 @@ struct received_wal {
 
 /* Call it before the settings of a promotion are written. */
 void received_wal_hold(struct pg *pg);
+/* Goes on with the hold that an earlier agent has left in the settings of a running server. */
+void received_wal_adopt(struct pg *pg);
 void received_wal_release(struct pg *pg);
 void received_wal_give_way(struct pg *pg); /* space runs short */
 void received_wal_check(struct pg *pg);    /* PG_EVENT_ANSWERED */

@@ -6,6 +6,7 @@
 #include "pgdata/files/lock_file.h"
 #include "pgdata/files/upgrade_files.h"
 #include "pgdata/files/claim.h"
+#include "agent/postgres/archive/received_wal.h"
 #include "agent/postgres/fast_shutdown.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
@@ -266,6 +267,7 @@ static void adopt(struct pg *pg, int err)
     }
     log_info(pg->cfg.log, "adopted the running PostgreSQL (pid %d)", pid);
     fast_shutdown_resume_sessions(pg);
+    received_wal_adopt(pg);
     op_until(pg, adopted_known, 20, ended);
 }
 

@@ -435,7 +435,19 @@ static uint64_t first_record(struct wal_reader *r, uint64_t lsn)
     return lsn;
 }
 
-static uint64_t walk(const struct wal_source *source, uint64_t lsn, struct buf *whole, bool *ret_ends_inside)
+/* Whether damage is the reason why a complete segment has no valid record at lsn. */
+static bool is_damaged_at(const struct wal_reader *r, uint64_t lsn)
+{
+    uint64_t start = skip_page_header(r, lsn);
+
+    if (r->fd < 0) /* The record reaches into a missing segment, unless its length is wrong. */
+        return start / r->block_size == r->newest.address / r->block_size && page_has_successor(r, start);
+    if (r->previous == 0 && !r->garbled && lsn % r->segment_size > LONG_HEADER) /* Zeros may follow a switch's rest. */
+        return lsn % r->segment_size >= LONG_HEADER + sizeof(struct record_header);
+    return true;
+}
+
+static uint64_t walk(const struct wal_source *source, uint64_t lsn, struct buf *whole, bool *ret_damaged)
 {
     struct wal_reader r = {.source = source,
                            .whole = whole,
@@ -454,8 +466,8 @@ static uint64_t walk(const struct wal_source *source, uint64_t lsn, struct buf *
         if (!source->visit(source->ctx, &r.record))
             break;
     }
-    if (ret_ends_inside != NULL)
-        *ret_ends_inside = r.record.end == 0 && r.fd >= 0;
+    if (ret_damaged != NULL)
+        *ret_damaged = r.record.end == 0 && is_damaged_at(&r, lsn);
     close_segment(&r);
     return lsn;
 }

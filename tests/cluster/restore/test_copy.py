@@ -509,6 +509,35 @@ def test_the_archive_may_end_within_a_record(site):
     assert Copy(site, "copy").pause_at().rows() == [1]
 
 
+def fill_segment(primary, left, then="NULL"):
+    """Fills the current WAL segment until `left` bytes of its last page remain. A message takes 54 bytes more."""
+    primary.sql(f"""DO $$ DECLARE room int; BEGIN LOOP
+        room := (16 << 20) - (pg_current_wal_insert_lsn() - '0/0') % (16 << 20);
+        EXIT WHEN room = {left};
+        PERFORM pg_logical_emit_message(false, '', repeat('x', CASE
+            WHEN room > 8000 OR room < {left} + 400 THEN greatest(500, room / 2 - 3000) ELSE room - {left} - 54 END));
+    END LOOP; {then}; END $$""")
+
+
+def test_a_flipped_length_in_the_last_page_is_not_the_end(site):
+    primary = site.begin()
+    fill_segment(primary, 4000)
+    offset = next_offset(primary)
+    primary.insert(1, 2)
+    flip_archived_bit(primary, primary.archive(), offset + 2)
+    assert "the archived WAL is damaged" in Copy(site, "copy").step("plan").get("error", "")
+
+
+def test_a_switch_record_across_two_segments_is_no_damage(site):
+    primary = site.begin()
+    primary.insert(1)
+    primary.sql("SELECT pg_create_restore_point('deploy')")
+    fill_segment(primary, 16, then="PERFORM pg_switch_wal()")
+    primary.insert(2)
+    primary.archive()
+    assert Copy(site, "copy").pause_at(name="deploy").rows() == [1]
+
+
 def test_a_flipped_bit_hides_no_later_restore_point_of_the_same_name(site):
     primary = site.begin()
     primary.sql("SELECT pg_create_restore_point('deploy')")

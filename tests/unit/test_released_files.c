@@ -1,5 +1,5 @@
 /* The files that releases keep in and beside the data directory, where a package upgrade leaves them. Releases 0.5.0
- * to 0.7.0 use these names and texts: never change them. A failure here means that an upgraded member would forget
+ * to 0.8.0 use these names and texts: never change them. A failure here means that an upgraded member would forget
  * what its data has been through, or lose sight of data that it keeps. */
 
 #include "http/samples/sample.h"
@@ -8,6 +8,7 @@
 #include "os/fs.h"
 #include "pgdata/conf/promotion_block.h"
 #include "pgdata/files/kept_data.h"
+#include "pgdata/files/neighbours.h"
 #include "pgdata/files/reserve_files.h"
 #include "pgdata/wal/gap_record.h"
 #include "pgquorum/agent/known_members.h"
@@ -86,6 +87,16 @@ static void test_names_in_the_data_directory(void **unused)
     assert_string_equal(KEPT_INHERITANCE_FILE, "pgsql_tmp.pgquorum-inheritance");
     assert_string_equal(BLOCK_POINTER_FILE, "pgsql_tmp.pgquorum-block");
     assert_string_equal(SLOT_NOTE_FILE, "pgquorum");
+    assert_string_equal(SLOT_NOTE_AUTOMATIC, " auto");
+}
+
+/* An agent that is replaced during a rejoin leaves PostgreSQL's log there, and the next one moves it back. */
+static void test_log_beside_the_data_directory(void **unused)
+{
+    char path[PG_PATH_LEN];
+
+    (void)unused;
+    assert_string_equal(neighbour_path(path, "./data", NEIGHBOUR_LOG), "./data.pgquorum-log");
 }
 
 /* Each flag has another pattern across the rows, so that no two can trade places. */
@@ -410,6 +421,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_names_in_the_data_directory),
+        cmocka_unit_test(test_log_beside_the_data_directory),
         cmocka_unit_test(test_provenance),
         cmocka_unit_test(test_start_record),
         cmocka_unit_test_setup_teardown(test_scrub_place, enter_directory, remove_directory),

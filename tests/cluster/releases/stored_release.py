@@ -1,7 +1,8 @@
 """What a release stored, kept in stored/COMMIT.tar.xz: the Raft directories of three nodes (each with a snapshot and
 later log entries), a `raft backup` file, and the release's own answers to GET /state, since 0.2.0 to `token list`, and
-since 0.3.0 to GET /procedures. Since 0.4.0, COMMIT-incidents.tar.xz has the same for a cluster in two sites, after a
-scrub that found damage and a takeover. Never rewrite an archive. To add those of a new release:
+since 0.3.0 to GET /procedures. Since 0.8.0 the state has automatic slots. Since 0.4.0, COMMIT-incidents.tar.xz has the
+same for a cluster in two sites, after a scrub that found damage and a takeover. Never rewrite an archive. To add those
+of a new release:
 
     PYTHONPATH=tests PGQUORUM_BINARY=PROGRAM /usr/bin/python3 tests/cluster/releases/stored_release.py COMMIT
 """
@@ -63,6 +64,13 @@ def restart_a_standby(cluster):
     cluster.cli("restart", "--rolling", "--force", cluster.scope, cluster.standbys()[0].name, node=leader)
 
 
+def create_logical_slot(cluster, name):
+    """The primary declares it automatically, with a command of format 4."""
+    leader = cluster.wait_healthy()
+    leader.sql("select pg_create_logical_replication_slot(%s, 'test_decoding')", name)
+    wait_for(lambda: leader.rest("/state")[1]["slots"].get(name, {}).get("automatic"), "the slot's declaration")
+
+
 def pack(cluster, archive_name, files):
     for node in cluster.nodes:
         node.freeze_agent()
@@ -72,11 +80,13 @@ def pack(cluster, archive_name, files):
 
 
 def record(commit):
-    settings = {"synchronous_mode": "quorum", "failsafe_mode": True, "slots": {"archiver": {"type": "physical"}}}
+    settings = {"synchronous_mode": "quorum", "failsafe_mode": True, "slots": {"archiver": {"type": "physical"}},
+                "hold_commit_cancel": True, "postgresql": {"parameters": {"wal_level": "logical"}}}
     with StoredCluster(ttl=5, dcs=settings) as cluster:
         leader = switch_over(cluster.start())
         use_tokens(cluster, "in_snapshot")
         restart_a_standby(cluster)
+        create_logical_slot(cluster, "in_snapshot")
         for number in range(SNAPSHOT_THRESHOLD):
             assert leader.rest("/config", "PATCH", {"maximum_lag_on_failover": 2000000 + number})[0] == 200
         leader = switch_over(cluster)
@@ -84,6 +94,7 @@ def record(commit):
         wait_ttl(cluster.nodes, 4.5)
         use_tokens(cluster, "in_log")
         restart_a_standby(cluster)
+        create_logical_slot(cluster, "in_log")
         wait_for(lambda: len(leader.rest("/history")[1]) == 2, "both promotions in the history")
         root = Path(cluster.directory)
         (root / "tokens.json").write_text(json.dumps(token(leader, "list"), indent=1))

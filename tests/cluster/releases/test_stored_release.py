@@ -14,8 +14,16 @@ from stored_release import SITES, STORED, StoredCluster, place_in_sites, replica
 
 pytestmark = pytest.mark.gate
 
+COMMITS = {"0.1.0": "03f9f78", "0.2.0": "c9458f8", "0.3.0": "3b46ea49", "0.4.0": "0c106702", "0.5.0": "4e13a12f",
+           "0.6.0": "f9aa6b70", "0.7.0": "ff35119b", "0.8.0": "0df7862d"}
 
-@pytest.fixture(params=["03f9f78", "c9458f8", "3b46ea49", "0c106702", "4e13a12f", "f9aa6b70", "ff35119b"])
+
+def since(release):
+    """The archives of this release and of the later ones."""
+    return list(COMMITS.values())[list(COMMITS).index(release):]
+
+
+@pytest.fixture(params=COMMITS.values())
 def cluster(request):
     with StoredCluster() as made, tarfile.open(STORED / f"{request.param}.tar.xz") as archive:
         archive.extractall(made.directory)
@@ -58,8 +66,7 @@ def test_raft_directories(cluster):
     cluster.patch({"maximum_lag_on_failover": 4711})
 
 
-@pytest.mark.parametrize("cluster", ["c9458f8", "3b46ea49", "0c106702", "4e13a12f", "f9aa6b70", "ff35119b"],
-                         indirect=True)
+@pytest.mark.parametrize("cluster", since("0.2.0"), indirect=True)
 def test_join_tokens(cluster):
     def lasting(tokens):
         """Whether a token has expired depends on today's date."""
@@ -74,10 +81,11 @@ def test_join_tokens(cluster):
             assert_contains(found, row, row)
 
 
-@pytest.mark.parametrize("cluster", ["3b46ea49", "0c106702", "4e13a12f", "f9aa6b70", "ff35119b"], indirect=True)
+@pytest.mark.parametrize("cluster", since("0.3.0"), indirect=True)
 def test_procedures(cluster):
     stored = json.loads(Path(cluster.directory, "procedures.json").read_text())["procedures"]
-    assert [row["state"] for row in stored] == ["succeeded"] * 2  # snapshot, then log
+    assert {row["state"] for row in stored} == {"succeeded"}
+    assert [row["kind"] for row in stored].count("rolling_restart") == 2  # snapshot, then log
     cluster.start()
     for node in cluster.nodes:
         assert current_state(node, stored_state(cluster))["cluster"]["format"] >= 3
@@ -85,8 +93,18 @@ def test_procedures(cluster):
             assert_contains(found, row, row)
 
 
-@pytest.mark.parametrize("cluster", ["0c106702-incidents", "4e13a12f-incidents", "f9aa6b70-incidents",
-                                     "ff35119b-incidents"], indirect=True)
+@pytest.mark.parametrize("cluster", since("0.8.0"), indirect=True)
+def test_automatic_slots(cluster):
+    stored = stored_state(cluster)
+    assert {name for name, slot in stored["slots"].items() if slot.get("automatic")} == {"in_snapshot", "in_log"}
+    cluster.start()
+    for node in cluster.nodes:
+        found = current_state(node, stored)
+        assert found["cluster"]["format"] >= 4
+        assert_contains(found["slots"], stored["slots"], ["in_snapshot", "in_log"])
+
+
+@pytest.mark.parametrize("cluster", [f"{commit}-incidents" for commit in since("0.4.0")], indirect=True)
 def test_sites_takeover_scrub_and_damage(cluster):
     stored = stored_state(cluster)
     (scrub,) = json.loads(Path(cluster.directory, "procedures.json").read_text())["procedures"]

@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 3.25)
-project(pgquorum VERSION 0.8.0 LANGUAGES C)
+project(pgquorum VERSION 0.9.0 LANGUAGES C)
 
 option(PGQUORUM_SANITIZE "Build with ASan and UBSan" OFF)
 option(PGQUORUM_FUZZ "Build the libFuzzer targets (clang only)" OFF)

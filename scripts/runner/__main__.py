@@ -42,7 +42,7 @@ def builds_of(layers: list[Layer]) -> list[str]:
 
 def build_of(kind: str) -> Layer:
     """Status 3 means that the clone lacks a release's commit. The tests that need it report that as a skip."""
-    releases = ("released", "0.6.0", "0.5.0", "0.4.0", "0.3.0", "0.2.0", "oldest")
+    releases = ("released", "0.7.0", "0.6.0", "0.5.0", "0.4.0", "0.3.0", "0.2.0", "oldest")
     excuse = " || [[ $? -eq 3 ]]" if kind in releases else ""
     return step(f"build-{kind}", f"scripts/build {kind}{excuse}")
 

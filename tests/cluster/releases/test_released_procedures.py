@@ -10,7 +10,7 @@ from lab.features.restore import assert_everywhere, insert, prepare, record, res
 from lab.processes import wait_for
 
 
-@pytest.fixture(params=["0.3.0", "0.4.0", "0.5.0", "0.6.0", LAST])
+@pytest.fixture(params=["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", LAST])
 def make_released(make_cluster, request):
     """Its agents and commands are those of a release, until upgrade_package()."""
 

@@ -11,8 +11,8 @@ from lab.cluster import ROOT
 from lab.processes import run
 
 # The kinds of scripts/build, newest first.
-BUILDS = {"0.7.0": "released", "0.6.0": "0.6.0", "0.5.0": "0.5.0", "0.4.0": "0.4.0", "0.3.0": "0.3.0",
-          "0.2.0": "0.2.0", "0.1.0": "oldest"}
+BUILDS = {"0.8.0": "released", "0.7.0": "0.7.0", "0.6.0": "0.6.0", "0.5.0": "0.5.0", "0.4.0": "0.4.0",
+          "0.3.0": "0.3.0", "0.2.0": "0.2.0", "0.1.0": "oldest"}
 LAST = next(iter(BUILDS))
 
 

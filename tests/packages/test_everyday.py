@@ -63,10 +63,10 @@ def status(reader, example):
 
 
 def logs(reader, example):
-    reader.writer.sql("select pg_sleep(1.1)")
-    slow = r"postgres .*app@app.*duration: .*pg_sleep"
+    reader.writer.sql("do $$ begin raise warning 'of the application'; end $$")
+    line = r"postgres .*app@app.*of the application"
     primary = reader.settle()
-    wait_for(lambda: re.search(slow, reader.type(primary, example)), "the slow statement")
+    wait_for(lambda: re.search(line, reader.type(primary, example)), "the application's line")
     assert re.search(r"^agent .*the leader with the lock", primary.text("pgquorum logs -n 500"), re.M)
 
 

@@ -335,10 +335,10 @@ static bool has_library(const struct setup *s, const char *name)
 }
 
 /* Adds the settings that `pgquorum activity` needs. Utility statements are not tracked, because they would be stored
- * with their literals, such as a password. */
+ * with their literals, such as a password. For the same reason neither log_min_duration_statement nor log_lock_waits is
+ * set: both log a statement that only waits for a standby, or behind one that does. */
 static void add_statistics(const struct setup *s, json_t *parameters)
 {
-    json_object_set_new(parameters, "log_lock_waits", json_string("on"));
     if (has_library(s, "pg_stat_statements")) {
         json_object_set_new(parameters, "shared_preload_libraries", json_string("pg_stat_statements"));
         json_object_set_new(parameters, "pg_stat_statements.track_utility", json_string("off"));
@@ -401,7 +401,6 @@ json_t *defaults_new_cluster(struct setup *s, uint64_t memory_mb)
     json_object_set_new(parameters, "lc_messages", json_string("C")); /* the agent reads the server's messages */
     json_object_set_new(section_at(description, "config.bootstrap.dcs"), "alarm_failing_after", json_integer(120));
     json_object_set_new(section_at(description, "config.bootstrap.dcs"), "hold_commit_cancel", json_true());
-    json_object_set_new(parameters, "log_min_duration_statement", json_string("1s"));
     add_statistics(s, parameters);
     add_keepalives(parameters);
     memory_size(s, memory_mb, parameters);

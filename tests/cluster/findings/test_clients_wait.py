@@ -180,7 +180,6 @@ def test_waits_that_involve_a_standby(make_cluster):
 def test_statements_and_a_prepared_transaction(make_cluster):
     shop = Shop(make_cluster, 1)
     cluster, primary = shop.cluster, shop.primary
-    assert primary.value("show log_lock_waits") == "on"
     assert primary.value("show lc_messages") == "C"
     assert primary.value("show pg_stat_statements.track_utility") == "off"
     shop.run('select pg_sleep(1); create table "\033[2J" as table prices')

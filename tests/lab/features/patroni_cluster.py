@@ -14,16 +14,16 @@ from lab.processes import environment, popen_user, run, wait_for
 
 
 class Patroni:
-    def __init__(self, cluster, dcs):
+    def __init__(self, cluster, dcs, etcd_address="127.0.0.1"):
         if not all(shutil.which(program, path=environment()["PATH"]) for program in ("patroni", "etcd")):
             pytest.skip("needs Patroni and etcd: scripts/install-dependencies --tests")
-        self.cluster = cluster
+        self.cluster, self.etcd_address = cluster, etcd_address
         self.etcd_port, self.etcd_peer_port, self.raft_port = free_ports(3)
         self.processes = {}
         for node in cluster.nodes:
             config = node.config()
             del config["raft"], config["log"], config["postgresql"]["pgpass"]
-            config["etcd3"] = {"host": f"127.0.0.1:{self.etcd_port}"}
+            config["etcd3"] = {"host": f"{etcd_address}:{self.etcd_port}"}
             config["bootstrap"]["dcs"] = dcs
             with open(self.file(node), "w", encoding="utf-8") as file:
                 yaml.safe_dump(config, file)
@@ -31,7 +31,7 @@ class Patroni:
             os.unlink(node.config_path)
 
     def __enter__(self):
-        client, peer = (f"http://127.0.0.1:{port}" for port in (self.etcd_port, self.etcd_peer_port))
+        client, peer = (f"http://{self.etcd_address}:{port}" for port in (self.etcd_port, self.etcd_peer_port))
         command = ["etcd", "--data-dir", "etcd", "--listen-client-urls", client, "--advertise-client-urls", client,
                    "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
                    "--initial-cluster", f"default={peer}"]
@@ -49,10 +49,12 @@ class Patroni:
                 with open(os.path.join(node.directory, f"{node.name}.out"), encoding="utf-8") as file:
                     print(f"---- Patroni on {node}\n" + "".join(file.readlines()[-40:]))
 
-    def _spawn(self, name, command, directory, env):
+    def _spawn(self, name, command, directory, env, launcher=()):
+        """A launcher also changes the user."""
         with open(os.path.join(directory, f"{name}.out"), "ab") as log:
-            self.processes[name] = subprocess.Popen(command, cwd=directory, env=env, stdin=subprocess.DEVNULL,
-                                                    stdout=log, stderr=log, start_new_session=True, **popen_user())
+            self.processes[name] = subprocess.Popen([*launcher, *command], cwd=directory, env=env,
+                                                    stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                                                    start_new_session=True, **({} if launcher else popen_user()))
 
     @staticmethod
     def file(node):
@@ -60,7 +62,7 @@ class Patroni:
 
     def start(self, node):
         env = environment(HOME=node.directory, **{processes.MARK: node.mark})
-        self._spawn(node.name, ["patroni", self.file(node)], node.directory, env)
+        self._spawn(node.name, ["patroni", self.file(node)], node.directory, env, node.launcher)
 
     def stop(self, node):
         process = self.processes[node.name]
@@ -92,7 +94,7 @@ class Patroni:
         wait_for(condition, "all of Patroni's members")
 
     def migrate(self, node, *options, check=True):
-        command = [self.cluster.binary, "migrate", self.file(node), "--output", node.config_path,
+        command = [*node.launcher, self.cluster.binary, "migrate", self.file(node), "--output", node.config_path,
                    "--raft-port", self.raft_port, "--raft-data-dir", node.raft, *options]
         # As the user of the tests, like `sudo pgquorum migrate` if that is root.
         result = subprocess.run([str(word) for word in command], cwd=self.cluster.directory, env=environment(),

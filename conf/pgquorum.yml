@@ -48,7 +48,7 @@ bootstrap:
     loop_wait: 1
     retry_timeout: 1
     maximum_lag_on_failover: 1048576   # bytes a replica may be behind, unless it has every acknowledged commit
-    # synchronous_mode: quorum      # acknowledge a commit only when a standby has it; on, off or quorum
+    # synchronous_mode: quorum      # the default: a commit waits for a standby. With off, a failover can lose commits
     # storage_timeout: 10           # a primary whose disk hangs this long hands over
     postgresql:
       use_pg_rewind: true

@@ -312,7 +312,8 @@ class Lab(Cluster):
 
     def holds_cancels(self):
         """Whether the configuration promises that a canceled commit is no success. Only then are the clients impolite."""
-        return bool(self.wait_primary().rest("/config")[1].get("hold_commit_cancel"))
+        config = self.wait_primary().rest("/config")[1]
+        return bool(config.get("synchronous_mode", "quorum") and config.get("hold_commit_cancel", True))
 
     def waits(self):
         """Nodes that asked for a hand again and again, though a later fault may have freed them."""

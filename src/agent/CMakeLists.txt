@@ -152,6 +152,7 @@ add_library(sequencing STATIC
   callbacks.c
   dynamic_config.c
   restored_config.c
+  safe_defaults.c
   execute.c
   failsafe.c
   fencing/fence.c

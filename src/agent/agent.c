@@ -1,6 +1,7 @@
 #include "agent_private.h"
 #include "gather.h"
 #include "pgquorum/agent/policy/stop_senders.h"
+#include "safe_defaults.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -95,6 +96,7 @@ void agent_run(struct agent *a)
     if (agent_holds(a)) {
         agent_run_primary(a, &a->view);
         agent_run_ttl(a, &a->view);
+        agent_run_safe_defaults(a, &a->view);
     }
     agent_run_callbacks(a);
     agent_run_watchdog(a);
@@ -208,6 +210,7 @@ void agent_free(struct agent *a)
     member_status_close(&a->slots.primary);
     dynconf_close(&a->dynconf);
     free(a->settings.known_members);
+    free(a->settings.copy);
     json_decref(a->jobs.wanted.arguments);
     free(a);
 }

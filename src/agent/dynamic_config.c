@@ -1,6 +1,7 @@
 #include "agent/dynamic_config.h"
 #include "agent/observe.h"
 #include "agent/proposals.h"
+#include "agent/safe_defaults.h"
 #include "agent_private.h"
 #include "pgquorum/agent/known_members.h"
 #include "pgquorum/agent/policy/hand_start.h"
@@ -8,12 +9,14 @@
 #include "pgquorum/agent/policy/provenance.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
+#include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/trace.h"
 #include "pgquorum/config/cluster_vip.h"
+#include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/config/dynconf_copy.h"
 #include "pgquorum/raft/dcs.h"
@@ -64,36 +67,63 @@ static char *document_text(json_t *document)
     return text;
 }
 
+static bool propose_config(struct agent *a, const struct ha_view *v, enum command_type type, const json_t *document,
+                           const char *prefix)
+{
+    text_auto *text = json_dumps(document, JSON_COMPACT);
+    struct command c = {.type = type, .config = {.expected_version = v->cluster.config_version, .json = text}};
+
+    snprintf(c.config.author, sizeof(c.config.author), "%s%.40s", prefix, v->name);
+    c.config.wall_us = a->cfg.clock->wall_us(a->cfg.clock->ctx);
+    return text != NULL && agent_propose(a, PROPOSAL_CONFIG, &c);
+}
+
+bool agent_propose_config(struct agent *a, const struct ha_view *v, const json_t *document, const char *prefix)
+{
+    return propose_config(a, v, COMMAND_CONFIG, document, prefix);
+}
+
+void agent_name_new_mode(const struct agent *a, json_t *document)
+{
+    if (mode_overrides_names(document, a->config->postgresql.settings))
+        mode_name_off(document);
+    else if (!dcs_state(a->cfg.dcs)->safe_defaults)
+        mode_name_default(document);
+}
+
+void add_scope_to_application_name(json_t *document)
+{
+    if (json_given(document, "scope_in_application_name") == NULL)
+        (void)json_object_set_new(document, "scope_in_application_name", json_true());
+}
+
 void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap)
 {
-    struct command c = {.type = COMMAND_CONFIG};
     bool from_data = !bootstrap && a->settings.founding_found;
+    bool is_new = bootstrap && !agent_awaits_restored_config(a); /* else the backup's values come first */
+    enum command_type type = COMMAND_CONFIG;
     char why_not[REASON_LEN];
-    json_t *document;
+    json_auto_t *document = NULL;
 
     if (v->cluster.config_provisional) {
         agent_store_restored_config(a, v);
         return;
     }
+    if (is_new && agent_awaits_safe_defaults(a, v))
+        return;
     if (!from_data && a->dynconf.fractional_ttl_ms != 0)
-        c.type = COMMAND_CONFIG_FRACTIONAL;
-    if (!dcs_supports(a->cfg.dcs, c.type, why_not)) {
+        type = COMMAND_CONFIG_FRACTIONAL;
+    if (!dcs_supports(a->cfg.dcs, type, why_not)) {
         if (log_changed(&a->pending[PROPOSAL_CONFIG].said, v->now_ms, 0, why_not))
             log_info(a->cfg.log, "the fractional ttl of bootstrap.dcs waits for every member: %s", why_not);
         return;
     }
     document = from_data ? json_deep_copy(a->dynconf.document) : agent_bootstrap_config(a);
-    /* The defaults would override the values of a restored backup. */
-    if (!bootstrap || !agent_awaits_restored_config(a))
-        dynconf_add_new_defaults(document, !bootstrap && a->dynconf.standby_cluster != NULL);
-    c.config.json = document_text(document);
-    if (c.config.json == NULL)
-        return;
-    snprintf(c.config.author, sizeof(c.config.author), "%s%.40s", bootstrap ? TEXT_AUTHOR_BOOTSTRAP : "adoption:",
-             v->name);
-    c.config.wall_us = a->cfg.clock->wall_us(a->cfg.clock->ctx);
-    agent_propose(a, PROPOSAL_CONFIG, &c);
-    free(c.config.json);
+    if (is_new)
+        agent_name_new_mode(a, document);
+    if (is_new || (!bootstrap && a->dynconf.standby_cluster == NULL))
+        add_scope_to_application_name(document);
+    (void)propose_config(a, v, type, document, bootstrap ? TEXT_AUTHOR_BOOTSTRAP : "adoption:");
 }
 
 /* Puts a configuration into use. Returns false, with a message, if the text is no JSON object. */
@@ -104,6 +134,7 @@ static bool agent_use_dynconf(struct agent *a, const char *text, char *errmsg)
     struct dynconf next = {0};
     buf_auto warnings = {.max = 65536};
 
+    history.former_defaults = a->settings.former_defaults;
     if (dynconf_parse_stored(text, &history, &next, &warnings, errmsg) != 0)
         return false;
     dynconf_close(&a->dynconf);
@@ -132,22 +163,46 @@ bool agent_dynconf_is_stored(const struct agent *agent)
     return version != 0 && version == agent->settings.version;
 }
 
+/* A used data directory may become the cluster's, and has to run as before until its primary has decided. */
+static bool has_former_defaults(const struct agent *a)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    bool has_data = a->view.pg != NULL && a->view.pg->data == PG_DATA_USED;
+
+    return !s->safe_defaults && (s->config.version != 0 || has_data || a->settings.founding);
+}
+
+/* The copy names the default mode once that applies. Its reader, which is a restore, an adoption or Patroni, would take
+ * the cluster for an asynchronous one. */
+static char *copy_for_data_directory(const struct state *s)
+{
+    json_auto_t *document = json_from_text(s->config.json);
+
+    if (!s->safe_defaults || document == NULL || mode_is_named(document))
+        return strdup(s->config.json);
+    mode_name_default(document);
+    return json_dumps(document, JSON_COMPACT);
+}
+
 void agent_load_dynconf(struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
+    uint64_t version = s->config.version != 0 ? s->config.version : UINT64_MAX;
+    bool former_defaults = has_former_defaults(a);
     char errmsg[ERRMSG_LEN];
     char *text = NULL;
 
-    if (s->config.version == a->settings.version)
+    if (version == a->settings.version && former_defaults == a->settings.former_defaults)
         return;
-    if (s->config.version == 0) {
-        if (a->settings.version == UINT64_MAX)
-            return;
-        text = document_text(agent_bootstrap_config(a));
-        a->settings.version = UINT64_MAX;
-    } else {
+    a->settings.version = version;
+    a->settings.former_defaults = former_defaults;
+    if (s->config.version != 0) {
         text = strdup(s->config.json);
-        a->settings.version = s->config.version;
+        text_replace(&a->settings.copy, copy_for_data_directory(s));
+    } else if (a->settings.founding_found) {
+        text = json_dumps(a->dynconf.document, JSON_COMPACT);
+    } else {
+        text = document_text(agent_bootstrap_config(a));
     }
     if (text == NULL)
         return;
@@ -159,22 +214,26 @@ void agent_load_dynconf(struct agent *a)
 }
 
 /* Chooses the first configuration when the data directory has no copy of one. If the local file of `init` or `join`
- * names other voters, this node has been in a cluster before, and the copy was lost, for example by pg_upgrade. The
- * file of `join` has no bootstrap.dcs either, so CONFIG_WHEN_LOST applies. */
+ * names other voters, this node has been in a cluster before, and the copy was lost, for example by pg_upgrade. The safe
+ * guess is then that its commits were replicated synchronously. */
 static void agent_found_without_copy(struct agent *a)
 {
     bool formed_again = !a->config->raft.auto_bootstrap && a->view.raft.founders_nr > 1;
     bool has_section = json_object_get(a->config->bootstrap, "dcs") != NULL;
     char errmsg[ERRMSG_LEN];
 
-    if (formed_again && !has_section)
-        a->settings.founding_found = agent_use_dynconf(a, CONFIG_WHEN_LOST, errmsg);
+    if (formed_again) {
+        json_auto_t *document = agent_bootstrap_config(a);
+        text_auto *text = NULL;
+
+        agent_name_new_mode(a, document);
+        text = json_dumps(document, JSON_COMPACT);
+        a->settings.founding_found = text != NULL && agent_use_dynconf(a, text, errmsg);
+    }
     log_write(a->cfg.log, formed_again || !has_section ? LOG_LEVEL_WARNING : LOG_LEVEL_INFO,
               "the data directory has no patroni.dynamic.json, so no dynamic configuration is carried over. "
               "Using %s; set the rest with `pgquorum edit-config`",
-              has_section                  ? "bootstrap.dcs"
-              : a->settings.founding_found ? "the defaults and synchronous_mode: quorum"
-                                           : "the defaults, with asynchronous replication");
+              has_section ? "bootstrap.dcs" : "the defaults");
 }
 
 /* A used data directory that bootstraps the cluster brings its dynamic configuration along. That applies at once,
@@ -189,6 +248,7 @@ void agent_load_founding(struct agent *a)
         v->cluster.config_version != 0 || v->pg->data != PG_DATA_USED)
         return;
     a->settings.founding = true;
+    agent_load_dynconf(a); /* for the former defaults, if the data was found only in this round */
     if (v->pg->dynamic_json == NULL)
         errmsg_set(errmsg, "%s", v->pg->dynamic_errmsg);
     else
@@ -240,7 +300,7 @@ void agent_want_files(struct agent *a)
         a->settings.known_index = s->index;
         a->settings.known_ms = agent_now(a) + KNOWN_EVERY_MS;
     }
-    a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_CONFIG, ours ? s->config.json : NULL);
+    a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_CONFIG, ours ? a->settings.copy : NULL);
     a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_MEMBERS, ours ? a->settings.known_members : NULL);
     provenance_text(&a->memory.salvage.provenance, v->name, provenance);
     a->cfg.postgres.want_file(a->cfg.postgres.ctx, PG_FILE_PROVENANCE, ours || superseded ? provenance : NULL);

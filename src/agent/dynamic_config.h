@@ -5,12 +5,11 @@
 
 /* Loads the dynamic configuration into `dynconf`, stores the first one, and keeps its copy in the data directory. */
 
-/* For a cluster whose configuration is lost, the safe guess is that its commits were replicated synchronously. */
-#define CONFIG_WHEN_LOST "{\"synchronous_mode\":\"quorum\"}"
-
 struct agent_settings {
     uint64_t version;        /* the stored version that was loaded last; UINT64_MAX: none is stored yet */
     uint64_t usable_version; /* the newest one whose own ttl could be used */
+    bool former_defaults;    /* with which it was loaded */
+    char *copy;              /* of the stored version, for the data directory */
     bool use_pg_rewind, replace_on_diverged, replace_on_rewind_failure;
     bool founding;       /* the local data directory bootstraps the cluster: its patroni.dynamic.json was read ... */
     bool founding_found; /* ... and is in use */
@@ -24,6 +23,13 @@ void agent_load_dynconf(struct agent *a);
 void agent_load_founding(struct agent *a);
 void agent_confirm_dynconf(struct agent *a);
 void agent_use_settings(struct agent *a); /* after each change of `config` or `dynconf` */
+/* Proposes `document` as the next version. Its author is this member, after `prefix`. False as agent_propose() is. */
+bool agent_propose_config(struct agent *a, const struct ha_view *v, const json_t *document, const char *prefix);
+/* For a configuration under which nothing has run, so that none of its keys lies dormant. It gets `off` beside the
+ * owner's synchronous_standby_names, and otherwise names the default mode unless that applies already. */
+void agent_name_new_mode(const struct agent *a, json_t *document);
+/* That key cannot be a default: the source of an existing standby cluster may wait for its present name. */
+void add_scope_to_application_name(json_t *document);
 /* Proposes the cluster's first dynamic configuration. */
 void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap);
 void agent_want_files(struct agent *a);

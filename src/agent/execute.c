@@ -141,8 +141,9 @@ static bool agent_fork_is_lossless(const struct agent *a, const struct ha_view *
     const struct state *s = dcs_state(a->cfg.dcs);
     const struct state_history *last = s->history_nr > 0 ? &s->history[s->history_nr - 1] : NULL;
 
-    if (!a->dynconf.hold_commit_cancel || last == NULL || last->lsn != fork_lsn ||
-        last->timeline != ha_view_timeline(v))
+    if (a->dynconf.sync_mode == SYNC_OFF || !a->dynconf.hold_commit_cancel)
+        return false;
+    if (last == NULL || last->lsn != fork_lsn || last->timeline != ha_view_timeline(v))
         return false;
     if ((v->pg->server_version != 0 && !v->pg->holds_all) || v->salvage.copied_epoch == v->lock.epoch)
         return false;

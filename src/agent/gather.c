@@ -470,8 +470,6 @@ void agent_gather(const struct agent *a, struct ha_view *v)
         v->local.guard_dead || !a->cfg.watchdog.usable(a->cfg.watchdog.ctx) ||
         (!c->witness && config_watchdog_required(&c->watchdog) && fraction_defeats_watchdog(a));
     v->config.witness = c->witness;
-    v->config.init_roles =
-        c->postgresql.superuser.username != NULL && starts_with(c->postgresql.superuser.username, AGENT_SUPERUSER);
     v->config.contained = a->cfg.contained;
     v->asked.stop = a->requests.stopping;
     v->asked.stop_ms = a->requests.stop_asked_ms;

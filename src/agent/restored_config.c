@@ -2,7 +2,6 @@
  * bootstrap.dcs stands in; the backup's patroni.dynamic.json then replaces it, before PostgreSQL starts. */
 
 #include "agent/dynamic_config.h"
-#include "agent/proposals.h"
 #include "agent_private.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
@@ -75,38 +74,31 @@ static json_t *from_backup(struct agent *a, json_t *backup, const json_t *stored
     return document;
 }
 
-static json_t *without_backup(const json_t *stored, const char *why, struct buf *message)
+static json_t *without_backup(const struct agent *a, const json_t *stored, const char *why, struct buf *message)
 {
-    bool empty = json_object_size(stored) == 0;
+    json_t *document = json_deep_copy(stored);
 
     buf_printf(message,
                "the dynamic configuration is not restored: patroni.dynamic.json of the backup: %s. Using %s; set the "
                "rest with `pgquorum edit-config`",
-               why[0] != '\0' ? why : "no such file",
-               empty ? "the defaults and synchronous_mode: quorum" : "bootstrap.dcs");
-    return empty ? json_loads(CONFIG_WHEN_LOST, 0, NULL) : json_deep_copy(stored);
+               why[0] != '\0' ? why : "no such file", json_object_size(stored) == 0 ? "the defaults" : "bootstrap.dcs");
+    agent_name_new_mode(a, document);
+    return document;
 }
 
 void agent_store_restored_config(struct agent *a, const struct ha_view *v)
 {
-    const struct state_config *current = &dcs_state(a->cfg.dcs)->config;
-    struct command c = {.type = COMMAND_CONFIG};
-    json_auto_t *stored = json_loads(current->json, 0, NULL), *backup = NULL, *document = NULL;
+    json_auto_t *stored = json_loads(dcs_state(a->cfg.dcs)->config.json, 0, NULL), *backup = NULL, *document = NULL;
     char errmsg[ERRMSG_LEN];
     buf_auto message = {.max = (size_t)4 * ERRMSG_LEN}, warnings = {.max = CONFIG_LEN_MAX};
 
     errmsg_set(errmsg, "%s", v->pg->dynamic_errmsg);
     backup = dynconf_usable_document(v->pg->dynamic_json, NULL, &warnings, errmsg);
-    document = backup != NULL ? from_backup(a, backup, stored, &message) : without_backup(stored, errmsg, &message);
-    dynconf_add_new_defaults(document, false);
-    c.config.json = json_dumps(document, JSON_COMPACT);
-    c.config.expected_version = current->version;
-    c.config.wall_us = a->cfg.clock->wall_us(a->cfg.clock->ctx);
-    snprintf(c.config.author, sizeof(c.config.author), TEXT_AUTHOR_RESTORE "%.40s", v->name);
-    if (c.config.json != NULL && agent_propose(a, PROPOSAL_CONFIG, &c)) {
+    document = backup != NULL ? from_backup(a, backup, stored, &message) : without_backup(a, stored, errmsg, &message);
+    add_scope_to_application_name(document);
+    if (agent_propose_config(a, v, document, TEXT_AUTHOR_RESTORE)) {
         if (warnings.len > 0)
             log_warning(a->cfg.log, "the backup's dynamic configuration: %s", dynconf_warnings_line(&warnings));
         log_warning(a->cfg.log, "%s", buf_cstr(&message));
     }
-    free(c.config.json);
 }

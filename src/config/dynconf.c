@@ -21,19 +21,6 @@
 #include <strings.h>
 #include <time.h>
 
-const struct dynconf_default dynconf_new_defaults[] = {
-    {"primary_hang_timeout", "15", "replace a primary that hangs", false},
-    {"session_switchover", "true", "replace a primary that refuses every new session", false},
-    {"boot_timeout", "30", "keep the commits that one disk loses in a power cut", false},
-    {"member_slots_protect_disk", "true", "keep a standby that cannot stream from filling the other disks", false},
-    {"scrub_every", "604800", "look for damaged pages every week", false},
-    {"auto_heal", "true", "heal damaged pages from a clean member", false},
-    {"warm_standbys", "true", "keep the caches of its standbys warm", false},
-    {"slots_automatic", "true", NULL, false},
-    {"scope_in_application_name", "true", "keep its source from taking it for one of that cluster's members", true},
-    {NULL, NULL, NULL, false},
-};
-
 /* Keys below `postgresql` whose type is checked. A stored document must stay valid, so this list and its bounds are
  * fixed. */
 static const struct config_key postgresql_keys[] = {
@@ -103,19 +90,6 @@ static int field_expected(const struct config_key *field, const char *key, char 
     return errmsg_fail(ERR_INVALID, errmsg, "%s: expected an integer, at most %" PRId64, key, field->max);
 }
 
-bool dynconf_lacks_default(const json_t *document, const struct dynconf_default *setting)
-{
-    return json_given(document, setting->key) == NULL;
-}
-
-void dynconf_add_new_defaults(json_t *document, bool has_source)
-{
-    for (const struct dynconf_default *setting = dynconf_new_defaults; setting->key != NULL; setting++) {
-        if (dynconf_lacks_default(document, setting) && !(setting->of_standby && has_source))
-            (void)json_object_set_new(document, setting->key, json_loads(setting->value, JSON_DECODE_ANY, NULL));
-    }
-}
-
 int64_t dynconf_given_fraction_ms(const json_t *document)
 {
     int64_t ms;
@@ -169,9 +143,10 @@ static int field_parse(struct dynconf *d, const struct config_key *field, struct
 static int parse_sync_mode(struct dynconf *d, char *errmsg)
 {
     const json_t *value = json_given(d->document, "synchronous_mode");
-    bool quorum = json_is_string(value) && strcasecmp(json_string_value(value), "quorum") == 0, on = false;
+    bool quorum = value == NULL || (json_is_string(value) && strcasecmp(json_string_value(value), "quorum") == 0);
+    bool on = false;
 
-    if (value != NULL && !quorum && !value_parse_bool(value, &on))
+    if (!quorum && !value_parse_bool(value, &on))
         return errmsg_fail(ERR_INVALID, errmsg, "synchronous_mode: expected on, off or quorum");
     d->sync_mode = quorum ? SYNC_QUORUM : on ? SYNC_ON
                                              : SYNC_OFF;

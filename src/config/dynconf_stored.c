@@ -190,6 +190,30 @@ static int repair_document(struct repair *r, char *errmsg)
     return rv == 0 ? 0 : errmsg_fail(rv, errmsg, "%s", error);
 }
 
+/* What a missing key means to release 0.8.0, where the members must agree on it. The other keys whose default has changed
+ * concern one member alone, and need no switch. */
+static const char former_defaults[] =
+    "{\"synchronous_mode\": false, \"primary_hang_timeout\": 0, \"session_switchover\": false, \"boot_timeout\": 0,"
+    " \"member_slots_protect_disk\": false, \"scrub_every\": 0, \"warm_standbys\": false, \"slots_automatic\": false}";
+
+/* Like dynconf_from(). The defaults do not enter ret->document, which may be stored again. */
+static int parse_with_former_defaults(json_t *document, struct dynconf *ret, struct buf *warnings, char *errmsg)
+{
+    json_auto_t *completed = json_from_text(former_defaults);
+    int rv = completed != NULL ? 0 : ERR_NOMEM;
+
+    EACH_PAIR(document, key, value) {
+        if (!json_is_null(value) && json_object_set(completed, key, value) != 0)
+            rv = ERR_NOMEM;
+    }
+    if (rv != 0)
+        return errmsg_fail(rv, errmsg, "%s", err_text(rv));
+    rv = dynconf_from(completed, ret, warnings, errmsg);
+    if (rv == 0)
+        json_replace(&ret->document, json_incref(document));
+    return rv;
+}
+
 int dynconf_parse_stored(const char *text, const struct dynconf_history *history, struct dynconf *ret,
                          struct buf *warnings, char *errmsg)
 {
@@ -197,7 +221,9 @@ int dynconf_parse_stored(const char *text, const struct dynconf_history *history
     struct repair r = {.document = document, .history = history, .invalid = invalid};
     int rv = document != NULL ? repair_document(&r, errmsg) : ERR_INVALID;
 
-    if (rv == 0)
+    if (rv == 0 && history != NULL && history->former_defaults)
+        rv = parse_with_former_defaults(document, ret, warnings, errmsg);
+    else if (rv == 0)
         rv = dynconf_from(document, ret, warnings, errmsg);
     if (rv != 0)
         return rv;

@@ -127,7 +127,8 @@ class Scoped(Cluster):
 
     def __init__(self, place, scope="batman", dcs=None):
         self.place = place
-        usual = {"ttl": 30, "loop_wait": 2, "retry_timeout": 10}
+        # Patroni's defaults, where ours differ.
+        usual = {"ttl": 30, "loop_wait": 2, "retry_timeout": 10, "synchronous_mode": False, "hold_commit_cancel": False}
         super().__init__(size=3, scope=scope, dcs=merge(usual, dcs or {}), names=["w1", "w2", "w3"])
         self.witnesses, self.nodes = self.nodes, []
         for witness in self.witnesses:

@@ -96,7 +96,7 @@ def test_1_8_failover_after_pause(batman):
     assert n0.writable(), "the old one is open, without an agent"
     within(10, lambda: "recovery" in str(n2.rest("/history")[1]), "the history says why")
     within(10, lambda: "on_role_change primary batman" in n2.told(), "the callback of n2")
-    batman.change({"synchronous_mode": None, "master_start_timeout": 0}, n2)
+    batman.change({"synchronous_mode": False, "master_start_timeout": 0}, n2)
     within(10, lambda: n2.rest("/config")[1].get("master_start_timeout") == 0, "the setting is seen")
     replicates(n2, n1, 20, "t1_8")
 

@@ -23,10 +23,8 @@ ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "..", ".."))
 BINARY = os.environ.get("PGQUORUM_BINARY", os.path.join(ROOT, "build", "src", "pgquorum"))
 PASSWORD = "secret of the test"
 
-# What a bootstrap adds to the dynamic configuration (dynconf_new_defaults).
-NEW_DEFAULTS = {"primary_hang_timeout": 15, "boot_timeout": 30, "member_slots_protect_disk": True,
-                "session_switchover": True, "scrub_every": 604800, "auto_heal": True, "warm_standbys": True,
-                "slots_automatic": True, "scope_in_application_name": True}
+# What a bootstrap adds to the dynamic configuration.
+BOOTSTRAP_ADDS = {"scope_in_application_name": True}
 
 # What a crash of ours or a sanitizer leaves in a log.
 BAD_WORDS = ("AddressSanitizer", "LeakSanitizer", "runtime error:", "Assertion `", "stack smashing")
@@ -389,6 +387,7 @@ class Cluster:
                 "loop_wait": 1,
                 "retry_timeout": 1,
                 "maximum_lag_on_failover": 1048576,
+                "synchronous_mode": False,  # Patroni's default; None leaves it to pgquorum
                 "postgresql": {"use_pg_rewind": True, "use_slots": True},
             },
             dcs or {},

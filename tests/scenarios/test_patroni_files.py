@@ -6,7 +6,7 @@ from pathlib import Path
 import yaml
 
 from lab import steps
-from lab.cluster import NEW_DEFAULTS, PASSWORD
+from lab.cluster import BOOTSTRAP_ADDS, PASSWORD
 from lab.features.configuration import configure
 from lab.features.replicas import CALLER, arrives, follows, leads
 from lab.features.scripts import sql
@@ -140,7 +140,7 @@ def test_adopted_cluster(make_cluster):
     before = [node.postmaster() for node in cluster.nodes]
     leader = cluster.start().settle()
     assert leader is cluster.nodes[0] and [node.postmaster() for node in cluster.nodes] == before
-    assert leader.rest("/config")[1] == NEW_DEFAULTS | found
+    assert leader.rest("/config")[1] == BOOTSTRAP_ADDS | found
     wait_for(lambda: leader.value("show work_mem") == "5MB", "the parameter of patroni.dynamic.json")
 
     leader = cluster.switchover()  # the adopted server has no pgquorum.epoch, by which the writes are checked

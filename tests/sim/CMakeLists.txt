@@ -4,6 +4,7 @@ add_library(sim STATIC
   sim_check.c
   sim_client.c
   sim_command.c
+  sim_defaults.c
   sim_fault.c
   sim_forecast.c
   sim_lag.c
@@ -40,7 +41,8 @@ add_library(sim STATIC
   ${CMAKE_SOURCE_DIR}/tests/unit/fake_net.c)
 target_include_directories(sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE_SOURCE_DIR}/tests/unit)
 target_link_libraries(sim PUBLIC sequencing)
-target_link_options(sim PUBLIC -Wl,--wrap=procedure_next)
+target_link_options(sim PUBLIC -Wl,--wrap=procedure_next
+  -Wl,--wrap=agent_awaits_safe_defaults,--wrap=agent_run_safe_defaults)
 
 add_executable(sim_driver sim_main.c sim_snprintf.c)
 set_target_properties(sim_driver PROPERTIES OUTPUT_NAME sim)
@@ -76,6 +78,7 @@ endforeach()
 sim_test(test_sim_provenance test_provenance.c)
 sim_test(test_sim_reboot test_reboot.c)
 sim_test(test_sim_revert test_revert.c)
+sim_test(test_sim_safe_defaults test_safe_defaults.c)
 sim_test(test_sim_single_faults test_single_faults.c)
 sim_test(test_sim_sites test_sites.c)
 sim_test(test_sim_votes test_votes.c)

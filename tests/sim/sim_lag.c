@@ -4,11 +4,6 @@
 
 #include <inttypes.h>
 
-enum {
-    PROPOSAL_MS = 1000,
-    ATTEMPTS = 30,
-};
-
 static void judge(struct sim *s, const struct sim_node *winner, struct sim_pos reported)
 {
     struct sim_pos promised = sim_wal_common(&s->wals, s->clients.acked, reported);
@@ -48,21 +43,4 @@ void sim_lag_applied(struct sim *s, const struct state *state, bool elected)
         return;
     judge(s, holder, s->lag.recorded);
     judge_heard(s, holder, state->lock.epoch);
-}
-
-void sim_lag_raise_format(struct sim *s)
-{
-    /* The state machine rejects it, since there is no such epoch. */
-    static const struct command newer = {.type = COMMAND_TTL_LOWER, .ttl = {.epoch = UINT64_MAX, .ttl_ms = 1000}};
-
-    for (unsigned attempt = 0; attempt < ATTEMPTS; attempt++) {
-        struct sim_node *primary = sim_primary(s);
-
-        if (primary != NULL && dcs_state(primary->dcs)->cluster.format >= command_format(newer.type))
-            return;
-        if (primary != NULL && dcs_propose(primary->dcs, &newer, PROPOSAL_MS, NULL, NULL) == 0)
-            sim_touch(primary);
-        sim_run(s, PROPOSAL_MS);
-    }
-    sim_fail(s, "L1: the command format was not raised");
 }

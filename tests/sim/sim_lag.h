@@ -16,7 +16,5 @@ struct sim_lag {
 
 /* Call this for each new state. `elected`: its last command is a grant that neither an operator nor a restore chose. */
 void sim_lag_applied(struct sim *s, const struct state *state, bool elected);
-/* Raises the command format as the first join token does. Primaries then record their origins (lag.h). */
-void sim_lag_raise_format(struct sim *s);
 
 #endif

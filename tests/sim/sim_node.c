@@ -1,5 +1,6 @@
 #include "sim.h"
 
+#include "sim_defaults.h"
 #include "sim_check.h"
 #include "sim_procedure.h"
 #include "sim_sites.h"
@@ -712,6 +713,9 @@ static void make_config(struct sim_node *n)
                              (int)setup->sync_strict, "failsafe_mode", (int)setup->failsafe);
     assert(c->bootstrap != NULL);
     json_object_set_new(json_object_get(c->bootstrap, "dcs"), "auto_reinit_per_day", json_integer(4));
+    json_object_set_new(json_object_get(c->bootstrap, "dcs"), "auto_heal", json_true());
+    if (!setup->origins)
+        sim_add_stored_defaults(json_object_get(c->bootstrap, "dcs"));
     if (setup->init_defaults)
         json_object_update_new(json_object_get(c->bootstrap, "dcs"),
                                json_pack("{s:b, s:i}", "crash_election", 1, "failover_catch_up_timeout", 10));

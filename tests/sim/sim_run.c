@@ -489,8 +489,6 @@ void sim_run_plan(const struct sim_plan *plan, bool trace, struct sim_outcome *r
     if (s->failure[0] == 0) {
         for (unsigned i = 0; i < s->nodes_nr && !s->setup.grown; i++)
             sim_tell_addresses(&s->nodes[i]); /* the first list had the voters only */
-        if (s->setup.origins)
-            sim_lag_raise_format(s);
         sim_agenda_begin(s, plan->items, plan->items_nr);
     }
     for (unsigned second = 1; second <= plan->setup.safety_s && s->failure[0] == 0; second++) {

@@ -68,7 +68,7 @@ struct sim_setup {
     bool failsafe;
     bool crash_handover;
     bool init_defaults; /* crash_election, failover_catch_up_timeout, held cancels and the agent's access rules */
-    bool origins;       /* the command format is raised at the start, so that primaries record their origins */
+    bool origins;       /* the cluster starts with the safe defaults, whose format has origins; else as 0.8.0 does */
     enum sync_mode sync_mode;
     bool sync_strict;
     bool slots;                /* a logical slot is declared, and has a consumer */

@@ -1,6 +1,7 @@
 #include "sim.h"
 
 #include "sim_check.h"
+#include "sim_defaults.h"
 #include "sim_fault.h"
 #include "sim_members.h"
 #include "sim_sites.h"
@@ -85,6 +86,7 @@ void sim_open(struct sim *s, const struct sim_setup *setup)
     assert(setup->nodes <= SIM_NODES_MAX);
     memset(s, 0, sizeof(*s));
     s->setup = *setup;
+    sim_withhold_safe_defaults(!setup->origins);
     s->nodes = calloc(SIM_NODES_MAX, sizeof(*s->nodes));
     assert(s->nodes != NULL);
     fake_world_init(&s->world, mixed(setup->seed));

@@ -67,8 +67,7 @@ static inline int judge_setup(void **state)
     assert_non_null(t);
     scene_init(&t->scene);
     t->scene.dynconf.sync_mode = SYNC_QUORUM;
-    t->scene.dynconf.document = json_object();
-    dynconf_add_new_defaults(t->scene.dynconf.document, false);
+    t->scene.dynconf.document = json_pack("{s:s}", "synchronous_mode", "quorum");
     t->f = (struct forecast){
         .voters = 3, .voters_reachable = 3, .voters_needed = 2, .leader_lsn = 1000, .members_nr = JUDGE_MEMBERS};
     for (unsigned i = 0; i < JUDGE_MEMBERS; i++)

@@ -106,7 +106,6 @@ static struct judge_scene *watching(void **state)
     t->scene.pg.application_watch = &watch;
     t->scene.pg.run = PG_RUN_UP;
     t->scene.dynconf.alarm_failing_after_ms = 120000;
-    json_add(t->scene.dynconf.document, "alarm_failing_after", json_integer(120));
     GOES_ON(7200, .writes = false);
     return t;
 }
@@ -160,14 +159,13 @@ static void only_the_quote_has_the_message(void **state)
     assert_null(strstr(text, "4111"));
 }
 
-static void it_is_only_a_risk_in_an_existing_cluster_and_can_be_off(void **state)
+static void it_needs_no_key_and_can_be_off(void **state)
 {
     struct judge_scene *t = watching(state);
 
     GOES_ON(10, .writes = true);
     GOES_ON(125, WRITE_FAILS("42501"));
-    json_object_del(t->scene.dynconf.document, "alarm_failing_after");
-    assert_int_equal(expect(t, FAILING, "n3", FINDING_RISK, "a privilege is missing")->alarm_after_s, 0);
+    expect(t, FAILING, "n3", FINDING_WRONG, "a privilege is missing");
     t->scene.dynconf.alarm_failing_after_ms = 0;
     expect_none(t, FAILING);
 }
@@ -654,7 +652,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         JUDGE_TEST(failing_writes_are_wrong_until_writes_succeed),
         JUDGE_TEST(only_the_quote_has_the_message),
-        JUDGE_TEST(it_is_only_a_risk_in_an_existing_cluster_and_can_be_off),
+        JUDGE_TEST(it_needs_no_key_and_can_be_off),
         JUDGE_TEST(autovacuum_hides_nothing_and_a_stopped_application_is_no_finding),
         JUDGE_TEST(routine_errors_and_background_noise_are_harmless),
         JUDGE_TEST(a_failing_query_among_good_ones_is_harmless_where_writes_are_rare),

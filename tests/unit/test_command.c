@@ -18,7 +18,7 @@ static uint64_t random_next(uint64_t *seed)
     return *seed;
 }
 
-enum { COMMAND_LAST = COMMAND_SLOT_AUTOMATIC };
+enum { COMMAND_LAST = COMMAND_SAFE_DEFAULTS };
 
 /* One command of each type with every field set; what it points to is borrowed. */
 static void sample(enum command_type type, struct command *c)
@@ -153,6 +153,9 @@ static void sample(enum command_type type, struct command *c)
     case COMMAND_TIMELINE:
         c->timeline.epoch = 5;
         c->timeline.timeline = 9;
+        break;
+    case COMMAND_SAFE_DEFAULTS:
+        c->safe_defaults.config_version = 12;
         break;
     case COMMAND_SLOT_AUTOMATIC:
         c->slot.expected_generation = 70;

@@ -27,7 +27,7 @@ static void test_defaults(void **state)
     assert_int_equal(d.primary_start_timeout_ms, 300000);
     assert_int_equal(d.primary_stop_timeout_ms, 0);
     assert_int_equal(d.storage_timeout_ms, 10000);
-    assert_int_equal(d.sync_mode, SYNC_OFF);
+    assert_int_equal(d.sync_mode, SYNC_QUORUM);
     assert_int_equal(d.sync_node_count, 1);
     assert_int_equal(d.member_slots_ttl_ms, 1800000);
     assert_true(d.use_slots);
@@ -39,33 +39,6 @@ static void test_defaults(void **state)
     assert_true(json_is_object(d.postgresql));
     assert_true(json_is_object(d.document));
     dynconf_close(&d);
-}
-
-/* An upgraded cluster keeps its behaviour, and a bootstrap overrides nothing that the user has set. */
-static void test_new_defaults(void **state)
-{
-    static const struct {
-        const char *text;
-        uint32_t stored_ms, bootstrapped_ms;
-    } cases[] = {{"{}", 0, 15000}, {"{\"primary_hang_timeout\": null}", 0, 15000}, {"{\"primary_hang_timeout\": 0}", 0, 0}};
-
-    (void)state;
-    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        struct dynconf d;
-        char *text;
-
-        assert_int_equal(dynconf_parse(cases[i].text, strlen(cases[i].text), &d, NULL, NULL), 0);
-        assert_int_equal(d.primary_hang_timeout_ms, cases[i].stored_ms);
-        dynconf_add_new_defaults(d.document, false);
-        for (const struct dynconf_default *setting = dynconf_new_defaults; setting->key != NULL; setting++)
-            assert_false(dynconf_lacks_default(d.document, setting));
-        text = json_dumps(d.document, 0);
-        dynconf_close(&d);
-        assert_int_equal(dynconf_parse(text, strlen(text), &d, NULL, NULL), 0);
-        assert_int_equal(d.primary_hang_timeout_ms, cases[i].bootstrapped_ms);
-        dynconf_close(&d);
-        free(text);
-    }
 }
 
 /* Refused documents: the message starts with the path. */
@@ -560,7 +533,6 @@ static void test_fractional_ttl(void **unused)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_defaults),
-                                       cmocka_unit_test(test_new_defaults),
                                        cmocka_unit_test(test_refused),
                                        cmocka_unit_test(test_text_forms),
                                        cmocka_unit_test(test_aliases),

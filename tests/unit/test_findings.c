@@ -84,11 +84,6 @@ static void hung_primary(void **state)
     expect_none(t, "primary_hung");
     t->s[0].hang_ms = 5000;
     expect(t, "primary_hung", "n0", FINDING_WRONG, "for 5 s");
-    json_object_set_new(t->scene.dynconf.document, "primary_hang_timeout", json_integer(0));
-    expect_none(t, "default_missing");
-    json_object_del(t->scene.dynconf.document, "primary_hang_timeout");
-    assert_string_equal(expect(t, "default_missing", "", FINDING_RISK, "replace a primary that hangs")->advice,
-                        "pgquorum edit-config -s primary_hang_timeout=15");
 }
 
 static void wal_that_does_not_arrive(void **state)
@@ -472,21 +467,33 @@ static void what_the_alerts_judged(void **state)
     json_decref(t->local.changes);
 }
 
+static void default_mode_without_a_synchronous_set(void **state)
+{
+    struct judge_scene *t = *state;
+
+    json_object_del(t->scene.dynconf.document, "synchronous_mode");
+    t->f.view.sync.active = false;
+    assert_true(expect(t, "asynchronous", "", FINDING_NOTE, "can lose the last commits")->grace_ms > 0);
+    t->f.view.sync.active = true;
+    expect_none(t, "asynchronous");
+}
+
 static void commit_module(void **state)
 {
     struct judge_scene *t = *state;
 
     t->s[0].server_version = t->s[1].server_version = 180000;
+    t->scene.dynconf.hold_commit_cancel = false;
     expect(t, "cancel_not_held", "", FINDING_NOTE, "hold_commit_cancel is off");
     t->scene.dynconf.hold_commit_cancel = true;
     t->s[0].cancel_held = t->s[0].holds_all = true;
     expect_none(t, "cancel_not_held");
-    expect(t, "commit_module_missing", "n1", FINDING_NOTE, "without the commit module");
+    expect(t, "commit_module_missing", "n1", FINDING_RISK, "without the commit module");
     t->s[1].cancel_held = true;
     expect_none(t, "commit_module_missing");
     t->s[1].pending_restart = true;
     t->s[1].pending_restart_reason = strdup("{\"commit_module\": {}}");
-    expect(t, "commit_module_outdated", "n1", FINDING_NOTE, "an older commit module");
+    expect(t, "commit_module_outdated", "n1", FINDING_RISK, "an older commit module");
     expect_none(t, "pending_restart");
     t->s[1].holds_all = true;
     expect_none(t, "commit_module_outdated");
@@ -654,6 +661,7 @@ int main(void)
         JUDGE_TEST(copied_file),
         JUDGE_TEST(what_the_alerts_judged),
         JUDGE_TEST(old_minor_version),
+        JUDGE_TEST(default_mode_without_a_synchronous_set),
         JUDGE_TEST(commit_module),
         JUDGE_TEST(watchdog_that_doubles_its_timeout),
         JUDGE_TEST(only_a_passing_effect_of_a_switchover_is_planned),

@@ -325,7 +325,8 @@ struct pg_facts {
     const struct application_watch *application_watch; /* applications.h; likewise */
     char *applications;                                /* application_watch_text(); owned by the port */
     char local_commits[NAME_LEN * 2]; /* where synchronous_commit is off or local: "the server, role x"; may be cut */
-    bool commits_checked;             /* `subscriptions` and `local_commits` have been read since this server became a primary */
+    bool remote_apply;                /* the server, a database or a role has that synchronous_commit */
+    bool commits_checked;             /* `subscriptions` and these two have been read since this server became a primary */
     uint64_t epoch_loaded; /* pgquorum.epoch as the server has it, 0 none */
     bool storage_ok;       /* prober: data directory wrote and synced within its deadline */
     uint64_t storage_ms;   /* last success */

@@ -91,7 +91,7 @@ struct sync_peer { /* a member that streams from us, or is expected to (expected
 struct sync_view {
     const char *name; /* ours */
     enum sync_mode mode;
-    bool temporary; /* the configured mode is off: `mode` is that of a switchover to a site */
+    bool unasked; /* the owner has not named `mode`: it is that of a switchover to a site, or the default */
     bool strict;
     int count;       /* synchronous_node_count */
     int64_t max_lag; /* maximum_lag_on_syncnode */

@@ -27,16 +27,16 @@ struct dynconf {
     uint32_t primary_stop_timeout_ms;  /* 0 = off */
     uint32_t storage_timeout_ms;       /* ours, 10000 */
     uint32_t promotion_timeout_ms;     /* ours, 10000 */
-    uint32_t primary_hang_timeout_ms;  /* ours, 0 = off; see dynconf_new_defaults */
-    uint32_t boot_timeout_ms;          /* likewise */
+    uint32_t primary_hang_timeout_ms;  /* ours, 15000; 0 = off */
+    uint32_t boot_timeout_ms;          /* ours, 30000; 0 = off */
     uint32_t failover_catch_up_timeout_ms; /* ours, 120000 (expected.h) */
     uint32_t maximum_replay_on_switchover_ms; /* ours, 10000; 0 = no limit */
     /* Ours: how long each of these faults lasts before it is wrong; 0 = it is not reported. */
     uint32_t alarm_full_after_ms, alarm_blocked_after_ms, alarm_api_after_ms;
     uint32_t alarm_vacuum_after_ms; /* likewise, before it is a risk */
-    uint32_t alarm_failing_after_ms; /* likewise; it stays a note unless the configuration names this key */
+    uint32_t alarm_failing_after_ms; /* likewise, before it is reported */
     bool read_only_intended; /* ours: read-only or closed databases are only a note */
-    enum sync_mode sync_mode;    /* off in a standby cluster, whatever is set */
+    enum sync_mode sync_mode;    /* quorum; off in a standby cluster, whatever is set */
     bool sync_strict;
     int sync_node_count; /* 1 */
     bool failsafe_mode;
@@ -104,20 +104,6 @@ static inline uint32_t dynconf_lease_ms(const struct dynconf *d, bool fractions)
 {
     return d->fractional_ttl_ms != 0 && fractions ? d->fractional_ttl_ms : d->ttl_ms;
 }
-
-/* A setting that is off unless the configuration names it, so that an upgrade changes no cluster's behaviour. A bootstrap
- * stores it in the first configuration, where members of earlier releases keep and ignore it. */
-struct dynconf_default {
-    const char *key;    /* NULL ends the table */
-    const char *value;  /* JSON, and an argument of `edit-config -s` */
-    const char *effect; /* completes "This cluster does not ..."; NULL: another finding advises it when it matters */
-    bool of_standby;    /* it has an effect only in a standby cluster, and that cluster's source notices it */
-};
-extern const struct dynconf_default dynconf_new_defaults[];
-bool dynconf_lacks_default(const json_t *document, const struct dynconf_default *setting);
-/* `has_source`: the cluster existed before its first configuration, as a standby cluster. Its source may rely on what it
- * does now, so it gets no default with `of_standby`. */
-void dynconf_add_new_defaults(json_t *document, bool has_source);
 
 /* What a declared slot may keep of WAL (`keep_max`, 10 GB), and whether it is made anew then (`keep_max_action: drop`). */
 void dynconf_slot_budget(const json_t *slot, uint64_t *ret_max, bool *ret_drop);

@@ -15,6 +15,7 @@
 struct dynconf_history {
     const char *texts[1 + CONFIG_VERSIONS];
     unsigned nr;
+    bool former_defaults; /* the cluster has not switched to the safe defaults yet (agent/safe_defaults.h) */
 };
 
 /* Like dynconf_parse(), but fails only if `text` is no JSON object. ret->document has the values in use, and

@@ -17,7 +17,7 @@
  * A command carries the format that introduced its type; COMMAND_FORMAT is the newest one known. To add a type, see
  * docs/internals/raft-storage.md, "Command formats". */
 
-enum { COMMAND_FORMAT = 4, COMMAND_TAGS_MAX = 8192 /* bytes of a member's tags as JSON */ };
+enum { COMMAND_FORMAT = 5, COMMAND_TAGS_MAX = 8192 /* bytes of a member's tags as JSON */ };
 
 enum command_type { /* on disk: never renumber or reuse */
     COMMAND_NOOP = 1,
@@ -59,8 +59,10 @@ enum command_type { /* on disk: never renumber or reuse */
     COMMAND_PROCEDURE = 35, /* starts a procedure (ID 0) or replaces its record */
     COMMAND_CAUGHT_UP = 36, /* a member that a transition has barred is a standby like any other again */
     COMMAND_CONFIG_FRACTIONAL = 37, /* CONFIG that sets a fractional ttl; from then on, fractions are not rounded */
-    /* format 4 */
+    /* format 4, closed */
     COMMAND_SLOT_AUTOMATIC = 38, /* SLOT that also sets or removes the automatic declaration; compare-and-set */
+    /* format 5 */
+    COMMAND_SAFE_DEFAULTS = 39, /* from now on, a key that the configuration lacks has its safe default */
 };
 
 enum member_role { /* on disk and on the wire: never renumber */
@@ -246,6 +248,9 @@ struct command {
             uint64_t expected_version; /* of struct state_transition */
             char name[NAME_LEN];
         } caught_up;
+        struct {
+            uint64_t config_version; /* of the dynamic configuration that the proposer has judged; 0 none */
+        } safe_defaults;
     };
 };
 

@@ -155,6 +155,7 @@ struct state {
     struct state_config config_old[CONFIG_VERSIONS]; /* newest first */
     unsigned config_old_nr;
     bool fractional_ttl; /* a CONFIG_FRACTIONAL was applied. Until then, a stored fraction is rounded (S59) */
+    bool safe_defaults;  /* a SAFE_DEFAULTS was applied. It never reverts (S270) */
     struct state_status status;
     struct state_sync sync;
     /* The set that counted when the lock was granted in sync_before_epoch: it counts again when the holder gives the lock

@@ -22,7 +22,7 @@ enum {
 
 /* Risks that the owner has chosen, or that another finding implies. They raise no alarm. */
 static const char *const accepted[] = {
-    "asynchronous", "local_commits", "own_synchronous_names", "slow_failover", "default_missing", "slot_wal_unlimited",
+    "asynchronous", "local_commits", "own_synchronous_names", "slow_failover", "slot_wal_unlimited",
     "too_few_voters", "even_voters", "no_standby", "watchdog_nowayout", "no_spare_voter", "catching_up",
     "pgbouncer_rule_inexact", "commits_on_one_disk", NULL};
 /* Risks that are as urgent as a failover. */

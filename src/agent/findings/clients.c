@@ -118,17 +118,14 @@ static struct finding *add_failing(struct judgement *j, const struct ha_view *v,
 {
     const struct counted_error *e = failing->error;
     const struct logged_error *last = &e->last;
-    bool is_chosen = json_given(v->dynconf->document, "alarm_failing_after") != NULL;
-    bool may_hasten = !is_chosen && failing->failure.level > FINDING_NOTE;
     struct finding *f = FINDING_ADD(
         j, application_failing, v->name, v->name, last->database, failing->failure.what,
-        (unsigned)((e->last_ms - e->streak.since_ms) / 1000), sqlstate_meaning(last->sqlstate), last->sqlstate,
-        may_hasten ? ". To be told at once: pgquorum edit-config -s alarm_failing_after=120" : "");
+        (unsigned)((e->last_ms - e->streak.since_ms) / 1000), sqlstate_meaning(last->sqlstate), last->sqlstate);
 
     if (same_text(last->sqlstate, "42P01"))
         text_append(f->advice, sizeof(f->advice), ". If a table was dropped: pgquorum restore find --since yesterday");
-    f->level = is_chosen ? failing->failure.level : MIN(failing->failure.level, FINDING_RISK);
-    f->alarm_after_s = is_chosen && f->level == FINDING_RISK ? ALARM_WRONG_S : 0;
+    f->level = failing->failure.level;
+    f->alarm_after_s = f->level == FINDING_RISK ? ALARM_WRONG_S : 0;
     if (failing->failure.confirmed)
         snprintf(f->quote, sizeof(f->quote), "PostgreSQL tells role %s: %s", last->role, last->message);
     return finding_about(f, "database %s, SQLSTATE %s", last->database, last->sqlstate);

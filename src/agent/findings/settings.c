@@ -6,6 +6,7 @@
 
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/config/managed.h"
 #include "pgquorum/pgdata/pgconf.h"
@@ -14,6 +15,17 @@
 #include <string.h>
 
 enum { SLOW_TTL_MS = 10000 };
+
+/* The default mode takes effect on a running primary only when a standby has caught up (sync_decide()). */
+static void judge_mode(struct judgement *j, const struct judge_input *in)
+{
+    const struct ha_view *v = &in->forecast->view;
+
+    if (v->dynconf->sync_mode == SYNC_OFF)
+        FINDING_ADD(j, asynchronous, NULL);
+    else if (!mode_is_named(v->dynconf->document) && !v->sync.active && in->leader_ready)
+        FINDING_ADD(j, asynchronous, NULL)->grace_ms = GRACE_MOMENT_MS;
+}
 
 void judge_settings(struct judgement *j, const struct judge_input *in)
 {
@@ -28,22 +40,10 @@ void judge_settings(struct judgement *j, const struct judge_input *in)
     }
     if (v->dynconf->ttl_ms > SLOW_TTL_MS)
         FINDING_ADD(j, slow_failover, NULL, v->dynconf->ttl_ms / 1000);
-    if (v->dynconf->sync_mode == SYNC_OFF && v->dynconf->standby_cluster == NULL)
-        FINDING_ADD(j, asynchronous, NULL);
+    if (v->dynconf->standby_cluster == NULL)
+        judge_mode(j, in);
     if (!pgconf_setting_bool(NULL, v->dynconf->postgresql, "background_workers", true))
         FINDING_ADD(j, background_jobs_off, NULL);
-    for (const struct dynconf_default *setting = dynconf_new_defaults; setting->key != NULL; setting++) {
-        bool applies = setting->effect != NULL && (!setting->of_standby || v->dynconf->standby_cluster != NULL);
-
-        if (applies && dynconf_lacks_default(v->dynconf->document, setting))
-            FINDING_ADD(j, default_missing, NULL, setting->effect, setting->key, setting->key, setting->value);
-    }
-    /* Without agent_rules, an edit of pg_hba could lock out the roles that `init` has created for the members. */
-    if (v->config.init_roles && json_given(v->dynconf->postgresql, "pg_hba") != NULL &&
-        json_given(v->dynconf->postgresql, "agent_rules") == NULL) {
-        FINDING_ADD(j, default_missing, NULL, "keep the members' own access rules", "postgresql.agent_rules",
-                    "postgresql.agent_rules", "true");
-    }
 }
 
 /* Returns advice on removing a refused parameter, or "" if the dynamic configuration does not set it. The text

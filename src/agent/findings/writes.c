@@ -151,8 +151,7 @@ static bool judge_refused_login(struct judgement *j, const struct member_status 
         f->level = FINDING_WRONG;
     } else if (dynconf->alarm_failing_after_ms != 0 && turns_writers_away(s, refused)) {
         f->level = FINDING_RISK;
-        if (json_given(dynconf->document, "alarm_failing_after") != NULL)
-            f->alarm_after_s = MAX(READ_ONLY_AFTER_S, dynconf->alarm_failing_after_ms / 1000);
+        f->alarm_after_s = MAX(READ_ONLY_AFTER_S, dynconf->alarm_failing_after_ms / 1000);
     }
     return true;
 }

@@ -619,7 +619,7 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
     struct state_sync base, next;
     struct sync_rule loaded, wish;
     char text[SYNC_NAMES_LEN];
-    bool settled, deferred = v->temporary && !v->record->active;
+    bool settled, deferred = v->unasked && !v->record->active;
 
     memset(ret, 0, sizeof(*ret));
     if (v->out) {

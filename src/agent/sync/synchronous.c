@@ -1,5 +1,6 @@
 #include "agent/agent_private.h"
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/config/default_mode.h"
 #include "pgquorum/raft/sites.h"
 
 #include <assert.h>
@@ -161,6 +162,14 @@ static void view_confirming(struct agent *a, const struct ha_view *v, struct syn
     s->settling = v->now_ms < a->sync.settling_ms;
 }
 
+/* A running primary gets the default mode without losing its successors. If no standby streams, none could follow it
+ * safely, and the record has to say so at once. */
+static void view_default_mode(const struct agent *a, struct sync_view *s)
+{
+    if (!mode_is_named(a->dynconf.document) && !s->strict && s->peers_nr > 0)
+        s->unasked = true;
+}
+
 /* When the running primary's value was first seen in use. */
 static void note_loaded(struct agent *a, const struct ha_view *v, bool open)
 {
@@ -192,8 +201,8 @@ static void view_sites(const struct agent *a, const struct ha_view *v, bool open
     bool promised = ha_view_two_sites(v), follows = false;
 
     s->site_mode = v->cluster.destination[0] != 0 ? SITES_SYNCHRONOUS : v->cluster.site_mode;
-    s->temporary = v->cluster.destination[0] != 0 && s->mode == SYNC_OFF;
-    if (s->temporary) {
+    if (v->cluster.destination[0] != 0 && s->mode == SYNC_OFF) {
+        s->unasked = true;
         s->mode = SYNC_QUORUM;
         s->strict = false;
     }
@@ -340,6 +349,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
         view_expected(a, v, s);
         view_link(v, s);
         view_confirming(a, v, s);
+        view_default_mode(a, s);
         return;
     }
     view_expected(a, v, s);

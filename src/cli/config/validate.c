@@ -3,6 +3,7 @@
 #include "config_owner.h"
 #include "os/fs.h"
 #include "os/program.h"
+#include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/programs.h"
 #include "pgquorum/base/scoped.h"
 
@@ -195,6 +196,20 @@ struct config *validate_file(struct findings *f, const char *path, enum config_u
     return config;
 }
 
+/* A file that was written by hand may come from Patroni, whose default differs. This is no warning: the default is safe. */
+static void announce_mode(const struct cli *cli, const struct config *config)
+{
+    const json_t *dcs = json_object_get(config->bootstrap, "dcs");
+
+    if (config->witness || !config->raft.auto_bootstrap || mode_is_named(dcs))
+        return;
+    fputs("note: bootstrap.dcs does not set synchronous_mode. ", cli->io.err);
+    if (mode_overrides_names(dcs, config->postgresql.settings))
+        fputs("Beside your synchronous_standby_names it stays off, so a failover can lose commits.\n", cli->io.err);
+    else
+        fputs(TEXT_DEFAULT_MODE ".\n", cli->io.err);
+}
+
 int validate_config_verb(struct cli *cli)
 {
     const char *path = cli->args.texts_nr > 0 ? cli->args.texts[0] : cli_node_file(cli);
@@ -207,6 +222,8 @@ int validate_config_verb(struct cli *cli)
         validate_ports(&findings, config, false);
     if (config != NULL)
         partners_check(&findings, config);
+    if (config != NULL && findings.errors == 0)
+        announce_mode(cli, config);
     if (config != NULL && findings.errors == 0 && print) {
         yaml_dump(config->document, &text);
         fputs(buf_cstr(&text), cli->io.out);

@@ -113,17 +113,19 @@ static bool is_settled(const struct setup *setup, const struct standing *standin
 }
 
 /* In synchronous mode, a standby outside the set would not be promoted. */
-static bool awaits_synchronous_set(const struct setup *setup, const struct standing *standing, const json_t *config)
+static bool awaits_synchronous_set(const struct setup *setup, const struct standing *standing, const json_t *state)
 {
-    const json_t *mode = json_object_get(config, "synchronous_mode");
+    const json_t *config = json_object_get(state, "config"), *mode = json_given(config, "synchronous_mode");
     bool on = false;
 
     if (setup->witness || setup->cli->config->tags.nosync || setup->cli->config->tags.nofailover ||
         standing->standby_cluster || standing->in_standby_site || member_flag(config, "pause"))
         return false;
-    if (member_is(config, "synchronous_mode", "quorum"))
+    if (mode == NULL && !member_flag(json_object_get(state, "cluster"), "safe_defaults"))
+        return false;
+    if (mode == NULL || member_is(config, "synchronous_mode", "quorum"))
         return !is_synchronous(standing->own);
-    return mode != NULL && value_parse_bool(mode, &on) && on && standing->synchronous == 0;
+    return value_parse_bool(mode, &on) && on && standing->synchronous == 0;
 }
 
 static void report(struct setup *setup, const struct standing *standing, const json_t *cluster)
@@ -172,7 +174,7 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
         join_describe_task(ctx, standing.own, progress);
     else if (!is_settled(setup, &standing, cluster))
         snprintf(progress, CLI_TEXT_LEN, "%s", member_text(cluster, "membership"));
-    else if (awaits_synchronous_set(setup, &standing, json_object_get(state, "config")))
+    else if (awaits_synchronous_set(setup, &standing, state))
         snprintf(progress, CLI_TEXT_LEN, "streaming; waiting to enter the synchronous set");
     else
         rv = 0;

@@ -10,6 +10,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/config/config.h"
+#include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/config/member_login.h"
 #include "pgquorum/pgdata/adopted.h"
@@ -87,7 +88,7 @@ static json_t *query_pairs(struct migration *m, PGconn *conn, const char *sql)
 static bool is_managed(const char *name, const struct migration *m)
 {
     if (strcmp(name, "synchronous_standby_names") == 0)
-        return m->dynconf.sync_mode != SYNC_OFF;
+        return mode_is_named(m->dynconf.document) && m->dynconf.sync_mode != SYNC_OFF;
     if (strcmp(name, "hot_standby_feedback") == 0)
         return json_object_size(m->dynconf.slots) > 0;
     return strncmp(name, "primary_", strlen("primary_")) == 0 || strcmp(name, "hba_file") == 0 ||
@@ -230,6 +231,33 @@ static void check_slots(struct migration *m, const struct config *config, PGconn
     }
 }
 
+/* Says what the primary's agent will decide (agent/safe_defaults.h). A standby has the same settings, as a rule. */
+static void announce_mode(struct migration *m, const struct config *config, PGconn *conn)
+{
+    json_auto_t *facts = query_pairs(m, conn,
+                                     "VALUES ('names', current_setting('synchronous_standby_names')),"
+                                     " ('remote_apply', " SQL_HAS_REMOTE_APPLY "::text)");
+    struct server_replication server = {0};
+    const char *conflict;
+
+    if (mode_is_named(m->dynconf.document))
+        return;
+    if (m->dynconf.standby_cluster == NULL) {
+        server.own_names = member_text(facts, "names")[0] != '\0';
+        server.remote_apply = member_is(facts, "remote_apply", "true");
+    }
+    conflict = default_mode_conflict(m->dynconf.document, config->postgresql.settings, server);
+    if (conflict != NULL) {
+        finding_warning(&m->findings,
+                        "pgquorum will store synchronous_mode: off instead of its default, because %s. A failover can "
+                        "lose commits, as it can under Patroni",
+                        conflict);
+    } else {
+        cli_say(m->cli, "Patroni's configuration does not set synchronous_mode. " TEXT_DEFAULT_MODE
+                        "; set that with `patronictl edit-config`, and use --force.");
+    }
+}
+
 static void check_server(struct migration *m, const struct config *config, PGconn *conn)
 {
     json_auto_t *facts = query_pairs(m, conn,
@@ -250,6 +278,7 @@ static void check_server(struct migration *m, const struct config *config, PGcon
         finding_error(&m->findings, "this standby does not stream; repair it under Patroni first");
     check_files(m, config, conn, standby);
     check_slots(m, config, conn, standby);
+    announce_mode(m, config, conn);
 }
 
 void migrate_check_postgres(struct migration *m, const struct config *config)

@@ -130,7 +130,7 @@ static void print_steps(const struct migration *m)
 {
     const struct cli *cli = m->cli;
 
-    cli_say(cli, "\nRemaining steps (PostgreSQL keeps running):");
+    cli_say(cli, "\nRemaining steps (PostgreSQL keeps running until the last one):");
     if (m->self == m->leader) {
         cli_say(cli, "1. Copy %s to each other member, with its owner and mode, and run this command there.",
                 m->password_file);
@@ -153,6 +153,8 @@ static void print_steps(const struct migration *m)
         cli_say(cli, "   The unit's ExecStart must name %s.", m->output);
     cli_say(cli, "6. When `pgquorum list` shows the leader and all standbys, resume the health checks.");
     cli_say(cli, "7. For faster failover: pgquorum edit-config -s ttl=3 -s loop_wait=1 -s retry_timeout=1");
+    cli_say(cli, "8. Load the commit module, which restarts PostgreSQL: pgquorum restart --rolling --pending");
+    cli_say(cli, "   Until then a failover can lose a commit that a driver's timeout has canceled.");
 }
 
 int migrate_verb(struct cli *cli)

@@ -15,6 +15,7 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/agent_roles.h"
+#include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/pgdata/pgconf.h"
 #include "rules.h"
@@ -23,6 +24,7 @@
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 #include <unistd.h>
 
 enum { BACKUPS_MAX = 100 };
@@ -186,11 +188,10 @@ static void enable_replication(struct adoption *a)
         setup_warn(a->s, "wal_log_hints changes to on, for pg_rewind");
 }
 
-/* Keeps the server's existing replication slots and synchronous standbys working. */
+/* Keeps the server's existing replication slots working. */
 static void keep_consumers(struct adoption *a)
 {
     const char *slots = member_text(a->facts, "slots");
-    const char *sync_names = setting(a, "synchronous_standby_names", "");
 
     if (slots[0] != '\0') {
         setup_warn(a->s, "these replication slots are kept, but survive a failover only once you declare them: %s",
@@ -198,11 +199,25 @@ static void keep_consumers(struct adoption *a)
     } else if (setting(a, "max_slot_wal_keep_size", NULL) == NULL) {
         sizing_bound_slots(a->s, section_at(a->dynamic, "parameters"));
     }
-    if (sync_names[0] != '\0' && strcmp(sync_names, SYNC_BLOCK) != 0) {
-        json_object_del(section_at(a->description, "config.bootstrap.dcs"), "synchronous_mode");
-        setup_warn(a->s, "synchronous_standby_names is kept, so synchronous_mode stays off. Once the standbys are "
-                         "members, run: pgquorum edit-config -s synchronous_mode=quorum");
-    }
+}
+
+/* The agent would decide the same, but only in its log. */
+static void choose_mode(struct adoption *a)
+{
+    json_t *document = section_at(a->description, "config.bootstrap.dcs");
+    const char *names = setting(a, "synchronous_standby_names", "");
+    struct server_replication server = {
+        .own_names = names[0] != '\0' && strcmp(names, SYNC_BLOCK) != 0,
+        .remote_apply = strcasecmp(setting(a, "synchronous_commit", ""), "remote_apply") == 0};
+    const char *conflict = default_mode_conflict(document, NULL, server);
+
+    if (conflict == NULL)
+        return;
+    mode_name_off(document);
+    setup_warn(a->s,
+               "synchronous_mode stays off, because %s. A failover can then lose commits. Once the standbys are "
+               "members, run: pgquorum edit-config -s synchronous_mode=quorum",
+               conflict);
 }
 
 /* Returns the former listen_addresses with this member's address added, or "*" where a list would not do. */
@@ -320,6 +335,7 @@ static int describe(struct adoption *a)
     copy_parameters(a);
     enable_replication(a);
     keep_consumers(a);
+    choose_mode(a);
     describe_host(a);
     choose_tls(a);
     describe_access(a);

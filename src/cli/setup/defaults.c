@@ -231,6 +231,38 @@ static json_t *default_reserve(const struct setup *s)
     return json_sprintf("%uMB", (unsigned)MIN(mb, RESERVE_MAX_MB));
 }
 
+/* What `init` chooses beyond the keys' defaults. No commit is lost without any of these, and each has a price that only
+ * the owner can accept, so an upgrade never adds one. A setting that keeps data safe belongs in config_keys.c instead. */
+static const struct init_choice {
+    const char *section, *key;
+    const char *value; /* JSON */
+    bool only_new;     /* it would change how an existing database behaves */
+} init_choices[] = {
+    /* These let a member replace its own data. */
+    {"bootstrap.dcs.postgresql", "use_pg_rewind", "true", false},
+    {"bootstrap.dcs", "auto_reinit_per_day", "4", false},
+    {"bootstrap.dcs", "auto_heal", "true", false},
+    {"raft", "auto_reseed", "true", false},
+    /* These shorten an outage. */
+    {"bootstrap.dcs", "crash_election", "true", false},          /* gives up commits that were not acknowledged */
+    {"bootstrap.dcs", "failover_catch_up_timeout", "10", false}, /* lets commits go on alone sooner */
+    {"bootstrap.dcs", "vote_follows_primary", "true", false},    /* a pair's primary goes on without its standby */
+    /* These concern the roles and certificates that `init` creates. */
+    {"bootstrap.dcs.postgresql", "agent_rules", "true", false},
+    {"bootstrap.dcs", "lasting_certificates", "true", false},
+    /* A query on a standby then holds VACUUM back on the primary. */
+    {"bootstrap.dcs.postgresql", "standby_feedback", "true", true},
+};
+
+static void add_choices(json_t *config, bool only_new)
+{
+    EACH_OF(init_choices, LENGTH_OF(init_choices), choice) {
+        if (choice->only_new == only_new)
+            json_object_set_new(section_at(config, choice->section), choice->key,
+                                json_loads(choice->value, JSON_DECODE_ANY, NULL));
+    }
+}
+
 json_t *defaults_description(struct setup *s, const char *replicator)
 {
     const char *vip = cli_text(s->cli, "vip");
@@ -247,16 +279,8 @@ json_t *defaults_description(struct setup *s, const char *replicator)
     }
     json_object_set_new(section_at(config, "restapi"), "listen_loopback", json_true());
     json_object_set_new(section_at(config, "restapi"), "allow_http", json_true());
-    json_object_set_new(section_at(config, "bootstrap.dcs"), "synchronous_mode", json_string("quorum"));
-    json_object_set_new(section_at(config, "bootstrap.dcs.postgresql"), "use_pg_rewind", json_true());
-    json_object_set_new(section_at(config, "bootstrap.dcs.postgresql"), "agent_rules", json_true());
-    json_object_set_new(section_at(config, "bootstrap.dcs"), "auto_reinit_per_day", json_integer(4));
-    json_object_set_new(section_at(config, "bootstrap.dcs"), "crash_election", json_true());
-    json_object_set_new(section_at(config, "bootstrap.dcs"), "failover_catch_up_timeout", json_integer(10));
+    add_choices(config, false);
     json_object_set_new(section_at(config, "bootstrap.dcs"), "disk_reserve", default_reserve(s));
-    json_object_set_new(section_at(config, "bootstrap.dcs"), "vote_follows_primary", json_true());
-    json_object_set_new(section_at(config, "bootstrap.dcs"), "lasting_certificates", json_true());
-    json_object_set_new(section_at(config, "raft"), "auto_reseed", json_true());
     if (cli_flag(s->cli, "ttl"))
         json_object_set_new(section_at(config, "bootstrap.dcs"), "ttl", chosen_ttl(s));
     if (cli_flag(s->cli, "strict"))
@@ -391,16 +415,13 @@ json_t *defaults_new_cluster(struct setup *s, uint64_t memory_mb)
     defaults_add_tls(description);
     json_object_set_new(section_at(description, "config.bootstrap"), "initdb", initdb_options(s));
     json_object_set_new(section_at(description, "config.bootstrap.dcs.postgresql"), "pg_hba", new_rules(s));
-    json_object_set_new(section_at(description, "config.bootstrap.dcs.postgresql"), "standby_feedback", json_true());
-    json_object_set_new(section_at(description, "config.bootstrap.dcs.postgresql"), "gentle_basebackup", json_true());
+    add_choices(section_at(description, "config"), true);
     parameters = section_at(description, "config.bootstrap.dcs.postgresql.parameters");
     json_object_set_new(parameters, "password_encryption", json_string(INIT_METHOD));
     json_object_set_new(parameters, "log_line_prefix", json_string("%m [%p] %q%e %u@%d "));
     /* RPM packages log into the data directory, where every backup and rejoin would copy the log along. */
     json_object_set_new(parameters, "logging_collector", json_string("off"));
     json_object_set_new(parameters, "lc_messages", json_string("C")); /* the agent reads the server's messages */
-    json_object_set_new(section_at(description, "config.bootstrap.dcs"), "alarm_failing_after", json_integer(120));
-    json_object_set_new(section_at(description, "config.bootstrap.dcs"), "hold_commit_cancel", json_true());
     add_statistics(s, parameters);
     add_keepalives(parameters);
     memory_size(s, memory_mb, parameters);

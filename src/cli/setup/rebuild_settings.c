@@ -17,6 +17,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/config/cluster_vip.h"
+#include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf_copy.h"
 #include "pgquorum/config/dynconf_stored.h"
 #include "rules.h"
@@ -128,10 +129,13 @@ static int describe(struct rebuild *r)
     if (r->description == NULL)
         return SETUP_FAILED;
     defaults_add_tls(r->description);
-    if (json_object_size(r->config) > 0)
+    if (json_object_size(r->config) > 0) {
         json_object_set(section_at(r->description, "config.bootstrap"), "dcs", r->config);
-    else
+    } else {
         setup_warn(r->s, "the data has no dynamic configuration, so the cluster gets the defaults");
+        /* The data's synchronous_standby_names names the original's standbys, and must not pass for the owner's. */
+        mode_name_default(section_at(r->description, "config.bootstrap.dcs"));
+    }
     config = section_at(r->description, "config.bootstrap.dcs");
     memory_fit(r->s, section_at(config, "postgresql.parameters"));
     sizing_check_wal(r->s, json_object_get(section_at(config, "postgresql.parameters"), "max_wal_size"), 0);

@@ -130,6 +130,7 @@ static const struct {
                                        U64(slot.expected_generation), BOOL(slot.declaration.automatic),
                                        TEXT(slot.declaration.database), TEXT(slot.declaration.plugin),
                                        U64(slot.declaration.system_id), U32(slot.declaration.timeline), END}},
+    [COMMAND_SAFE_DEFAULTS] = {"safe_defaults", FIELDS{U64(safe_defaults.config_version), END}},
 };
 enum { COMMAND_TYPES = sizeof command_table / sizeof command_table[0] };
 
@@ -146,7 +147,8 @@ static const struct {
     [1] = {COMMAND_RELEASE_UNUSED, 10},    /* closed by 0.1.0 */
     [2] = {COMMAND_TOKEN_USE, 11},         /* closed by 0.2.0 */
     [3] = {COMMAND_CONFIG_FRACTIONAL, 12}, /* closed by 0.3.0 */
-    [4] = {UINT8_MAX, 13},
+    [4] = {COMMAND_SLOT_AUTOMATIC, 13},    /* closed by 0.8.0 */
+    [5] = {UINT8_MAX, 14},
 };
 _Static_assert(COMMAND_FORMAT < sizeof formats / sizeof formats[0], "every format has a row");
 

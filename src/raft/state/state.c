@@ -80,6 +80,7 @@ static const struct {
     [COMMAND_CAUGHT_UP] = {state_rule_caught_up, ORDER_NONE},
     [COMMAND_CONFIG_FRACTIONAL] = {state_rule_config, ORDER_NONE},
     [COMMAND_SLOT_AUTOMATIC] = {state_rule_slot_automatic, ORDER_NONE},
+    [COMMAND_SAFE_DEFAULTS] = {state_rule_safe_defaults, ORDER_NONE},
 };
 
 static struct state_proposer *proposer_find(const struct state *s, uint64_t proposer)

@@ -2,7 +2,7 @@
 
 struct dynconf_history state_config_history(const struct state *s)
 {
-    struct dynconf_history history = {0};
+    struct dynconf_history history = {.former_defaults = !s->safe_defaults && s->config.json != NULL};
 
     if (s->config.json != NULL)
         history.texts[history.nr++] = s->config.json;

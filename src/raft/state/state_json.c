@@ -236,6 +236,7 @@ static json_t *cluster_json(const struct state *s)
     put_number(object, "format", s->cluster.format);
     put_number(object, "config_version", s->config.version);
     json_add_true(object, "fractional_ttl", s->fractional_ttl);
+    json_add_true(object, "safe_defaults", s->safe_defaults);
     put_number(object, "index", s->index);
     return object;
 }

@@ -53,7 +53,7 @@ bool state_led_at(const struct state *s, uint64_t epoch, struct state_result *re
 bool state_promoted_at(const struct state *s, uint64_t epoch, struct state_result *ret);
 
 /* state_records.c */
-state_rule state_rule_noop, state_rule_cluster, state_rule_system_id, state_rule_config,
+state_rule state_rule_noop, state_rule_cluster, state_rule_system_id, state_rule_config, state_rule_safe_defaults,
     state_rule_status, state_rule_sync, state_rule_history, state_rule_failsafe, state_rule_request,
     state_rule_request_clear;
 /* The pending order ends for this reason. */

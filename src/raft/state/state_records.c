@@ -185,12 +185,16 @@ static void config_keep_old(struct state *s)
     s->config_old_nr++;
 }
 
+static unsigned reject_config_version(const struct state *s, uint64_t expected, struct state_result *ret)
+{
+    return state_reject(ret, "the configuration was changed meanwhile: its version is %" PRIu64 ", %" PRIu64 " was expected",
+                        s->config.version, expected);
+}
+
 unsigned state_rule_config(struct state *s, struct command *c, struct state_result *ret)
 {
     if (c->config.expected_version != s->config.version)
-        return state_reject(ret,
-                            "the configuration was changed meanwhile: its version is %" PRIu64 ", %" PRIu64
-                            " was expected", s->config.version, c->config.expected_version);
+        return reject_config_version(s, c->config.expected_version, ret);
     if (state_converting(s)) /* in maintenance mode, nobody would start the primary again */
         return state_reject(ret, "a major upgrade has stopped the primary; try again when it runs");
     if (c->config.json == NULL)
@@ -203,6 +207,14 @@ unsigned state_rule_config(struct state *s, struct command *c, struct state_resu
     if (c->type == COMMAND_CONFIG_FRACTIONAL)
         s->fractional_ttl = true;
     return STATE_CONFIG;
+}
+
+unsigned state_rule_safe_defaults(struct state *s, struct command *c, struct state_result *ret)
+{
+    if (c->safe_defaults.config_version != s->config.version) /* S270 */
+        return reject_config_version(s, c->safe_defaults.config_version, ret);
+    s->safe_defaults = true;
+    return STATE_CLUSTER;
 }
 
 void state_end_request(struct state *s, const char *fmt, ...)

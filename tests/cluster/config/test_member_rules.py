@@ -28,7 +28,6 @@ def test_an_older_cluster_refuses_the_list(make_cluster):
     cluster = init_cluster(make_cluster, size=2, witness=True)
     node, witness = cluster.nodes[0], cluster.nodes[-1]
     configure(cluster, "-s", "postgresql.agent_rules=null")
-    seen_everywhere(node, "default_missing", "risk", words="postgresql.agent_rules")
     before = node.rest("/config")[1]
     for options in ((), ("--dry-run",)):
         status, text = edit(cluster, *options, pg_hba=[SUBNET])
@@ -42,7 +41,6 @@ def test_an_older_cluster_refuses_the_list(make_cluster):
     status, text = edit(cluster, "--no-check", pg_hba=["local all all scram-sha-256", "host all all all scram-sha-256"])
     assert status == 0, text
     configure(cluster, "-s", "postgresql.agent_rules=true")
-    gone_everywhere(node, "default_missing")
     cluster.switchover()
     status, text = cli(cluster, "edit-config", "--force", "-s", "postgresql.agent_rules=false")
     assert status == 1 and "would refuse the login" in text, text

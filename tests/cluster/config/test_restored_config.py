@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from lab.cluster import NEW_DEFAULTS, merge
+from lab.cluster import BOOTSTRAP_ADDS, merge
 from lab.features.major_upgrade import pg_upgrade_by_hand
 from lab.features.scripts import script
 from lab.host import Host
@@ -24,7 +24,7 @@ class Member(Host):
 
 
 def made_by_init(make_cluster, names):
-    """Returns the cluster and its dynamic configuration. The first name runs `init`; the lowest one restores."""
+    """Returns the cluster and the configuration in its data. The first name runs `init`; the lowest one restores."""
     cluster = make_cluster(size=0)
     first, *others = (Member(cluster, name) for name in names)
     token = first.complete("init", "--address", "127.0.0.1")["token"]
@@ -34,7 +34,7 @@ def made_by_init(make_cluster, names):
     cluster.cli("edit-config", "--force", "--apply", "-", input=yaml.safe_dump(CHANGE))
     wait_for(lambda: "strict" in Path(first.data, "patroni.dynamic.json").read_text(encoding="utf-8"), "the copy")
     first.sql("create table precious as select 1 as a")
-    return cluster, first.rest("/config")[1]
+    return cluster, first.rest("/config")[1] | {"synchronous_mode": "quorum"}  # the copy names the default
 
 
 def form_again(cluster, change):
@@ -86,12 +86,12 @@ def test_restore_without_a_copy(make_cluster):
     section = backup(cluster, cluster.nodes[0], with_copy=False)
     lose_data(cluster)
     primary = form_again(cluster, lambda node: section)
-    assert primary.rest("/config")[1] == NEW_DEFAULTS | {"synchronous_mode": "quorum"}
+    assert primary.rest("/config")[1] == BOOTSTRAP_ADDS | {"synchronous_mode": "quorum"}
     assert any("the dynamic configuration is not restored" in line for line in primary.complaints())
 
 
 @pytest.mark.parametrize("scope, expected, words", [
-    ("demo", {"synchronous_mode": "quorum", "primary_hang_timeout": 0}, "bootstrap.dcs overrides ttl;"),
+    ("demo", {"primary_hang_timeout": 0}, "bootstrap.dcs overrides ttl, synchronous_mode;"),
     ("clone", {}, "another scope"),
 ], ids=["same_scope", "clone"])
 def test_own_bootstrap_dcs(make_cluster, scope, expected, words):
@@ -104,7 +104,7 @@ def test_own_bootstrap_dcs(make_cluster, scope, expected, words):
     new.nodes[0].extra = backup(old, node)
     new.nodes[0].write_config()
     primary = new.start().wait_healthy()
-    assert primary.rest("/config")[1] == NEW_DEFAULTS | new.dcs | expected
+    assert primary.rest("/config")[1] == BOOTSTRAP_ADDS | new.dcs | expected
     assert any(words in line for line in primary.complaints())
 
 
@@ -120,5 +120,5 @@ def test_major_upgrade(make_cluster, with_copy):
     for node in cluster.nodes:
         node.data = f"{node.directory}/new"
     assert form_again(cluster, lambda node: {"postgresql": {"data_dir": node.data}}) is leader
-    assert leader.rest("/config")[1] == (config if with_copy else NEW_DEFAULTS | {"synchronous_mode": "quorum"})
+    assert leader.rest("/config")[1] == (config if with_copy else BOOTSTRAP_ADDS | {"synchronous_mode": "quorum"})
     assert with_copy or any("no dynamic configuration is carried over" in line for line in leader.complaints())

@@ -27,13 +27,13 @@ def test_needs_a_synchronous_mode(make_cluster):
     refused(node, "PATCH", {"ttl": 0.4, **QUORUM}, "0.5 to 3600")
     cluster.patch({"ttl": 6.6})  # as in 0.2.0
     wait_ttl([node], 7)
-    assert state(node)["cluster"]["format"] == 1
+    assert "fractional_ttl" not in state(node)["cluster"]
     cluster.patch({"ttl": 5.5, **QUORUM})
     wait_ttl([node], 5.5)
-    assert state(node)["cluster"]["format"] == 3
+    assert state(node)["cluster"]["fractional_ttl"]
     refused(node, "PATCH", {"synchronous_mode": False}, "whole seconds first")
-    refused(node, "PATCH", {"synchronous_mode": None}, "whole seconds first")
-    refused(node, "PUT", {"ttl": 5.5}, "needs synchronous_mode")
+    refused(node, "PUT", {"ttl": 5.5, "synchronous_mode": False}, "needs synchronous_mode")
+    cluster.patch({"synchronous_mode": None})  # the default is synchronous
     for change in (("synchronous_mode=off",), ("synchronous_mode=off", "--dry-run"), ("standby_cluster.port=1",)):
         result = cluster.cli("edit-config", "--force", "-s", *change, check=False)
         assert result.returncode == 1 and "whole seconds first" in result.stdout + result.stderr, result
@@ -117,7 +117,7 @@ def test_older_release(make_cluster):
     cluster.patch({"maximum_lag_on_failover": 4711})
     cluster.cli("switchover", "--force", "--candidate", next(node for node in databases if node is not leader).name)
     leader = cluster.wait_healthy(databases)
-    assert state(leader)["cluster"]["format"] < 3 and state(leader)["lock"]["ttl_ms"] == 5000
+    assert "fractional_ttl" not in state(leader)["cluster"] and state(leader)["lock"]["ttl_ms"] == 5000
     assert "5 is used, because the fraction comes from an earlier release" in leader.log()
     assert "until the longer leases" not in cluster.cli("list").stdout
 

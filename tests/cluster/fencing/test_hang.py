@@ -55,13 +55,12 @@ def test_requested_handover(make_cluster, verb):
     """Also in a cluster that does not replace a hung primary by itself."""
     cluster = make_cluster().start()
     old = cluster.wait_healthy()
-    cluster.patch({"primary_hang_timeout": None})
+    cluster.patch({"primary_hang_timeout": 0})
     other, candidate = cluster.standbys()
     with cluster.writers() as writers:
         writers.wait_writes(20)
         freeze_postmaster(old)
         wait_reported(other, old)
-        seen_everywhere(other, "default_missing", "risk", words="primary_hang_timeout")
         cluster.cli(verb, "--candidate", candidate.name, "--force", node=other)
         assert cluster.wait_healthy() is candidate
         writers.wait_writes(20)

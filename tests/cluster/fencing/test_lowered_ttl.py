@@ -8,14 +8,12 @@ def test_lowered_ttl_takes_effect(make_cluster):
     cluster = make_cluster(ttl=5).start()
     leader = cluster.wait_healthy()
     epoch, postmaster = leader.epoch(), leader.postmaster()
-    assert state(leader)["cluster"]["format"] == 1
     with cluster.writers(each=False) as writers:
         writers.wait_writes(20)
         cluster.patch({"ttl": 3})
         wait_ttl(cluster.nodes, 3)
         writers.wait_writes(20)
         assert (leader.epoch(), leader.postmaster()) == (epoch, postmaster)
-        assert state(leader)["cluster"]["format"] == 2
         assert "ttl 3," not in cluster.cli("list").stdout
     cluster.verify(writers)
 

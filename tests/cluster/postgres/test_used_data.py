@@ -8,7 +8,7 @@ import stat
 import psycopg2
 import pytest
 
-from lab.cluster import NEW_DEFAULTS, PASSWORD
+from lab.cluster import BOOTSTRAP_ADDS, PASSWORD
 from lab.plain_postgres import PlainPostgres, bin_dir
 from lab.processes import environment, run, wait_for
 
@@ -86,12 +86,12 @@ def test_dynamic_json_founds_the_cluster(make_cluster):
     leave(node, json.dumps(found | {"pause": True}))  # which was the way out of the cluster before
     cluster.start()
     leader = cluster.wait_healthy()
-    assert leader.rest("/config")[1] == NEW_DEFAULTS | found
+    assert leader.rest("/config")[1] == BOOTSTRAP_ADDS | found
     # Started with them at once: nothing waits for a restart.
     assert leader.value("show max_connections") == "77" and leader.value("show work_mem") == "5MB"
     assert "pending_restart" not in leader.rest("/patroni")[1]
     assert leader.value("select count(*) from precious") == 0
-    holds(node, NEW_DEFAULTS | found)
+    holds(node, BOOTSTRAP_ADDS | found | {"synchronous_mode": "quorum"})
 
 
 def test_an_invalid_value_in_dynamic_json_costs_only_its_key(make_cluster):
@@ -100,9 +100,9 @@ def test_an_invalid_value_in_dynamic_json_costs_only_its_key(make_cluster):
     leave(node, json.dumps(found | {"ttl": "soon"}))
     cluster.start()
     assert cluster.wait_healthy().value("show max_connections") == "77"
-    assert node.rest("/config")[1] == NEW_DEFAULTS | found | {"ttl": 30}
+    assert node.rest("/config")[1] == BOOTSTRAP_ADDS | found | {"ttl": 30}
     assert len([line for line in node.complaints() if "ttl: expected seconds" in line]) == 1
-    holds(node, NEW_DEFAULTS | found | {"ttl": 30})
+    holds(node, BOOTSTRAP_ADDS | found | {"ttl": 30, "synchronous_mode": "quorum"})
 
 
 @pytest.mark.parametrize("text, words", [("{", "JSON"), ("x" * 70000, "bytes")], ids=["syntax", "size"])
@@ -111,10 +111,10 @@ def test_useless_dynamic_json(make_cluster, text, words):
     leave(node, text)
     cluster.start()
     cluster.wait_healthy()
-    assert node.rest("/config")[1] == NEW_DEFAULTS | cluster.dcs
+    assert node.rest("/config")[1] == BOOTSTRAP_ADDS | cluster.dcs
     said = [line for line in node.complaints() if "patroni.dynamic.json" in line]
     assert len(said) == 1 and words in said[0] and "bootstrap.dcs" in said[0]
-    holds(node, NEW_DEFAULTS | cluster.dcs)
+    holds(node, BOOTSTRAP_ADDS | cluster.dcs)
 
 
 def test_dynamic_json_that_cannot_be_written(make_cluster):

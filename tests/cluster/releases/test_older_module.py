@@ -35,7 +35,7 @@ def test_upgrade_from_0_7_0(make_cluster):
     with step("the primary's agent is of the older release"):
         releases.use(first, current)
         cluster.settle()
-        seen_everywhere(first, OUTDATED, "note", primary)
+        seen_everywhere(first, OUTDATED, "risk", primary)
         wait_for(lambda: qualified(cluster, first) == set(QUALIFIERS), "qualified promises")
 
     with step("all agents are new"):
@@ -43,12 +43,12 @@ def test_upgrade_from_0_7_0(make_cluster):
             releases.use(node, current)
         cluster.settle()
         for node in cluster.nodes:
-            seen_everywhere(first, OUTDATED, "note", node)
+            seen_everywhere(first, OUTDATED, "risk", node)
             wait_for(lambda node=node: pending(node) == {"commit_module"}, f"a pending restart of {node}")
         assert "pending_restart" not in {code for code, _, _ in in_api(first)}
         wait_for(lambda: qualified(cluster, first) == set(QUALIFIERS), "qualified promises")
 
-    with step("the note's advice"):
+    with step("the finding's advice"):
         cluster.cli("restart", "--rolling", "--pending", "--force")
         cluster.settle()
         gone_everywhere(first, OUTDATED)

@@ -36,14 +36,13 @@ def test_upgrade_node_by_node(make_cluster, release):
     leader = cluster.wait_healthy()
     with cluster.writers(each=False) as writers:
         writers.wait_writes(20)
-        for node in [*cluster.standbys(), leader]:
+        first, second = cluster.standbys()
+        # A member can go back until the last one is upgraded.
+        for node, program in ((first, new), (second, new), (first, old), (leader, new), (first, new)):
             epoch = cluster.wait_primary().epoch()
-            use(node, new)
+            use(node, program)
             assert cluster.wait_primary().epoch() == epoch, "an upgrade is no failover"
             works()
-        # One goes back to the release before.
-        use(cluster.standbys()[0], old)
-        works()
         writers.wait_writes(20)
     cluster.verify(writers, lost_is_allowed=True)
     wait_for(lambda: len(cluster.wait_primary().rest("/cluster")[1]["voters"]) == 3, "three voters")
@@ -164,7 +163,7 @@ def test_way_back_from_format_2(make_cluster):
     standbys, system_id = cluster.standbys(), leader.system_id()
     cluster.patch({"ttl": 3})
     wait_ttl(cluster.nodes, 3)
-    assert state(leader)["cluster"]["format"] == 2
+    assert state(leader)["cluster"]["safe_defaults"]
     with cluster.writers(each=False) as writers:
         writers.wait_writes(20)
         cluster.cli("pause", "--wait")

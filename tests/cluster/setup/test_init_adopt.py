@@ -56,7 +56,7 @@ def test_a_server_with_a_synchronous_standby_and_slots(host):
     host.psql("select pg_create_physical_replication_slot('standby1', true)")
     append(etc / "postgresql.conf", "synchronous_standby_names = 'standby1'\n")
     first = host.command("init", "--adopt", data, "--stop-existing", before=("timeout", 20 * PATIENCE))
-    assert "synchronous_standby_names is kept" in "\n".join(first["warnings"])
+    assert "would replace your synchronous_standby_names" in "\n".join(first["warnings"])
     host.start(first["start_command"])
     host.command("init")
     assert host.psql("show synchronous_standby_names") == "standby1"

@@ -170,7 +170,7 @@ def test_live_migration_failover_and_the_way_back(make_cluster):
                 assert changed | logs[node].changed() <= managed_parameters(), node
                 assert "restart_after_crash" in logs[node].changed(), "the log does not show changes"
                 assert node is primary or "hot_standby_feedback" not in logs[node].changed()
-                assert "pending_restart" not in node.rest("/patroni")[1]
+                assert set(node.rest("/patroni")[1]["pending_restart_reason"]) == {"hold_commit_cancel"}
             assert not logs[primary].changed() & {"synchronous_standby_names", "archive_command"}
             last_segment = wait_archived(primary, archive)
             for number in range(int(first_segment, 16), int(last_segment, 16)):
@@ -222,7 +222,9 @@ def test_migrate_checks(make_cluster):
 
         result = patroni.migrate(node, "--witness", "127.0.0.9:7008")
         assert "two voters" in result.stderr and "pause --wait" in result.stdout
-        assert "systemctl mask patroni" in result.stdout
+        assert "systemctl mask patroni" in result.stdout and "restart --rolling --pending" in result.stdout
+        for text in (result.stdout, cluster.cli("validate-config", "--ignore-listen-port").stderr):
+            assert all(words in text for words in ("wait for a standby", "/async", "`synchronous_mode: off`")), text
         assert "pgquorum migrate" in cluster.cli("validate-config", patroni.file(node), check=False).stderr
         written = yaml.safe_load(Path(node.config_path).read_text())
         assert "etcd3" not in written and written["raft"]["partner_addrs"] == ["127.0.0.9:7008"]

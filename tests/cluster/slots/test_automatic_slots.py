@@ -282,7 +282,7 @@ def test_the_setting_is_advised_only_where_it_is_safe(make_cluster):
         findings = primary.rest("/findings")[1]["findings"]
         return "".join(row["advice"] for row in findings if row["code"] == "slot_undeclared")
 
-    configure(cluster, "-s", "slots_automatic=null")
+    configure(cluster, "-s", "slots_automatic=false")
     create(primary)
     wait_for(lambda: advice().endswith("pgquorum edit-config -s slots_automatic=true"), "the advice")
     configure(cluster, "-s", "slots_automatic=true")

@@ -389,7 +389,7 @@ def test_a_bad_file_refuses_nothing(make_cluster):
         module.unlink()
         module.mkdir()
         restart(node)
-        seen_everywhere(node, "commit_module_missing", "note", node)
+        seen_everywhere(node, "commit_module_missing", "risk", node)
 
 
 @pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
@@ -405,7 +405,7 @@ def test_noexec(make_cluster):
         assert not has_module(node) and node.value(f"show {LIBRARIES}") == "pg_stat_statements"
         node.kill_agent()
         node.start()
-        seen_everywhere(node, "commit_module_missing", "note", node)
+        seen_everywhere(node, "commit_module_missing", "risk", node)
         assert pending(node) == set()
     finally:
         run(["umount", "--lazy", node.raft], as_root=True)
@@ -422,11 +422,11 @@ def test_the_data_directory_does_not_name_the_module(make_cluster):
     assert not has_module(node) and node.value(f"show {LIBRARIES}") == "pg_stat_statements"
 
 
-def test_an_existing_cluster_turns_it_on_and_goes_back(make_cluster):
+def test_an_upgraded_cluster_loads_it_at_the_next_restart(make_cluster):
     cluster = make_cluster(size=0)
     current, cluster.binary = cluster.binary, releases.install(cluster, "0.6.0")
     with_long_lease(init_cluster(lambda **_: cluster))
-    old, first = cluster.binary, cluster.nodes[0]
+    first = cluster.nodes[0]
 
     def replace_agents(binary):
         cluster.binary = binary
@@ -434,28 +434,16 @@ def test_an_existing_cluster_turns_it_on_and_goes_back(make_cluster):
             releases.use(node, binary)
         cluster.settle()
 
-    with step("the upgrade changes nothing"):
+    with step("the upgrade asks for a restart"):
         replace_agents(current)
-        seen_everywhere(first, "cancel_not_held", "note")
-        assert QUALIFIED in cluster.cli("explain").stdout and pending(first) == set()
-
-    with step("the setting alone proves nothing"):
-        assert "needs a restart" in cluster.cli("edit-config", "--force", "-s", "hold_commit_cancel=true").stdout
-        seen_everywhere(first, "commit_module_missing", "note", first)
-        assert QUALIFIED in cluster.cli("explain").stdout
+        seen_everywhere(first, "commit_module_missing", "risk", first)
+        assert QUALIFIED in cluster.cli("explain").stdout and pending(first) == {"hold_commit_cancel"}
 
     with step("a rolling restart loads the module, and the next agent learns that"):
         cluster.cli("restart", "--rolling", "--pending", "--force")
         replace_agents(current)
         gone_everywhere(first, "commit_module_missing")
         assert all(map(has_module, cluster.nodes)) and QUALIFIED not in cluster.cli("explain").stdout
-
-    with step("the older release takes these servers over, and starts them without it"):
-        replace_agents(old)
-        standby = cluster.standbys()[0]
-        assert has_module(standby) and pending(standby) == set()
-        restart(standby)
-        assert not has_module(standby) and standby.value(f"show {LIBRARIES}") == "pg_stat_statements"
 
 
 def test_no_retry_succeeds_after_the_postmasters_death(make_cluster):

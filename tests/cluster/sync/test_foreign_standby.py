@@ -72,7 +72,6 @@ def test_a_standby_cluster_with_a_members_name(make_cluster):
 
     with cluster.writers():
         far.cli("edit-config", "--force", "-s", "scope_in_application_name=")  # as 0.5.0 has created it
-        seen_everywhere(far.nodes[0], "default_missing", "risk", words="scope_in_application_name")
         for node in (primary, other):
             seen_everywhere(node, CODE, "wrong", namesake, "127.0.0.1 or 127.0.0.1")
             assert "writes can be lost" in explained(node) and PROMISE not in explained(node)

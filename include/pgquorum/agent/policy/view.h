@@ -192,7 +192,6 @@ struct ha_sync {
 struct ha_config {
     bool witness; /* no PostgreSQL here, only a vote */
     bool contained; /* PostgreSQL cannot outlive the agent, and nobody else would start it */
-    bool init_roles;    /* the agent has the roles that `init` creates, which postgresql.agent_rules admits */
     bool initdb_barred; /* raft.auto_bootstrap is off, and this is not the cluster that `init` has just created */
     bool nofailover, may_bootstrap, initial_primary, initial_primary_other;
     int priority;

@@ -181,7 +181,7 @@ static const char *const basebackup_forbidden[] = {
 
 static bool is_gentle(const struct pg *pg)
 {
-    return pgconf_setting_bool(pg->config->postgresql.settings, pg->dynamic, "gentle_basebackup", false);
+    return pgconf_setting_bool(pg->config->postgresql.settings, pg->dynamic, "gentle_basebackup", true);
 }
 
 /* The source has the version of our programs. */

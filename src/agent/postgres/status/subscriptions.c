@@ -8,6 +8,7 @@
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
+#include "pgquorum/config/default_mode.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -39,7 +40,7 @@ static const char query[] =
     " (SELECT json_agg(listed) FROM (SELECT quote_ident(subname) AS name, quote_ident(datname) AS database"
     "  FROM pg_subscription s JOIN pg_database d ON d.oid = subdbid"
     "  WHERE NOT subenabled AND s.oid IN (SELECT objoid FROM " MARKS ") ORDER BY 2, 1 LIMIT 32) listed),"
-    " EXISTS (SELECT FROM " OLD_MARKS ")";
+    " EXISTS (SELECT FROM " OLD_MARKS "), " SQL_HAS_REMOTE_APPLY;
 
 /* Takes ownership of `text`, which may be NULL. */
 static void set_fact(struct pg *pg, char *text)
@@ -77,6 +78,7 @@ static void answered(void *ctx, int err, const PGresult *res)
         utf8_sanitize(pg->facts.local_commits, strlen(pg->facts.local_commits));
         set_fact(pg, copy_value(res, 0));
         set_disabled(pg, copy_value(res, 2));
+        pg->facts.remote_apply = PQgetvalue(res, 0, 4)[0] == 't';
         pg->facts.commits_checked = true;
         pg->subscriptions.unmark = PQgetvalue(res, 0, 3)[0] == 't';
         pg_changed(pg);

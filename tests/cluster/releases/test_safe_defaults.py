@@ -1,0 +1,145 @@
+"""An asynchronous cluster of the last release, made from files, gets the safe defaults when its last member is upgraded."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from lab.features.configuration import configure, state
+from lab.features.findings import seen_everywhere
+from lab.features.releases import LAST, install, use
+from lab.processes import freeze, wait_for
+
+UNSET = {"synchronous_mode": None}
+
+
+def released_cluster(make_cluster, **options):
+    cluster = make_cluster(ttl=5, **options)
+    last = install(cluster, LAST)
+    for node in cluster.nodes:
+        node.binary = last
+    cluster.start().settle()
+    return cluster
+
+
+def has_switched(node):
+    return state(node)["cluster"].get("safe_defaults", False)
+
+
+def mode(node):
+    return node.rest("/explain")[1]["replication"]["synchronous_mode"]
+
+
+def upgrade(cluster):
+    for node in cluster.nodes:
+        use(node, cluster.binary)
+    wait_for(lambda: all(map(has_switched, cluster.nodes)), "the switch")
+    return cluster.settle()
+
+
+def lose_the_primary(cluster, writers):
+    old = cluster.settle()
+    epoch = old.epoch()
+    old.kill_all()
+    writers.wait_writes(above_epoch=epoch)
+    old.start()
+    assert cluster.settle() is not old
+
+
+@pytest.mark.parametrize("stored, expected", [(None, "quorum"), (False, "off")], ids=["default", "off"])
+def test_node_by_node_with_a_lost_host_at_each_stage(make_cluster, stored, expected):
+    cluster = released_cluster(make_cluster, dcs={"synchronous_mode": stored})
+    first, config = cluster.nodes[0], cluster.nodes[0].rest("/config")[1]
+    version = state(first)["cluster"]["config_version"]
+    with cluster.writers() as writers:
+        for node in cluster.nodes:
+            assert not has_switched(first) and {mode(each) for each in cluster.nodes} == {"off"}
+            lose_the_primary(cluster, writers)
+            epoch = cluster.wait_primary().epoch()
+            use(node, cluster.binary)
+            assert cluster.wait_primary().epoch() == epoch, "an upgrade is no failover"
+        wait_for(lambda: all(map(has_switched, cluster.nodes)), "the switch")
+        writers.wait_writes()
+    cluster.verify(writers, lost_is_allowed=True)
+
+    assert {mode(node) for node in cluster.nodes} == {expected}
+    assert (first.rest("/config")[1], state(first)["cluster"]["config_version"]) == (config, version)
+    if expected == "quorum":
+        cluster.wait_quorum()
+    assert {node.status("/async") for node in cluster.standbys()} == {503 if expected == "quorum" else 200}
+    with cluster.writers() as writers:
+        writers.wait_writes()
+        lose_the_primary(cluster, writers)
+    cluster.verify(writers, lost_is_allowed=expected == "off")
+
+
+@pytest.mark.parametrize("statement, words", [
+    ("alter system set synchronous_standby_names = 'ANY 1 (*)'", "your synchronous_standby_names"),
+    ("alter role replicator set synchronous_commit = remote_apply", "remote_apply"),
+], ids=["own_names", "remote_apply"])
+def test_a_setting_that_only_the_server_knows_keeps_the_mode_off(make_cluster, statement, words):
+    cluster = released_cluster(make_cluster, size=2, dcs=UNSET)
+    primary = cluster.wait_primary()
+    config = primary.rest("/config")[1]
+    cluster.cli("edit-config", "--force", "-s", "ttl=30")
+    primary.sql(statement)
+    primary.sql("select pg_reload_conf()")
+    names = primary.value("show synchronous_standby_names")
+    assert upgrade(cluster) is primary
+    assert primary.rest("/config")[1] == config | {"ttl": 30, "synchronous_mode": False}
+    assert any(words in line for line in primary.complaints())
+    assert primary.value("show synchronous_standby_names") == names
+    seen_everywhere(primary, "asynchronous", "risk")
+
+
+def test_a_pause_holds_the_switch_back(make_cluster):
+    cluster = released_cluster(make_cluster, dcs=UNSET)
+    cluster.cli("pause", "--wait")
+    for node in cluster.nodes:
+        use(node, cluster.binary)
+    primary = cluster.wait_primary()
+    wait_for(lambda: LAST not in cluster.cli("version", cluster.scope).stdout, "every member's record")
+    configure(cluster, "-p", "work_mem=5MB")
+    wait_for(lambda: primary.value("show work_mem") == "5MB", "the primary's agent to have worked meanwhile")
+    assert not has_switched(primary) and primary.value("show synchronous_standby_names") == ""
+    cluster.cli("resume", "--wait")
+    cluster.wait_quorum()
+
+
+def test_replacing_the_configuration_removes_no_safety(make_cluster):
+    cluster = make_cluster(dcs={"synchronous_mode": "quorum", "hold_commit_cancel": True}).start()
+    primary = cluster.settle()
+    record = state(primary)["sync"]
+    cluster.cli("edit-config", "--force", "--replace", "-", input="ttl: 7\n")
+    copy = Path(primary.data, "patroni.dynamic.json")
+    wait_for(lambda: json.loads(copy.read_text()) == {"ttl": 7, "synchronous_mode": "quorum"}, "the copy")
+    assert primary.rest("/config")[1] == {"ttl": 7}
+    assert mode(primary) == "quorum" and state(primary)["sync"] == record
+    assert "pending_restart" not in primary.rest("/patroni")[1]
+
+
+@pytest.mark.parametrize("dcs, expected", [
+    ({"synchronous_mode_strict": True}, "quorum"),
+    ({"postgresql": {"parameters": {"synchronous_standby_names": "ANY 1 (*)"}}}, "off"),
+], ids=["strict", "own_names"])
+def test_a_new_cluster_has_nothing_dormant_but_keeps_its_own_names(make_cluster, dcs, expected):
+    primary = make_cluster(size=2, dcs=UNSET | dcs).start().settle()
+    assert has_switched(primary) and mode(primary) == expected
+    assert primary.value("show synchronous_standby_names").startswith("ANY 1 (*)" if expected == "off" else "ANY 1 (n")
+
+
+def test_a_rewind_under_off_counts_what_it_discards(make_cluster):
+    cluster = make_cluster().start()
+    old = cluster.settle()
+    table = cluster.new_table()
+    cluster.wait_caught_up()
+    for (sender,) in old.sql("select pid from pg_stat_replication"):
+        freeze(lambda: [sender])
+    for number in range(3):
+        old.sql(f"insert into {table} (id, client) values (%s, 'told')", number)
+    old.kill_all()
+    cluster.wait_primary(other_than=old)
+    old.start()
+    cluster.settle()
+    text = seen_everywhere(old, "commits_discarded", "note", old, "discarded 3 commits")
+    assert "no client was told" not in text + old.log()

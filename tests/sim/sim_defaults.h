@@ -1,0 +1,13 @@
+/* Holds the switch to the safe defaults back, as the agents of release 0.8.0 do by not knowing it. */
+#ifndef PGQUORUM_TESTS_SIM_DEFAULTS_H
+#define PGQUORUM_TESTS_SIM_DEFAULTS_H
+
+#include <jansson.h>
+#include <stdbool.h>
+
+/* For all agents of this process. sim_open() sets it unless the setup has `origins`. */
+void sim_withhold_safe_defaults(bool withheld);
+/* Adds the keys that a bootstrap by that release has stored. */
+void sim_add_stored_defaults(json_t *dcs);
+
+#endif

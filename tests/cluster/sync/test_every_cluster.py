@@ -48,6 +48,13 @@ class SampleNode(FileNode):
         return merge(sample, own)
 
 
+class AdoptingHost(ShapedHost):
+    def run_setup(self, words, **more):
+        """--adopt names the data directory."""
+        at = words.index("--data-dir")
+        return super().run_setup(words[:at] + words[at + 2:], **more)
+
+
 class FileCluster(shape.ShapedCluster):
     def __init__(self, node_type=FileNode):
         self.node_type = node_type
@@ -80,7 +87,7 @@ def new(make_cluster):
 
 def adopted(make_cluster):
     cluster = make_cluster(shape.ShapedCluster, size=0)
-    first = ShapedHost(cluster, "n1")
+    first = AdoptingHost(cluster, "n1")
     PlainPostgres(first.directory, first.pg_port).create()
     with open(f"{first.data}/postgresql.conf", "a") as file:
         file.write(f"unix_socket_directories = '{first.directory}'\nshared_buffers = 16MB\n")
@@ -99,7 +106,7 @@ def restored(make_cluster):
     backup(original, "setup", "--repository", str(repository), *UNSCHEDULED)
     archive(original)
     original.nodes[0].stop()
-    return grow(cluster, ShapedHost(cluster, "n1"), "--from-backup", str(repository))
+    return grow(cluster, ShapedHost(cluster, "n1"), "--from-backup", str(repository), "--original-gone")
 
 
 def migrated(make_cluster):

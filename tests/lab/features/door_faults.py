@@ -37,6 +37,17 @@ def frozen_senders(cluster, primary):
     return thawing(freeze(lambda: [pid for pid, in senders]))
 
 
+def all_waiting(primary, count):
+    """A held process wakes now and then, and shows no wait event for that moment."""
+    def exactly():
+        pids = [pid for pid, in primary.sql(WAITING)]
+        if len(pids) != count:
+            raise ValueError(pids)
+        return pids
+
+    return wait_for(exactly, f"{count} waiting processes")
+
+
 def wait_ended(pids):
     wait_for(lambda: not any(map(alive, pids)), "the waiting sessions, workers and senders to end")
 
@@ -123,8 +134,7 @@ def assert_nothing_leaves_the_primary(cluster, fault):
             for door in doors:
                 door.knock()
             assert [door for door in doors if door.has_learned()] == []
-            waiting = [pid for pid, in old.sql(WAITING)]
-            assert len(waiting) == len(doors) + 3  # a commit for each door, and the three senders
+            waiting = all_waiting(old, len(doors) + 3)  # a commit for each door, and the three senders
             fault(cluster, old, waiting, doors, stack)
             wait_for(lambda: all(door.commit is None or door.commit.done() for door in doors), "each client's answer")
             assert [door for door in doors if door.has_learned()] == []

@@ -50,6 +50,7 @@ add_library(cli STATIC
   config/vip_verb.c
   config/config_outcome.c
   config/config_owner.c
+  config/edit_file.c
   config/config_verbs.c
   config/findings.c
   config/generate.c

@@ -8,6 +8,7 @@ target_sources(core PRIVATE
   dynconf.c
   dynconf_copy.c
   dynconf_stored.c
+  nesting.c
   value.c)
 target_sources(base PRIVATE
   cluster_description.c
@@ -29,6 +30,7 @@ target_sources(base PRIVATE
   member_login.c
   names.c
   programs.c
+  secret_settings.c
   yaml.c
   yaml_dump.c
   yaml_hint.c)

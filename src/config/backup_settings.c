@@ -2,6 +2,8 @@
  * with which PostgreSQL runs pgBackRest. */
 #include "pgquorum/config/backup.h"
 
+#include "backup_keys.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
@@ -44,6 +46,11 @@ static const struct key {
     {"check_every", AT(check_every_s), "a time from 1s to 1d", "s", 60, 1, DAY_S},
     {"processes", AT(processes), "a number from 1 to 64", NULL, 2, 1, 64},
 };
+
+bool backup_key_exists(const char *name)
+{
+    return FIND_NAMED(keys, LENGTH_OF(keys), name) != NULL;
+}
 
 /* pgBackRest's file has one value on each line, and trims it. */
 static bool is_line(const json_t *value)

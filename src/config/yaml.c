@@ -7,6 +7,7 @@
 
 #include "pgquorum/base/buf.h"
 #include "pgquorum/config/config.h"
+#include "pgquorum/config/nesting.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/scoped.h"
 
@@ -32,6 +33,7 @@ struct loader {
     size_t nodes_nr, expanded;
     size_t end_line; /* of the "..." that ended the document, from 1; 0 none */
     unsigned depth;
+    bool empty_is_text;
     char *errmsg;
 };
 
@@ -313,7 +315,7 @@ static int count_copied(struct loader *l, yaml_mark_t mark, json_t *value, unsig
 {
     int rv = count_node(l, mark);
 
-    if (rv == 0 && l->depth + depth > YAML_DEPTH_MAX)
+    if (rv == 0 && l->depth + depth > NESTING_MAX)
         return fail(l, mark, "nested too deeply");
     if (rv == 0 && json_is_string(value))
         return count_expanded(l, mark, json_string_length(value));
@@ -370,7 +372,7 @@ static int scalar_value(struct loader *l, const yaml_event_t *event, json_t **re
     if (strlen(text) != event->data.scalar.length)
         return fail(l, event->start_mark, "a NUL character is not allowed");
     if (event->data.scalar.plain_implicit) {
-        *ret = kind_value(kind, text);
+        *ret = kind_value(l->empty_is_text && *text == 0 ? YAML_TEXT : kind, text);
     } else if (event->data.scalar.quoted_implicit || (tag != NULL && strcmp(tag, "str") == 0)) {
         *ret = json_string(text);
     } else {
@@ -532,7 +534,7 @@ static int collection_value(struct loader *l, const yaml_event_t *event, json_t 
     if (tag != NULL &&
         (core_tag(tag) == NULL || strcmp(core_tag(tag), sequence ? "seq" : "map") != 0))
         return fail(l, event->start_mark, "unknown tag");
-    if (l->depth >= YAML_DEPTH_MAX)
+    if (l->depth >= NESTING_MAX)
         return fail(l, event->start_mark, "nested too deeply");
     *ret = sequence ? json_array() : json_object();
     if (*ret == NULL)
@@ -612,6 +614,13 @@ static int load(struct loader *l, const char *text, size_t len, json_t **ret)
 int yaml_parse(const char *text, size_t len, json_t **ret, char *errmsg)
 {
     struct loader l = {.errmsg = errmsg};
+
+    return load(&l, text, len, ret);
+}
+
+int yaml_parse_empty_as_text(const char *text, size_t len, json_t **ret, char *errmsg)
+{
+    struct loader l = {.errmsg = errmsg, .empty_is_text = true};
 
     return load(&l, text, len, ret);
 }

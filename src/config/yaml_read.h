@@ -7,7 +7,7 @@
 
 /* What the configuration needs beyond yaml_parse(): where each key stood. */
 
-enum { YAML_LEN_MAX = 1 << 20, YAML_DEPTH_MAX = 64, YAML_NODES_MAX = 65536 };
+enum { YAML_LEN_MAX = 1 << 20, YAML_NODES_MAX = 65536 };
 enum { YAML_EXPANDED_MAX = 8 << 20 }; /* bytes of what aliases repeat, and of the paths of positions */
 
 /* Like yaml_parse(). *ret_positions is an object: dotted path ("postgresql.pg_hba[2]") -> text
@@ -15,6 +15,9 @@ enum { YAML_EXPANDED_MAX = 8 << 20 }; /* bytes of what aliases repeat, and of th
  * of keys given twice in one map (the last one counts). Both are new references. */
 int yaml_parse_positions(const char *text, size_t len, json_t **ret, json_t **ret_positions,
                          json_t **ret_duplicates, char *errmsg);
+
+/* Like yaml_parse(), but a value that was left empty is "". Only an explicit null or ~ is null. */
+int yaml_parse_empty_as_text(const char *text, size_t len, json_t **ret, char *errmsg);
 
 /* What a plain (unquoted) scalar means in YAML 1.1, as PyYAML's resolver sees it. */
 enum yaml_kind {

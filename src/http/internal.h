@@ -112,8 +112,10 @@ void reply_verdict(struct http_request *r, bool yes, const char *text);
 /* reply_text() and reply_json() that conceal values from local files if the caller has no credentials. */
 void reply_failure(struct http_request *r, int code, const char *what, const char *cause);
 void reply_json(struct http_request *r, int code, const char *extra, json_t *value);
-/* For the replicated configuration. Both take the reference; NULL answers 500. */
+/* Only for a caller who has shown credentials. Both take the reference; NULL answers 500. */
 void reply_json_verbatim(struct http_request *r, int code, const char *extra, json_t *value);
+/* A version of the dynamic configuration with its ETag, and without secrets if the caller has no credentials. */
+void reply_config(struct http_request *r, const char *extra, const json_t *document, uint64_t version);
 /* Error page, and the connection is closed after it. message NULL: the reason phrase. */
 void reply_error(struct http_request *r, int code, const char *message);
 
@@ -269,7 +271,7 @@ bool access_loopback(const uint8_t address[16]);
 bool access_basic(const char *header, const char *username, const char *password);
 
 /* ---- conceal.c ---- */
-/* Whether the answer must go without values from local files. */
+/* Whether the answer must go without values from local files, and without settings that can hold a secret. */
 bool conceal_needed(const struct http_request *r);
 void conceal_text(const char *text, struct buf *out);
 /* Takes the reference, and returns a new one; the value itself is not changed. */
@@ -292,6 +294,8 @@ void json_scalar_text(const json_t *value, char *ret, size_t len);
 /* Body of a request (section 1.2): new reference to an object, or NULL and the request is answered.
  * optional: nothing counts as {}. */
 json_t *json_body(struct http_request *r, bool optional);
+/* For a dynamic configuration, whose nesting config_refusal() judges beside the stored one. */
+json_t *json_config_body(struct http_request *r);
 
 /* ---- schedule.c ---- */
 enum schedule_problem { SCHEDULE_OK, SCHEDULE_NO_ZONE, SCHEDULE_PAST, SCHEDULE_UNPARSABLE };

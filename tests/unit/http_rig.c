@@ -1,4 +1,5 @@
 #include "http_rig.h"
+#include "pgquorum/config/dynconf_stored.h"
 
 #include <arpa/inet.h>
 #include <assert.h>
@@ -125,7 +126,7 @@ void rig_set_config(struct rig *rig, const char *json)
     c.config.json = text;
     apply(rig, c);
     dynconf_close(&rig->agent.dynconf);
-    rv = dynconf_parse(text, strlen(text), &rig->agent.dynconf, NULL, errmsg);
+    rv = dynconf_parse_stored(text, NULL, &rig->agent.dynconf, NULL, errmsg);
     assert(rv == 0);
     free(text);
 }

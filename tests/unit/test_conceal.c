@@ -65,6 +65,7 @@ static bool shows(struct rig *rig, const char *path, const char *headers, const 
 static void test_routes(void **state)
 {
     static const char *const paths[] = {"/patroni", "/health", "/cluster", "/explain"};
+    static const char *const with_config[] = {"/config", "/state", "/state?key=config"};
     static const char right[] = "Authorization: Basic dTpw\r\n", wrong[] = "Authorization: Basic dTp4\r\n";
     char user[] = "u", password[] = "p", network[] = "10.0.0.0/8", *allowed[] = {network};
     struct rig rig;
@@ -84,12 +85,15 @@ static void test_routes(void **state)
         assert_false(shows(&rig, paths[i], NULL, "secret"));
         assert_false(shows(&rig, paths[i], wrong, "secret"));
     }
-    assert_true(shows(&rig, "/config", NULL, "cp %p /archive"));
-    assert_true(shows(&rig, "/state", NULL, "cp %p /archive"));
-    assert_true(shows(&rig, "/state?key=config", NULL, "cp %p /archive"));
+    for (size_t i = 0; i < LENGTH_OF(with_config); i++) {
+        assert_true(shows(&rig, with_config[i], right, "cp %p /archive"));
+        assert_true(shows(&rig, with_config[i], NULL, "\"archive_command\": \"[hidden]\""));
+        assert_false(shows(&rig, with_config[i], wrong, "cp %p"));
+    }
     rig.config.restapi.allowlist = (struct config_list){.items = allowed, .n = 1};
     http_reconfigure(rig.http, &rig.config);
     assert_false(shows(&rig, "/patroni", right, "secret"));
+    assert_false(shows(&rig, "/config", right, "cp %p"));
     rig_close(&rig);
 }
 

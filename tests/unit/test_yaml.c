@@ -1,4 +1,5 @@
 #include "pgquorum/config/config.h"
+#include "pgquorum/config/nesting.h"
 #include "pgquorum/base/err.h"
 #include "config/yaml_read.h"
 
@@ -261,9 +262,9 @@ static void test_bounds(void **state)
     size_t len;
 
     (void)state;
-    assert_int_equal(parse_repeated("[", YAML_DEPTH_MAX, "", errmsg), ERR_INVALID);
+    assert_int_equal(parse_repeated("[", NESTING_MAX, "", errmsg), ERR_INVALID);
     assert_null(strstr(errmsg, "deeply"));
-    assert_int_equal(parse_repeated("[", YAML_DEPTH_MAX + 1, "", errmsg), ERR_INVALID);
+    assert_int_equal(parse_repeated("[", NESTING_MAX + 1, "", errmsg), ERR_INVALID);
     assert_non_null(strstr(errmsg, "nested too deeply"));
     assert_int_equal(parse_repeated("[", 900, "", errmsg), ERR_INVALID);
     assert_int_equal(parse_repeated("- ", 100000, "", errmsg), ERR_INVALID);

@@ -1,10 +1,13 @@
 #include "cli/client/request.h"
 #include "cli/internal.h"
 #include "config_outcome.h"
+#include "edit_file.h"
 
 #include "os/fs.h"
 #include "os/program.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/nesting.h"
+#include "pgquorum/config/secret_settings.h"
 #include "pgquorum/base/secret_keys.h"
 
 #include <errno.h>
@@ -17,6 +20,7 @@
  * If-Match. */
 
 enum { TEXT_MAX = 1 << 20 };
+#define TO_SEE_HIDDEN "run the command with sudo on a member, or set ctl.authentication"
 #define NOT_STORED "Config modification failed: status code=%d, (%s)"
 
 struct edit {
@@ -38,6 +42,11 @@ static void edit_close(struct edit *e)
 }
 
 #define edit_auto __attribute__((cleanup(edit_close))) struct edit
+
+static bool has_hidden_values(const struct http_call *read)
+{
+    return strstr(read->etag, ETAG_HIDDEN) != NULL;
+}
 
 /* version NULL: the one in use. True with *ret_config NULL: the node says that there is none. False: the error is printed. */
 static bool config_get(const struct cli *cli, const struct cluster *c, const char *version, struct http_call *ret,
@@ -73,14 +82,19 @@ static int edit_open(struct edit *e, bool named)
     return 0;
 }
 
-/* An earlier version; NULL: the error is printed. */
-static json_t *config_earlier(const struct cli *cli, const struct cluster *c, const char *version)
+/* An earlier version; NULL: the error is printed. One that is to be stored again must be `whole`, because its hidden
+ * values would stand for the present ones. */
+static json_t *config_earlier(const struct cli *cli, const struct cluster *c, const char *version, bool whole)
 {
     call_auto call = {0};
     json_t *config = NULL;
 
     if (config_get(cli, c, version, &call, &config) && config == NULL)
         (void)cli_error(cli, "There is no version %s; show-config --versions lists them", version);
+    if (whole && has_hidden_values(&call)) {
+        (void)cli_error(cli, "Version %s has values that are hidden without a login; " TO_SEE_HIDDEN, version);
+        json_replace(&config, NULL);
+    }
     return config;
 }
 
@@ -112,13 +126,17 @@ int show_config_verb(struct cli *cli)
     if (rv != 0)
         return rv;
     if (version != NULL || since != NULL)
-        e.config = config_earlier(cli, &e.cluster, version != NULL ? version : since);
+        e.config = config_earlier(cli, &e.cluster, version != NULL ? version : since, false);
     if (cli_flag(cli, "versions"))
         return versions_print(cli, &e.cluster);
     if (e.config != NULL)
         yaml_dump(e.config, &e.after);
     else if (version != NULL || since != NULL)
         return 1;
+    if ((version != NULL ? e.after : e.before).failed)
+        return cli_error(cli, "The configuration is too large to be shown as YAML; GET /config has it as JSON");
+    if (has_hidden_values(&e.read))
+        fputs("Values that can hold a secret are hidden; to see them, " TO_SEE_HIDDEN ".\n", cli->io.err);
     if (version == NULL && since != NULL)
         diff_print(cli->io.out, buf_cstr(&e.after), buf_cstr(&e.before));
     else
@@ -178,25 +196,24 @@ static int pair_set(const struct cli *cli, json_t *config, const char *prefix, c
     return 0;
 }
 
-/* The YAML map in a file, "-" for standard input. NULL: the error is printed. Close *ret_text in any case. */
-static json_t *document_read(const struct cli *cli, const char *path, struct buf *ret_text)
+/* The YAML map in a file, "-" for standard input. `merged_into` is as for edit_file_parse(). NULL: the error is printed.
+ * Close *ret_text in any case. */
+static json_t *document_read(const struct cli *cli, const char *path, const json_t *merged_into, struct buf *ret_text)
 {
     FILE *file = strcmp(path, "-") == 0 ? cli->io.in : fopen(path, "re");
     char errmsg[ERRMSG_LEN] = "";
-    json_auto_t *document = NULL;
+    json_t *document = NULL;
 
     buf_close(ret_text);
     if (file == NULL)
         cli_error(cli, "%s: %s", path, strerror(errno));
     else if (!stream_read(file, TEXT_MAX, ret_text))
         cli_error(cli, "%s cannot be read", path);
-    else if (yaml_parse(buf_cstr(ret_text), ret_text->len, &document, errmsg) != 0)
+    else if ((document = edit_file_parse(buf_cstr(ret_text), ret_text->len, merged_into, errmsg)) == NULL)
         cli_error(cli, "%s: %s", path, errmsg);
-    else if (!json_is_object(document))
-        cli_error(cli, "%s: not a YAML map", path);
     if (file != NULL && file != cli->io.in)
         fclose(file);
-    return json_is_object(document) ? json_incref(document) : NULL;
+    return document;
 }
 
 static bool edited_by_options(const struct cli *cli)
@@ -220,11 +237,11 @@ static int options_apply(struct edit *e)
     buf_auto text = {0};
     int rv = 0;
 
-    e->config = restore != NULL ? config_earlier(cli, &e->cluster, restore) : json_deep_copy(e->old);
+    e->config = restore != NULL ? config_earlier(cli, &e->cluster, restore, true) : json_deep_copy(e->old);
     if (e->config != NULL && replace != NULL) {
-        json_replace(&e->config, document_read(cli, replace, &text));
+        json_replace(&e->config, document_read(cli, replace, NULL, &text));
     }
-    if (e->config == NULL || (apply != NULL && (patch = document_read(cli, apply, &text)) == NULL))
+    if (e->config == NULL || (apply != NULL && (patch = document_read(cli, apply, e->config, &text)) == NULL))
         return 1;
     if (patch != NULL)
         dynconf_merge(e->config, patch);
@@ -305,7 +322,7 @@ static int editor_run(struct edit *e)
         return cli_error(cli, "%s: %s", path, strerror(errno));
     fflush(cli->io.out);
     code = shell_run(editor, path);
-    e->config = code == 0 ? document_read(cli, path, &e->after) : NULL;
+    e->config = code == 0 ? document_read(cli, path, NULL, &e->after) : NULL;
     unlink(path);
     return code != 0 ? cli_error(cli, "Editor exited with return code %d", code) : e->config == NULL;
 }
@@ -341,6 +358,9 @@ static int config_put(const struct cli *cli, const struct cluster *c, const char
         rv = cli_error(cli, "Config modification %s: %s",
                        call.sent ? "may or may not have happened, check with show-config" : "failed",
                        call.errmsg);
+    else if (call.status == 412 && strstr(etag, ETAG_HIDDEN) != NULL)
+        rv = cli_error(cli, "Config modification aborted due to concurrent changes, or because the leader's pgquorum is "
+                            "too old to keep hidden values. If it happens again, " TO_SEE_HIDDEN);
     else if (call.status == 412 || call.status == 409)
         rv = cli_error(cli, "Config modification aborted due to concurrent changes");
     else if (call.status != 200)
@@ -405,12 +425,16 @@ static int edit_finish(struct edit *e)
 int edit_config_verb(struct cli *cli)
 {
     edit_auto e = {.cli = cli};
+    char errmsg[ERRMSG_LEN];
     int rv = edit_open(&e, true);
 
     if (rv != 0 || (rv = cluster_need_quorum(cli, &e.cluster)) != 0) /* before anybody edits in vain */
         return rv;
     if ((rv = edited_by_options(cli) ? options_apply(&e) : editor_run(&e)) != 0)
         return rv;
+    /* The leader checks the same, unless it runs an earlier release. */
+    if (!secret_settings_restore(e.config, e.old, errmsg) || !nesting_allowed(e.config, e.old, errmsg))
+        return cli_error(cli, "%s", errmsg);
     secret_keys_keep(e.config, e.old); /* as the agent will */
     if (dynconf_expand_new_slots(e.old, e.config) || edited_by_options(cli)) {
         buf_clear(&e.after);

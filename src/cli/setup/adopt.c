@@ -18,6 +18,7 @@
 #include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/pgdata/pgconf.h"
+#include "pgquorum/config/secret_settings.h"
 #include "rules.h"
 
 #include <errno.h>
@@ -143,11 +144,11 @@ static bool setting_is_on(const struct adoption *a, const char *name)
     return on;
 }
 
-/* Such a parameter stays in the local file, because anyone who reaches the REST API can read the dynamic
- * configuration. */
-static bool may_be_secret(const char *name)
+/* Secrets are not put into the Raft log, which a witness has too. The ssl parameters name files of the host. */
+static bool stays_local(const char *name, const json_t *value)
 {
-    return strchr(name, '.') != NULL || strncmp(name, "ssl", strlen("ssl")) == 0;
+    return generate_keeps_local(name) || starts_with(name, "ssl") ||
+           setting_may_be_secret("postgresql.parameters", name, value);
 }
 
 static void copy_parameters(struct adoption *a)
@@ -156,7 +157,7 @@ static void copy_parameters(struct adoption *a)
 
     EACH_PAIR(a->settings, name, value) {
         if (!generate_omits(name))
-            json_object_set(generate_keeps_local(name) || may_be_secret(name) ? local : dynamic, name, value);
+            json_object_set(stays_local(name, value) ? local : dynamic, name, value);
     }
     /* The agent passes these on the command line, which wins over ALTER SYSTEM. */
     EACH_KEY(json_object_get(a->facts, "system"), name) {

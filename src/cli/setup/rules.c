@@ -8,6 +8,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/limits.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/config/secret_settings.h"
 #include "private.h"
 
 #include <errno.h>
@@ -230,6 +231,5 @@ bool rules_stay_local(const json_t *rules)
 {
     text_auto *text = json_dumps(rules, JSON_COMPACT);
 
-    return text == NULL || strlen(text) > SHARED_RULES_MAX || strstr(text, "ldapbindpasswd") != NULL ||
-           strstr(text, "radiussecret") != NULL;
+    return text == NULL || strlen(text) > SHARED_RULES_MAX || setting_may_be_secret("postgresql", "pg_hba", rules);
 }

@@ -1,5 +1,7 @@
 #include "http/internal.h"
 #include "pgquorum/config/backup.h"
+#include "pgquorum/config/nesting.h"
+#include "pgquorum/config/secret_settings.h"
 #include "pgquorum/pgdata/member_rules.h"
 #include "pgquorum/base/secret_keys.h"
 #include "pgquorum/raft/state_config.h"
@@ -42,12 +44,10 @@ static int failed_code(const struct config_op *c)
 static void config_answer(struct config_op *c, uint64_t version)
 {
     struct http_request *r = c->op.request;
-    json_t *value = json_incref(c->next);
-    char extra[64];
+    json_auto_t *value = json_incref(c->next);
 
-    snprintf(extra, sizeof extra, "ETag: \"%llu\"\r\n", (unsigned long long)version);
     pending_end(&c->op);
-    reply_json_verbatim(r, 200, extra, value);
+    reply_config(r, "", value, version);
 }
 
 static const char *member_requiring_watchdog(const struct http *h)
@@ -89,7 +89,7 @@ static bool ttl_refused(const struct http *h, const json_t *before, const struct
     return true;
 }
 
-/* Anybody may read the configuration, so a URL must not get into it by hand. */
+/* A channel's URL is kept as a secret, so it must not get into the configuration by hand. */
 static bool notify_refused(const json_t *before, json_t *section, char errmsg[ERRMSG_LEN])
 {
     bool refused = section != NULL && !json_is_object(section);
@@ -121,6 +121,8 @@ int config_refusal(const struct http_request *r, const json_t *before, const jso
     int rv, status = 0;
 
     errmsg[0] = 0;
+    if (!nesting_allowed(next, before, errmsg))
+        return 400;
     if (!dynconf_new_slots_valid(before, next, errmsg)) /* the caller would rely on WAL that nobody retains */
         return 400;
     if (!json_equal(json_object_get(before, "backup"), json_object_get(next, "backup")) &&
@@ -186,6 +188,7 @@ static void config_try(struct config_op *c)
 {
     const struct state_config *stored = &agent_state(c->op.http->agent)->config;
     json_auto_t *before = stored->version == 0 ? NULL : json_from_text(stored->json);
+    json_auto_t *given = json_deep_copy(c->given); /* another attempt restores the hidden values of another version */
     char errmsg[ERRMSG_LEN], path[256];
     bool differs;
     int status;
@@ -195,13 +198,17 @@ static void config_try(struct config_op *c)
         op_reply_error(&c->op, 503, NULL);
         return;
     }
-    json_replace(&c->next, json_deep_copy(c->patch ? before : c->given));
-    if (c->next == NULL) {
+    if (!secret_settings_restore(given, before, errmsg)) {
+        op_reply(&c->op, 400, "%s", errmsg);
+        return;
+    }
+    json_replace(&c->next, json_deep_copy(c->patch ? before : given));
+    if (c->next == NULL || given == NULL) {
         op_reply_error(&c->op, 500, err_text(ERR_NOMEM));
         return;
     }
     secret_keys_keep(c->next, before);
-    differs = !c->patch || dynconf_merge(c->next, c->given);
+    differs = !c->patch || dynconf_merge(c->next, given);
     (void)dynconf_expand_new_slots(before, c->next);
     if (!differs || json_equal(before, c->next))
         config_answer(c, stored->version);
@@ -257,17 +264,18 @@ static void config_step(struct http_op *op, bool expired)
         config_try(c);
 }
 
-/* `"17"`, `W/"17"`, a list of those, `*`. True when there is no such header. */
+/* `"17"`, `"17-hidden"`, `W/"17"`, a list of those, `*`. True when there is no such header. */
 static bool etag_matches(const char *header, uint64_t version)
 {
-    char text[32];
+    char text[32], hidden[48];
 
     if (header == NULL)
         return true;
     if (header[strspn(header, " ")] == '*')
         return version != 0;
     snprintf(text, sizeof text, "\"%llu\"", (unsigned long long)version);
-    return strstr(header, text) != NULL;
+    snprintf(hidden, sizeof hidden, "\"%llu" ETAG_HIDDEN "\"", (unsigned long long)version);
+    return strstr(header, text) != NULL || strstr(header, hidden) != NULL;
 }
 
 /* Takes `document`. NULL: the request was answered. */
@@ -295,12 +303,12 @@ static void config_start(struct http_request *r, json_t *document, bool patch)
 
 void api_patch_config(struct http_request *r)
 {
-    config_start(r, json_body(r, false), true);
+    config_start(r, json_config_body(r), true);
 }
 
 void api_put_config(struct http_request *r)
 {
-    config_start(r, json_body(r, false), false);
+    config_start(r, json_config_body(r), false);
 }
 
 /* Back to the defaults: the empty object. */

@@ -4,11 +4,11 @@
 
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/agent/conf_report.h"
-#include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/secret_settings.h"
 #include "pgquorum/raft/state_config.h"
 
 enum { CHECK_MS = 15000 };
@@ -74,6 +74,16 @@ static void check_start(struct http_request *r, const struct dynconf *candidate)
     }
 }
 
+/* The request's document with the stored values in place of hidden ones. NULL: errmsg says why not. */
+static char *candidate_text(const struct http_request *r, const json_t *stored, char *errmsg)
+{
+    json_auto_t *document = dynconf_load(r->body != NULL ? r->body : "", r->body_len, errmsg);
+
+    if (document == NULL || !secret_settings_restore(document, stored, errmsg))
+        return NULL;
+    return json_dumps(document, JSON_COMPACT);
+}
+
 void api_check_config(struct http_request *r)
 {
     char errmsg[ERRMSG_LEN] = "", path[256];
@@ -81,14 +91,14 @@ void api_check_config(struct http_request *r)
     const struct state *state = agent_state(r->http->agent);
     struct dynconf_history history = state_config_history(state);
     json_auto_t *stored = json_from_text(state->config.json);
-    buf_auto text = {.max = r->body_len + 1};
+    text_auto *text = NULL;
     struct dynconf candidate;
     int status;
 
     if (!has_postgres(r))
         return;
-    buf_append(&text, r->body != NULL ? r->body : "", r->body_len);
-    if (dynconf_parse_change(stored, buf_cstr(&text), &history, &candidate, NULL, errmsg) != 0) {
+    text = candidate_text(r, stored, errmsg);
+    if (text == NULL || dynconf_parse_change(stored, text, &history, &candidate, NULL, errmsg) != 0) {
         reply_text(r, 400, errmsg);
         return;
     }

@@ -1,6 +1,7 @@
 #include "http/internal.h"
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text_code.h"
+#include "pgquorum/config/nesting.h"
 #include "pgquorum/raft/sites.h"
 #include "pgquorum/raft/state_config.h"
 
@@ -330,8 +331,8 @@ void api_config(struct http_request *r)
 {
     const struct state *s = agent_state(r->http->agent);
     const struct state_config *config = &s->config;
-    char headers[160], extra[256], version[32];
-    json_t *document;
+    char headers[160], version[32];
+    json_auto_t *document = NULL;
 
     age_headers(r->http, headers);
     if (query_flag(r->query, "versions")) {
@@ -347,13 +348,10 @@ void api_config(struct http_request *r)
     }
     document = config->version == 0 ? NULL : json_from_text(config->json);
     if (!json_is_object(document)) {
-        json_decref(document);
         reply_error(r, 502, NULL);
         return;
     }
-    snprintf(extra, sizeof extra, "ETag: \"%llu\"\r\n%s", (unsigned long long)config->version,
-             headers);
-    reply_json_verbatim(r, 200, extra, document);
+    reply_config(r, headers, document, config->version);
 }
 
 /* ---- /failsafe, /state ---- */
@@ -382,13 +380,15 @@ static void state_members(struct http *h, const char *key, json_t *value)
     }
 }
 
-/* A caller could not work this out, because an invalid value may be replaced by that of an earlier version. */
-static void add_config_in_use(const struct state *s, json_t *all)
+/* A caller could not work out the values in use, because an invalid value may be replaced by that of an earlier version.
+ * Every command reads this answer, so it leaves out what an earlier release has stored with too deep a nesting. */
+static void put_configs(const struct state *s, json_t *all)
 {
     json_auto_t *in_use = state_config_in_use(s);
 
     if (in_use != NULL && !json_equal(in_use, json_object_get(all, "config")))
-        json_add(all, "config_in_use", json_incref(in_use));
+        json_add(all, "config_in_use", nesting_cut(in_use));
+    json_add(all, "config", nesting_cut(json_object_get(all, "config")));
 }
 
 void api_state(struct http_request *r)
@@ -405,10 +405,15 @@ void api_state(struct http_request *r)
     state_members(r->http, key, value);
     if (key[0] == 0) {
         json_add(value, "voters", members_voters(r->http));
-        add_config_in_use(agent_state(r->http->agent), value);
+        put_configs(agent_state(r->http->agent), value);
     }
     age_headers(r->http, headers);
-    (strcmp(key, "config") == 0 ? reply_json_verbatim : reply_json)(r, 200, headers, value);
+    if (strcmp(key, "config") == 0) {
+        reply_config(r, headers, value, agent_state(r->http->agent)->config.version);
+        json_decref(value);
+    } else {
+        reply_json(r, 200, headers, value);
+    }
 }
 
 /* ---- /raft ---- */

@@ -2,7 +2,8 @@
  *
  * Callers without credentials get no value from a member's local files. PostgreSQL and other programs repeat such
  * values in their messages, and those reach many fields, also from older members. So every sentence of an answer is
- * filtered on its way out. A message that names a local value must put it in quotes, unless it is an absolute path. */
+ * filtered on its way out. A message that names a local value must put it in quotes, unless it is an absolute path.
+ * Of the dynamic configuration they get what secret_settings.c allows. */
 
 #include "http/internal.h"
 
@@ -13,6 +14,7 @@
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/secret_settings.h"
 #include "pgquorum/pgdata/pgconf.h"
 
 #include <ctype.h>
@@ -24,9 +26,9 @@ static const char *const closing[] = {"\"", "'", "»", "«", "”", "“", "’"
 static const char *const public_after[] = {"parameter ", "server at ", "leader ", "replica ", "source ", "slot ",
                                            "operation ", "subscription ", "is cluster ", "switched over to ",
                                            "use synchronous_standby_names = "};
-/* Fields with the replicated configuration, with what a member publishes on purpose, or with the program's own text. */
-static const char *const public_fields[] = {"config", "config_in_use", "tags", "kept_directory", "advice", "command",
-                                            NULL};
+/* Fields with what a member publishes on purpose, or with the program's own text. */
+static const char *const public_fields[] = {"tags", "kept_directory", "advice", "command", NULL};
+static const char *const config_fields[] = {"config", "config_in_use", NULL};
 
 static size_t begins_with_any(const char *at, const char *const *list, size_t n)
 {
@@ -113,6 +115,7 @@ static json_t *conceal_pending(json_t *pending, const json_t *parameters)
 
     EACH_PAIR(copy, name, change) {
         const json_t *dynamic = json_object_get(parameters, name);
+        bool is_public = dynamic != NULL && !setting_may_be_secret("postgresql.parameters", name, dynamic);
         bool update = strcmp(name, "server_version") == 0 || strcmp(name, "library") == 0;
 
         EACH_PAIR(change, key, value) {
@@ -120,11 +123,19 @@ static json_t *conceal_pending(json_t *pending, const json_t *parameters)
             bool plain = strlen(text + strspn(text, "-0123456789.")) <= strlen("off");
 
             if (!pgconf_is_controlled(name) && !update && strlen(text) > 1 &&
-                !(dynamic != NULL && (plain || json_equal(value, dynamic))))
+                !(is_public && (plain || json_equal(value, dynamic))))
                 json_string_set(value, TEXT_CONCEALED);
         }
     }
     return copy;
+}
+
+/* The arguments of `backup setup` have a copy of that section of the configuration. */
+static json_t *conceal_backup(json_t *section)
+{
+    json_auto_t *config = json_pack("{s:O}", "backup", section), *shown = secret_settings_hide(config);
+
+    return json_incref(json_object_get(shown, "backup"));
 }
 
 static json_t *conceal_value(const char *key, json_t *value, const json_t *parameters)
@@ -134,6 +145,10 @@ static json_t *conceal_value(const char *key, json_t *value, const json_t *param
 
     if (text_listed(public_fields, key))
         return json_incref(value);
+    if (text_listed(config_fields, key) && json_is_object(value))
+        return secret_settings_hide(value);
+    if (strcmp(key, "settings") == 0 && json_is_object(value))
+        return conceal_backup(value);
     if (strcmp(key, "quote") == 0) /* a client's text (findings.h) */
         return json_string(TEXT_CONCEALED);
     if (strcmp(key, "pending_restart_reason") == 0)

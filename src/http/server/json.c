@@ -1,4 +1,5 @@
 #include "http/internal.h"
+#include "pgquorum/config/nesting.h"
 
 #include <math.h>
 #include <stdio.h>
@@ -52,7 +53,7 @@ static void reply_malformed(struct http_request *r, const json_error_t *error)
     reply_error(r, 400, message);
 }
 
-json_t *json_body(struct http_request *r, bool optional)
+static json_t *parse_body(struct http_request *r, bool optional)
 {
     json_auto_t *body = NULL;
     json_error_t error;
@@ -73,4 +74,20 @@ json_t *json_body(struct http_request *r, bool optional)
     else
         return json_incref(body);
     return NULL;
+}
+
+json_t *json_body(struct http_request *r, bool optional)
+{
+    json_auto_t *body = parse_body(r, optional);
+    char errmsg[ERRMSG_LEN];
+
+    if (nesting_allowed(body, NULL, errmsg))
+        return json_incref(body);
+    reply_text(r, 400, errmsg);
+    return NULL;
+}
+
+json_t *json_config_body(struct http_request *r)
+{
+    return parse_body(r, false);
 }

@@ -1,6 +1,7 @@
 #include "http/internal.h"
 
 #include "pgquorum/base/text_code.h"
+#include "pgquorum/config/secret_settings.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -118,6 +119,16 @@ void reply_json_verbatim(struct http_request *r, int code, const char *extra, js
         reply_error(r, 500, err_text(ERR_NOMEM));
     else
         reply_body(r, code, "application/json", extra, text, strlen(text));
+}
+
+void reply_config(struct http_request *r, const char *extra, const json_t *document, uint64_t version)
+{
+    json_t *shown = conceal_needed(r) ? secret_settings_hide(document) : json_deep_copy(document);
+    char headers[256];
+
+    snprintf(headers, sizeof headers, "ETag: \"%llu%s\"\r\n%s", (unsigned long long)version,
+             json_equal(shown, document) ? "" : ETAG_HIDDEN, extra);
+    reply_json_verbatim(r, 200, headers, shown);
 }
 
 void reply_error(struct http_request *r, int code, const char *message)

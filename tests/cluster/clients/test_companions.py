@@ -178,15 +178,15 @@ def test_http_clients(shared):
             ("DELETE", "/switchover", 404),
         ]:
             assert pool.request(method, path).status == status, path
-        order = json.dumps({"test_key": "é"}).encode()
-        assert json.loads(pool.request("PATCH", "/config", body=order).data)["test_key"] == "é"
+        order = json.dumps({"ignore_slots": [{"database": "é"}]}).encode()
+        assert json.loads(pool.request("PATCH", "/config", body=order).data)["ignore_slots"] == [{"database": "é"}]
         assert pool.num_connections == 1
 
     def curl(*words):
         command = ["curl", "-sS", "--max-time", "20", "-w", " %{http_code}:%{num_connects}", *words]
         return subprocess.run(command, env=environment(), check=True, capture_output=True, text=True).stdout
 
-    order = ["-X", "PATCH", "-d", '{"test_key": null}', f"{base}/config"]
+    order = ["-X", "PATCH", "-d", '{"ignore_slots": null}', f"{base}/config"]
     assert curl("-o", "/dev/null", "-o", "/dev/null", f"{base}/primary", f"{base}/replica") == " 200:1 503:0"
     assert curl("--http1.0", "-I", f"{base}/primary").endswith(" 200:1")
     assert "test_key" not in curl(*order) and curl(*order).endswith(" 200:1")

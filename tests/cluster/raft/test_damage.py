@@ -70,7 +70,7 @@ def test_damaged_log_is_reseeded_automatically_once(shared):
 
     def damage():
         for number in range(20):  # so that the members' addresses precede the damage
-            shared.patch({"test_number": number, "test_text": "x" * 500})
+            shared.patch({"test_number": number, "test_filler": [0] * 250})
         assert victim.stop() == 0
         flip(log)
 

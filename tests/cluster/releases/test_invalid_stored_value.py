@@ -32,7 +32,7 @@ def test_the_other_settings_stay(make_cluster):
 
     cluster.cli("edit-config", "--force", "-p", "work_mem=8MB")
     wait_for(lambda: node.value("show work_mem") == "8MB", "a change of another key")
-    assert node.rest("/config")[1]["virtual_ip"] == "192.0.2.1"
+    assert "virtual_ip: 192.0.2.1" in cluster.cli("show-config").stdout
     assert node.rest("/config", "PATCH", {"virtual_ip": "192.0.2.2"})[0] == 400
 
     cluster.cli("edit-config", "--force", "-s", "virtual_ip=")

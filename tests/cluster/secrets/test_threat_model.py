@@ -87,7 +87,7 @@ def test_the_traffic_between_members_is_encrypted(make_cluster):
     with packets_with(marker.encode()) as found:
         second.join(cluster.token)
         first.sql("insert into notes select * from notes")
-        cluster.cli("edit-config", "--force", "-p", f"app.note={marker}")
+        cluster.cli("edit-config", "--force", "-p", f"application_name={marker}")
         cluster.wait_caught_up()
         assert second.sql("table notes") == [(marker,)] * 2
     assert not found

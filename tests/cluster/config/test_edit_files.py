@@ -1,0 +1,44 @@
+"""A slip in a file for `edit-config` removes no setting."""
+
+import yaml
+
+from lab.features.configuration import started
+
+FILE = "postgresql:\n  parameters:\n    work_mem: 16MB\n"
+
+
+def test_slips_are_refused_and_null_still_removes(make_cluster):
+    cluster, node = started(make_cluster, temp_buffers="9MB")
+
+    def give(option, text):
+        done = cluster.cli("edit-config", "--force", option, "-", input=text, check=False)
+        return done.returncode, done.stderr
+
+    def stored():
+        return yaml.safe_load(cluster.cli("show-config").stdout)
+
+    assert give("--apply", "mine:\n  keep: 14d\n")[0] == 0
+    before = stored()
+    for option, text, words in (
+            ("--apply", FILE.replace("work", "# work"), "2:3: postgresql.parameters is left empty"),
+            ("--apply", FILE.replace("    work", "  work"), "2:3: postgresql.parameters is left empty"),
+            ("--apply", FILE.replace(": 16", "=16"), "2:3: postgresql.parameters is not a map"),
+            ("--apply", "mine:\n  keep:30d\n", "1:1: mine is not a map"),
+            ("--apply", "mine:\n- keep: 30d\n", "1:1: mine is not a map"),
+            ("--apply", "ttl: 21\npostgresql:\n", "2:1: postgresql is left empty"),
+            ("--apply", "a: &empty\npostgresql: *empty\n", "postgresql is left empty"),
+            ("--apply", FILE.replace("  ", "\xa0\xa0"), "2:1: this is a no-break space"),
+            ("--replace", FILE.replace("  ", "\xa0\xa0"), "2:1: this is a no-break space"),
+            ("--apply", FILE + "postgresql:\n  use_slots: true\n", "4:1: postgresql is given twice"),
+            ("--replace", FILE + FILE, "4:1: postgresql is given twice")):
+        status, said = give(option, text)
+        assert status == 1 and words in said, said
+    deep = cluster.cli("edit-config", "--force", "-s", "a." * 64 + "a=1", check=False)
+    assert deep.returncode == 1 and "nested too deeply" in deep.stderr
+    assert give("--apply", "postgresql:\n  parameters: {}\nstandby_cluster:\n")[0] == 0
+    assert stored() == before
+
+    assert give("--apply", FILE + "    temp_buffers:\n")[0] == 0
+    assert (node.value("show work_mem"), node.value("show temp_buffers")) == ("16MB", "8MB")
+    assert give("--apply", "postgresql:\n  parameters: null\n")[0] == 0
+    assert "parameters" not in stored()["postgresql"]

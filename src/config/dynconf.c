@@ -12,6 +12,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/limits.h"
 #include "pgquorum/config/cluster_vip.h"
+#include "pgquorum/config/nesting.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -537,7 +538,9 @@ int dynconf_parse(const char *text, size_t len, struct dynconf *ret, struct buf 
 {
     json_auto_t *document = dynconf_load(text, len, errmsg);
 
-    return document == NULL ? ERR_INVALID : dynconf_from(document, ret, warnings, errmsg);
+    if (document == NULL || !nesting_allowed(document, NULL, errmsg))
+        return ERR_INVALID;
+    return dynconf_from(document, ret, warnings, errmsg);
 }
 
 const char *dynconf_warnings_line(struct buf *warnings)

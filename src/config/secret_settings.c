@@ -25,6 +25,9 @@ enum secrecy {
 /* Keys below `postgresql` with a command line, or a part of one. */
 static const char *const command_keys[] = {"callbacks", "pre_promote", "before_stop", "basebackup", "rewind", NULL};
 
+/* Modules that come with PostgreSQL, which monitoring tools look for. Their parameters are switches and numbers. */
+static const char *const public_modules[] = {"pg_stat_statements.", "auto_explain.", NULL};
+
 /* A rule is hidden from the first of these options on. Each is cut short, so that a misspelled one counts too. */
 static const char *const secret_options[] = {"ldapbindpass", "radiussecret", NULL};
 
@@ -51,6 +54,8 @@ static bool holds_parameters(const char *path)
  * application, which have a dot in their name, can be anything. */
 static bool parameter_may_be_secret(const char *name)
 {
+    if (starts_with_any(name, public_modules))
+        return false;
     return strchr(name, '.') != NULL || strcasestr(name, "command") != NULL || strcasestr(name, "conninfo") != NULL;
 }
 

@@ -66,6 +66,7 @@ static void test_what_is_hidden(void **state)
         {"{'mine': {'text': 'x', 'count': 1}, 'notify': {'url': 'x'}, 'backup': {'keep': '9d', 's3_key': 'x'}}",
          "{'mine': {'text': '[hidden]', 'count': 1}, 'notify': {'url': '[hidden]'}, 'backup': {'keep': '9d', 's3_key': "
          "'[hidden]'}}"},
+        {PARAMETERS("'pg_stat_statements.max': 9000, 'password_encryption': 'md5'"), NULL},
         {"{'ttl': '30', 'synchronous_mode': 'quorum', 'slots': {'s': {'database': 'd', 'plugin': 'p'}}, 'ignore_slots': "
          "[{'name': 'n'}], 'virtual_ip': {'address': 'a'}, 'postgresql': {'create_replica_methods': ['m']}}",
          NULL},

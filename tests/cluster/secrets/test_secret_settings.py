@@ -59,6 +59,7 @@ def test_no_route_and_no_notification_has_a_planted_secret(make_cluster):
     rules = primary.rest("/config")[1]["postgresql"]["pg_hba"]
     with Receiver() as receiver:
         receiver.subscribe(cluster)
+        assert primary.rest("/config")[1] == json.loads(send(primary, "GET", None)[1]), "`init` stores nothing hidden"
         status, text = edit(cluster, "-s", "alarm_failing_after=1", "-s", f"mine.token={MARK}-mine",
                             parameters=PARAMETERS, pg_hba=[*rules, RULE], before_stop=f"{FAILS}-stop",
                             callbacks={"on_start": f"{FAILS}-start"}, wal_g={"command": "true", "key": f"{MARK}-key"})

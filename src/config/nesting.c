@@ -29,7 +29,7 @@ bool nesting_allowed(const json_t *document, const json_t *stored, char *errmsg)
 {
     EACH_PAIR(document, name, value) {
         if (!fits(value, json_object_get(stored, name), NESTING_MAX - 1))
-            return errmsg_fail(false, errmsg, "%.100s: nested too deeply; expected at most %d levels", name, NESTING_MAX);
+            return errmsg_fail(false, errmsg, "%.100s: nested too deeply: the limit is %d levels", name, NESTING_MAX);
     }
     return true;
 }

@@ -53,7 +53,8 @@ static void test_what_is_hidden(void **state)
          PARAMETERS("'app.key': '[hidden]', 'app.pin': '[hidden]', 'app.on': true, 'app': {'key': '[hidden]'}, "
                     "'max_connections': 9")},
         {"{'postgresql': {'parameters_replica': {'a.b': 'x'}, 'recovery_conf': {'restore_command': 'x'}}}",
-         "{'postgresql': {'parameters_replica': {'a.b': '[hidden]'}, 'recovery_conf': {'restore_command': '[hidden]'}}}"},
+         "{'postgresql': {'parameters_replica': {'a.b': '[hidden]'}, "
+         "'recovery_conf': {'restore_command': '[hidden]'}}}"},
         {RULES("'" LDAP "x ldapport=1', 'host all all all radius radiussecrets=x', 'local secrets all password'"),
          RULES("'" LDAP "[hidden]', 'host all all all radius radiussecrets=[hidden]', 'local secrets all password'")},
         {"{'postgresql': {'callbacks': {'on_stop': 'x'}, 'pre_promote': 'x', 'basebackup': [{'dbname': 'x'}], "
@@ -67,8 +68,9 @@ static void test_what_is_hidden(void **state)
          "{'mine': {'text': '[hidden]', 'count': 1}, 'notify': {'url': '[hidden]'}, 'backup': {'keep': '9d', 's3_key': "
          "'[hidden]'}}"},
         {PARAMETERS("'pg_stat_statements.max': 9000, 'password_encryption': 'md5'"), NULL},
-        {"{'ttl': '30', 'synchronous_mode': 'quorum', 'slots': {'s': {'database': 'd', 'plugin': 'p'}}, 'ignore_slots': "
-         "[{'name': 'n'}], 'virtual_ip': {'address': 'a'}, 'postgresql': {'create_replica_methods': ['m']}}",
+        {"{'ttl': '30', 'synchronous_mode': 'quorum', 'slots': {'s': {'database': 'd', 'plugin': 'p'}}, "
+         "'ignore_slots': [{'name': 'n'}], 'virtual_ip': {'address': 'a'}, "
+         "'postgresql': {'create_replica_methods': ['m']}}",
          NULL},
     };
 
@@ -87,7 +89,8 @@ static void test_writing_back(void **state)
     static const struct {
         const char *stored, *given, *result; /* result NULL: it is refused */
     } cases[] = {
-        {PARAMETERS("'a.b': 1, 'a.c': 'x'"), PARAMETERS("'a.b': '[hidden]', 'a.c': 'y'"), PARAMETERS("'a.b': 1, 'a.c': 'y'")},
+        {PARAMETERS("'a.b': 1, 'a.c': 'x'"), PARAMETERS("'a.b': '[hidden]', 'a.c': 'y'"),
+         PARAMETERS("'a.b': 1, 'a.c': 'y'")},
         {RULES("'" LDAP "x', 'b'"), RULES("'a', 'b', '" LDAP "[hidden]'"), RULES("'a', 'b', '" LDAP "x'")},
         {PARAMETERS("'bonjour_name': '[hidden]'"), PARAMETERS("'bonjour_name': '[hidden]'"),
          PARAMETERS("'bonjour_name': '[hidden]'")}, /* an earlier release has stored it */
@@ -114,7 +117,8 @@ static void test_writing_back(void **state)
 }
 
 /* Returns the answer's JSON, if it has any. */
-static json_t *ask(struct rig *rig, const char *method, const char *path, const char *headers, const char *body, int code)
+static json_t *ask(struct rig *rig, const char *method, const char *path, const char *headers, const char *body,
+                   int code)
 {
     text_auto *text = body != NULL ? quoted(body) : NULL;
     struct reply reply;

@@ -19,8 +19,8 @@ bool setting_may_be_secret(const char *section, const char *name, const json_t *
 /* Returns a copy of the document as a caller without credentials sees it; NULL if memory is out. */
 json_t *secret_settings_hide(const json_t *document);
 
-/* Puts the values of `stored` (or NULL) back wherever `document`, or a patch, has them as they are shown. Returns false,
- * with a message that names the key, if it has any other "[hidden]". */
+/* Puts the values of `stored` (or NULL) back wherever `document`, or a patch, has them as they are shown. Returns
+ * false, with a message that names the key, if it has any other "[hidden]". */
 bool secret_settings_restore(json_t *document, const json_t *stored, char *errmsg);
 
 #endif

@@ -11,8 +11,8 @@
 
 enum { PATH_LEN = 256 };
 
-/* Finds a text or a list in `patch` that would take the place of a map of `present`. Returns it, and `path` becomes that
- * of its key. NULL: there is none. */
+/* Finds a text or a list in `patch` that would take the place of a map of `present`. Returns it, and `path` becomes
+ * that of its key. NULL: there is none. */
 static const json_t *find_lost_map(const json_t *patch, const json_t *present, char path[PATH_LEN])
 {
     size_t len = strlen(path);

@@ -17,8 +17,8 @@
 #include "pgquorum/config/agent_roles.h"
 #include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf.h"
-#include "pgquorum/pgdata/pgconf.h"
 #include "pgquorum/config/secret_settings.h"
+#include "pgquorum/pgdata/pgconf.h"
 #include "rules.h"
 
 #include <errno.h>

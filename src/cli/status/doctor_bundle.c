@@ -11,6 +11,7 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/config/secret_settings.h"
 #include "pgquorum/raft/recovery.h"
 
 #include <errno.h>
@@ -47,6 +48,15 @@ static void write_logs(struct bundle *b, const char *whose, json_t *logs)
     }
 }
 
+/* The file is passed on, so it has no more of the dynamic configuration than a caller without credentials gets. */
+static void hide_settings(json_t *answer, const char *key)
+{
+    const json_t *config = json_object_get(answer, key);
+
+    if (config != NULL)
+        json_object_set_new(answer, key, secret_settings_hide(config));
+}
+
 /* Returns false if the member did not answer. */
 static bool write_route(struct bundle *b, const char *name, const char *base, const char *path)
 {
@@ -69,6 +79,8 @@ static bool write_route(struct bundle *b, const char *name, const char *base, co
     EACH_ITEM(json_object_get(answer, "findings"), finding) {
         json_object_del(finding, "quote");
     }
+    hide_settings(answer, "config");
+    hide_settings(answer, "config_in_use");
     text = json_dumps(answer, JSON_INDENT(1));
     if (!answered || (logs && call.status != 200)) {
         const char *why = !answered ? call.errmsg : answer != NULL ? "its agent is too old"

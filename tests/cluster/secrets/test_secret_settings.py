@@ -78,11 +78,14 @@ def test_no_route_and_no_notification_has_a_planted_secret(make_cluster):
     for command in ("list", "show-config", "history", "explain", "dsn", "allow"):
         done = as_nobody(cluster, command)
         assert done.returncode == 0 and MARK not in done.stdout + done.stderr, done
+    cluster.cli("edit-config", "--force", "-p", f"app.salt={MARK}-salt")
+    cluster.cli("doctor", "--bundle", "bundle.txt")
+    assert '"app.salt": "[hidden]"' in Path(cluster.directory, "bundle.txt").read_text()
     assert f"{MARK}-jwt" in cluster.cli("show-config").stdout
     assert f"{MARK}-jwt" in send(primary, "GET", None)[1]
 
-    assert edit(cluster, "-s", "mine=null", parameters=dict.fromkeys([*PARAMETERS, *refused]), pg_hba=rules,
-                before_stop=None, callbacks=None, wal_g=None)[0] == 0
+    assert edit(cluster, "-s", "mine=null", parameters=dict.fromkeys([*PARAMETERS, *refused, "app.salt"]),
+                pg_hba=rules, before_stop=None, callbacks=None, wal_g=None)[0] == 0
     assert leaks(cluster) == []
 
 

@@ -12,8 +12,10 @@ LOGINS = "select rolname, rolpassword from pg_authid where rolname in ('postgres
 SETTINGS = ("work_mem", "max_connections", "max_locks_per_transaction", "app.secret", "log_line_prefix")
 
 
-def mode_in_use(host):
-    return json.loads(sh(host.binary, "explain", "--format=json").stdout)["replication"]["synchronous_mode"]
+def is_safe(host):
+    """The mode is synchronous, and the server has the commit module."""
+    return host.psql("select current_setting('pgquorum.manages_synchronous_set', true) = 'on'"
+                     " and current_setting('pgquorum.commit_module', true) ^@ 'loaded'") == "t"
 
 
 def test_new_cluster_beside_debians_main(host):
@@ -44,7 +46,7 @@ def init_stops_it_and_creates_a_cluster(host, etc):
         "on", "on", "scram-sha-256", "on", f"/var/lib/postgresql/{host.major}/pgquorum"]
     assert host.psql("show max_slot_wal_keep_size").endswith("GB")
     shown = sh(host.binary, "show-config").stdout
-    assert "use_pg_rewind: true" in shown and mode_in_use(host) == "quorum"
+    assert "use_pg_rewind: true" in shown and is_safe(host)
     assert "max_wal_size: " in shown and 1 <= int(host.psql("show max_parallel_workers")) <= os.cpu_count()
     return result
 
@@ -119,7 +121,7 @@ def init_keeps_data_logins_and_settings(host, data, etc):
     assert (etc / "start.conf").read_text().split()[-1] == "disabled"
     shown = sh(host.binary, "show-config").stdout
     assert "work_mem: 7MB" in shown and "hidden" not in shown
-    wait_for(lambda: mode_in_use(host) == "quorum", "the default mode")
+    wait_for(lambda: is_safe(host), "the default mode")
     assert "*" not in sh(host.binary, "list").stdout  # no restart is pending
     return result
 

@@ -99,6 +99,7 @@ add_library(cli STATIC
   join/ports.c
   join/site.c
   join/exchange.c
+  join/firewall.c
   join/follow.c
   join/progress.c
   join/join_token_verb.c

@@ -2,6 +2,7 @@
 Debian, with its programs. SELinux is not."""
 
 import json
+import re
 
 import pytest
 
@@ -137,9 +138,11 @@ def test_join_prints_the_command_of_an_active_firewall(site, deb):
         return second.run(f"pgquorum join --stop-existing {token}", check=False).stdout
 
     assert "sudo" not in advice("ufw", "Status: inactive")
-    assert "sudo ufw allow 7008,8008,8432,5432/tcp" in advice("ufw", "Status: active")
-    assert ("sudo firewall-cmd --permanent --add-port=7008/tcp --add-port=8008/tcp --add-port=8432/tcp "
-            "--add-port=5432/tcp && sudo firewall-cmd --reload") in advice("firewall-cmd", "running")
+    addresses = [first.address, second.address]
+    assert re.findall(r"sudo ufw allow proto tcp from (\S+) to any port 7008,8008,8432,5432\n",
+                      advice("ufw", "Status: active")) == addresses
+    assert re.findall(r"for port in 7008 8008 8432 5432; do sudo firewall-cmd .* source address=(\S+) ",
+                      advice("firewall-cmd", "running")) == addresses
 
 
 def test_the_script_of_the_release_job(site, deb):

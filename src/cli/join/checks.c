@@ -302,7 +302,7 @@ int join_check(struct joiner *joiner)
             close(checks.listeners[i]);
     }
     if (rv == 0)
-        rv = closed_ports_fail(&joiner->setup, &checks.closed);
+        rv = closed_ports_fail(joiner, &checks.closed);
     buf_close(&checks.closed.text);
     if (rv == 0)
         rv = check_disks(&checks);

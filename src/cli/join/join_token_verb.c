@@ -137,7 +137,7 @@ static int find_route(struct joiner *joiner, unsigned *ret_first, char ret_host[
         *ret_first = i;
         return 0;
     }
-    join_firewall_advice(&joiner->setup, &advice);
+    join_firewall_advice(joiner, &advice);
     return setup_fail(&joiner->setup, JOIN_CHECK_FAILED,
                       "this host cannot reach the Raft port of the member at %s%s: %s. Check that pgquorum runs there, "
                       "and that its Raft, REST API and PostgreSQL ports are open.%s",

@@ -56,9 +56,12 @@ void closed_outbound(struct closed_ports *closed, const char *member, enum join_
 void closed_inbound(struct closed_ports *closed, const char *member, enum join_port port, const char *address,
                     const char *cause);
 /* 0 if none is closed. */
-int closed_ports_fail(struct setup *setup, struct closed_ports *closed);
-/* Appends lines with the command that opens a member's ports, if firewalld or ufw is active on this host. */
-void join_firewall_advice(const struct setup *setup, struct buf *out);
+int closed_ports_fail(struct joiner *joiner, struct closed_ports *closed);
+
+/* ---- firewall.c ---- */
+
+/* Appends lines with the commands that open a member's ports for the members, if firewalld or ufw is active here. */
+void join_firewall_advice(const struct joiner *joiner, struct buf *out);
 
 /* ---- needs.c ---- */
 

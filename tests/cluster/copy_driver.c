@@ -15,7 +15,8 @@ static json_t *run(struct copy *c, const char *step, const json_t *in)
                                  .name = json_string_value(json_object_get(in, "name")),
                                  .timeline = (uint32_t)member_count(in, "timeline"),
                                  .system_id = member_count(in, "system_id"),
-                                 .complete = json_is_true(json_object_get(in, "complete"))};
+                                 .complete = json_is_true(json_object_get(in, "complete")),
+                                 .primary_lsn = member_count(in, "primary_lsn")};
     struct copy_promotion promotion = {.timeline = target.timeline,
                                        .replaces = (uint32_t)member_count(in, "replaces"),
                                        .sql = json_string_value(json_object_get(in, "sql"))};

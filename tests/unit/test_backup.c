@@ -1139,6 +1139,30 @@ static void test_a_restore_waits_for_a_former_primarys_backlog(void **unused)
     assert_string_equal(after(1000), "restore_plan");
 }
 
+static struct restore_job plan_for_a_point(const char *flush_report)
+{
+    add(PROCEDURE_RESTORE, PROCEDURE_RUNNING, "{\"worker\": \"n1\", \"place\": \"" PLACE_BESIDE "\", \"name\": \"x\"}");
+    after(0);
+    report(0, "flush", flush_report);
+    assert_string_equal(after(0), "restore_plan");
+    return restore_job_of(step.job.arguments);
+}
+
+static void test_a_restore_point_is_sought_up_to_the_primarys_position(void **unused)
+{
+    struct restore_job job = plan_for_a_point("\"result\": {\"lsn\": 4711}");
+
+    (void)unused;
+    assert_int_equal(job.primary_lsn, 4711);
+    assert_false(job.ends_early);
+}
+
+static void test_a_restore_point_needs_the_primarys_newest_wal(void **unused)
+{
+    (void)unused;
+    assert_true(plan_for_a_point("\"error\": \"the repository is full\"").ends_early);
+}
+
 static void test_a_proof_waits_for_the_wal_that_a_new_primary_has_received(void **unused)
 {
     (void)unused;
@@ -1561,6 +1585,8 @@ int main(int argc, char **argv)
         TEST(test_the_keep_of_another_stanza_expires_nothing),
         TEST(test_setup_restarts_a_member_that_answers_again),
         TEST(test_a_restore_waits_for_a_former_primarys_backlog),
+        TEST(test_a_restore_point_is_sought_up_to_the_primarys_position),
+        TEST(test_a_restore_point_needs_the_primarys_newest_wal),
         TEST(test_a_proof_waits_for_the_wal_that_a_new_primary_has_received),
         TEST(test_a_restore_switches_only_after_the_received_wal_is_archived),
         TEST(test_setup_leaves_no_member_out_for_a_moments_silence),

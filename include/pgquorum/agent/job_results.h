@@ -87,6 +87,7 @@ JSON_STRUCT(proof_lack, PROOF_LACK)
     X(LINE, backup) X(COUNT, timeline) /* to recover along */ \
     X(COUNT, lsn) X(COUNT, end_lsn) /* the start and the end of the last record to replay */ \
     X(COUNT, commit_us) /* of the last commit that is kept; the backup's end if there is none since its start */ \
+    X(U64, point_lsn) X(U64, point_us) /* of the restore point, if that is the target */ \
     X(COUNT, head) /* the cluster's timeline */ \
     X(COUNT, top_timeline) /* the highest ID in the archive */ \
     X(COUNT, bytes) X(COUNT, planned_us) /* which tells plans apart */ \
@@ -95,6 +96,8 @@ JSON_STRUCT(proof_lack, PROOF_LACK)
     X(JSON, only) /* of a partial copy: a key for the OID of each database that it takes from the backup */
 JSON_STRUCT(restore_plan, RESTORE_PLAN)
 
+#define FLUSH_RESULT(X) X(U64, lsn) /* the primary's position when the job began; 0 unknown */
+JSON_STRUCT(flush_result, FLUSH_RESULT)
 #define KEEP_FILES_RESULT(X) X(TEXT, no_login) X(TEXT, no_room) X(FLAG, certain) /* that the source has lost them */
 JSON_STRUCT(keep_files_result, KEEP_FILES_RESULT)
 #define COMPARE_WAL_RESULT(X) X(COUNT, agreement) /* enum wal_agreement */ X(COUNT, lsn)

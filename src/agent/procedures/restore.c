@@ -252,19 +252,20 @@ static void start(struct procedure_call *c)
         go_plan(c, c->given.restore.time_us != 0 || c->given.restore.lsn != 0);
 }
 
-/* Has the primary archive its newest WAL. If that fails, the plan finds out whether the target needs that WAL; `latest`
- * always does. */
+/* Has the primary archive its newest WAL. If that fails, the plan finds out whether the target needs that WAL. `latest`
+ * always does, and so does a name, whose newest restore point may lie there. */
 static void archive(struct procedure_call *c)
 {
     struct job_report report = {.error = "it is no longer the primary"};
-    bool latest = c->given.restore.time_us == 0 && c->given.restore.lsn == 0 && c->given.restore.name[0] == '\0';
+    bool needs_end = c->given.restore.time_us == 0 && c->given.restore.lsn == 0;
 
     if (procedure_primary(c->view) != NULL && c->turn.leader)
         report = procedure_job(c, &c->turn, "flush", NULL);
     else if (!procedure_silence_lasts(c))
         return;
     c->restore.complete = report.result != NULL;
-    c->restore.ends_early = report.error != NULL && latest;
+    c->restore.ends_early = report.error != NULL && needs_end;
+    c->restore.primary_lsn = flush_result_of(report.result).lsn;
     if (report.error != NULL || (report.result != NULL && procedure_backlogs_archived(c)))
         procedure_go(c, RESTORE_PLAN, worker(c));
 }
@@ -293,6 +294,8 @@ static void plan(struct procedure_call *c)
     job.system_id = s->cluster.system_id;
     job.complete = c->restore.complete;
     job.tentative = c->restore.tentative;
+    job.ends_early = c->restore.ends_early;
+    job.primary_lsn = c->restore.primary_lsn;
     job.counts = !c->turn.barred;
     job.at_floor = timeline == s->transition.floor;
     job.instead = s->lock.timeline < timeline ? s->lock.timeline : 0;

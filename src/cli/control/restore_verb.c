@@ -521,6 +521,17 @@ static const char *explain_place(const struct restore *r, const char *name, bool
     return has_primary ? PLACE_STANDBY : PLACE_OVERWRITE;
 }
 
+static void say_point(const struct restore *r)
+{
+    struct restore_plan plan = restore_plan_of(data(r).plan);
+    char time[COPY_TIME_LEN], lsn[LSN_LEN];
+
+    if (plan.point_lsn == 0)
+        return;
+    lsn_text(plan.point_lsn, lsn);
+    cli_say(r->cli, "The copy is for the restore point of %s, the same as --to %s.", copy_time_text(plan.point_us, time), lsn);
+}
+
 static int prepare(struct restore *r, json_t *arguments, const char *name, bool in_place)
 {
     const struct cli *cli = r->cli;
@@ -539,12 +550,18 @@ static int prepare(struct restore *r, json_t *arguments, const char *name, bool 
     json_add_text(arguments, "place", explain_place(r, name, in_place, has_primary));
     if (!has_primary && same_text(cli_text(cli, "to"), "latest"))
         cli_say(cli, "Without a primary, `latest` is the last archived commit. Those that were not archived are LOST.");
+    if (!has_primary && cli_text(cli, "to-point") != NULL)
+        cli_say(cli, "Without a primary, this is the last archived point of that name. A later one may be LOST.");
     if (confirm(r, "Prepare the copy?") != 0)
         return 1;
     rv = procedure_run(cli, &r->cluster, PROCEDURE_RESTORE, arguments, "the copy is not ready; nothing was switched");
-    return rv == PROCEDURE_UNAVAILABLE
-               ? cli_error(cli, "run this as root on a member, once all members have pgquorum 0.3.0 or later")
-               : rv;
+    if (rv == PROCEDURE_UNAVAILABLE)
+        return cli_error(cli, "run this as root on a member, once all members have pgquorum 0.3.0 or later");
+    if (rv == 0)
+        rv = refresh(r);
+    if (rv == 0)
+        say_point(r);
+    return rv;
 }
 
 static int read_arguments(const struct cli *cli, const struct cluster *c, json_t *arguments)
@@ -579,8 +596,6 @@ static int start(struct restore *r)
 
     if (rv == 0)
         rv = prepare(r, arguments, member != NULL ? member : choose_worker(r, in_place), in_place);
-    if (rv == 0)
-        rv = refresh(r);
     if (rv != 0)
         return rv;
     if (cli_flag(r->cli, "switch"))
@@ -625,20 +640,20 @@ static int prepare_for_table(struct restore *r, json_t *arguments, uint64_t data
         json_add_text(arguments, "database", cli_text(r->cli, "dbname"));
         json_add(arguments, "database_oid", json_integer((json_int_t)database_oid));
     }
-    return prepare(r, arguments, r->cli->config->name, in_place) != 0 ? 1 : refresh(r);
+    return prepare(r, arguments, r->cli->config->name, in_place);
 }
 
 /* Whether the restore in progress has this target and backup, as after an interrupted command. The backup matters
- * because --backup can choose one that a restore would otherwise avoid. `latest` has moved on since. */
+ * because --backup can choose one that a restore would otherwise avoid. `latest` has moved on since, and a name
+ * may have been given to a later point. */
 static bool has_arguments(const struct restore *r, const json_t *arguments)
 {
     struct restore_arguments wanted = restore_arguments_of(arguments);
     struct restore_arguments present = given(r);
 
-    if (same_text(cli_text(r->cli, "to"), "latest"))
+    if (same_text(cli_text(r->cli, "to"), "latest") || wanted.name[0] != '\0')
         return false;
-    return wanted.time_us == present.time_us && wanted.lsn == present.lsn && same_text(wanted.name, present.name) &&
-           same_text(wanted.backup, present.backup);
+    return wanted.time_us == present.time_us && wanted.lsn == present.lsn && same_text(wanted.backup, present.backup);
 }
 
 /* Hours may have passed, so the primary and the free space are looked up again. */
@@ -672,8 +687,9 @@ static int restore_table(struct restore *r)
     if (rv != 0)
         return rv;
     if (!makes_copy && has_target(cli) && !has_arguments(r, arguments)) {
-        return cli_error(cli, "a restore with another target or backup has not ended; see `pgquorum restore status`. "
-                              "To use its copy, leave out the target and --backup");
+        say_point(r);
+        return cli_error(cli, "a restore that may have another target or backup has not ended; see `pgquorum restore "
+                              "status`. To use its copy, leave out the target and --backup");
     }
     if (table_check(cli, &r->cluster, &tables, &database_oid) != 0 ||
         (makes_copy && prepare_for_table(r, arguments, database_oid) != 0))

@@ -47,6 +47,9 @@ struct copy_target { /* without one of the first three: the end of the archive *
     uint32_t timeline;  /* the cluster's; 0: the archive must leave no doubt about it */
     uint64_t system_id; /* 0 any */
     bool complete;      /* the archive has all commits up to now */
+    /* For a name: */
+    bool ends_early;      /* the cluster is known to have written WAL behind the end of the archive */
+    uint64_t primary_lsn; /* the archive must have the WAL up to here, and later segments do not count; 0 its end */
     /* Unless NULL, the plan fills this in, and leaves the test for room to copy_parts_choose() (copy_parts.h). */
     struct copy_parts *parts;
 };

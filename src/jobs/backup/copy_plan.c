@@ -34,6 +34,7 @@
 #include <assert.h>
 #include <inttypes.h>
 #include <libgen.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -53,6 +54,7 @@ struct search {
     const char *passed_broken;    /* likewise, for missing files, ... */
     const char *fault;            /* ... and which */
     uint64_t bound_lsn;           /* a walk that looks for one record ends here */
+    uint64_t point_us;            /* the time of the restore point, if the target is a name */
     /* What a walk has found: */
     struct wal_record last; /* to replay */
     uint64_t commit_us, tablespace_lsn;
@@ -256,24 +258,52 @@ static bool choose_timeline(struct search *s)
     return copy_fail(a->copy, "the archive has no history of timeline %" PRIu32 "; see `pgquorum doctor`", timeline);
 }
 
+/* `missing` is a segment that the archive lacks, or "" if it lacks its end. `last` is the newest point that it has. */
+static bool fail_point_in_doubt(struct search *s, const char *missing)
+{
+    char lack[REASON_LEN] = "the cluster's newest WAL is not archived (see `pgquorum doctor`)";
+    char time[COPY_TIME_LEN], lsn[LSN_LEN];
+
+    if (missing[0] != '\0')
+        snprintf(lack, sizeof(lack), "the WAL segment %s is missing from the archive", missing);
+    if (s->last.lsn == 0)
+        return copy_fail(s->archive.copy, "the archive has no restore point '%s', but %s", s->target.name, lack);
+    lsn_text(s->last.lsn, lsn);
+    return copy_fail(s->archive.copy,
+                     "%s, and may hold a later restore point '%s'. The last one in the archive is of %s. If you mean "
+                     "that one, use --to %s",
+                     lack, s->target.name, copy_time_text(record_us(&s->last), time), lsn);
+}
+
+/* Names can be used again, so a point counts only if all WAL behind it was read. Otherwise the restore could discard
+ * the commits between this point and the one that the operator means (S45). */
 static bool find_restore_point(struct search *s)
 {
-    char name[WAL_NAME_LEN];
-    uint64_t oldest = 0;
+    uint64_t size = s->archive.segment_size, oldest = 0;
+    uint64_t newest = s->target.primary_lsn != 0 ? s->target.primary_lsn / size : newest_segment(s);
+    char name[WAL_NAME_LEN], missing[WAL_NAME_LEN] = "";
     uint32_t timeline;
 
     (void)segment_parse(member_text(s->archive.info, "wal_min"), s->archive.segment_size, &timeline, &oldest);
-    for (uint64_t end = newest_segment(s) + 1; end > oldest && s->last.lsn == 0; end--) {
-        if (!archived(s, end - 1, name))
+    for (uint64_t end = newest + 1; end > oldest && s->last.lsn == 0; end--) {
+        if (!archived(s, end - 1, name)) {
+            memcpy(missing, name, sizeof(missing));
             continue;
-        s->bound_lsn = end * s->archive.segment_size;
+        }
+        s->bound_lsn = end * size;
         (void)walk(s, end - 1, to_restore_point);
-        if (s->damaged) /* a later point of that name may lie behind the damage */
+        if (s->damaged)
             return archived_fail_damaged(&s->archive, name);
     }
+    if (s->archive.failed)
+        return false;
+    if (missing[0] != '\0' || s->target.ends_early)
+        return fail_point_in_doubt(s, missing);
+    if (s->last.lsn == 0)
+        return copy_fail(s->archive.copy, "the archive has no restore point '%s'", s->target.name);
     s->target.lsn = s->last.lsn;
-    return !s->archive.failed &&
-           (s->last.lsn != 0 || copy_fail(s->archive.copy, "the archive has no restore point '%s'", s->target.name));
+    s->point_us = record_us(&s->last);
+    return true;
 }
 
 /* Finds the last record to replay on top of this backup. It is an error if the WAL ends before the target. */
@@ -504,6 +534,8 @@ json_t *copy_plan(struct copy *c, const struct copy_target *target)
                                   .lsn = s.last.lsn,
                                   .end_lsn = s.last.end,
                                   .commit_us = s.commit_us != 0 ? s.commit_us : row.stop * SECOND_US,
+                                  .point_lsn = target->name != NULL ? s.target.lsn : 0,
+                                  .point_us = s.point_us,
                                   .head = s.target.timeline,
                                   .top_timeline = s.archive.top_timeline,
                                   .bytes = row.size,

@@ -13,12 +13,15 @@
 
 #include "jobs/backup/copy.h"
 #include "jobs/common/pgbackrest.h"
+#include "jobs/common/query.h"
+#include "os/blocking_sql.h"
 #include "os/clock.h"
 #include "os/fs.h"
 #include "pgdata/files/neighbours.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/pgdata/pgparse.h"
 
 #include <assert.h>
 #include <fcntl.h>
@@ -258,9 +261,21 @@ json_t *job_prove(struct backup_job *job)
     return proof_result_json(result);
 }
 
+/* Returns 0 if the server does not tell. The flush position would not do, since a restore point is not flushed. */
+static uint64_t insert_position(struct backup_job *job)
+{
+    conn_auto *conn = job_connect(job);
+    result_auto *res = QUERY(job, conn, "SELECT pg_catalog.pg_current_wal_insert_lsn()");
+    uint64_t lsn;
+
+    return PQntuples(res) == 1 && lsn_parse(PQgetvalue(res, 0, 0), &lsn) ? lsn : 0;
+}
+
 /* This job runs on the primary, and returns once the archive has all commits up to now. */
 json_t *job_flush(struct backup_job *job)
 {
+    struct flush_result result = {.lsn = insert_position(job)};
+
     job_progress("switching WAL, and waiting for the archive");
-    return pgbackrest_run(&job->repository, (const char *[]){"check", NULL}, NULL) ? json_object() : NULL;
+    return pgbackrest_run(&job->repository, (const char *[]){"check", NULL}, NULL) ? flush_result_json(result) : NULL;
 }

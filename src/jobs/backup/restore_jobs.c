@@ -101,7 +101,9 @@ json_t *job_restore_plan(struct backup_job *job)
                                  .backup = given.backup[0] != '\0' ? given.backup : NULL,
                                  .timeline = (uint32_t)a.timeline,
                                  .system_id = a.system_id,
-                                 .complete = a.complete};
+                                 .complete = a.complete,
+                                 .ends_early = a.ends_early,
+                                 .primary_lsn = a.primary_lsn};
     uint32_t top = UINT32_MAX;
     struct copy c;
     json_t *plan;
@@ -123,6 +125,7 @@ json_t *job_restore_plan(struct backup_job *job)
             return job_fail(job, "nothing was archived since the last restore or undo, so give the target as a time");
         target.timeline = (uint32_t)a.instead;
         target.complete = false;
+        target.ends_early = true;
     }
     plan = given.database_oid != 0 ? plan_for_database(&c, target, &given) : copy_plan(&c, &target);
     if (plan == NULL && a.tentative && !c.lacks_room && job->repository.code != -1)

@@ -550,6 +550,33 @@ def test_a_flipped_bit_hides_no_later_restore_point_of_the_same_name(site):
     assert f"cannot read {segment}" in Copy(site, "copy").step("plan", name="deploy").get("error", "")
 
 
+def test_a_restore_point_counts_only_with_all_wal_behind_it(site):
+    def position():
+        return int(primary.sql("SELECT pg_current_wal_insert_lsn() - '0/0'")[0])
+
+    primary, copy = site.begin(), Copy(site, "copy")
+    primary.insert(1)
+    primary.sql("SELECT pg_create_restore_point('deploy')")
+    before = position()
+    primary.archive()
+    primary.insert(2)
+    primary.sql("SELECT pg_create_restore_point('deploy')", "SELECT pg_create_restore_point('once')")
+    after, lost = position(), primary.archive()
+    site.archived(lost).unlink()
+    assert f"{lost} is missing" in copy.step("plan", name="deploy", primary_lsn=after).get("error", "")
+
+    primary.insert(3)
+    primary.archive()
+    assert re.search(f"{lost} is missing.* use --to ", copy.step("plan", name="deploy").get("error", ""))
+    assert re.search(f"no restore point 'once', but .*{lost} is missing", copy.step("plan", name="once")["error"])
+    assert copy.pause_at(name="deploy", primary_lsn=before).rows() == [1]  # a busy archive has gaps at its end
+
+    primary.pgbackrest("backup")
+    primary.sql("SELECT pg_create_restore_point('deploy')")
+    primary.archive()
+    assert copy.pause_at(name="deploy").rows() == [1, 2, 3]
+
+
 def test_a_damaged_header_of_the_newest_segment_allows_an_earlier_target(site):
     primary = site.begin()
     target = primary.insert(1)

@@ -127,7 +127,8 @@ JSON_STRUCT(reboot_data, REBOOT_DATA)
 JSON_STRUCT(restore_arguments, RESTORE_ARGUMENTS)
 #define RESTORE_DATA(X) \
     X(BOOL, tentative) /* the plan is tried before the primary archives */ \
-    X(FLAG, ends_early) /* the target is `latest`, but the primary could not archive */ \
+    X(FLAG, ends_early) /* the target is `latest` or a name, but the primary could not archive */ \
+    X(U64, primary_lsn) /* its position when it was asked to */ \
     X(BOOL, complete) X(JSON, plan) /* see jobs/backup/copy.h */ \
     X(TEXT, socket) X(TEXT, user) X(LINE, caveat) /* once the copy is ready */ \
     X(U64, taken) /* the highest timeline that was seen in the archive */ \
@@ -140,7 +141,7 @@ JSON_STRUCT(restore_data, RESTORE_DATA)
     X(U64, beside) /* the procedure's ID if the data lies beside the data directory */ \
     X(JSON, plan) X(U64, timeline) X(U64, replaces) \
     X(JSON, target) /* the procedure's arguments */ \
-    X(ID, system_id) X(FLAG, complete) X(FLAG, tentative) \
+    X(ID, system_id) X(FLAG, complete) X(FLAG, tentative) X(FLAG, ends_early) X(U64, primary_lsn) \
     X(FLAG, at_floor) /* `timeline` is that of the last restore, whose primary may have archived nothing, ... */ \
     X(U64, instead) /* ... and then this one counts */ \
     X(FLAG, counts) /* no earlier restore has barred the member */ \

@@ -1,0 +1,72 @@
+"""`--to-point` means the newest point of that name, also if the archive has only an older one."""
+
+import re
+from contextlib import contextmanager
+
+from lab.features.backups import archive, backed_up_cluster, rows
+from lab.features.restore import assert_everywhere, beside, insert, refused, restore
+from lab.story import step
+
+POINT = "--to-point=before_deploy"
+
+
+def deploy(node):
+    """Returns the times before and after its point, and the point's segment."""
+    return node.sql("select clock_timestamp(), pg_walfile_name(pg_create_restore_point('before_deploy')), "
+                    "clock_timestamp()")[0]
+
+
+def named_lsn(node, said, point):
+    """Checks that the text names the time of that point."""
+    time, lsn = re.search(r"of (20\S+ [^ ,]+\d)[.,] .*--to (\w+/\w+)", said).groups()
+    assert point[0] <= node.value("select %s::timestamptz", time) <= point[2]
+    return lsn
+
+
+@contextmanager
+def archive_taking_no_files(cluster):
+    modes = {path: path.stat().st_mode for path in cluster.repository.glob("archive/*/*/0*/")}
+    for path in modes:
+        path.chmod(0o550)
+    yield
+    for path, mode in modes.items():
+        path.chmod(mode)
+
+
+def test_an_older_point_is_not_taken_for_the_newest(make_cluster):
+    cluster = backed_up_cluster(make_cluster, size=1)
+    (node,) = cluster.nodes
+    insert(cluster, 1)
+    older = deploy(node)
+    insert(cluster, 2)
+    archive(cluster)
+
+    with step("archiving fails"), archive_taking_no_files(cluster):
+        newer = deploy(node)
+        insert(cluster, 3)
+        said = refused(cluster, POINT, "--switch", "--force")
+        assert "newest WAL is not archived" in said and rows(node) == [1, 2, 3] and not beside(node)
+        restore(cluster, "--to", named_lsn(node, said, older), "--force")
+        assert restore(cluster, "psql", "--", "-Atc", "select sum(n) from t").stdout == "1\n"
+        restore(cluster, "cancel")
+
+    with step("the segment of the newest point is missing"):
+        archive(cluster)
+        (path,) = cluster.repository.glob(f"archive/*/*/*/{newer[1]}-*")
+        aside = path.rename(cluster.repository / "aside")
+        for words in (["--switch"], ["table", "t", "--dbname=postgres"]):
+            said = refused(cluster, *words, POINT, "--force")
+            assert f"{newer[1]} is missing" in said and named_lsn(node, said, older)
+        aside.rename(path)
+
+    with step("a copy of an earlier point gives no table for that name"):
+        assert named_lsn(node, restore(cluster, POINT, "--force").stdout, newer)
+        deploy(node)
+        insert(cluster, 4)
+        said = refused(cluster, "table", "t", "--dbname=postgres", POINT, "--force")
+        assert "another target" in said and named_lsn(node, said, newer)
+        restore(cluster, "cancel")
+
+    with step("a sound archive"):
+        restore(cluster, POINT, "--switch", "--force")
+        assert_everywhere(cluster, [1, 2, 3])

@@ -46,7 +46,7 @@ MANUAL = "docs/ *.md"
 VERSIONS = "pg12 pg13 pg14 pg15 pg16 pg17 pg18 pg19"
 UPGRADE = "pg15 pg17 pg18"  # the scenario goes to 18 from the version of Debian 12 or 13
 NODES = ("models released 0.7.0 0.6.0 0.5.0 0.4.0 0.3.0 0.2.0 oldest minio node-postgres drivers haproxy13 "
-         f"pgbackrest13 --browser --drivers --extensions --wal-e wal-e schemas {VERSIONS}")
+         f"pgbackrest13 pgbouncer13 --browser --drivers --extensions --wal-e wal-e schemas {VERSIONS}")
 HOSTS = "program --hosts minio"
 
 # Each folder of tests/cluster is a layer of --full, except that the tests of endurance/ wait for a release.

@@ -52,6 +52,7 @@ TOOLS = {
     "schemas": Tool("", "PGQUORUM_TEST_SCHEMAS", "{cache}/schemas"),
     "wal-e": Tool("", "PGQUORUM_TEST_WAL_E", "{cache}/wal-e/bin/wal-e"),
     "haproxy13": Tool("", "PGQUORUM_TEST_HAPROXY13", "{cache}/haproxy13/haproxy", UNPACKER),
+    "pgbouncer13": Tool("", "PGQUORUM_TEST_PGBOUNCER13", "{cache}/pgbouncer13/pgbouncer", UNPACKER),
     "pgbackrest13": Tool("", "PGQUORUM_TEST_PGBACKREST13", "{cache}/pgbackrest13/pgbackrest", UNPACKER),
     "kubernetes": Tool(
         "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 kubernetes-helm coredns etcd",

@@ -102,7 +102,7 @@ int completion_verb(struct cli *cli)
         "        -f | --format)\n"
         "            if [[ $verb$previous == query-f ]]; then compopt -o default; COMPREPLY=(); return; fi\n"
         "            words='pretty tsv json yaml'\n"
-        "            if [[ $verb == dsn ]]; then words='host plain uri framework jdbc go asyncpg node postgres.js haproxy'; fi ;;\n"
+        "            if [[ $verb == dsn ]]; then words='host plain uri framework jdbc go pgx asyncpg node postgres.js haproxy'; fi ;;\n"
         "        -r | --role) words='leader primary standby-leader replica standby any' ;;\n"
         "        --candidate | --leader | --primary | -m | --member) words=$(_pgquorum_members) ;;\n"
         "    esac\n"

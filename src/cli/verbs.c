@@ -128,8 +128,8 @@ static const struct cli_option dsn_options[] = {
     ROLE_OPTION,
     {'m', "member", "NAME", "Name of a member"},
     {'f', "format", "FORMAT",
-     "host (one member), plain (one address), uri (libpq), framework (Django, SQLAlchemy), jdbc, go, asyncpg, "
-     "node (node-postgres), postgres.js or haproxy"},
+     "host (one member), plain (one address), uri (libpq), framework (Django, SQLAlchemy), jdbc, go (lib/pq), pgx, "
+     "asyncpg, node (node-postgres), postgres.js or haproxy"},
     {0, "via", "ROUTE", "members, vip or pgbouncer; default the virtual IP, but members for uri and jdbc"},
     {0, "dbname", "NAME", "Database in the string, default postgres"},
     {0, "username", "NAME", "User in the string"},

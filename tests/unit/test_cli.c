@@ -757,6 +757,12 @@ static void connection_routes(void **state)
     assert_run(f, 0, "", "dsn -f plain --dbname=a?b", "postgresql://[fd00::9]:5432/a%3Fb?sslmode=require\n", "");
     assert_run(f, 0, "", "dsn -f asyncpg", "postgresql://[fd00::9]:5432/postgres?sslmode=require\n", "");
     assert_run(f, 0, "", "dsn -f go", "postgresql://[fd00::9]:5432/postgres?connect_timeout=2&sslmode=require\n", "");
+    assert_run(f, 0, "", "dsn -f pgx", "postgresql://[fd00::9]:5432/postgres?connect_timeout=2&sslmode=require\n", "");
+    assert_run(f, 0, "", "dsn -f go --via pgbouncer",
+               "postgresql://10.0.0.12:6432/postgres?connect_timeout=2&binary_parameters=yes&sslmode=require\n", "");
+    assert_run(f, 0, "", "dsn -f pgx --via pgbouncer",
+               "postgresql://10.0.0.12:6432/postgres?connect_timeout=2&default_query_exec_mode=exec&sslmode=require\n",
+               "");
     assert_run(f, 0, "", "dsn -f postgres.js --via pgbouncer",
                "postgresql://10.0.0.12:6432/postgres?connect_timeout=2&keep_alive=1&prepare=false&sslmode=require\n", "");
 }

@@ -255,7 +255,10 @@ static void write_libpq(struct buf *out, const struct cluster *c, const struct c
 }
 
 /* Both drivers send an option that they do not know to the server, which refuses it. lib/pq reads several hosts only
- * from options, and requires TLS by default. It knows "prefer" from 1.12. */
+ * from options, and requires TLS by default. It knows "prefer" from 1.12.
+ *
+ * By default lib/pq prepares a statement in one transaction, and executes it in the next. Any PgBouncer may give that
+ * one another server connection, where it executes another session's statement. pgx prepares by name. */
 static void write_go(struct buf *out, const struct cluster *c, const struct connection *how, const json_t *servers,
                      const char *dbname, bool tls)
 {
@@ -267,6 +270,8 @@ static void write_go(struct buf *out, const struct cluster *c, const struct conn
         write_servers_as_options(out, servers);
         write_wanted_role(out, c, how, servers);
     }
+    if (how->route == VIA_PGBOUNCER)
+        buf_printf(out, "&%s", how->driver == FOR_PGX ? "default_query_exec_mode=exec" : "binary_parameters=yes");
     if (!tls)
         buf_printf(out, "&sslmode=prefer");
 }
@@ -348,6 +353,7 @@ bool connection_write(const struct cli *cli, const struct cluster *c, const stru
         write_node(out, how, json_array_get(servers, 0), dbname, tls);
         return true;
     case FOR_GO:
+    case FOR_PGX:
         write_go(out, c, how, servers, dbname, tls);
         break;
     case FOR_ASYNCPG:

@@ -13,7 +13,8 @@ enum connection_driver { FOR_LIBPQ,
                          FOR_FRAMEWORK, /* libpq, behind a parser of URLs that knows only one host */
                          FOR_JDBC,
                          FOR_NODE,
-                         FOR_GO, /* pgx and lib/pq */
+                         FOR_GO, /* lib/pq; also pgx, except through PgBouncer */
+                         FOR_PGX,
                          FOR_ASYNCPG,
                          FOR_POSTGRES_JS,
                          FOR_ANY /* one address, and no option but TLS */ };

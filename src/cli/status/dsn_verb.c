@@ -14,6 +14,7 @@ static const char *const formats[] = {[FOR_LIBPQ] = "uri",
                                       [FOR_JDBC] = "jdbc",
                                       [FOR_NODE] = "node",
                                       [FOR_GO] = "go",
+                                      [FOR_PGX] = "pgx",
                                       [FOR_ASYNCPG] = "asyncpg",
                                       [FOR_POSTGRES_JS] = "postgres.js",
                                       [FOR_ANY] = "plain",
@@ -38,7 +39,8 @@ static int read_options(const struct cli *cli, const char *format, struct connec
 
     if (driver < 0)
         return cli_usage_error(cli, "Invalid value for '--format' / '-f': '%s' is not one of 'host', 'uri', "
-                                    "'framework', 'jdbc', 'node', 'go', 'asyncpg', 'postgres.js', 'plain', 'haproxy'.",
+                                    "'framework', 'jdbc', 'node', 'go', 'pgx', 'asyncpg', 'postgres.js', 'plain', "
+                                    "'haproxy'.",
                                format);
     if (route < 0)
         return cli_usage_error(cli, "--via: expected members, vip or pgbouncer, not '%s'", via);
@@ -99,9 +101,13 @@ static void say_cost(const struct cli *cli, const struct connection *how)
 /* What the application must set itself, because no string can. */
 static void say_settings(const struct cli *cli, const struct connection *how, size_t addresses_nr)
 {
-    bool unprepared = how->driver == FOR_JDBC || how->driver == FOR_POSTGRES_JS || how->driver == FOR_NODE;
+    bool may_prepare = connection_is_for_libpq(how) || how->driver == FOR_ASYNCPG || how->driver == FOR_ANY;
 
-    if (how->route == VIA_PGBOUNCER && !unprepared)
+    if (how->route == VIA_PGBOUNCER && how->driver == FOR_GO)
+        say_note(cli, "This is for lib/pq, and pgx refuses it. For pgx, use -f pgx.");
+    if (how->route == VIA_PGBOUNCER && how->driver == FOR_ANY)
+        say_note(cli, "Do not give this to Go's lib/pq, which would get other sessions' answers. Use -f go.");
+    if (how->route == VIA_PGBOUNCER && may_prepare)
         say_note(cli, "Before PgBouncer 1.21, turn off the driver's prepared statements; see "
                       "docs/reference/drivers.md#lists-of-hosts-and-pgbouncer");
     if (how->driver == FOR_JDBC && (how->route != VIA_VIP || addresses_nr > 1))

@@ -64,8 +64,7 @@ class VerifyingClient(Client):
 
 def pooled(driver):
     _, advice = table("| Driver | With a list of hosts |").get(driver, ("", ""))
-    added = "".join(f"&{option}" for option in re.findall("Add `(.*)`", advice))
-    return VerifyingClient(driver, "--via=pgbouncer", override=added, arguments=re.findall("Pass `(.*)`", advice))
+    return VerifyingClient(driver, "--via=pgbouncer", arguments=re.findall("Pass `(.*)`", advice))
 
 
 def first_errors(cluster, clients):
@@ -108,6 +107,7 @@ def test_every_driver_follows_the_primary():
             assert hikari_option in notes(cluster, "-f", "jdbc")
             assert "HikariCP" not in notes(cluster, "-f", "jdbc", "--via=vip")
             assert "prepared statements" in notes(cluster, "-f", "uri", "--via=pgbouncer")
+            assert "-f pgx" in notes(cluster, "-f", "go", "--via=pgbouncer")
 
         with step("each refuses a server of another authority"):
             shutil.copy(Authority(cluster, "other").issue("other")["cafile"], ca)

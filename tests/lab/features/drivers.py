@@ -5,6 +5,7 @@ Each client in writers/ runs one connection per mode, and prints "MODE EPOCH" at
 pauses as long after an error: all share this machine with the cluster, and faster logins would delay its failover.
 pgJDBC also has `stream`, which reads the logical slot `cdc` and prints at its first change from each primary.
 Some have `impatient`, which cancels an insert after a second, repeats it until it succeeds, and prints its number.
+A mode such as `+1000` asks for the sums of that and 0, 1, 2 and so on, and prints "MODE NUMBER ANSWER" for each.
 """
 
 import contextlib
@@ -42,7 +43,7 @@ WRITER_OF = {
     "psycopg 3": ("uri", [*PYPI, WRITERS / "writer.py", "psycopg"]),
     "jdbc": ("jdbc", [*JAVA, "-cp", f"{JDBC}:.", "Writer"]),
     "HikariCP": ("jdbc", [*JAVA, "-cp", f"{HIKARI}:.", "HikariWriter"]),
-    "pgx": ("go", [f"{DRIVERS}/go-writer", "pgx"]),
+    "pgx": ("pgx", [f"{DRIVERS}/go-writer", "pgx"]),
     "lib/pq": ("go", [f"{DRIVERS}/go-writer", "lib/pq"]),
     "asyncpg": ("asyncpg", [*PYPI, WRITERS / "writer_asyncpg.py"]),
     "Debian's asyncpg": ("asyncpg", [sys.executable, WRITERS / "writer_asyncpg.py"]),
@@ -54,7 +55,7 @@ WRITER_OF = {
 }
 JAVA_SOURCES = {"jdbc": (JDBC, WRITERS / "Writer.java"), "HikariCP": (HIKARI, WRITERS / "hikari/HikariWriter.java")}
 STATEMENTS = {"INSERT": "insert into writes default values returning current_setting('pgquorum.epoch')::int as epoch",
-              "WAIT": "select pg_sleep(3600)"}
+              "WAIT": "select pg_sleep(3600)", "SUM": "select (select $1::int from pg_sleep(0.001)) "}
 SHORT_KEEPALIVES = ("net.ipv4.tcp_keepalive_time=1", "net.ipv4.tcp_keepalive_intvl=1")
 
 
@@ -63,9 +64,9 @@ class PooledHost(Host):
 
     pooler = None
 
-    def start_pooler(self):
+    def start_pooler(self, program=PROGRAM):
         with open(Path(self.directory, "pgbouncer.log"), "ab") as log:
-            self.pooler = subprocess.Popen([*self.launcher, PROGRAM, Path(self.directory, "pgbouncer.ini")],
+            self.pooler = subprocess.Popen([*self.launcher, program, Path(self.directory, "pgbouncer.ini")],
                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment(),
                                            **({} if self.launcher else popen_user()))
         wait_for(self.pooler_is_well, f"the PgBouncer of {self}")

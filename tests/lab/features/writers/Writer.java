@@ -1,5 +1,6 @@
 import java.sql.Connection;
 import java.sql.DriverManager;
+import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
@@ -69,6 +70,20 @@ public class Writer {
         }
     }
 
+    static void add(String url, String addend) {
+        try (Connection connection = DriverManager.getConnection(url, null, System.getenv("PGPASSWORD"))) {
+            PreparedStatement statement = connection.prepareStatement(System.getenv("SUM").replace("$1", "?") + addend);
+            for (int number = 0;; number++) {
+                statement.setInt(1, number);
+                ResultSet row = statement.executeQuery();
+                row.next();
+                System.out.println(addend + " " + number + " " + row.getInt(1));
+            }
+        } catch (SQLException error) {
+            System.out.println(addend + " 0 " + error);
+        }
+    }
+
     public static void main(String[] arguments) throws Exception {
         for (String mode : System.getenv("MODES").split(" ")) {
             new Thread(() -> {
@@ -77,6 +92,8 @@ public class Writer {
                         stream(arguments[0]);
                     else if (mode.equals("impatient"))
                         writeImpatiently(arguments[0]);
+                    else if (mode.startsWith("+"))
+                        add(arguments[0], mode);
                     else
                         write(arguments[0], mode);
                 } catch (InterruptedException error) {

@@ -20,4 +20,12 @@ async function write(mode) {
   }
 }
 
-process.env.MODES.split(" ").forEach(write);
+async function add(addend) {
+  const pool = new Pool({ ...JSON.parse(process.argv[2]), password: process.env.PGPASSWORD });
+  for (let number = 0; ; number++) {
+    const answer = pool.query({ text: process.env.SUM + addend, values: [number], rowMode: "array" });
+    console.log(`${addend} ${number} ${await answer.then(({ rows }) => rows[0][0], String)}`);
+  }
+}
+
+process.env.MODES.split(" ").forEach((mode) => (mode.startsWith("+") ? add(mode) : write(mode)));

@@ -3,6 +3,7 @@
 import ast
 import contextlib
 import importlib
+import itertools
 import os
 import sys
 import threading
@@ -57,7 +58,21 @@ def write_impatiently(mode: str) -> None:
             time.sleep(0.1)
 
 
+def add(addend):
+    connection = driver.connect(sys.argv[2], **options)
+    connection.autocommit = True
+    for number in itertools.count():
+        try:
+            cursor = connection.cursor()
+            cursor.execute(os.environ["SUM"].replace("$1", "%s") + addend, (number,))
+            (answer,) = cursor.fetchone()
+        except driver.Error as error:
+            answer = repr(error)
+        os.write(1, f"{addend} {number} {answer}\n".encode())
+
+
 for name in os.environ["MODES"].split():
-    threading.Thread(target=write_impatiently if name == "impatient" else write, args=(name,)).start()
+    session = add if name.startswith("+") else write_impatiently if name == "impatient" else write
+    threading.Thread(target=session, args=(name,)).start()
 sys.stdin.readline()
 wake.set()

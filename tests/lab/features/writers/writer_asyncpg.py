@@ -1,15 +1,17 @@
 """The asyncpg client of drivers.py: writer_asyncpg.py URL [OPTION=NUMBER]..."""
 
 import asyncio
+import itertools
 import os
 import sys
 
 import asyncpg
 
+options = {name: int(value) for name, value in (word.split("=") for word in sys.argv[2:])}
+
 
 async def write(mode, wake):
     last = None
-    options = {name: int(value) for name, value in (word.split("=") for word in sys.argv[2:])}
     async with asyncpg.create_pool(sys.argv[1], min_size=0, **options) as pool:
         while True:
             try:
@@ -39,10 +41,25 @@ async def write_impatiently() -> None:
             await asyncio.sleep(0.1)
 
 
+async def add(addend):
+    async with asyncpg.create_pool(sys.argv[1], min_size=0, **options) as pool:
+        for number in itertools.count():
+            try:
+                answer = await pool.fetchval(os.environ["SUM"] + addend, number)
+            except (asyncpg.PostgresError, asyncpg.InterfaceError) as error:
+                answer = repr(error)
+            print(addend, number, answer, flush=True)
+
+
+def session(mode, wake):
+    if mode.startswith("+"):
+        return add(mode)
+    return write_impatiently() if mode == "impatient" else write(mode, wake)
+
+
 async def main():
     wake = asyncio.create_task(asyncio.to_thread(sys.stdin.readline))
-    modes = os.environ["MODES"].split()
-    await asyncio.gather(*(write_impatiently() if mode == "impatient" else write(mode, wake) for mode in modes))
+    await asyncio.gather(*(session(mode, wake) for mode in os.environ["MODES"].split()))
 
 
 asyncio.run(main())

@@ -33,4 +33,17 @@ async function writeUntilSuccess() {
   }
 }
 
-process.env.MODES.split(" ").forEach((mode) => (mode === "impatient" ? writeUntilSuccess() : write(mode)));
+async function add(addend) {
+  const { default: postgres } = await import(process.argv[2]);
+  const sql = postgres(process.argv[3]);
+  for (let number = 0; ; number++) {
+    const answer = sql.unsafe(process.env.SUM + addend, [number], { prepare: true }).values();
+    console.log(`${addend} ${number} ${await answer.then((rows) => rows[0][0], String)}`);
+  }
+}
+
+for (const mode of process.env.MODES.split(" ")) {
+  if (mode.startsWith("+")) add(mode);
+  else if (mode === "impatient") writeUntilSuccess();
+  else write(mode);
+}

@@ -17,13 +17,13 @@ import (
 
 type row interface{ Scan(...any) error }
 
-func open(driver, url string) (func(context.Context, string) row, error) {
+func open(driver, url string) (func(context.Context, string, ...any) row, error) {
 	if driver == "pgx" {
 		pool, err := pgxpool.New(context.Background(), url)
-		return func(ctx context.Context, query string) row { return pool.QueryRow(ctx, query) }, err
+		return func(ctx context.Context, query string, args ...any) row { return pool.QueryRow(ctx, query, args...) }, err
 	}
 	db, err := sql.Open("postgres", url)
-	return func(ctx context.Context, query string) row { return db.QueryRowContext(ctx, query) }, err
+	return func(ctx context.Context, query string, args ...any) row { return db.QueryRowContext(ctx, query, args...) }, err
 }
 
 func write(mode string, wake chan struct{}) {
@@ -69,11 +69,27 @@ func writeImpatiently() {
 	}
 }
 
+func add(addend string) {
+	ask, err := open(os.Args[1], os.Args[2])
+	if err != nil {
+		log.Fatal(err)
+	}
+	for number := 0; ; number++ {
+		var sum string
+		if err := ask(context.Background(), os.Getenv("SUM")+addend, number).Scan(&sum); err != nil {
+			sum = fmt.Sprintf("%q", err)
+		}
+		fmt.Println(addend, number, sum)
+	}
+}
+
 func main() {
 	wake := make(chan struct{})
 	for _, mode := range strings.Fields(os.Getenv("MODES")) {
 		if mode == "impatient" {
 			go writeImpatiently()
+		} else if strings.HasPrefix(mode, "+") {
+			go add(mode)
 		} else {
 			go write(mode, wake)
 		}

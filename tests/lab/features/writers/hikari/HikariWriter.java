@@ -1,6 +1,7 @@
 import com.zaxxer.hikari.HikariConfig;
 import com.zaxxer.hikari.HikariDataSource;
 import java.sql.Connection;
+import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.util.Properties;
@@ -35,6 +36,21 @@ public class HikariWriter {
         }
     }
 
+    static void add(HikariDataSource pool, String addend) {
+        String sum = System.getenv("SUM").replace("$1", "?") + addend;
+        for (int number = 0;; number++) {
+            try (Connection connection = pool.getConnection();
+                 PreparedStatement statement = connection.prepareStatement(sum)) {
+                statement.setInt(1, number);
+                ResultSet row = statement.executeQuery();
+                row.next();
+                System.out.println(addend + " " + number + " " + row.getInt(1));
+            } catch (SQLException error) {
+                System.out.println(addend + " " + number + " " + error);
+            }
+        }
+    }
+
     /** Returns a full pool, as that of an application that has run for a while. */
     static HikariDataSource open(HikariConfig config) throws InterruptedException {
         for (;; Thread.sleep(100)) {
@@ -60,7 +76,10 @@ public class HikariWriter {
         for (String mode : System.getenv("MODES").split(" ")) {
             new Thread(() -> {
                 try {
-                    write(pool, mode);
+                    if (mode.startsWith("+"))
+                        add(pool, mode);
+                    else
+                        write(pool, mode);
                 } catch (InterruptedException error) {
                     throw new IllegalStateException(error);
                 }

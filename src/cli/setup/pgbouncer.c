@@ -138,27 +138,46 @@ void pgbouncer_describe(const struct setup *s, json_t *section)
                                               s->pgbouncer_port));
 }
 
-/* The sample, with the agent's settings in place of the paragraph about logins. */
-static void render_ini(const struct config_pgbouncer *config, struct buf *out)
+/* Whether the installed PgBouncer can keep each client's prepared statements apart, as it can from 1.21. */
+static bool tracks_statements(const struct setup *s)
 {
+    buf_auto version = {0};
+
+    return setup_run(s, &(struct setup_command){.argv = (const char *[]){"pgbouncer", "--version", NULL}}, &version) &&
+           starts_with(buf_cstr(&version), "PgBouncer ") && strverscmp(buf_cstr(&version), "PgBouncer 1.21") >= 0;
+}
+
+static const char *paragraph_end(const char *at, const char *end)
+{
+    return (const char *)memmem(at, (size_t)(end - at), "\n\n", 2) + 1;
+}
+
+/* The sample, with the agent's settings in place of the paragraph about logins, and for the installed version. */
+static void render_ini(const struct setup *s, struct buf *out)
+{
+    const struct config_pgbouncer *config = &s->cli->config->pgbouncer;
     const char *at = (const char *)pgbouncer_ini, *end = at + pgbouncer_ini_len, *path = config->include_file;
 
     for (const char *next; at < end; at = next) {
         next = (const char *)memchr(at, '\n', (size_t)(end - at)) + 1;
-        if (starts_with(at, "%include "))
+        if (starts_with(at, "%include ")) {
             buf_printf(out, "%%include %s\n", path);
-        else if (starts_with(at, "listen_port "))
+        } else if (starts_with(at, "listen_port ")) {
             buf_printf(out, "listen_port = %d\n", config->port);
-        else if (starts_with(at, "unix_socket_dir "))
+        } else if (starts_with(at, "unix_socket_dir ")) {
             buf_printf(out, "unix_socket_dir = %s\n", config->host);
-        else if (!starts_with(at, "; Logins"))
+        } else if (starts_with(at, "; Logins")) {
+            buf_printf(out, "; Logins and TLS, kept current by the agent. Settings below this line override them.\n"
+                            "%%include %.*s/" PGBOUNCER_SETTINGS_FILE "\n",
+                       (int)(strrchr(path, '/') - path), path);
+            next = paragraph_end(at, end);
+        } else if (starts_with(at, "; Before 1.21") && tracks_statements(s)) {
+            buf_printf(out, "; With 0, the default before 1.24, a client could execute another one's prepared statement.\n"
+                            "max_prepared_statements = 200\n");
+            next = paragraph_end(at, end);
+        } else {
             buf_append(out, at, (size_t)(next - at));
-        if (!starts_with(at, "; Logins"))
-            continue;
-        buf_printf(out, "; Logins and TLS, kept current by the agent. Settings below this line override them.\n"
-                        "%%include %.*s/" PGBOUNCER_SETTINGS_FILE "\n",
-                   (int)(strrchr(path, '/') - path), path);
-        next = (const char *)memmem(at, (size_t)(end - at), "\n\n", 2) + 1;
+        }
     }
 }
 
@@ -171,7 +190,7 @@ static int write_ini(struct setup *s, const char *path)
     snprintf(original, sizeof(original), "%s" BACKUP_SUFFIX, path);
     if (access(path, F_OK) == 0 && access(original, F_OK) != 0)
         error = file_commit(s, path, original);
-    render_ini(&s->cli->config->pgbouncer, &text);
+    render_ini(s, &text);
     if (error == 0)
         error = file_store(s, path, buf_cstr(&text), 0640);
     if (error != 0)

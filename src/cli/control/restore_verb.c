@@ -529,7 +529,8 @@ static void say_point(const struct restore *r)
     if (plan.point_lsn == 0)
         return;
     lsn_text(plan.point_lsn, lsn);
-    cli_say(r->cli, "The copy is for the restore point of %s, the same as --to %s.", copy_time_text(plan.point_us, time), lsn);
+    cli_say(r->cli, "The copy is for the restore point of %s, the same as --to %s.",
+            copy_time_text(plan.point_us, time), lsn);
 }
 
 static int prepare(struct restore *r, json_t *arguments, const char *name, bool in_place)

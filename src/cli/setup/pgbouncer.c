@@ -172,7 +172,7 @@ static void render_ini(const struct setup *s, struct buf *out)
                        (int)(strrchr(path, '/') - path), path);
             next = paragraph_end(at, end);
         } else if (starts_with(at, "; Before 1.21") && tracks_statements(s)) {
-            buf_printf(out, "; With 0, the default before 1.24, a client could execute another one's prepared statement.\n"
+            buf_printf(out, "; With 0, the default before 1.24, a client could execute another's prepared statement.\n"
                             "max_prepared_statements = 200\n");
             next = paragraph_end(at, end);
         } else {

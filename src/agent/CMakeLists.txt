@@ -104,6 +104,7 @@ target_sources(core PRIVATE
   procedures/reboot.c
   procedures/restore.c
   procedures/upgrade.c
+  procedures/upgrade_indexes.c
   procedures/upgrade_jobs.c
   procedures/upgrade_trial.c
   procedures/rolling_restart.c

@@ -68,7 +68,7 @@ static void agent_start_primary(struct agent *a, struct pg_order *order)
     char why[REASON_LEN] = "";
 
     order->kind = PG_ORDER_START_PRIMARY;
-    order->shut_out = a->view.sync.shuts_out;
+    order->shut_out = a->view.sync.shuts_out || a->view.awaits_indexes;
     trace_event(a->cfg.trace, "pg.start", "\"primary\":true");
     if (a->view.pg->crashed && a->dynconf.crash_election && a->dynconf.crash_handover)
         crash_election_describe(&a->view, why);
@@ -182,6 +182,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         break;
     case HA_START_STANDBY:
         order.kind = PG_ORDER_START_STANDBY;
+        order.shut_out = v->awaits_indexes;
         order.local_wal = plan->local_wal;
         order.archive_end = plan->archive_end;
         trace_event(a->cfg.trace, "pg.start", "\"primary\":false");
@@ -337,6 +338,8 @@ void agent_carry_out(struct agent *a, const struct ha_view *v, const struct ha_p
     /* An adopted standby's settings are written only once its upstream is known, and the promotion waits for them. */
     if ((plan->also & HA_PREPARE) && v->pg->adopted && v->pg->run == PG_RUN_UP && a->executed.upstream[0] == 0)
         a->cfg.postgres.want_upstream(a->cfg.postgres.ctx, &(struct pg_upstream){0});
+    if (v->pg->shut_out && v->pg->standby_signal && pg_role_known(v->pg) && !v->awaits_indexes)
+        a->cfg.postgres.admit_clients(a->cfg.postgres.ctx); /* for a primary, sync/synchronous.c decides */
     if (plan->also & HA_CANCEL)
         a->cfg.postgres.cancel(a->cfg.postgres.ctx);
     if (plan->also & HA_DROP)

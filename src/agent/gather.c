@@ -415,6 +415,23 @@ static void gather_published(const struct agent *a, struct ha_view *v)
     v->local.possible_faults = member_possible_faults(&a->status, agent_facts(a)->control.wal_segment_size);
 }
 
+/* Only a server that is about to start, or that keeps its clients out already, depends on the answer. */
+static bool awaits_indexes(const struct state *s, const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+    uint64_t replayed_lsn = pg->run == PG_RUN_UP ? pg->replayed_lsn : pg->control.checkpoint_lsn;
+
+    if (pg->run != PG_RUN_NONE && !pg->shut_out)
+        return false;
+    if (upgrade_rebuilds_indexes(s))
+        return true;
+    if (!pg->standby_signal)
+        return false;
+    if (pg->shut_out && !v->raft.ready) /* after a restart of the agent, the state may be from before the upgrade */
+        return true;
+    return upgrade_indexes_ahead_of(s, pg_checkpoint_timeline(pg), replayed_lsn);
+}
+
 void agent_gather(const struct agent *a, struct ha_view *v)
 {
     const struct config *c = a->config;
@@ -448,6 +465,7 @@ void agent_gather(const struct agent *a, struct ha_view *v)
     gather_peers(a, v);
     gather_remote(a, v);
     gather_postgres(a, v);
+    v->awaits_indexes = awaits_indexes(dcs_state(d), v);
     v->config.nofailover = c->tags.nofailover; /* which a priority of 0 sets, too */
     v->config.priority = c->tags.failover_priority;
     gather_published(a, v);

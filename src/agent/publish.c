@@ -54,7 +54,8 @@ static enum pg_state status_state(const struct agent *a)
     case PG_RUN_STARTING:
         return PG_STARTING;
     case PG_RUN_UP:
-        return pg->shut_out ? PG_STARTING : PG_RUNNING;
+        /* A standby without readers still confirms commits, and can take over. */
+        return pg->shut_out && !pg->recovery ? PG_STARTING : PG_RUNNING;
     case PG_RUN_STOPPING:
         return PG_STOPPING;
     case PG_RUN_NONE:

@@ -52,6 +52,7 @@ add_library(jobs STATIC
   upgrade/channel.c
   upgrade/check.c
   upgrade/convert.c
+  upgrade/indexes.c
   upgrade/member.c
   upgrade/pg_upgrade.c
   upgrade/pg_upgrade_failure.c

@@ -56,6 +56,8 @@ void sim_upgrade_begin(struct sim_node *n, const json_t *arguments)
         sim_fail(n->sim, "S48: the job %s uses the data directory of %s, which is not lent", job->kind, n->name);
     if (is(job, "upgrade_convert"))
         begin_conversion(n);
+    else if (is(job, "upgrade_reindex"))
+        job->due_ms += n->sim->upgrade.reindex_ms;
     else if (job->stop_lsn != 0)
         job->doomed = !stands_at_stop(n, PG_CONTROL_SHUTDOWN_IN_RECOVERY);
 }
@@ -106,6 +108,12 @@ json_t *sim_upgrade_end(struct sim_node *n, bool *ret_waits)
         return identify(n->sim, *(job->keep ? &d->bundle : &d->built) = job->delivered);
     if (is(job, "upgrade_build"))
         return identify(n->sim, d->built = d->bundle);
+    if (is(job, "upgrade_reindex"))
+        return json_pack("{s:I}", "reindexed_lsn", (json_int_t)d->flush_lsn);
+    if (is(job, "upgrade_check"))
+        return json_pack("{s:b}", "can_shut_out", true);
+    if (n->sim->upgrade.reindex_ms != 0 && (is(job, "upgrade_rehearse") || is(job, "upgrade_checkpoint")))
+        return json_pack("{s:s}", "stale_indexes", "an index");
     return json_object();
 }
 

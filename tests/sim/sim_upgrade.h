@@ -13,9 +13,10 @@ struct state;
 struct state_transition;
 
 struct sim_upgrade {
-    uint64_t slow_ms;   /* pg_upgrade takes so much longer */
-    bool sender_lost;   /* is the error of a receiver's job */
-    uint64_t committed; /* by the newest state that any node has applied */
+    uint64_t slow_ms;    /* pg_upgrade takes so much longer */
+    uint64_t reindex_ms; /* the rebuild of the stale indexes takes so long; 0: there are none */
+    bool sender_lost;    /* is the error of a receiver's job */
+    uint64_t committed;  /* by the newest state that any node has applied */
 };
 
 /* A job whose kind begins with "upgrade_". The second returns its result, or NULL with *ret_waits or for an error. */

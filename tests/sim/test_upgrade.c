@@ -320,6 +320,67 @@ static void test_it_fails_over_as_soon_as_it_accepts_writes(void **state)
     }
 }
 
+static bool rebuilds_on(const struct sim_node *n)
+{
+    return strcmp(n->job.kind, "upgrade_reindex") == 0;
+}
+
+static bool rebuilding(struct sim *s)
+{
+    return operate(s) || rebuilds_on(story.primary);
+}
+
+static bool rebuilding_after_failover(struct sim *s)
+{
+    return operate(s) || rebuilds_on(next_database(story.keeper));
+}
+
+static bool keeper_runs(struct sim *s)
+{
+    return operate(s) && sim_pg_lives(&story.keeper->pg);
+}
+
+/* No member admits clients before it has the rebuilt indexes, whichever is the primary by then (S290). */
+static void test_clients_wait_for_the_indexes(void **state)
+{
+    (void)state;
+    for (enum sync_mode mode = SYNC_OFF; mode <= SYNC_QUORUM; mode++) {
+        struct sim_node *standby;
+
+        start(1, THREE, mode, NULL);
+        standby = next_database(story.keeper);
+        sim.upgrade.reindex_ms = MAX_PAUSE_S * 1000 / 3;
+        await(rebuilding);
+        sim_run(&sim, sim.upgrade.reindex_ms / 2);
+        assert_true(story.primary->pg.open && story.primary->pg.shut_out && standby->pg.shut_out);
+        sim_power_off(story.primary);
+        await(rebuilding_after_failover);
+        sim_run(&sim, sim.upgrade.reindex_ms / 2);
+        assert_true(standby->pg.open && standby->pg.shut_out);
+        sim_power_on(story.primary);
+        await(on_trial);
+        assert_null(strstr(procedure()->log, "--max-pause"));
+        story.ending = "finish";
+        await(keeper_runs);
+        assert_true(story.keeper->pg.shut_out);
+        assert_int_equal(conclude(), PROCEDURE_SUCCEEDED);
+        assert_false(story.primary->pg.shut_out || standby->pg.shut_out || story.keeper->pg.shut_out);
+        sim_close(&sim);
+    }
+}
+
+static void test_the_rebuild_of_indexes_has_a_limit(void **state)
+{
+    (void)state;
+    start(1, THREE, SYNC_QUORUM, "finish");
+    sim.upgrade.reindex_ms = 3600000;
+    await(rebuilding);
+    sim_run(&sim, (MAX_PAUSE_S + 5) * 1000);
+    assert_true(sim_pg_accepts(&story.primary->pg));
+    assert_non_null(strstr(procedure()->log, "--max-pause"));
+    assert_int_equal(finish(), PROCEDURE_SUCCEEDED);
+}
+
 /* Members of the old version keep their data and do not get the lock, although they have a majority and an operator who
  * insists (S49, S50). */
 static void test_members_that_were_down_vote_and_never_lead(void **state)
@@ -715,6 +776,7 @@ static void test_loss_at_any_step(void **state)
     (void)state;
     for (uint64_t seed = first; seed <= last; seed++) {
         start(seed, seed / 2 % 2 == 0 ? THREE : seed / 4 % SHAPES, seed % 7 % 3, seed % 11 % 2 ? "finish" : "rollback");
+        sim.upgrade.reindex_ms = seed % 7 < 3 ? 3000 : 0;
         if (seed % 13 % 3 == 0)
             await(committed);
         version = 0;
@@ -743,6 +805,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_a_primary_lost_in_the_conversion_loses_nothing),
         cmocka_unit_test(test_the_commit_needs_the_keeper_and_a_standby),
         cmocka_unit_test(test_it_fails_over_as_soon_as_it_accepts_writes),
+        cmocka_unit_test(test_clients_wait_for_the_indexes),
+        cmocka_unit_test(test_the_rebuild_of_indexes_has_a_limit),
         cmocka_unit_test(test_members_that_were_down_vote_and_never_lead),
         cmocka_unit_test(test_the_keeper_catches_up_after_a_long_absence_and_a_failover),
         cmocka_unit_test(test_a_trial_without_a_keeper_ends_without_a_primary),

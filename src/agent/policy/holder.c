@@ -251,7 +251,7 @@ static void holder_primary(const struct ha_view *v, struct ha_plan *plan)
         return;
     }
     if (v->pg->shut_out)
-        say(plan, REASON_crash_clients_wait);
+        say_plain(plan, v->awaits_indexes ? REASON_upgrade_rebuilds_indexes : REASON_crash_clients_wait);
     else if (v->local.guard_dead)
         say(plan, REASON_guard_dead_no_successor);
     else if (v->pg->disk_full)

@@ -39,7 +39,7 @@ struct move_input {
     bool stop_running;       /* the operation that stops or restarts this node's PostgreSQL */
     bool drained;            /* every pooler is ready for this node's request */
     bool primary_open;       /* the lock holder serves clients and requests nothing */
-    bool converting;         /* a major upgrade keeps the primary stopped, as a majority confirms */
+    bool converting;         /* a major upgrade keeps the primary stopped or closed, as a majority confirms */
     bool no_successor;       /* this agent is exiting, and no other member can lead */
 };
 

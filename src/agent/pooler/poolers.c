@@ -11,6 +11,7 @@
 #include "cut_off.h"
 #include "move.h"
 #include "pgquorum/agent/agent.h"
+#include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/scoped.h"
@@ -214,16 +215,18 @@ static void advance_move(struct poolers *p, const struct reports *reports, uint6
 {
     const struct config_pgbouncer *config = &p->context.config->pgbouncer;
     enum pg_order_kind order = agent_facts(p->agent)->order;
+    const struct state *state = agent_state(p->agent);
+    bool upgrading = state_converting(state) || upgrade_rebuilds_indexes(state);
     const struct move before = p->move;
     struct move_input in = {
         .now_ms = poolers_now(p),
         .drain_timeout_ms = (uint32_t)config->drain_timeout_ms,
         .pause_timeout_ms = (uint32_t)config->pause_timeout_ms,
         .stop_asked = stop_asked,
-        .holder_request = reports_request(reports, agent_state(p->agent)->lock.holder),
+        .holder_request = reports_request(reports, state->lock.holder),
         .stop_running = order == PG_ORDER_STOP || order == PG_ORDER_RESTART,
         .drained = drivers_ready(p) && reports_ready(reports, p->move.request),
-        .converting = state_converting(agent_state(p->agent)) && agent_quorum(p->agent) && !p->stopping,
+        .converting = upgrading && agent_quorum(p->agent) && !p->stopping,
         .no_successor = p->stopping && !has_successor(reports),
     };
 

@@ -285,6 +285,28 @@ static bool passes(struct procedure_call *c, json_t *const results[MEMBERS_MAX])
            refuse(c, "a check has refused the upgrade");
 }
 
+/* A witness has no clients, but as the Raft leader it must know the rebuild of indexes. */
+static void note_who_cannot_shut_out(struct procedure_call *c, json_t *const results[MEMBERS_MAX])
+{
+    c->upgrade.cannot_shut_out = "";
+    for (unsigned i = 0; i < c->view->members_nr + c->view->witnesses_nr; i++) {
+        if (results[i] != NULL && !upgrade_result_of(results[i]).can_shut_out)
+            c->upgrade.cannot_shut_out = c->view->members[i].name;
+    }
+}
+
+/* Notes the indexes that the primary's job has found. Returns false, and gives up, if clients would reach them. */
+static bool may_rebuild(struct procedure_call *c, const json_t *result)
+{
+    c->upgrade.stale_indexes = upgrade_result_of(result).stale_indexes;
+    if (c->upgrade.stale_indexes[0] == '\0' || c->upgrade.cannot_shut_out[0] == '\0')
+        return true;
+    procedure_say(c, "%-7s %s cannot keep clients out while indexes are rebuilt; see "
+                     "docs/reference/major-upgrades.md#what-is-refused",
+                  "refused", c->upgrade.cannot_shut_out);
+    return refuse(c, "a check has refused the upgrade");
+}
+
 static void check(struct procedure_call *c)
 {
     const struct procedure_view *v = c->view;
@@ -309,6 +331,7 @@ static void check(struct procedure_call *c)
     }
     if (c->step->changed || c->lack != NULL || !procedure_silence_lasts(c) || !passes(c, results))
         return;
+    note_who_cannot_shut_out(c, results);
     c->upgrade.checked = procedure_own(c, json_object());
     for (unsigned i = 0; i < v->members_nr; i++) {
         if (results[i] != NULL && (v->members[i].leader || streams(&v->members[i])))
@@ -345,7 +368,7 @@ static void rehearse(struct procedure_call *c)
     if (report.error != NULL)
         job_failed(c, &c->turn, "the rehearsal");
     results[0] = report.result;
-    if (report.result == NULL || !passes(c, results))
+    if (report.result == NULL || !passes(c, results) || !may_rebuild(c, report.result))
         return;
     if (!c->upgrade.confirmed) { /* what the operator has confirmed stays */
         struct upgrade_result found = upgrade_result_of(report.result);
@@ -434,12 +457,16 @@ bool upgrade_leaves_behind(const struct state *s, const char *name)
 static void checkpoint(struct procedure_call *c)
 {
     struct upgrade_result r;
+    json_t *result;
 
     if (!may_go_on(c))
         return;
-    r = upgrade_result_of(procedure_job(c, &c->turn, "upgrade_checkpoint", NULL).result);
+    result = upgrade_job(c, &c->turn, "upgrade_checkpoint", (struct upgrade_job){0}).result;
+    r = upgrade_result_of(result);
     if (r.slots_lost != NULL && (r.refused[0] != '\0' || !json_equal(r.slots_lost, c->upgrade.slots_lost)))
         refuse(c, "logical slots, their consumers or subscriptions have changed since the check; run it again");
+    else if (result != NULL)
+        (void)may_rebuild(c, result);
     if (c->lack != NULL || c->step->changed)
         return;
     for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
@@ -531,6 +558,7 @@ static void commit(struct procedure_call *c, struct upgrade_result converted, co
     c->upgrade.committed_us = c->view->wall_us;
     c->upgrade.paused_ms = c->waited_ms;
     c->upgrade.stanza_due = true;
+    c->upgrade.reindex_due = c->upgrade.stale_indexes[0] != '\0';
     procedure_go(c, UPGRADE_OPEN, c->turn.name);
 }
 

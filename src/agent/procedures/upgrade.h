@@ -9,6 +9,8 @@
  *    │                                       └─redo────────────────┤
  *    └─────────────────────────────────────────────────────────────┘
  *
+ * If indexes may miss rows on the new version, "open" first rebuilds them (upgrade_indexes.c).
+ *
  * READY and TRIAL are parked. A step that fails after the commit parks the procedure again. It ends only when the
  * transition has, and the stanza has moved; upgrade_due() resumes it for that. */
 #ifndef PGQUORUM_PROCEDURES_UPGRADE_H
@@ -36,6 +38,8 @@ struct job_report upgrade_job(struct procedure_call *c, const struct procedure_m
 /* Logs the lines of the results, which are indexed like the view's members. A line that all database members share is
  * logged once. Returns false if a result refuses the upgrade. */
 bool upgrade_say_results(struct procedure_call *c, json_t *const results[MEMBERS_MAX]);
+/* The first part of the step "open", while upgrade.reindex_due. */
+void upgrade_rebuild_indexes(struct procedure_call *c);
 /* These two handle the steps from the commit on. */
 void upgrade_trial_next(struct procedure_call *c);
 void upgrade_trial_give_up(struct procedure_call *c, const char *member);

@@ -61,6 +61,7 @@ static void rest(struct procedure_call *c, const char *member)
 void upgrade_trial_give_up(struct procedure_call *c, const char *member)
 {
     c->upgrade.refused = true;
+    c->upgrade.reindex_due = c->upgrade.reindex_due && c->upgrade.rolled_back; /* clients get in now */
     rest(c, member);
 }
 
@@ -156,6 +157,10 @@ static void await_primary(struct procedure_call *c)
     const struct procedure_member *primary = procedure_primary(c->view);
     uint64_t paused_ms = c->upgrade.paused_ms + c->waited_ms;
 
+    if (c->upgrade.reindex_due && !c->upgrade.rolled_back) {
+        upgrade_rebuild_indexes(c);
+        return;
+    }
     if (c->turn.status == NULL && c->waited_ms >= FACTS_MS && redo_loses_nothing(c)) {
         procedure_say(c, "Failed: member %s was lost before it became the primary", c->turn.name);
         redo(c);
@@ -225,6 +230,8 @@ static void analyze(struct procedure_call *c)
 
     if (!run_on_primary(c, "upgrade_analyze", "ANALYZE", &report))
         return;
+    if (report.result != NULL)
+        c->upgrade.stale_indexes = upgrade_result_of(report.result).stale_indexes;
     c->upgrade.analyzed = true;
     back_up_or_rest(c);
 }

@@ -278,20 +278,38 @@ static void explain_cover(const struct upgrade *u)
     }
     cli_say(u->cli, "If the pause reaches %llu s, the cluster stays on PostgreSQL %u and loses nothing.",
             (unsigned long long)data(u).max_pause, old_major(u));
+    if (data(u).stale_indexes[0] != '\0') {
+        cli_say(u->cli, "If it reaches that after the conversion, clients return to PostgreSQL %u with the indexes "
+                        "that are not rebuilt yet.",
+                new_major(u));
+    }
+}
+
+static int judge_indexes(const struct upgrade *u)
+{
+    if (data(u).committed_us == 0 || data(u).rolled_back || data(u).stale_indexes[0] == '\0')
+        return 0;
+    return cli_error(u->cli, "these indexes were not rebuilt, and may miss rows and accept duplicates: %s; `pgquorum "
+                             "doctor` says how to rebuild them",
+                     data(u).stale_indexes);
 }
 
 static int convert(struct upgrade *u)
 {
     if (!confirmed(u, "Upgrade?"))
         return cancel(u) != 0 ? 1 : cli_error(u->cli, "not confirmed; nothing was changed");
-    if (request(u, CONFIRM_REQUEST) != 0)
+    if (request(u, CONFIRM_REQUEST) != 0) {
+        if (member_is(u->procedure, "state", "parked"))
+            (void)judge_indexes(u);
         return 1;
+    }
     if (member_is(u->procedure, "state", "failed") || member_is(u->procedure, "state", "canceled"))
         return cli_error(u->cli, "the cluster stays on PostgreSQL %u; nothing was lost", old_major(u));
-    if (is_open(u))
-        return status(u);
-    cli_say(u->cli, "The upgrade to PostgreSQL %u is finished.", new_major(u));
-    return 0;
+    if (!is_open(u))
+        cli_say(u->cli, "The upgrade to PostgreSQL %u is finished.", new_major(u));
+    else if (status(u) != 0)
+        return 1;
+    return judge_indexes(u);
 }
 
 /* An upgrade that was checked but never confirmed gives way. */

@@ -255,7 +255,7 @@ void health_facts(struct http *h, struct health_facts *ret)
         .paused = d->pause,
         .standby_cluster = d->standby_cluster != NULL,
         /* a failed status query shows as state "unknown" */
-        .running = agent_self(h->agent)->state == PG_RUNNING && query_ok,
+        .running = agent_self(h->agent)->state == PG_RUNNING && query_ok && !facts->shut_out,
         /* Its PostgreSQL may stream on for a while, until the server it streams from is not the primary any more. */
         .noloadbalance = h->config->tags.noloadbalance || agent_removed(h->agent) || outdated(h),
         .up = pg_role_known(facts) && !facts->shut_out,

@@ -1,5 +1,5 @@
-/* The primary's jobs after a major upgrade: moving pgBackRest's stanza to the new version, marking indexes that need
- * REINDEX, and rebuilding the planner's statistics. */
+/* The primary's jobs after a major upgrade: moving pgBackRest's stanza to the new version, and rebuilding the
+ * planner's statistics. That job also names the indexes that are still stale (indexes.c). */
 
 #include "report.h"
 
@@ -9,7 +9,6 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/config/backup.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #define PUSH "archive-push"
@@ -56,38 +55,6 @@ json_t *job_upgrade_stanza(struct backup_job *job)
     return upgrade_result_json(r.found);
 }
 
-/* Records the indexes that depend on ICU's order or on a version of Unicode, by their files, which REINDEX replaces. As
- * a setting of the database, the list follows the data through a failover or restore. The trial "databases" reads
- * it. */
-static void mark_indexes(struct report *r)
-{
-    static const char format[] =
-        "DO $$DECLARE files oid[]; BEGIN WITH used AS (SELECT oid, collprovider::text AS provider, "
-        "to_jsonb(c)->>'colllocale' AS locale FROM pg_collation c UNION ALL SELECT 100, datlocprovider::text, "
-        "to_jsonb(d)->>'datlocale' FROM pg_database d WHERE datname = current_database()), "
-        "changed AS (SELECT array_agg(oid) FILTER (WHERE provider = 'i') AS sorting, array_agg(oid) AS casing "
-        "FROM used WHERE (provider = 'i' AND %s) OR (provider = 'b' AND locale <> 'C')) "
-        "SELECT array_agg(relfilenode) INTO files FROM changed, pg_index JOIN pg_class c ON c.oid = indexrelid "
-        "WHERE relkind = 'i' AND c.oid >= 16384 AND (indcollation::oid[] && sorting OR EXISTS (SELECT FROM "
-        "regexp_matches(concat(indexprs, indpred), ':inputcollid ([0-9]+)', 'g') m WHERE m[1]::oid = ANY (casing)) "
-        "OR pg_get_expr(indexprs, indrelid) ~* 'normalize[(]' "
-        "OR relfilenode = ANY (nullif(current_setting('pgquorum.reindex', true), '')::oid[])); "
-        "IF files IS NOT NULL THEN EXECUTE format('ALTER DATABASE %%I SET pgquorum.reindex = %%L', "
-        "current_database(), files); PERFORM set_config('pgquorum.reindex', files::text, false); END IF; END$$; "
-        "SELECT current_database() WHERE current_setting('pgquorum.reindex', true) <> ''";
-    char sql[sizeof(format) + sizeof("false")];
-    json_t *databases;
-
-    snprintf(sql, sizeof(sql), format, upgrade_job_of(r->job->arguments).other_icu ? "true" : "false");
-    databases = report_values_everywhere(r, sql);
-    if (json_object_size(databases) == 0)
-        return;
-    report_line(r, "risk", "another ICU or Unicode may have spoiled indexes in %s; `pgquorum doctor` says how to "
-                           "REINDEX them",
-                report_list(databases));
-    (void)report_values(r, "SELECT pg_reload_conf()"); /* the trials follow at once */
-}
-
 /* From 18, pg_upgrade keeps most statistics, which the first stages would replace with worse ones. */
 json_t *job_upgrade_analyze(struct backup_job *job)
 {
@@ -108,7 +75,8 @@ json_t *job_upgrade_analyze(struct backup_job *job)
     r.programs.bin_dir = job->bin_dir;
     if (!report_connect(&r))
         return job_fail(job, "%s", r.found.refused);
-    mark_indexes(&r);
+    if (!indexes_report_stale(&r))
+        return job_fail(job, "%s", r.found.refused);
     updates = report_values_everywhere(&r, sql);
     job_progress("rebuilding the statistics");
     login_export(job->login);

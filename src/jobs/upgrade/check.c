@@ -13,12 +13,15 @@
 #include "pgdata/files/upgrade_files.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/agent_roles.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/config/config.h"
 #include "pgquorum/config/names.h"
 #include "pgquorum/config/programs.h"
 #include "pgquorum/pgdata/data_facts.h"
+#include "pgquorum/pgdata/member_rules.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -30,6 +33,7 @@
 #include <unistd.h>
 
 enum { OLDEST_TARGET = 15,
+       MATCHES_ROLES = 16, /* the first version whose pg_hba.conf takes regular expressions */
        RESERVE_MB = 128 };
 
 /* ---- programs ---- */
@@ -157,7 +161,8 @@ static bool check_place(struct report *r)
     return true;
 }
 
-/* The upgrade needs room for the catalogs four times: as a dump, as new files, as WAL and in the bundle. */
+/* The upgrade needs room for the catalogs four times: as a dump, as new files, as WAL and in the bundle. It
+ * also needs room to rebuild indexes. */
 static void check_room(struct report *r)
 {
     json_t *sizes = report_values_everywhere(r, "SELECT sum(pg_total_relation_size(oid)) || ' ' || current_database() "
@@ -168,6 +173,8 @@ static void check_room(struct report *r)
 
     EACH_KEY(sizes, size)
         needed += 4 * strtoull(size, NULL, 10);
+    r->found.other_icu = indexes_other_icu(r);
+    needed += indexes_room(r);
     if (statvfs(r->paths.work, &fs) != 0 || (uint64_t)fs.f_bavail * fs.f_frsize < needed) {
         report_line(r, "refused", "there is too little room beside %s: %" PRIu64 " MB are free, and %" PRIu64 " MB are "
                                   "needed",
@@ -244,6 +251,30 @@ static void check_archive(struct report *r)
         report_line(r, "refused", "%s", job->repository.errmsg);
 }
 
+/* ---- clients ---- */
+
+static bool names_hba_file(const json_t *postgresql)
+{
+    return json_given_any_case(json_object_get(postgresql, "parameters"), "hba_file") != NULL;
+}
+
+/* Whether the agent will be able to keep clients out of the new version (agent/postgres/conf/shut_out.h). */
+static bool can_shut_out(const struct report *r)
+{
+    const char *user = member_text(r->job->login, "user");
+    char path[PG_PATH_LEN];
+    text_auto *rules = file_read(path_join(path, r->job->config_dir, "pg_hba.conf"), NULL);
+
+    if (rules == NULL || !same_file(path, member_text(r->facts, "hba_file")) ||
+        names_hba_file(json_object_get(r->job->host, "dynamic")) ||
+        names_hba_file(json_object_get(r->job->host, "postgresql")))
+        return false;
+    if (r->to >= MATCHES_ROLES)
+        return true;
+    return strstr(rules, AGENT_RULES_END) != NULL &&
+           (same_text(user, AGENT_SUPERUSER) || same_text(user, AGENT_SUPERUSER ROLE_ALTERNATE));
+}
+
 /* ---- the job ---- */
 
 static bool check_versions(struct report *r)
@@ -277,6 +308,7 @@ json_t *job_upgrade_check(struct backup_job *job)
     report_init(&r, job);
     if (job->data_dir[0] == '\0') {
         check_archive(&r);
+        r.found.can_shut_out = true; /* a witness has no clients */
         return upgrade_result_json(r.found);
     }
     if (!check_versions(&r) || !find_programs(&r, version) || !report_connect(&r) || !scratch_remove(&r) ||
@@ -285,6 +317,7 @@ json_t *job_upgrade_check(struct backup_job *job)
     check_archive(&r);
     report_format(&r);
     check_debian(&r);
+    r.found.can_shut_out = can_shut_out(&r);
     if (scratch_create(&r, false)) {
         check_room(&r);
         job_progress("checking libraries and settings");

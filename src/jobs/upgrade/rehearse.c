@@ -12,7 +12,6 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/join/join_protocol.h"
 #include "pgquorum/pgdata/pgparse.h"
 
 #include <errno.h>
@@ -112,26 +111,6 @@ static void check_locks(struct report *r)
         report_line(r, "risk", "from PostgreSQL 19, the same number of locks needs twice the setting; afterwards run "
                                "`pgquorum edit-config -p max_locks_per_transaction=%ld`",
                     2 * strtol(member_text(r->facts, "max_locks_per_transaction"), NULL, 10));
-    }
-}
-
-/* The job "upgrade_analyze" marks the indexes. */
-static void check_icu(struct report *r)
-{
-    static const char sql[] = "SELECT datname FROM pg_database d WHERE datname = current_database() AND "
-                              "(to_jsonb(d)->>'datlocprovider' = 'i' OR EXISTS (SELECT FROM pg_index, pg_collation c "
-                              "WHERE c.oid = ANY (indcollation) AND collprovider = 'i'))";
-    const char *old_icu = member_text(join_platform(upgrade_old_bin_dir(r->job)), "icu");
-    json_t *databases;
-
-    r->found.other_icu = strcmp(old_icu, member_text(join_platform(r->programs.bin_dir), "icu")) != 0;
-    if (!r->found.other_icu)
-        return;
-    databases = report_values_everywhere(r, sql);
-    if (json_object_size(databases) > 0) {
-        report_line(r, "risk", "PostgreSQL %u uses another ICU, which may sort differently; afterwards REINDEX the "
-                               "indexes with ICU collations in %s",
-                    r->to, report_list(databases));
     }
 }
 
@@ -276,7 +255,7 @@ static bool rehearse_schema(struct report *r, uint64_t *untried_ms)
 
 json_t *job_upgrade_rehearse(struct backup_job *job)
 {
-    uint64_t began_ms, untried_ms = 0;
+    uint64_t began_ms, reindex_s, untried_ms = 0;
     struct report r;
 
     report_init(&r, job);
@@ -290,12 +269,13 @@ json_t *job_upgrade_rehearse(struct backup_job *job)
     check_losses(&r);
     check_obstacles(&r);
     check_locks(&r);
-    check_icu(&r);
+    r.found.other_icu = indexes_other_icu(&r);
+    reindex_s = indexes_announce(&r);
     r.found.libraries = report_values_everywhere(&r, LIBRARIES);
     if (scratch_create(&r, false) && run_check(&r) && scratch_start(&r)) {
         began_ms = monotonic_ms();
         if (rehearse_schema(&r, &untried_ms)) { /* pg_upgrade also syncs, analyzes and freezes: up to as much again */
-            r.found.pause_s = FIXED_PAUSE_S + 2 * (monotonic_ms() - began_ms + untried_ms) / 1000;
+            r.found.pause_s = FIXED_PAUSE_S + reindex_s + 2 * (monotonic_ms() - began_ms + untried_ms) / 1000;
             report_line(&r, "ok", "%s restores on PostgreSQL %u; writes will pause for about %u s",
                         untried_ms > 0 ? "the rest of the schema" : "the schema", r.to, (unsigned)r.found.pause_s);
             if (2 * r.found.pause_s >= POOLER_WAIT_S)
@@ -308,8 +288,8 @@ json_t *job_upgrade_rehearse(struct backup_job *job)
     return upgrade_result_json(r.found);
 }
 
-/* Writes a checkpoint (on a standby, a restartpoint) to shorten the shutdown. Slots and subscriptions are checked
- * again, since they may have changed while the operator was asked. */
+/* Writes a checkpoint (on a standby, a restartpoint) to shorten the shutdown. Slots, subscriptions and the primary's
+ * indexes are checked again, since they may have changed while the operator was asked. */
 json_t *job_upgrade_checkpoint(struct backup_job *job)
 {
     struct report r;
@@ -319,6 +299,9 @@ json_t *job_upgrade_checkpoint(struct backup_job *job)
     if (!report_connect(&r) || report_values(&r, "CHECKPOINT") == NULL)
         return job_fail(job, "%s", r.found.refused);
     check_replication(&r);
+    r.found.other_icu = upgrade_job_of(job->arguments).other_icu;
+    if (r.to != 0) /* only the primary is told the version */
+        (void)indexes_announce(&r);
     return upgrade_result_json(r.found);
 }
 

@@ -47,6 +47,16 @@ bool report_run(struct report *r, const char *what, const char *const *argv);
  * the next call. */
 const char *report_complaint(const char *text);
 
+/* ---- indexes.c ---- */
+
+bool indexes_other_icu(const struct report *r); /* on the old version: the new one has another ICU */
+/* On the old version, by found.other_icu: the bytes that the rebuild of the stale indexes needs on each member. */
+uint64_t indexes_room(struct report *r);
+/* Likewise: names the stale indexes in a line and in found.stale_indexes. Returns the seconds that they may take. */
+uint64_t indexes_announce(struct report *r);
+/* On the new version: names those that have not been rebuilt, in the same two places. */
+bool indexes_report_stale(struct report *r);
+
 /* ---- scratch.c ---- */
 
 /* Empties paths.work, and has initdb create a scratch cluster in paths.other, with the options of the old data. */

@@ -95,7 +95,7 @@ def test_new_directory_is_made_like_the_old(make_member, old, new, options):
     result = member.job("rehearse", keep=True)
     assert "refused" not in result, result["refused"]
     assert (result["user"], result["slots_lost"]) == ("the owner", []) and result["pause_s"] > 0
-    assert [line["level"] for line in result["lines"] if "another ICU" not in line["text"]] == ["ok"], result
+    assert [line["level"] for line in result["lines"]] == ["ok"], result
     assert list(result["libraries"]) == ["$libdir/hstore"]
     before, after = control(member.data, old), control(member.work / "data", new)
     for key in ("Bytes per WAL segment", "Data page checksum version"):
@@ -347,11 +347,19 @@ def test_indexes_of_another_icu(make_member):
         pytest.skip("both versions use the same ICU")
     member.sql('create table t (a text collate "de-x-icu" primary key, b text unique)')
     result = member.job("rehearse")
-    assert result["other_icu"] and "another ICU" in result["lines"][0]["text"]
-    assert "spoiled" not in str(member.job("analyze"))
-    assert "spoiled indexes in postgres" in member.job("analyze", other_icu=True)["lines"][0]["text"]
-    with member.connect().cursor() as cursor:
-        cursor.execute("select relname from pg_class "
-                       "where relfilenode = any (current_setting('pgquorum.reindex')::oid[])")
-        assert cursor.fetchall() == [("t_pkey",)]
-    cursor.connection.close()
+    assert result["other_icu"] and result["stale_indexes"] == "public.t_pkey in postgres"
+    assert "stale_indexes" not in member.job("analyze")
+    assert member.job("analyze", other_icu=True)["stale_indexes"] == "public.t_pkey in postgres"
+    assert member.job("reindex", other_icu=True)["lines"] == [{"level": "ok", "text": "1 index(es) are rebuilt"}]
+    assert "stale_indexes" not in member.job("analyze", other_icu=True), "the new file was marked too"
+
+
+def test_which_indexes_are_stale(make_member):
+    """PostgreSQL 18 finds the words of trigrams and text search by the database's provider, and no longer by libc."""
+    member = make_member(17, 18, "--locale-provider=builtin", "--builtin-locale=C.UTF-8", "--encoding=UTF8")
+    stale = {"cased": "(lower(a))", "partial": "(n) where a ilike 'x'", "trigrams": "using gin (a gin_trgm_ops)",
+             "words": "using gin (to_tsvector('simple', b))", "normal": "(n) where b is nfkc normalized"}
+    others = {"plain": "(a)", "bytes": "(lower(b))", "number": "((normalized + 1))"}
+    member.sql("create extension pg_trgm", 'create table t (a text, b text collate "C", n int, normalized int)',
+               *(f"create index {name} on t {definition}" for name, definition in {**stale, **others}.items()))
+    assert set(member.job("rehearse")["stale_indexes"].split(", ")) == {f"public.{name} in postgres" for name in stale}

@@ -29,10 +29,13 @@ def stored(node):
     return {row[0] for row in query(node.dsn(dbname="app"), "select id from ids")}
 
 
-def test_no_transaction_fails_in_an_upgrade():
+@pytest.mark.parametrize("rebuild", [False, True], ids=["plain", "with a rebuild"])
+def test_no_transaction_fails_in_an_upgrade(rebuild):
     with application_cluster(bin_dir=programs_of(15)) as cluster:
+        if rebuild:
+            cluster.primary().sql("create table names (name text); create index on names (normalize(name))")
         with writers_of(cluster).undisturbed() as writers:
-            upgrade(cluster, *to(17), "--yes")
+            assert ("1 index(es) are rebuilt" in upgrade(cluster, *to(17), "--yes").stdout) == rebuild
             writers.wait_writes(10)
             upgrade(cluster, "finish", "--yes")
             primary = assert_version(cluster, 17)

@@ -1,4 +1,4 @@
-"""The choice of the keeper, the checks before a rollback and its cancel, and indexes that an upgrade spoils."""
+"""The choice of the keeper, and the checks before a rollback and its cancel."""
 
 import os
 import shutil
@@ -6,11 +6,11 @@ import shutil
 import pytest
 
 from lab.features.backups import new_directory
-from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.features.findings import in_api, seen_everywhere
 from lab.features.major_upgrade import assert_version, keeper_of, major_running, old_cluster, refused, to, upgrade
 from lab.host import init_cluster
 from lab.postgres_versions import programs_of
-from lab.processes import environment, run, wait_for
+from lab.processes import wait_for
 
 
 def test_the_way_back_is_checked(make_cluster):
@@ -74,27 +74,3 @@ def test_a_delayed_standby_and_a_keeper_without_data(make_cluster, lost):
     delayed.edit({"postgresql": {"recovery_conf": {"recovery_min_apply_delay": "0"}}})
     upgrade(cluster, "finish", "--yes")
     assert_version(cluster, 15)
-
-
-def test_spoiled_indexes_are_a_finding_until_they_are_rebuilt(make_cluster):
-    cluster = old_cluster(make_cluster, 17, size=2)
-    primary, name = cluster.primary(), "U&'\\A7CB'"  # a capital letter since Unicode 16
-    primary.sql("create database shop template template0 locale_provider builtin builtin_locale 'C.UTF-8'")
-
-    def in_shop(node, sql):
-        psql = [f"{programs_of(18)}/psql", "-XqAt", "--set=ON_ERROR_STOP=1", node.dsn(dbname="shop")]
-        return run(psql, input=sql, env=environment()).stdout.strip()
-
-    in_shop(primary, f"create table names as select {name} || n as name from generate_series(1, 100) n;"
-                     'create unique index "By name" on names (lower(name)); create index on names (name)')
-    said = upgrade(cluster, *to(18), "--no-keeper", "--yes").stdout
-    assert "pg_upgrade warns" in said and "public.By name" in said and "spoiled indexes in shop" in said
-    by_index = f"set enable_seqscan = off; select count(*) from names where lower(name) = lower({name} || 7)"
-    primary = cluster.switchover()
-    assert in_shop(primary, by_index) == "0"
-    seen_everywhere(primary, "reindex_needed", "risk", words='1 index(es) in database shop, such as public."By name"')
-    (advice,) = (row["advice"] for row in primary.rest("/findings")[1]["findings"] if row["code"] == "reindex_needed")
-    in_shop(primary, advice.split(": ", 1)[1])
-    assert in_shop(primary, by_index) == "1"
-    primary.sql("select pg_reload_conf()")
-    gone_everywhere(primary, "reindex_needed")

@@ -246,6 +246,7 @@ struct ha_view {
     struct ha_sync sync;
     struct state_request request; /* switchover or failover; id 0: none */
     struct state_transition transition;
+    bool awaits_indexes; /* a major upgrade has yet to rebuild indexes of this data, so its server admits no clients */
     const struct dynconf *dynconf;
 
     struct ha_config config;

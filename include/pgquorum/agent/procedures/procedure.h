@@ -150,6 +150,10 @@ bool reboot_over(const struct procedure_view *v, struct state_procedure *ret);
 void site_switchover_destination(const struct state *s, char ret_site[NAME_LEN], char ret_candidate[NAME_LEN]);
 /* Whether a major upgrade is converting the data without this standby, which takes a base backup afterwards. */
 bool upgrade_leaves_behind(const struct state *s, const char *name);
+/* Whether a major upgrade rebuilds indexes, so that no member admits clients. */
+bool upgrade_rebuilds_indexes(const struct state *s);
+/* Whether a standby that has replayed up to this position lacks indexes that the last major upgrade has rebuilt. */
+bool upgrade_indexes_ahead_of(const struct state *s, uint32_t timeline, uint64_t lsn);
 /* When the maintenance window opened; 0 if it is closed. */
 uint64_t window_opened_us(const struct dynconf *d, uint64_t wall_us);
 /* The version has changed, and pgBackRest's stanza-upgrade has not succeeded yet. */

@@ -175,6 +175,10 @@ JSON_STRUCT(upgrade_arguments, UPGRADE_ARGUMENTS)
     UPGRADE_FINDS(X) X(U64, checked_us) X(U64, max_pause) X(FLAG, confirmed) X(FLAG, canceled) \
     X(JSON, receivers) /* names; this and the following are of the conversion */ \
     X(ID, old_system_id) X(U64, stop_lsn) X(TEXT, digest) X(U64, checkpoint_lsn) X(U64, committed_us) \
+    X(TEXT, cannot_shut_out) /* a member that could not keep clients out during a rebuild of indexes */ \
+    X(TEXT, stale_indexes) /* the names of those that may miss rows on the new version, as last seen */ \
+    X(FLAG, reindex_due) /* clients stay out; this and the next three are of upgrade_indexes.c */ \
+    X(U64, reindex_restarts) X(U64, reindexed_lsn) X(U64, reindexed_timeline) \
     X(U64, paused_ms) X(FLAG, analyzed) X(BOOL, stanza_due) X(BOOL, backup_due) X(BOOL, rolled_back) \
     X(FLAG, refused) /* the last request has failed */
 JSON_STRUCT(upgrade_data, UPGRADE_DATA)
@@ -188,6 +192,7 @@ JSON_STRUCT(upgrade_job, UPGRADE_JOB)
     X(JSON, lines) X(TEXT, refused) /* see jobs/upgrade/report.h */ \
     X(TEXT, format) UPGRADE_FINDS(X) X(ID, system_id) X(TEXT, digest) X(U64, checkpoint_lsn) \
     X(JSON, unsent) /* why, for each receiver without the bundle */ \
+    X(FLAG, can_shut_out) X(TEXT, stale_indexes) X(U64, reindexed_lsn) \
     X(FLAG, lacks_programs) /* for the way back */ \
     X(FLAG, backup) /* the stanza is pgquorum's own */
 JSON_STRUCT(upgrade_result, UPGRADE_RESULT)

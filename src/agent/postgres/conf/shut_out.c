@@ -11,20 +11,51 @@
 #include "pgquorum/pgdata/member_rules.h"
 
 #include <assert.h>
+#include <ctype.h>
 #include <string.h>
 
-/* The database `all` matches logical replication too, but not physical replication. */
-#define RULES SHUT_OUT_NOTICE "local all all reject\nhost all all all reject\n"
+enum { RULES_LINES = 3 }; /* the notice, and a rule each for sockets and TCP */
 
-/* Returns false if the text lacks the agent's rules, and so has no place for ours. */
-static bool copy_with_rules(const char *text, struct buf *out)
+/* The database `all` matches logical replication too, but not physical replication. */
+#define RULES_FORMAT SHUT_OUT_NOTICE "local all %s reject\nhost all %s all reject\n"
+
+/* Appends a regular expression for this name. Any character that could be special becomes a wildcard. */
+static void append_role(const char *name, struct buf *out)
 {
-    const char *rest = strstr(text, AGENT_RULES_END "\n");
+    for (const char *at = name; at != NULL && *at != '\0'; at++)
+        buf_printf(out, "%c", isalnum((unsigned char)*at) || *at == '_' ? *at : '.');
+}
+
+/* Writes the lines, and returns the text after which they belong: "" for the start of the file. */
+static const char *build_rules(const struct pg *pg, struct buf *out)
+{
+    buf_auto others = {.max = FILE_LEN_MAX};
+
+    if (pg->shut_out.generates_rules && member_rules_suffice(pg->config, pg->dynamic)) {
+        buf_printf(out, RULES_FORMAT, "all", "all");
+        return AGENT_RULES_END "\n";
+    }
+    buf_printf(&others, "\"/^(?!(");
+    append_role(pg->config->postgresql.superuser.username, &others);
+    buf_printf(&others, "|");
+    append_role(pg->config->postgresql.replication.username, &others);
+    buf_printf(&others, "|");
+    append_role(pg->config->postgresql.rewind.username, &others);
+    buf_printf(&others, ")$)\"");
+    buf_printf(out, RULES_FORMAT, buf_cstr(&others), buf_cstr(&others));
+    out->failed |= others.failed;
+    return "";
+}
+
+/* Returns false if the text lacks `place`, after which the rules belong. */
+static bool copy_with_rules(const char *text, const char *place, const char *rules, struct buf *out)
+{
+    const char *rest = strstr(text, place);
 
     if (rest == NULL)
         return false;
-    rest += strlen(AGENT_RULES_END "\n");
-    buf_printf(out, "%.*s" RULES "%s", (int)(rest - text), text, rest);
+    rest += strlen(place);
+    buf_printf(out, "%.*s%s%s", (int)(rest - text), text, rules, rest);
     return true;
 }
 
@@ -34,7 +65,7 @@ bool shut_out_found(const char *path)
 {
     text_auto *text = file_read(path, NULL);
 
-    return text != NULL && strstr(text, RULES) != NULL;
+    return text != NULL && strstr(text, SHUT_OUT_NOTICE) != NULL;
 }
 
 static int rewrite(struct files *files, const struct file_action *a, struct buf *text)
@@ -47,14 +78,15 @@ static int rewrite(struct files *files, const struct file_action *a, struct buf 
     return own_files_write(files, &changed);
 }
 
+/* a->other and a->text are the results of build_rules(). */
 static int ensure_rules(struct files *files, const struct file_action *a)
 {
     text_auto *found = file_read(a->path, NULL);
     buf_auto text = {.max = FILE_LEN_MAX};
 
-    if (found != NULL && strstr(found, RULES) != NULL)
+    if (found != NULL && strstr(found, SHUT_OUT_NOTICE) != NULL)
         return 0;
-    if (found == NULL || !copy_with_rules(found, &text))
+    if (found == NULL || !copy_with_rules(found, a->other, a->text, &text))
         return job_error(&files->job, ERR_INVALID, "cannot keep clients out: %s lacks the agent's rules", a->path);
     return rewrite(files, a, &text);
 }
@@ -62,12 +94,15 @@ static int ensure_rules(struct files *files, const struct file_action *a)
 static int remove_rules(struct files *files, const struct file_action *a)
 {
     text_auto *found = file_read(a->path, NULL);
-    const char *rules = found != NULL ? strstr(found, RULES) : NULL;
+    const char *rules = found != NULL ? strstr(found, SHUT_OUT_NOTICE) : NULL;
+    const char *rest = rules;
     buf_auto text = {.max = FILE_LEN_MAX};
 
     if (rules == NULL)
         return 0;
-    buf_printf(&text, "%.*s%s", (int)(rules - found), found, rules + strlen(RULES));
+    for (unsigned i = 0; i < RULES_LINES && strchr(rest, '\n') != NULL; i++)
+        rest = strchr(rest, '\n') + 1;
+    buf_printf(&text, "%.*s%s", (int)(rules - found), found, rest);
     return rewrite(files, a, &text);
 }
 
@@ -88,21 +123,25 @@ void shut_out_check(struct pg *pg)
 
 void shut_out_add_rules(const struct pg *pg, struct buf *text)
 {
-    buf_auto changed = {.max = text->max};
+    buf_auto changed = {.max = text->max}, rules = {.max = FILE_LEN_MAX};
+    const char *place = build_rules(pg, &rules);
 
-    if (!pg->shut_out.wanted || text->failed || !copy_with_rules(buf_cstr(text), &changed))
+    if (!pg->shut_out.wanted || text->failed || !copy_with_rules(buf_cstr(text), place, buf_cstr(&rules), &changed))
         return;
     buf_clear(text);
     buf_append(text, changed.bytes, changed.len);
-    text->failed |= changed.failed;
+    text->failed |= changed.failed || rules.failed;
 }
 
 void shut_out_add_action(const struct pg *pg, struct files *files)
 {
+    buf_auto rules = {.max = FILE_LEN_MAX};
+    const char *place = build_rules(pg, &rules);
     char path[PG_PATH_LEN];
 
     path_join(path, pg->config_dir, "pg_hba.conf");
-    files_add_call(files, pg->shut_out.wanted ? ensure_rules : remove_rules, path, NULL, NULL);
+    files->failed |= rules.failed;
+    files_add_call(files, pg->shut_out.wanted ? ensure_rules : remove_rules, path, place, buf_cstr(&rules));
 }
 
 void shut_out_reloaded(struct pg *pg, const struct files *files)

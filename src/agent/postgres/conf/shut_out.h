@@ -1,10 +1,13 @@
-/* Keeps clients out of a primary that has recovered from a crash, while it sends its WAL to the standbys (S180).
+/* Keeps clients out of a primary that has recovered from a crash, while it sends its WAL to the standbys (S180), and
+ * out of every member while a major upgrade rebuilds indexes (procedures/upgrade_indexes.c).
  *
- *   admitted --- START_PRIMARY with `shut_out` ---> shut out --- admit_clients(), and the reload ---> admitted
+ *   admitted --- a start with `shut_out` ---> shut out --- admit_clients(), and the reload ---> admitted
  *
- * pg_hba.conf then rejects every session after the agent's own rules. The file is also the record, from which a
- * restarted agent learns that the clients still wait. Invariant: pg_facts.shut_out is set before such a server starts,
- * and is cleared only once the file is without those lines. */
+ * pg_hba.conf then rejects every session after the agent's own rules. Where those do not suffice, it begins by
+ * rejecting every role but the agent's, which only PostgreSQL 16 and later understand.
+ *
+ * The file is also the record, from which a restarted agent learns that the clients still wait. Invariant:
+ * pg_facts.shut_out is set before such a server starts, and is cleared only once the file is without those lines. */
 #ifndef PGQUORUM_POSTGRES_SHUT_OUT_H
 #define PGQUORUM_POSTGRES_SHUT_OUT_H
 

@@ -193,7 +193,7 @@ static void look_at_server(struct look *look)
     path_join(path, look->real_dir, pg_file_names[PG_FILE_INHERITANCE]);
     (void)file_head(path, look->inheritance, sizeof(look->inheritance));
     snprintf(path, sizeof(path), "%.*spg_hba.conf", (int)(basename(look->conf) - look->conf), look->conf);
-    look->shut_out = !look->standby_signal && shut_out_found(path);
+    look->shut_out = shut_out_found(path);
 }
 
 static void look_run(struct job *job)

@@ -1,0 +1,255 @@
+/* Finds and rebuilds the stale indexes of a major upgrade: those that the new version may search differently than the
+ * old one has built them, so that they miss rows and accept duplicates.
+ *
+ * On the new version they are first marked, by their files, which REINDEX replaces. As a setting of the database, the
+ * list follows the data through a failover or restore. So a job that was interrupted goes on where it was, and the
+ * trial "databases" reports what is left. */
+
+#include "report.h"
+
+#include "jobs/common/job.h"
+#include "os/blocking_sql.h"
+#include "pgquorum/base/buf.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
+#include "pgquorum/base/utf8.h"
+#include "pgquorum/join/join_protocol.h"
+
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+enum { TABLE_BYTES_PER_MS = 100 << 10, /* a guess at how fast a rebuild reads the table, ... */
+       INDEX_BYTES_PER_MS = 15 << 10,  /* ... sorts and writes the index, ... */
+       INDEX_MS = 20,                  /* ... and commits */
+       POLL_MS = 1000,
+       SQL_LEN = 8192 };
+
+#define UNIQUE_VIOLATION "23505"
+
+/* The stale indexes, as `c` and pg_index, on either version. The arguments are whether ICU changes, and the new
+ * version. These are stale:
+ *
+ *   with another ICU   those that sort by it, or call a function with such a collation
+ *   always             those that call a function with a built-in collation other than C, or that normalize, because
+ *                      each version has its own Unicode tables
+ *   from 18            those of trigrams and text search, which have used libc whatever the database's provider was */
+#define STALE_FORMAT                                                                                                 \
+    "FROM pg_index JOIN pg_class c ON c.oid = indexrelid, (SELECT array_agg(oid) FILTER (WHERE provider = 'i' AND "  \
+    "other_icu) AS sorting, array_agg(oid) FILTER (WHERE (provider = 'i' AND other_icu) OR (provider = 'b' AND "     \
+    "locale <> 'C')) AS casing, bool_or(oid = 100 AND provider <> 'c' AND major >= 18) AS words "                    \
+    "FROM (VALUES (%s, %u)) v(other_icu, major), (SELECT oid, collprovider::text, to_jsonb(l)->>'colllocale' "       \
+    "FROM pg_collation l WHERE oid <> 100 UNION ALL SELECT 100, to_jsonb(d)->>'datlocprovider', "                    \
+    "to_jsonb(d)->>'datlocale' FROM pg_database d WHERE datname = current_database()) u(oid, provider, locale)) AS " \
+    "changed, concat(pg_get_expr(indexprs, indrelid), ' ', pg_get_expr(indpred, indrelid)) AS expressions "          \
+    "WHERE relkind = 'i' AND c.oid >= 16384 AND relpersistence <> 't' AND indisvalid AND ("                          \
+    "indcollation::oid[] && sorting OR EXISTS (SELECT FROM regexp_matches(concat(indexprs, indpred), "               \
+    "':inputcollid ([0-9]+)', 'g') m WHERE m[1]::oid = ANY (casing)) "                                               \
+    "OR expressions ~* '(normalized?|unicode_assigned)\"?[(]| IS (NF[A-Z]+ )?NORMALIZED' "                           \
+    "OR (words AND (expressions ~ 'to_tsvector[(]' OR indclass::oid[] && "                                           \
+    "ARRAY(SELECT oid FROM pg_opclass WHERE opcname ~ '_trgm_ops$'))) OR " IS_MARKED ")"
+#define IS_MARKED "relfilenode = ANY (nullif(current_setting('pgquorum.reindex', true), '')::oid[])"
+#define MARKED "FROM pg_class c WHERE relkind = 'i' AND " IS_MARKED
+#define NAME "format('%s in %I', c.oid::regclass, current_database())"
+
+/* Runs a statement in all databases. It consists of `head`, STALE_FORMAT and `tail`. */
+static json_t *query_stale(struct report *r, const char *head, const char *tail)
+{
+    char sql[SQL_LEN];
+
+    snprintf(sql, sizeof(sql), "%s " STALE_FORMAT " %s", head, r->found.other_icu ? "true" : "false", r->to, tail);
+    return report_values_everywhere(r, sql);
+}
+
+/* The result has room for some names, and the member's log for all. */
+static void note_stale(struct report *r, json_t *names)
+{
+    char *list = strdup(report_list(names));
+
+    if (list != NULL)
+        utf8_sanitize(list, strlen(list));
+    r->found.stale_indexes = list != NULL ? list : "(out of memory)";
+    EACH_KEY(names, name)
+        fprintf(stderr, "index to rebuild: %s\n", name);
+}
+
+/* ---- on the old version ---- */
+
+bool indexes_other_icu(const struct report *r)
+{
+    const char *old_icu = member_text(join_platform(upgrade_old_bin_dir(r->job)), "icu");
+
+    return strcmp(old_icu, member_text(join_platform(r->programs.bin_dir), "icu")) != 0;
+}
+
+struct stale_sizes {
+    uint64_t tables, indexes, largest_index; /* a table counts once for each of its indexes */
+};
+
+static struct stale_sizes measure(struct report *r)
+{
+    json_t *rows = query_stale(r,
+                               "SELECT concat_ws(' ', coalesce(pg_relation_size(indrelid), 0), "
+                               "coalesce(pg_relation_size(c.oid), 0), c.oid, current_database())",
+                               "");
+    struct stale_sizes sizes = {0};
+
+    EACH_KEY(rows, row) {
+        char *rest;
+        uint64_t table = strtoull(row, &rest, 10);
+        uint64_t index = strtoull(rest, NULL, 10);
+
+        sizes.tables += table;
+        sizes.indexes += index;
+        sizes.largest_index = MAX(sizes.largest_index, index);
+    }
+    return sizes;
+}
+
+/* All their WAL stays until the archive and the keeper have it. One index at a time also has a sort and a new file. */
+uint64_t indexes_room(struct report *r)
+{
+    struct stale_sizes sizes = measure(r);
+
+    return sizes.indexes + 2 * sizes.largest_index;
+}
+
+uint64_t indexes_announce(struct report *r)
+{
+    json_t *names = query_stale(r, "SELECT " NAME, "ORDER BY pg_relation_size(c.oid) DESC, 1");
+    struct stale_sizes sizes;
+    uint64_t ms, seconds;
+
+    if (json_object_size(names) == 0)
+        return 0;
+    sizes = measure(r);
+    ms = sizes.tables / TABLE_BYTES_PER_MS + sizes.indexes / INDEX_BYTES_PER_MS + json_object_size(names) * INDEX_MS;
+    seconds = 1 + ms / 1000;
+    note_stale(r, names);
+    report_line(r, "risk", "%zu index(es) could miss rows on PostgreSQL %u, so they are rebuilt before clients return, "
+                           "which takes about %u s of the pause: %s",
+                json_object_size(names), r->to, (unsigned)seconds, r->found.stale_indexes);
+    return seconds;
+}
+
+/* ---- on the new version ---- */
+
+/* Marks them once for each upgrade, which the system identifier tells apart. */
+static bool mark(struct report *r)
+{
+    static const char head[] =
+        "DO $do$DECLARE files oid[]; upgrade text := (SELECT system_identifier FROM pg_control_system()); BEGIN "
+        "IF current_setting('pgquorum.reindex_for', true) = upgrade THEN RETURN; END IF; "
+        "SELECT array_agg(relfilenode) INTO files";
+    static const char tail[] =
+        "; IF files IS NULL THEN RETURN; END IF; "
+        "EXECUTE format('ALTER DATABASE %I SET pgquorum.reindex = %L', current_database(), files); "
+        "EXECUTE format('ALTER DATABASE %I SET pgquorum.reindex_for = %L', current_database(), upgrade); END$do$";
+
+    r->found.other_icu = upgrade_job_of(r->job->arguments).other_icu;
+    return query_stale(r, head, tail) != NULL;
+}
+
+static json_t *find_marked(struct report *r)
+{
+    json_t *names = report_values_everywhere(r, "SELECT " NAME " " MARKED " ORDER BY 1");
+
+    if (json_object_size(names) > 0)
+        note_stale(r, names);
+    return names;
+}
+
+bool indexes_report_stale(struct report *r)
+{
+    json_t *names = mark(r) ? find_marked(r) : NULL;
+
+    if (json_object_size(names) > 0) {
+        report_line(r, "risk", "%zu index(es) are not rebuilt: %s", json_object_size(names), r->found.stale_indexes);
+        (void)report_values(r, "SELECT pg_reload_conf()"); /* the trials follow at once */
+    }
+    return names != NULL;
+}
+
+/* Reports progress meanwhile, since the agent ends a job that is silent for an hour. The procedure has the deadline. */
+static PGresult *run_reindex(PGconn *conn, const char *statement, const char *name)
+{
+    PGresult *result;
+
+    if (!PQsendQueryParams(conn, statement, 0, NULL, NULL, NULL, NULL, 0))
+        return NULL;
+    while (PQconsumeInput(conn) && PQisBusy(conn)) {
+        job_progress("rebuilding the index %s", name);
+        (void)poll(&(struct pollfd){.fd = PQsocket(conn), .events = POLLIN}, 1, POLL_MS);
+    }
+    result = PQgetResult(conn);
+    PQclear(PQgetResult(conn));
+    return result;
+}
+
+/* The error's text stays in PostgreSQL's log, since it may quote a row. */
+static void report_failure(struct report *r, const char *name, const PGresult *result)
+{
+    const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+
+    if (same_text(state, UNIQUE_VIOLATION)) {
+        report_line(r, "risk", "the index %s cannot be rebuilt, because its table has duplicate keys now", name);
+    } else {
+        report_line(r, "risk", "the index %s cannot be rebuilt; PostgreSQL's log has the error (SQLSTATE %s)", name,
+                    state != NULL ? state : "unknown");
+    }
+}
+
+/* REINDEX runs an index's functions as the table's owner, with restricted rights. The smallest indexes go first, so
+ * that the deadline leaves few. Returns false, with the job's error, if the session is lost. */
+static bool rebuild_in(struct report *r, const char *database, unsigned *rebuilt)
+{
+    static const char sql[] = "SELECT 'REINDEX INDEX ' || c.oid::regclass, " NAME " " MARKED
+                              " ORDER BY pg_relation_size(c.oid), c.oid";
+    conn_auto *conn = job_connect_to(r->job, r->job->login, database);
+    result_auto *indexes = NULL;
+
+    if (conn == NULL)
+        return false;
+    /* Otherwise a REINDEX would keep its locks after the job was ended. */
+    PQclear(sql_try(conn, SQL_WORDS("SET client_connection_check_interval = '500ms'")));
+    indexes = sql_try(conn, SQL_WORDS(sql));
+    for (int i = 0; i < PQntuples(indexes) && PQstatus(conn) == CONNECTION_OK; i++) {
+        result_auto *result = run_reindex(conn, result_text(indexes, i, 0), result_text(indexes, i, 1));
+
+        if (result_ok(result))
+            (*rebuilt)++;
+        else
+            report_failure(r, result_text(indexes, i, 1), result);
+    }
+    if (result_ok(indexes) && PQstatus(conn) == CONNECTION_OK)
+        return true;
+    job_fail(r->job, "cannot rebuild the indexes of %s: %s", database, SQL_ERROR(conn));
+    return false;
+}
+
+json_t *job_upgrade_reindex(struct backup_job *job)
+{
+    json_t *databases, *flushed;
+    unsigned rebuilt = 0;
+    struct report r;
+
+    report_init(&r, job);
+    job_progress("looking for indexes to rebuild");
+    if (!report_connect(&r) || !mark(&r))
+        return job_fail(job, "%s", r.found.refused);
+    databases = report_values_everywhere(&r, "SELECT current_database() " MARKED " LIMIT 1");
+    EACH_KEY(databases, database) {
+        if (!rebuild_in(&r, database, &rebuilt))
+            return NULL;
+    }
+    flushed = report_values(&r, "SELECT pg_current_wal_flush_lsn() - '0/0'");
+    if (databases == NULL || flushed == NULL || find_marked(&r) == NULL)
+        return job_fail(job, "%s", r.found.refused);
+    r.found.reindexed_lsn = strtoull(json_object_iter_key(json_object_iter(flushed)), NULL, 10);
+    if (rebuilt > 0)
+        report_line(&r, "ok", "%u index(es) are rebuilt", rebuilt);
+    return upgrade_result_json(r.found);
+}

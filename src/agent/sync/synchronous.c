@@ -460,7 +460,7 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
     a->sync.step.blocked = a->sync.step.inherited = false;
     a->sync.hurry = false;
     a->sync.admits = false;
-    if (!open || !pg->shut_out)
+    if (!open || !pg->shut_out || v->awaits_indexes)
         a->sync.shut_out_ms = 0;
     else if (a->sync.shut_out_ms == 0)
         a->sync.shut_out_ms = v->now_ms;
@@ -477,7 +477,7 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
         if (known && !expects_standby(a, v, &s))
             sync_decide(&s, &a->sync.step);
         a->sync.hurry = in_change(&s, v) || expected_awaits_connection(&a->sync.expected);
-        if (pg->shut_out)
+        if (a->sync.shut_out_ms != 0)
             decide_admission(&a->sync, v, &s);
         v->sync.ready = true;
     } else if (awaits_standbys(a, v, &s)) {

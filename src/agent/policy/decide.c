@@ -325,7 +325,10 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
         /* said */
     } else if (v->pg->order != PG_ORDER_NONE) {
         decide_keep_lease(v, plan);
-        say(plan, REASON_in_progress); /* the agent puts the task's name in front */
+        if (v->pg->order == PG_ORDER_CLONE && v->last.clone_failures > 1) /* this attempt is likely to fail too */
+            say(plan, REASON_clone_failed, v->last.clone_error, v->lock.holder);
+        else
+            say(plan, REASON_in_progress); /* the agent puts the task's name in front */
         if (switchover_begun(&v->switchover) || v->request.id != 0 || v->pg->order == PG_ORDER_DETACH)
             plan->also |= HA_HURRY;
         /* A comparison with a primary that has lost its lock could hang for long, and the election needs this member. */

@@ -94,6 +94,30 @@ def test_source_that_stops_sending(shared):
     shared.wait_healthy()
 
 
+@pytest.mark.postgresql("server_compression")
+@pytest.mark.parametrize("options", [{}, {"compress": "server-lz4"}], ids=["gentle", "own"])
+def test_the_sources_error_is_named_with_any_compression(make_cluster, options):
+    cluster = make_cluster(size=1)
+    primary = cluster.start().wait_healthy()
+    node = cluster.add_node("n2")
+    # The source fails between two files, as at a cancel, and after it has sent the other databases.
+    secret = pathlib.Path(primary.data, "base", os.listdir(f"{primary.data}/base")[-1], "unreadable")
+    run(["install", "-m", "0", "/dev/null", secret])
+    configure(node, gentle_basebackup=True, basebackup={"max-rate": "4M", **options})
+    node.start()
+    wait_for(lambda: "creating the replica failed" in node.log(), "the failure")
+    reason = next(line for line in node.log().splitlines() if "creating the replica failed" in line)
+    assert "could not open file" in reason and "hides the source's error" in node.log()
+
+    def during_an_attempt():
+        findings = primary.rest("/findings")[1]["findings"]
+        return [row for row in findings if "(creating replica)" in row["what"] and "could not open" in row["what"]]
+
+    assert [row["level"] for row in wait_for(during_an_attempt, "a finding", 120)] == ["risk"]
+    secret.unlink()
+    cluster.wait_healthy(limit=120)
+
+
 def test_reinit_of_unusable_directories(shared):
     shared.wait_healthy()
     node = shared.standbys()[0]

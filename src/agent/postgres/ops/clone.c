@@ -40,6 +40,7 @@ struct clone {
     bool has_programs;      /* of the source's version */
     bool compresses;        /* the running pg_basebackup has our option for that */
     bool cannot_compress;   /* an attempt has shown it */
+    bool seeks_cause;       /* an attempt has lost the source's error, so this one is without any compression */
     bool limits_window;     /* of the running pg_basebackup */
     struct tcp_window window;
 };
@@ -125,6 +126,18 @@ static bool compression_failed(const struct pg *pg)
     return self(pg)->compresses && (strcasestr(words, "zstd") != NULL || strstr(words, "compress") != NULL);
 }
 
+static bool has_own_compression(const struct pg *pg)
+{
+    return pgconf_has_option(pg_setting(pg, "basebackup"), (const char *const[]){"compress", NULL});
+}
+
+/* If the source's error ends the copy inside a file, pg_basebackup reports the incomplete file, and never reads that
+ * error. A compressed copy nearly always ends like that, since the source holds back what it has not compressed yet. */
+static bool source_error_lost(const struct pg *pg)
+{
+    return self(pg)->by_basebackup && strstr(pg->op.result.errmsg, "COPY stream ended before last file") != NULL;
+}
+
 static void clone_synced(struct pg *pg, int err)
 {
     char path[PG_PATH_LEN];
@@ -166,7 +179,15 @@ static void clone_copied(struct pg *pg, int err)
         log_warning(pg->cfg.log, "repeating the base backup without compression");
         self(pg)->cannot_compress = true;
         try_method(pg, 0);
+    } else if (source_error_lost(pg) && !self(pg)->seeks_cause && (self(pg)->compresses || has_own_compression(pg))) {
+        log_warning(pg->cfg.log, "repeating the base backup without compression, which hides the source's error");
+        self(pg)->seeks_cause = true;
+        try_method(pg, 0);
     } else {
+        if (source_error_lost(pg)) {
+            errmsg_set(pg->op.result.errmsg, "%s has ended the base backup with an error, which is in its PostgreSQL log",
+                       pg->op.order.upstream.name);
+        }
         self(pg)->method++;
         self(pg)->without_directory = false;
         try_method(pg, 0);
@@ -174,6 +195,8 @@ static void clone_copied(struct pg *pg, int err)
 }
 
 /* ---- pg_basebackup ---- */
+
+#define NO_COMPRESSION "--compress=none"
 
 static const char *const basebackup_forbidden[] = {
     "pgdata", "format", "wal-method", "xlog-method", "gzip",     "version",
@@ -190,7 +213,7 @@ static bool wants_compression(const struct pg *pg)
     enum { COMPRESSION_SINCE = 15 };
 
     return is_gentle(pg) && pg->binary_major >= COMPRESSION_SINCE && !self(pg)->cannot_compress &&
-           !pgconf_has_option(pg_setting(pg, "basebackup"), (const char *const[]){"compress", NULL});
+           !self(pg)->seeks_cause && !has_own_compression(pg);
 }
 
 static void limit_window(struct pg *pg)
@@ -270,6 +293,10 @@ static void run_basebackup(struct pg *pg, int err)
     if (!wal_directory(pg, wal) && wal[0] != '\0') {
         snprintf(wal_option, sizeof(wal_option), "--waldir=%s", wal);
         argv[n++] = wal_option;
+    }
+    if (self(pg)->seeks_cause && has_own_compression(pg)) { /* the last value wins */
+        buf_append(&words, NO_COMPRESSION, sizeof(NO_COMPRESSION));
+        more++;
     }
     argv_append(argv, n, &words, more);
     op_child_lines(pg, &options, progress_line, basebackup_ended);

@@ -5,6 +5,7 @@
 #include "pgquorum/base/text.h"
 
 #include <limits.h>
+#include <linux/sock_diag.h>
 #include <linux/tcp.h>
 #include <netinet/in.h>
 #include <stdio.h>
@@ -36,6 +37,13 @@ static uint64_t window_for_half_rate(const struct tcp_window *w, uint64_t rate)
     return MIN((uint64_t)((double)w->bytes * factor), w->peak_rate * QUEUE_MAX_MS / 1000);
 }
 
+/* From 5.15 to December 2023, Linux takes the window of that moment as a second limit, which never grows from zero. The
+ * window closes only when the reader falls behind, and then the link has no queue that a limit could shorten. */
+static bool may_be_closed(struct tcp_sample sample)
+{
+    return sample.unread > sample.buffer_size / 4;
+}
+
 uint64_t tcp_window_next(struct tcp_window *w, struct tcp_sample sample)
 {
     uint64_t elapsed_ms = sample.now_ms - w->sampled_ms, rate = 0;
@@ -49,6 +57,8 @@ uint64_t tcp_window_next(struct tcp_window *w, struct tcp_sample sample)
     if (rate == 0 || sample.min_rtt_us == 0 || sample.min_rtt_us == UINT32_MAX)
         return 0;
     w->peak_rate = MAX(w->peak_rate, rate);
+    if (may_be_closed(sample))
+        return 0;
     w->bytes = MAX(window_for_idle_link(w, sample), window_for_half_rate(w, rate));
     return w->bytes;
 }
@@ -66,15 +76,19 @@ static bool is_socket(int pid, int number)
 static bool adjust(struct tcp_window *w, int fd)
 {
     struct tcp_info info = {0};
-    socklen_t len = sizeof(info);
+    uint32_t memory[SK_MEMINFO_VARS] = {0};
+    socklen_t len = sizeof(info), memory_len = sizeof(memory);
     uint64_t window;
 
-    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0)
+    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0 ||
+        getsockopt(fd, SOL_SOCKET, SO_MEMINFO, memory, &memory_len) != 0)
         return false;
     window = tcp_window_next(w, (struct tcp_sample){.now_ms = monotonic_ms(),
                                                     .received = info.tcpi_bytes_received,
                                                     .min_rtt_us = info.tcpi_min_rtt,
-                                                    .segment_size = info.tcpi_advmss});
+                                                    .segment_size = info.tcpi_advmss,
+                                                    .unread = memory[SK_MEMINFO_RMEM_ALLOC],
+                                                    .buffer_size = memory[SK_MEMINFO_RCVBUF]});
     if (window != 0)
         (void)setsockopt(fd, IPPROTO_TCP, TCP_WINDOW_CLAMP, &(int){(int)MIN(window, INT_MAX)}, sizeof(int));
     return true;

@@ -18,6 +18,7 @@ struct tcp_window { /* starts zeroed */
 struct tcp_sample {
     uint64_t now_ms, received;
     uint32_t min_rtt_us, segment_size;
+    uint32_t unread, buffer_size; /* the memory that the receive queue takes, and its limit */
 };
 
 /* Returns the window in bytes that follows from this sample, or 0 if it is to stay as it is. Pure. */

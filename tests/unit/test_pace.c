@@ -147,6 +147,22 @@ static void the_window_fills_the_link_but_not_its_queue(void **state)
     assert_in_range(near.window.bytes, 1000, 5000000 / 50);
 }
 
+/* Older kernels would keep the window closed for good. */
+static void no_limit_is_set_while_the_window_may_be_closed(void **state)
+{
+    struct tcp_window window = {0};
+    struct tcp_sample sample = {.now_ms = 1000, .min_rtt_us = 200, .segment_size = 1448, .buffer_size = 131072};
+    const uint32_t unread[] = {0, 131072, 65536, 4096};
+
+    (void)state;
+    for (unsigned i = 0; i < 4; i++) {
+        sample.now_ms += 1000;
+        sample.received += 5000000;
+        sample.unread = unread[i];
+        assert_int_equal(tcp_window_next(&window, sample) != 0, i == 3);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -156,6 +172,7 @@ int main(void)
         cmocka_unit_test(join_has_news_only_while_a_start_advances),
         cmocka_unit_test(join_has_news_only_while_replay_catches_up),
         cmocka_unit_test(the_window_fills_the_link_but_not_its_queue),
+        cmocka_unit_test(no_limit_is_set_while_the_window_may_be_closed),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

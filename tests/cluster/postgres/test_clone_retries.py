@@ -79,17 +79,22 @@ def test_no_wal_is_kept_between_attempts(shared):
     wait_for(lambda: node.name in slots(primary) and node.name in slots(other), "its slots to keep WAL again")
 
 
-def test_source_that_stops_sending(shared):
+@pytest.mark.parametrize("settings, message", [
+    ({"gentle_basebackup": False, "basebackup": {"max-rate": "4M"}}, "has sent no data for 60 seconds"),
+    pytest.param({"gentle_basebackup": True, "basebackup": {"max-rate": "4M", "compress": "none"}},
+                 "the next one does not limit its TCP window", marks=pytest.mark.postgresql("server_compression")),
+], ids=["plain", "gentle"])
+def test_source_that_stops_sending(shared, settings, message):
     primary = shared.wait_healthy()
     node = shared.standbys()[0]
-    configure(node, basebackup={"max-rate": "4M"})
+    configure(node, **settings)
     node.rest("/reload", "POST")
     wait_for(lambda: "reloaded the configuration" in node.log(), "the reload")
     shared.cli("reinit", shared.scope, node.name, "--force")
     # The agent expects data from the first progress report on, which the server sends after a second.
     [(pid,)] = wait_for(lambda: primary.sql(COPYING, 9e6), "two seconds of the copy")
     frozen = freeze(lambda: [pid])
-    wait_for(lambda: "has sent no data for 60 seconds" in node.log(), "the end of the transfer", 120)
+    wait_for(lambda: message in node.log(), "the end of the transfer", 120)
     thaw(frozen)
     shared.wait_healthy()
 

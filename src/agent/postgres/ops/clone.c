@@ -242,6 +242,16 @@ static void basebackup_cleared(struct pg *pg, int err)
         clone_copied(pg, self(pg)->method_err);
 }
 
+/* On some kernels the limit itself can stop the transfer for good (tcp_window.c), so the source may be innocent. */
+static void note_stall(struct pg *pg)
+{
+    if (pg->op.abort_err != ERR_TIMEOUT || self(pg)->window.bytes == 0)
+        return;
+    pg->op.window_stalled = true;
+    errmsg_set(pg->op.result.errmsg, "the base backup from %s has stalled; the next one does not limit its TCP window",
+               pg->op.order.upstream.name);
+}
+
 static void method_ended(struct pg *pg, int err);
 
 static void basebackup_ended(struct pg *pg, int err)
@@ -254,6 +264,7 @@ static void basebackup_ended(struct pg *pg, int err)
         method_ended(pg, 0);
         return;
     }
+    note_stall(pg);
     self(pg)->method_err = err;
     files = files_new();
     tablespaces_forget(files, pg, !refused);
@@ -284,7 +295,7 @@ static void run_basebackup(struct pg *pg, int err)
         log_warning(pg->cfg.log, "postgresql.basebackup: ignored: %s", buf_cstr(&refused));
     argv[n++] = "--checkpoint=fast"; /* an own value comes behind it and wins */
     self(pg)->window = (struct tcp_window){0};
-    self(pg)->limits_window = is_gentle(pg);
+    self(pg)->limits_window = is_gentle(pg) && !pg->op.window_stalled;
     self(pg)->compresses = wants_compression(pg);
     if (self(pg)->compresses)
         argv[n++] = "--compress=server-zstd:1"; /* tests/bench/base-backup compares the methods */

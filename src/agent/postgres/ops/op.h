@@ -47,6 +47,7 @@ struct op_frame {
 };
 
 struct op_runner {
+    bool window_stalled; /* a base backup has stalled under our limit of its TCP window, so later ones go without */
     /* the operation */
     bool running;
     bool ended; /* the result waits for delivery */

@@ -62,6 +62,8 @@ def test_the_demo(machine):
     machine.run("psql", uri, "-c", "create table kept as select 42")
     machine.run("clone/scripts/demo", "--power-off", "n1")
     machine.run("timeout", "120", "sh", "-c", 'until psql "$0" -c "insert into kept values (1)"; do sleep 1; done', uri)
+    members = machine.run("clone/scripts/demo", "list", "-f", "tsv").splitlines()
+    assert [row.split("\t")[1] for row in members if "\tLeader\t" in row] in (["n2"], ["n3"]), members
     machine.run("clone/scripts/demo", "--power-on", "n1")
     machine.run("timeout", "120", "sh", "-c", "until clone/scripts/demo health may-stop; do sleep 1; done")
     assert machine.run("psql", uri, "-Atc", "table kept").split() == ["42", "1"]

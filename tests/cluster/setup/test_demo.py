@@ -2,22 +2,43 @@
 
 import os
 import re
+import signal
 import subprocess
 import tempfile
 from pathlib import Path
 
 from lab.cluster import ROOT
+from lab.processes import popen_user
+
+# Root in a container of Podman or Docker lacks this capability.
+DEMO = [*(["setpriv", "--bounding-set=-sys_ptrace"] if os.geteuid() == 0 else []), Path(ROOT, "scripts/demo")]
 
 
 def test_once_finds_every_acknowledged_row():
     with tempfile.TemporaryDirectory() as parent:
         Path(parent).chmod(0o755)
         demo = Path(parent, "demo")
-        result = subprocess.run([Path(ROOT, "scripts/demo"), "--once", "--dir", demo], stdin=subprocess.DEVNULL,
+        result = subprocess.run([*DEMO, "--once", "--dir", demo], stdin=subprocess.DEVNULL,
                                 text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=900)
         assert result.returncode == 0 and not demo.exists(), result.stdout
     found, acknowledged = re.search(r"Writes paused for [\d.]+ s, and (\d+) of (\d+) ack", result.stdout).groups()
     assert found == acknowledged and int(found) >= 40
+    lost, successor = re.search(r"processes of (n\d), the primary.*?(n\d) has taken over", result.stdout, re.S).groups()
+    assert lost != successor
+
+
+def test_power_off_kills_a_node_and_fails_without_one():
+    with tempfile.TemporaryDirectory() as demo:
+        Path(demo).chmod(0o755)
+        Path(demo, ".pgquorum-demo").touch()
+        Path(demo, "n1").mkdir()
+        command = [*DEMO, "--dir", demo, "--power-off", "n1"]
+        with subprocess.Popen(["cat"], cwd=Path(demo, "n1"), stdin=subprocess.PIPE, start_new_session=True,
+                              **popen_user()) as node:
+            subprocess.run(command, check=True)
+        assert node.returncode == -signal.SIGKILL
+        again = subprocess.run(command, capture_output=True, text=True)
+        assert (again.returncode, again.stdout, again.stderr) == (1, "", "demo: found no process of n1\n")
 
 
 def test_stopping_spares_a_shell_in_a_node_and_removes_a_copys_segments(tmp_path):

@@ -1,6 +1,7 @@
 cmake_minimum_required(VERSION 3.25)
 project(pgquorum VERSION 0.9.0 LANGUAGES C)
 
+option(PGQUORUM_WERROR "Make warnings errors, as scripts/build does" OFF)
 option(PGQUORUM_SANITIZE "Build with ASan and UBSan" OFF)
 option(PGQUORUM_FUZZ "Build the libFuzzer targets (clang only)" OFF)
 option(PGQUORUM_COVERAGE "Build with coverage counters" OFF)
@@ -14,10 +15,14 @@ if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE RelWithDebInfo)
 endif()
 # Asserts stay on: a broken invariant aborts and the guard fences.
-string(REPLACE "-DNDEBUG" "" CMAKE_C_FLAGS_RELWITHDEBINFO "${CMAKE_C_FLAGS_RELWITHDEBINFO}")
-string(REPLACE "-DNDEBUG" "" CMAKE_C_FLAGS_RELEASE "${CMAKE_C_FLAGS_RELEASE}")
-add_compile_options(-Wall -Wextra -Wshadow -Wconversion -Wstrict-prototypes -Wvla -Werror
-                    -fno-common -ffunction-sections -fdata-sections)
+foreach(type RELWITHDEBINFO RELEASE MINSIZEREL)
+  string(REPLACE "-DNDEBUG" "" CMAKE_C_FLAGS_${type} "${CMAKE_C_FLAGS_${type}}")
+endforeach()
+add_compile_options(-Wall -Wextra -Wshadow -Wconversion -Wstrict-prototypes -Wvla)
+if(PGQUORUM_WERROR) # another compiler or optimisation level has other warnings, which must not stop an owner
+  add_compile_options(-Werror)
+endif()
+add_compile_options(-fno-common -ffunction-sections -fdata-sections)
 string(APPEND CMAKE_C_FLAGS " -fstack-protector-strong") # before the build type's: scripts/sim takes it back
 add_compile_definitions(_GNU_SOURCE PGQUORUM_VERSION="${PROJECT_VERSION}")
 add_link_options(-Wl,--gc-sections -Wl,-z,relro,-z,now)

@@ -4,6 +4,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).resolve().parents[2]
 PROJECT = """cmake_minimum_required(VERSION 3.25)
 project(small LANGUAGES NONE)
@@ -39,3 +41,12 @@ def test_cmocka_is_installed_after_the_first_build(tmp_path):
     (tmp_path / "host/usr/lib/libcmocka.so").touch()
     result = build("models")
     assert result.returncode == 0, result.stderr
+
+
+@pytest.mark.parametrize("kind", ["Debug", "Release", "RelWithDebInfo", "MinSizeRel"])
+def test_an_owners_build_keeps_assertions_and_passes_warnings(tmp_path, kind):
+    """This configures the real project."""
+    subprocess.run(["cmake", "-S", ROOT, "-B", tmp_path, "-G", "Ninja", "-DBUILD_TESTING=OFF",
+                    f"-DCMAKE_BUILD_TYPE={kind}"], check=True, capture_output=True)
+    options = set((tmp_path / "compile_commands.json").read_text().split())
+    assert options & {"-Wall", "-Werror", "-DNDEBUG"} == {"-Wall"}

@@ -151,6 +151,7 @@ target_link_libraries(support PUBLIC os)
 add_library(sequencing STATIC
   agent.c
   callbacks.c
+  config_proposal.c
   dynamic_config.c
   restored_config.c
   safe_defaults.c

@@ -1,4 +1,5 @@
 #include "agent/dynamic_config.h"
+#include "agent/config_proposal.h"
 #include "agent/observe.h"
 #include "agent/proposals.h"
 #include "agent/safe_defaults.h"
@@ -67,36 +68,6 @@ static char *document_text(json_t *document)
     return text;
 }
 
-static bool propose_config(struct agent *a, const struct ha_view *v, enum command_type type, const json_t *document,
-                           const char *prefix)
-{
-    text_auto *text = json_dumps(document, JSON_COMPACT);
-    struct command c = {.type = type, .config = {.expected_version = v->cluster.config_version, .json = text}};
-
-    snprintf(c.config.author, sizeof(c.config.author), "%s%.40s", prefix, v->name);
-    c.config.wall_us = a->cfg.clock->wall_us(a->cfg.clock->ctx);
-    return text != NULL && agent_propose(a, PROPOSAL_CONFIG, &c);
-}
-
-bool agent_propose_config(struct agent *a, const struct ha_view *v, const json_t *document, const char *prefix)
-{
-    return propose_config(a, v, COMMAND_CONFIG, document, prefix);
-}
-
-void agent_name_new_mode(const struct agent *a, json_t *document)
-{
-    if (mode_overrides_names(document, a->config->postgresql.settings))
-        mode_name_off(document);
-    else if (!dcs_state(a->cfg.dcs)->safe_defaults)
-        mode_name_default(document);
-}
-
-void add_scope_to_application_name(json_t *document)
-{
-    if (json_given(document, "scope_in_application_name") == NULL)
-        (void)json_object_set_new(document, "scope_in_application_name", json_true());
-}
-
 void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap)
 {
     bool from_data = !bootstrap && a->settings.founding_found;
@@ -123,7 +94,7 @@ void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap
         agent_name_new_mode(a, document);
     if (is_new || (!bootstrap && a->dynconf.standby_cluster == NULL))
         add_scope_to_application_name(document);
-    (void)propose_config(a, v, type, document, bootstrap ? TEXT_AUTHOR_BOOTSTRAP : "adoption:");
+    (void)agent_propose_config(a, v, type, document, bootstrap ? TEXT_AUTHOR_BOOTSTRAP : "adoption:");
 }
 
 /* Puts a configuration into use. Returns false, with a message, if the text is no JSON object. */

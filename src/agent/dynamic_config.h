@@ -23,13 +23,6 @@ void agent_load_dynconf(struct agent *a);
 void agent_load_founding(struct agent *a);
 void agent_confirm_dynconf(struct agent *a);
 void agent_use_settings(struct agent *a); /* after each change of `config` or `dynconf` */
-/* Proposes `document` as the next version. Its author is this member, after `prefix`. False as agent_propose() is. */
-bool agent_propose_config(struct agent *a, const struct ha_view *v, const json_t *document, const char *prefix);
-/* For a configuration under which nothing has run, so that none of its keys lies dormant. It gets `off` beside the
- * owner's synchronous_standby_names, and otherwise names the default mode unless that applies already. */
-void agent_name_new_mode(const struct agent *a, json_t *document);
-/* That key cannot be a default: the source of an existing standby cluster may wait for its present name. */
-void add_scope_to_application_name(json_t *document);
 /* Proposes the cluster's first dynamic configuration. */
 void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap);
 void agent_want_files(struct agent *a);

@@ -1,6 +1,7 @@
 /* The dynamic configuration of a cluster that bootstrap.method has restored from a backup. Until the data is there,
  * bootstrap.dcs stands in; the backup's patroni.dynamic.json then replaces it, before PostgreSQL starts. */
 
+#include "agent/config_proposal.h"
 #include "agent/dynamic_config.h"
 #include "agent_private.h"
 #include "pgquorum/base/array.h"
@@ -96,7 +97,7 @@ void agent_store_restored_config(struct agent *a, const struct ha_view *v)
     backup = dynconf_usable_document(v->pg->dynamic_json, NULL, &warnings, errmsg);
     document = backup != NULL ? from_backup(a, backup, stored, &message) : without_backup(a, stored, errmsg, &message);
     add_scope_to_application_name(document);
-    if (agent_propose_config(a, v, document, TEXT_AUTHOR_RESTORE)) {
+    if (agent_propose_config(a, v, COMMAND_CONFIG, document, TEXT_AUTHOR_RESTORE)) {
         if (warnings.len > 0)
             log_warning(a->cfg.log, "the backup's dynamic configuration: %s", dynconf_warnings_line(&warnings));
         log_warning(a->cfg.log, "%s", buf_cstr(&message));

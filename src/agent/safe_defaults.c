@@ -1,6 +1,6 @@
 #include "agent/safe_defaults.h"
 
-#include "agent/dynamic_config.h"
+#include "agent/config_proposal.h"
 #include "agent/proposals.h"
 #include "agent_private.h"
 #include "pgquorum/base/json.h"
@@ -60,7 +60,7 @@ static void store_mode_off(struct agent *a, const struct ha_view *v, const char 
     json_auto_t *document = json_from_text(dcs_state(a->cfg.dcs)->config.json);
 
     mode_name_off(document);
-    if (agent_propose_config(a, v, document, "defaults:")) {
+    if (agent_propose_config(a, v, COMMAND_CONFIG, document, "defaults:")) {
         log_warning(a->cfg.log,
                     "storing synchronous_mode: off instead of the default, because %s. A failover can lose commits "
                     "until you run: pgquorum edit-config -s synchronous_mode=quorum",
@@ -74,8 +74,7 @@ void agent_run_safe_defaults(struct agent *a, const struct ha_view *v)
     struct server_replication server = {0};
     const char *conflict;
 
-    if (dcs_state(a->cfg.dcs)->safe_defaults || !v->cluster.initialized || !agent_dynconf_is_stored(a) || d->pause ||
-        !members_are_ready(a))
+    if (dcs_state(a->cfg.dcs)->safe_defaults || !v->cluster.initialized || d->pause || !members_are_ready(a))
         return;
     /* A standby cluster's server has the settings of its source, which say nothing about this cluster. */
     if (!mode_is_named(d->document) && d->standby_cluster == NULL) {

@@ -6,8 +6,8 @@
  * upgraded, adopted or restored, keeps the former defaults (dynconf_stored.c) until every member knows that command and
  * its primary has looked at what a synchronous mode would change (default_mode.h).
  *
- * Invariant S270: a configuration with such a conflict names its mode before the switch. The command is a compare-and-set
- * on the version that the primary has judged, so it also fails if a pause has begun since. */
+ * Invariant S270: a configuration with such a conflict names its mode before the switch. The command is a
+ * compare-and-set on the version that the primary has judged, so it also fails if a pause has begun since. */
 #ifndef PGQUORUM_AGENT_SAFE_DEFAULTS_H
 #define PGQUORUM_AGENT_SAFE_DEFAULTS_H
 

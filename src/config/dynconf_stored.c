@@ -190,8 +190,8 @@ static int repair_document(struct repair *r, char *errmsg)
     return rv == 0 ? 0 : errmsg_fail(rv, errmsg, "%s", error);
 }
 
-/* What a missing key means to release 0.8.0, where the members must agree on it. The other keys whose default has changed
- * concern one member alone, and need no switch. */
+/* What a missing key means to release 0.8.0, where the members must agree on it. The other keys whose default has
+ * changed concern one member alone, and need no switch. */
 static const char former_defaults[] =
     "{\"synchronous_mode\": false, \"primary_hang_timeout\": 0, \"session_switchover\": false, \"boot_timeout\": 0,"
     " \"member_slots_protect_disk\": false, \"scrub_every\": 0, \"warm_standbys\": false, \"slots_automatic\": false}";

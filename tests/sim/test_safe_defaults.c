@@ -132,7 +132,7 @@ static void test_a_primary_that_is_lost_in_the_switch_has_a_successor(void **unu
     }
 }
 
-/* A standby that returns may lack commits that were acknowledged under the default, and must not pass for a successor. */
+/* A standby that returns may lack commits that were acknowledged under the default, and must not be elected. */
 static void test_a_primary_without_standbys_records_that_at_once(void **unused)
 {
     (void)unused;

@@ -1,8 +1,8 @@
 /* The default of synchronous_mode, and the servers that it must leave alone. Pure.
  *
  * A configuration that names no mode runs in `quorum`. But Patroni, a plain PostgreSQL and release 0.8.0 replicate
- * asynchronously without that key, and their owner may have settings that a mode would override or bring to life. Such a
- * cluster gets `synchronous_mode: off` stored, once, before the default applies to it (agent/safe_defaults.h). */
+ * asynchronously without that key, and their owner may have settings that a mode would override or bring to life.
+ * Such a cluster gets `synchronous_mode: off` stored, once, before the default applies to it (agent/safe_defaults.h). */
 #ifndef PGQUORUM_DEFAULT_MODE_H
 #define PGQUORUM_DEFAULT_MODE_H
 
@@ -16,8 +16,8 @@
     "Its default is quorum: commits will wait for a standby, and /async then answers 503 on those standbys. With " \
     "`synchronous_mode: off` the cluster keeps Patroni's behaviour"
 
-/* An SQL condition: the server, a database or a role has synchronous_commit = remote_apply. The agent's sessions override
- * that parameter, so the server's value is read from the files. */
+/* An SQL condition: the server, a database or a role has synchronous_commit = remote_apply. The agent's sessions
+ * override that parameter, so the server's value is read from the files. */
 #define SQL_HAS_REMOTE_APPLY                                                                                 \
     "(coalesce((SELECT lower(setting) = 'remote_apply' FROM pg_file_settings"                                \
     "  WHERE lower(name) = 'synchronous_commit' ORDER BY seqno DESC LIMIT 1), false) OR EXISTS (SELECT FROM" \

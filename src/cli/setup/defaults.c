@@ -232,7 +232,7 @@ static json_t *default_reserve(const struct setup *s)
 }
 
 /* What `init` chooses beyond the keys' defaults. No commit is lost without any of these, and each has a price that only
- * the owner can accept, so an upgrade never adds one. A setting that keeps data safe belongs in config_keys.c instead. */
+ * the owner can accept, so an upgrade never adds one. A setting that keeps data safe is a default instead. */
 static const struct init_choice {
     const char *section, *key;
     const char *value; /* JSON */

@@ -7,6 +7,7 @@
 
 #include <fcntl.h>
 #include <jansson.h>
+#include <openssl/crypto.h>
 #include <openssl/sha.h>
 #include <stdio.h>
 #include <string.h>
@@ -53,6 +54,7 @@ static int install(struct job *job, const struct library *library, const char *d
     fd_auto fd = -1;
 
     SHA256(library->bytes, library->len, digest);
+    OPENSSL_thread_stop(); /* the caller may be a thread of the pool, whose state OpenSSL would never free */
     text_hex(hash, digest, HASH_BYTES);
     snprintf(name, sizeof(name), "%s%s.so", library->prefix, hash);
     if (is_intact(library, path_join(ret_path, directory, name)))

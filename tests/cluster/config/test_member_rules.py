@@ -3,7 +3,6 @@
 from pathlib import Path
 
 from lab.features.configuration import cli, configure, edit, send
-from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.releases import install
 from lab.host import Host, init_cluster
 from lab.processes import run, wait_for

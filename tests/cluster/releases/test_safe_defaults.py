@@ -1,4 +1,4 @@
-"""An asynchronous cluster of the last release, made from files, gets the safe defaults when its last member is upgraded."""
+"""An asynchronous cluster of the last release, made from files, gets the safe defaults with its last upgrade."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""While commits wait for a standby, every statement is slow. With the settings of `init`, its values stay out of the log."""
+"""While commits wait for a standby, every statement is slow. After `init`, its values stay out of the log."""
 
 from concurrent.futures import ThreadPoolExecutor
 

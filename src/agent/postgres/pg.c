@@ -164,9 +164,7 @@ static void port_want_settings(void *ctx, const struct dynconf *dynconf)
     pg->outage.has_reserve = dynconf->disk_reserve != 0;
     if (pg->archiving == NULL && dynconf->keep_wal) /* S185: without a command, PostgreSQL keeps the segments */
         pg->archiving = json_pack("{s:s}", "archive_mode", "on");
-    if (pg->facts.run == PG_RUN_UP && pg->commit_module.wanted != dynconf->hold_commit_cancel)
-        pg->settings.pending_changed = true; /* it is in no file, so no reload would tell */
-    pg->commit_module.wanted = dynconf->hold_commit_cancel;
+    commit_module_configure(pg, dynconf);
     pg->dynconf_known = !dynconf->provisional;
     pg->use_slots = dynconf->use_slots;
     pg->paused = dynconf->pause;

@@ -11,7 +11,9 @@
 
 #include "pgquorum/agent/policy/fitness.h"
 #include "pgquorum/agent/procedures/procedure.h"
+#include "pgquorum/agent/slots_undeclared.h"
 #include "pgquorum/agent/sync.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/json_struct.h"
 #include "pgquorum/base/matched_texts.h"
@@ -93,6 +95,19 @@ static bool lowers_limit(const struct member_status *s, bool only)
     return only ? lowered == all : lowered > 0;
 }
 
+/* A logical slot is kept automatically only once the primary has the commit module. The switchover that loads the
+ * module would therefore lose it. Returns such a slot, or NULL. */
+static const struct slot_status *slot_awaiting_module(const struct member_status *s)
+{
+    json_auto_t *changes = json_from_text(s->pending_restart_reason), *ignored = json_from_text(s->ignored_slots);
+
+    if (s->holds_all)
+        return NULL;
+    if (json_given(changes, "hold_commit_cancel") == NULL && json_given(changes, "commit_module") == NULL)
+        return NULL;
+    return FIRST_OF(s->slots, s->slots_nr, slot, slot->logical && undeclared_at_risk(ignored, slot));
+}
+
 static bool due(const struct procedure_call *c, const struct procedure_member *m)
 {
     int older_than = (int)c->given.restart.older_than;
@@ -115,7 +130,10 @@ static void begin_pass(struct procedure_call *c, const struct procedure_member *
 
 static bool begin(struct procedure_call *c, const struct procedure_member *leader)
 {
-    bool in_place = due(c, leader) && leader->status->role == ROLE_PRIMARY && lowers_limit(leader->status, false);
+    bool primary_due = due(c, leader) && leader->status->role == ROLE_PRIMARY;
+    bool lowers = primary_due && lowers_limit(leader->status, false);
+    const struct slot_status *slot = primary_due ? slot_awaiting_module(leader->status) : NULL;
+    bool in_place = lowers || slot != NULL;
     bool candidate = false;
 
     EACH_MEMBER(c, m)
@@ -130,9 +148,11 @@ static bool begin(struct procedure_call *c, const struct procedure_member *leade
         procedure_say(c, "Failed: no standby can take over from %s; restart it without --rolling", leader->name);
         return procedure_end(c, PROCEDURE_FAILED, leader->name);
     }
-    if (in_place) {
+    if (lowers) {
         procedure_say(c, "A limit is lowered that standbys may not have below the primary's, "
                          "so the primary is restarted in place");
+    } else if (slot != NULL) {
+        procedure_say(c, "A switchover would lose the slot %s, so the primary is restarted in place", slot->name);
     }
     c->restart.in_place = in_place || (due(c, leader) && !candidate);
     c->restart.leader = procedure_own(c, json_pack("[s]", leader->name));

@@ -121,6 +121,18 @@ void commit_module_status_read(struct pg *pg)
     pg->commit_module.tried = shown[0] != '\0';
 }
 
+void commit_module_configure(struct pg *pg, const struct dynconf *dynconf)
+{
+    struct commit_module *module = &pg->commit_module;
+    bool worth_restart = dynconf->sync_mode != SYNC_OFF || json_given(dynconf->document, "hold_commit_cancel") != NULL;
+    bool changes = module->wanted != dynconf->hold_commit_cancel || module->worth_restart != worth_restart;
+
+    if (pg->facts.run == PG_RUN_UP && changes)
+        pg->settings.pending_changed = true; /* it is in no file, so no reload would tell */
+    module->wanted = dynconf->hold_commit_cancel;
+    module->worth_restart = worth_restart;
+}
+
 /* After a failed try nothing is pending, or each maintenance window would restart this server in vain. A
  * restart always replaces an older module: with the present one, or after a failed try with none. */
 void commit_module_pending(const struct pg *pg, json_t *reasons)
@@ -129,7 +141,7 @@ void commit_module_pending(const struct pg *pg, json_t *reasons)
 
     if (!pg->dynconf_known)
         return;
-    if (wanted ? !pg->commit_module.tried : pg->facts.cancel_held) {
+    if (wanted ? !pg->commit_module.tried && pg->commit_module.worth_restart : pg->facts.cancel_held) {
         json_add(reasons, "hold_commit_cancel",
                  json_pack("{s:s, s:s}", "old_value", wanted ? "off" : "on", "new_value", wanted ? "on" : "off"));
     } else if (pg->facts.cancel_held && !pg->facts.holds_all) {

@@ -184,22 +184,29 @@ void agent_load_dynconf(struct agent *a)
     free(text);
 }
 
-/* Chooses the first configuration when the data directory has no copy of one. If the local file of `init` or `join`
- * names other voters, this node has been in a cluster before, and the copy was lost, for example by pg_upgrade. The safe
- * guess is then that its commits were replicated synchronously. */
-static void agent_found_without_copy(struct agent *a)
+/* Chooses the first configuration when the data directory has no usable copy of one. The primary then decides the mode
+ * as for any adopted server, with two exceptions. If the local file of `init` or `join` names other voters, this node
+ * has been in a cluster before, and the copy was lost, for example by pg_upgrade. And a key such as strict mode in
+ * bootstrap.dcs asks for a mode, rather than lying dormant. */
+static void agent_found_without_copy(struct agent *a, const char *why_unusable)
 {
     bool formed_again = !a->config->raft.auto_bootstrap && a->view.raft.founders_nr > 1;
     bool has_section = json_object_get(a->config->bootstrap, "dcs") != NULL;
+    json_auto_t *document = agent_bootstrap_config(a);
     char errmsg[ERRMSG_LEN];
 
-    if (formed_again) {
-        json_auto_t *document = agent_bootstrap_config(a);
+    if (formed_again || dormant_setting(document, NULL) != NULL) {
         text_auto *text = NULL;
 
         agent_name_new_mode(a, document);
         text = json_dumps(document, JSON_COMPACT);
         a->settings.founding_found = text != NULL && agent_use_dynconf(a, text, errmsg);
+    }
+    if (why_unusable[0] != '\0') {
+        log_warning(a->cfg.log, "patroni.dynamic.json in the data directory is not used, bootstrap.dcs is: "
+                                "%s; correct it with `pgquorum edit-config`",
+                    why_unusable);
+        return;
     }
     log_write(a->cfg.log, formed_again || !has_section ? LOG_LEVEL_WARNING : LOG_LEVEL_INFO,
               "the data directory has no patroni.dynamic.json, so no dynamic configuration is carried over. "
@@ -234,12 +241,8 @@ void agent_load_founding(struct agent *a)
                                     "copy whose original still has that address; `pgquorum vip set` sets one");
         log_info(a->cfg.log, "the first dynamic configuration is that of patroni.dynamic.json in the data "
                              "directory; bootstrap.dcs is not used");
-    } else if (errmsg[0] != 0) {
-        log_warning(a->cfg.log, "patroni.dynamic.json in the data directory is not used, bootstrap.dcs is: "
-                                "%s; correct it with `pgquorum edit-config`",
-                    errmsg);
     } else {
-        agent_found_without_copy(a);
+        agent_found_without_copy(a, errmsg);
     }
 }
 

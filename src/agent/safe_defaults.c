@@ -3,8 +3,10 @@
 #include "agent/config_proposal.h"
 #include "agent/proposals.h"
 #include "agent_private.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/config/default_mode.h"
 #include "pgquorum/raft/dcs.h"
 
@@ -55,6 +57,17 @@ static bool server_is_known(const struct agent *a, const struct ha_view *v)
     return pg_is_open(pg) && pg->commits_checked && !pg->query_failing && names_are_owners;
 }
 
+static json_t *standby_tags(const struct state *s, const char *primary)
+{
+    json_t *list = json_array();
+
+    EACH_OF(s->members, s->members_nr, m) {
+        if (m->role != MEMBER_WITNESS && !same_text(m->name, primary))
+            (void)json_array_append_new(list, m->tags != NULL ? json_from_text(m->tags) : json_object());
+    }
+    return list;
+}
+
 static void store_mode_off(struct agent *a, const struct ha_view *v, const char *conflict)
 {
     json_auto_t *document = json_from_text(dcs_state(a->cfg.dcs)->config.json);
@@ -72,6 +85,7 @@ void agent_run_safe_defaults(struct agent *a, const struct ha_view *v)
 {
     const struct dynconf *d = v->dynconf;
     struct server_replication server = {0};
+    json_auto_t *tags = NULL;
     const char *conflict;
 
     if (dcs_state(a->cfg.dcs)->safe_defaults || !v->cluster.initialized || d->pause || !members_are_ready(a))
@@ -81,8 +95,11 @@ void agent_run_safe_defaults(struct agent *a, const struct ha_view *v)
         assert(d->sync_mode == SYNC_OFF); /* S270 */
         if (!server_is_known(a, v))
             return;
-        server = (struct server_replication){.own_names = v->pg->sync_names_set, .remote_apply = v->pg->remote_apply};
+        server.own_names = v->pg->sync_names_set;
+        server.remote_apply = v->pg->remote_apply;
     }
+    tags = standby_tags(dcs_state(a->cfg.dcs), v->name);
+    server.standby_tags = tags;
     conflict = default_mode_conflict(d->document, a->config->postgresql.settings, server);
     if (conflict != NULL)
         store_mode_off(a, v, conflict);

@@ -6,6 +6,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/config.h"
+#include "pgquorum/config/dynconf.h"
 
 #include <arpa/inet.h>
 #include <stdio.h>
@@ -229,13 +230,6 @@ static void collect_settings(struct loading *l)
         l->out_of_memory |= json_object_set_new(settings, "create_replica_methods", json_pack("[O]", methods)) != 0;
 }
 
-/* As in Patroni, a tag is true also if it is a number other than the integer 0, or a text that is not empty. */
-static bool truthy(const json_t *value)
-{
-    return json_integer_value(value) != 0 || json_string_length(value) > 0 || json_is_true(value) ||
-           json_is_real(value);
-}
-
 /* nofailover and failover_priority, nosync and sync_priority: the boolean wins, a contradiction is
  * logged. Returns the boolean in effect. */
 static bool settle_priority(struct loading *l, const json_t *tags, const char *boolean,
@@ -247,7 +241,7 @@ static bool settle_priority(struct loading *l, const json_t *tags, const char *b
 
     if (given == NULL || json_is_null(given))
         return *level <= 0;
-    yes = truthy(given);
+    yes = value_is_truthy(given);
     if (json_object_get(tags, priority) != NULL && yes == (*level > 0)) {
         snprintf(path, sizeof(path), "tags.%s", boolean);
         config_remark(l, path, "Conflicting configuration between %s: %s and %s: %d. Defaulting to %s: %s",
@@ -274,7 +268,7 @@ static void publish_tags(struct loading *l, json_t *tags)
         bool shown = !json_is_null(value);
 
         for (size_t i = 0; i < sizeof(quiet) / sizeof(quiet[0]); i++) {
-            if (strcmp(name, quiet[i][0]) == 0 && !truthy(value))
+            if (strcmp(name, quiet[i][0]) == 0 && !value_is_truthy(value))
                 shown = shown && quiet[i][1] != NULL && json_object_get(tags, quiet[i][1]) != NULL;
         }
         if (shown && json_object_set_new(published, name, json_deep_copy(value)) != 0)
@@ -287,9 +281,9 @@ static void collect_tags(struct loading *l)
     json_t *tags = config_value(l, "tags");
     struct config_tags *t = &l->config->tags;
 
-    t->noloadbalance = truthy(json_object_get(tags, "noloadbalance"));
-    t->clonefrom = truthy(json_object_get(tags, "clonefrom"));
-    t->nostream = truthy(json_object_get(tags, "nostream"));
+    t->noloadbalance = value_is_truthy(json_object_get(tags, "noloadbalance"));
+    t->clonefrom = value_is_truthy(json_object_get(tags, "clonefrom"));
+    t->nostream = value_is_truthy(json_object_get(tags, "nostream"));
     t->nofailover =
         settle_priority(l, tags, "nofailover", "failover_priority", &t->failover_priority);
     t->nosync = settle_priority(l, tags, "nosync", "sync_priority", &t->sync_priority);

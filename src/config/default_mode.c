@@ -33,24 +33,60 @@ bool mode_overrides_names(const json_t *document, const json_t *local)
     return parameter(document, local, "synchronous_standby_names")[0] != '\0';
 }
 
-const char *default_mode_conflict(const json_t *document, const json_t *local, struct server_replication server)
+#define WAKES_REMOTE_APPLY "synchronous_commit = remote_apply would begin to make commits wait for a standby's replay"
+
+const char *dormant_setting(const json_t *document, const json_t *local)
 {
     bool strict = false;
     int64_t count = 1;
 
     (void)value_parse_bool(json_given(document, "synchronous_mode_strict"), &strict);
     (void)value_parse_int(json_given(document, "synchronous_node_count"), NULL, &count);
-    if (mode_is_named(document))
-        return NULL;
-    if (server.own_names || mode_overrides_names(document, local))
-        return "a synchronous mode would replace your synchronous_standby_names";
     if (strict)
         return "synchronous_mode_strict would begin to block commits whenever no standby streams";
     if (count > 1)
         return "synchronous_node_count would begin to make commits wait for several standbys";
-    if (server.remote_apply || strcasecmp(parameter(document, local, "synchronous_commit"), "remote_apply") == 0)
-        return "synchronous_commit = remote_apply would begin to make commits wait for a standby's replay";
+    if (strcasecmp(parameter(document, local, "synchronous_commit"), "remote_apply") == 0)
+        return WAKES_REMOTE_APPLY;
     return NULL;
+}
+
+/* A tag such as nosync, or in its absence a priority of 0. `priority` may be NULL. */
+static bool has_tag(const json_t *tags, const char *name, const char *priority)
+{
+    int64_t level;
+
+    if (json_given(tags, name) != NULL)
+        return value_is_truthy(json_object_get(tags, name));
+    return priority != NULL && value_parse_int(json_given(tags, priority), NULL, &level) && level <= 0;
+}
+
+/* Whether some standby may take over, but none of those may be synchronous. */
+static bool tags_bar_every_successor(const json_t *standby_tags)
+{
+    bool has_successor = false;
+
+    EACH_ITEM(standby_tags, tags) {
+        if (has_tag(tags, "nofailover", "failover_priority"))
+            continue;
+        if (!has_tag(tags, "nosync", "sync_priority") && !has_tag(tags, "nostream", NULL))
+            return false;
+        has_successor = true;
+    }
+    return has_successor;
+}
+
+const char *default_mode_conflict(const json_t *document, const json_t *local, struct server_replication server)
+{
+    if (mode_is_named(document))
+        return NULL;
+    if (server.own_names || mode_overrides_names(document, local))
+        return "a synchronous mode would replace your synchronous_standby_names";
+    if (server.remote_apply)
+        return WAKES_REMOTE_APPLY;
+    if (tags_bar_every_successor(server.standby_tags))
+        return "every standby that may take over is tagged nosync or nostream, so a mode would end automatic failover";
+    return dormant_setting(document, local);
 }
 
 void mode_name_off(json_t *document)

@@ -256,3 +256,9 @@ bool value_parse_bool(const json_t *value, bool *ret)
     }
     return false;
 }
+
+bool value_is_truthy(const json_t *value)
+{
+    return json_integer_value(value) != 0 || json_string_length(value) > 0 || json_is_true(value) ||
+           json_is_real(value);
+}

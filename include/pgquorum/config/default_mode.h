@@ -23,10 +23,11 @@
     "  WHERE lower(name) = 'synchronous_commit' ORDER BY seqno DESC LIMIT 1), false) OR EXISTS (SELECT FROM" \
     "  pg_db_role_setting, unnest(setconfig) c WHERE lower(c) = 'synchronous_commit=remote_apply'))"
 
-/* What a server uses, wherever it is set. */
+/* What a primary uses, wherever it is set. */
 struct server_replication {
     bool own_names; /* a synchronous_standby_names that no manager has chosen */
     bool remote_apply;
+    const json_t *standby_tags; /* an array with the tags of each standby; NULL none */
 };
 
 /* In all of these, `document` is a dynamic configuration, and `local` the section `postgresql` of the node's file. */
@@ -34,6 +35,8 @@ struct server_replication {
 bool mode_is_named(const json_t *document);
 /* Whether either of them sets synchronous_standby_names for a primary. */
 bool mode_overrides_names(const json_t *document, const json_t *local);
+/* What a mode would bring to life among the configured settings; NULL if nothing. */
+const char *dormant_setting(const json_t *document, const json_t *local);
 /* Why an existing cluster has to stay asynchronous. NULL if the default may apply, or if the document names a mode. */
 const char *default_mode_conflict(const json_t *document, const json_t *local, struct server_replication server);
 /* These two write the mode into a document that names none. */

@@ -127,5 +127,7 @@ bool value_parse_int(const json_t *value, const char *base_unit, int64_t *ret);
 bool value_parse_int_text(const char *text, const char *base_unit, int64_t *ret);
 bool value_parse_ms(const json_t *value, int64_t *ret); /* seconds unless it has a unit: 0.5, "500ms" */
 bool value_parse_bool(const json_t *value, bool *ret);
+/* As in Patroni, a tag is true also if it is a number other than the integer 0, or a text that is not empty. */
+bool value_is_truthy(const json_t *value);
 
 #endif

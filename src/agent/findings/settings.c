@@ -16,7 +16,7 @@
 
 enum { SLOW_TTL_MS = 10000 };
 
-/* The default mode takes effect on a running primary only when a standby has caught up (sync_decide()). */
+/* When the default mode begins on a running primary, elections are asynchronous until a standby has caught up. */
 static void judge_mode(struct judgement *j, const struct judge_input *in)
 {
     const struct ha_view *v = &in->forecast->view;

@@ -162,11 +162,16 @@ static void view_confirming(struct agent *a, const struct ha_view *v, struct syn
     s->settling = v->now_ms < a->sync.settling_ms;
 }
 
-/* A running primary gets the default mode without losing its successors. If no standby streams, none could follow it
- * safely, and the record has to say so at once. */
-static void view_default_mode(const struct agent *a, struct sync_view *s)
+static bool could_succeed(const struct ha_view *v, const struct sync_peer *p)
 {
-    if (!mode_is_named(a->dynconf.document) && !s->strict && s->peers_nr > 0)
+    return !p->nofailover && !(v->cluster.site_mode == SITES_STANDBY && ha_view_peer(v, p->name)->away);
+}
+
+/* A running primary gets the default mode without losing its successors. If none of them streams, none could follow it
+ * safely, and the record has to say so at once. */
+static void view_default_mode(const struct agent *a, const struct ha_view *v, struct sync_view *s)
+{
+    if (!mode_is_named(a->dynconf.document) && !s->strict && ANY_OF(s->peers, s->peers_nr, p, could_succeed(v, p)))
         s->unasked = true;
 }
 
@@ -349,7 +354,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
         view_expected(a, v, s);
         view_link(v, s);
         view_confirming(a, v, s);
-        view_default_mode(a, s);
+        view_default_mode(a, v, s);
         return;
     }
     view_expected(a, v, s);

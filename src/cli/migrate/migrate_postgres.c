@@ -237,11 +237,18 @@ static void announce_mode(struct migration *m, const struct config *config, PGco
     json_auto_t *facts = query_pairs(m, conn,
                                      "VALUES ('names', current_setting('synchronous_standby_names')),"
                                      " ('remote_apply', " SQL_HAS_REMOTE_APPLY "::text)");
-    struct server_replication server = {0};
+    json_auto_t *tags = json_array();
+    struct server_replication server = {.standby_tags = tags};
     const char *conflict;
 
     if (mode_is_named(m->dynconf.document))
         return;
+    EACH_ITEM(migration_members(m), member) {
+        json_t *own = json_object_get(member, "tags");
+
+        if (member != m->leader)
+            json_array_append(tags, own != NULL ? own : json_null());
+    }
     if (m->dynconf.standby_cluster == NULL) {
         server.own_names = member_text(facts, "names")[0] != '\0';
         server.remote_apply = member_is(facts, "remote_apply", "true");

@@ -202,18 +202,21 @@ static void keep_consumers(struct adoption *a)
     }
 }
 
-/* The agent would decide the same, but only in its log. */
+/* The agent would decide the same, but only in its log, and after the first start. */
 static void choose_mode(struct adoption *a)
 {
     json_t *document = section_at(a->description, "config.bootstrap.dcs");
     const char *names = setting(a, "synchronous_standby_names", "");
     struct server_replication server = {
         .own_names = names[0] != '\0' && strcmp(names, SYNC_BLOCK) != 0,
-        .remote_apply = strcasecmp(setting(a, "synchronous_commit", ""), "remote_apply") == 0};
+        .remote_apply = member_flag(a->facts, "remote_apply") ||
+                        strcasecmp(setting(a, "synchronous_commit", ""), "remote_apply") == 0};
     const char *conflict = default_mode_conflict(document, NULL, server);
 
-    if (conflict == NULL)
+    if (conflict == NULL) {
+        mode_name_default(document);
         return;
+    }
     mode_name_off(document);
     setup_warn(a->s,
                "synchronous_mode stays off, because %s. A failover can then lose commits. Once the standbys are "

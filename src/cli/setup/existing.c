@@ -12,6 +12,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/config/default_mode.h"
 
 #include <errno.h>
 #include <libpq-fe.h>
@@ -374,6 +375,7 @@ json_t *existing_facts(struct setup *s, const struct existing *e)
         "  WHERE source = 'command line' AND name <> 'exit_on_error'),"
         " 'external', (SELECT string_agg(DISTINCT sourcefile, ', ') FROM f"
         "  WHERE NOT starts_with(sourcefile, current_setting('data_directory') || '/')),"
+        " 'remote_apply', " SQL_HAS_REMOTE_APPLY ","
         " 'slots', (SELECT string_agg(slot_name, ', ') FROM pg_replication_slots),"
         " 'database', (SELECT datname FROM pg_database WHERE datallowconn"
         "  ORDER BY datname <> 'postgres', datistemplate, datname LIMIT 1))");

@@ -1,5 +1,6 @@
 #include "http/internal.h"
 #include "pgquorum/config/backup.h"
+#include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/nesting.h"
 #include "pgquorum/config/secret_settings.h"
 #include "pgquorum/pgdata/member_rules.h"
@@ -111,6 +112,16 @@ static bool site_mode_refused(const struct dynconf *now, const struct dynconf *n
     return true;
 }
 
+/* Until the switch to the safe defaults, such a key would pass for a dormant one, and keep the mode off for good. */
+static bool mode_must_be_named(const struct state *s, const json_t *before, const json_t *next, char errmsg[ERRMSG_LEN])
+{
+    if (s->safe_defaults || mode_is_named(next) || dormant_setting(next, NULL) == NULL ||
+        dormant_setting(before, NULL) != NULL)
+        return false;
+    return errmsg_fail(true, errmsg, "synchronous_mode: this change needs a mode, and the default does not apply to this "
+                                     "cluster yet; set synchronous_mode to quorum or off with it");
+}
+
 int config_refusal(const struct http_request *r, const json_t *before, const json_t *next, char errmsg[ERRMSG_LEN])
 {
     const struct http *h = r->http;
@@ -141,6 +152,7 @@ int config_refusal(const struct http_request *r, const json_t *before, const jso
     }
     if (ttl_refused(h, before, &parsed, errmsg) || notify_refused(before, json_given(next, "notify"), errmsg) ||
         site_mode_refused(agent_dynconf(h->agent), &parsed, errmsg) ||
+        mode_must_be_named(agent_state(h->agent), before, next, errmsg) ||
         (!query_flag(r->query, "no_check") &&
          member_rules_lock_out(h->config, agent_state(h->agent), json_object_get(before, "postgresql"),
                                parsed.postgresql, errmsg)))

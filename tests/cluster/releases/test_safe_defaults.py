@@ -1,10 +1,12 @@
 """An asynchronous cluster of the last release, made from files, gets the safe defaults with its last upgrade."""
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
 
+from lab.features.canceled_commits import has_module
 from lab.features.configuration import configure, state
 from lab.features.findings import seen_everywhere
 from lab.features.releases import LAST, install, use
@@ -13,11 +15,12 @@ from lab.processes import freeze, wait_for
 UNSET = {"synchronous_mode": None}
 
 
-def released_cluster(make_cluster, **options):
+def released_cluster(make_cluster, tags=({}, {}, {}), **options):
     cluster = make_cluster(ttl=5, **options)
     last = install(cluster, LAST)
-    for node in cluster.nodes:
-        node.binary = last
+    for node, own in zip(cluster.nodes, tags):
+        node.binary, node.extra = last, {"tags": own}
+        node.write_config()
     cluster.start().settle()
     return cluster
 
@@ -66,6 +69,7 @@ def test_node_by_node_with_a_lost_host_at_each_stage(make_cluster, stored, expec
     assert (first.rest("/config")[1], state(first)["cluster"]["config_version"]) == (config, version)
     if expected == "quorum":
         cluster.wait_quorum()
+    assert all("pending_restart" not in node.rest("/patroni")[1] for node in cluster.nodes) or expected == "quorum"
     assert {node.status("/async") for node in cluster.standbys()} == {503 if expected == "quorum" else 200}
     with cluster.writers() as writers:
         writers.wait_writes()
@@ -90,6 +94,48 @@ def test_a_setting_that_only_the_server_knows_keeps_the_mode_off(make_cluster, s
     assert any(words in line for line in primary.complaints())
     assert primary.value("show synchronous_standby_names") == names
     seen_everywhere(primary, "asynchronous", "risk")
+
+
+def test_tags_that_would_end_automatic_failover_keep_the_mode_off(make_cluster):
+    cluster = released_cluster(make_cluster, tags=({}, {"sync_priority": 0}, {"nofailover": True}), dcs=UNSET)
+    primary = upgrade(cluster)
+    assert primary.rest("/config")[1]["synchronous_mode"] is False
+    primary.kill_all()
+    assert cluster.wait_primary(other_than=primary) is cluster.nodes[1]
+
+
+def test_strict_mode_that_is_asked_for_before_the_switch_needs_a_mode(make_cluster):
+    cluster = released_cluster(make_cluster, size=2, dcs=UNSET)
+    primary = cluster.wait_primary()
+    use(primary, cluster.binary)
+    status, text = primary.rest("/config", "PATCH", {"synchronous_mode_strict": True})
+    assert status == 400 and "set synchronous_mode" in text
+    cluster.patch({"synchronous_mode_strict": True, "synchronous_mode": "quorum"}, primary)
+
+
+def test_a_maintenance_window_loads_the_module_and_keeps_a_logical_slot(make_cluster):
+    dcs = UNSET | {"maintenance_window": "00:00-23:59", "postgresql": {"parameters": {"wal_level": "logical"}}}
+    cluster = released_cluster(make_cluster, dcs=dcs)
+    primary = cluster.wait_primary()
+    primary.sql("select pg_create_logical_replication_slot('consumer', 'test_decoding')")
+    seen_everywhere(primary, "slot_undeclared", "risk", primary)
+    for node in cluster.nodes:
+        use(node, cluster.binary)
+    wait_for(lambda: all(map(has_module, cluster.nodes)), "the window's restart", 240)
+    assert cluster.settle() is primary
+    assert primary.sql("select 1 from pg_replication_slots where slot_name = 'consumer'")
+
+
+def test_strict_mode_in_the_file_is_not_dormant_when_the_copy_is_lost(make_cluster):
+    cluster = make_cluster(size=2, dcs=UNSET | {"synchronous_mode_strict": True}).start()
+    primary = cluster.settle()
+    for node in (*cluster.standbys(), primary):
+        node.kill_all()
+        shutil.rmtree(node.raft)
+        Path(node.data, "patroni.dynamic.json").unlink(missing_ok=True)
+    assert cluster.start().settle() is primary
+    wait_for(lambda: has_switched(primary), "the switch")
+    cluster.wait_quorum(1)
 
 
 def test_a_pause_holds_the_switch_back(make_cluster):

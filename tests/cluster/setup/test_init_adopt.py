@@ -63,6 +63,20 @@ def test_a_server_with_a_synchronous_standby_and_slots(host):
     assert host.psql("select slot_name from pg_replication_slots") == "standby1"
 
 
+def test_the_mode_is_decided_before_the_first_start(host):
+    """So that strict mode, which can be set only afterwards, is not taken for a dormant setting."""
+    data, _ = host.create_main()
+    host.command("init", "--adopt", data, "--stop-existing")
+    assert host.config()["bootstrap"]["dcs"]["synchronous_mode"] == "quorum"
+
+
+def test_a_role_with_remote_apply_keeps_the_mode_off(host):
+    data, _ = host.create_main()
+    host.psql("create role reports; alter role reports set synchronous_commit = remote_apply")
+    assert "remote_apply" in "\n".join(host.command("init", "--adopt", data, "--stop-existing")["warnings"])
+    assert host.config()["bootstrap"]["dcs"]["synchronous_mode"] is False
+
+
 def test_root_reads_nothing_on_behalf_of_postgres(host):
     data, etc = host.create_main()
     private = Path("/etc/only-for-root")

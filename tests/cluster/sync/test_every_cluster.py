@@ -1,4 +1,4 @@
-"""The README's promise holds however a cluster was made: no configuration here names a safety setting."""
+"""The README's promise holds however a cluster was made: no owner here sets anything for it."""
 
 import functools
 import shutil
@@ -158,10 +158,11 @@ def test_no_acknowledged_commit_is_lost(make_cluster, make):
     cluster = make(make_cluster)
     cluster.settle()
     configure(cluster, "-s", f"ttl={TTL}", "-s", "retry_timeout=1")
-    with step("the defaults are in use, and not stored"):
+    with step("the defaults are in use"):
         cluster.wait_quorum()
         assert all(map(has_module, cluster.nodes))
-        assert not {"synchronous_mode", "hold_commit_cancel"} & cluster.nodes[0].rest("/config")[1].keys()
+        config = cluster.nodes[0].rest("/config")[1]
+        assert "hold_commit_cancel" not in config and ("synchronous_mode" in config) == (make is adopted)
     with step("a partition"):
         cut_off_the_primary(cluster)
     with step("the doors"):

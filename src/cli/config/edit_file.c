@@ -11,16 +11,17 @@
 
 enum { PATH_LEN = 256 };
 
-/* Finds a text or a list in `patch` that would take the place of a map of `present`. Returns it, and `path` becomes
- * that of its key. NULL: there is none. */
+/* Finds a text or a list in `patch` that would take the place of a map of `present`, or an empty value for a list.
+ * Returns it, and `path` becomes that of its key. NULL: there is none. */
 static const json_t *find_lost_map(const json_t *patch, const json_t *present, char path[PATH_LEN])
 {
     size_t len = strlen(path);
 
     EACH_PAIR(patch, name, value) {
         const json_t *map = json_object_get(present, name), *found;
+        bool empties_list = json_array_size(map) > 0 && same_text(json_string_value(value), "");
 
-        if (json_object_size(map) == 0)
+        if (json_object_size(map) == 0 && !empties_list)
             continue;
         text_append_item(path, PATH_LEN, ".", name);
         found = json_is_string(value) || json_is_array(value) ? value : find_lost_map(value, map, path);
@@ -44,7 +45,7 @@ static bool keeps_maps(const json_t *patch, const json_t *positions, const json_
     return errmsg_fail(false, errmsg, "%s%s%s %s, which would remove all of its settings. To keep them, %s; to remove "
                                       "them, write null",
                        position, position[0] != '\0' ? ": " : "", path, empty ? "is left empty" : "is not a map",
-                       empty ? "delete this key or write {} after it" : "write each line below it as NAME: VALUE");
+                       empty ? "delete this key" : "write each line below it as NAME: VALUE");
 }
 
 json_t *edit_file_parse(const char *text, size_t len, const json_t *merged_into, char *errmsg)

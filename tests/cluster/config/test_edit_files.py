@@ -17,7 +17,7 @@ def test_slips_are_refused_and_null_still_removes(make_cluster):
     def stored():
         return yaml.safe_load(cluster.cli("show-config").stdout)
 
-    assert give("--apply", "mine:\n  keep: 14d\n")[0] == 0
+    assert give("--apply", "mine:\n  keep: 14d\nlisted: [a]\n")[0] == 0
     before = stored()
     for option, text, words in (
             ("--apply", FILE.replace("work", "# work"), "2:3: postgresql.parameters is left empty"),
@@ -25,6 +25,7 @@ def test_slips_are_refused_and_null_still_removes(make_cluster):
             ("--apply", FILE.replace(": 16", "=16"), "2:3: postgresql.parameters is not a map"),
             ("--apply", "mine:\n  keep:30d\n", "1:1: mine is not a map"),
             ("--apply", "mine:\n- keep: 30d\n", "1:1: mine is not a map"),
+            ("--apply", "listed:\n# - b\n", "1:1: listed is left empty"),
             ("--apply", "ttl: 21\npostgresql:\n", "2:1: postgresql is left empty"),
             ("--apply", "a: &empty\npostgresql: *empty\n", "postgresql is left empty"),
             ("--apply", FILE.replace("  ", "\xa0\xa0"), "2:1: this is a no-break space"),

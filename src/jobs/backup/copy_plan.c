@@ -174,14 +174,33 @@ static bool to_first_commit(void *ctx, const struct wal_record *r)
     return s->last.lsn == 0 && r->end < s->bound_lsn;
 }
 
+static bool is_named_point(const struct search *s, const struct wal_record *r)
+{
+    return is_restore_point(r) &&
+           strncmp((const char *)wal_main_data(r) + sizeof(uint64_t), s->target.name, NAME_LEN) == 0;
+}
+
 static bool to_restore_point(void *ctx, const struct wal_record *r)
 {
     struct search *s = ctx;
 
-    if (is_restore_point(r) &&
-        strncmp((const char *)wal_main_data(r) + sizeof(uint64_t), s->target.name, NAME_LEN) == 0)
+    if (is_named_point(s, r))
         s->last = *r;
     return r->end < s->bound_lsn;
+}
+
+/* Finds the last point and the first commit behind the fork, which is at bound_lsn. */
+static bool behind_fork(void *ctx, const struct wal_record *r)
+{
+    struct search *s = ctx;
+
+    if (r->lsn < s->bound_lsn)
+        return true;
+    if (is_named_point(s, r))
+        s->last = *r;
+    if (is_commit(r) && s->cut_lsn == 0)
+        s->cut_lsn = r->lsn;
+    return true;
 }
 
 static bool to_target(void *ctx, const struct wal_record *r)
@@ -275,6 +294,63 @@ static bool fail_point_in_doubt(struct search *s, const char *missing)
                      lack, s->target.name, copy_time_text(record_us(&s->last), time), lsn);
 }
 
+/* Returns the last point that s->path has behind `fork_lsn`; its `lsn` is 0 if there is none. *ret_at_fork: no commit
+ * lies between the two. */
+static struct wal_record point_behind_fork(struct search *s, uint64_t fork_lsn, bool *ret_at_fork)
+{
+    uint64_t size = s->archive.segment_size, newest = newest_segment(s);
+    struct wal_record found = {0};
+    char name[WAL_NAME_LEN];
+
+    s->bound_lsn = fork_lsn;
+    for (uint64_t segment = fork_lsn / size; segment <= newest; segment++) {
+        uint64_t end;
+
+        if (!archived(s, segment, name))
+            continue;
+        end = walk(s, segment, behind_fork);
+        if (s->last.lsn != 0) {
+            found = s->last;
+            *ret_at_fork = segment == fork_lsn / size && (s->cut_lsn == 0 || s->cut_lsn > found.lsn);
+        }
+        segment = MAX(segment, end / size);
+    }
+    return found;
+}
+
+/* Looks for the point on the timelines that the cluster has left at this line of its history, the newest first. A
+ * restore ends at a commit, so it leaves even its own point there. Such a point stands for the fork if no commit lies
+ * between the two, and then becomes `last`. Returns false, with a message, for any other. */
+static bool find_abandoned_point(struct search *s, unsigned line)
+{
+    const struct ancestry own_path = s->path;
+    const struct pg_history_line *fork = &own_path.lines[line];
+    struct wal_record own_point = s->last, found = {0};
+    char time[COPY_TIME_LEN];
+    bool at_fork = false;
+
+    for (uint32_t timeline = ancestry_child(&own_path, line); timeline > fork->timeline && found.lsn == 0; timeline--) {
+        s->path = (struct ancestry){0};
+        if (ancestry_read(s->archive.files, timeline - 1, &s->path) &&
+            ancestry_owner(&s->path, fork->lsn) == fork->timeline)
+            found = point_behind_fork(s, fork->lsn, &at_fork);
+        free(s->path.lines);
+    }
+    s->path = own_path;
+    s->last = own_point;
+    if (found.lsn == 0)
+        return true;
+    if (!at_fork) {
+        return copy_fail(s->archive.copy,
+                         "the newest restore point '%s', of %s, follows commits that a restore or failover has given "
+                         "up. Give the target as a time",
+                         s->target.name, copy_time_text(record_us(&found), time));
+    }
+    s->last = found;
+    s->last.lsn = fork->lsn;
+    return true;
+}
+
 /* Names can be used again, so a point counts only if all WAL behind it was read. Otherwise the restore could discard
  * the commits between this point and the one that the operator means (S45). */
 static bool find_restore_point(struct search *s)
@@ -282,6 +358,7 @@ static bool find_restore_point(struct search *s)
     uint64_t size = s->archive.segment_size, oldest = 0;
     uint64_t newest = s->target.primary_lsn != 0 ? s->target.primary_lsn / size : newest_segment(s);
     char name[WAL_NAME_LEN], missing[WAL_NAME_LEN] = "";
+    unsigned forks = s->path.n; /* that the search has yet to pass */
     uint32_t timeline;
 
     (void)segment_parse(member_text(s->archive.info, "wal_min"), s->archive.segment_size, &timeline, &oldest);
@@ -294,6 +371,11 @@ static bool find_restore_point(struct search *s)
         (void)walk(s, end - 1, to_restore_point);
         if (s->damaged)
             return archived_fail_damaged(&s->archive, name);
+        while (forks > 0 && s->path.lines[forks - 1].lsn > MAX(s->last.lsn, (end - 1) * size)) {
+            forks--;
+            if (!find_abandoned_point(s, forks))
+                return false;
+        }
     }
     if (s->archive.failed)
         return false;

@@ -70,3 +70,34 @@ def test_an_older_point_is_not_taken_for_the_newest(make_cluster):
     with step("a sound archive"):
         restore(cluster, POINT, "--switch", "--force")
         assert_everywhere(cluster, [1, 2, 3])
+
+
+def test_a_point_that_a_restore_has_left_behind(make_cluster):
+    cluster = backed_up_cluster(make_cluster, size=1)
+    (node,) = cluster.nodes
+    insert(cluster, 1)
+    deploy(node)
+    insert(cluster, 2)
+    between = node.value("select pg_current_wal_insert_lsn()::text")
+    insert(cluster, 3)
+    newer = deploy(node)
+
+    for attempt in (98, 99):
+        with step(f"the deployment fails, with the row {attempt}"):
+            insert(cluster, attempt)
+            newer_lsn = named_lsn(node, restore(cluster, POINT, "--switch", "--force").stdout, newer)
+            assert_everywhere(cluster, [1, 2, 3])
+            restore(cluster, "finish", "--force")
+
+    with step("a newer point lies on a timeline that is no ancestor"):
+        insert(cluster, 4)
+        deploy(node)
+        restore(cluster, "--to", newer_lsn, "--switch", "--force")
+        restore(cluster, "finish", "--force")
+        assert "follows commits that a restore" in refused(cluster, POINT, "--switch", "--force")
+
+    with step("a commit before the point is given up too"):
+        restore(cluster, "--to", between, "--switch", "--force")
+        restore(cluster, "finish", "--force")
+        assert "follows commits that a restore" in refused(cluster, POINT, "--switch", "--force")
+        assert_everywhere(cluster, [1, 2])

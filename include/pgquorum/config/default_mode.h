@@ -2,7 +2,7 @@
  *
  * A configuration that names no mode runs in `quorum`. But Patroni, a plain PostgreSQL and release 0.8.0 replicate
  * asynchronously without that key, and their owner may have settings that a mode would override or bring to life.
- * Such a cluster gets `synchronous_mode: off` stored, once, before the default applies to it (agent/safe_defaults.h). */
+ * Such a cluster gets `synchronous_mode: off` stored, once, before the default applies (agent/safe_defaults.h). */
 #ifndef PGQUORUM_DEFAULT_MODE_H
 #define PGQUORUM_DEFAULT_MODE_H
 

@@ -60,6 +60,7 @@ add_library(jobs STATIC
   upgrade/report.c
   upgrade/scratch.c
   upgrade/settings.c
+  upgrade/stale.c
   upgrade/tree.c
   upgrade/way_back.c
   warm/warm.c)

@@ -6,6 +6,7 @@
  * trial "databases" reports what is left. */
 
 #include "report.h"
+#include "stale.h"
 
 #include "jobs/common/job.h"
 #include "os/blocking_sql.h"
@@ -26,42 +27,29 @@ enum { TABLE_BYTES_PER_MS = 100 << 10, /* a guess at how fast a rebuild reads th
        INDEX_BYTES_PER_MS = 15 << 10,  /* ... sorts and writes the index, ... */
        INDEX_MS = 20,                  /* ... and commits */
        POLL_MS = 1000,
-       SQL_LEN = 8192 };
+       SQL_MAX = 16384 };
 
 #define UNIQUE_VIOLATION "23505"
 
-/* The stale indexes, as `c` and pg_index, on either version. The arguments are whether ICU changes, and the new
- * version. These are stale:
- *
- *   with another ICU   those that sort by it, or call a function with such a collation
- *   always             those that call a function with a built-in collation other than C, or that normalize, because
- *                      each version has its own Unicode tables
- *   from 18            those of trigrams and text search, which have used libc whatever the database's provider was */
-#define STALE_FORMAT                                                                                                 \
-    "FROM pg_index JOIN pg_class c ON c.oid = indexrelid, (SELECT array_agg(oid) FILTER (WHERE provider = 'i' AND "  \
-    "other_icu) AS sorting, array_agg(oid) FILTER (WHERE (provider = 'i' AND other_icu) OR (provider = 'b' AND "     \
-    "locale <> 'C')) AS casing, bool_or(oid = 100 AND provider <> 'c' AND major >= 18) AS words "                    \
-    "FROM (VALUES (%s, %u)) v(other_icu, major), (SELECT oid, collprovider::text, to_jsonb(l)->>'colllocale' "       \
-    "FROM pg_collation l WHERE oid <> 100 UNION ALL SELECT 100, to_jsonb(d)->>'datlocprovider', "                    \
-    "to_jsonb(d)->>'datlocale' FROM pg_database d WHERE datname = current_database()) u(oid, provider, locale)) AS " \
-    "changed, concat(pg_get_expr(indexprs, indrelid), ' ', pg_get_expr(indpred, indrelid)) AS expressions "          \
-    "WHERE relkind = 'i' AND c.oid >= 16384 AND relpersistence <> 't' AND indisvalid AND ("                          \
-    "indcollation::oid[] && sorting OR EXISTS (SELECT FROM regexp_matches(concat(indexprs, indpred), "               \
-    "':inputcollid ([0-9]+)', 'g') m WHERE m[1]::oid = ANY (casing)) "                                               \
-    "OR expressions ~* '(normalized?|unicode_assigned)\"?[(]| IS (NF[A-Z]+ )?NORMALIZED' "                           \
-    "OR (words AND (expressions ~ 'to_tsvector[(]' OR indclass::oid[] && "                                           \
-    "ARRAY(SELECT oid FROM pg_opclass WHERE opcname ~ '_trgm_ops$'))) OR " IS_MARKED ")"
 #define IS_MARKED "relfilenode = ANY (nullif(current_setting('pgquorum.reindex', true), '')::oid[])"
 #define MARKED "FROM pg_class c WHERE relkind = 'i' AND " IS_MARKED
 #define NAME "format('%s in %I', c.oid::regclass, current_database())"
+#define STALE "FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE relkind = 'i' AND c.oid >= 16384 AND " \
+              "relpersistence <> 't' AND indisvalid AND (c.oid IN (SELECT oid FROM stale) OR " IS_MARKED ")"
 
-/* Runs a statement in all databases. It consists of `head`, STALE_FORMAT and `tail`. */
+/* Runs a statement in all databases. It consists of `head`, the definition of `stale` (stale.h), and `tail`. */
 static json_t *query_stale(struct report *r, const char *head, const char *tail)
 {
-    char sql[SQL_LEN];
+    buf_auto sql = {.max = SQL_MAX};
 
-    snprintf(sql, sizeof(sql), "%s " STALE_FORMAT " %s", head, r->found.other_icu ? "true" : "false", r->to, tail);
-    return report_values_everywhere(r, sql);
+    buf_printf(&sql, "%s ", head);
+    stale_define(&sql, r->found.other_icu, r->to);
+    buf_printf(&sql, " %s", tail);
+    if (sql.failed) {
+        (void)report_refuse(r, "out of memory");
+        return NULL;
+    }
+    return report_values_everywhere(r, buf_cstr(&sql));
 }
 
 /* The result has room for some names, and the member's log for all. */
@@ -91,10 +79,9 @@ struct stale_sizes {
 
 static struct stale_sizes measure(struct report *r)
 {
-    json_t *rows = query_stale(r,
+    json_t *rows = query_stale(r, "",
                                "SELECT concat_ws(' ', coalesce(pg_relation_size(indrelid), 0), "
-                               "coalesce(pg_relation_size(c.oid), 0), c.oid, current_database())",
-                               "");
+                               "coalesce(pg_relation_size(c.oid), 0), c.oid, current_database()) " STALE);
     struct stale_sizes sizes = {0};
 
     EACH_KEY(rows, row) {
@@ -119,7 +106,7 @@ uint64_t indexes_room(struct report *r)
 
 uint64_t indexes_announce(struct report *r)
 {
-    json_t *names = query_stale(r, "SELECT " NAME, "ORDER BY pg_relation_size(c.oid) DESC, 1");
+    json_t *names = query_stale(r, "", "SELECT " NAME " " STALE " ORDER BY pg_relation_size(c.oid) DESC, 1");
     struct stale_sizes sizes;
     uint64_t ms, seconds;
 
@@ -142,10 +129,9 @@ static bool mark(struct report *r)
 {
     static const char head[] =
         "DO $do$DECLARE files oid[]; upgrade text := (SELECT system_identifier FROM pg_control_system()); BEGIN "
-        "IF current_setting('pgquorum.reindex_for', true) = upgrade THEN RETURN; END IF; "
-        "SELECT array_agg(relfilenode) INTO files";
+        "IF current_setting('pgquorum.reindex_for', true) = upgrade THEN RETURN; END IF;";
     static const char tail[] =
-        "; IF files IS NULL THEN RETURN; END IF; "
+        "SELECT array_agg(relfilenode) INTO files " STALE "; IF files IS NULL THEN RETURN; END IF; "
         "EXECUTE format('ALTER DATABASE %I SET pgquorum.reindex = %L', current_database(), files); "
         "EXECUTE format('ALTER DATABASE %I SET pgquorum.reindex_for = %L', current_database(), upgrade); END$do$";
 

@@ -14,6 +14,7 @@ from lab.plain_postgres import PlainPostgres, bin_dir, major, temporary_director
 from lab.ports import free_ports
 from lab.postgres_versions import programs_of
 from lab.processes import environment, run, wait_for
+from lab.sql import query
 
 
 class Member(PlainPostgres):
@@ -363,3 +364,45 @@ def test_which_indexes_are_stale(make_member):
     member.sql("create extension pg_trgm", 'create table t (a text, b text collate "C", n int, normalized int)',
                *(f"create index {name} on t {definition}" for name, definition in {**stale, **others}.items()))
     assert set(member.job("rehearse")["stale_indexes"].split(", ")) == {f"public.{name} in postgres" for name in stale}
+
+
+def marked(member):
+    """The names of the indexes that a job has marked as stale."""
+    return {name for name, in query(member.dsn(), "select relname from pg_class where relfilenode = "
+                                                  "any (current_setting('pgquorum.reindex', true)::oid[])")}
+
+
+@pytest.mark.parametrize("options, other_icu, expected", [
+    (["--locale-provider=builtin", "--builtin-locale=C.UTF-8"], False, {"foreign"}),
+    (["--locale-provider=icu", "--icu-locale=en"], True, {"foreign", "default", "named"}),
+    ([], True, {"named"}),
+    ([], False, set()),
+], ids=["casing", "sorting", "libc with another ICU", "libc"])
+def test_types_that_compare_text_inside(make_member, options, other_icu, expected):
+    """Their indexes record no collation, or not the one that they use."""
+    member = make_member(17, 18, "--encoding=UTF8", *options)
+    columns = {"foreign": ['citext collate "C"', "ltree", "ltree[]", "email", "contact", "contact[]"],
+               "default": ["jsonb", "jsonb[]", "document", "pair", "span", "span_multirange"],
+               "named": ["german", "german[]", "german_span", "german_span_multirange", "nested"],
+               "never": ["int", "uuid", "numeric[]", "tstzrange", "mood", "numbers", "hstore", 'text collate "C"']}
+    indexes = {"foreign": ["using hash (mail)", "using gist (path)", "(n) where path ~ 'a@'", "(own(n))"],
+               "default": ["((doc -> 0))", "(n) where doc > '1'"],
+               "named": ["(n) where (word, n) > ('a', 1)"],
+               "never": ["using gin (doc)", "(n) include (doc, mail)", "using gist (n)", "((n + 1))"]}
+    member.sql(*(f"create extension {name}" for name in ("citext", "ltree", "hstore", "btree_gist")),
+               'create domain email as citext collate "C"', "create type contact as (n int, mail email)",
+               "create domain document as jsonb", "create type pair as (a text, n int)",
+               "create type span as range (subtype = text)", 'create type german as (a text collate "de-x-icu")',
+               'create type german_span as range (subtype = text, collation = "de-x-icu")',
+               "create type nested as (spans german_span[])", "create type mood as enum ('good')",
+               "create type numbers as (a int, b date)",
+               "create function own(n int) returns int immutable language plpgsql as 'begin return n; end'",
+               'create table t (n int, mail citext, path ltree, doc jsonb, word text collate "de-x-icu")')
+    for kind, types in columns.items():
+        for n, column_type in enumerate(types):
+            member.sql(f"alter table t add {kind}_{n} {column_type}")
+            indexes[kind].append(f"({kind}_{n})")
+    statements = {f"{kind} {definition}": definition for kind in indexes for definition in indexes[kind]}
+    member.sql(*(f'create index "{name}" on t {definition}' for name, definition in statements.items()))
+    member.job("analyze", other_icu=other_icu)
+    assert marked(member) == {name for name in statements if name.split()[0] in expected}

@@ -110,6 +110,18 @@ def test_no_reader_misses_a_row(make_cluster):
     gone_everywhere(primary, "reindex_needed")
 
 
+def test_a_key_of_citext_finds_its_rows_and_refuses_duplicates(make_cluster):
+    cluster = open_shop(old_cluster(make_cluster, 17, size=1))
+    (node,) = cluster.nodes
+    as_clerk(node, "create extension citext", "create table users (email citext primary key)",
+             "insert into users select name from names union select U&'\\0500' || generate_series(1, 2000)")
+    upgrade(cluster, *to(18), "--yes")
+    by_key = f"select count(*) from users where email = ({CAPITAL} || 7)::citext"
+    assert as_clerk(node, "set enable_seqscan = off", by_key) == [(1,)]
+    with pytest.raises(psycopg2.errors.UniqueViolation):
+        as_clerk(node, f"insert into users values ({CAPITAL} || 7)")
+
+
 def test_a_standby_admits_readers_once_it_has_replayed_the_rebuild(make_cluster):
     cluster = open_shop(old_cluster(make_cluster, 17, size=2), slow=True)
     primary, standby = cluster.primary(), cluster.standbys()[0]

@@ -1,0 +1,82 @@
+/* The rule for stale indexes (stale.h), as the parts of one query.
+ *
+ * The catalog records only some of the collations that an index uses: citext and jsonb take the database's default by
+ * themselves. So if that one changes, the rule trusts only what is known to ignore it. A needless rebuild costs time,
+ * whereas a missed one gives wrong results. The OID 100 is the default collation, and those from 16384 are not
+ * PostgreSQL's own. */
+
+#include "stale.h"
+
+/* What changes:
+ *
+ *   sorting   the collations of ICU, if the new version has another one
+ *   casing    those, and the built-in ones other than C, because each version has its own Unicode tables
+ *   words     from 18, text search, trigrams and ltree use the database's provider, and no longer libc */
+static const char changed[] =
+    "collations(oid, provider, locale) AS ("
+    " SELECT oid, collprovider::text, to_jsonb(l)->>'colllocale' FROM pg_collation l WHERE oid <> 100"
+    " UNION ALL SELECT 100, to_jsonb(d)->>'datlocprovider', to_jsonb(d)->>'datlocale' FROM pg_database d"
+    " WHERE datname = current_database()), "
+    "changed AS ("
+    " SELECT array_agg(oid) FILTER (WHERE provider = 'i' AND other_icu) AS sorting,"
+    " array_agg(oid) FILTER (WHERE (provider = 'i' AND other_icu) OR (provider = 'b' AND locale <> 'C')) AS casing,"
+    " bool_or(oid = 100 AND provider <> 'c' AND major >= 18) AS words FROM given, collations), ";
+
+/* The types, operator classes and functions that may use the default collation in a way that changes. */
+static const char suspects[] =
+    "suspects(catalog, oid) AS ("
+    " SELECT tableoid, oid FROM changed, ("
+    "  SELECT tableoid, oid FROM pg_type WHERE typtype = 'b' AND typcategory <> 'A'"
+    "  UNION ALL SELECT tableoid, oid FROM pg_opclass UNION ALL SELECT tableoid, oid FROM pg_proc) o"
+    " WHERE oid >= 16384 AND (100 = ANY (casing) OR words)"
+    " EXCEPT SELECT classid, objid FROM pg_depend JOIN pg_extension e ON (refclassid, refobjid) = (e.tableoid, e.oid)"
+    " WHERE deptype = 'e' AND extname IN ('bloom', 'btree_gin', 'btree_gist', 'cube', 'earthdistance', 'hstore',"
+    "  'intarray', 'isn', 'postgis', 'seg', 'vector')"
+    /* PostgreSQL's types of the other categories have no text, or a collation that the catalog records. */
+    " UNION SELECT t.tableoid, oid FROM changed, pg_type t WHERE oid < 16384 AND typcategory = 'U'"
+    " AND typname NOT IN ('bytea', 'macaddr', 'macaddr8', 'pg_lsn', 'tid', 'tsquery', 'tsvector', 'uuid', 'xid8')"
+    " AND (100 = ANY (sorting) OR (typname = 'jsonpath' AND 100 = ANY (casing)))), ";
+
+/* `tree` has the expressions and the WHERE clause as PostgreSQL stores them, and `source` as SQL. */
+static const char keys[] =
+    "keys(oid, relation, columns, classes, collations, tree, source) AS ("
+    " SELECT indexrelid, indrelid, indkey::int2[], indclass::oid[], indcollation::oid[], concat(indexprs, indpred),"
+    " concat(pg_get_expr(indexprs, indrelid), ' ', pg_get_expr(indpred, indrelid))"
+    " FROM pg_index WHERE indexrelid >= 16384), ";
+
+/* The types of the key columns, and all that occur in an expression. GIN compares the parts of a jsonb as bytes. */
+static const char key_types[] =
+    "key_types(oid, type) AS ("
+    " SELECT k.oid, atttypid FROM keys k, unnest(columns, classes) u(number, class), pg_attribute, pg_opclass o"
+    " WHERE (attrelid, attnum, o.oid) = (relation, number, class)"
+    " AND NOT (opcintype = 'jsonb'::regtype AND opcmethod = (SELECT oid FROM pg_am WHERE amname = 'gin'))"
+    " UNION SELECT oid, m[1]::oid FROM keys, regexp_matches(tree, ':[a-z_]*type(?:id)? ([0-9]+)', 'g') m), ";
+
+/* What those types consist of, at any depth: a domain's base, an array's element, a composite type's fields, and the
+ * bounds of a range or multirange. Fields and bounds have their own collation. */
+static const char parts[] =
+    "parts(whole, type, collid) AS ("
+    " SELECT type, type, 0::oid FROM key_types"
+    " UNION SELECT whole, part.* FROM parts JOIN pg_type t ON t.oid = type, LATERAL ("
+    "  VALUES (typbasetype, 0::oid), (typelem, 0::oid)"
+    "  UNION ALL SELECT atttypid, attcollation FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0"
+    "  UNION ALL SELECT rngsubtype, rngcollation FROM pg_range r"
+    "  WHERE t.oid IN (rngtypid, (to_jsonb(r)->>'rngmultitypid')::oid)) part), ";
+
+static const char stale[] =
+    "stale(oid) AS ("
+    " SELECT oid FROM keys, changed WHERE collations && sorting OR (words AND source ~ 'to_tsvector[(]')"
+    " OR source ~* '(normalized?|unicode_assigned)\"?[(]| IS (NF[A-Z]+ )?NORMALIZED'"
+    " UNION SELECT oid FROM keys, changed, regexp_matches(tree, ':inputcollid(?:s [(]o)? ([0-9 ]*[0-9])', 'g') m"
+    " WHERE string_to_array(m[1], ' ')::oid[] && casing"
+    " UNION SELECT oid FROM keys, regexp_matches(tree, ':(?:op)?funcid ([0-9]+)', 'g') m"
+    " WHERE ('pg_proc'::regclass, m[1]::oid) IN (TABLE suspects)"
+    " UNION SELECT oid FROM keys, unnest(classes) class WHERE ('pg_opclass'::regclass, class) IN (TABLE suspects)"
+    " UNION SELECT oid FROM key_types WHERE type IN (SELECT whole FROM parts, changed"
+    "  WHERE collid = ANY (sorting) OR ('pg_type'::regclass, type) IN (TABLE suspects)))";
+
+void stale_define(struct buf *sql, bool other_icu, unsigned to)
+{
+    buf_printf(sql, "WITH RECURSIVE given(other_icu, major) AS (VALUES (%s, %u)), ", other_icu ? "true" : "false", to);
+    buf_printf(sql, "%s%s%s%s%s%s", changed, suspects, keys, key_types, parts, stale);
+}

@@ -36,6 +36,7 @@ static struct story {
     const char *ending; /* the operator's last request; NULL: none yet */
     struct sim_node *primary, *keeper;
     uint64_t old_system_id, asked_ms;
+    bool default_pause;
     uint64_t first_id; /* a procedure with a lower one belongs to an earlier story */
 } story;
 
@@ -116,7 +117,7 @@ static bool operate(struct sim *s)
     bool standby = story.shape != TWO_WITH_KEEPER && story.shape != SINGLE;
     const struct state_procedure *p;
     struct sim_node *through;
-    char arguments[REASON_LEN];
+    char arguments[REASON_LEN], limit[NAME_LEN] = "";
 
     if (s->world.now_ms < story.asked_ms + ROUND_MS)
         return false;
@@ -125,8 +126,10 @@ static bool operate(struct sim *s)
         return false;
     story.asked_ms = s->world.now_ms;
     p = procedure();
-    snprintf(arguments, sizeof(arguments), "{\"to\": 17, \"keeper\": \"%s\", \"standby\": %s, \"max_pause\": %d}",
-             story.keeper != NULL ? story.keeper->name : "", standby ? "true" : "false", MAX_PAUSE_S);
+    if (!story.default_pause)
+        snprintf(limit, sizeof(limit), ", \"max_pause\": %d", MAX_PAUSE_S);
+    snprintf(arguments, sizeof(arguments), "{\"to\": 17, \"keeper\": \"%s\", \"standby\": %s%s}",
+             story.keeper != NULL ? story.keeper->name : "", standby ? "true" : "false", limit);
     if (p == NULL)
         sim_procedure_propose(through, &(struct state_procedure){.kind = PROCEDURE_UPGRADE, .arguments = arguments});
     else if (p->state == PROCEDURE_PARKED && strcmp(p->step, "ready") == 0)
@@ -378,6 +381,18 @@ static void test_the_rebuild_of_indexes_has_a_limit(void **state)
     sim_run(&sim, (MAX_PAUSE_S + 5) * 1000);
     assert_true(sim_pg_accepts(&story.primary->pg));
     assert_non_null(strstr(procedure()->log, "--max-pause"));
+    assert_int_equal(finish(), PROCEDURE_SUCCEEDED);
+}
+
+static void test_the_default_limit_does_not_end_a_rebuild(void **state)
+{
+    (void)state;
+    start(1, THREE, SYNC_QUORUM, "finish");
+    story.default_pause = true;
+    sim.upgrade.reindex_ms = 100000;
+    await(rebuilding);
+    sim_run(&sim, 90000);
+    assert_true(story.primary->pg.shut_out);
     assert_int_equal(finish(), PROCEDURE_SUCCEEDED);
 }
 
@@ -807,6 +822,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_it_fails_over_as_soon_as_it_accepts_writes),
         cmocka_unit_test(test_clients_wait_for_the_indexes),
         cmocka_unit_test(test_the_rebuild_of_indexes_has_a_limit),
+        cmocka_unit_test(test_the_default_limit_does_not_end_a_rebuild),
         cmocka_unit_test(test_members_that_were_down_vote_and_never_lead),
         cmocka_unit_test(test_the_keeper_catches_up_after_a_long_absence_and_a_failover),
         cmocka_unit_test(test_a_trial_without_a_keeper_ends_without_a_primary),

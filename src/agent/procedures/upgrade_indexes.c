@@ -4,7 +4,10 @@
  *   commit ─► reindex_due: every member starts with its clients shut out, and the primary runs the job
  *                 ├── the job has ended, and the standbys have its WAL ──► clients are admitted
  *                 ├── the job has failed, or the lock has moved ──► reindex_due again, a few times
- *                 └── the pause reaches its limit, or the procedure gives up ──► clients are admitted
+ *                 └── the pause reaches a given --max-pause, or the procedure gives up ──► clients are admitted
+ *
+ * The default limit of the pause ends no rebuild that advances. The job applies it to an index that makes no progress,
+ * and then goes on with the next.
  *
  * Invariant (S290): clients reach a stale index only if the procedure has reported that it was not rebuilt. The commit
  * itself sets reindex_due, so no member starts the new version without knowing it. A standby then waits until it has
@@ -108,11 +111,19 @@ static void restart(struct procedure_call *c, const struct procedure_member *pri
     renew_record(c, primary);
 }
 
+/* `result` is the job's, or NULL. By default, the limit applies only to the wait for the standbys after the job. */
+static bool is_overdue(const struct procedure_call *c, const json_t *result)
+{
+    if (c->given.upgrade.max_pause != 0)
+        return c->upgrade.paused_ms + c->waited_ms >= c->upgrade.max_pause * 1000;
+    return result != NULL && c->waited_ms >= (upgrade_result_of(result).pause_s + c->upgrade.max_pause) * 1000;
+}
+
 void upgrade_rebuild_indexes(struct procedure_call *c)
 {
     const struct procedure_member *primary = closed_primary(c->view);
-    bool overdue = c->upgrade.paused_ms + c->waited_ms >= c->upgrade.max_pause * 1000;
     struct job_report report;
+    bool overdue;
 
     if (primary == NULL) {
         procedure_wait(c, NULL, "it has no primary to rebuild the indexes");
@@ -122,7 +133,8 @@ void upgrade_rebuild_indexes(struct procedure_call *c)
         restart(c, primary);
         return;
     }
-    report = upgrade_job(c, primary, "upgrade_reindex", (struct upgrade_job){0});
+    report = upgrade_job(c, primary, "upgrade_reindex", (struct upgrade_job){.pause_s = c->upgrade.max_pause});
+    overdue = is_overdue(c, report.result);
     if (report.result != NULL) {
         if (overdue || standbys_have(c, upgrade_result_of(report.result).reindexed_lsn))
             admit_clients(c, primary, report.result);

@@ -10,6 +10,7 @@
 
 #include "jobs/common/job.h"
 #include "os/blocking_sql.h"
+#include "os/clock.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -23,10 +24,12 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { TABLE_BYTES_PER_MS = 100 << 10, /* a guess at how fast a rebuild reads the table, ... */
-       INDEX_BYTES_PER_MS = 15 << 10,  /* ... sorts and writes the index, ... */
-       INDEX_MS = 20,                  /* ... and commits */
+enum { TABLE_BYTES_PER_MS = 100 << 10,  /* a guess at how fast a rebuild reads the table, ... */
+       COMPUTED_BYTES_PER_MS = 5 << 10, /* ... or computes keys from it, ... */
+       INDEX_BYTES_PER_MS = 15 << 10,   /* ... sorts and writes the index, ... */
+       INDEX_MS = 20,                   /* ... and commits */
        POLL_MS = 1000,
+       PROGRESS_LEN = 33,
        SQL_MAX = 16384 };
 
 #define UNIQUE_VIOLATION "23505"
@@ -74,22 +77,27 @@ bool indexes_other_icu(const struct report *r)
 }
 
 struct stale_sizes {
-    uint64_t tables, indexes, largest_index; /* a table counts once for each of its indexes */
+    uint64_t indexes, largest_index;
+    uint64_t tables_ms; /* a table counts once for each of its indexes */
 };
 
+/* An expression computes its keys, and so do GIN, GiST and most methods of extensions. */
 static struct stale_sizes measure(struct report *r)
 {
-    json_t *rows = query_stale(r, "",
-                               "SELECT concat_ws(' ', coalesce(pg_relation_size(indrelid), 0), "
-                               "coalesce(pg_relation_size(c.oid), 0), c.oid, current_database()) " STALE);
+    static const char sql[] =
+        "SELECT concat_ws(' ', coalesce(pg_table_size(indrelid), 0), coalesce(pg_relation_size(c.oid), 0), "
+        "(indexprs IS NOT NULL OR relam NOT IN (SELECT oid FROM pg_am WHERE amname IN ('btree', 'hash', 'brin')))::int, "
+        "c.oid, current_database()) " STALE;
+    json_t *rows = query_stale(r, "", sql);
     struct stale_sizes sizes = {0};
 
     EACH_KEY(rows, row) {
         char *rest;
         uint64_t table = strtoull(row, &rest, 10);
-        uint64_t index = strtoull(rest, NULL, 10);
+        uint64_t index = strtoull(rest, &rest, 10);
+        bool computes = strtoull(rest, NULL, 10) != 0;
 
-        sizes.tables += table;
+        sizes.tables_ms += table / (computes ? COMPUTED_BYTES_PER_MS : TABLE_BYTES_PER_MS);
         sizes.indexes += index;
         sizes.largest_index = MAX(sizes.largest_index, index);
     }
@@ -113,7 +121,7 @@ uint64_t indexes_announce(struct report *r)
     if (json_object_size(names) == 0)
         return 0;
     sizes = measure(r);
-    ms = sizes.tables / TABLE_BYTES_PER_MS + sizes.indexes / INDEX_BYTES_PER_MS + json_object_size(names) * INDEX_MS;
+    ms = sizes.tables_ms + sizes.indexes / INDEX_BYTES_PER_MS + json_object_size(names) * INDEX_MS;
     seconds = 1 + ms / 1000;
     note_stale(r, names);
     report_line(r, "risk", "%zu index(es) could miss rows on PostgreSQL %u, so they are rebuilt before clients return, "
@@ -159,20 +167,44 @@ bool indexes_report_stale(struct report *r)
     return names != NULL;
 }
 
-/* Reports progress meanwhile, since the agent ends a job that is silent for an hour. The procedure has the deadline. */
-static PGresult *run_reindex(PGconn *conn, const char *statement, const char *name)
+/* Whether PostgreSQL's report on the rebuild in `conn` differs from `last`, which it then replaces. */
+static bool advances(struct report *r, PGconn *conn, char last[PROGRESS_LEN])
 {
-    PGresult *result;
+    static const char sql[] = "SELECT md5(p::text) FROM pg_stat_progress_create_index p WHERE pid = $1";
+    result_auto *now = NULL;
+    char pid[16];
 
-    if (!PQsendQueryParams(conn, statement, 0, NULL, NULL, NULL, NULL, 0))
-        return NULL;
+    snprintf(pid, sizeof(pid), "%d", PQbackendPID(conn));
+    now = sql_try(r->conn, SQL_WORDS(sql, pid));
+    if (PQntuples(now) == 0 || same_text(result_text(now, 0, 0), last))
+        return false;
+    snprintf(last, PROGRESS_LEN, "%s", result_text(now, 0, 0));
+    return true;
+}
+
+/* Waits for the REINDEX in `conn`. Returns false if that has not advanced for as long as the job's `pause_s` allows.
+ * Reports progress meanwhile, since the agent ends a job that is silent for an hour. */
+static bool await_reindex(struct report *r, PGconn *conn, const char *name)
+{
+    uint64_t limit_s = upgrade_job_of(r->job->arguments).pause_s;
+    uint64_t asked_ms = monotonic_ms(), advanced_ms = asked_ms;
+    char progress[PROGRESS_LEN] = "";
+
     while (PQconsumeInput(conn) && PQisBusy(conn)) {
         job_progress("rebuilding the index %s", name);
         (void)poll(&(struct pollfd){.fd = PQsocket(conn), .events = POLLIN}, 1, POLL_MS);
+        if (monotonic_ms() < asked_ms + POLL_MS)
+            continue;
+        asked_ms = monotonic_ms();
+        if (advances(r, conn, progress))
+            advanced_ms = asked_ms;
+        if (limit_s != 0 && asked_ms >= advanced_ms + limit_s * 1000) {
+            report_line(r, "risk", "the index %s is not rebuilt, because that has made no progress for %u s", name,
+                        (unsigned)limit_s);
+            return false;
+        }
     }
-    result = PQgetResult(conn);
-    PQclear(PQgetResult(conn));
-    return result;
+    return true;
 }
 
 /* The error's text stays in PostgreSQL's log, since it may quote a row. */
@@ -188,27 +220,48 @@ static void report_failure(struct report *r, const char *name, const PGresult *r
     }
 }
 
+/* Closing this session ends its REINDEX, which would otherwise keep its locks. */
+static PGconn *connect_for_reindex(struct report *r, const char *database)
+{
+    PGconn *conn = job_connect_to(r->job, r->job->login, database);
+
+    if (conn != NULL) {
+        PQclear(sql_try(conn, SQL_WORDS("SET client_connection_check_interval = '500ms'")));
+        PQclear(sql_try(conn, SQL_WORDS("SET track_activities = on")));
+    }
+    return conn;
+}
+
 /* REINDEX runs an index's functions as the table's owner, with restricted rights. The smallest indexes go first, so
- * that the deadline leaves few. Returns false, with the job's error, if the session is lost. */
+ * that --max-pause leaves few. Returns false, with the job's error, if the session is lost. */
 static bool rebuild_in(struct report *r, const char *database, unsigned *rebuilt)
 {
     static const char sql[] = "SELECT 'REINDEX INDEX ' || c.oid::regclass, " NAME " " MARKED
                               " ORDER BY pg_relation_size(c.oid), c.oid";
-    conn_auto *conn = job_connect_to(r->job, r->job->login, database);
+    conn_auto *conn = connect_for_reindex(r, database);
     result_auto *indexes = NULL;
 
     if (conn == NULL)
         return false;
-    /* Otherwise a REINDEX would keep its locks after the job was ended. */
-    PQclear(sql_try(conn, SQL_WORDS("SET client_connection_check_interval = '500ms'")));
     indexes = sql_try(conn, SQL_WORDS(sql));
     for (int i = 0; i < PQntuples(indexes) && PQstatus(conn) == CONNECTION_OK; i++) {
-        result_auto *result = run_reindex(conn, result_text(indexes, i, 0), result_text(indexes, i, 1));
+        const char *name = result_text(indexes, i, 1);
+        result_auto *result = NULL;
 
+        if (PQsendQueryParams(conn, result_text(indexes, i, 0), 0, NULL, NULL, NULL, NULL, 0) &&
+            !await_reindex(r, conn, name)) {
+            PQfinish(conn);
+            conn = connect_for_reindex(r, database);
+            if (conn == NULL)
+                return false;
+            continue;
+        }
+        result = PQgetResult(conn);
+        PQclear(PQgetResult(conn));
         if (result_ok(result))
             (*rebuilt)++;
         else
-            report_failure(r, result_text(indexes, i, 1), result);
+            report_failure(r, name, result);
     }
     if (result_ok(indexes) && PQstatus(conn) == CONNECTION_OK)
         return true;
@@ -216,8 +269,10 @@ static bool rebuild_in(struct report *r, const char *database, unsigned *rebuilt
     return false;
 }
 
+/* The result's `pause_s` is how long the job took. */
 json_t *job_upgrade_reindex(struct backup_job *job)
 {
+    uint64_t began_ms = monotonic_ms();
     json_t *databases, *flushed;
     unsigned rebuilt = 0;
     struct report r;
@@ -235,6 +290,7 @@ json_t *job_upgrade_reindex(struct backup_job *job)
     if (databases == NULL || flushed == NULL || find_marked(&r) == NULL)
         return job_fail(job, "%s", r.found.refused);
     r.found.reindexed_lsn = strtoull(json_object_iter_key(json_object_iter(flushed)), NULL, 10);
+    r.found.pause_s = (monotonic_ms() - began_ms) / 1000;
     if (rebuilt > 0)
         report_line(&r, "ok", "%u index(es) are rebuilt", rebuilt);
     return upgrade_result_json(r.found);

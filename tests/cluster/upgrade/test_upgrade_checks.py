@@ -13,7 +13,7 @@ from lab.cluster import BAD_WORDS, BINARY
 from lab.plain_postgres import PlainPostgres, bin_dir, major, temporary_directory
 from lab.ports import free_ports
 from lab.postgres_versions import programs_of
-from lab.processes import environment, run, wait_for
+from lab.processes import PATIENCE, environment, run, wait_for
 from lab.sql import query
 
 
@@ -406,3 +406,27 @@ def test_types_that_compare_text_inside(make_member, options, other_icu, expecte
     member.sql(*(f'create index "{name}" on t {definition}' for name, definition in statements.items()))
     member.job("analyze", other_icu=other_icu)
     assert marked(member) == {name for name in statements if name.split()[0] in expected}
+
+
+def test_the_estimate_counts_toast_and_computed_keys(make_member):
+    member = make_member(17, 18, "--locale-provider=builtin", "--builtin-locale=C.UTF-8", "--encoding=UTF8")
+    member.sql("create table t (body text)", "alter table t alter body set storage external",
+               "insert into t select repeat('x', 1 << 20) from generate_series(1, 30)",
+               "create index on t (lower(left(body, 9)))")
+    assert int(re.search(r"takes about (\d+) s", member.lines("rehearse", "risk"))[1]) in range(6, 9)
+
+
+def test_a_rebuild_is_given_up_only_when_it_does_not_advance(make_member):
+    """`slow` takes twice the limit, with a row on each page. `hung` comes first, because it is no larger."""
+    member = make_member(17, 18, "--locale-provider=builtin", "--builtin-locale=C.UTF-8", "--encoding=UTF8")
+    limit = int(2 * PATIENCE)
+    member.sql("create function nap(a text, seconds float) returns text immutable language plpgsql as $$ begin "
+               "if current_query() like 'REINDEX%' then perform pg_sleep(seconds); end if; return a; end $$",
+               "create table t (a text, filler text) with (fillfactor = 10)",
+               f"insert into t select n, repeat('x', 1000) from generate_series(1, {10 * limit}) n",
+               "create index hung on t (nap(a, 3600))", "create index slow on t (nap(a, 0.2))",
+               "alter database postgres set track_activities = off")
+    result = member.job("reindex", pause_s=limit)
+    assert "public.hung in postgres is not rebuilt, because that has made no progress" in result["lines"][0]["text"]
+    assert marked(member) == {"hung"} and result["stale_indexes"] == "public.hung in postgres"
+    member.sql("set lock_timeout = '20s'", "insert into t values ('the table is not locked')")

@@ -278,7 +278,9 @@ static void explain_cover(const struct upgrade *u)
     }
     cli_say(u->cli, "If the pause reaches %llu s, the cluster stays on PostgreSQL %u and loses nothing.",
             (unsigned long long)data(u).max_pause, old_major(u));
-    if (data(u).stale_indexes[0] != '\0') {
+    if (data(u).stale_indexes[0] != '\0' && given(u).max_pause == 0) {
+        cli_say(u->cli, "After the conversion, the pause lasts for as long as the rebuild of indexes advances.");
+    } else if (data(u).stale_indexes[0] != '\0') {
         cli_say(u->cli, "If it reaches that after the conversion, clients return to PostgreSQL %u with the indexes "
                         "that are not rebuilt yet.",
                 new_major(u));

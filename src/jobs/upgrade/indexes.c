@@ -39,6 +39,7 @@ enum { TABLE_BYTES_PER_MS = 100 << 10,  /* a guess at how fast a rebuild reads t
 #define NAME "format('%s in %I', c.oid::regclass, current_database())"
 #define STALE "FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE relkind = 'i' AND c.oid >= 16384 AND " \
               "relpersistence <> 't' AND indisvalid AND (c.oid IN (SELECT oid FROM stale) OR " IS_MARKED ")"
+#define STALE_PARTITIONED "FROM pg_class c WHERE relkind = 'p' AND c.oid IN (SELECT oid FROM stale)"
 
 /* Runs a statement in all databases. It consists of `head`, the definition of `stale` (stale.h), and `tail`. */
 static json_t *query_stale(struct report *r, const char *head, const char *tail)
@@ -86,8 +87,8 @@ static struct stale_sizes measure(struct report *r)
 {
     static const char sql[] =
         "SELECT concat_ws(' ', coalesce(pg_table_size(indrelid), 0), coalesce(pg_relation_size(c.oid), 0), "
-        "(indexprs IS NOT NULL OR relam NOT IN (SELECT oid FROM pg_am WHERE amname IN ('btree', 'hash', 'brin')))::int, "
-        "c.oid, current_database()) " STALE;
+        "(indexprs IS NOT NULL OR relam NOT IN (SELECT oid FROM pg_am WHERE amname IN ('btree', 'hash', 'brin')))"
+        "::int, c.oid, current_database()) " STALE;
     json_t *rows = query_stale(r, "", sql);
     struct stale_sizes sizes = {0};
 
@@ -156,15 +157,46 @@ static json_t *find_marked(struct report *r)
     return names;
 }
 
-bool indexes_report_stale(struct report *r)
+/* Records the new version of ICU in each database that has nothing left of the old one's order. Until then PostgreSQL
+ * warns, and the trials report that the member cannot serve the data. A rebuild moves no row to another partition, and
+ * does nothing about libc. */
+static bool refresh_collations(struct report *r)
 {
-    json_t *names = mark(r) ? find_marked(r) : NULL;
+    static const char head[] = "DO $do$DECLARE name text; BEGIN IF EXISTS (SELECT " MARKED ") OR EXISTS (";
+    static const char tail[] =
+        "SELECT " STALE_PARTITIONED ") THEN RETURN; END IF; "
+        "FOR name IN SELECT format('COLLATION %s.%I REFRESH', collnamespace::regnamespace, collname) "
+        "FROM pg_collation WHERE collprovider = 'i' AND oid >= 16384 AND collversion IS NOT NULL "
+        "UNION ALL SELECT format('DATABASE %I REFRESH COLLATION', datname) FROM pg_database d "
+        "WHERE datname = current_database() AND to_jsonb(d)->>'datlocprovider' = 'i' "
+        "LOOP EXECUTE format('ALTER %s VERSION', name); END LOOP; END$do$";
+
+    return !r->found.other_icu || query_stale(r, head, tail) != NULL;
+}
+
+static bool report_partitioned(struct report *r)
+{
+    json_t *names = query_stale(r, "", "SELECT " NAME " " STALE_PARTITIONED " ORDER BY 1");
 
     if (json_object_size(names) > 0) {
-        report_line(r, "risk", "%zu index(es) are not rebuilt: %s", json_object_size(names), r->found.stale_indexes);
-        (void)report_values(r, "SELECT pg_reload_conf()"); /* the trials follow at once */
+        report_line(r, "risk", "%zu table(s) are partitioned by text that may sort differently now; verify that each "
+                               "row is in its partition, then refresh the versions of the collations: %s",
+                    json_object_size(names), report_list(names));
     }
     return names != NULL;
+}
+
+bool indexes_report_stale(struct report *r)
+{
+    json_t *names = mark(r) && refresh_collations(r) ? find_marked(r) : NULL;
+
+    if (names == NULL || (r->found.other_icu && !report_partitioned(r)))
+        return false;
+    if (json_object_size(names) > 0)
+        report_line(r, "risk", "%zu index(es) are not rebuilt: %s", json_object_size(names), r->found.stale_indexes);
+    if (json_object_size(names) > 0 || r->found.other_icu)
+        (void)report_values(r, "SELECT pg_reload_conf()"); /* the trials follow at once */
+    return true;
 }
 
 /* Whether PostgreSQL's report on the rebuild in `conn` differs from `last`, which it then replaces. */
@@ -286,6 +318,8 @@ json_t *job_upgrade_reindex(struct backup_job *job)
         if (!rebuild_in(&r, database, &rebuilt))
             return NULL;
     }
+    if (!refresh_collations(&r))
+        return job_fail(job, "%s", r.found.refused);
     flushed = report_values(&r, "SELECT pg_current_wal_flush_lsn() - '0/0'");
     if (databases == NULL || flushed == NULL || find_marked(&r) == NULL)
         return job_fail(job, "%s", r.found.refused);

@@ -37,12 +37,17 @@ static const char suspects[] =
     " AND typname NOT IN ('bytea', 'macaddr', 'macaddr8', 'pg_lsn', 'tid', 'tsquery', 'tsvector', 'uuid', 'xid8')"
     " AND (100 = ANY (sorting) OR (typname = 'jsonpath' AND 100 = ANY (casing)))), ";
 
-/* `tree` has the expressions and the WHERE clause as PostgreSQL stores them, and `source` as SQL. */
+/* `tree` has the expressions and the WHERE clause as PostgreSQL stores them, and `source` as SQL. Partitions by
+ * list or hash do not depend on the order of a column's values. */
 static const char keys[] =
     "keys(oid, relation, columns, classes, collations, tree, source) AS ("
     " SELECT indexrelid, indrelid, indkey::int2[], indclass::oid[], indcollation::oid[], concat(indexprs, indpred),"
     " concat(pg_get_expr(indexprs, indrelid), ' ', pg_get_expr(indpred, indrelid))"
-    " FROM pg_index WHERE indexrelid >= 16384), ";
+    " FROM pg_index WHERE indexrelid >= 16384"
+    " UNION ALL SELECT partrelid, partrelid, partattrs::int2[], partclass::oid[], partcollation::oid[],"
+    " concat(partexprs), pg_get_expr(partexprs, partrelid) FROM pg_partitioned_table"
+    " WHERE partstrat = 'r' OR partexprs IS NOT NULL"
+    " OR partcollation::oid[] && ARRAY(SELECT oid FROM pg_collation WHERE NOT collisdeterministic)), ";
 
 /* The types of the key columns, and all that occur in an expression. GIN compares the parts of a jsonb as bytes. */
 static const char key_types[] =

@@ -6,7 +6,8 @@
 
 #include <stdbool.h>
 
-/* Appends a WITH clause that defines `stale`, with the column `oid`. It runs on either version. `to` is the new one. */
+/* Appends a WITH clause that defines `stale`, with the column `oid`. It runs on either version. `to` is the new one.
+ * `stale` has the indexes, and also the partitioned tables whose rows may now belong to another partition. */
 void stale_define(struct buf *sql, bool other_icu, unsigned to);
 
 #endif

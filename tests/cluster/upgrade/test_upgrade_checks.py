@@ -430,3 +430,31 @@ def test_a_rebuild_is_given_up_only_when_it_does_not_advance(make_member):
     assert "public.hung in postgres is not rebuilt, because that has made no progress" in result["lines"][0]["text"]
     assert marked(member) == {"hung"} and result["stale_indexes"] == "public.hung in postgres"
     member.sql("set lock_timeout = '20s'", "insert into t values ('the table is not locked')")
+
+
+def test_the_version_of_icu_is_refreshed_where_nothing_is_left_of_the_old_one(make_member):
+    member = make_member(17, 18, "--locale-provider=icu", "--icu-locale=en", "--encoding=UTF8")
+    table = "create table t (a text primary key)"
+    databases = {"empty": "select", "rebuilt": table, "listed": f"{table} partition by list (a)",
+                 "ranged": f"{table} partition by range (a)",
+                 "failed": "create table t as select 'a' as a from generate_series(1, 2); create index i on t (a); "
+                           "update pg_index set indisunique = true where indexrelid = 'i'::regclass"}
+    for name, schema in databases.items():
+        member.sql(f"create database {name}")
+        member.sql(schema, "create collation own (provider = icu, locale = 'de')",
+                   "create collation of_libc (locale = 'C.UTF-8')",
+                   "update pg_collation set collversion = '1' where oid >= 16384", dbname=name)
+    member.sql("update pg_database set datcollversion = '1' where datname <> 'template0'")
+
+    def outdated(name):
+        sql = ("select collname from pg_collation where oid >= 16384 and collversion = '1' union "
+               "select 'default' from pg_database where datname = current_database() and datcollversion = '1'")
+        return {what for what, in query(member.dsn(dbname=name), sql)}
+
+    everything = {"default", "own", "of_libc"}
+    said = member.job("analyze", other_icu=True)["lines"][0]["text"]
+    assert "1 table(s) are partitioned" in said and said.endswith("public.t in ranged")
+    assert (outdated("empty"), outdated("rebuilt")) == ({"of_libc"}, everything)
+    member.job("reindex", other_icu=True)
+    assert {name: outdated(name) for name in databases} == {
+        "empty": {"of_libc"}, "rebuilt": {"of_libc"}, "listed": {"of_libc"}, "ranged": everything, "failed": everything}

@@ -295,33 +295,47 @@ static bool fail_point_in_doubt(struct search *s, const char *missing)
 }
 
 /* Returns the last point that s->path has behind `fork_lsn`; its `lsn` is 0 if there is none. *ret_at_fork: no commit
- * lies between the two. */
-static struct wal_record point_behind_fork(struct search *s, uint64_t fork_lsn, bool *ret_at_fork)
+ * lies between the two. `missing` becomes a segment in which a later point may lie, if the archive lacks one. */
+static struct wal_record point_behind_fork(struct search *s, uint64_t fork_lsn, bool *ret_at_fork,
+                                           char missing[WAL_NAME_LEN])
 {
     uint64_t size = s->archive.segment_size, newest = newest_segment(s);
     struct wal_record found = {0};
-    char name[WAL_NAME_LEN];
+    char name[WAL_NAME_LEN], gap[WAL_NAME_LEN] = "";
 
     s->bound_lsn = fork_lsn;
     for (uint64_t segment = fork_lsn / size; segment <= newest; segment++) {
         uint64_t end;
 
-        if (!archived(s, segment, name))
+        if (!archived(s, segment, name)) {
+            memcpy(gap, name, sizeof(gap));
             continue;
+        }
         end = walk(s, segment, behind_fork);
         if (s->last.lsn != 0) {
             found = s->last;
+            gap[0] = '\0';
             *ret_at_fork = segment == fork_lsn / size && (s->cut_lsn == 0 || s->cut_lsn > found.lsn);
         }
         segment = MAX(segment, end / size);
     }
+    if (gap[0] != '\0')
+        memcpy(missing, gap, sizeof(gap));
     return found;
+}
+
+/* Where a former timeline's path leaves that of the cluster: at this fork, unless it has branched off before. */
+static uint64_t parting_lsn(const struct ancestry *former, const struct pg_history_line *fork)
+{
+    if (former->n == 0 || ancestry_owner(former, fork->lsn) == fork->timeline)
+        return fork->lsn;
+    return MIN(fork->lsn, former->lines[former->n - 1].lsn);
 }
 
 /* Looks for the point on the timelines that the cluster has left at this line of its history, the newest first. A
  * restore ends at a commit, so it leaves even its own point there. Such a point stands for the fork if no commit lies
  * between the two, and then becomes `last`. Returns false, with a message, for any other. */
-static bool find_abandoned_point(struct search *s, unsigned line)
+static bool find_abandoned_point(struct search *s, unsigned line, char missing[WAL_NAME_LEN])
 {
     const struct ancestry own_path = s->path;
     const struct pg_history_line *fork = &own_path.lines[line];
@@ -331,9 +345,10 @@ static bool find_abandoned_point(struct search *s, unsigned line)
 
     for (uint32_t timeline = ancestry_child(&own_path, line); timeline > fork->timeline && found.lsn == 0; timeline--) {
         s->path = (struct ancestry){0};
-        if (ancestry_read(s->archive.files, timeline - 1, &s->path) &&
-            ancestry_owner(&s->path, fork->lsn) == fork->timeline)
-            found = point_behind_fork(s, fork->lsn, &at_fork);
+        if (ancestry_read(s->archive.files, timeline - 1, &s->path)) {
+            found = point_behind_fork(s, parting_lsn(&s->path, fork), &at_fork, missing);
+            at_fork &= ancestry_owner(&s->path, fork->lsn) == fork->timeline;
+        }
         free(s->path.lines);
     }
     s->path = own_path;
@@ -373,7 +388,7 @@ static bool find_restore_point(struct search *s)
             return archived_fail_damaged(&s->archive, name);
         while (forks > 0 && s->path.lines[forks - 1].lsn > MAX(s->last.lsn, (end - 1) * size)) {
             forks--;
-            if (!find_abandoned_point(s, forks))
+            if (!find_abandoned_point(s, forks, missing))
                 return false;
         }
     }

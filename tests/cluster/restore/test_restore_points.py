@@ -101,3 +101,34 @@ def test_a_point_that_a_restore_has_left_behind(make_cluster):
         restore(cluster, "finish", "--force")
         assert "follows commits that a restore" in refused(cluster, POINT, "--switch", "--force")
         assert_everywhere(cluster, [1, 2])
+
+
+def test_every_former_timeline_is_read_whole(make_cluster):
+    cluster = backed_up_cluster(make_cluster, size=1)
+    (node,) = cluster.nodes
+    insert(cluster, 1)
+    older = deploy(node)
+    insert(cluster, 2)
+    newer = deploy(node)
+    archive(cluster)
+    insert(cluster, 98)
+    late = node.value("select clock_timestamp()::text")
+    insert(cluster, 99)
+    restore(cluster, POINT, "--switch", "--force")
+    restore(cluster, "finish", "--force")
+
+    with step("the former timeline lacks the segment with the point"):
+        (segment,) = cluster.repository.glob(f"archive/*/*/0*/{newer[1]}-*")
+        aside = segment.rename(segment.parents[4] / "aside")
+        said = refused(cluster, POINT, "--switch", "--force")
+        assert f"{newer[1]} is missing" in said
+        named_lsn(node, said, older)
+        aside.rename(segment)
+
+    with step("the newest point is on a branch that has forked earlier"):
+        insert(cluster, 3)
+        deploy(node)
+        restore(cluster, "--to", late, "--switch", "--force")
+        restore(cluster, "finish", "--force")
+        assert "follows commits that a restore" in refused(cluster, POINT, "--switch", "--force")
+        assert_everywhere(cluster, [1, 2, 98])

@@ -2,8 +2,8 @@
  *
  * The catalog records only some of the collations that an index uses: citext and jsonb take the database's default by
  * themselves. So if that one changes, the rule trusts only what is known to ignore it. A needless rebuild costs time,
- * whereas a missed one gives wrong results. The OID 100 is the default collation, and those from 16384 are not
- * PostgreSQL's own. */
+ * whereas a missed one gives wrong results. Each version also has its own stemmers and rules of unaccent, which any
+ * function may call. The OID 100 is the default collation, and those from 16384 are not PostgreSQL's own. */
 
 #include "stale.h"
 
@@ -11,7 +11,7 @@
  *
  *   sorting   the collations of ICU, if the new version has another one
  *   casing    those, and the built-in ones other than C, because each version has its own Unicode tables
- *   words     from 18, text search, trigrams and ltree use the database's provider, and no longer libc */
+ *   words     from 18, trigrams and ltree use the database's provider, and no longer libc */
 static const char changed[] =
     "collations(oid, provider, locale) AS ("
     " SELECT oid, collprovider::text, to_jsonb(l)->>'colllocale' FROM pg_collation l WHERE oid <> 100"
@@ -22,13 +22,13 @@ static const char changed[] =
     " array_agg(oid) FILTER (WHERE (provider = 'i' AND other_icu) OR (provider = 'b' AND locale <> 'C')) AS casing,"
     " bool_or(oid = 100 AND provider <> 'c' AND major >= 18) AS words FROM given, collations), ";
 
-/* The types, operator classes and functions that may use the default collation in a way that changes. */
+/* The functions of others, and the types and operator classes that may use a default collation that changes. */
 static const char suspects[] =
     "suspects(catalog, oid) AS ("
     " SELECT tableoid, oid FROM changed, ("
     "  SELECT tableoid, oid FROM pg_type WHERE typtype = 'b' AND typcategory <> 'A'"
     "  UNION ALL SELECT tableoid, oid FROM pg_opclass UNION ALL SELECT tableoid, oid FROM pg_proc) o"
-    " WHERE oid >= 16384 AND (100 = ANY (casing) OR words)"
+    " WHERE oid >= 16384 AND (100 = ANY (casing) OR words OR tableoid = 'pg_proc'::regclass)"
     " EXCEPT SELECT classid, objid FROM pg_depend JOIN pg_extension e ON (refclassid, refobjid) = (e.tableoid, e.oid)"
     " WHERE deptype = 'e' AND extname IN ('bloom', 'btree_gin', 'btree_gist', 'cube', 'earthdistance', 'hstore',"
     "  'intarray', 'isn', 'postgis', 'seg', 'vector')"
@@ -70,7 +70,7 @@ static const char parts[] =
 
 static const char stale[] =
     "stale(oid) AS ("
-    " SELECT oid FROM keys, changed WHERE collations && sorting OR (words AND source ~ 'to_tsvector[(]')"
+    " SELECT oid FROM keys, changed WHERE collations && sorting OR source ~ 'to_ts(vector|query)\"?[(]'"
     " OR source ~* '(normalized?|unicode_assigned)\"?[(]| IS (NF[A-Z]+ )?NORMALIZED'"
     " UNION SELECT oid FROM keys, changed, regexp_matches(tree, ':inputcollid(?:s [(]o)? ([0-9 ]*[0-9])', 'g') m"
     " WHERE string_to_array(m[1], ' ')::oid[] && casing"

@@ -385,7 +385,8 @@ def test_types_that_compare_text_inside(make_member, options, other_icu, expecte
                "default": ["jsonb", "jsonb[]", "document", "pair", "span", "span_multirange"],
                "named": ["german", "german[]", "german_span", "german_span_multirange", "nested"],
                "never": ["int", "uuid", "numeric[]", "tstzrange", "mood", "numbers", "hstore", 'text collate "C"']}
-    indexes = {"foreign": ["using hash (mail)", "using gist (path)", "(n) where path ~ 'a@'", "(own(n))"],
+    indexes = {"foreign": ["using hash (mail)", "using gist (path)"],
+               "always": ["(n) where path ~ 'a@'", "(own(n))"],
                "default": ["((doc -> 0))", "(n) where doc > '1'"],
                "named": ["(n) where (word, n) > ('a', 1)"],
                "never": ["using gin (doc)", "(n) include (doc, mail)", "using gist (n)", "((n + 1))"]}
@@ -405,7 +406,17 @@ def test_types_that_compare_text_inside(make_member, options, other_icu, expecte
     statements = {f"{kind} {definition}": definition for kind in indexes for definition in indexes[kind]}
     member.sql(*(f'create index "{name}" on t {definition}' for name, definition in statements.items()))
     member.job("analyze", other_icu=other_icu)
-    assert marked(member) == {name for name in statements if name.split()[0] in expected}
+    assert marked(member) == {name for name in statements if name.split()[0] in {"always", *expected}}
+
+
+def test_stemmers_and_unaccent_change_with_any_provider(make_member):
+    member = make_member(17, 18, "--encoding=UTF8")
+    member.sql("create extension unaccent", "create table t (a text primary key)",
+               "create function plain(a text) returns text immutable language sql as 'select public.unaccent(a)'",
+               "create index words on t using gin (to_tsvector('german', a))", "create index plain on t (plain(a))",
+               "alter database postgres set quote_all_identifiers = on")
+    member.job("analyze")
+    assert marked(member) == {"words", "plain"}
 
 
 def test_the_estimate_counts_toast_and_computed_keys(make_member):

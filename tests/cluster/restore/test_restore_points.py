@@ -92,6 +92,7 @@ def test_a_point_that_a_restore_has_left_behind(make_cluster):
     with step("a newer point lies on a timeline that is no ancestor"):
         insert(cluster, 4)
         deploy(node)
+        archive(cluster)
         restore(cluster, "--to", newer_lsn, "--switch", "--force")
         restore(cluster, "finish", "--force")
         assert "follows commits that a restore" in refused(cluster, POINT, "--switch", "--force")
@@ -128,6 +129,7 @@ def test_every_former_timeline_is_read_whole(make_cluster):
     with step("the newest point is on a branch that has forked earlier"):
         insert(cluster, 3)
         deploy(node)
+        archive(cluster)
         restore(cluster, "--to", late, "--switch", "--force")
         restore(cluster, "finish", "--force")
         assert "follows commits that a restore" in refused(cluster, POINT, "--switch", "--force")

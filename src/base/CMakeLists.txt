@@ -9,6 +9,7 @@ add_library(core STATIC
   text_code.c
   utf8.c
   nearest.c
+  release.c
   timestamp.c
   tablespace_set.c
   traits.c

@@ -1,0 +1,8 @@
+#include "pgquorum/base/release.h"
+
+#include <string.h>
+
+bool release_is_too_old(const char *version)
+{
+    return version[0] != '\0' && strverscmp(version, PREVIOUS_RELEASE) < 0;
+}

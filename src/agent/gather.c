@@ -255,7 +255,7 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
     v->lock.ttl_ms = lock->ttl_ms;
     v->lock.grant_lsn = lock->grant_lsn;
     v->lock.grant_timeline = lock->grant_timeline;
-    v->lock.elected = lag_legacy_holder_was_elected(s);
+    v->lock.elected = state_holder_was_elected(s);
     v->lock.promoted = lock->timeline > lock->grant_timeline && holder != NULL && holder->led_timeline == lock->timeline;
     v->lock.unenforced = lock->unenforced;
     v->lock.deposed = state_holder_deposed(s);

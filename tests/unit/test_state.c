@@ -1,4 +1,3 @@
-#include "pgquorum/agent/policy/lag_legacy.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/raft/state.h"
 
@@ -1208,18 +1207,18 @@ static void test_a_grant_is_known_as_elected_only_if_no_request_can_have_made_it
     (void)unused;
     state_init(&s);
     ACCEPT(&s, STATE_LOCK, grant("n1", 1));
-    assert_true(lag_legacy_holder_was_elected(&s));
+    assert_true(state_holder_was_elected(&s));
     ACCEPT(&s, STATE_LOCK, release("n1", 1));
     ACCEPT(&s, STATE_REQUEST, request(7, REQUEST_FAILOVER));
     c.grant.request_id = 7;
     accepted(&s, &c, STATE_LOCK | STATE_REQUEST);
     ACCEPT(&s, STATE_LOCK, release("n2", 2));
-    assert_false(lag_legacy_holder_was_elected(&s));
+    assert_false(state_holder_was_elected(&s));
     ACCEPT(&s, STATE_LOCK, grant("n2", 3));
-    assert_true(lag_legacy_holder_was_elected(&s));
+    assert_true(state_holder_was_elected(&s));
     ACCEPT(&s, STATE_REQUEST, request(8, REQUEST_FAILOVER));
     ACCEPT(&s, STATE_REQUEST, request_clear(8));
-    assert_false(lag_legacy_holder_was_elected(&s));
+    assert_false(state_holder_was_elected(&s));
     state_close(&s);
 }
 

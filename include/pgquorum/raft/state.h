@@ -260,6 +260,9 @@ bool state_sync_has(const struct state *s, const char *name); /* primary or stan
 bool state_holder_deposed(const struct state *s);
 /* The reason with which a request ends when this grant serves it. */
 void state_describe_grant(const struct state_lock *lock, char ret[REASON_LEN]);
+/* The newest grant is known to have served no request. Only the end of the last request is stored, so this is also
+ * false if that one ended without a grant. */
+bool state_holder_was_elected(const struct state *s);
 /* A major upgrade stops the primary, and may still be committed. */
 bool state_converting(const struct state *s);
 /* The holder has had the lock since before the commit of a major upgrade. */

@@ -4,7 +4,6 @@
 #include "pgquorum/agent/policy/recorded_status.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/base/array.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgparse.h"
 
@@ -92,15 +91,4 @@ uint64_t lag_legacy_estimate(const struct ha_view *v, const struct ha_peer *p, u
     if (may_ignore_grant(v, p, reference_lsn))
         reference_lsn = MIN(reference_lsn, v->lag_legacy.grant_fork_lsn);
     return candidate_lag(reference_lsn, p->lsn, p->fork_lsn);
-}
-
-/* ---- who chose the holder ---- */
-
-bool lag_legacy_holder_was_elected(const struct state *s)
-{
-    char granted[REASON_LEN];
-
-    state_describe_grant(&s->lock, granted);
-    return s->request.last_id == 0 ||
-           (starts_with(s->request.last_reason, TEXT_GRANTED) && strcmp(s->request.last_reason, granted) != 0);
 }

@@ -138,6 +138,15 @@ void state_describe_grant(const struct state_lock *lock, char ret[REASON_LEN])
     snprintf(ret, REASON_LEN, TEXT_GRANTED "%s has the lock in epoch %" PRIu64, lock->holder, lock->epoch);
 }
 
+bool state_holder_was_elected(const struct state *s)
+{
+    char granted[REASON_LEN];
+
+    state_describe_grant(&s->lock, granted);
+    return s->request.last_id == 0 ||
+           (starts_with(s->request.last_reason, TEXT_GRANTED) && strcmp(s->request.last_reason, granted) != 0);
+}
+
 unsigned state_rule_grant(struct state *s, struct command *c, struct state_result *ret)
 {
     char granted[REASON_LEN];

@@ -3,9 +3,7 @@
  * 1. Without an origin, the lag is estimated as release 0.7.0 does, from the history record and bare LSNs. That applies
  *    after a promotion of an older member, at command format 1, in a standby cluster, on a timeline that a restore has
  *    begun, and for a member that is more than TIMELINE_ORIGINS_MAX promotions behind. The history omits some forks, so
- *    the estimate can be too low or too high. Do not improve it: tests/model/model_election.c pins its results.
- * 2. The lock record has no field that says whether an operator chose the holder. That is read from the reason with
- *    which the last request has ended. */
+ *    the estimate can be too low or too high. Do not improve it: tests/model/model_election.c pins its results. */
 #ifndef PGQUORUM_LAG_LEGACY_H
 #define PGQUORUM_LAG_LEGACY_H
 
@@ -31,9 +29,5 @@ uint64_t lag_legacy_recorded_lsn(const struct state *s);
 uint64_t lag_legacy_estimate(const struct ha_view *v, const struct ha_peer *p, uint64_t reference_lsn);
 /* Whether that estimate counts none of the member's WAL, because the history does not show where its timeline forks. */
 bool lag_legacy_has_unknown_fork(const struct ha_view *v, const struct ha_peer *p);
-
-/* The newest grant is known to have served no request. Only the end of the last request is stored, so this is also
- * false if that one ended without a grant. */
-bool lag_legacy_holder_was_elected(const struct state *s);
 
 #endif

@@ -130,7 +130,7 @@ struct ha_lock { /* as applied */
     uint64_t epoch;
     uint32_t ttl_ms;
     uint64_t grant_lsn;  /* the holder's position when it got the lock */
-    bool elected;            /* lag_legacy_holder_was_elected() */
+    bool elected;            /* state_holder_was_elected() */
     bool promoted;           /* the holder has begun the newest timeline since its grant */
     uint32_t grant_timeline;
     uint32_t holder_timeline; /* with the next, agent_last_primary(); 0: that LSN is an estimate */

@@ -59,7 +59,6 @@ target_sources(core PRIVATE
   policy/candidate.c
   policy/eligibility.c
   policy/lag.c
-  policy/lag_legacy.c
   policy/placement.c
   policy/ranking.c
   policy/recorded_status.c

@@ -2,7 +2,6 @@
 #include "agent_private.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/fitness.h"
-#include "pgquorum/agent/policy/lag_legacy.h"
 #include "pgquorum/config/managed.h"
 #include "pgquorum/pgdata/pgconf.h"
 #include "pgquorum/agent/procedures/procedure.h"
@@ -245,6 +244,7 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
     const struct guard_facts *page = &v->page;
     bool page_holds;
     const struct state_member *holder = state_find_member(s, lock->holder);
+    char why_not[REASON_LEN];
 
     a->cfg.guard.facts(a->cfg.guard.ctx, &v->page);
     v->lock.phase = dcs_bound(a->cfg.dcs) ? LOCK_SEALED : lock->phase; /* free, but not for this node yet */
@@ -267,6 +267,7 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
     memcpy(v->lock.successor, lock->successor, sizeof(v->lock.successor));
     v->cluster.origins = s->origins;
     v->cluster.origins_nr = s->origins_nr;
+    v->cluster.takes_origins = dcs_supports(a->cfg.dcs, COMMAND_ORIGIN, why_not);
     v->cluster.timeline_top = lock->timeline_top;
     v->cluster.timeline = lock->grant_timeline;
     if (s->history_nr > 0 && s->history[s->history_nr - 1].timeline + 1 > v->cluster.timeline)

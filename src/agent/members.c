@@ -224,7 +224,7 @@ bool agent_failsafe_active(const struct agent *a)
 uint64_t agent_leader_lsn(const struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    uint64_t lsn = agent_last_primary(a).lsn;
+    uint64_t lsn = a->view.lock.holder_lsn;
 
     if (strcmp(s->lock.holder, a->config->name) == 0 && a->status.flush_lsn > lsn)
         lsn = a->status.flush_lsn;

@@ -14,7 +14,6 @@
 #include "pgquorum/agent/policy/hang.h"
 #include "pgquorum/agent/policy/inheritance.h"
 #include "pgquorum/agent/policy/lag.h"
-#include "pgquorum/agent/policy/lag_legacy.h"
 #include "pgquorum/agent/policy/other_side.h"
 #include "pgquorum/agent/policy/outcomes.h"
 #include "pgquorum/agent/policy/own_wal.h"
@@ -120,18 +119,6 @@ static void observe_answers(struct agent_memory *m, struct ha_view *v)
     v->lock.answered_ms = m->answered_ms;
 }
 
-struct tree_position agent_last_primary(const struct agent *a)
-{
-    const struct agent_memory *m = &a->memory;
-    const struct state *s = dcs_state(a->cfg.dcs);
-    struct tree_position last = lag_last_primary(s, (struct tree_position){m->holder_timeline, m->holder_lsn});
-
-    /* A standby cluster's timelines are those of the remote primary, and nobody records them. */
-    if (last.timeline != 0 && a->dynconf.standby_cluster == NULL)
-        return last;
-    return (struct tree_position){.lsn = lag_legacy_of(s, m->holder_lsn).holder_lsn};
-}
-
 /* Finds the holder's highest position in this epoch that any member knows. This node may have missed the holder's last
  * statuses, and the replicated position is updated only now and then. */
 static void observe_holder_lsn(struct agent *a, struct ha_view *v)
@@ -163,10 +150,9 @@ static void observe_holder_lsn(struct agent *a, struct ha_view *v)
         m->holder_lsn = member_status_lsn(&a->status);
         m->holder_timeline = a->status.timeline;
     }
-    last = agent_last_primary(a);
+    last = lag_last_primary(dcs_state(a->cfg.dcs), v, (struct tree_position){m->holder_timeline, m->holder_lsn});
     v->lock.holder_timeline = last.timeline;
     v->lock.holder_lsn = last.lsn;
-    v->lag_legacy = lag_legacy_of(dcs_state(a->cfg.dcs), m->holder_lsn);
     if (m->lag_reference_ms != pg_position_ms(v->pg)) {
         m->lag_reference_ms = pg_position_ms(v->pg);
         m->lag_reference_lsn = v->lock.holder_lsn;

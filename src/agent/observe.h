@@ -3,7 +3,6 @@
 
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/agent/policy/archive_use.h"
-#include "pgquorum/agent/policy/lag.h"
 #include "pgquorum/agent/policy/view.h"
 #include "wal_age.h"
 
@@ -45,8 +44,6 @@ struct agent_memory {
 
 /* Advances the memory by a view that was just gathered, and completes that view with it. */
 void agent_observe(struct agent *a, struct ha_view *v);
-/* The last primary's position, by the records and that memory. With timeline 0, the LSN is an estimate. */
-struct tree_position agent_last_primary(const struct agent *a);
 /* Passes an event to every state machine. */
 void agent_note(struct agent *a, struct ha_event e);
 /* PostgreSQL came up after its start had been given up. */

@@ -36,7 +36,7 @@ static void agent_run_history(struct agent *a, const struct ha_view *v)
     time_t seconds = (time_t)(a->cfg.clock->wall_us(a->cfg.clock->ctx) / 1000000);
     struct tm tm;
 
-    if (n == 0 || lines[n - 1].timeline >= v->pg->timeline || !promotion_is_announced(s, v->pg))
+    if (n == 0 || lines[n - 1].timeline >= v->pg->timeline || !promotion_is_announced(s, v))
         return;
     last = s->history_nr > 0 ? &s->history[s->history_nr - 1] : NULL;
     if (last != NULL && (last->timeline > lines[n - 1].timeline ||
@@ -95,19 +95,31 @@ void agent_record_origin(struct agent *a, const struct ha_view *v)
 {
     struct command c = {.type = COMMAND_ORIGIN, .origin = v->pg->origin};
 
-    if (promotion_origin_is_due(dcs_state(a->cfg.dcs), v->pg))
+    if (promotion_origin_is_due(dcs_state(a->cfg.dcs), v))
         agent_propose_then(a, PROPOSAL_ORIGIN, &c, origin_proposed);
 }
 
-/* Records a promotion, in the order of lag.h; slots.c records the position. Once the timeline is recorded, a former
- * primary on an older one must be compared before it may lead, and the ID is never used again. */
+/* A primary that answers no query knows neither its position nor its slots, so it keeps the recorded slots. */
+static void record_granted_position(struct agent *a, const struct state *s)
+{
+    struct state_status status = s->status;
+    struct command c = {.type = COMMAND_STATUS,
+                        .status = {s->lock.epoch, s->lock.grant_lsn, status.slots_nr, status.slots}};
+
+    agent_propose(a, PROPOSAL_STATUS, &c);
+}
+
+/* Records a promotion, in the order of lag.h; slots.c normally records the position. Once the timeline is recorded, a
+ * former primary on an older one must be compared before it may lead, and the ID is never used again. */
 static void agent_run_promotion(struct agent *a, const struct ha_view *v)
 {
-    enum promotion_step step = promotion_next_step(dcs_state(a->cfg.dcs), v->pg);
+    enum promotion_step step = promotion_next_step(dcs_state(a->cfg.dcs), v);
     struct command c = {.type = COMMAND_TIMELINE, .timeline = {.epoch = v->lock.epoch, .timeline = v->pg->timeline}};
 
     if (step == PROMOTION_ORIGIN)
         agent_record_origin(a, v);
+    else if (step == PROMOTION_POSITION && v->pg->query_failing)
+        record_granted_position(a, dcs_state(a->cfg.dcs));
     else if (step == PROMOTION_TIMELINE)
         agent_propose(a, PROPOSAL_TIMELINE, &c);
 }

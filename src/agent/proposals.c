@@ -19,7 +19,7 @@ static void agent_proposed(void *ctx, int err, uint64_t index, const char *reaso
         [PROPOSAL_HISTORY] = "history",
         [PROPOSAL_STATUS] = "status",
         [PROPOSAL_TIMELINE] = "timeline",
-        [PROPOSAL_ORIGIN] = "origin of a skipped timeline",
+        [PROPOSAL_ORIGIN] = "origin of a timeline",
         [PROPOSAL_TTL] = "ttl",
         [PROPOSAL_SYNC] = "synchronous set",
         [PROPOSAL_SLOT] = "generation of a replication slot",

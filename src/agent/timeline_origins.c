@@ -1,8 +1,5 @@
-/* Collects what is known about timeline IDs, passes it to the PostgreSQL port, and replicates it for skipped IDs.
- *
- * Only a skipped ID raises the command format for that record, so a cluster without one stays at format 1. While a
- * member does not know format 2, each node works from its own notes. From format 2 on, every primary also records
- * its own origin (lag.h). */
+/* Collects what is known about timeline IDs, passes it to the PostgreSQL port, and replicates it for skipped IDs. Every
+ * primary records its own origin (lag.h). */
 
 #include "agent_private.h"
 
@@ -37,7 +34,6 @@ static void resolve_own(struct agent *a, const struct timeline_notes *notes)
 static void record_skipped(struct agent *a, const struct timeline_wants *known)
 {
     const struct timeline_facts *facts = &a->view.pg->timelines;
-    char why_not[REASON_LEN];
 
     for (unsigned i = 0; i < facts->skipped_nr && i < TIMELINES_LISTED; i++) {
         const struct timeline_origin *origin =
@@ -45,8 +41,7 @@ static void record_skipped(struct agent *a, const struct timeline_wants *known)
 
         if (origin == NULL || !state_origin_is_news(dcs_state(a->cfg.dcs), origin))
             continue;
-        if (dcs_supports(a->cfg.dcs, COMMAND_ORIGIN, why_not))
-            agent_propose(a, PROPOSAL_ORIGIN, &(struct command){.type = COMMAND_ORIGIN, .origin = *origin});
+        agent_propose(a, PROPOSAL_ORIGIN, &(struct command){.type = COMMAND_ORIGIN, .origin = *origin});
         return;
     }
 }
@@ -80,6 +75,6 @@ void agent_run_origins(struct agent *a)
         wants.skip_before = v->lock.reserved_timeline;
     }
     a->cfg.postgres.want_timelines(a->cfg.postgres.ctx, &wants);
-    if (v->raft.quorum)
+    if (v->raft.quorum && v->cluster.takes_origins)
         record_skipped(a, &wants);
 }

@@ -24,7 +24,7 @@ add_test(NAME model_lock_mutants
 set_tests_properties(model_lock_mutants PROPERTIES LABELS model-long TIMEOUT 600)
 
 # It includes the agent's files that fill a view, and the linker drops what it does not call of them.
-add_executable(model_election model_election.c election_agent.c election_judge.c)
+add_executable(model_election model_election.c election_agent.c election_judge.c election_released.c)
 target_include_directories(model_election PRIVATE ${CMAKE_SOURCE_DIR}/src ${CMAKE_SOURCE_DIR}/src/agent)
 target_compile_options(model_election PRIVATE -ffunction-sections -fdata-sections)
 target_link_options(model_election PRIVATE -Wl,--gc-sections)
@@ -36,5 +36,5 @@ function(election_model label)
     set_tests_properties(model_election_${scope} PROPERTIES LABELS ${label} TIMEOUT 7200)
   endforeach()
 endfunction()
-election_model(model async witness refused on quorum local mixed older)
-election_model(model-long async-3 witness-3 on-3 quorum-3 local-3 mixed-3 older-3)
+election_model(model async witness refused on quorum local silent stored restored standby mixed)
+election_model(model-long async-3 witness-3 on-3 quorum-3 local-3 silent-3 stored-3 restored-3 standby-3 mixed-3)

@@ -19,6 +19,7 @@ static struct state state;
 static struct agent agent;
 static struct pg_facts facts;
 static struct pg_history_line history_line;
+static bool acts_as_older;
 
 /* ---- the agent's surroundings ---- */
 
@@ -34,6 +35,14 @@ const struct identity *dcs_identity(const struct dcs *d)
 
     (void)d;
     return &identity;
+}
+
+/* Release 0.8.0 records no origin at command format 1, and does not raise the format for one. */
+bool dcs_supports(const struct dcs *d, enum command_type type, char why_not[REASON_LEN])
+{
+    (void)d;
+    why_not[0] = '\0';
+    return !acts_as_older || state.cluster.format >= command_format(type);
 }
 
 bool dcs_bound(const struct dcs *d)
@@ -129,6 +138,8 @@ bool agent_propose_then(struct agent *a, enum agent_proposal kind, const struct 
 
 void cluster_save(struct saved_state *ret)
 {
+    ret->format = state.cluster.format;
+    ret->floor = state.transition.floor;
     ret->lock = state.lock;
     ret->request = state.request;
     ret->history_nr = state.history_nr;
@@ -137,6 +148,7 @@ void cluster_save(struct saved_state *ret)
     ret->origins_nr = state.origins_nr;
     memcpy(ret->origins, state.origins, sizeof(ret->origins));
     ret->author = state.status.slots[0];
+    ret->authors_nr = state.status.slots_nr;
     ret->lsn = state.status.lsn;
     for (unsigned i = 0; i < HOSTS; i++)
         ret->led_timelines[i] = state.members[i].led_timeline;
@@ -144,6 +156,8 @@ void cluster_save(struct saved_state *ret)
 
 void cluster_restore(const struct saved_state *saved)
 {
+    state.cluster.format = saved->format;
+    state.transition.floor = saved->floor;
     state.lock = saved->lock;
     state.request = saved->request;
     state.history_nr = saved->history_nr;
@@ -152,6 +166,7 @@ void cluster_restore(const struct saved_state *saved)
     state.origins_nr = saved->origins_nr;
     memcpy(state.origins, saved->origins, sizeof(saved->origins));
     state.status.slots[0] = saved->author;
+    state.status.slots_nr = saved->authors_nr;
     state.status.lsn = saved->lsn;
     for (unsigned i = 0; i < HOSTS; i++)
         state.members[i].led_timeline = saved->led_timelines[i];
@@ -162,16 +177,12 @@ static bool is_older(const struct world *w, unsigned host)
     return (w->older >> host & 1) != 0;
 }
 
-/* At command format 1 the product records no origin and uses none, which is the behaviour of release 0.7.0. */
-static void act_as(bool older)
-{
-    state.cluster.format = older ? 1 : 2;
-}
-
 static struct timeline_origin own_origin(const struct world *w, unsigned host)
 {
     uint32_t timeline = w->at[host].timeline;
 
+    if (timeline == w->restored)
+        return (struct timeline_origin){.id = timeline};
     return (struct timeline_origin){timeline, w->branches[timeline].timeline, w->branches[timeline].lsn};
 }
 
@@ -184,18 +195,20 @@ static struct ha_view *begin_view(const char *name)
     v->raft.ready = true;
     v->dynconf = &agent.dynconf;
     v->pg = &facts;
+    v->transition.floor = state.transition.floor;
     gather_lock(&agent, v);
     return v;
 }
 
 static struct ha_view *holders_view(const struct world *w, bool is_open)
 {
-    act_as(is_older(w, w->holder));
+    acts_as_older = is_older(w, w->holder);
+    facts.query_failing = w->is_silent;
     facts.timeline = w->at[w->holder].timeline;
-    facts.flush_lsn = is_open ? w->at[w->holder].lsn : 0;
+    facts.flush_lsn = is_open && !w->is_silent ? w->at[w->holder].lsn : 0;
     facts.origin = own_origin(w, w->holder);
-    history_line.timeline = facts.origin.parent;
-    history_line.lsn = facts.origin.lsn;
+    history_line.timeline = w->branches[facts.timeline].timeline;
+    history_line.lsn = w->branches[facts.timeline].lsn;
     return begin_view(host_names[w->holder]);
 }
 
@@ -250,6 +263,21 @@ uint32_t cluster_grant(const struct world *w, bool chosen)
     return state.lock.timeline_top;
 }
 
+void cluster_grant_as_it_is(const struct world *w)
+{
+    grant(w, COMMAND_GRANT_PRIMARY, 0);
+}
+
+/* What raise_floor() in state_transition.c does to the records that an election reads. */
+uint32_t cluster_switch_to_restored(void)
+{
+    state.transition.floor = ++state.lock.timeline_top;
+    state.history_nr = 0;
+    state.status.lsn = 0;
+    state.status.slots_nr = 0;
+    return state.transition.floor;
+}
+
 void cluster_refuse_switchover(void)
 {
     apply(&(struct command){.type = COMMAND_REQUEST_CLEAR,
@@ -267,11 +295,18 @@ static void record_position(const struct ha_view *v)
 {
     struct slot_position own = {.lsn = facts.flush_lsn};
 
-    if (!promotion_is_announced(&state, &facts) || state.status.lsn == facts.flush_lsn)
+    if (!promotion_is_announced(&state, v) || facts.flush_lsn == 0 || state.status.lsn == facts.flush_lsn)
         return;
     slot_name(v->name, own.name);
     apply(&(struct command){.type = COMMAND_STATUS,
                             .status = {.epoch = state.lock.epoch, .lsn = own.lsn, .slots_nr = 1, .slots = &own}});
+}
+
+/* Release 0.8.0 keeps no order at command format 1. */
+static void record_timeline_alone(const struct ha_view *v)
+{
+    if (facts.timeline > state.lock.timeline)
+        apply(&(struct command){.type = COMMAND_TIMELINE, .timeline = {v->lock.epoch, facts.timeline}});
 }
 
 bool cluster_record(const struct world *w, enum record record)
@@ -279,7 +314,9 @@ bool cluster_record(const struct world *w, enum record record)
     const struct ha_view *v = holders_view(w, true);
     uint64_t index = state.index;
 
-    if (record == RECORD_PROMOTION)
+    if (record == RECORD_PROMOTION && !v->cluster.takes_origins)
+        record_timeline_alone(v);
+    else if (record == RECORD_PROMOTION)
         agent_run_promotion(&agent, v);
     else if (record == RECORD_POSITION)
         record_position(v);
@@ -288,13 +325,16 @@ bool cluster_record(const struct world *w, enum record record)
     return state.index != index;
 }
 
-struct position cluster_recorded_position(void)
+struct position cluster_recorded_position(const struct world *w)
 {
-    struct tree_position last;
+    struct tree_position last = lag_last_primary(&state, holders_view(w, false), (struct tree_position){0});
 
-    act_as(false);
-    last = lag_last_primary(&state, (struct tree_position){0});
     return (struct position){last.timeline, last.lsn};
+}
+
+uint32_t cluster_recorded_timeline(void)
+{
+    return state.lock.timeline;
 }
 
 /* ---- an election, as a witness that has just started sees it ---- */
@@ -320,8 +360,7 @@ static void add_peer(const struct world *w, struct ha_view *v, unsigned host, bo
     p->timeline = w->at[host].timeline;
     p->lsn = p->received_lsn = p->replayed_lsn = w->at[host].lsn;
     p->fork_lsn = candidate_fork_lsn(&state, p->timeline);
-    if (!is_older(w, host))
-        p->origin = own_origin(w, host);
+    p->origin = own_origin(w, host);
     if (is_uncompared(w, v, p, host))
         p->obstacles = OBSTACLE_BIT(OBSTACLE_UNCOMPARED);
 }
@@ -331,10 +370,28 @@ static void hear_holder(const struct world *w, struct ha_view *v)
 {
     struct ha_peer *holder = &v->peers[w->holder];
 
-    holder->primary = true;
+    holder->primary = !w->is_hearsay;
+    holder->holder_lsn = holder->lsn;
     holder->epoch = v->lock.epoch;
     observe_holder_lsn(&agent, v);
     holder->primary = false;
+    holder->holder_lsn = 0;
+}
+
+/* The other rules are the same in both releases, so the present code gets a view with the older rule's verdict. */
+static enum obstacle older_eligibility(struct ha_view *v, const struct ha_peer *p)
+{
+    uint64_t holder_lsn = v->lock.holder_lsn;
+    enum obstacle obstacle;
+
+    if (released_rule_lags(&state, v, p, agent.memory.holder_lsn))
+        v->lock.holder_lsn = UINT64_MAX;
+    else
+        agent.dynconf.maximum_lag_on_failover = UINT64_MAX;
+    obstacle = eligibility(v, p, LEAD_ELECTION);
+    v->lock.holder_lsn = holder_lsn;
+    agent.dynconf.maximum_lag_on_failover = LIMIT;
+    return obstacle;
 }
 
 struct ballot cluster_ballot(const struct world *w, unsigned up, bool by_older_rule)
@@ -342,7 +399,6 @@ struct ballot cluster_ballot(const struct world *w, unsigned up, bool by_older_r
     struct ballot ballot = {0};
     struct ha_view *v;
 
-    act_as(by_older_rule);
     facts.origin = (struct timeline_origin){0};
     v = begin_view("witness");
     v->config.witness = true;
@@ -354,16 +410,20 @@ struct ballot cluster_ballot(const struct world *w, unsigned up, bool by_older_r
     agent.memory.holder_lsn_epoch = 0;
     if (w->heard)
         hear_holder(w, v);
-    v->peers[w->holder].fresh = (up >> w->holder & 1) != 0;
+    if ((up >> w->holder & 1) == 0) {
+        v->peers[w->holder].fresh = false;
+        v->peers[w->holder].origin = (struct timeline_origin){0};
+    }
     observe_holder_lsn(&agent, v);
     for (unsigned host = 0; host < w->scope->hosts; host++) {
-        enum obstacle obstacle = eligibility(v, &v->peers[host], LEAD_ELECTION);
+        const struct ha_peer *p = &v->peers[host];
+        enum obstacle obstacle = by_older_rule ? older_eligibility(v, p) : eligibility(v, p, LEAD_ELECTION);
 
         if (obstacle == OBSTACLE_UNREACHABLE)
             continue;
         ballot.eligible |= (unsigned)(obstacle == OBSTACLE_NONE) << host;
         ballot.lagging |= (unsigned)(obstacle == OBSTACLE_LAG) << host;
-        ballot.estimated |= (unsigned)!eligibility_lag_is_exact(v, &v->peers[host], LEAD_ELECTION) << host;
+        ballot.estimated |= (unsigned)!eligibility_lag_is_exact(v, p, LEAD_ELECTION) << host;
     }
     return ballot;
 }

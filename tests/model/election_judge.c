@@ -1,5 +1,5 @@
 /* Compares an election with the promise. The judges read only the world, and call nothing of the product but the ballot
- * and the recorded position that they judge. */
+ * and the records that they judge. */
 
 #include "election_model.h"
 
@@ -11,8 +11,9 @@ static const char *const fault_texts[FAULTS] = {
     [FAULT_LOSS] = "can be elected, and lacks more than the promise allows",
     [FAULT_BARRED] = "has all WAL, and is barred as lagging",
     [FAULT_NOBODY] = "can lead, but nobody is elected",
-    [FAULT_ESTIMATE] = "has its lag estimated, although every member is current",
+    [FAULT_ESTIMATE] = "is judged by the fallback, although every promotion could be recorded",
     [FAULT_RECORD] = "is the holder, and the records name a position that no primary has had",
+    [FAULT_UNRECORDED] = "is open, and never records its timeline",
 };
 
 static unsigned long elections;
@@ -87,10 +88,16 @@ static bool has_all_wal(const struct world *w, unsigned host)
     return lacking(w, host, w->served) == 0 && lacking(w, host, w->wanted) == 0;
 }
 
-/* The manual lists two cases in which the cluster waits for its operator with all hosts up. */
+/* The manual lists three cases in which the cluster waits for its operator with all hosts up. */
 static bool may_wait(const struct world *w)
 {
-    return w->wanted.timeline != 0 || w->unsure;
+    return w->wanted.timeline != 0 || w->unsure || w->half_recorded;
+}
+
+/* Nobody records where a standby cluster's source has forked, so nothing may prove that a member has the chosen WAL. */
+static bool may_be_barred(const struct world *w)
+{
+    return w->unsure || (w->scope->start == START_STANDBY && w->wanted.timeline != 0);
 }
 
 /* A synchronous mode promises a successor when only the primary is lost, however much WAL that has not sent. */
@@ -119,7 +126,7 @@ static struct verdict verdict_of(const struct world *w, unsigned up, const struc
 
         if ((ballot->eligible & bit) != 0 && !may_be_elected(w, host))
             verdict.hosts[FAULT_LOSS] |= bit;
-        if ((ballot->lagging & bit) != 0 && !w->unsure && has_all_wal(w, host))
+        if ((ballot->lagging & bit) != 0 && !may_be_barred(w) && has_all_wal(w, host))
             verdict.hosts[FAULT_BARRED] |= bit;
     }
     if (ballot->eligible == 0 && must_find_one(w, up))
@@ -127,7 +134,8 @@ static struct verdict verdict_of(const struct world *w, unsigned up, const struc
     return verdict;
 }
 
-/* Each member decides by its own release's rule whether it may lead. A fault counts only if release 0.7.0 lacks it. */
+/* Each member decides by its own release's rule whether it may lead. That of 0.8.0 has faults, which do not count, and
+ * neither does a wait for the operator that it would have had too. */
 static unsigned judge_mixed(const struct world *w, unsigned up)
 {
     struct ballot older = cluster_ballot(w, up, true), mixed = cluster_ballot(w, up, false);
@@ -136,8 +144,9 @@ static unsigned judge_mixed(const struct world *w, unsigned up)
     mixed.eligible = (mixed.eligible & ~w->older) | (older.eligible & w->older);
     mixed.lagging = (mixed.lagging & ~w->older) | (older.lagging & w->older);
     now = verdict_of(w, up, &mixed);
-    for (enum fault fault = 0; fault <= FAULT_NOBODY; fault++)
-        count(fault, w, now.hosts[fault] & ~before.hosts[fault]);
+    count(FAULT_LOSS, w, now.hosts[FAULT_LOSS] & ~w->older);
+    count(FAULT_BARRED, w, now.hosts[FAULT_BARRED] & ~w->older);
+    count(FAULT_NOBODY, w, now.hosts[FAULT_NOBODY] & ~before.hosts[FAULT_NOBODY]);
     return mixed.eligible & ~now.hosts[FAULT_LOSS];
 }
 
@@ -147,13 +156,13 @@ static unsigned judge_among(const struct world *w, unsigned up)
     struct verdict verdict;
 
     elections++;
-    if (w->scope->mixed)
+    if (w->older != 0)
         return judge_mixed(w, up);
-    ballot = cluster_ballot(w, up, w->scope->older);
+    ballot = cluster_ballot(w, up, false);
     verdict = verdict_of(w, up, &ballot);
     for (enum fault fault = 0; fault <= FAULT_NOBODY; fault++)
         count(fault, w, verdict.hosts[fault]);
-    if (!w->scope->older)
+    if (w->scope->start == START_NEW)
         count(FAULT_ESTIMATE, w, ballot.estimated);
     return ballot.eligible;
 }
@@ -161,17 +170,23 @@ static unsigned judge_among(const struct world *w, unsigned up)
 /* The invariant of lag.h. */
 static void judge_records(const struct world *w)
 {
-    struct position recorded = cluster_recorded_position();
+    struct position recorded = cluster_recorded_position(w);
 
     if (recorded.timeline == 0 || recorded.lsn > w->ends[recorded.timeline])
         count(FAULT_RECORD, w, 1U << w->holder);
+}
+
+void judge_all_recorded(const struct world *w)
+{
+    if (cluster_recorded_timeline() != w->at[w->holder].timeline)
+        count(FAULT_UNRECORDED, w, 1U << w->holder);
 }
 
 unsigned judge_election(const struct world *w)
 {
     unsigned all = (1U << w->scope->hosts) - 1, winners = judge_among(w, all);
 
-    if (w->older == 0)
+    if (w->scope->start == START_NEW)
         judge_records(w);
     /* Votes and published origins depend on who is up. A member that is alone has the fewest of both. */
     for (unsigned up = 1; up < all; up++) {
@@ -190,7 +205,7 @@ static void print_fault(enum fault fault)
     putchar('\n');
     for (unsigned host = 0; host < HOSTS; host++) {
         if ((f->shortest.older >> host & 1) != 0)
-            printf("    %s runs release 0.7.0\n", host_names[host]);
+            printf("    %s runs release 0.8.0\n", host_names[host]);
     }
     for (unsigned i = 0; i < f->shortest.events_nr; i++)
         printf("    %s %s\n", host_names[f->shortest.events[i].host], f->shortest.events[i].text);
@@ -204,14 +219,11 @@ bool judge_report(const struct scope *scope)
     printf("%s: %lu elections; %lu lose too much, %lu bar a member that has all WAL, %lu find nobody\n", scope->name,
            elections, found[FAULT_LOSS].count, found[FAULT_BARRED].count, found[FAULT_NOBODY].count);
     for (enum fault fault = 0; fault < FAULTS; fault++) {
-        unsigned long expected = fault <= FAULT_NOBODY ? scope->pinned[fault] : 0;
-
-        if (found[fault].count == expected)
+        if (found[fault].count == 0)
             continue;
         passed = false;
-        printf("\n%lu such elections, where %lu are expected:", found[fault].count, expected);
-        if (found[fault].count > 0)
-            print_fault(fault);
+        printf("\n%lu such elections:", found[fault].count);
+        print_fault(fault);
     }
     return passed;
 }

@@ -22,16 +22,23 @@ enum mode {
     MODE_LOCAL,  /* the same set, but synchronous_commit is local */
 };
 
+enum start {
+    START_NEW,
+    START_STORED,   /* older programs have written the state, without origins; at any point all hosts are upgraded */
+    START_RESTORED, /* after the first or second primary, a restore begins a timeline that has no origin */
+    START_STANDBY,  /* a standby cluster has followed its source onto another timeline, and is being promoted */
+    START_MIXED,    /* one or two hosts run release 0.8.0, and the state begins at command format 1 */
+};
+
 struct scope {
     const char *name;
     unsigned depth; /* changes of the holder */
     unsigned hosts; /* with a database */
     enum mode mode;
-    bool refusals;           /* each primary refuses a switchover */
-    bool mixed;              /* one or two hosts run release 0.7.0 */
-    bool older;              /* all do */
-    unsigned sample;         /* follows one in so many of the steps; 0: all */
-    unsigned long pinned[3]; /* with `older`: the faults of 0.7.0, by enum fault */
+    enum start start;
+    bool refusals;   /* each primary refuses a switchover */
+    bool silent;     /* a new primary may answer no query */
+    unsigned sample; /* follows one in so many of the steps; 0: all */
 };
 
 struct position {
@@ -42,24 +49,30 @@ struct position {
 /* What has really happened. Sets of hosts have a bit for each. */
 struct world {
     const struct scope *scope;
-    unsigned older; /* the hosts that run release 0.7.0 */
+    unsigned older; /* the hosts that run release 0.8.0 */
     struct position at[HOSTS];
     unsigned led;                        /* the hosts that were the primary of the timeline that they are on */
     struct position branches[TIMELINES]; /* where each timeline leaves its parent */
     uint64_t ends[TIMELINES];            /* how far each was written */
+    uint32_t restored;                   /* the timeline that a restore has begun; 0 none */
     unsigned holder, holder_changes;
+    bool is_silent;                    /* the holder answers no query */
+    unsigned recorded;                 /* a bit for each kind of record that it has made since its grant */
     unsigned set, set_primary, quorum; /* the synchronous set, with its primary */
 
     struct position served;       /* the end of the WAL of the last primary that served clients */
     struct position acknowledged; /* how much of that they were told is committed */
     bool just_served;             /* that primary was the last holder */
     bool heard;                   /* the members have heard its last position, which no record has */
+    bool is_hearsay;              /* ... but only from another member, which does not tell the timeline */
+    bool only_granted;            /* no record but the last grant tells of that position */
     unsigned promoted_nr;         /* the promotions since, after which no client was served */
     struct promoted {
         struct position at;
         bool chosen; /* by an operator, who has accepted the loss */
     } promoted[TIMELINES];
     struct position wanted; /* an operator has chosen the member at this position, in vain so far; timeline 0: none */
+    bool half_recorded;     /* an older program has recorded its timeline or its position, but not both */
     bool unsure;            /* a request was refused, and the last holder has not recorded a promotion */
 
     unsigned events_nr;
@@ -75,12 +88,14 @@ extern const char *const host_names[HOSTS];
 
 /* What the model's commands change of the replicated state. A snapshot would take a hundred times as long. */
 struct saved_state {
+    uint32_t format, floor;
     struct state_lock lock;
     struct state_request request;
     struct state_history history[TIMELINES];
     struct timeline_origin origins[TIMELINES];
     unsigned history_nr, origins_nr;
     struct slot_position author;
+    unsigned authors_nr;
     uint64_t lsn;
     uint32_t led_timelines[HOSTS];
 };
@@ -91,6 +106,10 @@ void cluster_restore(const struct saved_state *saved);
 void cluster_create(const struct world *w);
 /* Returns the timeline ID that is reserved for the holder. */
 uint32_t cluster_grant(const struct world *w, bool chosen);
+/* Grants the lock to a holder that needs no promotion. */
+void cluster_grant_as_it_is(const struct world *w);
+/* Switches to data that was restored from timeline 1. Returns the ID of the timeline that this begins. */
+uint32_t cluster_switch_to_restored(void);
 void cluster_refuse_switchover(void);
 void cluster_expire_lease(void);
 
@@ -103,14 +122,22 @@ enum record {
 /* Lets the holder, which is open, propose one record. False if it has none of that kind to propose now. */
 bool cluster_record(const struct world *w, enum record record);
 /* The recorded position; timeline 0 if the records do not tell it. */
-struct position cluster_recorded_position(void);
+struct position cluster_recorded_position(const struct world *w);
+uint32_t cluster_recorded_timeline(void);
 
 struct ballot { /* sets of hosts */
     unsigned eligible, lagging;
     unsigned estimated; /* those whose lag did not follow from the tree of timelines */
 };
-/* The election among the hosts that are `up`, by the present rule or by that of release 0.7.0. */
+/* The election among the hosts that are `up`, by the present rule or by that of release 0.8.0. */
 struct ballot cluster_ballot(const struct world *w, unsigned up, bool by_older_rule);
+
+/* ---- election_released.c ---- */
+
+struct ha_view;
+struct ha_peer;
+
+bool released_rule_lags(const struct state *s, const struct ha_view *v, const struct ha_peer *p, uint64_t heard_lsn);
 
 /* ---- election_judge.c ---- */
 
@@ -120,11 +147,14 @@ enum fault {
     FAULT_NOBODY,
     FAULT_ESTIMATE,
     FAULT_RECORD,
+    FAULT_UNRECORDED,
     FAULTS,
 };
 
 /* Judges the election that follows. Returns the hosts that can win it; each does if the better ones are away. */
 unsigned judge_election(const struct world *w);
+/* The holder is open, and has nothing left to propose. */
+void judge_all_recorded(const struct world *w);
 /* Prints the counts, and the shortest history of each fault. False if the scope has failed. */
 bool judge_report(const struct scope *scope);
 

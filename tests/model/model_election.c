@@ -15,6 +15,7 @@ enum {
     FIRST_LSN = 5000,
     LITTLE = LIMIT / 10, /* WAL whose loss is allowed, even several times over */
     MUCH = LIMIT * 10,
+    WHOLE_RECORD = 1 << RECORD_PROMOTION | 1 << RECORD_POSITION,
 };
 
 static const struct scope scopes[] = {
@@ -24,15 +25,21 @@ static const struct scope scopes[] = {
     {"on", .depth = 2, .hosts = 3, .mode = MODE_ON},
     {"quorum", .depth = 2, .hosts = 3, .mode = MODE_QUORUM},
     {"local", .depth = 2, .hosts = 3, .mode = MODE_LOCAL},
-    {"mixed", .depth = 2, .hosts = 3, .mode = MODE_ASYNC, .mixed = true},
-    {"older", .depth = 2, .hosts = 3, .mode = MODE_ASYNC, .older = true, .pinned = {1260, 0, 3442}},
+    {"silent", .depth = 2, .hosts = 3, .mode = MODE_ASYNC, .silent = true},
+    {"stored", .depth = 2, .hosts = 3, .mode = MODE_ASYNC, .start = START_STORED},
+    {"restored", .depth = 2, .hosts = 3, .mode = MODE_ASYNC, .start = START_RESTORED},
+    {"standby", .depth = 2, .hosts = 3, .mode = MODE_ASYNC, .start = START_STANDBY},
+    {"mixed", .depth = 2, .hosts = 3, .mode = MODE_ASYNC, .start = START_MIXED},
     {"async-3", .depth = 3, .hosts = 3, .mode = MODE_ASYNC},
     {"witness-3", .depth = 3, .hosts = 2, .mode = MODE_ON},
     {"on-3", .depth = 3, .hosts = 3, .mode = MODE_ON, .sample = 4},
     {"quorum-3", .depth = 3, .hosts = 3, .mode = MODE_QUORUM, .sample = 4},
     {"local-3", .depth = 3, .hosts = 3, .mode = MODE_LOCAL, .sample = 4},
-    {"mixed-3", .depth = 3, .hosts = 3, .mode = MODE_ASYNC, .mixed = true, .sample = 8},
-    {"older-3", .depth = 3, .hosts = 3, .mode = MODE_ASYNC, .older = true, .sample = 4, .pinned = {5570, 26, 9560}},
+    {"silent-3", .depth = 3, .hosts = 3, .mode = MODE_QUORUM, .silent = true, .sample = 4},
+    {"stored-3", .depth = 3, .hosts = 3, .mode = MODE_ASYNC, .start = START_STORED, .sample = 4},
+    {"restored-3", .depth = 3, .hosts = 3, .mode = MODE_QUORUM, .start = START_RESTORED, .sample = 4},
+    {"standby-3", .depth = 3, .hosts = 3, .mode = MODE_ASYNC, .start = START_STANDBY, .sample = 4},
+    {"mixed-3", .depth = 3, .hosts = 3, .mode = MODE_ASYNC, .start = START_MIXED, .sample = 8},
 };
 
 static void walk(const struct world *before, unsigned depth);
@@ -43,7 +50,7 @@ static void tell(struct world *w, unsigned host, const char *text)
     w->events[w->events_nr++] = (struct event){host, text};
 }
 
-/* The same steps on every run and platform, so that a scope's counts can be pinned. */
+/* The same steps on every run and platform. */
 static bool is_left_out(const struct world *w)
 {
     static uint64_t random = 1;
@@ -129,9 +136,10 @@ static void commit(struct world *w, uint64_t bytes, const enum progress progress
     }
     acknowledge(w, followers);
     w->just_served = true;
+    w->only_granted = false;
     w->promoted_nr = 0;
     w->wanted = (struct position){0};
-    w->unsure = false;
+    w->unsure = w->half_recorded = false;
 }
 
 /* The primary commits, and is lost. Its last position is only heard, in which case the history ends, or recorded. */
@@ -232,9 +240,11 @@ static void record_promotion(const struct world *promoted, unsigned skipped, uns
     static const char *const texts[RECORDS] = {"records its origin or timeline", "records its position",
                                                "records its history"};
     struct saved_state saved;
+    bool records_origin;
 
     lose_early(promoted, depth);
     cluster_save(&saved);
+    records_origin = (promoted->older >> promoted->holder & 1) == 0 || saved.format > 1;
     for (enum record record = 0; record < RECORDS; record++) {
         struct world w = *promoted;
 
@@ -242,10 +252,12 @@ static void record_promotion(const struct world *promoted, unsigned skipped, uns
             continue;
         tell(&w, w.holder, texts[record]);
         /* The position alone does not say that its author was promoted. */
-        if (record != RECORD_POSITION || (w.older >> w.holder & 1) == 0) {
+        if (record != RECORD_POSITION || records_origin) {
             w.wanted = (struct position){0};
             w.unsure = false;
         }
+        w.recorded |= 1U << record;
+        w.half_recorded = !records_origin && (w.recorded & WHOLE_RECORD) != WHOLE_RECORD;
         record_promotion(&w, skipped, depth);
         cluster_restore(&saved);
         skipped |= 1U << record;
@@ -261,6 +273,32 @@ static void record_all(const struct world *w)
         for (enum record record = 0; record < RECORDS; record++)
             recorded |= cluster_record(w, record);
     }
+    judge_all_recorded(w);
+}
+
+/* The holder has opened on a new timeline. It is lost while it records that, or it goes on to serve. */
+static void begin_timeline(const struct world *w, unsigned depth)
+{
+    struct saved_state opened;
+
+    cluster_save(&opened);
+    record_promotion(w, 0, depth);
+    cluster_restore(&opened);
+    record_all(w);
+    serve(w, depth);
+}
+
+static void stay_silent(const struct world *promoted, unsigned depth)
+{
+    struct world w = *promoted;
+    struct saved_state opened;
+
+    w.is_silent = true;
+    tell(&w, w.holder, "answers no query");
+    cluster_save(&opened);
+    record_promotion(&w, 0, depth);
+    cluster_restore(&opened);
+    record_all(&w);
 }
 
 /* ---- a change of the holder ---- */
@@ -273,12 +311,15 @@ static void grant(const struct world *before, unsigned host, bool chosen, unsign
 
     w.holder = host;
     w.holder_changes++;
-    w.just_served = false;
+    w.just_served = w.is_silent = false;
+    w.recorded = 0;
     w.unsure = w.scope->refusals && !chosen;
+    if (chosen && w.only_granted)
+        w.served = w.acknowledged = w.at[host]; /* the operator has accepted the loss, and this grant erases its record */
     if (chosen)
         w.wanted = w.at[host];
-    else if (w.scope->mixed && (w.older >> host & 1) != 0)
-        w.wanted = (struct position){0}; /* release 0.7.0 may not have waited, and its grant erases the operator's */
+    else if ((w.older >> host & 1) != 0)
+        w.wanted = (struct position){0}; /* release 0.8.0 may not have waited, and its grant erases the operator's */
     tell(&w, host, chosen ? "is chosen by an operator" : "is elected");
     timeline = cluster_grant(&w, chosen);
     cluster_save(&granted);
@@ -288,53 +329,158 @@ static void grant(const struct world *before, unsigned host, bool chosen, unsign
 
     cluster_restore(&granted);
     promote(&w, timeline, chosen);
-    record_promotion(&w, 0, depth);
+    if (w.scope->silent)
+        stay_silent(&w, depth);
 
     cluster_restore(&granted);
-    record_all(&w);
-    serve(&w, depth);
+    begin_timeline(&w, depth);
 }
 
-/* A member that can win is elected. An operator can choose any other. */
+/* ---- a restore ---- */
+
+/* The heir has data from before the first commit. It gets the next grant, with or without a further promotion. */
+static void restore(const struct world *before, unsigned heir, unsigned depth)
+{
+    struct world w = *before;
+    struct saved_state switched;
+
+    w.restored = cluster_switch_to_restored();
+    w.branches[w.restored] = (struct position){1, FIRST_LSN - MUCH};
+    w.holder = heir;
+    w.at[heir] = (struct position){w.restored, FIRST_LSN - MUCH};
+    write_wal(&w, 1);
+    acknowledge(&w, 0);
+    tell(&w, heir, "has restored older data");
+    cluster_save(&switched);
+    grant(&w, heir, false, depth);
+
+    cluster_restore(&switched);
+    w.holder_changes++;
+    w.just_served = false;
+    w.led |= 1U << heir;
+    cluster_grant_as_it_is(&w);
+    tell(&w, heir, "opens on the restored timeline");
+    begin_timeline(&w, depth);
+}
+
+/* ---- the walk ---- */
+
+static void upgrade(const struct world *before, unsigned depth)
+{
+    struct world w = *before;
+
+    w.older = 0;
+    tell(&w, w.holder, "and the others are upgraded");
+    walk(&w, depth);
+}
+
+/* A member that can win is elected. An operator can choose any other, unless a restore has given up its data. */
 static void walk(const struct world *before, unsigned depth)
 {
     unsigned winners = judge_election(before);
+    bool may_restore = before->scope->start == START_RESTORED && before->restored == 0 && before->just_served;
     struct saved_state saved;
 
-    if (depth == 0)
-        return;
     cluster_save(&saved);
-    for (unsigned host = 0; host < before->scope->hosts; host++) {
+    if (before->scope->start == START_STORED && before->older != 0)
+        upgrade(before, depth);
+    for (unsigned host = 0; depth > 0 && host < before->scope->hosts; host++) {
         cluster_restore(&saved);
-        grant(before, host, (winners >> host & 1) == 0, depth - 1);
+        if (before->at[host].timeline >= before->restored)
+            grant(before, host, (winners >> host & 1) == 0, depth - 1);
+        cluster_restore(&saved);
+        if (may_restore)
+            restore(before, host, depth - 1);
     }
 }
 
-static void explore(const struct scope *scope, unsigned older)
+/* The source has had a failover, and the standby leader has received much of its new timeline. Nobody records that. The
+ * cluster has just been told to promote: the leader is lost first, or takes the lock anew for its promotion. */
+static void follow_source(const struct world *before, const enum progress progress[HOSTS - 1])
+{
+    struct world w = *before;
+    struct saved_state saved;
+
+    cluster_expire_lease();
+    cluster_grant_as_it_is(&w);
+    w.led = 0;
+    w.branches[2] = w.at[w.holder];
+    w.at[w.holder].timeline = 2;
+    tell(&w, w.holder, "is the standby leader, and follows its source onto a new timeline");
+    commit(&w, MUCH, progress);
+    cluster_save(&saved);
+    for (int is_hearsay = 0; is_hearsay <= 1; is_hearsay++) {
+        struct world heard = w;
+
+        heard.heard = true;
+        heard.is_hearsay = is_hearsay;
+        lose_holder(&heard, "is lost, and the others have heard its last position", 0);
+        cluster_restore(&saved);
+    }
+    cluster_expire_lease();
+    w.only_granted = true;
+    grant(&w, w.holder, false, w.scope->depth - 1);
+}
+
+static struct world create(const struct scope *scope, unsigned older)
 {
     struct world w = {.scope = scope, .older = older, .led = 1};
 
     for (unsigned host = 0; host < HOSTS; host++)
         w.at[host] = (struct position){1, FIRST_LSN};
     cluster_create(&w);
+    return w;
+}
+
+static void explore(const struct scope *scope, unsigned older)
+{
+    struct world w = create(scope, older);
+
     cluster_record(&w, RECORD_POSITION);
     serve(&w, scope->depth);
 }
 
+/* A standby cluster that was once the primary one still has the records of that time. */
+static void explore_standby_cluster(const struct scope *scope)
+{
+    for (unsigned choice = 0; choice < 2 * PROGRESSES * PROGRESSES; choice++) {
+        const enum progress progress[HOSTS - 1] = {choice % PROGRESSES, choice / PROGRESSES % PROGRESSES};
+        struct world w = create(scope, 0);
+
+        if (choice >= PROGRESSES * PROGRESSES)
+            cluster_record(&w, RECORD_POSITION);
+        follow_source(&w, progress);
+    }
+}
+
+static void explore_scope(const struct scope *scope)
+{
+    static const unsigned mixtures[] = {1, 2, 1 | 2, 2 | 4}; /* n2 and n3 are interchangeable */
+
+    switch (scope->start) {
+    case START_NEW:
+    case START_RESTORED:
+        explore(scope, 0);
+        break;
+    case START_STORED:
+        explore(scope, (1U << HOSTS) - 1);
+        break;
+    case START_STANDBY:
+        explore_standby_cluster(scope);
+        break;
+    case START_MIXED:
+        EACH_OF(mixtures, LENGTH_OF(mixtures), older)
+            explore(scope, *older);
+        break;
+    }
+}
+
 int main(int argc, char **argv)
 {
-    /* n2 and n3 are interchangeable. */
-    static const unsigned mixtures[] = {1, 2, 1 | 2, 2 | 4};
-
     EACH_OF(scopes, LENGTH_OF(scopes), scope) {
         if (argc != 2 || strcmp(argv[1], scope->name) != 0)
             continue;
-        if (scope->mixed) {
-            EACH_OF(mixtures, LENGTH_OF(mixtures), older)
-                explore(scope, *older);
-        } else {
-            explore(scope, scope->older ? (1U << HOSTS) - 1 : 0);
-        }
+        explore_scope(scope);
         return judge_report(scope) ? 0 : 1;
     }
     fprintf(stderr, "usage: model_election SCOPE, which is one of:");

@@ -397,89 +397,11 @@ static void test_wal_past_a_fork_does_not_count(void **state)
         assert_int_equal(candidate_fork_lsn(&cluster, timeline), forks[timeline]);
     scene_standby(&s);
     s.v.lock.holder_lsn = s.pg.received_lsn = FAR_LSN;
+    s.v.lock.holder_timeline = s.pg.timeline;
     expect_successor(&s, "n1");
-    s.v.local.fork_lsn = 200;
+    s.v.cluster.origins = &(struct timeline_origin){++s.v.lock.holder_timeline, s.pg.timeline, 200};
+    s.v.cluster.origins_nr = 1;
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
-}
-
-static void test_a_grant_past_a_fork_bars_only_the_others(void **state)
-{
-    struct scene s;
-
-    (void)state;
-    scene_standby(&s);
-    s.v.lock.phase = LOCK_FREE;
-    s.v.lock.elected = true;
-    s.v.lock.grant_timeline = s.pg.timeline;
-    s.v.lock.holder_lsn = s.v.lock.grant_lsn = s.pg.received_lsn = FAR_LSN;
-    s.v.lag_legacy.grant_fork_lsn = s.v.local.fork_lsn = 200;
-    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
-    s.v.sync.active = s.v.sync.member = s.pg.detached = true;
-    s.v.sync.commit_wait = COMMIT_WAIT_NOT_ALL;
-    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
-    strcpy(s.v.lock.holder, "n1");
-    assert_int_not_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
-    s.v.lock.elected = false;
-    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
-    s.v.lock.elected = true;
-    s.v.lock.holder_lsn++; /* it was promoted after all, and has written */
-    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
-}
-
-static void test_a_grant_past_a_fork_does_not_bar_the_later_timeline(void **state)
-{
-    struct scene s;
-
-    (void)state;
-    scene_standby(&s);
-    s.v.lock.phase = LOCK_FREE;
-    s.v.lock.grant_timeline = s.pg.timeline++;
-    s.v.lock.holder_lsn = s.v.lock.grant_lsn = FAR_LSN;
-    s.v.lag_legacy.grant_fork_lsn = 200;
-    s.pg.received_lsn = s.pg.replayed_lsn = 300;
-    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
-    s.v.lock.elected = true;
-    assert_int_not_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
-}
-
-static void test_an_abandoned_timeline_does_not_count(void **state)
-{
-    struct scene s;
-
-    (void)state;
-    scene_standby(&s);
-    s.v.lock.phase = LOCK_FREE;
-    s.v.lock.holder_lsn = s.pg.received_lsn = s.pg.replayed_lsn = FAR_LSN;
-    s.v.lag_legacy.forked_timeline = s.v.lock.grant_timeline = 1;
-    s.pg.timeline = 2;
-    s.v.cluster.timeline = 3;
-    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
-    s.v.lock.grant_timeline = 2; /* the last primary came from there, and has not recorded its fork */
-    assert_int_not_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
-    s.v.lock.grant_timeline = 1;
-    s.pg.timeline = 3;
-    assert_int_not_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
-}
-
-static void test_a_timeline_that_was_passed_by_counts_up_to_the_fork(void **state)
-{
-    struct scene s;
-
-    (void)state;
-    for (uint32_t forked = 1; forked <= 2; forked++) { /* 1 -> 2, then perhaps 2 -> 3, and then 1 -> 4 */
-        scene_standby(&s);
-        s.v.lock.phase = LOCK_FREE;
-        s.v.lock.promoted = true;
-        s.v.lock.grant_timeline = 1;
-        s.v.lag_legacy.forked_timeline = forked;
-        s.v.cluster.timeline = 4;
-        s.pg.timeline = 2;
-        s.pg.received_lsn = s.pg.replayed_lsn = FAR_LSN;
-        s.v.lock.holder_lsn = s.v.lock.grant_lsn = s.v.lag_legacy.grant_fork_lsn = FAR_LSN / 2;
-        assert_int_not_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
-        s.v.lock.holder_lsn = FAR_LSN;
-        assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
-    }
 }
 
 static void test_forecast_knows_timeline_and_failsafe(void **state)
@@ -587,10 +509,6 @@ int main(void)
         cmocka_unit_test(test_unverified_copy_is_dropped_as_a_last_resort),
         cmocka_unit_test(test_old_position_is_not_lag),
         cmocka_unit_test(test_wal_past_a_fork_does_not_count),
-        cmocka_unit_test(test_a_grant_past_a_fork_bars_only_the_others),
-        cmocka_unit_test(test_a_grant_past_a_fork_does_not_bar_the_later_timeline),
-        cmocka_unit_test(test_an_abandoned_timeline_does_not_count),
-        cmocka_unit_test(test_a_timeline_that_was_passed_by_counts_up_to_the_fork),
         cmocka_unit_test(test_forecast_knows_timeline_and_failsafe),
         cmocka_unit_test(test_quorum_votes),
         cmocka_unit_test(test_no_step_down_for_a_lagging_standby),

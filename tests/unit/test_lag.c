@@ -19,6 +19,7 @@ enum {
 static struct state state;
 static struct scene scene;
 static struct pg_facts primary;
+static struct ha_view own; /* the primary's */
 
 static void apply(struct command c)
 {
@@ -53,14 +54,14 @@ static void record_position(void)
 
 static void record_timeline(void)
 {
-    assert_int_equal(promotion_next_step(&state, &primary), PROMOTION_TIMELINE);
+    assert_int_equal(promotion_next_step(&state, &own), PROMOTION_TIMELINE);
     apply((struct command){.type = COMMAND_TIMELINE, .timeline = {state.lock.epoch, primary.timeline}});
-    assert_int_equal(promotion_next_step(&state, &primary), PROMOTION_RECORDED);
+    assert_int_equal(promotion_next_step(&state, &own), PROMOTION_RECORDED);
 }
 
 static void record_origin(void)
 {
-    assert_int_equal(promotion_next_step(&state, &primary), PROMOTION_ORIGIN);
+    assert_int_equal(promotion_next_step(&state, &own), PROMOTION_ORIGIN);
     apply((struct command){.type = COMMAND_ORIGIN, .origin = primary.origin});
 }
 
@@ -89,7 +90,8 @@ static int setup(void **unused)
     state_init(&state);
     apply((struct command){.type = COMMAND_CLUSTER});
     apply((struct command){.type = COMMAND_SYSTEM_ID, .system_id.system_id = SYSTEM_ID});
-    state.cluster.format = 2;
+    scene_init(&scene);
+    own = (struct ha_view){.pg = &primary, .dynconf = &scene.dynconf, .cluster.takes_origins = true};
     primary = (struct pg_facts){.system_id = SYSTEM_ID, .timeline = 1, .origin.id = 1, .flush_lsn = STEP};
     grant(COMMAND_GRANT_PRIMARY);
     record_position();
@@ -106,7 +108,7 @@ static int teardown(void **unused)
 
 static struct tree_position last_primary(void)
 {
-    return lag_last_primary(&state, (struct tree_position){0});
+    return lag_last_primary(&state, &own, (struct tree_position){0});
 }
 
 static struct ha_view *view(void)
@@ -116,7 +118,6 @@ static struct ha_view *view(void)
     scene.v.lock.elected = true;
     scene.v.lock.holder_timeline = last_primary().timeline;
     scene.v.lock.holder_lsn = last_primary().lsn;
-    scene.v.lag_legacy = lag_legacy_of(&state, 0);
     scene.v.cluster.system_id = SYSTEM_ID;
     scene.v.cluster.timeline_top = state.lock.timeline_top;
     scene.v.cluster.origins = state.origins;
@@ -127,10 +128,9 @@ static struct ha_view *view(void)
 /* UINT64_MAX: unknown. */
 static uint64_t behind(const struct ha_view *v, uint32_t timeline, uint64_t lsn)
 {
-    const struct ha_peer member = {.timeline = timeline, .lsn = lsn};
-    uint64_t bytes;
+    struct tree_position member = {timeline, lsn}, last = last_primary();
 
-    return lag_behind(v, &member, last_primary(), &bytes) ? bytes : UINT64_MAX;
+    return lag_is_exact(v, member, last) ? last.lsn - lag_shared_lsn(v, member, last) : UINT64_MAX;
 }
 
 static void test_more_promotions_than_the_table_holds(void **unused)
@@ -154,47 +154,83 @@ static void test_a_standby_that_lagged_records_its_position_before_its_timeline(
     (void)unused;
     promote_at(100);
     primary.origin.id = 1;
-    assert_int_equal(promotion_next_step(&state, &primary), PROMOTION_READ_ORIGIN);
+    assert_int_equal(promotion_next_step(&state, &own), PROMOTION_READ_ORIGIN);
     primary.origin.id = 2;
-    assert_false(promotion_is_announced(&state, &primary));
+    assert_false(promotion_is_announced(&state, &own));
     record_origin();
     assert_true(last_primary().timeline == 2 && last_primary().lsn == 100);
-    assert_int_equal(promotion_next_step(&state, &primary), PROMOTION_POSITION);
-    assert_true(promotion_is_announced(&state, &primary));
+    assert_int_equal(promotion_next_step(&state, &own), PROMOTION_POSITION);
+    assert_true(promotion_is_announced(&state, &own));
     record_position();
     record_timeline();
 }
 
-static void test_a_primary_that_answers_no_query_records_only_its_timeline(void **unused)
+static void test_a_primary_that_answers_no_query_keeps_the_order(void **unused)
 {
     (void)unused;
     promote_at(100);
     primary.query_failing = true;
-    record_timeline();
-    assert_int_equal(last_primary().timeline, 0);
-    primary.query_failing = false;
-    assert_false(promotion_origin_is_due(&state, &primary));
-    record_position();
+    primary.flush_lsn = UINT64_C(2) * STEP; /* from an earlier time as the primary */
     record_origin();
+    assert_int_equal(promotion_next_step(&state, &own), PROMOTION_POSITION);
+    primary.flush_lsn = state.lock.grant_lsn;
+    record_position();
+    record_timeline();
     assert_true(last_primary().timeline == 2 && last_primary().lsn == 100);
 }
 
-static void test_no_origin_raises_the_command_format(void **unused)
+static void test_the_first_origin_raises_the_command_format(void **unused)
 {
     (void)unused;
-    state.cluster.format = 1;
-    promote_at(100);
-    assert_false(promotion_origin_is_due(&state, &primary));
-    record_timeline();
+    assert_int_equal(state.cluster.format, 1);
+    fail_over_and_write();
+    assert_int_equal(state.cluster.format, 2);
+    assert_int_equal(behind(view(), 1, STEP), STEP);
 }
 
-static void test_a_timeline_that_no_promotion_began_has_no_origin(void **unused)
+static void test_a_log_that_takes_no_origin_holds_no_promotion_back(void **unused)
 {
+    (void)unused;
+    own.cluster.takes_origins = false;
+    promote_at(100);
+    assert_int_equal(promotion_next_step(&state, &own), PROMOTION_POSITION);
+    record_position();
+    record_timeline();
+    own.cluster.takes_origins = true;
+    record_origin();
+}
+
+static void test_a_timeline_beside_its_predecessors_position_gets_no_origin_yet(void **unused)
+{
+    (void)unused;
+    promote_at(100);
+    apply((struct command){.type = COMMAND_TIMELINE, .timeline = {state.lock.epoch, primary.timeline}});
+    assert_false(promotion_origin_is_due(&state, &own));
+    record_position();
+    record_origin();
+}
+
+static void test_without_an_origin_only_the_same_or_a_newer_timeline_counts(void **unused)
+{
+    struct ha_peer member = {.timeline = 1, .lsn = UINT64_C(9) * STEP};
+    char text[REASON_LEN];
+    struct ha_view *v;
+
     (void)unused;
     promote_at(STEP);
     primary.origin = (struct timeline_origin){.id = 2};
     record_timeline();
-    assert_int_equal(last_primary().timeline, 0);
+    v = view();
+    assert_true(eligibility_lags(v, &member, LEAD_ELECTION));
+    member.fresh = member.running = member.can_lead = true;
+    assert_int_equal(eligibility_describe(v, &member, LEAD_ELECTION, text), OBSTACLE_LAG);
+    assert_string_equal(text, "it is on the older timeline 1, and may lack more than maximum_lag_on_failover");
+    for (member.timeline = 2; member.timeline <= 3; member.timeline++) {
+        member.lsn = STEP;
+        assert_false(eligibility_lags(v, &member, LEAD_ELECTION));
+        member.lsn = 100;
+        assert_true(eligibility_lags(v, &member, LEAD_ELECTION));
+    }
 }
 
 /* The new version uses the same IDs again, and a member that was left behind still reports an old origin. */
@@ -211,7 +247,7 @@ static void test_the_origins_of_another_major_version_do_not_count(void **unused
     v->peers[0].system_id = SYSTEM_ID - 1;
     assert_int_equal(behind(v, 2, STEP), UINT64_MAX);
     primary.system_id = SYSTEM_ID - 1;
-    assert_false(promotion_origin_is_due(&state, &primary));
+    assert_false(promotion_origin_is_due(&state, &own));
 }
 
 /* As a standby cluster, all members have followed the remote primary onto timeline 2. The records still name timeline
@@ -224,7 +260,7 @@ static void test_a_remote_primarys_timeline_is_not_judged_by_the_records(void **
     v->peers[0] = (struct ha_peer){.timeline = 2, .lsn = UINT64_C(3) * STEP, .system_id = SYSTEM_ID};
     v->peers[0].origin = (struct timeline_origin){2, 1, STEP};
     v->peers_nr = 1;
-    v->lock.holder_lsn = v->lag_legacy.holder_lsn = v->peers[0].lsn;
+    v->lock.holder_lsn = v->peers[0].lsn;
     assert_false(eligibility_lags(v, &v->peers[0], LEAD_ELECTION));
 }
 
@@ -244,7 +280,7 @@ static void test_a_primary_that_was_heard_counts_before_it_has_recorded_anything
 
     (void)unused;
     promote_at(100);
-    last = lag_last_primary(&state, (struct tree_position){2, 200});
+    last = lag_last_primary(&state, &own, (struct tree_position){2, 200});
     assert_true(last.timeline == 2 && last.lsn == 200);
 }
 
@@ -276,9 +312,11 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(test_more_promotions_than_the_table_holds),
         TEST(test_a_standby_that_lagged_records_its_position_before_its_timeline),
-        TEST(test_a_primary_that_answers_no_query_records_only_its_timeline),
-        TEST(test_no_origin_raises_the_command_format),
-        TEST(test_a_timeline_that_no_promotion_began_has_no_origin),
+        TEST(test_a_primary_that_answers_no_query_keeps_the_order),
+        TEST(test_the_first_origin_raises_the_command_format),
+        TEST(test_a_log_that_takes_no_origin_holds_no_promotion_back),
+        TEST(test_a_timeline_beside_its_predecessors_position_gets_no_origin_yet),
+        TEST(test_without_an_origin_only_the_same_or_a_newer_timeline_counts),
         TEST(test_the_origins_of_another_major_version_do_not_count),
         TEST(test_a_remote_primarys_timeline_is_not_judged_by_the_records),
         TEST(test_erased_positions_tell_of_no_primary),

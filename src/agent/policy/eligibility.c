@@ -4,7 +4,6 @@
 
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/lag.h"
-#include "pgquorum/agent/policy/lag_legacy.h"
 #include "pgquorum/raft/state_transition.h"
 
 #include <assert.h>
@@ -207,46 +206,26 @@ static struct tree_position reference_position(const struct ha_view *v, const st
 /* An operator may choose a member for WAL that the last primary has abandoned. If its promotion fails, both that WAL
  * and the last primary's are wanted, and no member has both. So it counts against every member, until the operator
  * chooses again (S133). */
-static bool lag_behind_chosen(const struct ha_view *v, const struct ha_peer *p, uint64_t *ret)
+static uint64_t lag_behind_chosen(const struct ha_view *v, struct tree_position member)
 {
     struct tree_position chosen = {v->lock.grant_timeline, v->lock.grant_lsn};
     struct tree_position last = {v->lock.holder_timeline, UINT64_MAX};
-    uint64_t fork_lsn;
 
-    *ret = 0;
     if (v->lock.elected || v->lock.promoted || chosen.timeline >= last.timeline)
-        return true;
-    if (!lag_shared_lsn(v, chosen, last, &fork_lsn) || !lag_behind(v, p, chosen, ret))
-        return false;
-    *ret = MAX(*ret, chosen.lsn - fork_lsn);
-    return true;
-}
-
-/* False if the tree of timelines is not known well enough. */
-static bool exact_lag(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose, uint64_t *ret)
-{
-    uint64_t behind_chosen;
-
-    if (!lag_behind(v, p, reference_position(v, p, purpose), ret) || !lag_behind_chosen(v, p, &behind_chosen))
-        return false;
-    *ret = MAX(*ret, behind_chosen);
-    return true;
+        return 0;
+    return chosen.lsn - MIN(lag_shared_lsn(v, member, chosen), lag_shared_lsn(v, chosen, last));
 }
 
 static uint64_t lag(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
 {
-    uint64_t bytes, estimated_lsn = v->lock.holder_timeline == 0 ? v->lock.holder_lsn : v->lag_legacy.holder_lsn;
+    struct tree_position member = {p->timeline, p->lsn}, reference = reference_position(v, p, purpose);
 
-    if (exact_lag(v, p, purpose, &bytes))
-        return bytes;
-    return lag_legacy_estimate(v, p, lag_reference(v, p, purpose, estimated_lsn));
+    return MAX(reference.lsn - lag_shared_lsn(v, member, reference), lag_behind_chosen(v, member));
 }
 
 bool eligibility_lag_is_exact(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
 {
-    uint64_t bytes;
-
-    return exact_lag(v, p, purpose, &bytes);
+    return lag_is_exact(v, (struct tree_position){p->timeline, p->lsn}, reference_position(v, p, purpose));
 }
 
 bool eligibility_lags(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose)
@@ -615,9 +594,9 @@ enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer
                  candidate->timeline, v->cluster.timeline);
         break;
     case OBSTACLE_LAG:
-        if (!eligibility_lag_is_exact(v, candidate, purpose) && lag_legacy_has_unknown_fork(v, candidate)) {
+        if (!eligibility_lag_is_exact(v, candidate, purpose) && candidate->timeline < v->lock.holder_timeline) {
             snprintf(ret_text, REASON_LEN,
-                     "it is on the abandoned timeline %u, and may lack more than maximum_lag_on_failover",
+                     "it is on the older timeline %u, and may lack more than maximum_lag_on_failover",
                      candidate->timeline);
         } else {
             snprintf(ret_text, REASON_LEN,

@@ -3,7 +3,6 @@
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/array.h"
-#include "pgquorum/raft/command.h"
 #include "pgquorum/raft/timeline.h"
 
 #include <assert.h>
@@ -32,8 +31,12 @@ static const struct timeline_origin *origin_of(const struct ha_view *v, uint32_t
     return NULL;
 }
 
-bool lag_shared_lsn(const struct ha_view *v, struct tree_position a, struct tree_position b, uint64_t *ret)
+/* Follows both positions to the timeline on which they meet. False if the tree is not known that far. */
+static bool find_shared_lsn(const struct ha_view *v, struct tree_position a, struct tree_position b, uint64_t *ret)
 {
+    /* No grant has reserved this ID, as after the time as a standby cluster. The reference may be on it too. */
+    if (a.timeline > MAX(v->cluster.timeline_top, b.timeline))
+        return false;
     if (a.timeline == 0 || b.timeline == 0)
         return false;
     while (a.timeline != b.timeline) {
@@ -48,27 +51,24 @@ bool lag_shared_lsn(const struct ha_view *v, struct tree_position a, struct tree
     return true;
 }
 
-bool lag_behind(const struct ha_view *v, const struct ha_peer *p, struct tree_position reference, uint64_t *ret)
+uint64_t lag_shared_lsn(const struct ha_view *v, struct tree_position member, struct tree_position reference)
 {
-    uint64_t shared_lsn;
+    uint64_t lsn;
 
-    /* No grant has reserved this ID, as after the time as a standby cluster. The reference may be on it too. */
-    if (p->timeline > MAX(v->cluster.timeline_top, reference.timeline))
-        return false;
-    if (!lag_shared_lsn(v, (struct tree_position){p->timeline, p->lsn}, reference, &shared_lsn))
-        return false;
-    assert(shared_lsn <= reference.lsn && shared_lsn <= p->lsn);
-    *ret = reference.lsn - shared_lsn;
-    return true;
+    if (!find_shared_lsn(v, member, reference, &lsn))
+        lsn = member.timeline < reference.timeline ? 0 : MIN(member.lsn, reference.lsn);
+    assert(lsn <= reference.lsn && lsn <= member.lsn);
+    return lsn;
+}
+
+bool lag_is_exact(const struct ha_view *v, struct tree_position member, struct tree_position reference)
+{
+    uint64_t lsn;
+
+    return find_shared_lsn(v, member, reference, &lsn);
 }
 
 /* ---- the last primary ---- */
-
-/* The first origin would raise the command format, and so end the way back to the release that lacks it. */
-static bool records_origins(const struct state *s)
-{
-    return s->cluster.format >= command_format(COMMAND_ORIGIN);
-}
 
 static const struct timeline_origin *newest_promotion(const struct state *s)
 {
@@ -84,15 +84,13 @@ static struct tree_position recorded_position(const struct state *s)
 {
     const struct timeline_origin *newest = newest_promotion(s);
 
-    if (!records_origins(s) || s->status.lsn == 0)
+    if (s->status.lsn == 0)
         return (struct tree_position){0};
     if (newest != NULL && newest->id > s->lock.timeline)
         return (struct tree_position){newest->id, newest->lsn};
     if (newest != NULL && newest->id == s->lock.timeline)
         return (struct tree_position){newest->id, MAX(s->status.lsn, newest->lsn)};
-    if (s->lock.timeline == 1)
-        return (struct tree_position){1, s->status.lsn};
-    return (struct tree_position){0};
+    return (struct tree_position){s->lock.timeline, s->status.lsn};
 }
 
 static struct tree_position later_of(struct tree_position a, struct tree_position b)
@@ -104,12 +102,13 @@ static struct tree_position later_of(struct tree_position a, struct tree_positio
 
 /* The holder's position at its grant counts too, since a standby can have more of a primary's WAL than was recorded.
  * On an older timeline it does not: a promotion has abandoned whatever lies beyond the fork. */
-struct tree_position lag_last_primary(const struct state *s, struct tree_position heard)
+struct tree_position lag_last_primary(const struct state *s, const struct ha_view *v, struct tree_position heard)
 {
     struct tree_position last = recorded_position(s);
 
-    if (last.timeline == 0)
-        return last;
+    /* A standby cluster's timelines are those of the remote primary, and nobody records them. */
+    if (last.timeline == 0 || v->dynconf->standby_cluster != NULL)
+        return heard;
     last = later_of(last, (struct tree_position){s->lock.grant_timeline, s->lock.grant_lsn});
     if (heard.timeline != 0 && heard.timeline != last.timeline)
         return heard;
@@ -120,33 +119,38 @@ struct tree_position lag_last_primary(const struct state *s, struct tree_positio
 
 /* ---- the records of a promotion ---- */
 
-bool promotion_origin_is_due(const struct state *s, const struct pg_facts *pg)
+/* Whether status.lsn may lie beyond this server's WAL. Without an answer, only its position at the grant is known. */
+static bool record_is_ahead(const struct state *s, const struct pg_facts *pg)
 {
-    /* The invariant in lag.h: an older release may have recorded this timeline beside its predecessor's LSN. */
-    if (pg->timeline == s->lock.timeline && s->status.lsn > pg->flush_lsn)
-        return false;
-    return records_origins(s) && pg->system_id == s->cluster.system_id && is_origin_of(&pg->origin, pg->timeline) &&
-           state_origin_is_news(s, &pg->origin);
+    return s->status.lsn > (pg->query_failing ? s->lock.grant_lsn : pg->flush_lsn);
 }
 
-/* A primary that answers no query cannot record its position. Its timeline must not wait for that, so it is recorded as
- * by an older release, without the origin. */
-enum promotion_step promotion_next_step(const struct state *s, const struct pg_facts *pg)
+bool promotion_origin_is_due(const struct state *s, const struct ha_view *v)
 {
+    const struct pg_facts *pg = v->pg;
+
+    /* The invariant in lag.h: this timeline may have been recorded beside its predecessor's LSN. */
+    if (pg->timeline == s->lock.timeline && (pg->query_failing || record_is_ahead(s, pg)))
+        return false;
+    return v->cluster.takes_origins && pg->system_id == s->cluster.system_id &&
+           is_origin_of(&pg->origin, pg->timeline) && state_origin_is_news(s, &pg->origin);
+}
+
+enum promotion_step promotion_next_step(const struct state *s, const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
     bool is_new = pg->timeline > s->lock.timeline;
 
-    if (records_origins(s) && !pg->query_failing) {
-        if (is_new && pg->origin.id != pg->timeline)
-            return PROMOTION_READ_ORIGIN;
-        if (promotion_origin_is_due(s, pg))
-            return PROMOTION_ORIGIN;
-        if (is_new && s->status.lsn > pg->flush_lsn)
-            return PROMOTION_POSITION;
-    }
+    if (is_new && pg->origin.id != pg->timeline)
+        return PROMOTION_READ_ORIGIN;
+    if (promotion_origin_is_due(s, v))
+        return PROMOTION_ORIGIN;
+    if (is_new && record_is_ahead(s, pg))
+        return PROMOTION_POSITION;
     return is_new ? PROMOTION_TIMELINE : PROMOTION_RECORDED;
 }
 
-bool promotion_is_announced(const struct state *s, const struct pg_facts *pg)
+bool promotion_is_announced(const struct state *s, const struct ha_view *v)
 {
-    return pg->timeline <= s->lock.timeline || promotion_next_step(s, pg) >= PROMOTION_POSITION;
+    return v->pg->timeline <= s->lock.timeline || promotion_next_step(s, v) >= PROMOTION_POSITION;
 }

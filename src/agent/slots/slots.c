@@ -475,7 +475,7 @@ static void agent_run_status(struct agent *a, const struct awaited_plan *awaited
     bool urgent = behind || awaited->propose || recorded_slot_gone(a) || drop_needs_proposal(a);
     unsigned n = 1;
 
-    if (!promotion_is_announced(s, a->view.pg))
+    if (!promotion_is_announced(s, &a->view))
         return;
     if ((a->view.now_ms < a->slots.status_proposed_ms + STATUS_EVERY_MS && !urgent) || a->view.pg->flush_lsn == 0)
         return;

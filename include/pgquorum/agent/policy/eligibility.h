@@ -106,7 +106,7 @@ bool eligibility_has_waited_out(const struct ha_view *v);
 bool eligibility_has_all_commits(const struct ha_view *v, const struct ha_peer *candidate);
 /* Whether the member is further behind than maximum_lag_on_failover, even if that does not bar it. */
 bool eligibility_lags(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose);
-/* Whether its lag follows from the tree of timelines (lag.h), and is not an estimate. */
+/* Whether its lag follows from the tree of timelines (lag.h), and not from the fallback. */
 bool eligibility_lag_is_exact(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose);
 /* Whether the WAL that the member lacks has no acknowledged commit, once an election has confirmed it. The lag limit
  * then does not bar it from that election (S133). */

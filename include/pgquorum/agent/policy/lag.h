@@ -18,7 +18,12 @@
  *
  * Invariant: if the origin of lock.timeline is the newest one recorded, status.lsn is within that timeline's WAL.
  *
- * Releases up to 0.7.0 record no such origin. Where one is missing, lag_legacy.h decides. */
+ * An origin can be unknown: a restore or a remote primary has begun the timeline, or the state was stored without it.
+ * The one fallback then compares the timeline IDs:
+ *
+ *     a member on an older timeline than the last primary's shares no WAL with it; any other has all up to its own LSN
+ *
+ * So a missing record can make the cluster wait for its operator, but it cannot elect a member that lacks too much. */
 #ifndef PGQUORUM_LAG_H
 #define PGQUORUM_LAG_H
 
@@ -28,22 +33,20 @@
 #include <stdint.h>
 
 struct ha_view;
-struct ha_peer;
-struct pg_facts;
 
 struct tree_position {
     uint32_t timeline; /* 0 unknown */
     uint64_t lsn;
 };
 
-/* The end of the WAL that two positions have in common. False if an origin between them is unknown. */
-bool lag_shared_lsn(const struct ha_view *v, struct tree_position a, struct tree_position b, uint64_t *ret);
-/* The rule: the bytes up to `reference` that the member lacks. False if an origin is unknown. */
-bool lag_behind(const struct ha_view *v, const struct ha_peer *p, struct tree_position reference, uint64_t *ret);
+/* The end of the WAL that a member has in common with the reference. */
+uint64_t lag_shared_lsn(const struct ha_view *v, struct tree_position member, struct tree_position reference);
+/* Whether that follows from the tree, and not from the fallback. */
+bool lag_is_exact(const struct ha_view *v, struct tree_position member, struct tree_position reference);
 
 /* The last primary's position. `heard` has the greatest LSN of this epoch's holder that any member knows, and the
- * holder's timeline if this node has seen it lead. The timeline is 0 if the records do not tell it. */
-struct tree_position lag_last_primary(const struct state *s, struct tree_position heard);
+ * holder's timeline if this node has seen it lead. The timeline is 0 if neither that nor the records tell it. */
+struct tree_position lag_last_primary(const struct state *s, const struct ha_view *v, struct tree_position heard);
 
 /* What an open primary has to record next. */
 enum promotion_step {
@@ -53,10 +56,10 @@ enum promotion_step {
     PROMOTION_TIMELINE,
     PROMOTION_RECORDED,
 };
-enum promotion_step promotion_next_step(const struct state *s, const struct pg_facts *pg);
+enum promotion_step promotion_next_step(const struct state *s, const struct ha_view *v);
 /* Whether the origin is recorded, or need not be. Only then may the primary record its position and its history. */
-bool promotion_is_announced(const struct state *s, const struct pg_facts *pg);
+bool promotion_is_announced(const struct state *s, const struct ha_view *v);
 /* Whether the origin of this server's timeline is known here, and can be recorded but is not. */
-bool promotion_origin_is_due(const struct state *s, const struct pg_facts *pg);
+bool promotion_origin_is_due(const struct state *s, const struct ha_view *v);
 
 #endif

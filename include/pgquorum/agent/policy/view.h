@@ -9,7 +9,6 @@
 #include "pgquorum/agent/policy/guard_state.h"
 #include "pgquorum/agent/policy/hand_start.h"
 #include "pgquorum/agent/policy/hang.h"
-#include "pgquorum/agent/policy/lag_legacy.h"
 #include "pgquorum/agent/policy/other_side.h"
 #include "pgquorum/agent/policy/outcomes.h"
 #include "pgquorum/agent/policy/own_wal.h"
@@ -133,7 +132,7 @@ struct ha_lock { /* as applied */
     bool elected;            /* state_holder_was_elected() */
     bool promoted;           /* the holder has begun the newest timeline since its grant */
     uint32_t grant_timeline;
-    uint32_t holder_timeline; /* with the next, agent_last_primary(); 0: that LSN is an estimate */
+    uint32_t holder_timeline; /* with the next, lag_last_primary(); 0 unknown */
     uint64_t holder_lsn; /* the last primary's greatest position known to anybody who answered */
     uint32_t reserved_timeline; /* for a promotion in this epoch; 0 none, it takes the lock anew */
     bool paused_before;         /* ours since a pause that we had not heard of when we asked for it */
@@ -165,6 +164,7 @@ struct ha_cluster {
     uint32_t timeline;         /* newest one known to be in use, 0 unknown */
     const struct timeline_origin *origins; /* as in struct state */
     unsigned origins_nr;
+    bool takes_origins;    /* false at command format 1 while a member has not yet shown that it knows a newer one */
     uint32_t timeline_top; /* as in struct state_lock */
     uint64_t config_version;   /* 0: no dynamic configuration stored yet */
     bool config_bootstrapping; /* stored by a node that was about to run initdb */
@@ -242,7 +242,6 @@ struct ha_view {
     struct ha_lock lock;
     struct ha_lease lease;
     struct ha_cluster cluster;
-    struct lag_legacy lag_legacy;
     struct ha_sync sync;
     struct state_request request; /* switchover or failover; id 0: none */
     struct state_transition transition;

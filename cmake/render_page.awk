@@ -18,7 +18,7 @@ function href(target,    path) {
     path = "/" directory target
     while (sub(/\/[^\/]+\/\.\.\//, "/", path))
         continue
-    if (path !~ /^\/(docs\/|conf\/|(CHANGELOG|CONTRIBUTING|SECURITY|UPGRADING)\.md)/)
+    if (path !~ /^\/(docs\/|conf\/|(CHANGELOG|CONTRIBUTING|SECURITY)\.md)/)
         return ""
     sub(/^\/(docs\/)?/, "", path)
     sub(/README\.md/, "index.md", path)

@@ -35,5 +35,5 @@ install(CODE "set(conf \"${PROJECT_SOURCE_DIR}/conf\")" CODE [[
 
 # The layout is the repository's, so that links between pages and the paths in messages and alerts hold.
 install(DIRECTORY ../docs ../conf DESTINATION share/doc/pgquorum)
-install(FILES ../README.md ../CHANGELOG.md ../CONTRIBUTING.md ../SECURITY.md ../UPGRADING.md ../LICENSE
+install(FILES ../README.md ../CHANGELOG.md ../CONTRIBUTING.md ../SECURITY.md ../LICENSE
         DESTINATION share/doc/pgquorum)

@@ -14,8 +14,6 @@ from lab.features import examples
 pytestmark = pytest.mark.gate
 ROOT = Path(pgquorum_cluster.ROOT)
 MANUAL = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])
-# Kept only because releases print their names.
-POINTERS = {ROOT / f"docs/{name}.md" for name in ("guide", "fencing", "configuration-errors")}
 FENCED = re.compile(r"^ *```.*?^ *```", re.M | re.S)
 
 
@@ -59,7 +57,7 @@ def test_broken_links_are_found(tmp_path):
 
 def test_every_page_is_listed():
     listed = {to for index in (ROOT / "README.md", *ROOT.glob("docs/**/README.md")) for to, _ in links(index)}
-    assert set(ROOT.glob("docs/**/*.md")) - listed == POINTERS
+    assert set(ROOT.glob("docs/**/*.md")) - listed == set()
 
 
 def test_examples_that_are_not_run_are_the_exception():

@@ -1,4 +1,4 @@
-/* The WAL filter: a library that the agent preloads into pg_rewind (docs/internals/failover.md).
+/* The WAL filter: a library that the agent preloads into pg_rewind (docs/internals/rejoin.md).
  *
  * pg_rewind lists the source's files with one query, and copies every WAL segment in the answer, also old and recycled
  * ones. This library adds the agent's condition to that query. Every other query passes unchanged. */

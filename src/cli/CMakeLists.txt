@@ -39,6 +39,7 @@ add_library(cli STATIC
   client/member_args.c
   client/members.c
   client/move_losses.c
+  client/old_release.c
   client/outdated.c
   client/request.c
   client/request_local.c
@@ -97,6 +98,7 @@ add_library(cli STATIC
   join/checks.c
   join/needs.c
   join/ports.c
+  join/releases.c
   join/site.c
   join/exchange.c
   join/firewall.c

@@ -11,7 +11,10 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { VERSION = 1 };
+enum {
+    VERSION_WITHOUT_RELEASE = 1,
+    VERSION = 2,
+};
 
 void join_address(const char *host, unsigned port, char ret[ADDR_LEN])
 {
@@ -22,7 +25,12 @@ void join_request_encode(const struct join_request *request, struct buf *out)
 {
     buf_auto body = {.max = JOIN_REQUEST_MAX};
 
-    buf_u8(&body, VERSION);
+    if (request->release[0] != 0) {
+        buf_u8(&body, VERSION);
+        buf_str(&body, request->release);
+    } else {
+        buf_u8(&body, VERSION_WITHOUT_RELEASE);
+    }
     buf_u8(&body, (uint8_t)request->step);
     buf_append(&body, request->proof, sizeof(request->proof));
     buf_append(&body, request->attempt, sizeof(request->attempt));
@@ -88,8 +96,12 @@ int join_request_decode(const void *bytes, size_t len, struct join_request *ret)
     if (rv != 0)
         return rv;
     version = reader_u8(&reader);
-    if (version != VERSION)
-        return version > VERSION ? ERR_NEWER : ERR_MALFORMED;
+    if (version > VERSION)
+        return ERR_NEWER;
+    if (version == VERSION)
+        reader_str(&reader, request.release, sizeof(request.release));
+    if (version != VERSION_WITHOUT_RELEASE && request.release[0] == 0)
+        return ERR_MALFORMED;
     request.step = reader_u8(&reader);
     read_hash(&reader, request.proof);
     read_hash(&reader, request.attempt);

@@ -22,7 +22,9 @@
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/net_uv.h"
 #include "pgquorum/base/rate.h"
+#include "pgquorum/base/release.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/join/join_protocol.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/peer.h"
@@ -114,6 +116,7 @@ static void answer(struct session *session, json_t *document)
     buf_auto out = {.max = JOIN_ANSWER_MAX};
 
     session->phase = SESSION_ANSWERED;
+    json_add_text(document, "release", PGQUORUM_VERSION);
     join_answer_encode(document, &out);
     json_decref(document);
     if (session->conn != NULL && (out.failed || net->send(net->ctx, session->conn, out.bytes, out.len) != 0))
@@ -301,6 +304,16 @@ static bool describe_use(struct session *session)
     return peers_canonical_address(address, use->raft_addr) == 0 && join_hash(request->attempt, use->attempt);
 }
 
+/* The previous release does not name itself, and its request is the same as that of an older one. So such a request is
+ * served only while a member still runs the previous release. If the host is older after all, the members refuse its
+ * agent. */
+static bool host_is_too_old(const struct join_request *request, const struct state *state)
+{
+    if (request->release[0] != 0)
+        return release_is_too_old(request->release);
+    return !ANY_OF(state->members, state->members_nr, m, same_text(m->version, PREVIOUS_RELEASE));
+}
+
 static void serve(struct session *session)
 {
     struct agent *agent = session->server->cfg.agent;
@@ -321,6 +334,10 @@ static void serve(struct session *session)
     running = cluster_running_in_place(agent, &session->use);
     if (!dcs_quorum(agent_dcs(agent)) || !dcs_caught_up(agent_dcs(agent))) {
         refuse(session, false, "this member has no contact with a majority of the voters");
+    } else if (host_is_too_old(&session->request, state)) {
+        refuse(session, true,
+               "the joining host's pgquorum is too old for this cluster, which runs " PGQUORUM_VERSION
+               ". Install that release on the joining host, and repeat the command with the same token");
     } else if (rotation_running(state) != NULL) { /* the host would get outdated secrets (S40) */
         refuse(session, true, "the cluster is rotating its secrets; create a new token when that has ended");
     } else if (!state_token_use_allowed(state, &session->use, reason)) {

@@ -4,6 +4,7 @@
 #include "cli/setup/private.h"
 #include "http_stub.h"
 #include "os/tcp.h"
+#include "pgquorum/base/release.h"
 #include "pgquorum/base/text.h"
 
 #include <fcntl.h>
@@ -1592,6 +1593,45 @@ static void numbers_in_quotes(void **state)
                TABLE "Reload request received for member n2 and will be processed within 10 seconds\n", "");
 }
 
+#define RECORDS(n1, n2) "{\"members/n1\": {\"version\": \"" n1 "\"}, \"members/n2\": {\"version\": \"" n2 "\"}}"
+#define N1_RUNS(version) "{\"patroni\": {\"name\": \"n1\"}, \"pgquorum\": {\"version\": \"" version "\"}}"
+#define TOO_OLD(member)                                                                                    \
+    "Error: " member " runs pgquorum 0.7.0, which is too old for this program, " PGQUORUM_VERSION ". " \
+    RELEASE_WAYS_UP "\n"
+
+static void old_agent_is_refused(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER, RECORDS("0.7.0", "0.7.0"));
+    on(f, "GET", "/patroni", 503, N1_RUNS("0.7.0"), NULL);
+    on(f, "PATCH", "/config", 200, "{}", NULL);
+    assert_run(f, 1, "", "reload --force", "", TOO_OLD("n1"));
+    assert_null(request_seen(f, "POST"));
+    assert_run(f, 0, "", "pause", "Success: cluster management is paused\n", "");
+}
+
+static void old_peer_of_the_previous_release_is_refused(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER, RECORDS(PREVIOUS_RELEASE, "0.7.0"));
+    on(f, "GET", "/patroni", 200, N1_RUNS(PREVIOUS_RELEASE), NULL);
+    assert_run(f, 1, "", "list", "", TOO_OLD("n2"));
+}
+
+/* n1 has been upgraded but has not recorded that yet, and n2 is lost. */
+static void old_records_alone_refuse_nothing(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER_OF(N1 ", {\"name\": \"n2\", \"state\": \"unreachable\"}", ""), RECORDS("0.7.0", "0.7.0"));
+    on(f, "GET", "/patroni", 200, N1_RUNS(PREVIOUS_RELEASE), NULL);
+    on(f, "GET", "/patroni", 200, N1_RUNS(PGQUORUM_VERSION), NULL);
+    assert_run(f, 0, "", "list", NULL, "");
+    assert_run(f, 0, "", "list", NULL, "");
+}
+
 static void pause_and_resume(void **state)
 {
     struct fixture *f = *state;
@@ -1967,6 +2007,9 @@ int main(void)
         TEST(reinit_waits_no_longer_for_a_dropped_request),
         TEST(flush_scheduled),
         TEST(numbers_in_quotes),
+        TEST(old_agent_is_refused),
+        TEST(old_peer_of_the_previous_release_is_refused),
+        TEST(old_records_alone_refuse_nothing),
         TEST(pause_and_resume),
         TEST(pause_waits_for_who_answers),
         TEST(orders_pass_a_silent_leader),

@@ -64,11 +64,12 @@ enum join_port {
 };
 
 struct join_request {
+    char release[NAME_LEN]; /* of the joining host; "" in the format of 0.8.0, which has none */
     enum join_step step;
     uint8_t proof[TOKEN_HASH_LEN];
     uint8_t attempt[TOKEN_HASH_LEN]; /* random; the same when an interrupted join is repeated */
     char name[NAME_LEN], replaces[NAME_LEN];
-    char host[JOIN_HOST_LEN];   /* numeric, or a name, which members before 0.3.0 refuse */
+    char host[JOIN_HOST_LEN];   /* numeric, or a name */
     uint16_t ports[JOIN_PORTS]; /* a witness has 0 for PostgreSQL */
     uint8_t site_mode;          /* 1 + the enum site_mode that a claim chooses; 0 none, which is not sent */
 };

@@ -1,5 +1,6 @@
 #include "cli/internal.h"
 #include "foreign.h"
+#include "old_release.h"
 #include "request.h"
 
 #include "os/clock.h"
@@ -456,15 +457,11 @@ json_t *with_config_in_use(json_t *state)
 /* Subcommands decide by /state, so a missing answer must not pass for an empty state. */
 static int cluster_need_state(const struct cli *cli, struct cluster *c)
 {
-    int rv;
-
     if (c->state == NULL)
         c->state = cli_get_json(cli, c->base, "/state");
     if (json_is_object(with_config_in_use(c->state)))
         return 0;
-    rv = cli_error(cli, "%s answers /cluster but not /state: try again, or name another node with -d", c->base);
-    cluster_close(c);
-    return rv;
+    return cli_error(cli, "%s answers /cluster but not /state: try again, or name another node with -d", c->base);
 }
 
 /* Reports the answers of another cluster, and keeps later requests away from it. */
@@ -509,7 +506,12 @@ static int search_finish(struct cli *cli, struct search *s, const char *name, st
     if (rv != 0)
         return rv;
     cluster_take(cli, s, best, name, ret);
-    return cluster_need_state(cli, ret);
+    rv = cluster_need_state(cli, ret);
+    if (rv == 0)
+        rv = cluster_need_release(cli, ret);
+    if (rv != 0)
+        cluster_close(ret);
+    return rv;
 }
 
 static int cluster_search(struct cli *cli, const char *name, struct cluster *ret)

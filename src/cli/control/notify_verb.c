@@ -2,6 +2,7 @@
  * settings may hold credentials, so they go to this host's agent as a secret, and the dynamic configuration gets only
  * its ID. */
 
+#include "cli/client/old_release.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
 #include "cli/wait.h"
@@ -288,6 +289,8 @@ int notify_verb(struct cli *cli)
     if (kind == CHANNELS && nr > 0 && !testing)
         return cli_usage_error(cli, "Expected url, mail, command or heartbeat, perhaps after off; or test.");
     rv = cli_open(cli);
+    if (rv == 0)
+        rv = own_agent_need_release(cli);
     if (rv != 0)
         return rv;
     reports = request_local(cli, "GET", "/notify", NULL, errmsg);

@@ -4,6 +4,7 @@
 #include "import.h"
 
 #include "cli/client/login.h"
+#include "cli/client/old_release.h"
 #include "cli/internal.h"
 #include "cli/setup/account.h"
 #include "cli/setup/application.h"
@@ -222,6 +223,14 @@ static int check_arguments(struct setup *s, const struct subcommand *chosen)
     return setup_check_name(s, chosen->argument, s->cli->args.texts[1]);
 }
 
+static int need_release(struct setup *s)
+{
+    json_auto_t *status = setup_get(s, "/patroni");
+    char errmsg[ERRMSG_LEN];
+
+    return status_release_refused(status, errmsg) ? setup_fail(s, SETUP_FAILED, "%s", errmsg) : 0;
+}
+
 static int run_subcommand(struct setup *s)
 {
     const struct cli_args *args = &s->cli->args;
@@ -237,6 +246,8 @@ static int run_subcommand(struct setup *s)
         return setup_fail(s, SETUP_FAILED, CLI_NO_CLUSTER);
     if (s->witness)
         return setup_fail(s, SETUP_FAILED, "a witness has no database passwords; run this on a database host");
+    if (need_release(s) != 0)
+        return SETUP_FAILED;
     c.document = setup_get(s, "/cluster");
     s->running = c.document != NULL;
     if (chosen->always_writes && member_is(cluster_leader(&c), "role", "standby_leader"))

@@ -64,23 +64,41 @@ static enum exchange_result interpret(int rv, json_t **answer, char errmsg[ERRMS
     return result;
 }
 
+/* Uses one connection. Returns false, with errmsg, if there is none; otherwise *ret_rv is the result of the exchange. */
+static bool send_request(const struct joiner *joiner, const struct join_request *request, const char *address,
+                         int *ret_rv, json_t **ret_answer, char errmsg[ERRMSG_LEN])
+{
+    struct tls_context *context = NULL;
+    struct tls *tls = NULL;
+    int fd = tcp_connect(address, errmsg);
+
+    if (fd < 0)
+        return false;
+    if (tls_guest_new(joiner->keys.id, joiner->keys.tls_key, &context, errmsg) == 0)
+        tls = tls_new(context, false, NULL);
+    *ret_rv = tls != NULL ? converse(fd, tls, request, ret_answer) : ERR_NOMEM;
+    tls_free(tls);
+    tls_context_free(context);
+    close(fd);
+    return true;
+}
+
 enum exchange_result join_exchange(const struct joiner *joiner, enum join_step step, const char *address,
                                    json_t **ret_answer, char errmsg[ERRMSG_LEN])
 {
     struct join_request request = joiner->request;
-    struct tls_context *context = NULL;
-    struct tls *tls = NULL;
-    int fd = tcp_connect(address, errmsg), rv;
+    int rv;
 
     *ret_answer = NULL;
-    if (fd < 0)
-        return EXCHANGE_UNREACHABLE;
     request.step = step;
-    if (tls_guest_new(joiner->keys.id, joiner->keys.tls_key, &context, errmsg) == 0)
-        tls = tls_new(context, false, NULL);
-    rv = tls != NULL ? converse(fd, tls, &request, ret_answer) : ERR_NOMEM;
-    tls_free(tls);
-    tls_context_free(context);
-    close(fd);
+    if (!send_request(joiner, &request, address, &rv, ret_answer, errmsg))
+        return EXCHANGE_UNREACHABLE;
+    /* A member of 0.8.0 has refused the request for its format, without any effect. This goes in 0.10.0. */
+    if (rv == 0 && json_object_get(*ret_answer, "release") == NULL) {
+        json_replace(ret_answer, NULL);
+        request.release[0] = '\0';
+        if (!send_request(joiner, &request, address, &rv, ret_answer, errmsg))
+            return EXCHANGE_UNREACHABLE;
+    }
     return interpret(rv, ret_answer, errmsg);
 }

@@ -154,6 +154,7 @@ static int fill_request(struct joiner *joiner)
     if (replaces != NULL && (replaces[0] == 0 || !config_name_valid(replaces)))
         return setup_fail(setup, SETUP_USAGE, "--replace expects the name of a member");
     memcpy(request->proof, joiner->keys.proof, sizeof(request->proof));
+    snprintf(request->release, sizeof(request->release), "%s", PGQUORUM_VERSION);
     snprintf(request->name, sizeof(request->name), "%s", setup->name);
     snprintf(request->replaces, sizeof(request->replaces), "%s", replaces != NULL ? replaces : "");
     snprintf(request->host, sizeof(request->host), "%.*s", JOIN_HOST_LEN - 1, setup->address);
@@ -315,6 +316,8 @@ static int configure(struct joiner *joiner)
         rv = attempt_choose(joiner, &repeated);
     if (rv == 0)
         rv = ask(joiner, first);
+    if (rv == 0)
+        rv = join_check_releases(joiner);
     if (rv == 0)
         rv = join_choose_for_site(joiner);
     if (rv == 0 && setup->resumed)

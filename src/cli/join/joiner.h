@@ -68,6 +68,11 @@ void join_firewall_advice(const struct joiner *joiner, struct buf *out);
 /* The part of join_check() that a member also makes of itself: locales, libraries and backups. */
 int join_check_needs(struct joiner *joiner);
 
+/* ---- releases.c ---- */
+
+/* Fails if a member's release is too old for this host's. It changes nothing. */
+int join_check_releases(struct joiner *joiner);
+
 /* ---- site.c ---- */
 
 /* Sets request.site_mode and this host's virtual IP. It may ask, and changes nothing. */

@@ -2,6 +2,7 @@
  * this host's agent, through its Unix socket. */
 #include "token_verb.h"
 
+#include "cli/client/old_release.h"
 #include "cli/client/request.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
@@ -122,6 +123,8 @@ int token_verb(struct cli *cli)
     rv = format_get(cli, &format);
     if (rv == 0)
         rv = cli_open(cli);
+    if (rv == 0)
+        rv = own_agent_need_release(cli);
     if (rv != 0)
         return rv;
     if (revokes)

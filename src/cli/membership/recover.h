@@ -10,6 +10,7 @@
 
 struct other { /* a member besides this node */
     char name[NAME_LEN], base[URL_LEN];
+    char version[NAME_LEN]; /* of its agent; "" unknown */
     bool voter;
     bool answers;  /* its agent does: it is not lost */
     char doubt[ERRMSG_LEN]; /* why it may be there although it did not answer, "" not so */

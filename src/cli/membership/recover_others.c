@@ -104,6 +104,7 @@ static void take_status(struct other *other, const json_t *status)
 {
     const json_t *xlog = json_object_get(status, "xlog"), *own = json_object_get(status, "pgquorum"), *from;
 
+    snprintf(other->version, NAME_LEN, "%s", member_text(own, "version"));
     other->writable = member_is(status, "role", "primary");
     other->follows = xlog != NULL && !member_flag(json_object_get(status, "tags"), "nostream");
     other->contact_s = member_count(status, "dcs_last_seen");

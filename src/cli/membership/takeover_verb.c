@@ -5,6 +5,7 @@
 #include "recover.h"
 
 #include "cli/client/local.h"
+#include "cli/client/old_release.h"
 #include "cli/internal.h"
 #include "cli/wait.h"
 #include "os/blocking_sql.h"
@@ -247,6 +248,17 @@ static int meet_majority(const struct recover *r, const struct other *other)
                      r->cli->program);
 }
 
+static int check_releases(const struct recover *r)
+{
+    char errmsg[ERRMSG_LEN];
+
+    EACH_OF(r->others, r->others_nr, other) {
+        if (other->answers && release_refused(other->name, other->version, errmsg))
+            return cli_error(r->cli, "%s. Without a majority, leave out `pause` and `resume`", errmsg);
+    }
+    return 0;
+}
+
 static int take_over(struct recover *r)
 {
     const struct other *best;
@@ -255,6 +267,8 @@ static int take_over(struct recover *r)
     others_list(r);
     others_find(r);
     ask_survivors(r);
+    if (check_releases(r) != 0)
+        return 1;
     EACH_OF(r->others, r->others_nr, other) {
         if (other->quorum)
             return meet_majority(r, other);

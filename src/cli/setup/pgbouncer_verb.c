@@ -4,6 +4,7 @@
 #include "account.h"
 #include "init.h"
 
+#include "cli/client/old_release.h"
 #include "cli/internal.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
@@ -63,6 +64,7 @@ static int run(struct setup *s)
 {
     const struct config_pgbouncer *section;
     json_auto_t *node = NULL;
+    char errmsg[ERRMSG_LEN];
     int rv = 0;
 
     if (s->cli->args.texts_nr != 1 || !same_text(s->cli->args.texts[0], "setup"))
@@ -75,6 +77,8 @@ static int run(struct setup *s)
     s->running = node != NULL;
     if (!s->running)
         return setup_fail(s, SETUP_FAILED, "PostgreSQL or its agent does not run on this host; see `pgquorum list`");
+    if (status_release_refused(node, errmsg))
+        return setup_fail(s, SETUP_FAILED, "%s", errmsg);
     section = &s->cli->config->pgbouncer;
     if (section->configured && !section->manage_access) {
         return setup_fail(s, SETUP_UNDECIDED,

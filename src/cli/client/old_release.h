@@ -1,0 +1,19 @@
+/* Refuses to work with the agent of a release that is too old (release.h). Such an agent ignores what it does not know
+ * in a request, and answers an unknown path with its status, so a subcommand could report a success that is none. */
+#ifndef PGQUORUM_CLI_OLD_RELEASE_H
+#define PGQUORUM_CLI_OLD_RELEASE_H
+
+#include "cli/internal.h"
+
+/* These return true, with the refusal in errmsg, if the agent is too old. An unknown release is not. */
+bool release_refused(const char *member, const char *version, char errmsg[ERRMSG_LEN]);
+/* By the agent's answer to /patroni, which may be NULL. */
+bool status_release_refused(const json_t *status, char errmsg[ERRMSG_LEN]);
+/* By the member's record in an answer to /state. */
+bool recorded_release_refused(const json_t *state, const char *member, char errmsg[ERRMSG_LEN]);
+
+/* These return 0, or print the refusal and return 1. The first exempts the subcommands that an upgrade needs. */
+int cluster_need_release(const struct cli *cli, const struct cluster *c);
+int own_agent_need_release(const struct cli *cli);
+
+#endif

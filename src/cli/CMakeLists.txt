@@ -157,7 +157,6 @@ add_library(cli STATIC
   setup/write.c
   status/disks.c
   status/doctor_bundle.c
-  status/doctor_essentials.c
   status/doctor_verb.c
   status/dsn_verb.c
   status/explain_verb.c

@@ -176,7 +176,7 @@ bool restart_is_scheduled(const json_t *member);
 
 /* ---- procedures (procedure_verb.c) ---- */
 
-enum { PROCEDURE_POLL_MS = 100, PROCEDURE_UNAVAILABLE = -1 };
+enum { PROCEDURE_POLL_MS = 100 };
 struct progress { /* what has been printed; starts zeroed */
     size_t lines;
     uint64_t at_ms;
@@ -192,8 +192,8 @@ int procedure_steer(const struct cli *cli, const struct cluster *c, const json_t
 bool keeper_is_lost(const struct cli *cli, const struct cluster *c);
 /* Reads c->state again, and replaces *newest by the newest procedure of this kind, if there is one. */
 int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind, json_t **newest);
-/* Waits for a procedure that is in progress, then starts this one and follows it to its end. Returns the exit code, or
- * PROCEDURE_UNAVAILABLE if a member is too old or the caller is not authenticated. `stopped`: the error if it fails. */
+/* Waits for a procedure that is in progress, then starts this one and follows it to its end. Returns the exit code.
+ * `stopped`: the error if it fails. */
 int procedure_run(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
                   const char *stopped);
 /* The same. *ret_last is the record at its end, in the form of GET /procedures, or stays NULL. */

@@ -714,19 +714,28 @@ static void doctor_passes_with_risks(void **state)
                "");
 }
 
-/* Before 0.3.0, an unknown path is a health check. */
-static void doctor_with_an_older_agent(void **state)
+static void doctor_without_the_findings_of_a_member(void **state)
 {
     struct fixture *f = *state;
 
-    serve(f, CLUSTER_OF(N1 ", " N2_WITH(", \"config_refused\": \"work_mem\""), ""), STATE);
-    on(f, "GET", "/explain", 200, EXPLAINED, NULL);
-    on(f, "GET", "/findings", 503, "{\"state\": \"running\"}", NULL);
+    serve(f, CLUSTER, STATE);
+    on(f, "GET", "/findings", 200, FINDINGS_OF("n1", ""), NULL);
+    on(f, "GET", "/findings", 200, FINDINGS_OF("n1", ""), NULL);
+    on(f, "GET", "/findings", 500, "out of memory", NULL);
     assert_int_equal(run(f, "", "doctor"), 1);
-    assert_non_null(strstr(f->out, "wrong  no member could take over now\n"));
-    assert_non_null(strstr(f->out, "wrong  n2 refuses work_mem\n"));
-    assert_non_null(strstr(f->out, "risk   n1 runs a release without GET /findings"));
+    assert_non_null(strstr(f->out, "wrong  n2 does not answer GET /findings"));
     assert_non_null(strstr(f->out, "ok     n1 is the leader\n"));
+}
+
+static void rolling_restart_needs_a_login(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER, STATE);
+    on(f, "POST", "/procedures", 403, "Access is denied", NULL);
+    assert_int_equal(run(f, "", "restart --rolling --force"), 1);
+    assert_non_null(strstr(f->err, "cannot start the procedure: Access is denied"));
+    assert_null(request_seen(f, "POST /restart"));
 }
 
 #define NOTICES "connect_timeout=2&tcp_user_timeout=2000&keepalives_idle=1&keepalives_interval=1"
@@ -1084,14 +1093,14 @@ static void doctor_checks_what_only_a_client_can(void **state)
     assert_non_null(strstr(f->out, "risk   postgresql.authentication.replication.password is shorter than 8"));
 }
 
-static void doctor_without_explanation(void **state)
+static void doctor_without_findings(void **state)
 {
     struct fixture *f = *state;
 
     serve(f, CLUSTER, STATE);
     on(f, "GET", "/patroni", 200, "{}", NULL);
     assert_int_equal(run(f, "", "doctor"), 1);
-    assert_non_null(strstr(f->out, "does not answer /explain"));
+    assert_non_null(strstr(f->out, "does not answer GET /findings"));
 }
 
 static void failover_dialogue(void **state)
@@ -1342,16 +1351,6 @@ static void slots_check_after_switchovers(void **state)
     assert_non_null(strstr(f->out, "nothing is missing"));
     assert_int_equal(run(f, "", "slots check cdc --lsn 0/48"), 1);
     assert_int_equal(run(f, "", "slots check cdc"), 0);
-    assert_non_null(strstr(f->out, "cannot tell"));
-}
-
-static void slots_check_with_an_agent_that_lists_no_forks(void **state)
-{
-    struct fixture *f = *state;
-
-    serve(f, "{\"members\": [{\"name\": \"n1\", \"role\": \"leader\"}], \"scope\": \"demo\", \"quorum\": true}", STATE);
-    on(f, "GET", "/slots", 200, "{" SLOT_AT_20 "}", NULL);
-    assert_int_equal(run(f, "", "slots check cdc --lsn 0/38"), 0);
     assert_non_null(strstr(f->out, "cannot tell"));
 }
 
@@ -1985,8 +1984,9 @@ int main(void)
         TEST(failover_with_late_state),
         TEST(failover_without_risk),
         TEST(doctor_passes_with_risks),
-        TEST(doctor_with_an_older_agent),
-        TEST(doctor_without_explanation),
+        TEST(doctor_without_the_findings_of_a_member),
+        TEST(rolling_restart_needs_a_login),
+        TEST(doctor_without_findings),
         TEST(doctor_checks_what_only_a_client_can),
         TEST(unknown_outcome_is_not_repeated),
         TEST(config_is_shown),
@@ -1996,7 +1996,6 @@ int main(void)
         TEST(history_table),
         TEST(slots_table),
         TEST(slots_check_after_switchovers),
-        TEST(slots_check_with_an_agent_that_lists_no_forks),
         TEST(slots_ready),
         TEST(slots_of_an_agent_that_holds_no_consumers),
         TEST(state_and_version),

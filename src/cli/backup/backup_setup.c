@@ -187,8 +187,6 @@ int backup_follow(const struct cli *cli, const struct cluster *c, const char *ki
     quiet.io.out = wants_json(cli) ? cli->io.err : cli->io.out;
     rv = procedure_run_for(&quiet, c, kind, arguments, "the procedure has not succeeded", &last);
     json_decref(arguments);
-    if (rv == PROCEDURE_UNAVAILABLE)
-        return cli_error(cli, "this needs pgquorum 0.3.0 or later on every member, and root or the API's password");
     if (last != NULL && wants_json(cli) && (rv != 0 || !only_check))
         objects_print(cli->io.out, FORMAT_JSON, json_incref(last));
     return rv;
@@ -211,23 +209,11 @@ int backup_setup_run(const struct cli *cli, const struct cluster *c, json_t *sec
     return run_setup(cli, c, section, take_over);
 }
 
-static bool all_run(const struct cluster *c, const char *release)
-{
-    EACH_ITEM(cluster_members(c), member) {
-        if (strverscmp(member_text(json_object_get(member, "pgquorum"), "version"), release) < 0)
-            return false;
-    }
-    return true;
-}
-
-/* Runs the checks of the setup, and changes nothing. A member of an earlier release cannot do that. */
+/* Runs the checks of the setup, and changes nothing. */
 static int check_new_stanza(const struct cli *cli, const struct cluster *c, json_t *section)
 {
-    json_t *arguments;
+    json_t *arguments = arguments_for(cli, section, false);
 
-    if (!all_run(c, "0.5.0"))
-        return 0;
-    arguments = arguments_for(cli, section, false);
     json_add_true(arguments, "check_new", true);
     return backup_follow(cli, c, PROCEDURE_BACKUP_SETUP, arguments);
 }
@@ -282,8 +268,6 @@ int backup_setup(const struct cli *cli, const struct cluster *c)
         return cli_usage_error(cli, "--blocks and --no-blocks exclude each other.");
     if (cluster_need_quorum(cli, c) != 0)
         return 1;
-    if (cli_flag(cli, "blocks") && !all_run(c, "0.6.0")) /* an earlier Raft leader would store it without any check */
-        return cli_error(cli, "--blocks needs every member running, with pgquorum 0.6.0 or later");
     config = request_read(cli, c, "/config", JSON_OBJECT, "the configuration");
     if (config == NULL)
         return 1;

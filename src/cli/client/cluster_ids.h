@@ -11,8 +11,8 @@ enum { CLUSTER_ID_TEXT_LEN = 80 };
 /* "" is unknown. */
 struct cluster_ids {
     char scope[NAME_LEN];
-    char identity[CLUSTER_ID_TEXT_LEN];   /* cluster_identity.h; agents up to 0.2.0 show none */
-    char cluster_id[CLUSTER_ID_TEXT_LEN]; /* of the replicated state; it can repeat if 0.2.0 or earlier made it */
+    char identity[CLUSTER_ID_TEXT_LEN];   /* cluster_identity.h */
+    char cluster_id[CLUSTER_ID_TEXT_LEN]; /* of the replicated state; a stored one need not be unique */
     char system_id[CLUSTER_ID_TEXT_LEN];  /* PostgreSQL's; a restored backup has the same */
 };
 

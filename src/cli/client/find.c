@@ -6,7 +6,6 @@
 #include "os/clock.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/config/dynconf.h"
-#include "pgquorum/config/dynconf_stored.h"
 
 #include <string.h>
 #include <strings.h>
@@ -271,16 +270,6 @@ static enum cluster_match node_match(struct search *s, size_t i)
 
 /* ---- which answer ---- */
 
-/* A cluster of 0.2.0 cannot be told from ours until it has a database, but it has a majority before that. */
-static int node_trust(struct search *s, size_t i)
-{
-    enum cluster_match match = node_match(s, i);
-
-    if (match == CLUSTER_OTHER)
-        return 0;
-    return match == CLUSTER_UNKNOWN && cluster_ids_known(&s->ours) && s->nodes[i].ids.cluster_id[0] != '\0' ? 1 : 2;
-}
-
 static bool node_suffices(struct search *s, size_t i)
 {
     if (!in_scope(s, i) || !document_quorum(s->documents[i]) || !has_state(s, i))
@@ -363,8 +352,8 @@ static bool node_better(struct search *s, size_t one, size_t other)
 {
     const json_t *a = s->documents[one], *b = s->documents[other];
 
-    if (node_trust(s, one) != node_trust(s, other))
-        return node_trust(s, one) > node_trust(s, other);
+    if ((node_match(s, one) == CLUSTER_OTHER) != (node_match(s, other) == CLUSTER_OTHER))
+        return node_match(s, other) == CLUSTER_OTHER;
     if (document_quorum(a) != document_quorum(b))
         return document_quorum(a);
     if (document_quorum(a) && has_state(s, one) != has_state(s, other))
@@ -439,18 +428,12 @@ static void cluster_take(const struct cli *cli, struct search *s, size_t best, c
     }
 }
 
-/* An agent up to 0.7.0 does not send "config_in_use". The repair then lacks the earlier versions. */
 json_t *with_config_in_use(json_t *state)
 {
-    json_t *in_use = json_incref(json_object_get(state, "config_in_use"));
+    json_t *in_use = json_object_get(state, "config_in_use");
 
-    if (in_use == NULL) {
-        text_auto *stored = json_dumps(json_object_get(state, "config"), JSON_COMPACT);
-
-        in_use = dynconf_usable_document(stored, NULL, NULL, NULL);
-    }
     if (in_use != NULL)
-        json_object_set_new(state, "config", in_use);
+        json_object_set(state, "config", in_use);
     return state;
 }
 

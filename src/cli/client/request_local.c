@@ -12,7 +12,6 @@
 #include "pgquorum/http/http_client.h"
 
 #include <stdio.h>
-#include <string.h>
 
 enum {
     REQUEST_MS = 30000,
@@ -46,8 +45,6 @@ json_t *request_local(const struct cli *cli, const char *method, const char *pat
         document = json_loads(buf_cstr(&call.answer), 0, NULL);
     if (call.err != 0)
         errmsg_set(errmsg, "this host's agent does not answer on its socket in %s: %s", call.socket_dir, call.errmsg);
-    else if (call.status == 501)
-        errmsg_set(errmsg, "this host's agent is too old for %s", strstr(path, "token") ? "join tokens" : "this");
     else if (call.status != 200)
         errmsg_set(errmsg, "%s", buf_cstr(&call.answer));
     else if (document == NULL)

@@ -187,8 +187,7 @@ static json_t *check_on(struct config_outcome *outcome, const json_t *member, co
     if (outcome->invalid) {
         note(outcome, json_sprintf("refused: %s", outcome->rejection));
     } else if (report == NULL) {
-        note(outcome, json_sprintf("not checked on %s: %.*s", member_text(member, "name"), REASON_LEN,
-                                   status == 501 ? "it runs an older pgquorum" : text));
+        note(outcome, json_sprintf("not checked on %s: %.*s", member_text(member, "name"), REASON_LEN, text));
     }
     return report;
 }

@@ -10,7 +10,7 @@ struct config_outcome {
     json_t *changes; /* of config_changes(), with "result", "detail" and "members" */
     json_t *notes;   /* lines that concern no single setting, as keys */
     bool invalid;    /* pgquorum itself does not accept the document */
-    int rejected;    /* the HTTP status if a member has said so; the leader may be too old to refuse it */
+    int rejected;    /* the HTTP status if a member has said so */
     bool asked;      /* a member has given its verdict */
     char rejection[ERRMSG_LEN];
 };

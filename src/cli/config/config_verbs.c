@@ -358,9 +358,6 @@ static int config_put(const struct cli *cli, const struct cluster *c, const char
         rv = cli_error(cli, "Config modification %s: %s",
                        call.sent ? "may or may not have happened, check with show-config" : "failed",
                        call.errmsg);
-    else if (call.status == 412 && strstr(etag, ETAG_HIDDEN) != NULL)
-        rv = cli_error(cli, "Config modification aborted due to concurrent changes, or because the leader's pgquorum is "
-                            "too old to keep hidden values. If it happens again, " TO_SEE_HIDDEN);
     else if (call.status == 412 || call.status == 409)
         rv = cli_error(cli, "Config modification aborted due to concurrent changes");
     else if (call.status != 200)
@@ -432,7 +429,7 @@ int edit_config_verb(struct cli *cli)
         return rv;
     if ((rv = edited_by_options(cli) ? options_apply(&e) : editor_run(&e)) != 0)
         return rv;
-    /* The leader checks the same, unless it runs an earlier release. */
+    /* The leader checks the same, but only after the question. */
     if (!secret_settings_restore(e.config, e.old, errmsg) || !nesting_allowed(e.config, e.old, errmsg))
         return cli_error(cli, "%s", errmsg);
     secret_keys_keep(e.config, e.old); /* as the agent will */

@@ -14,8 +14,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#define SINCE_VERSION "0.6.0"
-
 enum { POLL_MS = 100,
        MEMBER_WAIT_MS = 15000 };
 
@@ -82,17 +80,10 @@ static int choose_members(const struct cli *cli, const struct cluster *c, struct
 {
     EACH_ITEM(cluster_members(c), member) {
         const char *name = member_text(member, "name"), *site = member_text(member, "site");
-        const char *version = member_text(json_object_get(member, "pgquorum"), "version");
         const json_t *other = json_array_get(r->members, 0);
 
         if (member_is(member, "role", "witness") || (r->site != NULL && !same_text(site, r->site)))
             continue;
-        if (strverscmp(version, SINCE_VERSION) < 0) {
-            return cli_error(cli,
-                             "%s does not run pgquorum " SINCE_VERSION " yet, and would ignore the change. Upgrade it, "
-                             "or edit vip.address in the file of each database host",
-                             name);
-        }
         if (other != NULL && r->host[0] != '\0' && !same_text(member_text(other, "site"), site)) {
             return cli_usage_error(cli, "%s and %s are in different sites, and each site has its own virtual IP; add "
                                         "--site NAME",

@@ -219,10 +219,6 @@ static const char *refusal(const struct cli *cli, const struct cluster *c)
      * check, and the agent can add the new roots only to a configured sslrootcert. */
     if (same_text(role->sslmode, "verify-full") || (same_text(role->sslmode, "verify-ca") && role->sslrootcert == NULL))
         return "postgresql.authentication needs sslmode verify-ca with sslrootcert, or a mode that does not verify";
-    EACH_ITEM(cluster_members(c), member) {
-        if (strverscmp(member_text(json_object_get(member, "pgquorum"), "version"), "0.4.0") < 0)
-            return "every member must run pgquorum 0.4.0 or later";
-    }
     return NULL;
 }
 

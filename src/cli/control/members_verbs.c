@@ -74,8 +74,7 @@ enum reinit_outcome { REINIT_RUNS,
                       REINIT_DONE,
                       REINIT_DROPPED };
 
-/* The order is carried out a moment later: what runs until then is the old copy, known by its start. A member before
- * 0.6.0 does not say that it has dropped the order. */
+/* The order is carried out a moment later: what runs until then is the old copy, known by its start. */
 static enum reinit_outcome reinit_outcome(const struct cli *cli, const json_t *member, struct pace *pace)
 {
     json_auto_t *status = member_get_json(cli, member, "/patroni");

@@ -99,8 +99,6 @@ static int test(const struct cli *cli, const char *channel, const char *candidat
     started = ask(cli, "POST", path, NULL);
     if (started == NULL)
         return 1;
-    if (!member_is(started, "candidate", candidate))
-        return cli_error(cli, "%s: %s this host's agent is too old; run `pgquorum restart-agent`", channel, state);
     do {
         json_auto_t *reports = ask(cli, "GET", "/notify", NULL);
         const json_t *report = json_object_get(json_object_get(reports, cli->config->name), channel);
@@ -294,8 +292,8 @@ int notify_verb(struct cli *cli)
     if (rv != 0)
         return rv;
     reports = request_local(cli, "GET", "/notify", NULL, errmsg);
-    if (reports == NULL) /* an older agent answers as to a health check */
-        return cli_error(cli, "%s", errmsg[0] == '{' ? "this host's agent is too old for this" : errmsg);
+    if (reports == NULL)
+        return cli_error(cli, "%s", errmsg);
     if (kind < CHANNELS && !off)
         return set_up(cli, kind);
     config = off ? store(cli, kind, NULL) : ask(cli, "GET", "/config", NULL);

@@ -159,8 +159,6 @@ int procedure_run_for(const struct cli *cli, const struct cluster *c, const char
             break;
         status = send_request(cli, c, "POST", "/procedures", body, text);
     }
-    if (status == 403 || status == 501)
-        return PROCEDURE_UNAVAILABLE;
     if (status != 202)
         return cli_error(cli, "cannot start the procedure: %s; see `pgquorum procedure attach`", text);
     if (cli->terminal)

@@ -556,8 +556,6 @@ static int prepare(struct restore *r, json_t *arguments, const char *name, bool 
     if (confirm(r, "Prepare the copy?") != 0)
         return 1;
     rv = procedure_run(cli, &r->cluster, PROCEDURE_RESTORE, arguments, "the copy is not ready; nothing was switched");
-    if (rv == PROCEDURE_UNAVAILABLE)
-        return cli_error(cli, "run this as root on a member, once all members have pgquorum 0.3.0 or later");
     if (rv == 0)
         rv = refresh(r);
     if (rv == 0)
@@ -617,11 +615,6 @@ static int find(struct restore *r)
     return restore_find(r->cli, &r->cluster);
 }
 
-static bool lacks_partial_copies(const json_t *member)
-{
-    return strverscmp(member_text(json_object_get(member, "pgquorum"), "version"), "0.6.0") < 0;
-}
-
 /* The copy takes only local connections, so it is made on this host. Restoring one table never overwrites the primary
  * or the only standby. A standby that is overwritten goes on from the copy, and so needs all databases. */
 static int prepare_for_table(struct restore *r, json_t *arguments, uint64_t database_oid)
@@ -637,7 +630,7 @@ static int prepare_for_table(struct restore *r, json_t *arguments, uint64_t data
                                  "docs/tasks/rows-back.md#where-the-copy-is-made",
                          member_is_leader(own) ? "primary" : "only standby");
     }
-    if (!in_place && count(r, lacks_partial_copies) == 0) {
+    if (!in_place) {
         json_add_text(arguments, "database", cli_text(r->cli, "dbname"));
         json_add(arguments, "database_oid", json_integer((json_int_t)database_oid));
     }

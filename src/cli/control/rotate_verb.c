@@ -214,13 +214,12 @@ static void conclude(const struct cli *cli, const struct cluster *c, const json_
         } else if (member_text(arguments, rotation_parts[part])[0] != '\0') {
             cli_say(cli, "Rotated: %s", rotation_parts[part]);
         } else if (part == PART_POSTGRES && !cli_flag(cli, "finish")) {
-            cli_say(cli, "Not rotated: the password of postgres (--postgres), which the first host knows. After an "
-                         "earlier --postgres, or if 0.2.0 created the cluster, every database host does.");
+            cli_say(cli, "Not rotated: the password of postgres (--postgres), which the first host knows, and each "
+                         "host whose file contains it. After an earlier --postgres, every database host does.");
         } else if (!named && !cli_flag(cli, "finish")) {
             cli_say(cli, "Not rotated: %s", rotation_parts[part]);
         }
     }
-    /* We check the stored authority, because a Raft leader of 0.3.0 ignores the argument "backups". */
     if (has_backups(c, &backup) && !cli_flag(cli, "finish")) {
         cli_say(cli, "%s: the authority of backups",
                 member_is(arguments, "backups", backup.authority) ? "Rotated" : "Not rotated");
@@ -271,8 +270,6 @@ int rotate_verb(struct cli *cli)
                            "the rotation has not finished. The cluster works, but the old secrets may still be valid: "
                            "remove the cause and run the command again");
     }
-    if (rv == PROCEDURE_UNAVAILABLE)
-        rv = cli_error(cli, "nothing was changed: every member must run pgquorum 0.3.0 or later");
     if (rv != 0 || cli_flag(cli, "done-by-hand"))
         return rv;
     rv = procedure_refresh(cli, &c, PROCEDURE_ROTATE, &last);

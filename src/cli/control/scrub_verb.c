@@ -17,8 +17,5 @@ int scrub_verb(struct cli *cli)
     if (rv != 0)
         return rv;
     move_losses_warn(cli, &c); /* a damaged primary is replaced */
-    rv = procedure_run(cli, &c, PROCEDURE_SCRUB, arguments, "not every member is known to be clean");
-    if (rv == PROCEDURE_UNAVAILABLE)
-        return cli_error(cli, "this needs pgquorum 0.4.0 or later on every member, and root or the API's password");
-    return rv;
+    return procedure_run(cli, &c, PROCEDURE_SCRUB, arguments, "not every member is known to be clean");
 }

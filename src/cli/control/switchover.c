@@ -234,7 +234,6 @@ static int order_site(const struct cli *cli, const struct cluster *c, struct ord
 {
     json_auto_t *arguments =
         json_pack("{s:s, s:s*}", "site", cli_text(cli, "site"), "candidate", cli_text(cli, "candidate"));
-    int rv;
 
     if (arguments == NULL)
         return cli_usage_error(cli, "The names of sites and members are UTF-8.");
@@ -243,8 +242,7 @@ static int order_site(const struct cli *cli, const struct cluster *c, struct ord
     move_losses_warn(cli, c);
     if (order_confirm(cli, c, o) != 0)
         return 1;
-    rv = procedure_run(cli, c, PROCEDURE_SITE_SWITCHOVER, arguments, "the switchover to the site is not complete");
-    return rv == PROCEDURE_UNAVAILABLE ? cli_error(cli, "this needs root or the API's password") : rv;
+    return procedure_run(cli, c, PROCEDURE_SITE_SWITCHOVER, arguments, "the switchover to the site is not complete");
 }
 
 static int order_member(const struct cli *cli, const struct cluster *c, struct order *o)

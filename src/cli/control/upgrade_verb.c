@@ -331,8 +331,6 @@ static int start(struct upgrade *u)
     }
     if (rv == 0)
         rv = procedure_run(u->cli, &u->cluster, PROCEDURE_UPGRADE, arguments, "nothing was changed");
-    if (rv == PROCEDURE_UNAVAILABLE)
-        return cli_error(u->cli, "run this as root on a member, once all members have pgquorum 0.3.0 or later");
     if (rv == 0)
         rv = refresh(u);
     if (rv != 0)

@@ -280,8 +280,8 @@ static json_t *unmet_needs(struct setup *s, const json_t *member, const char *ne
         if (call.status != 503 && call.status != 429) /* its PostgreSQL has just started, or another check runs */
             break;
     } while (wait_again(&wait));
-    setup_warn(s, "the locales and extensions of %s were not checked, because it is down or has an older "
-                  "pgquorum. Run `pgquorum doctor` when it is back",
+    setup_warn(s, "the locales and extensions of %s were not checked, because it does not answer. Run "
+                  "`pgquorum doctor` when it is back",
                member_text(member, "name"));
     return NULL;
 }

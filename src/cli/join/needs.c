@@ -45,8 +45,7 @@ static const json_t *member_to_ask(const struct joiner *joiner)
 }
 
 /* JOIN_ASK makes the member visit each database to collect what it needs (the walk). This polls until the walk ends or
- * stalls, and returns the last answer, or NULL with a message. A member before 0.5.0 has no walk, and answers with what
- * it knows. */
+ * stalls, and returns the last answer, or NULL with a message. */
 static json_t *follow_walk(struct joiner *joiner, const json_t *member, char errmsg[ERRMSG_LEN])
 {
     bool has_begun = member_is(joiner->facts, "member", member_text(member, "name"));

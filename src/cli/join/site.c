@@ -87,12 +87,12 @@ static int check_mode(struct joiner *joiner)
     if (given != NULL && !same_text(given, mode) && (mode[0] != '\0' || !supported)) {
         return setup_fail(s, SETUP_USAGE, "--site-mode: %s",
                           supported ? "the cluster has another; `pgquorum edit-config` changes site_mode"
-                                    : "not in a standby cluster, nor before every member runs pgquorum 0.4.0");
+                                    : "not in a standby cluster");
     }
     if (s->site[0] == '\0' && !s->witness && !same_text(wanted, "labels") && wanted[0] != '\0')
         return setup_fail(s, SETUP_UNDECIDED, "nothing was changed: site_mode %s needs --site NAME", wanted);
     if (!supported && s->site[0] != '\0')
-        setup_warn(s, "sites are only labels in a standby cluster, and until every member runs pgquorum 0.4.0");
+        setup_warn(s, "sites are only labels in a standby cluster");
     if (!supported || mode[0] != '\0')
         return 0;
     if (given != NULL || (s->site[0] != '\0' && !s->witness))

@@ -68,8 +68,8 @@ static int list(struct cli *cli, enum format format)
     char errmsg[ERRMSG_LEN];
     json_auto_t *tokens = request_local(cli, "GET", "/tokens", NULL, errmsg), *rows = NULL;
 
-    if (!json_is_array(tokens)) /* an older agent answers any GET with its status */
-        return cli_error(cli, "%s", tokens == NULL ? errmsg : "this host's agent is too old for join tokens");
+    if (tokens == NULL)
+        return cli_error(cli, "%s", errmsg);
     if (is_document(format)) {
         objects_print(cli->io.out, format, json_incref(tokens));
         return 0;

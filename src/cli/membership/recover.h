@@ -23,7 +23,6 @@ struct other { /* a member besides this node */
     uint64_t system_id;
     struct takeover_candidate candidate;
     bool exact;         /* its WAL ends at that position; otherwise the position is from pg_control */
-    bool guessed;       /* it has not described itself: it is older than 0.5.0, or blank */
     bool inspecting;    /* its agent has just started, and does not know its data yet */
     bool writable;      /* its PostgreSQL runs as a primary */
     bool follows;       /* its PostgreSQL runs, and no tag keeps it from streaming */
@@ -62,7 +61,7 @@ void others_disregard_emptied(struct recover *r);
 
 /* The steps that `takeover` shares with `recover`. Errors are printed; the results are exit codes. */
 void recover_say_others(const struct recover *r);
-void recover_say_slots(const struct recover *r, bool renewed);
+void recover_say_slots(const struct recover *r);
 int recover_check_others(const struct recover *r);
 int recover_confirm(struct recover *r);
 

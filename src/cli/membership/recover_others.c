@@ -48,7 +48,7 @@ void others_list(struct recover *r)
     }
 }
 
-/* For a member that has not reported the end of its WAL: it is still reading, has other data, or is older than 0.5.0. */
+/* For a member that has not reported the end of its WAL: it is still reading, or has other data. */
 static void take_position(struct other *other, const json_t *status)
 {
     const json_t *xlog = json_object_get(status, "xlog"), *from = status;
@@ -95,8 +95,7 @@ static void take_candidate(const struct recover *r, struct other *other, const j
     other->exact = other->candidate.peer.lsn != 0;
     if (!other->exact)
         take_position(other, status);
-    other->guessed = self == NULL;
-    if (other->guessed)
+    if (self == NULL) /* its Raft directory is new */
         guess_candidate(r, other, status);
 }
 

@@ -59,7 +59,7 @@ void recover_say_others(const struct recover *r)
     fputc('\n', r->cli->io.out);
 }
 
-void recover_say_slots(const struct recover *r, bool renewed)
+void recover_say_slots(const struct recover *r)
 {
     const struct state *state = &r->replay->state;
     buf_auto names = {.max = (size_t)SLOTS_MAX * 2 * NAME_LEN};
@@ -70,10 +70,9 @@ void recover_say_slots(const struct recover *r, bool renewed)
                        slot->declaration.automatic ? " (automatic: a new primary drops it)" : "");
     }
     if (names.len > 0)
-        cli_say(r->cli, "These replication slots %s: %s\n"
+        cli_say(r->cli, "These replication slots get a new generation: %s\n"
                         "Their consumers may have read commits that will be missing. Stop them now, and resynchronize "
                         "them afterwards.\n",
-                renewed ? "get a new generation" : "raise NO alarm, because that member is older than 0.5.0",
                 buf_cstr(&names));
 }
 
@@ -389,7 +388,7 @@ static int recover_opened(struct recover *r)
     say_facts(r);
     if ((rv = recover_check_others(r)) != 0)
         return rv;
-    recover_say_slots(r, true);
+    recover_say_slots(r);
     rv = recover_confirm(r);
     return rv == 0 ? recover_confirmed(r) : rv;
 }

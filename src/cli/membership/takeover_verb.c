@@ -147,7 +147,7 @@ static void say_loss(const struct recover *r, const struct other *best)
                     "The new primary will lack those; a member that returns with them keeps a copy for you.\n"
                     "A primary that is only cut off GOES ON TAKING WRITES until it hears of this. Make sure that\n"
                     "the missing members are powered off, or cut off from clients.\n");
-    recover_say_slots(r, !best->guessed);
+    recover_say_slots(r);
 }
 
 static int ask_to_agree(const struct recover *r, const struct other *other, const char *body)

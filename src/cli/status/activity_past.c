@@ -33,7 +33,7 @@ static int64_t step_for(int64_t span_s)
     return minutes[i] * MINUTE_S;
 }
 
-/* NULL with a note. An agent before 0.7.0 answers an unknown path with its status. */
+/* NULL with a note. */
 static json_t *read_member(const struct cli *cli, const json_t *member, const char *path, json_t *notes)
 {
     call_auto call = {.errmsg = "its address is unknown"};
@@ -48,8 +48,7 @@ static json_t *read_member(const struct cli *cli, const json_t *member, const ch
     }
     if (json_given(answer, "figures") != NULL)
         return json_incref(answer);
-    json_array_append_new(notes, json_sprintf("No history of %s: %.200s", member_text(member, "name"),
-                                              answer != NULL ? "its pgquorum is older than 0.7.0" : why));
+    json_array_append_new(notes, json_sprintf("No history of %s: %.200s", member_text(member, "name"), why));
     return NULL;
 }
 

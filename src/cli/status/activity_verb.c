@@ -178,14 +178,6 @@ static void add_old_transaction(json_t *problems, const json_t *transaction)
                           json_pack("{s:o, s:s, s:s}", "what", what, "advice", advice, "statement", statement));
 }
 
-/* NULL if the agent does not answer, or is too old. */
-static json_t *read_clients(const struct cli *cli, const struct cluster *c)
-{
-    json_auto_t *clients = cli_get_json(cli, c->base, "/clients");
-
-    return json_is_array(json_object_get(clients, "errors")) ? json_incref(clients) : NULL;
-}
-
 /* An error shows our own words if its quote is hidden. */
 static void add_clients(json_t *activity, const json_t *clients, enum format format)
 {
@@ -193,7 +185,7 @@ static void add_clients(json_t *activity, const json_t *clients, enum format for
     size_t nr = json_array_size(errors);
 
     if (clients == NULL)
-        json_array_append_new(notes, json_string("Cannot read the recent errors: no agent of 0.6.0 or later answers"));
+        json_array_append_new(notes, json_string("Cannot read the recent errors: the agent does not answer"));
     EACH_PAIR(json_object_get(clients, "unwatched"), member, why) {
         json_array_append_new(notes, json_sprintf("Failing applications are not watched on %s: %s", member,
                                                   json_is_string(why) ? json_string_value(why) : ""));
@@ -214,7 +206,7 @@ static void add_clients(json_t *activity, const json_t *clients, enum format for
 
 static int show_member(const struct cli *cli, const struct cluster *c, const json_t *member, enum format format)
 {
-    json_auto_t *clients = read_clients(cli, c);
+    json_auto_t *clients = cli_get_json(cli, c->base, "/clients");
     json_auto_t *activity =
         superuser_assume(cli) == 0 ? activity_read(cli, member, json_object_get(clients, "errors")) : NULL;
 

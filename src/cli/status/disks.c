@@ -57,7 +57,7 @@ static void describe_trend(const json_t *disk, char *ret, size_t len)
         snprintf(ret, len, "full in %s at the rate of the last %" PRIu64 " hours", left, hours);
 }
 
-/* A member before 0.7.0, or one whose API this host cannot reach, still publishes the size of its data disk. */
+/* A member whose API this host cannot reach still publishes the size of its data disk. */
 static void print_disk(const struct cli *cli, const json_t *member)
 {
     const json_t *disk = json_given(json_given(json_given(member, "pgquorum"), "disks"), "data");

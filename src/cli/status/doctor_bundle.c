@@ -83,8 +83,7 @@ static bool write_route(struct bundle *b, const char *name, const char *base, co
     hide_settings(answer, "config_in_use");
     text = json_dumps(answer, JSON_INDENT(1));
     if (!answered || (logs && call.status != 200)) {
-        const char *why = !answered ? call.errmsg : answer != NULL ? "its agent is too old"
-                                                                   : buf_cstr(&call.answer);
+        const char *why = answered ? buf_cstr(&call.answer) : call.errmsg;
 
         write_part(b, name, "missing", why, false);
         fprintf(b->cli->io.err, "Warning: the logs of %s are missing (%.200s); run this there too\n", name, why);

@@ -7,6 +7,7 @@
 #include "disks.h"
 #include "doctor.h"
 
+#include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
@@ -123,8 +124,8 @@ static void ask_members(struct doctor *d)
             FINDING_ADD(j, foreign_cluster, name, name, base);
         else if (status == 0)
             add_unreachable(d, member);
-        else if (!taken)
-            FINDING_ADD(j, agent_outdated, name, name);
+        else if (!taken && (d->judged || !same_text(base, d->cluster->base))) /* else report() has said it */
+            FINDING_ADD(j, not_judged, name, name);
     }
     /* This host's node may no longer be a member. */
     if (d->cli->nodes == NULL && d->cli->config->name != NULL &&
@@ -256,7 +257,7 @@ static int report(struct cli *cli, struct cluster *c)
     (void)ask_node(&d, c->base, CLI_CALL_MS, &taken);
     d.judged = taken;
     if (!d.judged)
-        doctor_essentials(cli, c, &d.judgement);
+        FINDING_ADD(&d.judgement, not_judged, NULL, c->base);
     ask_members(&d);
     check_own_file(&d);
     judgement_sort(&d.judgement);

@@ -25,7 +25,7 @@ static const struct check {
     {"settled", "/readiness?settled=true", "it is ready, and has settled since its start", "it is not ready"},
     {"alive", "/liveness", "the agent runs", "the agent has made no decision for longer than ttl"},
     {"primary", "/primary", "it is the primary", NULL},
-    {"may-stop", "/may-stop", "any one member may stop", "the running agent is too old to tell"},
+    {"may-stop", "/may-stop", "any one member may stop", "the agent gives no reason"},
 };
 
 /* The Unix socket needs no name service, certificate or password. Users who may not open it, and agents that have none,

@@ -64,7 +64,7 @@ static int history_phases(const struct cli *cli, const struct cluster *c, enum f
     json_auto_t *all = collect(cli, c), *rows = NULL;
 
     if (all == NULL)
-        return cli_error(cli, "no member answers GET /changes; it needs pgquorum 0.2.0 or later");
+        return cli_error(cli, "no member answers GET /changes");
     if (format == FORMAT_JSON || format == FORMAT_YAML) {
         objects_print(cli->io.out, format, json_incref(all));
         return 0;

@@ -72,7 +72,7 @@ static void say_takeover(const struct cli *cli, const json_t *answer)
                      "have read.", loss);
 }
 
-/* Likewise, for the slot `only`, or for any if that is NULL. An agent before 0.8.0 holds no consumers. */
+/* Likewise, for the slot `only`, or for any if that is NULL. */
 static void say_consumers_ahead(const struct cli *cli, const json_t *answer, const char *only)
 {
     bool logical = false;
@@ -231,9 +231,6 @@ static int check(const struct cli *cli, const struct cluster *c, const json_t *a
         cli_say(cli, "%s resumes at %s, generation %" JSON_INTEGER_FORMAT ". This check cannot tell whether the consumer had "
                      "read past the failover at %s: that needs --lsn with its position from before it resumed",
                 name, position, now, member_text(fork, "lsn"));
-    else if (json_object_get(answer, "forks") == NULL)
-        cli_say(cli, "%s resumes at %s, generation %" JSON_INTEGER_FORMAT ". This check cannot tell whether the consumer had "
-                     "read past a failover: that needs an agent of version 0.3.0 or later", name, position, now);
     else
         cli_say(cli, "%s resumes at %s, generation %" JSON_INTEGER_FORMAT ": nothing is missing", name, position, now);
     return 0;

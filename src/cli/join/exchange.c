@@ -64,7 +64,7 @@ static enum exchange_result interpret(int rv, json_t **answer, char errmsg[ERRMS
     return result;
 }
 
-/* Uses one connection. Returns false, with errmsg, if there is none; otherwise *ret_rv is the result of the exchange. */
+/* Returns false, with errmsg, if it cannot connect. Otherwise *ret_rv is the result of the exchange. */
 static bool send_request(const struct joiner *joiner, const struct join_request *request, const char *address,
                          int *ret_rv, json_t **ret_answer, char errmsg[ERRMSG_LEN])
 {

@@ -14,6 +14,8 @@ static_library(uv uv.h libuv_a.a libuv.a)
 target_link_libraries(dep_uv INTERFACE dl pthread rt)
 static_library(yaml yaml.h libyaml.a)
 static_library(jansson jansson.h libjansson.a)
+static_library(lz4 lz4.h liblz4.a)
+static_library(zstd zstd.h libzstd.a)
 # Debian 12 has no archive of libmnl: scripts/install-dependencies puts Debian 13's here.
 list(APPEND CMAKE_LIBRARY_PATH /usr/local/lib/pgquorum/libmnl)
 if(NOT mnl_ARCHIVE MATCHES "\\.a$")

@@ -44,6 +44,7 @@ fuzz_target(control core)
 fuzz_target(history core)
 fuzz_target(server_log core)
 fuzz_target(wal agent)
+fuzz_target(wal_image pgdata)
 fuzz_target(pgconf core)
 fuzz_target(words core)
 

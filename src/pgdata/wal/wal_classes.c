@@ -180,7 +180,7 @@ static void read_image(struct wal_classes *c, const struct wal_block *block)
 void wal_classes_read_images(struct wal_classes *c, const struct wal_parts *parts)
 {
     EACH_OF(parts->blocks, parts->blocks_nr, block) {
-        if (wal_image_is_readable(block) && wal_classes_owns(c, block))
+        if (block->image_len > 0 && wal_classes_owns(c, block))
             read_image(c, block);
     }
 }
@@ -209,11 +209,11 @@ static json_t *tuple_in_record(const struct wal_block *block, uint8_t flags, con
     return bytes.failed ? NULL : json_stringn_nocheck((const char *)bytes.bytes, bytes.len);
 }
 
-/* Stores and returns the record's new tuple. If the record has a readable page image, the tuple is stored already. */
+/* Stores and returns the record's new tuple. If the record has a page image, the tuple is stored already. */
 static struct class_row add_tuple(struct wal_classes *c, const struct wal_block *block, uint16_t offset, uint8_t flags,
                                   const json_t *old)
 {
-    if (!wal_image_is_readable(block)) {
+    if (block->image_len == 0) {
         json_auto_t *tuple = tuple_in_record(block, flags, old);
 
         put(c->by_place, place_key(block, offset), tuple);

@@ -2,7 +2,7 @@
  *
  * A record that deletes or updates a row says little more than where the row is. But the first change of a page after a
  * checkpoint comes with an image of the page, and later rows arrive in records of their own. A row stays unknown if
- * that image is compressed with Zstandard, or lies before the first record that was read. */
+ * that image lies before the first record that was read, or before a gap. */
 #ifndef PGQUORUM_BACKUP_WAL_CLASSES_H
 #define PGQUORUM_BACKUP_WAL_CLASSES_H
 

@@ -1,17 +1,18 @@
-/* Both formats are a sequence of literal bytes and of matches, which repeat earlier output. They are described in
- * PostgreSQL's pg_lzcompress.c, and in LZ4's "Block Format Description". */
+/* pglz has no library. An image in that format is a sequence of literal bytes and of matches, which repeat earlier
+ * output, as PostgreSQL's pg_lzcompress.c describes. */
 
 #include "wal_image.h"
 
 #include "pgquorum/base/buf.h"
 
 #include <assert.h>
+#include <lz4.h>
 #include <string.h>
+#include <zstd.h>
 
 enum {
     NIBBLE = 0x0F, /* a length of four bits; the largest says that more bytes of it follow */
     PGLZ_MATCH_MIN = 3,
-    LZ4_MATCH_MIN = 4,
 };
 
 static bool add_literals(struct wal_image *image, struct reader *r, size_t len)
@@ -25,6 +26,8 @@ static bool add_literals(struct wal_image *image, struct reader *r, size_t len)
     return true;
 }
 
+/* ---- pglz ---- */
+
 /* A match may be longer than its distance, and then repeats its own beginning. */
 static bool add_match(struct wal_image *image, size_t distance, size_t len)
 {
@@ -35,8 +38,6 @@ static bool add_match(struct wal_image *image, size_t distance, size_t len)
     image->len += len;
     return true;
 }
-
-/* ---- pglz ---- */
 
 static bool add_pglz_match(struct wal_image *image, struct reader *r)
 {
@@ -64,55 +65,45 @@ static bool read_pglz(struct wal_image *image, struct reader *r)
     return true;
 }
 
-/* ---- LZ4 ---- */
+/* ---- LZ4 and Zstandard ---- */
 
-static size_t read_lz4_length(struct reader *r, size_t len)
+static bool read_lz4(struct wal_image *image, const struct wal_block *block)
 {
-    bool continues = len == NIBBLE;
+    int len = LZ4_decompress_safe((const char *)block->image, (char *)image->bytes, block->image_len, sizeof(image->bytes));
 
-    while (continues) {
-        uint8_t more = reader_u8(r);
-
-        len += more;
-        continues = more == UINT8_MAX;
-    }
-    return len;
+    if (len < 0)
+        return false;
+    image->len = (size_t)len;
+    return true;
 }
 
-/* A token has the lengths of the literals and of the match that follow it. The last one has no match. */
-static bool read_lz4(struct wal_image *image, struct reader *r)
+static bool read_zstd(struct wal_image *image, const struct wal_block *block)
 {
-    for (;;) {
-        size_t token = reader_u8(r), distance, len;
+    size_t len = ZSTD_decompress(image->bytes, sizeof(image->bytes), block->image, block->image_len);
 
-        if (!add_literals(image, r, read_lz4_length(r, token >> 4)))
-            return false;
-        if (r->left == 0)
-            return true;
-        distance = reader_u16(r);
-        len = read_lz4_length(r, token & NIBBLE) + LZ4_MATCH_MIN;
-        if (r->failed || !add_match(image, distance, len))
-            return false;
-    }
+    if (ZSTD_isError(len))
+        return false;
+    image->len = len;
+    return true;
 }
 
 /* ---- any image ---- */
-
-bool wal_image_is_readable(const struct wal_block *block)
-{
-    return block->image_len > 0 && block->compression != WAL_ZSTD;
-}
 
 bool wal_image_read(const struct wal_block *block, struct wal_image *ret)
 {
     struct reader r;
 
-    assert(wal_image_is_readable(block) && block->image != NULL);
+    assert(block->image_len > 0 && block->image != NULL);
     reader_init(&r, block->image, block->image_len);
     ret->len = 0;
-    if (block->compression == WAL_PGLZ)
+    switch (block->compression) {
+    case WAL_PGLZ:
         return read_pglz(ret, &r);
-    if (block->compression == WAL_LZ4)
-        return read_lz4(ret, &r);
-    return add_literals(ret, &r, block->image_len);
+    case WAL_LZ4:
+        return read_lz4(ret, block);
+    case WAL_ZSTD:
+        return read_zstd(ret, block);
+    default:
+        return add_literals(ret, &r, block->image_len);
+    }
 }

@@ -1,4 +1,4 @@
-/* The page image of a WAL record, also if wal_compression has compressed it with pglz or LZ4. Pure. */
+/* The page image of a WAL record, also if wal_compression has compressed it. Pure. */
 #ifndef PGQUORUM_WAL_IMAGE_H
 #define PGQUORUM_WAL_IMAGE_H
 
@@ -9,9 +9,7 @@ struct wal_image {
     size_t len;
 };
 
-/* Whether the block has an image in a format that we know. Zstandard would need a library. */
-bool wal_image_is_readable(const struct wal_block *block);
-/* The block must come from wal_decode(), and have a readable image. False if that is malformed. */
+/* The block must come from wal_decode(), and have an image. False if that is malformed. */
 bool wal_image_read(const struct wal_block *block, struct wal_image *ret);
 
 #endif

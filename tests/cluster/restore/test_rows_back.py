@@ -137,7 +137,7 @@ def test_find(make_cluster):
         assert "the 30 rows" in table(cluster, found["Table"], "--to", found["Target"])
 
     for method in methods:
-        with step(f"with wal_compression={method}, a dropped table has its name, or else its OID"):
+        with step(f"with wal_compression={method}, a dropped table has its name"):
             configure(cluster, "-p", f"wal_compression={method}")
             wait_for(lambda method=method: primary.value("show wal_compression") == method, "the setting")
             app.sql("vacuum full pg_class")  # its rows leave the places that earlier images have shown
@@ -145,11 +145,10 @@ def test_find(make_cluster):
             ((oid,),), later = app.sql(f"select '{name}'::regclass::oid"), now(app)
             app.sql(f"drop table {name}")
             found = find(cluster, later)[0]
-            if method == "zstd":
-                assert changes([found]) == [("drop?", f"OID {oid}", None)]
-                assert f"30 rows that public.{name} had" in table(cluster, str(oid), "--to", found["Target"])
-            else:
-                assert changes([found]) == [("drop", f"public.{name}", None)]
+            assert changes([found]) == [("drop", f"public.{name}", None)]
+
+    with step("a table can also be named by its OID"):
+        assert f"30 rows that public.{name} had" in table(cluster, str(oid), "--to", found["Target"])
 
     with step("a gap is reported, and the search goes on behind it"):
         app.sql("delete from parts")
@@ -159,6 +158,11 @@ def test_find(make_cluster):
         said = refused(cluster, "find", "--since", later)
         assert f"gap at the WAL segment {segment.name[:24]}" in said and "public.kept" in said
         assert find(cluster, now(app)) == []
+
+    with step("a dropped table whose row of pg_class was last seen before the gap has its OID"):
+        ((oid,),) = app.sql("select 'emptied'::regclass::oid")
+        app.sql("drop table emptied")
+        assert re.search(rf"drop\? .* OID {oid} ", refused(cluster, "find", "--since", later))
 
 
 def test_a_table_that_another_role_has_created_again(make_cluster):

@@ -1,204 +1,209 @@
-/* JSON to block-style YAML as PyYAML's safe_dump(default_flow_style=False, allow_unicode=True)
- * writes it: keys sorted, text plain wherever YAML 1.1 reads it back as the same text. Unlike
- * there, long lines are not folded and text with line breaks is double-quoted. */
-#include "pgquorum/config/config.h"
+/* JSON to block-style YAML with sorted keys, through libyaml's emitter. The emitter quotes a text where the syntax
+ * needs that, but knows no types: we tell it which texts would be read as a number, a boolean or null. */
+#include "pgquorum/base/buf.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/base/utf8.h"
+#include "pgquorum/config/config.h"
 #include "yaml_read.h"
 
-#include <assert.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <yaml.h>
 
-enum { KEY_PLAIN_MAX = 250 }; /* bytes, each up to 4 when escaped; libyaml's bound for a key on one line is 1024 */
+enum {
+    NUMBER_LEN = 48,
+    UNLIMITED_WIDTH = -1,
+};
 
-/* May stand in a plain or single-quoted scalar on one line. */
-static bool printable(uint32_t code)
+/* ---- scalars ---- */
+
+static bool emit_scalar(yaml_emitter_t *emitter, const char *text, yaml_scalar_style_t style)
 {
-    if (code < 0x80)
-        return code >= 0x20 && code < 0x7f;
-    return (code >= 0xa0 && code != 0x2028 && code != 0x2029 && code < 0xd800) ||
-           (code >= 0xe000 && code < 0xfffe && code != 0xfeff) || code >= 0x10000;
+    yaml_event_t event;
+
+    return yaml_scalar_event_initialize(&event, NULL, NULL, (const yaml_char_t *)text, -1, true, true, style) &&
+           yaml_emitter_emit(emitter, &event);
 }
 
-static bool needs_escapes(const char *text)
+static bool emit_plain(yaml_emitter_t *emitter, const char *text)
 {
-    uint32_t code;
-
-    for (size_t len; *text != 0; text += len) {
-        len = utf8_decode(text, SIZE_MAX, &code);
-        if (len == 0 || !printable(code))
-            return true;
-    }
-    return false;
+    return emit_scalar(emitter, text, YAML_PLAIN_SCALAR_STYLE);
 }
 
-/* Plain text would be read as something else. */
-static bool needs_quotes(const char *text)
+/* The emitter would put a text with one of these line breaks in single quotes, and spread it over several lines. */
+static bool has_line_break(const char *text)
 {
-    size_t len = strlen(text);
-
-    if (len == 0 || yaml_scalar_kind(text) != YAML_TEXT)
-        return true;
-    if (strncmp(text, "---", 3) == 0 || strncmp(text, "...", 3) == 0)
-        return true;
-    if (text[0] == ' ' || text[len - 1] == ' ' || strchr("#,[]{}&*!|>'\"%@`", text[0]) != NULL)
-        return true;
-    if (strchr("?:-", text[0]) != NULL && (text[1] == 0 || text[1] == ' '))
-        return true;
-    for (size_t i = 1; i < len; i++) {
-        if (text[i] == ':' && (text[i + 1] == 0 || text[i + 1] == ' '))
-            return true;
-        if (text[i] == '#' && text[i - 1] == ' ')
-            return true;
-    }
-    return false;
+    return strchr(text, '\n') != NULL || strstr(text, "\u2028") != NULL || strstr(text, "\u2029") != NULL;
 }
 
-static void dump_double_quoted(const char *text, struct buf *out)
+static yaml_scalar_style_t style_of(const char *text)
 {
-    static const char plain[] = "\n\t\r\"\\", letters[] = "ntr\"\\";
-    const char *special;
-    uint32_t code;
-    size_t len;
+    if (has_line_break(text))
+        return YAML_DOUBLE_QUOTED_SCALAR_STYLE;
+    return yaml_scalar_kind(text) == YAML_TEXT ? YAML_ANY_SCALAR_STYLE : YAML_SINGLE_QUOTED_SCALAR_STYLE;
+}
 
-    buf_append(out, "\"", 1);
-    for (; *text != 0; text += len) {
-        len = utf8_decode(text, SIZE_MAX, &code);
-        len += len == 0;
-        special = code < 0x80 ? strchr(plain, (int)code) : NULL;
-        if (special != NULL)
-            buf_printf(out, "\\%c", letters[special - plain]);
-        else if (printable(code))
+/* YAML holds only Unicode, but a database may answer in another encoding. A byte that is not UTF-8 counts as Latin-1. */
+static void append_as_utf8(struct buf *out, const char *text)
+{
+    while (*text != '\0') {
+        uint32_t code;
+        size_t len = utf8_decode(text, SIZE_MAX, &code);
+
+        if (len > 0) {
             buf_append(out, text, len);
-        else if (code < 0x100)
-            buf_printf(out, "\\x%02X", code);
-        else if (code < 0x10000)
-            buf_printf(out, "\\u%04X", code);
-        else
-            buf_printf(out, "\\U%08X", code);
-    }
-    buf_append(out, "\"", 1);
-}
-
-static void dump_text(const char *text, struct buf *out)
-{
-    if (needs_escapes(text)) {
-        dump_double_quoted(text, out);
-    } else if (!needs_quotes(text)) {
-        buf_append(out, text, strlen(text));
-    } else {
-        buf_append(out, "'", 1);
-        for (; *text != 0; text++)
-            buf_append(out, *text == '\'' ? "''" : text, *text == '\'' ? 2 : 1);
-        buf_append(out, "'", 1);
+            text += len;
+        } else {
+            buf_append(out, (uint8_t[]){(uint8_t)(0xC0 | code >> 6), (uint8_t)(0x80 | (code & 0x3F))}, 2);
+            text++;
+        }
     }
 }
 
-/* The shortest form that reads back as the same number, always with a point (YAML 1.1 wants one).
- */
-static void dump_real(double value, struct buf *out)
+static bool emit_text(yaml_emitter_t *emitter, const char *text)
 {
-    char text[40], *exponent;
-    int precision = 15;
+    buf_auto utf8 = {.max = 2 * strlen(text) + 1};
 
-    do
-        snprintf(text, sizeof(text), "%.*g", precision, value);
-    while (++precision <= 17 && (strtod(text, NULL) < value || strtod(text, NULL) > value));
-    exponent = strchr(text, 'e');
-    if (strchr(text, '.') != NULL)
-        buf_printf(out, "%s", text);
-    else if (exponent == NULL)
-        buf_printf(out, "%s.0", text);
-    else
-        buf_printf(out, "%.*s.0%s", (int)(exponent - text), text, exponent);
+    append_as_utf8(&utf8, text);
+    return !utf8.failed && emit_scalar(emitter, buf_cstr(&utf8), style_of(buf_cstr(&utf8)));
 }
 
-static void dump_scalar(const json_t *value, struct buf *out)
+static bool emit_integer(yaml_emitter_t *emitter, json_int_t value)
 {
-    switch (json_typeof(value)) {
-    case JSON_STRING:
-        dump_text(json_string_value(value), out);
-        break;
-    case JSON_INTEGER:
-        buf_printf(out, "%" JSON_INTEGER_FORMAT, json_integer_value(value));
-        break;
-    case JSON_REAL:
-        dump_real(json_real_value(value), out);
-        break;
-    case JSON_OBJECT:
-        buf_printf(out, "{}");
-        break;
-    case JSON_ARRAY:
-        buf_printf(out, "[]");
-        break;
-    default:
-        buf_printf(out, json_is_null(value) ? "null" : json_is_true(value) ? "true" : "false");
-        break;
+    char text[NUMBER_LEN];
+
+    snprintf(text, sizeof(text), "%" JSON_INTEGER_FORMAT, value);
+    return emit_plain(emitter, text);
+}
+
+/* The shortest form that reads back as the same number. Without a point, YAML 1.1 would not take it for a float. */
+static bool emit_real(yaml_emitter_t *emitter, double value)
+{
+    char digits[NUMBER_LEN], text[NUMBER_LEN + sizeof(".0")];
+    int exponent_at;
+
+    for (int precision = 15; precision <= 17; precision++) {
+        snprintf(digits, sizeof(digits), "%.*g", precision, value);
+        if (strtod(digits, NULL) == value)
+            break;
     }
+    if (strchr(digits, '.') != NULL)
+        return emit_plain(emitter, digits);
+    exponent_at = (int)strcspn(digits, "e");
+    snprintf(text, sizeof(text), "%.*s.0%s", exponent_at, digits, digits + exponent_at);
+    return emit_plain(emitter, text);
 }
 
-static void dump_value(const json_t *value, unsigned depth, bool first_inline, struct buf *out);
+/* ---- collections ---- */
+
+static bool emit_value(yaml_emitter_t *emitter, const json_t *value);
 
 static int compare_keys(const void *a, const void *b)
 {
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
-static void dump_object(const json_t *object, unsigned depth, bool first_inline, struct buf *out)
+static bool emit_pairs(yaml_emitter_t *emitter, const json_t *object)
 {
-    size_t n = 0, size = json_object_size(object);
-    const char **keys = malloc(size * sizeof(*keys));
-    const json_t *value;
+    const char **keys = calloc(json_object_size(object) + 1, sizeof(*keys));
+    size_t keys_nr = 0;
+    bool emitted = true;
 
-    if (keys == NULL) {
-        out->failed = true;
-        return;
-    }
-    for (void *at = json_object_iter((json_t *)(uintptr_t)object); at != NULL;
-         at = json_object_iter_next((json_t *)(uintptr_t)object, at))
-        keys[n++] = json_object_iter_key(at);
-    assert(n == size);
-    qsort(keys, n, sizeof(*keys), compare_keys);
-    for (size_t i = 0; i < n; i++) {
-        value = json_object_get(object, keys[i]);
-        buf_printf(out, "%*s%s", i > 0 || !first_inline ? 2 * (int)depth : 0, "",
-                   strlen(keys[i]) > KEY_PLAIN_MAX ? "? " : "");
-        dump_text(keys[i], out);
-        if (strlen(keys[i]) > KEY_PLAIN_MAX)
-            buf_printf(out, "\n%*s", 2 * (int)depth, "");
-        buf_printf(out, json_object_size(value) + json_array_size(value) > 0 ? ":\n" : ": ");
-        dump_value(value, json_is_array(value) ? depth : depth + 1, false, out);
-    }
+    if (keys == NULL)
+        return false;
+    EACH_KEY(object, key)
+        keys[keys_nr++] = key;
+    qsort(keys, keys_nr, sizeof(*keys), compare_keys);
+    for (size_t i = 0; i < keys_nr && emitted; i++)
+        emitted = emit_text(emitter, keys[i]) && emit_value(emitter, json_object_get(object, keys[i]));
     free(keys);
+    return emitted;
 }
 
-static void dump_array(const json_t *array, unsigned depth, bool first_inline, struct buf *out)
+static bool emit_object(yaml_emitter_t *emitter, const json_t *object)
 {
-    for (size_t i = 0; i < json_array_size(array); i++) {
-        buf_printf(out, "%*s- ", i > 0 || !first_inline ? 2 * (int)depth : 0, "");
-        dump_value(json_array_get(array, i), depth + 1, true, out);
+    yaml_event_t start, end;
+
+    yaml_mapping_start_event_initialize(&start, NULL, NULL, true, YAML_BLOCK_MAPPING_STYLE);
+    yaml_mapping_end_event_initialize(&end);
+    return yaml_emitter_emit(emitter, &start) && emit_pairs(emitter, object) && yaml_emitter_emit(emitter, &end);
+}
+
+static bool emit_items(yaml_emitter_t *emitter, const json_t *array)
+{
+    EACH_ITEM(array, item) {
+        if (!emit_value(emitter, item))
+            return false;
+    }
+    return true;
+}
+
+static bool emit_array(yaml_emitter_t *emitter, const json_t *array)
+{
+    yaml_event_t start, end;
+
+    yaml_sequence_start_event_initialize(&start, NULL, NULL, true, YAML_BLOCK_SEQUENCE_STYLE);
+    yaml_sequence_end_event_initialize(&end);
+    return yaml_emitter_emit(emitter, &start) && emit_items(emitter, array) && yaml_emitter_emit(emitter, &end);
+}
+
+static bool emit_value(yaml_emitter_t *emitter, const json_t *value)
+{
+    switch (json_typeof(value)) {
+    case JSON_OBJECT:
+        return emit_object(emitter, value);
+    case JSON_ARRAY:
+        return emit_array(emitter, value);
+    case JSON_STRING:
+        return emit_text(emitter, json_string_value(value));
+    case JSON_INTEGER:
+        return emit_integer(emitter, json_integer_value(value));
+    case JSON_REAL:
+        return emit_real(emitter, json_real_value(value));
+    case JSON_TRUE:
+        return emit_plain(emitter, "true");
+    case JSON_FALSE:
+        return emit_plain(emitter, "false");
+    default:
+        return emit_plain(emitter, "null");
     }
 }
 
-/* With the end of its last line. first_inline: the cursor already stands where a block's first line begins ("- "
- * before it). */
-static void dump_value(const json_t *value, unsigned depth, bool first_inline, struct buf *out)
+/* ---- the document ---- */
+
+/* It has no "---" and no "...", so callers can join several, with comments between them. Its end flushes the emitter. */
+static bool emit_document(yaml_emitter_t *emitter, const json_t *value)
 {
-    if (out->failed)
-        return;
-    if (json_object_size(value) > 0) {
-        dump_object(value, depth, first_inline, out);
-    } else if (json_array_size(value) > 0) {
-        dump_array(value, depth, first_inline, out);
-    } else {
-        dump_scalar(value, out);
-        buf_append(out, "\n", 1);
-    }
+    yaml_event_t start, end;
+
+    yaml_document_start_event_initialize(&start, NULL, NULL, NULL, true);
+    yaml_document_end_event_initialize(&end, true);
+    return yaml_emitter_emit(emitter, &start) && emit_value(emitter, value) && yaml_emitter_emit(emitter, &end);
+}
+
+static int append_output(void *ctx, unsigned char *bytes, size_t len)
+{
+    struct buf *out = ctx;
+
+    buf_append(out, bytes, len);
+    return !out->failed;
 }
 
 void yaml_dump(const json_t *value, struct buf *out)
 {
-    dump_value(value, 0, false, out);
+    yaml_emitter_t emitter;
+
+    if (!yaml_emitter_initialize(&emitter)) {
+        out->failed = true;
+        return;
+    }
+    yaml_emitter_set_output(&emitter, append_output, out);
+    yaml_emitter_set_unicode(&emitter, true);
+    yaml_emitter_set_width(&emitter, UNLIMITED_WIDTH);
+    if (!yaml_emitter_open(&emitter) || !emit_document(&emitter, value))
+        out->failed = true;
+    yaml_emitter_delete(&emitter);
 }

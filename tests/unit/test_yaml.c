@@ -366,6 +366,10 @@ static void test_dump(void **state)
         {"{\"a\":\"x\\ny\"}", "a: \"x\\ny\"\n"}, /* PyYAML: single-quoted over two lines */
         {"{\"a\":1.0,\"b\":0.1,\"c\":1e20,\"d\":-2.5,\"e\":1e-7,\"f\":123456789.125}",
          "a: 1.0\nb: 0.1\nc: 1.0e+20\nd: -2.5\ne: 1.0e-07\nf: 123456789.125\n"},
+        {"{\"a\":\"no\",\"b\":\"0123\",\"c\":\"12:30\"}", "a: 'no'\nb: '0123'\nc: '12:30'\n"},
+        {"{\"a\":\"x\\u2028y\",\"b\":\"x\\u0085y\"}", "a: \"x\\Ly\"\nb: \"x\\Ny\"\n"},
+        {"{\"a\":\"cp --no-clobber --preserve=all --verbose %p /a/very/long/path/of/the/archive/%f && echo done\"}",
+         "a: cp --no-clobber --preserve=all --verbose %p /a/very/long/path/of/the/archive/%f && echo done\n"},
         {"{\"on\":1,\"1\":2,\"\":3}", "'': 3\n'1': 2\n'on': 1\n"},
     };
 
@@ -434,9 +438,17 @@ static json_t *random_text(uint32_t *random)
                                         "\xef\xbb\xbf",
                                         "\xe2\x80\xa8",
                                         "\xf0\x9f\x90\x98",
+                                        "\x01",
+                                        "\x1b",
+                                        "\xc2\xa0",
+                                        "\xe2\x80\xa9",
+                                        "\xef\xbf\xbf",
+                                        "null",
+                                        "---",
+                                        "...",
                                         "T"};
-    char text[64] = "";
-    size_t n = next_random(random) % 7;
+    char text[2048] = "";
+    size_t n = next_random(random) % (next_random(random) % 50 == 0 ? 500 : 7);
 
     for (size_t i = 0; i < n; i++)
         strcat(text, parts[next_random(random) % (sizeof(parts) / sizeof(parts[0]))]);
@@ -514,6 +526,33 @@ static void test_long_keys_read_back(void **state)
     }
 }
 
+static void test_dump_takes_other_bytes_for_latin_1(void **state)
+{
+    uint32_t random = 11;
+
+    (void)state;
+    for (int round = 0; round < 3000; round++) {
+        char errmsg[ERRMSG_LEN] = "", bytes[16] = "", utf8[32] = "", *at = utf8;
+        json_t *value = json_object(), *again = NULL;
+        struct buf b;
+        for (size_t i = 0; i < 6; i += 2) { /* ASCII after each high byte, so that none is part of a sequence */
+            uint32_t high = 0x80 + next_random(&random) % 0x80, low = 1 + next_random(&random) % 0x7f;
+            sprintf(bytes + i, "%c%c", high, low);
+            at += sprintf(at, "%c%c%c", 0xc0 | high >> 6, 0x80 | (high & 0x3f), low);
+        }
+        json_object_set_new_nocheck(value, bytes, json_string_nocheck(bytes));
+        buf_init(&b, 65536);
+        yaml_dump(value, &b);
+        assert_false(b.failed);
+        assert_int_equal(yaml_parse(buf_cstr(&b), b.len, &again, errmsg), 0);
+        assert_non_null(json_object_get(again, utf8));
+        assert_string_equal(json_string_value(json_object_get(again, utf8)), utf8);
+        buf_close(&b);
+        json_decref(value);
+        json_decref(again);
+    }
+}
+
 /* Every prefix and many damaged copies of a real file: any outcome but a crash. */
 static void test_garbage(void **state)
 {
@@ -559,6 +598,7 @@ static void test_dump_respects_the_bound(void **state)
         buf_init(&b, max);
         yaml_dump(value, &b);
         assert_true(b.len <= max);
+        assert_true(b.failed || strcmp(buf_cstr(&b), "key:\n- a long text\n- another long text\n") == 0);
         buf_close(&b);
     }
     json_decref(value);
@@ -576,6 +616,7 @@ int main(void)
         cmocka_unit_test(test_dump),
         cmocka_unit_test(test_dump_reads_back),
         cmocka_unit_test(test_long_keys_read_back),
+        cmocka_unit_test(test_dump_takes_other_bytes_for_latin_1),
         cmocka_unit_test(test_garbage),
         cmocka_unit_test(test_dump_respects_the_bound),
     };

@@ -1,6 +1,9 @@
 """validate-config, as the user that would run the agent. No server is started."""
 
+import random
+
 import pytest
+import yaml
 
 from lab.processes import environment, run
 
@@ -29,6 +32,17 @@ def test_verdict(validate):
     assert sorted(line.split(":")[0] for line in result.stderr.splitlines()) == ["error", "warning"]
     result = validate({}, "--print")
     assert "valid (" in result.stderr and "valid (" not in result.stdout
+
+
+def test_pyyaml_reads_printed_texts_as_the_same_texts(validate):
+    texts = ["no", "0123", "1e3", "1.0e+3", "12:30", "~", "null", "", "0x1F", "1_0", ".inf", "2026-01-31", "<<", "="]
+    parts = [*texts, *"a01.-+:_ #'\"\\\n\r\t[]{},&*!|>%@`?\x01\x1b\x7f\x85\xa0\xfc\u2028\ufeff\U0001f418", "k " * 600]
+    choose = random.Random(1)
+    texts += ["".join(choose.choices(parts, k=choose.randint(1, 4))) for _ in range(1500)]
+    own = {text: [text] for text in texts}
+    result = validate({"tags": {"own": own}}, "--print")
+    assert result.returncode == 0, result.stderr
+    assert yaml.safe_load(result.stdout)["tags"]["own"] == own
 
 
 def test_default_file(make_cluster):

@@ -16,8 +16,10 @@ static_library(yaml yaml.h libyaml.a)
 static_library(jansson jansson.h libjansson.a)
 static_library(lz4 lz4.h liblz4.a)
 static_library(zstd zstd.h libzstd.a)
-# Debian 12 has no archive of libmnl: scripts/install-dependencies puts Debian 13's here.
-list(APPEND CMAKE_LIBRARY_PATH /usr/local/lib/pgquorum/libmnl)
+
+# Debian 12 has no archive of libmnl, and too old a libraft: scripts/install-dependencies puts Debian 13's here.
+list(APPEND CMAKE_LIBRARY_PATH /usr/local/lib/pgquorum/libmnl /usr/local/lib/pgquorum/libraft)
+list(APPEND CMAKE_INCLUDE_PATH /usr/local/lib/pgquorum/libraft)
 if(NOT mnl_ARCHIVE MATCHES "\\.a$")
   unset(mnl_ARCHIVE CACHE)
 endif()
@@ -27,18 +29,17 @@ static_library(mnl libmnl/libmnl.h libmnl.a libmnl.so)
 find_path(raft_INCLUDE raft.h)
 find_library(raft_ARCHIVE NAMES libraft.a)
 if(NOT raft_INCLUDE OR NOT raft_ARCHIVE)
-  message(FATAL_ERROR "libraft-dev is missing. Debian 13: apt install libraft-dev. Debian 12: enable "
-          "bookworm-backports and run: apt install -t bookworm-backports libraft-dev "
-          "(scripts/install-dependencies does both).")
+  message(FATAL_ERROR "libraft is missing. Run scripts/install-dependencies.")
 endif()
 file(STRINGS ${raft_INCLUDE}/raft.h raft_version REGEX "define RAFT_VERSION_(MAJOR|MINOR|RELEASE) ")
 string(REGEX REPLACE "[^0-9;]" "" raft_version "${raft_version}")
 string(REPLACE ";" "." raft_version "${raft_version}")
 if(NOT raft_version STREQUAL "0.22.1")
+  unset(raft_INCLUDE CACHE) # the next run looks again, since the right one may be in another place
+  unset(raft_ARCHIVE CACHE)
   message(FATAL_ERROR "libraft ${raft_version} found, exactly 0.22.1 is needed: older ones have safety "
-          "bugs that lose committed entries, newer ones change the ownership of memory. On Debian 12 it "
-          "comes from bookworm-backports: apt install -t bookworm-backports libraft-dev "
-          "(scripts/install-dependencies does it).")
+          "bugs that lose committed entries, newer ones change the ownership of memory. Run "
+          "scripts/install-dependencies.")
 endif()
 add_library(dep_raft INTERFACE)
 if(PGQUORUM_RAFT_SOURCE)

@@ -38,7 +38,7 @@ build_image() {
 FROM $container_base
 WORKDIR /src
 COPY scripts/install-dependencies scripts/
-COPY scripts/dev/debian-source scripts/dev/private-apt scripts/dev/static-libmnl scripts/dev/
+COPY scripts/dev/debian-source scripts/dev/private-apt scripts/dev/debian13-libraries scripts/dev/
 RUN scripts/install-dependencies && scripts/install-dependencies --packages
 COPY . .
 RUN scripts/build program

@@ -50,3 +50,18 @@ def test_an_owners_build_keeps_assertions_and_passes_warnings(tmp_path, kind):
                     f"-DCMAKE_BUILD_TYPE={kind}"], check=True, capture_output=True)
     options = set((tmp_path / "compile_commands.json").read_text().split())
     assert options & {"-Wall", "-Werror", "-DNDEBUG"} == {"-Wall"}
+
+
+def test_the_right_libraft_is_found_after_a_wrong_one(tmp_path):
+    """As on Debian 12 with its own libraft-dev, before and after scripts/install-dependencies."""
+    header = tmp_path / "include/raft.h"
+    header.parent.mkdir()
+    header.write_text("#define RAFT_VERSION_MAJOR 0\n#define RAFT_VERSION_MINOR 15\n#define RAFT_VERSION_RELEASE 0\n")
+
+    def configure(option):
+        return subprocess.run(["cmake", "-S", ROOT, "-B", tmp_path / "build", "-G", "Ninja", "-DBUILD_TESTING=OFF", option],
+                              capture_output=True, text=True)
+
+    assert "libraft 0.15.0 found" in configure(f"-DCMAKE_INCLUDE_PATH={header.parent}").stderr
+    result = configure("-UCMAKE_INCLUDE_PATH")
+    assert result.returncode == 0, result.stderr

@@ -46,7 +46,7 @@ static yaml_scalar_style_t style_of(const char *text)
     return yaml_scalar_kind(text) == YAML_TEXT ? YAML_ANY_SCALAR_STYLE : YAML_SINGLE_QUOTED_SCALAR_STYLE;
 }
 
-/* YAML holds only Unicode, but a database may answer in another encoding. A byte that is not UTF-8 counts as Latin-1. */
+/* YAML holds only Unicode, but a database may answer in another encoding. Bytes that are not UTF-8 are Latin-1. */
 static void append_as_utf8(struct buf *out, const char *text)
 {
     while (*text != '\0') {
@@ -174,7 +174,7 @@ static bool emit_value(yaml_emitter_t *emitter, const json_t *value)
 
 /* ---- the document ---- */
 
-/* It has no "---" and no "...", so callers can join several, with comments between them. Its end flushes the emitter. */
+/* It has no "---" and no "...", so callers can join several, with comments between. Its end flushes the emitter. */
 static bool emit_document(yaml_emitter_t *emitter, const json_t *value)
 {
     yaml_event_t start, end;

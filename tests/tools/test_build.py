@@ -59,8 +59,8 @@ def test_the_right_libraft_is_found_after_a_wrong_one(tmp_path):
     header.write_text("#define RAFT_VERSION_MAJOR 0\n#define RAFT_VERSION_MINOR 15\n#define RAFT_VERSION_RELEASE 0\n")
 
     def configure(option):
-        return subprocess.run(["cmake", "-S", ROOT, "-B", tmp_path / "build", "-G", "Ninja", "-DBUILD_TESTING=OFF", option],
-                              capture_output=True, text=True)
+        command = ["cmake", "-S", ROOT, "-B", tmp_path / "build", "-G", "Ninja", "-DBUILD_TESTING=OFF", option]
+        return subprocess.run(command, capture_output=True, text=True)
 
     assert "libraft 0.15.0 found" in configure(f"-DCMAKE_INCLUDE_PATH={header.parent}").stderr
     result = configure("-UCMAKE_INCLUDE_PATH")

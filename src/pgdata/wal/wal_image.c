@@ -69,7 +69,8 @@ static bool read_pglz(struct wal_image *image, struct reader *r)
 
 static bool read_lz4(struct wal_image *image, const struct wal_block *block)
 {
-    int len = LZ4_decompress_safe((const char *)block->image, (char *)image->bytes, block->image_len, sizeof(image->bytes));
+    const char *packed = (const char *)block->image;
+    int len = LZ4_decompress_safe(packed, (char *)image->bytes, block->image_len, sizeof(image->bytes));
 
     if (len < 0)
         return false;

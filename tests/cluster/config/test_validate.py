@@ -39,10 +39,10 @@ def test_pyyaml_reads_printed_texts_as_the_same_texts(validate):
     parts = [*texts, *"a01.-+:_ #'\"\\\n\r\t[]{},&*!|>%@`?\x01\x1b\x7f\x85\xa0\xfc\u2028\ufeff\U0001f418", "k " * 600]
     choose = random.Random(1)
     texts += ["".join(choose.choices(parts, k=choose.randint(1, 4))) for _ in range(1500)]
-    own = {text: [text] for text in texts}
-    result = validate({"tags": {"own": own}}, "--print")
+    tags = {text: text for text in texts}
+    result = validate({"tags": tags}, "--print")
     assert result.returncode == 0, result.stderr
-    assert yaml.safe_load(result.stdout)["tags"]["own"] == own
+    assert yaml.safe_load(result.stdout)["tags"] == tags
 
 
 def test_default_file(make_cluster):

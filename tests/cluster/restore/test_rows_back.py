@@ -97,7 +97,7 @@ def test_find(make_cluster):
     app.sql("alter table kept alter note set storage external; update kept set note = repeat('x', 99999) where n = 30")
     methods = primary.value("select enumvals from pg_settings where name = 'wal_compression'") or ["on", "off"]
     methods = [method for method in methods if method != "on" or "pglz" not in methods]  # it is shown as pglz
-    for name in (f"packed_{method}" for method in methods):  # no update of pg_class will show these names
+    for name in ("unnamed", *(f"packed_{method}" for method in methods)):  # no update of pg_class will show these names
         app.sql(f"create table {name} (n int); {FILL.format(name)}")
     primary.sql("checkpoint")
 
@@ -160,9 +160,10 @@ def test_find(make_cluster):
         assert find(cluster, now(app)) == []
 
     with step("a dropped table whose row of pg_class was last seen before the gap has its OID"):
-        ((oid,),) = app.sql("select 'emptied'::regclass::oid")
-        app.sql("drop table emptied")
-        assert re.search(rf"drop\? .* OID {oid} ", refused(cluster, "find", "--since", later))
+        ((oid,),) = app.sql("select 'unnamed'::regclass::oid")
+        app.sql("drop table unnamed")
+        said = refused(cluster, "find", "--since", later)
+        assert re.search(rf"OID {oid} +\| drop\? ", said), said
 
 
 def test_a_table_that_another_role_has_created_again(make_cluster):

@@ -89,6 +89,7 @@ unsigned agent_members(const struct agent *a, struct agent_member *ret, unsigned
             if (peer_is_refused(peers[k].info) && peers[k].info->dispute.standing != STANDING_SELF_STALE) {
                 m->refusal = peers[k].info->refusal;
                 m->refusal_code = peers[k].info->refusal_code;
+                m->too_old = peers[k].info->too_old;
             }
             if (peers[k].status == NULL)
                 continue;

@@ -1,6 +1,7 @@
 /* The judgement of health from literal facts. Rules of another subject get their own test on judge_scene.h. */
 
 #include "judge_scene.h"
+#include "pgquorum/base/release.h"
 
 static void expect_nothing_wrong(struct judge_scene *t)
 {
@@ -405,6 +406,33 @@ static void refusal_is_named_on_both_sides(void **state)
     assert_int_equal(t->j.nr, 1);
 }
 
+static void a_member_that_is_too_old_is_named(void **state)
+{
+    struct judge_scene *t = *state;
+
+    for (unsigned i = 0; i < JUDGE_MEMBERS; i++) /* as after an upgrade of all at once */
+        strcpy(t->state.members[i].version, "0.7.0");
+    expect_none(t, "member_too_old");
+    lose(t, 1);
+    lasts(t, 5);
+    assert_non_null(strstr(expect(t, "member_too_old", "n1", FINDING_WRONG, "last ran pgquorum 0.7.0")->advice,
+                           "upgrade or remove it. " RELEASE_WAYS_UP));
+    expect_none(t, "member_unreachable");
+    strcpy(t->state.members[1].version, PREVIOUS_RELEASE);
+    expect_none(t, "member_too_old");
+
+    refuse(t, 1);
+    t->f.members[1].shown.too_old = t->links[1].too_old = true;
+    lasts(t, 5);
+    expect(t, "member_too_old", "n1", FINDING_WRONG, "runs a pgquorum older than");
+    expect_none(t, "member_refused");
+    refuse(t, 0);
+    t->f.view.raft.quorum = false;
+    expect(t, "member_too_old", "n1", FINDING_WRONG, "runs a pgquorum older than");
+    expect(t, "member_refused", "n3", FINDING_WRONG, RELEASE_WAYS_UP);
+    expect_none(t, "no_majority"); /* which would suggest a takeover */
+}
+
 static void own_findings_reach_the_others(void **state)
 {
     struct judge_scene *t = *state;
@@ -657,6 +685,7 @@ int main(void)
         JUDGE_TEST(nothing_is_concluded_without_a_majority),
         JUDGE_TEST(starting_agent_is_not_wrong),
         JUDGE_TEST(refusal_is_named_on_both_sides),
+        JUDGE_TEST(a_member_that_is_too_old_is_named),
         JUDGE_TEST(own_findings_reach_the_others),
         JUDGE_TEST(copied_file),
         JUDGE_TEST(what_the_alerts_judged),

@@ -2,6 +2,7 @@
 #include "raft/transport/frame.h"
 #include "raft/transport/hello.h"
 #include "pgquorum/base/err.h"
+#include "pgquorum/base/release.h"
 #include "pgquorum/raft/peer.h"
 
 #include <setjmp.h>
@@ -1391,6 +1392,7 @@ static void only_an_early_refusal_as_a_copy_is_doubtful(void **state)
 /* ---- raw connections ---- */
 
 struct raw {
+    const struct port_net *net; /* only of one that listens */
     struct net_conn *conn;
     bool open, closed;
     uint8_t bytes[8192];
@@ -1454,9 +1456,10 @@ static void raw_send(struct rig *r, struct raw *raw, const void *bytes, size_t l
         r->world.nodes[7].net.send(&r->world.nodes[7], raw->conn, bytes, len);
 }
 
-static void raw_hello(struct rig *r, struct raw *raw, uint64_t id)
+static void raw_hello_of(struct rig *r, struct raw *raw, uint64_t id, uint32_t format_max)
 {
     struct hello h = {.version = HELLO_VERSION,
+                      .format_max = format_max,
                       .joined = true,
                       .cluster_id = "cluster",
                       .generation = 1,
@@ -1469,6 +1472,11 @@ static void raw_hello(struct rig *r, struct raw *raw, uint64_t id)
     hello_encode(&h, bytes);
     verdict_encode(HELLO_OK, bytes + HELLO_SIZE);
     raw_send(r, raw, bytes, sizeof bytes);
+}
+
+static void raw_hello(struct rig *r, struct raw *raw, uint64_t id)
+{
+    raw_hello_of(r, raw, id, PREVIOUS_COMMAND_FORMAT);
 }
 
 static void refuses_version(void **state)
@@ -1495,29 +1503,52 @@ static void refuses_version(void **state)
     rig_close(&r);
 }
 
-/* 0.1.0 closes the connection at a frame of an unknown kind. Its hello lacks the flag, as that of raw_hello() does. */
-static void no_relay_frame_for_an_older_peer(void **state)
+static void raw_accept(void *ctx, struct net_conn *conn, const char *cert_name)
 {
-    struct raw raw;
+    struct raw *raw = ctx;
+    struct net_user user = {.ctx = raw, .received = raw_received, .closed = raw_closed, .drained = raw_drained};
+
+    (void)cert_name;
+    raw->net->set_user(raw->net->ctx, conn, &user);
+    raw->conn = conn;
+}
+
+/* Returns what node 0 answers to a member that knows this format. */
+static enum hello_verdict verdict_on_format(uint32_t format_max, bool member_dials)
+{
+    struct peer_info member = {.id = 50, .address = "10.0.0.99:1"};
+    const struct peer_info *info;
+    enum hello_verdict v;
+    struct raw raw = {0};
     struct rig r;
 
-    (void)state;
     rig_init(&r, 1);
-    start_all(&r, 2);
-    r.nodes[1].verdict = HELLO_OK;
-    node_stop(&r.nodes[1]);
-    node_start(&r.nodes[1]);
-    node_set(&r.nodes[1], 3);
-    run_ms(&r, 1500);
-    raw_connect(&r, &raw, 1);
-    raw_hello(&r, &raw, 50);
+    node_start(node_init(&r, 0));
+    raw.net = &fake_node_init(&r.world, 7, member.address)->net;
+    if (!member_dials)
+        raw.net->on_accept(raw.net->ctx, raw_accept, &raw);
+    assert_int_equal(peers_set(r.nodes[0].peers, &member, 1), 0);
+    run_ms(&r, 20);
+    if (member_dials)
+        raw_connect(&r, &raw, 0);
+    raw_hello_of(&r, &raw, member.id, format_max);
     run_ms(&r, 10);
-    assert_int_equal(peers_send(r.nodes[1].peers, 50, FRAME_STATUS, CLASS_NORMAL, "x", 1), 0);
-    assert_int_equal(peers_send(r.nodes[1].peers, 50, FRAME_RELAY, CLASS_BULK, "x", 1), ERR_NEWER);
-    assert_int_equal(peers_send(r.nodes[1].peers, 1, FRAME_RELAY, CLASS_BULK, "x", 1), 0);
-    run_ms(&r, 10);
-    assert_int_equal(r.nodes[0].frames[FRAME_RELAY], 1);
+    assert_int_equal(verdict_decode(raw.bytes + HELLO_SIZE, &v), 0);
+    info = peers_find(r.nodes[0].peers, member.id);
+    assert_int_equal(info->connected, v == HELLO_OK);
+    assert_int_equal(info->too_old && peer_is_refused(info), v != HELLO_OK);
     rig_close(&r);
+    return v;
+}
+
+static void refuses_a_release_before_the_previous_one(void **state)
+{
+    (void)state;
+    for (unsigned member_dials = 0; member_dials < 2; member_dials++) {
+        for (uint32_t format = 0; format < PREVIOUS_COMMAND_FORMAT; format++)
+            assert_int_equal(verdict_on_format(format, member_dials), HELLO_REFUSED_VERSION);
+        assert_int_equal(verdict_on_format(PREVIOUS_COMMAND_FORMAT, member_dials), HELLO_OK);
+    }
 }
 
 static void strangers_get_nothing(void **state)
@@ -1585,7 +1616,8 @@ static void garbage_at_every_stage(void **state)
             break;
         }
         case 2: { /* instead of the verdict */
-            struct hello h = {.version = HELLO_VERSION, .id = 50, .incarnation = 50, .name = "x"};
+            struct hello h = {
+                .version = HELLO_VERSION, .format_max = PREVIOUS_COMMAND_FORMAT, .id = 50, .incarnation = 50, .name = "x"};
             uint8_t hello[HELLO_SIZE];
 
             hello_encode(&h, hello);
@@ -1840,7 +1872,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(refuses_copy),
         cmocka_unit_test(only_an_early_refusal_as_a_copy_is_doubtful),
         cmocka_unit_test(refuses_version),
-        cmocka_unit_test(no_relay_frame_for_an_older_peer),
+        cmocka_unit_test(refuses_a_release_before_the_previous_one),
         cmocka_unit_test(call_back_and_renewal),
         cmocka_unit_test(strangers_get_nothing),
         cmocka_unit_test(garbage_at_every_stage),

@@ -102,6 +102,7 @@ struct agent_member {          /* record overlaid with the newest status (decisi
     bool absent;            /* not connected, or silent: its status is no news */
     const char *refusal;    /* why it and this node refuse each other; NULL if they do not */
     enum text_code refusal_code;
+    bool too_old; /* that refusal is for its release */
     char state[NAME_LEN];   /* text as the API shows it: "running", "streaming", "stopped", "unreachable"... */
     char role[32];          /* "leader", "standby_leader", "sync_standby", "quorum_standby", "replica" */
     char host[ADDR_LEN];    /* of conn_url */

@@ -96,6 +96,7 @@ struct peer_info { /* one known peer */
     enum hello_verdict refused; /* last verdict received from or given to it, HELLO_OK none */
     char refusal[REASON_LEN];   /* why it is not connected: that verdict, or what the network said */
     enum text_code refusal_code;
+    bool too_old; /* that refusal is for its release, which cannot share a cluster with this one (release.h) */
     struct commit_point committed; /* by its last hello, if that was accepted */
     struct dispute dispute;
 };

@@ -147,7 +147,8 @@ static void note_level(struct alarm *a, const struct finding *f, uint64_t step_m
 bool alarms_member_unknown(const struct judgement *j, const char *member)
 {
     return member[0] != 0 && (judgement_find(j, "member_unreachable", member) != NULL ||
-                              judgement_find(j, "member_refused", member) != NULL);
+                              judgement_find(j, "member_refused", member) != NULL ||
+                              judgement_find(j, "member_too_old", member) != NULL);
 }
 
 const struct alarm *alarms_find(const struct alarms *all, const struct finding *f)

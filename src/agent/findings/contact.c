@@ -7,9 +7,11 @@
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/other_side.h"
 #include "pgquorum/base/array.h"
+#include "pgquorum/base/release.h"
 #include "pgquorum/raft/peer.h"
 #include "pgquorum/raft/votes.h"
 
+#include <stdio.h>
 #include <string.h>
 
 static struct finding *add_refusal(struct judgement *j, const char *name, const char *cause, enum text_code code,
@@ -31,6 +33,7 @@ static struct finding *add_refusal(struct judgement *j, const char *name, const 
  * refusing peer's. A peer's refusal also sets `code`. */
 static const char *own_refusal(const struct judge_input *in, enum text_code *code)
 {
+    static const char others_too_old[] = "other members run a pgquorum older than " PREVIOUS_RELEASE ". " RELEASE_WAYS_UP;
     const struct forecast *f = in->forecast;
     const char *cause = NULL;
     unsigned refusing = 0;
@@ -45,7 +48,7 @@ static const char *own_refusal(const struct judge_input *in, enum text_code *cod
         return NULL;
     for (unsigned i = 0; i < in->peers_nr; i++) {
         if (peer_is_refused(in->peers[i].info) && in->peers[i].info->dispute.standing != STANDING_PEER_STALE) {
-            cause = in->peers[i].info->refusal;
+            cause = in->peers[i].info->too_old ? others_too_old : in->peers[i].info->refusal;
             *code = in->peers[i].info->refusal_code;
             refusing++;
         }
@@ -127,6 +130,29 @@ static bool archive_is_whole(const struct judge_input *in)
     return seen.gaps != NULL && json_array_size(seen.gaps) == 0 && seen.unprotected[0] == '\0' && seen.error[0] == '\0';
 }
 
+/* Whether the member is refused for its release, or is absent and would be refused if it returned unchanged. */
+static bool is_too_old(const struct judge_input *in, const struct forecast_member *m)
+{
+    if (m->shown.refusal != NULL)
+        return m->shown.too_old;
+    return !judge_present(m) && judge_informed(in) && m->shown.record != NULL &&
+           release_is_too_old(m->shown.record->version);
+}
+
+void judge_releases(struct judgement *j, const struct judge_input *in)
+{
+    EACH_MEMBER(in, m)
+    {
+        char what[2 * NAME_LEN] = "runs a pgquorum older than " PREVIOUS_RELEASE;
+
+        if (!is_too_old(in, m))
+            continue;
+        if (!m->shown.too_old)
+            snprintf(what, sizeof(what), "is unreachable, and last ran pgquorum %s", m->shown.record->version);
+        FINDING_ADD(j, member_too_old, m->shown.name, m->shown.name, what, RELEASE_WAYS_UP)->grace_ms = GRACE_MOMENT_MS;
+    }
+}
+
 /* A node without a majority cannot tell whether a member is down or only out of its own reach. */
 void judge_absent_members(struct judgement *j, const struct judge_input *in)
 {
@@ -140,9 +166,9 @@ void judge_absent_members(struct judgement *j, const struct judge_input *in)
 
         if (judge_present(m))
             continue;
-        if (m->shown.refusal != NULL)
+        if (m->shown.refusal != NULL && !is_too_old(in, m))
             add_refusal(j, name, m->shown.refusal, m->shown.refusal_code, stale)->grace_ms = GRACE_MOMENT_MS;
-        else if (judge_informed(in))
+        else if (judge_informed(in) && !is_too_old(in, m))
             add_unreachable(j, in, m);
         if (s != NULL && s->archive.pending_files + s->archive.kept_files > 0 && !archive_is_whole(in))
             FINDING_ADD(j, archive_gap, name, name, s->archive.pending_files + s->archive.kept_files);

@@ -2,6 +2,7 @@
 
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/matched_texts.h"
+#include "pgquorum/base/release.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -133,6 +134,7 @@ void link_end(struct link *l, enum net_end end, const char *reason)
         (peers_info(p, peer)->refused == HELLO_OK || peers_now_ms(p) >= peer->refused_ms + REFUSAL_KEPT_MS)) {
         snprintf(peers_info(p, peer)->refusal, REASON_LEN, "cannot connect: %s", reason);
         peers_info(p, peer)->refusal_code = end_codes[end];
+        peers_info(p, peer)->too_old = false;
     }
     if (unanswered && peer->current == NULL)
         doubt_early_refusal(p, peer);
@@ -250,6 +252,12 @@ static bool has_other_name(const struct link *l)
     return l->cert_name[0] != 0 && strcmp(l->cert_name, l->hello.name) != 0;
 }
 
+/* Only the hello counts. A member's record names its former release until it has connected and reported the new one. */
+static bool is_too_old(const struct hello *h)
+{
+    return h->version == HELLO_VERSION && h->format_max < PREVIOUS_COMMAND_FORMAT;
+}
+
 bool link_is_comparable(const struct link *l)
 {
     const struct hello *h = &l->hello, *own = &l->shown;
@@ -275,7 +283,7 @@ static enum hello_verdict judge(struct peers *p, const struct link *l)
         return HELLO_REFUSED_APART;
     if (is_of_our_cluster(p, h) && h->generation < p->own.generation)
         return HELLO_REFUSED_GENERATION;
-    if (h->format_max < p->format)
+    if (is_too_old(h) || h->format_max < p->format)
         return HELLO_REFUSED_VERSION;
     if (h->fresh && p->own.fresh && h->id != 0 && p->own.id != 0 &&
         memcmp(h->list_digest, p->own.list_digest, sizeof h->list_digest) != 0)
@@ -304,11 +312,24 @@ static bool note_refusal(struct peers *p, struct peer *peer, enum hello_verdict 
     struct peer_info *info = peers_info(p, peer);
     bool news = info->refused != v || strcmp(info->refusal, text) != 0;
 
+    if (news)
+        info->too_old = false;
     info->refused = v;
     info->refusal_code = code;
     peer->refused_ms = peers_now_ms(p);
     snprintf(info->refusal, sizeof info->refusal, "%s", text);
     return news;
+}
+
+static bool is_refused_as_too_old(const struct link *l)
+{
+    return l->verdict == HELLO_REFUSED_VERSION && is_too_old(&l->hello);
+}
+
+/* Why this node has refused the other end. */
+static const char *refusal_cause(const struct link *l)
+{
+    return is_refused_as_too_old(l) ? "its pgquorum is older than " PREVIOUS_RELEASE : hello_verdict_text(l->verdict);
 }
 
 static void note_stranger(struct link *l, enum hello_verdict v)
@@ -318,7 +339,7 @@ static void note_stranger(struct link *l, enum hello_verdict v)
     *stranger = (struct peer_info){.refused = v, .heard_ms = peers_now_ms(l->peers)};
     memcpy(stranger->name, l->hello.name, sizeof stranger->name);
     memcpy(stranger->address, l->hello.address, sizeof stranger->address);
-    snprintf(stranger->refusal, sizeof stranger->refusal, "%s", hello_verdict_text(v));
+    snprintf(stranger->refusal, sizeof stranger->refusal, "%s", refusal_cause(l));
 }
 
 const struct peer_info *peers_stranger(const struct peers *p)
@@ -339,23 +360,26 @@ static void link_refuse(struct link *l, enum hello_verdict v)
     struct peers *p = l->peers;
     struct peer *peer = link_refused_peer(l);
     bool routine = hello_verdict_routine(v, l->hello.joined);
-    char text[REASON_LEN];
+    const char *advice = is_refused_as_too_old(l) ? ". " RELEASE_WAYS_UP : "";
+    char text[REASON_LEN], line[3 * REASON_LEN];
 
     l->state = LINK_REFUSING;
     l->since_ms = peers_now_ms(p);
     if (l->diverged || (peer != NULL && peers_info(p, peer)->dispute.diverged))
         return; /* link_diverged() reports it, once the other verdict shows which node is stale */
-    snprintf(text, sizeof text, "%s%s", routine ? "" : TEXT_REFUSED_BY " this node: ", hello_verdict_text(v));
+    snprintf(text, sizeof text, "%s%s", routine ? "" : TEXT_REFUSED_BY " this node: ", refusal_cause(l));
     if (peer == NULL) {
         if (routine)
             return;
         note_stranger(l, v);
-        log_stranger(l, text);
+        snprintf(line, sizeof line, "%s is %s%s", l->hello.name[0] != 0 ? l->hello.name : "it", text, advice);
+        log_stranger(l, line);
         return;
     }
     if (note_refusal(p, peer, v, routine ? CODE_NONE : CODE_HELLO_REFUSED, text)) {
-        log_write(p->log, routine ? LOG_LEVEL_DEBUG : LOG_LEVEL_WARNING, "peer %s (%s) %s", l->hello.name,
-                  peers_info(p, peer)->address, text);
+        peers_info(p, peer)->too_old = is_refused_as_too_old(l);
+        log_write(p->log, routine ? LOG_LEVEL_DEBUG : LOG_LEVEL_WARNING, "peer %s (%s) %s%s", l->hello.name,
+                  peers_info(p, peer)->address, text, advice);
         peers_changed(p);
     }
 }
@@ -539,6 +563,7 @@ static void link_up(struct link *l)
     info->refused = HELLO_OK;
     info->refusal[0] = 0;
     info->refusal_code = CODE_NONE;
+    info->too_old = false;
     log_info(p->log, "peer %s (%s): %s", info->name, info->address,
              !replaced ? "connected" : silent ? "connection replaced after silence" : "connection renewed");
     peer->call_back = false;

@@ -112,7 +112,7 @@ static void gather_last_known(struct agent *agent, struct forecast *f)
 
     if (s->config.version > agent_state(agent)->config.version && state_config_parse(s, &stored))
         d = &stored;
-    has_sites = sites_mode(s, d) != SITES_LABELS;
+    has_sites = sites_mode(d) != SITES_LABELS;
     f->needs_recover = takeover_unavailable(s, d);
     dynconf_close(&stored);
     memcpy(f->last_primary, s->lock.holder, NAME_LEN);

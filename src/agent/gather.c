@@ -57,16 +57,14 @@ static bool fraction_defeats_watchdog(const struct agent *a)
     return agent_configured_ttl_ms(a) % 1000 != 0 && a->dynconf.ttl_ms < WATCHDOG_TTL_MIN_MS;
 }
 
-/* A member that is unreachable still has what it last reported. Releases before 0.5.0 never report theirs. */
+/* A member that is unreachable still has what it last reported. */
 static const struct tablespace_set *peer_tablespaces(const struct state_member *record, const struct member_status *st)
 {
-    static const struct tablespace_set none = {""}, every = {TABLESPACE_EVERY};
+    static const struct tablespace_set none = {""};
 
     if (record == NULL)
         return &none;
-    if (st == NULL)
-        return NULL;
-    return strverscmp(record->version, "0.5.0") < 0 ? &every : &st->tablespaces;
+    return st != NULL ? &st->tablespaces : NULL;
 }
 
 static uint64_t oldest_slot_lsn(const struct member_status *st)
@@ -307,7 +305,7 @@ static void gather_cluster(const struct agent *a, struct ha_view *v)
     v->cluster.config_version = s->config.version;
     v->cluster.config_bootstrapping = text_code_of(IN_AUTHOR, "", state_first_config(s)->author) == CODE_BOOTSTRAPPED;
     v->dynconf = &a->dynconf;
-    v->cluster.site_mode = sites_mode(s, &a->dynconf);
+    v->cluster.site_mode = sites_mode(&a->dynconf);
     snprintf(v->cluster.home, sizeof(v->cluster.home), "%s", sites_home(s));
     snprintf(v->site, sizeof(v->site), "%s", a->config->site != NULL ? a->config->site : "");
     site_switchover_destination(s, v->cluster.destination, v->cluster.destined);

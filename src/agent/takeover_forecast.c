@@ -15,9 +15,7 @@ const char *takeover_unavailable(const struct state *s, const struct dynconf *d)
 {
     if (s->transition.phase != TRANSITION_NONE)
         return s->transition.upgrading ? "during a major upgrade" : "during a restore";
-    if (d->standby_cluster != NULL)
-        return "in a standby cluster";
-    return sites_usable(s, d) ? NULL : "while a member is older than 0.4.0";
+    return sites_usable(d) ? NULL : "in a standby cluster";
 }
 
 static bool has_data(const struct forecast_member *m)

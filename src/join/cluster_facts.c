@@ -65,7 +65,7 @@ json_t *cluster_facts(struct agent *agent)
     free(f);
     return json_pack("{s:s, s:s, s:i, s:o, s:s*, s:s, s:O*}", "scope", agent_config(agent)->scope, "member",
                      agent_config(agent)->name, "major", version / 10000, "members", rows, "home",
-                     sites_usable(agent_state(agent), d) ? sites_home(agent_state(agent)) : NULL, "site_mode",
+                     sites_usable(d) ? sites_home(agent_state(agent)) : NULL, "site_mode",
                      member_text(d->document, "site_mode"), CLUSTER_VIP_KEY,
                      json_object_get(d->document, CLUSTER_VIP_KEY));
 }

@@ -76,7 +76,7 @@ void sim_sites_granted(struct sim *s, const struct state *state, const struct dy
     const struct state_procedure *move = procedure_newest(&state->procedures, PROCEDURE_SITE_SWITCHOVER, false);
     const char *holder = state->lock.holder;
 
-    if (sites_mode(state, dynconf) != SITES_STANDBY || (move != NULL && move->state != PROCEDURE_SUCCEEDED) ||
+    if (sites_mode(dynconf) != SITES_STANDBY || (move != NULL && move->state != PROCEDURE_SUCCEEDED) ||
         state_sync_has(state, holder))
         return;
     if (sites_differ(site_of(state, holder), site_of(state, former)))

@@ -162,8 +162,6 @@ static void test_a_rule_is_repeated_for_each_host(void **state)
     json_decref(rules);
 }
 
-static const char *release = "0.4.0";
-
 /* Why a cluster of two may not change to the rules of `list`, divided by semicolons, in `section`; "" if it may. */
 static const char *lock_out(const char *list, const char *section)
 {
@@ -179,10 +177,8 @@ static const char *lock_out(const char *list, const char *section)
     bool refused;
 
     assert_non_null(cluster);
-    for (unsigned i = 0; i < 2; i++) {
-        snprintf(cluster->members[i].version, sizeof(cluster->members[i].version), "%s", i == 0 ? "0.4.0" : release);
+    for (unsigned i = 0; i < 2; i++)
         snprintf(cluster->members[cluster->members_nr++].conn_url, URL_LEN, "postgres://10.0.%u.1:5432/postgres", i);
-    }
     json_object_set_new(next, "pg_hba", json_array());
     for (size_t len; *list != '\0'; list += len + (list[len] != '\0'))
         json_array_append_new(json_object_get(next, "pg_hba"), json_stringn(list, len = strcspn(list, ";")));
@@ -216,9 +212,6 @@ static void test_a_list_that_shuts_the_members_out_is_refused(void **state)
     }
     assert_non_null(strstr(lock_out(LOCAL "host replication rep all md5", "{\"use_pg_rewind\": true}"), "pg_rewind"));
     assert_non_null(strstr(lock_out("", "{\"pg_hba_primary\": [\"local all all md5\"]}"), "--no-check"));
-    release = "0.3.0"; /* which ignores that setting */
-    assert_string_not_equal(lock_out("host all all all reject", "{\"agent_rules\": true}"), "");
-    release = "0.4.0";
 }
 
 static void test_a_list_that_may_admit_the_members_is_stored(void **state)

@@ -1765,16 +1765,12 @@ static void test_takeover_is_agreed_for_one_member(void **state)
     rig_start(&rig);
     agent_dcs(&rig.agent)->has_engine = true;
     generation = dcs_identity(agent_dcs(&rig.agent))->generation;
-    for (unsigned i = 0; i < rig.agent.state.members_nr; i++)
-        strcpy(rig.agent.state.members[i].version, PGQUORUM_VERSION);
     assert_int_equal(ask_takeover(&rig, "west1", generation), 409); /* it has a majority */
     rig.agent.quorum = false;
     assert_int_equal(ask_takeover(&rig, "west1", generation + 1), 409);
     assert_int_equal(ask_takeover(&rig, "west1", generation), 202);
     assert_int_equal(ask_takeover(&rig, "west2", generation), 409);
     assert_int_equal(ask_takeover(&rig, "west1", generation), 202);
-    strcpy(rig.agent.state.members[0].version, "0.3.0");
-    assert_int_equal(ask_takeover(&rig, "west1", generation), 409);
     rig_close(&rig);
 }
 

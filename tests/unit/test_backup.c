@@ -410,21 +410,6 @@ static void test_a_failover_ends_a_backup_within_that_time(void **unused)
     expect_said("n0 is no longer the primary");
 }
 
-static void test_a_silent_member_of_a_mixed_cluster_keeps_the_short_limits(void **unused)
-{
-    (void)unused;
-    state.members_nr = 1;
-    strcpy(state.members[0].version, "0.7.0");
-    begin_backup();
-    assert_int_equal(procedure_alone_ms(&state), 10000);
-    fall_silent(1);
-    after(0);
-    after(14000);
-    assert_string_equal(newest()->step, "pause");
-    after(1000);
-    expect_said("from the standby n2");
-}
-
 static void cancel_backup_of_silent_runner(void)
 {
     struct state_procedure canceled;
@@ -1004,9 +989,6 @@ static void test_nothing_is_suspended_beside_an_older_release(void **unused)
     begin_long_work(PROCEDURE_SCRUB, "read", "{}");
     assert_false(procedure_yield(&state, PROCEDURE_ROLLING_RESTART, &record));
     assert_true(procedure_yield(&state, PROCEDURE_BACKUP, &record));
-    state.members_nr = 1;
-    strcpy(state.members[0].version, "0.5.0");
-    assert_false(procedure_yield(&state, PROCEDURE_BACKUP, &record));
 }
 
 /* The members that it has found clean may have other data by now. */
@@ -1539,7 +1521,6 @@ int main(int argc, char **argv)
         TEST(test_a_lost_runner_is_waited_out),
         TEST(test_a_backup_outlives_a_short_silence),
         TEST(test_a_failover_ends_a_backup_within_that_time),
-        TEST(test_a_silent_member_of_a_mixed_cluster_keeps_the_short_limits),
         TEST(test_a_canceled_backup_of_a_silent_member_is_waited_out),
         TEST(test_a_restore_waits_out_a_backup_that_could_expire),
         TEST(test_a_runner_that_was_removed_is_waited_out),

@@ -415,16 +415,11 @@ static void test_findings_of_the_schedule(void **state)
     struct judge_scene *t = *state;
 
     strcpy(t->s[1].name, "n1");
-    for (unsigned i = 0; i < JUDGE_MEMBERS; i++)
-        strcpy(t->state.members[i].version, "0.4.0");
     t->scene.dynconf.scrub_every_ms = 7 * day_us / 1000;
     t->s[1].damage.scrubbed_us = t->f.view.wall_us - 15 * day_us;
     expect_none(t, "scrub_overdue");
     t->f.view.wall_us++;
     expect(t, "scrub_overdue", "n1", FINDING_RISK, "n1");
-    strcpy(t->state.members[2].version, "0.3.0"); /* no scrub can run */
-    expect_none(t, "scrub_overdue");
-    strcpy(t->state.members[2].version, "0.4.0");
     strcpy(t->s[1].traits.of[TRAIT_CHECKSUMS], "off");
     expect_none(t, "scrub_overdue");
     expect(t, "no_checksums", "n1", FINDING_NOTE, "n1");

@@ -195,9 +195,6 @@ static void test_undelivered_requests(void **state)
     expect(&c, API_SOCKET_UNDELIVERED, "is not the API address");
     begin(&c, "GET /events", member(1)->api_url);
     expect(&c, API_SOCKET_UNDELIVERED, "/events");
-    f.channel_error = ERR_NEWER;
-    begin(&c, "POST /reload", member(1)->api_url);
-    expect(&c, API_SOCKET_UNDELIVERED, "n1 runs an older pgquorum");
     f.channel_error = ERR_CONN;
     begin(&c, "POST /reload", member(1)->api_url);
     expect(&c, API_SOCKET_UNDELIVERED, "cannot forward");

@@ -774,7 +774,7 @@ static struct world *in_sites(const char *layout, const char *voters)
         struct state_member *m = record(w, name, i + 1, witness ? MEMBER_WITNESS : MEMBER_VOTER);
 
         m->site[0] = (char)(isalpha(layout[i]) ? tolower(layout[i]) : 0);
-        strcpy(m->version, "0.4.0");
+        strcpy(m->version, "0.8.0");
         server(w, name, i + 1, voters[i] == 'v' ? ENGINE_VOTER : ENGINE_STANDBY);
         if (i + 1 != w->v.self_id)
             w->peers[w->peers_nr++] =
@@ -846,8 +846,8 @@ static void test_when_the_votes_stay(void **unused)
     w->s.members[0].role = MEMBER_NONVOTER;
     expect_voters(w, &FOLLOW, ".v");
     w = in_sites("..", ".v");
-    strcpy(w->s.members[1].version, "0.3.0");
-    expect_voters(w, &FOLLOW, ".v");
+    w->s.members[1].version[0] = 0; /* a host that has not reported yet is no reason for two voters */
+    expect_voters(w, &FOLLOW, "v.");
     w = in_sites("...", "v..");
     w->peers[1].has_data = false; /* the third host may never finish its base backup */
     expect_voters(w, &FOLLOW, "v..");

@@ -198,7 +198,7 @@ void peers_run(struct peers *p);
  * when the connection is replaced within 500 ms. Everything else that was queued is lost with the
  * connection. Frames of one class arrive in order; of several classes they may overtake each other.
  * ERR_CONN when not connected, ERR_BUSY when the queue of that class is full, ERR_TOOBIG above
- * FRAME_LEN_MAX, ERR_NEWER when the peer does not know this kind. */
+ * FRAME_LEN_MAX. */
 int peers_send(struct peers *p, uint64_t to, enum frame_kind kind, enum frame_class cls,
                const void *bytes, size_t len);
 /* Borrowed, until the next call that is not const (guests come and go). */

@@ -6,17 +6,17 @@
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/raft/state.h"
 
-/* A member's site is stored among the tags of its record, where earlier releases keep and ignore it. */
+/* A member's site is stored among the tags of its record. */
 #define SITE_TAG "pgquorum.site"
 
 /* "" if the member has none, or is unknown. */
 const char *site_of(const struct state *s, const char *member);
 /* The site of the lock holder, or of the last one while the lock is free. */
 const char *sites_home(const struct state *s);
-/* Whether site_mode can take effect. It cannot in a standby cluster, or while a member runs a release before 0.4.0. */
-bool sites_usable(const struct state *s, const struct dynconf *d);
+/* Whether site_mode can take effect. It cannot in a standby cluster. */
+bool sites_usable(const struct dynconf *d);
 /* Returns the configured site_mode if it can take effect, or else SITES_LABELS. */
-enum site_mode sites_mode(const struct state *s, const struct dynconf *d);
+enum site_mode sites_mode(const struct dynconf *d);
 /* Both are sites, and not the same. A member without a site is never counted as remote. */
 bool sites_differ(const char *a, const char *b);
 /* Whether the synchronous set proves that members outside `site` have every acknowledged commit, so that one of them

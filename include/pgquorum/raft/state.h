@@ -242,7 +242,7 @@ uint64_t state_next_request_id(const struct state *s, uint64_t random);
 const struct state_member *state_find_member(const struct state *s, const char *name);
 const struct state_member *state_find_member_id(const struct state *s, uint64_t node_id);
 const struct state_member *state_find_member_address(const struct state *s, const char *address);
-/* Every member has last run this release, such as "0.4.0", or a later one. */
+/* Every member has last run this release, such as "0.9.0", or a later one. False while a new one has not reported. */
 bool state_all_run(const struct state *s, const char *release);
 /* A removed or replaced node, by its id or by its incarnation; 0 matches nothing. NULL: none. */
 const struct state_removed *state_find_removed(const struct state *s, uint64_t node_id, uint64_t incarnation);

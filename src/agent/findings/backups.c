@@ -158,7 +158,7 @@ static void judge_repository(struct judgement *j, const struct judge_input *in, 
         backup_keep_newer(&measured, seen.size != 0 ? json_incref(report) : NULL);
         backup_keep_newer(&newest, report);
     }
-    if (s->type == REPOSITORY_DIRECTORY && s->repository_id[0] == '\0' && !follows && state_all_run(in->state, "0.4.0"))
+    if (s->type == REPOSITORY_DIRECTORY && s->repository_id[0] == '\0' && !follows)
         FINDING_ADD(j, repository_unmarked, NULL, s->repository);
     disk = repository_report_of(measured);
     if (disk.size != 0 && (disk.free < volume_low_bytes(disk.size) || disk.free < disk.full_bytes))

@@ -23,7 +23,7 @@ static void judge_scrub(struct judgement *j, const struct judge_input *in, const
 
     if (clock_recent(s->damage.healed_us, day_us, wall_us))
         FINDING_ADD(j, damage_healed, s->name, s->name, s->damage.what);
-    if (every_us == 0 || s->damage.scrubbed_us == 0 || !state_all_run(in->state, "0.4.0"))
+    if (every_us == 0 || s->damage.scrubbed_us == 0)
         return;
     if (same_text(s->traits.of[TRAIT_CHECKSUMS], "off"))
         FINDING_ADD(j, no_checksums, s->name, s->name);

@@ -85,13 +85,6 @@ void judge_repairs(struct judgement *j, const struct judge_input *in, const stru
         FINDING_ADD(j, ahead_of_primary, m->shown.name, m->shown.name, m->shown.name);
     if (strcmp(m->shown.status->reason_code, reason_name(REASON_old_data_kept)) == 0)
         FINDING_ADD(j, old_data_kept, m->shown.name, m->shown.name, m->shown.name);
-    /* From 0.5.0 on, a member reports this itself, in judge_own_commits(). */
-    if (strcmp(m->shown.status->reason_code, reason_name(REASON_commits_kept)) == 0 && m->shown.record != NULL &&
-        strverscmp(m->shown.record->version, "0.5.0") < 0) {
-        FINDING_ADD(j, commits_kept, m->shown.name, m->shown.name, m->shown.status->reason,
-                    "read them from a copy of its data directory; to give them up and rejoin: pgquorum reinit ",
-                    m->shown.name);
-    }
     if (strcmp(m->shown.status->reason_code, reason_name(REASON_source_damaged)) == 0) {
         FINDING_ADD(j, rejoin_refused, m->shown.name, m->shown.name, m->shown.status->reason,
                     "it may have the only good copy of some rows, so repair the primary with them, and run "

@@ -155,7 +155,7 @@ static bool could_be_automatic(const struct judge_input *in, const struct pg_slo
     const struct ha_view *v = &in->forecast->view;
 
     return automatic_possible(v->dynconf) && automatic_suits(slot, v->dynconf->ignore_slots) &&
-           json_object_size(v->dynconf->slots) < SLOTS_MAX && state_all_run(in->state, "0.8.0");
+           json_object_size(v->dynconf->slots) < SLOTS_MAX;
 }
 
 void judge_own_undeclared_slots(struct judgement *j, const struct judge_input *in)

@@ -22,7 +22,7 @@ const struct procedure_member *agent_restart_next(const struct procedure_view *v
         if (due && (next == NULL || next->leader))
             next = m;
     }
-    return next != NULL && state_all_run(v->state, "0.7.0") ? next : NULL; /* earlier releases lack the step */
+    return next;
 }
 
 /* An agent that restarts is a missing voter, so all others must be there (S78). Returns true, or waits. */

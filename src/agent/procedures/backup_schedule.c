@@ -234,7 +234,7 @@ bool procedure_suspension_due(const struct procedure_view *v, struct schedule_cl
     const char *instead;
     bool due;
 
-    if (!procedure_may_suspend(v->state, p) || procedure_primary(v) == NULL || procedure_reserve_released(v))
+    if (!procedure_may_suspend(p) || procedure_primary(v) == NULL || procedure_reserve_released(v))
         return false;
     instead = procedure_at(p) == PROOF_PROVE ? due_before_proof(v) : NULL;
     if (instead != NULL && procedure_yield(v->state, instead, ret))

@@ -40,8 +40,6 @@ const char *backup_setup_refusal(const struct state *s, json_t *arguments)
         return "expected {\"settings\": {a valid section `backup`}}, and perhaps the booleans \"replace\", "
                "\"take_over\", \"extend_keep\" and \"check_new\"";
     }
-    if (setup_arguments_of(arguments).check_new && !state_all_run(s, "0.5.0"))
-        return "\"check_new\" needs pgquorum 0.5.0 or later on every member";
     if (settings.type == REPOSITORY_MEMBER && state_find_member(s, settings.place) == NULL)
         return "the repository names no member of this cluster";
     return NULL;
@@ -93,10 +91,6 @@ static bool blocks_possible(const struct procedure_call *c, const char *version,
             errmsg_set(errmsg, "member %s does not answer, so its pgBackRest is not known", m->name);
             return false;
         }
-    }
-    if (!state_all_run(c->view->state, "0.6.0")) {
-        errmsg_set(errmsg, "not every member runs pgquorum 0.6.0 or later");
-        return false;
     }
     return backup_blocks_allowed(version, errmsg);
 }
@@ -240,9 +234,7 @@ static void create(struct procedure_call *c, const struct backup_settings *setti
     c->setup.count = stanza.count;
     c->setup.fresh = fresh;
     c->setup.mark = stanza.mark[0] != '\0' ? stanza.mark : c->setup.mark;
-    if (!state_all_run(c->view->state, "0.4.0")) /* a later setup by 0.3.0 would replace the mark, and keep the ID */
-        json_object_del(c->given.setup.settings, "repository_id");
-    else if (settings->type == REPOSITORY_DIRECTORY || !is_known(c))
+    if (settings->type == REPOSITORY_DIRECTORY || !is_known(c))
         json_add_text(c->given.setup.settings, "repository_id", c->setup.mark);
     keep_existing(c, settings, fresh ? stanza.oldest : 0);
     choose_blocks(c, stanza);

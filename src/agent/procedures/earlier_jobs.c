@@ -61,7 +61,7 @@ bool procedure_abandoned_backup_ended(struct procedure_call *c)
 {
     const struct state_procedure *p = abandoned_backup(c->view);
 
-    if (p == NULL || !silence_is_tolerated(c->view->state))
+    if (p == NULL)
         return true;
     if (c->waited_ms < SILENCE_MS && runner_may_have_left(c->view, p))
         return procedure_wait(c, NULL, "an earlier backup may still run on a host that was removed");

@@ -122,8 +122,6 @@ bool procedure_resume(const struct procedure_view *v, const struct state_procedu
 /* ---- silence.c ---- */
 
 enum { SILENCE_MS = 60000 }; /* after which a member's long work is given up */
-/* Whether every member knows that deadline. */
-bool silence_is_tolerated(const struct state *s);
 /* If `p` is at a step of long work, gives each member that has been silent for less than a minute its last status. */
 void procedure_overlook_silence(struct procedure_view *v, const struct state_procedure *p);
 

@@ -31,11 +31,9 @@ const struct state_procedure *procedure_suspended(const struct state_procedures 
     return FIRST_OF(all->list, all->nr, p, p->state == PROCEDURE_PARKED && procedure_is_long(p));
 }
 
-/* A Raft leader before 0.6.0 would never resume it. */
-bool procedure_may_suspend(const struct state *s, const struct state_procedure *p)
+bool procedure_may_suspend(const struct state_procedure *p)
 {
-    return p != NULL && p->state == PROCEDURE_RUNNING && p->request[0] == '\0' && procedure_is_long(p) &&
-           state_all_run(s, "0.6.0");
+    return p != NULL && p->state == PROCEDURE_RUNNING && p->request[0] == '\0' && procedure_is_long(p);
 }
 
 bool procedure_yield(const struct state *s, const char *kind, struct state_procedure *ret)
@@ -44,7 +42,7 @@ bool procedure_yield(const struct state *s, const char *kind, struct state_proce
     bool for_backup = same_text(kind, PROCEDURE_BACKUP);
     json_auto_t *arguments = NULL;
 
-    if (for_backup && procedure_may_suspend(s, p)) {
+    if (for_backup && procedure_may_suspend(p)) {
         *ret = *p;
         ret->state = PROCEDURE_PARKED;
         return true;

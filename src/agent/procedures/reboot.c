@@ -27,7 +27,7 @@ const char *reboot_refusal(const struct state *s, json_t *arguments)
     if (!json_struct_fit(reboot_arguments_keys(), 1, arguments) ||
         state_find_member(s, reboot_arguments_of(arguments).member) == NULL)
         return "expected {\"member\": NAME, \"force\": BOOLEAN}, with the name of a member";
-    return state_all_run(s, "0.4.0") ? NULL : "turns to reboot need pgquorum 0.4.0 or later on every member";
+    return NULL;
 }
 
 /* A host is back once both its agent and its PostgreSQL, if it has one, are new processes. Either alone may restart

@@ -40,8 +40,8 @@ const char *restore_refusal(const struct state *s, json_t *arguments)
         return "expected {\"worker\": NAME, \"place\": \"standby\" or \"beside\" or \"overwrite\"}, at most one of "
                "\"time_us\", \"lsn\" and \"name\", and perhaps \"backup\": LABEL";
     }
-    if (for_database && (!same_text(a.place, PLACE_BESIDE) || !state_all_run(s, "0.6.0")))
-        return "a copy of one database needs the place \"beside\", and pgquorum 0.6.0 or later on every member";
+    if (for_database && !same_text(a.place, PLACE_BESIDE))
+        return "a copy of one database needs the place \"beside\"";
     return m == NULL || m->role == MEMBER_WITNESS ? "the worker must be a member that has a PostgreSQL" : NULL;
 }
 

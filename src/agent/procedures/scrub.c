@@ -35,9 +35,8 @@ enum { MEMBER_MS = 60000, /* for a member that reboots, and for a successor */
 
 const char *scrub_refusal(const struct state *s, json_t *arguments)
 {
-    if (!json_struct_fit(scrub_arguments_keys(), 0, arguments))
-        return "expected {\"fast\": BOOLEAN}";
-    return state_all_run(s, "0.4.0") ? NULL : "a scrub needs pgquorum 0.4.0 or later on every member";
+    (void)s;
+    return json_struct_fit(scrub_arguments_keys(), 0, arguments) ? NULL : "expected {\"fast\": BOOLEAN}";
 }
 
 /* ---- what is known ---- */
@@ -74,7 +73,7 @@ static const json_t *outcome(const struct procedure_call *c, const struct proced
 }
 
 /* A member that loses its Raft directory, or whose host is replaced, shows no damage because it knows of none. Its
- * result then no longer counts. A Raft leader before 0.5.0 records no time. */
+ * result then no longer counts. A record that a release before 0.5.0 has stored has no time. */
 static bool remembers_its_scrub(const struct procedure_call *c, const struct procedure_member *m)
 {
     uint64_t ended_us = scrub_result_of(outcome(c, m)).ended_us;
@@ -260,8 +259,7 @@ bool scrub_due(const struct procedure_view *v, struct state_procedure *ret)
     uint64_t every_s = v->dynconf->scrub_every_ms / 1000, rest_s = every_s != 0 && every_s < REST_S ? every_s : REST_S;
     const struct procedure_member *m = most_due(v, last != NULL && last->state == PROCEDURE_FAILED ? last->member : "");
 
-    if (m == NULL || v->pause || v->request_due ||
-        !clocks_trusted(v) || !state_all_run(v->state, "0.4.0") ||
+    if (m == NULL || v->pause || v->request_due || !clocks_trusted(v) ||
         procedure_conflict(v->state, PROCEDURE_SCRUB, NO_REQUEST, true) != NULL)
         return false;
     if (last != NULL && (last->state != PROCEDURE_SUCCEEDED || same_text(last->author, "schedule")) &&

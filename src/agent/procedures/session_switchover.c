@@ -18,7 +18,6 @@ static bool allowed(const struct procedure_view *v)
     return v->dynconf->session_switchover && !v->pause;
 }
 
-/* Every member must run 0.4.0 or later, because a Raft leader of an earlier release could not end the procedure. */
 bool session_switchover_due(const struct procedure_view *v, struct state_procedure *ret)
 {
     const struct procedure_member *primary = procedure_primary(v);
@@ -26,8 +25,7 @@ bool session_switchover_due(const struct procedure_view *v, struct state_procedu
 
     if (!allowed(v) || primary == NULL || primary->status->session != SESSION_LOST || v->session_successor == NULL)
         return false;
-    if (v->request_due || !state_all_run(v->state, "0.4.0") ||
-        procedure_conflict(v->state, PROCEDURE_SESSION_SWITCHOVER, NO_REQUEST, true) != NULL)
+    if (v->request_due || procedure_conflict(v->state, PROCEDURE_SESSION_SWITCHOVER, NO_REQUEST, true) != NULL)
         return false;
     if (last != NULL && v->wall_us < procedure_changed_us(last, v->wall_us) + REST_S * UINT64_C(1000000))
         return false;

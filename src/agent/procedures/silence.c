@@ -20,28 +20,21 @@ enum { LONG_ALONE_MS = 45000,
        MARGIN_MS = 5000 };     /* for a member to notice that it has lost the majority, and for its job to end */
 static_assert(LONG_ALONE_MS + MARGIN_MS <= SILENCE_MS && SHORT_ALONE_MS + MARGIN_MS <= FAILING_MS, "S41");
 
-/* A Raft leader before 0.8.0 would begin the next backup after FAILING_MS. */
-bool silence_is_tolerated(const struct state *s)
-{
-    return s != NULL && state_all_run(s, "0.8.0");
-}
-
-static bool outlives_silence(const struct state *s, const struct state_procedure *p)
+static bool outlives_silence(const struct state_procedure *p)
 {
     enum step_id at = p != NULL ? procedure_at(p) : UNKNOWN_STEP;
 
-    return (at == BACKUP_TAKE || at == PROOF_PROVE || at == SCRUB_READ || at == RESTORE_COPY) &&
-           silence_is_tolerated(s);
+    return at == BACKUP_TAKE || at == PROOF_PROVE || at == SCRUB_READ || at == RESTORE_COPY;
 }
 
 uint64_t procedure_alone_ms(const struct state *s)
 {
-    return outlives_silence(s, state_running_procedure(&s->procedures)) ? LONG_ALONE_MS : SHORT_ALONE_MS;
+    return outlives_silence(state_running_procedure(&s->procedures)) ? LONG_ALONE_MS : SHORT_ALONE_MS;
 }
 
 void procedure_overlook_silence(struct procedure_view *v, const struct state_procedure *p)
 {
-    if (!outlives_silence(v->state, p))
+    if (!outlives_silence(p))
         return;
     for (unsigned i = 0; i < v->members_nr + v->witnesses_nr; i++) {
         struct procedure_member *m = &v->members[i];

@@ -32,8 +32,6 @@ const char *site_switchover_refusal(const struct state *s, json_t *arguments)
 
     if (!json_struct_fit(site_arguments_keys(), 1, arguments))
         return "expected {\"site\": NAME}, and optionally \"candidate\": NAME";
-    if (!state_all_run(s, "0.4.0"))
-        return "a switchover to a site needs pgquorum 0.4.0 or later on every member";
     for (const struct state_member *m = s->members; m < s->members + s->members_nr; m++)
         known = known || (m->role != MEMBER_WITNESS && m->site[0] != '\0' && same_text(m->site, given.site));
     if (!known)

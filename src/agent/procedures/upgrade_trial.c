@@ -83,8 +83,7 @@ static bool other_version_runs(struct procedure_call *c)
     for (unsigned i = 0; i < c->view->members_nr; i++) {
         const struct procedure_member *m = &c->view->members[i];
 
-        /* A member before 0.4.0 lacks the job. */
-        if (m->status != NULL && (state_all_run(c->view->state, "0.4.0") || same_text(m->name, c->view->self)))
+        if (m->status != NULL)
             results[i] = procedure_job(c, m, "upgrade_return", upgrade_job_json(arguments)).result;
         binding = binding || (m->set_aside && results[i] != NULL && upgrade_result_of(results[i]).lacks_programs);
     }
@@ -117,7 +116,7 @@ static void redo(struct procedure_call *c)
     const struct state_procedure *rotation = procedure_newest(c->view->procedures, PROCEDURE_ROTATE, true);
     const struct state_transition *t = transition(c);
 
-    /* Release 0.3.0 allows a rotation of secrets after a rollback. */
+    /* A state that release 0.3.0 has stored can have a rotation of secrets after a rollback. */
     if (rotation != NULL && rotation->id > t->switched)
         procedure_say(c, "%-7s that data has missed a rotation; see docs/runbooks/rotation-by-hand.md", "risk");
     procedure_say(c, "Returning to PostgreSQL %u on member %s", t->upgrade.other_major, t->keeper);

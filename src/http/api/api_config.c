@@ -82,7 +82,7 @@ static bool ttl_refused(const struct http *h, const json_t *before, const struct
     else if (requiring != NULL)
         errmsg_set(errmsg, "ttl: a fractional value is not allowed while %s has watchdog.mode required", requiring);
     else if (new_fraction && !dcs_supports(agent_dcs(h->agent), COMMAND_CONFIG_FRACTIONAL, why_not))
-        errmsg_set(errmsg, "ttl: a fractional value needs pgquorum 0.3.0 on every member: %s", why_not);
+        errmsg_set(errmsg, "ttl: a fractional value cannot be stored yet: %s", why_not);
     else if (next->ttl_ms != now->ttl_ms && config_watchdog_forbids_ttl(&h->config->watchdog, next->ttl_ms))
         errmsg_set(errmsg, "ttl must be 2 or more: with watchdog.mode required, no member could be the primary");
     else

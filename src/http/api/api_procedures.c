@@ -41,7 +41,7 @@ static json_t *procedure_json(struct http *h, const struct state_procedure *p)
     json_add_text(row, "waiting", p->state == PROCEDURE_RUNNING ? agent_procedure_wait(h->agent) : NULL);
     json_add_text(row, "waiting", suspended ? "the cluster: a backup goes first" : NULL);
     json_add_true(row, "suspended", suspended);
-    json_add_true(row, "gives_way", suspended || procedure_may_suspend(agent_state(h->agent), p));
+    json_add_true(row, "gives_way", suspended || procedure_may_suspend(p));
     json_object_set(row, "result", json_object_get(data, "result"));
     json_add(row, "log", procedure_log(p, status));
     return row;
@@ -124,7 +124,7 @@ static void start(struct http_request *r, const char *kind, json_t *arguments)
     else if (p->arguments == NULL)
         reply_error(r, 500, err_text(ERR_NOMEM));
     else if (!dcs_supports(agent_dcs(r->http->agent), c.type, why_not))
-        reply_text(r, 501, why_not); /* as a member of an older release answers */
+        reply_text(r, 501, why_not);
     else
         op = pending_new(r, sizeof(*op), NULL);
     if (op != NULL)

@@ -117,7 +117,6 @@ void relay_send(struct http_request *r, const struct state_member *member, const
 {
     struct http *h = r->http;
     struct relay_op *relay = pending_new(r, sizeof(*relay), relay_step);
-    bool too_old = r->via == HTTP_VIA_NETWORK && strverscmp(member->version, "0.3.0") < 0; /* it would stay silent */
     int rv;
 
     if (relay == NULL)
@@ -127,12 +126,9 @@ void relay_send(struct http_request *r, const struct state_member *member, const
     relay->heard_ms = http_now(h);
     h->clock->random(h->clock->ctx, &relay->id, sizeof(relay->id));
     memcpy(relay->member, member->name, sizeof(relay->member));
-    rv = too_old ? ERR_NEWER : transmit_request(r, relay, path);
+    rv = transmit_request(r, relay, path);
     if (rv == 0) {
         op_set_deadline(&relay->op, RELAY_PROBE_MS);
-    } else if (rv == ERR_NEWER) {
-        op_reply(&relay->op, API_SOCKET_UNDELIVERED,
-                 "%s runs an older pgquorum that takes no forwarded requests: upgrade it", member->name);
     } else if (h->relay == NULL) {
         op_reply(&relay->op, API_SOCKET_UNDELIVERED,
                  "forwarding needs an agent started with raft.password or raft.certfile");

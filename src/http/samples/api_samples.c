@@ -204,8 +204,6 @@ static void ask_member(struct http_request *r, const char *name)
 
     if (member == NULL)
         reply_text(r, 404, "the cluster has no member of that name");
-    else if (strverscmp(member->version, "0.7.0") < 0)
-        reply_textf(r, 404, "it runs pgquorum %s, which keeps no history", member->version);
     else
         relay_send(r, member, "/samples");
 }

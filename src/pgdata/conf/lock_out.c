@@ -22,7 +22,6 @@ struct login {
     const char *purpose, *database;
     const struct config_role *role;
     const char *host; /* as in member_rules_hosts(); "" unknown; NULL: the Unix socket */
-    bool kept;        /* every member knows `agent_rules` */
 };
 
 static enum match both(enum match a, enum match b)
@@ -103,7 +102,7 @@ static bool refuses(const struct config *config, const json_t *dynamic, const st
     char f[HBA_FIELDS][HBA_FIELD_LEN];
 
     list = list != NULL ? list : pgconf_setting(local, dynamic, "pg_hba");
-    if (json_array_size(list) == 0 || member_rules_kept(config, login->kept ? dynamic : NULL) ||
+    if (json_array_size(list) == 0 || member_rules_kept(config, dynamic) ||
         pgconf_setting(json_object_get(local, "parameters"), json_object_get(dynamic, "parameters"), "hba_file"))
         return false;
     for (size_t i = 0; i < json_array_size(list); i++) {
@@ -144,8 +143,7 @@ bool member_rules_lock_out(const struct config *config, const struct state *stat
 {
     const struct config_postgresql *p = &config->postgresql;
     const char *database = p->database != NULL ? p->database : "postgres";
-    bool kept = state_all_run(state, "0.4.0");
-    struct login own = {"the agent", database, &p->superuser, p->use_unix_socket ? NULL : "", kept};
+    struct login own = {"the agent", database, &p->superuser, p->use_unix_socket ? NULL : ""};
     bool rewinds = !config->witness && pgconf_setting_bool(p->settings, next, "use_pg_rewind", false);
     json_auto_t *hosts = member_rules_hosts(state);
     unsigned databases = 0;
@@ -156,8 +154,8 @@ bool member_rules_lock_out(const struct config *config, const struct state *stat
     }
     for (size_t i = 0; databases > 1 && i < json_array_size(hosts); i++) {
         const char *host = json_string_value(json_array_get(hosts, i));
-        struct login stream = {"replication", "replication", &p->replication, host, kept};
-        struct login rewind = {"pg_rewind", database, &p->rewind, host, kept};
+        struct login stream = {"replication", "replication", &p->replication, host};
+        struct login rewind = {"pg_rewind", database, &p->rewind, host};
 
         if (locks_out(config, before, next, &stream, errmsg) ||
             (rewinds && locks_out(config, before, next, &rewind, errmsg)))

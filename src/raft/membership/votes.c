@@ -61,7 +61,7 @@ static void keep_with_holder(const struct state *s, const struct absentees *abse
         if (is_present || other == NULL)
             other = m;
     }
-    v->pair = others > 0 && present <= 1 && membership_wants_vote(holder) && state_all_run(s, "0.4.0");
+    v->pair = others > 0 && present <= 1 && membership_wants_vote(holder);
     if (v->pair && other != NULL)
         v->withheld[v->withheld_nr++] = other->node_id;
 }
@@ -69,7 +69,7 @@ static void keep_with_holder(const struct state *s, const struct absentees *abse
 struct votes votes_place(const struct state *s, const struct dynconf *d, const struct absentees *absent)
 {
     struct votes v = {.follow = d->vote_follows_primary};
-    bool by_site = sites_mode(s, d) == SITES_STANDBY;
+    bool by_site = sites_mode(d) == SITES_STANDBY;
 
     if (by_site)
         keep_at_home(s, &v);

@@ -16,16 +16,14 @@ const char *sites_home(const struct state *s)
     return site_of(s, s->lock.holder);
 }
 
-/* A member that was just admitted has no version yet. It is ignored, so that a join does not suspend site_mode. */
-bool sites_usable(const struct state *s, const struct dynconf *d)
+bool sites_usable(const struct dynconf *d)
 {
-    return d->standby_cluster == NULL &&
-           !ANY_OF(s->members, s->members_nr, m, m->version[0] != '\0' && strverscmp(m->version, "0.4.0") < 0);
+    return d->standby_cluster == NULL;
 }
 
-enum site_mode sites_mode(const struct state *s, const struct dynconf *d)
+enum site_mode sites_mode(const struct dynconf *d)
 {
-    return sites_usable(s, d) ? d->site_mode : SITES_LABELS;
+    return sites_usable(d) ? d->site_mode : SITES_LABELS;
 }
 
 bool sites_differ(const char *a, const char *b)

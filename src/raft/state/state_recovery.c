@@ -32,12 +32,9 @@ unsigned recovery_count(uint64_t generation)
     return (unsigned)(generation >> 32) / RECOVERIES_SKIPPED + (unsigned)(generation >> 32) % RECOVERIES_SKIPPED;
 }
 
-/* A member of an older release would not repeat the mark of a promotion that was lost, and that dead end would win.
- * A cluster ID ends with its own checksum, so only its random half is used. */
+/* A cluster ID ends with its own checksum, so only its random half is used. */
 struct recovery_mark state_recovery_mark(const struct state *s)
 {
-    if (!state_all_run(s, "0.5.0"))
-        return (struct recovery_mark){0};
     return (struct recovery_mark){.count = recovery_count(s->cluster.generation),
                                   .cluster = crc32c(0, s->cluster.cluster_id, CLUSTER_ID_LEN / 2),
                                   .generation = s->cluster.generation};

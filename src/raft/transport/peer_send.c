@@ -147,8 +147,6 @@ int peers_send(struct peers *p, uint64_t to, enum frame_kind kind, enum frame_cl
     assert(cls < CLASS_NR);
     if (peer == NULL || peer->current == NULL)
         return ERR_CONN;
-    if (kind == FRAME_RELAY && !peer->current->hello.relays)
-        return ERR_NEWER; /* the queues are cleared for each new connection, so none is left for an older peer */
     if (len > FRAME_LEN_MAX)
         return ERR_TOOBIG;
     peers_enter(p);

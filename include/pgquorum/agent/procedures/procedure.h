@@ -123,7 +123,7 @@ bool procedure_yield(const struct state *s, const char *kind, struct state_proce
 /* Whether it is a scrub or a proof, at a step that can take hours. */
 bool procedure_is_long(const struct state_procedure *p);
 /* Whether `p`, which may be NULL, would now be suspended for a backup. */
-bool procedure_may_suspend(const struct state *s, const struct state_procedure *p);
+bool procedure_may_suspend(const struct state_procedure *p);
 const struct state_procedure *procedure_suspended(const struct state_procedures *all); /* NULL none */
 /* The ID of the suspended procedure if its job goes on beside the backup; else 0. */
 uint64_t procedure_beside(const struct procedure_view *v);

@@ -74,20 +74,12 @@ static bool member_at_rest(const struct forecast *f, const struct forecast_membe
     return true;
 }
 
-/* Whether all members are ready and connected to each other. Either end can report a missing connection, so one member,
- * but not two, may run a release that does not report them. */
+/* Whether all members are ready and connected to each other. */
 static bool members_at_rest(const struct forecast *f, char ret[EXPLAIN_LEN])
 {
-    const char *silent = NULL;
-
     for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
         if (!member_at_rest(f, m, ret))
             return false;
-        if (m->shown.status->reports_links || m->shown.self)
-            continue;
-        if (silent != NULL)
-            return refuse(ret, "%s and %s are too old to report whether they are connected", silent, m->shown.name);
-        silent = m->shown.name;
     }
     return true;
 }

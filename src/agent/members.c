@@ -347,7 +347,7 @@ void agent_publish_rotation(struct agent *a, const json_t *rotation)
     publish_object(a, &a->status.rotation, rotation);
 }
 
-/* The API and the members before 0.4.0 know a refused login by two fields of its own. */
+/* The API knows a refused login by two fields of its own. */
 void agent_publish_trials(struct agent *a, const json_t *outcomes, enum session_state session)
 {
     const json_t *login = json_object_get(outcomes, "replication");

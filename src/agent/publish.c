@@ -24,6 +24,7 @@
 #include "pgquorum/config/config.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/sites.h"
+#include "pgquorum/raft/previous_release.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/raft/status.h"
 
@@ -154,7 +155,6 @@ static void status_links(struct agent *a, struct member_status *s)
     unsigned n = dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX);
 
     s->clock = clock_judge(&a->jobs.clock, a->view.now_ms, a->view.wall_us, peers, n);
-    s->reports_links = true;
     s->unlinked[0] = 0;
     for (unsigned i = 0; i < n; i++) {
         const struct state_member *record = state_find_member_id(dcs_state(a->cfg.dcs), peers[i].info->id);
@@ -287,8 +287,8 @@ static bool agent_make_status(struct agent *a)
     status_pending_restart(pg, &a->shown.report, s);
     memcpy(s->local_commits, pg->local_commits, sizeof(s->local_commits));
     s->commits_checked = s->role == ROLE_PRIMARY && pg->commits_checked;
-    s->cancel_held = pg->cancel_held;
     s->holds_all = pg->holds_all;
+    previous_release_fill_status(s);
     s->still_open = pg->order == PG_ORDER_STOP && pg_is_open(pg) && !pg->shut_out;
     text_replace(&s->applications, pg->applications != NULL ? strdup(pg->applications) : NULL);
     free(s->subscriptions);
@@ -302,7 +302,6 @@ static bool agent_make_status(struct agent *a)
                 (v->fork_gate.phase != FORK_GATE_OPEN && s->state == PG_RUNNING && v->lock.phase == LOCK_HELD);
     s->sync_priority = a->config->tags.sync_priority;
     s->watchdog_failed = v->local.watchdog_failed;
-    s->many_slots = json_object_size(a->dynconf.slots) + MEMBERS_MAX > SLOTS_MAX;
     s->watchdog_required = !v->config.witness && config_watchdog_required(&a->config->watchdog);
     s->own_sync_names = s->role == ROLE_PRIMARY && a->dynconf.sync_mode == SYNC_OFF && pg->sync_names_set &&
                         a->view.cluster.destination[0] == 0;

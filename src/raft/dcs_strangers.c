@@ -26,12 +26,10 @@ const char dcs_yielded_text[] =
     "database: 'pgquorum recover'";
 
 /* Whether the peer has proven that it has our scope. The TLS key of a password depends on the scope. A certificate does
- * not; the hello states it since 0.3.0. */
+ * not, so the hello states it. */
 static bool proves_scope(const struct dcs *d, const struct peer_greeting *g)
 {
-    if (!g->certified)
-        return d->has_password;
-    return g->scope == SCOPE_SAME || cluster_id_has_list(g->cluster_id, d->formation.list_digest);
+    return g->certified ? g->scope == SCOPE_SAME : d->has_password;
 }
 
 void dcs_greeted(void *ctx, const struct peer_greeting *g)

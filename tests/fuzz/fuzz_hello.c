@@ -28,7 +28,6 @@ static void check_hello(const uint8_t *bytes)
     assert(hello_decode(again, &back) == 0);
     assert(back.fresh == h.fresh);
     assert(back.joined == h.joined);
-    assert(back.relays == h.relays);
     assert(back.format_max == h.format_max);
     assert(back.id == h.id);
     assert(back.incarnation == h.incarnation);

@@ -101,8 +101,7 @@ static void connect_fresh(const struct formation *f, struct peer_info peers[2])
 
     for (unsigned i = 0; i < f->n; i++) {
         if (f->nodes[i].id != f->self_id)
-            peers[n++] = (struct peer_info){
-                .id = f->nodes[i].id, .incarnation = 16u << i, .connected = true, .fresh = true, .unique_ids = true};
+            peers[n++] = (struct peer_info){.id = f->nodes[i].id, .incarnation = 16u << i, .connected = true, .fresh = true};
     }
 }
 
@@ -120,11 +119,6 @@ static void test_each_bootstrap_has_its_own_id(void **state)
     assert_true(formation_ready(&f, &automatic, peers, 2, &again, waiting));
     assert_memory_not_equal(id.cluster_id, again.cluster_id, CLUSTER_ID_LEN);
     assert_true(cluster_id_is_unique(id.cluster_id) && cluster_id_has_list(id.cluster_id, f.list_digest));
-
-    peers[0].unique_ids = false; /* 0.2.0 */
-    assert_true(formation_ready(&f, &automatic, peers, 2, &again, waiting));
-    assert_memory_equal(again.cluster_id, f.list_digest, CLUSTER_ID_LEN);
-    assert_false(cluster_id_is_unique(again.cluster_id));
 
     peers[0].connected = peers[1].fresh = false; /* a late founder has not seen every incarnation */
     peers[1].joined = true;

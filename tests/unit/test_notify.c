@@ -18,7 +18,6 @@ struct node {
     char name[NAME_LEN];
     bool down, alone, refused; /* refused: its deliveries fail */
     bool banned;               /* the receiver refuses them for good */
-    bool old;                  /* as before 0.7.0, it knows no subjects */
     struct alarms alarms;
     struct channel channel;
     json_t *changes, *report;
@@ -112,17 +111,6 @@ static void deliver(struct site *s, struct node *n)
     channel_done(&n->channel, s->t->f.view.now_ms, 1, outcome, outcome != DELIVERY_ACCEPTED ? "refused" : NULL);
 }
 
-static json_t *report_between(const struct site *s, const struct node *from, const struct node *to)
-{
-    json_t *report = json_deep_copy(from->report);
-
-    if (from->old || to->old) {
-        json_object_del(json_object_get(report, channel_names[s->kind]), "subjects");
-        json_object_del(json_object_get(report, channel_names[s->kind]), "subjects_version");
-    }
-    return report;
-}
-
 static void turn(struct site *s, struct node *n)
 {
     json_auto_t *reports = json_object();
@@ -130,21 +118,15 @@ static void turn(struct site *s, struct node *n)
     const struct notify_view v = {.name = n->name,
                                   .raft_leader = n == &s->nodes[s->raft_leader],
                                   .alarms = &n->alarms,
-                                  .judgement = n->alone || n->old ? &own : &s->t->j,
+                                  .judgement = n->alone ? &own : &s->t->j,
                                   .changes = n->changes,
                                   .reports = reports};
 
     if (n->alone)
         FINDING_ADD(&own, no_majority, n->name, "no majority");
-    for (unsigned i = 0; n->old && i < s->t->j.nr; i++) {
-        json_auto_t *finding = finding_json(&s->t->j.list[i]);
-
-        json_object_del(finding, "subject");
-        finding_import(&own, finding, 0);
-    }
     for (const struct node *other = s->nodes; other < s->nodes + NODES; other++) {
         if (other != n && !other->down && !other->alone && !n->alone)
-            json_add(reports, other->name, report_between(s, other, n));
+            json_add(reports, other->name, json_deep_copy(other->report));
     }
     s->t->f.view.raft.quorum = !n->alone;
     alarms_advance(&n->alarms, &s->t->in, v.judgement);
@@ -351,46 +333,6 @@ static void each_subject_has_its_own_alarm(void **state)
     RECEIVES(s, 600, "n2: began database_closed; ");
     repair(s);
     RECEIVES(s, 600, "n2: ended database_closed; ");
-}
-
-static void an_older_sender_neither_loses_nor_repeats_a_subject(void **state)
-{
-    struct site *s = *state;
-
-    s->nodes[1].old = true;
-    close_database(s, "staging")->level = FINDING_RISK;
-    RECEIVES(s, 900, "n1: began database_closed; ");
-    s->t->j.list[0].level = FINDING_WRONG;
-    RECEIVES(s, 600, "n1: began database_closed; ");
-    close_database(s, "shop");
-    RECEIVES(s, 600, "n0: began database_closed; ");
-    assert_non_null(strstr(s->text, "database shop"));
-    s->raft_leader = 2;
-    RECEIVES(s, 600, "");
-    s->raft_leader = 1;
-    repair(s);
-    RECEIVES(s, 600, "n1: ended database_closed; ");
-    close_database(s, "shop");
-    close_database(s, "staging");
-    RECEIVES(s, 600, "n1: began database_closed; n0: began database_closed; ");
-    assert_non_null(strstr(s->text, "database staging"));
-}
-
-static void an_upgrade_repeats_no_alarm(void **state)
-{
-    struct site *s = *state;
-
-    for (unsigned i = 0; i < NODES; i++)
-        s->nodes[i].old = true;
-    close_database(s, "staging");
-    RECEIVES(s, 600, "n1: began database_closed; ");
-    for (unsigned i = 0; i < NODES; i++) {
-        s->nodes[i].old = false;
-        restart(s, &s->nodes[i]);
-        RECEIVES(s, 600, "");
-    }
-    s->t->j.list[0].subject[0] = '\0'; /* the member that reports it is downgraded */
-    RECEIVES(s, 600, "");
 }
 
 static void the_record_of_subjects_fits_into_a_status(void **state)
@@ -790,8 +732,6 @@ int main(int argc, char **argv)
         TEST(an_alarm_ends_below_its_level),
         TEST(an_alarm_has_the_text_of_its_worst_finding),
         TEST(each_subject_has_its_own_alarm),
-        TEST(an_older_sender_neither_loses_nor_repeats_a_subject),
-        TEST(an_upgrade_repeats_no_alarm),
         TEST(the_record_of_subjects_fits_into_a_status),
         TEST(a_forecast_is_sent_before_its_time),
         TEST(losing_a_member_does_not_end_its_alarms),

@@ -32,7 +32,6 @@ static void healthy(void)
         member_status_init(&s[i]);
         s[i].state = PG_RUNNING;
         s[i].role = i == 0 ? ROLE_PRIMARY : ROLE_REPLICA;
-        s[i].reports_links = true;
         strcpy(s[i].upstream, "n0");
         snprintf(m->shown.name, NAME_LEN, "n%u", i);
         m->shown.status = &s[i];
@@ -105,8 +104,6 @@ static void test_may_stop(void **state)
     STOP(f.voters = f.voters_reachable = 2, "1 of 2 voters would be left");
     STOP(p[3].fresh = false, "n3 is unreachable");
     STOP(strcpy(s[1].unlinked, "n2"), "n1 has no connection to n2");
-    STOP(s[1].reports_links = false, NULL);
-    STOP(s[1].reports_links = s[2].reports_links = false, "n1 and n2 are too old");
     STOP(p[3].obstacles = OBSTACLE_BIT(OBSTACLE_RAFT_BEHIND), "catching up");
     STOP(p[2].obstacles = OBSTACLE_BIT(OBSTACLE_STOPPING), "shutting down");
     STOP(s[2].state = PG_CREATING_REPLICA, "creating replica");

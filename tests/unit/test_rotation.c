@@ -336,21 +336,6 @@ static void test_an_unfinished_stage_outlasts_its_record(void **unused)
         state_procedure_close(&all.list[--all.nr]);
 }
 
-/* A member of 0.3.0 accepts the command. */
-static void test_no_rotation_begins_during_a_rollback(void **unused)
-{
-    static const struct state s = {.transition.phase = TRANSITION_UNDONE};
-    char arguments[] = "{\"database\": \"" ID("1") "\"}";
-    struct procedure_view view = {.version = 1, .procedures = &s.procedures, .state = &s};
-    struct state_procedure p = {.kind = PROCEDURE_ROTATE, .arguments = arguments};
-    struct procedure_step step;
-
-    (void)unused;
-    procedure_next(&view, &p, &(struct procedure_clock){0}, &step);
-    assert_int_equal(step.record.state, PROCEDURE_FAILED);
-    procedure_step_close(&step);
-}
-
 static void test_nothing_is_dropped_before_the_standbys_stream(void **unused)
 {
     char report[] = "{\"version\": 1}", data[] = "{\"want\": {}, \"streamed\": {\"n0\": true}}";
@@ -394,7 +379,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_roles_alternate),
         cmocka_unit_test(test_a_removal_is_covered_by_later_secrets_only),
         cmocka_unit_test(test_an_unfinished_stage_outlasts_its_record),
-        cmocka_unit_test(test_no_rotation_begins_during_a_rollback),
         cmocka_unit_test(test_nothing_is_dropped_before_the_standbys_stream),
         cmocka_unit_test(test_refusals),
     };

@@ -89,19 +89,13 @@ static void test_missing_result(void **state)
     expect_stop(t, NULL);
 }
 
-static void test_member_of_an_older_release(void **state)
+static void test_member_without_trials(void **state)
 {
     struct judge_scene *t = *state;
 
     publish(t, NULL);
     assert_int_equal(judged(t)->nr, 0);
     expect_stop(t, NULL);
-    strcpy(t->s[1].login_member, "n2");
-    strcpy(t->s[1].login_error, "the cause");
-    expect(t, "login_refused", "n1", FINDING_WRONG, "a login at n2 fails: the cause");
-    expect_stop(t, "the cause");
-    t->s[2].state = PG_STOPPED;
-    expect_none(t, "login_refused");
 }
 
 static void test_walk_says_how_far_it_is(void **state)
@@ -146,7 +140,7 @@ int main(void)
         JUDGE_TEST(test_ok_says_what_was_tried),
         JUDGE_TEST(test_failure),
         JUDGE_TEST(test_missing_result),
-        JUDGE_TEST(test_member_of_an_older_release),
+        JUDGE_TEST(test_member_without_trials),
         JUDGE_TEST(test_walk_says_how_far_it_is),
         cmocka_unit_test(test_history),
     };

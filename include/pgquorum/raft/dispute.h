@@ -12,7 +12,7 @@
 
 /* The end of what a node knows to be committed. */
 struct commit_point {
-    uint64_t index;                    /* 0: nothing, as in the hello of a release before 0.5.0 */
+    uint64_t index;                    /* 0: nothing */
     uint64_t digest;                   /* chained over all commands up to there */
     uint64_t proposer, proposed_index; /* state_last_proposal() */
     uint64_t configuration_index;

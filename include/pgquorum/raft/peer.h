@@ -43,8 +43,8 @@ enum frame_kind { /* on the wire: never renumber */
     FRAME_OUTCOME = 9,
     FRAME_JOIN = 10,     /* a node without an id asks a member to take it in */
     FRAME_ADMITTED = 11, /* its id, or why not */
-    FRAME_RELAY = 12,    /* an API request or its answer; only to a peer whose hello says that it knows this kind */
-    FRAME_COMMITTED = 13, /* a newer claim than the hello had; likewise */
+    FRAME_RELAY = 12,    /* an API request or its answer */
+    FRAME_COMMITTED = 13, /* a newer claim than the hello had */
     FRAME_KINDS
 };
 enum frame_class { CLASS_URGENT = 0, CLASS_NORMAL = 1, CLASS_BULK = 2, CLASS_NR };
@@ -84,11 +84,10 @@ struct peer_info { /* one known peer */
     char says_at[ADDR_LEN]; /* its own address by its last hello; "" once that was recorded (peers_recorded) */
     char ip[PEER_IP_LEN];  /* if it goes by a name: where it was at its last connection; "" unknown */
     uint64_t incarnation;  /* of the last accepted hello, 0 none */
-    uint32_t format_max;   /* newest command format that it knows, by that hello; 0 stands for 1 */
+    uint32_t format_max;   /* newest command format that it knows, by that hello */
     bool connected;        /* hello finished both ways */
     uint64_t connections;  /* so far; each new one drops the frames that were queued */
     bool fresh;            /* said so in its last hello */
-    bool unique_ids;       /* said in its last hello that it gives a new cluster a unique ID */
     bool joined;           /* said in its last hello that it belongs to the cluster below */
     uint8_t cluster_id[16];
     uint64_t generation;
@@ -111,7 +110,6 @@ enum peer_scope { SCOPE_UNSTATED, SCOPE_SAME, SCOPE_OTHER };
 
 struct peer_greeting { /* the hello of another node, whether it is accepted or not */
     const char *name, *address;
-    const uint8_t *cluster_id; /* 16 bytes; zeroes unless it is a member */
     enum peer_scope scope;
     bool calls;        /* it has dialled this node */
     bool certified;    /* it has shown a certificate for its name */

@@ -75,12 +75,6 @@ static json_t *report_of_receiver(const struct channel *c, json_t *report)
     return own;
 }
 
-enum duty {
-    DUTY_NONE,
-    DUTY_SUBJECTS, /* the sender knows no subjects, and this node is the first that does */
-    DUTY_ALL,      /* this node is the sender */
-};
-
 static void adopt_record(struct channel *c, const json_t *theirs)
 {
     if (member_count(theirs, "told_epoch") > c->told_epoch)
@@ -108,10 +102,10 @@ static void forget_ended_subjects(struct channel *c)
     json_replace(&c->subjects, kept);
 }
 
-/* Adopts the newest record. Returns what this node has to send. */
-static enum duty compare_with_others(struct channel *c, const struct notify_view *v)
+/* Adopts the newest record. Returns whether this node is the sender. */
+static bool compare_with_others(struct channel *c, const struct notify_view *v)
 {
-    enum duty duty = v->alarms->informed ? DUTY_ALL : DUTY_NONE;
+    bool sender = v->alarms->informed;
 
     EACH_PAIR(v->reports, name, report) {
         json_auto_t *theirs = report_of_receiver(c, json_object_get(report, channel_names[c->kind]));
@@ -119,12 +113,12 @@ static enum duty compare_with_others(struct channel *c, const struct notify_view
 
         if (!member_is(theirs, "id", c->id))
             continue;
-        if (duty != DUTY_NONE && ahead && member_flag(theirs, "informed") && !member_flag(theirs, "failing"))
-            duty = json_given(theirs, "subjects") != NULL ? DUTY_NONE : DUTY_SUBJECTS;
+        if (ahead && member_flag(theirs, "informed") && !member_flag(theirs, "failing"))
+            sender = false;
         adopt_record(c, theirs);
     }
     forget_ended_subjects(c);
-    return duty;
+    return sender;
 }
 
 /* ---- the record's subjects ---- */
@@ -162,7 +156,7 @@ static void record_subject(struct channel *c, const char *key, const char *subje
     c->subjects_version++;
 }
 
-/* An alarm that was sent without a subject had the text of the first finding with its code and member. */
+/* An alarm whose subject was not recorded had the text of the first finding with its code and member. */
 static void name_told_subjects(struct channel *c, const struct judgement *j)
 {
     char key[EVENT_KEY_LEN];
@@ -189,7 +183,7 @@ static bool is_own_isolation(const struct channel *c, const char *code, const ch
            (strcmp(code, "no_majority") == 0 || strcmp(code, "no_cluster") == 0 || strcmp(code, "member_refused") == 0);
 }
 
-static bool is_news(const struct channel *c, const struct alarm *a, enum duty duty)
+static bool is_news(const struct channel *c, const struct alarm *a)
 {
     char key[EVENT_KEY_LEN];
 
@@ -197,12 +191,12 @@ static bool is_news(const struct channel *c, const struct alarm *a, enum duty du
     if (is_own_isolation(c, a->code, a->member))
         return a->level > member_count(c->told_alone, key);
     if (a->level > member_count(c->told, key))
-        return duty == DUTY_ALL;
+        return true;
     return a->subject[0] != 0 && a->level > member_count(json_object_get(c->subjects, key), a->subject) &&
            !subjects_are_full(c);
 }
 
-static void add_beginnings(json_t *events, struct channel *c, const struct notify_view *v, enum duty duty, bool alone)
+static void add_beginnings(json_t *events, struct channel *c, const struct notify_view *v, bool alone)
 {
     const struct judgement *j = v->judgement;
     char key[EVENT_KEY_LEN];
@@ -211,7 +205,7 @@ static void add_beginnings(json_t *events, struct channel *c, const struct notif
         const struct alarm *a = alarms_find(v->alarms, f);
         json_t *event;
 
-        if (a == NULL || is_own_isolation(c, f->code, f->member) != alone || !is_news(c, a, duty))
+        if (a == NULL || is_own_isolation(c, f->code, f->member) != alone || !is_news(c, a))
             continue;
         if (f != judgement_find_about(j, f->code, f->member, f->subject)) /* the first is the worst */
             continue;
@@ -239,7 +233,7 @@ static json_t *end_json(const char *code, const char *member, const char *subjec
 }
 
 /* A receiver may know an alarm by its code and member alone. So it gets "ended" only when all subjects have. */
-static void add_ends(json_t *events, const struct channel *c, const struct notify_view *v, enum duty duty, json_t *told)
+static void add_ends(json_t *events, const struct channel *c, const struct notify_view *v, json_t *told)
 {
     if (v->alarms->informed_ms < ALARM_FORGOTTEN_MS) /* this node may not have seen every finding yet */
         return;
@@ -253,8 +247,7 @@ static void add_ends(json_t *events, const struct channel *c, const struct notif
         if (alarms_member_unknown(v->judgement, member))
             continue;
         if (alarms_are_over(v->alarms, code, member, "", told_level(told, key))) {
-            if (duty == DUTY_ALL)
-                add_event(events, "ended", end_json(code, member, ""));
+            add_event(events, "ended", end_json(code, member, ""));
             continue;
         }
         EACH_KEY(subjects, subject) {
@@ -283,7 +276,7 @@ static void add_failovers(json_t *events, const struct channel *c, const json_t 
 }
 
 /* All that this node should tell the receiver, the failovers first. */
-static void find_news(json_t *events, struct channel *c, const struct notify_view *v, enum duty duty)
+static void find_news(json_t *events, struct channel *c, const struct notify_view *v, bool sender)
 {
     uint64_t now_ms = v->alarms->now_ms;
 
@@ -294,17 +287,17 @@ static void find_news(json_t *events, struct channel *c, const struct notify_vie
             c->untold_ms = 0;
         else if (c->untold_ms == 0)
             c->untold_ms = now_ms;
-        if (duty != DUTY_ALL && now_ms < c->untold_ms + UNTOLD_MS)
+        if (!sender && now_ms < c->untold_ms + UNTOLD_MS)
             json_array_clear(events);
     }
     if (!v->removed) {
-        add_beginnings(events, c, v, DUTY_ALL, true);
-        add_ends(events, c, v, DUTY_ALL, c->told_alone);
+        add_beginnings(events, c, v, true);
+        add_ends(events, c, v, c->told_alone);
     }
-    if (duty != DUTY_NONE) {
+    if (sender) {
         name_told_subjects(c, v->judgement);
-        add_beginnings(events, c, v, duty, false);
-        add_ends(events, c, v, duty, c->told);
+        add_beginnings(events, c, v, false);
+        add_ends(events, c, v, c->told);
     }
 }
 
@@ -432,12 +425,12 @@ static void advance_heartbeat(struct channel *c, const struct notify_view *v, bo
 }
 
 /* A failed test is repeated while there is nothing else to send. */
-static void advance_messages(struct channel *c, const struct notify_view *v, enum duty duty)
+static void advance_messages(struct channel *c, const struct notify_view *v, bool sender)
 {
     uint64_t now_ms = v->alarms->now_ms;
     json_auto_t *events = json_array(), *chosen = NULL;
 
-    find_news(events, c, v, duty);
+    find_news(events, c, v, sender);
     forget_other_attempts(c, events);
     chosen = choose_events(c, v->alarms, events);
     if (json_array_size(events) == 0 && c->test_outcome != DELIVERY_FAILED)
@@ -452,25 +445,24 @@ static void advance_messages(struct channel *c, const struct notify_view *v, enu
 
 bool channel_advance(struct channel *c, const struct notify_view *v)
 {
-    enum duty duty;
+    bool sender;
 
     if (c->id[0] == 0 || c->sending != NULL)
         return false;
     snprintf(c->node, sizeof(c->node), "%s", v->name);
-    duty = compare_with_others(c, v);
+    sender = compare_with_others(c, v);
     c->sending_test = 0;
     if (c->test != c->tested)
         channel_begin_test(c);
     else if (c->kind == CHANNEL_HEARTBEAT)
-        advance_heartbeat(c, v, duty == DUTY_ALL);
+        advance_heartbeat(c, v, sender);
     else
-        advance_messages(c, v, duty);
+        advance_messages(c, v, sender);
     return c->sending != NULL;
 }
 
 /* ---- the outcome ---- */
 
-/* Each part of the record has its own version, since two nodes may be changing one each. */
 static void record_beginning(struct channel *c, const json_t *event, const char *key)
 {
     bool wrong = member_is(event, "level", finding_level_name(FINDING_WRONG));

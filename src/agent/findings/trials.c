@@ -1,5 +1,4 @@
-/* Turns the outcomes of the members' trials (trials.h) into findings, and into a part of the answer of `may-stop`. A
- * member before 0.4.0 publishes no trials. */
+/* Turns the outcomes of the members' trials (trials.h) into findings, and into a part of the answer of `may-stop`. */
 
 #include "pgquorum/agent/findings/trials.h"
 
@@ -67,25 +66,12 @@ static const char *describe(const struct trial_row *row, const char *target, cha
     return ret;
 }
 
-/* Whether a member that is too old to publish trials reports a refused login. The error is ignored if its target is
- * down now. */
-static bool older_member_refused(const struct forecast *f, const struct member_status *s)
-{
-    const struct forecast_member *m = FIRST_OF(f->members, f->members_nr, e, same_text(e->shown.name, s->login_member));
-
-    return s->trials == NULL && s->login_error[0] != 0 && m != NULL && trial_reaches(s, &m->shown);
-}
-
 bool trials_allow_stop(const struct forecast *f, const struct forecast_member *m, char *ret, size_t size)
 {
     const struct member_status *s = m->shown.status;
     json_auto_t *all = json_from_text(s->trials);
     char what[REASON_LEN];
 
-    if (older_member_refused(f, s)) {
-        snprintf(ret, size, "%s: a login at %s fails: %s", s->name, s->login_member, s->login_error);
-        return false;
-    }
     for (const struct trial_row *row = trial_rows; row < trial_rows + TRIALS; row++) {
         const json_t *outcome = json_object_get(all, row->name);
         enum verdict verdict = row->ends_may_stop ? verdict_of(f, s, row, outcome) : VERDICT_NONE;
@@ -204,10 +190,6 @@ void judge_trials(struct judgement *j, const struct judge_input *in, const struc
     json_auto_t *all = s->state == PG_RUNNING ? json_from_text(s->trials) : NULL;
     char text[REASON_LEN], passed[FINDING_TEXT_LEN] = "";
 
-    if (older_member_refused(in->forecast, s)) {
-        snprintf(text, sizeof(text), "a login at %s", s->login_member);
-        FINDING_ADD(j, login_refused, name, name, text, s->login_error);
-    }
     for (enum trial trial = 0; trial < TRIALS; trial++) {
         const struct trial_row *row = &trial_rows[trial];
         const json_t *outcome = json_object_get(all, row->name);

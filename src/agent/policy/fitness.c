@@ -29,8 +29,7 @@ unsigned member_unfitness(const struct member_status *s)
 
     if (s->lacks.library)
         faults |= UNFIT_LIBRARY;
-    /* Before 0.5.0 a member publishes only the text, which counts as the worse of its two causes. */
-    if (s->lacks.collation || (s->cannot_serve[0] != '\0' && !s->lacks.library))
+    if (s->lacks.collation)
         faults |= UNFIT_COLLATION;
     if ((s->obstacles & OBSTACLE_BIT(OBSTACLE_DISK_FULL)) != 0)
         faults |= UNFIT_DISK_FULL;

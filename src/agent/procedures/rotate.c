@@ -349,12 +349,10 @@ static bool stage_complete(struct procedure_call *c, unsigned stage)
 void rotate_next(struct procedure_call *c)
 {
     const char *backups = c->given.rotate.backups;
-    const char *conflict = NULL;
     unsigned stage = 0;
     bool any = backups[0] != '\0';
 
     if (c->at == FIRST_STEP) {
-        conflict = procedure_conflict(c->view->state, PROCEDURE_ROTATE, NO_REQUEST, false);
         c->rotate.rotated = procedure_own(c, history(c->view->procedures));
         c->rotate.want = procedure_own(c, json_object());
     }
@@ -374,9 +372,6 @@ void rotate_next(struct procedure_call *c)
     if (procedure_stopping(c)) {
         procedure_say(c, "Canceled%s", c->view->pause ? ": the cluster is paused" : "");
         procedure_end(c, PROCEDURE_CANCELED, "");
-    } else if (conflict != NULL) { /* a member of 0.3.0 has accepted the command */
-        procedure_say(c, "Failed: %s", conflict);
-        procedure_end(c, PROCEDURE_FAILED, "");
     } else if (any && !stage_complete(c, stage)) {
         return;
     } else if (any && c->at == FIRST_STEP) {

@@ -1060,15 +1060,6 @@ static bool slots_moved(const struct slots_plan *plan, const struct member_statu
     return false;
 }
 
-/* Release 0.3.0 rejects a status with more than SLOTS_MAX slots. */
-static unsigned slots_to_tell(const struct agent *a)
-{
-    struct dcs_peer peers[MEMBERS_MAX];
-    unsigned n = a->slots.plan.slots_nr, peers_nr = n > SLOTS_MAX ? dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX) : 0;
-
-    return ANY_OF(peers, peers_nr, peer, peer->status != NULL && !peer->status->many_slots) ? SLOTS_MAX : n;
-}
-
 bool agent_tell_slots(const struct agent *a, struct member_status *to)
 {
     const struct slots_plan *plan = &a->slots.plan;
@@ -1084,7 +1075,7 @@ bool agent_tell_slots(const struct agent *a, struct member_status *to)
     moved = to->role == ROLE_PRIMARY && slots_moved(plan, to);
     free(to->slots);
     to->slots = slots;
-    to->slots_nr = slots_to_tell(a);
+    to->slots_nr = plan->slots_nr;
     to->slots_version = a->slots.planned_version;
     to->slots_read_ms = plan->read_ms;
     to->slots_restart = a->slots.restart;

@@ -269,13 +269,13 @@ static bool access_is_unchanged(const struct backup_job *job)
 }
 
 /* Creates the stanza, and the mark: a file by which hosts recognize a shared directory as the repository. An existing
- * mark stays, since some cluster's archive_command may check it. Only a Raft leader of 0.3.0, which sends no "probes",
- * needs its own mark. */
+ * mark stays, since some cluster's archive_command may check it. */
 static json_t *create_stanza(struct backup_job *job)
 {
     const char *mark = member_text(job->arguments, "mark");
     json_t *probes = json_object_get(job->arguments, "probes"), *info, *backups;
     char path[PG_PATH_LEN], found[NAME_LEN], version[NAME_LEN];
+    bool in_directory = job->settings.type == REPOSITORY_DIRECTORY;
     enum bucket_answer bucket;
 
     job_progress("creating the stanza");
@@ -297,10 +297,10 @@ static json_t *create_stanza(struct backup_job *job)
         return json_object();
     if (!pgbackrest_run(&job->repository, (const char *[]){"stanza-create", NULL}, NULL))
         return explain_refused_stanza(job);
-    if (json_object_size(probes) > 0 && file_head(mark_path(&job->settings, NULL, path), found, sizeof(found)) &&
+    if (in_directory && file_head(mark_path(&job->settings, NULL, path), found, sizeof(found)) &&
         found[0] != '\0' && found[strspn(found, "0123456789")] == '\0')
         mark = found;
-    else if (job->settings.type == REPOSITORY_DIRECTORY && !leave_mark(job, NULL, mark))
+    else if (in_directory && !leave_mark(job, NULL, mark))
         return NULL;
     info = pgbackrest_info(&job->repository);
     if (info == NULL)

@@ -79,17 +79,14 @@ static bool formation_allowed(const struct formation *f, const struct founding *
     return false;
 }
 
-/* Every founder computes the same ID from the same incarnations. One that runs a release before 0.3.0 uses the digest. */
-static void formation_cluster_id(const struct formation *f, bool unique, struct identity *id)
+/* Every founder computes the same ID from the same incarnations. */
+static void formation_cluster_id(const struct formation *f, struct identity *id)
 {
     uint64_t random = 0;
 
     for (unsigned i = 0; i < id->founders_nr; i++)
         random ^= id->founders[i].incarnation;
-    if (unique)
-        cluster_id_make(f->list_digest, random, id->cluster_id);
-    else
-        memcpy(id->cluster_id, f->list_digest, sizeof(id->cluster_id));
+    cluster_id_make(f->list_digest, random, id->cluster_id);
 }
 
 bool formation_ready(const struct formation *f, const struct founding *founding, const struct peer_info *peers,
@@ -97,7 +94,7 @@ bool formation_ready(const struct formation *f, const struct founding *founding,
 {
     const struct peer_info *formed = NULL;
     unsigned missing = 0;
-    bool established = false, unique = true;
+    bool established = false;
     size_t at;
 
     id->founders_nr = 0;
@@ -111,7 +108,6 @@ bool formation_ready(const struct formation *f, const struct founding *founding,
         } else if (peer != NULL && peer->connected) {
             incarnation = peer->incarnation;
             established = established || !peer->fresh;
-            unique = unique && peer->unique_ids;
             formed = peer->joined ? peer : formed;
         } else {
             missing++;
@@ -132,7 +128,7 @@ bool formation_ready(const struct formation *f, const struct founding *founding,
     if (formed != NULL)
         memcpy(id->cluster_id, formed->cluster_id, sizeof(id->cluster_id));
     else
-        formation_cluster_id(f, unique, id);
+        formation_cluster_id(f, id);
     waiting[0] = 0;
     return true;
 }

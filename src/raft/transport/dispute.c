@@ -68,9 +68,7 @@ static bool gives_way(const struct handshake_side *node, const struct handshake_
 /* An emptied host knows nothing of this cluster, also if it has created one of its own and stopped serving. */
 static bool is_empty(const struct hello *h)
 {
-    bool always_alone = h->unique_ids && !h->established; /* a release before 0.3.0 has neither flag */
-
-    return h->fresh || (always_alone && !h->claim.primary);
+    return h->fresh || (!h->established && !h->claim.primary);
 }
 
 static enum standing standing_in_one_history(const struct handshake_side *self, const struct handshake_side *peer)

@@ -4,6 +4,7 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/raft/previous_release.h"
 
 #include <arpa/inet.h>
 #include <assert.h>
@@ -23,8 +24,7 @@
 static const char hello_magic[8] = {'p', 'g', 'q', 'u', 'o', 'r', 'u', 'm'};
 static const char verdict_magic[4] = {'p', 'g', 'q', 'v'};
 
-enum { FLAG_FRESH = 1, FLAG_JOINED = 2, FLAG_RELAYS = 4, FLAG_UNIQUE_IDS = 8, FLAG_ESTABLISHED = 16,
-       FLAG_NEW_NONVOTER = 32, FLAG_COMPARES = 64 };
+enum { FLAG_FRESH = 1, FLAG_JOINED = 2, FLAG_ESTABLISHED = 16, FLAG_NEW_NONVOTER = 32 };
 enum { CLAIM_VOTES = 1, CLAIM_MAJORITY = 2, CLAIM_PRIMARY = 4, CLAIM_AWAY = 8 };
 enum { VERDICT_DIVERGED_AT = sizeof verdict_magic + 1 };
 
@@ -80,9 +80,9 @@ void hello_encode(const struct hello *h, uint8_t ret[HELLO_SIZE])
     buf_init(&out, HELLO_SIZE);
     buf_append(&out, hello_magic, sizeof hello_magic);
     buf_u32(&out, h->version);
-    buf_u32(&out, (h->fresh ? FLAG_FRESH : 0u) | (h->joined ? FLAG_JOINED : 0u) | (h->relays ? FLAG_RELAYS : 0u) |
-                      (h->unique_ids ? FLAG_UNIQUE_IDS : 0u) | (h->established ? FLAG_ESTABLISHED : 0u) |
-                      (h->new_nonvoter ? FLAG_NEW_NONVOTER : 0u) | (h->compares ? FLAG_COMPARES : 0u));
+    buf_u32(&out, (h->fresh ? FLAG_FRESH : 0u) | (h->joined ? FLAG_JOINED : 0u) |
+                      (h->established ? FLAG_ESTABLISHED : 0u) | (h->new_nonvoter ? FLAG_NEW_NONVOTER : 0u) |
+                      PREVIOUS_RELEASE_HELLO_FLAGS);
     buf_append(&out, h->cluster_id, sizeof h->cluster_id);
     buf_u64(&out, h->generation);
     buf_u64(&out, h->id);
@@ -139,9 +139,6 @@ int hello_decode(const uint8_t bytes[HELLO_SIZE], struct hello *ret)
     flags = reader_u32(&r);
     h.fresh = (flags & FLAG_FRESH) != 0;
     h.joined = (flags & FLAG_JOINED) != 0;
-    h.relays = (flags & FLAG_RELAYS) != 0;
-    h.compares = (flags & FLAG_COMPARES) != 0;
-    h.unique_ids = (flags & FLAG_UNIQUE_IDS) != 0;
     h.established = (flags & FLAG_ESTABLISHED) != 0;
     h.new_nonvoter = (flags & FLAG_NEW_NONVOTER) != 0;
     at = reader_bytes(&r, sizeof h.cluster_id);

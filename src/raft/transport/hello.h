@@ -15,20 +15,17 @@ struct hello {
     uint32_t version;
     bool fresh;  /* empty Raft directory */
     bool joined; /* cluster_id and generation are valid */
-    bool relays; /* knows FRAME_RELAY; 0.1.0 ignores this flag, and closes the connection at such a frame */
-    bool compares; /* knows FRAME_COMMITTED; since 0.5.0 */
-    bool unique_ids;   /* gives a new cluster a unique ID (cluster_identity.h); this and the next two: since 0.3.0 */
     bool established;  /* as in peer_greeting */
     bool new_nonvoter; /* as in peer_greeting */
     uint8_t cluster_id[16];
     uint64_t generation, id, incarnation;
     uint8_t list_digest[16];
     char name[NAME_LEN], address[ADDR_LEN];
-    uint64_t life; /* random, of the process; 0: an older version does not say */
+    uint64_t life; /* random, of the process */
     uint64_t turn; /* of the Raft directory (storage_write_turn) */
-    uint32_t format_max; /* newest command format that it knows; 0: 0.1.0, which knows format 1 */
-    uint64_t scope_digest; /* 0: a release before 0.3.0 */
-    struct claim claim;    /* zeroes: a release before 0.5.0 */
+    uint32_t format_max; /* newest command format that it knows */
+    uint64_t scope_digest; /* 0 only from a release that is refused */
+    struct claim claim;
 };
 
 uint64_t hello_scope_digest(const char *scope); /* never 0 */

@@ -390,9 +390,6 @@ static void make_own_hello(struct peers *p)
     p->own = (struct hello){.version = HELLO_VERSION,
                             .fresh = p->fresh,
                             .joined = id->joined,
-                            .relays = true,
-                            .compares = true,
-                            .unique_ids = true,
                             .established = p->established,
                             .new_nonvoter = p->new_nonvoter,
                             .scope_digest = hello_scope_digest(id->scope),
@@ -558,7 +555,7 @@ void peers_describe(struct peers *p, bool established, bool new_nonvoter)
 
 void peers_require_format(struct peers *p, uint32_t format)
 {
-    if (format < 2 || format <= p->format)
+    if (format <= p->format)
         return;
     p->format = format;
     peers_enter(p);

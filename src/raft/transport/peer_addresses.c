@@ -9,8 +9,7 @@
 #include <string.h>
 
 /* A member's name may resolve late, or to its former address. So members that go by names pass on the IP addresses at
- * which they reach each other, after the first byte of a ping; releases before 0.3.0 read only that byte. An entry is a
- * u64 ID and a text.
+ * which they reach each other, after the first byte of a ping. An entry is a u64 ID and a text.
  *
  * The sender's own entry is its end of this connection. If the receiver sees the same address, nothing translates
  * between the two, and the address is the sender's: peer_info.ip. Only those are passed on. A passed address is merely

@@ -70,7 +70,7 @@ void peers_compare(struct peers *p)
     peers_set_refusal(p, claim.majority);
     peers_enter(p);
     for (struct link *l = p->links; l != NULL; l = l->next) {
-        if (l->state != LINK_UP || !l->hello.compares || l->shown.claim.committed.index == claim.committed.index)
+        if (l->state != LINK_UP || l->shown.claim.committed.index == claim.committed.index)
             continue;
         show(l, &claim);
         compare(l); /* this node may have become the one that is ahead */

@@ -226,8 +226,8 @@ static bool is_copy(const struct peers *p, const struct hello *h)
     if (peer == NULL || peer->current == NULL)
         return false;
     known = &peer->current->hello;
-    return known->incarnation == h->incarnation && known->life != 0 && h->life != 0 &&
-           known->life != h->life && peers_now_ms(p) - peer->current->heard_ms <= LIVE_MS;
+    return known->incarnation == h->incarnation && known->life != h->life &&
+           peers_now_ms(p) - peer->current->heard_ms <= LIVE_MS;
 }
 
 static bool is_of_our_cluster(const struct peers *p, const struct hello *h)
@@ -552,7 +552,6 @@ static void link_up(struct link *l)
     info->format_max = l->hello.format_max;
     info->fresh = l->hello.fresh;
     info->joined = l->hello.joined;
-    info->unique_ids = l->hello.unique_ids;
     info->generation = l->hello.generation;
     info->heard_ms = now;
     info->connected = true;
@@ -608,13 +607,11 @@ static void link_report_greeting(const struct link *l)
 {
     const struct peers *p = l->peers;
     const struct hello *h = &l->hello;
-    bool admitted = h->id != 0 && (h->id & PEER_FIRST_LIST) == 0; /* all that a release before 0.3.0 reveals */
     struct peer_greeting g = {.name = h->name,
                               .address = h->address,
-                              .cluster_id = h->cluster_id,
                               .calls = l->inbound,
                               .certified = strcmp(l->cert_name, h->name) == 0,
-                              .established = h->joined && (h->established || admitted),
+                              .established = h->joined && h->established,
                               .new_nonvoter = h->new_nonvoter && !h->joined};
 
     if (p->hooks.greeted == NULL || h->version != HELLO_VERSION || h->incarnation == p->own.incarnation)

@@ -6,8 +6,7 @@
  * present, so any node can take over without a queue. The sender is the first node, the Raft leader before the
  * others, that can judge the cluster and whose deliveries do not fail. A node that cannot judge it says only that.
  *
- * Members before 0.7.0 know an alarm only by its code and member, and so does the record's first part. The second part
- * has the subjects. If such a member is the sender, the first member that knows subjects sends the further ones.
+ * The record's first part knows an alarm by its code and member. The second part has the subjects.
  *
  * Each recipient of mail is a receiver with a record of its own, so that none holds back another. */
 #ifndef PGQUORUM_NOTIFY_H

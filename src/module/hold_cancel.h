@@ -8,7 +8,7 @@
 #define MODULE_PARAMETER "pgquorum.commit_module"
 #define MODULE_NOT_LOADED "not loaded"
 #define MODULE_LOADED "loaded by postmaster %d"
-/* The module sets this one to MODULE_LOADED too. That of 0.7.0, which holds only cancel requests, does not. */
+/* The module sets this one to MODULE_LOADED too. A module that does not, as that of 0.7.0, counts as none. */
 #define MODULE_HOLDS_ALL "pgquorum.commit_module_holds_all"
 /* The agent sets this one to "on" in postgresql.conf while it chooses the synchronous standbys. */
 #define MODULE_MANAGED_SET "pgquorum.manages_synchronous_set"

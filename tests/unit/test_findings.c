@@ -514,18 +514,14 @@ static void commit_module(void **state)
     t->scene.dynconf.hold_commit_cancel = false;
     expect(t, "cancel_not_held", "", FINDING_NOTE, "hold_commit_cancel is off");
     t->scene.dynconf.hold_commit_cancel = true;
-    t->s[0].cancel_held = t->s[0].holds_all = true;
+    t->s[0].holds_all = true;
     expect_none(t, "cancel_not_held");
     expect(t, "commit_module_missing", "n1", FINDING_RISK, "without the commit module");
-    t->s[1].cancel_held = true;
-    expect_none(t, "commit_module_missing");
-    t->s[1].pending_restart = true;
-    t->s[1].pending_restart_reason = strdup("{\"commit_module\": {}}");
-    expect(t, "commit_module_outdated", "n1", FINDING_RISK, "an older commit module");
-    expect_none(t, "pending_restart");
+    t->s[1].cancel_held = true; /* as 0.8.0 reports an outdated module */
+    expect(t, "commit_module_missing", "n1", FINDING_RISK, "without the commit module");
     t->s[1].holds_all = true;
-    expect_none(t, "commit_module_outdated");
-    t->s[1].cancel_held = t->s[1].holds_all = false;
+    expect_none(t, "commit_module_missing");
+    t->s[1].holds_all = false;
     t->scene.dynconf.sync_mode = SYNC_OFF; /* no commit waits anyway */
     expect_none(t, "commit_module_missing");
 }

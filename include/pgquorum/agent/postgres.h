@@ -291,10 +291,10 @@ struct pg_facts {
     bool wal_logical; /* wal_level allows logical slots */
     uint64_t postmaster_start_us;
     unsigned reloads; /* of its configuration, by us */
-    /* The server has proven that it has the commit module, so no cancel request ends a commit's wait for a standby.
-     * It keeps its value after that server's end, until the next start. */
-    bool cancel_held;
-    bool holds_all; /* likewise, that its module also holds terminations, background workers and logical senders */
+    /* The server has proven that it has the commit module, which holds cancel requests, terminations, background workers
+     * and logical senders until a standby has the commit. It keeps its value after that server's end, until the next
+     * start. */
+    bool holds_all;
     uint64_t reload_us; /* pg_conf_load_time() in the last status; 0 none */
     bool pending_restart;
     char *pending_restart_reason; /* JSON object text or NULL; owned by the port */

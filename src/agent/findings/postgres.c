@@ -162,7 +162,6 @@ void judge_durability(struct judgement *j, const struct judge_input *in, const s
         FINDING_ADD(j, local_commits, m->shown.name, s->local_commits);
 }
 
-/* A member of an older release cannot prove that its server has the present module, so it is named too. */
 void judge_commit_module(struct judgement *j, const struct judge_input *in)
 {
     const struct dynconf *d = in->forecast->view.dynconf;
@@ -179,9 +178,7 @@ void judge_commit_module(struct judgement *j, const struct judge_input *in)
             FINDING_ADD(j, cancel_not_held, NULL);
             return;
         }
-        if (s->cancel_held)
-            FINDING_ADD(j, commit_module_outdated, m->shown.name, m->shown.name);
-        else if (s->query_error[0] == '\0')
+        if (s->query_error[0] == '\0')
             FINDING_ADD(j, commit_module_missing, m->shown.name, m->shown.name);
     }
 }

@@ -62,11 +62,10 @@ void judge_configuration(struct judgement *j, const struct judge_input *in, cons
     const struct member_status *s = m->shown.status;
     const char *name = m->shown.name;
     json_auto_t *pending = json_from_text(s->pending_restart_reason);
-    /* `pending` has a key for each parameter that awaits a restart. These three keys stand for replaced files instead,
+    /* `pending` has a key for each parameter that awaits a restart. These two keys stand for replaced files instead,
      * and have findings of their own. */
     const json_t *update = json_object_get(pending, "server_version"), *library = json_object_get(pending, "library");
-    const json_t *module = json_object_get(pending, "commit_module");
-    size_t files = (size_t)(update != NULL) + (library != NULL) + (module != NULL);
+    size_t files = (size_t)(update != NULL) + (library != NULL);
     char advice[REASON_LEN];
 
     if (update != NULL)

@@ -182,9 +182,6 @@ void judge_own_undeclared_slots(struct judgement *j, const struct judge_input *i
             continue;
         if (automatic && !v->dynconf->slots_automatic && v->pg->holds_all) {
             buf_printf(&command, "pgquorum edit-config -s slots_automatic=true");
-        } else if (automatic && v->dynconf->slots_automatic && v->pg->cancel_held && !v->pg->holds_all) {
-            detail = "; slots_automatic waits for a restart in place, which replaces the primary's older commit module";
-            buf_printf(&command, "pgquorum restart %s", v->name);
         } else {
             declaring_command(slot, v->dynconf->use_slots, &command);
         }

@@ -40,14 +40,12 @@ static void add_subscriptions(const struct member_status *s, char ret[EXPLAIN_LE
                     name, others);
 }
 
-/* What a primary without the present commit module can let out before a standby has it. */
+/* What a primary without the commit module can let out before a standby has it. */
 static const char *module_exception(const struct member_status *s)
 {
-    if (s == NULL || !s->cancel_held)
+    if (s == NULL || !s->holds_all)
         return ", unless its client has canceled the commit or its session was ended; a logical consumer can be ahead "
                "(pgquorum doctor)";
-    if (!s->holds_all)
-        return ", unless its session was ended during the commit; a logical consumer can be ahead (pgquorum doctor)";
     return "";
 }
 

@@ -105,8 +105,8 @@ void seq_commit_module(struct pg *pg, struct buf *arguments, unsigned *arguments
 
 void commit_module_server_started(struct pg *pg)
 {
-    pg->facts.cancel_held = false;
     pg->facts.holds_all = false;
+    pg->commit_module.loaded = false;
     pg->commit_module.tried = false;
 }
 
@@ -116,7 +116,7 @@ void commit_module_status_read(struct pg *pg)
     char proof[64];
 
     snprintf(proof, sizeof(proof), MODULE_LOADED, pg->process.pid);
-    pg->facts.cancel_held = strcmp(shown, proof) == 0;
+    pg->commit_module.loaded = strcmp(shown, proof) == 0;
     pg->facts.holds_all = strcmp(monitor_text(pg, COL_MODULE_HOLDS_ALL), proof) == 0;
     pg->commit_module.tried = shown[0] != '\0';
 }
@@ -133,18 +133,23 @@ void commit_module_configure(struct pg *pg, const struct dynconf *dynconf)
     module->worth_restart = worth_restart;
 }
 
-/* After a failed try nothing is pending, or each maintenance window would restart this server in vain. A
- * restart always replaces an older module: with the present one, or after a failed try with none. */
+/* After a failed try nothing is pending, or each maintenance window would restart this server in vain. A module that
+ * does not hold everything counts as none, and a restart always replaces it: with the present one, or with none. */
+static bool restart_would_help(const struct pg *pg)
+{
+    const struct commit_module *module = &pg->commit_module;
+
+    if (module->loaded)
+        return !module->wanted || !pg->facts.holds_all;
+    return module->wanted && module->worth_restart && !module->tried;
+}
+
 void commit_module_pending(const struct pg *pg, json_t *reasons)
 {
     bool wanted = pg->commit_module.wanted;
 
-    if (!pg->dynconf_known)
-        return;
-    if (wanted ? !pg->commit_module.tried && pg->commit_module.worth_restart : pg->facts.cancel_held) {
+    if (pg->dynconf_known && restart_would_help(pg)) {
         json_add(reasons, "hold_commit_cancel",
                  json_pack("{s:s, s:s}", "old_value", wanted ? "off" : "on", "new_value", wanted ? "on" : "off"));
-    } else if (pg->facts.cancel_held && !pg->facts.holds_all) {
-        json_add(reasons, "commit_module", json_pack("{s:s, s:s}", "old_value", "old", "new_value", "new"));
     }
 }

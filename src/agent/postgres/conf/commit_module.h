@@ -14,6 +14,7 @@ struct commit_module {
     bool wanted;        /* hold_commit_cancel */
     bool worth_restart; /* commits wait for a standby, or the owner has set that key */
     bool tried;         /* the running server was started with that setting, whether or not it got the module */
+    bool loaded;        /* it has a module of any release; only pg_facts.holds_all says what that can do */
 };
 
 /* A step of a start, once the configuration is written. It appends to the postmaster's arguments, and nothing may be
@@ -22,8 +23,7 @@ void seq_commit_module(struct pg *pg, struct buf *arguments, unsigned *arguments
 void commit_module_configure(struct pg *pg, const struct dynconf *dynconf);
 void commit_module_server_started(struct pg *pg);
 void commit_module_status_read(struct pg *pg);
-/* Adds hold_commit_cancel to the pending restarts, if a restart would apply it, or else commit_module, if the server
- * has an older module. */
+/* Adds hold_commit_cancel to the pending restarts, if a restart would apply it. */
 void commit_module_pending(const struct pg *pg, json_t *reasons);
 
 #endif

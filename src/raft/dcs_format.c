@@ -13,7 +13,7 @@
  * The first such command raises cluster.format when it is applied. Until one is needed, the log and the snapshots stay
  * readable for the previous release. From then on the peer channel refuses a node that does not know the format. */
 
-/* Whether the peer's handshake shows that it cannot read the format. After a downgrade, its record is out of date. */
+/* Whether the peer's handshake shows that it cannot read the format. Its record may be out of date. */
 static bool peer_lacks(const struct dcs *d, uint64_t id, uint32_t format)
 {
     const struct peer_info *peer = peers_find(d->peers, id);
@@ -57,7 +57,7 @@ int dcs_append(struct dcs *d, const uint8_t *bytes, size_t len, engine_cb cb)
     enum command_type type = command_type_of(bytes, len);
     char why_not[REASON_LEN];
 
-    /* An entry that is not applied yet could admit a node or record a downgrade. */
+    /* An entry that is not applied yet could admit a node or lower a member's format_max. */
     if (command_format(type) > 1 && command_format(type) > d->state.cluster.format &&
         (engine_applied_index(d->engine) != engine_last_index(d->engine) || !dcs_supports(d, type, why_not)))
         return ERR_BUSY;

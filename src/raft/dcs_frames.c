@@ -198,7 +198,7 @@ static void dcs_take_propose(struct dcs *d, uint64_t from, struct reader *r)
         (void)peers_send(d->peers, from, FRAME_OUTCOME, CLASS_NORMAL, out.bytes, out.len);
 }
 
-/* A release before 0.5.0 does not show its log, so only its messages can reveal that it has diverged. */
+/* A message can reveal that the logs have diverged before the peer channel has compared them. */
 static void dcs_take_raft(struct dcs *d, const struct peer_info *peer, const void *bytes, size_t len)
 {
     const char *text = hello_verdict_text(HELLO_REFUSED_DIVERGED);

@@ -388,7 +388,7 @@ static void test_a_disagreement_blames_and_prefers_nobody(void **state)
     expect_none(t, "files_uncompared");
     expect_none(t, "no_clean_member");
     assert_int_equal(member_unfitness(&t->s[1]), member_unfitness(&t->s[0]));
-    t->s[1].damage = (struct damage_status){.completeness = DATA_COMPLETE}; /* as 0.5.0 publishes it */
+    t->s[1].damage = (struct damage_status){.completeness = DATA_COMPLETE}; /* before it has learned of the dispute */
     expect(t, "members_disagree", "n1", FINDING_WRONG, "n1 has more");
 }
 

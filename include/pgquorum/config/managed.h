@@ -21,8 +21,8 @@
 #define REPLICATION_KEY(leaf) "postgresql.authentication.replication." leaf
 
 /* This key of the dynamic configuration is the ID of a secret (secrets.h) with a list of the operator's certificates:
- * "pem" (chain and key), "root", "names", "expires" in Unix time, and "shared" if it is for every member. From
- * 0.6.0 a shared one also has the "name" by which clients reach them. */
+ * "pem" (chain and key), "root", "names", "expires" in Unix time, and "shared" if it is for every member. A
+ * shared one may also have the "name" by which clients reach them. */
 #define INSTALLED "certificate"
 
 /* Writes the path of CLIENTS_CA_CERT on this host, and returns `ret`. */

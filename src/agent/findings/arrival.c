@@ -21,7 +21,6 @@ void judge_arrival(struct judgement *j, const struct judge_input *in, const stru
     }
 }
 
-/* As the primary's own finding, it is also shown by members of earlier releases. */
 void judge_own_senders(struct judgement *j, const struct judge_input *in)
 {
     const struct forecast *f = in->forecast;

@@ -41,8 +41,7 @@ static void name_backup(struct judgement *j, const struct judge_input *in)
                 label);
 }
 
-/* The first member that lacks, like another one, what only `name` has; NULL none. The rules go by this, because a
- * member of 0.5.0 does not publish that it is disputed. */
+/* The first member that lacks, like another one, what only `name` has; NULL none. */
 static const struct forecast_member *disputant_of(const struct judge_input *in, const char *name)
 {
     EACH_MEMBER(in, m)

@@ -10,7 +10,7 @@ enum {
     SAMPLE_MS = 500,           /* at least, between two samples */
     BACKLOG_BYTES = 256 << 10, /* less may be the beginning of one record */
     NOTICEABLE_MS = 500,
-    /* Bytes a second, of a standby that has not been measured or runs an earlier release. */
+    /* Bytes a second, of a standby that has not been measured. */
     ASSUMED_RECEIVE = 8 << 20,
     ASSUMED_REPLAY = 32 << 20,
 };

@@ -240,8 +240,8 @@ static void view_link(const struct ha_view *v, struct sync_view *s)
 /* A reload that no agent has seen counts as a lapse, because another value may have been in use before it. A backend
  * reloads after the postmaster, whose time a new connection shows. So only a later time is news.
  *
- * An agent of 0.7.0 has noted no time. Outside a pause it cannot have been away for longer than its lease, and a doubt
- * would leave every upgrade without a successor. */
+ * The guard's page has no time if an agent before 0.8.0 has left it. Outside a pause that agent cannot have been away
+ * for longer than its lease, and a doubt would leave every upgrade without a successor. */
 static void observe_reload(struct agent *a, const struct ha_view *v)
 {
     struct agent_sync *sync = &a->sync;

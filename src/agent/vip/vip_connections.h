@@ -34,7 +34,7 @@ void vip_connections_added(const struct vip_connections *before, const struct vi
                            struct vip_connections *ret);
 
 /* The first byte of a message for dcs_relay(), above those of enum confided. On the wire: never renumber. The address
- * follows as its length and 16 bytes, and then the connections. Releases before 0.7.0 ignore both. */
+ * follows as its length and 16 bytes, and then the connections. */
 enum vip_message { VIP_MESSAGE_ALL = 96,
                    VIP_MESSAGE_ADDED = 97 };
 

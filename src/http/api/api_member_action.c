@@ -1,5 +1,4 @@
-/* POST /members/NAME/ACTION: a restart, reload or reinitialization of any member, through any node. The name is part of
- * the path so that an older node refuses the request instead of acting on itself. */
+/* POST /members/NAME/ACTION: a restart, reload or reinitialization of any member, through any node. */
 #include "http/internal.h"
 #include "http/relay/relay.h"
 #include "pgquorum/agent/agent.h"

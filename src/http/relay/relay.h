@@ -17,7 +17,7 @@ enum relay_type {
     RELAY_ANSWER = 4,  /* payload: an HTTP response */
     RELAY_UNKNOWN = 5, /* the request was lost or not accepted, or the receiver has restarted */
     RELAY_DONE = 6,    /* the answer has arrived */
-    RELAY_CLIENT = 7,  /* as RELAY_REQUEST, with a network client's address for the user name; since 0.3.0 */
+    RELAY_CLIENT = 7,  /* as RELAY_REQUEST, with a network client's address for the user name */
 };
 
 enum {

@@ -1,7 +1,7 @@
 /* Removes local configuration values, which may be secrets, from the API's answers to anonymous callers.
  *
  * Callers without credentials get no value from a member's local files. PostgreSQL and other programs repeat such
- * values in their messages, and those reach many fields, also from older members. So every sentence of an answer is
+ * values in their messages, and those reach many fields, also from other members. So every sentence of an answer is
  * filtered on its way out. A message that names a local value must put it in quotes, unless it is an absolute path.
  * Of the dynamic configuration they get what secret_settings.c allows. */
 

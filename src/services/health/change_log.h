@@ -5,7 +5,7 @@
 #include "pgquorum/agent/primary_change.h"
 
 /* The changes of primary that this node has seen. They are logged, and kept in a file of the Raft directory. They are
- * not replicated: a newer command format would rule out a downgrade after the first switchover. */
+ * not replicated. */
 
 struct change_log {
     struct work work; /* must be the first field */

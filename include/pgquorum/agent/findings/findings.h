@@ -38,12 +38,12 @@ struct finding {
     enum finding_level level;
     char member[NAME_LEN]; /* "" if it is about the cluster */
     /* What tells it from others with this code and member, such as a database. It is public, and stays the same while
-     * the finding lasts. "" if there can be only one, or if a member before 0.7.0 has reported it. */
+     * the finding lasts. "" if there can be only one. */
     char subject[FINDING_SUBJECT_LEN];
     char what[FINDING_TEXT_LEN], advice[FINDING_TEXT_LEN];
     char runbook[REASON_LEN];
     /* Text that a client has chosen, or that may hold a row's values; "" none. Only callers with a login get it. It
-     * never reaches a notification, the agent's log, the bundle or an older member's answers. */
+     * never reaches a notification, the agent's log or the bundle. */
     char quote[FINDING_TEXT_LEN];
     /* Set by a rule if this may be an ordinary transition: the level is one lower until it has lasted so long. */
     uint32_t grace_ms;
@@ -85,7 +85,7 @@ void judgement_pass(struct judgement *j, const char *member, const char *format,
 const struct finding *judgement_find(const struct judgement *j, const char *code, const char *member);
 const struct finding *judgement_find_about(const struct judgement *j, const char *code, const char *member,
                                            const char *subject);
-/* Whether two subjects of one code and member may be the same. An older member's finding may be about any. */
+/* Whether two subjects of one code and member may be the same. "" stands for any. */
 bool subjects_overlap(const char *a, const char *b);
 /* Worst first; otherwise the order stays. */
 void judgement_sort(struct judgement *j);

@@ -8,12 +8,12 @@
  *
  * The object has a key for each trial that applies to the member, with these keys:
  *   passed, postponed   the numbers of targets with a recent success, and without a spare connection
- *   targets             of the trial "databases": their number; since 0.5.0
+ *   targets             of the trial "databases": their number
  *   failed or untried   the first target with a lasting failure, or else with a lasting lack of a result
  *   error               why; it quotes no value from a local file
- *   also_failed         further targets with a lasting failure, each with "failed" and "error"; since 0.7.0
+ *   also_failed         further targets with a lasting failure, each with "failed" and "error"
  *   role                after a failure, the name with which it has tried to log in
- *   result              see trials.def. Of "databases": "sequence" is the one nearest to its end, and since 0.7.0
+ *   result              see trials.def. Of "databases": "sequence" is the one nearest to its end, and
  *                       "sequences" has those of further databases */
 
 enum trial {

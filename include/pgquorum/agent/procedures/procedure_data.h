@@ -72,7 +72,7 @@ JSON_STRUCT(backup_data, BACKUP_DATA)
     X(BOOL, replace) /* an existing archive_command may be replaced */ \
     X(BOOL, take_over) /* a stanza that is in use may be taken over */ \
     X(BOOL, extend_keep) /* `keep` was chosen for another stanza */ \
-    X(FLAG, check_new) /* only find out whether a new stanza can be created; from 0.5.0 */
+    X(FLAG, check_new) /* only find out whether a new stanza can be created */
 JSON_STRUCT(setup_arguments, SETUP_ARGUMENTS)
 #define SETUP_DATA(X) \
     X(TEXT, phase) \
@@ -85,7 +85,7 @@ JSON_STRUCT(setup_data, SETUP_DATA)
 
 #define PROOF_DATA(X) \
     X(JSON, place) /* repository and stanza */ \
-    X(U64, began_us) /* 0 before 0.6.0 */ \
+    X(U64, began_us) /* 0 in a record from before 0.6.0 */ \
     X(JSON, tried) /* a key for each member */ \
     X(FLAG, no_room) /* on one of those */ \
     X(U64, needed) /* the least free space that one of them has asked for; 0 unknown */ \
@@ -107,7 +107,7 @@ JSON_STRUCT(scrub_data, SCRUB_DATA)
     X(U64, resumed_from_us) /* when it read that page, if it was interrupted since */ \
     X(U64, pages) X(TEXT, what) /* the damaged ones */ \
     X(U64, reset) /* damaged pages of free-space maps that it has overwritten */ \
-    X(JSON, comparison) /* comparison.h; NULL before 0.5.0 */ \
+    X(JSON, comparison) /* comparison.h; NULL in a record from before 0.5.0 */ \
     X(TEXT, obstacle) /* why the data could not be kept beside a new copy */
 JSON_STRUCT(scrub_result, SCRUB_RESULT)
 
@@ -123,7 +123,7 @@ JSON_STRUCT(reboot_data, REBOOT_DATA)
     X(TEXT, worker) X(TEXT, place) \
     X(U64, time_us) X(U64, lsn) X(TEXT, name) /* at most one of these targets */ \
     X(TEXT, backup) /* a label */ \
-    X(TEXT, database) X(U64, database_oid) /* a copy beside the data needs no other; from 0.6.0 */
+    X(TEXT, database) X(U64, database_oid) /* a copy beside the data needs no other */
 JSON_STRUCT(restore_arguments, RESTORE_ARGUMENTS)
 #define RESTORE_DATA(X) \
     X(BOOL, tentative) /* the plan is tried before the primary archives */ \

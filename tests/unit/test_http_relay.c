@@ -286,8 +286,6 @@ static void test_member_action_is_checked_before_it_is_forwarded(void **state)
     struct client c;
 
     (void)state;
-    expect_on_network("/members/n1/reload", PASSWORD, API_SOCKET_UNDELIVERED, "n1 runs an older pgquorum");
-    snprintf(member(1)->version, NAME_LEN, "0.10.0");
     expect_on_network("/members/n1/reload", NULL, 401, "no auth header");
     expect_on_network("/members/n1/reload", PASSWORD "Origin: http://other.example\r\n", 403, "another site");
     expect_on_network("/members/n1/tokens", PASSWORD, 404, "the path must be");

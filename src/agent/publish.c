@@ -23,8 +23,8 @@
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/config.h"
 #include "pgquorum/raft/dcs.h"
-#include "pgquorum/raft/sites.h"
 #include "pgquorum/raft/previous_release.h"
+#include "pgquorum/raft/sites.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/raft/status.h"
 

@@ -35,7 +35,9 @@ static struct sim_node *primary, *odd;
 
 static void cannot_serve(struct sim_node *n)
 {
-    agent_publish_self_report(n->agent, &(struct self_report){.cannot_serve = "it lacks a locale", .lacks.collation = true});
+    struct self_report report = {.cannot_serve = "it lacks a locale", .lacks.collation = true};
+
+    agent_publish_self_report(n->agent, &report);
 }
 
 /* The odd standby would win by its priorities. */

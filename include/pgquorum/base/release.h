@@ -8,7 +8,7 @@
 enum { PREVIOUS_COMMAND_FORMAT = 4 }; /* no older release knows it, so it tells them apart in a handshake */
 
 /* Ends each refusal. */
-#define RELEASE_WAYS_UP \
+#define RELEASE_WAYS_UP                                                                                                \
     "Either upgrade every member to " PREVIOUS_RELEASE " first, one by one; or run `pgquorum pause`, stop the agents " \
     "on all hosts, upgrade and start them, and run `pgquorum resume` (docs/upgrades.md#from-an-older-release)"
 

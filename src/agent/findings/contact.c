@@ -33,7 +33,8 @@ static struct finding *add_refusal(struct judgement *j, const char *name, const 
  * refusing peer's. A peer's refusal also sets `code`. */
 static const char *own_refusal(const struct judge_input *in, enum text_code *code)
 {
-    static const char others_too_old[] = "other members run a pgquorum older than " PREVIOUS_RELEASE ". " RELEASE_WAYS_UP;
+    static const char others_too_old[] =
+        "other members run a pgquorum older than " PREVIOUS_RELEASE ". " RELEASE_WAYS_UP;
     const struct forecast *f = in->forecast;
     const char *cause = NULL;
     unsigned refusing = 0;

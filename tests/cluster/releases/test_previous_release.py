@@ -33,7 +33,7 @@ def test_mixed_founders(make_cluster):
         for primary in (older, newer[0]):
             if cluster.settle() is not primary:
                 cluster.switchover(to=primary)
-            wait_for(lambda primary=primary: len(slots(primary)) == SLOTS_MAX + 2, "the slots, with those of the members")
+            wait_for(lambda primary=primary: len(slots(primary)) == SLOTS_MAX + 2, "the slots, and two of members")
             for node in cluster.nodes:
                 wait_for(lambda node=node, primary=primary: published(node, primary) == set(slots(primary)),
                          f"{node} to know all slots of {primary}")

@@ -7,6 +7,7 @@ from lab.processes import wait_for
 from lab.story import step
 
 TOO_OLD = "0.7.0"
+REFUSED = "refused by this node: its pgquorum is older than 0.8.0"
 WAYS_UP = "Either upgrade every member to 0.8.0 first, one by one; or run `pgquorum pause`"
 
 
@@ -25,9 +26,9 @@ def replace_agent(node, program):
 
 def wait_refused(node, others):
     for other in others:
-        line = f"peer {other.name} ({other.peer_address}) refused by this node: its pgquorum is older than 0.8.0. {WAYS_UP}"
+        line = f"peer {other.name} ({other.peer_address}) {REFUSED}. {WAYS_UP}"
         wait_for(lambda line=line: line in node.log(), f"{node} to refuse {other}")
-        wait_for(lambda other=other: ("member_too_old", "wrong", other.name) in in_api(node), f"a finding about {other}")
+        wait_for(lambda other=other: ("member_too_old", "wrong", other.name) in in_api(node), f"{other} to be named")
         wait_for(lambda other=other: "upgrade the node with the older one" in other.log(), f"{other} to learn why")
 
 
@@ -73,7 +74,7 @@ def test_a_member_that_misses_the_upgrade_of_all_is_named(make_cluster):
             cluster.wait_healthy([primary, standby])
             cluster.cli("resume", node=primary)
             seen_everywhere(primary, "member_too_old", "wrong", late, f"last ran pgquorum {TOO_OLD}")
-            assert [key for key in in_api(primary) if key[0] == "member_too_old"] == [("member_too_old", "wrong", late.name)]
+            assert [member for code, _, member in in_api(primary) if code == "member_too_old"] == [late.name]
 
         with step("it returns unchanged"):
             late.binary = releases.install(cluster, TOO_OLD)

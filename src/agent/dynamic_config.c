@@ -12,7 +12,6 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/trace.h"
@@ -21,6 +20,7 @@
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/config/dynconf_copy.h"
 #include "pgquorum/raft/dcs.h"
+#include "pgquorum/raft/released.h"
 #include "pgquorum/raft/state_config.h"
 
 #include <inttypes.h>
@@ -94,7 +94,8 @@ void agent_store_config(struct agent *a, const struct ha_view *v, bool bootstrap
         agent_name_new_mode(a, document);
     if (is_new || (!bootstrap && a->dynconf.standby_cluster == NULL))
         add_scope_to_application_name(document);
-    (void)agent_propose_config(a, v, type, document, bootstrap ? TEXT_AUTHOR_BOOTSTRAP : "adoption:");
+    (void)agent_propose_config(a, v, type, document,
+                               bootstrap ? released_author_prefix(CONFIG_FROM_BOOTSTRAP) : "adoption:");
 }
 
 /* Puts a configuration into use. Returns false, with a message, if the text is no JSON object. */

@@ -8,7 +8,6 @@
 #include "pgquorum/agent/procedures/rotation.h"
 #include "pgquorum/raft/sites.h"
 #include "pgquorum/agent/policy/upstream.h"
-#include "pgquorum/base/text_code.h"
 
 #include <limits.h>
 #include <stddef.h>
@@ -303,7 +302,7 @@ static void gather_cluster(const struct agent *a, struct ha_view *v)
     v->cluster.initialized = s->cluster.system_id != 0;
     v->cluster.system_id = s->cluster.system_id;
     v->cluster.config_version = s->config.version;
-    v->cluster.config_bootstrapping = text_code_of(IN_AUTHOR, "", state_first_config(s)->author) == CODE_BOOTSTRAPPED;
+    v->cluster.config_bootstrapping = state_first_config(s)->source == CONFIG_FROM_BOOTSTRAP;
     v->dynconf = &a->dynconf;
     v->cluster.site_mode = sites_mode(&a->dynconf);
     snprintf(v->cluster.home, sizeof(v->cluster.home), "%s", sites_home(s));

@@ -9,6 +9,7 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/raft/dcs.h"
+#include "pgquorum/raft/released.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -51,7 +52,7 @@ static void agent_run_history(struct agent *a, const struct ha_view *v)
                  a->grant.left_open, lines[n - 1].reason);
     }
     if (a->grant.promised_epoch == v->lock.epoch && c.history.timeline == s->lock.grant_timeline)
-        promise_record(c.history.reason, a->grant.promised_lsn, c.history.lsn);
+        released_add_promise(c.history.reason, a->grant.promised_lsn, c.history.lsn);
     snprintf(c.history.holder, sizeof(c.history.holder), "%s", v->name);
     gmtime_r(&seconds, &tm);
     strftime(c.history.time, sizeof(c.history.time), "%Y-%m-%dT%H:%M:%S+00:00", &tm);

@@ -9,14 +9,13 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/scoped.h"
-#include "pgquorum/base/text_code.h"
 #include "pgquorum/config/config.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/config/dynconf_copy.h"
 #include "pgquorum/config/dynconf_stored.h"
 #include "pgquorum/raft/dcs.h"
+#include "pgquorum/raft/released.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -25,9 +24,9 @@
 bool agent_awaits_restored_config(const struct agent *a)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    bool stored = text_code_of(IN_AUTHOR, "", s->config.author) == CODE_RESTORED ||
-                  ANY_OF(s->config_old, s->config_old_nr, old,
-                         text_code_of(IN_AUTHOR, "", old->author) == CODE_RESTORED);
+    bool stored = s->config.source == CONFIG_FROM_RESTORE ||
+                  ANY_OF(s->config_old, s->config_old_nr, old, old->source == CONFIG_FROM_RESTORE);
+
     return s->cluster.system_id == 0 && !stored && config_bootstrap_method(a->config) != NULL;
 }
 
@@ -97,7 +96,7 @@ void agent_store_restored_config(struct agent *a, const struct ha_view *v)
     backup = dynconf_usable_document(v->pg->dynamic_json, NULL, &warnings, errmsg);
     document = backup != NULL ? from_backup(a, backup, stored, &message) : without_backup(a, stored, errmsg, &message);
     add_scope_to_application_name(document);
-    if (agent_propose_config(a, v, COMMAND_CONFIG, document, TEXT_AUTHOR_RESTORE)) {
+    if (agent_propose_config(a, v, COMMAND_CONFIG, document, released_author_prefix(CONFIG_FROM_RESTORE))) {
         if (warnings.len > 0)
             log_warning(a->cfg.log, "the backup's dynamic configuration: %s", dynconf_warnings_line(&warnings));
         log_warning(a->cfg.log, "%s", buf_cstr(&message));

@@ -169,7 +169,8 @@ static void test_only_a_new_database_counts_as_initdb(void **state)
     static struct state s;
 
     (void)state;
-    s.config = (struct state_config){.version = 3, .author = "bootstrap:n1", .wall_us = second * 1000000 + 500000};
+    s.config = (struct state_config){
+        .version = 3, .source = CONFIG_FROM_BOOTSTRAP, .wall_us = second * 1000000 + 500000};
     assert_true(formation_ran_initdb(&automatic, &s)); /* it is still running */
     s.cluster.system_id = second << 32 | low_half;
     assert_true(formation_ran_initdb(&automatic, &s));
@@ -178,7 +179,7 @@ static void test_only_a_new_database_counts_as_initdb(void **state)
     assert_false(formation_ran_initdb(&automatic, &s));
 
     s.cluster.system_id = second << 32 | low_half;
-    s.config = (struct state_config){.version = 3, .author = "adoption:n1"};
+    s.config = (struct state_config){.version = 3, .source = CONFIG_FROM_OTHER};
     assert_false(formation_ran_initdb(&automatic, &s));
 }
 

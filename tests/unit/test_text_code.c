@@ -50,12 +50,6 @@ static const struct {
     {IN_FILES_NOTE, CODE_LOSS_CERTAIN, "", "n2 has lost pages of 1 file(s), such as t"},
     {IN_COMMITS_NOTE, CODE_COMMITS_DOUBTED, "", "an unknown number of commits; it was promoted"},
     {IN_COMMITS_NOTE, CODE_COMMITS_PROMISED, "", "1 commit after 0/3, and perhaps earlier ones"},
-    {IN_AUTHOR, CODE_BOOTSTRAPPED, "", "bootstrap:n1"},
-    {IN_AUTHOR, CODE_RESTORED, "", "restore:n1"},
-    {IN_AUTHOR, CODE_NONE, "", "adoption:n1"},
-    {IN_HISTORY, CODE_ELECTED_WITH_ALL, "", "elected with all WAL of the former primary; no recovery target specified"},
-    {IN_HISTORY, CODE_NONE, "", "no recovery target specified"},
-    {IN_REQUEST_END, CODE_GRANTED, "", "done: n2 has the lock in epoch 1"},
 };
 
 static void test_released_messages(void **unused)
@@ -79,8 +73,6 @@ static void test_values_in_released_messages(void **unused)
     assert_null(text_code_rest(CODE_SERVING, "starting"));
     assert_string_equal(text_code_rest(CODE_VIP_TAKEN, "another machine (02:00:00:00:00:01) has 10.0.0.9; choose"),
                         "10.0.0.9; choose");
-    assert_string_equal(text_code_rest(CODE_ELECTED_WITH, "elected with WAL up to 0/3; no target"), "0/3; no target");
-    assert_string_equal(text_code_rest(CODE_RESTORED_AT, "replacing timeline 2 at Unix microsecond 17"), "17");
 }
 
 static void test_a_known_name_outranks_the_text(void **unused)

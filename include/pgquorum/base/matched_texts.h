@@ -23,12 +23,6 @@
 #define TEXT_LOSS_NONE "`reinit` has replaced "
 #define TEXT_LOSS_POSSIBLE "perhaps "
 #define TEXT_BEFORE_DOUBT "; "
-#define TEXT_AUTHOR_BOOTSTRAP "bootstrap:" /* of the first dynamic configuration, if a bootstrap followed */
-#define TEXT_AUTHOR_RESTORE "restore:"     /* of the version that followed a restore by bootstrap.method */
-#define TEXT_ELECTED_WITH_ALL "elected with all WAL of the former primary; "
-#define TEXT_ELECTED_WITH "elected with WAL up to " /* followed by an LSN and a semicolon */
-#define TEXT_RESTORED_AT " at Unix microsecond "
-#define TEXT_GRANTED "done: " /* the request has ended with a grant of the lock */
 
 /* Stands for a value from a local file in an answer to a caller without credentials. */
 #define TEXT_CONCEALED "[hidden]"

@@ -15,9 +15,6 @@ enum text_place {
     IN_JOB_ERROR,
     IN_FILES_NOTE, /* kept_data.note */
     IN_COMMITS_NOTE,
-    IN_AUTHOR, /* of a version of the dynamic configuration */
-    IN_HISTORY,
-    IN_REQUEST_END,
 };
 
 enum text_code {

@@ -49,11 +49,18 @@ struct state_lock {
     bool timeline_ours;    /* ... in this epoch, for which it may be used; else the epoch has none */
 };
 
+enum config_source {
+    CONFIG_FROM_OTHER,
+    CONFIG_FROM_BOOTSTRAP, /* the first version, if a bootstrap followed */
+    CONFIG_FROM_RESTORE,   /* the version that followed a restore by bootstrap.method */
+};
+
 struct state_config {
     uint64_t version; /* log index of the change; 0 = none stored */
     char *json;       /* NULL when none */
     char author[NAME_LEN];
     uint64_t wall_us;
+    enum config_source source; /* from `author` (released.h) */
 };
 
 struct state_status {
@@ -75,12 +82,13 @@ struct state_slot {
     uint64_t wall_us;
     char reason[REASON_LEN];
     struct slot_declaration declaration;
+    /* S90. A takeover or recovery has ended this generation, and the next primary has yet to record another. From
+     * `reason` (released.h). */
+    bool recovered;
 };
 
 /* An automatic slot has ended although its consumer has not dropped it. The record only remains to report that. */
 bool state_slot_lost(const struct state_slot *slot);
-/* S90. A takeover or recovery has ended this generation, and the next primary has yet to record another. */
-bool state_slot_recovered(const struct state_slot *slot);
 
 struct state_sync {
     uint64_t version; /* log index of the newest change, kept while not active; 0: never written */
@@ -126,6 +134,7 @@ struct state_request {
     /* how the last one ended */
     uint64_t last_id;
     char last_reason[REASON_LEN];
+    uint64_t last_grant_epoch; /* of the grant that served it, 0 none; from `last_reason` (released.h) */
 };
 
 struct state_failsafe { /* while there is one, nobody else is granted the lock (lease.h, Failsafe mode) */
@@ -135,10 +144,16 @@ struct state_failsafe { /* while there is one, nobody else is granted the lock (
     uint64_t ids[MEMBERS_MAX]; /* every member with a PostgreSQL, as of `version` */
 };
 
+#define PROMISED_ALL UINT64_MAX /* all WAL of the former primary */
+
 struct state_history {
     uint32_t timeline;
     uint64_t lsn, epoch;
     char reason[REASON_LEN], time[NAME_LEN], holder[NAME_LEN];
+    /* From `reason` (released.h). */
+    uint64_t promised_lsn; /* by the election (salvage.h), or PROMISED_ALL; 0 nothing beyond `lsn` */
+    bool promotion;        /* a plain promotion began the next timeline, and no restore or recovery target */
+    unsigned suffix_len;   /* of the end of `reason` that is only for programs: the time of a restore */
 };
 
 struct state_outcome {
@@ -196,6 +211,7 @@ enum {
     STATE_FAILSAFE = 1 << 8,
     STATE_SLOTS = 1 << 9,
     STATE_PROCEDURES = 1 << 10, /* or the transition */
+    STATE_ALL = (1 << 11) - 1,
 };
 
 /* Outcome of one applied command. */
@@ -248,7 +264,7 @@ bool state_all_run(const struct state *s, const char *release);
 const struct state_removed *state_find_removed(const struct state *s, uint64_t node_id, uint64_t incarnation);
 /* The incarnation of the initial member with the lowest ID, also if it was removed; 0: none is recorded. */
 uint64_t state_first_founder(const struct state *s);
-/* The oldest version of the dynamic configuration that is still kept. Its author says how the cluster was bootstrapped. */
+/* The oldest version of the dynamic configuration that is still kept. Its source says how the cluster was bootstrapped. */
 const struct state_config *state_first_config(const struct state *s);
 bool state_failsafe_has(const struct state *s, uint64_t node_id);
 /* F1 (lease.h): the lock may be granted to this node, as far as failsafe mode is concerned. */
@@ -258,8 +274,6 @@ bool state_unfenced(const struct state *s);
 bool state_sync_has(const struct state *s, const char *name); /* primary or standby of `sync` */
 /* A transition has discarded or barred the holder's data. It has to stop PostgreSQL and release the lock. */
 bool state_holder_deposed(const struct state *s);
-/* The reason with which a request ends when this grant serves it. */
-void state_describe_grant(const struct state_lock *lock, char ret[REASON_LEN]);
 /* The newest grant is known to have served no request. Only the end of the last request is stored, so this is also
  * false if that one ended without a grant. */
 bool state_holder_was_elected(const struct state *s);

@@ -25,7 +25,6 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/text.h"
-#include "pgquorum/base/text_code.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/raft/state_procedures.h"
@@ -229,7 +228,7 @@ static json_t *abandoned_timelines(const struct state *s)
     json_t *timelines = json_array();
 
     for (unsigned i = s->history_nr > FAILOVERS_MAX ? s->history_nr - FAILOVERS_MAX : 0; i < s->history_nr; i++) {
-        if (text_code_of(IN_HISTORY, "", s->history[i].reason) != CODE_ELECTED_WITH_ALL)
+        if (s->history[i].promised_lsn != PROMISED_ALL)
             json_array_append_new(timelines, json_integer(s->history[i].timeline));
     }
     return timelines;

@@ -10,14 +10,10 @@
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/array.h"
-#include "pgquorum/base/matched_texts.h"
-#include "pgquorum/base/text_code.h"
-#include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/raft/state_transition.h"
 
 #include <assert.h>
-#include <stdio.h>
 #include <string.h>
 
 enum { RECORD_MS = 5000 }; /* the history record normally follows a promotion within milliseconds */
@@ -49,34 +45,11 @@ uint64_t promise_of_election(const struct ha_view *v, uint64_t lsn)
     return v->sync.active ? lsn : 0;
 }
 
-void promise_record(char reason[REASON_LEN], uint64_t promised_lsn, uint64_t fork_lsn)
-{
-    char own[REASON_LEN], lsn[LSN_LEN];
-
-    memcpy(own, reason, sizeof(own));
-    lsn_text(promised_lsn, lsn);
-    if (promised_lsn == PROMISED_ALL)
-        snprintf(reason, REASON_LEN, TEXT_ELECTED_WITH_ALL "%.200s", own);
-    else if (promised_lsn > fork_lsn)
-        snprintf(reason, REASON_LEN, TEXT_ELECTED_WITH "%s; %.200s", lsn, own);
-}
-
-static uint64_t promised_lsn(const char *reason)
-{
-    const char *rest = text_code_rest(CODE_ELECTED_WITH, reason);
-    char text[LSN_LEN];
-    uint64_t lsn;
-
-    if (text_code_of(IN_HISTORY, "", reason) == CODE_ELECTED_WITH_ALL)
-        return PROMISED_ALL;
-    return rest != NULL && sscanf(rest, "%17[^;]", text) == 1 && lsn_parse(text, &lsn) ? lsn : 0;
-}
-
 /* The position that a history record promises to the member `name`; 0 if none. A promise of all WAL does not apply to
  * the former primary, which may have commits that it never flushed, behind a page that a power cut has torn. */
 static uint64_t promised_to(const struct state *s, const struct state_history *line, const char *name)
 {
-    uint64_t lsn = strcmp(line->holder, name) != 0 ? promised_lsn(line->reason) : 0;
+    uint64_t lsn = strcmp(line->holder, name) != 0 ? line->promised_lsn : 0;
     const struct state_member *member = lsn == PROMISED_ALL ? state_find_member(s, name) : NULL;
 
     return member != NULL && member->led_timeline == line->timeline ? 0 : lsn;

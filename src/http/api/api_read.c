@@ -1,5 +1,4 @@
 #include "http/internal.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text_code.h"
 #include "pgquorum/config/nesting.h"
 #include "pgquorum/raft/sites.h"
@@ -267,8 +266,7 @@ void api_cluster(struct http_request *r)
 
 static json_t *history_row(const struct state_history *line)
 {
-    const char *number = text_code_rest(CODE_RESTORED_AT, line->reason); /* is for programs; the row has a time */
-    size_t len = number != NULL ? (size_t)(number - line->reason) - strlen(TEXT_RESTORED_AT) : strlen(line->reason);
+    size_t len = strlen(line->reason) - line->suffix_len;
     json_t *row = json_array();
 
     json_array_append_new(row, json_integer(line->timeline));

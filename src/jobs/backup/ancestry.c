@@ -4,7 +4,7 @@
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
-#include "pgquorum/base/matched_texts.h"
+#include "pgquorum/raft/released.h"
 #include "pgquorum/raft/timeline.h"
 
 #include <assert.h>
@@ -12,8 +12,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#define RESTORE_REASON "restore by pgquorum, replacing timeline %" PRIu32 TEXT_RESTORED_AT "%" PRIu64
 
 bool ancestry_parse(const char *text, uint32_t timeline, struct ancestry *ret)
 {
@@ -69,13 +67,14 @@ bool ancestry_has_backup(const struct ancestry *a, const json_t *backup)
 void history_of_restore(const char *text, uint64_t end_lsn, uint32_t replaces, uint64_t now_us, struct buf *out)
 {
     struct history_entry entry = {0};
-    char lsn[LSN_LEN];
+    char lsn[LSN_LEN], reason[REASON_LEN];
 
     lsn_text(end_lsn, lsn);
+    released_restore_reason(replaces, now_us, reason);
     while (history_next(text, &entry)) {
         if (entry.reason != NULL && entry.lsn >= end_lsn) {
             buf_append(out, text, (size_t)(entry.line - text));
-            buf_printf(out, "%" PRIu32 "\t%s\t" RESTORE_REASON "\n", entry.timeline, lsn, replaces, now_us);
+            buf_printf(out, "%" PRIu32 "\t%s\t%s\n", entry.timeline, lsn, reason);
             return;
         }
     }
@@ -84,7 +83,7 @@ void history_of_restore(const char *text, uint64_t end_lsn, uint32_t replaces, u
 
 bool restore_entry(const struct pg_history_line *line, uint32_t *ret_replaces, uint64_t *ret_us)
 {
-    return sscanf(line->reason, RESTORE_REASON, ret_replaces, ret_us) == 2;
+    return released_parse_restore(line->reason, ret_replaces, ret_us);
 }
 
 /* The newest restore among the ancestors: its time, 0 none. */

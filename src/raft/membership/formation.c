@@ -1,7 +1,6 @@
 #include "formation.h"
 
 #include "pgquorum/base/address.h"
-#include "pgquorum/base/text_code.h"
 #include "pgquorum/raft/cluster_identity.h"
 
 #include <stdio.h>
@@ -152,7 +151,7 @@ bool formation_ran_initdb(const struct founding *founding, const struct state *s
     bool older = system_id != 0 && system_id >> 32 < first->wall_us / 1000000;
 
     return !founding->restores && !older && state->transition.upgrade.committed == 0 &&
-           text_code_of(IN_AUTHOR, "", first->author) == CODE_BOOTSTRAPPED;
+           first->source == CONFIG_FROM_BOOTSTRAP;
 }
 
 void formation_configuration(const struct formation *f, struct engine_configuration *ret)

@@ -2,6 +2,7 @@
 
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/raft/released.h"
 
 #include <assert.h>
 #include <endian.h>
@@ -199,6 +200,7 @@ static void apply_new(struct state *s, uint64_t index, struct command *c, struct
         s->cluster.format = command_format(c->type);
     if (p == NULL || in_order(p, c, ret))
         ret->changed = rules[c->type].apply(s, c, ret);
+    released_read(s, ret->changed);
     if (p != NULL)
         remember(p, c, index, ret);
 }

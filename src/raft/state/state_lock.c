@@ -1,7 +1,6 @@
 #include "state_private.h"
 
-#include "pgquorum/base/matched_texts.h"
-#include "pgquorum/base/text.h"
+#include "pgquorum/raft/released.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -133,18 +132,11 @@ static uint32_t next_timeline(const struct state_lock *lock, uint32_t timeline, 
     return promotion && top < UINT32_MAX ? top + 1 : top;
 }
 
-void state_describe_grant(const struct state_lock *lock, char ret[REASON_LEN])
-{
-    snprintf(ret, REASON_LEN, TEXT_GRANTED "%s has the lock in epoch %" PRIu64, lock->holder, lock->epoch);
-}
-
 bool state_holder_was_elected(const struct state *s)
 {
-    char granted[REASON_LEN];
+    const struct state_request *request = &s->request;
 
-    state_describe_grant(&s->lock, granted);
-    return s->request.last_id == 0 ||
-           (starts_with(s->request.last_reason, TEXT_GRANTED) && strcmp(s->request.last_reason, granted) != 0);
+    return request->last_id == 0 || (request->last_grant_epoch != 0 && request->last_grant_epoch != s->lock.epoch);
 }
 
 unsigned state_rule_grant(struct state *s, struct command *c, struct state_result *ret)
@@ -171,7 +163,7 @@ unsigned state_rule_grant(struct state *s, struct command *c, struct state_resul
     s->transition.heir[0] = '\0';
     if (c->grant.request_id == 0)
         return STATE_LOCK;
-    state_describe_grant(&s->lock, granted);
+    released_grant_reason(&s->lock, granted);
     state_end_request(s, "%s", granted);
     return STATE_LOCK | STATE_REQUEST;
 }

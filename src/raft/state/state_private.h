@@ -88,7 +88,7 @@ bool state_transition_valid(const struct state *s);
 state_rule state_rule_slot, state_rule_slot_automatic;
 /* Room for one more generation: 0 or ERR_NOMEM. */
 int state_slots_reserve(struct state *s);
-void state_slots_recover(struct state *s); /* makes state_slot_recovered() true of each slot */
+void state_slots_recover(struct state *s); /* ends the generation of each slot */
 
 /* state_members.c */
 state_rule state_rule_member, state_rule_member_remove, state_rule_admit, state_rule_role, state_rule_turn, state_rule_replace,

@@ -2,6 +2,7 @@
 
 #include "pgquorum/raft/cluster_identity.h"
 #include "pgquorum/raft/recovery.h"
+#include "pgquorum/raft/released.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -157,4 +158,5 @@ void state_recover(struct state *s, const struct recovery_self *self, uint64_t g
         hand_over_to(s, self);
     free(s->failsafe.names);
     s->failsafe = (struct state_failsafe){.version = s->index};
+    released_read(s, STATE_ALL);
 }

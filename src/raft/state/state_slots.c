@@ -1,6 +1,7 @@
 #include "state_private.h"
 
 #include "pgquorum/base/err.h"
+#include "pgquorum/raft/released.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -18,9 +19,6 @@ static unsigned slot_place(const struct state *s, const char *name)
     return at;
 }
 
-/* Stored, and recognized by later releases: do not reword it. */
-static const char recovered[] = "the cluster was recovered";
-
 /* Without `previous`, the next generation's record counts the gap, so that the alarm begins when there is a primary. */
 void state_slots_recover(struct state *s)
 {
@@ -29,18 +27,13 @@ void state_slots_recover(struct state *s)
             continue;
         slot->lsn = 0;
         slot->previous = 0;
-        memcpy(slot->reason, recovered, sizeof(recovered));
+        released_recovery_reason(slot->reason);
     }
 }
 
 bool state_slot_lost(const struct state_slot *slot)
 {
     return slot->declaration.automatic && slot->lsn == 0 && slot->previous != 0;
-}
-
-bool state_slot_recovered(const struct state_slot *slot)
-{
-    return slot->lsn == 0 && strcmp(slot->reason, recovered) == 0;
 }
 
 int state_slots_reserve(struct state *s)

@@ -2,6 +2,7 @@
 
 #include "format.h"
 #include "pgquorum/base/err.h"
+#include "pgquorum/raft/released.h"
 
 #include <string.h>
 
@@ -469,6 +470,7 @@ int state_restore(struct state *s, const void *bytes, size_t len)
     }
     for (unsigned i = 0; i < fresh.members_nr; i++)
         state_member_read_site(&fresh.members[i]);
+    released_read(&fresh, STATE_ALL);
     state_close(s);
     *s = fresh;
     return 0;

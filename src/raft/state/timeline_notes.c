@@ -32,14 +32,6 @@ static struct timeline_note *note_of_grant(struct timeline_notes *notes, const s
     return &notes->notes[notes->n++];
 }
 
-/* Whether the entry records a promotion. Only its end is compared, since the holder may prefix PostgreSQL's reason. */
-static bool is_promotion(const struct state_history *line)
-{
-    size_t len = strlen(line->reason), wanted = strlen(HISTORY_PROMOTION_REASON);
-
-    return len >= wanted && strcmp(line->reason + len - wanted, HISTORY_PROMOTION_REASON) == 0;
-}
-
 /* A history entry does not name the new timeline. It is the reserved one if the same epoch wrote on that, and the entry
  * is not about an ancestor of the timeline that the holder had at the grant. */
 static void note_origin(struct timeline_note *note, const struct state *s)
@@ -49,7 +41,7 @@ static void note_origin(struct timeline_note *note, const struct state *s)
     for (unsigned i = s->history_nr; i > 0 && s->history[i - 1].timeline >= s->lock.grant_timeline; i--) {
         const struct state_history *line = &s->history[i - 1];
 
-        if (line->epoch == note->epoch && line->timeline < note->origin.id && is_promotion(line)) {
+        if (line->epoch == note->epoch && line->timeline < note->origin.id && line->promotion) {
             note->origin.parent = line->timeline;
             note->origin.lsn = line->lsn;
             return;

@@ -6,7 +6,6 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/scoped.h"
-#include "pgquorum/base/text_code.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/state.h"
 #include "raft/storage/storage_file.h"
@@ -139,7 +138,7 @@ void change_log_run(struct change_log *c, struct agent *a)
 
     if (s->request.id != 0 && s->request.scheduled_at_us <= c->clock->wall_us(c->clock->ctx))
         in.request = s->request.kind;
-    if (text_code_of(IN_REQUEST_END, "", s->request.last_reason) == CODE_GRANTED)
+    if (s->request.last_grant_epoch != 0)
         in.granted_request = s->request.last_id;
     in.restore = s->transition.heir[0] != '\0';
     in.quorum = agent_quorum(a);

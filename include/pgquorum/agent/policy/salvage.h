@@ -15,8 +15,6 @@
  *   promise ------------+-> checked       PG_ORDER_SALVAGE has succeeded
  *   doubt -> compared --+                 `reinit` also ends a doubt, but no promise */
 
-#define PROMISED_ALL UINT64_MAX
-
 struct promise {
     uint64_t epoch; /* of the promotion; 0 none */
     uint32_t timeline;
@@ -47,8 +45,6 @@ struct salvage {
 /* Returns the position that the election promises, if this node wins it with the WAL up to `lsn`; 0 if it promises
  * nothing. */
 uint64_t promise_of_election(const struct ha_view *v, uint64_t lsn);
-/* Prepends the promise to the reason of a history record, unless the new timeline includes all promised WAL. */
-void promise_record(char reason[REASON_LEN], uint64_t promised_lsn, uint64_t fork_lsn);
 /* The first promise of another member after `epoch` that concerns data on `timeline`. */
 struct promise promise_next(const struct state *s, const char *name, uint32_t timeline, uint64_t epoch);
 

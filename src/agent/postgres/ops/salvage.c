@@ -17,6 +17,7 @@
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/trace.h"
+#include "pgquorum/raft/state.h"
 
 #include <inttypes.h>
 #include <string.h>

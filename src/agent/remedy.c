@@ -183,7 +183,7 @@ static bool has_reason(const struct member_status *s, enum reason reason)
 
 static enum text_code cause_of(const struct member_status *s)
 {
-    return text_code_of(IN_REASON, s->reason_cause, s->reason);
+    return text_code_of(IN_REASON, s->reason_cause);
 }
 
 static bool is_full(const struct ha_peer *p)

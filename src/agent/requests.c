@@ -12,7 +12,6 @@
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/log.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/raft/dcs.h"
@@ -170,7 +169,7 @@ int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errm
         return errmsg_fail(ERR_INVALID, errmsg, "a base backup would fail too: %s", a->view.pg->data_errmsg);
     if (a->view.pg != NULL && a->view.pg->order != PG_ORDER_NONE) {
         if (!force)
-            return errmsg_fail(ERR_BUSY, errmsg, "%s " TEXT_BUSY, a->status.task);
+            return errmsg_fail(ERR_BUSY, errmsg, "%s already in progress", a->status.task);
         a->cfg.postgres.cancel(a->cfg.postgres.ctx);
     }
     a->requests.reinit_asked = true;

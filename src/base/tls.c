@@ -3,7 +3,6 @@
 #include "pgquorum/base/address.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
-#include "pgquorum/base/matched_texts.h"
 
 #include <assert.h>
 #include <limits.h>
@@ -597,12 +596,12 @@ static void note_peer(struct tls *tls)
 static const char *not_tls_text(const struct tls *tls)
 {
     return tls->context->kind == TLS_PSK || tls->context->kind == TLS_MUTUAL
-               ? "the other end does not speak TLS 1.3 (an unrelated client, or a node without " TEXT_SECRET_KEY
-                 " or raft.certfile)"
+               ? "the other end does not speak TLS 1.3 (an unrelated client, or a node without raft.password or "
+                 "raft.certfile)"
                : "the other end does not speak TLS";
 }
 
-#define SECRET_DIFFERS "the peer refuses us: its shared secret (" TEXT_SECRET_KEY ") or scope differs, "
+#define SECRET_DIFFERS "the peer refuses us: its shared secret (raft.password) or scope differs, "
 
 /* Say what went wrong in the operator's words. */
 static int tls_fail(struct tls *tls)
@@ -647,7 +646,7 @@ static int tls_fail(struct tls *tls)
                 reason == SSL_R_NO_SHARED_CIPHER || reason == SSL_R_CERTIFICATE_VERIFY_FAILED ||
                 reason == SSL_R_BAD_PSK || reason == SSL_R_BAD_PSK_IDENTITY ||
                 reason == SSL_R_NO_CERTIFICATE_SET)) {
-        errmsg_set(tls->errmsg, "peer does not know the shared secret (" TEXT_SECRET_KEY ")");
+        errmsg_set(tls->errmsg, "peer does not know the shared secret (raft.password)");
     } else if (reason == SSL_R_CERTIFICATE_VERIFY_FAILED) {
         errmsg_set(tls->errmsg, "the certificate of the other end is not accepted: %s",
                    X509_verify_cert_error_string(verify));
@@ -676,7 +675,7 @@ static int tls_handshake(struct tls *tls)
     if (tls->context->kind == TLS_PSK && !SSL_session_reused(tls->ssl)) {
         tls->failed = true;
         tls->end = NET_SECRET_REFUSED;
-        return errmsg_fail(ERR_AUTH, tls->errmsg, "peer does not know the shared secret (" TEXT_SECRET_KEY ")");
+        return errmsg_fail(ERR_AUTH, tls->errmsg, "peer does not know the shared secret (raft.password)");
     }
     tls->established = true;
     note_peer(tls);

@@ -698,7 +698,7 @@ out:
 
 enum text_code http_call_code(struct http_call *req)
 {
-    return text_code_of(IN_ANSWER, req->code_name, buf_cstr(&req->answer));
+    return text_code_of(IN_ANSWER, req->code_name);
 }
 
 void http_call_close(struct http_call *req)

@@ -1,6 +1,5 @@
 #include "dcs_private.h"
 #include "pgquorum/base/array.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/raft/command.h"
 #include "pgquorum/raft/engine.h"
 #include "pgquorum/raft/peer.h"
@@ -48,7 +47,8 @@ bool dcs_supports(const struct dcs *d, enum command_type type, char why_not[REAS
         return true;
     lacking = d->engine == NULL || !d->state.cluster.known ? d->name : format_lacking(d, format);
     if (lacking != NULL)
-        snprintf(why_not, REASON_LEN, "%.100s " TEXT_FORMAT_LACKING " %u; upgrade or remove it", lacking, format);
+        snprintf(why_not, REASON_LEN, "%.100s has not reported support for command format %u; upgrade or remove it",
+                 lacking, format);
     return lacking == NULL;
 }
 

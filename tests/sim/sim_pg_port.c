@@ -7,7 +7,6 @@
 #include "pgquorum/agent/sync.h"
 #include "pgquorum/agent/policy/inheritance.h"
 #include "pgquorum/agent/policy/view.h"
-#include "pgquorum/base/matched_texts.h"
 
 #include <assert.h>
 #include <stdarg.h>
@@ -630,7 +629,7 @@ static void step_start(struct sim_pg *pg, bool standby)
             f->maybe_short = (f->maybe_short || f->crashed) && pg->data.state != PG_CONTROL_SHUTDOWN;
         }
         if (pg->data.start_error != NULL)
-            snprintf(f->failure, sizeof(f->failure), TEXT_START_FAILED "%s", pg->data.start_error);
+            snprintf(f->failure, sizeof(f->failure), "PostgreSQL did not start: %s", pg->data.start_error);
         else
             f->failure[0] = '\0';
         f->failure_code = pg->data.start_error != NULL ? CODE_START_FAILED : CODE_NONE;

@@ -1,6 +1,5 @@
 #include "pgquorum/agent/jobs.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "sim_check.h"
 #include "sim_members.h"
@@ -108,6 +107,8 @@ static bool is(const struct sim_job *job, const char *kind)
     return strcmp(job->kind, kind) == 0;
 }
 
+static const char awaits_checkpoint[] = "it waits for a checkpoint";
+
 /* Takes the value. */
 static void report(struct sim_node *n, const char *key, json_t *value)
 {
@@ -117,6 +118,8 @@ static void report(struct sim_node *n, const char *key, json_t *value)
 
     if (n->sim->upgrade.sender_lost && is(&n->job, "upgrade_receive") && same_text(key, "error"))
         json_add_text(line, "code", "sender_lost");
+    if (member_is(line, "progress", awaits_checkpoint))
+        json_add_text(line, "code", "awaits_checkpoint");
     text = json_dumps(line, JSON_COMPACT);
     agent_publish_job(n->agent, text);
     sim_touch(n);
@@ -228,7 +231,7 @@ static void end_scrub(struct sim_node *n)
     if (result != NULL)
         report(n, "result", result);
     else if (!waited)
-        report(n, "progress", json_string(TEXT_AWAITS_CHECKPOINT));
+        report(n, "progress", json_string(awaits_checkpoint));
 }
 
 static void end(struct sim_node *n)

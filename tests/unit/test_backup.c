@@ -15,7 +15,7 @@
 
 #define SECTION "{\"repository\": \"/r\", \"stanza\": \"main\", \"authority\": \"a1\"}"
 #define CONFIG "{\"backup\": " SECTION "}"
-#define SERVING "\"running\": true, \"progress\": \"serving /data\""
+#define SERVING "\"running\": true, \"progress\": \"serving /data\", \"serves\": \"/data\""
 
 enum { MEMBERS = 3,
        HOUR_S = 3600,
@@ -301,7 +301,7 @@ static void test_an_error_of_the_repository_is_not_repeated(void **unused)
 {
     (void)unused;
     begin_backup();
-    report(1, "backup", "\"error\": \"repository error: AccessDenied\"");
+    report(1, "backup", "\"error\": \"repository error: AccessDenied\", \"code\": \"repository_error\"");
     after(0);
     assert_int_equal(newest()->state, PROCEDURE_FAILED);
     expect_said("AccessDenied");

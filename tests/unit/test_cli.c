@@ -94,6 +94,8 @@ static int teardown(void **state)
     return 0;
 }
 
+#define CODED(name) "X-Pgquorum-Code: " name "\r\n"
+
 /* A canned answer; %1$d in the body is the server's port. */
 static void on(struct fixture *f, const char *method, const char *path, int status,
                const char *body, const char *headers)
@@ -945,7 +947,7 @@ static void switchover_dialogue(void **state)
     on(f, "POST", "/switchover", 202, "Switchover scheduled", NULL);
     on(f, "POST", "/switchover", 412, "leader name does not match", NULL);
     on(f, "POST", "/switchover", 503,
-       "Switchover status unknown after 20 seconds; operation may still be in progress", NULL);
+       "Switchover status unknown after 20 seconds; operation may still be in progress", CODED("in_progress"));
     assert_run(f, 0, "\n\n\ny\n", "switchover",
                DIALOGUE SURE
                "switchover cluster demo, demoting current leader n1? [y/N]: "
@@ -1487,7 +1489,7 @@ static void restart_dialogue(void **state)
 
     serve(f, CLUSTER, STATE);
     on(f, "POST", "/restart", 200, "restarted successfully", NULL);
-    on(f, "POST", "/restart", 503, "restart conditions are not satisfied", NULL);
+    on(f, "POST", "/restart", 503, "restart conditions are not satisfied", CODED("restart_unfit"));
     on(f, "POST", "/restart", 202, "Restart scheduled", NULL);
     on(f, "POST", "/restart", 409, "", NULL);
     on(f, "GET", "/patroni", 200, STREAMING, NULL);
@@ -1534,7 +1536,7 @@ static void reinit_and_flush(void **state)
 
     serve(f, CLUSTER, STATE);
     on(f, "POST", "/reinitialize", 200, "reinitialize started", NULL);
-    on(f, "POST", "/reinitialize", 503, "reinitialize already in progress", NULL);
+    on(f, "POST", "/reinitialize", 503, "reinitialize already in progress", CODED("busy"));
     on(f, "POST", "/reinitialize", 200, "reinitialize started", NULL);
     on(f, "GET", "/patroni", 200, "{\"state\": \"running\", \"postmaster_start_time\": \"1\"}", NULL);
     on(f, "GET", "/patroni", 200, "{\"state\": \"running\", \"postmaster_start_time\": \"1\"}", NULL); /* not begun yet */

@@ -248,6 +248,12 @@ static void has_data(unsigned i, const char *code, const char *reason)
     snprintf(s[i].reason, REASON_LEN, "%s", reason);
 }
 
+static void failed_to_start(unsigned i, const char *code, const char *reason)
+{
+    has_data(i, code, reason);
+    strcpy(s[i].reason_cause, "start_failed");
+}
+
 #define LAST_STEPS(change, expected) (healthy(), all_empty(), (void)(change), expect_codes(expected))
 #define BAD_CHECKPOINT "PostgreSQL did not start: PANIC: could not locate a valid checkpoint record"
 
@@ -259,18 +265,18 @@ static void test_the_last_steps(void **state)
     (void)state;
     LAST_STEPS(0, "mount_data restore");
     LAST_STEPS(p[3].fresh = false, "mount_data restore"); /* the witness */
-    LAST_STEPS(has_data(1, "data_unusable", "its data was there a moment ago"), "mount_data restore");
-    LAST_STEPS((has_data(1, "data_unusable", "other words"), strcpy(s[1].reason_cause, "data_vanished")),
+    LAST_STEPS((has_data(1, "data_unusable", "it is empty now"), strcpy(s[1].reason_cause, "data_vanished")),
                "mount_data restore");
     LAST_STEPS(f.has_backups = false, "mount_data start_over");
     LAST_STEPS(p[2].fresh = false, "start mount_data start_over");
     assert_non_null(strstr(remedies_text(&f, text), "no backup has, although n2 may still have them"));
     LAST_STEPS(has_data(1, "data_unusable", "no permission"), "mount_data repair start_over");
-    LAST_STEPS(has_data(1, "in_progress", "PostgreSQL did not start: FATAL: no port"), "mount_data repair start_over");
+    LAST_STEPS(failed_to_start(1, "in_progress", "PostgreSQL did not start: FATAL: no port"),
+               "mount_data repair start_over");
     LAST_STEPS(has_data(1, "system_id_mismatch", ""), "mount_data keep_upgrade start_over");
     LAST_STEPS(has_data(1, "in_progress", "crash recovery"), "mount_data");
     LAST_STEPS(f.view.transition.phase = TRANSITION_TRIAL, "mount_data end_restore");
-    LAST_STEPS(has_data(0, "start_failed", BAD_CHECKPOINT), "mount_data repair restore reset_wal");
+    LAST_STEPS(failed_to_start(0, "start_failed", BAD_CHECKPOINT), "mount_data repair restore reset_wal");
     assert_non_null(strstr(remedies_text(&f, text), "`pgquorum restore --to latest --switch`"));
     LAST_STEPS((f.knows_cluster = false, scene.pg.data = PG_DATA_USED, scene.pg.run = PG_RUN_NONE), "rebuild");
 }

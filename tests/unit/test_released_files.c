@@ -276,6 +276,8 @@ static void test_notes_of_kept_data(void **unused)
     assert_int_equal(kept_now(KEPT_FILES).code, CODE_LOSS_CERTAIN);
     put("data.pgquorum-files-1/pgquorum.salvage", "most likely VACUUM has shortened 1 file(s) on n2");
     assert_int_equal(kept_now(KEPT_FILES).code, CODE_LOSS_UNLIKELY);
+    put("data.pgquorum-files-1/pgquorum.salvage", "`reinit` has replaced 1 file(s) that differed");
+    assert_int_equal(kept_now(KEPT_FILES).code, CODE_LOSS_UNLIKELY);
     assert_int_equal(mkdir("data.pgquorum-files-2", 0700), 0);
     assert_int_equal(kept_write_note(&(struct job){0}, "data.pgquorum-files-2", "perhaps n2 has lost pages"), 0);
     assert_true(file_head("data.pgquorum-files-2/pgquorum.salvage", stored, sizeof(stored)));

@@ -1,5 +1,5 @@
-/* What a message for people means to a program. Its writer sets a code beside it, and sends or stores the code's name.
- * Releases up to 0.5.0 have only the message, which text_code.c alone reads. Pure. */
+/* What a message for people means to a program. Its writer sets a code beside it, and sends the code's name.
+ * Readers never look at the message. Pure. */
 #ifndef PGQUORUM_TEXT_CODE_H
 #define PGQUORUM_TEXT_CODE_H
 
@@ -10,11 +10,9 @@ enum text_place {
     IN_ANSWER,  /* of the REST API, in plain text */
     IN_REFUSAL, /* peer_info.refusal */
     IN_REASON,  /* member_status.reason */
-    IN_VIP_ERROR,
     IN_JOB_PROGRESS,
     IN_JOB_ERROR,
-    IN_FILES_NOTE, /* kept_data.note */
-    IN_COMMITS_NOTE,
+    IN_KEPT_NOTE, /* kept_data.note, whose file has only the words (kept_data.h) */
 };
 
 enum text_code {
@@ -26,9 +24,7 @@ enum text_code {
 
 /* "" for CODE_NONE, and for a code that is not sent. */
 const char *text_code_name(enum text_code code);
-/* Returns the code with this name. If the name is "" or unknown in that place, the text decides. */
-enum text_code text_code_of(enum text_place place, const char *name, const char *text);
-/* Returns what follows the released words for this code in `text`, or NULL if it does not have them. */
-const char *text_code_rest(enum text_code code, const char *text);
+/* Returns the code with this name, or CODE_NONE if the name is "" or unknown in that place. */
+enum text_code text_code_of(enum text_place place, const char *name);
 
 #endif

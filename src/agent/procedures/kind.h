@@ -6,7 +6,6 @@
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/text_code.h"
 #include "pgquorum/config/dynconf.h"

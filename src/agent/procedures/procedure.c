@@ -276,13 +276,13 @@ struct job_report procedure_job(struct procedure_call *c, const struct procedure
                 procedure_own(c, json_sprintf("no progress for over ten minutes (%s)", ret.progress)));
             ret.progress = ret.progress != NULL ? ret.progress : "no progress";
         } else if (ret.progress[0] != '\0') {
-            ret.code = text_code_of(IN_JOB_PROGRESS, job.code, ret.progress);
-            ret.serves = job.serves[0] != '\0' ? job.serves : text_code_rest(CODE_SERVING, ret.progress);
+            ret.code = text_code_of(IN_JOB_PROGRESS, job.code);
+            ret.serves = job.serves[0] != '\0' ? job.serves : NULL;
         }
         ret.result = job.running ? NULL : job.result;
         ret.error = json_string_value(job.error);
         if (ret.error != NULL)
-            ret.code = text_code_of(IN_JOB_ERROR, job.code, ret.error);
+            ret.code = text_code_of(IN_JOB_ERROR, job.code);
     }
     if (ret.result != NULL || ret.error != NULL || c->failing)
         return ret;

@@ -7,7 +7,6 @@
 #include "pgquorum/agent/guard.h"
 #include "pgquorum/agent/vip_claim.h"
 #include "pgquorum/base/log.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/vip_address.h"
 #include "vip_thread.h"
@@ -287,7 +286,7 @@ static void vip_status(void *ctx, struct vip_status *ret)
     vip_address_with_prefix(address, ret->address);
     if (v->probe.owner[0] != 0) {
         snprintf(ret->error, sizeof(ret->error),
-                 "another machine (%.17s" TEXT_VIP_TAKEN "%.45s; choose an unused address", v->probe.owner,
+                 "another machine (%.17s) has %.45s; choose an unused address", v->probe.owner,
                  vip_address_text(&v->probe.address, text));
         memcpy(ret->taken, text, sizeof(ret->taken));
     }

@@ -7,7 +7,6 @@
 #include "pgquorum/agent/vip.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
-#include "pgquorum/base/text_code.h"
 #include "pgquorum/base/vip_address.h"
 #include "pgquorum/config/cluster_vip.h"
 
@@ -196,15 +195,11 @@ static int withdraw(const struct cli *cli, const struct cluster *c, json_t *conf
     return 0;
 }
 
-/* A leader that finds the new address in use keeps the former one, and names the new one in its error. */
+/* A leader that finds the new address in use keeps the former one, and reports the new one as "taken". */
 static bool has_failed(const struct request *r, const json_t *member)
 {
-    const char *error = vip_text(member, "error"), *released = text_code_rest(CODE_VIP_TAKEN, error);
-    char taken[VIP_TEXT_LEN];
+    const char *error = vip_text(member, "error"), *taken = vip_text(member, "taken");
 
-    snprintf(taken, sizeof(taken), "%s", vip_text(member, "taken"));
-    if (taken[0] == '\0' && released != NULL)
-        snprintf(taken, sizeof(taken), "%.*s", (int)strcspn(released, ";"), released);
     if (taken[0] != '\0' && same_text(taken, r->host))
         return true;
     return error[0] != '\0' && same_text(vip_text(member, "address"), r->wanted);

@@ -39,7 +39,7 @@ const char *join_refusal(const json_t *raft, enum text_code *ret_code)
     if (member_flag(raft, "admission_refused"))
         return waiting;
     EACH_ITEM(json_object_get(raft, "peers"), peer) {
-        enum text_code code = text_code_of(IN_REFUSAL, member_text(peer, "refused_code"), member_text(peer, "refused"));
+        enum text_code code = text_code_of(IN_REFUSAL, member_text(peer, "refused_code"));
 
         if (member_flag(peer, "connected"))
             return "";

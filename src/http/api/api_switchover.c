@@ -1,5 +1,4 @@
 #include "http/internal.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/agent/sync.h"
 
 #include <stdlib.h>
@@ -58,7 +57,7 @@ static const char *impossible(struct http_request *r, const struct order *o, con
     if (o->leader[0] != 0 &&
         (lock_of(h)->phase == LOCK_FREE || strcmp(lock_of(h)->holder, o->leader) != 0)) {
         r->answer_code = CODE_LEADER_MISMATCH;
-        return TEXT_LEADER_MISMATCH;
+        return "leader name does not match";
     }
     if (o->unfenced[0] != 0 && !lock_of(h)->unenforced && agent_state(h->agent)->failsafe.ids_nr == 0)
         return "unfenced is not needed: the holder of the lock stops its PostgreSQL by itself when its "
@@ -204,7 +203,7 @@ static void answer_expired(struct switchover_op *s, const struct forecast *f)
             snprintf(cause, sizeof cause, "%s may not lead: %s", candidate.name, obstacle);
     }
     pending_end(&s->op);
-    snprintf(what, sizeof what, "%s " TEXT_STATUS_UNKNOWN " after %u seconds; operation may still be in progress%s",
+    snprintf(what, sizeof what, "%s status unknown after %u seconds; operation may still be in progress%s",
              ended.order.failover ? "Failover" : "Switchover", ended.wait_s, cause[0] != 0 ? "; " : "");
     ended.op.request->answer_code = CODE_IN_PROGRESS;
     reply_failure(ended.op.request, 503, what, cause);

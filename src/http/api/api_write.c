@@ -1,5 +1,4 @@
 #include "http/internal.h"
-#include "pgquorum/base/matched_texts.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -109,7 +108,7 @@ static void reply_busy(struct http_request *r, const char *errmsg)
     if (errmsg[0] != 0)
         reply_text(r, 503, errmsg);
     else
-        reply_textf(r, 503, "%s " TEXT_BUSY, task[0] != 0 ? task : "another operation");
+        reply_textf(r, 503, "%s already in progress", task[0] != 0 ? task : "another operation");
 }
 
 static void reply_restart_refused(struct http_request *r, int err, const char *words)
@@ -154,7 +153,7 @@ static void restart_start(struct http_request *r, const struct restart_order *or
 
     if (!restart_fits(order, agent_self(h->agent))) {
         r->answer_code = CODE_RESTART_UNFIT;
-        reply_text(r, 503, TEXT_RESTART_UNFIT);
+        reply_text(r, 503, "restart conditions are not satisfied");
         return;
     }
     restart = pending_new(r, sizeof *restart, restart_step);
@@ -243,7 +242,7 @@ static bool get_flag(const json_t *body, const char *key, bool *ret)
 static void reply_reinit_started(struct http_request *r, bool keeps_first)
 {
     r->answer_code = keeps_first ? CODE_KEEPS_FIRST : CODE_NONE;
-    reply_textf(r, 200, "reinitialize started%s", keeps_first ? TEXT_KEEPS_FIRST : "");
+    reply_textf(r, 200, "reinitialize started%s", keeps_first ? "; it first keeps the files that differ" : "");
 }
 
 void api_reinitialize(struct http_request *r)

@@ -21,7 +21,6 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/backup.h"
@@ -324,7 +323,7 @@ static void explain_failure(struct backup_job *job, const char *expiry_error)
     /* A member that cannot even read has uploaded nothing, and the refusal may be of its own address or clock. */
     bool readable = pgbackrest_can_read(&job->repository);
     bool refused = readable && (job->error_code == CODE_REPOSITORY_ERROR || repository_has_refused(errmsg));
-    const char *prefix = refused ? TEXT_REPOSITORY_ERROR : "";
+    const char *prefix = refused ? "repository error: " : "";
     const char *hint = strstr(errmsg, " HINT: ");
     int len = (int)(hint != NULL ? (size_t)(hint - errmsg) : strlen(errmsg));
 
@@ -352,7 +351,7 @@ static bool take_and_expire(struct backup_job *job, bool *ret_held, bool *ret_wa
         return false;
     }
     if (expiry_allowed(job) && !expiry_run(job, ret_held)) {
-        job_fail(job, TEXT_REPOSITORY_ERROR "the backup is complete, but old backups cannot expire: %s",
+        job_fail(job, "repository error: the backup is complete, but old backups cannot expire: %s",
                  job->repository.errmsg);
         job->error_code = CODE_REPOSITORY_ERROR;
         return false;

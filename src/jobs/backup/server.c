@@ -7,7 +7,6 @@
 #include "os/fs.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/config.h"
 #include "pgquorum/join/authority.h"
@@ -80,7 +79,7 @@ static _Noreturn void announce(struct backup_job *job, const json_t *endpoint)
         poll(NULL, 0, POLL_MS);
     job_print("serves", json_string(job->data_dir));
     for (;;) {
-        job_progress(TEXT_SERVING "%s", job->data_dir);
+        job_progress("serving %s", job->data_dir);
         poll(NULL, 0, REPEAT_MS);
     }
 }

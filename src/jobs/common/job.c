@@ -51,18 +51,24 @@ json_t *job_fail(struct backup_job *job, const char *format, ...)
     return NULL;
 }
 
-void job_progress(const char *format, ...)
+void job_progress_with_code(enum text_code code, const char *text)
 {
     static char said[REASON_LEN];
     static uint64_t said_ms;
-    char text[REASON_LEN];
 
-    FORMAT_ARGUMENTS(text, sizeof(text), format);
     if (strcmp(text, said) == 0 && monotonic_ms() < said_ms + REPEAT_MS)
         return;
     snprintf(said, sizeof(said), "%s", text);
     said_ms = monotonic_ms();
-    job_print_text("progress", text_code_of(IN_JOB_PROGRESS, "", text), text);
+    job_print_text("progress", code, text);
+}
+
+void job_progress(const char *format, ...)
+{
+    char text[REASON_LEN];
+
+    FORMAT_ARGUMENTS(text, sizeof(text), format);
+    job_progress_with_code(CODE_NONE, text);
 }
 
 PGconn *job_connect(struct backup_job *job)

@@ -41,6 +41,8 @@ bool job_configure(struct backup_job *job);
 json_t *job_fail(struct backup_job *job, const char *format, ...) __attribute__((format(printf, 2, 3))); /* NULL */
 /* Reports progress to the operator. A job that reports nothing for an hour is canceled; it may repeat the same line. */
 void job_progress(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* The same for progress on which the procedure acts. */
+void job_progress_with_code(enum text_code code, const char *text);
 /* Connects to the member's own server. Returns NULL with a message if that fails. */
 PGconn *job_connect(struct backup_job *job);
 /* The same with any login, and unless it is NULL, another database. */

@@ -16,7 +16,6 @@
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/pgdata/pages.h"
@@ -57,14 +56,14 @@ static enum text_code describe(const struct lost_files *lost, char ret[REASON_LE
     loss = judge_loss(lost, worst);
     example = worst->relation != NULL ? worst->relation : worst->path;
     if (worst->explained) {
-        snprintf(ret, REASON_LEN, TEXT_LOSS_NONE "%zu file(s) that differed from those of %s, such as %.140s", lost->nr,
-                 source, example);
+        snprintf(ret, REASON_LEN, KEPT_NOTE_NO_LOSS "%zu file(s) that differed from those of %s, such as %.140s",
+                 lost->nr, source, example);
     } else if (loss == CODE_LOSS_UNLIKELY) {
-        snprintf(ret, REASON_LEN, TEXT_LOSS_UNLIKELY "has shortened %zu file(s) on %s, such as %.140s", lost->nr,
-                 source, example);
+        snprintf(ret, REASON_LEN, KEPT_NOTE_LOSS_UNLIKELY "has shortened %zu file(s) on %s, such as %.140s",
+                 lost->nr, source, example);
     } else {
         snprintf(ret, REASON_LEN, "%s%s has lost pages of %zu file(s), such as %.140s",
-                 loss == CODE_LOSS_POSSIBLE ? TEXT_LOSS_POSSIBLE : "", source, lost->nr, example);
+                 loss == CODE_LOSS_POSSIBLE ? KEPT_NOTE_LOSS_POSSIBLE : "", source, lost->nr, example);
     }
     utf8_printable(ret);
     return loss;
@@ -214,7 +213,8 @@ bool keep_zeroed_files(struct backup_job *job, const struct suspects *zeroes, co
 
     directory_path(job, lsn, directory);
     suspects_describe(&(struct catalog){job, job->login, conn, NULL}, zeroes,
-                      TEXT_LOSS_POSSIBLE "the source of its base backup has lost pages, which are zeroes in ", note);
+                      KEPT_NOTE_LOSS_POSSIBLE "the source of its base backup has lost pages, which are zeroes in ",
+                      note);
     EACH_SUSPECT(zeroes, s) {
         int error = ENAMETOOLONG;
 

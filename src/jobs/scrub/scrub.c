@@ -24,8 +24,8 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/base/text_code.h"
 #include "pgquorum/pgdata/pgparse.h"
 
 #include <aio.h>
@@ -284,7 +284,7 @@ static void await_checkpoint(PGconn *conn)
         (void)value(conn, "CHECKPOINT");
         if (strcmp(value(conn, query), before) != 0)
             return;
-        job_progress(TEXT_AWAITS_CHECKPOINT);
+        job_progress_with_code(CODE_AWAITS_CHECKPOINT, "it waits for a checkpoint, and then reads some pages again");
         poll(NULL, 0, 5 * POLL_MS);
     }
 }

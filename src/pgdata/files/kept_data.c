@@ -47,6 +47,15 @@ int kept_write_note(struct job *job, const char *directory, const char *note)
     return write_atomically(job, path_join(path, directory, KEPT_NOTE_FILE), note, 0600, true);
 }
 
+static enum text_code code_of_note(enum kept_kind kind, const char *note)
+{
+    if (kind != KEPT_FILES)
+        return strstr(note, KEPT_NOTE_BEFORE_DOUBT) != NULL ? CODE_COMMITS_DOUBTED : CODE_COMMITS_PROMISED;
+    if (starts_with(note, KEPT_NOTE_NO_LOSS) || starts_with(note, KEPT_NOTE_LOSS_UNLIKELY))
+        return CODE_LOSS_UNLIKELY;
+    return starts_with(note, KEPT_NOTE_LOSS_POSSIBLE) ? CODE_LOSS_POSSIBLE : CODE_LOSS_CERTAIN;
+}
+
 /* Chooses the directory to report for a kind: the first one found, unless a later one's note shows a more certain loss
  * of data. */
 static void consider(void *kept, const struct neighbour *row, const char *directory)
@@ -58,7 +67,7 @@ static void consider(void *kept, const struct neighbour *row, const char *direct
         return;
     if (!file_head(path_join(path, directory, KEPT_NOTE_FILE), found.note, sizeof(found.note)))
         snprintf(found.note, sizeof(found.note), "%s", no_note);
-    found.code = text_code_of(row->shown == KEPT_FILES ? IN_FILES_NOTE : IN_COMMITS_NOTE, "", found.note);
+    found.code = code_of_note(row->shown, found.note);
     if (shown->dir[0] != '\0' && (row->shown != KEPT_FILES || found.code <= shown->code))
         return;
     snprintf(found.dir, sizeof(found.dir), "%s", directory);

@@ -7,9 +7,15 @@
 
 /* The directories beside the data directory in which the agent keeps data (enum kept_kind). Everything here blocks. */
 
-/* In KEPT_FILES and KEPT_COMMITS: what they hold, in one line. Releases up to 0.5.0 show all of the file, so it has no
- * room for a code, and its words are the format (text_codes.def). */
+/* In KEPT_FILES and KEPT_COMMITS: what they hold, in one line for people. It has no room for a code, so the words below
+ * are its format: do not reword them. */
 #define KEPT_NOTE_FILE "pgquorum.salvage"
+/* A note of KEPT_FILES begins with one of these, unless the loss is certain. */
+#define KEPT_NOTE_NO_LOSS "`reinit` has replaced "
+#define KEPT_NOTE_LOSS_UNLIKELY "most likely VACUUM "
+#define KEPT_NOTE_LOSS_POSSIBLE "perhaps "
+/* A note of KEPT_COMMITS has this only before the reason for a doubt. */
+#define KEPT_NOTE_BEFORE_DOUBT "; "
 
 /* The space that the files below `directory` take. Blocks count, for file systems that compress. */
 uint64_t kept_tree_bytes(const char *directory, bool with_wal);

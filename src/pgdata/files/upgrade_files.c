@@ -7,7 +7,6 @@
 #include "os/data_sync.h"
 #include "os/job.h"
 #include "pgquorum/base/file_head.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 
 #include <errno.h>
@@ -440,7 +439,7 @@ int upgrade_resolve(struct job *job, const char *data_dir, uint64_t system_id)
 
 int upgrade_abandon(struct job *job, const char *data_dir)
 {
-    static const char note[] = "its data was lost in a major upgrade" TEXT_BEFORE_DOUBT
+    static const char note[] = "its data was lost in a major upgrade" KEPT_NOTE_BEFORE_DOUBT
                                "the upgrade's files may have commits that the cluster lacks";
     struct upgrade_paths p;
     char path[PG_PATH_LEN];

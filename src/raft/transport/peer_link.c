@@ -1,7 +1,6 @@
 #include "peer_private.h"
 
 #include "pgquorum/base/err.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/release.h"
 
 #include <assert.h>
@@ -367,7 +366,7 @@ static void link_refuse(struct link *l, enum hello_verdict v)
     l->since_ms = peers_now_ms(p);
     if (l->diverged || (peer != NULL && peers_info(p, peer)->dispute.diverged))
         return; /* link_diverged() reports it, once the other verdict shows which node is stale */
-    snprintf(text, sizeof text, "%s%s", routine ? "" : TEXT_REFUSED_BY " this node: ", refusal_cause(l));
+    snprintf(text, sizeof text, "%s%s", routine ? "" : "refused by this node: ", refusal_cause(l));
     if (peer == NULL) {
         if (routine)
             return;
@@ -407,7 +406,7 @@ static void link_refused(struct link *l, enum hello_verdict v)
     else if (routine)
         snprintf(by.refusal, sizeof by.refusal, "%s", hello_verdict_text(v));
     else
-        snprintf(by.refusal, sizeof by.refusal, TEXT_REFUSED_BY " %s: %s", by.name,
+        snprintf(by.refusal, sizeof by.refusal, "refused by %s: %s", by.name,
                  hello_verdict_text(v));
     link_drop(l);
     if (!mutual && peer != NULL && peer->current == NULL && note_refusal(p, peer, v, by.refusal_code, by.refusal)) {
@@ -431,7 +430,7 @@ static void describe_dispute(const struct link *l, enum hello_verdict theirs, st
         cause = hello_verdict_text(HELLO_REFUSED_DIVERGED);
     else if (d->diverged)
         cause = "it is stale: it was restored from a snapshot, or its disk has lost part of the Raft log";
-    snprintf(d->text, sizeof d->text, TEXT_REFUSED_BY " %s: %s", peer_stale ? "this node" : l->hello.name, cause);
+    snprintf(d->text, sizeof d->text, "refused by %s: %s", peer_stale ? "this node" : l->hello.name, cause);
 }
 
 static struct dispute link_settle(struct link *l, enum hello_verdict theirs)

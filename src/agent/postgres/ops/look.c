@@ -10,7 +10,6 @@
 #include "agent/postgres/fast_shutdown.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/pg.h"
-#include "pgquorum/base/matched_texts.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -324,8 +323,8 @@ static void looked(struct pg *pg, int err)
                    (pg->vanished || (facts->data == PG_DATA_USED && facts->server_version != 0)); /* a server ran on it */
     facts->data = pg->vanished ? PG_DATA_UNREADABLE : look->data;
     snprintf(facts->data_errmsg, sizeof(facts->data_errmsg), "%s",
-             pg->vanished ? TEXT_DATA_VANISHED ", and it is empty now: mount its volume again; or, if it is meant to "
-                                               "be empty, restart pgquorum"
+             pg->vanished ? "its data was there a moment ago, and it is empty now: mount its volume again; or, if it "
+                            "is meant to be empty, restart pgquorum"
                           : look->words);
     facts->data_code = pg->vanished ? CODE_DATA_VANISHED : CODE_NONE;
     data_take_dynamic_json(pg, &look->dynamic_json, look->dynamic_words);

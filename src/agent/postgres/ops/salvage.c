@@ -9,12 +9,12 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/wal_scan.h"
 #include "os/job.h"
+#include "pgdata/files/kept_data.h"
 #include "pgdata/files/salvage_files.h"
 #include "pgquorum/agent/policy/salvage.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/log.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/trace.h"
 #include "pgquorum/raft/state.h"
@@ -128,7 +128,7 @@ static void scanned(struct pg *pg, int err)
     if (pg->op.order.unproven && s->scan.commits.count > 0)
         text_append(s->copy.note, REASON_LEN, ", and perhaps earlier ones");
     if (pg->op.order.doubt != NULL)
-        text_append(s->copy.note, REASON_LEN, TEXT_BEFORE_DOUBT "%s", pg->op.order.doubt);
+        text_append(s->copy.note, REASON_LEN, KEPT_NOTE_BEFORE_DOUBT "%s", pg->op.order.doubt);
     if (pg->facts.salvage_pending[0] == '\0') {
         log_error(pg->cfg.log, "the primary lacks commits that may have been acknowledged: this node has %s",
                   s->copy.note);

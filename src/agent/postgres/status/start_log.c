@@ -25,7 +25,6 @@
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/log_recent.h"
-#include "pgquorum/base/matched_texts.h"
 #include "pgquorum/pgdata/server_log.h"
 
 #include <fcntl.h>
@@ -73,7 +72,7 @@ static void report(struct start_log *log, const char *collector_text)
 
     fallback_start_failed(pg, suspect ? fatal : "");
     found = found || server_log_last_words(collector_text, fatal) || server_log_last_words(buf_cstr(&log->text), fatal);
-    errmsg_set(errmsg, TEXT_START_FAILED "%s", found ? fatal : "see its log");
+    errmsg_set(errmsg, "PostgreSQL did not start: %s", found ? fatal : "see its log");
     failure_of_start(pg, errmsg);
     if (pg->op.until == NULL) /* no operation waits for this start and would log its failure */
         log_error(pg->cfg.log, "%s", pg->facts.failure);

@@ -294,6 +294,7 @@ static bool agent_make_status(struct agent *a)
     free(s->subscriptions);
     s->subscriptions = s->role == ROLE_PRIMARY && pg->subscriptions != NULL ? strdup(pg->subscriptions) : NULL;
     memcpy(s->config_refused, pg->config_refused, sizeof(s->config_refused));
+    memcpy(s->refused_setting, pg->refused_setting, sizeof(s->refused_setting));
     memcpy(s->config_fallback, pg->config_fallback, sizeof(s->config_fallback));
     s->checkpoint_pending = a->primary.checkpoint_pending;
     s->nofailover = v->config.nofailover;

@@ -8,6 +8,7 @@ target_sources(core PRIVATE
   dynconf.c
   dynconf_copy.c
   dynconf_stored.c
+  key_error.c
   nesting.c
   value.c)
 target_sources(base PRIVATE

@@ -10,10 +10,12 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/key_error.h"
 
 #include <stdio.h>
 #include <string.h>
 
+#define SECTION "backup"
 #define AT(member) offsetof(struct backup_settings, member)
 #define NAME_BYTES "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"
 #define INTERVAL "a time such as 12h or 7d, or 0 for never"
@@ -76,12 +78,12 @@ static bool parse_key(const struct key *key, const json_t *value, char *at)
                              *(int64_t *)at <= key->max);
 }
 
-static bool parse_flag(const json_t *section, const char *name, bool *ret, char *errmsg)
+static int parse_flag(const json_t *section, const char *name, bool *ret, struct key_error *error)
 {
     *ret = member_flag(section, name);
     if (json_given(section, name) == NULL || json_is_boolean(json_given(section, name)))
-        return true;
-    return errmsg_fail(false, errmsg, "backup.%s: expected true or false", name);
+        return 0;
+    return key_expected(error, SECTION, name, "true or false");
 }
 
 static bool parse_repository(struct backup_settings *s)
@@ -113,51 +115,76 @@ static bool is_name(const char *text)
     return strlen(text) < NAME_LEN && text[strspn(text, NAME_BYTES)] == '\0';
 }
 
-/* Checks the values and fills in the derived fields. Returns NULL, or what is wrong. */
-static const char *derive(struct backup_settings *s)
+/* Returns the first of the keys that refer to something stored whose value is no name, or NULL. */
+static const char *invalid_reference(const struct backup_settings *s)
 {
+    if (!is_name(s->secret))
+        return "secret";
+    if (!is_name(s->cipher_secret))
+        return "cipher_secret";
+    if (!is_name(s->authority))
+        return "authority";
+    return is_name(s->repository_id) ? NULL : "repository_id";
+}
+
+/* Checks the values and fills in the derived fields. */
+static int derive(struct backup_settings *s, struct key_error *error)
+{
+    const char *reference = invalid_reference(s);
     unsigned hour = 2, minute = 0;
 
     if (!parse_repository(s))
-        return "repository: expected /DIRECTORY, s3://BUCKET[/PATH] or member:NAME[/DIRECTORY]";
+        return key_expected(error, SECTION, "repository", "/DIRECTORY, s3://BUCKET[/PATH] or member:NAME[/DIRECTORY]");
     if (s->stanza[0] == '\0' || !is_name(s->stanza))
-        return "stanza: expected a name of letters, digits, _ and -";
-    if (!is_name(s->secret) || !is_name(s->cipher_secret) || !is_name(s->authority) || !is_name(s->repository_id))
-        return "secret, cipher_secret, authority and repository_id: expected what `pgquorum backup setup` has stored";
+        return key_expected(error, SECTION, "stanza", "a name of letters, digits, _ and -");
+    if (reference != NULL)
+        return key_expected(error, SECTION, reference, "what `pgquorum backup setup` has stored");
     s->encrypted = s->cipher_secret[0] != '\0';
     if (s->keep_s % DAY_S != 0)
-        return "keep: expected whole days, such as 14d";
+        return key_expected(error, SECTION, "keep", "whole days, such as 14d");
     if (s->start_time[0] != '\0' &&
         (sscanf(s->start_time, "%2u:%2u%c", &hour, &minute, &(char){0}) != 2 || hour > 23 || minute > 59))
-        return "start_time: expected a time of day in UTC, such as \"02:00\"";
+        return key_expected(error, SECTION, "start_time", "a time of day in UTC, such as \"02:00\"");
     s->start_s = hour * 3600 + minute * 60;
     if (s->type == REPOSITORY_S3 && (s->s3_endpoint[0] == '\0' || starts_with(s->s3_endpoint, "http:")))
-        return "s3_endpoint: expected the HOST[:PORT] of a server with TLS";
+        return key_expected(error, SECTION, "s3_endpoint", "the HOST[:PORT] of a server with TLS");
     if (s->s3_uri_style[0] != '\0' && strcmp(s->s3_uri_style, "host") != 0 && strcmp(s->s3_uri_style, "path") != 0)
-        return "s3_uri_style: expected host or path";
-    return NULL;
+        return key_expected(error, SECTION, "s3_uri_style", "host or path");
+    return 0;
 }
 
-int backup_settings_parse(const json_t *section, struct backup_settings *ret, char *errmsg)
+static int parse_section(const json_t *section, struct backup_settings *ret, struct key_error *error)
 {
-    const char *wrong;
+    int rv;
 
     *ret = (struct backup_settings){0};
     if (json_given(section, "repository") == NULL)
         return ERR_NOTFOUND;
-    for (const struct key *key = keys; key < keys + sizeof(keys) / sizeof(keys[0]); key++) {
-        if (parse_key(key, json_given(section, key->name), (char *)ret + key->at))
-            continue;
-        return errmsg_fail(ERR_INVALID, errmsg, "backup.%s: expected %s", key->name,
-                           key->expected != NULL ? key->expected : "one line");
+    EACH_OF(keys, LENGTH_OF(keys), key) {
+        if (!parse_key(key, json_given(section, key->name), (char *)ret + key->at))
+            return key_expected(error, SECTION, key->name, "%s", key->expected != NULL ? key->expected : "one line");
     }
-    if (!parse_flag(section, "blocks", &ret->blocks, errmsg) ||
-        !parse_flag(section, "give_up_wal", &ret->give_up_wal, errmsg))
-        return ERR_INVALID;
-    wrong = derive(ret);
-    if (wrong != NULL)
-        errmsg_set(errmsg, "backup.%s", wrong);
-    return wrong != NULL ? ERR_INVALID : 0;
+    rv = parse_flag(section, "blocks", &ret->blocks, error);
+    if (rv == 0)
+        rv = parse_flag(section, "give_up_wal", &ret->give_up_wal, error);
+    return rv == 0 ? derive(ret, error) : rv;
+}
+
+int backup_settings_parse(const json_t *section, struct backup_settings *ret, char *errmsg)
+{
+    struct key_error error;
+    int rv = parse_section(section, ret, &error);
+
+    if (rv == ERR_INVALID)
+        errmsg_set(errmsg, "%s", error.message);
+    return rv;
+}
+
+int backup_settings_check(const json_t *section, struct key_error *error)
+{
+    struct backup_settings settings;
+
+    return parse_section(section, &settings, error);
 }
 
 bool backup_configured(const json_t *config, struct backup_settings *ret)

@@ -1,8 +1,8 @@
 #include "pgquorum/config/cluster_vip.h"
 
-#include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/key_error.h"
 
 #include <stdio.h>
 
@@ -17,21 +17,21 @@ static const char *entry_problem(const json_t *entry)
     return vip_address_parse(text, &parsed);
 }
 
-int cluster_vip_check(const json_t *section, char *errmsg)
+int cluster_vip_check(const json_t *section, struct key_error *error)
 {
     json_t *sites = json_object_get(section, "sites");
     const char *expected = entry_problem(json_object_get(section, "address"));
 
     if (section != NULL && !json_is_object(section))
-        return errmsg_fail(ERR_INVALID, errmsg, CLUSTER_VIP_KEY ": expected a map with address or sites");
+        return key_expected(error, NULL, CLUSTER_VIP_KEY, "a map with address or sites");
     if (expected != NULL)
-        return errmsg_fail(ERR_INVALID, errmsg, CLUSTER_VIP_KEY ".address: expected %s", expected);
+        return key_expected(error, CLUSTER_VIP_KEY, "address", "%s", expected);
     if (json_given(section, "sites") != NULL && !json_is_object(sites))
-        return errmsg_fail(ERR_INVALID, errmsg, CLUSTER_VIP_KEY ".sites: expected a map from site names to addresses");
+        return key_expected(error, CLUSTER_VIP_KEY, "sites", "a map from site names to addresses");
     EACH_PAIR(sites, site, entry) {
         expected = entry_problem(entry);
         if (expected != NULL)
-            return errmsg_fail(ERR_INVALID, errmsg, CLUSTER_VIP_KEY ".sites.%.64s: expected %s", site, expected);
+            return key_expected(error, CLUSTER_VIP_KEY ".sites", site, "%s", expected);
     }
     return 0;
 }

@@ -1,8 +1,7 @@
 /* The dynamic configuration in use. The table in config_keys.c names every scalar key with its unit, bounds and
  * place in the struct; the few keys with a form of their own (synchronous_mode, slots,
  * standby_cluster, postgresql) are parsed here. What is wrong refuses the whole document, what is
- * merely too small is raised in use: the stored document always stays as the user wrote it.
- * Each refusal begins with "KEY: ", on which dynconf_stored.c relies. */
+ * merely too small is raised in use: the stored document always stays as the user wrote it. */
 #include "pgquorum/config/dynconf.h"
 
 #include "config_keys.h"
@@ -12,6 +11,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/limits.h"
 #include "pgquorum/config/cluster_vip.h"
+#include "pgquorum/config/key_error.h"
 #include "pgquorum/config/nesting.h"
 
 #include <assert.h>
@@ -79,16 +79,15 @@ static void field_store(struct dynconf *d, const struct config_key *field, int64
     }
 }
 
-static int field_expected(const struct config_key *field, const char *key, char *errmsg)
+static int field_expected(const struct config_key *field, const char *key, struct key_error *error)
 {
     if (field->type == KEY_BOOL)
-        return errmsg_fail(ERR_INVALID, errmsg, "%s: expected a boolean (on or off)", key);
+        return key_expected(error, NULL, key, "a boolean (on or off)");
     if (field->type == KEY_SECONDS)
-        return errmsg_fail(ERR_INVALID, errmsg, "%s: expected seconds, %" PRId64 " to %" PRId64, key, field->min,
-                           field->max);
+        return key_expected(error, NULL, key, "seconds, %" PRId64 " to %" PRId64, field->min, field->max);
     if (field->type == KEY_SIZE)
-        return errmsg_fail(ERR_INVALID, errmsg, "%s: expected a size in bytes, or with a unit such as 1MB", key);
-    return errmsg_fail(ERR_INVALID, errmsg, "%s: expected an integer, at most %" PRId64, key, field->max);
+        return key_expected(error, NULL, key, "a size in bytes, or with a unit such as 1MB");
+    return key_expected(error, NULL, key, "an integer, at most %" PRId64, field->max);
 }
 
 int64_t dynconf_given_fraction_ms(const json_t *document)
@@ -104,7 +103,7 @@ bool dynconf_rounds_ttl(const struct dynconf *d)
 }
 
 static int field_parse(struct dynconf *d, const struct config_key *field, struct buf *warnings,
-                       char *errmsg)
+                       struct key_error *error)
 {
     const char *key = field->path + strlen(DCS_PREFIX);
     const json_t *value = json_given(d->document, key);
@@ -121,7 +120,7 @@ static int field_parse(struct dynconf *d, const struct config_key *field, struct
     }
     if (field->type == KEY_BOOL) {
         if (!value_parse_bool(value, &yes))
-            return field_expected(field, key, errmsg);
+            return field_expected(field, key, error);
         field_store(d, field, yes);
         return 0;
     }
@@ -131,7 +130,7 @@ static int field_parse(struct dynconf *d, const struct config_key *field, struct
                                                     : NULL,
                          &number) ||
         number > field->max)
-        return field_expected(field, key, errmsg);
+        return field_expected(field, key, error);
     if (number < field->min) {
         if (strcmp(key, "ttl") != 0 || dynconf_given_fraction_ms(d->document) == 0) /* else settle_ttl() decides */
             warn_value(warnings, key, number, field->min, "below the minimum");
@@ -141,14 +140,14 @@ static int field_parse(struct dynconf *d, const struct config_key *field, struct
     return 0;
 }
 
-static int parse_sync_mode(struct dynconf *d, char *errmsg)
+static int parse_sync_mode(struct dynconf *d, struct key_error *error)
 {
     const json_t *value = json_given(d->document, "synchronous_mode");
     bool quorum = value == NULL || (json_is_string(value) && strcasecmp(json_string_value(value), "quorum") == 0);
     bool on = false;
 
     if (!quorum && !value_parse_bool(value, &on))
-        return errmsg_fail(ERR_INVALID, errmsg, "synchronous_mode: expected on, off or quorum");
+        return key_expected(error, NULL, "synchronous_mode", "on, off or quorum");
     d->sync_mode = quorum ? SYNC_QUORUM : on ? SYNC_ON
                                              : SYNC_OFF;
     return 0;
@@ -156,18 +155,18 @@ static int parse_sync_mode(struct dynconf *d, char *errmsg)
 
 const char *const site_mode_names[] = {"labels", "standby", "synchronous"};
 
-static int parse_site_mode(struct dynconf *d, char *errmsg)
+static int parse_site_mode(struct dynconf *d, struct key_error *error)
 {
     for (d->site_mode = SITES_LABELS; d->site_mode <= SITES_SYNCHRONOUS; d->site_mode++) {
         if (json_given(d->document, "site_mode") == NULL ||
             member_is(d->document, "site_mode", site_mode_names[d->site_mode]))
             return 0;
     }
-    return errmsg_fail(ERR_INVALID, errmsg, "site_mode: expected labels, standby or synchronous");
+    return key_expected(error, NULL, "site_mode", "labels, standby or synchronous");
 }
 
 /* "[DAY[,DAY]... ]HH:MM-HH:MM". It may end on the next day. */
-static int parse_window(struct dynconf *d, char *errmsg)
+static int parse_window(struct dynconf *d, struct key_error *error)
 {
     const json_t *value = json_given(d->document, "maintenance_window");
     const char *at = json_is_string(value) ? json_string_value(value) : "", *next;
@@ -181,8 +180,8 @@ static int parse_window(struct dynconf *d, char *errmsg)
     }
     if (value == NULL || d->window.length_s > 0)
         return 0;
-    return errmsg_fail(ERR_INVALID, errmsg,
-                       "maintenance_window: expected days and times in UTC, such as \"Sat,Sun 03:00-05:00\"");
+    return key_expected(error, NULL, "maintenance_window",
+                        "days and times in UTC, such as \"Sat,Sun 03:00-05:00\"");
 }
 
 static bool slot_name_valid(const char *name)
@@ -300,7 +299,7 @@ bool dynconf_new_slots_valid(const json_t *before, const json_t *after, char *er
 
 /* A copy with the usable slots only; an unusable one must not keep the others from being kept
  * alive. */
-static int parse_slots(struct dynconf *d, struct buf *warnings, char *errmsg)
+static int parse_slots(struct dynconf *d, struct buf *warnings, struct key_error *error)
 {
     const json_t *value = NULL;
     const char *key = NULL, *name;
@@ -310,12 +309,12 @@ static int parse_slots(struct dynconf *d, struct buf *warnings, char *errmsg)
         key = slots_keys[i];
         value = json_given(d->document, key);
         if (value != NULL && !json_is_object(value))
-            return errmsg_fail(ERR_INVALID, errmsg, "%s: expected a map of slot names", key);
+            return key_expected(error, NULL, key, "a map of slot names");
     }
     if (json_object_size(value) == 0)
         return 0;
     if (json_object_size(value) > SLOTS_MAX)
-        return errmsg_fail(ERR_INVALID, errmsg, "%s: expected at most %d slots", key, SLOTS_MAX);
+        return key_expected(error, NULL, key, "at most %d slots", SLOTS_MAX);
     d->slots = json_object();
     d->slots_elsewhere = json_object();
     if (d->slots == NULL || d->slots_elsewhere == NULL)
@@ -346,7 +345,7 @@ static int parse_slots(struct dynconf *d, struct buf *warnings, char *errmsg)
     return 0;
 }
 
-static int parse_ignore_slots(struct dynconf *d, char *errmsg)
+static int parse_ignore_slots(struct dynconf *d, struct key_error *error)
 {
     const json_t *value = json_given(d->document, "ignore_slots");
     bool valid = json_is_array(value);
@@ -356,8 +355,7 @@ static int parse_ignore_slots(struct dynconf *d, char *errmsg)
     for (size_t i = 0; i < json_array_size(value); i++)
         valid = valid && json_is_object(json_array_get(value, i));
     if (!valid)
-        return errmsg_fail(ERR_INVALID, errmsg,
-                           "ignore_slots: expected a list of maps with name, type, database, plugin");
+        return key_expected(error, NULL, "ignore_slots", "a list of maps with name, type, database, plugin");
     d->ignore_slots = json_deep_copy(value);
     return d->ignore_slots == NULL ? ERR_NOMEM : 0;
 }
@@ -368,7 +366,7 @@ static bool scalar_not_empty(const json_t *value)
            (json_is_integer(value) && json_integer_value(value) != 0);
 }
 
-static int parse_standby_cluster(struct dynconf *d, char *errmsg)
+static int parse_standby_cluster(struct dynconf *d, struct key_error *error)
 {
     static const char section[] = DCS_PREFIX "standby_cluster.";
     const json_t *value = json_given(d->document, "standby_cluster"), *port;
@@ -377,14 +375,14 @@ static int parse_standby_cluster(struct dynconf *d, char *errmsg)
     if (value == NULL)
         return 0;
     if (!json_is_object(value))
-        return errmsg_fail(ERR_INVALID, errmsg, "standby_cluster: expected a map with host, port or restore_command");
+        return key_expected(error, NULL, "standby_cluster", "a map with host, port or restore_command");
     port = json_given(value, "port"); /* a list, like the hosts', is text */
     if (port != NULL &&
         !(json_is_integer(port) && json_integer_value(port) >= 0 &&
           json_integer_value(port) <= 65535) &&
         !(json_is_string(port) &&
           strspn(json_string_value(port), "0123456789, ") == json_string_length(port)))
-        return errmsg_fail(ERR_INVALID, errmsg, "standby_cluster.port: expected a port number, 1 to 65535");
+        return key_expected(error, "standby_cluster", "port", "a port number, 1 to 65535");
     if (!scalar_not_empty(json_given(value, "host")) && !scalar_not_empty(port) &&
         !scalar_not_empty(json_given(value, "restore_command")))
         return 0; /* there, but not active */
@@ -399,7 +397,7 @@ static int parse_standby_cluster(struct dynconf *d, char *errmsg)
     return 0;
 }
 
-static int parse_postgresql(struct dynconf *d, struct buf *warnings, char *errmsg)
+static int parse_postgresql(struct dynconf *d, struct buf *warnings, struct key_error *error)
 {
     static const char *const expected[] = {
         [KEY_MAP] = "a map",
@@ -417,11 +415,11 @@ static int parse_postgresql(struct dynconf *d, struct buf *warnings, char *errms
     if (d->postgresql == NULL)
         return ERR_NOMEM;
     if (!json_is_object(d->postgresql))
-        return errmsg_fail(ERR_INVALID, errmsg, "postgresql: expected a map");
+        return key_expected(error, NULL, "postgresql", "a map");
     for (key = postgresql_keys; key < postgresql_keys + sizeof(postgresql_keys) / sizeof(*key); key++) {
         value = json_given(d->postgresql, key->path);
         if (value != NULL && !config_key_valid(key, value))
-            return errmsg_fail(ERR_INVALID, errmsg, "postgresql.%s: expected %s", key->path, expected[key->type]);
+            return key_expected(error, "postgresql", key->path, "%s", expected[key->type]);
     }
     d->use_slots = true;
     value_parse_bool(json_given(d->postgresql, "use_slots"), &d->use_slots);
@@ -470,34 +468,34 @@ static void settle(struct dynconf *d, struct buf *warnings)
     }
 }
 
-int dynconf_from(json_t *document, struct dynconf *ret, struct buf *warnings, char *errmsg)
+static int parse_document(json_t *document, struct dynconf *ret, struct buf *warnings, struct key_error *error)
 {
     struct dynconf d = {.document = json_incref(document)};
     int rv = 0;
 
     for (size_t i = 0; config_key_at(i) != NULL && rv == 0; i++) {
         if ((config_key_at(i)->flags & KEY_IN_DYNCONF) != 0)
-            rv = field_parse(&d, config_key_at(i), warnings, errmsg);
+            rv = field_parse(&d, config_key_at(i), warnings, error);
     }
     if (rv == 0)
-        rv = parse_sync_mode(&d, errmsg);
+        rv = parse_sync_mode(&d, error);
     if (rv == 0)
-        rv = parse_site_mode(&d, errmsg);
+        rv = parse_site_mode(&d, error);
     if (rv == 0)
-        rv = parse_window(&d, errmsg);
+        rv = parse_window(&d, error);
     if (rv == 0)
-        rv = cluster_vip_check(json_given(document, CLUSTER_VIP_KEY), errmsg);
+        rv = cluster_vip_check(json_given(document, CLUSTER_VIP_KEY), error);
     if (rv == 0)
-        rv = parse_standby_cluster(&d, errmsg);
+        rv = parse_standby_cluster(&d, error);
     if (rv == 0)
-        rv = parse_slots(&d, warnings, errmsg);
+        rv = parse_slots(&d, warnings, error);
     if (rv == 0)
-        rv = parse_ignore_slots(&d, errmsg);
+        rv = parse_ignore_slots(&d, error);
     if (rv == 0)
-        rv = parse_postgresql(&d, warnings, errmsg);
+        rv = parse_postgresql(&d, warnings, error);
     if (rv != 0) {
         if (rv == ERR_NOMEM)
-            errmsg_set(errmsg, "%s", err_text(rv));
+            errmsg_set(error->message, "%s", err_text(rv));
         dynconf_close(&d);
         return rv;
     }
@@ -508,6 +506,24 @@ int dynconf_from(json_t *document, struct dynconf *ret, struct buf *warnings, ch
     assert(d.postgresql != NULL);
     *ret = d;
     return 0;
+}
+
+int dynconf_from(json_t *document, struct dynconf *ret, struct buf *warnings, char *errmsg)
+{
+    struct key_error error;
+    int rv = parse_document(document, ret, warnings, &error);
+
+    return rv == 0 ? 0 : errmsg_fail(rv, errmsg, "%s", error.message);
+}
+
+int dynconf_check(json_t *document, struct key_error *error)
+{
+    struct dynconf parsed;
+    int rv = parse_document(document, &parsed, NULL, error);
+
+    if (rv == 0)
+        dynconf_close(&parsed);
+    return rv;
 }
 
 int dynconf_init(struct dynconf *d)

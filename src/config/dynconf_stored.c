@@ -1,5 +1,5 @@
-/* The parser stops at the first invalid value, and its message begins with the key. So we replace that value and parse
- * again, until the document is valid. A new key needs nothing here, unless its default can do harm. */
+/* The parser stops at the first invalid value, and names its key. So we replace that value and parse again, until the
+ * document is valid. A new key needs nothing here, unless its default can do harm. */
 #include "pgquorum/config/dynconf_stored.h"
 
 #include "pgquorum/base/array.h"
@@ -8,6 +8,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/backup.h"
+#include "pgquorum/config/key_error.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -90,9 +91,10 @@ static void set_value(json_t *document, const char *key, json_t *value)
         (void)json_object_del(parent, last_name(key));
 }
 
-static void key_of_error(const json_t *document, const char *error, char ret[REASON_LEN])
+/* The key to replace: the invalid one, or its whole section. */
+static void key_to_replace(const json_t *document, const struct key_error *error, char ret[REASON_LEN])
 {
-    snprintf(ret, REASON_LEN, "%.*s", (int)strcspn(error, ":"), error);
+    snprintf(ret, REASON_LEN, "%s", error->key);
     if (starts_with_any(ret, inseparable) || value_of(document, ret) == NULL)
         ret[strcspn(ret, ".")] = '\0';
 }
@@ -106,28 +108,27 @@ struct repair {
     bool keep_slots, keep_wal;
 };
 
-static int check_document(json_t *document, char error[ERRMSG_LEN])
+static int check_document(json_t *document, struct key_error *error)
 {
     const json_t *backup = json_object_get(document, "backup");
-    struct dynconf parsed;
-    int rv = dynconf_from(document, &parsed, NULL, error);
+    int rv = dynconf_check(document, error);
 
     if (rv != 0)
         return rv;
-    dynconf_close(&parsed);
     if (json_given(backup, "stanza") == NULL) /* `backup setup` has not written this section */
         return 0;
-    return backup_settings_parse(backup, &(struct backup_settings){0}, error) == ERR_INVALID ? ERR_INVALID : 0;
+    return backup_settings_check(backup, error) == ERR_INVALID ? ERR_INVALID : 0;
 }
 
 /* Whether the parser stops at this key, or within it. */
 static bool is_first_invalid(json_t *document, const char *key)
 {
-    char error[ERRMSG_LEN], first[REASON_LEN];
+    struct key_error error;
+    char first[REASON_LEN];
 
-    if (check_document(document, error) != ERR_INVALID)
+    if (check_document(document, &error) != ERR_INVALID)
         return false;
-    key_of_error(document, error, first);
+    key_to_replace(document, &error, first);
     return same_text(first, key) || (starts_with(first, key) && first[strlen(key)] == '.');
 }
 
@@ -174,20 +175,21 @@ static json_t *replace_value(struct repair *r, const char *key)
 static int repair_document(struct repair *r, char *errmsg)
 {
     enum { REPLACEMENTS_MAX = 1000 }; /* far more than there are keys */
-    char error[ERRMSG_LEN], key[REASON_LEN];
-    int rv = check_document(r->document, error);
+    struct key_error error;
+    char key[REASON_LEN];
+    int rv = check_document(r->document, &error);
 
     for (unsigned i = 0; rv == ERR_INVALID && i < REPLACEMENTS_MAX; i++) {
         json_t *entry;
 
-        key_of_error(r->document, error, key);
+        key_to_replace(r->document, &error, key);
         /* The message may quote a name that is cut within a character. */
-        entry = json_pack("{s:o*, s:o}", "error", json_string(error), "instead", replace_value(r, key));
+        entry = json_pack("{s:o*, s:o}", "error", json_string(error.message), "instead", replace_value(r, key));
         if (json_object_set_new(r->invalid, key, entry) != 0)
             return errmsg_fail(ERR_NOMEM, errmsg, "%s", err_text(ERR_NOMEM));
-        rv = check_document(r->document, error);
+        rv = check_document(r->document, &error);
     }
-    return rv == 0 ? 0 : errmsg_fail(rv, errmsg, "%s", error);
+    return rv == 0 ? 0 : errmsg_fail(rv, errmsg, "%s", error.message);
 }
 
 /* What a missing key means to release 0.8.0, where the members must agree on it. The other keys whose default has

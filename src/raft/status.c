@@ -294,6 +294,7 @@ static const struct field fields[] = {
     /* As one field, since few are left. Members that replicate to each other have the same byte order. */
     FIELD_WITH(AT_ONCE, origin, FIELD_BYTES, sizeof(struct timeline_origin)),
     FIELD(unsynced_slots, FIELD_OBJECT),
+    FIELD(refused_setting, FIELD_UTF8),
     {.kind = FIELD_END},
 };
 

@@ -119,13 +119,16 @@ static void test_cluster_setting_refused(void **state)
 {
     static const char *const sections[] = {"\"10.0.0.9/24\"", "{\"address\": \"10.0.0.9\"}", "{\"address\": false}",
                                            "{\"sites\": []}", "{\"sites\": {\"west\": \"127.0.0.1/8\"}}"};
-    char errmsg[ERRMSG_LEN];
+    static const char *const keys[] = {"virtual_ip", "virtual_ip.address", "virtual_ip.address", "virtual_ip.sites",
+                                       "virtual_ip.sites.west"};
+    struct key_error error;
 
     (void)state;
     for (size_t i = 0; i < sizeof(sections) / sizeof(sections[0]); i++) {
         json_auto_t *section = json_loads(sections[i], JSON_DECODE_ANY, NULL);
 
-        assert_int_equal(cluster_vip_check(section, errmsg), ERR_INVALID);
+        assert_int_equal(cluster_vip_check(section, &error), ERR_INVALID);
+        assert_string_equal(error.key, keys[i]);
     }
 }
 

@@ -101,6 +101,7 @@ static void fill(struct member_status *s)
     s->applications = strdup("{\"errors\":[]}");
     s->ignored_slots = strdup("{\"barman\":true}");
     s->unsynced_slots = strdup("{\"tail\":true}");
+    strcpy(s->refused_setting, "work_mem");
     s->lost_slots = strdup("{\"cdc\":true}");
     strcpy(s->archive.given_up, "000000010000000000000009");
     s->foreign_senders = strdup("{\"n2\":\"10.0.0.9\"}");
@@ -181,6 +182,7 @@ static void test_round_trip(void **state)
     assert_string_equal(t.applications, s.applications);
     assert_string_equal(t.ignored_slots, s.ignored_slots);
     assert_string_equal(t.unsynced_slots, s.unsynced_slots);
+    assert_string_equal(t.refused_setting, s.refused_setting);
     assert_string_equal(t.lost_slots, s.lost_slots);
     assert_string_equal(t.archive.given_up, s.archive.given_up);
     assert_string_equal(t.foreign_senders, s.foreign_senders);

@@ -299,6 +299,7 @@ struct pg_facts {
     bool pending_restart;
     char *pending_restart_reason; /* JSON object text or NULL; owned by the port */
     char config_refused[REASON_LEN];  /* settings that PostgreSQL refuses, and why; "" none */
+    char refused_setting[NAME_LEN * 2]; /* the name of the first of them */
     char config_fallback[REASON_LEN]; /* why the server runs with the last working configuration; "" if it does not */
     struct pg_overwritten overwritten;
     enum pg_summaries summaries;

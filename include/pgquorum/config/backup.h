@@ -4,6 +4,7 @@
 
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/limits.h"
+#include "pgquorum/config/key_error.h"
 
 #include <jansson.h>
 
@@ -46,6 +47,8 @@ struct backup_settings { /* texts are borrowed from the section; "" if not given
 
 /* 0; ERR_NOTFOUND if the section names no repository; ERR_INVALID with a message. `errmsg` may be NULL. */
 int backup_settings_parse(const json_t *section, struct backup_settings *ret, char *errmsg);
+/* Returns the same, and names the key with ERR_INVALID. */
+int backup_settings_check(const json_t *section, struct key_error *error);
 /* Whether this dynamic configuration has a valid section. */
 bool backup_configured(const json_t *config, struct backup_settings *ret);
 /* Whether this version of pgBackRest, such as "2.55.1", may use block-level backups. If not, with a message. */

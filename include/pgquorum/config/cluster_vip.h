@@ -4,14 +4,15 @@
 #define PGQUORUM_CLUSTER_VIP_H
 
 #include "pgquorum/config/config.h"
+#include "pgquorum/config/key_error.h"
 
 #define CLUSTER_VIP_KEY "virtual_ip"
 #define CLUSTER_VIP_NONE "none" /* in place of an address */
 
 /* Each function takes the section, or NULL if there is none. */
 
-/* Returns 0, or ERR_INVALID with a message. */
-int cluster_vip_check(const json_t *section, char *errmsg);
+/* Returns 0 or ERR_INVALID. */
+int cluster_vip_check(const json_t *section, struct key_error *error);
 /* The entry for a site, or else the general one: an address or CLUSTER_VIP_NONE. NULL leaves it to the files. */
 const char *cluster_vip_of_site(const json_t *section, const char *site);
 /* The address that a member uses, on the interface that its file names. The family is 0 if it has none. */

@@ -90,6 +90,9 @@ int dynconf_parse(const char *text, size_t len, struct dynconf *ret, struct buf 
 /* Its two halves. The first returns a JSON object, or NULL with a message. */
 json_t *dynconf_load(const char *text, size_t len, char *errmsg);
 int dynconf_from(json_t *document, struct dynconf *ret, struct buf *warnings, char *errmsg);
+/* Returns what dynconf_from() would, with its message. With ERR_INVALID, it also names the key. */
+struct key_error;
+int dynconf_check(json_t *document, struct key_error *error);
 const char *dynconf_warnings_line(struct buf *warnings); /* joins them in place, and returns the text */
 void dynconf_close(struct dynconf *d);
 

@@ -256,6 +256,7 @@ struct member_status {
     uint32_t obstacles;           /* the causes behind can_lead: local obstacles (eligibility.h) */
     uint64_t lag_reference_lsn;   /* the holder's position as known when this member's was read, 0 unknown */
     char config_refused[REASON_LEN], config_fallback[REASON_LEN]; /* as in struct pg_facts */
+    char refused_setting[NAME_LEN * 2]; /* likewise */
     char query_error[REASON_LEN]; /* why the status query keeps failing; "" if it does not */
     uint64_t query_age_ms;        /* with query_error: time since the query last succeeded, 0 if it never did */
     struct archive_status archive;

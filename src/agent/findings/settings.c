@@ -46,15 +46,17 @@ void judge_settings(struct judgement *j, const struct judge_input *in)
         FINDING_ADD(j, background_jobs_off, NULL);
 }
 
-/* Returns advice on removing a refused parameter, or "" if the dynamic configuration does not set it. The text
- * `refused` begins with the parameter's name. */
-static const char *removal(const struct judge_input *in, const char *refused, char ret[REASON_LEN])
+/* Returns advice on removing a refused parameter, or "" if the dynamic configuration does not set it. The advice is a
+ * command, so there is none for a name that a shell would need quoted. */
+static const char *removal(const struct judge_input *in, const char *name, char ret[REASON_LEN])
 {
+    static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.";
     const json_t *parameters = json_object_get(in->forecast->view.dynconf->postgresql, "parameters");
-    size_t len = strspn(refused, "abcdefghijklmnopqrstuvwxyz0123456789_.");
 
-    snprintf(ret, REASON_LEN, "; to remove it: pgquorum edit-config -p %.*s=", (int)len, refused);
-    return json_object_getn(parameters, refused, len) != NULL ? ret : "";
+    if (name[0] == '\0' || name[strspn(name, plain)] != '\0' || json_object_get(parameters, name) == NULL)
+        return "";
+    snprintf(ret, REASON_LEN, "; to remove it: pgquorum edit-config -p %s=", name);
+    return ret;
 }
 
 void judge_configuration(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
@@ -73,7 +75,7 @@ void judge_configuration(struct judgement *j, const struct judge_input *in, cons
     if (library != NULL)
         FINDING_ADD(j, library_replaced, name, name, member_text(library, "old_value"));
     if (s->config_refused[0] != 0)
-        FINDING_ADD(j, config_refused, name, name, s->config_refused, removal(in, s->config_refused, advice));
+        FINDING_ADD(j, config_refused, name, name, s->config_refused, removal(in, s->refused_setting, advice));
     if (s->config_fallback[0] != 0)
         FINDING_ADD(j, config_fallback, name, name, s->config_fallback);
     else if (s->pending_restart && (files == 0 || json_object_size(pending) > files))

@@ -123,7 +123,7 @@ enum pg_event {
  * conf/settings.c            reloads reload_us pending_restart pending_restart_reason recovery_stale
  * conf/commit_module.c       holds_all
  * conf/shut_out.c            shut_out can_shut_out
- * conf/conf_check.c          config_refused
+ * conf/conf_check.c          config_refused refused_setting
  * conf/own_files.c           overwritten
  * conf/fallback.c            config_fallback
  * wal/summarizer.c           summaries

@@ -197,7 +197,7 @@ bool conf_check_lacks_plugin_list(const struct pg *pg)
 void conf_check_publish(struct pg *pg)
 {
     json_auto_t *errors = conf_check_errors(pg);
-    const char *first = NULL;
+    const char *first = NULL, *first_name = json_object_iter_key(json_object_iter(errors));
     buf_auto text = {.max = 1 << 20};
 
     EACH_PAIR(errors, name, error) {
@@ -208,5 +208,7 @@ void conf_check_publish(struct pg *pg)
         buf_printf(&text, ": %s", first);
     snprintf(pg->facts.config_refused, sizeof(pg->facts.config_refused), "%s", buf_cstr(&text));
     utf8_sanitize(pg->facts.config_refused, strlen(pg->facts.config_refused));
+    snprintf(pg->facts.refused_setting, sizeof(pg->facts.refused_setting), "%s", first_name != NULL ? first_name : "");
+    utf8_sanitize(pg->facts.refused_setting, strlen(pg->facts.refused_setting));
     pg_changed(pg);
 }

@@ -42,7 +42,7 @@ json_t *conf_check_errors(const struct pg *pg);
 /* Whether the running server is known to lack PGCONF_PLUGIN_LIST. */
 bool conf_check_lacks_plugin_list(const struct pg *pg);
 
-/* Updates facts.config_refused. */
+/* Updates facts.config_refused and facts.refused_setting. */
 void conf_check_publish(struct pg *pg);
 
 #endif

@@ -291,7 +291,7 @@ static const struct field fields[] = {
     FIELD(promised_lsn, FIELD_U64),
     URGENT(waited_out, FIELD_BOOL),
     URGENT(holds_all, FIELD_BOOL),
-    /* As one field, since few are left. Members that replicate to each other have the same byte order. */
+    /* Sent as its bytes: members that replicate to each other have the same byte order. */
     FIELD_WITH(AT_ONCE, origin, FIELD_BYTES, sizeof(struct timeline_origin)),
     FIELD(unsynced_slots, FIELD_OBJECT),
     FIELD(refused_setting, FIELD_UTF8),

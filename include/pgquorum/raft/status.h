@@ -164,7 +164,7 @@ struct vip_status {
     bool held;
     char error[REASON_LEN];      /* why this member cannot set, announce or remove it; "" none */
     char conflict[VIP_TEXT_LEN]; /* link-layer address of another machine that answers for it; "" none */
-    char taken[VIP_TEXT_LEN];    /* since 0.6.0: a new address that `error` finds in use, without a prefix; "" none */
+    char taken[VIP_TEXT_LEN];    /* a new address that `error` finds in use, without a prefix; "" none */
 };
 bool vip_status_differs(const struct vip_status *x, const struct vip_status *y);
 
@@ -192,7 +192,7 @@ enum damage_state { /* damage.h. Stored, and on the wire: add at the end only. *
 
 /* What the comparison with the other members has shown. Stored, and on the wire: add at the end only. */
 enum completeness {
-    DATA_UNCOMPARED, /* new data, no other member to compare with, or a release before 0.5.0 */
+    DATA_UNCOMPARED, /* new data, or no other member to compare with */
     DATA_COMPLETE,
     DATA_INCOMPLETE, /* it is confirmed to lack files or pages that another member has */
     DATA_DISPUTED,   /* it lacks nothing, but has more than two members that agree. Never stored. */
@@ -203,154 +203,194 @@ struct damage_status {
     char what[REASON_LEN]; /* the pages, or who has reported them; it stays after the damage has ended */
     uint64_t scrubbed_us;  /* the end of its last scrub, or else when its data was first seen; 0 unknown */
     uint64_t healed_us;    /* when confirmed damage last ended; 0 never */
-    /* Since 0.5.0. Independent of `state`, which is about wrong checksums. */
+    /* Independent of `state`, which is about wrong checksums. */
     enum completeness completeness;
     char lacks[REASON_LEN]; /* DATA_INCOMPLETE: what, and which member has it; DATA_UNCOMPARED: a lasting error */
-    /* Since 0.6.0. With DATA_INCOMPLETE: the only member that has those pages, if another lacks them too; "" none. */
+    /* With DATA_INCOMPLETE: the only member that has those pages, if another lacks them too; "" none. */
     char disputes[NAME_LEN];
 };
 
+/* The order on the wire is that of the table in status.c. A field that the sender does not know keeps its initial
+ * value. "JSON" marks the text of an object, which the status owns, or NULL. */
 struct member_status {
+    /* The agent and its host. */
     char name[NAME_LEN];
+    uint64_t agent_started_us;   /* wall clock; it tells one process from the next */
+    bool agent_library_replaced; /* as in struct self_report */
+    bool agent_shortage;         /* as in struct pg_facts */
+    uint32_t throttled_percent;  /* of recent CPU periods in which its cgroup ran out of quota */
+    uint64_t wall_us;            /* its clock, less than a second before the status was sent; 0 unknown */
+    enum clock_doubt clock;
+    bool watchdog_required;
+    bool watchdog_failed;
+
+    /* Its newest decision, and its task. */
+    bool pause;
+    char reason[REASON_LEN];
+    char reason_code[NAME_LEN];            /* its reason_name(), which a newer member may add to */
+    char reason_cause[NAME_LEN];           /* text_code_name() of the error that `reason` quotes */
+    char task[NAME_LEN];                   /* long task running, "" none */
+    unsigned task_percent;                 /* 0..100, 255 unknown */
+    uint64_t task_bytes, task_total_bytes; /* meaningful while the percentage is known */
+    uint64_t task_idle_ms;                 /* since the task, or a server that starts or stops, last advanced */
+
+    /* Raft. */
+    char membership[REASON_LEN]; /* of the Raft leader: how the membership changes, or what that waits for */
+    char unlinked[REASON_LEN];   /* the members to which it has no connection: "a, b"; may be cut */
+    bool raft_full;              /* no space in its Raft directory: it votes, and confirms no entry */
+
+    /* Its PostgreSQL server. */
     enum pg_state state;
     enum pg_role role;
-    uint32_t timeline;        /* 0 unknown */
-    uint64_t system_id;       /* 0 unknown */
-    uint64_t flush_lsn;       /* primary: WAL flush position; 0 otherwise */
-    uint64_t received_lsn, replayed_lsn; /* standby */
-    bool streaming;           /* a WAL receiver runs and streams */
-    bool in_archive_recovery;
-    int server_version;       /* 0 unknown */
+    int server_version;           /* 0 unknown */
     uint64_t postmaster_start_us; /* wall clock */
-    bool pause;
-    bool pending_restart;
-    bool checkpoint_pending;  /* promoted, checkpoint not finished */
-    bool nofailover;          /* or failover_priority <= 0 */
-    int failover_priority;
-    bool watchdog_failed;
-    bool can_lead;            /* everything local says this node may take the lock: PostgreSQL a healthy
-                                 standby (or clean), not cloning, storage with space, rule (b) */
-    uint64_t seen_epoch;      /* lock epoch this status was made under ... */
-    bool seen_free;           /* ... and whether the lock was free: positions are then final */
-    uint64_t epoch;           /* epoch under which this node runs as holder, 0 none */
-    bool data_known, data_empty, data_standby; /* of the data directory; counts at the first formation */
-    char upstream[NAME_LEN];  /* who it follows, "" nobody */
-    char task[NAME_LEN];      /* long task running, "" none */
-    unsigned task_percent;    /* 0..100, 255 unknown */
-    uint64_t task_bytes, task_total_bytes; /* meaningful while the percentage is known */
-    bool nosync; /* tagged so, sync_priority <= 0, or asks to be released before it stops */
-    int sync_priority;
-    bool slots_restart;       /* a standby: copies of slots wait for a restart of its PostgreSQL */
-    char slots_turn[NAME_LEN]; /* the holder: whose turn it is to restart for that, "" nobody's */
-    char reason[REASON_LEN];  /* the newest decision's words */
-    char reason_code[NAME_LEN]; /* its reason_name(), which a newer member may add to; "" from an older one */
-    unsigned slots_nr;
-    struct slot_status *slots; /* owned */
-    char membership[REASON_LEN]; /* of the Raft leader: how the membership changes, or what that waits for */
-    char *pending_restart_reason; /* JSON object text or NULL; owned */
-    char *scheduled_restart;      /* JSON object text or NULL; owned */
-    struct wal_rest rest;         /* of the holder, whose PostgreSQL has crashed */
-    uint64_t slots_version;       /* of the configuration that `slots` were judged by, 0 none yet */
-    bool raft_full;               /* no space in its Raft directory: it votes, and confirms no entry */
-    uint64_t holder_lsn;          /* greatest position of the holder of `seen_epoch` that this member knows of, 0 none */
-    uint32_t obstacles;           /* the causes behind can_lead: local obstacles (eligibility.h) */
-    uint64_t lag_reference_lsn;   /* the holder's position as known when this member's was read, 0 unknown */
-    char config_refused[REASON_LEN], config_fallback[REASON_LEN]; /* as in struct pg_facts */
-    char refused_setting[NAME_LEN * 2]; /* likewise */
+    bool checkpoint_pending;      /* promoted, checkpoint not finished */
+    bool still_open;              /* the state is PG_STOPPING, but the primary accepts writes while it prepares that */
+    bool start_unverified;        /* hand_start_is_marked() */
     char query_error[REASON_LEN]; /* why the status query keeps failing; "" if it does not */
     uint64_t query_age_ms;        /* with query_error: time since the query last succeeded, 0 if it never did */
-    struct archive_status archive;
-    struct vip_status vip;
-    char *findings;  /* JSON object text (judge_own_text) or NULL; owned */
-    char *pgbouncer; /* JSON object text (pooler/report.h) or NULL; owned */
-    uint64_t slots_read_ms; /* a primary with a logical slot: when `slots` were read, on its own clock; else 0 */
-    char *subscriptions; /* as in struct pg_facts; owned */
-    char local_commits[NAME_LEN * 2]; /* as in struct pg_facts */
-    bool commits_checked;             /* likewise; since 0.6.0 */
-    /* Since 0.3.0. Zero and "" also mean unknown. */
-    struct volume volumes[VOLUMES];
-    uint64_t slot_wal_limit; /* as in struct pg_facts */
-    struct last_archived last_archived;
-    uint64_t task_idle_ms;            /* since the task, or a server that starts or stops, last advanced */
-    uint32_t throttled_percent;       /* of recent CPU periods in which its cgroup ran out of quota */
-    char streaming_error[REASON_LEN]; /* as in struct pg_facts */
-    char login_member[NAME_LEN], login_error[NAME_LEN * 2]; /* who refuses its replication or rewind login, and why */
-    uint64_t hang_ms;                 /* how long its postmaster has answered no connection and made no progress */
-    bool agent_shortage;              /* as in struct pg_facts */
-    bool needs_backup;             /* no WAL helps it until it has a new base backup, and it is not taking one */
-    bool asks_reinit;              /* auto_reinit.h: it waits for the primary's leave, ... */
-    char reinit_granted[NAME_LEN]; /* ... the primary names who has it, ... */
-    uint64_t reinit_us;            /* ... and when this member last began one */
-    bool reinits_spent;            /* auto_reinit_per_day allows it no other now */
-    bool reports_links;               /* false before 0.3.0, where the next two are unknown */
-    char unlinked[REASON_LEN];        /* the members to which it has no connection: "a, b"; may be cut */
-    bool own_sync_names;              /* a primary whose synchronous_standby_names is the user's */
-    char *secrets;                    /* JSON object text or NULL; owned: the IDs in use that it has (secrets.h) */
-    char *rotation;                   /* likewise (rotation.h) */
-    /* While a procedure runs (procedure.h): */
-    uint64_t procedure_version;       /* it has applied this one, and is not restarting or stopping; else 0 */
-    bool settings_loading;            /* pending_restart may not reflect the newest configuration yet */
-    char procedure_error[REASON_LEN]; /* why its task or its start has failed; kept until the next procedure */
-    /* JSON object texts or NULL; owned (jobs.h). */
-    char *job;        /* its newest: "procedure", "version", "kind", "running", and "progress", "result" or "error" */
-    char *repository; /* what it last saw of the backups (jobs/backup/repository.c), with "version" and perhaps "error" */
-    bool lent;                        /* as in struct pg_facts; at any time */
-    uint64_t stop_lsn; /* in a major upgrade's conversion: the checkpoint at which it has stopped cleanly; else 0 */
-    bool watchdog_required;
-    /* Since 0.4.0, of a running standby (own_wal.h). */
-    uint64_t known_lsn;    /* a position that it had before, beyond the present one or what it can read; else 0 */
-    uint64_t readable_lsn; /* its WAL is damaged, and can be read up to here; else 0 */
-    bool maybe_short;      /* as in pg_facts */
-    char *stalled;         /* JSON object text or NULL; owned: its stalled standbys (arrival.h), as keys */
-    char commits_await[REASON_LEN]; /* those of them that commits wait for: "a, b"; may be cut */
-    uint64_t damaged_us;   /* when damage was last found in its WAL, also if it has been repaired; 0 never */
-    uint64_t damaged_lsn; /* where, ... */
-    char damaged_writer[NAME_LEN]; /* ... and which member was the primary */
-    uint64_t promised_lsn; /* by the election that it has won (salvage.h); 0 nothing, or not known */
-    /* Since 0.4.0. */
-    char *trials; /* JSON object text (trials.h) or NULL; owned */
-    enum session_state session;
-    uint64_t login_settings; /* as in struct pg_facts */
-    char *notify;            /* JSON object text or NULL; owned (notify.h) */
+    uint64_t hang_ms;             /* how long its postmaster has answered no connection and made no progress */
+    uint64_t cache_intake;        /* as in struct pg_facts */
+
+    /* The server's configuration. */
+    bool pending_restart;
+    char *pending_restart_reason;                                 /* JSON */
+    char *scheduled_restart;                                      /* JSON */
+    char config_refused[REASON_LEN], config_fallback[REASON_LEN]; /* as in struct pg_facts */
+    char refused_setting[NAME_LEN * 2];                           /* likewise */
+
+    /* Its data directory. */
+    uint64_t system_id;                        /* 0 unknown */
+    bool data_known, data_empty, data_standby; /* they count at the first formation */
+    bool lent;                                 /* as in struct pg_facts */
+    bool keeps_old_data;                       /* pg_keeps_old_data() */
+    struct tablespace_set tablespaces;         /* those in which it has permanent relations */
+
+    /* Whether it can serve that data. */
     struct traits traits;
+    struct lacks lacks;
     char cannot_serve[REASON_LEN]; /* why it cannot serve the data correctly; "" nothing known */
-    uint64_t wall_us;              /* its clock, less than a second before the status was sent; 0 unknown */
-    enum clock_doubt clock;
-    bool replay_paused, replay_delayed; /* of a standby, as in struct pg_facts */
     struct damage_status damage;
     char damaged_source[NAME_LEN]; /* its base backup from this member has failed on a wrong checksum, ... */
     uint64_t damaged_source_ms;    /* ... at this time; else 0. The server does not count a file's only bad page */
-    bool agent_library_replaced;   /* as in struct self_report */
-    uint64_t agent_started_us;     /* wall clock; it tells one process from the next */
-    uint64_t cache_intake;         /* as in struct pg_facts */
-    bool keeps_old_data;           /* since 0.5.0: pg_keeps_old_data() */
-    bool many_slots; /* the cluster may need more than SLOTS_MAX slots in a status, and this member accepts that */
-    struct lacks lacks;                /* since 0.5.0 */
-    struct tablespace_set tablespaces; /* those in which it has permanent relations */
-    uint64_t wal_end_lsn;              /* these two as in struct pg_facts */
+
+    /* Its position in the WAL. */
+    uint32_t timeline;                   /* 0 unknown */
+    struct timeline_origin origin;       /* as in struct pg_facts */
+    uint64_t flush_lsn;                  /* primary: WAL flush position; 0 otherwise */
+    uint64_t received_lsn, replayed_lsn; /* standby */
+    uint64_t wal_end_lsn;                /* these three as in struct pg_facts */
     uint32_t wal_end_timeline;
+    bool holds_received_wal;
+    struct wal_rest rest; /* of the holder, whose PostgreSQL has crashed */
+
+    /* WAL that a running standby may have lost (own_wal.h). */
+    uint64_t known_lsn;            /* a position that it had before, beyond the present one or what it can read; or 0 */
+    uint64_t readable_lsn;         /* its WAL is damaged, and can be read up to here; else 0 */
+    bool maybe_short;              /* as in struct pg_facts */
+    uint64_t damaged_us;           /* when damage was last found in its WAL, also if it has been repaired; 0 never */
+    uint64_t damaged_lsn;          /* where, ... */
+    char damaged_writer[NAME_LEN]; /* ... and which member was the primary */
+
+    /* The leader lock and elections. */
+    uint64_t epoch;      /* epoch under which this node runs as holder, 0 none */
+    uint64_t seen_epoch; /* lock epoch this status was made under ... */
+    bool seen_free;      /* ... and whether the lock was free: positions are then final */
+    bool nofailover;     /* or failover_priority <= 0 */
+    int failover_priority;
+    /* Everything local says this node may take the lock: PostgreSQL is a healthy standby (or clean), it is not
+     * cloning, its storage has space, and rule (b) holds. */
+    bool can_lead;
+    uint32_t obstacles;         /* the causes behind can_lead: local obstacles (eligibility.h) */
+    bool waited_out;            /* eligibility_has_waited_out() */
+    uint64_t holder_lsn;        /* greatest position of the holder of `seen_epoch` that this member knows of, 0 none */
+    uint64_t lag_reference_lsn; /* the holder's position as known when this member's was read, 0 unknown */
+    uint64_t promised_lsn;      /* by the election that it has won (salvage.h); 0 nothing, or not known */
+
+    /* Replication, on a standby. */
+    char upstream[NAME_LEN];     /* who it follows, "" nobody */
+    char streams_from[NAME_LEN]; /* `upstream`, once its WAL receiver streams from that address; else "" */
+    bool streaming;              /* a WAL receiver runs and streams */
+    bool in_archive_recovery;
+    char streaming_error[REASON_LEN];     /* as in struct pg_facts */
+    bool replay_paused, replay_delayed;   /* likewise */
+    uint64_t receive_speed, replay_speed; /* in bytes a second; 0 unknown (wal_speed.h) */
+    /* Who refuses its replication or rewind login, and why. */
+    char login_member[NAME_LEN], login_error[NAME_LEN * 2];
+
+    /* Replication, on a primary. */
+    char *stalled;                  /* JSON: its stalled standbys (arrival.h), as keys */
+    char commits_await[REASON_LEN]; /* those of them that commits wait for: "a, b"; may be cut */
+    char *foreign_senders;          /* JSON (foreign_senders.h): member's name -> addresses, for people */
+    char *subscriptions;            /* JSON, as in struct pg_facts */
+
+    /* Synchronous commits. */
+    bool nosync; /* tagged so, sync_priority <= 0, or asks to be released before it stops */
+    int sync_priority;
+    bool own_sync_names;              /* a primary whose synchronous_standby_names is the user's */
+    char local_commits[NAME_LEN * 2]; /* these three as in struct pg_facts */
+    bool commits_checked;
+    bool holds_all;
+
+    /* New base backups (auto_reinit.h). */
+    bool needs_backup;             /* no WAL helps it until it has a new base backup, and it is not taking one */
+    bool asks_reinit;              /* it waits for the primary's leave, ... */
+    char reinit_granted[NAME_LEN]; /* ... the primary names who has it, ... */
+    uint64_t reinit_us;            /* ... and when this member last began one */
+    bool reinits_spent;            /* auto_reinit_per_day allows it no other now */
+
+    /* Replication slots. */
+    unsigned slots_nr;
+    struct slot_status *slots; /* owned */
+    uint64_t slots_version;    /* of the configuration that `slots` were judged by, 0 none yet */
+    uint64_t slots_read_ms;    /* a primary with a logical slot: when `slots` were read, on its own clock; else 0 */
+    uint64_t slot_wal_limit;   /* as in struct pg_facts */
+    bool slots_restart;        /* a standby: copies of slots wait for a restart of its PostgreSQL */
+    char slots_turn[NAME_LEN]; /* the holder: whose turn it is to restart for that, "" nobody's */
+    /* JSON whose keys are names of slots (slots_undeclared.h). */
+    char *ignored_slots;  /* those of `slots` that `ignore_slots` matches */
+    char *lost_slots;     /* logical ones that were not declared, and that this member's promotion has lost */
+    char *unsynced_slots; /* logical ones that lack the failover option of PostgreSQL 17 */
+
+    /* The archive and the backups. */
+    struct archive_status archive;
+    struct last_archived last_archived;
+    /* JSON: what it last saw of the backups (jobs/backup/repository.c), with "version" and perhaps "error". */
+    char *repository;
+
+    /* Disks. */
+    struct volume volumes[VOLUMES];
     struct reserve_status reserve;
     struct growth_status growth;
+
+    /* Clients, and their ways to the server. */
+    struct vip_status vip;
+    char *pgbouncer; /* JSON (pooler/report.h) */
     struct client_figures clients;
-    /* Since 0.6.0 (foreign_senders.h). */
-    char streams_from[NAME_LEN]; /* `upstream`, once its WAL receiver streams from that address; else "" */
-    char *foreign_senders;       /* a primary's; JSON object text or NULL; owned: member's name -> addresses, for people */
-    bool start_unverified;       /* hand_start_is_marked() */
-    char *applications;          /* JSON object text (applications.h) or NULL; owned. It has clients' texts */
-    char reason_cause[NAME_LEN]; /* text_code_name() of the error that `reason` quotes */
-    /* Since 0.7.0. */
-    bool cancel_held; /* as in struct pg_facts */
-    uint64_t receive_speed, replay_speed; /* of a standby, in bytes a second; 0 unknown (wal_speed.h) */
-    bool still_open; /* the state is PG_STOPPING, but the primary accepts writes while it prepares that stop */
-    bool holds_received_wal; /* as in struct pg_facts */
-    bool waited_out;         /* eligibility_has_waited_out() */
-    struct timeline_origin origin; /* as in struct pg_facts */
-    /* JSON object texts whose keys are names of slots, or NULL; owned (slots_undeclared.h). */
-    char *ignored_slots; /* those of `slots` that `ignore_slots` matches */
-    char *lost_slots;    /* logical ones that were not declared, and that this member's promotion has lost */
-    /* Since 0.8.0. */
-    bool holds_all; /* as in struct pg_facts */
-    char *unsynced_slots; /* like ignored_slots: logical ones that lack the failover option of PostgreSQL 17 */
+    char *applications; /* JSON (applications.h). It has clients' texts */
+    char *trials;       /* JSON (trials.h) */
+    enum session_state session;
+    uint64_t login_settings; /* as in struct pg_facts */
+
+    /* While a procedure runs (procedure.h). */
+    uint64_t procedure_version;       /* it has applied this one, and is not restarting or stopping; else 0 */
+    bool settings_loading;            /* pending_restart may not reflect the newest configuration yet */
+    char procedure_error[REASON_LEN]; /* why its task or its start has failed; kept until the next procedure */
+    char *job;                        /* JSON: its newest job (struct job_status) */
+    uint64_t stop_lsn; /* in a major upgrade's conversion: the checkpoint at which it has stopped cleanly; else 0 */
+
+    /* Secrets. */
+    char *secrets;  /* JSON: the IDs in use that it has (secrets.h) */
+    char *rotation; /* JSON (rotation.h) */
+
+    /* Findings and their notifications. */
+    char *findings; /* JSON (judge_own_text) */
+    char *notify;   /* JSON (notify.h) */
+
+    /* Only 0.8.0 reads these, so they go in 0.10.0. Their places on the wire stay. */
+    bool reports_links; /* `unlinked` and `own_sync_names` are known */
+    bool many_slots;    /* this member accepts more than SLOTS_MAX slots in a status */
+    bool cancel_held;   /* its server has a commit module */
 };
 
 void member_status_init(struct member_status *s);

@@ -28,3 +28,13 @@ unit_test(test_wire engine_mutants)
 unit_test(test_recovery raftdcs)
 target_sources(test_recovery PRIVATE fake_fs.c)
 unit_test(test_power_cut engine_mutants)
+
+# It reads the Raft directories that the releases have written.
+unit_test(test_released_facts raftdcs)
+set(stored ${CMAKE_CURRENT_BINARY_DIR}/stored)
+target_compile_definitions(test_released_facts PRIVATE STORED="${stored}")
+foreach(archive 03f9f78 c9458f8 3b46ea49 0c106702 4e13a12f f9aa6b70 ff35119b 0df7862d
+                0c106702-incidents 4e13a12f-incidents f9aa6b70-incidents ff35119b-incidents 0df7862d-incidents)
+  file(ARCHIVE_EXTRACT INPUT ${CMAKE_SOURCE_DIR}/tests/cluster/releases/stored/${archive}.tar.xz
+       DESTINATION ${stored}/${archive} PATTERNS n2/raft)
+endforeach()

@@ -156,6 +156,25 @@ static void lost_member_delays_logins_only_if_listed_before_the_primary(void **s
     assert_null(strstr(judgement_find(judged(t), "member_unreachable", "n1")->what, "waits 2 s"));
 }
 
+static void refused_parameter_comes_with_its_removal(void **state)
+{
+    struct judge_scene *t = *state;
+    json_auto_t *postgresql = json_pack("{s:{s:s, s:s}}", "parameters", "TimeZone", "Mars", "a;b", "1");
+    const struct finding *f;
+
+    t->scene.dynconf.postgresql = postgresql;
+    strcpy(t->s[1].config_refused, "other words");
+    strcpy(t->s[1].refused_setting, "TimeZone");
+    lasts(t, 60);
+    f = expect(t, "config_refused", "n1", FINDING_WRONG, "other words");
+    assert_non_null(strstr(f->advice, "to remove it: pgquorum edit-config -p TimeZone="));
+    strcpy(t->s[1].refused_setting, "work_mem"); /* from the member's own files */
+    assert_null(strstr(expect(t, "config_refused", "n1", FINDING_WRONG, "other words")->advice, "to remove it"));
+    strcpy(t->s[1].refused_setting, "a;b");
+    assert_null(strstr(expect(t, "config_refused", "n1", FINDING_WRONG, "other words")->advice, "to remove it"));
+    t->scene.dynconf.postgresql = NULL;
+}
+
 static void lost_member(void **state)
 {
     struct judge_scene *t = *state;
@@ -664,6 +683,7 @@ int main(void)
         JUDGE_TEST(hung_primary),
         JUDGE_TEST(wal_that_does_not_arrive),
         JUDGE_TEST(procedure_that_waits_or_has_failed),
+        JUDGE_TEST(refused_parameter_comes_with_its_removal),
         JUDGE_TEST(lost_member),
         JUDGE_TEST(lost_member_delays_logins_only_if_listed_before_the_primary),
         JUDGE_TEST(grace_begins_anew),

@@ -31,6 +31,8 @@ def test_refused_values_keep_the_previous_ones(make_cluster):
         wait_listed(cluster, "n1 refuses ")
         status, text = cli(cluster, "doctor")
         assert status == 1 and "pg_hba" in text
+        (advice,) = [row["advice"] for row in node.rest("/findings")[1]["findings"] if row["code"] == "config_refused"]
+        assert any(advice.endswith(f"to remove it: pgquorum edit-config -p {name}=") for name in bad)
         assert node.metric("config_refused") == 1
         assert NO_MASK not in Path(node.data, "pg_hba.conf").read_text()
         start_again(cluster, node)

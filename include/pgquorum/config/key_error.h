@@ -1,4 +1,4 @@
-/* Why a parser of the dynamic configuration refuses a document: the key for programs, and a message for people. Pure. */
+/* Why a parser of the dynamic configuration refuses a document: a key for programs, a message for people. Pure. */
 #ifndef PGQUORUM_KEY_ERROR_H
 #define PGQUORUM_KEY_ERROR_H
 

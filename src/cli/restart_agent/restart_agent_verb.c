@@ -11,8 +11,11 @@
 #include "cli/wait.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/release.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/http/http_client.h"
+#include "pgquorum/raft/recovery.h"
 #include "service_unit.h"
 
 #include <errno.h>
@@ -41,15 +44,13 @@ struct restart {
     struct report before;
 };
 
-static struct report ask_through(const struct restart *r, const char *socket_dir)
+static struct report ask_at(const struct restart *r, const char *url, const char *socket_dir)
 {
-    char url[URL_LEN + sizeof("/leader")];
     call_auto call = {.url = url, .socket_dir = socket_dir};
     struct report report = {0};
     json_auto_t *status = NULL;
     const json_t *ours;
 
-    snprintf(url, sizeof(url), "%s/leader", r->base);
     http_client_run(r->cli->http, &call, 1, ANSWER_MS, NULL, NULL);
     if (call.err == 0)
         status = json_loads(buf_cstr(&call.answer), 0, NULL);
@@ -71,12 +72,65 @@ static struct report ask_through(const struct restart *r, const char *socket_dir
     return report;
 }
 
-/* rpm may run its scriptlets without a network, and release 0.1.0 has no Unix socket. */
+/* The Unix socket comes first, because rpm may run its scriptlets without a network. Not every agent has one. */
 static struct report ask(const struct restart *r)
 {
-    struct report report = ask_through(r, r->cli->config->raft.data_dir);
+    char url[URL_LEN + sizeof("/leader")];
+    struct report report;
 
-    return report.answered ? report : ask_through(r, NULL);
+    snprintf(url, sizeof(url), "%s/leader", r->base);
+    report = ask_at(r, url, r->cli->config->raft.data_dir);
+    return report.answered ? report : ask_at(r, url, NULL);
+}
+
+/* The member itself has the last word, because the records are stale on a host that was down during the upgrade. */
+static bool is_too_old(const struct restart *r, const struct state_member *member)
+{
+    struct report live;
+
+    if (!release_is_too_old(member->version))
+        return false;
+    live = ask_at(r, member->api_url, NULL);
+    return !live.answered || release_is_too_old(live.version);
+}
+
+/* Lists the other members that are too old. Their records come from the Raft directory, which can be read beside an
+ * agent of any release, even one that hangs. False if it could not be read. */
+static bool list_too_old(const struct restart *r, struct buf *ret)
+{
+    struct identity self;
+    struct replay replay;
+    bool known = local_replay(r->cli, &self, &replay);
+
+    for (unsigned i = 0; known && i < replay.state.members_nr; i++) {
+        const struct state_member *member = &replay.state.members[i];
+
+        if (member->node_id != self.id && is_too_old(r, member))
+            buf_printf(ret, "%s%s (%s)", ret->len > 0 ? ", " : "", member->name, member->version);
+    }
+    replay_close(&replay);
+    return known || !self.joined;
+}
+
+/* The new agent would refuse such members, and so could lose its majority. A pause makes no exception: the side with the
+ * majority could resume alone, and would then neither restart nor replace a primary on the other side. */
+static int check_releases(const struct restart *r)
+{
+    struct wait wait = wait_begin(r->cli, NULL, ANSWER_MS, POLL_MS);
+    buf_auto members = {.max = MEMBERS_MAX * 3 * NAME_LEN};
+
+    while (!list_too_old(r, &members)) { /* the agent may be writing */
+        if (!wait_again(&wait)) {
+            return cli_error(r->cli, "the agent was not restarted, because its Raft directory cannot be read; see "
+                                     "`%s raft inspect`", r->cli->program);
+        }
+    }
+    if (members.len == 0)
+        return 0;
+    return cli_error(r->cli, "the agent was not restarted, because this release cannot share a cluster with %s. Install "
+                             "the former release here again, or this host will be cut off at the agent's next start. A "
+                             "member that is down must be upgraded or removed. " RELEASE_WAYS_UP,
+                     buf_cstr(&members));
 }
 
 /* Waits for the agent's operation to end. A base backup, a rewind or a promotion would have to start over. An agent
@@ -176,6 +230,8 @@ static int restart(struct restart *r)
     const struct cli *cli = r->cli;
     bool contained = cli->config_file != NULL && same_text(cli->config_file, container_file(cli));
 
+    if (check_releases(r) != 0)
+        return 1;
     if (!contained && !cli_flag(cli, "supervised") && service_unit_check(cli, &r->agent) != 0)
         return 1;
     /* We wait before the validation, because half a base backup is no valid data directory. We wait again after it,

@@ -1,58 +1,86 @@
-"""A release and this version in one cluster: what an upgrade goes through, and the way back."""
+"""The two ways up: node by node from the last release, and all agents at once in a pause from an older one."""
 
 import os
 
 import pytest
 
-from lab import checkers
-from lab.cluster import bin_dir
-from lab.features.configuration import state, wait_ttl
-from lab.features.member_slots import slots
-from lab.features.releases import BUILDS, LAST, install, use
+from lab import isolation
+from lab.backends.vip import CabledHost, VipCluster, served_by
+from lab.features.configuration import state
+from lab.features.procedures import postmasters, refusal, restart_agent
+from lab.features.releases import LAST, install, use
+from lab.features.vip import always, never_twice
 from lab.host import Host, token, voters
-from lab.processes import run, wait_for
+from lab.processes import wait_for
+from lab.story import SOME, under_load, unnoticed
+
+TOO_OLD = "0.7.0"
 
 
-@pytest.mark.parametrize("release", [release for release in BUILDS if release != LAST])  # a scenario has the last
-def test_upgrade_node_by_node(make_cluster, release):
-    cluster = make_cluster(dcs={"slots": {"stored": 0}})
-    old, new = install(cluster, release), cluster.binary
+def released_cluster(make_cluster, release, size=3, options=(), host_type=Host, **more):
+    """Made by that release's `init` and `join`. Returns it, and this tree's program."""
+    cluster = make_cluster(size=0, shipped=True, **more)
+    new, cluster.binary = cluster.binary, install(cluster, release)
+    first, *others = (host_type(cluster, f"n{number + 1}") for number in range(size))
+    created = first.complete("init", "--address", first.address, "--ttl", "10", *options)
+    for host in others:
+        host.join(created["token"])
+    cluster.settle()
+    return cluster, new
 
-    def works():
-        """Both can lead, be led, change the configuration and replace a lost node."""
-        for node in cluster.standbys():
-            assert cluster.cli("switchover", "--force", "--candidate", node.name).returncode == 0
-            assert cluster.wait_healthy() is node
-        cluster.patch({"maximum_lag_on_failover": 1048576 + len(cluster.wait_primary().log())})
-        lost = cluster.wait_primary()
-        lost.kill_all()
-        cluster.wait_primary(other_than=lost)
-        lost.start()
-        cluster.wait_healthy()
 
+def version(node):
+    return node.rest("/patroni")[1]["pgquorum"]["version"]
+
+
+def replace_agent(node, program):
+    """As that program's package does it. The command fails if PostgreSQL restarts or the primary moves."""
+    node.cluster.binary = node.binary = program
+    answer = restart_agent(node.cluster, node)
+    assert answer.returncode == 0 and "PostgreSQL kept running" in answer.stdout, answer.stderr
+
+
+def switch_over(cluster, leader, writers):
+    cluster.switchover(to=cluster.nodes[cluster.nodes.index(leader) - 1])
+
+
+def lose_the_primary(cluster, leader, writers):
+    leader.kill_all()
+    cluster.wait_primary(other_than=leader)
+    writers.wait_writes(SOME)
+    leader.start()
+
+
+def test_upgrade_node_by_node(make_cluster):
+    cluster, new = released_cluster(make_cluster, LAST)
+
+    def upgrade_a_member(cluster, leader, writers):
+        with unnoticed(leader, writers):
+            replace_agent(next(node for node in cluster.nodes if node.binary != new), new)
+
+    for remaining in (2, 1, 0):
+        under_load(cluster, upgrade_a_member, switch_over, lose_the_primary)
+        assert [version(node) for node in cluster.nodes].count(LAST) == remaining
+
+
+def test_way_back_while_a_member_runs_the_last_release(make_cluster):
+    cluster, new = released_cluster(make_cluster, LAST)
+    old, upgraded = cluster.binary, cluster.nodes[1:]
+
+    def two_members_are_upgraded_and_one_leads(cluster, leader, writers):
+        for node in upgraded:
+            replace_agent(node, new)
+        cluster.switchover(to=upgraded[0])
+        cluster.cli("edit-config", "--force", "-s", "maximum_lag_on_failover=4711000")
+
+    def both_go_back(cluster, leader, writers):
+        with unnoticed(leader, writers):
+            for node in upgraded:
+                replace_agent(node, old)
+
+    under_load(cluster, two_members_are_upgraded_and_one_leads, both_go_back, lose_the_primary)
     for node in cluster.nodes:
-        node.binary = old
-    cluster.start()
-    leader = cluster.wait_healthy()
-    with cluster.writers(each=False) as writers:
-        writers.wait_writes(20)
-        first, second = cluster.standbys()
-        # A member can go back until the last one is upgraded.
-        for node, program in ((first, new), (second, new), (first, old), (leader, new), (first, new)):
-            epoch = cluster.wait_primary().epoch()
-            use(node, program)
-            assert cluster.wait_primary().epoch() == epoch, "an upgrade is no failover"
-            works()
-        writers.wait_writes(20)
-    cluster.verify(writers, lost_is_allowed=True)
-    wait_for(lambda: len(cluster.wait_primary().rest("/cluster")[1]["voters"]) == 3, "three voters")
-
-    # Releases before 0.3.0 stored such a slot entry and ignored it. Sent back with a new one, it still retains no WAL.
-    upgraded = next(node for node in cluster.nodes if node.binary == new)
-    assert upgraded.rest("/config", "PATCH", {"slots": {"stored": 0, "added": 0}})[0] == 200
-    for node in cluster.nodes:
-        wait_for(lambda: "added" in slots(node), f"the new slot on {node}")
-        assert ("stored" in slots(node)) == (release not in ("0.1.0", "0.2.0"))
+        assert (version(node), node.rest("/config")[1]["maximum_lag_on_failover"]) == (LAST, 4711000)
 
 
 def test_cluster_of_init_and_join_grows_and_is_upgraded(make_cluster):
@@ -66,120 +94,114 @@ def test_cluster_of_init_and_join_grows_and_is_upgraded(make_cluster):
     wait_for(lambda: voters(first) == ["n1", "n2", "n3"], "three voters")
     epoch = first.rest("/state")[1]["lock"]["epoch"]
     for node in (third, first):
-        postmaster = node.postmaster()
-        node.kill_agent()
+        use(node, new)
+    assert state(first)["lock"]["epoch"] == epoch, "an upgrade is no failover"
+    cluster.switchover()
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
+def test_all_at_once_in_a_pause(make_cluster):
+    """The steps of "From an older release" in docs/upgrades.md."""
+    cluster, new = released_cluster(make_cluster, TOO_OLD, options=["--vip", "192.0.2.100/24"], host_type=CabledHost,
+                                    kind=VipCluster)
+
+    def upgrade(cluster, leader, writers):
+        servers, standbys = postmasters(cluster), cluster.standbys()
+        with unnoticed(leader, writers), always(lambda: cluster.holders() == [leader], "the address has moved"):
+            cluster.cli("pause", "--wait")
+            for node in (*standbys, leader):
+                assert node.stop() == 0
+            with leader.machine.watch(cluster.vip) as events:
+                wait_for(lambda: events().count("set") >= 6, "the guard to renew the address beyond one lifetime")
+            writers.wait_writes(SOME)
+            cluster.binary = new
+            for node in (leader, *standbys):
+                node.binary = new
+                node.start()
+            cluster.wait_healthy()
+            cluster.cli("resume", "--wait")
+        assert postmasters(cluster) == servers
+
+    served_by(cluster, cluster.settle())
+    with never_twice(cluster):
+        under_load(cluster, upgrade, switch_over)
+    assert TOO_OLD not in map(version, cluster.nodes)
+    under_load(cluster, lose_the_primary)
+    served_by(cluster, cluster.settle())
+
+
+def test_restart_agent_refuses_beside_an_older_release(make_cluster):
+    cluster, new = released_cluster(make_cluster, TOO_OLD)
+    old = cluster.binary
+
+    def refuses_everywhere():
+        cluster.binary = new
+        for node in cluster.nodes:
+            said = refusal(cluster, node, "--supervised", "--force", "--timeout", "5")
+            assert [f"{other} ({TOO_OLD})" in said for other in cluster.nodes] == [
+                other is not node for other in cluster.nodes], said
+            assert f"every member to {LAST} first" in said and "pgquorum pause" in said
+        cluster.binary = old
+
+    def with_and_without_a_pause(cluster, leader, writers):
+        with unnoticed(leader, writers):
+            refuses_everywhere()
+            cluster.cli("pause", "--wait")
+            refuses_everywhere()
+            cluster.cli("resume", "--wait")
+
+    under_load(cluster, with_and_without_a_pause)
+
+
+def test_older_witness_that_is_down_counts(make_cluster):
+    cluster, new = released_cluster(make_cluster, TOO_OLD, size=1)
+    first, second, witness = cluster.nodes[0], Host(cluster, "n2"), Host(cluster, "w1")
+    second.join(token(first, "create")["token"])
+    witness.join(token(first, "create", "--witness")["token"])
+    cluster.settle()
+    last = install(cluster, LAST)
+    for node in (second, first):
+        replace_agent(node, last)
+    cluster.settle()
+    witness.kill_all()
+
+    cluster.binary = new
+    assert f"cluster with w1 ({TOO_OLD}). " in refusal(cluster, first, "--supervised", "--timeout", "5")
+    witness.binary = new  # its own record does not hold it back
+    witness.start()
+    wait_for(lambda: state(first)["members/w1"]["version"] == version(witness), "the witness's new record")
+    replace_agent(first, new)
+
+
+def test_member_that_missed_the_pause_follows(make_cluster):
+    """Its Raft directory still has the others' former releases."""
+    cluster, new = released_cluster(make_cluster, TOO_OLD)
+    *upgraded, late = cluster.nodes
+    late.kill_all()
+    cluster.cli("pause", "--wait")
+    for node in reversed(upgraded):
+        assert node.stop() == 0
+    cluster.binary = new
+    for node in upgraded:
         node.binary = new
         node.start()
-        wait_for(lambda: node.status("/readiness") == 200 and first.status("/primary") == 200, f"{node} to be back")
-        assert node.postmaster() == postmaster
-    assert state(first)["lock"]["epoch"] == epoch, "an upgrade is no failover"
-    cluster.cli("switchover", "--force", "--candidate", wait_for(lambda: successor(first), "a quorum standby"))
-    wait_for(lambda: first.status("/replica") == 200, "the former primary to follow")
+    cluster.wait_healthy(upgraded)
+    cluster.cli("resume", "--wait")
+
+    late.start()
+    wait_for(lambda: version(late) == TOO_OLD, "the old agent")
+    late.binary = new
+    answer = restart_agent(cluster, late)
+    assert f"replaces {TOO_OLD}" in answer.stdout, answer.stderr
+    cluster.settle()
 
 
-def successor(node):
-    members = node.cluster.members(node)
-    return next((name for name in members if members[name]["role"] == "quorum_standby"), None)
+def test_one_host_upgrades_from_an_older_release(make_cluster):
+    cluster, new = released_cluster(make_cluster, TOO_OLD, size=1)
 
+    def upgrade(cluster, leader, writers):
+        with unnoticed(leader, writers):
+            replace_agent(leader, new)
 
-def test_format_2_is_switched_on_beside_0_2_0(make_cluster):
-    """A later format must not get in its way."""
-    cluster = make_cluster(ttl=5)
-    older = cluster.nodes[2]
-    older.binary = install(cluster, "0.2.0")
-    newer = cluster.start().nodes[0]
-    cluster.wait_healthy()
-    assert state(newer)["cluster"]["format"] == 1
-    cluster.patch({"ttl": 3})
-    wait_ttl(cluster.nodes, 3)
-    created = token(newer, "create")["id"]
-    wait_for(lambda: [row["id"] for row in token(older, "list")] == [created], "the token on the older node")
-    assert [state(node)["cluster"]["format"] for node in cluster.nodes] == [2, 2, 2]
-    use(older, older.binary)  # it reads its Raft directory again
-
-
-def test_older_release_holds_format_2_back_and_is_refused_later(make_cluster):
-    cluster = make_cluster(ttl=5)
-    old = install(cluster, "0.1.0")
-    witness = cluster.nodes[2]
-    databases = cluster.nodes[:2]
-    witness.verb, witness.binary = "witness", old
-    cluster.start()
-    leader = cluster.wait_healthy(databases)
-
-    cluster.patch({"ttl": 3})
-    wait_for(lambda: f"{witness.name} has not reported support for command format 2" in leader.log(), "the reason")
-    assert (state(leader)["cluster"]["format"], state(leader)["lock"]["ttl_ms"]) == (1, 5000)
-    assert "ttl 3, 5 until" in cluster.cli("list").stdout
-    cluster.patch({"maximum_lag_on_failover": 4711})  # the older node still follows the log
-
-    def run_witness(binary):
-        witness.kill_all()
-        witness.binary = binary
-        witness.start()
-
-    run_witness(cluster.binary)
-    wait_ttl(cluster.nodes, 3)
-
-    newcomer = cluster.add_node("n4")
-    newcomer.binary = old
-    newcomer.start()
-    run_witness(old)
-    for node in (newcomer, witness):  # 0.1.0 has its own text for the refusal
-        wait_for(lambda: "the versions of pgquorum do not fit together" in node.log(), f"{node} to be refused")
-    wait_for(lambda: "upgrade the node with the older one" in leader.log(), "the leader to name the remedy")
-    assert "n4" not in cluster.members(leader)
-    cluster.drop_node(newcomer)
-
-    run_witness(cluster.binary)
-    cluster.patch({"maximum_lag_on_failover": 4712})
-    assert cluster.wait_healthy(databases) is leader
-
-
-def test_requests_are_not_forwarded_to_the_oldest_release(make_cluster):
-    cluster = make_cluster()
-    old, new, _ = cluster.nodes
-    old.binary = install(cluster, "0.1.0")
-    for node in cluster.nodes:
-        node.extra = {"restapi": {"allowlist": ["192.0.2.1"]}, "tags": {"nofailover": node is not old}}
-        node.write_config()
-    assert cluster.start().wait_healthy() is old
-    answer = cluster.cli("reload", "--force", node=new, check=False)
-    assert answer.returncode == 1
-    assert "n1 runs an older pgquorum" in answer.stdout
-    assert answer.stdout.count("Reload request received") == 2
-    cluster.cli("pause", node=new)  # the old leader refuses, and this member takes it
-    wait_for(lambda: old.rest("/config")[1].get("pause"), "the pause on the old member")
-    assert "a frame is of a kind" not in old.whole_log()
-
-
-def test_way_back_from_format_2(make_cluster):
-    """The steps of "Going back" in docs/upgrades.md."""
-    cluster = make_cluster(ttl=5).start()
-    old = install(cluster, "0.1.0")
-    cluster.wait_healthy()
-    cluster.cli("switchover", "--force", "--candidate", cluster.standbys()[-1].name)
-    leader = cluster.wait_healthy()
-    standbys, system_id = cluster.standbys(), leader.system_id()
-    cluster.patch({"ttl": 3})
-    wait_ttl(cluster.nodes, 3)
-    assert state(leader)["cluster"]["safe_defaults"]
-    with cluster.writers(each=False) as writers:
-        writers.wait_writes(20)
-        cluster.cli("pause", "--wait")
-        for node in cluster.nodes:
-            assert node.stop() == 0
-        for node in (leader, *standbys):
-            run([f"{bin_dir()}/pg_ctl", "stop", "-D", node.data])
-        for node in (*standbys, leader):
-            os.rename(node.raft, node.raft + ".old")
-            node.binary = old
-            node.start()
-        assert cluster.wait_healthy() is leader
-        writers.wait_writes(20)
-    cluster.wait_caught_up()
-    for node in cluster.nodes:  # not verify(): the epochs have started again
-        assert not checkers.lost_writes(writers.history, node.value(f"select array_agg(id) from {writers.table}"))
-    config = leader.rest("/config")[1]
-    assert (leader.system_id(), state(leader)["cluster"]["format"]) == (system_id, 1)
-    assert (config["ttl"], config.get("pause")) == (3, None)
+    under_load(cluster, upgrade)
+    assert version(cluster.nodes[0]) != TOO_OLD

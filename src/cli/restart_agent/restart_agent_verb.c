@@ -112,8 +112,8 @@ static bool list_too_old(const struct restart *r, struct buf *ret)
     return known || !self.joined;
 }
 
-/* The new agent would refuse such members, and so could lose its majority. A pause makes no exception: the side with the
- * majority could resume alone, and would then neither restart nor replace a primary on the other side. */
+/* The new agent would refuse such members, and so could lose its majority. A pause makes no exception: the side with
+ * the majority could resume alone, and would then neither restart nor replace a primary on the other side. */
 static int check_releases(const struct restart *r)
 {
     struct wait wait = wait_begin(r->cli, NULL, ANSWER_MS, POLL_MS);
@@ -121,15 +121,18 @@ static int check_releases(const struct restart *r)
 
     while (!list_too_old(r, &members)) { /* the agent may be writing */
         if (!wait_again(&wait)) {
-            return cli_error(r->cli, "the agent was not restarted, because its Raft directory cannot be read; see "
-                                     "`%s raft inspect`", r->cli->program);
+            return cli_error(r->cli,
+                             "the agent was not restarted, because its Raft directory cannot be read; see %s raft "
+                             "inspect",
+                             r->cli->program);
         }
     }
     if (members.len == 0)
         return 0;
-    return cli_error(r->cli, "the agent was not restarted, because this release cannot share a cluster with %s. Install "
-                             "the former release here again, or this host will be cut off at the agent's next start. A "
-                             "member that is down must be upgraded or removed. " RELEASE_WAYS_UP,
+    return cli_error(r->cli,
+                     "the agent was not restarted, because this release cannot share a cluster with %s. Install the "
+                     "former release here again, or this host will be cut off at the agent's next start. A member "
+                     "that is down must be upgraded or removed. " RELEASE_WAYS_UP,
                      buf_cstr(&members));
 }
 

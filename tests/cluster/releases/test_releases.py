@@ -153,6 +153,25 @@ def test_restart_agent_refuses_beside_an_older_release(make_cluster):
     under_load(cluster, with_and_without_a_pause)
 
 
+def test_first_new_pod_does_not_become_ready(make_cluster):
+    """The chart's readiness probe, which ends a rolling update of the pods after the first."""
+    cluster, new = released_cluster(make_cluster, TOO_OLD)
+
+    def replace_a_standby(cluster, leader, writers):
+        node = cluster.standbys()[-1]
+        assert node.stop() == 0
+        node.binary = new
+        with always(lambda: node.status("/readiness?settled=true") != 200, "it was ready"):
+            node.start()
+            wait_for(lambda: cluster.members(leader)[node.name]["state"] == "refused", "the refusal")
+            writers.wait_writes(10 * SOME)
+        assert node.stop() == 0
+        node.binary = cluster.binary  # as after `helm rollback`
+        node.start()
+
+    under_load(cluster, replace_a_standby)
+
+
 def test_older_witness_that_is_down_counts(make_cluster):
     cluster, new = released_cluster(make_cluster, TOO_OLD, size=1)
     first, second, witness = cluster.nodes[0], Host(cluster, "n2"), Host(cluster, "w1")

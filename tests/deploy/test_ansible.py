@@ -16,6 +16,7 @@ from lab.features import releases
 from lab.features.appliance import start_bucket
 from lab.features.application import Application
 from lab.features.reboot import is_off, switch_on
+from lab.features.released_package import released_deb
 from lab.features.s3 import KEY, SECRET
 from lab.features.shadows import CALLERS, SHADOWS
 from lab.processes import PATIENCE, wait_for
@@ -125,17 +126,6 @@ def password(host, role="app"):
     return host.path(f"/etc/pgquorum/database-{role}.password").read_text().strip()
 
 
-@pytest.fixture
-def released_deb(deb, tmp_path):
-    """The program of 0.4.0, which lacks what the additions need, in this tree's package."""
-    output("dpkg-deb", "--raw-extract", deb, tmp_path / "root")
-    output("strip", "-o", tmp_path / "root/usr/bin/pgquorum", releases.build("0.4.0"))
-    control = tmp_path / "root/DEBIAN/control"
-    control.write_text(re.sub(r"(?m)^Version: .*", "Version: 0.4.0", control.read_text()))
-    output("dpkg-deb", "-Znone", "--build", tmp_path / "root", tmp_path / "released.deb")
-    return tmp_path / "released.deb"
-
-
 def test_life_of_a_cluster(controller):
     site, hosts = controller.site, controller.site.hosts
     bucket = start_bucket(site)
@@ -189,10 +179,29 @@ def test_life_of_a_cluster(controller):
         first.run("pgquorum backup now")
 
 
-def test_additions_to_a_released_cluster(controller, deb, released_deb):
+def test_older_release_is_upgraded_only_in_a_pause(controller, deb, tmp_path):
     hosts = controller.site.hosts
-    controller.variables.update(pgquorum_package=str(released_deb), pgquorum_init_options=["--allow", "10.80.0.0/24"])
-    controller.files = releases.source("0.4.0") / "deploy/ansible"
+    controller.variables["pgquorum_package"] = str(released_deb(deb, "0.7.0", tmp_path))
+    controller.play()
+    primary = wait_streaming(hosts)
+    controller.variables["pgquorum_package"] = str(deb)
+    with Application(lambda: primary.address, password(hosts[0])).undisturbed():
+        controller.play(fails="cannot share a cluster")
+        assert primary.text("pgquorum version main").count(": pgquorum 0.7.0") == 3
+
+        primary.run("pgquorum pause --wait")
+        for host in hosts:
+            host.run("systemctl stop pgquorum")
+        controller.play()
+        primary.run("pgquorum resume --wait")
+    assert wait_streaming(hosts) is primary and "0.7.0" not in primary.text("pgquorum version main")
+
+
+def test_additions_to_a_released_cluster(controller, deb, tmp_path):
+    hosts = controller.site.hosts
+    controller.variables.update(pgquorum_package=str(released_deb(deb, releases.LAST, tmp_path)),
+                                pgquorum_init_options=["--allow", "10.80.0.0/24"])
+    controller.files = releases.source(releases.LAST) / "deploy/ansible"
     controller.play()
     controller.files = ROOT / "deploy/ansible"
     primary = wait_streaming(hosts)
@@ -212,7 +221,6 @@ def test_additions_to_a_released_cluster(controller, deb, released_deb):
 
         assert controller.play() == 0
         controller.variables["pgquorum_networks"] = ["10.80.0.0/24"]
-        controller.play(fails="need pgquorum 0.5.0")
         controller.change(pgquorum_package=str(deb))
 
         for network in networks[:2]:

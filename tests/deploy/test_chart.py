@@ -120,8 +120,8 @@ def test_values_only_admitted_for_a_message_are_refused():
     assert found and all(f"has no value {path};" in refusal(nested(path, 0)) for path in found)
 
 
-def test_values_of_0_3_0_keep_their_meaning():
-    released = released_chart("0.3.0")
+def test_values_of_0_3_0_keep_their_meaning(tmp_path):
+    released = released_chart("0.3.0", tmp_path)
     assert RELEASED_VALUES.keys() == yaml.safe_load((released / "values.yaml").read_text()).keys()
     before, after = render(RELEASED_VALUES, released), render(RELEASED_VALUES)
     for name, each in before.items():
@@ -135,7 +135,7 @@ def test_values_of_0_3_0_keep_their_meaning():
 
 
 def test_values_of_0_4_0_keep_their_meaning(tmp_path):
-    released = shutil.copytree(released_chart("0.4.0"), tmp_path / "chart")
+    released = released_chart("0.4.0", tmp_path)
     shutil.copy(CHART / "Chart.yaml", released)  # the labels have the version
     values = RELEASED_VALUES | ADDED_IN_0_4_0
     assert values.keys() == yaml.safe_load((released / "values.yaml").read_text()).keys()
@@ -356,9 +356,10 @@ def test_owner(image):
         assert ODD_PASSWORD.strip() not in node.kubectl("logs", "db-0", "--all-containers")
 
 
-def test_upgrade_from_the_release(image):
+def test_upgrade_from_the_release(image, tmp_path):
+    """Only the chart is old: the pods run this tree's program throughout."""
     with release(image) as r:
-        node, released = r.node, released_chart("0.3.0")
+        node, released = r.node, released_chart("0.3.0", tmp_path)
         r.values.update(image="localhost/pgquorum:latest",
                         resources={"requests": {"cpu": "100m"}, "limits": {"memory": "2Gi"}})
         node.helm("install", r.values, chart=released)

@@ -129,22 +129,43 @@ def test_variables_psql_and_dashboard(image):
         assert api("GET", "/dashboard")[0] == 200
 
 
-def test_update_of_a_released_project(image):
-    """The files and program of 0.3.0. It has ignored these two variables, so its password stays."""
-    program = releases.build("0.3.0")
-    source = releases.source("0.3.0") / "deploy"
-    with project(image, PGQUORUM_IMAGE="localhost/released", POSTGRES_PASSWORD="ignored", POSTGRES_DB="shop") as p:
-        p.podman("create", "--name=released", IMAGE)
-        p.podman("cp", program, "released:/usr/bin/pgquorum")
-        p.podman("cp", source / "image/pgquorum-with-secrets", "released:/usr/local/bin/")
-        p.podman("commit", "--format=docker", "released", "localhost/released")
-        p.files = shutil.copytree(source / "compose", p.machine.directory / "compose")
-        p.compose("up", "-d")
-        with p.application() as app:
-            p.wait_settled()
-            assert "0.3.0" in p.execute("pg1", "pgquorum", "--version")
-            shutil.copytree(ROOT / "deploy/compose", p.files, dirs_exist_ok=True)
+def start_released(p, release):
+    """With that release's files, and its program in the image localhost/released. Then the files are this tree's."""
+    program = releases.build(release)
+    source = releases.source(release) / "deploy"
+    p.podman("create", "--name=released", IMAGE)
+    p.podman("cp", program, "released:/usr/bin/pgquorum")
+    p.podman("cp", source / "image/pgquorum-with-secrets", "released:/usr/local/bin/")
+    p.podman("commit", "--format=docker", "released", "localhost/released")
+    p.files = shutil.copytree(source / "compose", p.machine.directory / "compose")
+    p.compose("up", "-d")
+    p.wait_settled()
+    assert release in p.execute("pg1", "pgquorum", "--version")
+    shutil.copytree(ROOT / "deploy/compose", p.files, dirs_exist_ok=True)
 
+
+def test_older_release_is_upgraded_all_at_once(image):
+    with project(image, PGQUORUM_IMAGE="localhost/released") as p:
+        start_released(p, "0.7.0")
+        del p.machine.variables["PGQUORUM_IMAGE"]
+        with p.application() as app:
+            others = [p.inspect(name)["Id"] for name in ("pg2", "pg3")]
+            result = p.machine.run("env", "PGQUORUM_UPDATE_TIMEOUT=20", p.files / "update", check=False)
+            assert result.returncode == 1 and [p.inspect(name)["Id"] for name in ("pg2", "pg3")] == others
+            app.check()
+
+            p.compose("down")
+            p.compose("up", "-d")
+            p.wait_settled()
+            assert [p.inspect(name)["ImageName"] for name in NAMES] == [IMAGE] * 3
+
+
+def test_update_of_a_released_project(image):
+    """The two variables are set only after the first start, so the password stays."""
+    with project(image, PGQUORUM_IMAGE="localhost/released") as p:
+        start_released(p, releases.LAST)
+        p.machine.variables.update(POSTGRES_PASSWORD="ignored", POSTGRES_DB="shop")
+        with p.application() as app:
             first = p.inspect("pg1")["Id"]
             result = p.machine.run("env", "PGQUORUM_IMAGE=localhost/typo", p.files / "update", check=False)
             assert "'localhost/typo' is missing" in result.stderr and p.inspect("pg1")["Id"] == first

@@ -2,12 +2,12 @@
 
 import re
 import shutil
-import subprocess
 
 import pytest
 
 from by_hand import DATA, configure, install_postgresql
 from lab.backends.systemd import ROOT, output, wait_streaming
+from lab.features import releases
 from lab.features.appliance import application
 from lab.processes import wait_for
 
@@ -127,25 +127,22 @@ def test_rpm_scriptlets(site, packages):
 
 @pytest.mark.parametrize("site", ["bookworm"], indirect=True)
 def test_from_a_source_installation_to_the_package(site, deb):
-    """Three hosts installed as the manual of 0.1.0 says, then the steps in UPGRADING.md."""
-    built = subprocess.run([ROOT / "scripts/build", "oldest"], capture_output=True, text=True)
-    if built.returncode == 3:
-        pytest.skip(built.stderr.strip())
-    assert built.returncode == 0, built.stderr
-    manual = (ROOT / "UPGRADING.md").read_text()
+    """Three hosts with the last release in /usr/local, then the steps in docs/upgrades.md."""
+    program = releases.build(releases.LAST)
+    manual = (ROOT / "docs/upgrades.md").read_text()
     steps = re.search(r"From a source installation to the package\n.*?```sh\n(.*?)```", manual, re.S)[1]
     hosts = site.add(3)
     for host in hosts:
         install_postgresql(host)
         configure(host, hosts)
-        host.put(deb, ROOT / "build-oldest/src/pgquorum", *ROOT.glob("build-oldest/*/conf/pgquorum.service"))
+        host.put(deb, program, releases.source(releases.LAST) / "conf/pgquorum.service")
         host.run("install pgquorum /usr/local/bin/; cp pgquorum.service /etc/systemd/system/")
     for host in hosts:
         host.run("systemctl enable --now pgquorum")
     with application(wait_streaming(hosts), hosts).undisturbed():
         for host in hosts:
             said = host.text(steps.replace("apt install", "apt -y install"))
-            assert "an earlier installation overrides it" in said and "replaces 0.1.0" in said, said
+            assert "an earlier installation overrides it" in said and f"replaces {releases.LAST}" in said, said
             assert host.text(f"readlink /proc/{host.unit('MainPID')}/exe") == "/usr/bin/pgquorum"
             assert host.text("realpath /etc/systemd/system/*.wants/pgquorum.service") == host.text(
                 "realpath /usr/lib/systemd/system/pgquorum.service")

@@ -6,18 +6,27 @@ import json
 import shutil
 import socket
 
+import pytest
 import yaml
 
 from lab.backends.kubernetes import CHART, Kubernetes
-from lab.features import releases
+from lab.backends.systemd import ROOT, output
 from lab.features.application import Application
 from lab.processes import run, wait_for
 
+CHARTS = {"0.3.0": "3b46ea49", "0.4.0": "0c106702"}  # commits
 PODS = "/api/v1/namespaces/default/pods"
 
 
-def released_chart(version):
-    return releases.source(version) / "deploy/chart"
+def released_chart(version, directory):
+    """Unpacks the chart there. Its values are stored in users' files and Helm releases, so they keep their meaning."""
+    archive = directory / "chart.tar"
+    git = ["git", "-c", f"safe.directory={ROOT}", "-C", ROOT]
+    if run([*git, "cat-file", "-e", CHARTS[version]], check=False, as_root=True).returncode != 0:
+        pytest.skip(f"this clone does not have the commit of {version}: run git fetch --unshallow")
+    output(*git, "archive", "--output", archive, CHARTS[version], "deploy/chart")
+    output("tar", "-C", directory, "-xf", archive)
+    return directory / "deploy/chart"
 
 
 def template(values, chart=CHART):

@@ -1,7 +1,7 @@
 """An Ansible module that adds the missing networks and databases, on a database host. It removes nothing.
 
 `pgquorum allow` and `pgquorum database create` find out what is missing, and add it. The module returns that as
-`added`, and `supported`, which is false if those commands of the installed pgquorum have no dry run."""
+`added`."""
 
 from __future__ import annotations
 
@@ -42,15 +42,13 @@ def main() -> None:
     options = module.params["init_options"]
     networks = module.params["networks"] + option_values(options, "--allow")
     databases = module.params["databases"] + [{"name": name} for name in option_values(options, "--database") if name]
-    if "--dry-run" not in module.run_command(["pgquorum", "allow", "--help"])[1]:
-        module.exit_json(supported=False, added=[])
     commands = [["allow", "--", network] for network in networks] + [database_command(each) for each in databases]
     # All dry runs come first, so that a mistake in one entry changes nothing.
     needed = [command for command in commands if pgquorum(module, command[0], "--dry-run", *command[1:])["changed"]]
     if not module.check_mode:
         for command in needed:
             pgquorum(module, *command)
-    module.exit_json(changed=bool(needed), supported=True, added=[command[-1] for command in needed])
+    module.exit_json(changed=bool(needed), added=[command[-1] for command in needed])
 
 
 if __name__ == "__main__":

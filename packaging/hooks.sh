@@ -37,9 +37,20 @@ node_files() {
   fi
 }
 
-# former_agent_runs PROGRAM FILE SCOPE: on any member, an agent of a release before this one answers.
+# member_hosts PROGRAM FILE: from the Raft directory, which some releases read only as its owner.
+member_hosts() {
+  runuser -u "$(stat -L -c %U "$2")" -- "$1" -c "$2" raft inspect 2>/dev/null |
+    sed -n -E '/^membership, since/,$ s/^  [0-9]+ +(voter|no vote|spare) +(\S+):[0-9]+ .*/\2/p' | paste -s -d ,
+}
+
+# cluster_name COMMAND...: nothing if no agent answers.
+cluster_name() { "$@" list --format tsv 2>/dev/null | sed -n '2s/\t.*//p'; }
+
+# former_agent_runs SCOPE COMMAND...: on any member, an agent of a release before this one answers.
 former_agent_runs() {
-  for release in $("$1" -c "$2" version "$3" 2>/dev/null | sed -n -E 's/.*: pgquorum (\S+).*/\1/p; s/.*: Patroni .*/0/p'); do
+  name=$1
+  shift
+  for release in $("$@" version "$name" 2>/dev/null | sed -n -E 's/.*: pgquorum (\S+).*/\1/p; s/.*: Patroni .*/0/p'); do
     is_before "$previous_release" "$release" || return 0
   done
   return 1
@@ -48,10 +59,16 @@ former_agent_runs() {
 # too_old_members PROGRAM FILE: a line for each other member whose record names a release that is too old. Once all
 # former agents are stopped, as for an upgrade in a pause, there is nothing left to be cut off from.
 too_old_members() {
-  scope=$("$1" -c "$2" list --format tsv 2>/dev/null | sed -n '2s/\t.*//p')
-  if [ -z "$scope" ] || ! former_agent_runs "$1" "$2" "$scope"; then return 0; fi
   own=$(sed -n -E "s/^name: *[\"']?([^\"' ]+).*/\1/p" "$2")
-  "$1" -c "$2" state 2>/dev/null |
+  hosts=$(member_hosts "$1" "$2")
+  set -- "$1" -c "$2"
+  scope=$(cluster_name "$@")
+  if [ -z "$scope" ] && [ -n "$hosts" ]; then # this host's agent is down, and its file need not name the others
+    set -- "$@" -d "$hosts"
+    scope=$(cluster_name "$@")
+  fi
+  if [ -z "$scope" ] || ! former_agent_runs "$scope" "$@"; then return 0; fi
+  "$@" state 2>/dev/null |
     sed -n -E '/^  "members\//,/^  \}/ { /^  "/h; /^    "version"/ { G; s/.*: "(.*)",\n  "members\/(.*)": \{/\1 \2/p } }' |
     while read -r release name; do
       if [ "$name" != "$own" ] && is_before "$release" "$previous_release"; then

@@ -13,7 +13,7 @@ Release: 1
 Summary: PostgreSQL high availability with embedded Raft
 License: PostgreSQL AND MIT AND BSD-2-Clause AND BSD-3-Clause AND LGPL-2.1-or-later AND LGPL-3.0-only WITH LGPL-3.0-linking-exception
 Packager: @packager@
-Requires(pre): coreutils, grep, sed
+Requires(pre): /usr/sbin/runuser, coreutils, sed
 Requires(post): /usr/sbin/useradd, /usr/sbin/groupadd, coreutils, grep, sed
 Recommends: postgresql-server
 Recommends: pgbackrest

@@ -28,7 +28,7 @@
 
 /* Whether the default synchronous_commit of a server, and of its databases, roles and subscriptions, waits for standbys. */
 enum commit_wait {
-    COMMIT_WAIT_UNKNOWN, /* it is no primary, has not checked yet, or is older than 0.6.0 */
+    COMMIT_WAIT_UNKNOWN, /* it is no primary, or has not checked yet */
     COMMIT_WAIT_ALL,
     COMMIT_WAIT_NOT_ALL,
 };

@@ -190,7 +190,7 @@ def test_older_release_is_upgraded_only_in_a_pause(controller, deb, tmp_path):
         assert primary.text("pgquorum version main").count(": pgquorum 0.7.0") == 3
 
         primary.run("pgquorum pause --wait")
-        for host in hosts:
+        for host in sorted(hosts, key=lambda host: host is primary):
             host.run("systemctl stop pgquorum")
         controller.play()
         primary.run("pgquorum resume --wait")

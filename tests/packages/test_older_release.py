@@ -4,7 +4,7 @@ import pytest
 
 from by_hand import install_postgresql
 from lab.backends.systemd import output, wait_streaming
-from lab.features.appliance import application, everywhere, init_and_join, wait_settled
+from lab.features.appliance import application, init_and_join, wait_settled
 from lab.features.released_package import released_deb
 from lab.features.releases import LAST
 from lab.processes import wait_for
@@ -42,8 +42,9 @@ def refuses(host, *members, command=UPGRADE):
 
 def test_refusals_and_the_paused_way(old_cluster, deb, packages):
     hosts = old_cluster(3)
-    primary = wait_settled(hosts)
-    first, second = (host for host in hosts if host is not primary)
+    first, primary, second = hosts
+    wait_settled(hosts).run(f"pgquorum switchover --force --candidate {primary.name}")
+    assert wait_settled(hosts) is primary
     servers = [host.sql("select pg_postmaster_start_time()") for host in (primary, second)]
     app = application(primary, hosts)
     with app.undisturbed():
@@ -54,7 +55,7 @@ def test_refusals_and_the_paused_way(old_cluster, deb, packages):
         second.run("rm /usr/local/bin/pgquorum")
         refuses(second, primary, first, command="rpm --upgrade --nodeps pgquorum-*.rpm")
 
-        # Its own agent is stopped, and only the unit says where its file is.
+        # Its own agent is stopped. Only the unit says where its file is, and that file of `init` names no other host.
         first.run("pgquorum pause --wait; systemctl stop pgquorum")
         first.run("mv /etc/pgquorum/pgquorum.yml /etc/pgquorum/other.conf;"
                   "mkdir /run/systemd/system/pgquorum.service.d;"
@@ -64,7 +65,8 @@ def test_refusals_and_the_paused_way(old_cluster, deb, packages):
         first.run("mv /etc/pgquorum/other.conf /etc/pgquorum/pgquorum.yml;"
                   "rm -r /run/systemd/system/pgquorum.service.d; systemctl daemon-reload")
 
-        everywhere([second, primary], "systemctl stop pgquorum")
+        for host in (second, primary):
+            host.run("systemctl stop pgquorum")
         for host in (primary, first, second):  # a new agent that runs already does not hold up the next host
             host.run(f"{UPGRADE}; systemctl start pgquorum")
         assert wait_streaming(hosts) is primary

@@ -163,7 +163,7 @@ def test_first_new_pod_does_not_become_ready(make_cluster):
         node.binary = new
         with always(lambda: node.status("/readiness?settled=true") != 200, "it was ready"):
             node.start()
-            wait_for(lambda: cluster.members(leader)[node.name]["state"] == "refused", "the refusal")
+            wait_for(lambda: any("refused" in peer for peer in node.rest("/raft")[1]["peers"]), "the refusal")
             writers.wait_writes(10 * SOME)
         assert node.stop() == 0
         node.binary = cluster.binary  # as after `helm rollback`

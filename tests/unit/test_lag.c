@@ -274,6 +274,20 @@ static void test_erased_positions_tell_of_no_primary(void **unused)
     assert_int_equal(last_primary().timeline, 0);
 }
 
+static void test_nothing_counts_that_was_heard_before_a_switch_to_other_data(void **unused)
+{
+    const struct tree_position heard = {2, UINT64_C(2) * STEP};
+
+    (void)unused;
+    fail_over_and_write();
+    state.status.lsn = 0;
+    assert_int_equal(lag_last_primary(&state, &own, heard).lsn, heard.lsn);
+    state.transition.switched = state.index;
+    assert_int_equal(lag_last_primary(&state, &own, heard).lsn, 0);
+    state.transition = (struct state_transition){.upgrade.committed = state.index};
+    assert_int_equal(lag_last_primary(&state, &own, heard).lsn, 0);
+}
+
 static void test_a_primary_that_was_heard_counts_before_it_has_recorded_anything(void **unused)
 {
     struct tree_position last;
@@ -320,6 +334,7 @@ int main(void)
         TEST(test_the_origins_of_another_major_version_do_not_count),
         TEST(test_a_remote_primarys_timeline_is_not_judged_by_the_records),
         TEST(test_erased_positions_tell_of_no_primary),
+        TEST(test_nothing_counts_that_was_heard_before_a_switch_to_other_data),
         TEST(test_a_primary_that_was_heard_counts_before_it_has_recorded_anything),
         TEST(test_a_standbys_release_counts_only_for_its_successor),
     };

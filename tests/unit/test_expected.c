@@ -69,6 +69,20 @@ static void test_it_waits_for_a_standby_that_catches_up(void **state)
     assert_false(expected_after(1000));
 }
 
+static void test_it_waits_for_a_standby_that_takes_its_data_back_from_an_upgrade(void **state)
+{
+    for (unsigned cloning = 0; cloning < 2; cloning++) {
+        crashed_primary(state);
+        recover_with_n2_listed();
+        n2->sync_usable = n2->running = false;
+        n2->data_known = n2->data_empty = n2->data_standby = true;
+        n2->obstacles = OBSTACLE_BIT(OBSTACLE_WRONG_DATA);
+        n2->cloning = cloning;
+        assert_int_equal(expected_after(1), !cloning);
+        assert_false(expected_after(EXPECTED_FOLLOW_MS));
+    }
+}
+
 static void test_it_waits_while_the_standbys_agent_connects_anew(void **state)
 {
     for (unsigned lost = 0; lost < 2; lost++) {
@@ -282,6 +296,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_catches_up, crashed_primary),
+        cmocka_unit_test(test_it_waits_for_a_standby_that_takes_its_data_back_from_an_upgrade),
         cmocka_unit_test(test_it_waits_while_the_standbys_agent_connects_anew),
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_has_not_reached_the_fork, crashed_primary),
         cmocka_unit_test(test_it_waits_for_the_comparison_after_the_fork),

@@ -81,6 +81,12 @@ static bool has_lasting_obstacle(const struct ha_peer *p)
     return (p->obstacles & lasting) != 0;
 }
 
+/* After a failed conversion, a standby's data counts as unfinished until the major upgrade has given it back. */
+static bool takes_data_back(const struct ha_view *v, const struct ha_peer *p)
+{
+    return p->fresh && p->data_empty && p->data_standby && !p->cloning && !ha_peer_outdated(v, p);
+}
+
 static bool follows_another(const struct ha_view *v, const struct ha_peer *p)
 {
     return p->replicatefrom[0] != '\0' && strcmp(p->replicatefrom, v->name) != 0;
@@ -96,6 +102,8 @@ bool expected_may_follow(const struct expected *e, const struct ha_view *v, cons
     bool was_synchronous = p->in_sync || standby_of(e, p->id).synchronous;
 
     if (awaits_report(e, v, p) && (!p->data_known || !has_lasting_obstacle(p)))
+        return true;
+    if (is_opening(e, v) && was_synchronous && takes_data_back(v, p))
         return true;
     if (!is_heard(v, p) || p->nostream || has_lasting_obstacle(p) || ha_peer_outdated(v, p))
         return false;

@@ -1,20 +1,19 @@
 """The names that users' programs rely on: commands, options, keys, variables, routes, metrics, obstacles, and reason
-and finding codes. stored/names.txt lists those that were released. To add the names of a new release, run this in
+and finding codes. stored/names.txt lists those of the last release. To write it for a new release, run this in
 its tree:
 
-    PYTHONPATH=tests /usr/bin/python3 tests/cluster/releases/released_names.py VERSION \\
-        >>tests/cluster/releases/stored/names.txt
+    PYTHONPATH=tests /usr/bin/python3 tests/cluster/releases/released_names.py
 """
 
 import re
 import runpy
 import subprocess
-import sys
 from pathlib import Path
 
 from lab.cluster import BINARY, ROOT
 
 LIST = Path(__file__).parent / "stored" / "names.txt"
+HEADING = "# The names of the last release. A name may go only with a line in the changelog; see released_names.py."
 
 
 def released():
@@ -79,4 +78,4 @@ def present(program):
 
 
 if __name__ == "__main__":
-    print(f"\n# {sys.argv[1]}", *sorted(present(BINARY) - released()), sep="\n")
+    LIST.write_text("".join(f"{line}\n" for line in (HEADING, *sorted(present(BINARY)))))

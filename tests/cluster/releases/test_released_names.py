@@ -1,4 +1,4 @@
-"""No name of a release disappears."""
+"""No name of the last release disappears, and none that a stored procedure can have."""
 
 import shutil
 from pathlib import Path

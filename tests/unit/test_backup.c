@@ -1079,6 +1079,11 @@ static void test_a_proof_belongs_to_one_repository(void **unused)
     assert_non_null(backup_proof(&state.procedures, &settings, report, true));
     settings.stanza = "other";
     assert_null(backup_proof(&state.procedures, &settings, report, true));
+
+    proof = (struct state_procedure){.kind = PROCEDURE_BACKUP_VERIFY, .state = PROCEDURE_SUCCEEDED};
+    proof.data = (char[]){"{\"tried\": {\"n1\": true}}"}; /* 0.3.0 has stored neither the place nor began_us */
+    apply(&proof);
+    assert_non_null(backup_proof(&state.procedures, &settings, report, true));
 }
 
 static void test_a_proof_without_a_standby_has_not_failed(void **unused)

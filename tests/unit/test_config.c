@@ -103,6 +103,16 @@ static void assert_line(struct buf *lines, const char *words)
         fail_msg("'%s' is not in: %s", words, buf_cstr(lines));
 }
 
+/* Releases before 0.4.0 ignored the key, so a file can have any value. */
+static void test_an_invalid_site_is_ignored(void **state)
+{
+    struct fixture *f = *state;
+
+    load_right(f, BASE "site: east/rack1\n");
+    assert_string_equal(f->config->site, "");
+    assert_line(&f->report.warnings, "ignored; expected at most");
+}
+
 static void test_pgbouncer(void **state)
 {
     static const char *const wrong[][2] = {
@@ -1179,6 +1189,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(test_defaults),
+        TEST(test_an_invalid_site_is_ignored),
         TEST(test_pgbouncer),
         TEST(test_sample_is_right),
         TEST(test_every_value),

@@ -530,6 +530,21 @@ static void test_fractional_ttl(void **unused)
     }
 }
 
+/* Releases before 0.3.0 have stored such an entry and ignored it. Sent back with a new one, it stays ignored. */
+static void test_a_stored_empty_slot_entry(void **unused)
+{
+    json_auto_t *before = json_loads("{\"slots\": {\"stored\": 0}}", 0, NULL);
+    json_auto_t *after = json_loads("{\"slots\": {\"stored\": 0, \"added\": 0}}", 0, NULL);
+    json_auto_t *expected = json_loads("{\"slots\": {\"stored\": 0, \"added\": {\"type\": \"physical\"}}}", 0, NULL);
+    char errmsg[ERRMSG_LEN];
+
+    (void)unused;
+    assert_true(dynconf_expand_new_slots(before, after));
+    assert_true(json_equal(after, expected));
+    assert_true(dynconf_new_slots_valid(before, after, errmsg));
+    assert_false(dynconf_new_slots_valid(NULL, after, errmsg));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_defaults),
@@ -539,6 +554,7 @@ int main(void)
         cmocka_unit_test(test_former_names),
                                        cmocka_unit_test(test_raised),
                                        cmocka_unit_test(test_slots),
+                                       cmocka_unit_test(test_a_stored_empty_slot_entry),
                                        cmocka_unit_test(test_slot_budget),
                                        cmocka_unit_test(test_slots_by_cluster),
                                        cmocka_unit_test(test_slot_count_is_bounded),

@@ -3,6 +3,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/tls.h"
 #include "pgquorum/config/member_login.h"
+#include "pgquorum/join/authority.h"
 #include "pgquorum/join/installed_chain.h"
 #include "services/secrets/managed_task.h"
 #include "test_certs.h"
@@ -113,6 +114,17 @@ static void limits_never_refuse_a_member(void **state)
     assert_false(root_is_among(json_string_value(root), json_string_value(namesake)));
 }
 
+/* Releases before 0.6.0 have stored a shared certificate without its "name". */
+static void a_stored_certificate_has_its_first_plain_name(void **state)
+{
+    json_auto_t *entry = json_from_text("{\"shared\": true, \"names\": [\"*.example.com\", \"db.example.com\"]}");
+    char name[ADDR_LEN];
+
+    (void)state;
+    installed_name(entry, "n1", "192.0.2.1", name);
+    assert_string_equal(name, "db.example.com");
+}
+
 static void a_key_is_tried_in_a_handshake(void **state)
 {
     json_auto_t *usual = server("DNS:db", EVP_EC_gen("P-384"));
@@ -199,6 +211,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_root_is_limited_to_the_installed_names),
         cmocka_unit_test(limits_never_refuse_a_member),
+        cmocka_unit_test(a_stored_certificate_has_its_first_plain_name),
         cmocka_unit_test(a_key_is_tried_in_a_handshake),
         cmocka_unit_test(a_role_requires_the_binding_that_has_worked),
         cmocka_unit_test(the_key_stays_while_a_configuration_names_it),

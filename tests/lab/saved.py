@@ -45,9 +45,12 @@ def cluster_from(make_cluster, set_up, **arguments):
             primary = _load(cluster, place)
         else:
             set_up(lambda size: cluster, **arguments)
-            primary = _stop(cluster)
+            primary = cluster.settle()
+            stop_in_pause(cluster, primary)
             _save(cluster, primary, place)
-    _start(cluster, primary)
+    start_from_pause(cluster, primary)
+    for node in cluster.nodes:
+        wait_for(lambda: node.status("/verdict") == 200, f"the end of the alarms that the start has caused on {node}")
     return cluster
 
 
@@ -79,8 +82,7 @@ def _load(cluster, place):
     return cluster.node(primary)
 
 
-def _stop(cluster):
-    primary = cluster.settle()
+def stop_in_pause(cluster, primary):
     standbys = [node for node in cluster.databases() if node is not primary]
     cluster.cli("pause", "--wait")
     for node in cluster.nodes:
@@ -90,7 +92,6 @@ def _stop(cluster):
     for node in (primary, *standbys):
         os.kill(node.postmaster(), signal.SIGINT)
         wait_for(lambda: not node.pids(), f"the end of PostgreSQL on {node}")
-    return primary
 
 
 def _restart(node):
@@ -100,7 +101,7 @@ def _restart(node):
     return result.returncode == 0
 
 
-def _start(cluster, primary):
+def start_from_pause(cluster, primary):
     cluster.start()
     wait_for(lambda: cluster.members(primary)[primary.name]["state"] == "stopped", f"the agent of {primary}")
     wait_for(lambda: all(node.rest("/explain")[1]["quorum"] for node in cluster.nodes), "a majority")
@@ -109,5 +110,3 @@ def _start(cluster, primary):
     cluster.wait_primary()
     cluster.cli("resume", "--wait")
     assert cluster.settle() is primary
-    for node in cluster.nodes:
-        wait_for(lambda: node.status("/verdict") == 200, f"the end of the alarms that the start has caused on {node}")

@@ -13,11 +13,11 @@ import pytest
 from lab import isolation
 from lab.backends.namespaces import command
 from lab.backends.vip import CabledHost, VipCluster
-from lab.features import pgbackrest, releases
+from lab.features import pgbackrest, stored
 from lab.features.archive import Archive, digest
 from lab.features.backups import UNSCHEDULED, archive, assert_restorable, backed_up_cluster, backup, new_directory
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.features.received_wal import archived
+from lab.features.received_wal import archived, outgrow
 from lab.host import init_cluster
 from lab.processes import wait_for
 
@@ -26,10 +26,8 @@ REFUSED = "already exists in the repo1 archive with a different checksum"
 SEGMENT_SIZE = 16 << 20
 
 
-def cabled_cluster(make_cluster, release=None):
+def cabled_cluster(make_cluster):
     cluster = make_cluster(VipCluster, size=0)
-    if release:
-        cluster.upgraded, cluster.binary = cluster.binary, releases.install(cluster, release)
     init_cluster(lambda **_: cluster, options=["--ttl=20"], host_type=CabledHost)
     cluster.repository = new_directory(cluster)
     return cluster
@@ -43,8 +41,8 @@ def roles(cluster):
     return cluster, primary, *cluster.standbys()
 
 
-def start(make_cluster, release=None):
-    cluster = cabled_cluster(make_cluster, release)
+def start(make_cluster):
+    cluster = cabled_cluster(make_cluster)
     backup(cluster, "setup", "--repository", str(cluster.repository), *UNSCHEDULED)
     cluster.cli("edit-config", "--force", "-p", "archive_timeout=0")
     return roles(cluster)
@@ -111,18 +109,6 @@ def cut_off(cluster, primary, standby):
     return name
 
 
-def outgrow(cluster, primary, name):
-    """Writes WAL until a checkpoint has removed the segment, or has queued it for the archive."""
-
-    def step():
-        primary.sql("select pg_logical_emit_message(true, '', ''); select pg_switch_wal()")
-        cluster.wait_caught_up()
-        primary.sql("checkpoint")
-        return not wal_file(primary, name).exists() or ".ready" in statuses(primary, name)
-
-    wait_for(step, f"a checkpoint to reach {name}", 180)
-
-
 @cabled
 def test_switch_back(make_cluster):
     cluster, first, second, slow = start(make_cluster)
@@ -180,24 +166,17 @@ def test_always_archives_the_bytes_that_the_primary_wrote(make_cluster):
     archive(cluster)
 
 
-@cabled
-@pytest.mark.parametrize("role", ["primary", "former primary"])
+@pytest.mark.postgresql("stored_clusters")
+@pytest.mark.parametrize("role", ["primary", "former-primary"])
 def test_upgrade_frees_a_stuck_archiver(make_cluster, role):
-    cluster, first, _, slow = start(make_cluster, release="0.5.0")
-    name = cut_off(cluster, first, slow)
-    cluster.switchover(slow)
-    outgrow(cluster, slow, name)
-    slow.sql("insert into t values (4)")
-    last = slow.value("select pg_walfile_name(pg_switch_wal())")
-    seen_everywhere(slow, "archiving_fails", "wrong", slow, words=name)
-    assert REFUSED in slow.log() and not archived(cluster, last)
-    if role == "former primary":
-        cluster.switchover(first)
+    cluster = stored.unpacked(make_cluster, f"0.5.0-stuck-{role}")
+    slow, name, last = cluster.node(cluster.facts["stuck"]), cluster.facts["refused"], cluster.facts["last"]
+    if role == "primary":
+        assert statuses(slow, name) == {".ready"} and not archived(cluster, last)
+    else:
         assert glob.glob(f"{slow.data}.unarchived-*/{name}")
 
-    cluster.binary = cluster.upgraded
-    for node in cluster.nodes:
-        releases.use(node, cluster.binary)
+    stored.resume(cluster)
     wait_for(lambda: archived(cluster, last) and not glob.glob(f"{slow.data}.unarchived-*"), "an empty backlog")
     gone_everywhere(slow, "archiving_fails")
     assert not glob.glob(f"{slow.data}/pg_wal/xlogtemp.pgquorum*")

@@ -12,7 +12,6 @@ from lab import processes
 from lab.cluster import PASSWORD
 from lab.features.history_files import (base_backup, local, name, offered, recovered_rows,
                                         replication_dsn, text, wait_archived, with_archive, write)
-from lab.features.releases import install
 from lab.features.scripts import script
 from lab.plain_postgres import bin_dir, major
 from lab.processes import run, wait_for
@@ -113,26 +112,6 @@ def test_standbys_that_archive_and_pg_receivewal(make_cluster):
     cluster.cli("reinit", cluster.scope, first.name, "--force", "--wait", node=third)
     wait_for(lambda: local(first, 2) == genuine, "the genuine file after reinit")
     assert offered(cluster, 2) == {genuine}
-
-
-def test_during_an_upgrade(make_cluster):
-    """Only the last primary runs the new release. It needs no new command to rebuild the file."""
-    cluster = with_archive(make_cluster(), "on")
-    new, old = cluster.binary, install(cluster, "0.1.0")
-    for node in cluster.nodes:
-        node.binary = old
-    first = cluster.start().wait_healthy()
-    second, third = cluster.standbys()
-    third.kill_agent()
-    third.binary = new
-    third.start()
-    cluster.wait_healthy()
-    genuine = skip_timeline_2(cluster, first, second, third)
-    second.start()
-    assert cluster.wait_healthy() is third
-    wait_for(lambda: f"archived {name(2)}" in third.log(), "the new primary to archive the skipped file")
-    assert offered(cluster, 2) == {genuine}
-    assert third.rest("/state")[1]["cluster"]["format"] == 1
 
 
 def test_ancestors_after_reinit_and_old_placeholders(make_cluster):

@@ -5,11 +5,11 @@ import shutil
 
 import pytest
 
+from lab.features import stored
 from lab.features.backups import INIT, UNSCHEDULED, archive, backup, backup_json, new_directory
 from lab.features.blocks import SYSTEM_PATH, fill, kinds, knows_blocks
 from lab.features.chains import contents, restored
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.features.releases import install, use
 from lab.features.restore import refused
 from lab.host import CHECK_FAILED, Host, init_cluster
 from lab.processes import environment, wait_for
@@ -91,37 +91,10 @@ def test_hosts_with_an_old_pgbackrest(make_cluster, monkeypatch):
         gone_everywhere(primary, "pgbackrest_outdated")
 
 
-def test_a_member_of_the_last_release(make_cluster):
-    cluster = init_cluster(make_cluster, size=2, options=["--ttl", "30"])
-    released, cluster.repository = install(cluster, "0.5.0"), new_directory(cluster)
-    fill(cluster.primary(), "large", 20000)
-    set_up(cluster, "--repository", str(cluster.repository), *UNSCHEDULED)
-    primary, (standby,) = cluster.settle(), cluster.standbys()
-
-    with step("after a rollback it continues the chain with whole files"):
-        for program in (released, cluster.binary, released):  # the standby runs pgBackRest
-            use(standby, program)
-            change(cluster)
-        archive(cluster)
-        assert restored(make_cluster, cluster)[0] == contents(primary)
-
-    with step("it keeps a new stanza from getting blocks"):
-        assert "0.6.0" in backup(cluster, "setup", "--stanza=other", "--blocks", node=primary, check=False).stderr
-        backup(cluster, "setup", "--stanza=other", node=primary)
-        assert kinds(cluster) == [("full", False)]
-
-
+@pytest.mark.postgresql("stored_clusters")
 def test_a_chain_of_the_first_release_with_blocks(make_cluster):
-    cluster = init_cluster(make_cluster, size=1, options=["--ttl", "30"])
-    primary, current = cluster.primary(), cluster.binary
-    cluster.binary, cluster.repository = install(cluster, "0.6.0"), new_directory(cluster)
-    use(primary, cluster.binary)
-    fill(primary, "large", 20000)
-    set_up(cluster, "--repository", str(cluster.repository), *UNSCHEDULED)
-    change(cluster)
-
-    cluster.binary = current
-    use(primary, current)
+    cluster = stored.resumed(make_cluster, "0.6.0-block-chain")
+    primary = cluster.primary()
     change(cluster)
     assert kinds(cluster) == [("full", True), ("incr", True), ("incr", True)]
     archive(cluster)

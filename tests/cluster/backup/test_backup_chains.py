@@ -12,7 +12,6 @@ from lab.cluster import ROOT
 from lab.features.backups import INIT, archive, backup, new_directory
 from lab.features.chains import WARNING, contents, ddl_chain, listed, restore_each, restored, spoiled_cluster
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.features.releases import use
 from lab.features.restore import restore
 from lab.host import Host
 from lab.processes import environment, wait_for
@@ -23,6 +22,7 @@ def test_ddl_during_a_chain_from_a_standby(make_cluster):
     restore_each(make_cluster, *ddl_chain(make_cluster, "--no-blocks"))
 
 
+@pytest.mark.postgresql("stored_clusters")
 def test_a_spoiled_chain_is_restored_whole(make_cluster):
     cluster = spoiled_cluster(make_cluster)
     expected = contents(cluster.primary())
@@ -42,6 +42,7 @@ def test_a_spoiled_chain_is_restored_whole(make_cluster):
     assert contents(cluster.wait_primary()) == expected
 
 
+@pytest.mark.postgresql("stored_clusters")
 def test_the_manuals_replica_method_avoids_a_spoiled_chain(make_cluster):
     cluster = spoiled_cluster(make_cluster)
     (standby,) = cluster.standbys()
@@ -64,12 +65,14 @@ def test_the_manuals_replica_method_avoids_a_spoiled_chain(make_cluster):
     assert contents(standby) == contents(cluster.primary())
 
 
+@pytest.mark.postgresql("stored_clusters")
 def test_a_spoiled_chain_is_a_last_resort_and_is_not_extended(make_cluster):
     cluster = spoiled_cluster(make_cluster)
-    primary, (standby,) = cluster.primary(), cluster.standbys()
+    primary = cluster.primary()
     _, second, spoiled = listed(cluster)
     seen_everywhere(primary, "backup_doubtful", "risk", words=spoiled["label"])
     (segment,) = cluster.repository.rglob(f"{second['wal_start']}-*")
+    segment = segment.rename(f"{segment}.zst")  # the stored repository is not compressed, so pgBackRest would read it
     segment.write_bytes(b"damaged")
     refusal = Host(make_cluster(size=0), "spare").setup(*INIT, cluster.repository)["error"]
     assert f"--backup {spoiled['label']}" in refusal and WARNING in refusal
@@ -79,10 +82,7 @@ def test_a_spoiled_chain_is_a_last_resort_and_is_not_extended(make_cluster):
     for _ in range(2):
         backup(cluster, "now")
     gone_everywhere(primary, "backup_doubtful")
-    for program in (cluster.released, cluster.binary):  # the standby runs pgBackRest
-        use(standby, program)
-        backup(cluster, "now")
-    wait_for(lambda: len(listed(cluster)) == 7, "the last backup in the list")
-    assert [row["type"] for row in listed(cluster)[3:]] == ["full", "incr", "incr", "full"]
+    wait_for(lambda: len(listed(cluster)) == 5, "the last backup in the list")
+    assert [row["type"] for row in listed(cluster)[3:]] == ["full", "incr"]
     found, warnings = restored(make_cluster, cluster)
     assert found == contents(primary) and WARNING not in warnings

@@ -7,29 +7,17 @@ from pathlib import Path
 
 import pytest
 
-from lab.features import s3
-from lab.features.backups import INIT, UNSCHEDULED, archive, assert_restorable, backup, new_directory, rows
-from lab.features.releases import install
+from lab.features import s3, stored
+from lab.features.backups import INIT, UNSCHEDULED, archive, assert_restorable, backup, rows
+from lab.features.stored import PHRASE, open_repository
 from lab.host import Host, init_cluster
 from lab.processes import environment, kill, run, wait_for
-
-PHRASE = "correct horse battery staple"
 
 
 def saved(cluster, name, text, encoding="utf-8"):
     path = Path(cluster.directory, name)
     path.write_bytes(text.encode(encoding))
     return path
-
-
-def repository_options(cluster, kind):
-    """The repository, and the options that open it."""
-    if kind == "directory":
-        return str(new_directory(cluster)), []
-    repository, *options = s3.Bucket(cluster).options
-    options.append(f"--s3-key-file={saved(cluster, 'key', s3.KEY)}")
-    options.append(f"--s3-secret-file={saved(cluster, 'secret', s3.SECRET)}")
-    return repository.removeprefix("--repository="), options
 
 
 def echoed(host, text, zone):
@@ -86,7 +74,7 @@ def test_a_target_without_a_zone_is_shown_in_the_databases_zones(make_cluster):
 def test_a_new_repository(make_cluster, kind):
     cluster = init_cluster(make_cluster, size=1)
     cluster.nodes[0].sql("CREATE TABLE t AS SELECT 1 AS n")
-    repository, options = repository_options(cluster, kind)
+    repository, options = open_repository(cluster, kind)
     setup = ("setup", "--repository", repository, "--stanza=shop", *UNSCHEDULED)
     host = Host(make_cluster(size=0), "m1")
     assert "It has no stanzas" in host.setup(*INIT, repository, *options)["error"]
@@ -109,28 +97,21 @@ def test_a_new_repository(make_cluster, kind):
 
 
 @pytest.mark.parametrize("kind", ["directory", "s3"])
+@pytest.mark.postgresql("stored_clusters")
 def test_what_0_3_0_has_encrypted_with_a_byte_order_mark(make_cluster, kind):
-    cluster = init_cluster(make_cluster, size=1)
+    """The last host restores it from its directory, or from a copy in a bucket."""
+    cluster = stored.resumed(make_cluster, "0.3.0-byte-order-mark")
     (node,) = cluster.nodes
-    new, old = cluster.binary, install(cluster, "0.3.0")
-    node.stop()
-    node.binary = cluster.binary = old
-    node.start()
-    cluster.wait_primary().sql("CREATE TABLE t AS SELECT 1 AS n")
-    repository, options = repository_options(cluster, kind)
     file = f"--passphrase-file={saved(cluster, 'notepad', PHRASE, 'utf-8-sig')}"
-    backup(cluster, "setup", "--repository", repository, *options, file, *UNSCHEDULED)
-
-    node.stop()
-    node.binary = cluster.binary = new
-    node.start()
-    cluster.settle()
     assert "has a byte order mark" in backup(cluster, "setup", file, "--keep=30d").stderr
-    assert_restorable(make_cluster, cluster, repository, *options, file)
+    assert_restorable(make_cluster, cluster, cluster.repository, file)
     node.sql("INSERT INTO t VALUES (2)")
     archive(cluster)
     node.kill_all()
 
+    repository, options = open_repository(cluster, kind)
+    if kind == "s3":
+        cluster.bucket.upload(cluster.repository)
     successor = make_cluster(size=0)
     host = Host(successor, "m1")
     result = host.setup(*INIT, repository, *options, f"--passphrase-file={saved(cluster, 'typed', PHRASE)}")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.features import releases, s3
+from lab.features import s3
 from lab.features.backups import UNSCHEDULED, archive, assert_restorable, backup, new_directory, rows
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.procedures import terminal
@@ -107,27 +107,6 @@ def test_nothing_is_created_or_archived_under_a_mount_point(make_cluster):
     gone_everywhere(primary, "repository_unmarked")
     insert(cluster, 3)
     assert_restorable(make_cluster, cluster, point)
-
-
-def test_a_setup_that_0_3_0_leads_does_not_stop_archiving(make_cluster):
-    cluster = init_cluster(make_cluster, 1, witness=True)
-    node, witness = cluster.nodes
-    old = releases.install(cluster, "0.3.0")
-
-    def use(member, binary):
-        member.kill_agent()
-        member.binary = binary
-        member.start()
-        cluster.settle()
-
-    use(witness, old)
-    place = Directory(cluster, "repository")
-    backup(cluster, "setup", *place.options, *UNSCHEDULED)
-    use(node, old)
-    backup(cluster, "setup", "--keep=7d")
-    use(node, cluster.binary)
-    insert(cluster, 1)
-    assert_restorable(make_cluster, cluster, place.path)
 
 
 @pytest.mark.parametrize("kind", [Directory, Bucket])

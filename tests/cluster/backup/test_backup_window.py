@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from lab import isolation
-from lab.features import releases, s3
+from lab.features import s3, stored
 from lab.features.backups import (UNSCHEDULED, archive, assert_not_restorable, assert_restorable, backed_up_cluster,
                                   backup, backup_json, failed_proof, new_directory)
 from lab.features.findings import gone_everywhere, in_doctor, seen_everywhere
@@ -126,22 +126,16 @@ def test_history_files_follow_a_changed_archive_command(make_cluster):
     assert_restorable(make_cluster, cluster, *repository.options)
 
 
-@BOTH
+@pytest.mark.parametrize("kind", ["directory", "s3"])
+@pytest.mark.postgresql("stored_clusters")
 def test_a_repository_that_0_3_0_left_without_history_is_completed(make_cluster, kind):
-    class OldHost(Host):
-        def __init__(self, cluster, label):
-            super().__init__(cluster, label)
-            self.binary = releases.install(cluster, "0.3.0") if not cluster.nodes else cluster.nodes[0].binary
-
-    cluster = init_cluster(make_cluster, 2, host_type=OldHost)
-    set_up(cluster, Directory(cluster, "first"))
-    set_up(cluster, repository := kind(cluster))
-    insert(cluster, 1)
-    assert "no history of timeline" in failed_proof(cluster)
-    for node in cluster.nodes:
-        releases.use(node, cluster.binary)
+    cluster = stored.unpacked(make_cluster, f"0.3.0-no-history-{kind}")
+    files = cluster.repository if kind == "directory" else Path(cluster.directory, "minio")
+    assert list(files.rglob("archive.info")) and not list(files.rglob("0*.history"))
+    repository, options = stored.open_repository(cluster, kind)
+    stored.resume(cluster)
     wait_for(lambda: backup(cluster, "verify", check=False).returncode == 0, "a proof that replaces the failed one")
-    assert_restorable(make_cluster, cluster, *repository.options)
+    assert_restorable(make_cluster, cluster, repository, *options)
 
 
 @BOTH

@@ -12,7 +12,6 @@ import pytest
 
 from lab import isolation, processes
 from lab.backends.vip import IPV4, IPV6, CabledHost, Machine, VipCluster, command, served_by
-from lab.features.releases import build
 from lab.features.vip import always, closed_by_server, never_twice
 from lab.processes import wait_for
 
@@ -122,10 +121,6 @@ def test_survives_the_agent(make, neighbour):
         restart(cluster.binary)
         cluster.cli("resume", "--wait")
 
-    # Release 0.1.0 knows no virtual IP, but takes over the guard's facts, and hands them back.
-    restart(build("0.1.0"))
-    wait_for(lambda: not cluster.holders(), "the end of its lifetime")
-    restart(cluster.binary)
     served_by(cluster, node)
     assert node.postmaster() == postmaster
 

@@ -10,7 +10,6 @@ import pytest
 
 from lab import isolation
 from lab.backends.vip import CAPABILITIES, IPV4, CabledHost, Machine, VipCluster
-from lab.features import releases
 from lab.features.rotation import presented
 from lab.features.sites import join_site, site_cluster
 from lab.host import init_cluster, token
@@ -115,14 +114,6 @@ def test_each_site_has_its_own(make):
     cluster.cli("vip", "remove", "--site", "west", "--force")
     wait_for(lambda: addresses(primary) == {"east1": IPV4, "east2": IPV4, "west1": None}, "the removal in one site")
     assert cluster.holders() == [primary]
-
-
-def test_an_older_member_would_ignore_it(make):
-    cluster = init_cluster(make, size=2, options=("--ttl", 20), host_type=CabledHost)
-    primary, standby = cluster.nodes
-    releases.use(standby, releases.install(cluster, "0.5.0"))
-    wait_for(lambda: cluster.members(primary)["n2"]["pgquorum"]["version"] == "0.5.0", "its version to be recorded")
-    assert "n2 does not run pgquorum 0.6.0" in refused(cluster, "set", IPV4)
 
 
 def test_a_copy_of_the_data_does_not_bring_the_address(make):

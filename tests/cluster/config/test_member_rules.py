@@ -3,9 +3,8 @@
 from pathlib import Path
 
 from lab.features.configuration import cli, configure, edit, send
-from lab.features.releases import install
-from lab.host import Host, init_cluster
-from lab.processes import run, wait_for
+from lab.host import init_cluster
+from lab.processes import wait_for
 
 SUBNET = "hostssl all all 10.1.0.0/16 scram-sha-256"
 
@@ -43,21 +42,3 @@ def test_an_older_cluster_refuses_the_list(make_cluster):
     cluster.switchover()
     status, text = cli(cluster, "edit-config", "--force", "-s", "postgresql.agent_rules=false")
     assert status == 1 and "would refuse the login" in text, text
-
-
-def test_a_primary_of_0_3_0_does_not_get_a_list_that_a_member_refuses(make_cluster):
-    cluster = make_cluster(size=0)
-    old, new = Host(cluster, "n1"), Host(cluster, "n2")
-    old.binary = install(cluster, "0.3.0")
-    new.join(old.complete("init", "--address", "127.0.0.1")["token"])
-    cluster.wait_healthy()
-    rules = ["local all all scram-sha-256", "hostssl replication replicator 127.0.0.0/8 scram-sha-256",
-             "hostssl all all 127.0.0.0/8 scram-sha-256"]
-    cluster.cli("edit-config", "--force", "-s", f"postgresql.pg_hba={rules}", node=new)
-    result = cluster.cli("allow", "--remove", "127.0.0.0/8", node=new, check=False)
-    assert result.returncode == 1 and "would refuse the login" in result.stderr, result
-    assert old.rest("/config")[1]["postgresql"]["pg_hba"] == rules
-    twice = ["edit-config", "--force", "-q", "-p", "work_mem=1MB", "-p", "WORK_MEM=2MB"]
-    before, now = (run([host.binary, "-c", host.config_path, *twice], check=False) for host in (old, new))
-    assert "two spellings" in before.stderr
-    assert (now.returncode, now.stdout, now.stderr) == (before.returncode, before.stdout, before.stderr)

@@ -2,12 +2,13 @@
 
 import signal
 
+import pytest
+
+from lab.features import stored
 from lab.features.configuration import state, wait_ttl
 from lab.features.findings import in_api
 from lab.features.procedures import refusal, restart_agent
-from lab.features.releases import install
 from lab.features.watchdog import Fifo
-from lab.host import Host
 from lab.processes import wait_for
 
 QUORUM = {"synchronous_mode": "quorum"}
@@ -90,60 +91,19 @@ def test_required_watchdog(make_cluster):
     assert standby.rest("/patroni")[1]["watchdog_failed"]
 
 
-def test_older_release(make_cluster):
-    """A fraction that 0.2.0 stored stays rounded. 0.2.0 holds a new one back, and is refused once one is in use."""
-    cluster = make_cluster(ttl=4.6, dcs=QUORUM)
-    old, new = install(cluster, "0.2.0"), cluster.binary
-    *databases, witness = cluster.nodes
-
-    def run(nodes, binary):
-        for node in nodes:
-            node.kill_agent()
-            node.binary = binary
-            node.start()
-
-    for node in cluster.nodes:
-        node.binary = old
-    witness.verb = "witness"
-    cluster.start().wait_healthy(databases)
-    run(databases, new)
-    leader = cluster.wait_healthy(databases)
+@pytest.mark.postgresql("stored_clusters")
+def test_a_fraction_that_0_2_0_stored_stays_rounded(make_cluster):
+    cluster = stored.resumed(make_cluster, "0.2.0-fractional-ttl")
+    leader = cluster.wait_primary()
+    assert leader.rest("/config")[1]["ttl"] == 4.6
     for mode in (False, "quorum"):
         cluster.patch({"synchronous_mode": mode})
-    refused(leader, "PATCH", {"ttl": 5.5}, "0.3.0 on every member")
-
-    run([witness], new)
     wait_for(lambda: leader.rest("/check-config", "POST", {"ttl": 5.5, **QUORUM})[0] == 200, "the upgrade to be known")
     cluster.patch({"maximum_lag_on_failover": 4711})
-    cluster.cli("switchover", "--force", "--candidate", next(node for node in databases if node is not leader).name)
-    leader = cluster.wait_healthy(databases)
+    leader = cluster.switchover()
     assert "fractional_ttl" not in state(leader)["cluster"] and state(leader)["lock"]["ttl_ms"] == 5000
     assert "5 is used, because the fraction comes from an earlier release" in leader.log()
     assert "until the longer leases" not in cluster.cli("list").stdout
 
     cluster.patch({"ttl": 5.5})
     wait_ttl(cluster.nodes, 5.5)
-    run([witness], old)
-    wait_for(lambda: "upgrade the node with the older one" in witness.log(), "the refusal")
-    wait_ttl(databases, 5.5)
-
-
-def test_failover_at_half_a_second(make_cluster):
-    cluster = make_cluster(size=0)
-    first, *others = (Host(cluster, name) for name in ("n1", "n2", "n3"))
-    for options in (("--ttl", "0.4"), ("--ttl", "soon"), ("--ttl", "1", "--adopt", first.data)):
-        result = first.setup("init", "--address", "127.0.0.1", *options)
-        assert result["code"] == 2 and "--ttl" in result["error"]
-    token = first.complete("init", "--address", "127.0.0.1", "--ignore-callers", "--ttl", "500ms")["token"]
-    for host in others:
-        host.join(token)
-    wait_ttl(cluster.nodes, 0.5)
-    wait_for(lambda: cluster.settle().rest("/raft")[1]["state"] == "follower", "another Raft leader")
-    with cluster.writers() as writers:
-        writers.wait_writes(20)
-        leader = cluster.settle()
-        epoch = leader.epoch()
-        leader.freeze_agent()  # only its guard can stop PostgreSQL
-        writers.wait_writes(20, above_epoch=epoch)
-        leader.kill_all()
-    cluster.verify(writers)

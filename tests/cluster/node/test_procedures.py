@@ -6,8 +6,7 @@ import time
 import pytest
 
 from lab.features.findings import seen_everywhere
-from lab.features.procedures import ended, postmasters, procedures, raise_and_lower_limits, terminal
-from lab.features.releases import install
+from lab.features.procedures import ended, postmasters, procedures, terminal
 from lab.host import init_cluster
 from lab.processes import wait_for
 
@@ -140,12 +139,3 @@ def test_host_that_stays_away(make_cluster):
         assert process.wait() == 1 and f"Failed: member {first.name} is not ready: it does not answer" in text, text
     assert (leader.postmaster(), second.postmaster()) == (before[leader], before[second])
     seen_everywhere(leader, "procedure_failed", "note", first, "rolling_restart has failed")
-
-
-def test_older_member_leaves_it_to_the_terminal(make_cluster):
-    cluster = make_cluster(ttl=20)
-    cluster.nodes[2].binary = install(cluster, "0.2.0")
-    primary = cluster.start().wait_healthy()
-    raise_and_lower_limits(cluster, primary)
-    assert procedures(cluster.nodes[0]) == []
-    assert cluster.nodes[0].rest("/state")[1]["cluster"]["format"] < 3

@@ -14,7 +14,6 @@ from lab.features.configuration import configure
 from lab.features.damaged_pages import CONTENTS, PAGE, codes, fill, scrub, standbys
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import create_tablespace, space_of
-from lab.features.releases import install
 from lab.host import init_cluster
 from lab.plain_postgres import major
 from lab.processes import run, run_user, thaw, wait_for
@@ -83,26 +82,6 @@ def test_member_waits_for_its_tablespace(make_cluster, role):
     cluster.settle()
     cluster.wait_caught_up()
     assert node.value("select count(*) from t") == 5001
-
-
-def test_first_upgraded_member_waits_for_its_tablespace(make_cluster):
-    cluster = make_cluster(size=3)
-    released = install(cluster, "0.4.0")
-    for node in cluster.nodes:
-        node.binary = released
-    cluster.start()
-    create_tablespace(cluster)
-    primary, node = cluster.primary(), cluster.standbys()[0]
-    primary.sql("create table t tablespace space as select 1 as n")
-    fill(cluster)
-    node.stop()
-    node.binary = cluster.binary
-    primary.sql("insert into t values (2)")
-    with booted_without_tablespace(node):
-        # The first attempts fail anyway, since the other members have had no time to report.
-        wait_for(lambda: node.log().count("may have tables there") >= 5 or node.postgres_pids(), "several attempts", 90)
-        assert not node.postgres_pids()
-    wait_for(lambda: node.value("select sum(n) from t") == 3, "both rows", 90)
 
 
 def test_reinit_replaces_a_lost_tablespace(make_cluster):

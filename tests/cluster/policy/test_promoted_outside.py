@@ -277,6 +277,17 @@ def test_the_block_ends_where_no_agent_would_lift_it(make_cluster):
     assert run([f"{bin_dir()}/postgres", "-D", data, "-C", "synchronous_standby_names"]).stdout == "\n"
 
 
+def test_reset_removes_the_block_that_0_5_0_has_written(make_cluster):
+    cluster, primary, standby = start(make_cluster)
+    for node in (standby, primary):
+        node.stop()
+    with Path(standby.data, "postgresql.conf").open("a") as conf:
+        conf.write(f"synchronous_standby_names = '{BLOCK}'\n")
+    cluster.cli("reset", "--force", "--ignore-cluster", node=standby)
+    (data,) = Path(standby.data).parent.glob(Path(standby.data).name + ".reset-*")
+    assert run([f"{bin_dir()}/postgres", "-D", data, "-C", "synchronous_standby_names"]).stdout == "\n"
+
+
 def commits(copy, node):
     """Starts the copy as an owner's script does, as a server of its own. Returns whether it acknowledges a commit."""
     Path(copy, "standby.signal").unlink(missing_ok=True)

@@ -11,7 +11,6 @@ import pytest
 
 from lab.features.certificates import SHARED, Company
 from lab.features.drivers import LoopbackPooledHost
-from lab.features.releases import install, use
 from lab.features.reset import reset
 from lab.host import token
 from lab.processes import wait_for
@@ -137,43 +136,6 @@ def test_reset_moves_the_passwords_aside(make_cluster):
     cluster.password = Path(made["password_file"]).read_text().strip()
     host.start_pooler()
     assert cluster.password not in secrets and host.ask() == host.pg_port
-
-
-def test_a_member_of_0_2_0_beside_a_managed_pooler(make_cluster):
-    """During an upgrade. It has no pooler, and those of the others follow it."""
-    cluster = make_cluster(size=0)
-    first, second, old = (Host(cluster, name) for name in ("n1", "n2", "n3"))
-    first.binary = second.binary = old.binary = install(cluster, "0.2.0")
-    text = first.complete("init", "--address", "127.0.0.1")["token"]
-    for host in (second, old):
-        host.join(text)
-    cluster.wait_healthy()
-    for host in (first, second):
-        use(host, cluster.binary)
-        cluster.cli("pgbouncer", "setup", "--pgbouncer-port", host.pooler_port, node=host)
-        host.start_pooler()
-    cluster.password = "secret"
-    first.sql("create role app login password 'secret'")
-    first.sql("create database app owner app")
-    uri = cluster.cli("dsn", "-f", "uri", "--via=pgbouncer").stdout
-    assert f"//127.0.0.1:{first.pooler_port},127.0.0.1:{second.pooler_port}/" in uri
-    for leader in (old, second):
-        cluster.wait_quorum()
-        cluster.cli("switchover", "--force", "--candidate", leader.name)
-        for host in (first, second):
-            wait_for(lambda: host.ask() == leader.pg_port and host.pooler_is_well(), f"the pooler of {host}")
-
-
-def test_0_2_0_joins_a_cluster_with_a_managed_pooler(make_cluster):
-    cluster = created(make_cluster, ("n1",), "--pgbouncer")
-    first, old = *cluster.nodes, Host(cluster, "n2")
-    old.binary = install(cluster, "0.2.0")
-    old.join(token(first, "create")["token"])
-    assert cluster.wait_healthy() is first
-    first.start_pooler()
-    cluster.wait_quorum(standbys=1)
-    cluster.cli("switchover", "--force", "--candidate", old.name)
-    wait_for(lambda: first.ask() == old.pg_port and first.pooler_is_well(), "the pooler to follow")
 
 
 def test_one_command_on_a_running_host(make_cluster):

@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from lab.cluster import merge
+from lab.features import stored
 from lab.features.major_upgrade import pg_upgrade_by_hand
-from lab.features.releases import install
 from lab.host import Host, token, voters
 from lab.plain_postgres import bin_dir
 from lab.processes import run, wait_for
@@ -48,10 +48,8 @@ class Member(Host):
         wait_for(says, f"{self} to say '{words}'")
 
 
-def set_up(cluster, size=3, binary=None):
+def set_up(cluster, size=3):
     hosts = [Member(cluster, f"n{number + 1}") for number in range(size)]
-    for host in hosts:
-        host.binary = binary or host.binary
     text = hosts[0].complete("init", "--address", "127.0.0.1")["token"]
     assert "bootstrap-permit" not in os.listdir(hosts[0].raft)
     hosts[0].sql("create table precious as select 1 as a")
@@ -199,18 +197,12 @@ def test_other_lone_nodes_do_not_yield(make_cluster, history):
     expect_called_and_serving(first)
 
 
-@pytest.mark.parametrize("upgraded", ["n1", "n2 n3", "n1 n2 n3"])
+@pytest.mark.postgresql("stored_clusters")
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_cluster_of_0_2_0(make_cluster, upgraded, when):
+def test_cluster_of_0_2_0(make_cluster, when):
     """The hosts are upgraded before or after the emptied one has bootstrapped alone."""
-    cluster = make_cluster(size=0)
-    first, *others = hosts = set_up(cluster, binary=install(cluster, "0.2.0"))
-    cut_power(hosts)
-    if when == "after":
-        bootstrap_alone(first)
-        first.kill_agent()
-    for name in upgraded.split():
-        cluster.node(name).binary = cluster.binary
+    name = "0.2.0-three-hosts" if when == "before" else "0.2.0-lone-bootstrap"
+    first, *others = stored.unpacked(make_cluster, name, Member).nodes
     if when == "before":
         bootstrap_alone(first)
     else:
@@ -219,19 +211,15 @@ def test_cluster_of_0_2_0(make_cluster, upgraded, when):
     for host in others:
         host.start()
     primary = wait_real_primary(others)
-    if "n1" in upgraded:
-        expect_yielded(first)
-    if "n2" in upgraded:
-        assert others[0].identity() == others[1].identity() != first.identity()
+    expect_yielded(first)
+    assert others[0].identity() == others[1].identity() != first.identity()
     primary.sql("create table written_later ()")
 
 
+@pytest.mark.postgresql("stored_clusters")
 def test_identity_of_a_0_2_0_cluster_outlasts_its_members(make_cluster):
-    cluster = make_cluster(size=0)
-    first, second = hosts = set_up(cluster, 2, install(cluster, "0.2.0"))
-    cut_power(hosts)
-    for host in hosts:
-        host.binary = cluster.binary
+    cluster = stored.unpacked(make_cluster, "0.2.0-two-hosts", Member)
+    first, second = cluster.nodes
     second.start()
     identity = wait_for(second.identity, "the identity, without a majority")
     assert second.stop() == 0

@@ -3,27 +3,25 @@ virtual_ip nor backup."""
 
 from pathlib import Path
 
+import pytest
+
+from lab.features import stored
 from lab.features.backups import new_directory
 from lab.features.configuration import cli, start_again
 from lab.features.findings import gone_everywhere, seen_everywhere
-from lab.features.releases import install, use
 from lab.processes import wait_for
 
+pytestmark = pytest.mark.postgresql("stored_clusters")
 
-def upgraded_with(make_cluster, stored, **dcs):
-    cluster = make_cluster(size=1, ttl=10, dcs=dcs)
-    (node,) = cluster.nodes
-    node.binary = install(cluster, "0.2.0")
-    cluster.start().wait_healthy()
-    cluster.patch(stored)
-    use(node, cluster.binary)
-    return cluster, node
+
+def upgraded(make_cluster, name):
+    """stored_clusters.py has the values that 0.2.0 was given."""
+    cluster = stored.resumed(make_cluster, f"0.2.0-{name}")
+    return cluster, cluster.nodes[0]
 
 
 def test_the_other_settings_stay(make_cluster):
-    stored = {"virtual_ip": "192.0.2.1", "slots": {"orders": {"type": "physical"}},
-              "postgresql": {"parameters": {"work_mem": "7MB"}}}
-    cluster, node = upgraded_with(make_cluster, stored)
+    cluster, node = upgraded(make_cluster, "invalid-virtual-ip")
     start_again(cluster, node)
     assert node.value("show work_mem") == "7MB"
     wait_for(lambda: node.value("select count(*) from pg_replication_slots where slot_name = 'orders'"), "the slot")
@@ -40,7 +38,7 @@ def test_the_other_settings_stay(make_cluster):
 
 
 def test_wal_is_kept_while_the_repository_is_unknown(make_cluster):
-    cluster, node = upgraded_with(make_cluster, {"backup": {"repository": "nowhere", "stanza": "demo"}})
+    cluster, node = upgraded(make_cluster, "invalid-repository")
     start_again(cluster, node)
     seen_everywhere(node, "stored_value_invalid", "wrong", words="not archived is kept")
     segment = node.value("select pg_walfile_name(pg_switch_wal())")
@@ -51,13 +49,9 @@ def test_wal_is_kept_while_the_repository_is_unknown(make_cluster):
 
 def test_the_commands_use_the_values_that_the_agents_use(make_cluster):
     """Only the earlier version has a repository, so the command line cannot repair the stored one by itself."""
-    cluster = make_cluster(size=1, ttl=10)
-    (node,) = cluster.nodes
-    node.binary = install(cluster, "0.2.0")
-    cluster.start().wait_healthy()
-    cluster.patch({"backup": {"repository": str(new_directory(cluster)), "stanza": "demo"}})
-    cluster.patch({"backup": {"repository": "nowhere"}})
-    use(node, cluster.binary)
+    cluster = stored.unpacked(make_cluster, "0.2.0-invalid-after-valid-repository")
+    new_directory(cluster)
+    (node,) = stored.resume(cluster).nodes
     seen_everywhere(node, "stored_value_invalid", "wrong", words="last valid value")
 
     assert "not set up" not in cluster.cli("restore", "find", check=False).stderr

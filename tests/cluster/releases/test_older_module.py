@@ -1,4 +1,4 @@
-"""A server that still runs the commit module of 0.7.0 is known as such, until a pending restart replaces it."""
+"""A server that still runs the commit module of 0.7.0 counts as having none, until a pending restart replaces it."""
 
 from lab.features import releases
 from lab.features.configuration import configure
@@ -8,7 +8,7 @@ from lab.host import init_cluster
 from lab.processes import wait_for
 from lab.story import step, with_long_lease
 
-OUTDATED = "commit_module_outdated"
+MISSING = "commit_module_missing"
 QUALIFIERS = {("explain",): "a logical consumer can be ahead", ("slots",): "But a failover can undo changes",
               ("slots", "wait"): "But a failover can undo changes"}
 
@@ -29,29 +29,38 @@ def test_upgrade_from_0_7_0(make_cluster):
     primary = declare_slot(cluster)
     wait_copied(cluster)
     cluster.settle()
-    first, second = cluster.standbys()
-    cluster.binary = current
+    first = cluster.standbys()[0]
+    postmasters = [node.postmaster() for node in cluster.nodes]
 
-    with step("the primary's agent is of the older release"):
-        releases.use(first, current)
-        cluster.settle()
-        seen_everywhere(first, OUTDATED, "risk", primary)
-        wait_for(lambda: qualified(cluster, first) == set(QUALIFIERS), "qualified promises")
-
-    with step("all agents are new"):
-        for node in (second, primary):
-            releases.use(node, current)
-        cluster.settle()
+    with step("all agents are upgraded at once, in a pause"):
+        cluster.cli("pause", "--wait")
         for node in cluster.nodes:
-            seen_everywhere(first, OUTDATED, "risk", node)
-            wait_for(lambda node=node: pending(node) == {"commit_module"}, f"a pending restart of {node}")
+            assert node.stop() == 0
+        cluster.binary = current
+        for node in cluster.nodes:
+            node.binary = current
+            node.start()
+        cluster.wait_healthy()
+        cluster.cli("resume", "--wait")
+        assert cluster.settle() is primary and [node.postmaster() for node in cluster.nodes] == postmasters
+
+    with step("each server counts as having no module"):
+        for node in cluster.nodes:
+            seen_everywhere(first, MISSING, "risk", node)
+            wait_for(lambda node=node: pending(node) == {"hold_commit_cancel"}, f"a pending restart of {node}")
         assert "pending_restart" not in {code for code, _, _ in in_api(first)}
         wait_for(lambda: qualified(cluster, first) == set(QUALIFIERS), "qualified promises")
+
+    with step("so a new slot is not protected automatically"):
+        configure(cluster, "-s", "slots_automatic=true")
+        primary.sql("select pg_create_logical_replication_slot('later', 'test_decoding')")
+        seen_everywhere(primary, "slot_undeclared", "risk", primary, "later")
+        primary.sql("select pg_drop_replication_slot('later')")
 
     with step("the finding's advice"):
         cluster.cli("restart", "--rolling", "--pending", "--force")
         cluster.settle()
-        gone_everywhere(first, OUTDATED)
+        gone_everywhere(first, MISSING)
         wait_copied(cluster)
         assert qualified(cluster, first) == set() and not any(map(pending, cluster.nodes))
 

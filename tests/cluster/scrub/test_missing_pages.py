@@ -162,6 +162,7 @@ def failed_proof(cluster):
     return result.stdout + result.stderr
 
 
+@pytest.mark.postgresql("stored_clusters")
 def test_the_proof_finds_the_zeroes_of_a_spoiled_chain(make_cluster):
     cluster = spoiled_cluster(make_cluster)
     _, second, spoiled = listed(cluster)

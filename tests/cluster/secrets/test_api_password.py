@@ -7,10 +7,11 @@ import signal
 import ssl
 from pathlib import Path
 
+import pytest
 import yaml
 
+from lab.features import stored
 from lab.features.packets import packets_with
-from lab.features.releases import install
 from lab.host import Host, token, voters
 from lab.processes import run, wait_for
 
@@ -87,12 +88,13 @@ def test_new_cluster(make_cluster):
     assert code == 1 and "certificate of" in text
 
 
+@pytest.mark.postgresql("stored_clusters")
 def test_cluster_of_0_2_0(make_cluster):
     """It stays with plain HTTP, also on the hosts that join it now."""
-    cluster = make_cluster(size=0)
-    first, second, third = (Host(cluster, name) for name in ("n1", "n2", "n3"))
-    first.binary = install(cluster, "0.2.0")
-    second.join(first.complete("init", "--address", "127.0.0.1")["token"])
+    cluster = stored.unpacked(make_cluster, "0.2.0-one-host")
+    first = cluster.start().settle()
+    second, third = (Host(cluster, name) for name in ("n2", "n3"))
+    second.join(token(first, "create")["token"])
     third.join(token(second, "create")["token"])
     wait_for(lambda: voters(first) == ["n1", "n2", "n3"], "three voters")
     assert not any("certfile" in host.file()["restapi"] for host in cluster.nodes)

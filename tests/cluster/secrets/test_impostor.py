@@ -8,8 +8,8 @@ import psycopg2
 import pytest
 
 from lab import plain_postgres
-from lab.features import releases
-from lab.features.certificates import SHARED, Company, reconnect
+from lab.features import stored
+from lab.features.certificates import SHARED, Company, reconnect, replicate_by
 from lab.features.drivers import LoopbackPooledHost
 from lab.features.findings import in_api
 from lab.features.impostor import ADMIT, ASK_FOR_PASSWORD, Impostor
@@ -112,31 +112,18 @@ def test_another_authority_or_another_name(make_cluster):
     wait_for(lambda: set(unbound(first)) == {("n1", "note"), ("n2", "note")}, "the notes on what remains")
 
 
-@pytest.mark.postgresql("channel_binding")
+@pytest.mark.postgresql("stored_clusters")
 def test_a_cluster_of_0_4_0_with_another_method(make_cluster):
-    cluster = make_cluster(size=0)
-    new, cluster.binary = cluster.binary, releases.install(cluster, "0.4.0")
-    first, second = init_cluster(lambda **_: cluster, size=2).nodes
-    public = Company(cluster, "public")
-
-    def replicate_by(method):
-        rules = ["local all all scram-sha-256", "hostssl all all samehost scram-sha-256",
-                 f"hostssl replication all samehost {method}"]
-        cluster.cli("edit-config", "--force", "-s", "postgresql.agent_rules=false", "-s", f"postgresql.pg_hba={rules}")
-
-    replicate_by("password")
-    cluster.cli("certificate", "install", "--name", SHARED, *public.issue(SHARED))
-    cluster.binary = new
-    for node in (second, first):
-        releases.use(node, new)
-        reconnect(cluster)
+    cluster = stored.resumed(make_cluster, "0.4.0-password-replication")
+    public = stored.StoredCompany(cluster, "public")
+    reconnect(cluster)
     leader, (standby,) = cluster.settle(), cluster.standbys()
     wait_for(lambda: "the replication role" in unbound(leader)[standby.name, "note"], "the finding")
     with Impostor(public.issue("other.example.net")).in_place_of(leader) as impostor:
         wait_for(lambda: impostor.refusals > 1 or impostor.callers, "the standby's attempts")
         assert not impostor.callers
 
-    replicate_by("scram-sha-256")
+    replicate_by(cluster, "scram-sha-256")
     wait_for(lambda: requires_binding(standby) and not unbound(leader), "the requirement")
     cluster.settle()
     # Neither errors nor a restart end it.

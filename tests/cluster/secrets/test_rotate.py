@@ -8,9 +8,9 @@ from pathlib import Path
 import psycopg2
 import pytest
 
+from lab.features import stored
 from lab.features.findings import in_api
 from lab.features.procedures import application, ended, procedures, terminal
-from lab.features.releases import install
 from lab.features.rotation import login_refused, presented, restart_all, secrets_of
 from lab.host import Host, init_cluster, token
 from lab.plain_postgres import bin_dir
@@ -73,20 +73,12 @@ def test_loss_of_the_terminal_an_agent_and_a_host(make_cluster):
     cluster.settle()
 
 
+@pytest.mark.postgresql("stored_clusters")
 def test_cluster_of_0_2_0_gets_roles_of_its_own(make_cluster):
-    cluster = make_cluster(size=0)
-    first, second = hosts = [Host(cluster, name) for name in ("n1", "n2")]
-    first.binary = second.binary = install(cluster, "0.2.0")
-    second.join(first.complete("init", "--address", "127.0.0.1")["token"])
+    cluster = stored.unpacked(make_cluster, "0.2.0-two-hosts")
+    first, second = hosts = cluster.nodes
     postgres = first.superuser()
-    for node in (second, first):
-        node.kill_agent()
-        node.binary = cluster.binary
-        node.start()
-        cluster.wait_healthy()
-        if node is second:
-            assert "0.3.0" in cluster.cli(*ROTATE, node=second, check=False).stderr
-    primary = cluster.wait_primary()
+    primary = cluster.start().settle()
     session = primary.connect()
     with application(cluster) as writers, unnoticed(primary, writers):
         assert "Not rotated: the password of postgres" in cluster.cli(*ROTATE, "--now").stdout

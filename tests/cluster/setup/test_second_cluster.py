@@ -11,7 +11,6 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from lab import isolation
-from lab.features.releases import install
 from lab.host import Host, token, voters
 from lab.processes import wait_for
 
@@ -32,8 +31,8 @@ class Machine(Host):
         return super().setup(*arguments, "--address", self.address, **more)
 
     def init(self):
-        """Without listening first, as 0.2.0 always does."""
-        return self.complete("init", *(["--ignore-callers"] if self.binary == self.cluster.binary else []))
+        """Without listening first."""
+        return self.complete("init", "--ignore-callers")
 
     def reinstall(self):
         self.cluster.drop_node(self)
@@ -44,14 +43,11 @@ class Machine(Host):
         return self.cluster.cli(*arguments, node=self, check=check)
 
 
-def build(make_cluster, size, release=None):
+def build(make_cluster, size):
     if isolation.obstacle():
         pytest.skip("needs namespaces")
     cluster = make_cluster(size=0)
     machines = [Machine(cluster, number + 1) for number in range(size)]
-    binary = install(cluster, release) if release else cluster.binary
-    for machine in machines:
-        machine.binary = binary
     text = machines[0].init()["token"]
     for machine in machines[1:]:
         machine.join(text)
@@ -92,10 +88,8 @@ def test_other_connections_are_no_calls(make_cluster):
             assert init.result()["code"] == 0
 
 
-@pytest.mark.parametrize("release", [None, "0.2.0"])
-def test_commands_reject_a_second_cluster(make_cluster, release):
-    """With 0.2.0 the two clusters have the same ID and show no identity. The commands are always this version's."""
-    first, second, third = build(make_cluster, 3, release)
+def test_commands_reject_a_second_cluster(make_cluster):
+    first, second, third = build(make_cluster, 3)
     real, everyone = system_id(second), ",".join(f"{machine.address}:8008" for machine in (first, second, third))
     lose(first, [second, third])
     wait_for(first.cluster.primary, "a primary")

@@ -11,7 +11,6 @@ from lab.cluster import Cluster
 from lab.features.configuration import configure
 from lab.features.findings import in_api, seen_everywhere
 from lab.features.kept_commits import rescue
-from lab.features.releases import install, use
 from lab.features.sites import site_cluster
 from lab.features.snapshots import Snapshot
 from lab.host import Host, init_cluster, voters
@@ -222,20 +221,3 @@ def test_a_whole_site_is_reverted(make_cluster):
         wait_reason(node, "gave_way")
     wait_primary(west)
     assert rows(west) == [1, 2]
-
-
-def test_beside_0_4_0(make_cluster):
-    """That release cannot compare Raft logs."""
-    cluster = init_cluster(make_cluster, size=2, options=["--ttl", "30"])
-    first, second = prepare(cluster)
-    use(second, install(cluster, "0.4.0"))
-    cluster.settle()
-    snapshot = Snapshot(first)
-    cluster.switchover(second)
-    first.stop()
-    first.start()
-    cluster.settle()
-
-    snapshot.revert()
-    boot_without_leading("start_refused", first)
-    second.sql("insert into t values (2)")

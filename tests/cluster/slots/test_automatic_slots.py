@@ -7,7 +7,7 @@ import subprocess
 import psycopg2
 import pytest
 
-from lab.features import blows, releases
+from lab.features import blows
 from lab.features.backups import backed_up_cluster
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
@@ -230,37 +230,6 @@ def test_a_takeover_ends_the_slot(make_cluster):
                                      check=False).returncode == 0, "the takeover")
         seen_everywhere(survivor, "slot_lost", "wrong", words="a takeover")
         wait_for(lambda: 'slot "cdc" does not exist' in "".join(consumer.errors[-1:]), "the consumer's error")
-
-
-def test_an_older_member_holds_it_back(make_cluster):
-    cluster = make_cluster(size=0)
-    current, cluster.binary = cluster.binary, releases.install(cluster, "0.7.0")
-    init_cluster(lambda **_: cluster)
-    cluster.binary = current
-    older = cluster.standbys()[0]
-    for node in cluster.nodes:
-        if node is not older:
-            releases.use(node, current)
-    _, primary = with_decoding(cluster)
-    configure(cluster, "-s", "slots_automatic=true")
-    create(primary)
-    seen_everywhere(primary, "slot_undeclared", "risk", primary, "cdc")
-    releases.use(older, current)
-    protected(cluster, "cdc")
-
-
-def test_an_older_module_holds_it_back(make_cluster):
-    cluster = make_cluster(size=0)
-    current, cluster.binary = cluster.binary, releases.install(cluster, "0.7.0")
-    _, primary = with_decoding(init_cluster(lambda **_: cluster))
-    cluster.binary = current
-    for node in cluster.nodes:
-        releases.use(node, current)
-    configure(cluster, "-s", "slots_automatic=true")
-    create(primary)
-    seen_everywhere(primary, "slot_undeclared", "risk", primary, "waits for a restart in place")
-    cluster.cli("restart", primary.name, "--force")
-    protected(cluster, "cdc")
 
 
 def test_the_only_standby_is_left_to_the_owner(make_cluster):

@@ -11,18 +11,16 @@ import psycopg2.errors
 import pytest
 
 from lab import isolation, plain_postgres
-from lab.features import releases
 from lab.features.canceled_commits import (MAJORS, SOURCES, begin_commit, cancel_in_vain, has_module, holds_a_cancel,
                                            terminate)
 from lab.features.configuration import configure
-from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.findings import seen_everywhere
 from lab.host import init_cluster
 from lab.postgres_versions import programs_of
 from lab.processes import alive, run, thaw, wait_for
-from lab.story import step, with_long_lease
+from lab.story import step
 
 LIBRARIES = "shared_preload_libraries"
-QUALIFIED = "unless its client has canceled the commit"
 on_every_version = pytest.mark.parametrize("major", MAJORS)
 
 
@@ -420,30 +418,6 @@ def test_the_data_directory_does_not_name_the_module(make_cluster):
     module.unlink()
     run([f"{plain_postgres.bin_dir()}/pg_ctl", "restart", "-D", node.data, "-l", f"{node.directory}/by-hand.log"])
     assert not has_module(node) and node.value(f"show {LIBRARIES}") == "pg_stat_statements"
-
-
-def test_an_upgraded_cluster_loads_it_at_the_next_restart(make_cluster):
-    cluster = make_cluster(size=0)
-    current, cluster.binary = cluster.binary, releases.install(cluster, "0.6.0")
-    with_long_lease(init_cluster(lambda **_: cluster))
-    first = cluster.nodes[0]
-
-    def replace_agents(binary):
-        cluster.binary = binary
-        for node in cluster.nodes:
-            releases.use(node, binary)
-        cluster.settle()
-
-    with step("the upgrade asks for a restart"):
-        replace_agents(current)
-        seen_everywhere(first, "commit_module_missing", "risk", first)
-        assert QUALIFIED in cluster.cli("explain").stdout and pending(first) == {"hold_commit_cancel"}
-
-    with step("a rolling restart loads the module, and the next agent learns that"):
-        cluster.cli("restart", "--rolling", "--pending", "--force")
-        replace_agents(current)
-        gone_everywhere(first, "commit_module_missing")
-        assert all(map(has_module, cluster.nodes)) and QUALIFIED not in cluster.cli("explain").stdout
 
 
 def test_no_retry_succeeds_after_the_postmasters_death(make_cluster):

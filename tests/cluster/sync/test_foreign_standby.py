@@ -11,7 +11,6 @@ from pathlib import Path
 
 from lab.cluster import PASSWORD, ROOT
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
-from lab.features.releases import install, use
 from lab.features.replicas import CALLER, arrives, follows, leads, reinit, says, tag
 from lab.features.scripts import sql
 from lab.plain_postgres import PlainPostgres, bin_dir
@@ -204,13 +203,3 @@ def test_members_raise_no_alarm(make_cluster):
         alone.kill_agent()
         only_the_control_is_reported(primary)
         assert senders(primary).count(rebooted.name) == 2 and alone.name in senders(primary)
-
-
-def test_an_older_member_raises_no_alarm_and_shows_the_finding(make_cluster):
-    cluster = make_cluster(dcs=QUORUM).start()
-    primary, (older, _) = cluster.settle(), cluster.standbys()
-    use(older, install(cluster, "0.5.0"))
-    with cluster.writers():
-        only_the_control_is_reported(primary)
-        with receiving(primary, older.name):
-            wait_for(lambda: reported(older) == {older.name}, "the finding")

@@ -37,6 +37,8 @@ class Authority:
 class Company:
     """A root and an intermediate authority."""
 
+    days = 90
+
     def __init__(self, cluster, name, key="rsa:2048"):
         self.directory = Path(cluster.directory, name)
         cluster.make_directory(self.directory)
@@ -45,7 +47,7 @@ class Company:
 
     def create(self, file, subject, *options, clock=None):
         files = [self.directory / f"{file}.{suffix}" for suffix in ("crt", "key")]
-        run([*(["faketime", "-f", clock] if clock else []), "openssl", "req", "-x509", "-days", 90, "-nodes",
+        run([*(["faketime", "-f", clock] if clock else []), "openssl", "req", "-x509", "-days", self.days, "-nodes",
              "-subj", f"/CN={subject}", "-out", files[0], "-keyout", files[1], *options])
         return files
 
@@ -66,3 +68,10 @@ def reconnect(cluster):
     assert len(ended) == standbys
     wait_for(lambda: len({pid for pid, in leader.sql(f"select pid {streaming}")} - ended) == standbys,
              "new connections of the standbys")
+
+
+def replicate_by(cluster, method):
+    """The owner's own access rules, with that method for replication."""
+    rules = ["local all all scram-sha-256", "hostssl all all samehost scram-sha-256",
+             f"hostssl replication all samehost {method}"]
+    cluster.cli("edit-config", "--force", "-s", "postgresql.agent_rules=false", "-s", f"postgresql.pg_hba={rules}")

@@ -5,9 +5,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from lab.features import stored
 from lab.features.backups import INIT, UNSCHEDULED, archive, backup, backup_json, new_directory
 from lab.features.blocks import fill
-from lab.features.releases import install, use
 from lab.host import Host, init_cluster
 from lab.plain_postgres import bin_dir
 from lab.processes import freeze, run, thawing, wait_for
@@ -141,18 +141,4 @@ def restore_each(make_cluster, cluster, points):
 def spoiled_cluster(make_cluster):
     """Two hosts that 0.4.0 has set up, and that now run this release. Of their three backups the last one has zeroes
     in place of the 1,000 rows of the table `t`."""
-    cluster = make_cluster(size=0)
-    current = cluster.binary
-    cluster.binary = cluster.released = install(cluster, "0.4.0")
-    init_cluster(lambda size: cluster, size=2, options=["--ttl", "30"])
-    cluster.repository = new_directory(cluster)
-    backup(cluster, "setup", "--repository", str(cluster.repository), *UNSCHEDULED)
-    primary = cluster.settle()
-    primary.sql("CREATE TABLE t WITH (autovacuum_enabled = off) AS SELECT generate_series(1, 1000) n")
-    backup_around(cluster, lambda: primary.sql("VACUUM FULL t"))
-    backup(cluster, "now")
-    cluster.binary = current
-    for node in cluster.nodes:
-        use(node, current)
-    assert cluster.settle() is primary
-    return cluster
+    return stored.resumed(make_cluster, "0.4.0-spoiled-chain")

@@ -1,7 +1,10 @@
 """Makes a primary diverge from its successor."""
 
 import os
+import re
+from pathlib import Path
 
+from lab.features.configuration import configure
 from lab.processes import freeze, wait_for
 
 
@@ -34,3 +37,30 @@ def remove_wal(primary, members):
         return not any(os.path.exists(os.path.join(node.data, "pg_wal", segment)) for node in members)
 
     wait_for(removed, "the removal of WAL")
+
+
+def diverged_beside_a_late_archive(cluster):
+    """Only the archive has the new primary's first segment, and the former primary cannot read the archive yet.
+    Returns both. bring_archive() makes it readable."""
+    archive, mount = Path(cluster.directory, "archive"), Path(cluster.directory, "mount")
+    cluster.make_directory(archive)
+    configure(cluster, "-p", "archive_mode=on", "-p", f"archive_command=cp %p {archive}/%f",
+              "-p", "wal_keep_size=16MB", "-s", f"postgresql.recovery_conf.restore_command=cp {mount}/%f %p")
+    cluster.cli("restart", "--force", cluster.nodes[0].settings()["scope"])
+    primary = cluster.settle()
+    primary.sql("create table accounts as select n, 100 balance from generate_series(1, 5000) n")
+    primary.sql("select pg_switch_wal()")
+    primary.sql("checkpoint")
+    old, new = diverge(cluster, "update accounts set balance = 0 where n % 100 = 0")
+    wait_for(lambda: new.sql("insert into accounts values (0, 1) returning n"), "a commit")
+    remove_wal(new, [node for node in cluster.nodes if node is not old])
+    return old, new
+
+
+def bring_archive(cluster):
+    Path(cluster.directory, "mount").symlink_to(Path(cluster.directory, "archive"))
+
+
+def wait_stuck(node):
+    wait_for(lambda: re.search("has already been removed|incorrect prev-link", node.log()),
+             "the rewound server to look for WAL")

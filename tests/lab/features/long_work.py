@@ -30,8 +30,8 @@ def job_processes(node, kind):
 
 
 def scrub_percent(node):
-    """None unless a scrub reads. Releases before 0.6.0 have a space before the sign."""
-    found = re.search(r"the scrub is at (\d+) ?%", newest(node, "scrub").get("waiting", ""))
+    """None unless a scrub reads."""
+    found = re.search(r"the scrub is at (\d+)%", newest(node, "scrub").get("waiting", ""))
     return int(found[1]) if found else None
 
 

@@ -2,8 +2,10 @@
 
 import os
 import signal
+from pathlib import Path
 
 from lab.features.backups import archive
+from lab.processes import wait_for
 
 
 def archived(cluster, name):
@@ -23,3 +25,16 @@ def complete_segment(cluster):
     primary.sql("select pg_logical_emit_message(true, '', '')")
     cluster.wait_caught_up()
     return name
+
+
+def outgrow(cluster, primary, name):
+    """Writes WAL until a checkpoint has removed the segment, or has queued it for the archive."""
+    wal = Path(primary.data, "pg_wal")
+
+    def step():
+        primary.sql("select pg_logical_emit_message(true, '', ''); select pg_switch_wal()")
+        cluster.wait_caught_up()
+        primary.sql("checkpoint")
+        return not (wal / name).exists() or (wal / "archive_status" / f"{name}.ready").exists()
+
+    wait_for(step, f"a checkpoint to reach {name}", 180)

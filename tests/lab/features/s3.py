@@ -24,13 +24,13 @@ class Server:
     """The caller must have a network of its own. A `launcher` is the first words of the server's command, and must
     also change the user."""
 
-    def __init__(self, cluster, address, launcher=()):
+    def __init__(self, cluster, address, launcher=(), port=None):
         self.launcher = launcher
         self.home = Path(cluster.directory, "minio")
         self.data = self.home / "data" / "backups"
         for path in (self.home, self.data.parent, self.data):
             cluster.make_directory(str(path))
-        (self.port,) = free_ports(1)
+        self.port = port or free_ports(1)[0]
         self.endpoint, self.ca_file = f"{address}:{self.port}", self.home / "public.crt"
         request = "openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=minio -addext".split()
         names = f"subjectAltName=DNS:{address},IP:{address}"
@@ -47,6 +47,13 @@ class Server:
         probe = ["curl", "-sf", "--cacert", self.ca_file, f"https://{self.endpoint}/minio/health/cluster"]
         wait_for(lambda: run(probe, check=False).returncode == 0, "MinIO")
 
+    def upload(self, directory):
+        """Copies a repository from that directory to the place that `options` name."""
+        for path in filter(Path.is_file, Path(directory).rglob("*")):
+            run(["curl", "-sSf", "--cacert", self.ca_file, "--aws-sigv4", "aws:amz:us-east-1:s3",
+                 "--user", f"{KEY}:{SECRET}", "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+                 "--upload-file", path, f"https://{self.endpoint}/backups/db/{path.relative_to(directory)}"])
+
     def stop(self):
         self.process.kill()
         self.process.wait()
@@ -55,12 +62,12 @@ class Server:
 class Bucket(Server):
     """Its server ends with the test's namespaces, without which it is not started."""
 
-    def __init__(self, cluster, address="127.0.0.1"):
+    def __init__(self, cluster, address="127.0.0.1", port=None):
         if PROGRAM is None:
             pytest.skip("PGQUORUM_TEST_MINIO is not set; scripts/test installs MinIO with micromamba")
         if isolation.obstacle():
             pytest.skip(f"MinIO runs only in a network of its own: {isolation.obstacle()}")
-        super().__init__(cluster, address)
+        super().__init__(cluster, address, port=port)
 
 
 class Gateway(ThreadingHTTPServer):

@@ -9,7 +9,6 @@ from contextlib import suppress
 
 from hosts import Host, Lab
 from lab import host as lab_host
-from lab import processes
 from lab.cluster import PASSWORD
 from lab.processes import wait_for
 from lab.sql import query
@@ -93,8 +92,7 @@ class InitLab(Lab):
 
     def __init__(self, **options):
         super().__init__(**options)
-        if " 0.2.0" not in processes.run([self.binary, "--version"]).stdout:  # that control serves the API without TLS
-            self.https = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # trusts the authority that `init` creates
+        self.https = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # trusts the authority that `init` creates
         self.founder = self.nodes[0]
         self.operator = Operator(self.nodes)
         self.superuser = {}  # connection parameters

@@ -75,7 +75,7 @@ class AllDisksFull(Mishap):
     def heal(self):
         owner = self.owner
         only_trouble = not (owner.faults or owner.chores or owner.paused or owner.running())
-        releases = only_trouble and owner.run("reserve")  # releases before 0.5.0 have none
+        releases = only_trouble and owner.run("reserve")
         if releases and run_advised(owner, "", ("reserve", "release", "--force")):
             try:
                 processes.wait_for(self.owner_commits, "a commit of the owner's after `reserve release`", 120)

@@ -1,4 +1,4 @@
-"""What a slow scrub costs a backup, and what an interruption costs the scrub. Works with 0.5.0 too."""
+"""What a slow scrub costs a backup, and what an interruption costs the scrub."""
 
 import time
 

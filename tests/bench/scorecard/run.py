@@ -32,7 +32,6 @@ def load(path):
     report = json.loads(Path(path).read_text())
     if not isinstance(report, dict) or not {"label", "settings", "results"} <= report.keys():
         raise ValueError(f"{path} has no results of the scorecard")
-    report["settings"].setdefault("consumers", False)  # the scorecard of 0.7.0 has none
     return report
 
 

@@ -22,7 +22,7 @@ from typing import NoReturn
 from . import changed, memory, process, progress, record, single, tree
 from .layer import RESULTS, ROOT, Command, Counts, Lane, Layer, Level
 from .results import Result, count_junit, count_last_line, never_run, quote
-from .table import LAYERS
+from .table import LAYERS, RELEASES
 from .testmap import TestMap
 from .tools import TOOLS, Tools, is_installed
 
@@ -42,8 +42,7 @@ def builds_of(layers: list[Layer]) -> list[str]:
 
 def build_of(kind: str) -> Layer:
     """Status 3 means that the clone lacks a release's commit. The tests that need it report that as a skip."""
-    releases = ("released", "0.7.0", "0.6.0", "0.5.0", "0.4.0", "0.3.0", "0.2.0", "oldest")
-    excuse = " || [[ $? -eq 3 ]]" if kind in releases else ""
+    excuse = " || [[ $? -eq 3 ]]" if kind in RELEASES.split() else ""
     return step(f"build-{kind}", f"scripts/build {kind}{excuse}")
 
 

@@ -29,23 +29,24 @@ def benchmarks(*lines: str) -> Command:
 
 
 # Inputs
-PROGRAM = "CMakeLists.txt cmake/ conf/ include/ src/ scripts/build"
+PROGRAM = "CMakeLists.txt cmake/ conf/ include/ src/ scripts/build scripts/releases"
 C_TESTS = f"{PROGRAM} tests/CMakeLists.txt tests/unit/ tests/sim/ tests/fuzz/ tests/model/"
 UNIT = f"{C_TESTS} scripts/compatibility tests/compatibility.md"
 LAB = f"{PROGRAM} pytest.ini tests/conftest.py tests/lab/"
 SCENARIOS = f"{LAB} tests/scenarios/ docs/reference/methods.md"
 CLUSTER = (f"{LAB} tests/cluster/ tests/rules/ docs/reference/methods.md docs/migration.md docs/clients.md "
            "docs/reference/drivers.md docs/reference/certificates.md")
-JEPSEN = f"{LAB} jepsen/ tests/check/ tests/mutants/run docs/reference/methods.md"
+JEPSEN = f"{LAB} jepsen/ tests/check/ tests/mutants/run tests/mutants/list docs/reference/methods.md"
 PACKAGES = f"{LAB} packaging/ scripts/package scripts/install-dependencies scripts/dev/ tests/packages/"
 DEPLOY = f"{PACKAGES} deploy/ docs/deploy.md tests/deploy/"
 BENCH = f"{DEPLOY} tests/bench/"
 MANUAL = "docs/ *.md"
 
 # Needs
+RELEASES = " ".join(line.split()[0] for line in (ROOT / "scripts/releases").read_text().splitlines() if line[0] != "#")
 VERSIONS = "pg12 pg13 pg14 pg15 pg16 pg17 pg18 pg19"
 UPGRADE = "pg15 pg17 pg18"  # the scenario goes to 18 from the version of Debian 12 or 13
-NODES = ("models released 0.7.0 0.6.0 0.5.0 0.4.0 0.3.0 0.2.0 oldest minio node-postgres drivers haproxy13 "
+NODES = (f"models {RELEASES} minio node-postgres drivers haproxy13 "
          f"pgbackrest13 pgbouncer13 --browser --drivers --extensions --wal-e wal-e schemas {VERSIONS}")
 HOSTS = "program --hosts minio"
 
@@ -138,7 +139,7 @@ LAYERS = [
 
     *(Layer(f"postgresql-{major}", RELEASE, FRONT, f"models pg{major}", SCENARIOS,  # the gate has 15 and 17
             pytest(ON_EVERY_VERSION, WORKERS, ON[major])) for major in (13, 14, 16)),
-    Layer("jepsen-long", RELEASE, FRONT, "root models 0.3.0 0.2.0", JEPSEN, counted("jepsen/suite ci")),
+    Layer("jepsen-long", RELEASE, FRONT, "root models", JEPSEN, counted("jepsen/suite ci")),
     *(Layer(f"jepsen-{mode}", RELEASE, FRONT, "root models", JEPSEN, counted(f"jepsen/suite sites-{mode}"))
       for mode in ("standby", "synchronous")),
     *(Layer(f"jepsen-life-{topology}", RELEASE, FRONT, "root models pg13 minio", JEPSEN,
@@ -178,7 +179,7 @@ LAYERS = [
           pytest(ARM64, "", "PGQUORUM_TEST_PATIENCE=${PGQUORUM_TEST_PATIENCE:-10}")),
     Layer("overload-host", RELEASE, ALONE, "models", CLUSTER, pytest(OVERLOAD, "-k 'cpu_hog or disk'")),
     Layer("overload-clients", RELEASE, ALONE, "models", CLUSTER, pytest(OVERLOAD, "-k 'not (cpu_hog or disk)'")),
-    Layer("packages-files", RELEASE, ALONE, f"{HOSTS} oldest arm64", "*", pytest(PACKAGE_FILES)),
+    Layer("packages-files", RELEASE, ALONE, f"{HOSTS} {RELEASES} arm64", "*", pytest(PACKAGE_FILES)),
     Layer("packages-data", RELEASE, ALONE, HOSTS, PACKAGES, pytest(PACKAGE_DATA)),
     Layer("packages-examples", RELEASE, ALONE, HOSTS, f"{PACKAGES} {MANUAL}", pytest(EXAMPLES)),
     Layer("packages-operation", RELEASE, ALONE, HOSTS, f"{PACKAGES} {MANUAL}",
@@ -187,12 +188,12 @@ LAYERS = [
           pytest(TEN_YEARS, "", "PGQUORUM_POWER_CUTS=${PGQUORUM_POWER_CUTS:-200}")),
     Layer("packages-release", RELEASE, ALONE, "root --release --deploy", "*", pytest(PACKAGE_RELEASE)),
     *(Layer(f"deploy-{path.removeprefix('tests/deploy/test_').removesuffix('.py')}", RELEASE, ALONE,
-            f"{HOSTS} 0.4.0 0.3.0 --deploy kubernetes", DEPLOY, pytest((path,)))
+            f"{HOSTS} {RELEASES} --deploy kubernetes", DEPLOY, pytest((path,)))
       for path in pytest_files("deploy")),
     Layer("bench-failover", RELEASE, ALONE, "root models released minio", BENCH, benchmarks(
         "failover --released --json build/test-results/bench.json",
         "failover --released --no-consumers --only equal/power-cut:standby:for-good")),
-    Layer("bench-backup", RELEASE, ALONE, "models released 0.4.0 pgbackrest13", BENCH,
+    Layer("bench-backup", RELEASE, ALONE, "models released pgbackrest13", BENCH,
           benchmarks("backup --released", "backup --by-hand", "rejoin", "scrub", "import")),
     Layer("bench-outage", RELEASE, ALONE, "root models minio", BENCH, benchmarks(
         "loaded --repeat 2", "power-cut", "archive --repeat 5", "pgbouncer --calm-seconds 10")),

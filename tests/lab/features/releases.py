@@ -10,9 +10,8 @@ import pytest
 from lab.cluster import ROOT
 from lab.processes import run
 
-# The kinds of scripts/build, newest first.
-BUILDS = {"0.8.0": "released", "0.7.0": "0.7.0", "0.6.0": "0.6.0", "0.5.0": "0.5.0", "0.4.0": "0.4.0",
-          "0.3.0": "0.3.0", "0.2.0": "0.2.0", "0.1.0": "oldest"}
+_ROWS = [line.split() for line in Path(ROOT, "scripts/releases").read_text().splitlines() if line[0] != "#"]
+BUILDS = {version: kind for kind, version, _ in _ROWS}  # the kinds of scripts/build, newest first
 LAST = next(iter(BUILDS))
 
 

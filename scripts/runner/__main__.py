@@ -20,9 +20,9 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import NoReturn
 
 from . import changed, memory, process, progress, record, single, tree
-from .layer import RESULTS, ROOT, Command, Counts, Lane, Layer, Level
+from .layer import RELEASES, RESULTS, ROOT, Command, Counts, Lane, Layer, Level
 from .results import Result, count_junit, count_last_line, never_run, quote
-from .table import LAYERS, RELEASES
+from .table import LAYERS
 from .testmap import TestMap
 from .tools import TOOLS, Tools, is_installed
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULTS = ROOT / "build/test-results"
+RELEASES = " ".join(line.split()[0] for line in (ROOT / "scripts/releases").read_text().splitlines() if line[0] != "#")
 UNMATCHED: list[str] = []  # the patterns for which pytest_files() has found nothing; a test looks at them
 
 

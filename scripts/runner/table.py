@@ -1,6 +1,6 @@
 """The layers of scripts/test. Within a lane they run in this order. docs/internals/testing.md describes them."""
 
-from .layer import ROOT, Command, Counts, Lane, Layer, Level, pytest_files
+from .layer import RELEASES, ROOT, Command, Counts, Lane, Layer, Level, pytest_files
 
 GATE, FULL, RELEASE = Level.GATE, Level.FULL, Level.RELEASE
 FRONT, BACK, ALONE = Lane.FRONT, Lane.BACK, Lane.ALONE
@@ -43,7 +43,6 @@ BENCH = f"{DEPLOY} tests/bench/"
 MANUAL = "docs/ *.md"
 
 # Needs
-RELEASES = " ".join(line.split()[0] for line in (ROOT / "scripts/releases").read_text().splitlines() if line[0] != "#")
 VERSIONS = "pg12 pg13 pg14 pg15 pg16 pg17 pg18 pg19"
 UPGRADE = "pg15 pg17 pg18"  # the scenario goes to 18 from the version of Debian 12 or 13
 NODES = (f"models {RELEASES} minio node-postgres drivers haproxy13 "

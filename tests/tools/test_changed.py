@@ -75,7 +75,7 @@ def git(root, *arguments):
 def project(tmp_path):
     shutil.copytree(ROOT / "scripts/runner", tmp_path / "scripts/runner")
     copies = {path: (ROOT / path).read_text()
-              for path in ("scripts/test", "scripts/dev/container.sh", "tests/map/calls.c")}
+              for path in ("scripts/test", "scripts/releases", "scripts/dev/container.sh", "tests/map/calls.c")}
     for path, text in (FILES | copies).items():
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / path).write_text(text)

@@ -29,6 +29,7 @@ class Project:
         self.root = root
         shutil.copytree(ROOT / "scripts/runner", root / "scripts/runner", ignore=shutil.ignore_patterns("__pycache__"))
         shutil.copy(ROOT / "scripts/test", root / "scripts")
+        shutil.copy(ROOT / "scripts/releases", root / "scripts")
         self.write("scripts/dev/container.sh", (ROOT / "scripts/dev/container.sh").read_text())
         self.write("scripts/runner/table.py", TABLE)
         for path in ("scripts/build", "scripts/install-dependencies"):

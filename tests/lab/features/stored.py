@@ -98,7 +98,7 @@ def unpacked(make_cluster, name, host_type=Host):
     cluster = make_cluster(PlacedCluster, size=0)
     with decompressed(name) as archive:
         subprocess.run(["tar", "-xp", "--no-same-owner"], stdin=archive, cwd=PLACE, check=True, **popen_user())
-    programs(MAJOR)
+    cluster.bin_dir = programs(MAJOR)  # also for the hosts that join
     cluster.facts = json.loads(Path(PLACE, "cluster.json").read_text())
     cluster.repository = Path(PLACE, "repository")
     for row in cluster.facts["nodes"]:

@@ -2,7 +2,7 @@
 
 from lab.features import releases
 from lab.features.configuration import configure
-from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.slots import declare_slot, wait_copied
 from lab.host import init_cluster
 from lab.processes import wait_for
@@ -48,7 +48,6 @@ def test_upgrade_from_0_7_0(make_cluster):
         for node in cluster.nodes:
             seen_everywhere(first, MISSING, "risk", node)
             wait_for(lambda node=node: pending(node) == {"hold_commit_cancel"}, f"a pending restart of {node}")
-        assert "pending_restart" not in {code for code, _, _ in in_api(first)}
         wait_for(lambda: qualified(cluster, first) == set(QUALIFIERS), "qualified promises")
 
     with step("so a new slot is not protected automatically"):

@@ -8,6 +8,7 @@ add_library(core STATIC
   text.c
   text_code.c
   utf8.c
+  lsn.c
   nearest.c
   release.c
   timestamp.c

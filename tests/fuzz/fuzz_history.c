@@ -1,6 +1,7 @@
 #include "fuzz.h"
 
 #include "pgquorum/base/err.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/pgdata/pgparse.h"
 
 #include <assert.h>

@@ -1,4 +1,5 @@
 #include "pgquorum/pgdata/pgparse.h"
+#include "pgquorum/base/lsn.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -2,6 +2,7 @@
  * crash, hand-over, rewind, adoption and fence. Skipped, visibly, where PostgreSQL is not
  * installed. */
 #include "pgquorum/agent/guard.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/agent/postgres.h"
 

@@ -8,15 +8,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Pure readers and writers of PostgreSQL's text formats: LSNs, names of slots, connection strings,
+/* Pure readers and writers of PostgreSQL's text formats: names of slots, connection strings,
  * pg_controldata, timeline history files, progress lines of pg_basebackup and
  * pg_rewind, words of a shell command. No I/O. */
-
-enum { LSN_LEN = 20 };
-
-/* "16/B374D848" to a number; false when the text is anything else. */
-bool lsn_parse(const char *text, uint64_t *ret);
-void lsn_text(uint64_t lsn, char ret[LSN_LEN]);
 
 /* Slot name of a member (configuration.md 8): lower case, '-' and '.' become '_', every other
  * character outside [a-z0-9_] becomes 'u' and its code point as four decimal digits, cut to 63

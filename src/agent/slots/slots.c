@@ -3,6 +3,7 @@
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/lag.h"
 #include "pgquorum/agent/policy/recorded_status.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/agent/slots_automatic.h"
 #include "pgquorum/agent/slots_members.h"

@@ -15,12 +15,12 @@
 #include "pgquorum/base/databases.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/config/programs.h"
-#include "pgquorum/pgdata/pgparse.h"
 #include "restore_sql.h"
 
 #include <errno.h>

@@ -18,10 +18,10 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgconf.h"
-#include "pgquorum/pgdata/pgparse.h"
 #include "restart_sequence.h"
 
 #include <libpq-fe.h>

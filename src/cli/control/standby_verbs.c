@@ -1,6 +1,7 @@
 #include "cli/client/login.h"
 #include "cli/internal.h"
 #include "cli/wait.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/pgdata/pgparse.h"
 

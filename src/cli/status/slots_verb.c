@@ -2,7 +2,7 @@
 #include "cli/internal.h"
 
 #include "cli/wait.h"
-#include "pgquorum/pgdata/pgparse.h"
+#include "pgquorum/base/lsn.h"
 
 #include <stdlib.h>
 #include <string.h>

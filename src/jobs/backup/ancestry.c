@@ -4,6 +4,7 @@
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/raft/released.h"
 #include "pgquorum/raft/timeline.h"
 

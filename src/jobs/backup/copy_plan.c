@@ -25,6 +25,7 @@
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/pgdata/pgparse.h"

@@ -15,6 +15,7 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/kept_files.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/pgdata/data_facts.h"
 #include "pgquorum/pgdata/pgparse.h"

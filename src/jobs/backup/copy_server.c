@@ -19,6 +19,7 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/file_head.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/agent_roles.h"
 #include "pgquorum/config/backup.h"

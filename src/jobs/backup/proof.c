@@ -20,6 +20,7 @@
 #include "pgdata/files/neighbours.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/pgdata/pgparse.h"
 

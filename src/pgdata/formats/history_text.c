@@ -2,6 +2,7 @@
  * PostgreSQL's writeTimeLineHistory() exactly: the parent's file, a newline if there was one, then the new entry. */
 
 #include "pgquorum/base/buf.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/timeline.h"
 

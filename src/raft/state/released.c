@@ -2,8 +2,8 @@
  * fields, so a parser cannot make two releases reach different states. */
 #include "pgquorum/raft/released.h"
 
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/base/text.h"
-#include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/raft/timeline.h"
 
 #include <assert.h>

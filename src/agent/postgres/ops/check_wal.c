@@ -12,8 +12,8 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/log.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/pgdata/data_facts.h"
-#include "pgquorum/pgdata/pgparse.h"
 
 #include <assert.h>
 #include <errno.h>

@@ -17,6 +17,7 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/log.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/server_log.h"
 

@@ -6,7 +6,7 @@
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
-#include "pgquorum/pgdata/pgparse.h"
+#include "pgquorum/base/lsn.h"
 
 #include <sys/param.h>
 

@@ -4,9 +4,9 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/wal/wal_scan.h"
 #include "pgquorum/base/log.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/base/timestamp.h"
 #include "pgquorum/pgdata/data_facts.h"
-#include "pgquorum/pgdata/pgparse.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -6,6 +6,7 @@
 #include "agent/postgres/pg.h"
 #include "pgdata/wal/segment.h"
 #include "agent/postgres/wal/wal_scan.h"
+#include "pgquorum/base/lsn.h"
 
 #include <assert.h>
 #include <stdlib.h>

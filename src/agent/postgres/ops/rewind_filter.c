@@ -22,6 +22,7 @@
 #include "os/fs.h"
 #include "pgdata/conf/module_files.h"
 #include "pgdata/wal/segment.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgparse.h"

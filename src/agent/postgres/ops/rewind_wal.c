@@ -20,7 +20,7 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/log.h"
-#include "pgquorum/pgdata/pgparse.h"
+#include "pgquorum/base/lsn.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -6,6 +6,7 @@
 
 #include "slots.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/base/lsn.h"
 
 #include <assert.h>
 #include <inttypes.h>

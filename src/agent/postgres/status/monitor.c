@@ -12,6 +12,7 @@
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/rows.h"
 #include "module/hold_cancel.h"
+#include "pgquorum/base/lsn.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/agent/policy/view.h"

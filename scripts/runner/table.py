@@ -181,7 +181,7 @@ LAYERS = [
     Layer("packages-files", RELEASE, ALONE, f"{HOSTS} {RELEASES} arm64", "*", pytest(PACKAGE_FILES)),
     Layer("packages-data", RELEASE, ALONE, HOSTS, PACKAGES, pytest(PACKAGE_DATA)),
     Layer("packages-examples", RELEASE, ALONE, HOSTS, f"{PACKAGES} {MANUAL}", pytest(EXAMPLES)),
-    Layer("packages-operation", RELEASE, ALONE, HOSTS, f"{PACKAGES} {MANUAL}",
+    Layer("packages-operation", RELEASE, ALONE, f"{HOSTS} {RELEASES}", f"{PACKAGES} {MANUAL}",
           pytest(pytest_files("packages", without=PACKAGE_APART))),
     Layer("ten-years", RELEASE, ALONE, "root program --hosts", f"{PACKAGES} docs/appliance.md",
           pytest(TEN_YEARS, "", "PGQUORUM_POWER_CUTS=${PGQUORUM_POWER_CUTS:-200}")),

@@ -67,11 +67,11 @@ def test_only_a_repeated_transaction_counts_once():
     assert deliveries.decoded_rows(text + "BEGIN 704\ntable public.t: INSERT: id[bigint]:4", "t") == [1, 2, 2]
 
 
-def test_results_without_consumers_are_shown(tmp_path):
+def test_saved_results_are_shown(tmp_path):
     saved = tmp_path / "saved.json"
     saved.write_text(json.dumps(report({"event": "equal/none", "lost": 0})))
     shown = subprocess.run([BENCH / "failover", "--show", saved, "--against", saved], capture_output=True, text=True)
-    assert shown.returncode == 0 and "consumers False" in shown.stdout, shown
+    assert shown.returncode == 0 and "| equal/none |" in shown.stdout, shown
 
 
 def test_the_table_compares_each_event_with_the_same_one():

@@ -115,6 +115,8 @@ json_t *with_config_in_use(json_t *state);
 unsigned cluster_addresses(const struct cli *cli, char (*ret)[URL_LEN], unsigned max);
 /* REST address of the node of the configuration file; false: it has none. */
 bool cluster_own_base(const struct cli *cli, char ret[URL_LEN]);
+/* Returns 0, or prints that this host's agent is too old (release.h) and returns 1. */
+int own_agent_need_release(const struct cli *cli);
 /* On err, when what follows may be old. */
 void cluster_say_quorum(const struct cli *cli, const struct cluster *c);
 /* Nothing can be written now: 0, or 1 and said. Who writes asks first, and need not wait for a refusal. */

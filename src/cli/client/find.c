@@ -447,6 +447,27 @@ static int cluster_need_state(const struct cli *cli, struct cluster *c)
     return cli_error(cli, "%s answers /cluster but not /state: try again, or name another node with -d", c->base);
 }
 
+/* Returns 0, or prints why the agent's release is refused and returns 1. `c` is NULL to judge only that agent. */
+static int agent_need_release(const struct cli *cli, const char *base, const struct cluster *c)
+{
+    call_auto call = {0};
+    json_auto_t *status = NULL;
+    char errmsg[ERRMSG_LEN];
+    bool refused;
+
+    if (cli_call(cli, base, "GET", "/patroni", NULL, CLI_PATIENT_MS, &call)) /* 503 while PostgreSQL is down */
+        status = json_from_text(buf_cstr(&call.answer));
+    refused = c != NULL ? cluster_release_refused(c, status, errmsg) : status_release_refused(status, errmsg);
+    return refused ? cli_error(cli, "%s", errmsg) : 0;
+}
+
+int own_agent_need_release(const struct cli *cli)
+{
+    char base[URL_LEN];
+
+    return cluster_own_base(cli, base) ? agent_need_release(cli, base, NULL) : 0;
+}
+
 /* Reports the answers of another cluster, and keeps later requests away from it. */
 static int search_note_foreign(struct cli *cli, struct search *s, size_t best)
 {
@@ -490,8 +511,8 @@ static int search_finish(struct cli *cli, struct search *s, const char *name, st
         return rv;
     cluster_take(cli, s, best, name, ret);
     rv = cluster_need_state(cli, ret);
-    if (rv == 0)
-        rv = cluster_need_release(cli, ret);
+    if (rv == 0 && release_check_is_due(cli, ret))
+        rv = agent_need_release(cli, ret->base, ret);
     if (rv != 0)
         cluster_close(ret);
     return rv;

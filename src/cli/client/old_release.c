@@ -45,21 +45,13 @@ bool recorded_release_refused(const json_t *state, const char *member, char errm
     return release_refused(member, member_text(json_object_get(state, key), "version"), errmsg);
 }
 
-/* A new reference, or NULL. The status is 503 while PostgreSQL is down. */
-static json_t *read_status(const struct cli *cli, const char *base)
-{
-    call_auto call = {0};
-
-    if (!cli_call(cli, base, "GET", "/patroni", NULL, CLI_PATIENT_MS, &call))
-        return NULL;
-    return json_from_text(buf_cstr(&call.answer));
-}
-
-static bool has_old_record(const struct cluster *c)
+bool release_check_is_due(const struct cli *cli, const struct cluster *c)
 {
     char errmsg[ERRMSG_LEN];
 
-    EACH_ITEM(cluster_members(c), member) {
+    if (text_listed(exempt, cli->verb->name))
+        return false;
+    EACH_ITEM(json_object_get(c->document, "members"), member) {
         if (recorded_release_refused(c->state, member_text(member, "name"), errmsg))
             return true;
     }
@@ -68,15 +60,13 @@ static bool has_old_record(const struct cluster *c)
 
 /* An old record alone is no reason to refuse, or the owner could not operate an upgraded cluster: a lost member keeps
  * its record, and an upgraded one can change its own only with a majority. So we ask the agent that has answered. */
-static bool cluster_refused(const struct cli *cli, const struct cluster *c, char errmsg[ERRMSG_LEN])
+bool cluster_release_refused(const struct cluster *c, const json_t *status, char errmsg[ERRMSG_LEN])
 {
-    json_auto_t *status = read_status(cli, c->base);
-
     if (status_release_refused(status, errmsg))
         return true;
     if (strverscmp(status_version(status), PREVIOUS_RELEASE) > 0) /* it admits no old peer */
         return false;
-    EACH_ITEM(cluster_members(c), member) {
+    EACH_ITEM(json_object_get(c->document, "members"), member) {
         const char *name = member_text(member, "name");
 
         if (same_text(name, status_name(status)) || member_is(member, "state", "unreachable"))
@@ -85,21 +75,4 @@ static bool cluster_refused(const struct cli *cli, const struct cluster *c, char
             return true;
     }
     return false;
-}
-
-int cluster_need_release(const struct cli *cli, const struct cluster *c)
-{
-    char errmsg[ERRMSG_LEN];
-
-    if (!has_old_record(c) || text_listed(exempt, cli->verb->name))
-        return 0;
-    return cluster_refused(cli, c, errmsg) ? cli_error(cli, "%s", errmsg) : 0;
-}
-
-int own_agent_need_release(const struct cli *cli)
-{
-    char base[URL_LEN], errmsg[ERRMSG_LEN];
-    json_auto_t *status = cluster_own_base(cli, base) ? read_status(cli, base) : NULL;
-
-    return status_release_refused(status, errmsg) ? cli_error(cli, "%s", errmsg) : 0;
 }

@@ -11,9 +11,10 @@ bool release_refused(const char *member, const char *version, char errmsg[ERRMSG
 bool status_release_refused(const json_t *status, char errmsg[ERRMSG_LEN]);
 /* By the member's record in an answer to /state. */
 bool recorded_release_refused(const json_t *state, const char *member, char errmsg[ERRMSG_LEN]);
+/* By the answer to /patroni of the agent at c->base, and the records of the members that it reaches. */
+bool cluster_release_refused(const struct cluster *c, const json_t *status, char errmsg[ERRMSG_LEN]);
 
-/* These return 0, or print the refusal and return 1. The first exempts the subcommands that an upgrade needs. */
-int cluster_need_release(const struct cli *cli, const struct cluster *c);
-int own_agent_need_release(const struct cli *cli);
+/* Whether a member's record is too old, and this subcommand is not one that an upgrade needs. */
+bool release_check_is_due(const struct cli *cli, const struct cluster *c);
 
 #endif

@@ -2,7 +2,6 @@
  * settings may hold credentials, so they go to this host's agent as a secret, and the dynamic configuration gets only
  * its ID. */
 
-#include "cli/client/old_release.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
 #include "cli/wait.h"

@@ -2,7 +2,6 @@
  * this host's agent, through its Unix socket. */
 #include "token_verb.h"
 
-#include "cli/client/old_release.h"
 #include "cli/client/request.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"

@@ -127,12 +127,15 @@ static void observe_holder_lsn(struct agent *a, struct ha_view *v)
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
     struct tree_position last;
 
-    if (m->holder_lsn_epoch != v->lock.epoch) {
+    /* A major upgrade keeps the epoch, and begins with timeline 1 again. */
+    if (m->holder_lsn_epoch != v->lock.epoch || m->holder_system_id != v->cluster.system_id) {
         m->holder_lsn_epoch = v->lock.epoch;
+        m->holder_system_id = v->cluster.system_id;
         m->holder_lsn = v->lock.grant_lsn;
         m->holder_timeline = 0;
     }
-    if (holder != NULL && holder->epoch == v->lock.epoch && holder->primary) {
+    if (holder != NULL && holder->epoch == v->lock.epoch && holder->primary &&
+        holder->system_id == v->cluster.system_id) {
         m->holder_lsn = MAX(m->holder_lsn, holder->lsn);
         m->holder_timeline = holder->timeline;
     } else if (v->lock.ours && pg_is_open(v->pg)) {
@@ -153,6 +156,8 @@ static void observe_holder_lsn(struct agent *a, struct ha_view *v)
     last = lag_last_primary(dcs_state(a->cfg.dcs), v, (struct tree_position){m->holder_timeline, m->holder_lsn});
     v->lock.holder_timeline = last.timeline;
     v->lock.holder_lsn = last.lsn;
+    if (m->holder_timeline > v->lock.grant_timeline) /* a standby leader never records that */
+        v->lock.promoted = true;
     if (m->lag_reference_ms != pg_position_ms(v->pg)) {
         m->lag_reference_ms = pg_position_ms(v->pg);
         m->lag_reference_lsn = v->lock.holder_lsn;

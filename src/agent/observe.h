@@ -36,6 +36,7 @@ struct agent_memory {
     unsigned answers_nr; /* the most final positions that were known at once since the lock became free */
     uint64_t answered_ms;
     uint64_t holder_lsn, holder_lsn_epoch;
+    uint64_t holder_system_id;                    /* of the cluster when that was heard */
     uint32_t holder_timeline;                     /* on which it was seen to lead in that epoch; 0: it was not */
     uint64_t lag_reference_lsn, lag_reference_ms; /* holder_lsn at the last reading of our position, and its time */
     enum commit_wait commit_wait;                 /* as in struct ha_sync */

@@ -394,8 +394,8 @@ static void walk(const struct world *before, unsigned depth)
     }
 }
 
-/* The source has had a failover, and the standby leader has received much of its new timeline. Nobody records that. The
- * cluster has just been told to promote: the leader is lost first, or takes the lock anew for its promotion. */
+/* The source has had two failovers, and the standby leader has received much of its new timeline. Nobody records that.
+ * The cluster has just been told to promote: the leader is lost first, or takes the lock anew for its promotion. */
 static void follow_source(const struct world *before, const enum progress progress[HOSTS - 1])
 {
     struct world w = *before;
@@ -404,8 +404,10 @@ static void follow_source(const struct world *before, const enum progress progre
     cluster_expire_lease();
     cluster_grant_as_it_is(&w);
     w.led = 0;
-    w.branches[2] = w.at[w.holder];
-    w.at[w.holder].timeline = 2;
+    for (uint32_t timeline = 2; timeline <= 3; timeline++) {
+        w.branches[timeline] = w.at[w.holder];
+        w.at[w.holder].timeline = timeline;
+    }
     tell(&w, w.holder, "is the standby leader, and follows its source onto a new timeline");
     commit(&w, MUCH, progress);
     cluster_save(&saved);
@@ -414,6 +416,7 @@ static void follow_source(const struct world *before, const enum progress progre
 
         heard.heard = true;
         heard.is_hearsay = is_hearsay;
+        cluster_refuse_switchover(); /* the state then does not tell who chose the leader */
         lose_holder(&heard, "is lost, and the others have heard its last position", 0);
         cluster_restore(&saved);
     }

@@ -284,8 +284,8 @@ static void test_nothing_counts_that_was_heard_before_a_switch_to_other_data(voi
     assert_int_equal(lag_last_primary(&state, &own, heard).lsn, heard.lsn);
     state.transition.switched = state.index;
     assert_int_equal(lag_last_primary(&state, &own, heard).lsn, 0);
-    state.transition = (struct state_transition){.upgrade.committed = state.index};
-    assert_int_equal(lag_last_primary(&state, &own, heard).lsn, 0);
+    state.transition = (struct state_transition){.upgrade.committed = state.index}; /* its primary keeps the lock */
+    assert_int_equal(lag_last_primary(&state, &own, heard).lsn, heard.lsn);
 }
 
 static void test_a_primary_that_was_heard_counts_before_it_has_recorded_anything(void **unused)

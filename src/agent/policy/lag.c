@@ -106,8 +106,8 @@ struct tree_position lag_last_primary(const struct state *s, const struct ha_vie
 {
     struct tree_position last = recorded_position(s);
 
-    /* A restore or upgrade has replaced the WAL of this epoch's holder, so what was heard of that is void. */
-    if (s->lock.granted_index < MAX(s->transition.switched, s->transition.upgrade.committed))
+    /* A restore or rollback has deposed this epoch's holder, and given up the WAL of which the members have heard. */
+    if (s->lock.granted_index < s->transition.switched)
         return (struct tree_position){0};
     /* A standby cluster's timelines are those of the remote primary, and nobody records them. */
     if (last.timeline == 0 || v->dynconf->standby_cluster != NULL)

@@ -4,6 +4,7 @@ import os
 import subprocess
 from contextlib import closing
 from itertools import accumulate
+from pathlib import Path
 from urllib.parse import quote
 
 import pytest
@@ -303,3 +304,33 @@ def test_from_an_archive_only(make_cluster):
     cluster.wait_primary()
     node.sql("insert into kept values (2)")
     wait_for(lambda: node.timeline() == 2, "a timeline of its own")
+
+
+def test_switchover_after_two_failovers_of_the_remote_primary(remote):
+    """Nobody records where the remote primary's timelines begin."""
+    cluster, plain = remote
+    for node in cluster.nodes:
+        node.extra = {"restapi": CALLER}
+        node.write_config()
+    cluster.start()
+
+    def all_stream(timeline):
+        wait_for(lambda: {(m.get("timeline"), m["state"]) for m in cluster.members().values()} == {
+            (timeline, "streaming")}, f"all members to stream on timeline {timeline}")
+
+    def switch_over(leader):
+        cluster.cli("switchover", "--force")
+        return leads(cluster, other_than=leader)
+
+    leader = leads(cluster)
+    all_stream(1)
+    leader = switch_over(leader)
+    all_stream(1)
+    for timeline in (2, 3):
+        plain.stop()
+        Path(plain.data, "standby.signal").touch()
+        plain.start("wal_log_hints=on")
+        sql(plain, "select pg_promote()", "checkpoint")
+        word(plain, leader, f"on {timeline}")
+        all_stream(timeline)
+    word(plain, switch_over(leader), "after")

@@ -1,4 +1,4 @@
-"""Backups and programs after a major upgrade. It goes from 13 to 15, which every supported pgBackRest knows."""
+"""Backups, programs and elections after a major upgrade. Backups go from 13 to 15, which each pgBackRest knows."""
 
 import os
 import shutil
@@ -14,7 +14,7 @@ from lab.features.pgbackrest import tool
 from lab.features.reset import reset, stop, targets
 from lab.host import Host, token
 from lab.postgres_versions import programs_of
-from lab.processes import run, wait_for
+from lab.processes import freeze, run, wait_for
 
 
 def restored(make_cluster, repository, major, *options):
@@ -131,3 +131,19 @@ def test_own_files_own_pgbackrest_and_no_old_programs(make_cluster):
         assert node.stop() == 0
         run([cluster.binary, "validate-config", node.config_path])
     assert rows(assert_version(cluster.start(), 15)) == [1]
+
+
+def test_the_lag_limit_holds_after_an_upgrade(make_cluster):
+    """The primary keeps its lock through the upgrade, so its position must go on counting."""
+    cluster = old_cluster(make_cluster, 15)
+    cluster.cli("edit-config", "--force", "-s", "synchronous_mode=off")
+    primary, standby, _ = cluster.nodes
+    upgrade(cluster, *to(17), "--yes")
+    wait_for(lambda: standby.status("/replica?lag=1MB") == 200, f"{standby} to stream")
+
+    freeze(lambda: primary.backends("walsender"))
+    primary.sql("create table filler as select repeat('x', 1000) from generate_series(1, 20000)")
+    wait_for(lambda: standby.status("/replica?lag=1MB") == 503, f"{standby} to know its lag")
+    primary.kill_all()
+    wait_for(lambda: "more than maximum_lag_on_failover" in standby.log(), f"{standby} to be barred")
+    assert standby.value("select pg_is_in_recovery()")

@@ -130,7 +130,7 @@ struct ha_lock { /* as applied */
     uint32_t ttl_ms;
     uint64_t grant_lsn;  /* the holder's position when it got the lock */
     bool elected;            /* state_holder_was_elected() */
-    bool promoted;           /* the holder has begun the newest timeline since its grant */
+    bool promoted;           /* the holder has led on the newest timeline, which it reached after its grant */
     uint32_t grant_timeline;
     uint32_t holder_timeline; /* with the next, lag_last_primary(); 0 unknown */
     uint64_t holder_lsn; /* the last primary's greatest position known to anybody who answered */

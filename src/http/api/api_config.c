@@ -1,4 +1,5 @@
 #include "http/internal.h"
+#include "pgquorum/base/release.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/nesting.h"
@@ -122,6 +123,23 @@ static bool mode_must_be_named(const struct state *s, const json_t *before, cons
                                      "cluster yet; set synchronous_mode to quorum or off with it");
 }
 
+/* A primary that ran on in a pause is fenced only by its own agent. One of too old a release cannot reach the others, so
+ * it would never learn of the pause's end, nor of its successor. */
+static bool resume_refused(const struct http *h, const struct dynconf *next, char errmsg[ERRMSG_LEN])
+{
+    const struct state *s = agent_state(h->agent);
+    const struct state_member *holder = state_find_member(s, s->lock.holder);
+
+    if (!agent_dynconf(h->agent)->pause || next->pause || !s->lock.unenforced || holder == NULL)
+        return false;
+    if (same_text(holder->name, h->config->name) || !release_is_too_old(holder->version))
+        return false;
+    return errmsg_fail(true, errmsg,
+                       "the cluster stays paused: its primary %s last ran pgquorum %s, and would go on beside a new "
+                       "primary. Upgrade and start its agent; if its PostgreSQL is stopped for good, remove that member",
+                       holder->name, holder->version);
+}
+
 int config_refusal(const struct http_request *r, const json_t *before, const json_t *next, char errmsg[ERRMSG_LEN])
 {
     const struct http *h = r->http;
@@ -151,7 +169,7 @@ int config_refusal(const struct http_request *r, const json_t *before, const jso
         return rv == ERR_INVALID ? 400 : 500;
     }
     if (ttl_refused(h, before, &parsed, errmsg) || notify_refused(before, json_given(next, "notify"), errmsg) ||
-        site_mode_refused(agent_dynconf(h->agent), &parsed, errmsg) ||
+        site_mode_refused(agent_dynconf(h->agent), &parsed, errmsg) || resume_refused(h, &parsed, errmsg) ||
         mode_must_be_named(agent_state(h->agent), before, next, errmsg) ||
         (!query_flag(r->query, "no_check") &&
          member_rules_lock_out(h->config, agent_state(h->agent), json_object_get(before, "postgresql"),

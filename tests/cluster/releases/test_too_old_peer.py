@@ -90,3 +90,29 @@ def test_a_member_that_misses_the_upgrade_of_all_is_named(make_cluster):
             cluster.switchover(to=late)
             writers.wait_writes()
     cluster.verify(writers)
+
+
+def test_the_pause_lasts_until_the_primary_is_upgraded_too(make_cluster):
+    cluster, present = old_cluster(make_cluster)
+    primary, standbys = cluster.wait_primary(), cluster.standbys()
+    with cluster.writers() as writers:
+        cluster.cli("pause", "--wait")
+        for node in cluster.nodes:
+            node.stop()
+        cluster.binary = present
+        for node in standbys:
+            node.binary = present
+        for node in cluster.nodes:
+            node.start()
+        wait_refused(standbys[0], [primary])
+        refused = cluster.cli("resume", node=standbys[0], check=False)
+        assert refused.returncode == 1 and f"its primary {primary.name} last ran pgquorum {TOO_OLD}" in refused.stdout
+        assert standbys[0].rest("/config")[1]["pause"]
+
+        replace_agent(primary, present)
+        cluster.wait_healthy()
+        gone_everywhere(primary, "member_too_old")
+        cluster.cli("resume", "--wait")
+        assert cluster.settle() is primary
+        writers.wait_writes()
+    cluster.verify(writers)

@@ -9,6 +9,7 @@
 #include "cli/container/container.h"
 #include "cli/internal.h"
 #include "cli/wait.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/release.h"
@@ -16,6 +17,7 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/http/http_client.h"
 #include "pgquorum/raft/recovery.h"
+#include "pgquorum/raft/status.h"
 #include "service_unit.h"
 
 #include <errno.h>
@@ -31,6 +33,7 @@ enum { POLL_MS = 50,
 /* What the agent's REST API shows. All empty if it does not answer. */
 struct report {
     bool answered, holds_lock, sees_leader, failsafe;
+    bool is_primary;  /* or the standby leader */
     bool short_lease; /* below a second, and enforced */
     int64_t epoch;
     char version[NAME_LEN], server_started[NAME_LEN], task[CLI_TEXT_LEN];
@@ -61,6 +64,8 @@ static struct report ask_at(const struct restart *r, const char *url, const char
         report.short_lease = ttl_ms != 0 && ttl_ms < 1000 && !member_flag(status, "pause");
         report.answered = true;
         report.holds_lock = call.status == 200;
+        report.is_primary = member_is(status, "role", pg_role_text(ROLE_PRIMARY)) ||
+                            member_is(status, "role", pg_role_text(ROLE_STANDBY_LEADER));
         report.sees_leader = !member_flag(status, "cluster_unlocked");
         report.failsafe = member_flag(status, "failsafe_mode_is_active");
         report.epoch = json_integer_value(json_object_get(ours, "epoch"));
@@ -83,31 +88,42 @@ static struct report ask(const struct restart *r)
     return report.answered ? report : ask_at(r, url, NULL);
 }
 
-/* The member itself has the last word, because the records are stale on a host that was down during the upgrade. */
-static bool is_too_old(const struct restart *r, const struct state_member *member)
+static bool is_upgraded(const struct report *report)
 {
-    struct report live;
-
-    if (!release_is_too_old(member->version))
-        return false;
-    live = ask_at(r, member->api_url, NULL);
-    return !live.answered || release_is_too_old(live.version);
+    return strverscmp(report->version, PREVIOUS_RELEASE) > 0;
 }
 
-/* Lists the other members that are too old. Their records come from the Raft directory, which can be read beside an
- * agent of any release, even one that hangs. False if it could not be read. */
-static bool list_too_old(const struct restart *r, struct buf *ret)
+/* Lists the other members that are too old. A member itself has the last word, because the records are stale on a host
+ * that was down during the upgrade. Such a host has to follow an upgraded primary, whoever else is left behind. */
+static void list_too_old(const struct restart *r, const struct state *s, uint64_t own_id, struct buf *ret)
+{
+    if (!ANY_OF(s->members, s->members_nr, m, release_is_too_old(m->version)))
+        return;
+    EACH_OF(s->members, s->members_nr, member) {
+        struct report live;
+
+        if (member->node_id == own_id)
+            continue;
+        live = ask_at(r, member->api_url, NULL);
+        if (live.is_primary && is_upgraded(&live)) {
+            buf_clear(ret);
+            return;
+        }
+        if (release_is_too_old(live.answered ? live.version : member->version))
+            buf_printf(ret, "%s%s (%s)", ret->len > 0 ? ", " : "", member->name, member->version);
+    }
+}
+
+/* The records come from the Raft directory, which can be read beside an agent of any release, even one that hangs.
+ * False if it could not be read. */
+static bool read_too_old(const struct restart *r, struct buf *ret)
 {
     struct identity self;
     struct replay replay;
     bool known = local_replay(r->cli, &self, &replay);
 
-    for (unsigned i = 0; known && i < replay.state.members_nr; i++) {
-        const struct state_member *member = &replay.state.members[i];
-
-        if (member->node_id != self.id && is_too_old(r, member))
-            buf_printf(ret, "%s%s (%s)", ret->len > 0 ? ", " : "", member->name, member->version);
-    }
+    if (known)
+        list_too_old(r, &replay.state, self.id, ret);
     replay_close(&replay);
     return known || !self.joined;
 }
@@ -118,8 +134,11 @@ static int check_releases(const struct restart *r)
 {
     struct wait wait = wait_begin(r->cli, NULL, ANSWER_MS, POLL_MS);
     buf_auto members = {.max = MEMBERS_MAX * 3 * NAME_LEN};
+    struct report running = ask(r);
 
-    while (!list_too_old(r, &members)) { /* the agent may be writing */
+    if (is_upgraded(&running)) /* it refuses them already */
+        return 0;
+    while (!read_too_old(r, &members)) { /* the agent may be writing */
         if (!wait_again(&wait)) {
             return cli_error(r->cli,
                              "the agent was not restarted, because its Raft directory cannot be read; see %s raft "

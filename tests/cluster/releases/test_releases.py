@@ -206,6 +206,7 @@ def test_member_that_missed_the_pause_follows(make_cluster):
         node.start()
     cluster.wait_healthy(upgraded)
     cluster.cli("resume", "--wait")
+    replace_agent(cluster.standbys()[0], new)  # the old record of a member that is down holds no upgraded one back
 
     late.start()
     wait_for(lambda: version(late) == TOO_OLD, "the old agent")

@@ -305,8 +305,8 @@ static bool describe_use(struct session *session)
 }
 
 /* The previous release does not name itself, and its request is the same as that of an older one. So such a request is
- * served only while a member still runs the previous release. If the host is older after all, the members refuse its
- * agent. */
+ * served only while a member still runs the previous release. If the host is older after all, the upgraded members
+ * refuse its agent. */
 static bool host_is_too_old(const struct join_request *request, const struct state *state)
 {
     if (request->release[0] != 0)

@@ -159,6 +159,8 @@ int procedure_run_for(const struct cli *cli, const struct cluster *c, const char
             break;
         status = send_request(cli, c, "POST", "/procedures", body, text);
     }
+    if (status == 401 || status == 403)
+        return cli_error(cli, "this needs root on a member, or the API's password: %s", text);
     if (status != 202)
         return cli_error(cli, "cannot start the procedure: %s; see `pgquorum procedure attach`", text);
     if (cli->terminal)

@@ -94,6 +94,8 @@ static void add_unreachable(struct doctor *d, const json_t *member)
     const struct finding *missed = judgement_find(j, "member_unreachable", name);
     bool is_heard = d->judged && !member_is(member, "state", "unreachable");
 
+    if (missed == NULL && !is_heard)
+        missed = judgement_find(j, "member_too_old", name);
     if (missed != NULL) {
         j->list[missed - j->list].level = FINDING_WRONG;
     } else if (d->certificate[0] != '\0') {

@@ -315,7 +315,7 @@ static void grant(const struct world *before, unsigned host, bool chosen, unsign
     w.recorded = 0;
     w.unsure = w.scope->refusals && !chosen;
     if (chosen && w.only_granted)
-        w.served = w.acknowledged = w.at[host]; /* the operator has accepted the loss, and this grant erases its record */
+        w.served = w.acknowledged = w.at[host]; /* this grant erases the only record of the loss */
     if (chosen)
         w.wanted = w.at[host];
     else if ((w.older >> host & 1) != 0)

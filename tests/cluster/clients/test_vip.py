@@ -92,8 +92,9 @@ def test_lost_lease(make):
 
 def test_survives_the_agent(make, neighbour):
     """A restart, an upgrade, a frozen guard and a pause. One node: nothing else could have the address."""
-    cluster = make(size=1, ttl=8).start()
-    node = cluster.wait_healthy()
+    cluster = make(size=1, ttl=8)
+    cluster.nodes[0].binary = shutil.copy(neighbour, os.path.join(cluster.directory, "pgquorum-released"))
+    node = cluster.start().wait_healthy()
     served_by(cluster, node)
 
     def restart(binary):
@@ -105,10 +106,10 @@ def test_survives_the_agent(make, neighbour):
 
     postmaster = node.postmaster()
     with always(cluster.holders, "the address was dropped"):
+        restart(cluster.binary)
         guard = node.guard()
         restart(cluster.binary)
         assert node.guard() == guard
-        restart(neighbour)
         restart(other_build(cluster))
         assert node.guard() != guard
         frozen = processes.freeze(lambda: [node.guard()])

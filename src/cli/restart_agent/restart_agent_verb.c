@@ -105,7 +105,7 @@ static void list_too_old(const struct restart *r, const struct state *s, uint64_
         if (member->node_id == own_id)
             continue;
         live = ask_at(r, member->api_url, NULL);
-        if (live.is_primary && is_upgraded(&live)) {
+        if (live.is_primary && is_upgraded(&live) && live.epoch >= (int64_t)s->lock.epoch) {
             buf_clear(ret);
             return;
         }

@@ -136,8 +136,9 @@ static bool resume_refused(const struct http *h, const struct dynconf *next, cha
         return false;
     return errmsg_fail(true, errmsg,
                        "the cluster stays paused: its primary %s last ran pgquorum %s, and would go on beside a new "
-                       "primary. Upgrade and start its agent; if its PostgreSQL is stopped for good, remove that member",
-                       holder->name, holder->version);
+                       "primary. Upgrade and start its agent. If its host is lost, make sure that its PostgreSQL is "
+                       "stopped, and run `pgquorum failover --candidate NAME --unfenced %s`",
+                       holder->name, holder->version, holder->name);
 }
 
 int config_refusal(const struct http_request *r, const json_t *before, const json_t *next, char errmsg[ERRMSG_LEN])

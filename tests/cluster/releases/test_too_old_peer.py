@@ -1,5 +1,7 @@
 """An agent refuses a peer that is older than the previous release, and names the two ways up."""
 
+import re
+
 from lab.features import releases
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.host import init_cluster
@@ -116,3 +118,22 @@ def test_the_pause_lasts_until_the_primary_is_upgraded_too(make_cluster):
         assert cluster.settle() is primary
         writers.wait_writes()
     cluster.verify(writers)
+
+
+def test_a_primary_that_is_lost_in_the_pause_is_replaced_as_the_refusal_says(make_cluster):
+    cluster, present = old_cluster(make_cluster)
+    primary, standbys = cluster.wait_primary(), cluster.standbys()
+    cluster.cli("pause", "--wait")
+    for node in standbys:
+        node.stop()
+    primary.kill_all()
+    cluster.binary = present
+    for node in standbys:
+        node.binary = present
+        node.start()
+    seen_everywhere(standbys[0], "member_too_old", "wrong", primary, f"last ran pgquorum {TOO_OLD}")
+    refused = cluster.cli("resume", node=standbys[0], check=False)
+    advice = re.search(r"`pgquorum (failover [^`]*)`", refused.stdout)[1].replace("NAME", standbys[0].name)
+    cluster.cli(*advice.split(), "--force", node=standbys[0])
+    cluster.cli("resume", node=standbys[0])
+    assert cluster.wait_healthy(standbys) is standbys[0]

@@ -736,7 +736,7 @@ static void rolling_restart_needs_a_login(void **state)
     serve(f, CLUSTER, STATE);
     on(f, "POST", "/procedures", 403, "Access is denied", NULL);
     assert_int_equal(run(f, "", "restart --rolling --force"), 1);
-    assert_non_null(strstr(f->err, "cannot start the procedure: Access is denied"));
+    assert_non_null(strstr(f->err, "needs root on a member, or the API's password: Access is denied"));
     assert_null(request_seen(f, "POST /restart"));
 }
 

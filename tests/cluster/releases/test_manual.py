@@ -144,6 +144,8 @@ def test_reference_has_the_metrics_of_a_running_node(make_cluster):
 def test_quick_start():
     """Runs the README's block, so it uses build/ and Debian's PostgreSQL whatever the other tests use."""
     commands = re.search(r"## Try it on one machine\n.*?```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.S)[1]
+    listing = "PATRONICTL_CONFIG_FILE=/tmp/pgquorum-demo/n1/pgquorum.yml build/src/pgquorum list"
+    commands = commands.replace("scripts/demo switchover", f"{listing}\nscripts/demo switchover")
     demo = Path("/tmp/pgquorum-demo")
     assert not demo.exists(), "a demo is running; end it with scripts/demo --stop"
     try:

@@ -160,6 +160,11 @@ void cluster_restore(const struct saved_state *saved)
     state.transition.floor = saved->floor;
     state.lock = saved->lock;
     state.request = saved->request;
+    if (saved->history_nr > state.history_nr) { /* after a restore has emptied it, each command shrinks the array */
+        state.history = realloc(state.history, saved->history_nr * sizeof(state.history[0]));
+        if (state.history == NULL)
+            exit(2);
+    }
     state.history_nr = saved->history_nr;
     for (unsigned i = 0; i < saved->history_nr; i++)
         state.history[i] = saved->history[i];

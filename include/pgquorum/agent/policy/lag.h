@@ -23,7 +23,8 @@
  *
  *     a member on an older timeline than the last primary's shares no WAL with it; any other has all up to its own LSN
  *
- * So a missing record can make the cluster wait for its operator, but it cannot elect a member that lacks too much. */
+ * So a missing record can make the cluster wait for its operator. After several manual failovers in a row, it can also
+ * admit a member that lacks the WAL of the last one's failed candidate; the model's scope `stored-3` shows that. */
 #ifndef PGQUORUM_LAG_H
 #define PGQUORUM_LAG_H
 

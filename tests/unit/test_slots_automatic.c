@@ -302,6 +302,43 @@ static void test_a_withdrawn_declaration_leaves_the_slot(void **state)
     assert_undeclared();
 }
 
+/* Returns the new primary's proposal that it serves the slot, which has not been applied. */
+static struct command promoted_and_proposed(void)
+{
+    declared();
+    fail_over(true);
+    run(1);
+    plan();
+    assert_true(r.plan.record && r.plan.slot.declaration.timeline == r.pg.timeline);
+    return proposal();
+}
+
+static void test_a_withdrawal_just_after_a_promotion_leaves_the_slot(void **state)
+{
+    struct command late = promoted_and_proposed();
+
+    (void)state;
+    configure("{\"slots_automatic\": true}");
+    r.view.keeps_automatic = r.view.adds_automatic = false;
+    run(1);
+    assert_int_equal(apply(late), 0);
+    assert_undeclared();
+}
+
+static void test_a_late_proposal_hides_no_loss(void **state)
+{
+    struct command late = promoted_and_proposed();
+
+    (void)state;
+    r.view.protect_disk = true;
+    r.view.wal_disk = (struct volume){.size = UINT64_C(10000) * MB, .free = 500 * MB};
+    r.pg.flush_lsn = 700 * MB;
+    cdc->active = false;
+    run(1);
+    (void)apply(late);
+    assert_lost("fill the disk");
+}
+
 /* As in a cluster that is formed again from its data. */
 static void test_a_slot_outlives_its_record(void **state)
 {
@@ -430,6 +467,8 @@ int main(void)
         TEST(test_an_invalid_slot_stays),
         TEST(test_an_abandoned_slot_cannot_fill_the_disk),
         TEST(test_a_withdrawn_declaration_leaves_the_slot),
+        TEST(test_a_withdrawal_just_after_a_promotion_leaves_the_slot),
+        TEST(test_a_late_proposal_hides_no_loss),
         TEST(test_a_slot_outlives_its_record),
         TEST(test_the_owner_declares_it_too),
         TEST(test_a_renamed_database),

@@ -57,6 +57,8 @@ enum automatic_action automatic_next(const struct slots_view *v, const struct au
                                      const char **ret_reason);
 /* Whether the record names this primary as the last one that served the slot. */
 bool automatic_served_here(const struct pg_facts *pg, const struct state_slot *recorded);
+/* Whether the marker file says that this primary has found the recorded slot usable. The record then follows. */
+bool automatic_judged_here(const struct pg_facts *pg, const struct pg_slot *slot, const struct state_slot *recorded);
 struct slot_declaration automatic_declaration(const struct pg_facts *pg, const struct pg_slot *slot);
 
 /* For slots_view.automatic_turn. `last_ms` is this standby's last restart for an automatic slot, 0 none. */

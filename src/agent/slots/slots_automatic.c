@@ -66,6 +66,11 @@ bool automatic_served_here(const struct pg_facts *pg, const struct state_slot *r
     return recorded->declaration.system_id == pg->system_id && recorded->declaration.timeline == pg->timeline;
 }
 
+bool automatic_judged_here(const struct pg_facts *pg, const struct pg_slot *slot, const struct state_slot *recorded)
+{
+    return slot->generation == recorded->generation && slot->timeline == pg->timeline;
+}
+
 /* ---- the primary ---- */
 
 static bool is_kept(const struct slots_view *v, const struct pg_slot *slot)
@@ -80,6 +85,7 @@ static enum automatic_action next_of_declared(const struct slots_view *v, const 
     const struct pg_slot *slot = c->slot;
     bool gone = slot == NULL || slot->temporary || !slot->logical;
     bool here = automatic_served_here(v->pg, c->recorded);
+    bool judged = !gone && automatic_judged_here(v->pg, slot, c->recorded);
 
     if (here && (gone || slot->generation == 0)) /* PostgreSQL removes the marker file with the slot */
         return AUTOMATIC_FORGET;
@@ -93,11 +99,14 @@ static enum automatic_action next_of_declared(const struct slots_view *v, const 
         return AUTOMATIC_LOSE;
     }
     /* The loss must be on record before a missing slot could look like one that its consumer has dropped. On a new
-     * primary it cannot, so there the slot goes first. */
+     * primary it cannot, so there the slot goes first. That ends once the slot is judged, because the proposal that
+     * names this primary may then commit at any moment. */
     if (c->harm != NULL) {
         *ret_reason = c->harm;
-        return here ? AUTOMATIC_LOSE : AUTOMATIC_DROP;
+        return here || judged ? AUTOMATIC_LOSE : AUTOMATIC_DROP;
     }
+    if (!here && judged && !c->declared) /* complete the takeover; the slot is then left to its consumer */
+        return AUTOMATIC_RECORD;
     if (!here && (!c->declared || (slot->generation == 0 && !slot->synced))) {
         *ret_reason = not_ready;
         return AUTOMATIC_DROP;

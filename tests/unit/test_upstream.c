@@ -3,6 +3,7 @@
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/fitness.h"
 #include "pgquorum/agent/policy/upstream.h"
+#include "pgquorum/agent/sync.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -218,6 +219,26 @@ static void test_damaged_member_is_no_source(void **state)
     s.v.asked.from_leader = false;
     s.v.peers[1].unfit = s.v.peers[2].unfit = UNFIT_DAMAGED;
     assert_string_equal(copied(&s), "n2");
+}
+
+/* S76 */
+static void test_a_clean_standby_is_awaited_briefly(void **state)
+{
+    struct scene s;
+    struct ha_peer *holder = &s.v.peers[0], *n3 = &s.v.peers[1];
+
+    (void)state;
+    setup(&s);
+    n3->fresh = false;
+    n3->silent_ms = NOW - 3000 + sync_silence_ms(s.dynconf.ttl_ms);
+    assert_null(ha_clone_awaited(&s.v));
+    holder->unfit = UNFIT_DAMAGED;
+    assert_ptr_equal(ha_clone_awaited(&s.v), n3);
+    n3->unfit = UNFIT_DAMAGED;
+    assert_null(ha_clone_awaited(&s.v));
+    n3->unfit = 0;
+    s.v.now_ms += 2000;
+    assert_null(ha_clone_awaited(&s.v));
 }
 
 static bool is_required(const struct scene *s, const char *oid)
@@ -473,6 +494,7 @@ int main(void)
         cmocka_unit_test(test_clone_source_in_own_site),
         cmocka_unit_test(test_relay),
         cmocka_unit_test(test_damaged_member_is_no_source),
+        cmocka_unit_test(test_a_clean_standby_is_awaited_briefly),
         cmocka_unit_test(test_required_tablespaces),
         cmocka_unit_test(test_listed_node_beside_a_damaged_leader),
         cmocka_unit_test(test_listed_node_is_copied_from_the_leader),

@@ -1,11 +1,13 @@
 #include "pgquorum/agent/policy/upstream.h"
 #include "decide_private.h"
 #include "pgquorum/agent/policy/fitness.h"
+#include "pgquorum/agent/sync.h"
 #include "pgquorum/raft/sites.h"
 
 #include <string.h>
 
 enum { HEARD_MS = 2000 };             /* by then every member that lives has said how it is */
+enum { MISSED_MS = 4000 };            /* a member that has been silent for longer is shown as unreachable */
 enum { CLONE_LAG_BYTES = 128 << 20 }; /* the default of wal_keep_size */
 
 static bool serves(const struct ha_view *v, const struct ha_peer *p)
@@ -98,11 +100,6 @@ bool ha_members_unread(const struct ha_view *v)
     return !v->raft.recorded && v->now_ms < v->raft.ready_since_ms + HEARD_MS;
 }
 
-const struct ha_peer *ha_clone_awaited(const struct ha_view *v)
-{
-    return FIRST_OF(v->peers, v->peers_nr, peer, !peer->fresh && v->now_ms < v->raft.ready_since_ms + HEARD_MS);
-}
-
 static bool across_link(const struct ha_view *v, const struct ha_peer *p)
 {
     return v->cluster.site_mode != SITES_LABELS && sites_differ(v->site, p->site);
@@ -111,6 +108,25 @@ static bool across_link(const struct ha_view *v, const struct ha_peer *p)
 static bool has_bad_data(const struct ha_peer *p)
 {
     return (p->unfit & UNFIT_DATA) != 0;
+}
+
+/* S76. One late status of a clean standby is no reason to copy a damaged primary. */
+static bool may_replace_damaged_holder(const struct ha_view *v, const struct ha_peer *p)
+{
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+    uint64_t heard_ms;
+
+    if (holder == NULL || !has_bad_data(holder) || v->asked.from_leader || !p->running || has_bad_data(p))
+        return false;
+    heard_ms = p->silent_ms - sync_silence_ms(v->dynconf->ttl_ms);
+    return v->now_ms <= heard_ms + MISSED_MS;
+}
+
+const struct ha_peer *ha_clone_awaited(const struct ha_view *v)
+{
+    bool just_started = v->now_ms < v->raft.ready_since_ms + HEARD_MS;
+
+    return FIRST_OF(v->peers, v->peers_nr, p, !p->fresh && (just_started || may_replace_damaged_holder(v, p)));
 }
 
 /* A member that does not stream and is far behind may be unable to catch up, and so would its copy. */

@@ -32,7 +32,8 @@ const struct ha_peer *ha_clone_source(const struct ha_view *v, const struct ha_p
 /* A node that was just taken in does not know the members' tags yet: they stand in the log before its own record. Not
  * for ever. */
 bool ha_members_unread(const struct ha_view *v);
-/* Right after the start: a member that was not heard of yet, and may be the one to copy; NULL none. */
+/* A silent member that may be the one to copy; NULL none. That is any member right after the start, and a clean standby
+ * that has only just fallen silent if the holder is damaged. */
 const struct ha_peer *ha_clone_awaited(const struct ha_view *v);
 
 #endif

@@ -159,9 +159,9 @@ static void begin(struct sim_node *n, const struct job_request *wanted)
         sim_scrub_begin(n);
     job->counts = json_is_true(json_object_get(wanted->arguments, "counts"));
     job->writes_ms = 0;
+    /* A copy that has been ready is only started again. Other data is overwritten, even if it ends at the target. */
     if (is(job, "restore_copy") && !(s->restore.failing != NULL && s->restore.fails_early) &&
-        !(job->data->state == PG_CONTROL_SHUTDOWN_IN_RECOVERY && job->data->wal.branch == s->restore.target.branch &&
-          job->data->wal.lsn == s->restore.target.lsn))
+        !member_flag(wanted->arguments, "restored"))
         job->writes_ms = s->world.now_ms + sim_random(s, job->due_ms - s->world.now_ms + 1);
     report(n, "progress", json_string("working"));
 }

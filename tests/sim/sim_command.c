@@ -1,9 +1,11 @@
 #include "sim_command.h"
 
 #include "pgquorum/agent/procedures/procedure.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
 #include "sim_check.h"
+#include "sim_members.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -195,11 +197,18 @@ static bool give_last(struct sim_node *n, const struct row *row)
     return true;
 }
 
+/* In failsafe mode, a restore refuses the members that the last primary did not know. If that is all of them, it
+ * advises `pgquorum recover`. */
+static bool any_may_inherit(const struct sim *s, const struct state *state)
+{
+    return ANY_OF(s->nodes, s->nodes_nr, n, !n->config.tags.nofailover && state_may_inherit(state, n->name));
+}
+
 bool sim_commands_conclude(struct sim *s)
 {
     struct sim_node *n = sim_informed(s);
     const struct state_procedures *all = n != NULL ? &dcs_state(n->dcs)->procedures : NULL;
-    bool parked = false, overwritten;
+    bool parked = false, overwritten, must_switch;
 
     if (all == NULL || state_running_procedure(all) != NULL)
         return false;
@@ -207,9 +216,14 @@ bool sim_commands_conclude(struct sim *s)
         parked = parked || all->list[i].state == PROCEDURE_PARKED;
     /* A restore in place that has not switched may have overwritten the only data that could lead. */
     overwritten = s->restore.overwritten != NULL && sim_primary(s) == NULL;
+    if (overwritten && !any_may_inherit(s, dcs_state(n->dcs))) {
+        sim_recover_and_reseed(&s->nodes[s->restore.overwritten->index]);
+        return false;
+    }
+    must_switch = overwritten && state_may_inherit(dcs_state(n->dcs), s->restore.overwritten->name);
     for (unsigned i = 0, first = (unsigned)below(s, ROWS); i < ROWS; i++) {
         const struct row *row = &rows[(first + i) % ROWS];
-        bool helps = parked ? row->concludes && !(overwritten && row->request == CANCEL_REQUEST)
+        bool helps = parked ? row->concludes && !(must_switch && row->request == CANCEL_REQUEST)
                             : overwritten && row->arguments == restore_in_place;
 
         if (helps && give_last(n, row))

@@ -200,6 +200,25 @@ bool sim_recover(struct sim_node *n)
     return whole;
 }
 
+void sim_recover_and_reseed(struct sim_node *survivor)
+{
+    struct sim *s = survivor->sim;
+    bool recovered;
+
+    for (struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (n->up)
+            sim_power_off(n);
+    }
+    recovered = sim_recover(survivor);
+    for (struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
+        if (recovered && n != survivor) {
+            sim_new_disk(n, false);
+            sim_tell_addresses(n);
+        }
+        sim_power_on(n);
+    }
+}
+
 void sim_take_over(struct sim_node *n)
 {
     char errmsg[ERRMSG_LEN] = "";

@@ -31,6 +31,8 @@ bool sim_replace(struct sim *s, const char *old_name, const char *new_name);
 /* `pgquorum recover` on a node without power: all others are gone for good, and are to be switched off. False: its
  * Raft directory holds no cluster. */
 bool sim_recover(struct sim_node *n);
+/* The same while the others are still there: they are stopped first, and join again after `pgquorum raft reseed`. */
+void sim_recover_and_reseed(struct sim_node *survivor);
 /* What its running agent does when `pgquorum takeover` has chosen it. */
 void sim_take_over(struct sim_node *n);
 /* An operator's round: whoever was removed gets an empty Raft directory, to join again. */

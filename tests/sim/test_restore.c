@@ -269,6 +269,38 @@ static void test_a_canceled_copy_never_leads(void **state)
     sim_close(&sim);
 }
 
+/* The worker has lost its Raft directory, so the failsafe record omits it. The switch is refused before it changes the
+ * copy, and works after the `pgquorum recover` that it advises. */
+static void test_a_switch_that_failsafe_mode_denies_changes_nothing(void **state)
+{
+    struct sim_setup setup;
+    uint32_t timeline;
+
+    (void)state;
+    sim_setup_default(&setup);
+    setup.witnesses = 1 << 1 | 1 << 2;
+    setup.failsafe = true;
+    sim_open(&sim, &setup);
+    await(sim_complete);
+    sim_run(&sim, 3000);
+    sim.restore.target = sim.clients.acked;
+    sim_run(&sim, 1000);
+    story = (struct story){
+        .shape = SINGLE_IN_PLACE, .ending = "finish", .worker = sim_primary(&sim), .before = sim.clients.acked};
+    assert_true(sim_restore_start(story.worker, story.worker->name, "overwrite"));
+    await(on_trial);
+    timeline = story.worker->pg.data.control_timeline;
+    sim_new_disk(story.worker, false);
+    sim_power_on(story.worker);
+    sim_run(&sim, 30000);
+    assert_true(sim_procedure_steer(sim_informed(&sim), PROCEDURE_RESTORE, "switch"));
+    sim_run(&sim, 5000);
+    assert_non_null(strstr(procedure()->log, "run `pgquorum recover`"));
+    assert_int_equal(story.worker->pg.data.control_timeline, timeline);
+    sim_recover_and_reseed(story.worker);
+    assert_int_equal(finish(), PROCEDURE_SUCCEEDED);
+}
+
 static void test_the_floor_is_above_the_archive(void **state)
 {
     (void)state;
@@ -411,6 +443,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_failed_jobs_change_nothing),
         cmocka_unit_test(test_untouched_data_is_given_back),
         cmocka_unit_test(test_a_canceled_copy_never_leads),
+        cmocka_unit_test(test_a_switch_that_failsafe_mode_denies_changes_nothing),
         cmocka_unit_test(test_the_floor_is_above_the_archive),
         cmocka_unit_test(test_discarded_data_never_leads),
         cmocka_unit_test(test_no_restore_past_a_leader_that_was_lost_in_pause),

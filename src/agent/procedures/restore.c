@@ -384,11 +384,18 @@ static void cancel(struct procedure_call *c)
 
 /* ---- switch and undo ---- */
 
+/* The member that has the data of the next switch or undo. */
+static const char *next_heir(const struct procedure_call *c)
+{
+    const struct state_transition *t = transition(c);
+
+    return t->phase == TRANSITION_TRIAL ? t->keeper : t->worker;
+}
+
 /* Reserves a timeline ID that was never used (S8). The statuses count too, because a member may know of a timeline that
  * it has not recorded yet. */
 static void reserve(struct procedure_call *c)
 {
-    const struct state_transition *t = transition(c);
     uint64_t top = c->view->state->lock.timeline_top, archived = c->restore.taken;
 
     if (state_promotion_pending(c->view->state)) {
@@ -402,7 +409,7 @@ static void reserve(struct procedure_call *c)
     }
     c->step->transition.timeline = (uint32_t)(archived > top ? archived : top) + 1;
     change(c, TRANSITION_RESERVE);
-    procedure_go(c, RESTORE_PROMOTE, t->phase == TRANSITION_TRIAL ? t->keeper : t->worker);
+    procedure_go(c, RESTORE_PROMOTE, next_heir(c));
 }
 
 /* All that can fail or take long happens here, while the primary still serves. */
@@ -523,7 +530,7 @@ void restore_next(struct procedure_call *c)
         finish(c);
     } else if (c->request == UNDO_REQUEST && keeper_is_empty(c)) {
         refuse(c, "the member that kept the former data has lost it, or was removed");
-    } else if (unpaused(c)) {
+    } else if (unpaused(c) && may_inherit(c, next_heir(c))) { /* before the promotion changes the data */
         reserve(c);
     }
     check_invariant(c);

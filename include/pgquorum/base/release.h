@@ -14,5 +14,7 @@ enum { PREVIOUS_COMMAND_FORMAT = 4 }; /* no older release knows it, so it tells 
 
 /* False for "", the version of a member that has been admitted and has not yet reported one. */
 bool release_is_too_old(const char *version);
+/* Whether it is newer than the previous release. False for "". */
+bool release_is_upgraded(const char *version);
 
 #endif

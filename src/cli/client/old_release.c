@@ -7,7 +7,6 @@
 #include "pgquorum/base/text.h"
 
 #include <stdio.h>
-#include <string.h>
 
 /* What the upgrade of all agents at once needs. It must work with every release. `raft backup`, `health` and `logs`
  * work too, since they do not search for the cluster. */
@@ -64,7 +63,7 @@ bool cluster_release_refused(const struct cluster *c, const json_t *status, char
 {
     if (status_release_refused(status, errmsg))
         return true;
-    if (strverscmp(status_version(status), PREVIOUS_RELEASE) > 0) /* it admits no old peer */
+    if (release_is_upgraded(status_version(status))) /* it admits no old peer */
         return false;
     EACH_ITEM(json_object_get(c->document, "members"), member) {
         const char *name = member_text(member, "name");

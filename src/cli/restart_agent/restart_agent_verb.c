@@ -88,11 +88,6 @@ static struct report ask(const struct restart *r)
     return report.answered ? report : ask_at(r, url, NULL);
 }
 
-static bool is_upgraded(const struct report *report)
-{
-    return strverscmp(report->version, PREVIOUS_RELEASE) > 0;
-}
-
 /* Lists the other members that are too old. A member itself has the last word, because the records are stale on a host
  * that was down during the upgrade. Such a host has to follow an upgraded primary, whoever else is left behind. */
 static void list_too_old(const struct restart *r, const struct state *s, uint64_t own_id, struct buf *ret)
@@ -105,7 +100,7 @@ static void list_too_old(const struct restart *r, const struct state *s, uint64_
         if (member->node_id == own_id)
             continue;
         live = ask_at(r, member->api_url, NULL);
-        if (live.is_primary && is_upgraded(&live) && live.epoch >= (int64_t)s->lock.epoch) {
+        if (live.is_primary && release_is_upgraded(live.version) && live.epoch >= (int64_t)s->lock.epoch) {
             buf_clear(ret);
             return;
         }
@@ -136,7 +131,7 @@ static int check_releases(const struct restart *r)
     buf_auto members = {.max = MEMBERS_MAX * 3 * NAME_LEN};
     struct report running = ask(r);
 
-    if (is_upgraded(&running)) /* it refuses them already */
+    if (release_is_upgraded(running.version)) /* it refuses them already */
         return 0;
     while (!read_too_old(r, &members)) { /* the agent may be writing */
         if (!wait_again(&wait)) {

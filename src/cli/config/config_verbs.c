@@ -21,6 +21,7 @@
 
 enum { TEXT_MAX = 1 << 20 };
 #define TO_SEE_HIDDEN "run the command with sudo on a member, or set ctl.authentication"
+#define TOO_LARGE "The configuration is too large to be shown as YAML; GET /config has it as JSON"
 #define NOT_STORED "Config modification failed: status code=%d, (%s)"
 
 struct edit {
@@ -133,8 +134,8 @@ int show_config_verb(struct cli *cli)
         yaml_dump(e.config, &e.after);
     else if (version != NULL || since != NULL)
         return 1;
-    if ((version != NULL ? e.after : e.before).failed)
-        return cli_error(cli, "The configuration is too large to be shown as YAML; GET /config has it as JSON");
+    if (e.after.failed || (version == NULL && e.before.failed))
+        return cli_error(cli, TOO_LARGE);
     if (has_hidden_values(&e.read))
         fputs("Values that can hold a secret are hidden; to see them, " TO_SEE_HIDDEN ".\n", cli->io.err);
     if (version == NULL && since != NULL)
@@ -314,6 +315,8 @@ static int editor_run(struct edit *e)
     char path[CLI_TEXT_LEN];
     int fd, code;
 
+    if (e->before.failed)
+        return cli_error(cli, TOO_LARGE ". Change it with --set or --apply");
     if (editor == NULL)
         return cli_error(cli, "EDITOR environment variable is not set. editor or vi are not available");
     snprintf(path, sizeof(path), "%s/%s-config-XXXXXX.yaml", dir != NULL ? dir : "/tmp", e->cluster.name);
@@ -402,7 +405,9 @@ static int edit_finish(struct edit *e)
     bool dry_run = cli_flag(cli, "dry-run");
     int rv = 0;
 
-    if (!cli_flag(cli, "quiet"))
+    if (e->before.failed || e->after.failed)
+        fputs("The changes are not shown, because the configuration is too large as YAML.\n", cli->io.err);
+    else if (!cli_flag(cli, "quiet"))
         changes_print(cli, buf_cstr(&e->before), buf_cstr(&e->after));
     config_outcome_predict(&outcome, cli, &e->cluster, e->old, e->config);
     if (dry_run || config_outcome_refused(&outcome))

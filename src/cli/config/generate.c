@@ -138,6 +138,8 @@ int generate_write(const struct cli *cli, json_t *document)
     if (environment != NULL)
         dynconf_merge(document, environment);
     generate_text(document, &out);
+    if (out.failed)
+        return cli_error(cli, "the configuration is too large to be written as YAML");
     if (path == NULL)
         fputs(buf_cstr(&out), cli->io.out);
     else

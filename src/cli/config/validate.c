@@ -226,6 +226,8 @@ int validate_config_verb(struct cli *cli)
         announce_mode(cli, config);
     if (config != NULL && findings.errors == 0 && print) {
         yaml_dump(config->document, &text);
+        if (text.failed)
+            finding_error(&findings, "the configuration is too large to be printed as YAML");
         fputs(buf_cstr(&text), cli->io.out);
     }
     config_free(config);

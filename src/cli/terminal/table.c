@@ -1,6 +1,7 @@
 #include "cli/internal.h"
 
 #include <assert.h>
+#include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -187,11 +188,15 @@ static json_t *table_objects(const struct column *columns, size_t n, const json_
 void objects_print(FILE *out, enum format format, json_t *objects)
 {
     text_auto *line = format != FORMAT_YAML ? json_dumps(objects, JSON_ENSURE_ASCII) : NULL;
-    buf_auto text = {.max = 16 << 20};
+    buf_auto text = {.max = SIZE_MAX / 4}; /* no limit, as for JSON: the objects are in memory already */
 
     if (format == FORMAT_YAML)
         yaml_dump(objects, &text);
     json_decref(objects);
+    if (text.failed) { /* an empty output would pass for a result without rows */
+        fputs("Error: cannot convert the result to YAML; use --format json\n", stderr);
+        exit(1);
+    }
     fprintf(out, "%s%s", line != NULL ? line : buf_cstr(&text),
             text.len == 0 || text.bytes[text.len - 1] != '\n' ? "\n" : "");
 }

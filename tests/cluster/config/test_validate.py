@@ -45,6 +45,12 @@ def test_pyyaml_reads_printed_texts_as_the_same_texts(validate):
     assert yaml.safe_load(result.stdout)["tags"] == tags
 
 
+def test_too_much_to_print_is_an_error(validate):
+    shared = ["x" * 1000] * 500  # PyYAML writes aliases for it
+    result = validate({f"own{i}": shared for i in range(10)}, "--print")
+    assert (result.returncode, result.stdout) == (1, "") and "too large to be printed" in result.stderr
+
+
 def test_default_file(make_cluster):
     binary = make_cluster(size=1).binary
     assert run([binary, "validate-config"], check=False, cwd="/").stdout.startswith("/etc/p")

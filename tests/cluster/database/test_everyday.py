@@ -41,6 +41,8 @@ def status_and_psql(primary, standby, witness):
     assert say(standby, "psql", "-Atc", own) == "UTF8|0|public\n"
     assert say(standby, "query", "-c", own).splitlines()[1] == "UTF8\t0\tpublic"
     assert "True" in say(primary, "query", "-r", "replica", "-c", "SELECT pg_is_in_recovery()")
+    large = say(primary, "query", "--format", "yaml", "-c", "SELECT repeat('@', 1000000) FROM generate_series(1, 17)")
+    assert large.count("@") == 17_000_000
     assert "no password supplied" in say(primary, "query", "-U", "postgres", "-c", "SELECT 1", code=1)
     assert "database host" in say(witness, "psql", code=1)
     assert "--candidate n2`" in say(witness, "switchover", "n2", "--force", code=2)

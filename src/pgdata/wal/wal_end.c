@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum {
@@ -63,6 +64,7 @@ struct wal_reader {
     struct pg_history_line *lines; /* ... and its ancestors */
     unsigned lines_nr;
     const struct wal_source *source; /* NULL: the files are in `dir` */
+    bool archived;                   /* its segments must be complete */
     bool with_body;                  /* of `record` */
     struct buf *whole;               /* gets all of that body; NULL none */
     struct wal_record record;        /* the last valid one */
@@ -149,6 +151,14 @@ static bool header_valid(const struct wal_reader *r)
            (h->magic == r->newest.magic && (h->address <= r->newest.address || h->timeline >= r->newest.timeline));
 }
 
+/* Recovery refuses an archived segment of another size, even if the file has all of its records. */
+static bool has_wrong_size(const struct wal_reader *r)
+{
+    struct stat file;
+
+    return r->archived && (fstat(r->fd, &file) != 0 || file.st_size != (off_t)r->segment_size);
+}
+
 /* Loads the page that holds lsn. False also for a page of a recycled segment. */
 static bool load_page(struct wal_reader *r, uint64_t lsn, unsigned newest)
 {
@@ -160,6 +170,10 @@ static bool load_page(struct wal_reader *r, uint64_t lsn, unsigned newest)
         return false;
     if (r->header.address == address)
         return true;
+    if (r->header.address == 0 && has_wrong_size(r)) {
+        r->garbled = true;
+        return false;
+    }
     n = pread(r->fd, r->page, r->block_size, (off_t)(address % r->segment_size));
     r->failed = r->failed || n < 0;
     r->garbled = r->garbled || (n != (ssize_t)r->block_size && address % r->segment_size != 0);
@@ -450,6 +464,7 @@ static bool is_damaged_at(const struct wal_reader *r, uint64_t lsn)
 static uint64_t walk(const struct wal_source *source, uint64_t lsn, struct buf *whole, bool *ret_damaged)
 {
     struct wal_reader r = {.source = source,
+                           .archived = ret_damaged != NULL,
                            .whole = whole,
                            .with_body = true,
                            .segment_size = source->segment_size,

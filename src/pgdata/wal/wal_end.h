@@ -58,7 +58,8 @@ uint64_t wal_walk_from(const struct wal_source *source, uint64_t lsn);
 /* wal_walk() for a visitor that needs `whole`. */
 uint64_t wal_walk_whole(const struct wal_source *source, uint64_t segment);
 /* wal_walk() or wal_walk_whole() for an archive. Its segments are complete, so their records end only where a segment
- * is missing. If they end inside one, that is damage, even if the archive has stored that file unchanged. */
+ * is missing. If they end inside one, that is damage, even if the archive has stored that file unchanged. So is
+ * a file of the wrong size. */
 uint64_t wal_walk_archived(const struct wal_source *source, uint64_t segment, bool whole, bool *ret_damaged);
 /* Returns the main data of a record that refers to no block. */
 const uint8_t *wal_main_data(const struct wal_record *record);

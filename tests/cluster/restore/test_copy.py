@@ -501,6 +501,24 @@ def test_a_flipped_bit_before_an_intact_segment_is_not_the_end(site):
     assert "the archived WAL is damaged" in Copy(site, "copy", beside=True).step("plan").get("error", "")
 
 
+@pytest.mark.parametrize("newest", [True, False])
+def test_a_segment_that_is_cut_behind_its_records_is_damaged(site, newest):
+    primary = site.begin()
+    target = primary.insert(1)
+    primary.insert(2)
+    primary.archive()
+    primary.insert(3)
+    segment = primary.archive()
+    stored = site.archived(segment)
+    stored.write_bytes(Path(primary.data, "pg_wal", segment).read_bytes()[:1 << 20])
+    stored.rename(stored.with_suffix(""))  # uncompressed
+    if not newest:
+        primary.insert(4)
+        primary.archive()
+    assert "the archived WAL is damaged" in Copy(site, "copy").step("plan").get("error", "")
+    assert Copy(site, "earlier").pause_at(time_us=target).rows() == [1]
+
+
 def test_the_archive_may_end_within_a_record(site):
     primary = site.begin()
     primary.insert(1)

@@ -86,6 +86,7 @@ target_sources(core PRIVATE
   policy/own_wal.c
   policy/other_side.c
   policy/rejoin.c
+  policy/repair_wait.c
   policy/replace_gate.c
   policy/provenance.c
   policy/salvage.c
@@ -173,6 +174,7 @@ add_library(sequencing STATIC
   results.c
   slots/slots.c
   slots/slots_handover.c
+  sync/counted.c
   sync/synchronous.c
   vip/vip_agent.c
   timeline_origins.c)

@@ -1,4 +1,5 @@
 #include "agent_private.h"
+#include "agent/sync/counted.h"
 #include "gather.h"
 #include "pgquorum/agent/policy/stop_senders.h"
 #include "safe_defaults.h"
@@ -97,6 +98,7 @@ void agent_run(struct agent *a)
         agent_run_primary(a, &a->view);
         agent_run_ttl(a, &a->view);
         agent_run_safe_defaults(a, &a->view);
+        agent_run_counted(a, &a->view);
     }
     agent_run_callbacks(a);
     agent_run_watchdog(a);

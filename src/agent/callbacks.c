@@ -37,6 +37,13 @@ void agent_callback_started(struct agent *a, enum pg_role role)
         agent_callback(a, "on_start", a->callbacks.started_once ? role : role_at_start(a, role));
 }
 
+void agent_callback_promoted(struct agent *a)
+{
+    a->callbacks.start_due = a->view.pg->shut_out;
+    if (!a->callbacks.start_due)
+        agent_callback(a, "on_role_change", ROLE_PRIMARY);
+}
+
 void agent_callback_stopped(struct agent *a)
 {
     if (!a->callbacks.up)

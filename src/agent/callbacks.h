@@ -17,6 +17,7 @@ struct agent_callbacks {
 enum pg_role agent_standby_role(const struct agent *a); /* of a standby here: replica or standby leader */
 void agent_callback(struct agent *a, const char *action, enum pg_role role);
 void agent_callback_started(struct agent *a, enum pg_role role);
+void agent_callback_promoted(struct agent *a);
 void agent_callback_stopped(struct agent *a);
 void agent_run_callbacks(struct agent *a);
 

@@ -143,7 +143,7 @@ static bool agent_fork_is_lossless(const struct agent *a, const struct ha_view *
 
     if (a->dynconf.sync_mode == SYNC_OFF || !a->dynconf.hold_commit_cancel)
         return false;
-    if (last == NULL || last->lsn != fork_lsn || last->timeline != ha_view_timeline(v))
+    if (last == NULL || last->unsure || last->lsn != fork_lsn || last->timeline != ha_view_timeline(v))
         return false;
     if ((v->pg->server_version != 0 && !v->pg->holds_all) || v->salvage.copied_epoch == v->lock.epoch)
         return false;
@@ -197,6 +197,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.kind = PG_ORDER_PROMOTE;
         order.timeline = v->lock.reserved_timeline;
         order.lsn_end = v->lock.grant_lsn;
+        order.shut_out = v->sync.shuts_out;
         /* A new Raft directory forgets the first, and a rewind the second. */
         order.led_timeline = MAX(v->local.led_timeline, v->salvage.provenance.timeline);
         order.mark = state_recovery_mark(dcs_state(a->cfg.dcs));
@@ -338,7 +339,8 @@ void agent_carry_out(struct agent *a, const struct ha_view *v, const struct ha_p
     /* An adopted standby's settings are written only once its upstream is known, and the promotion waits for them. */
     if ((plan->also & HA_PREPARE) && v->pg->adopted && v->pg->run == PG_RUN_UP && a->executed.upstream[0] == 0)
         a->cfg.postgres.want_upstream(a->cfg.postgres.ctx, &(struct pg_upstream){0});
-    if (v->pg->shut_out && v->pg->standby_signal && pg_role_known(v->pg) && !v->awaits_indexes)
+    if (v->pg->shut_out && v->pg->standby_signal && pg_role_known(v->pg) && !v->awaits_indexes &&
+        !ha_view_writable(v))
         a->cfg.postgres.admit_clients(a->cfg.postgres.ctx); /* for a primary, sync/synchronous.c decides */
     if (plan->also & HA_CANCEL)
         a->cfg.postgres.cancel(a->cfg.postgres.ctx);

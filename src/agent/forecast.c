@@ -14,6 +14,7 @@
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/engine.h"
+#include "pgquorum/raft/second_copy.h"
 #include "pgquorum/raft/sites.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/raft/state_config.h"
@@ -37,12 +38,16 @@ static unsigned lag_s(const struct agent *agent, const struct forecast *f, const
 
 static void gather_members(const struct agent *agent, struct forecast *f)
 {
+    const struct state *s = agent_state(agent);
+    const struct dynconf *d = agent_dynconf(agent);
     struct agent_member shown[MEMBERS_MAX];
 
     f->members_nr = agent_members(agent, shown, MEMBERS_MAX);
     for (unsigned i = 0; i < f->members_nr; i++) {
         f->members[i].shown = shown[i];
         candidate_named(&f->view, shown[i].name, &f->members[i].candidate);
+        f->members[i].needs_standby_as_primary = !commits_may_go_alone(s, d, shown[i].name, "");
+        f->members[i].needs_standby_without = !commits_may_go_alone(s, d, s->lock.holder, shown[i].name);
     }
     for (struct forecast_member *m = f->members; m < f->members + f->members_nr; m++)
         m->lag_s = lag_s(agent, f, m);

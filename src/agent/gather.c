@@ -2,10 +2,12 @@
 #include "agent_private.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/fitness.h"
+#include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/managed.h"
 #include "pgquorum/pgdata/pgconf.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/agent/procedures/rotation.h"
+#include "pgquorum/raft/second_copy.h"
 #include "pgquorum/raft/sites.h"
 #include "pgquorum/agent/policy/upstream.h"
 
@@ -47,6 +49,7 @@ static void gather_tags(const struct state_member *record, struct ha_peer *p)
 
     p->clonefrom = json_object_get(tags, "clonefrom") != NULL; /* published only when it is true */
     p->nostream = json_object_get(tags, "nostream") != NULL;
+    p->never_synchronous = tags_bar_synchronous(tags);
     snprintf(p->replicatefrom, sizeof(p->replicatefrom), "%s", member_text(tags, "replicatefrom"));
 }
 
@@ -87,6 +90,13 @@ static enum commit_wait commit_wait_of(const struct member_status *st)
     return st->commits_checked ? COMMIT_WAIT_ALL : COMMIT_WAIT_UNKNOWN;
 }
 
+/* A primary that keeps its clients out is shown as starting. It admits them once the standbys have its WAL (S180), and
+ * for that they may first have to compare theirs with it. */
+static bool awaits_standbys(const struct state *s, const struct member_status *st)
+{
+    return st->state == PG_STARTING && st->role == ROLE_PRIMARY && st->flush_lsn != 0 && !upgrade_rebuilds_indexes(s);
+}
+
 static void gather_peer(const struct agent *a, const struct ha_view *v, const struct dcs_peer *from,
                         struct ha_peer *p)
 {
@@ -107,6 +117,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     }
     p->in_sync = sync_trusts_node(s, p->name, p->id);
     p->sync_primary = p->in_sync && strcmp(s->sync.primary, p->name) == 0;
+    p->counts = second_copy_counts(s, &a->dynconf, s->lock.holder, p->name);
     p->witness = record != NULL && record->role == MEMBER_WITNESS;
     p->barred = !state_failsafe_allows(s, from->info->id);
     p->restoring = transition_bars(&s->transition, p->name);
@@ -151,13 +162,15 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     memcpy(p->upstream, st->upstream, sizeof(p->upstream));
     p->streaming = st->streaming;
     p->restores = st->in_archive_recovery;
-    p->running = st->state == PG_RUNNING;
+    p->running = st->state == PG_RUNNING || awaits_standbys(s, st);
     p->follows = p->fresh && p->running && strcmp(st->upstream, v->name) == 0;
     p->primary = st->role == ROLE_PRIMARY && p->running;
     p->standby_leader = st->role == ROLE_STANDBY_LEADER && p->running;
     p->checkpoint_pending = st->checkpoint_pending;
     p->cloning = st->state == PG_CREATING_REPLICA;
     p->asks_reinit = st->asks_reinit;
+    p->needs_backup = st->needs_backup;
+    p->task_bytes = st->task_bytes;
     p->grants_reinit = strcmp(st->reinit_granted, v->name) == 0;
     p->data_known = st->data_known;
     p->data_empty = st->data_empty;
@@ -253,6 +266,7 @@ static void gather_lock(const struct agent *a, struct ha_view *v)
     v->lock.grant_lsn = lock->grant_lsn;
     v->lock.grant_timeline = lock->grant_timeline;
     v->lock.elected = state_holder_was_elected(s);
+    v->lock.requested = lock->epoch != 0 && s->request.last_grant_epoch == lock->epoch;
     v->lock.promoted = lock->timeline > lock->grant_timeline && holder != NULL && holder->led_timeline == lock->timeline;
     v->lock.unenforced = lock->unenforced;
     v->lock.deposed = state_holder_deposed(s);
@@ -309,6 +323,9 @@ static void gather_cluster(const struct agent *a, struct ha_view *v)
     snprintf(v->site, sizeof(v->site), "%s", a->config->site != NULL ? a->config->site : "");
     site_switchover_destination(s, v->cluster.destination, v->cluster.destined);
     v->cluster.config_provisional = v->cluster.config_bootstrapping && agent_awaits_restored_config(a);
+    v->sync.needs_standby = !commits_may_go_alone(s, &a->dynconf, s->lock.holder, "");
+    v->sync.counts = second_copy_counts(s, &a->dynconf, s->lock.holder, v->name);
+    v->sync.one_disk_accepted = s->one_disk_accepted && !v->sync.needs_standby;
     v->request = s->request;
     v->transition = s->transition;
     if (a->pending[PROPOSAL_CLEAR].out)
@@ -380,12 +397,12 @@ static void gather_postgres(const struct agent *a, struct ha_view *v)
     v->local.led_timeline = self != NULL ? self->led_timeline : 0;
     v->local.led_fork_lsn = candidate_fork_lsn(dcs_state(a->cfg.dcs), v->local.led_timeline);
     v->local.fork_lsn = candidate_fork_lsn(dcs_state(a->cfg.dcs), pg->timeline);
-    if (pg->data == PG_DATA_USED)
-        v->local.promise = promise_next(dcs_state(a->cfg.dcs), v->name, pg_data_timeline(pg),
-                                        a->memory.salvage.checked_epoch);
     v->local.storage_stalled = !pg->storage_ok && pg->storage_ms != 0 &&
                          v->now_ms > pg->storage_ms + a->dynconf.storage_timeout_ms;
     v->asked.reinit = a->requests.reinit_asked && !v->lock.ours && a->requests.reinit_system_id == v->cluster.system_id;
+    if (pg->data == PG_DATA_USED)
+        v->local.promise = promise_next(dcs_state(a->cfg.dcs), v->name, pg_data_timeline(pg),
+                                        a->memory.salvage.checked_epoch, v->asked.reinit);
     v->asked.from_leader = v->asked.reinit && a->requests.reinit_from_leader;
     v->asked.keeps = a->requests.reinit_keeps;
     v->asked.heal = !v->asked.reinit && agent_must_heal(a);

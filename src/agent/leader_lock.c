@@ -5,6 +5,7 @@
 #include "agent/proposals.h"
 #include "agent/sync/synchronous.h"
 #include "agent/vip/vip_agent.h"
+#include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/salvage.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/sync.h"
@@ -41,6 +42,8 @@ static void agent_note_promise(struct agent *a, const struct ha_view *v, const s
 
     if (grant->grant.override || recovered)
         a->grant.overridden_timeline = grant->grant.timeline;
+    if (!recovered && eligibility_is_unsure(v)) /* what a recovery leaves behind is in doubt anyway */
+        a->grant.unsure_timeline = grant->grant.timeline;
     a->grant.promised_epoch = grant->grant.epoch;
     a->grant.promised_lsn = grant->type == COMMAND_GRANT && grant->grant.timeline != a->grant.overridden_timeline
                                 ? promise_of_election(v, grant->grant.lsn)

@@ -15,6 +15,7 @@ struct agent_grant {
     uint64_t left_open_epoch;
     uint64_t promised_lsn, promised_epoch; /* the WAL that the election of this epoch promises (salvage.h) */
     uint32_t overridden_timeline;          /* on which an operator last gave this node the lock */
+    uint32_t unsure_timeline;              /* on which eligibility_is_unsure() last held */
 };
 
 void agent_take_lock(struct agent *a, const struct ha_view *v, const struct ha_plan *plan);

@@ -150,6 +150,8 @@ static bool can_spare_any(const struct forecast *f, unsigned successors, char re
         return refuse(ret, TEXT_NO_SPARE "with synchronous_mode_strict, commits would wait: fewer than two standbys "
                                          "can be synchronous");
     }
+    if (f->view.sync.needs_standby && forecast_confirming(f, NULL) < 2)
+        return refuse(ret, TEXT_NO_SPARE "commits would wait: fewer than two standbys confirm them");
     return successors > 0 || refuse(ret, TEXT_NO_SPARE "no member may take over from %s", f->view.lock.holder);
 }
 

@@ -47,12 +47,27 @@ bool forecast_successor(const struct forecast *f, struct ha_peer *ret)
     return eligibility_successor(&f->view, LEAD_ELECTION, ret);
 }
 
-bool forecast_may_confirm(const struct forecast *f, const struct forecast_member *m)
+static bool streams_to_confirm(const struct forecast_member *m)
 {
     const struct ha_peer *p = &m->candidate;
 
-    return p->fresh && p->streaming && m->shown.status != NULL && !m->shown.status->nosync &&
-           (ha_view_two_sites(&f->view) ? p->away : !p->standby_site);
+    return p->fresh && p->streaming && m->shown.status != NULL && !m->shown.status->nosync && !p->standby_site;
+}
+
+bool forecast_may_confirm(const struct forecast *f, const struct forecast_member *m)
+{
+    return streams_to_confirm(m) && (m->candidate.away || !ha_view_two_sites(&f->view));
+}
+
+/* Only strict mode waits for a second site. */
+unsigned forecast_confirming(const struct forecast *f, const struct forecast_member *without)
+{
+    unsigned n = 0;
+
+    EACH_OF(f->members, f->members_nr, m) {
+        n += m != without && (f->view.dynconf->sync_strict ? forecast_may_confirm(f, m) : streams_to_confirm(m));
+    }
+    return n;
 }
 
 static unsigned at_most(unsigned n, unsigned have, unsigned needed)
@@ -64,16 +79,14 @@ static unsigned at_most(unsigned n, unsigned have, unsigned needed)
 
 unsigned forecast_failures_tolerated(const struct forecast *f)
 {
-    unsigned n = forecast_eligible(f), confirming = 0;
+    unsigned n = forecast_eligible(f);
 
     if (!f->view.raft.quorum || f->view.dynconf->pause || !forecast_leader_ready(f))
         return 0;
     if (f->view.sync.active) /* the successor needs the votes of other standbys */
         n = at_most(n, n, f->view.sync.quorum);
-    for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++)
-        confirming += forecast_may_confirm(f, m);
-    if (f->view.dynconf->sync_mode != SYNC_OFF && f->view.dynconf->sync_strict)
-        n = at_most(n, confirming, 1);
+    if (f->view.sync.needs_standby)
+        n = at_most(n, forecast_confirming(f, NULL), 1);
     return at_most(n, f->voters_reachable, f->voters_needed);
 }
 

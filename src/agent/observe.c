@@ -230,7 +230,10 @@ void agent_observe(struct agent *a, struct ha_view *v)
     v->salvage = m->salvage;
     v->reinit = m->reinit;
     v->last = m->outcomes;
+    v->repair = m->repair;
     agent_observe_sync(a, v);
+    repair_wait_advance(&m->repair, v, auto_reinit_needed(v));
+    v->repair = m->repair;
 
     v->yield = m->yield;
     stop_handover_advance(&m->handover, v, &(struct ha_event){.kind = EVENT_VIEW});

@@ -55,7 +55,7 @@ static uint64_t failover_ms(const struct forecast *f, const struct forecast_memb
     uint64_t confirmed_ms = UINT64_MAX;
 
     EACH_OF(f->members, f->members_nr, m) {
-        if (m != winner && confirms(f, m)) {
+        if (m != winner && (confirms(f, m) || (winner->needs_standby_as_primary && forecast_may_confirm(f, m)))) {
             uint64_t connected_ms = MAX(promoted_ms, wal_replay_ms(&m->candidate));
             uint64_t transfer_ms = receive_ms(m, fork_lsn) + repetition_ms(f, &m->candidate, fork_lsn);
 
@@ -64,9 +64,7 @@ static uint64_t failover_ms(const struct forecast *f, const struct forecast_memb
     }
     if (confirmed_ms == UINT64_MAX)
         return promoted_ms;
-    if (f->view.dynconf->sync_strict)
-        return confirmed_ms;
-    return MIN(confirmed_ms, promoted_ms + expected_failover_wait_ms(f->view.dynconf));
+    return winner->needs_standby_as_primary ? confirmed_ms : MIN(confirmed_ms, promoted_ms + EXPECTED_DEADLINE_MS);
 }
 
 /* The last bytes decide between standbys that receive equally fast, so the slowest of them counts. */
@@ -116,7 +114,7 @@ unsigned forecast_recovery_s(const struct forecast *f)
     }
     if (caught_up_ms == UINT64_MAX || f->view.dynconf->primary_start_timeout_ms == 0)
         return 0;
-    return (unsigned)((f->view.dynconf->sync_strict ? caught_up_ms : MIN(caught_up_ms, EXPECTED_CATCH_UP_MS)) / 1000);
+    return (unsigned)((f->view.sync.needs_standby ? caught_up_ms : MIN(caught_up_ms, EXPECTED_DEADLINE_MS)) / 1000);
 }
 
 unsigned forecast_commit_wait_s(const struct forecast *f, const struct forecast_member *lost)

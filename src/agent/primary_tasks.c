@@ -21,11 +21,19 @@ enum {
     TTL_SAY_MS = 600000,
     CHECKPOINT_EVERY_MS = 10000, /* requested again while the one after a promotion is missing */
     CHECKPOINT_DELAY_MS = 3000,
-    /* The longest further delay, while the synchronous set may be emptied. Together they outlast the
-     * failover_catch_up_timeout of `init`. */
+    /* The longest further delay, while the synchronous set may be emptied. Together they outlast
+     * STALLED_AFTER_MS. */
     EMPTY_SET_MS = 8500,
     LARGE_CHECKPOINT_WAL = 64 << 20,
 };
+
+/* S282. An agent that has started since the grant does not know how the election went. */
+static bool fork_is_unsure(const struct agent *a, const struct ha_view *v, uint32_t timeline)
+{
+    bool has_forgotten = a->grant.promised_epoch != v->lock.epoch && v->lock.elected;
+
+    return timeline <= a->grant.unsure_timeline || (has_forgotten && timeline == v->lock.grant_timeline);
+}
 
 static void agent_run_history(struct agent *a, const struct ha_view *v)
 {
@@ -51,6 +59,8 @@ static void agent_run_history(struct agent *a, const struct ha_view *v)
         snprintf(c.history.reason, sizeof(c.history.reason), "PostgreSQL of %s may have accepted writes; %.150s",
                  a->grant.left_open, lines[n - 1].reason);
     }
+    if (fork_is_unsure(a, v, c.history.timeline))
+        released_add_unsure(c.history.reason);
     if (a->grant.promised_epoch == v->lock.epoch && c.history.timeline == s->lock.grant_timeline)
         released_add_promise(c.history.reason, a->grant.promised_lsn, c.history.lsn);
     snprintf(c.history.holder, sizeof(c.history.holder), "%s", v->name);
@@ -182,7 +192,7 @@ static bool set_may_be_emptied(const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
 
-    if (v->dynconf->sync_mode == SYNC_OFF || v->dynconf->sync_strict || !pg->sync_names_set)
+    if (v->dynconf->sync_mode == SYNC_OFF || v->sync.needs_standby || !pg->sync_names_set)
         return false;
     return !ANY_OF(pg->senders, pg->senders_nr, s, s->sync_priority > 0 && strcmp(s->state, "streaming") == 0);
 }

@@ -338,7 +338,7 @@ static bool agent_make_status(struct agent *a)
     s->holds_received_wal = pg->holds_received_wal;
     s->needs_backup = auto_reinit_needed(v) ||
                       (s->data_empty && v->last.clone_failed_ms != 0 && pg->order != PG_ORDER_CLONE);
-    s->asks_reinit = auto_reinit_asks(v);
+    s->asks_reinit = auto_reinit_asks(v) || repair_asks_turn(v, &a->plan);
     memcpy(s->reinit_granted, v->reinit.granted, sizeof(s->reinit_granted));
     s->reinit_us = pg->reinits.last_us;
     s->reinits_spent = auto_reinit_counted(v).count > v->dynconf->auto_reinit_per_day;

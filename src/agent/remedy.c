@@ -40,6 +40,7 @@ enum step { RESERVE,
             REINIT,
             RESUME,
             RELAX,
+            ONE_DISK,
             FAILOVER,
             UNFENCED,
             TAKEOVER,
@@ -86,6 +87,8 @@ static const struct {
                 .loses = "what an automatic failover would"},
     [RELAX] = {"relax_strict", "pgquorum edit-config -s synchronous_mode_strict=false", "if you cannot wait",
                .loses = "later commits, if # is lost before a standby has them"},
+    [ONE_DISK] = {"one_disk", "pgquorum resume --one-disk", "if you cannot wait",
+                  .loses = "later commits, if # is lost before a standby has them"},
     /* For a holder with these reasons, and for every obstacle that LEAD_FAILOVER overrides. */
     [FAILOVER] = {"failover", "pgquorum failover --candidate @", "if you cannot wait",
                   .reasons = {REASON_primary_start_timed_out, REASON_start_awaits_watchdog, REASON_promotion_failed,
@@ -159,6 +162,8 @@ static json_t *lacking(const struct forecast *f, const struct ha_peer *p)
     const char *slot = p->slots_missing ? "; a replication slot, whose consumer must start over" : "";
     uint64_t lag = candidate_lag(most_wal(f, p->timeline), p->lsn, p->fork_lsn);
 
+    if ((p->obstacles & OBSTACLE_BIT(OBSTACLE_PARTNER_SILENT)) != 0)
+        return json_sprintf("all commits of the other host, if you have run `pgquorum takeover` there%s", slot);
     if (forecast_has_all_commits(f, p))
         return json_sprintf("no acknowledged commit%s", slot);
     if (lag == 0)
@@ -457,9 +462,9 @@ bool remedy_commits_wait(const struct forecast *f)
 {
     if (f->view.raft.quorum && forecast_leader_ready(f) && forecast_holder(f)->shown.status->commits_await[0] != 0)
         return true;
-    if (ANY_OF(f->members, f->members_nr, m, forecast_may_confirm(f, m)))
+    if (forecast_confirming(f, NULL) > 0)
         return false;
-    return f->view.raft.quorum && f->view.sync.active && f->view.dynconf->sync_strict && forecast_leader_ready(f);
+    return f->view.raft.quorum && f->view.sync.active && f->view.sync.needs_standby && forecast_leader_ready(f);
 }
 
 /* There is a majority, but no member becomes the primary by itself. */
@@ -522,10 +527,10 @@ json_t *remedies_json(const struct forecast *f)
 
     if (!forecast_leader_ready(f) && ANY_OF(f->members, f->members_nr, m, reserve_would_help(m)))
         add(&s, RESERVE, "");
-    if (remedy_commits_wait(f) && v->dynconf->sync_strict) {
+    if (remedy_commits_wait(f) && v->sync.needs_standby) {
         add_for_members(&s, START);
         add_for_members(&s, REINIT);
-        add(&s, RELAX, "");
+        add(&s, v->dynconf->sync_strict ? RELAX : ONE_DISK, "");
     }
     if (has_lost_records(f)) {
         add(&s, REBUILD, "");

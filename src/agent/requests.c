@@ -167,6 +167,10 @@ int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errm
     }
     if (a->view.pg != NULL && a->view.pg->data == PG_DATA_UNREADABLE && !a->view.pg->replaceable)
         return errmsg_fail(ERR_INVALID, errmsg, "a base backup would fail too: %s", a->view.pg->data_errmsg);
+    if (a->view.pg != NULL && repair_takes_last_standby(&a->view)) {
+        return errmsg_fail(ERR_INVALID, errmsg,
+                           "commits would wait, since no other standby confirms them; start or remove the other first");
+    }
     if (a->view.pg != NULL && a->view.pg->order != PG_ORDER_NONE) {
         if (!force)
             return errmsg_fail(ERR_BUSY, errmsg, "%s already in progress", a->status.task);

@@ -42,7 +42,7 @@ static void agent_done_ok(struct agent *a, const struct pg_result *r)
         agent_want_checkpoint(a, agent_now(a));
         trace_event(a->cfg.trace, "promote.end", "\"ok\":true");
         trace_event(a->cfg.trace, "pg.open", "\"how\":\"promote\"");
-        agent_callback(a, "on_role_change", ROLE_PRIMARY);
+        agent_callback_promoted(a);
         break;
     case PG_ORDER_STOP:
         trace_event(a->cfg.trace, "pg.close", "\"lsn\":%" PRIu64, r->lsn);

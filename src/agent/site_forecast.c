@@ -27,7 +27,7 @@ static enum site_loss predict(const struct forecast *f, const struct site_foreca
 {
     const struct dynconf *d = f->view.dynconf;
     bool two_sites = f->view.cluster.site_mode == SITES_SYNCHRONOUS, elected, lossless;
-    unsigned voters = 0, confirming = 0;
+    unsigned voters = 0, confirming = 0, standbys = 0;
     struct takeover_candidate survivor;
     struct ha_peer next;
 
@@ -36,12 +36,13 @@ static enum site_loss predict(const struct forecast *f, const struct site_foreca
             continue;
         voters += m->connected_voter;
         confirming += forecast_may_confirm(f, m);
+        standbys += forecast_confirming(f, NULL) - forecast_confirming(f, m);
     }
     if (site->home && !forecast_promises_takeover(f, site->name, &survivor))
         return SITE_LOSS_writes_stop;
     if (!site->home && voters < f->voters_needed)
         return SITE_LOSS_writes_stop;
-    if (!site->home && confirming == 0 && d->sync_mode != SYNC_OFF && d->sync_strict)
+    if (!site->home && standbys == 0 && f->view.sync.needs_standby)
         return SITE_LOSS_commits_wait;
     if (!site->home)
         return confirming == 0 && two_sites ? SITE_LOSS_one_site : SITE_LOSS_writes_go_on;

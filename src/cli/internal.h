@@ -329,4 +329,7 @@ int completion_verb(struct cli *cli);
 int help_verb(struct cli *cli);
 int manual_verb(struct cli *cli);
 
+/* Each command that accepts one disk says this before its question (raft/second_copy.h). */
+#define ONE_DISK_NOTICE "Until the first standby is back, new commits are on ONE DISK."
+
 #endif

@@ -37,7 +37,7 @@ static const struct cli_option init_options[] = {
     {0, "locale", "LOCALE", "The locale of a new database; default C.UTF-8"},
     {0, "wal-segsize", "MB", "The size of a new database's WAL segments; default 16. With backups, 1 spares an SD card"},
     {0, "ttl", "SECONDS", "Replace a lost host after about this time, from 0.5; default 3"},
-    {0, "strict", NULL, "Let commits wait while no standby is available, instead of keeping them on one disk"},
+    {0, "strict", NULL, "Let commits wait while no standby is available, also in a cluster of two hosts"},
     {0, "ignore-callers", NULL, "Do not check whether an existing cluster expects a member at this address"},
     SETUP_OPTIONS,
     OPTIONS_END,
@@ -239,6 +239,13 @@ static const struct cli_option reinit_options[] = {
 };
 static const struct cli_option pause_options[] = {
     {0, "wait", NULL, "Wait until all nodes have noticed"},
+    GROUP_OPTION,
+    OPTIONS_END,
+};
+static const struct cli_option resume_options[] = {
+    {0, "wait", NULL, "Wait until all nodes have noticed"},
+    {0, "one-disk", NULL, "Instead, let commits that wait go on alone, until the first standby is back"},
+    FORCE_OPTION,
     GROUP_OPTION,
     OPTIONS_END,
 };
@@ -483,7 +490,7 @@ static const struct cli_verb verbs[] = {
     {MAINTAIN, "pause", "Disable automatic failover", "[OPTIONS] [CLUSTER_NAME]", "pause --wait", pause_verb,
      pause_options},
     {MAINTAIN, "resume", "Enable automatic failover", "[OPTIONS] [CLUSTER_NAME]", "resume --wait", resume_verb,
-     pause_options},
+     resume_options},
     {MAINTAIN, "procedure", "Follow or cancel the cluster's newest procedure, such as a rolling restart",
      "[OPTIONS] {attach|cancel}", "procedure attach", procedure_verb, NULL},
     {MAINTAIN, "flush", "Discard scheduled events", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]... {restart|switchover}",

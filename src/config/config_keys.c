@@ -261,7 +261,7 @@ static const struct config_key keys[] = {
     {"bootstrap.dcs.promotion_timeout", KEY_SECONDS, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(promotion_timeout_ms), 10, 1, 3600, NULL, NULL},
     {"bootstrap.dcs.primary_hang_timeout", KEY_SECONDS, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(primary_hang_timeout_ms), 15, 0, 3600, NULL, NULL},
     {"bootstrap.dcs.boot_timeout", KEY_SECONDS, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(boot_timeout_ms), 30, 0, 3600, NULL, NULL},
-    {"bootstrap.dcs.failover_catch_up_timeout", KEY_SECONDS, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(failover_catch_up_timeout_ms), 120, 3, 3600, NULL, NULL},
+    {"bootstrap.dcs.failover_catch_up_timeout", KEY_SCALAR, KEY_UNUSED | KEY_NEVER_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.maximum_replay_on_switchover", KEY_SECONDS, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(maximum_replay_on_switchover_ms), 10, 0, 86400, NULL, NULL},
     {"bootstrap.dcs.crash_election", KEY_BOOL, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(crash_election), 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.crash_handover", KEY_BOOL, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(crash_handover), 1, 0, 0, NULL, NULL},

@@ -61,6 +61,11 @@ static bool has_tag(const json_t *tags, const char *name, const char *priority)
     return priority != NULL && value_parse_int(json_given(tags, priority), NULL, &level) && level <= 0;
 }
 
+bool tags_bar_synchronous(const json_t *tags)
+{
+    return has_tag(tags, "nosync", "sync_priority") || has_tag(tags, "nostream", NULL);
+}
+
 /* Whether some standby may take over, but none of those may be synchronous. */
 static bool tags_bar_every_successor(const json_t *standby_tags)
 {
@@ -69,7 +74,7 @@ static bool tags_bar_every_successor(const json_t *standby_tags)
     EACH_ITEM(standby_tags, tags) {
         if (has_tag(tags, "nofailover", "failover_priority"))
             continue;
-        if (!has_tag(tags, "nosync", "sync_priority") && !has_tag(tags, "nostream", NULL))
+        if (!tags_bar_synchronous(tags))
             return false;
         has_successor = true;
     }

@@ -459,6 +459,7 @@ static void settle(struct dynconf *d, struct buf *warnings)
                    "longer than ttl");
         d->retry_timeout_ms = d->ttl_ms;
     }
+    d->sync_strict_named = json_given(d->document, "synchronous_mode_strict") != NULL;
     if (d->sync_node_count < 0)
         d->sync_node_count = 0;
     if (d->sync_strict && d->sync_node_count < 1) {

@@ -11,6 +11,7 @@ add_library(http STATIC
   api/api_notify.c
   api/api_read.c
   api/api_procedures.c
+  api/api_one_disk.c
   api/api_replace.c
   api/api_reserve.c
   api/api_secrets.c

@@ -462,6 +462,7 @@ void api_procedures(struct http_request *r);
 void api_start_procedure(struct http_request *r);
 void api_steer_procedure(struct http_request *r);
 void api_cancel_procedure(struct http_request *r);
+void api_one_disk(struct http_request *r);
 void api_replace(struct http_request *r);
 void api_delete_replace(struct http_request *r);
 void api_add_secret(struct http_request *r);

@@ -57,6 +57,7 @@ static const struct route routes[] = {
     {HTTP_METHOD_POST, "switchover", api_switchover, PLAIN},
     {HTTP_METHOD_POST, "failover", api_failover, PLAIN},
     {HTTP_METHOD_POST, "takeover", api_takeover, PLAIN},
+    {HTTP_METHOD_POST, "one-disk", api_one_disk, PLAIN},
     {HTTP_METHOD_DELETE, "switchover", api_delete_switchover, PLAIN},
     {HTTP_METHOD_POST, "restart", api_restart, PLAIN},
     {HTTP_METHOD_DELETE, "restart", api_delete_restart, PLAIN},

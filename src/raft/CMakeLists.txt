@@ -2,6 +2,7 @@ target_sources(core PRIVATE
   status.c
   state/command.c
   state/released.c
+  state/second_copy.c
   state/sites.c
   state/state.c
   state/state_config.c

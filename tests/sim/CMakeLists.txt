@@ -12,6 +12,7 @@ add_library(sim STATIC
   sim_members.c
   sim_node.c
   sim_one_disk.c
+  sim_second_copy.c
   sim_orders.c
   sim_pace.c
   sim_pg.c
@@ -79,6 +80,7 @@ sim_test(test_sim_provenance test_provenance.c)
 sim_test(test_sim_reboot test_reboot.c)
 sim_test(test_sim_revert test_revert.c)
 sim_test(test_sim_safe_defaults test_safe_defaults.c)
+sim_test(test_sim_second_copy test_second_copy.c)
 sim_test(test_sim_single_faults test_single_faults.c)
 sim_test(test_sim_sites test_sites.c)
 sim_test(test_sim_votes test_votes.c)

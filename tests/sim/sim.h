@@ -5,6 +5,7 @@
 #include "sim_lost_host.h"
 #include "sim_lag.h"
 #include "sim_one_disk.h"
+#include "sim_second_copy.h"
 #include "sim_pg.h"
 #include "sim_reboot.h"
 #include "sim_restore.h"
@@ -150,6 +151,7 @@ struct sim {
     struct sim_lost_host lost_host;
     struct sim_lag lag;
     struct sim_one_disk one_disk;
+    struct sim_second_copy second_copy;
     struct sim_reboot reboot;
     struct sim_restore restore;
     struct sim_upgrade upgrade;

@@ -365,6 +365,7 @@ void sim_check_step(struct sim *s)
     check_one_writer(s);
     check_routing(s);
     sim_one_disk_step(s);
+    sim_second_copy_step(s);
     if (c->sync_changed || c->sync_judged.lsn != s->clients.acked_sync.lsn ||
         c->sync_judged.branch != s->clients.acked_sync.branch)
         check_sync(s);

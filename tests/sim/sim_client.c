@@ -1,6 +1,8 @@
 #include "sim.h"
 #include "sim_check.h"
 
+#include "pgquorum/base/array.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -101,6 +103,9 @@ void sim_clients_opened(struct sim_pg *pg)
     struct sim_client_of *of = &c->of[pg->node->index];
 
     sim_restore_opened(pg->node);
+    if (pg->node->agent_up &&
+        pg->node->sim->world.now_ms >= pg->node->sim->one_disk.closed_ms + agent_dynconf(pg->node->agent)->boot_timeout_ms)
+        c->was_unsure = true;
     sim_one_disk_opened(pg->node);
     if (!sim_check_old_side(pg->node))
         lose(pg);
@@ -140,6 +145,7 @@ void sim_clients_acknowledged(struct sim_pg *pg)
     if (sim_check_old_side(pg->node)) /* S86 judges these commits */
         return;
     sim_one_disk_acknowledged(pg->node);
+    sim_second_copy_acknowledged(pg->node);
     sim_lost_host_acknowledged(s);
     /* The operator has discarded what this primary acknowledges until it stops. An undo must return it (S46). */
     if (sim_restore_discarded(pg->node) && pg->epoch == s->restore.former_epoch) {
@@ -200,7 +206,11 @@ void sim_clients_destroyed(struct sim_pg *pg, struct sim_pos keep, const char *h
 
 void sim_clients_salvaged(struct sim_pg *pg)
 {
-    if (!pg->node->sim->clients.wal_damaged)
+    const struct sim_clients *c = &pg->node->sim->clients;
+    const struct state *state = dcs_state(pg->node->dcs);
+    bool is_marked = ANY_OF(state->history, state->history_nr, line, line->epoch == pg->order.epoch && line->unsure);
+
+    if (!c->wal_damaged && !(is_marked && (c->was_unsure || pg->order.epoch <= c->forgotten_epoch)))
         sim_fail(pg->node->sim, "S65: %s keeps a copy of its data, although no disk has lost WAL", pg->node->name);
 }
 
@@ -208,7 +218,6 @@ void sim_clients_salvaged(struct sim_pg *pg)
 
 void sim_clients_freed(struct sim *s, const struct state_lock *lock)
 {
-    s->one_disk.lease_expired |= !lock->released;
     if (!lock->released || lock->successor[0] == 0)
         return;
     s->clients.release_epoch = lock->epoch;

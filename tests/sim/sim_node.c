@@ -504,6 +504,8 @@ void sim_start_agent(struct sim_node *n)
     n->stopped_ms = RESTART_MS;
     n->said[0] = 0;
     n->lives++;
+    if (strcmp(sim_check_holder(n->sim), n->name) == 0)
+        n->sim->clients.forgotten_epoch = sim_check_epoch(n->sim);
     if (n->pg.open)
         n->sim->stats.situations[SIM_AGENT_ADOPTED]++;
     sim_pg_attach(&n->pg, &pg_hooks);
@@ -704,21 +706,23 @@ static void make_config(struct sim_node *n)
     c->tags.nofailover = c->witness || (setup->nofailover >> n->index & 1) != 0;
     c->tags.failover_priority = 1;
     c->tags.sync_priority = 1;
-    c->bootstrap = json_pack("{s:{s:o, s:i, s:i, s:b, s:s, s:b, s:b}}", "dcs", "ttl",
+    c->bootstrap = json_pack("{s:{s:o, s:i, s:i, s:b, s:s, s:b}}", "dcs", "ttl",
                              setup->ttl_ms % 1000 == 0 ? json_integer(setup->ttl_ms / 1000)
                                                        : json_real(setup->ttl_ms / 1000.0),
                              "loop_wait", (int)setup->loop_wait_s, "retry_timeout",
                              (int)setup->retry_timeout_s, "crash_handover", (int)setup->crash_handover,
-                             "synchronous_mode", sim_sync_mode_name(setup->sync_mode), "synchronous_mode_strict",
-                             (int)setup->sync_strict, "failsafe_mode", (int)setup->failsafe);
+                             "synchronous_mode", sim_sync_mode_name(setup->sync_mode), "failsafe_mode",
+                             (int)setup->failsafe);
     assert(c->bootstrap != NULL);
+    if (!setup->sync_strict_unset)
+        json_object_set_new(json_object_get(c->bootstrap, "dcs"), "synchronous_mode_strict",
+                            json_boolean(setup->sync_strict));
     json_object_set_new(json_object_get(c->bootstrap, "dcs"), "auto_reinit_per_day", json_integer(4));
     json_object_set_new(json_object_get(c->bootstrap, "dcs"), "auto_heal", json_true());
     if (!setup->origins)
         sim_add_stored_defaults(json_object_get(c->bootstrap, "dcs"));
     if (setup->init_defaults)
-        json_object_update_new(json_object_get(c->bootstrap, "dcs"),
-                               json_pack("{s:b, s:i}", "crash_election", 1, "failover_catch_up_timeout", 10));
+        json_object_set_new(json_object_get(c->bootstrap, "dcs"), "crash_election", json_true());
     if (setup->site_mode != SITES_LABELS)
         json_object_set_new(json_object_get(c->bootstrap, "dcs"), "site_mode",
                             json_string(setup->site_mode == SITES_STANDBY ? "standby" : "synchronous"));

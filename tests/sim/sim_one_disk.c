@@ -14,8 +14,7 @@
 enum {
     NO_PROGRESS_MS = 3000,
     LATEST_MS = 120000,
-    AFTER_LOSS_MS = 10000, /* instead, once another member is missing, with the failover_catch_up_timeout of `init` */
-    MARGIN_MS = 1000,      /* the agent sees things a little later or earlier than they happen */
+    MARGIN_MS = 1000, /* the agent sees things a little later or earlier than they happen */
 };
 
 void sim_one_disk_closed(const struct sim_node *primary)
@@ -26,7 +25,6 @@ void sim_one_disk_closed(const struct sim_node *primary)
     for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
         struct sim_awaited *a = &s->one_disk.nodes[n->index];
 
-        a->listed = n == primary || sync_lists(sim_check_set(s), n->name);
         if (n->pg.data.kind == PG_DATA_EMPTY) /* the set still has its name, but it returns as a new standby */
             continue;
         a->synchronous = sync_lists(sim_check_set(s), n->name) && sim_sync_priority(&primary->pg.sync, n->name) > 0;
@@ -48,27 +46,6 @@ void sim_one_disk_opened(const struct sim_node *primary)
         if (n == primary || !sim_wal_has(&s->wals, primary->pg.data.wal, n->pg.data.wal)) /* it needs a rewind */
             a->synchronous = a->former_primary = false;
     }
-}
-
-/* A server that only restarts, as in a switchover, is not. */
-static bool is_missing(const struct sim_node *n, const struct sim_node *primary)
-{
-    const struct sim *s = n->sim;
-    const uint32_t leaving = OBSTACLE_BIT(OBSTACLE_STOPPING) | OBSTACLE_BIT(OBSTACLE_REINIT);
-
-    if (!n->agent_up || (agent_self(n->agent)->obstacles & leaving) != 0 || n->pg.data.kind != PG_DATA_USED)
-        return true;
-    return !sim_check_calm_since(primary, n, s->one_disk.closed_ms) ||
-           !sim_wal_has(&s->wals, primary->pg.data.wal, n->pg.data.wal);
-}
-
-static bool another_was_missing(const struct sim *s, const struct sim_node *awaited)
-{
-    for (unsigned i = 0; i < s->nodes_nr; i++) {
-        if (i != awaited->index && s->one_disk.nodes[i].missing)
-            return true;
-    }
-    return s->one_disk.lease_expired;
 }
 
 /* A primary's last change of the set can be committed after its host is lost. A standby that it has removed was not
@@ -104,10 +81,6 @@ void sim_one_disk_step(struct sim *s)
         if (position != a->position || primary->pg.senders[n->index].connected)
             a->advanced_ms = s->world.now_ms;
         a->position = position;
-        if (s->world.now_ms > s->one_disk.opened_ms + LATEST_MS || n == primary || a->missing)
-            continue;
-        a->listed = a->listed || sync_lists(sim_check_set(s), n->name);
-        a->missing = a->listed && is_missing(n, primary);
     }
 }
 
@@ -162,8 +135,7 @@ void sim_one_disk_acknowledged(const struct sim_node *primary)
     if (primary != s->one_disk.primary || waited_ms > LATEST_MS)
         return;
     for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
-        bool given_up = s->setup.init_defaults && waited_ms > AFTER_LOSS_MS && another_was_missing(s, n);
-        const char *reason = alone && !given_up ? reason_to_wait(n, primary) : NULL;
+        const char *reason = alone ? reason_to_wait(n, primary) : NULL;
 
         if (reason != NULL)
             sim_fail(s, "L20: %s commits alone, although %s %s", primary->name, n->name, reason);

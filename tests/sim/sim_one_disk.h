@@ -16,8 +16,6 @@ struct sim_node;
 struct sim_awaited {
     bool synchronous;     /* in the set, and awaited, when the last primary closed */
     bool former_primary;  /* it is that primary, and has stopped cleanly */
-    bool listed;          /* in the set, as a standby or its primary, then or since */
-    bool missing;         /* ... and since then without its agent, cut off, leaving, or in need of a rewind */
     bool replaced;        /* the new primary has acknowledged a commit that did not wait for it */
     bool paused;          /* it has been without progress for as long as the manual allows */
     uint64_t life;        /* of its server when the last primary closed */
@@ -26,7 +24,6 @@ struct sim_awaited {
 };
 
 struct sim_one_disk {
-    bool lease_expired;             /* since a primary was last open */
     const struct sim_node *primary; /* NULL: none has opened since the last one closed */
     const struct sim_node *closed;  /* the one before it */
     uint64_t closed_ms, opened_ms;

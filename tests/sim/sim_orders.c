@@ -177,8 +177,10 @@ bool sim_repeat(struct sim_node *n)
     if (n->sim->requested.request.id == 0)
         return false;
     sim_touch(n);
-    if (n->sim->requested.request.kind == REQUEST_FAILOVER)
+    if (n->sim->requested.request.kind == REQUEST_FAILOVER) {
         sim_clients_forgive(n->sim);
+        n->sim->clients.was_unsure = true;
+    }
     return dcs_propose(n->dcs, &n->sim->requested, ORDER_TIMEOUT_MS, order_done, n) == 0;
 }
 

@@ -660,6 +660,10 @@ static void step_promote(struct sim_pg *pg)
             order_end(pg, ERR_STOPPED, "PostgreSQL does not run as a standby");
             return;
         }
+        if (pg->order.shut_out) {
+            pg->shut_out = f->shut_out = true;
+            pg->admits = false;
+        }
         settings_write(pg);
         next_phase(pg, pg_takes(pg, PRE_PROMOTE_MS));
         return;

@@ -187,6 +187,8 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
     if (sim_seed_loses_hosts(seed) && setup->sync_mode == SYNC_OFF)
         setup->sync_mode = SYNC_QUORUM;
     setup->sync_strict = setup->sync_mode != SYNC_OFF && draw(&state, 3) == 0;
+    /* None of the seeds that tests/mutants/list records. */
+    setup->sync_strict_unset = !setup->sync_strict && seed > 32 && seed % 7 > 1;
     if (setup->sync_mode != SYNC_OFF && setup->ttl_ms <= 2000 && seed % 3 != 0)
         setup->ttl_ms = 500;
     setup->slots = draw(&state, 4) == 0;
@@ -279,6 +281,7 @@ static const struct {
     {"origins", FORM_BOOL, offsetof(struct sim_setup, origins)},
     {"sync_mode", FORM_SYNC, offsetof(struct sim_setup, sync_mode)},
     {"sync_strict", FORM_BOOL, offsetof(struct sim_setup, sync_strict)},
+    {"sync_strict_unset", FORM_BOOL, offsetof(struct sim_setup, sync_strict_unset)},
     {"snapshot_entries", FORM_NUMBER, offsetof(struct sim_setup, snapshot_entries)},
     {"whole_log", FORM_NUMBER, offsetof(struct sim_setup, whole_log)},
     {"preallocate_kb", FORM_NUMBER, offsetof(struct sim_setup, preallocate_kb)},

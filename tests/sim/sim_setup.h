@@ -67,10 +67,11 @@ struct sim_setup {
     bool grown; /* by `init` on the first node and `join` on the others, whose files are never edited */
     bool failsafe;
     bool crash_handover;
-    bool init_defaults; /* crash_election, failover_catch_up_timeout, held cancels and the agent's access rules */
+    bool init_defaults; /* crash_election, held cancels and the agent's access rules */
     bool origins;       /* the cluster starts with the safe defaults, whose format has origins; else as 0.8.0 does */
     enum sync_mode sync_mode;
     bool sync_strict;
+    bool sync_strict_unset;    /* the configuration lacks that key, so the rule of second_copy.h applies */
     bool slots;                /* a logical slot is declared, and has a consumer */
     bool automatic_slots;      /* ... by the primary: its consumer creates and drops it */
     unsigned snapshot_entries; /* a snapshot after so many, half of them stay in the log; 0: as in production */

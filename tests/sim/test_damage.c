@@ -478,7 +478,7 @@ static void test_voter_keeps_what_the_promotion_dropped(void **state)
     }
 }
 
-static void test_override_explains_missing_commits(void **state)
+static void test_an_override_leaves_a_copy_of_the_missing_commits(void **state)
 {
     struct sim_node *primary = start(&layouts[1], 1), *standby = cut_power_and_wal(primary);
 
@@ -489,8 +489,35 @@ static void test_override_explains_missing_commits(void **state)
     expect_primary(ELECTION_MS);
     sim_power_on(standby);
     assert_true(sim_until(&sim, LONG_MS, sim_healthy));
-    assert_int_equal(copies(), 0);
+    assert_int_equal(copies(), 1);
+    assert_int_equal(dcs_state(primary->dcs)->history[0].promised_lsn, 0); /* so `reinit` can give them up */
     finish();
+}
+
+/* S282. The successor's agent may forget how the election went, before it has recorded the fork. */
+static void test_late_primary_keeps_its_commits(void **state)
+{
+    (void)state;
+    for (unsigned forgets = 0; forgets < 2; forgets++) {
+        struct sim_node *primary = start(&layouts[1], 1), *standby = synchronous_standby(primary);
+        uint64_t lsn = build_backlog(standby);
+        struct sim_pos acknowledged;
+
+        power_off_all();
+        acknowledged = sim.clients.acked;
+        assert_true(sim_pg_damage(&standby->pg, lsn));
+        sim_clients_forgive(&sim);
+        boot_all_but(primary);
+        assert_true(sim_until(&sim, LONG_MS, forgets ? somebody_promotes : sim_writable));
+        if (forgets)
+            sim_kill_agent(standby);
+        sim_start_agent(standby);
+        expect_primary(LONG_MS);
+        sim_power_on(primary);
+        expect_somewhere(acknowledged);
+        assert_int_equal(copies(), 1);
+        finish();
+    }
 }
 
 static void test_recovery_explains_missing_commits(void **state)
@@ -506,7 +533,7 @@ static void test_recovery_explains_missing_commits(void **state)
     sim_run(&sim, ELECTION_MS);
     recovered = dcs_state(primary->dcs);
     assert_int_equal(recovered->history_nr, 1);
-    assert_int_equal(promise_next(recovered, "other", 1, 0).epoch, 0);
+    assert_int_equal(promise_next(recovered, "other", 1, 0, false).epoch, 0);
     sim_close(&sim);
 }
 
@@ -527,7 +554,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_no_wait_without_cause),
         cmocka_unit_test(test_late_standby_keeps_its_commits),
         cmocka_unit_test(test_voter_keeps_what_the_promotion_dropped),
-        cmocka_unit_test(test_override_explains_missing_commits),
+        cmocka_unit_test(test_an_override_leaves_a_copy_of_the_missing_commits),
+        cmocka_unit_test(test_late_primary_keeps_its_commits),
         cmocka_unit_test(test_recovery_explains_missing_commits),
     };
 

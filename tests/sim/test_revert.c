@@ -287,11 +287,27 @@ static void test_reverted_side_waits_beside_standbys(void **state)
     each_topology(true, beside_standbys);
 }
 
+static bool first_node_leads(struct sim *s)
+{
+    return sim_pg_accepts(&s->nodes[0].pg);
+}
+
+/* The primary of a pair does not lead by itself while its synchronous partner is silent (S283). */
+static void override_a_pair_s_wait(void)
+{
+    if (strcmp(topology->layout, "..") != 0)
+        return;
+    require(!sim_until(&sim, BOOT_MS + SOON_MS, first_node_leads), "S283: it waits for its partner");
+    sim.nodes[0].revert.overridden = true;
+    assert_true(sim_request(&sim.nodes[0], REQUEST_FAILOVER, "", sim.nodes[0].name));
+}
+
 /* Its log grows beyond the true one, and its agents start more often than they had. */
 static void lead_unheard(void)
 {
     cut(true);
     revert_side();
+    override_a_pair_s_wait();
     EXPECT(BOOT_MS + SOON_MS, stale_leads);
     commit_entries(open_node(true), 90);
     EACH_OF_SIDE(n)
@@ -485,6 +501,7 @@ static void emptied_after_rotation(void)
         sim_power_off(&sim.nodes[i]);
     EACH_SIM_NODE(n)
         sim_power_on(n);
+    override_a_pair_s_wait();
     EXPECT(BOOT_MS + SOON_MS, sim_writable);
 }
 
@@ -512,6 +529,7 @@ static void test_dead_member_leaves_the_wait_on(void **state)
     require(sim_follows(standby, primary) && sim_voters(&sim) == 1, "a pair");
 
     sim_power_off(standby);
+    run(SOON_MS); /* it leaves the synchronous set */
     reboot(primary);
     require(!sim_until(&sim, BOOT_MS - 1000, sim_writable), "it waits for boot_timeout");
     EXPECT(SOON_MS, sim_writable);
@@ -523,6 +541,29 @@ static void test_dead_member_leaves_the_wait_on(void **state)
     standby->net->secret--;
     EXPECT(SOON_MS, sim_writable);
     sim_close(&sim);
+}
+
+/* S283. The partner may have taken over meanwhile, which only it or the owner can know. */
+static void test_a_synchronous_partner_is_awaited(void **state)
+{
+    (void)state;
+    topology = &topologies[0];
+    for (unsigned returns = 0; returns < 2; returns++) {
+        struct sim_node *primary, *standby;
+
+        open_cluster(2);
+        primary = sim_primary(&sim);
+        standby = &sim.nodes[1 - primary->index];
+        sim_power_off(standby);
+        reboot(primary);
+        require(!sim_until(&sim, LONG_MS, sim_writable), "it waits beyond boot_timeout");
+        if (returns)
+            sim_power_on(standby);
+        else
+            require(sim_request(primary, REQUEST_FAILOVER, "", primary->name), "the failover is accepted");
+        EXPECT(SOON_MS, sim_writable);
+        sim_close(&sim);
+    }
 }
 
 int main(int argc, char **argv)
@@ -542,6 +583,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_empty_partner_is_no_refusal),
         cmocka_unit_test(test_empty_partner_without_the_secret_is_silence),
         cmocka_unit_test(test_dead_member_leaves_the_wait_on),
+        cmocka_unit_test(test_a_synchronous_partner_is_awaited),
     };
 
     if (argc > 1)

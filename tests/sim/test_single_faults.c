@@ -190,9 +190,10 @@ static bool is_promoted(struct sim *s)
 }
 
 /* The primary has WAL that no standby has, and so wins the election. */
-static void cut_power_in_a_job(unsigned witnesses, uint64_t unsent_ms)
+static void cut_power_in_a_job(unsigned witnesses, uint64_t unsent_ms, bool can_shut_out)
 {
     start(witnesses, NULL);
+    sim.setup.init_defaults = primary->pg.facts.can_shut_out = can_shut_out;
     assert_true(sim_pg_burst(&primary->pg, unsent_ms * LINK_KB_S));
     sim_run(&sim, 100);
     for (unsigned i = 0; i < sim.nodes_nr; i++)
@@ -205,19 +206,31 @@ static void cut_power_in_a_job(unsigned witnesses, uint64_t unsent_ms)
 static void test_the_winner_dies_as_the_power_returns(void **state)
 {
     (void)state;
-    for (unsigned witnesses = 0; witnesses <= WITNESS; witnesses += WITNESS) {
-        cut_power_in_a_job(witnesses, 500);
+    for (unsigned variant = 0; variant < 4; variant++) {
+        cut_power_in_a_job(variant % 2 * WITNESS, 500, variant < 2);
         sim_power_off(primary);
         assert_true(sim_until(&sim, LONG_MS, has_successor));
         finish();
     }
 }
 
-static void test_the_winner_opens_without_standbys_that_lack_its_wal(void **state)
+/* No client has seen the WAL that they lack, so they can still take over. */
+static void test_the_winner_keeps_standbys_that_lack_its_wal(void **state)
 {
     (void)state;
-    cut_power_in_a_job(0, 30000);
+    cut_power_in_a_job(0, 30000, true);
+    sim_run(&sim, 5000);
+    assert_int_equal(sim_check_set(&sim)->standbys_nr, 2);
+    assert_true(primary->pg.shut_out);
+    finish();
+}
+
+static void test_the_winner_that_cannot_shut_clients_out_empties_the_set(void **state)
+{
+    (void)state;
+    cut_power_in_a_job(0, 30000, false);
     assert_int_equal(sim_check_set(&sim)->standbys_nr, 0);
+    assert_false(commits_within(20000));
     finish();
 }
 
@@ -272,57 +285,18 @@ static void leave_one_standby_behind(const char *patch)
     run_job(JOB_BYTES);
 }
 
-static void test_a_missing_member_shortens_the_wait(void **state)
+static void test_commits_wait_for_the_slow_survivor_as_announced(void **state)
 {
+    uint64_t pause_ms;
+
     (void)state;
     leave_one_standby_behind(NULL);
-    assert_int_equal(announced_ms(), 14000);
-    sim_power_off(primary);
-    assert_false(commits_within(12000));
-    assert_true(commits_within(2000));
-    finish();
-
-    leave_one_standby_behind("{\"failover_catch_up_timeout\": null}");
-    assert_true(announced_ms() > 30000);
+    pause_ms = announced_ms();
+    assert_in_range(pause_ms, 35000, 55000);
     sim_power_off(primary);
     assert_false(commits_within(30000));
-    finish();
-
-    leave_one_standby_behind(NULL);
-    sim_stop_agent(primary, 60000);
-    assert_true(sim_until(&sim, FAILOVER_MS, has_successor));
-    assert_false(commits_within(8000));
-    assert_true(commits_within(4000));
-    finish();
-
-    leave_one_standby_behind(NULL);
-    assert_true(sim_switchover(&sim, standby->name));
-    assert_true(sim_until(&sim, FAILOVER_MS, has_successor));
-    sim_power_off(primary);
-    assert_true(commits_within(14000));
-    finish();
-}
-
-static bool lock_is_free(struct sim *s)
-{
-    (void)s;
-    return standby->agent_up && agent_state(standby->agent)->lock.epoch != 0 &&
-           agent_state(standby->agent)->lock.phase == LOCK_FREE;
-}
-
-static void test_an_expired_lease_shortens_the_wait_although_all_are_back(void **state)
-{
-    (void)state;
-    start(0, NULL);
-    run_job(JOB_BYTES);
-    for (unsigned i = 0; i < sim.nodes_nr; i++)
-        sim_power_off(&sim.nodes[i]);
-    sim_power_on(standby);
-    sim_power_on(third);
-    assert_true(sim_until(&sim, LONG_MS, lock_is_free));
-    sim_power_on(primary);
-    assert_true(sim_until(&sim, LONG_MS, has_primary));
-    assert_true(commits_within(12000));
+    assert_true(commits_within(pause_ms - 30000));
+    assert_int_not_equal(standby->pg.sync.need, 0);
     finish();
 }
 
@@ -385,11 +359,11 @@ int main(void)
         cmocka_unit_test(test_the_host_dies_as_the_clients_get_in),
         cmocka_unit_test(test_clients_get_in_without_a_standby),
         cmocka_unit_test(test_the_winner_dies_as_the_power_returns),
-        cmocka_unit_test(test_the_winner_opens_without_standbys_that_lack_its_wal),
+        cmocka_unit_test(test_the_winner_keeps_standbys_that_lack_its_wal),
+        cmocka_unit_test(test_the_winner_that_cannot_shut_clients_out_empties_the_set),
         cmocka_unit_test(test_a_restarted_agent_inherits_trust),
         cmocka_unit_test(test_a_restarted_agent_inherits_doubt),
-        cmocka_unit_test(test_a_missing_member_shortens_the_wait),
-        cmocka_unit_test(test_an_expired_lease_shortens_the_wait_although_all_are_back),
+        cmocka_unit_test(test_commits_wait_for_the_slow_survivor_as_announced),
         cmocka_unit_test(test_a_member_that_restarts_does_not_shorten_the_wait),
         cmocka_unit_test(test_a_pair_waits_for_the_former_primary),
         cmocka_unit_test(test_a_switchover_avoids_a_long_replay),

@@ -311,7 +311,7 @@ static void test_it_fails_over_as_soon_as_it_accepts_writes(void **state)
     for (enum sync_mode mode = SYNC_ON; mode <= SYNC_QUORUM; mode++) {
         start(mode, THREE, mode, NULL);
         await(converting);
-        assert_true(sim_pg_fault(&next_database(story.keeper)->pg, SIM_PG_SLOW_START, 2 * EXPECTED_FOLLOW_MS));
+        assert_true(sim_pg_fault(&next_database(story.keeper)->pg, SIM_PG_SLOW_START, 2 * EXPECTED_QUIET_MS));
         await(acknowledges_on_new_version);
         sim_power_off(story.primary);
         sim_run(&sim, 30000);

@@ -483,6 +483,11 @@ void agent_let_go(struct agent *a, const char *name, uint64_t for_ms)
     snprintf(a->let_go, sizeof a->let_go, "%s", name);
 }
 
+bool agent_standby_confirms(const struct agent *a)
+{
+    return a->standby_confirms;
+}
+
 /* The rig has no PostgreSQL, so the server never calls these. */
 json_t *conf_report_current(struct pg *pg)
 {

@@ -53,6 +53,7 @@ struct agent {
     void *restart_ctx;
     unsigned restarts, reinitializes;
     char let_go[NAME_LEN];
+    bool standby_confirms;
     uint32_t restart_timeout_ms;
     bool reinitialize_force, reinitialize_from_leader;
     struct restart_order scheduled; /* at_us 0: none */

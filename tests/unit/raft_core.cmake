@@ -1,6 +1,7 @@
 unit_test(test_command core)
 unit_test(test_released_formats core)
 unit_test(test_state core)
+unit_test(test_second_copy core)
 unit_test(test_membership core)
 unit_test(test_lease core)
 unit_test(test_lease_explore core)

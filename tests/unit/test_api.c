@@ -1382,7 +1382,7 @@ static void test_remove_synchronous_standby(void **state)
     http_notify(rig.http);
     finish(&rig, &c, 409,
            "the member was not removed: n2 is in the synchronous set of n0: stop it, or give it the tag nosync, and let "
-           "the others catch up; when it is gone for good, switch synchronous_mode_strict off meanwhile");
+           "the others catch up; when it is gone for good, remove any synchronous_mode_strict meanwhile");
     rig_close(&rig);
 }
 

@@ -1138,7 +1138,7 @@ static void unknown_outcome_is_not_repeated(void **state)
     assert_int_equal(run(f, "", "switchover --force"), 1);
     assert_non_null(strstr(f->err, "Error: Switchover result unknown, details: "));
     assert_memory_equal(last_request(f), "POST /switchover", 16);
-    assert_int_equal(f->stub.board->requests_nr, 4); /* after /cluster, /state and /slots */
+    assert_int_equal(f->stub.board->requests_nr, 5); /* after /cluster, /state, /slots and /explain */
 }
 
 /* ---- configuration ---- */

@@ -18,7 +18,7 @@ static uint64_t random_next(uint64_t *seed)
     return *seed;
 }
 
-enum { COMMAND_LAST = COMMAND_SAFE_DEFAULTS };
+enum { COMMAND_LAST = COMMAND_ONE_DISK };
 
 /* One command of each type with every field set; what it points to is borrowed. */
 static void sample(enum command_type type, struct command *c)
@@ -156,6 +156,16 @@ static void sample(enum command_type type, struct command *c)
         break;
     case COMMAND_SAFE_DEFAULTS:
         c->safe_defaults.config_version = 12;
+        break;
+    case COMMAND_COUNTS:
+        c->counts.epoch = 5;
+        strcpy(c->counts.name, "n4");
+        c->counts.node_id = 57;
+        c->counts.counts = true;
+        break;
+    case COMMAND_ONE_DISK:
+        c->one_disk.epoch = 5;
+        c->one_disk.expected_version = 12;
         break;
     case COMMAND_SLOT_AUTOMATIC:
         c->slot.expected_generation = 70;

@@ -338,14 +338,14 @@ static void test_standby_asks_to_be_released(void **unused)
     assert_int_equal(decide(&s).role, HA_KEEP);
 
     s.v.asked.restart = false;
-    s.v.asked.reinit = s.dynconf.sync_strict = true;
-    s.v.sync.quorum = 1;
+    s.v.asked.reinit = true;
     s.v.sync.asked_ms = NOW - 2000;
-    listed(&s, "n3", 1000)->sync_usable = true;
+    s.v.peers[s.v.peers_nr - 1].silent_ms = NOW + sync_silence_ms(s.dynconf.ttl_ms);
     assert_int_equal(decide(&s).role, HA_KEEP);
-    s.v.peers[s.v.peers_nr - 1].sync_usable = false; /* commits would wait for as long as the base backup does */
-    assert_int_equal(decide(&s).role, HA_KEEP);       /* the primary may be lost */
-    s.v.peers[s.v.peers_nr - 2].silent_ms = NOW + sync_silence_ms(s.dynconf.ttl_ms);
+    s.v.sync.needs_standby = true; /* the primary keeps its last standby listed */
+    s.v.peers[s.v.peers_nr - 1].silent_ms = 0;
+    assert_int_equal(decide(&s).role, HA_KEEP); /* the primary may be lost */
+    s.v.peers[s.v.peers_nr - 1].silent_ms = NOW + sync_silence_ms(s.dynconf.ttl_ms);
     assert_int_equal(decide(&s).role, HA_STOP_IMMEDIATE);
 }
 

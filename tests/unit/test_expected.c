@@ -54,7 +54,7 @@ static void recover_with_n2_listed(void)
     n2->in_sync = true;
     assert_true(expected_after(0));
     n2->in_sync = false;
-    assert_true(expected_after(2 * EXPECTED_CATCH_UP_MS)); /* the recovery does not count */
+    assert_true(expected_after(2 * EXPECTED_DEADLINE_MS)); /* the recovery does not count */
     s.pg.run = PG_RUN_UP;
     assert_true(expected_after(0));
 }
@@ -64,7 +64,7 @@ static void test_it_waits_for_a_standby_that_catches_up(void **state)
     (void)state;
     recover_with_n2_listed();
     set_sender("catchup", "quorum");
-    assert_true(expected_after(EXPECTED_CATCH_UP_MS - 1));
+    assert_true(expected_after(EXPECTED_DEADLINE_MS - 1));
     assert_false(expected_after(1));
     assert_false(expected_after(1000));
 }
@@ -79,7 +79,7 @@ static void test_it_waits_for_a_standby_that_takes_its_data_back_from_an_upgrade
         n2->obstacles = OBSTACLE_BIT(OBSTACLE_WRONG_DATA);
         n2->cloning = cloning;
         assert_int_equal(expected_after(1), !cloning);
-        assert_false(expected_after(EXPECTED_FOLLOW_MS));
+        assert_false(expected_after(EXPECTED_QUIET_MS));
     }
 }
 
@@ -89,7 +89,7 @@ static void test_it_waits_while_the_standbys_agent_connects_anew(void **state)
         crashed_primary(state);
         recover_with_n2_listed();
         set_sender("catchup", "quorum");
-        assert_true(expected_after(2 * EXPECTED_FOLLOW_MS));
+        assert_true(expected_after(2 * EXPECTED_QUIET_MS));
         n2->fresh = false;
         assert_true(expected_after(1));
         if (lost == 0)
@@ -108,8 +108,8 @@ static void test_it_waits_for_a_standby_that_has_not_reached_the_fork(void **sta
     n2->sync_usable = false;
     n2->data_standby = true;
     n2->timeline = s.pg.timeline - 1;
-    assert_true(expected_after(2 * EXPECTED_FOLLOW_MS));
-    assert_false(expected_after(EXPECTED_CATCH_UP_MS));
+    assert_true(expected_after(2 * EXPECTED_QUIET_MS));
+    assert_false(expected_after(EXPECTED_DEADLINE_MS));
 }
 
 /* It withholds itself until its last comparison, which begins only when it streams on the new timeline. */
@@ -122,14 +122,14 @@ static void test_it_waits_for_the_comparison_after_the_fork(void **state)
         n2->sync_usable = false;
         n2->data_standby = true;
         n2->timeline = s.pg.timeline - 1;
-        assert_true(expected_after(2 * EXPECTED_FOLLOW_MS));
+        assert_true(expected_after(2 * EXPECTED_QUIET_MS));
         set_sender("streaming", "quorum"); /* at the end of the old timeline */
         assert_true(expected_after(1000));
         set_sender("catchup", "quorum");
         n2->timeline = s.pg.timeline;
-        assert_true(expected_after(1000));
+        assert_true(expected_after(0));
         set_sender("streaming", "quorum");
-        assert_true(expected_after(EXPECTED_FOLLOW_MS - 1));
+        assert_true(expected_after(EXPECTED_QUIET_MS - 1));
         assert_int_equal(expected_due_ms(&expected, s.v.now_ms), s.v.now_ms + 1);
         set_sender("catchup", "quorum");
         n2->sync_usable = compared;
@@ -143,11 +143,11 @@ static void test_it_waits_for_a_standby_that_replays(void **state)
     recover_with_n2_listed();
     for (unsigned i = 0; i < 5; i++) {
         n2->replayed_lsn++;
-        assert_true(expected_after(EXPECTED_FOLLOW_MS - 1));
+        assert_true(expected_after(EXPECTED_QUIET_MS - 1));
     }
-    assert_true(expected_awaits_connection(&expected));
-    assert_int_equal(expected_due_ms(&expected, s.v.now_ms), s.v.now_ms + EXPECTED_FOLLOW_MS);
-    assert_false(expected_after(EXPECTED_FOLLOW_MS));
+    assert_true(expected_awaits_connection(&expected, &s.v));
+    assert_int_equal(expected_due_ms(&expected, s.v.now_ms), s.v.now_ms + EXPECTED_QUIET_MS);
+    assert_false(expected_after(EXPECTED_QUIET_MS));
     set_sender("catchup", "async"); /* too late: commits have gone on */
     assert_false(expected_after(1000));
 }
@@ -156,15 +156,16 @@ static void test_it_does_not_wait_for_a_standby_that_stalls_or_stops(void **stat
 {
     recover_with_n2_listed();
     set_sender("catchup", "quorum");
-    assert_true(expected_after(EXPECTED_FOLLOW_MS));
+    assert_true(expected_after(EXPECTED_QUIET_MS));
     arrivals = (struct arrivals){.nr = 1, .list = {{.id = 2, .suspect = true}}};
     assert_false(expected_after(1));
 
     crashed_primary(state);
     recover_with_n2_listed();
     set_sender("catchup", "quorum");
-    assert_true(expected_after(EXPECTED_FOLLOW_MS));
+    assert_true(expected_after(EXPECTED_QUIET_MS));
     n2->sync_usable = false;
+    n2->obstacles = OBSTACLE_BIT(OBSTACLE_STOPPING);
     assert_false(expected_after(1));
 }
 
@@ -175,7 +176,7 @@ static void test_a_standby_that_was_away_stalls_no_commit(void **state)
     s.pg.run = PG_RUN_UP;
     set_sender("catchup", "async");
     (void)expected_after(0);
-    assert_false(expected_after(EXPECTED_FOLLOW_MS));
+    assert_false(expected_after(EXPECTED_QUIET_MS));
 }
 
 static void test_a_broken_connection_is_awaited(void **state)
@@ -190,7 +191,7 @@ static void test_a_broken_connection_is_awaited(void **state)
     assert_true(expected_after(10000));
 }
 
-/* The standby shows progress within EXPECTED_FOLLOW_MS, whatever loop_wait is and however long it replays. */
+/* The standby shows progress within EXPECTED_QUIET_MS, whatever loop_wait is and however long it replays. */
 static void test_an_awaited_standby_does_not_pause_for_long(void **state)
 {
     (void)state;
@@ -204,12 +205,12 @@ static void test_an_awaited_standby_does_not_pause_for_long(void **state)
     s.pg.replayed_lsn = s.pg.received_lsn;
     assert_int_equal(ha_look_ms(&s.pg, 10000), 10000);
     s.pg.received_lsn++;
-    assert_true(ha_look_ms(&s.pg, 10000) < EXPECTED_FOLLOW_MS);
+    assert_true(ha_look_ms(&s.pg, 10000) < EXPECTED_QUIET_MS);
 
     s.pg.receiver_streaming = false;
     s.v.fork_gate = (struct fork_gate){.phase = FORK_GATE_CLOSED,
                                        .closed_ms = s.v.now_ms - 30000,
-                                       .compared_ms = s.v.now_ms - EXPECTED_FOLLOW_MS / 2};
+                                       .compared_ms = s.v.now_ms - EXPECTED_QUIET_MS / 2};
     s.v.sync.member = false;
     assert_int_not_equal(decide(&s).role, HA_CHECK_DIVERGENCE);
     s.v.sync.member = true;
@@ -223,12 +224,27 @@ static void test_a_restarted_agent_gets_time_to_report(void **state)
     set_sender("streaming", "quorum");
     n2->in_sync = true;
     n2->fresh = n2->sync_usable = n2->running = n2->data_known = false;
-    assert_true(expected_after(0)); /* ours has restarted */
-    assert_false(expected_after(EXPECTED_FOLLOW_MS));
-    n2->fresh = true; /* the standby's has */
+    s.v.raft.ready_since_ms = s.v.now_ms; /* ours has restarted */
     assert_true(expected_after(0));
-    assert_int_equal(expected_due_ms(&expected, s.v.now_ms), s.v.now_ms + EXPECTED_FOLLOW_MS);
-    assert_true(expected_after(EXPECTED_FOLLOW_MS - 1));
+    assert_true(expected_after(EXPECTED_QUIET_MS - 1));
+    assert_false(expected_after(1));
+}
+
+static void test_a_standby_s_restarted_agent_gets_time_to_report(void **state)
+{
+    (void)state;
+    s.pg.run = PG_RUN_UP;
+    set_sender("streaming", "quorum");
+    n2->in_sync = true;
+    n2->silent_ms = s.v.now_ms + 2000;
+    (void)expected_after(0);
+    n2->fresh = false;
+    assert_true(expected_after(1));
+    n2->fresh = true;
+    n2->sync_usable = n2->running = n2->data_known = n2->data_standby = false;
+    assert_true(expected_after(0));
+    assert_int_equal(expected_due_ms(&expected, s.v.now_ms), s.v.now_ms + EXPECTED_QUIET_MS);
+    assert_true(expected_after(EXPECTED_QUIET_MS - 1));
     assert_false(expected_after(1));
 }
 
@@ -237,49 +253,40 @@ static void test_a_restarted_agent_opens_before_it_hears_the_standby(void **stat
     (void)state;
     n2->fresh = n2->sync_usable = n2->running = n2->data_known = false;
     n2->in_sync = true;
+    s.v.raft.ready_since_ms = s.v.now_ms;
     assert_true(expected_after(0));
     n2->in_sync = false; /* the record is emptied before the start */
     s.pg.run = PG_RUN_UP;
     assert_true(expected_after(1));
-    assert_true(expected_after(EXPECTED_FOLLOW_MS - 2));
+    assert_true(expected_after(EXPECTED_QUIET_MS - 2));
     assert_false(expected_after(1));
 }
 
-/* n3 is usable, but it catches up outside the set. */
-static void test_it_waits_for_the_former_primary_beside_a_slow_standby(void **state)
+/* A former primary that has crashed recovers first, and usually needs a rewind. */
+static void test_it_waits_for_the_former_primary_only_after_a_switchover(void **state)
 {
-    (void)state;
-    scene_peer(&s, "n3")->sync_usable = true;
-    s.v.lock = (struct ha_lock){.phase = LOCK_FREE, .released = true, .release_lsn = 1 << 30, .holder = "n2"};
-    s.v.cluster.request_due = true;
-    n2->in_sync = true;
-    n2->sync_usable = n2->running = false;
-    (void)expected_after(0);
-    s.v.lock = (struct ha_lock){.phase = LOCK_HELD, .ours = true, .holder = "n1"};
-    assert_true(expected_after(0));
-    s.pg.run = PG_RUN_UP;
-    n2->obstacles = OBSTACLE_BIT(OBSTACLE_BUSY); /* it starts as a standby */
-    assert_true(expected_after(0));
-    for (int i = 0; i < 3; i++)
-        assert_true(expected_after(EXPECTED_FOLLOW_MS - 1));
-    assert_false(expected_after(EXPECTED_RETURN_MS));
+    for (unsigned requested = 0; requested < 2; requested++) {
+        crashed_primary(state);
+        s.v.lock.requested = requested;
+        n2->in_sync = true;
+        n2->sync_usable = n2->running = n2->data_standby = false;
+        assert_int_equal(expected_after(0), requested);
+        s.pg.run = PG_RUN_UP;
+        n2->obstacles = OBSTACLE_BIT(OBSTACLE_BUSY); /* it starts as a standby */
+        for (int i = 0; i < 5; i++)
+            assert_int_equal(expected_after(EXPECTED_QUIET_MS - 1), requested);
+        assert_false(expected_after(EXPECTED_DEADLINE_MS));
+    }
 }
 
-/* As with the tag nofailover: n3 is outside the set, but can stand in at once. */
-static void test_it_does_not_wait_for_the_former_primary_beside_a_close_standby(void **state)
+static void test_nobody_is_expected_once_the_owner_accepts_one_disk(void **state)
 {
-    struct ha_peer *n3 = scene_peer(&s, "n3");
-
     (void)state;
-    n3->sync_usable = true;
-    s.v.lock = (struct ha_lock){.phase = LOCK_FREE, .released = true, .release_lsn = n3->lsn, .holder = "n2"};
-    s.v.cluster.request_due = true;
-    (void)expected_after(0);
-    assert_int_equal(expected.returning_id, 0);
-
-    strcpy(n3->replicatefrom, "n2"); /* it will not stream from the new primary */
-    (void)expected_after(0);
-    assert_int_equal(expected.returning_id, n2->id);
+    recover_with_n2_listed();
+    set_sender("catchup", "quorum");
+    assert_true(expected_after(EXPECTED_QUIET_MS));
+    s.v.sync.one_disk_accepted = true;
+    assert_false(expected_after(1));
 }
 
 static void test_a_restarted_agent_goes_on_waiting(void **state)
@@ -289,7 +296,7 @@ static void test_a_restarted_agent_goes_on_waiting(void **state)
     set_sender("catchup", "quorum");
     n2->in_sync = true;
     assert_true(expected_after(0));
-    assert_true(expected_after(EXPECTED_CATCH_UP_MS - 1));
+    assert_true(expected_after(EXPECTED_DEADLINE_MS - 1));
 }
 
 int main(void)
@@ -306,9 +313,10 @@ int main(void)
         cmocka_unit_test_setup(test_a_broken_connection_is_awaited, crashed_primary),
         cmocka_unit_test(test_an_awaited_standby_does_not_pause_for_long),
         cmocka_unit_test_setup(test_a_restarted_agent_gets_time_to_report, crashed_primary),
+        cmocka_unit_test_setup(test_a_standby_s_restarted_agent_gets_time_to_report, crashed_primary),
         cmocka_unit_test_setup(test_a_restarted_agent_opens_before_it_hears_the_standby, crashed_primary),
-        cmocka_unit_test_setup(test_it_waits_for_the_former_primary_beside_a_slow_standby, crashed_primary),
-        cmocka_unit_test_setup(test_it_does_not_wait_for_the_former_primary_beside_a_close_standby, crashed_primary),
+        cmocka_unit_test(test_it_waits_for_the_former_primary_only_after_a_switchover),
+        cmocka_unit_test_setup(test_nobody_is_expected_once_the_owner_accepts_one_disk, crashed_primary),
         cmocka_unit_test_setup(test_a_restarted_agent_goes_on_waiting, crashed_primary),
     };
 

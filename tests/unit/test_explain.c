@@ -155,7 +155,6 @@ static void quorum_init(struct situation *t)
 {
     situation_init(t);
     t->f.view.sync = (struct ha_sync){.active = true, .quorum = 1, .commit_wait = COMMIT_WAIT_ALL};
-    t->scene.dynconf.failover_catch_up_timeout_ms = 10000;
     t->scene.dynconf.crash_election = true;
     for (unsigned i = 1; i <= 2; i++) {
         t->p[i].in_sync = t->p[i].streaming = true;
@@ -223,11 +222,11 @@ static void test_failures_tolerated(void **state)
     t.f.view.sync.quorum = 1; /* a commit may be on the primary and one standby only */
     assert_int_equal(forecast_failures_tolerated(forecast_of(&t)), 1);
     t.f.view.sync.quorum = 0;
-    t.scene.dynconf.sync_strict = true;
+    t.scene.dynconf.sync_strict = t.f.view.sync.needs_standby = true;
     assert_int_equal(forecast_failures_tolerated(forecast_of(&t)), 1);
     t.s[2].nosync = true;
     assert_int_equal(forecast_failures_tolerated(forecast_of(&t)), 0);
-    t.scene.dynconf.sync_strict = false;
+    t.scene.dynconf.sync_strict = t.f.view.sync.needs_standby = false;
     t.scene.dynconf.pause = true;
     assert_int_equal(forecast_failures_tolerated(forecast_of(&t)), 0);
     t.scene.dynconf.pause = false;

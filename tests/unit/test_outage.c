@@ -55,6 +55,7 @@ static const struct forecast *forecast(void)
 {
     for (unsigned i = 0; i < MEMBERS; i++)
         f.members[i].candidate = p[i];
+    f.view.sync.needs_standby |= scene.dynconf.sync_strict;
     return &f;
 }
 

@@ -68,7 +68,7 @@ static void test_strict_mode_waits_for_the_other_site(void **state)
 
     place(t, "aab", SITES_SYNCHRONOUS);
     assert_int_equal(loss(t, "b"), SITE_LOSS_one_site);
-    t->scene.dynconf.sync_strict = true;
+    t->scene.dynconf.sync_strict = t->f.view.sync.needs_standby = true;
     assert_int_equal(loss(t, "b"), SITE_LOSS_commits_wait);
     place(t, "aab", SITES_STANDBY);
     assert_int_equal(loss(t, "b"), SITE_LOSS_writes_go_on);

@@ -196,7 +196,7 @@ static void test_adopted_primary(void **unused)
     (void)unused;
     for (int strict = 0; strict < 2; strict++) {
         scene_init(&s, SYNC_ON);
-        s.v.strict = strict;
+        s.v.needs_standby = strict;
         s.v.loaded = "n2";
         s.v.wanted = NULL;
         s.v.confirming = s.v.unreported = 1;
@@ -235,7 +235,7 @@ static void test_inherited_value_agrees_with_the_record(void **unused)
         for (unsigned variant = 0; variant < 16; variant++) {
             scene_init(&s, variant & 1 ? SYNC_QUORUM : SYNC_ON);
             scene_listed(&s, "n2", variant & 2 ? "n3" : NULL, (variant & 6) == 6);
-            s.v.strict = (variant & 8) != 0;
+            s.v.needs_standby = (variant & 8) != 0;
             s.v.loaded = values[i];
             s.v.loading = values[i][0] == 0;
             s.v.wanted = NULL;
@@ -305,7 +305,7 @@ static void test_mode_on_lost_standby(void **unused)
     expect_publish(&s, "", 0); /* nobody else: first nobody may take over, then nobody is waited for */
     scene_listed(&s, NULL, NULL, 0);
     expect_set(&s, "");
-    s.v.strict = true;
+    s.v.needs_standby = true;
     expect_set(&s, SYNC_PLACEHOLDER);
     scene_listed(&s, "n2", NULL, 0);
     expect_keep(&s); /* strict never empties */
@@ -369,7 +369,7 @@ static void test_candidates(void **unused)
     s.v.peers[3].usable = true;
     s.v.count = 0;
     expect_keep(&s);
-    s.v.strict = true;
+    s.v.needs_standby = true;
     expect_set(&s, "n5"); /* at least one */
 }
 
@@ -621,7 +621,7 @@ static void test_new_holder(void **unused)
     expect_first(&s, "n2", 0, "n2"); /* the former leader */
     s.v.no_standby = true;
     expect_first(&s, "", 0, "");
-    s.v.strict = true;
+    s.v.needs_standby = true;
     expect_first(&s, "n2", 0, "n2");
     scene_listed(&s, "n1", "n3", 0);
     expect_first(&s, "n2,n3", 0, "2 (n2,n3)");
@@ -629,7 +629,7 @@ static void test_new_holder(void **unused)
     expect_first(&s, "", 0, SYNC_PLACEHOLDER);
     s.v.mode = SYNC_QUORUM;
     expect_first(&s, "", 0, "ANY 1 (" SYNC_PLACEHOLDER ")");
-    s.v.strict = false;
+    s.v.needs_standby = false;
     expect_first(&s, "", 0, "");
     s.record.active = true;
     snprintf(s.record.primary, NAME_LEN, "n2");
@@ -641,7 +641,7 @@ static void test_new_holder(void **unused)
     expect_first(&s, "n3,n4", 1, "ANY 1 (n3,n4)");
     s.v.reopen = true; /* its recovery shows what nobody has acknowledged */
     expect_first(&s, "", 0, "");
-    s.v.strict = true;
+    s.v.needs_standby = true;
     expect_first(&s, "", 0, "ANY 1 (" SYNC_PLACEHOLDER ")");
 }
 
@@ -686,7 +686,7 @@ static void test_two_sites(void **unused)
     expect_set(&s, "ANY 2 (n2,n4)");
 
     scene_sites(&s, SYNC_QUORUM, SITES_SYNCHRONOUS, "2");
-    s.v.strict = s.v.remote_required = true;
+    s.v.needs_standby = s.v.remote_required = true;
     scene_listed(&s, "n2", NULL, 0);
     scene_loaded(&s, "ANY 1 (n2)");
     expect_set(&s, "ANY 2 (" SYNC_PLACEHOLDER ",n2)");
@@ -874,7 +874,7 @@ static void look(const struct walk *k, const struct world *w, struct eyes *e)
     rule_text(w->wanted, e->wanted);
     e->view = (struct sync_view){.name = node_names[w->primary],
                                  .mode = mode->mode,
-                                 .strict = mode->strict,
+                                 .needs_standby = mode->strict,
                                  .count = mode->count,
                                  .max_lag = -1,
                                  .record = &e->record,

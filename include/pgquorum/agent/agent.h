@@ -178,5 +178,7 @@ bool agent_reinitialize_may_refuse(const struct agent *a);
 const char *agent_reinitialize_refusal(const struct agent *a);
 /* As the primary, do not count on this synchronous standby for so long: it is to be removed. */
 void agent_let_go(struct agent *a, const char *name, uint64_t for_ms);
+/* As the primary: whether any standby streams, and confirms commits. */
+bool agent_standby_confirms(const struct agent *a);
 
 #endif

@@ -30,6 +30,9 @@ struct arrivals {
     struct arrival list[MEMBERS_MAX];
 };
 
+/* The walsender of a member that is in this state, such as "streaming"; NULL none. */
+const struct pg_sender *sender_in(const struct pg_facts *pg, const char *name, const char *state);
+
 void arrivals_advance(struct arrivals *all, const struct ha_view *v);
 /* All zero for a member that is not known yet. */
 struct arrival arrival_of(const struct arrivals *all, uint64_t id);

@@ -16,6 +16,7 @@ struct forecast_member {
     struct agent_member shown;
     struct ha_peer candidate;
     bool voter, connected_voter;
+    bool needs_standby_as_primary, needs_standby_without; /* commits may not go on alone if it leads, or is removed */
     unsigned lag_s; /* the age of the oldest WAL that it has not received, or LAG_UNKNOWN */
     /* These come from the whole Raft log on this node's disk. The view lacks them after a start without a majority,
      * since the log is not applied then. */
@@ -66,6 +67,8 @@ bool forecast_successor(const struct forecast *f, struct ha_peer *ret);
 unsigned forecast_failures_tolerated(const struct forecast *f);
 /* Whether the member streams, and its confirmation can let a commit return. */
 bool forecast_may_confirm(const struct forecast *f, const struct forecast_member *m);
+/* How many standbys besides `without`, which may be NULL, keep the commits of a primary that needs one from waiting. */
+unsigned forecast_confirming(const struct forecast *f, const struct forecast_member *without);
 /* Whether the lock holder runs as a writable primary or as the standby leader. */
 bool forecast_leader_ready(const struct forecast *f);
 /* Whether writes would go on, or resume automatically, if any one member stopped now. The text says why not. It leaves
@@ -93,7 +96,7 @@ unsigned forecast_commit_wait_s(const struct forecast *f, const struct forecast_
 #define SITE_LOSSES(X)                                                                                                 \
     X(writes_go_on, "writes go on")                                                                                    \
     X(one_site, "writes go on, but commits are in one site only")                                                      \
-    X(commits_wait, "commits wait until it is back (synchronous_mode_strict)")                                         \
+    X(commits_wait, "commits wait until it is back")                                                                   \
     X(failover, "another site takes over automatically, and no acknowledged commit is lost")                           \
     X(failover_with_loss, "another site takes over automatically, and commits that it has not received are lost")      \
     X(manual_failover, "writes stop until `pgquorum failover --candidate NAME`, which can lose the last commits")      \

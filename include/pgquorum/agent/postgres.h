@@ -477,7 +477,7 @@ struct pg_order {
         char successor[NAME_LEN];
     } fill;           /* STOP with `checkpoint`: then fill the WAL segment (segment_fill.h) */
     bool recover;     /* STOP: crash recovery in single-user mode, if the server has not shut down cleanly */
-    bool shut_out;    /* both starts: no client gets in before admit_clients(); it fails if it cannot ensure that */
+    bool shut_out;    /* both starts, PROMOTE: no client gets in before admit_clients(); it fails if it cannot ensure that */
     bool local_wal;   /* START_STANDBY: the start needs only pg_wal, and must not wait for restore_command */
     bool archive_end; /* START_STANDBY of a former primary: archive the segment with its shutdown checkpoint */
     uint32_t kill_after_ms; /* STOP: after so long at once, after that long again by SIGKILL; 0: never */

@@ -9,7 +9,7 @@
 json_t *remedies_json(const struct forecast *f);
 /* Those that fit, for the advice of a finding; each ends in "; ". Returns ret. */
 const char *remedies_text(const struct forecast *f, char ret[EXPLAIN_LEN]);
-/* The primary runs, but synchronous_mode_strict keeps its commits waiting for a standby. */
+/* The primary runs, but no standby confirms the commits that wait for one. */
 bool remedy_commits_wait(const struct forecast *f);
 
 #endif

@@ -43,6 +43,7 @@ struct slots_view {
     bool keeps_automatic;      /* the holder: slots_automatic is on, and its consumers wait for the standbys */
     bool adds_automatic;       /* ... and it may declare one more slot */
     enum slot_condition automatic_turn; /* a standby: SLOT_TURN if it may restart for an automatic slot, else why not */
+    bool restart_stops_commits;         /* slots_restart_stops_commits() */
     struct volume wal_disk;
     uint64_t now_ms, wall_us;
     const struct state_status *status; /* the holder: the replicated record of its slots, NULL none; ... */

@@ -61,6 +61,8 @@ bool automatic_served_here(const struct pg_facts *pg, const struct state_slot *r
 bool automatic_judged_here(const struct pg_facts *pg, const struct pg_slot *slot, const struct state_slot *recorded);
 struct slot_declaration automatic_declaration(const struct pg_facts *pg, const struct pg_slot *slot);
 
+/* Whether this is the last standby that confirms commits, so that it restarts for no slot at all (S280). */
+bool slots_restart_stops_commits(const struct ha_view *v);
 /* For slots_view.automatic_turn. `last_ms` is this standby's last restart for an automatic slot, 0 none. */
 enum slot_condition automatic_turn(const struct ha_view *v, uint64_t last_ms);
 

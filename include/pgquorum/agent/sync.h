@@ -32,6 +32,8 @@
  * Invariant S180: crash recovery makes commits visible that no standby has confirmed. So clients get in only when every
  * set that suffices for a promotion has a member with all recovered WAL. An empty record has no such set.
  *
+ * Invariant S280: while commits need a standby, no value is ordered that waits for nobody.
+ *
  * Invariant S82, with SITES_SYNCHRONOUS: a value is ordered only if the standbys in the primary's site cannot satisfy it
  * alone, unless no remote standby counts and none is required. */
 
@@ -92,7 +94,8 @@ struct sync_view {
     const char *name; /* ours */
     enum sync_mode mode;
     bool unasked; /* the owner has not named `mode`: it is that of a switchover to a site, or the default */
-    bool strict;
+    bool needs_standby; /* commits may not go on alone (second_copy.h) */
+    char leaving[NAME_LEN]; /* a member that is being removed, for which they no longer wait even so; "" none */
     int count;       /* synchronous_node_count */
     int64_t max_lag; /* maximum_lag_on_syncnode */
     enum site_mode site_mode;
@@ -134,7 +137,7 @@ struct sync_step {
     char names[SYNC_NAMES_LEN];
     bool ready;              /* sync_prepare: PostgreSQL may open for writes */
     bool shuts_out;          /* ... but only with the clients shut out */
-    bool blocked;            /* strict, and nobody to wait for: commits wait */
+    bool blocked;            /* no standby can confirm, and commits may not go on alone */
     bool inherited;          /* the value found in an adopted primary stays for now */
     char reason[REASON_LEN]; /* of an action, or why it is waited; "" nothing to say */
 };

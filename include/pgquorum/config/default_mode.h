@@ -43,4 +43,7 @@ const char *default_mode_conflict(const json_t *document, const json_t *local, s
 void mode_name_off(json_t *document);
 void mode_name_default(json_t *document);
 
+/* Whether a member with these tags is never synchronous. */
+bool tags_bar_synchronous(const json_t *tags);
+
 #endif

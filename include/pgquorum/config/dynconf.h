@@ -29,7 +29,6 @@ struct dynconf {
     uint32_t promotion_timeout_ms;     /* ours, 10000 */
     uint32_t primary_hang_timeout_ms;  /* ours, 15000; 0 = off */
     uint32_t boot_timeout_ms;          /* ours, 30000; 0 = off */
-    uint32_t failover_catch_up_timeout_ms; /* ours, 120000 (expected.h) */
     uint32_t maximum_replay_on_switchover_ms; /* ours, 10000; 0 = no limit */
     /* Ours: how long each of these faults lasts before it is wrong; 0 = it is not reported. */
     uint32_t alarm_full_after_ms, alarm_blocked_after_ms, alarm_api_after_ms;
@@ -38,6 +37,7 @@ struct dynconf {
     bool read_only_intended; /* ours: read-only or closed databases are only a note */
     enum sync_mode sync_mode;    /* quorum; off in a standby cluster, whatever is set */
     bool sync_strict;
+    bool sync_strict_named; /* the document sets it; otherwise the rule of second_copy.h applies */
     int sync_node_count; /* 1 */
     bool failsafe_mode;
     bool pause;

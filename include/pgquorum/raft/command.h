@@ -63,6 +63,8 @@ enum command_type { /* on disk: never renumber or reuse */
     COMMAND_SLOT_AUTOMATIC = 38, /* SLOT that also sets or removes the automatic declaration; compare-and-set */
     /* format 5 */
     COMMAND_SAFE_DEFAULTS = 39, /* from now on, a key that the configuration lacks has its safe default */
+    COMMAND_COUNTS = 40,        /* whether a member can be synchronous (second_copy.h) */
+    COMMAND_ONE_DISK = 41,      /* the owner accepts commits on one disk, until a standby is synchronous */
 };
 
 enum member_role { /* on disk and on the wire: never renumber */
@@ -251,6 +253,16 @@ struct command {
         struct {
             uint64_t config_version; /* of the dynamic configuration that the proposer has judged; 0 none */
         } safe_defaults;
+        struct {
+            uint64_t epoch;
+            char name[NAME_LEN];
+            uint64_t node_id;
+            bool counts;
+        } counts;
+        struct {
+            uint64_t epoch;
+            uint64_t expected_version; /* of the synchronous set, which it empties */
+        } one_disk;
     };
 };
 

@@ -5,7 +5,7 @@
  * code reads those fields, which are not stored:
  *
  *   state_config.author        source
- *   state_history.reason       promised_lsn, promotion, suffix_len
+ *   state_history.reason       promised_lsn, unsure, promotion, suffix_len
  *   state_request.last_reason  last_grant_epoch
  *   state_slot.reason          recovered */
 #ifndef PGQUORUM_RELEASED_H
@@ -24,6 +24,8 @@ void released_read(struct state *s, unsigned changed);
 const char *released_author_prefix(enum config_source source);
 /* Prepends an election's promise to the reason of a history record, unless the new timeline has all promised WAL. */
 void released_add_promise(char reason[REASON_LEN], uint64_t promised_lsn, uint64_t fork_lsn);
+/* Prepends the mark of an election that could not know of every commit. Call it before released_add_promise(). */
+void released_add_unsure(char reason[REASON_LEN]);
 /* The reason with which a request ends when this grant serves it. */
 void released_grant_reason(const struct state_lock *lock, char ret[REASON_LEN]);
 /* The reason of a slot whose generation a takeover or recovery ends. */

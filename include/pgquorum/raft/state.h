@@ -110,6 +110,7 @@ struct state_member {
     enum member_role role; /* wanted, as the node itself said it */
     uint64_t turn;         /* newest one of its Raft directory, 0 none yet */
     uint32_t led_timeline; /* newest one that it has written on as the holder, 0 none */
+    bool counts;           /* it can be synchronous (second_copy.h) */
 };
 
 struct state_removed { /* a node that must stay out */
@@ -152,6 +153,7 @@ struct state_history {
     char reason[REASON_LEN], time[NAME_LEN], holder[NAME_LEN];
     /* From `reason` (released.h). */
     uint64_t promised_lsn; /* by the election (salvage.h), or PROMISED_ALL; 0 nothing beyond `lsn` */
+    bool unsure;           /* any other member may have acknowledged commits beyond `lsn` (salvage.h) */
     bool promotion;        /* a plain promotion began the next timeline, and no restore or recovery target */
     unsigned suffix_len;   /* of the end of `reason` that is only for programs: the time of a restore */
 };
@@ -173,6 +175,7 @@ struct state {
     bool safe_defaults;  /* a SAFE_DEFAULTS was applied. It never reverts (S270) */
     struct state_status status;
     struct state_sync sync;
+    bool one_disk_accepted; /* by the owner, until `sync` has a standby (second_copy.h) */
     /* The set that counted when the lock was granted in sync_before_epoch: it counts again when the holder gives the lock
      * back without having opened. */
     struct state_sync sync_before;
@@ -258,8 +261,6 @@ uint64_t state_next_request_id(const struct state *s, uint64_t random);
 const struct state_member *state_find_member(const struct state *s, const char *name);
 const struct state_member *state_find_member_id(const struct state *s, uint64_t node_id);
 const struct state_member *state_find_member_address(const struct state *s, const char *address);
-/* Every member has last run this release, such as "0.9.0", or a later one. False while a new one has not reported. */
-bool state_all_run(const struct state *s, const char *release);
 /* A removed or replaced node, by its id or by its incarnation; 0 matches nothing. NULL: none. */
 const struct state_removed *state_find_removed(const struct state *s, uint64_t node_id, uint64_t incarnation);
 /* The incarnation of the initial member with the lowest ID, also if it was removed; 0: none is recorded. */

@@ -28,7 +28,7 @@ static bool enabled(const struct ha_view *v)
 
 /* ---- the primary ---- */
 
-/* Chooses the one member that may take a base backup now. None may while the primary has a fault or is about to stop,
+/* Chooses the one member that may be repaired now. None may while the primary has a fault or is about to stop,
  * or while another base backup runs. */
 static void grant(struct auto_reinit *r, const struct ha_view *v)
 {
@@ -48,7 +48,10 @@ static void grant(struct auto_reinit *r, const struct ha_view *v)
 
 static void forget(struct auto_reinit *r, const struct ha_view *v)
 {
-    *r = (struct auto_reinit){.epoch = v->lock.epoch};
+    struct auto_reinit forgotten = {.epoch = v->lock.epoch};
+
+    memcpy(forgotten.granted, r->granted, sizeof(forgotten.granted));
+    *r = forgotten;
 }
 
 /* Chooses the next standby that may still have the missing WAL. `source` is empty if none is left to try. */
@@ -81,8 +84,7 @@ static void observe(struct auto_reinit *r, const struct ha_view *v)
 
     if (outdated || opened || got_wal)
         forget(r, v);
-    if (enabled(v) && v->lock.ours)
-        grant(r, v);
+    grant(r, v);
     if (r->lack == LACK_NONE)
         return;
     if (lsn > r->lsn) {

@@ -53,6 +53,7 @@ static uint32_t local_obstacles(const struct ha_view *v)
         [OBSTACLE_NO_MAJORITY] = !v->raft.quorum,
         [OBSTACLE_CONTACTING_PEERS] = v->raft.unmet,
         [OBSTACLE_REFUSED] = v->other_side.phase == OTHER_SIDE_REFUSED || neighbour_gave_way(v),
+        [OBSTACLE_PARTNER_SILENT] = v->other_side.phase == OTHER_SIDE_SILENT,
         [OBSTACLE_GAVE_WAY] = v->raft.dispute.gives_way,
         [OBSTACLE_STOPPING] = v->asked.stop,
         [OBSTACLE_BUSY] = pg->order != PG_ORDER_NONE && pg->order != PG_ORDER_DETACH && pg->order != PG_ORDER_CHECK_WAL,

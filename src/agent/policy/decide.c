@@ -335,6 +335,11 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
         if (v->pg->order == PG_ORDER_CHECK_DIVERGENCE && v->dynconf->standby_cluster == NULL &&
             (v->lock.phase != LOCK_HELD || v->lock.epoch != v->last.begun_epoch))
             plan->also |= HA_CANCEL;
+        /* A rewound or copied standby opens only with its source's WAL, which a new leader may lack. The server goes on
+         * starting, and is compared meanwhile. */
+        if (held_elsewhere && v->pg->order == PG_ORDER_START_STANDBY && v->pg->run == PG_RUN_STARTING &&
+            v->pg->in_backup && v->dynconf->standby_cluster == NULL && rejoin_may_compare(v, ha_origin(v)))
+            plan->also |= HA_CANCEL;
         /* A starting standby may need the WAL of a new leader to become consistent. A crashed primary does not,
          * and that WAL would hide what its own lacks. */
         if (held_elsewhere && v->pg->order == PG_ORDER_START_STANDBY && v->pg->run == PG_RUN_STARTING &&

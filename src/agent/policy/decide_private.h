@@ -107,6 +107,11 @@ const struct ha_peer *yield_successor(const struct ha_view *v);
 /* The lock was handed to this node without loss, and only members that lack some of that WAL could take it next. */
 bool decide_release_loses_handover(const struct ha_view *v);
 
+/* ---- repair_wait.c ---- */
+
+/* True: a rewind or base backup waits for another standby, and the plan is complete. */
+bool decide_repair_wait(const struct ha_view *v, struct ha_plan *plan);
+
 /* ---- replace_gate.c ---- */
 
 struct replace_verdict {

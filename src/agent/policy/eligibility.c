@@ -45,6 +45,8 @@ static const struct rule {
     {OBSTACLE_DISCARDED, NOW, "discarded", "a restore has discarded its data"},
     {OBSTACLE_GAVE_WAY, NOW, "gave_way", "its history has diverged from that of another member, which leads"},
     {OBSTACLE_REFUSED, ACTING & ~FAILOVER, "refused", "another member refuses it, and may have newer data"},
+    {OBSTACLE_PARTNER_SILENT, ACTING & ~FAILOVER, "partner_silent",
+     "the other host does not answer, and may have taken over"},
     {OBSTACLE_WATCHDOG, NOW, "watchdog", "its guard or the required watchdog is not usable"},
     {OBSTACLE_REINIT, ACTING & ~FAILOVER, "reinit", "its data directory is being reinitialized"},
     {OBSTACLE_DIVERGED, ACTING & ~FAILOVER, "diverged",
@@ -455,6 +457,16 @@ static const char *unheard_member(const struct ha_view *v, const struct ha_peer 
                         p->fresh && p->final && p->waited_out && ranking_compare_wal(candidate, p) > 0);
 
     return awaited_member(v, candidate, ended || boot_timeout_has_passed(v));
+}
+
+bool eligibility_is_unsure(const struct ha_view *v)
+{
+    struct ha_peer self;
+
+    candidate_self(v, &self);
+    if (v->dynconf->standby_cluster != NULL || eligibility_has_released_wal(v, &self))
+        return false;
+    return decide_failover_ordered(v) || awaited_member(v, &self, false) != NULL;
 }
 
 bool eligibility_has_waited_out(const struct ha_view *v)

@@ -73,12 +73,22 @@ static bool awaits_answer(const struct other_side *o, const struct ha_view *v)
     return silent;
 }
 
+/* A partner in the synchronous set has every commit, so the owner may well have let it take over (S283). */
+static bool needs_partner(const struct other_side *o, const struct ha_view *v)
+{
+    if (o->accepted || !v->raft.sole_voter || !v->dynconf->vote_follows_primary || v->dynconf->boot_timeout_ms == 0)
+        return false;
+    return ANY_OF(v->peers, v->peers_nr, p, p->in_sync && !p->standby_site && p->standing != STANDING_PEER_STALE);
+}
+
 static enum other_side_phase starting_phase(const struct other_side *o, const struct ha_view *v)
 {
     if (is_refused(o, v))
         return OTHER_SIDE_REFUSED;
     if (ANY_OF(v->peers, v->peers_nr, p, p->log_ahead || (v->raft.unmet && could_have_taken_over(v, p))))
         return OTHER_SIDE_CALLING;
+    if (needs_partner(o, v))
+        return OTHER_SIDE_SILENT;
     return awaits_answer(o, v) ? OTHER_SIDE_WAITING : OTHER_SIDE_FREE;
 }
 
@@ -134,16 +144,20 @@ void decide_other_side(const struct ha_view *v, struct ha_plan *plan)
     bool opens = plan->role == HA_START_PRIMARY || plan->role == HA_PROMOTE;
     bool would_lead = opens || (plan->also & HA_TAKE_LOCK) != 0;
     bool refused = v->other_side.phase == OTHER_SIDE_REFUSED;
+    bool silent = v->other_side.phase == OTHER_SIDE_SILENT;
+    bool is_barred = would_lead || plan->code == REASON_not_eligible;
 
-    if (ha_view_writable(v) || (!refused && v->other_side.phase != OTHER_SIDE_CALLING))
+    if (ha_view_writable(v) || (!refused && !silent && v->other_side.phase != OTHER_SIDE_CALLING))
         return;
     plan->also &= ~(unsigned)HA_TAKE_LOCK;
     if (opens)
         plan->role = HA_KEEP;
-    if (opens && refused)
+    if (opens && (refused || silent))
         decide_release(v, plan, "", 0);
-    if (refused && (would_lead || plan->code == REASON_not_eligible))
+    if (refused && is_barred)
         say(plan, REASON_start_refused, v->other_side.cause);
+    else if (silent && is_barred)
+        say(plan, REASON_start_awaits_partner);
     else if (would_lead)
         say(plan, REASON_start_awaits_peers);
 }

@@ -52,7 +52,7 @@ static void succeeded(struct outcomes *o, const struct ha_view *v, const struct 
     if (event_started(e)) {
         o->start_failed_ms = o->start_deadline_ms = 0;
     } else if (e->operation == PG_ORDER_PROMOTE) {
-        o->start_failed_ms = 0;
+        o->start_failed_ms = o->promote_failed_ms = 0;
     } else if (e->operation == PG_ORDER_STOP) {
         o->stopped = (struct final_position){e->result->timeline, e->result->lsn, v->pg->control.checkpoint_lsn, false};
     } else if (e->operation == PG_ORDER_RECLAIM) { /* the data has changed, so its WAL ends elsewhere */
@@ -61,6 +61,7 @@ static void succeeded(struct outcomes *o, const struct ha_view *v, const struct 
         o->post_bootstrap_done = true;
     } else if (e->operation == PG_ORDER_CLONE) {
         o->clone_failed_ms = o->clone_failures = 0;
+        o->start_failed_ms = 0; /* that was about other data */
     } else if (e->operation == PG_ORDER_LOOK) {
         o->inspected_ms = e->now_ms;
     } else if (e->operation == PG_ORDER_CHECK_DIVERGENCE && e->result->finding == PG_FOUND_NOTHING &&

@@ -149,7 +149,7 @@ static void observe_promotion(struct provenance *p, const struct ha_view *v)
         p->standby = true;
 }
 
-/* Whether the settings promise two copies, but let commits go on when no standby is left. */
+/* Whether the settings promise two copies, but can let commits go on when no standby is left. */
 static bool may_commit_alone(const struct ha_view *v)
 {
     return v->dynconf->sync_mode != SYNC_OFF && !v->dynconf->sync_strict;
@@ -157,13 +157,15 @@ static bool may_commit_alone(const struct ha_view *v)
 
 /* Whether this primary may now be acknowledging commits that no standby has (S113). The synchronous set in Raft tells
  * that early enough: it loses its last standby before PostgreSQL stops waiting, and gains one only when that standby
- * has all earlier commits. */
-static bool commits_alone(const struct ha_view *v)
+ * has all earlier commits. So what was acknowledged alone stays so until then, even if commits wait again. */
+static bool commits_alone(const struct ha_view *v, bool was_alone)
 {
     bool has_standby = ANY_OF(v->peers, v->peers_nr, peer, peer->in_sync);
     bool waits_for_nobody = v->pg->query_ms != 0 && v->pg->sync_names[0] == '\0' && !v->pg->sync_names_loading;
 
-    return may_commit_alone(v) && (!has_standby || waits_for_nobody);
+    if (v->dynconf->sync_mode != SYNC_OFF && !has_standby && (was_alone || !v->sync.needs_standby))
+        return true;
+    return may_commit_alone(v) && waits_for_nobody;
 }
 
 /* Whether somebody else has started this data on a timeline that it wrote itself (S113). Such a server may have run as
@@ -201,13 +203,15 @@ static void end_doubts(struct provenance *p, const struct ha_view *v)
 /* This member holds the leader lock and accepts writes, so its data is the cluster's, whatever happened before. */
 static void observe_primary(struct provenance *p, const struct ha_view *v)
 {
+    bool alone = commits_alone(v, p->alone);
+
     end_doubts(p, v);
     if (p->opened.proposer == 0 || v->local.opening_unknown)
         p->opened = v->local.log_end;
     p->rewritten = false;
     p->stray = false;
     p->timeline = v->pg->timeline;
-    p->alone = commits_alone(v);
+    p->alone = alone;
 }
 
 /* Updates the record from one view. */

@@ -99,6 +99,8 @@ bool decide_replace(const struct ha_view *v, struct ha_plan *plan, enum ha_role_
         say(plan, REASON_source_damaged, source->name);
         return false;
     }
+    if (decide_repair_wait(v, plan))
+        return false;
     follow_peer(plan, role, source);
     plan->keep = verdict.keep;
     return true;

@@ -55,15 +55,16 @@ static uint64_t promised_to(const struct state *s, const struct state_history *l
     return member != NULL && member->led_timeline == line->timeline ? 0 : lsn;
 }
 
-struct promise promise_next(const struct state *s, const char *name, uint32_t timeline, uint64_t epoch)
+struct promise promise_next(const struct state *s, const char *name, uint32_t timeline, uint64_t epoch, bool reinit)
 {
     struct promise next = {0};
 
     for (unsigned i = s->history_nr; i > 0 && s->history[i - 1].timeline >= timeline; i--) {
         const struct state_history *line = &s->history[i - 1];
-        uint64_t lsn = line->epoch > epoch ? promised_to(s, line, name) : 0;
+        bool keeps_all = line->unsure && !reinit && strcmp(line->holder, name) != 0;
+        uint64_t lsn = keeps_all ? PROMISED_ALL : promised_to(s, line, name);
 
-        if (lsn > line->lsn && (next.epoch == 0 || line->epoch < next.epoch))
+        if (line->epoch > epoch && lsn > line->lsn && (next.epoch == 0 || line->epoch < next.epoch))
             next = (struct promise){line->epoch, line->timeline, line->lsn, lsn};
     }
     return next;

@@ -14,7 +14,6 @@
 enum {
     NOT_STREAMING_MS = 2000,   /* then a running standby is checked for divergence */
     FOREIGN_TARGET_MS = 10000, /* then it is restarted, if it waits for a foreign timeline */
-    HAND_ON_MS = 120000,       /* for another quorum standby to get the commits that only this one has confirmed */
 };
 
 /* Stops a running standby that has diverged, unless the cluster is paused. Returns false if it has not diverged. */
@@ -131,20 +130,18 @@ static bool holder_heard_since(const struct ha_view *v, uint64_t since_ms)
 }
 
 /* A synchronous standby leaves the synchronous set before it stops, so that commits need not wait for it. Returns true
- * while it waits for that. In a quorum it stays listed until another standby has what it has confirmed. A `reinit`
- * would leave those commits on one disk, and so waits much longer. */
+ * while it waits for that. A `reinit` waits much longer, since an election would need its data. But a primary that needs
+ * a standby never drops its last one, and decide_repair_wait() has waited for any other. */
 bool standby_asks_release(const struct ha_view *v, struct ha_plan *plan)
 {
-    bool has_relief = v->sync.quorum > 0 && ANY_OF(v->peers, v->peers_nr, p, p->fresh && p->sync_usable);
-    bool kept_for_good = v->dynconf->sync_strict && !has_relief; /* strict mode never drops its last standbys */
-    bool deletes_a_copy = v->asked.reinit && !v->asked.stop && !kept_for_good;
-    uint64_t until_ms = v->sync.asked_ms + (deletes_a_copy ? HAND_ON_MS : 2 * v->dynconf->loop_wait_ms);
+    bool deletes_a_copy = v->asked.reinit && !v->asked.stop && !v->sync.needs_standby;
+    uint64_t until_ms = v->sync.asked_ms + (deletes_a_copy ? REPAIR_QUIET_MS : 2 * v->dynconf->loop_wait_ms);
 
     /* The wait may have been in vain because the primary is lost. The end of its lease then cancels the `reinit`. */
     if (v->asked.reinit && !v->asked.stop && v->pg->run == PG_RUN_UP && v->sync.asked_ms != 0 &&
         v->now_ms >= until_ms && !holder_heard_since(v, until_ms)) {
         plan->also |= HA_HURRY; /* to act on the holder's next status at once */
-        until_ms += HAND_ON_MS;
+        until_ms += REPAIR_QUIET_MS;
     }
     if (v->sync.asked_ms == 0 || v->now_ms >= until_ms)
         return false;
@@ -162,7 +159,7 @@ void decide_as_standby(const struct ha_view *v, struct ha_plan *plan)
         !holder->running)
         plan->also |= HA_HURRY;
     if (v->asked.reinit) {
-        if (standby_asks_release(v, plan))
+        if (decide_repair_wait(v, plan) || standby_asks_release(v, plan))
             return;
         if (pg->run != PG_RUN_NONE) {
             plan->role = HA_STOP_IMMEDIATE;

@@ -19,6 +19,7 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/raft/second_copy.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/raft/state_transition.h"
 
@@ -333,15 +334,16 @@ static bool has_other_standby(const struct procedure_call *c)
 static void leave(struct procedure_call *c)
 {
     const struct state *s = c->view->state;
-    bool strict = false;
+    bool needs_standby = !commits_may_go_alone(s, c->view->dynconf, s->lock.holder, "");
 
-    (void)value_parse_bool(json_object_get(c->view->config, "synchronous_mode_strict"), &strict);
     if (!unpaused(c))
         return;
     if (c->turn.leader)
         refuse(c, "the member that is to restore is the leader; choose a standby");
-    else if (strict && s->sync.active && !has_other_standby(c) && procedure_primary(c->view) != NULL)
-        refuse(c, "with synchronous_mode_strict, commits would wait for the only standby during the restore");
+    else if (needs_standby && s->sync.active && !has_other_standby(c) && procedure_primary(c->view) != NULL)
+        refuse(c, c->view->dynconf->sync_strict
+                      ? "with synchronous_mode_strict, commits would wait for the only standby during the restore"
+                      : "commits would wait during the restore, since no other standby streams");
     else if (procedure_primary(c->view) == NULL || c->view->request_due)
         procedure_wait(c, NULL, "it has no leader, or is changing it");
     else if (c->turn.status == NULL || state_sync_has(s, worker(c)))

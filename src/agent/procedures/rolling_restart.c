@@ -20,6 +20,7 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/pgdata/pgconf.h"
+#include "pgquorum/raft/second_copy.h"
 #include "pgquorum/raft/state.h"
 
 #include <assert.h>
@@ -271,6 +272,20 @@ static const struct procedure_member *awaited_relief(const struct procedure_call
     return c->waited_ms < RELIEF_MS ? awaited : NULL;
 }
 
+/* Whether commits would stop until this standby is back (S280). In strict mode the owner has chosen that. */
+static bool is_last_standby(const struct procedure_call *c)
+{
+    const struct procedure_view *v = c->view;
+
+    if (v->state == NULL || v->dynconf == NULL || v->dynconf->sync_strict || !may_become_synchronous(c, &c->turn))
+        return false;
+    if (commits_may_go_alone(v->state, v->dynconf, v->state->lock.holder, ""))
+        return false;
+    return !ANY_OF(v->members, v->members_nr, m,
+                   !same_text(m->name, c->turn.name) && member_runs(m) && m->status->streaming && !m->status->nosync &&
+                       !m->standby_site);
+}
+
 static void ask(struct procedure_call *c, enum procedure_task task)
 {
     const struct procedure_member *relief = task == TASK_RESTART ? awaited_relief(c) : NULL;
@@ -285,6 +300,10 @@ static void ask(struct procedure_call *c, enum procedure_task task)
     if (relief != NULL) {
         c->working = true; /* this wait has its own limit */
         procedure_wait(c, relief, "it must catch up before the last synchronous standby restarts");
+        return;
+    }
+    if (task == TASK_RESTART && is_last_standby(c)) {
+        procedure_wait(c, &c->turn, "it is the last standby that confirms commits");
         return;
     }
     c->step->task = early ? TASK_NONE : task;

@@ -17,6 +17,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/json_struct.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/raft/second_copy.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/raft/status.h"
 
@@ -112,7 +113,11 @@ static bool commits_would_wait(const struct procedure_view *v, const struct proc
             m->status->sync_priority > 0)
             return primary->status->own_sync_names; /* which may name any number of standbys */
     }
-    return primary->status->own_sync_names || (v->dynconf->sync_mode != SYNC_OFF && v->dynconf->sync_strict);
+    if (primary->status->own_sync_names)
+        return true;
+    if (commits_may_go_alone(v->state, v->dynconf, primary->name, ""))
+        return false;
+    return v->dynconf->sync_strict || without->status->streaming; /* or they wait already */
 }
 
 /* Why nothing may be healed now; NULL if it may (S74). */

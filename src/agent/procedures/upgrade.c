@@ -15,6 +15,7 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/pgdata/pgparse.h"
+#include "pgquorum/raft/second_copy.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/raft/state_procedures.h"
 #include "pgquorum/raft/state_transition.h"
@@ -219,9 +220,7 @@ static bool may_go_on(struct procedure_call *c)
     const struct procedure_member *primary = procedure_primary(c->view), *kept = procedure_find(c->view, keeper(c));
     const struct state *s = c->view->state;
     const char *conflict = procedure_conflict(s, PROCEDURE_UPGRADE, NO_REQUEST, false);
-    bool strict = false;
 
-    (void)value_parse_bool(json_object_get(c->view->config, "synchronous_mode_strict"), &strict);
     if (conflict != NULL)
         return refuse(c, conflict);
     if (c->view->pause)
@@ -245,8 +244,11 @@ static bool may_go_on(struct procedure_call *c)
         return find_standby(c, streams) != NULL ||
                lacks(c, "besides the keeper, no standby streams that may be synchronous and become the primary");
     }
-    return !strict || !s->sync.active || c->given.upgrade.check ||
-           refuse(c, "with synchronous_mode_strict, commits would wait for a standby until `pgquorum upgrade finish`");
+    if (commits_may_go_alone(s, c->view->dynconf, primary->name, keeper(c)) || c->given.upgrade.check)
+        return true;
+    if (c->view->dynconf->sync_strict)
+        return refuse(c, "with synchronous_mode_strict, commits would wait for a standby until `pgquorum upgrade finish`");
+    return refuse(c, "commits would wait for a standby of the new version, and none streams besides the keeper");
 }
 
 static void start(struct procedure_call *c)

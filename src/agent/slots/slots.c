@@ -937,6 +937,7 @@ static void view_automatic(const struct agent *a, struct slots_view *view)
     view->adds_automatic = view->holder && view->keeps_automatic && !view->paused && view->recorded_nr < SLOTS_MAX &&
                            json_object_size(d->slots) < SLOTS_MAX &&
                            dcs_supports(a->cfg.dcs, COMMAND_SLOT_AUTOMATIC, why_not);
+    view->restart_stops_commits = slots_restart_stops_commits(&a->view);
     view->automatic_turn = automatic_turn(&a->view, a->slots.automatic_restart_ms);
 }
 

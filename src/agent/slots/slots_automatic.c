@@ -174,15 +174,26 @@ static bool confirms_commits(const struct ha_view *v, const struct ha_peer *p)
            (p->in_sync || stands_in);
 }
 
-enum slot_condition automatic_turn(const struct ha_view *v, uint64_t last_ms)
+static int count_confirming(const struct ha_view *v)
 {
-    int needed = v->dynconf->sync_strict ? MAX(v->dynconf->sync_node_count, 1) : 1;
     int others = 0;
 
     EACH_OF(v->peers, v->peers_nr, peer) {
         others += confirms_commits(v, peer);
     }
-    if (others < needed)
+    return others;
+}
+
+bool slots_restart_stops_commits(const struct ha_view *v)
+{
+    return ha_view_commits_need_it(v) && count_confirming(v) == 0;
+}
+
+enum slot_condition automatic_turn(const struct ha_view *v, uint64_t last_ms)
+{
+    int needed = v->dynconf->sync_strict ? MAX(v->dynconf->sync_node_count, 1) : 1;
+
+    if (count_confirming(v) < needed)
         return SLOT_NO_SPARE;
     return last_ms != 0 && v->now_ms < last_ms + AUTOMATIC_RESTART_MS ? SLOT_DEFERRED : SLOT_TURN;
 }

@@ -15,6 +15,12 @@ struct arrival arrival_of(const struct arrivals *all, uint64_t id)
     return known != NULL ? *known : (struct arrival){.id = id};
 }
 
+const struct pg_sender *sender_in(const struct pg_facts *pg, const char *name, const char *state)
+{
+    return FIRST_OF(pg->senders, pg->senders_nr, s,
+                    strcmp(s->state, state) == 0 && strcasecmp(s->application_name, name) == 0);
+}
+
 /* Finds the WAL sender for a member. If there are two, the one with less WAL belongs to an abandoned connection. */
 static const struct pg_sender *sender_of(const struct pg_facts *pg, const char *name)
 {

@@ -248,9 +248,9 @@ static void rule_of_record(const struct sync_view *v, const struct state_sync *r
     memcpy(ret->names, record->standbys, sizeof(ret->names));
     ret->names_nr = record->standbys_nr;
     ret->n = has_successor(record) ? record->standbys_nr - record->quorum : 0;
-    if (v->strict && ret->names_nr == 0)
+    if (v->needs_standby && ret->names_nr == 0)
         add(ret->names, &ret->names_nr, SYNC_PLACEHOLDER);
-    if (v->strict && ret->n == 0)
+    if (v->needs_standby && ret->n == 0)
         ret->n = 1;
     require_remote(v, ret);
     if (ret->n == 0)
@@ -333,7 +333,8 @@ static bool another_confirms(const struct sync_view *v, const struct sync_peer *
 }
 
 /* S71, L21. A suspect standby never enters the set. Without another one it stays for wal_sender_timeout, which PostgreSQL
- * does not enforce while the standby's replies arrive, or after the clock has stepped back. In strict mode goal() keeps it. */
+ * does not enforce while the standby's replies arrive, or after the clock has stepped back. If commits need a standby,
+ * goal() keeps it. */
 static bool counts(const struct sync_view *v, const struct sync_peer *p)
 {
     bool overdue = v->sender_timeout_ms != 0 && p->unconfirmed_ms >= v->sender_timeout_ms;
@@ -415,7 +416,7 @@ static void goal(const struct sync_view *v, const struct state_sync *base, struc
     bool remote;
 
     memset(ret, 0, sizeof(*ret));
-    if (v->strict && count == 0)
+    if (v->needs_standby && count == 0)
         count = 1;
     if (v->site_mode == SITES_SYNCHRONOUS)
         add_best(v, list, n, true, ret);
@@ -431,7 +432,7 @@ static void goal(const struct sync_view *v, const struct state_sync *base, struc
         add(ret->names, &ret->names_nr, list[i]->name);
     ret->n = ret->names_nr < count || v->mode == SYNC_ON ? ret->names_nr : count;
     require_remote(v, ret);
-    if ((ret->n == 0 && v->strict) || (!remote && v->remote_required)) {
+    if ((ret->n == 0 && v->needs_standby) || (!remote && v->remote_required)) {
         rule_of_record(v, base, ret);
         step->blocked = true;
     } else if (ret->n == 0) {
@@ -439,6 +440,7 @@ static void goal(const struct sync_view *v, const struct state_sync *base, struc
     } else {
         keep_leaving(v, base, list, n, ret);
     }
+    assert(!v->needs_standby || ret->n > 0);                                 /* S280 */
     assert(!(remote || v->remote_required) || ret->n > home_names(v, ret)); /* S82 */
     for (const struct sync_peer *p = v->peers; p < v->peers + v->peers_nr; p++)
         assert(!p->suspect || p->waited || step->blocked || !rule_has(ret, p->name)); /* L21 */
@@ -604,6 +606,20 @@ static void keep_inherited(const struct sync_view *v, const struct state_sync *b
         say(step, "keeping synchronous_standby_names = '%.100s' until pgquorum manages those standbys", v->loaded);
 }
 
+/* The quorum stays, so no new set suffices for a promotion. */
+static void publish_without(struct sync_step *step, const struct state_sync *base, const char *name)
+{
+    struct state_sync next = {.active = true};
+
+    memcpy(next.primary, base->primary, sizeof(next.primary));
+    for (unsigned i = 0; i < base->standbys_nr; i++) {
+        if (strcasecmp(base->standbys[i], name) != 0)
+            add(next.standbys, &next.standbys_nr, base->standbys[i]);
+    }
+    next.quorum = MIN(base->quorum, next.standbys_nr);
+    publish(step, &next);
+}
+
 bool sync_lapsed(const struct sync_view *v, const struct state_sync *record)
 {
     struct sync_rule loaded;
@@ -647,6 +663,10 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
         return;
     }
     goal(v, &base, &wish, ret);
+    if (ret->blocked && sync_lists(&base, v->leaving)) { /* waiting commits would keep it listed for ever */
+        publish_without(ret, &base, v->leaving);
+        return;
+    }
     sync_rule_text(&wish, v->mode == SYNC_QUORUM, text);
     sync_rule_parse(v->loaded, &loaded);
     settled = strcmp(text, v->loaded) == 0;
@@ -711,7 +731,7 @@ static void first_record(const struct sync_view *v, struct state_sync *ret)
     }
     if (v->reopen || !old->active || strcmp(old->primary, v->name) == 0)
         return;
-    if (v->mode == SYNC_ON && !v->strict && v->no_standby)
+    if (v->mode == SYNC_ON && !v->needs_standby && v->no_standby)
         return; /* the first step after the promotion would empty it */
     for (unsigned i = 0; i < old->standbys_nr; i++) {
         if (strcasecmp(old->standbys[i], v->name) != 0)

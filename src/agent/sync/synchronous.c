@@ -88,7 +88,7 @@ static void view_peers(const struct agent *a, const struct ha_view *v, struct sy
         if (peer == NULL || strcmp(sender->state, "streaming") != 0)
             continue;
         arrival = arrival_of(&a->sync.arrivals, peer->id);
-        next = (struct sync_peer){.usable = peer->sync_usable,
+        next = (struct sync_peer){.usable = peer->sync_usable && !(arrival.suspect && v->sync.one_disk_accepted),
                                   .unconfirmed_ms = arrival.unconfirmed_ms,
                                   .suspect = arrival.suspect,
                                   .nofailover = peer->nofailover,
@@ -96,8 +96,9 @@ static void view_peers(const struct agent *a, const struct ha_view *v, struct sy
                                   .state_rank = state_rank(sender->sync_state),
                                   .lsn = sender_lsn(a, sender),
                                   .flush_lsn = sender->flush_lsn};
-        /* The walsender may still be that of the lost host, until wal_sender_timeout. */
-        if (peer->lsn < next.flush_lsn && readmission(a, peer->name) != 0)
+        /* The walsender may still be that of the lost host, until wal_sender_timeout. A server that has admitted no
+         * client yet has acknowledged nothing that a new copy of it could lack. */
+        if (peer->lsn < next.flush_lsn && readmission(a, peer->name) != 0 && !v->pg->shut_out)
             next.flush_lsn = peer->lsn;
         next.waited = sender_is_awaited(sender);
         /* An idle primary may send nothing that would end the standby's doubt. */
@@ -123,6 +124,8 @@ static void view_expected(const struct agent *a, const struct ha_view *v, struct
     if (s->open && (names == NULL || names[0] == 0))
         return;
     for (const struct ha_peer *peer = v->peers; peer < v->peers + v->peers_nr; peer++) {
+        /* After a switchover it only stands in, until it starts as a standby. */
+        bool is_former_primary = peer->fresh && !peer->data_standby && sender_in(v->pg, peer->name, "streaming") == NULL;
         struct sync_peer *p = s->peers;
 
         if (!expected_includes(&a->sync.expected, v, peer))
@@ -140,7 +143,7 @@ static void view_expected(const struct agent *a, const struct ha_view *v, struct
         p->usable = true;
         if (!peer->sync_usable) { /* S69: it may stream although it has diverged */
             p->flush_lsn = 0;
-            p->returning = !peer->in_sync;
+            p->returning = !peer->in_sync || is_former_primary;
         }
     }
 }
@@ -171,7 +174,8 @@ static bool could_succeed(const struct ha_view *v, const struct sync_peer *p)
  * safely, and the record has to say so at once. */
 static void view_default_mode(const struct agent *a, const struct ha_view *v, struct sync_view *s)
 {
-    if (!mode_is_named(a->dynconf.document) && !s->strict && ANY_OF(s->peers, s->peers_nr, p, could_succeed(v, p)))
+    if (!mode_is_named(a->dynconf.document) && !a->dynconf.sync_strict &&
+        ANY_OF(s->peers, s->peers_nr, p, could_succeed(v, p)))
         s->unasked = true;
 }
 
@@ -209,7 +213,6 @@ static void view_sites(const struct agent *a, const struct ha_view *v, bool open
     if (v->cluster.destination[0] != 0 && s->mode == SYNC_OFF) {
         s->unasked = true;
         s->mode = SYNC_QUORUM;
-        s->strict = false;
     }
     for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
         if (!sites_differ(p->site, v->cluster.home))
@@ -217,7 +220,7 @@ static void view_sites(const struct agent *a, const struct ha_view *v, bool open
         memcpy(s->remote.names[s->remote.names_nr++], p->name, NAME_LEN);
         follows = follows || expected_may_follow(&a->sync.expected, v, p);
     }
-    s->remote_required = promised && (s->strict || (follows && !open));
+    s->remote_required = promised && (v->dynconf->sync_strict || (follows && !open));
 }
 
 /* A lost link silences the remote standbys a moment apart. Strict mode keeps the set as it is then, since a set that is
@@ -273,14 +276,16 @@ static void view_lapse(struct agent *a, const struct ha_view *v, struct sync_vie
     s->fenced = false;
 }
 
-/* The way back needs a write of pg_hba.conf, so a disk that is nearly full rules this out. So does a start that has
- * failed, perhaps for this very reason. In pause no standby would take over. */
+/* The way back needs a write of pg_hba.conf, so a disk that is nearly full rules this out. So does a start or
+ * promotion that has failed, perhaps for this very reason. In pause no standby would take over. */
 static bool can_shut_out(const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
     bool recovers = pg->run == PG_RUN_NONE && !(pg->control.valid && pg->control.state == PG_CONTROL_SHUTDOWN);
+    bool is_promoted = pg_role_known(pg) && pg->recovery && !pg->query_failing; /* which first ends its sessions */
+    bool has_failed = v->last.start_failed_ms != 0 || v->last.promote_failed_ms != 0;
 
-    return recovers && pg->can_shut_out && !pg->disk_low && v->last.start_failed_ms == 0 && !v->dynconf->pause;
+    return (recovers || is_promoted) && pg->can_shut_out && !pg->disk_low && !has_failed && !v->dynconf->pause;
 }
 
 /* S180 for a former primary that is about to be promoted. Its WAL can have commits that no standby has confirmed. It
@@ -297,22 +302,36 @@ static bool standbys_have_its_wal(const struct ha_view *v)
     return pg_role_known(v->pg) && v->pg->recovery && lacking <= v->sync.quorum;
 }
 
-/* Whether the promotion waits for that. The record then keeps its standbys, which can take over if this host dies. It
- * does not wait for one that is too far behind, or that withholds itself until it is compared with a primary. */
+/* Whether the promotion waits for that, where the clients cannot be shut out. The record then keeps its standbys, which
+ * can take over if this host dies. It does not wait for one that is too far behind, or that withholds itself until it is
+ * compared with a primary. */
 static bool awaits_standbys(struct agent *a, const struct ha_view *v, const struct sync_view *s)
 {
     struct agent_sync *sync = &a->sync;
     unsigned late = 0;
 
-    if (!s->reopen || v->pg->run != PG_RUN_UP || s->mode == SYNC_OFF || s->record->standbys_nr == 0)
+    if (!s->reopen || s->can_shut_out || v->pg->run != PG_RUN_UP || s->mode == SYNC_OFF || s->record->standbys_nr == 0)
         return false;
     if (sync->sharing_epoch != v->lock.epoch) {
         sync->sharing_epoch = v->lock.epoch;
-        sync->sharing_ms = v->now_ms + EXPECTED_FOLLOW_MS;
+        sync->sharing_ms = v->now_ms + EXPECTED_QUIET_MS;
     }
     EACH_OF(v->peers, v->peers_nr, p)
-        late += p->in_sync && (!p->sync_usable || wal_catch_up_ms(p, v->lock.grant_lsn) > EXPECTED_FOLLOW_MS);
+        late += p->in_sync && (!p->sync_usable || wal_catch_up_ms(p, v->lock.grant_lsn) > EXPECTED_QUIET_MS);
     return late <= v->sync.quorum && v->now_ms < sync->sharing_ms;
+}
+
+/* A member that `remove` has let go, or a lost one whose replacement needs its address. Strict mode keeps either. */
+static void view_leaving(const struct agent *a, const struct ha_view *v, struct sync_view *s)
+{
+    const struct ha_peer *replaced = ha_view_peer(v, dcs_state(a->cfg.dcs)->replace.old_name);
+
+    if (v->dynconf->sync_strict)
+        return;
+    if (v->now_ms < a->sync.let_go_ms)
+        memcpy(s->leaving, a->sync.let_go, sizeof(s->leaving));
+    else if (replaced != NULL && !replaced->fresh)
+        memcpy(s->leaving, replaced->name, sizeof(s->leaving));
 }
 
 static void view_init(struct agent *a, const struct ha_view *v, bool open, struct sync_view *s)
@@ -327,7 +346,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
     outdated = sync_remove_admitted(state, known_index, &sync->trusted);
     *s = (struct sync_view){.name = v->name,
                             .mode = a->dynconf.sync_mode,
-                            .strict = a->dynconf.sync_strict,
+                            .needs_standby = v->sync.needs_standby,
                             .count = a->dynconf.sync_node_count,
                             .max_lag = a->dynconf.maximum_lag_on_syncnode,
                             .record = &sync->trusted,
@@ -355,6 +374,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
         view_link(v, s);
         view_confirming(a, v, s);
         view_default_mode(a, v, s);
+        view_leaving(a, v, s);
         return;
     }
     view_expected(a, v, s);
@@ -377,18 +397,30 @@ static bool in_change(const struct sync_view *s, const struct ha_view *v)
     return false;
 }
 
+/* Why a `reinit` that has not touched the data yet is given up; NULL if it is not. */
+static const char *reinit_cancellation(const struct agent *a, const struct ha_view *v)
+{
+    bool primary_lost = v->lock.phase != LOCK_HELD || !v->raft.quorum;
+    bool has_waited = a->sync.asked_ms != 0 || v->repair.progress_ms != 0;
+
+    if (!v->asked.reinit || !has_waited || v->pg->data != PG_DATA_USED)
+        return NULL;
+    if (v->sync.member && primary_lost) /* the election may need this standby's data */
+        return "the primary may change and this standby is synchronous";
+    return repair_takes_last_standby(v) ? "no other standby confirms commits" : NULL;
+}
+
 static void gather_asked(struct agent *a, struct ha_view *v)
 {
     const struct state_sync *record = &dcs_state(a->cfg.dcs)->sync;
-    bool primary_lost = v->lock.phase != LOCK_HELD || !v->raft.quorum;
+    const char *cancellation = reinit_cancellation(a, v);
     bool ends;
 
-    /* The election may need this standby's data, so a `reinit` that still waits for its release is given up. */
-    if (v->asked.reinit && a->sync.asked_ms != 0 && v->sync.member && v->pg->run == PG_RUN_UP && primary_lost) {
-        log_warning(a->cfg.log, "reinitialize: canceled, because the primary may change and this standby is synchronous");
+    if (cancellation != NULL) {
+        log_warning(a->cfg.log, "reinitialize: canceled, because %s", cancellation);
         v->asked.reinit = v->asked.from_leader = false;
     }
-    ends = (v->asked.stop || v->asked.restart || v->asked.reinit) && !v->lock.ours;
+    ends = (v->asked.stop || v->asked.restart || (v->asked.reinit && !repair_awaits_turn(v))) && !v->lock.ours;
     if (!ends)
         a->sync.asked_ms = 0;
     else if (a->sync.asked_ms == 0)
@@ -429,10 +461,11 @@ static bool expects_standby(struct agent *a, const struct ha_view *v, const stru
 }
 
 /* Clients stay out only while their commits would wait anyway. When commits stop waiting for the standbys, the record is
- * emptied as usual. Strict mode keeps its record, and so has to give it up here, or nobody could even read. */
+ * emptied as usual. A primary that needs a standby keeps its record, and so has to give it up here, or nobody could
+ * even read. */
 static void decide_admission(struct agent_sync *sync, const struct ha_view *v, const struct sync_view *s)
 {
-    bool overdue = v->now_ms >= sync->shut_out_ms + EXPECTED_CATCH_UP_MS;
+    bool overdue = v->now_ms >= sync->shut_out_ms + EXPECTED_DEADLINE_MS;
 
     assert(sync->shut_out_ms != 0);
     sync->admits = sync_may_admit(s);
@@ -481,7 +514,7 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
     if (open) {
         if (known && !expects_standby(a, v, &s))
             sync_decide(&s, &a->sync.step);
-        a->sync.hurry = in_change(&s, v) || expected_awaits_connection(&a->sync.expected);
+        a->sync.hurry = in_change(&s, v) || expected_awaits_connection(&a->sync.expected, v);
         if (a->sync.shut_out_ms != 0)
             decide_admission(&a->sync, v, &s);
         v->sync.ready = true;
@@ -499,6 +532,24 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
 static bool is_stalled(const struct agent *a, const struct ha_peer *peer)
 {
     return peer != NULL && arrival_of(&a->sync.arrivals, peer->id).unconfirmed_ms >= STALLED_AFTER_MS;
+}
+
+/* How many standbys confirm commits now. */
+static unsigned count_confirming(const struct agent *a)
+{
+    const struct ha_view *v = &a->view;
+    unsigned confirming = 0;
+
+    EACH_OF(v->pg->senders, v->pg->senders_nr, sender) {
+        confirming += sender_is_awaited(sender) && strcmp(sender->state, "streaming") == 0 &&
+                      !is_stalled(a, peer_of(v, sender->application_name));
+    }
+    return confirming;
+}
+
+bool agent_standby_confirms(const struct agent *a)
+{
+    return count_confirming(a) > 0;
 }
 
 void agent_sync_status(const struct agent *a, struct member_status *s)
@@ -597,9 +648,13 @@ static void pass_set(struct agent *a, const struct ha_view *v)
 
 static void say_blocked(struct agent *a)
 {
-    if (a->sync.step.blocked && !a->sync.blocked)
+    bool begins = a->sync.step.blocked && !a->sync.blocked;
+
+    if (begins && a->dynconf.sync_strict)
         log_warning(a->cfg.log, "No active replication connections from Patroni members and "
                                 "synchronous_mode_strict is requested. Commits will be delayed.");
+    else if (begins)
+        log_warning(a->cfg.log, "no standby streams: commits wait for one; see `pgquorum explain`");
     a->sync.blocked = a->sync.step.blocked;
 }
 

@@ -72,7 +72,25 @@ int pause_verb(struct cli *cli)
     return pause_run(cli, true);
 }
 
+static int accept_one_disk(struct cli *cli)
+{
+    cluster_auto c = {0};
+    call_auto call = {0};
+    bool yes = cli_flag(cli, "force");
+    int rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c);
+
+    if (rv != 0 || (rv = cluster_need_quorum(cli, &c)) != 0)
+        return rv;
+    cli_say(cli, ONE_DISK_NOTICE "\nIf the primary is lost meanwhile, no member takes over, and those commits can be lost.");
+    if (!yes && (prompt_confirm(cli, &yes, "Let commits go on without a standby?") != 0 || !yes))
+        return cli_error(cli, "not confirmed; nothing was changed");
+    if (!request_order(cli, &c, "POST", "/one-disk", NULL, CLI_CALL_MS, &call))
+        return 1;
+    cli_say(cli, "%s: %s", call.status == 200 ? "Success" : "Failed", buf_cstr(&call.answer));
+    return call.status != 200;
+}
+
 int resume_verb(struct cli *cli)
 {
-    return pause_run(cli, false);
+    return cli_flag(cli, "one-disk") ? accept_one_disk(cli) : pause_run(cli, false);
 }

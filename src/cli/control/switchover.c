@@ -135,6 +135,16 @@ static int order_data_loss(const struct cli *cli, const struct cluster *c, const
     return sure ? 0 : cli_error(cli, "Aborting failover");
 }
 
+static void announce_wait(const struct cli *cli, const struct cluster *c)
+{
+    json_auto_t *explained = cli_get_json(cli, c->base, "/explain");
+    const json_t *replication = json_object_get(explained, "replication");
+
+    if (member_flag(replication, "needs_standby") && member_count(replication, "streaming") == 1)
+        cli_say(cli, "No other standby streams, so commits then wait until %s is back as a standby.",
+                member_text(cluster_leader(c), "name"));
+}
+
 static int order_confirm(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
     const json_t *leader = cluster_leader(c);
@@ -256,6 +266,8 @@ static int order_member(const struct cli *cli, const struct cluster *c, struct o
         move_losses_warn_at_once(cli, c);
     else
         move_losses_warn(cli, c);
+    if (!o->failover)
+        announce_wait(cli, c);
     if (order_data_loss(cli, c, o) != 0)
         return 1;
     rv = o->failover ? 0 : when_ask(cli, c, "switchover", o->scheduled, sizeof(o->scheduled));

@@ -276,6 +276,8 @@ static void explain_cover(const struct upgrade *u)
         cli_say(u->cli, "The new version runs WITHOUT A STANDBY%s: there is no failover.",
                 keeper(u)[0] != '\0' ? " until then" : "");
     }
+    if (given(u).standby && json_is_object(json_object_get(u->cluster.state, "sync")))
+        cli_say(u->cli, "The first commits on the new version wait until an upgraded standby has started.");
     cli_say(u->cli, "If the pause reaches %llu s, the cluster stays on PostgreSQL %u and loses nothing.",
             (unsigned long long)data(u).max_pause, old_major(u));
     if (data(u).stale_indexes[0] != '\0' && given(u).max_pause == 0) {

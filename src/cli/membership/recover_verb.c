@@ -265,7 +265,7 @@ static int ask_word(const struct recover *r)
         cli_say(r->cli,
                 "%s continues alone with its own data. Data that only the others had is lost.\nMake sure that the missing "
                 "members are powered off, or cut off from clients: a primary that still runs\nthere would accept writes "
-                "until it learns of the recovery. All others are refused until\n'%s raft reseed' was run on each.\n",
+                "until it learns of the recovery. All others are refused until\n'%s raft reseed' was run on each.\n" ONE_DISK_NOTICE "\n",
                 r->self.name, r->cli->program);
     if (r->restoring)
         snprintf(phrase, sizeof(phrase), "restore %s", r->cli->config->scope);

@@ -56,6 +56,15 @@ static int no_member(const struct cli *cli, const struct cluster *c, const char 
     return rv != 0 ? rv : cli_error(cli, "There is no member %s in the cluster %s", name, c->name);
 }
 
+static void say_commits(const struct cli *cli, const struct cluster *c, const char *name)
+{
+    cluster_auto explained = {.document = cli_get_json(cli, c->base, "/explain")};
+    const char *effect = member_text(cluster_member(&explained, name), "if_removed");
+
+    if (effect[0] != '\0')
+        cli_say(cli, "Without %s, %s.", name, effect);
+}
+
 static int remove_confirmed(const struct cli *cli, const struct cluster *c, const char *name)
 {
     bool yes = cli_flag(cli, "force");
@@ -77,6 +86,7 @@ static int remove_confirmed(const struct cli *cli, const struct cluster *c, cons
     else if (member_is(transition, "kind", "restore") && member_is(transition, "phase", "trial") &&
              json_given(transition, "heir") == NULL && member_is(json_object_get(c->state, "lock"), "holder", name))
         cli_say(cli, "Unless a standby has followed it since the restore, %s has the ONLY data that counts.", name);
+    say_commits(cli, c, name);
     if (rv == 0 && !yes)
         rv = prompt_confirm(cli, &yes, "Are you sure you want to remove %s from the cluster %s?", name, c->name);
     if (rv == 0 && !yes)

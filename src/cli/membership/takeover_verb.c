@@ -143,6 +143,7 @@ static void say_loss(const struct recover *r, const struct other *best)
             ranking_compare_wal(&other->candidate.peer, &best->candidate.peer) > 0)
             cli_say(r->cli, "  It has LESS WAL than %s.", other->name);
     }
+    cli_say(r->cli, ONE_DISK_NOTICE);
     cli_say(r->cli, "If you can start the missing members, do that instead: they may have later commits.\n"
                     "The new primary will lack those; a member that returns with them keeps a copy for you.\n"
                     "A primary that is only cut off GOES ON TAKING WRITES until it hears of this. Make sure that\n"

@@ -244,9 +244,8 @@ static const struct init_choice {
     {"bootstrap.dcs", "auto_heal", "true", false},
     {"raft", "auto_reseed", "true", false},
     /* These shorten an outage. */
-    {"bootstrap.dcs", "crash_election", "true", false},          /* gives up commits that were not acknowledged */
-    {"bootstrap.dcs", "failover_catch_up_timeout", "10", false}, /* lets commits go on alone sooner */
-    {"bootstrap.dcs", "vote_follows_primary", "true", false},    /* a pair's primary goes on without its standby */
+    {"bootstrap.dcs", "crash_election", "true", false},       /* gives up commits that were not acknowledged */
+    {"bootstrap.dcs", "vote_follows_primary", "true", false}, /* a pair's primary goes on without its standby */
     /* These concern the roles and certificates that `init` creates. */
     {"bootstrap.dcs.postgresql", "agent_rules", "true", false},
     {"bootstrap.dcs", "lasting_certificates", "true", false},

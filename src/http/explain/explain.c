@@ -60,6 +60,13 @@ static void no_successor(const struct forecast *f, const struct forecast_member 
         snprintf(ret, EXPLAIN_LEN, "no member may take over: writes stop until %s is back", lost->shown.name);
 }
 
+static bool successor_waits(const struct forecast *f, const struct ha_peer *successor)
+{
+    const struct forecast_member *m = FIRST_OF(f->members, f->members_nr, each, same_text(each->shown.name, successor->name));
+
+    return m != NULL && m->needs_standby_as_primary && forecast_confirming(f, m) == 0;
+}
+
 static void leader_lost(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
 {
     struct ha_peer next;
@@ -90,6 +97,8 @@ static void leader_lost(const struct forecast *f, const struct forecast_member *
         snprintf(ret, EXPLAIN_LEN, "%s takes over in about %u s; replication is asynchronous: what it has not "
                                 "received by then is lost (now %" PRIu64 " bytes)",
                  next.name, pause_s, candidate_lag(f->leader_lsn, next.lsn, next.fork_lsn));
+    if (successor_waits(f, &next))
+        text_append(ret, EXPLAIN_LEN, "; its commits then wait until a standby is back");
     add_subscriptions(lost->shown.status, ret);
     if (next.slots_missing)
         text_append(ret, EXPLAIN_LEN, "; a replication slot is lost (pgquorum slots)");
@@ -149,6 +158,8 @@ void explain_loss(const struct forecast *f, const struct forecast_member *lost, 
     } else if (v->sync.active && v->dynconf->sync_strict && lost->candidate.in_sync && f->sync_standbys <= 1) {
         snprintf(ret, EXPLAIN_LEN, "writes wait until another standby is synchronous "
                                 "(synchronous_mode_strict)");
+    } else if (v->sync.needs_standby && !lost->candidate.witness && forecast_confirming(f, lost) == 0) {
+        snprintf(ret, EXPLAIN_LEN, "writes wait until a standby is back, since no other one streams");
     } else {
         standby_lost(f, lost, ret);
     }
@@ -159,17 +170,51 @@ static bool reachable(const struct forecast_member *m)
     return m != NULL && m->shown.status != NULL && m->candidate.fresh;
 }
 
+/* Why a standby does not stream, in its own words. */
+static const char *absence_of(const struct forecast_member *m)
+{
+    if (!reachable(m))
+        return "it is unreachable";
+    return m->shown.status->streaming_error[0] != '\0' ? m->shown.status->streaming_error : m->shown.status->reason;
+}
+
+static bool is_missed(const struct forecast *f, const struct forecast_member *m)
+{
+    return m->shown.record != NULL && m->shown.record->counts && m != forecast_holder(f);
+}
+
+/* The cause comes early, and only once for standbys that fail alike, since an alarm may cut the text. */
+static void explain_missing_standbys(const struct forecast *f, char ret[EXPLAIN_LEN])
+{
+    const char *cause = NULL;
+
+    snprintf(ret, EXPLAIN_LEN, "commits on %s wait, because no standby streams: ", f->view.lock.holder);
+    EACH_OF(f->members, f->members_nr, m) {
+        if (!is_missed(f, m))
+            continue;
+        if (cause != NULL && !same_text(cause, absence_of(m)))
+            text_append(ret, EXPLAIN_LEN, " (%s)", cause);
+        text_append(ret, EXPLAIN_LEN, "%s%s", cause != NULL ? ", " : "", m->shown.name);
+        cause = absence_of(m);
+    }
+    if (cause != NULL)
+        text_append(ret, EXPLAIN_LEN, " (%s)", cause);
+}
+
 /* Only a standby's own agent reports whether it streams. */
 static void explain_waiting_commits(const struct forecast *f, char ret[EXPLAIN_LEN])
 {
     const char *awaited = forecast_holder(f)->shown.status->commits_await;
-    int at = snprintf(ret, EXPLAIN_LEN, "%s is the leader, but commits wait for %s%s", f->view.lock.holder, awaited,
-                      awaited[0] != 0 ? ", where WAL does not arrive" : "a synchronous standby (synchronous_mode_strict)");
 
+    if (awaited[0] == 0 && !f->view.dynconf->sync_strict)
+        explain_missing_standbys(f, ret);
+    else
+        snprintf(ret, EXPLAIN_LEN, "%s is the leader, but commits wait for %s%s", f->view.lock.holder, awaited,
+                 awaited[0] != 0 ? ", where WAL does not arrive" : "a synchronous standby (synchronous_mode_strict)");
     for (const struct forecast_member *m = f->members; m < f->members + f->members_nr; m++) {
         if (awaited[0] == 0 && m->candidate.in_sync && !m->candidate.fresh) {
-            snprintf(ret + at, EXPLAIN_LEN - (size_t)at,
-                     ", unless the PostgreSQL of %s streams while its agent is unreachable", m->shown.name);
+            text_append(ret, EXPLAIN_LEN, ", unless the PostgreSQL of %s streams while its agent is unreachable",
+                        m->shown.name);
             return;
         }
     }
@@ -216,6 +261,20 @@ void explain_leader(const struct forecast *f, char ret[EXPLAIN_LEN])
         snprintf(ret, EXPLAIN_LEN, "there is no leader: %s is about to take over", next.name);
 }
 
+/* What the removal of this standby would do to commits; NULL: nothing. */
+static const char *if_removed(const struct forecast *f, const struct forecast_member *m)
+{
+    bool others_confirm = forecast_confirming(f, m) > 0;
+
+    if (!f->view.sync.active || m == forecast_holder(f) || m->candidate.witness)
+        return NULL;
+    if (m->needs_standby_without)
+        return others_confirm ? NULL : "commits wait until a standby is back";
+    if (!others_confirm)
+        return "commits are on one disk";
+    return f->view.sync.needs_standby ? "commits are on one disk whenever the last standby is away" : NULL;
+}
+
 static json_t *explain_row(const struct forecast *f, const struct forecast_member *m)
 {
     char text[EXPLAIN_LEN];
@@ -234,6 +293,7 @@ static json_t *explain_row(const struct forecast *f, const struct forecast_membe
         json_add(row, "awaits_former_primary",
                  json_boolean(obstacle == OBSTACLE_NONE && eligibility_would_await_primary(&f->view, &m->candidate)));
     }
+    json_add_text(row, "if_removed", if_removed(f, m));
     if (m->shown.status != NULL)
         json_add(row, "age_ms", json_integer((json_int_t)m->shown.age_ms));
     if (!reachable(m))
@@ -254,9 +314,10 @@ static json_t *replication_json(const struct forecast *f)
 
     if (f->view.cluster.config_version == 0 || d->provisional)
         return NULL;
-    return json_pack("{s:s, s:b, s:i, s:i}", "synchronous_mode", modes[d->sync_mode], "strict", d->sync_strict, "standbys",
-                     f->view.sync.active ? (int)f->sync_standbys : 0, "confirmations",
-                     f->view.sync.active ? (int)f->sync_standbys - (int)f->view.sync.quorum : 0);
+    return json_pack("{s:s, s:b, s:b, s:i, s:i, s:i}", "synchronous_mode", modes[d->sync_mode], "strict",
+                     d->sync_strict, "needs_standby", f->view.sync.needs_standby, "streaming",
+                     (int)forecast_confirming(f, NULL), "standbys", f->view.sync.active ? (int)f->sync_standbys : 0,
+                     "confirmations", f->view.sync.active ? (int)f->sync_standbys - (int)f->view.sync.quorum : 0);
 }
 
 static json_t *takeover_json(const struct forecast *f)

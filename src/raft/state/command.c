@@ -131,6 +131,9 @@ static const struct {
                                        TEXT(slot.declaration.database), TEXT(slot.declaration.plugin),
                                        U64(slot.declaration.system_id), U32(slot.declaration.timeline), END}},
     [COMMAND_SAFE_DEFAULTS] = {"safe_defaults", FIELDS{U64(safe_defaults.config_version), END}},
+    [COMMAND_COUNTS] = {"counts",
+                        FIELDS{U64(counts.epoch), TEXT(counts.name), U64(counts.node_id), BOOL(counts.counts), END}},
+    [COMMAND_ONE_DISK] = {"one_disk", FIELDS{U64(one_disk.epoch), U64(one_disk.expected_version), END}},
 };
 enum { COMMAND_TYPES = sizeof command_table / sizeof command_table[0] };
 

@@ -63,6 +63,17 @@ static uint64_t parse_promise(const char *reason)
     return lsn_parse(text, &lsn) ? lsn : 0;
 }
 
+/* It follows the promise, which release 0.8.0 looks for at the beginning. */
+#define UNSURE "other members may have later commits; "
+
+void released_add_unsure(char reason[REASON_LEN])
+{
+    char own[REASON_LEN];
+
+    memcpy(own, reason, sizeof(own));
+    snprintf(reason, REASON_LEN, UNSURE "%.200s", own);
+}
+
 /* ---- what began a timeline ---- */
 
 /* PostgreSQL writes this reason. Only the end is compared, since the holder may put its own words before it. */
@@ -137,6 +148,7 @@ static void read_history(struct state *s)
         struct state_history *line = &s->history[i];
 
         line->promised_lsn = parse_promise(line->reason);
+        line->unsure = strstr(line->reason, UNSURE) != NULL;
         line->promotion = is_promotion(line->reason);
         line->suffix_len = restore_time_len(line->reason);
     }

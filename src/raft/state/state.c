@@ -82,6 +82,8 @@ static const struct {
     [COMMAND_CONFIG_FRACTIONAL] = {state_rule_config, ORDER_NONE},
     [COMMAND_SLOT_AUTOMATIC] = {state_rule_slot_automatic, ORDER_NONE},
     [COMMAND_SAFE_DEFAULTS] = {state_rule_safe_defaults, ORDER_NONE},
+    [COMMAND_COUNTS] = {state_rule_counts, ORDER_NONE},
+    [COMMAND_ONE_DISK] = {state_rule_one_disk, ORDER_NONE},
 };
 
 static struct state_proposer *proposer_find(const struct state *s, uint64_t proposer)
@@ -200,6 +202,8 @@ static void apply_new(struct state *s, uint64_t index, struct command *c, struct
         s->cluster.format = command_format(c->type);
     if (p == NULL || in_order(p, c, ret))
         ret->changed = rules[c->type].apply(s, c, ret);
+    if (s->sync.standbys_nr > 0)
+        s->one_disk_accepted = false;
     released_read(s, ret->changed);
     if (p != NULL)
         remember(p, c, index, ret);

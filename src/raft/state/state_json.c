@@ -237,6 +237,7 @@ static json_t *cluster_json(const struct state *s)
     put_number(object, "config_version", s->config.version);
     json_add_true(object, "fractional_ttl", s->fractional_ttl);
     json_add_true(object, "safe_defaults", s->safe_defaults);
+    json_add_true(object, "one_disk_accepted", s->one_disk_accepted);
     put_number(object, "index", s->index);
     return object;
 }
@@ -256,6 +257,7 @@ static json_t *member_json(const struct state_member *m)
     put_text_if(object, "raft_addr", m->raft_addr);
     put_number(object, "format_max", m->format_max);
     put_text_if(object, "raft_role", member_role_name(m->role));
+    json_add_true(object, "counts", m->counts);
     return object;
 }
 

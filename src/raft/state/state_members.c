@@ -40,11 +40,6 @@ struct state_member *state_member_to_change(struct state *s, const char *name)
     return (struct state_member *)(uintptr_t)state_find_member(s, name);
 }
 
-bool state_all_run(const struct state *s, const char *release)
-{
-    return !ANY_OF(s->members, s->members_nr, member, strverscmp(member->version, release) < 0);
-}
-
 const struct state_member *state_find_member_id(const struct state *s, uint64_t node_id)
 {
     return FIND_BY(s->members, s->members_nr, node_id, node_id);
@@ -184,6 +179,7 @@ static void member_write(struct state_member *m, struct command *c)
     enum member_role role = m->role;
     uint64_t turn = m->turn;
     uint32_t led_timeline = m->led_timeline;
+    bool counts = m->counts;
 
     free(m->tags);
     *m = (struct state_member){.node_id = c->member.node_id,
@@ -192,7 +188,8 @@ static void member_write(struct state_member *m, struct command *c)
                                .tags = c->member.tags,
                                .role = role,
                                .turn = turn,
-                               .led_timeline = led_timeline};
+                               .led_timeline = led_timeline,
+                               .counts = counts};
     c->member.tags = NULL;
     memcpy(m->name, c->member.name, sizeof m->name);
     memcpy(m->raft_addr, c->member.raft_addr, sizeof m->raft_addr);
@@ -326,7 +323,7 @@ static unsigned member_remove(struct state *s, const char *name, struct state_re
     /* It could confirm writes that no other node has, and never be promoted. */
     if (state_sync_has(s, name))
         return state_reject(ret, "%s is in the synchronous set of %s: stop it, or give it the tag nosync, and let the "
-                                 "others catch up; when it is gone for good, switch synchronous_mode_strict off meanwhile",
+                                 "others catch up; when it is gone for good, remove any synchronous_mode_strict meanwhile",
                             name, s->sync.primary);
     removed_add(s, &s->members[at], ret->index, false);
     state_forget_joiner(s, name);
@@ -345,6 +342,7 @@ unsigned state_rule_admit(struct state *s, struct command *c, struct state_resul
 {
     const struct state_member *known = state_find_member(s, c->admit.name);
     const struct state_member *old = admit_in_place_of(s, c);
+    bool old_counts = old != NULL && old->counts;
     char old_name[NAME_LEN];
     struct state_member *m;
 
@@ -367,6 +365,7 @@ unsigned state_rule_admit(struct state *s, struct command *c, struct state_resul
     m->incarnation = c->admit.incarnation;
     m->role = MEMBER_ROLE_UNSET;
     m->turn = 0;
+    m->counts = m->counts || old_counts; /* a replacement does not make the cluster smaller (S280) */
     memcpy(m->name, c->admit.name, sizeof m->name);
     memcpy(m->raft_addr, c->admit.raft_addr, sizeof m->raft_addr);
     return STATE_MEMBERS;

@@ -61,6 +61,11 @@ void state_end_request(struct state *s, const char *fmt, ...) __attribute__((for
 /* Room for one more line: 0 or ERR_NOMEM. */
 int state_history_reserve(struct state *s);
 
+/* second_copy.c */
+state_rule state_rule_counts, state_rule_one_disk;
+/* The synchronous set has just been emptied, by a command in which the owner has accepted that. */
+void state_accept_one_disk(struct state *s);
+
 /* state_origins.c */
 state_rule state_rule_origin;
 bool state_origins_valid(const struct state *s);

@@ -144,6 +144,7 @@ void state_recover(struct state *s, const struct recovery_self *self, uint64_t g
     leave_out_timelines(s, self->takeover ? 0 : (uint32_t)generation);
     s->sync = (struct state_sync){.version = s->index};
     s->sync_before_epoch = 0;
+    state_accept_one_disk(s);
     s->replace = (struct state_replace){.version = s->index};
     s->tokens.records_nr = 0; /* their uses and revocations may be lost */
     for (struct state_procedure *p = s->procedures.list; p < s->procedures.list + s->procedures.nr; p++) {

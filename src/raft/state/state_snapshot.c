@@ -285,9 +285,16 @@ static const struct field state_fields_13[] = {
     END,
 };
 
-/* Since version 14: state that only commands of format 5 set. */
+static const struct field member_counts_fields[] = {
+    BOOL(state_member, counts),
+    END,
+};
+
+/* Since version 14: state that no cluster has before format 5. */
 static const struct field state_fields_14[] = {
     BOOL(state, safe_defaults),
+    FIELD_LIST_OF(FIELD_REVISIT, struct state, members, members_nr, MEMBERS_MAX, member_counts_fields),
+    BOOL(state, one_disk_accepted),
     END,
 };
 
@@ -402,6 +409,7 @@ static bool state_valid(const struct state *s)
     return lock_valid(s) && config_valid(s) && members_valid(s) && removed_valid(s) && replace_valid(s) &&
            failsafe_valid(s) && history_valid(s) && state_origins_valid(s) && proposers_valid(s) && slots_valid(s) &&
            state_procedures_valid(s) && state_transition_valid(s) &&
+           (!s->one_disk_accepted || s->sync.standbys_nr == 0) &&
            state_names_sorted((char(*)[NAME_LEN])s->sync.standbys, s->sync.standbys_nr) &&
            state_names_sorted((char(*)[NAME_LEN])s->sync_before.standbys, s->sync_before.standbys_nr);
 }

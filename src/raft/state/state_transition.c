@@ -315,6 +315,7 @@ static void count_only(struct state *s, uint64_t index, const char *name, uint64
     if (s->sync.active)
         memcpy(s->sync.primary, name, NAME_LEN);
     s->sync_before_epoch = 0;
+    state_accept_one_disk(s);
     s->status = (struct state_status){0};
     void_slots(s, index, wall_us);
     if (s->request.id != 0)

@@ -15,7 +15,7 @@ struct judge_input {
     const char *remedies;       /* the commands that `explain` names in an outage; NULL or "" none */
     const char *procedure_wait; /* agent_procedure_wait(); may be NULL */
     bool leader_ready;
-    bool commits_wait;            /* for a standby, with synchronous_mode_strict */
+    bool commits_wait;            /* remedy_commits_wait() */
     bool removed;                 /* a member says that this node was removed */
     const struct dcs_peer *peers; /* the connections to the other nodes */
     unsigned peers_nr;

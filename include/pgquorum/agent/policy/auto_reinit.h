@@ -11,7 +11,7 @@
  *     +---------+------------+          WAL has arrived, or the epoch has ended
  *
  * Outside NONE the standby tries to stream from each other standby once. A member that needs a base backup asks in its
- * status, and the primary grants one request at a time. */
+ * status, and the primary grants one request at a time. Other repairs take the same turns (repair_wait.h). */
 enum wal_lack { LACK_NONE,
                 LACK_MISSING,
                 LACK_CONFIRMED };

@@ -46,6 +46,7 @@ enum obstacle {
     OBSTACLE_DETACHING,
     OBSTACLE_REFUSED,
     OBSTACLE_GAVE_WAY,
+    OBSTACLE_PARTNER_SILENT,
     OBSTACLE_LOCAL_END,
 
     /* Derived from the member's status and the replicated state. */
@@ -102,6 +103,9 @@ bool eligibility_successor(const struct ha_view *v, enum lead_purpose purpose, s
 bool eligibility_would_await_primary(const struct ha_view *v, const struct ha_peer *candidate);
 /* Whether this node may be elected only because it has waited boot_timeout for an absent member. */
 bool eligibility_has_waited_out(const struct ha_view *v);
+/* Whether another member may have acknowledged commits that this node lacks, if it takes the lock now: the election has
+ * stopped waiting for a member, or an operator has overridden it (S282). */
+bool eligibility_is_unsure(const struct ha_view *v);
 /* Whether the candidate is proven to have every commit that was acknowledged to a client. */
 bool eligibility_has_all_commits(const struct ha_view *v, const struct ha_peer *candidate);
 /* Whether the member is further behind than maximum_lag_on_failover, even if that does not bar it. */

@@ -9,11 +9,12 @@
  * such commits in its own WAL for two reasons:
  *
  * - A promise (S64). An election can promise that its winner has every commit of a timeline up to some position. If the
- *   new timeline begins before that position, the winner says so in its history record.
+ *   new timeline begins before that position, the winner says so in its history record. It also marks that record if
+ *   the election was unsure (S282), which counts like a promise of all WAL to every member.
  * - A doubt about the data itself (S86, S112, S113; provenance.h). A comparison with the primary finds the fork.
  *
  *   promise ------------+-> checked       PG_ORDER_SALVAGE has succeeded
- *   doubt -> compared --+                 `reinit` also ends a doubt, but no promise */
+ *   doubt -> compared --+                 `reinit` also ends a doubt and overrides the mark, but no promise */
 
 struct promise {
     uint64_t epoch; /* of the promotion; 0 none */
@@ -46,7 +47,7 @@ struct salvage {
  * nothing. */
 uint64_t promise_of_election(const struct ha_view *v, uint64_t lsn);
 /* The first promise of another member after `epoch` that concerns data on `timeline`. */
-struct promise promise_next(const struct state *s, const char *name, uint32_t timeline, uint64_t epoch);
+struct promise promise_next(const struct state *s, const char *name, uint32_t timeline, uint64_t epoch, bool reinit);
 
 void salvage_advance(struct salvage *s, const struct ha_view *v, const struct ha_event *e);
 /* pg_order.records_lsn for a comparison with the primary. */

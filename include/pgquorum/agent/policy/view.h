@@ -13,6 +13,7 @@
 #include "pgquorum/agent/policy/outcomes.h"
 #include "pgquorum/agent/policy/own_wal.h"
 #include "pgquorum/agent/policy/rejoin.h"
+#include "pgquorum/agent/policy/repair_wait.h"
 #include "pgquorum/agent/policy/salvage.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/agent/policy/stop_handover.h"
@@ -67,12 +68,16 @@ struct ha_peer { /* another member, known by its record or its status */
     bool in_sync;      /* listed in the sync record (or its primary) */
     uint64_t silent_ms; /* without a newer status it stops being sync_usable then */
     bool sync_usable;  /* may be a synchronous standby of ours */
+    bool never_synchronous; /* tags_bar_synchronous() */
+    bool counts;       /* second_copy_counts() */
     bool follows;      /* it is a running standby, and this node is its upstream */
     int sync_priority;
     bool checkpoint_pending;
     uint32_t archived_timeline; /* up to which it has archived its WAL; 0 unknown */
-    bool cloning, asks_reinit; /* it takes a base backup; it asks the primary for leave to (auto_reinit.h) */
-    bool grants_reinit;        /* it has given this node that leave */
+    bool cloning, asks_reinit; /* it takes a base backup; it asks the primary for its turn to be repaired (auto_reinit.h) */
+    bool grants_reinit;        /* it has given this node that turn */
+    bool needs_backup;         /* these two as in member_status */
+    uint64_t task_bytes;
     bool data_known, data_empty, data_standby; /* of its data directory, for the first formation */
     int priority;
     bool slots_missing; /* a declared replication slot would be lost if it took over (docs/reference/slots.md, 7) */
@@ -130,6 +135,7 @@ struct ha_lock { /* as applied */
     uint32_t ttl_ms;
     uint64_t grant_lsn;  /* the holder's position when it got the lock */
     bool elected;            /* state_holder_was_elected() */
+    bool requested;          /* the grant has served a switchover or a manual failover */
     bool promoted;           /* the holder has led on the newest timeline, which it reached after its grant */
     uint32_t grant_timeline;
     uint32_t holder_timeline; /* with the next, lag_last_primary(); 0 unknown */
@@ -179,6 +185,9 @@ struct ha_sync {
     bool active, member; /* member: this node is listed, or the record's primary */
     bool primary;        /* this node is the record's primary */
     unsigned quorum;     /* votes that a listed node needs besides its own */
+    bool needs_standby;  /* the holder's commits may not go on alone (second_copy.h) */
+    bool counts;         /* this node, as in ha_peer */
+    bool one_disk_accepted; /* as in struct state */
     enum commit_wait commit_wait; /* the last report of any holder */
     bool changing;       /* a change by this node may not be applied yet */
     bool open;           /* as the holder: PostgreSQL is open */
@@ -269,6 +278,7 @@ struct ha_view {
     struct salvage salvage;
     struct hand_start hand_start;
     struct auto_reinit reinit;
+    struct repair_wait repair;
     struct yield yield;
 
     struct ha_peer remote; /* whom a standby cluster follows; host "" nobody: an archive */
@@ -318,6 +328,12 @@ bool ha_view_holds(const struct ha_view *v);
 /* The lock is ours, and this node has opened PostgreSQL under it or can hope to. A holder that is read-only for lack of
  * a majority cannot. */
 bool ha_view_may_open(const struct ha_view *v);
+/* This standby confirms commits, which without any standby would wait although synchronous_mode_strict is not set. */
+static inline bool ha_view_commits_need_it(const struct ha_view *v)
+{
+    return v->sync.needs_standby && !v->dynconf->sync_strict && v->sync.counts && v->pg->run == PG_RUN_UP &&
+           v->pg->receiver_streaming && !pg_found_diverged(v->rejoin.divergence);
+}
 /* PostgreSQL runs on when the agent stops: in pause. Where the log was not read again, the guard's page alone knows. */
 bool ha_view_leaves_postgres(const struct ha_view *v);
 

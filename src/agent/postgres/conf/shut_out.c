@@ -110,7 +110,7 @@ static int remove_rules(struct files *files, const struct file_action *a)
 
 void shut_out_set(struct pg *pg, bool on)
 {
-    assert(pg->process.pid == 0);
+    assert(pg->process.pid == 0 || pg->facts.recovery);
     pg->shut_out.wanted = on;
     pg->facts.shut_out = on;
 }

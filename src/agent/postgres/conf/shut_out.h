@@ -1,7 +1,7 @@
-/* Keeps clients out of a primary that has recovered from a crash, while it sends its WAL to the standbys (S180), and
+/* Keeps clients out of a former primary that opens again, while it sends its WAL to the standbys (S180), and
  * out of every member while a major upgrade rebuilds indexes (procedures/upgrade_indexes.c).
  *
- *   admitted --- a start with `shut_out` ---> shut out --- admit_clients(), and the reload ---> admitted
+ *   admitted --- an order with `shut_out` ---> shut out --- admit_clients(), and the reload ---> admitted
  *
  * pg_hba.conf then rejects every session after the agent's own rules. Where those do not suffice, it begins by
  * rejecting every role but the agent's, which only PostgreSQL 16 and later understand.
@@ -22,7 +22,7 @@ struct shut_out {
     bool generates_rules; /* the agent has written the last pg_hba.conf from the configuration */
 };
 
-/* Before a server starts or is adopted. */
+/* Before a server starts, is promoted or is adopted. */
 void shut_out_set(struct pg *pg, bool on);
 /* After each status of the server. */
 void shut_out_check(struct pg *pg);

@@ -8,6 +8,7 @@
 #include "agent/postgres/archive/received_wal.h"
 #include "agent/postgres/conf/connections.h"
 #include "agent/postgres/conf/settings.h"
+#include "agent/postgres/conf/shut_out.h"
 #include "agent/postgres/configured.h"
 #include "agent/postgres/io/files.h"
 #include "agent/postgres/ops/look.h"
@@ -30,6 +31,7 @@
 enum { PROMOTE_POLL_MS = 4,
        REPLAY_POLL_MS = 10,
        SLOTS_MS = 300,
+       SESSIONS_MS = 2000,
        PRE_PROMOTE_MS = 600 * 1000 };
 
 struct promote {
@@ -82,10 +84,43 @@ static void drop_unready_slots(struct pg *pg, op_next next)
 static void write_settings(struct pg *pg, op_next next)
 {
     pg->epoch = pg->op.order.epoch;
+    if (pg->op.order.shut_out)
+        shut_out_set(pg, true);
     received_wal_hold(pg);
     pg->settings.promoting = true;
     seq_standby_settings(pg, next);
     pg->settings.promoting = false;
+}
+
+static void sessions_ended(struct pg *pg, int err)
+{
+    op_sql_close(pg);
+    op_continue(pg, err);
+}
+
+static void terminate_sessions(struct pg *pg, int err)
+{
+    static const char query[] = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity"
+                                " WHERE backend_type = 'client backend'"
+                                " AND NOT (usename = current_user AND application_name LIKE 'pgquorum %')";
+
+    if (err != 0)
+        sessions_ended(pg, err);
+    else
+        op_sql_query(pg, query, SESSIONS_MS, sessions_ended);
+}
+
+/* The access rules keep only new sessions out. One that began on the standby would become a session of the primary. */
+static void end_sessions(struct pg *pg, op_next next)
+{
+    struct sql_params params = {.n = 0};
+
+    if (!pg->op.order.shut_out) {
+        next(pg, 0);
+        return;
+    }
+    settings_local_params(pg, &params, "pgquorum promotion", NULL);
+    op_sql_open_within(pg, &params, SESSIONS_MS, terminate_sessions);
 }
 
 static void pre_promote(struct pg *pg, op_next next)
@@ -215,7 +250,7 @@ static void promote_done(struct pg *pg, int err)
 void order_promote(struct pg *pg)
 {
     static const op_step steps[] = {
-        drop_unready_slots, seq_summarizer_promotion, write_settings, seq_promote_reload, pre_promote,
+        drop_unready_slots, seq_summarizer_promotion, write_settings, seq_promote_reload, end_sessions, pre_promote,
         seq_find_free_timeline, seq_provenance_synced, reserve_timeline, await_replay, seq_mark_received_segments,
         promote_file, promote_signal, NULL};
 

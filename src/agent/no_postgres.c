@@ -97,13 +97,6 @@ static void none_tail(void *ctx, const struct wal_rest *rest)
     (void)rest;
 }
 
-static unsigned none_history(void *ctx, const struct pg_history_line **ret)
-{
-    (void)ctx;
-    *ret = NULL;
-    return 0;
-}
-
 static bool none_settings_loaded(void *ctx)
 {
     (void)ctx;
@@ -167,7 +160,6 @@ void no_postgres_port(struct no_postgres *n, struct port_postgres *ret)
         .want_file = none_file,
         .file_pending = none_pending,
         .callback = none_callback,
-        .history = none_history,
         .want_timelines = none_timelines,
     };
 }

@@ -38,26 +38,25 @@ static bool fork_is_unsure(const struct agent *a, const struct ha_view *v, uint3
 static void agent_run_history(struct agent *a, const struct ha_view *v)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
-    const struct pg_history_line *lines;
-    unsigned n = a->cfg.postgres.history(a->cfg.postgres.ctx, &lines);
+    const struct pg_history_line *fork = pg_last_fork(v->pg);
     const struct state_history *last;
     struct command c = {.type = COMMAND_HISTORY};
     time_t seconds = (time_t)(a->cfg.clock->wall_us(a->cfg.clock->ctx) / 1000000);
     struct tm tm;
 
-    if (n == 0 || lines[n - 1].timeline >= v->pg->timeline || !promotion_is_announced(s, v))
+    if (fork == NULL || fork->timeline >= v->pg->timeline || !promotion_is_announced(s, v))
         return;
     last = s->history_nr > 0 ? &s->history[s->history_nr - 1] : NULL;
-    if (last != NULL && (last->timeline > lines[n - 1].timeline ||
-                         (last->timeline == lines[n - 1].timeline && last->lsn == lines[n - 1].lsn)))
+    if (last != NULL &&
+        (last->timeline > fork->timeline || (last->timeline == fork->timeline && last->lsn == fork->lsn)))
         return; /* the history has this fork already, or a later one */
     c.history.epoch = v->lock.epoch;
-    c.history.timeline = lines[n - 1].timeline;
-    c.history.lsn = lines[n - 1].lsn;
-    snprintf(c.history.reason, sizeof(c.history.reason), "%s", lines[n - 1].reason);
+    c.history.timeline = fork->timeline;
+    c.history.lsn = fork->lsn;
+    snprintf(c.history.reason, sizeof(c.history.reason), "%s", fork->reason);
     if (a->grant.left_open[0] != 0 && a->grant.left_open_epoch == v->lock.epoch) {
         snprintf(c.history.reason, sizeof(c.history.reason), "PostgreSQL of %s may have accepted writes; %.150s",
-                 a->grant.left_open, lines[n - 1].reason);
+                 a->grant.left_open, fork->reason);
     }
     if (fork_is_unsure(a, v, c.history.timeline))
         released_add_unsure(c.history.reason);
@@ -173,17 +172,14 @@ static bool may_archive_past(const struct member_status *s, const struct pg_hist
  * padding is sent, so the clients that have waited for the promotion go first. */
 static void agent_run_fork_segment(const struct agent *a, const struct ha_view *v)
 {
-    const struct pg_history_line *lines;
-    unsigned n = a->cfg.postgres.history(a->cfg.postgres.ctx, &lines);
+    const struct pg_history_line *fork = pg_last_fork(v->pg);
     uint32_t segment_size = v->pg->control.wal_segment_size;
 
-    if (n == 0 || v->now_ms < a->primary.delay_until_ms)
+    if (fork == NULL || v->now_ms < a->primary.delay_until_ms)
         return;
     EACH_PEER(a->cfg.dcs, peer) {
-        uint64_t fork_lsn = lines[n - 1].lsn;
-
-        if (may_archive_past(peer->status, &lines[n - 1], segment_size))
-            a->cfg.postgres.want_wal(a->cfg.postgres.ctx, fork_lsn - fork_lsn % segment_size + segment_size);
+        if (may_archive_past(peer->status, fork, segment_size))
+            a->cfg.postgres.want_wal(a->cfg.postgres.ctx, fork->lsn - fork->lsn % segment_size + segment_size);
     }
 }
 

@@ -18,7 +18,7 @@ const char *const host_names[HOSTS] = {"n1", "n2", "n3"};
 static struct state state;
 static struct agent agent;
 static struct pg_facts facts;
-static struct pg_history_line history_line;
+static struct pg_history_line history[TIMELINES];
 static bool acts_as_older;
 
 /* ---- the agent's surroundings ---- */
@@ -98,13 +98,6 @@ static uint64_t no_time(void *ctx)
 {
     (void)ctx;
     return 0;
-}
-
-static unsigned last_history_line(void *ctx, const struct pg_history_line **ret)
-{
-    (void)ctx;
-    *ret = &history_line;
-    return 1;
 }
 
 static void apply(const struct command *c)
@@ -191,6 +184,19 @@ static struct timeline_origin own_origin(const struct world *w, unsigned host)
     return (struct timeline_origin){timeline, w->branches[timeline].timeline, w->branches[timeline].lsn};
 }
 
+static void read_history_file(const struct world *w, unsigned host)
+{
+    facts.origin = own_origin(w, host);
+    facts.history = history + TIMELINES;
+    facts.history_nr = 0;
+    for (struct position fork = w->branches[facts.origin.id]; fork.timeline != 0; fork = w->branches[fork.timeline]) {
+        facts.history--;
+        facts.history_nr++;
+        facts.history->timeline = fork.timeline;
+        facts.history->lsn = fork.lsn;
+    }
+}
+
 static struct ha_view *begin_view(const char *name)
 {
     struct ha_view *v = &agent.view;
@@ -211,9 +217,7 @@ static struct ha_view *holders_view(const struct world *w, bool is_open)
     facts.query_failing = w->is_silent;
     facts.timeline = w->at[w->holder].timeline;
     facts.flush_lsn = is_open && !w->is_silent ? w->at[w->holder].lsn : 0;
-    facts.origin = own_origin(w, w->holder);
-    history_line.timeline = w->branches[facts.timeline].timeline;
-    history_line.lsn = w->branches[facts.timeline].lsn;
+    read_history_file(w, w->holder);
     return begin_view(host_names[w->holder]);
 }
 
@@ -237,7 +241,6 @@ void cluster_create(const struct world *w)
 
     agent.cfg.clock = &clock;
     agent.cfg.guard.facts = no_page;
-    agent.cfg.postgres.history = last_history_line;
     agent.dynconf.maximum_lag_on_failover = LIMIT;
     state_close(&state);
     state_init(&state);

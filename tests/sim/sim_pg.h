@@ -245,8 +245,8 @@ struct sim_pg {
     uint8_t rest[WAL_REST_MAX]; /* the end of a dead primary's WAL: begins with a struct sim_pos */
     char sync_names[SYNC_NAMES_LEN];
     struct pg_upstream want_upstream;
-    struct pg_history_line history[1]; /* the newest line */
-    unsigned history_nr;
+    struct pg_history_line history[16]; /* ends with the newest lines of the history file ... */
+    unsigned history_branch;            /* ... of this branch */
 };
 
 void sim_pg_init(struct sim_pg *pg, struct sim_node *node);

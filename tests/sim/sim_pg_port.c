@@ -7,6 +7,7 @@
 #include "pgquorum/agent/sync.h"
 #include "pgquorum/agent/policy/inheritance.h"
 #include "pgquorum/agent/policy/view.h"
+#include "pgquorum/base/array.h"
 
 #include <assert.h>
 #include <stdarg.h>
@@ -201,23 +202,29 @@ static void fill(struct sim_pg *pg)
     fill_slots(pg);
 }
 
-/* The newest line of a primary's history file. */
+/* What the server's history file says. */
 static void fill_history(struct sim_pg *pg)
 {
-    const struct sim_branch *branch = &pg->wals->branches[pg->data.wal.branch];
+    const struct sim_branch *branches = pg->wals->branches, *branch = &branches[pg->data.wal.branch];
+    struct pg_facts *f = &pg->facts;
 
-    pg->facts.origin = (struct timeline_origin){.id = branch->timeline};
+    f->origin = (struct timeline_origin){.id = branch->timeline};
     if (branch->parent != 0) {
-        pg->facts.origin.parent = pg->wals->branches[branch->parent].timeline;
-        pg->facts.origin.lsn = branch->start;
+        f->origin.parent = branches[branch->parent].timeline;
+        f->origin.lsn = branch->start;
     }
-    pg->history_nr = !pg->recovery && branch->parent != 0;
-    if (pg->history_nr == 0 ||
-        (pg->history[0].lsn == branch->start && pg->history[0].timeline == pg->wals->branches[branch->parent].timeline))
+    if (pg->history_branch == pg->data.wal.branch)
         return;
-    pg->history[0] = (struct pg_history_line){
-        .timeline = pg->wals->branches[branch->parent].timeline, .lsn = branch->start};
-    snprintf(pg->history[0].reason, sizeof(pg->history[0].reason), "no recovery target specified");
+    pg->history_branch = pg->data.wal.branch;
+    f->history = pg->history + LENGTH_OF(pg->history);
+    f->history_nr = 0;
+    while (branch->parent != 0 && f->history > pg->history) {
+        f->history--;
+        f->history_nr++;
+        *f->history = (struct pg_history_line){branches[branch->parent].timeline, branch->start,
+                                               HISTORY_PROMOTION_REASON};
+        branch = &branches[branch->parent];
+    }
 }
 
 static void query_later(struct sim_pg *pg, uint64_t ms)
@@ -1684,14 +1691,6 @@ static void port_callback(void *ctx, const char *action, const char *role)
     (void)role;
 }
 
-static unsigned port_history(void *ctx, const struct pg_history_line **ret)
-{
-    struct sim_pg *pg = ctx;
-
-    *ret = pg->history;
-    return pg->history_nr;
-}
-
 /* History files are rebuilt from these origins and archived, so each must be the true one. */
 static void port_want_timelines(void *ctx, const struct timeline_wants *wants)
 {
@@ -1739,7 +1738,6 @@ void sim_pg_port(struct sim_pg *pg, struct port_postgres *ret)
         .want_file = port_want_file,
         .file_pending = port_file_pending,
         .callback = port_callback,
-        .history = port_history,
         .want_timelines = port_want_timelines,
     };
 }
@@ -1757,7 +1755,7 @@ void pg_eyes_init(struct sim_pg *pg)
     pg->changed = pg->ended = false;
     pg->storage_probe = pg->sync_wanted = pg->want_checkpoint = false;
     pg->loop_wait_ms = 1000;
-    pg->history_nr = 0;
+    pg->history_branch = 0;
     pg->archive.skip_segments = false;
     memset(&pg->order, 0, sizeof(pg->order));
 }

@@ -870,16 +870,12 @@ static bool interval_is_back(struct node *node)
 
 static bool has_history(struct node *node)
 {
-    const struct pg_history_line *lines;
-
-    return node->api.history(node->api.ctx, &lines) == 1;
+    return pg_last_fork(facts(node)) != NULL && facts(node)->history_nr == 1;
 }
 
 static bool has_a_history(struct node *node)
 {
-    const struct pg_history_line *lines;
-
-    return node->api.history(node->api.ctx, &lines) > 0;
+    return pg_last_fork(facts(node)) != NULL;
 }
 
 static bool checkpointed(struct node *node)
@@ -889,15 +885,12 @@ static bool checkpointed(struct node *node)
 
 static void test_after_promotion(void **state)
 {
-    const struct pg_history_line *lines;
-
     (void)state;
     NEED_POSTGRES();
     wait_for(&f.b, interval_is_back, "the setting of the moment of promotion to be undone");
     wait_for(&f.b, has_history, "the timeline's history");
-    f.b.api.history(f.b.api.ctx, &lines);
-    assert_int_equal(lines[0].timeline, 1);
-    assert_string_equal(lines[0].reason, "no recovery target specified");
+    assert_int_equal(pg_last_fork(facts(&f.b))->timeline, 1);
+    assert_string_equal(pg_last_fork(facts(&f.b))->reason, "no recovery target specified");
     f.b.api.want_checkpoint(f.b.api.ctx);
     wait_for(&f.b, checkpointed, "the checkpoint");
     f.broken = false;
@@ -1074,8 +1067,6 @@ static void test_reserved_timeline(void **state)
     struct pg_order promote = {.kind = PG_ORDER_PROMOTE, .epoch = 11, .timeline = 1000000};
     struct pg_order check = {.kind = PG_ORDER_CHECK_DIVERGENCE, .upstream = upstream_of(&f.a)};
     struct pg_order start = {.kind = PG_ORDER_START_STANDBY, .upstream = upstream_of(&f.a)};
-    const struct pg_history_line *lines;
-    unsigned n;
 
     (void)state;
     NEED_POSTGRES();
@@ -1101,8 +1092,7 @@ static void test_reserved_timeline(void **state)
     }
     assert_false(is_reservation(&f.a, "00000009.history"));
     wait_for(&f.a, has_a_history, "the timeline's history");
-    n = f.a.api.history(f.a.api.ctx, &lines);
-    assert_int_equal(lines[n - 1].timeline, 4);
+    assert_int_equal(pg_last_fork(facts(&f.a))->timeline, 4);
     must(&f.b, &check);
     assert_int_equal(f.b.result.finding, PG_FOUND_SAME);
     must(&f.b, &start);

@@ -269,6 +269,8 @@ struct pg_facts {
     uint32_t timeline;  /* of the newest WAL that is here, also when nobody sends any: votes go by it */
     /* Of the timeline whose history file was read last. Parent 0: no promotion began it, or the file is unreadable. */
     struct timeline_origin origin;
+    struct pg_history_line *history; /* the lines of that file: the ancestors of origin.id, oldest first */
+    unsigned history_nr;
     struct timeline_facts timelines;
     uint64_t flush_lsn; /* primary */
     uint64_t received_lsn, replayed_lsn;
@@ -393,6 +395,12 @@ static inline uint32_t pg_data_timeline(const struct pg_facts *facts)
 static inline bool pg_is_open(const struct pg_facts *facts)
 {
     return pg_role_known(facts) && !facts->recovery;
+}
+
+/* Where the server's timeline has left its parent. NULL on timeline 1, and until its history file has been read. */
+static inline const struct pg_history_line *pg_last_fork(const struct pg_facts *facts)
+{
+    return facts->origin.id == facts->timeline && facts->history_nr > 0 ? &facts->history[facts->history_nr - 1] : NULL;
 }
 
 /* Beside a whole new copy. During the base backup, the old data is nothing to scrub for or to free. */
@@ -626,9 +634,6 @@ struct port_postgres {
     bool (*file_pending)(void *ctx, enum pg_file which);
     /* Run a callback (behaviour.md 15): action "on_start", ...; role text. */
     void (*callback)(void *ctx, const char *action, const char *role);
-    /* Timeline history of the running primary (facts.timeline), read in the background after its
-     * promotion; n lines, 0 as long as it is not known. */
-    unsigned (*history)(void *ctx, const struct pg_history_line **ret);
     /* What is known about other timelines, for their history files. */
     void (*want_timelines)(void *ctx, const struct timeline_wants *wants);
 };

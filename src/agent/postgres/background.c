@@ -179,15 +179,15 @@ static void history_done(struct pg *pg, struct job *job)
     }
     pg->background.history_timeline = history->timeline;
     pg->facts.origin = origin_in(history);
-    pg->history_nr = 0;
+    pg->facts.history_nr = 0;
     pg_changed(pg);
     if (job->err != 0) {
         log_warning(pg->cfg.log, "timeline history: %s", job->errmsg);
         return;
     }
-    free(pg->history);
-    pg->history = history->lines;
-    pg->history_nr = history->n;
+    free(pg->facts.history);
+    pg->facts.history = history->lines;
+    pg->facts.history_nr = history->n;
     history->lines = NULL;
 }
 
@@ -202,13 +202,14 @@ void history_check(struct pg *pg)
         background->history_system_id = pg->facts.system_id;
         background->history_timeline = 0;
         pg->facts.origin = (struct timeline_origin){0};
+        pg->facts.history_nr = 0;
     }
     if (timeline == 0 || background->history_timeline == timeline)
         return;
     if (timeline == 1) {
         background->history_timeline = timeline;
         pg->facts.origin = (struct timeline_origin){.id = timeline};
-        pg->history_nr = 0;
+        pg->facts.history_nr = 0;
         return;
     }
     background->history_of_standby = pg->facts.recovery;

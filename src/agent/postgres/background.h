@@ -20,7 +20,7 @@ struct background {
     uint64_t snapshots_until_ms, snapshot_ms; /* after a new one: until when snapshots are written; the last one */
     uint64_t databases, databases_ms;         /* identifies a standby's new databases; when that last changed */
     bool history_running, history_of_standby;
-    uint32_t history_timeline;  /* what `history` belongs to, ... */
+    uint32_t history_timeline;  /* what facts.history belongs to, ... */
     uint64_t history_system_id; /* ... and of which system */
     uint64_t discard_ms;        /* when to remove what a major upgrade has left; 0: there is nothing */
 };

@@ -265,14 +265,6 @@ static void port_want_checkpoint(void *ctx)
     checkpoint_want(ctx);
 }
 
-static unsigned port_history(void *ctx, const struct pg_history_line **ret)
-{
-    struct pg *pg = ctx;
-
-    *ret = pg->history;
-    return pg->background.history_timeline == pg->facts.timeline ? pg->history_nr : 0;
-}
-
 /* In each entry, `ctx` is the struct pg. */
 void pg_port(struct pg *pg, struct port_postgres *ret)
 {
@@ -304,7 +296,6 @@ void pg_port(struct pg *pg, struct port_postgres *ret)
         .want_file = kept_file_want,
         .file_pending = kept_file_pending,
         .callback = callbacks_run,
-        .history = port_history,
         .want_timelines = history_files_want,
     };
 }
@@ -433,7 +424,7 @@ void pg_free(struct pg *pg)
     free(pg->facts.subscriptions);
     free(pg->facts.disabled_subscriptions);
     kept_files_close(pg);
-    free(pg->history);
+    free(pg->facts.history);
     op_free(pg);
     free(pg);
 }

@@ -105,7 +105,7 @@ enum pg_event {
  *                            sender_timeout_ms upstream_silent insert_lsn has_plugin_list plugin_list
  *                            server_version postmaster_start_us epoch_loaded query_ms query_failing login_rejected
  *                            problem replay_delayed login_settings logs_connections checksum_failure cache_intake
- * background.c               origin
+ * background.c               origin history history_nr
  * status/catch_up.c          maybe_short
  * status/sync_names.c        sync_names sync_names_loading sync_names_set sync_names_shown commits_blocked
  * status/file_status.c       files_ms copies_timeline wal_end_lsn wal_end_timeline wal_end_commit_us
@@ -237,8 +237,6 @@ struct pg {
     struct history_archive history_archive;
     struct history_fetch history_fetch;
     struct segment_skip segment_skip;
-    struct pg_history_line *history;
-    unsigned history_nr;
 };
 
 static inline void pg_notify(struct pg *pg, enum pg_event event)

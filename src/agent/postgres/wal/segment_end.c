@@ -39,7 +39,7 @@ static enum segment_need need_of(const struct pg *pg)
 
     if (facts->recovery || facts->control.wal_segment_size == 0 || pg->background.history_timeline != facts->timeline)
         return SEGMENT_STAYS;
-    return segment_end_need(pg->history, pg->history_nr, facts->flush_lsn, facts->control.wal_segment_size);
+    return segment_end_need(facts->history, facts->history_nr, facts->flush_lsn, facts->control.wal_segment_size);
 }
 
 /* While archiving fails, no segment could be removed anyway. */

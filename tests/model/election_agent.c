@@ -345,7 +345,7 @@ uint32_t cluster_recorded_timeline(void)
     return state.lock.timeline;
 }
 
-/* ---- an election, as a witness that has just started sees it ---- */
+/* ---- an election, as agents that have just started see it ---- */
 
 /* As needs_comparison() in candidate.c. */
 static bool is_uncompared(const struct world *w, const struct ha_view *v, const struct ha_peer *p, unsigned host)
@@ -402,12 +402,37 @@ static enum obstacle older_eligibility(struct ha_view *v, const struct ha_peer *
     return obstacle;
 }
 
+/* Whether the host's history file has an origin that is neither recorded nor the one that the host publishes. */
+static bool knows_more_origins(const struct world *w, unsigned host)
+{
+    for (uint32_t id = w->branches[w->at[host].timeline].timeline; id > 1; id = w->branches[id].timeline) {
+        const struct timeline_origin *recorded = timeline_origin_find(state.origins, state.origins_nr, id);
+
+        if (recorded == NULL || recorded->parent == 0)
+            return true;
+    }
+    return false;
+}
+
+/* A member decides for itself whether it may lead. It knows what a witness knows, and its own history file. */
+static enum obstacle own_eligibility(const struct world *w, struct ha_view *v, unsigned host)
+{
+    enum obstacle obstacle;
+
+    read_history_file(w, host);
+    observe_holder_lsn(&agent, v);
+    obstacle = eligibility(v, &v->peers[host], LEAD_ELECTION);
+    facts.history_nr = 0;
+    observe_holder_lsn(&agent, v);
+    return obstacle;
+}
+
 struct ballot cluster_ballot(const struct world *w, unsigned up, bool by_older_rule)
 {
     struct ballot ballot = {0};
     struct ha_view *v;
 
-    facts.origin = (struct timeline_origin){0};
+    facts.history_nr = 0;
     v = begin_view("witness");
     v->config.witness = true;
     v->sync.active = w->scope->mode != MODE_ASYNC;
@@ -429,6 +454,9 @@ struct ballot cluster_ballot(const struct world *w, unsigned up, bool by_older_r
 
         if (obstacle == OBSTACLE_UNREACHABLE)
             continue;
+        ballot.eligible_without_history |= (unsigned)(obstacle == OBSTACLE_NONE) << host;
+        if (!by_older_rule && knows_more_origins(w, host))
+            obstacle = own_eligibility(w, v, host);
         ballot.eligible |= (unsigned)(obstacle == OBSTACLE_NONE) << host;
         ballot.lagging |= (unsigned)(obstacle == OBSTACLE_LAG) << host;
         ballot.estimated |= (unsigned)!eligibility_lag_is_exact(v, p, LEAD_ELECTION) << host;

@@ -124,7 +124,7 @@ static struct verdict verdict_of(const struct world *w, unsigned up, const struc
     for (unsigned host = 0; host < w->scope->hosts; host++) {
         unsigned bit = 1U << host;
 
-        if ((ballot->eligible & bit) != 0 && !may_be_elected(w, host))
+        if (((ballot->eligible | ballot->eligible_without_history) & bit) != 0 && !may_be_elected(w, host))
             verdict.hosts[FAULT_LOSS] |= bit;
         if ((ballot->lagging & bit) != 0 && !may_be_barred(w) && has_all_wal(w, host))
             verdict.hosts[FAULT_BARRED] |= bit;
@@ -142,6 +142,7 @@ static unsigned judge_mixed(const struct world *w, unsigned up)
     struct verdict before = verdict_of(w, up, &older), now;
 
     mixed.eligible = (mixed.eligible & ~w->older) | (older.eligible & w->older);
+    mixed.eligible_without_history &= ~w->older;
     mixed.lagging = (mixed.lagging & ~w->older) | (older.lagging & w->older);
     now = verdict_of(w, up, &mixed);
     count(FAULT_LOSS, w, now.hosts[FAULT_LOSS] & ~w->older);

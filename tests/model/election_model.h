@@ -127,7 +127,8 @@ uint32_t cluster_recorded_timeline(void);
 
 struct ballot { /* sets of hosts */
     unsigned eligible, lagging;
-    unsigned estimated; /* those whose lag did not follow from the tree of timelines */
+    unsigned eligible_without_history; /* for as long as they cannot read their history files */
+    unsigned estimated;                /* those whose lag did not then follow from the tree of timelines */
 };
 /* The election among the hosts that are `up`, by the present rule or by that of release 0.8.0. */
 struct ballot cluster_ballot(const struct world *w, unsigned up, bool by_older_rule);

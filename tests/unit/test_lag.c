@@ -3,6 +3,7 @@
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/lag.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/raft/recovery.h"
 #include "scene.h"
 
 #include <setjmp.h>
@@ -59,6 +60,12 @@ static void record_timeline(void)
     assert_int_equal(promotion_next_step(&state, &own), PROMOTION_RECORDED);
 }
 
+/* As a program does that records no origin. */
+static void record_timeline_alone(void)
+{
+    apply((struct command){.type = COMMAND_TIMELINE, .timeline = {state.lock.epoch, primary.timeline}});
+}
+
 static void record_origin(void)
 {
     assert_int_equal(promotion_next_step(&state, &own), PROMOTION_ORIGIN);
@@ -108,6 +115,9 @@ static int teardown(void **unused)
 
 static struct tree_position last_primary(void)
 {
+    own.cluster.system_id = SYSTEM_ID;
+    own.cluster.origins = state.origins;
+    own.cluster.origins_nr = state.origins_nr;
     return lag_last_primary(&state, &own, (struct tree_position){0});
 }
 
@@ -116,6 +126,8 @@ static struct ha_view *view(void)
     scene_init(&scene);
     scene.v.lock.phase = LOCK_FREE;
     scene.v.lock.elected = true;
+    scene.v.lock.grant_timeline = state.lock.grant_timeline;
+    scene.v.lock.grant_lsn = state.lock.grant_lsn;
     scene.v.lock.holder_timeline = last_primary().timeline;
     scene.v.lock.holder_lsn = last_primary().lsn;
     scene.v.cluster.system_id = SYSTEM_ID;
@@ -204,13 +216,13 @@ static void test_a_timeline_beside_its_predecessors_position_gets_no_origin_yet(
 {
     (void)unused;
     promote_at(100);
-    apply((struct command){.type = COMMAND_TIMELINE, .timeline = {state.lock.epoch, primary.timeline}});
+    record_timeline_alone();
     assert_false(promotion_origin_is_due(&state, &own));
     record_position();
     record_origin();
 }
 
-static void test_without_an_origin_only_the_same_or_a_newer_timeline_counts(void **unused)
+static void test_without_an_origin_an_older_timeline_does_not_count(void **unused)
 {
     struct ha_peer member = {.timeline = 1, .lsn = UINT64_C(9) * STEP};
     char text[REASON_LEN];
@@ -231,6 +243,87 @@ static void test_without_an_origin_only_the_same_or_a_newer_timeline_counts(void
         member.lsn = 100;
         assert_true(eligibility_lags(v, &member, LEAD_ELECTION));
     }
+}
+
+/* The holder is at this position, and is lost before its promotion. */
+static void grant_in_vain(uint32_t timeline, uint64_t lsn)
+{
+    expire_lease();
+    primary = (struct pg_facts){.system_id = SYSTEM_ID, .timeline = timeline, .flush_lsn = lsn};
+    grant(COMMAND_GRANT);
+}
+
+/* A member was chosen on timeline 1 and promoted to 3, which nothing records. Timeline 2 has no origin. */
+static void test_a_newer_timeline_does_not_replace_wal_that_was_chosen_since(void **unused)
+{
+    const struct ha_peer promoted = {.timeline = 3,
+                                     .lsn = STEP + 1,
+                                     .origin = {3, 1, STEP},
+                                     .system_id = SYSTEM_ID,
+                                     .fresh = true,
+                                     .running = true,
+                                     .can_lead = true};
+    char text[REASON_LEN];
+    struct ha_view *v;
+
+    (void)unused;
+    promote_at(100);
+    record_timeline_alone();
+    primary.flush_lsn = STEP;
+    record_position();
+    grant_in_vain(1, STEP);
+    v = view();
+    v->peers[v->peers_nr++] = promoted;
+    assert_false(eligibility_lags(v, &promoted, LEAD_ELECTION));
+
+    grant_in_vain(2, STEP);
+    v = view();
+    v->peers[v->peers_nr++] = promoted;
+    assert_int_equal(eligibility_describe(v, &promoted, LEAD_ELECTION, text), OBSTACLE_LAG);
+    assert_string_equal(text, "it is on the newer timeline 3, and may lack more than maximum_lag_on_failover");
+}
+
+/* Neither of its two promotions has recorded an origin. Then a manual failover to timeline 1 has failed. */
+static void test_a_member_knows_its_ancestors_from_its_history_file(void **unused)
+{
+    static struct pg_history_line lines[] = {{.timeline = 1, .lsn = STEP}, {.timeline = 2, .lsn = STEP + 1}};
+    static const struct pg_facts facts = {
+        .system_id = SYSTEM_ID, .origin = {3, 2, STEP + 1}, .history = lines, .history_nr = 2};
+    const struct ha_peer member = {.timeline = 3, .lsn = STEP + 2};
+    struct ha_view *v;
+
+    (void)unused;
+    promote_at(STEP);
+    promote_at(STEP + 1);
+    record_timeline_alone();
+    grant_in_vain(1, STEP);
+    v = view();
+    v->lock.elected = false;
+    v->pg = &facts;
+    assert_false(eligibility_lags(v, &member, LEAD_ELECTION));
+    lines[0].lsn = 100;
+    assert_true(eligibility_lags(v, &member, LEAD_ELECTION));
+}
+
+/* The new primary had far more WAL than the recorded position, and has recorded only its timeline. */
+static void test_the_last_primary_has_had_the_wal_before_its_origin(void **unused)
+{
+    (void)unused;
+    promote_at(UINT64_C(3) * STEP);
+    record_timeline_alone();
+    own.peers[own.peers_nr++] = (struct ha_peer){.origin = primary.origin, .system_id = SYSTEM_ID};
+    assert_true(last_primary().timeline == 2 && last_primary().lsn == UINT64_C(3) * STEP);
+}
+
+/* A standby cluster has recorded no position. After its first primary, a member with abandoned WAL got the lock. */
+static void test_an_origin_counts_before_any_position_is_recorded(void **unused)
+{
+    (void)unused;
+    state.status.lsn = 0;
+    promote_at(100);
+    record_origin();
+    grant_in_vain(1, STEP);
+    assert_true(last_primary().timeline == 2 && last_primary().lsn == 100);
 }
 
 /* The new version uses the same IDs again, and a member that was left behind still reports an old origin. */
@@ -264,12 +357,17 @@ static void test_a_remote_primarys_timeline_is_not_judged_by_the_records(void **
     assert_false(eligibility_lags(v, &v->peers[0], LEAD_ELECTION));
 }
 
-/* A recovery keeps the origins of the timelines that it gives up. */
+/* A recovery or restore keeps the origins of the timelines that it gives up. */
 static void test_erased_positions_tell_of_no_primary(void **unused)
 {
     (void)unused;
     fail_over_and_write();
     state.status.lsn = 0;
+    state.transition.floor = 3;
+    assert_int_equal(last_primary().timeline, 0);
+
+    state.transition.floor = 0;
+    state.cluster.generation = recovery_generation(state.cluster.generation, 0, false);
     state.lock.timeline = 1;
     assert_int_equal(last_primary().timeline, 0);
 }
@@ -330,7 +428,11 @@ int main(void)
         TEST(test_the_first_origin_raises_the_command_format),
         TEST(test_a_log_that_takes_no_origin_holds_no_promotion_back),
         TEST(test_a_timeline_beside_its_predecessors_position_gets_no_origin_yet),
-        TEST(test_without_an_origin_only_the_same_or_a_newer_timeline_counts),
+        TEST(test_without_an_origin_an_older_timeline_does_not_count),
+        TEST(test_a_newer_timeline_does_not_replace_wal_that_was_chosen_since),
+        TEST(test_a_member_knows_its_ancestors_from_its_history_file),
+        TEST(test_the_last_primary_has_had_the_wal_before_its_origin),
+        TEST(test_an_origin_counts_before_any_position_is_recorded),
         TEST(test_the_origins_of_another_major_version_do_not_count),
         TEST(test_a_remote_primarys_timeline_is_not_judged_by_the_records),
         TEST(test_erased_positions_tell_of_no_primary),

@@ -606,10 +606,11 @@ enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer
                  candidate->timeline, v->cluster.timeline);
         break;
     case OBSTACLE_LAG:
-        if (!eligibility_lag_is_exact(v, candidate, purpose) && candidate->timeline < v->lock.holder_timeline) {
+        if (!eligibility_lag_is_exact(v, candidate, purpose) && v->lock.holder_timeline != 0 &&
+            candidate->timeline != v->lock.holder_timeline) {
             snprintf(ret_text, REASON_LEN,
-                     "it is on the older timeline %u, and may lack more than maximum_lag_on_failover",
-                     candidate->timeline);
+                     "it is on the %s timeline %u, and may lack more than maximum_lag_on_failover",
+                     candidate->timeline < v->lock.holder_timeline ? "older" : "newer", candidate->timeline);
         } else {
             snprintf(ret_text, REASON_LEN,
                      "it is %" PRIu64 " bytes behind, more than maximum_lag_on_failover",

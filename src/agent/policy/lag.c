@@ -3,6 +3,7 @@
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/array.h"
+#include "pgquorum/raft/recovery.h"
 #include "pgquorum/raft/timeline.h"
 
 #include <assert.h>
@@ -15,48 +16,81 @@ static bool is_origin_of(const struct timeline_origin *origin, uint32_t timeline
     return origin != NULL && origin->id == timeline && origin->parent != 0 && origin->parent < timeline;
 }
 
-/* A primary can be lost before it has recorded its origin. The members on its timeline still know that. */
-static const struct timeline_origin *origin_of(const struct ha_view *v, uint32_t timeline)
+/* This server's history file has the origins of its timeline and of all its ancestors. */
+static struct timeline_origin origin_in_history(const struct pg_facts *pg, uint32_t timeline)
+{
+    uint32_t child = pg->origin.id;
+
+    for (unsigned i = pg->history_nr; i > 0; i--) {
+        const struct pg_history_line *line = &pg->history[i - 1];
+
+        if (child == timeline)
+            return (struct timeline_origin){timeline, line->timeline, line->lsn};
+        child = line->timeline;
+    }
+    return (struct timeline_origin){0};
+}
+
+/* A primary can be lost before it has recorded its origin. The members on its timeline still know that. The result has
+ * no parent if the origin is unknown. */
+static struct timeline_origin origin_of(const struct ha_view *v, uint32_t timeline)
 {
     const struct timeline_origin *recorded = timeline_origin_find(v->cluster.origins, v->cluster.origins_nr, timeline);
+    struct timeline_origin own = origin_in_history(v->pg, timeline);
 
     if (is_origin_of(recorded, timeline))
-        return recorded;
-    if (v->pg->system_id == v->cluster.system_id && is_origin_of(&v->pg->origin, timeline))
-        return &v->pg->origin;
+        return *recorded;
+    if (v->pg->system_id == v->cluster.system_id && is_origin_of(&own, timeline))
+        return own;
     EACH_OF(v->peers, v->peers_nr, p) {
         if (p->system_id == v->cluster.system_id && is_origin_of(&p->origin, timeline))
-            return &p->origin;
+            return p->origin;
     }
-    return NULL;
+    return (struct timeline_origin){0};
 }
 
 /* Follows both positions to the timeline on which they meet. False if the tree is not known that far. */
 static bool find_shared_lsn(const struct ha_view *v, struct tree_position a, struct tree_position b, uint64_t *ret)
 {
-    /* No grant has reserved this ID, as after the time as a standby cluster. The reference may be on it too. */
-    if (a.timeline > MAX(v->cluster.timeline_top, b.timeline))
-        return false;
-    if (a.timeline == 0 || b.timeline == 0)
-        return false;
     while (a.timeline != b.timeline) {
         struct tree_position *newer = a.timeline > b.timeline ? &a : &b;
-        const struct timeline_origin *origin = origin_of(v, newer->timeline);
+        struct timeline_origin origin = origin_of(v, newer->timeline);
 
-        if (origin == NULL)
+        if (origin.parent == 0)
             return false;
-        *newer = (struct tree_position){origin->parent, MIN(newer->lsn, origin->lsn)};
+        *newer = (struct tree_position){origin.parent, MIN(newer->lsn, origin.lsn)};
     }
     *ret = MIN(a.lsn, b.lsn);
     return true;
+}
+
+/* Whether nothing tells the timeline of the reference's LSN. That includes a member on an ID that no grant has
+ * reserved: a standby cluster has followed its remote primary there, and its leader may have done so too. */
+static bool is_bare_lsn(const struct ha_view *v, struct tree_position member, struct tree_position reference)
+{
+    return reference.timeline == 0 || member.timeline > MAX(v->cluster.timeline_top, reference.timeline);
+}
+
+/* The fallback of lag.h. The promotion that began a newer timeline has accepted the loss of the reference's WAL. But an
+ * operator may have chosen that WAL since, so the member counts only with what it shares with the last holder. */
+static uint64_t fallback_lsn(const struct ha_view *v, struct tree_position member, struct tree_position reference)
+{
+    struct tree_position grant = {v->lock.grant_timeline, v->lock.grant_lsn};
+    uint64_t lsn;
+
+    if (member.timeline < reference.timeline || !find_shared_lsn(v, member, grant, &lsn))
+        return 0;
+    return MIN(lsn, reference.lsn);
 }
 
 uint64_t lag_shared_lsn(const struct ha_view *v, struct tree_position member, struct tree_position reference)
 {
     uint64_t lsn;
 
-    if (!find_shared_lsn(v, member, reference, &lsn))
-        lsn = member.timeline < reference.timeline ? 0 : MIN(member.lsn, reference.lsn);
+    if (is_bare_lsn(v, member, reference))
+        lsn = MIN(member.lsn, reference.lsn);
+    else if (!find_shared_lsn(v, member, reference, &lsn))
+        lsn = fallback_lsn(v, member, reference);
     assert(lsn <= reference.lsn && lsn <= member.lsn);
     return lsn;
 }
@@ -65,7 +99,7 @@ bool lag_is_exact(const struct ha_view *v, struct tree_position member, struct t
 {
     uint64_t lsn;
 
-    return find_shared_lsn(v, member, reference, &lsn);
+    return !is_bare_lsn(v, member, reference) && find_shared_lsn(v, member, reference, &lsn);
 }
 
 /* ---- the last primary ---- */
@@ -79,18 +113,26 @@ static const struct timeline_origin *newest_promotion(const struct state *s)
     return NULL;
 }
 
-/* The table in lag.h. A recovery, restore or upgrade erases status.lsn, and the other records then tell nothing. */
-static struct tree_position recorded_position(const struct state *s)
+/* Whether this promotion is that of the last primary, although no position is recorded. A standby cluster has never
+ * recorded one. A recovery or a restore has erased it, but keeps the origins of the timelines that it gives up. */
+static bool counts_without_position(const struct state *s, const struct timeline_origin *newest)
+{
+    if (newest == NULL || newest->id < s->lock.timeline)
+        return false;
+    return newest->id > s->transition.floor && recovery_count(s->cluster.generation) == 0;
+}
+
+/* The table in lag.h. */
+static struct tree_position recorded_position(const struct state *s, const struct ha_view *v)
 {
     const struct timeline_origin *newest = newest_promotion(s);
 
-    if (s->status.lsn == 0)
+    if (s->status.lsn == 0 && !counts_without_position(s, newest))
         return (struct tree_position){0};
     if (newest != NULL && newest->id > s->lock.timeline)
         return (struct tree_position){newest->id, newest->lsn};
-    if (newest != NULL && newest->id == s->lock.timeline)
-        return (struct tree_position){newest->id, MAX(s->status.lsn, newest->lsn)};
-    return (struct tree_position){s->lock.timeline, s->status.lsn};
+    /* status.lsn may still be the predecessor's. The primary has had at least the WAL before its origin. */
+    return (struct tree_position){s->lock.timeline, MAX(s->status.lsn, origin_of(v, s->lock.timeline).lsn)};
 }
 
 static struct tree_position later_of(struct tree_position a, struct tree_position b)
@@ -104,7 +146,7 @@ static struct tree_position later_of(struct tree_position a, struct tree_positio
  * On an older timeline it does not: a promotion has abandoned whatever lies beyond the fork. */
 struct tree_position lag_last_primary(const struct state *s, const struct ha_view *v, struct tree_position heard)
 {
-    struct tree_position last = recorded_position(s);
+    struct tree_position last = recorded_position(s, v);
 
     /* A restore or rollback has deposed this epoch's holder, and given up the WAL of which the members have heard. */
     if (s->lock.granted_index < s->transition.switched)

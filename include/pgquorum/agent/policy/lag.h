@@ -18,13 +18,19 @@
  *
  * Invariant: if the origin of lock.timeline is the newest one recorded, status.lsn is within that timeline's WAL.
  *
- * An origin can be unknown: a restore or a remote primary has begun the timeline, or the state was stored without it.
- * The one fallback then compares the timeline IDs:
+ * A member knows the recorded origins, those that the others publish, and all of its own ancestors' from its history
+ * file. So if it has all of the last primary's WAL, it can show that. Any other origin can be unknown: a restore or a
+ * remote primary has begun the timeline, or the state was stored without it. The one fallback then compares the IDs:
  *
- *     a member on an older timeline than the last primary's shares no WAL with it; any other has all up to its own LSN
+ *     a member on an older timeline than the last primary's shares no WAL with it
+ *     one on a newer timeline has the WAL that, by the tree, it shares with the last holder's position at its grant
  *
- * So a missing record can make the cluster wait for its operator. After several manual failovers in a row, it can also
- * admit a member that lacks the WAL of the last one's failed candidate; the model's scope `stored-3` shows that. */
+ * So a missing origin can make the cluster wait for its operator, but never admits a member that lacks more than the
+ * limit, unless a later promotion has already accepted that loss.
+ *
+ * The rule needs the last primary's timeline. A standby cluster records no positions, and a recovery or restore erases
+ * them. Until a primary has recorded one, a member that has not seen it lead may have to compare the LSNs alone. A
+ * promotion that has recorded nothing is known only to those who have seen it, or see a member on its timeline. */
 #ifndef PGQUORUM_LAG_H
 #define PGQUORUM_LAG_H
 

@@ -396,6 +396,24 @@ static void test_a_primary_that_was_heard_counts_before_it_has_recorded_anything
     assert_true(last.timeline == 2 && last.lsn == 200);
 }
 
+/* A holder that gives the lock back passes on the lost primary's LSN instead, but has begun no timeline. */
+static void test_an_lsn_that_was_passed_on_is_on_the_holders_new_timeline(void **unused)
+{
+    const struct tree_position heard = {0, UINT64_C(3) * STEP};
+
+    (void)unused;
+    promote_at(STEP);
+    own.cluster.system_id = SYSTEM_ID;
+    assert_int_equal(lag_last_primary(&state, &own, heard).timeline, 1);
+    own.peers[own.peers_nr++] = (struct ha_peer){.origin = primary.origin, .system_id = SYSTEM_ID};
+    assert_int_equal(lag_last_primary(&state, &own, heard).timeline, 2);
+    assert_int_equal(lag_last_primary(&state, &own, (struct tree_position){0, STEP}).timeline, 1);
+    own.peers[0].origin.lsn = STEP - 1; /* the holder had received a part of a record */
+    assert_int_equal(lag_last_primary(&state, &own, heard).timeline, 2);
+    state.lock.timeline_ours = false; /* now it may be another member's promotion */
+    assert_int_equal(lag_last_primary(&state, &own, heard).timeline, 1);
+}
+
 static void test_a_standbys_release_counts_only_for_its_successor(void **unused)
 {
     const struct ha_peer forked = {.name = "n2", .timeline = 1, .lsn = UINT64_C(3) * STEP};
@@ -438,6 +456,7 @@ int main(void)
         TEST(test_erased_positions_tell_of_no_primary),
         TEST(test_nothing_counts_that_was_heard_before_a_switch_to_other_data),
         TEST(test_a_primary_that_was_heard_counts_before_it_has_recorded_anything),
+        TEST(test_an_lsn_that_was_passed_on_is_on_the_holders_new_timeline),
         TEST(test_a_standbys_release_counts_only_for_its_successor),
     };
 

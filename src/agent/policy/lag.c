@@ -142,6 +142,17 @@ static struct tree_position later_of(struct tree_position a, struct tree_positio
     return a.lsn > b.lsn ? a : b;
 }
 
+/* Whether the newest timeline ID has come into use, and is the holder's. A release ends the reservation, but the
+ * timeline still continues the WAL with which the holder got the lock. */
+static bool holder_has_begun_timeline(const struct state *s, const struct ha_view *v)
+{
+    struct timeline_origin origin = origin_of(v, s->lock.timeline_top);
+
+    if (origin.parent == 0)
+        return false;
+    return s->lock.timeline_ours || (origin.parent == s->lock.grant_timeline && origin.lsn >= s->lock.grant_lsn);
+}
+
 /* The holder's position at its grant counts too, since a standby can have more of a primary's WAL than was recorded.
  * On an older timeline it does not: a promotion has abandoned whatever lies beyond the fork. */
 struct tree_position lag_last_primary(const struct state *s, const struct ha_view *v, struct tree_position heard)
@@ -155,6 +166,9 @@ struct tree_position lag_last_primary(const struct state *s, const struct ha_vie
     if (last.timeline == 0 || v->dynconf->standby_cluster != NULL)
         return heard;
     last = later_of(last, (struct tree_position){s->lock.grant_timeline, s->lock.grant_lsn});
+    /* An LSN that another member has passed on comes without its timeline, which the holder may not have recorded. */
+    if (heard.timeline == 0 && heard.lsn > s->lock.grant_lsn && holder_has_begun_timeline(s, v))
+        heard.timeline = s->lock.timeline_top;
     if (heard.timeline != 0 && heard.timeline != last.timeline)
         return heard;
     if (heard.lsn > s->lock.grant_lsn)

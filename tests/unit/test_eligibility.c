@@ -187,6 +187,20 @@ static void test_lag_does_not_bar_the_last_winner_again(void **state)
     assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
 }
 
+/* It has missed the last primary's timeline, and its grant has reserved the ID after that. */
+static void test_lag_does_not_bar_a_chosen_member_again(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    scene_crashed_winner(&s);
+    s.v.lock.holder_timeline = s.v.cluster.timeline = s.pg.timeline + 1;
+    s.v.cluster.timeline_top = s.pg.timeline + 2;
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_NONE);
+    s.v.lock.holder_timeline++; /* it was promoted after all, and its disk has lost that timeline */
+    assert_int_equal(obstacle_of(&s, "n1", LEAD_ELECTION), OBSTACLE_LAG);
+}
+
 static void test_lag_bars_a_standby_without_proof(void **state)
 {
     struct scene s;
@@ -498,6 +512,7 @@ int main(void)
         cmocka_unit_test(test_ranking),
         cmocka_unit_test(test_lag_bars_no_standby_with_all_commits),
         cmocka_unit_test(test_lag_does_not_bar_the_last_winner_again),
+        cmocka_unit_test(test_lag_does_not_bar_a_chosen_member_again),
         cmocka_unit_test(test_lag_bars_a_standby_without_proof),
         cmocka_unit_test(test_shared_fault_hides_no_other),
         cmocka_unit_test(test_fitter_member_may_answer_late),

@@ -243,13 +243,15 @@ bool eligibility_lag_is_harmless(const struct ha_view *v, const struct ha_peer *
 }
 
 /* Whether this member has won the last election with a synchronous set, was never promoted, and still has the WAL with
- * which it won. That election has accepted its lag, and has taken the set from the last primary. A crash since then has
- * cost it nothing, and no commit was acknowledged meanwhile. */
+ * which it won. That election, or the operator who chose it, has accepted its lag, and it has taken the set from the
+ * last primary. A crash since then has cost it nothing, and no commit was acknowledged meanwhile. */
 static bool has_won_with_this_wal(const struct ha_view *v, const struct ha_peer *p)
 {
     bool has_won = v->lock.phase == LOCK_FREE && strcmp(p->name, v->lock.holder) == 0;
     uint32_t newest_timeline = MAX(v->cluster.timeline, v->lock.holder_timeline);
-    bool never_promoted = newest_timeline == v->lock.grant_timeline && p->led_timeline < newest_timeline;
+    /* An operator can choose a member on an older timeline. Its grant then reserves an ID above the newest in use. */
+    bool precedes_grant = newest_timeline == v->lock.grant_timeline || newest_timeline < v->cluster.timeline_top;
+    bool never_promoted = precedes_grant && p->led_timeline < newest_timeline;
 
     return v->sync.active && v->sync.commit_wait != COMMIT_WAIT_NOT_ALL && p->sync_primary && has_won &&
            never_promoted && p->timeline == v->lock.grant_timeline && p->lsn >= v->lock.grant_lsn;

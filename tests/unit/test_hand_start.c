@@ -153,6 +153,24 @@ static void test_a_comparison_ends_with_the_primarys_lock(void **state)
     assert_true(decide(&s).also & HA_CANCEL);
 }
 
+static void test_a_start_does_not_wait_for_the_wal_of_a_lost_source(void **state)
+{
+    struct ha_peer *primary = &s.v.peers[0];
+
+    (void)state;
+    s.pg.order = PG_ORDER_START_STANDBY;
+    s.pg.run = PG_RUN_STARTING;
+    s.pg.control.timeline = 1;
+    s.pg.control.min_recovery_timeline = primary->timeline = 2;
+    assert_false(decide(&s).also & HA_CANCEL);
+    primary->timeline = 3;
+    assert_true(decide(&s).also & HA_CANCEL);
+    s.pg.control.timeline = 2; /* an ordinary standby opens with the WAL that it has */
+    assert_false(decide(&s).also & HA_CANCEL);
+    s.pg.in_backup = true;
+    assert_true(decide(&s).also & HA_CANCEL);
+}
+
 static void test_an_unverified_member_loses_only_ties(void **state)
 {
     struct ha_peer marked = {.name = "a", .lsn = 1000, .start_unverified = true}, other = {.name = "b", .lsn = 1000};
@@ -212,6 +230,7 @@ int main(void)
         cmocka_unit_test_setup(test_a_difference_is_rewritten_wal, setup),
         cmocka_unit_test_setup(test_no_failover_waits, setup),
         cmocka_unit_test_setup(test_a_comparison_ends_with_the_primarys_lock, setup),
+        cmocka_unit_test_setup(test_a_start_does_not_wait_for_the_wal_of_a_lost_source, setup),
         cmocka_unit_test_setup(test_an_unverified_member_loses_only_ties, setup),
         cmocka_unit_test_setup(test_a_delayed_standby_is_compared_near_its_end, setup),
         cmocka_unit_test_setup(test_a_former_primary_in_doubt_compares_its_last_wal, setup),

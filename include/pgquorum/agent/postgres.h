@@ -528,7 +528,7 @@ struct pg_order {
 enum rewind_obstacle {
     REWIND_OTHER_OBSTACLE,
     REWIND_CHECKSUMS_DIFFER, /* only one of the two has data checksums */
-    REWIND_WAL_MISSING,      /* the WAL back to the last common checkpoint is gone */
+    REWIND_WAL_MISSING,      /* some WAL since the last common checkpoint is not here */
     REWIND_NO_ROOM,          /* for the source's files, or for the crash recovery that comes first */
 };
 

@@ -6,6 +6,7 @@
 
 #include <assert.h>
 #include <string.h>
+#include <sys/param.h>
 
 /* The policy, top down: safety first (a writable PostgreSQL without a lease), then the orderly stop,
  * then by who holds the lock. See docs/internals/architecture.md. */
@@ -293,6 +294,19 @@ static void await_late_fencing(const struct ha_view *v, struct ha_plan *plan)
     say(plan, REASON_election_awaits_fencing, v->lock.holder);
 }
 
+/* A rewound or copied standby opens only with its source's WAL, which the primary of a later timeline may lack. Replay
+ * of an earlier base backup's end clears `in_backup` too early, so the minimum recovery point counts as well. */
+static bool starts_for_a_lost_source(const struct ha_view *v)
+{
+    const struct pg_facts *pg = v->pg;
+    uint32_t needed = MAX(pg->control.timeline, pg->control.min_recovery_timeline);
+
+    if (pg->order != PG_ORDER_START_STANDBY || pg->run != PG_RUN_STARTING || v->dynconf->standby_cluster != NULL)
+        return false;
+    return (pg->in_backup || needed > pg->control.timeline) && rejoin_may_compare(v, ha_origin(v)) &&
+           ha_origin(v)->timeline > needed;
+}
+
 void ha_decide(const struct ha_view *v, struct ha_plan *plan)
 {
     bool held_elsewhere;
@@ -335,10 +349,7 @@ void ha_decide(const struct ha_view *v, struct ha_plan *plan)
         if (v->pg->order == PG_ORDER_CHECK_DIVERGENCE && v->dynconf->standby_cluster == NULL &&
             (v->lock.phase != LOCK_HELD || v->lock.epoch != v->last.begun_epoch))
             plan->also |= HA_CANCEL;
-        /* A rewound or copied standby opens only with its source's WAL, which a new leader may lack. The server goes on
-         * starting, and is compared meanwhile. */
-        if (held_elsewhere && v->pg->order == PG_ORDER_START_STANDBY && v->pg->run == PG_RUN_STARTING &&
-            v->pg->in_backup && v->dynconf->standby_cluster == NULL && rejoin_may_compare(v, ha_origin(v)))
+        if (held_elsewhere && starts_for_a_lost_source(v)) /* the server goes on starting, and is compared meanwhile */
             plan->also |= HA_CANCEL;
         /* A starting standby may need the WAL of a new leader to become consistent. A crashed primary does not,
          * and that WAL would hide what its own lacks. */

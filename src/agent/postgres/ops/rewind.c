@@ -188,7 +188,7 @@ static void rewind_line(struct pg *pg, bool is_error, const char *line)
         self(pg)->filtered = true;
     if (strstr(line, "need to copy") != NULL)
         self(pg)->writing = true;
-    if (strstr(line, "could not find previous WAL record") != NULL)
+    if (strstr(line, "could not find previous WAL record") != NULL || strstr(line, "could not read WAL record") != NULL)
         pg->op.result.obstacle = REWIND_WAL_MISSING;
     if (op_progress(pg, line)) {
         self(pg)->writing = true;

@@ -161,6 +161,7 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
         p->sync_priority = INT_MAX;
     memcpy(p->upstream, st->upstream, sizeof(p->upstream));
     p->streaming = st->streaming;
+    p->streaming_fails = !st->streaming && st->streaming_error[0] != 0;
     p->restores = st->in_archive_recovery;
     p->running = st->state == PG_RUNNING || awaits_standbys(s, st);
     p->follows = p->fresh && p->running && strcmp(st->upstream, v->name) == 0;

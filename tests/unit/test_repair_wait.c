@@ -31,6 +31,8 @@ static int diverged(void **state)
     s.v.lock.phase = LOCK_HELD;
     strcpy(s.v.lock.holder, "n2");
     s.pg.run = PG_RUN_NONE;
+    s.pg.control = (struct pg_control){.valid = true, .timeline = 2};
+    s.pg.timeline = 2;
     s.v.rejoin.divergence = PG_FOUND_DIVERGED;
     s.v.rejoin.check_epoch = s.v.lock.epoch;
     s.v.rejoin.fork_lsn = FORK_LSN;
@@ -49,11 +51,26 @@ static void test_it_waits_for_the_wal_up_to_the_fork(void **state)
     other->lsn = FORK_LSN - 1;
     assert_true(waits_after(0));
     other->lsn = FORK_LSN;
-    other->timeline--; /* it may have diverged too */
+    other->timeline = 1; /* its WAL at that position may be other WAL */
     assert_true(waits_after(1));
-    other->timeline++;
+    other->timeline = primary->timeline;
     assert_false(waits_after(1));
     assert_int_equal(decide(&s).role, HA_REWIND);
+}
+
+static void test_it_does_not_wait_for_the_replay_of_that_wal(void **state)
+{
+    (void)state;
+    other->streaming = primary->grants_reinit = false;
+    other->timeline = s.pg.timeline;
+    other->lsn = FORK_LSN - 1;
+    assert_true(waits_after(0));
+    other->lsn = FORK_LSN;
+    assert_false(waits_after(0));
+    other->lsn = FORK_LSN + 1; /* it has diverged too, and may begin its own rewind just now */
+    assert_true(waits_after(0));
+    primary->grants_reinit = true;
+    assert_false(waits_after(0));
 }
 
 static void test_it_waits_while_the_standby_advances(void **state)
@@ -131,6 +148,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_it_waits_for_the_wal_up_to_the_fork, diverged),
+        cmocka_unit_test_setup(test_it_does_not_wait_for_the_replay_of_that_wal, diverged),
         cmocka_unit_test_setup(test_it_waits_while_the_standby_advances, diverged),
         cmocka_unit_test_setup(test_it_waits_for_a_late_status, diverged),
         cmocka_unit_test_setup(test_it_does_not_wait_in_vain, diverged),

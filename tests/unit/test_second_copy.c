@@ -1,7 +1,9 @@
 /* Who counts for the rule that commits wait for a second copy (S280). */
 
+#include "pgquorum/agent/policy/upstream.h"
 #include "pgquorum/raft/second_copy.h"
 #include "pgquorum/raft/sites.h"
+#include "scene.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -74,12 +76,32 @@ static void test_some_members_never_count(void **state)
     assert_true(goes_alone());
 }
 
+static void test_a_cascading_standby_bypasses_an_upstream_without_wal(void **state)
+{
+    struct pg_upstream upstream;
+    struct scene scene;
+
+    (void)state;
+    for (unsigned variant = 0; variant < 4; variant++) {
+        scene_init(&scene);
+        scene.v.lock.phase = LOCK_HELD;
+        strcpy(scene.v.lock.holder, "n2");
+        strcpy(scene.v.config.replicatefrom, "n3");
+        scene_peer(&scene, "n2")->primary = scene.v.sync.counts = true;
+        scene_peer(&scene, "n3")->streaming_fails = variant & 1;
+        scene.v.sync.needs_standby = variant & 2;
+        assert_true(ha_upstream(&scene.v, &upstream));
+        assert_string_equal(upstream.name, variant == 3 ? "n2" : "n3");
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_it_takes_two_other_members, three_hosts),
         cmocka_unit_test_setup(test_the_owner_s_choice_comes_first, three_hosts),
         cmocka_unit_test_setup(test_some_members_never_count, three_hosts),
+        cmocka_unit_test(test_a_cascading_standby_bypasses_an_upstream_without_wal),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -28,6 +28,12 @@ static bool is_ring(const struct ha_view *v, const struct ha_peer *p)
     return true;
 }
 
+/* Commits would wait for good behind a standby that gets no WAL itself, although this one could confirm them (S280). */
+static bool must_bypass(const struct ha_view *v, const struct ha_peer *p)
+{
+    return p->streaming_fails && v->sync.needs_standby && v->sync.counts && v->reinit.source[0] == 0;
+}
+
 static void set(struct pg_upstream *ret, const struct ha_peer *p)
 {
     *ret = p->address;
@@ -70,7 +76,7 @@ bool ha_upstream(const struct ha_view *v, struct pg_upstream *ret)
     /* A detached standby must not return to the former primary, not even after the loss of its Raft directory. */
     if (ha_must_detach(v) || v->raft.replays_past)
         return false;
-    if (serves(v, member) && (!member->primary || member == holder) && !is_ring(v, member)) {
+    if (serves(v, member) && (!member->primary || member == holder) && !is_ring(v, member) && !must_bypass(v, member)) {
         if (member != holder && !decide_awaits_comparison(v))
             set(ret, member);
         else

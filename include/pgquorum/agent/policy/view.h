@@ -76,6 +76,7 @@ struct ha_peer { /* another member, known by its record or its status */
     uint32_t archived_timeline; /* up to which it has archived its WAL; 0 unknown */
     bool cloning, asks_reinit; /* it takes a base backup; it asks the primary for its turn to be repaired (auto_reinit.h) */
     bool grants_reinit;        /* it has given this node that turn */
+    bool streaming_fails;      /* it reports why it cannot stream */
     bool needs_backup;         /* these two as in member_status */
     uint64_t task_bytes;
     bool data_known, data_empty, data_standby; /* of its data directory, for the first formation */

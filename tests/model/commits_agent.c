@@ -213,7 +213,8 @@ static void add_sender(const struct world *w, unsigned host)
     *sender = (struct pg_sender){.pid = 1, .write_lsn = h->lsn, .flush_lsn = h->lsn};
     snprintf(sender->application_name, sizeof(sender->application_name), "%s", host_names[host]);
     snprintf(sender->state, sizeof(sender->state), "%s", h->has_caught_up ? "streaming" : "catchup");
-    snprintf(sender->sync_state, sizeof(sender->sync_state), "%s", strstr(w->names, host_names[host]) ? "sync" : "async");
+    snprintf(sender->sync_state, sizeof(sender->sync_state), "%s",
+             strstr(w->names, host_names[host]) ? "sync" : "async");
 }
 
 static void fill_facts(const struct world *w)

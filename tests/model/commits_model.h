@@ -44,9 +44,9 @@ struct world {
     uint64_t now_ms;
     struct host hosts[HOSTS_MAX];
     unsigned primary;
-    bool is_standby;            /* the holder has yet to be promoted */
-    uint64_t opened_ms;         /* 0: its PostgreSQL is not open */
-    char names[SYNC_NAMES_LEN]; /* synchronous_standby_names, as loaded ... */
+    bool is_standby;              /* the holder has yet to be promoted */
+    uint64_t opened_ms;           /* 0: its PostgreSQL is not open */
+    char names[SYNC_NAMES_LEN];   /* synchronous_standby_names, as loaded ... */
     char written[SYNC_NAMES_LEN]; /* ... and in the file */
     uint64_t acknowledged, acknowledged_ms;
     bool is_accepted; /* the owner has accepted one disk, and no standby has been synchronous since */

@@ -178,7 +178,7 @@ static void step(struct world *w, uint64_t ms)
     bool may_open;
 
     w->now_ms += ms;
-    strcpy(w->names, w->written);
+    memcpy(w->names, w->written, strlen(w->written) + 1);
     if (w->opened_ms != 0) {
         w->hosts[w->primary].lsn += COMMIT_BYTES;
         for (unsigned host = 0; host < w->cluster->hosts; host++)
@@ -252,7 +252,9 @@ static bool restart_agent(struct world *w, unsigned host)
     h->agent_ms = w->now_ms;
     /* The set is what a new agent knows, and a silent standby is awaited only while it is connected. */
     for (unsigned other = 0; other < w->cluster->hosts; other++) {
-        if (host == w->primary ? !sync_lists(holder_set(), host_names[other]) : other == host && !host_is_connected(w, host))
+        bool is_listed = sync_lists(holder_set(), host_names[other]);
+
+        if (host == w->primary ? !is_listed : other == host && !host_is_connected(w, host))
             w->hosts[other].is_owed = false;
     }
     if (host == w->primary)
@@ -288,7 +290,7 @@ static void promote(struct world *w, unsigned host, bool by_switchover)
     w->primary = host;
     w->hosts[host].is_owed = w->hosts[host].is_slow = false;
     w->is_standby = true;
-    strcpy(w->written, SYNC_BLOCK);
+    snprintf(w->written, sizeof(w->written), SYNC_BLOCK);
     holder_change(w, by_switchover);
 }
 
@@ -434,10 +436,12 @@ static bool report(void)
 
 int main(int argc, char **argv)
 {
-    unsigned long hosts = argc == 3 ? strtoul(argv[1], NULL, 10) : 0, depth = argc == 3 ? strtoul(argv[2], NULL, 10) : 0;
+    unsigned long hosts = argc == 3 ? strtoul(argv[1], NULL, 10) : 0;
+    unsigned long depth = argc == 3 ? strtoul(argv[2], NULL, 10) : 0;
 
     if (hosts < 2 || hosts > HOSTS_MAX || depth < 1 || depth > EVENTS_MAX) {
-        fprintf(stderr, "usage: model_commits HOSTS EVENTS, with 2 to %d hosts and 1 to %d events\n", HOSTS_MAX, EVENTS_MAX);
+        fprintf(stderr, "usage: model_commits HOSTS EVENTS, with 2 to %d hosts and 1 to %d events\n", HOSTS_MAX,
+                EVENTS_MAX);
         return 2;
     }
     for (enum sync_mode mode = SYNC_ON; mode <= SYNC_QUORUM; mode++) {

@@ -10,8 +10,8 @@
 
 static bool is_counted(const struct sim_node *n, const struct sim_node *primary, const struct state *state)
 {
-    bool in_standby_site =
-        n->sim->setup.site_mode == SITES_STANDBY && sites_differ(site_of(state, n->name), site_of(state, primary->name));
+    bool in_standby_site = n->sim->setup.site_mode == SITES_STANDBY &&
+                           sites_differ(site_of(state, n->name), site_of(state, primary->name));
     bool is_keeper = state->transition.upgrading && same_text(state->transition.keeper, n->name);
 
     return n != primary && n->sim->second_copy.was_in_set[n->index] && !in_standby_site && !is_keeper;

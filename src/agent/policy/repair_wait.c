@@ -91,13 +91,14 @@ static bool is_awaited(const struct ha_view *v, const struct ha_peer *p)
     return is_up(v, p) && runs && (p->obstacles & OBSTACLE_BIT(OBSTACLE_STOPPING)) == 0;
 }
 
-/* A standby connects to a new primary only when it has replayed its WAL, but may have that up to the fork long before. With
- * more, it needs a repair too, and then waits for the member that has the turn. */
+/* A standby connects to a new primary only when it has replayed its WAL, but may have that up to the fork long before.
+ * With more, it needs a repair too, and then waits for the member that has the turn. */
 static bool has_wal_to_the_fork(const struct ha_view *v, const struct ha_peer *p)
 {
     if (!pg_found_diverged(v->rejoin.divergence) || !is_up(v, p) || !p->running || p->damaged || needs_repair(p))
         return false;
-    return p->timeline == pg_data_timeline(v->pg) && (p->lsn == v->repair.lsn || (p->lsn > v->repair.lsn && has_turn(v)));
+    return p->timeline == pg_data_timeline(v->pg) &&
+           (p->lsn == v->repair.lsn || (p->lsn > v->repair.lsn && has_turn(v)));
 }
 
 /* A set that has a successor without this member proves that one of its standbys has every acknowledged commit. */

@@ -130,8 +130,8 @@ static bool holder_heard_since(const struct ha_view *v, uint64_t since_ms)
 }
 
 /* A synchronous standby leaves the synchronous set before it stops, so that commits need not wait for it. Returns true
- * while it waits for that. A `reinit` waits much longer, since an election would need its data. But a primary that needs
- * a standby never drops its last one, and decide_repair_wait() has waited for any other. */
+ * while it waits for that. A `reinit` waits much longer, since an election would need its data. But a primary that
+ * needs a standby never drops its last one, and decide_repair_wait() has waited for any other. */
 bool standby_asks_release(const struct ha_view *v, struct ha_plan *plan)
 {
     bool deletes_a_copy = v->asked.reinit && !v->asked.stop && !v->sync.needs_standby;

@@ -247,7 +247,8 @@ static bool may_go_on(struct procedure_call *c)
     if (commits_may_go_alone(s, c->view->dynconf, primary->name, keeper(c)) || c->given.upgrade.check)
         return true;
     if (c->view->dynconf->sync_strict)
-        return refuse(c, "with synchronous_mode_strict, commits would wait for a standby until `pgquorum upgrade finish`");
+        return refuse(c, "with synchronous_mode_strict, commits would wait for a standby until "
+                         "`pgquorum upgrade finish`");
     return refuse(c, "commits would wait for a standby of the new version, and none streams besides the keeper");
 }
 

@@ -281,8 +281,7 @@ static int undo(struct restore *r)
     if (transition(r, "keeper")[0] == '\0')
         return cli_error(r->cli, "the restore has not switched, or no member has kept the former data");
     cli_say(r->cli, "Undoing DISCARDS all that was committed since the switch of %s, and empties unlogged tables.\n"
-                    "Subscriptions stay disabled, and consumers of replication slots must start over.\n"
-                    ONE_DISK_NOTICE,
+                    "Subscriptions stay disabled, and consumers of replication slots must start over.\n" ONE_DISK_NOTICE,
             copy_time_text(data(r).switched_us, time));
     if (request(r, UNDO_REQUEST, "Return to the former data?") != 0)
         return 1;

@@ -11,7 +11,7 @@ from lab.features.procedures import everywhere, postmasters
 from lab.features.replicas import follows, tag
 from lab.features.slot_consumer import Consumer
 from lab.features.slots import ready, slots, told
-from lab.features.synchronous import BLOCK, names, record, wait_standbys
+from lab.features.synchronous import BLOCK, fail, names, record, repair, returns, wait_standbys, waiting_commit
 from lab.processes import wait_for
 from lab.story import SOME, taken_over, under_load, unnoticed, with_long_lease
 
@@ -19,6 +19,7 @@ from lab.story import SOME, taken_over, under_load, unnoticed, with_long_lease
 def test_replication(cluster):
     under_load(
         with_long_lease(cluster),
+        commits_wait_while_both_standbys_fail,
         a_quorum_of_one_becomes_a_quorum_of_two,
         one_standby_is_synchronous,
         a_standby_that_gets_no_wal_is_replaced,
@@ -37,6 +38,20 @@ def test_replication(cluster):
 
 def listed(nodes):
     return ",".join(sorted(node.name for node in nodes))
+
+
+def commits_wait_while_both_standbys_fail(cluster, leader, writers):
+    """The first standby that is back confirms the commit."""
+    first, second = cluster.standbys()
+    writers.pause()
+    fail(first)
+    fail(second)
+    with waiting_commit(leader) as commit:
+        assert "pgquorum resume --one-disk" in cluster.cli("explain", check=False).stdout and not commit.done()
+        repair(first)
+        returns(commit)
+    assert first.name in names(leader)
+    repair(second)
 
 
 def a_quorum_of_one_becomes_a_quorum_of_two(cluster, leader, writers):

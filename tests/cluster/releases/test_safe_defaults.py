@@ -10,6 +10,7 @@ from lab.features.canceled_commits import has_module
 from lab.features.configuration import configure, state
 from lab.features.findings import seen_everywhere
 from lab.features.releases import LAST, install, use
+from lab.features.synchronous import commits_alone, counted, fail, repair, returns, wait_counted, waiting_commit
 from lab.processes import freeze, wait_for
 
 UNSET = {"synchronous_mode": None}
@@ -75,6 +76,30 @@ def test_node_by_node_with_a_lost_host_at_each_stage(make_cluster, stored, expec
         writers.wait_writes()
         lose_the_primary(cluster, writers)
     cluster.verify(writers, lost_is_allowed=expected == "off")
+
+
+def test_commits_go_on_alone_until_the_last_member_is_upgraded(make_cluster):
+    cluster = released_cluster(make_cluster, dcs={"synchronous_mode": "quorum"})
+    primary, standbys = cluster.wait_primary(), cluster.standbys()
+    configure(cluster, "-s", "ttl=30")
+    for node in (primary, standbys[0]):
+        use(node, cluster.binary)
+    cluster.wait_quorum()
+    for node in standbys:
+        fail(node)
+    commits_alone(primary)
+    for node in standbys:
+        repair(node)
+    cluster.settle()
+    assert counted(primary) == set()
+
+    use(standbys[1], cluster.binary)
+    wait_counted(cluster, cluster.nodes)
+    for node in standbys:
+        fail(node)
+    with waiting_commit(primary) as commit:
+        repair(standbys[0])
+        returns(commit)
 
 
 @pytest.mark.parametrize("statement, words", [

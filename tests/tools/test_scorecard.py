@@ -47,6 +47,13 @@ def test_what_fails_a_run():
         assert len(columns.failures(result)) == 1
 
 
+@pytest.mark.parametrize("layout", plan.LAYOUTS)
+def test_a_commit_on_one_disk_fails_a_run_with_three_database_hosts(layout):
+    result = {"event": plan.Event(layout).name, "lost": 0}
+    assert not columns.failures({**result, "one_disk": 0})
+    assert len(columns.failures({**result, "one_disk": 1})) == (layout != "witness")
+
+
 def test_the_rows_of_consumers_fail_a_run():
     assert not columns.failures({"lost": 0, "missing": 0, "phantom": 0})
     for key in ("missing", "phantom"):

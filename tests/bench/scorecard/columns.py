@@ -71,6 +71,8 @@ def failures(result):
         found.append("the rows could not be checked")
     elif result["lost"]:
         found.append(f"{result['lost']} acknowledged rows are lost")
+    if result.get("one_disk") and not result["event"].startswith("witness/"):
+        found.append(f"{result['one_disk']} commits were on one disk, with three database hosts")
     if result.get("missing"):
         found.append(f"the consumers lack {result['missing']} rows")
     if result.get("phantom"):

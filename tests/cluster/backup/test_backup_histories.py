@@ -17,7 +17,7 @@ MARK = "follows recovery"
 
 def two_sides(make_cluster, witness=False):
     cluster = backed_up_cluster(make_cluster, "--keep=1d", size=2, witness=witness)
-    configure(cluster, "-s", "boot_timeout=1")
+    configure(cluster, "-s", "boot_timeout=0")  # a primary that boots alone leads
     east = cluster.settle()
     (west,) = (node for node in cluster.databases() if node is not east)
     wanted = 3 if witness else 1

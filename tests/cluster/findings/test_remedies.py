@@ -84,6 +84,7 @@ def test_synchronous_standby_is_gone_too(make_cluster):
     synchronous.prevent_start()
     carry_out(synchronous, printed(other, "systemctl start")[0])
     carry_out(other, printed(other, f"failover --candidate {other}")[0])
+    carry_out(other, printed(other, "resume --one-disk")[0])
     assert writes_again(cluster) is other
 
 

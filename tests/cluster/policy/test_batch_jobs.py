@@ -92,7 +92,6 @@ def delay_agents(cluster, primary):
 
 
 def lose_beside_a_slower_standby(cluster, primary):
-    configure(cluster, "-s", "failover_catch_up_timeout=120")
     slower = cluster.standbys()[0]
     cluster.network.slow(slower.address, "2mbit")
     cluster.limit_links(None)
@@ -103,7 +102,9 @@ def lose_beside_a_slower_standby(cluster, primary):
 
 @pytest.mark.parametrize("fault", [crash, break_connections, delay_agents, lose_beside_a_slower_standby])
 def test_commits_wait_for_standbys_that_catch_up(make_cluster, fault):
+    """Although they may go on alone."""
     cluster, old = shaped(make_cluster)
+    configure(cluster, "-s", "synchronous_mode_strict=false")
     catching_up = "select count(*) from pg_stat_replication where state = 'catchup' and now() - backend_start > '5s'"
     with SteadyWriters(cluster) as writers:
         writers.wait_writes()
@@ -187,7 +188,7 @@ def test_reinit_keeps_the_last_copy_of_a_commit_when_the_primary_is_lost(make_cl
     freeze(lambda: [old.value("select pid from pg_stat_replication where application_name = %s", behind.name)])
     old.sql("insert into t values (1)")
     with terminal(ahead, "reinit", ahead.name, "--wait", "--force") as command:
-        says(ahead, "remove this standby")
+        says(ahead, f"waiting for {behind} to get this member's commits")
         old.lose_power()
         assert command.wait(120) == 1
     assert cluster.wait_primary(other_than=old).value("select count(*) from t") == 1

@@ -14,7 +14,6 @@ import pytest
 from lab.cluster import Node
 from lab.features import slow_replay
 from lab.features.configuration import configure
-from lab.features.findings import seen_everywhere
 from lab.features.procedures import terminal
 from lab.features.replicas import says
 from lab.features.synchronous import record
@@ -171,20 +170,24 @@ def test_a_restarted_agent_still_trusts_its_standby(make_cluster):
     assert cluster.wait_primary(other_than=old) is standby
 
 
-def test_writes_go_on_without_a_slow_standby(make_cluster):
+def test_commits_wait_for_a_slow_survivor(make_cluster):
+    """For as long as it needs to catch up, which `explain` announces."""
     cluster, old = shaped(make_cluster)
     slow, fast = cluster.standbys()
+    epoch = old.epoch()
+    catching_up = "select count(*) from pg_stat_replication where state = 'catchup' and now() - backend_start > '15s'"
     cluster.network.slow(slow.address, "2mbit")
     with SteadyWriters(cluster) as writers:
         write_wal(old, 24)
-        wait_for(lambda: "takes over in about 17 s" in if_lost(old, old), "ttl + 1 + failover_catch_up_timeout")
+        wait_for(lambda: int(re.search(r"takes over in about (\d+) s", if_lost(old, old))[1]) > 60, "the forecast")
         wait_for(lambda: re.search(r"commits first wait about \d\d+ s", if_lost(old, fast)), "the other forecast")
         old.lose_power()
         assert cluster.wait_primary(other_than=old) is fast
-        seen_everywhere(fast, "commits_on_one_disk", "risk", fast)
-        writers.wait_writes()
-        assert fast.value("select pg_current_wal_lsn() - flush_lsn > 4e6 from pg_stat_replication")
+        wait_for(lambda: fast.value(catching_up), "the survivor to have been catching up for a while")
+        assert writers.history.first_above(epoch) is None
         cluster.network.slow(slow.address, None)
+        writers.wait_writes()
+    assert writers.on_one_disk == []
     cluster.verify(writers)
 
 

@@ -35,8 +35,8 @@ def test_a_wrong_volume_after_a_power_cut(cluster):
     third, = (node for node in cluster.nodes if node not in (leader, victim))
     assert third.stop() == 0
     cluster.cli("edit-config", "--force", "-p", "work_mem=5MB", node=leader)  # this needs the victim's vote
-    leader.sql("insert into t values (2)")
     third.start()
+    leader.sql("insert into t values (2)")
     assert contents(victim.data) == before
 
     frozen = victim.freeze_agent()  # a mount has no moment without a directory

@@ -248,13 +248,14 @@ def test_a_host_is_lost_before_the_member_is_consistent(make_cluster, lost, mome
             cluster.wait_known_caught_up([third])
             if lost == "member":
                 old.kill_all()
+                writers.wait_writes()
             else:
                 new.kill_all()
-                assert cluster.wait_primary(other_than=new) is third
-            writers.wait_writes()
+                assert cluster.wait_primary(other_than=new) is third  # whose commits wait for the member
         if lost == "member":
             old.start()
         cluster.settle(limit=240)
+        writers.wait_writes()
     cluster.verify(writers)
     assert_rejoins(old)
     assert has_same_data() == (moment != "copy")

@@ -24,6 +24,10 @@ def test_a_member_that_was_down_throughout_serves_no_discarded_rows(make_cluster
     cluster.wait_caught_up()
     keeper, (worker, absent) = cluster.primary(), cluster.standbys()
     absent.kill_all()
+    cluster.wait_quorum(1)
+    said = refused(cluster, "--to", target, "--force", "--in-place", "--member", worker.name)
+    assert "commits would wait during the restore" in said
+    cluster.cli("edit-config", "--force", "-s", "synchronous_mode_strict=false")
     prepare(cluster, target, "--in-place", "--member", worker.name, "--switch")
     timeline = worker.value("select left(pg_walfile_name(pg_current_wal_lsn()), 8)")
     worker.kill_all()

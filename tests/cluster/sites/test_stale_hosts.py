@@ -119,6 +119,7 @@ def test_the_primary_is_reverted_beside_its_standby(make_cluster):
 def test_two_primaries_meet(make_cluster):
     cluster = init_cluster(lambda **more: make_cluster(VipCluster, **more), size=2, host_type=CabledHost)
     first, second = prepare(cluster)
+    configure(cluster, "-s", "boot_timeout=0")  # or the reverted host would wait for its synchronous standby
     snapshot = Snapshot(first)
     cluster.switchover(second)
     second.sql("insert into t values (2)")
@@ -178,6 +179,9 @@ def test_a_standby_that_has_lost_its_disks_and_the_rotated_secret_is_no_refusal(
     wait_for(lambda: second.status("/liveness") is not None, f"{second} to listen")
     for node in set(cluster.nodes) - {second}:
         node.start()
+    if not witness:  # without the secret, that host cannot say that it has not taken over
+        wait_reason(first, "start_awaits_partner")
+        cluster.cli("failover", "--candidate", first.name, "--force", node=first)
     wait_primary(first)
     first.sql("insert into t values (2)")
     seen_everywhere(first, "member_refused", "wrong", second, "belongs to no cluster")

@@ -136,7 +136,7 @@ def test_primary_without_its_majority(make_cluster):
 def test_a_late_contact(make_cluster):
     cluster = init_cluster(make_cluster, size=2, options=["--ttl", "3"])
     first, second = cluster.nodes
-    configure(cluster, "-s", "boot_timeout=1")
+    configure(cluster, "-s", "boot_timeout=0")  # or the former primary would wait for its synchronous standby
     fill(cluster)
     lose(second, first)
     take_over(second, first)
@@ -144,7 +144,7 @@ def test_a_late_contact(make_cluster):
     second.stop()
 
     first.start()
-    wait_for(lambda: first.status("/primary") == 200, "the old primary to give up waiting")
+    wait_for(lambda: first.status("/primary") == 200, "the former primary to lead")
     first.sql("insert into t values (3)")
     first.sql("insert into t values (4)")
     second.start()

@@ -83,7 +83,7 @@ def test_only_the_synchronous_standby_takes_over(sync):
 
 @pytest.mark.parametrize("mode", ["on", "quorum"])
 def test_synchronous_standby_lost(sync, mode):
-    """Another one takes its place; when the last one is gone, too, the primary goes on alone."""
+    """Another one takes its place."""
     cluster = sync(mode)
     standby = wait_standbys(cluster, 2 if mode == "quorum" else 1, 1 if mode == "quorum" else 0)[0]
     leader = cluster.wait_primary()

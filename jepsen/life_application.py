@@ -15,7 +15,7 @@ from lab.cluster import PASSWORD
 from lab.shape import KEEPALIVES, Batch
 from lab.sql import query
 from lab.writer import TIMEOUTS, Session, Writers
-from life import Lineage
+from life import Lineage, SecondCopy
 from life_lab import TABLE
 from production_credentials import cheap_verifier
 from psycopg2.extensions import make_dsn
@@ -46,7 +46,7 @@ create table events_old partition of events for values from (0) to (150);
 create table events_new partition of events default;
 """ + "".join(f"create index on items using {index};" for index in INDEXES)
 ALSO_READ = (f", (select array_agg(id) from {TABLE}), current_setting('server_version_num')::int / 10000, "
-             "host(inet_server_addr()), "
+             "host(inet_server_addr()), current_setting('synchronous_standby_names') = '', "
              "array(select application_name from pg_stat_replication where state = 'streaming')")
 
 
@@ -86,7 +86,7 @@ class Application(Writers):
         self.lab, self.random, self.lineage, self.lock = lab, rng, Lineage(), threading.Lock()
         self.uri, self.avoided = "", []
         self.last = self.version = self.host = None  # of the last acknowledged write
-        self.streaming = []
+        self.streaming, self.second_copy = [], SecondCopy()
         self.upgrade_from = None  # the major version on which the owner has asked for an upgrade
         self.account, self.changing = Account(), threading.Lock()
         self.databases = {database: Session(partial(self.dsn, database), LIMIT) for database in DATABASES}
@@ -170,13 +170,14 @@ class Application(Writers):
             self.to_repeat.clear()  # the row could end up in both histories, and the ledger gives each row to one
         op = super().write(session)
         if op.outcome == OK:
-            seen, self.version, address, self.streaming = session.read
+            seen, self.version, address, alone, self.streaming = session.read
             self.host = next(host for host in self.lab.made if host.address == address)
             same_primary = self.last and (self.last.server, self.last.epoch) == (self.host.name, op.epoch)
             with self.lock:
                 self.account.ledger_row(op.id, may_have_forked=bool(self.lineage.permits) and not same_primary)
                 self.lineage.write(op.id, op.begun, seen or [], self.version)
             op.server, self.last = self.host.name, op
+            self.second_copy.write(op.id, op.begun, alone)
         return op
 
     def draw(self, database, cursor):

@@ -84,6 +84,7 @@ def holdings(owner):
 def run_advised(owner, advice, words, host=None):
     """Whether the command succeeds. It must not lose data, unless the advice or the command says so."""
     before = holdings(owner)
+    owner.application.second_copy.suspend()
     succeeded = owner.run(*words, host=host)
     if succeeded:
         if words[0] == "reinit":  # it returns before the data is replaced
@@ -150,6 +151,8 @@ def become_healthy(owner, limit):
         if next(complaints(owner, findings), None) is None:
             if obstacles := compare_members(owner, owner.lab.nodes):
                 raise Violation("ledger", f"in a healthy cluster, {'; '.join(obstacles)}")
+            hosts = set(owner.lab.may_vote(owner.application.host)) & set(owner.lab.nodes)
+            owner.application.second_copy.healthy(time.monotonic(), len(hosts))
             return [" ".join(words) for _, words in advice.tried.elements()]
         if time.monotonic() > deadline and (left := list(complaints(owner, findings))):
             tried = sorted({" ".join(words) for _, words in advice.tried}) or "the faults"

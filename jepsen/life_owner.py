@@ -73,6 +73,9 @@ class Owner:
             self.report("one-writer", "; ".join(problems))
         if problems := self.lineage.problems + phantom_writes(self.application.history, self.lineage.rows):
             raise Violation("ledger", "; ".join(problems))
+        if alone := list(self.application.second_copy.alone):
+            del self.application.second_copy.alone[:len(alone)]
+            self.report("second-copy", f"{len(alone)} writes have waited for no standby, the first with ID {alone[0]}")
         if self.watch.error:
             raise Violation("harness", self.watch.error)
         for checker, judge in (("doctor", self.watch.deadlines), ("verdict", self.monitoring.alarms)):

@@ -18,11 +18,11 @@ from life_lab import SITE_MODES, TOPOLOGIES, LifeLab, versions
 from life_owner import Owner, Violation
 from life_places import PLACES
 from life_returns import all_well
-from life_table import COMMAND, FAULT, MOVES, ROWS, SINGLE_FAULTS, TABLE, TEST, THEMES
+from life_table import COMMAND, FAULT, MAY_GO_ALONE, MOVES, ROWS, SINGLE_FAULTS, TABLE, TEST, THEMES
 from life_truth import SymptomWatch
 
-CHECKERS = ("ledger", "contents", "one-writer", "failover", "verdict", "advice", "may-stop", "restorable", "doctor",
-            "single-fault", "way-forward", "crashes", "harness")
+CHECKERS = ("ledger", "contents", "one-writer", "second-copy", "failover", "verdict", "advice", "may-stop",
+            "restorable", "doctor", "single-fault", "way-forward", "crashes", "harness")
 SHAPES = ("plain", "production") if s3.PROGRAM else ("plain",)
 # For each cluster, unless an option says.
 DRAWN = {"topology": TOPOLOGIES, "repository": PLACES, "theme": THEMES, "shape": SHAPES}
@@ -193,6 +193,7 @@ class Life:
         self.judged["statements that timed out"] += sum(session.cancels for session in sessions)
         if lab.shaped:
             self.judged["batch jobs"] += len(owner.application.batch.committed)
+        self.judged["writes that need a second copy"] += owner.application.second_copy.judged
         self.judged.update(f"exempt: {exemption.name}" for exemption in owner.probes.exemptions)
         lab.hosts, lab.witnesses = lab.made, []  # a witness may exit here: it can be removed, or be locked out
         self.run.verdicts["crashes"] += [f"{self.name}: {line}" for line in lab.crashes()]
@@ -295,6 +296,8 @@ class Life:
         self.sequence.append(row.name)
         self.draw.count(row)
         self.say(row.name)
+        if re.fullmatch(MAY_GO_ALONE, row.name):
+            owner.application.second_copy.suspend()
         if row.kind == FAULT:
             self.begin_fault(row, op)
             return

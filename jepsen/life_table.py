@@ -358,6 +358,9 @@ TABLE = [
 ROWS = {row.name: row for row in TABLE}
 # One host crashes, loses power or is cut off. On a healthy cluster that must not need the owner.
 SINGLE_FAULTS = ("lost primary", "lost host", "power cut", "kill agent", "kill postmaster", "isolate")
+# After these a primary may go on alone: they change the members, accept one disk, or bypass the agent.
+MAY_GO_ALONE = ("takeover|switchover --site|restore (switch|undo)|upgrade.*|join.*|replace|remove.*|reinstall|revert"
+                "|promoted standby|start by hand")
 
 
 class Theme(NamedTuple):

@@ -121,6 +121,30 @@ class Loss(NamedTuple):
                 f"led, and the synchronous set had {', '.join(sorted(self.synchronous))}"]
 
 
+class SecondCopy:
+    """With three database hosts, each commit waits for a standby. That holds from a moment at which the cluster is
+    healthy, until the owner changes its members or may have accepted one disk."""
+
+    def __init__(self):
+        self.since = None
+        self.judged, self.alone = 0, []  # a count of writes, and the IDs of those that broke the rule
+
+    def healthy(self, now, hosts):
+        """`hosts` counts the database hosts outside a standby site."""
+        self.since = now if hosts >= 3 else None
+
+    def suspend(self):
+        self.since = None
+
+    def write(self, row, begun, alone):
+        """An acknowledged one. It is `alone` if its server's commits waited for no standby."""
+        since = self.since
+        if since is not None and begun > since:
+            self.judged += 1
+            if alone:
+                self.alone.append(row)
+
+
 # These notes name a cause. Blocked sessions become `wrong` only after a minute, which the verdict's judge checks.
 EARLY_NOTES = ("member_cloning", "sessions_blocked")
 

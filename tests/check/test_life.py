@@ -1,7 +1,7 @@
 """Each checker of the life profile finds what it is for, and excuses nothing else."""
 
 import pytest
-from life import Deadlines, Lineage, Loss, Symptom, Target, printed_commands
+from life import Deadlines, Lineage, Loss, SecondCopy, Symptom, Target, printed_commands
 
 
 def written(count):
@@ -86,6 +86,20 @@ def test_a_copy_is_compared_with_its_target():
     assert lineage.compare([1, 2, 3], newest) == []
     assert lineage.compare([1], newest) == ["1 acknowledged rows are lost, from 2 to 2"]
     assert lineage.compare([1, 2, 3], upto(2)) == ["1 acknowledged rows have come back, from 3 to 3"]
+
+
+def test_three_hosts_acknowledge_no_commit_alone():
+    judge = SecondCopy()
+    judge.write(1, 1, alone=True)
+    judge.healthy(2, hosts=2)
+    judge.write(2, 3, alone=True)
+    judge.healthy(5, hosts=3)
+    judge.write(3, 4, alone=True)  # was under way
+    judge.write(4, 6, alone=False)
+    judge.write(5, 7, alone=True)
+    judge.suspend()
+    judge.write(6, 8, alone=True)
+    assert (judge.judged, judge.alone) == (2, [5])
 
 
 LOSS = Loss("n1", "n1", frozenset(), frozenset({"n2", "n3"}), frozenset({"n1", "n2", "n3"}))

@@ -245,6 +245,7 @@ void agent_observe(struct agent *a, struct ha_view *v)
     m->yield = v->yield;
     v->local.promotion_failed = yield_sits_out(v) || (v->last.promote_failed_ms != 0 &&
                                                       v->now_ms < v->last.promote_failed_ms + a->dynconf.ttl_ms);
-    if (v->yield.phase == YIELD_RELEASING)
-        m->holder_lsn = yield_reference_lsn(v); /* the next election measures lag against the lost primary */
+    /* The next election measures lag against the lost primary, unless this server has been promoted after all. */
+    if (v->yield.phase == YIELD_RELEASING && (!v->yield.attempt.standby || v->pg->standby_signal))
+        m->holder_lsn = yield_reference_lsn(v);
 }

@@ -499,6 +499,7 @@ struct pg_order {
     bool diverged;    /* SALVAGE: there was WAL after `lsn`, which is 0 if the fork is unknown */
     bool unproven;    /* SALVAGE: the true fork may be before `lsn`, so the copy is made in any case */
     const char *doubt; /* SALVAGE: provenance_doubt(); NULL for a promise */
+    const char *cause; /* SALVAGE: for the owner; NULL if the primary should have the commits */
     bool again;       /* START_*: it has failed before, and was told */
     bool from_leader; /* CLONE: by pg_basebackup, whatever methods are configured */
     uint64_t system_id; /* CLONE: that the copy must have, 0 any. LEND, RECLAIM: the cluster's */

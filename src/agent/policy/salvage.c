@@ -63,9 +63,10 @@ struct promise promise_next(const struct state *s, const char *name, uint32_t ti
         const struct state_history *line = &s->history[i - 1];
         bool keeps_all = line->unsure && !reinit && strcmp(line->holder, name) != 0;
         uint64_t lsn = keeps_all ? PROMISED_ALL : promised_to(s, line, name);
+        bool unsure = promised_to(s, line, name) <= line->lsn;
 
         if (line->epoch > epoch && lsn > line->lsn && (next.epoch == 0 || line->epoch < next.epoch))
-            next = (struct promise){line->epoch, line->timeline, line->lsn, lsn};
+            next = (struct promise){line->epoch, line->timeline, line->lsn, lsn, unsure};
     }
     return next;
 }
@@ -153,8 +154,11 @@ void salvage_order(const struct ha_view *v, struct pg_order *order)
 {
     const struct promise *promise = &v->local.promise;
     const struct salvage_fork *fork = &v->salvage.fork;
+    const char *doubt = provenance_doubt(&v->salvage.provenance, v);
 
     order->kind = PG_ORDER_SALVAGE;
+    if (promise->unsure)
+        order->cause = doubt != NULL ? doubt : "the election went ahead without it";
     if (promise->epoch != 0) {
         order->epoch = promise->epoch;
         order->timeline = promise->timeline;
@@ -162,7 +166,7 @@ void salvage_order(const struct ha_view *v, struct pg_order *order)
         order->lsn_end = promise->lsn;
         return;
     }
-    order->doubt = provenance_doubt(&v->salvage.provenance, v);
+    order->doubt = order->cause = doubt;
     order->epoch = v->wall_us / 1000000; /* one epoch can see several such copies */
     order->timeline = fork->timeline;
     order->lsn = fork->lsn;

@@ -62,7 +62,7 @@ def test_lone_commits_are_kept(make_cluster, disks):
     assert "\nalone 1\n" in Path(primary.data, PROVENANCE).read_text(encoding="ascii")
     promote_stale(standby)
     primary.start()
-    assert rescue(primary, standby, "had 1 commit", "commits_missing") == [1, 2]
+    assert rescue(primary, standby, "no synchronous standby") == [1, 2]
 
 
 def test_a_record_that_an_earlier_release_left_empty(make_cluster):
@@ -73,7 +73,7 @@ def test_a_record_that_an_earlier_release_left_empty(make_cluster):
     os.truncate(Path(primary.data, PROVENANCE), 0)
     promote_stale(standby)
     primary.start()
-    assert rescue(primary, standby, "had 1 commit", "commits_missing") == [1, 2]
+    assert rescue(primary, standby, "a power cut has erased") == [1, 2]
 
 
 def test_no_promotion_without_the_record(make_cluster):

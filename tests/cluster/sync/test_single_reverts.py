@@ -68,4 +68,4 @@ def test_a_reverted_witness_elects_a_stale_standby(make_cluster):
     standby.start()
     assert cluster.wait_primary() is standby
     rejoin(primary, standby)
-    assert rescue(primary, standby, code="commits_missing") == [1, 2]
+    assert rescue(primary, standby) == [1, 2]

@@ -21,6 +21,7 @@ struct promise {
     uint32_t timeline;
     uint64_t fork_lsn;
     uint64_t lsn; /* beyond fork_lsn */
+    bool unsure;  /* nothing was promised; the mark alone asks for the copy */
 };
 
 struct salvage_fork {

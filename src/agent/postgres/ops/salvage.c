@@ -127,14 +127,14 @@ static void scanned(struct pg *pg, int err)
     commits_text(&s->scan, s->copy.note);
     if (pg->op.order.unproven && s->scan.commits.count > 0)
         text_append(s->copy.note, REASON_LEN, ", and perhaps earlier ones");
-    if (pg->op.order.doubt != NULL)
-        text_append(s->copy.note, REASON_LEN, KEPT_NOTE_BEFORE_DOUBT "%s", pg->op.order.doubt);
+    if (pg->op.order.cause != NULL)
+        text_append(s->copy.note, REASON_LEN, KEPT_NOTE_BEFORE_DOUBT "%s", pg->op.order.cause);
     if (pg->facts.salvage_pending[0] == '\0') {
         log_error(pg->cfg.log, "the primary lacks commits that may have been acknowledged: this node has %s",
                   s->copy.note);
     }
     memcpy(pg->facts.salvage_pending, s->copy.note, REASON_LEN);
-    pg->facts.salvage_code = pg->op.order.doubt != NULL ? CODE_COMMITS_DOUBTED : CODE_COMMITS_PROMISED;
+    pg->facts.salvage_code = pg->op.order.cause != NULL ? CODE_COMMITS_DOUBTED : CODE_COMMITS_PROMISED;
     trace_event(pg->cfg.trace, "data.salvage", "\"commits\":%" PRIu64, s->scan.commits.count);
     pg_changed(pg);
     seq_stop(pg, true, false, stopped); /* the restartpoint of a fast shutdown could remove WAL */

@@ -476,7 +476,9 @@ static void add_ways_out(const struct search *s)
     add_for_members(s, START);
     add_repairs(s);
     EACH_OF(f->members, f->members_nr, m) {
-        if (calls_for(f, m, RESTART) && same_text(m->shown.name, v->lock.holder))
+        bool awaits_partner = (m->candidate.obstacles & OBSTACLE_BIT(OBSTACLE_PARTNER_SILENT)) != 0;
+
+        if (calls_for(f, m, RESTART) && same_text(m->shown.name, v->lock.holder) && !awaits_partner)
             add(s, RESTART, m->shown.name);
     }
     for (enum step step = RECONNECT; step <= UNTAG; step++)

@@ -557,6 +557,7 @@ static void test_a_synchronous_partner_is_awaited(void **state)
         sim_power_off(standby);
         reboot(primary);
         require(!sim_until(&sim, LONG_MS, sim_writable), "it waits beyond boot_timeout");
+        assert_int_equal(agent_restart(primary->agent, 0, NULL, NULL), ERR_REFUSED);
         if (returns)
             sim_power_on(standby);
         else

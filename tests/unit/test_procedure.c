@@ -304,6 +304,22 @@ static void test_no_member_stops_while_another_is_down(void **unused)
     expect_end(PROCEDURE_FAILED, NULL, "Failed: member n1 has become the leader");
 }
 
+static void test_the_last_standby_is_deferred(void **unused)
+{
+    struct dynconf dynconf = {.sync_mode = SYNC_QUORUM, .sync_node_count = 1};
+    struct state rule = {.members = {{.name = "n1", .counts = true}, {.name = "n2", .counts = true}}, .members_nr = 2};
+
+    (void)unused;
+    start("{\"members\": [\"n1\"]}");
+    view.state = &rule;
+    view.dynconf = &dynconf;
+    s[1].sync_priority = 1;
+    view.members[2].status = NULL;
+    expect_wait("member n1: it is the last standby that confirms commits");
+    rule.transition = (struct state_transition){.phase = TRANSITION_TRIAL, .keeper = "n2"};
+    expect_end(PROCEDURE_FAILED, NULL, "Failed: commits would wait for member n1; end the restore first");
+}
+
 static void test_old_status_proves_nothing(void **unused)
 {
     (void)unused;
@@ -519,6 +535,7 @@ int main(int argc, char **argv)
         TEST(test_standbys_then_a_switchover),
         TEST(test_the_last_synchronous_standby_waits_for_another),
         TEST(test_no_member_stops_while_another_is_down),
+        TEST(test_the_last_standby_is_deferred),
         TEST(test_old_status_proves_nothing),
         TEST(test_every_wait_ends),
         TEST(test_record_quotes_no_message),

@@ -161,7 +161,7 @@ uint64_t agent_planned_ms(const struct agent *a);   /* next decision at the late
 bool agent_removed(const struct agent *a); /* this node was put out of the cluster, a member says */
 int64_t agent_dcs_last_seen(const struct agent *a); /* wall clock seconds */
 /* Restart on request (API): ERR_BUSY, ERR_INVALID when PostgreSQL does not run, ERR_REJECTED for a primary without a
- * lease, or cb once. timeout_ms: as in restart_order. */
+ * lease, ERR_REFUSED for one that waits for its partner, or cb once. timeout_ms: as in restart_order. */
 int agent_restart(struct agent *a, uint32_t timeout_ms, void (*cb)(void *ctx, int err, const char *words), void *ctx);
 /* Restart at order->at_us if its conditions hold then; shown: JSON object for the API, borrowed. It lives as long
  * as this process. ERR_EXISTS: another one is scheduled; ERR_NOMEM. */

@@ -49,6 +49,8 @@ int restart_refusal(const struct ha_view *v)
 {
     if (v->pg == NULL || !order_passes(v->pg->order))
         return ERR_BUSY;
+    if (v->other_side.phase == OTHER_SIDE_SILENT && !ha_view_writable(v))
+        return ERR_REFUSED; /* it would wait for the partner too */
     if (v->pg->run != PG_RUN_UP && !may_start_paused(v))
         return ERR_INVALID;
     if (ha_view_writable(v) && !(v->raft.ready && ha_view_holds(v) && v->lease.valid))

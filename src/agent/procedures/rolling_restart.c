@@ -22,6 +22,7 @@
 #include "pgquorum/pgdata/pgconf.h"
 #include "pgquorum/raft/second_copy.h"
 #include "pgquorum/raft/state.h"
+#include "pgquorum/raft/state_transition.h"
 
 #include <assert.h>
 
@@ -286,6 +287,19 @@ static bool is_last_standby(const struct procedure_call *c)
                        !m->standby_site);
 }
 
+/* The end of a restore could bring another standby back, but would queue behind this procedure. */
+static void defer_last_standby(struct procedure_call *c)
+{
+    const struct procedure_view *v = c->view;
+
+    if (!ANY_OF(v->members, v->members_nr, m, transition_sets_aside(&v->state->transition, m->name))) {
+        procedure_wait(c, &c->turn, "it is the last standby that confirms commits");
+        return;
+    }
+    procedure_say(c, "Failed: commits would wait for member %s; end the restore first", c->turn.name);
+    procedure_end(c, PROCEDURE_FAILED, c->turn.name);
+}
+
 static void ask(struct procedure_call *c, enum procedure_task task)
 {
     const struct procedure_member *relief = task == TASK_RESTART ? awaited_relief(c) : NULL;
@@ -303,7 +317,7 @@ static void ask(struct procedure_call *c, enum procedure_task task)
         return;
     }
     if (task == TASK_RESTART && is_last_standby(c)) {
-        procedure_wait(c, &c->turn, "it is the last standby that confirms commits");
+        defer_last_standby(c);
         return;
     }
     c->step->task = early ? TASK_NONE : task;

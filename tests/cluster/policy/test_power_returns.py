@@ -29,7 +29,7 @@ def test_a_late_primary_keeps_the_commits_that_its_standby_has_lost(make_cluster
     assert cluster.wait_primary() is standby
     assert standby.value("select count(*) from t") < ROWS
     old.start()
-    seen_everywhere(standby, "commits_kept", "wrong", old, f"had {ROWS} commits")
+    assert f": {ROWS} commits" in seen_everywhere(standby, "commits_kept", "wrong", old, "went ahead without it")
     assert cluster.settle() is standby
     (copy,) = copies(old)
     assert read_copy(copy, old, "select count(*) from t") == ROWS

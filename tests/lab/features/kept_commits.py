@@ -41,14 +41,14 @@ def read_copy(copy, node, statement):
         return query(dsn, statement)[0][0]
 
 
-def rescue(node, primary, words="", code="commits_kept"):
+def rescue(node, primary, words=""):
     """Waits until `node` has kept one copy and follows `primary`. Returns the copy's values of t.n, and removes it."""
-    seen_everywhere(primary, code, "wrong", node, words)
+    seen_everywhere(primary, "commits_kept", "wrong", node, words)
     wait_for(lambda: node.cluster.members(primary)[node.name]["state"] == "streaming", f"{node} to rejoin")
     (copy,) = copies(node)
     rows = read_copy(copy, node, "select array_agg(n order by n) from t")
     shutil.rmtree(copy)
-    gone_everywhere(primary, code)
+    gone_everywhere(primary, "commits_kept")
     return rows
 
 

@@ -3,6 +3,7 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
 
 #include <string.h>
 
@@ -57,14 +58,28 @@ static void reply_page(struct http_request *r, const char *fragment)
         reply_body(r, 200, "text/html; charset=utf-8", headers, page.bytes, page.len);
 }
 
+/* Answers a request for a directory, with or without its last slash. Returns false if the path is none. */
+static bool redirect_to_index(struct http_request *r)
+{
+    size_t len = strlen(r->path);
+    char index[REASON_LEN] = "", location[2 * REASON_LEN] = "";
+
+    text_append(index, sizeof(index), "%s%sindex.html", r->path, len > 0 && r->path[len - 1] == '/' ? "" : "/");
+    if (find_file(index) == NULL)
+        return false;
+    text_append(location, sizeof(location), "Location: %s\r\n", index);
+    reply_body(r, 302, "text/plain", location, "", 0);
+    return true;
+}
+
 void api_docs(struct http_request *r)
 {
     const char *text = find_file(r->path);
     const char *suffix = strrchr(r->path, '.');
 
-    if (strcmp(r->path, "/docs") == 0 || strcmp(r->path, "/docs/") == 0)
-        reply_body(r, 302, "text/plain", "Location: /docs/index.html\r\n", "", 0);
-    else if (text == NULL || suffix == NULL)
+    if (redirect_to_index(r))
+        return;
+    if (text == NULL || suffix == NULL)
         reply_text(r, 404, "The manual has no such page; see /docs/index.html.");
     else if (strcmp(suffix, ".html") == 0)
         reply_page(r, text);

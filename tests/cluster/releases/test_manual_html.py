@@ -87,6 +87,6 @@ def test_the_pages_of_an_agent(make_cluster):
     assert [source for source in SOURCES if not (read(f"/docs/{source}") or "").startswith("# ")] == []
     page = read("/docs/security.html")
     assert "<title>Security - pgquorum</title>" in page and "<th>Port</th>" in page
-    assert node.rest("/docs")[0] == 302
-    for path in ("/docs/absent.html", "/docs/runbooks", "/docs/../docs/security.html"):
+    assert [node.status(path) for path in ("/docs", "/docs/", "/docs/runbooks", "/docs/runbooks/")] == [302] * 4
+    for path in ("/docs/absent.html", "/docs/images/", "/docs/../docs/security.html"):
         assert node.rest(path)[0] == 404

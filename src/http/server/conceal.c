@@ -44,28 +44,58 @@ static bool follows(const char *text, const char *at, const char *words)
     return (size_t)(at - text) >= strlen(words) && strncmp(at - strlen(words), words, strlen(words)) == 0;
 }
 
-/* A value may contain quotation marks, so it is taken to end at the last one. A text that was cut has no such end. */
-static const char *quotation_end(const char *at)
-{
-    const char *end = NULL;
-    unsigned doubles = *at == '"';
-
-    for (at += begins_with_any(at, quotes, LENGTH_OF(quotes)); *at != '\0'; at++) {
-        size_t len = begins_with_any(at, closing, LENGTH_OF(closing));
-
-        doubles += *at == '"';
-        if (len > 0)
-            end = isalnum((unsigned char)at[len]) ? NULL : at + len;
-    }
-    return end != NULL && doubles % 2 == 0 ? end : at;
-}
-
 /* One of the program's own commands, as its messages advise them. */
 static bool quotes_command(const char *at, const char *close)
 {
     static const char start[] = "'pgquorum ";
 
     return strncmp(at, start, strlen(start)) == 0 && at + 1 + strspn(at + 1, "abcdefghijklmnopqrstuvwxyz -") == close;
+}
+
+/* The end of the quotation that begins at `at` if anybody may read it; else NULL. */
+static const char *public_end(const char *text, const char *at)
+{
+    const char *close = *at == '"' || *at == '\'' ? strchr(at + 1, *at) : NULL;
+
+    if (close == NULL)
+        return NULL;
+    if (quotes_command(at, close) || ANY_OF(public_after, LENGTH_OF(public_after), words, follows(text, at, *words)))
+        return close + 1;
+    return NULL;
+}
+
+/* Skips single quotation marks that are the message's own: an apostrophe, or those around a public name. */
+static const char *skip_own_marks(const char *text, const char *at)
+{
+    const char *end = *at == '\'' ? public_end(text, at) : NULL;
+
+    if (*at == '\'' && isalnum((unsigned char)at[-1]) && isalnum((unsigned char)at[1]))
+        return at + 1;
+    return end != NULL && memchr(at, '"', (size_t)(end - at)) == NULL ? end : at;
+}
+
+/* A value may contain quotation marks, so it is taken to end at the last one that could close it or a later value. A
+ * text that was cut has no such end. */
+static const char *quotation_end(const char *text, const char *at)
+{
+    const char *end = NULL;
+    bool is_double = *at == '"';
+    unsigned doubles = is_double;
+
+    at += begins_with_any(at, quotes, LENGTH_OF(quotes));
+    while (*at != '\0') {
+        size_t len = begins_with_any(at, closing, LENGTH_OF(closing));
+
+        if (is_double && skip_own_marks(text, at) > at) {
+            at = skip_own_marks(text, at);
+            continue;
+        }
+        doubles += *at == '"';
+        if (len > 0)
+            end = isalnum((unsigned char)at[len]) ? NULL : at + len;
+        at++;
+    }
+    return end != NULL && doubles % 2 == 0 ? end : at;
 }
 
 /* The end of the value that begins at `at`, or `at` if none does. */
@@ -79,7 +109,7 @@ static const char *value_end(const char *text, const char *at)
     if (at > text && isalnum((unsigned char)at[-1]))
         return at;
     if (begins_with_any(at, quotes, LENGTH_OF(quotes)) > 0)
-        return quotation_end(at);
+        return quotation_end(text, at);
     if (*at == '/' && word > 1 && (at == text || at[-1] == ' '))
         return at + word - (strchr(":;,", at[word - 1]) != NULL);
     if (digits > 0 && follows(text, at, "(") && at[digits] == ')' && strstr(text, "max_connections (") != NULL)
@@ -92,13 +122,10 @@ static const char *value_end(const char *text, const char *at)
 void conceal_text(const char *text, struct buf *out)
 {
     for (const char *at = text, *end; *at != '\0'; at = end) {
-        const char *close = *at == '"' || *at == '\'' ? strchr(at + 1, *at) : NULL;
-        bool shown = close != NULL && quotes_command(at, close);
+        const char *shown_end = public_end(text, at);
 
-        for (size_t i = 0; close != NULL && i < LENGTH_OF(public_after); i++)
-            shown = shown || follows(text, at, public_after[i]);
-        end = shown ? close + 1 : value_end(text, at);
-        if (!shown && end > at) {
+        end = shown_end != NULL ? shown_end : value_end(text, at);
+        if (shown_end == NULL && end > at) {
             buf_printf(out, TEXT_CONCEALED);
             continue;
         }

@@ -58,9 +58,11 @@ static void a_queue_is_wrong_but_one_migration_is_not(void **state)
     expect(t, "sessions_blocked", "n3", FINDING_NOTE, "1 session(s) wait for a lock of process 1 (role shop, active)");
     add_session(sample, "3", "2");
     sample_for(sample, 60);
-    expect(t, "sessions_blocked", "n3", FINDING_NOTE, "2 session(s)");
+    expect(t, "sessions_blocked", "n3", FINDING_RISK, "2 session(s)");
     sample_for(sample, 5);
     assert_non_null(strstr(expect(t, "sessions_blocked", "n3", FINDING_WRONG, "60 s")->advice, "terminate_backend(1)"));
+    t->scene.dynconf.alarm_blocked_after_ms = 7200000;
+    expect(t, "sessions_blocked", "n3", FINDING_NOTE, "2 session(s)");
     t->scene.dynconf.alarm_blocked_after_ms = 0;
     expect_none(t, "sessions_blocked");
 }
@@ -135,7 +137,7 @@ static void a_queue_that_fills_the_server_is_listed_first(void **state)
     json_add(sample, "full", json_pack("[o]", limit));
     json_add(limit, "all_blocked", json_integer(48));
     sample_for(sample, 35);
-    expect(t, "sessions_blocked", "n3", FINDING_NOTE, "");
+    expect(t, "sessions_blocked", "n3", FINDING_RISK, "");
     assert_non_null(strstr(expect(t, "connections_full", "n3", FINDING_WRONG, "")->advice, "terminate"));
 
     json_add(limit, "all_blocked", json_integer(49));
@@ -158,7 +160,7 @@ static void a_full_server_is_wrong_but_a_small_limit_is_not(void **state)
     json_auto_t *role = json_pack("{s:[{s:s, s:s, s:i}]}", "full", "kind", "role", "name", "exporter", "allowed", 1);
 
     sample_for(server, 30);
-    expect(t, "connections_full", "n3", FINDING_NOTE, "all 97 connections for applications");
+    expect(t, "connections_full", "n3", FINDING_RISK, "all 97 connections for applications");
     sample_for(server, 5);
     expect(t, "connections_full", "n3", FINDING_WRONG, "30 s");
     sample_for(role, 600);

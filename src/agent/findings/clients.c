@@ -15,6 +15,7 @@
 
 enum {
     NOTE_AFTER_MS = 10000, /* an owner who looks before the alarm sees the cause too */
+    RISK_BEFORE_MS = 60000,
     FAILURES_MAX = 6,
     VACUUM_WRONG_FACTOR = 6, /* of alarm_vacuum_after, which a nightly dump may exceed */
     FAILING_NAMED_MAX = 8,   /* leaves room for the member's other findings in its status */
@@ -54,6 +55,18 @@ static bool causes_alarm(const struct ha_view *v, const struct bottleneck *b)
                   limit->is_consequence && raises_alarm(watch, limit, v->dynconf->alarm_full_after_ms));
 }
 
+/* A bottleneck is a risk only in the last minute before its alarm, since an owner who has raised the limit expects
+ * long waits. */
+static enum finding_level level_of(const struct ha_view *v, const struct bottleneck *b, uint32_t limit_ms)
+{
+    const struct client_watch *watch = v->pg->client_watch;
+    uint32_t risk_ms = MAX(limit_ms, RISK_BEFORE_MS + NOTE_AFTER_MS) - RISK_BEFORE_MS;
+
+    if (raises_alarm(watch, b, limit_ms) || causes_alarm(v, b))
+        return FINDING_WRONG;
+    return raises_alarm(watch, b, risk_ms) ? FINDING_RISK : FINDING_NOTE;
+}
+
 static void judge_bottleneck(struct judgement *j, const struct ha_view *v, const struct bottleneck *b)
 {
     const struct client_watch *watch = v->pg->client_watch;
@@ -70,7 +83,7 @@ static void judge_bottleneck(struct judgement *j, const struct ha_view *v, const
     else
         f = FINDING_ADD(j, sessions_blocked, v->name, v->name, b->what, seconds, b->advice, space, b->statement);
     finding_about(f, "%s", b->subject);
-    f->level = raises_alarm(watch, b, limit_ms) || causes_alarm(v, b) ? FINDING_WRONG : FINDING_NOTE;
+    f->level = level_of(v, b, limit_ms);
 }
 
 static void judge_horizon(struct judgement *j, const struct ha_view *v, const struct bottleneck *b)

@@ -6,6 +6,7 @@ target_sources(core PRIVATE
   findings/arrival.c
   findings/backup_history.c
   findings/backups.c
+  findings/banner.c
   findings/comparison.c
   findings/contact.c
   findings/damage.c

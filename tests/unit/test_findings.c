@@ -251,8 +251,11 @@ static void primary_that_prepares_its_stop_is_not_down(void **state)
     lasts(t, 90);
     expect_none(t, "no_primary");
     expect_none(t, "postgres_down");
+    assert_string_equal(judge_banner(&t->in, &t->j).text, "n0 accepts writes, and prepares to stop");
+    assert_string_not_equal(judge_banner(&t->in, &t->j).level, "ok");
     t->s[0].still_open = false;
     lasts(t, 90);
+    assert_string_equal(judge_banner(&t->in, judged(t)).outage, "no primary");
     expect(t, "no_primary", "", FINDING_WRONG, "the summary");
     expect(t, "postgres_down", "n0", FINDING_WRONG, "n0");
 }

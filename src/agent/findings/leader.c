@@ -123,7 +123,7 @@ static bool commits_stalled(const struct judge_input *in)
 }
 
 /* The checkpoints before a planned stop, and the fill of the WAL segment, can take many seconds. */
-static bool leader_prepares_stop(const struct judge_input *in)
+bool judge_leader_prepares_stop(const struct judge_input *in)
 {
     const struct forecast_member *holder = forecast_holder(in->forecast);
 
@@ -142,7 +142,7 @@ void judge_leader(struct judgement *j, const struct judge_input *in)
             commits_stalled(in) ? 0 : grace_ms + GRACE_MOMENT_MS;
     } else if (in->leader_ready) {
         judgement_pass(j, NULL, "%s", in->leader_text);
-    } else if (leader_prepares_stop(in)) {
+    } else if (judge_leader_prepares_stop(in)) {
         judgement_pass(j, NULL, "%s accepts writes, and prepares to stop", v->lock.holder);
     } else {
         FINDING_ADD(j, no_primary, NULL, in->leader_text, remedies)->grace_ms = grace_ms;

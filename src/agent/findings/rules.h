@@ -39,6 +39,8 @@ bool judge_has_postgres(const struct forecast_member *m);
 bool judge_in_transition(const struct forecast_member *m);
 /* Whether a planned change or restart of the primary is under way. */
 bool judge_leader_changing(const struct judge_input *in);
+/* Whether the primary still accepts writes while it prepares a planned stop. */
+bool judge_leader_prepares_stop(const struct judge_input *in);
 /* Whether a change of primary with this cause (change_cause_name) was not planned. */
 bool judge_is_failover(const char *cause);
 /* Whether a procedure runs that stops or restarts servers. */

@@ -17,18 +17,23 @@
 
 enum { WATCH_EVERY_MS = 1000 };
 
-/* Computes the current findings and a summary of one line. Only the periodic call sets `regular`, which also passes the
+struct headlines {
+    char summary[EXPLAIN_LEN];
+    struct banner banner;
+};
+
+/* Computes the current findings and their headlines. Only the periodic call sets `regular`, which also passes the
  * findings to h->judged. Returns false when out of memory. Close *ret in any case. */
-static bool judge_now(struct http *h, bool regular, struct judgement *ret, char ret_summary[EXPLAIN_LEN])
+static bool judge_now(struct http *h, bool regular, struct judgement *ret, struct headlines *ret_head)
 {
     struct forecast *f = forecast_new(h->agent); /* a snapshot of the cluster as this node sees it */
     struct local_status local = local_status_now(h);
     struct dcs_peer peers[MEMBERS_MAX];
-    char remedies[EXPLAIN_LEN];
+    char remedies[EXPLAIN_LEN], leader_text[EXPLAIN_LEN];
     struct judge_input in = {.forecast = f,
                              .state = agent_state(h->agent),
                              .local = &local,
-                             .leader_text = ret_summary, /* explain_leader() fills it in below */
+                             .leader_text = leader_text, /* explain_leader() fills it in below */
                              .procedure_wait = agent_procedure_wait(h->agent),
                              .removed = agent_removed(h->agent),
                              .peers = peers,
@@ -43,35 +48,44 @@ static bool judge_now(struct http *h, bool regular, struct judgement *ret, char 
     in.leader_ready = forecast_leader_ready(f);
     in.commits_wait = remedy_commits_wait(f);
     in.remedies = remedies_text(f, remedies);
-    explain_leader(f, ret_summary);
+    explain_leader(f, leader_text);
     judge(&in, &h->judge_memory, ret);
     if (regular && !ret->failed && h->judged != NULL) {
         /* The callback sends notifications, including the test messages requested since the last call. */
         h->judged(h->ctx, &in, ret, h->notify_tests);
         memset(h->notify_tests, 0, sizeof(h->notify_tests));
     }
+    ret_head->banner = judge_banner(&in, ret);
     free(f);
     if (judgement_level(ret) > FINDING_NOTE)
-        snprintf(ret_summary, EXPLAIN_LEN, "%s", ret->list[0].what); /* the most severe finding is first */
+        snprintf(ret_head->summary, EXPLAIN_LEN, "%s", ret->list[0].what); /* the most severe finding is first */
+    else if (in.leader_ready)
+        snprintf(ret_head->summary, EXPLAIN_LEN, "%.*s, and nothing is wrong", REASON_LEN, leader_text);
     else
-        strncat(ret_summary, ", and nothing is wrong", EXPLAIN_LEN - 1 - strlen(ret_summary));
+        snprintf(ret_head->summary, EXPLAIN_LEN, "%s", ret_head->banner.text);
     return !ret->failed;
+}
+
+static json_t *banner_json(const struct banner *banner)
+{
+    return json_pack("{s:s, s:s, s:s*, s:s}", "level", banner->level, "title", banner->title, "outage", banner->outage,
+                     "text", banner->text);
 }
 
 void api_findings(struct http_request *r)
 {
-    char summary[EXPLAIN_LEN];
+    struct headlines head;
     judgement_auto j = {0};
     json_t *document = NULL;
 
-    if (judge_now(r->http, false, &j, summary)) {
+    if (judge_now(r->http, false, &j, &head)) {
         const char *verdict = judgement_level(&j) > FINDING_NOTE ? finding_level_name(judgement_level(&j)) : "ok";
         json_t *list = json_array();
 
         for (unsigned i = 0; i < j.nr; i++)
             json_array_append_new(list, finding_json_quoted(&j.list[i]));
-        document = json_pack("{s:s, s:s, s:s, s:o, s:o}", "verdict", verdict, "summary", summary, "node",
-                             r->http->config->name, "findings", list, "passed",
+        document = json_pack("{s:s, s:s, s:o, s:s, s:o, s:o}", "verdict", verdict, "summary", head.summary, "banner",
+                             banner_json(&head.banner), "node", r->http->config->name, "findings", list, "passed",
                              j.passed != NULL ? json_incref(j.passed) : json_array());
     }
     reply_json(r, 200, NULL, document);
@@ -79,25 +93,25 @@ void api_findings(struct http_request *r)
 
 void api_verdict(struct http_request *r)
 {
-    char summary[EXPLAIN_LEN] = "out of memory";
+    struct headlines head = {.summary = "out of memory"};
     judgement_auto j = {0};
-    bool well = judge_now(r->http, false, &j, summary) && judgement_level(&j) < FINDING_WRONG;
+    bool well = judge_now(r->http, false, &j, &head) && judgement_level(&j) < FINDING_WRONG;
 
     if (r->method == HTTP_METHOD_HEAD)
         reply_status(r, well ? 200 : 503);
     else
-        reply_verdict(r, well, summary);
+        reply_verdict(r, well, head.summary);
 }
 
 void http_watch(struct http *h)
 {
-    char summary[EXPLAIN_LEN];
+    struct headlines head;
     judgement_auto j = {0};
 
     if (http_now(h) < h->watch_due_ms)
         return;
     h->watch_due_ms = http_now(h) + WATCH_EVERY_MS;
-    if (judge_now(h, true, &j, summary)) {
+    if (judge_now(h, true, &j, &head)) {
         agent_publish_findings(h->agent, judge_own_text(&j));
         activity_note(h, &j);
     }
@@ -114,10 +128,11 @@ void findings_metrics(struct http *h, const char *labels, struct buf *out)
 {
     static const char *const metric[] = {
         "pgquorum_finding", "1 for each finding that this node shows, with the labels code, level and member."};
-    char summary[EXPLAIN_LEN], code[2 * NAME_LEN], member[2 * NAME_LEN];
+    struct headlines head;
+    char code[2 * NAME_LEN], member[2 * NAME_LEN];
     judgement_auto j = {0};
 
-    if (!judge_now(h, false, &j, summary))
+    if (!judge_now(h, false, &j, &head))
         out->failed = true;
     metric_head(out, metric[0], "gauge", metric[1]);
     for (unsigned i = 0; i < j.nr; i++) {

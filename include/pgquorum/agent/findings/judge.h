@@ -38,6 +38,17 @@ struct judge_memory {
 /* Fills the zeroed *ret, worst first. Call it about once a second, so that `memory` sees each finding begin and end. */
 void judge(const struct judge_input *in, struct judge_memory *memory, struct judgement *ret);
 
+/* The headline of a judgement. */
+struct banner {
+    const char *level; /* "ok", or a finding_level_name() */
+    const char *title;
+    const char *outage;    /* what is missing for writes, if something is wrong; else NULL */
+    char text[REASON_LEN]; /* a sentence about the primary */
+};
+
+/* `j` is what judge() has made of `in`. */
+struct banner judge_banner(const struct judge_input *in, const struct judgement *j);
+
 /* The findings that only this node can make, for member_status.findings. To be freed; NULL if there are none. */
 char *judge_own_text(const struct judgement *j);
 

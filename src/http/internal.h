@@ -342,8 +342,19 @@ void explain_loss(const struct forecast *f, const struct forecast_member *lost, 
 void explain_leader(const struct forecast *f, char ret[EXPLAIN_LEN]);
 
 /* ---- activity.c ---- */
+struct seen_member {
+    char name[NAME_LEN], state[NAME_LEN];
+    uint64_t known_ms;      /* when `state` was last known to be true */
+    uint64_t lost_ms;       /* when it fell silent, if this node has seen that and it has not returned; else 0 */
+    uint64_t postmaster_us; /* the start of its last running server; 0 unknown */
+    bool copied;            /* it has been without data or has taken a base backup since then */
+};
 struct activity {
-    json_t *states, *wrong;   /* of the members, and the findings, as last seen; each of the four may be NULL */
+    struct seen_member members[MEMBERS_MAX];
+    unsigned members_nr;
+    bool pause;
+    uint64_t pause_known_ms;
+    json_t *wrong;            /* the open alarms; this and the next two may be NULL */
     json_t *events, *samples; /* oldest first */
     uint64_t sample_ms;       /* when the next is due */
 };

@@ -88,6 +88,7 @@ static void test_a_finding_is_resolved_only_with_a_majority(void **state)
     json_decref(events);
     rig.agent.quorum = true;
     pass_time(&rig, 1000);
+    pass_time(&rig, 5000);
     events = fetch_list(&rig, "events");
     assert_int_equal(json_array_size(events), 2);
     assert_non_null(json_object_get(json_array_get(events, 1), "resolved"));
@@ -121,10 +122,125 @@ static void test_nothing_is_resolved_of_a_lost_member(void **state)
     pass_time(&rig, 1000);
     list[0].level = FINDING_RISK; /* the grace begins again when this node regains its majority */
     pass_time(&rig, 1000);
+    pass_time(&rig, 5000);
     assert_int_equal(count_events(&rig, "resolved"), 0);
     judgement.nr = 0;
     pass_time(&rig, 1000);
+    pass_time(&rig, 5000);
     assert_int_equal(count_events(&rig, "resolved"), 2);
+    rig_close(&rig);
+}
+
+static void shows_for(struct rig *rig, struct finding finding, unsigned seconds)
+{
+    judgement = (struct judgement){.list = &finding, .nr = finding.code[0] != '\0'};
+    for (unsigned i = 0; i < seconds; i++)
+        pass_time(rig, 1000);
+    judgement = (struct judgement){0};
+}
+
+static void test_a_failing_repair_is_one_alarm(void **state)
+{
+    const struct finding down = {.code = "postgres_down", .member = "n1", .level = FINDING_WRONG}, none = {0};
+    struct rig rig;
+
+    (void)state;
+    rig_open(&rig);
+    rig_start(&rig);
+    shows_for(&rig, down, 1);
+    shows_for(&rig, (struct finding){.code = "member_cloning", .member = "n1"}, 60);
+    shows_for(&rig, down, 1);
+    shows_for(&rig, (struct finding){.code = "postgres_down", .member = "n1", .level = FINDING_RISK}, 60);
+    shows_for(&rig, none, 2);
+    shows_for(&rig, (struct finding){.code = "not_streaming", .member = "n1", .level = FINDING_RISK}, 60);
+    assert_int_equal(count_events(&rig, "began"), 1);
+    assert_int_equal(count_events(&rig, "resolved"), 0);
+    shows_for(&rig, none, 6);
+    assert_int_equal(count_events(&rig, "resolved"), 1);
+    rig_close(&rig);
+}
+
+static void test_a_loss_has_the_time_of_the_last_contact(void **state)
+{
+    struct finding lost = {.code = "member_unreachable", .member = "n1", .level = FINDING_RISK, .in_grace = true};
+    json_auto_t *events = NULL, *samples = NULL;
+    struct rig rig;
+
+    (void)state;
+    rig_open(&rig);
+    rig_start(&rig);
+    set_state(&rig, "streaming");
+    pass_time(&rig, 1000); /* the first sample */
+    set_state(&rig, "unreachable");
+    shows_for(&rig, lost, 8);
+    assert_int_equal(count_events(&rig, "to"), 0);
+    lost.in_grace = false;
+    lost.level = FINDING_WRONG;
+    rig.agent.members[1].age_ms = 9000;
+    shows_for(&rig, lost, 1);
+    events = fetch_list(&rig, "events");
+    samples = fetch_list(&rig, "samples");
+    assert_int_equal(json_array_size(events), 2); /* the state and the alarm */
+    assert_string_equal(text_of(events, 0, "time"), text_of(samples, 0, "time"));
+    assert_string_equal(text_of(events, 1, "time"), text_of(samples, 0, "time"));
+    rig_close(&rig);
+}
+
+static void test_what_this_node_has_missed_is_no_event(void **state)
+{
+    const struct finding alone = {.code = "no_majority", .member = "n0", .level = FINDING_RISK};
+    struct rig rig;
+
+    (void)state;
+    rig_open(&rig);
+    rig_start(&rig);
+    set_state(&rig, "unreachable"); /* as at every start */
+    pass_time(&rig, 1000);
+    set_state(&rig, "streaming");
+    pass_time(&rig, 1000);
+    rig.agent.quorum = false;
+    set_state(&rig, "unreachable");
+    shows_for(&rig, alone, 60);
+    rig.agent.quorum = true;
+    rig.agent.dynconf.pause = true;
+    set_state(&rig, "running");
+    pass_time(&rig, 1000);
+    assert_null(rig.http->activity.events);
+    rig_close(&rig);
+}
+
+static void set_server(struct rig *rig, enum pg_state state, uint64_t start_us)
+{
+    rig->statuses[1].state = state;
+    rig->statuses[1].postmaster_start_us = start_us;
+    pass_time(rig, 1000);
+}
+
+static void test_the_end_of_work_is_an_event(void **state)
+{
+    static const char *const expected[] = {"restart", "base_backup", "restart", "pause", "resume"};
+    json_auto_t *events = NULL;
+    struct rig rig;
+
+    (void)state;
+    rig_open(&rig);
+    rig_start(&rig);
+    rig.statuses[1].role = ROLE_REPLICA;
+    set_server(&rig, PG_RUNNING, 1);
+    set_server(&rig, PG_RUNNING, 2);
+    set_server(&rig, PG_CREATING_REPLICA, 0);
+    set_server(&rig, PG_RUNNING, 3);
+    rig.statuses[1].damage.completeness = DATA_INCOMPLETE;
+    set_server(&rig, PG_CREATING_REPLICA, 0);
+    set_server(&rig, PG_RUNNING, 4);
+    rig.agent.dynconf.pause = true;
+    pass_time(&rig, 1000);
+    rig.agent.dynconf.pause = false;
+    pass_time(&rig, 1000);
+    events = fetch_list(&rig, "events");
+    assert_int_equal(json_array_size(events), 5);
+    for (size_t i = 0; i < json_array_size(events); i++)
+        assert_string_equal(text_of(events, i, "done"), expected[i]);
     rig_close(&rig);
 }
 
@@ -201,6 +317,10 @@ int main(void)
         cmocka_unit_test(test_a_change_is_one_event),
         cmocka_unit_test(test_a_finding_is_resolved_only_with_a_majority),
         cmocka_unit_test(test_nothing_is_resolved_of_a_lost_member),
+        cmocka_unit_test(test_a_failing_repair_is_one_alarm),
+        cmocka_unit_test(test_a_loss_has_the_time_of_the_last_contact),
+        cmocka_unit_test(test_what_this_node_has_missed_is_no_event),
+        cmocka_unit_test(test_the_end_of_work_is_an_event),
         cmocka_unit_test(test_a_planned_finding_that_lasts_begins_again),
         cmocka_unit_test(test_unknown_lag_is_left_out),
         cmocka_unit_test(test_the_lists_are_bounded),

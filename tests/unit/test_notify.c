@@ -420,6 +420,22 @@ static void each_failover_is_sent_once(void **state)
     RECEIVES(s, 600, "n2: failover recent_failover; ");
 }
 
+static void an_alarm_lasts_until_its_member_is_well(void **state)
+{
+    struct site *s = *state;
+
+    run(s, 60);
+    FINDING_ADD(&s->t->j, postgres_down, "n3", "n3", "stopped", "");
+    FINDING_ADD(&s->t->j, no_successor, NULL);
+    RECEIVES(s, 60, "n1: began postgres_down began no_successor; ");
+    repair(s);
+    FINDING_ADD(&s->t->j, member_cloning, "n3", "n3");
+    FINDING_ADD(&s->t->j, no_standby, NULL);
+    RECEIVES(s, 3600, "");
+    repair(s);
+    RECEIVES(s, 60, "n1: ended postgres_down ended no_successor; ");
+}
+
 static void a_failed_delivery_passes_to_the_next_node(void **state)
 {
     struct site *s = *state;
@@ -738,6 +754,7 @@ int main(int argc, char **argv)
         TEST(another_node_takes_over_and_repeats_nothing),
         TEST(a_node_without_a_majority_reports_only_that),
         TEST(each_failover_is_sent_once),
+        TEST(an_alarm_lasts_until_its_member_is_well),
         TEST(a_failed_delivery_passes_to_the_next_node),
         TEST(an_outage_of_the_receiver_delays_the_message),
         TEST(an_alarm_within_an_outage_is_sent_once_afterwards),

@@ -35,6 +35,11 @@ static const char *const unfinished[] = {
 /* What a pause or a procedure may cause for a while. */
 static const char *const interruptions[] = {
     "no_primary", "no_successor", "postgres_down", "archive_only", "streaming_fails", "query_failing", NULL};
+/* The stages of a member's outage. In the first two, most rules cannot judge it. */
+static const char *const out_of_contact[] = {"member_unreachable", "member_refused", "member_too_old", NULL};
+static const char *const not_running[] = {"postgres_down", "member_cloning", NULL};
+static const char *const not_following[] = {
+    "not_streaming", "archive_only", "streaming_fails", "wal_gone", "replay_fails", NULL};
 
 /* Whether the member's agent was stopped on purpose, as for a reboot. An empty name stands for any member. */
 static bool stopped(const struct judge_input *in, const char *name)
@@ -144,11 +149,33 @@ static void note_level(struct alarm *a, const struct finding *f, uint64_t step_m
         a->level = level_due(a);
 }
 
-bool alarms_member_unknown(const struct judgement *j, const char *member)
+/* `member` NULL: about any. */
+static const struct finding *find_listed(const struct judgement *j, const char *const *codes, const char *member)
 {
-    return member[0] != 0 && (judgement_find(j, "member_unreachable", member) != NULL ||
-                              judgement_find(j, "member_refused", member) != NULL ||
-                              judgement_find(j, "member_too_old", member) != NULL);
+    return FIRST_OF(j->list, j->nr, f, (member == NULL || same_text(f->member, member)) && text_listed(codes, f->code));
+}
+
+const struct finding *alarms_contact_lost(const struct judgement *j, const char *member)
+{
+    return find_listed(j, out_of_contact, member);
+}
+
+static bool is_stage_of_outage(const char *code)
+{
+    return text_listed(out_of_contact, code) || text_listed(not_running, code) || text_listed(not_following, code);
+}
+
+bool alarms_may_end(const struct judgement *j, const char *code, const char *member)
+{
+    if (same_text(code, "no_successor")) /* a member that is being recreated does not count as a standby */
+        return judgement_find(j, "no_standby", NULL) == NULL || find_listed(j, not_running, NULL) == NULL;
+    if (same_text(code, "commits_wait")) /* without a primary, no commit waits */
+        return judgement_find(j, "no_primary", NULL) == NULL;
+    if (member[0] == '\0')
+        return true;
+    if (alarms_contact_lost(j, member) != NULL || find_listed(j, not_running, member) != NULL)
+        return false;
+    return !is_stage_of_outage(code) || find_listed(j, not_following, member) == NULL;
 }
 
 const struct alarm *alarms_find(const struct alarms *all, const struct finding *f)
@@ -176,7 +203,7 @@ static void add_new(struct alarms *all, const struct finding *f)
     all->nr++;
 }
 
-/* A finding does not end because this node, or the member that it is about, has lost contact. */
+/* A finding does not end because this node has lost contact, or because another finding takes its place. */
 void alarms_advance(struct alarms *all, const struct judge_input *in, const struct judgement *j)
 {
     uint64_t now_ms = in->forecast->view.now_ms, step_ms = all->now_ms != 0 ? now_ms - all->now_ms : 0;
@@ -193,7 +220,7 @@ void alarms_advance(struct alarms *all, const struct judge_input *in, const stru
     for (unsigned i = 0; i < all->nr; i++) {
         struct alarm *a = &all->list[i];
         const struct finding *f = judgement_find_about(j, a->code, a->member, a->subject);
-        bool known = all->informed && !alarms_member_unknown(j, a->member);
+        bool known = all->informed && alarms_may_end(j, a->code, a->member);
 
         a->change = ALARM_SAME;
         note_level(a, f, known ? step_ms : 0);

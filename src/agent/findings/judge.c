@@ -121,6 +121,7 @@ static void apply_grace(struct judgement *j, struct judge_memory *memory, uint64
         if (seen == NULL || f->grace_ms == 0)
             continue;
         seen->grace_ms = f->grace_ms > seen->grace_ms ? f->grace_ms : seen->grace_ms;
+        f->lasted_ms = now_ms - seen->since_ms;
         f->in_grace = now_ms < seen->since_ms + seen->grace_ms && f->level > FINDING_NOTE;
         if (f->in_grace)
             f->level--;

@@ -244,7 +244,7 @@ static void add_ends(json_t *events, const struct channel *c, const struct notif
         char code[NAME_LEN];
 
         snprintf(code, sizeof(code), "%.*s", (int)len, key);
-        if (alarms_member_unknown(v->judgement, member))
+        if (!alarms_may_end(v->judgement, code, member))
             continue;
         if (alarms_are_over(v->alarms, code, member, "", told_level(told, key))) {
             add_event(events, "ended", end_json(code, member, ""));

@@ -147,6 +147,23 @@ static json_t *step_row(const json_t *history, size_t step)
     return row;
 }
 
+/* The finding's own sentence describes the fault as it was, so it would contradict the event. */
+static json_t *resolved_text(const json_t *finding)
+{
+    const char *about = member_text(finding, "about");
+
+    return json_sprintf("resolved: %s%s%s", member_text(finding, "code"), about[0] != '\0' ? " of " : "", about);
+}
+
+static json_t *done_text(const json_t *event)
+{
+    if (member_is(event, "done", "restart"))
+        return json_sprintf("PostgreSQL on %s has restarted", member_text(event, "member"));
+    if (member_is(event, "done", "base_backup"))
+        return json_sprintf("%s runs on a new base backup", member_text(event, "member"));
+    return json_sprintf("automatic failover was %s", member_is(event, "done", "pause") ? "paused" : "resumed");
+}
+
 static json_t *event_text(const json_t *event)
 {
     const json_t *change = json_given(event, "change"), *began = json_given(event, "began");
@@ -159,7 +176,9 @@ static json_t *event_text(const json_t *event)
     if (began != NULL)
         return json_sprintf("%s: %s", member_is(began, "level", "risk") ? "risk" : "wrong", member_text(began, "what"));
     if (json_given(event, "resolved") != NULL)
-        return json_sprintf("resolved: %s", member_text(json_given(event, "resolved"), "what"));
+        return resolved_text(json_given(event, "resolved"));
+    if (json_given(event, "done") != NULL)
+        return done_text(event);
     if (json_given(event, "agent") != NULL)
         return json_sprintf("the agent of %s %s", member, member_text(event, "agent"));
     return json_sprintf("%s: %s -> %s", member, member_text(event, "from"), member_text(event, "to"));

@@ -1,99 +1,255 @@
 /* GET /activity: recent changes of the members' states and of what is wrong, and samples of lag, as this node has seen
- * them. They are kept in memory, so that a dashboard opened after an incident shows what led to it. */
+ * them. They are kept in memory, so that a dashboard opened after an incident shows what led to it.
+ *
+ * An event has the time at which it happened, which is earlier than its report if it had to be confirmed. A change
+ * that this node has missed has no known time, so it is no event here. The page gets it from the other members. */
 #include "http/internal.h"
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/agent/findings/alarms.h"
 #include "pgquorum/agent/findings/findings.h"
+#include "pgquorum/agent/policy/reason.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/text.h"
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
-enum { SAMPLE_MS = 10000,
-       SAMPLES_MAX = 180,
-       EVENTS_MAX = 100 };
+enum {
+    SAMPLE_MS = 10000,
+    SAMPLES_MAX = 180,
+    EVENTS_MAX = 100,
+    OUTDATED_MS = 20000, /* what was last known so long ago may have changed at any time */
+    WELL_MS = 5000,      /* between two stages of an outage, a moment can be without a finding */
+};
 
-static json_t *now_json(const struct http *h)
+static json_t *time_json(const struct http *h, uint64_t ago_ms)
 {
-    return json_time(h->clock->wall_us(h->clock->ctx) / 1000000 * 1000000, 'T');
+    uint64_t wall_ms = h->clock->wall_us(h->clock->ctx) / 1000;
+
+    return json_time((wall_ms - MIN(ago_ms, wall_ms)) / 1000 * 1000000, 'T');
 }
 
-/* Takes `row`, adds the time to it, and drops the oldest rows beyond `max`. */
-static void append(const struct http *h, json_t **list, json_t *row, size_t max)
+static bool is_later(const json_t *row, const json_t *other)
 {
+    return strcmp(member_text(row, "time"), member_text(other, "time")) > 0;
+}
+
+/* Takes `row`, which is `ago_ms` old, and adds its time. Drops the oldest rows beyond `max`. */
+static void insert(const struct http *h, json_t **list, json_t *row, uint64_t ago_ms, size_t max)
+{
+    size_t at = json_array_size(*list);
+
     if (*list == NULL)
         *list = json_array();
-    json_add(row, "time", now_json(h));
-    json_array_append_new(*list, row);
+    json_add(row, "time", time_json(h, ago_ms));
+    while (ago_ms > 0 && at > 0 && is_later(json_array_get(*list, at - 1), row))
+        at--;
+    json_array_insert_new(*list, at, row);
     while (json_array_size(*list) > max)
         json_array_remove(*list, 0);
 }
 
 /* Takes `event`. The activity history keeps it too. */
-static void add_event(struct http *h, json_t *event)
+static void add_event(struct http *h, json_t *event, uint64_t ago_ms)
 {
     json_auto_t *kept = json_incref(event);
 
-    append(h, &h->activity.events, event, EVENTS_MAX);
+    insert(h, &h->activity.events, event, ago_ms, EVENTS_MAX);
     recorder_event(h, kept);
 }
 
-/* The first state seen of a member is no event. */
-static void note_states(struct http *h, const struct agent_member *members, unsigned n)
+static bool is_current(const struct http *h, uint64_t known_ms)
 {
-    struct activity *a = &h->activity;
-    json_t *states = json_object();
-
-    for (const struct agent_member *m = members; m < members + n; m++) {
-        const char *before = json_string_value(json_object_get(a->states, m->name));
-
-        if (before != NULL && strcmp(before, m->state) != 0)
-            add_event(h, json_pack("{s:s, s:s, s:s}", "member", m->name, "from", before, "to", m->state));
-        json_add(states, m->name, json_string(m->state));
-    }
-    json_replace(&a->states, states);
+    return known_ms != 0 && http_now(h) - known_ms <= OUTDATED_MS;
 }
 
-/* `known` is the finding as it was last seen, or NULL. Readers skip a planned one, so it begins again as a failure. */
+static bool is_informed(const struct http *h, const struct judgement *j)
+{
+    return agent_quorum(h->agent) && judgement_find(j, "catching_up", h->config->name) == NULL;
+}
+
+/* ---- members and the pause ---- */
+
+static const struct seen_member *find_seen(const struct activity *a, const char *name)
+{
+    return FIRST_OF(a->members, a->members_nr, seen, same_text(seen->name, name));
+}
+
+/* Silence may be this node's own isolation, until the judgement has confirmed that the member is lost. */
+static bool state_is_known(const struct judgement *j, const struct agent_member *m)
+{
+    const struct finding *lost = alarms_contact_lost(j, m->name);
+
+    return !same_text(m->state, "unreachable") || (lost != NULL && !lost->in_grace);
+}
+
+static void note_state(struct http *h, struct seen_member *seen, const struct agent_member *m)
+{
+    bool lost = same_text(m->state, "unreachable");
+    uint64_t ago_ms = lost && m->status != NULL ? MIN(m->age_ms, http_now(h)) : 0;
+
+    if (!lost)
+        seen->lost_ms = 0;
+    if (seen->state[0] == '\0' || same_text(seen->state, m->state))
+        return;
+    add_event(h, json_pack("{s:s, s:s, s:s}", "member", m->name, "from", seen->state, "to", m->state), ago_ms);
+    if (lost)
+        seen->lost_ms = http_now(h) - ago_ms;
+}
+
+/* A restart or a base backup is done when another server runs. While members differ in their files (`differ`), a
+ * reinitialization may give up and start the old data again, so only the restart is certain. */
+static void note_server(struct http *h, struct seen_member *seen, const struct agent_member *m, bool differ)
+{
+    const struct member_status *s = m->status;
+
+    if (s == NULL || m->absent) {
+        seen->postmaster_us = 0;
+        seen->copied = false;
+    } else if (s->state == PG_CREATING_REPLICA || (s->data_empty && s->state == PG_STOPPED)) {
+        seen->copied = true;
+    } else if (same_text(s->reason_code, reason_name(REASON_clone_failed))) {
+        seen->copied = false;
+    } else if (s->state == PG_RUNNING && s->postmaster_start_us != 0) {
+        bool copied = seen->copied && !differ && s->role == ROLE_REPLICA;
+
+        if (s->postmaster_start_us != seen->postmaster_us && (copied || seen->postmaster_us != 0))
+            add_event(h, json_pack("{s:s, s:s}", "member", m->name, "done", copied ? "base_backup" : "restart"), 0);
+        seen->postmaster_us = s->postmaster_start_us;
+        seen->copied = false;
+    }
+}
+
+static void note_members(struct http *h, const struct agent_member *members, unsigned n, const struct judgement *j)
+{
+    struct activity *a = &h->activity;
+    struct seen_member next[MEMBERS_MAX] = {0};
+    bool differ = ANY_OF(members, n, m, member_status_completeness(m->status) == DATA_INCOMPLETE);
+
+    for (unsigned i = 0; i < n; i++) {
+        const struct agent_member *m = &members[i];
+        const struct seen_member *before = find_seen(a, m->name);
+        struct seen_member *seen = &next[i];
+
+        if (before != NULL && is_current(h, before->known_ms))
+            *seen = *before;
+        memcpy(seen->name, m->name, sizeof(seen->name));
+        if (!state_is_known(j, m))
+            continue;
+        note_state(h, seen, m);
+        note_server(h, seen, m, differ);
+        memcpy(seen->state, m->state, sizeof(seen->state));
+        seen->known_ms = http_now(h);
+    }
+    memcpy(a->members, next, sizeof(next));
+    a->members_nr = n;
+}
+
+static void note_pause(struct http *h, const struct judgement *j)
+{
+    struct activity *a = &h->activity;
+    const struct dynconf *d = agent_dynconf(h->agent);
+
+    if (!is_informed(h, j) || d->provisional)
+        return;
+    if (is_current(h, a->pause_known_ms) && a->pause != d->pause)
+        add_event(h, json_pack("{s:s}", "done", d->pause ? "pause" : "resume"), 0);
+    a->pause = d->pause;
+    a->pause_known_ms = http_now(h);
+}
+
+/* ---- alarms ----
+ *
+ * Each entry of activity.wrong has the "finding" as it began, and "well_ms" from when its subject has been well. */
+
+/* `known` is the finding of the open alarm, or NULL. Readers skip a planned one, so it begins again as a failure. */
 static bool begins(const json_t *known, const struct finding *f)
 {
     return known == NULL || (member_flag(known, "planned") && !f->planned);
 }
 
-/* The absence of a finding resolves nothing while this node, or the member that it is about, is out of contact. */
-static bool can_be_judged(const struct http *h, const struct judgement *j, const json_t *finding)
+static uint64_t age_ms(const struct http *h, const struct finding *f)
 {
-    return agent_quorum(h->agent) && judgement_find(j, "catching_up", h->config->name) == NULL &&
-           !alarms_member_unknown(j, member_text(finding, "member"));
+    const struct seen_member *seen = find_seen(&h->activity, f->member);
+
+    if (same_text(f->code, "member_unreachable") && seen != NULL && seen->lost_ms != 0)
+        return http_now(h) - seen->lost_ms;
+    return f->lasted_ms;
 }
 
-static void note_findings(struct http *h, const struct judgement *j)
+static void open_alarm(struct http *h, const struct finding *f)
+{
+    char key[2 * NAME_LEN + FINDING_SUBJECT_LEN];
+    json_t *finding;
+
+    snprintf(key, sizeof(key), "%s %s %s", f->code, f->member, f->subject);
+    if (!begins(json_object_get(json_object_get(h->activity.wrong, key), "finding"), f))
+        return;
+    finding = finding_json(f);
+    add_event(h, json_pack("{s:O}", "began", finding), age_ms(h, f));
+    json_add(h->activity.wrong, key, json_pack("{s:o}", "finding", finding));
+}
+
+static bool subject_is_well(const struct http *h, const struct judgement *j, const json_t *finding)
+{
+    const char *code = member_text(finding, "code"), *member = member_text(finding, "member");
+    const struct finding *f = judgement_find_about(j, code, member, member_text(finding, "subject"));
+
+    if (f != NULL && (f->level > FINDING_NOTE || f->in_grace))
+        return false;
+    return is_informed(h, j) && alarms_may_end(j, code, member);
+}
+
+/* Returns whether the alarm stays open. */
+static bool follow_alarm(struct http *h, const struct judgement *j, json_t *alarm)
+{
+    json_t *finding = json_object_get(alarm, "finding");
+    uint64_t well_for_ms;
+
+    if (!subject_is_well(h, j, finding)) {
+        json_object_del(alarm, "well_ms");
+        return true;
+    }
+    if (json_given(alarm, "well_ms") == NULL)
+        json_add(alarm, "well_ms", json_integer((json_int_t)http_now(h)));
+    well_for_ms = http_now(h) - member_count(alarm, "well_ms");
+    if (well_for_ms < WELL_MS)
+        return true;
+    add_event(h, json_pack("{s:O}", "resolved", finding), well_for_ms);
+    return false;
+}
+
+/* The status that ends a task still has that task as its reason. The next one says how it has ended. */
+static bool reason_is_late(const struct agent_member *m)
+{
+    return m->status != NULL && !m->absent && m->status->task[0] == '\0' &&
+           same_text(m->status->reason_code, reason_name(REASON_in_progress));
+}
+
+static void note_findings(struct http *h, const struct agent_member *members, unsigned n, const struct judgement *j)
 {
     struct activity *a = &h->activity;
-    json_t *wrong;
-    char key[2 * NAME_LEN + FINDING_SUBJECT_LEN];
+    json_t *open;
 
     if (a->wrong == NULL && !agent_quorum(h->agent))
         return; /* every agent starts without a majority */
-    wrong = json_object();
-    for (unsigned i = 0; i < j->nr && j->list[i].level == FINDING_WRONG; i++) {
-        json_t *finding = finding_json(&j->list[i]);
-
-        snprintf(key, sizeof(key), "%s %s %s", j->list[i].code, j->list[i].member, j->list[i].subject);
-        if (begins(json_object_get(a->wrong, key), &j->list[i]))
-            add_event(h, json_pack("{s:O}", "began", finding));
-        json_add(wrong, key, finding);
+    if (a->wrong == NULL)
+        a->wrong = json_object();
+    EACH_OF(j->list, j->nr, f) {
+        if (f->level == FINDING_WRONG && !ANY_OF(members, n, m, same_text(m->name, f->member) && reason_is_late(m)))
+            open_alarm(h, f);
     }
-    EACH_PAIR(a->wrong, known, finding) {
-        if (json_object_get(wrong, known) != NULL)
-            continue;
-        if (can_be_judged(h, j, finding))
-            add_event(h, json_pack("{s:O}", "resolved", finding));
-        else
-            json_object_set(wrong, known, finding);
+    open = json_object();
+    EACH_PAIR(a->wrong, key, alarm) {
+        if (follow_alarm(h, j, alarm))
+            json_object_set(open, key, alarm);
     }
-    json_replace(&a->wrong, wrong);
+    json_replace(&a->wrong, open);
 }
+
+/* ---- samples ---- */
 
 static json_t *sample_of(const struct http *h, const struct agent_member *members, unsigned n)
 {
@@ -114,17 +270,17 @@ void activity_note(struct http *h, const struct judgement *j)
     unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
 
     recorder_run(h, members, n, j);
-    note_states(h, members, n);
-    note_findings(h, j);
+    note_members(h, members, n, j);
+    note_pause(h, j);
+    note_findings(h, members, n, j);
     if (http_now(h) >= a->sample_ms) {
-        append(h, &a->samples, sample_of(h, members, n), SAMPLES_MAX);
+        insert(h, &a->samples, sample_of(h, members, n), 0, SAMPLES_MAX);
         a->sample_ms = http_now(h) + SAMPLE_MS;
     }
 }
 
 void activity_close(struct activity *a)
 {
-    json_decref(a->states);
     json_decref(a->wrong);
     json_decref(a->events);
     json_decref(a->samples);
@@ -135,7 +291,7 @@ void api_activity(struct http_request *r)
     const struct activity *a = &r->http->activity;
 
     reply_json(r, 200, NULL,
-               json_pack("{s:o, s:o*, s:o, s:o}", "time", now_json(r->http), "disk", disk_outlook(r->http), "events",
-                         a->events != NULL ? json_incref(a->events) : json_array(), "samples",
+               json_pack("{s:o, s:o*, s:o, s:o}", "time", time_json(r->http, 0), "disk", disk_outlook(r->http),
+                         "events", a->events != NULL ? json_incref(a->events) : json_array(), "samples",
                          a->samples != NULL ? json_incref(a->samples) : json_array()));
 }

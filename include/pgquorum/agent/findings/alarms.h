@@ -3,7 +3,8 @@
  *   (seen) --> began --> alarm --> ended --> (forgotten)
  *
  * The log gets `began` and `ended`. Messages (notify.h) follow the alarm. That stands until the finding has been absent
- * or below the alarm's level for ALARM_FORGOTTEN_MS, so a finding that comes and goes makes one alarm.
+ * or below the alarm's level for ALARM_FORGOTTEN_MS, so a finding that comes and goes makes one alarm. That time does
+ * not run while its subject is unwell in another way.
  * An alarm is known by its finding's code, member and subject. */
 #ifndef PGQUORUM_ALARMS_H
 #define PGQUORUM_ALARMS_H
@@ -42,8 +43,11 @@ struct alarms {
 
 /* Call about once a second. */
 void alarms_advance(struct alarms *all, const struct judge_input *in, const struct judgement *j);
-/* Whether the member is out of contact. The absence of a finding about it means nothing then. */
-bool alarms_member_unknown(const struct judgement *j, const char *member);
+/* The finding that this member is out of contact; NULL none. */
+const struct finding *alarms_contact_lost(const struct judgement *j, const char *member);
+/* Whether the absence of this finding would show that its subject is well. It does not while another finding hides
+ * it, or describes the next stage of the same outage. */
+bool alarms_may_end(const struct judgement *j, const char *code, const char *member);
 /* Whether an alarm that was raised at this level, perhaps by another node, is over. The subject "" asks about all. */
 bool alarms_are_over(const struct alarms *all, const char *code, const char *member, const char *subject,
                      enum finding_level level);

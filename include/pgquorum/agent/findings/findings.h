@@ -49,9 +49,10 @@ struct finding {
     uint32_t grace_ms;
     /* Set by a rule if this risk cannot wait as long as others for its alarm (alarms.h); else 0. */
     uint32_t alarm_after_s;
-    bool in_grace; /* its level is one lower for that reason */
-    bool planned;  /* a passing effect of planned work (planned.c) */
-    bool own;      /* from facts that only this node has */
+    uint64_t lasted_ms; /* of a finding with a grace; else 0 */
+    bool in_grace;      /* its level is one lower for that reason */
+    bool planned;       /* a passing effect of planned work (planned.c) */
+    bool own;           /* from facts that only this node has */
 };
 
 /* Starts zeroed. */

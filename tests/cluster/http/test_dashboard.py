@@ -136,9 +136,7 @@ def test_keyboard(make_cluster, page):
     page.shows(".box.leader", standby.name)
     assert page.focused().get_attribute("data-key") == standby.name  # the button is gone, and its row has the focus
 
-    page.driver.execute_cdp_cmd(
-        "Emulation.setDeviceMetricsOverride", {"width": 360, "height": 700, "deviceScaleFactor": 1, "mobile": False}
-    )
+    page.resize(360, 700)
     assert page.read("html", "scrollWidth")[0] <= 360
 
 
@@ -214,6 +212,7 @@ def test_runbook_opens_and_events_have_no_placeholder(make_cluster, page):
     wait_for(lambda: "[hidden]" in str(primary.rest("/activity")), "an event with a concealed value")
     page.open(primary)
     page.shows("#events", "PostgreSQL did not start")
+    page.shows("#events", "Not a directory")
     assert "[hidden]" not in page.read("#events")[0]
     page.driver.find_element("css selector", "[data-finding=postgres_down] a").click()
     page.shows("h2[id='1-find-the-cause']", "Find the cause")

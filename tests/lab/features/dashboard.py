@@ -8,7 +8,12 @@ import pytest
 
 from lab.processes import wait_for
 
-ADMIN = {"Authorization": "Basic " + base64.b64encode(b"admin:dashboard secret").decode()}
+
+def login(username, password):
+    return {"Authorization": "Basic " + base64.b64encode(f"{username}:{password}".encode()).decode()}
+
+
+ADMIN = login("admin", "dashboard secret")
 
 
 class Page:
@@ -17,6 +22,12 @@ class Page:
 
     def open(self, node):
         self.driver.get(f"http://{node.address}:{node.rest_port}/dashboard")
+
+    def log_in(self, host):
+        """Opens the page of a host made by `init` or `join`. That needs HTTPS, with the cluster's own authority."""
+        self.driver.execute_cdp_cmd("Security.setIgnoreCertificateErrors", {"ignore": True})
+        self.authorize(login(**host.settings()["restapi"]["authentication"]))
+        self.driver.get(f"https://{host.address}:{host.rest_port}/dashboard")
 
     def read(self, selector, what="innerText"):
         script = "return [...document.querySelectorAll(arguments[0])].map((e) => e[arguments[1]])"
@@ -33,9 +44,13 @@ class Page:
         path = f"{within}//button[.='{label}']"
         return wait_for(lambda: self.driver.find_elements("xpath", path), f"the button {label!r}")[0]
 
-    def press(self, label, member=None, confirm=True):
+    def ask(self, label, member=None):
+        """Returns the question, and leaves it open."""
         self.button(label, member).click()
-        (question,) = self.read("#question")
+        return self.read("#question")[0]
+
+    def press(self, label, member=None, confirm=True):
+        question = self.ask(label, member)
         self.driver.find_element("css selector", "#confirm" if confirm else "dialog [autofocus]").click()
         return question
 
@@ -49,10 +64,14 @@ class Page:
         before = self.read("header")
         wait_for(lambda: self.read("header") != before, "a refresh")
 
-    def authorize(self):
+    def resize(self, width, height):
+        metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
+        self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
+
+    def authorize(self, headers=None):
         """Stands in for the browser's password dialog, which a headless browser does not have."""
         self.driver.execute_cdp_cmd("Network.enable", {})
-        self.driver.execute_cdp_cmd("Network.setExtraHTTPHeaders", {"headers": ADMIN})
+        self.driver.execute_cdp_cmd("Network.setExtraHTTPHeaders", {"headers": ADMIN if headers is None else headers})
 
 
 @pytest.fixture

@@ -11,12 +11,6 @@
 
 static volatile sig_atomic_t held;
 
-/* Some background workers make up a MyProcPort. */
-static bool serves_client(void)
-{
-    return MyProcPort != NULL && MyBgworkerEntry == NULL;
-}
-
 /* ---- cancel requests: the signal is blocked ---- */
 
 static sigset_t cancel_signal;
@@ -163,7 +157,7 @@ static void release(bool statement_complete)
         return;
     if (ProcDiePending) /* or a subscription's worker would go on, and confirm the commit to its publisher */
         exit_without_postmaster();
-    if (statement_complete && serves_client())
+    if (statement_complete && server_has_client())
         postpone_cancel();
     held = false;
     sigprocmask(SIG_UNBLOCK, &cancel_signal, NULL);

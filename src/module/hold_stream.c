@@ -1,6 +1,5 @@
 #include "hold_stream.h"
 
-#include "hold_cancel.h"
 #include "server.h"
 #include "server_abi.h"
 
@@ -11,7 +10,8 @@
 #include <sys/param.h>
 
 enum { SLEEP_MAX_MS = 20,
-       KEEPALIVE_MS = 500 };
+       KEEPALIVE_MS = 500,
+       ALL_ENTRIES = 0 }; /* instead of the hash of one entry of a cache */
 
 /* Types of messages, and of the replication messages inside COPY_DATA. */
 enum { DATA_ROW = 'D',
@@ -31,19 +31,13 @@ static size_t priority_offset;
 
 /* ---- what the standbys have ---- */
 
-/* The position up to which commits are released. It only grows. */
-static uint64_t confirmed_lsn(void)
-{
-    return WalSndCtl->lsn[ABI_SYNC_REP_WAIT_FLUSH];
-}
-
 /* A confirmed position that is known to be the end of a record. WAL is flushed and sent up to the end of a record or of
  * a page, so only a position at a page's border can be inside a record. Replay always ends with a record. */
 static uint64_t confirmed_record_end(void)
 {
     static uint64_t end;
     uint64_t replayed = WalSndCtl->lsn[ABI_SYNC_REP_WAIT_APPLY];
-    uint64_t confirmed = confirmed_lsn();
+    uint64_t confirmed = server_confirmed_lsn();
 
     if (confirmed % WAL_PAGE_MIN > WAL_PAGE_HEADER_MAX)
         end = confirmed;
@@ -59,31 +53,28 @@ static bool is_listed_as_standby(void)
 {
     int priority;
 
+    if (!am_db_walsender)
+        return false;
     memcpy(&priority, (const char *)MyWalSnd + priority_offset, sizeof(priority));
     return priority > 0;
 }
 
-/* Whether commits wait for standbys that the agent has chosen. */
-static bool senders_wait(void)
+/* Whether this process's consumer must wait for the standbys. */
+static bool consumers_wait(void)
 {
-    const char *managed;
-
-    if (ConfigReloadPending) { /* as in the sender's own loops, which do not run meanwhile */
-        ConfigReloadPending = false;
-        ProcessConfigFile(ABI_PGC_SIGHUP);
+    if (server_reload() && am_db_walsender) /* as in the sender's own loops, which do not run meanwhile */
         SyncRepInitConfig();
-    }
-    if (SyncRepStandbyNames == NULL || SyncRepStandbyNames[0] == '\0' || is_listed_as_standby() || RecoveryInProgress())
-        return false;
-    managed = GetConfigOption(MODULE_MANAGED_SET, true, false);
-    return managed != NULL && strcmp(managed, "on") == 0;
+    return server_commits_wait() && !is_listed_as_standby();
 }
 
 /* A sender that outlived its consumer would keep the slot, and one of the max_wal_senders that the standbys need. */
 static bool consumer_has_left(void)
 {
-    struct pollfd connection = {.fd = *(const int *)(const void *)MyProcPort, .events = POLLRDHUP};
+    struct pollfd connection = {.events = POLLRDHUP};
 
+    if (!server_has_client())
+        return false;
+    connection.fd = *(const int *)(const void *)MyProcPort;
     return poll(&connection, 1, 0) > 0;
 }
 
@@ -101,8 +92,8 @@ static void send_keepalive(bool wants_reply)
     (void)servers->flush_if_writable();
 }
 
-/* Waits until the standbys have confirmed `lsn`, or a record that ends after `record_start`. Returns false if senders
- * do not wait.
+/* Waits until the standbys have confirmed `lsn`, or a record that ends after `record_start`. Returns false if
+ * consumers do not wait.
  *
  * PostgreSQL's own wait has no timeout and loads no settings, so this one polls. A fast shutdown only asks a sender to
  * finish its work, so one that is still held ends itself. */
@@ -110,10 +101,10 @@ static bool await_standbys(uint64_t lsn, uint64_t record_start, bool streaming)
 {
     long waited_ms = 0, keepalives = 0;
 
-    while (confirmed_lsn() < lsn && confirmed_record_end() <= record_start) {
+    while (server_confirmed_lsn() < lsn && confirmed_record_end() <= record_start) {
         long sleep_ms = MIN(1 + waited_ms / 8, SLEEP_MAX_MS);
 
-        if (!senders_wait())
+        if (!consumers_wait())
             return false;
         if (waited_ms / KEEPALIVE_MS > keepalives) {
             keepalives++;
@@ -138,7 +129,7 @@ static void await_decoded_record(void)
     static uint64_t released_start;
     uint64_t start = MyWalSnd->sent_lsn;
 
-    if (start < confirmed_record_end() || start == released_start || !senders_wait())
+    if (start < confirmed_record_end() || start == released_start || !consumers_wait())
         return;
     if (await_standbys(GetFlushRecPtr(NULL), start, true))
         released_start = start;
@@ -150,7 +141,7 @@ static void await_position(const char *data)
     struct keepalive message;
 
     memcpy(&message, data, sizeof(message));
-    if (senders_wait())
+    if (consumers_wait())
         (void)await_standbys(MIN(be64toh(message.lsn), GetFlushRecPtr(NULL)), UINT64_MAX, true);
 }
 
@@ -167,7 +158,7 @@ static void put_stream_message(char type, const char *data, size_t len)
  * WAL, so a table's first copy would have the rows of commits that still wait. */
 static int put_message(char type, const char *data, size_t len)
 {
-    if (type == DATA_ROW && MyReplicationSlot != NULL && senders_wait())
+    if (type == DATA_ROW && MyReplicationSlot != NULL && consumers_wait())
         (void)await_standbys(GetFlushRecPtr(NULL), UINT64_MAX, false);
     return servers->putmessage(type, data, len);
 }
@@ -182,4 +173,37 @@ void hold_stream_attach(void)
     ours.putmessage = put_message;
     ours.putmessage_noblock = put_stream_message;
     PqCommMethods = &ours;
+}
+
+/* ---- consumers that poll with SQL ---- */
+
+/* The caches are also emptied while an error is passed on, and at any time when too many invalidations have queued up.
+ * A standby's worker that synchronizes slots must load new settings itself. */
+static bool is_about_to_decode(void)
+{
+    if (MyReplicationSlot == NULL || MyDatabaseId == 0 || (am_walsender && ActivePortal == NULL))
+        return false;
+    return CurrentMemoryContext != ErrorContext && !HistoricSnapshotActive() && !RecoveryInProgress();
+}
+
+/* The functions that read or advance a logical slot empty the catalog caches once they hold the slot and have fixed the
+ * end of the WAL that they will read. Nothing is decoded yet, so a canceled wait consumes no change. PostgreSQL 17
+ * waits for a failover slot's standbys in the same place. */
+static void on_invalidation(uintptr_t unused, int cache, uint32_t hash)
+{
+    uint64_t flushed;
+
+    (void)unused, (void)cache;
+    if (hash != ALL_ENTRIES || !is_about_to_decode())
+        return;
+    flushed = GetFlushRecPtr(NULL);
+    if (flushed % WAL_PAGE_MIN == 0) /* it may be inside a record, which the function reads to its end */
+        (void)await_standbys(UINT64_MAX, flushed - 1, false);
+    else
+        (void)await_standbys(flushed, UINT64_MAX, false);
+}
+
+void hold_stream_init(void)
+{
+    CacheRegisterSyscacheCallback(ABI_AGGFNOID, on_invalidation, 0); /* any cache would do; this one rarely changes */
 }

@@ -6,7 +6,7 @@
  * PostgreSQL keeps a commit invisible while its process waits for the standbys. Three parts keep the rest:
  *
  *   hold_commit.c  nothing but the server's stop ends that wait, and the process then says nothing
- *   hold_stream.c  a logical WAL sender, which reads commits from the WAL, waits too
+ *   hold_stream.c  a logical consumer, which reads commits from the WAL, waits too
  *   early_login.c  after a crash, which has made all commits visible, workers wait for as long as clients do
  *
  * This file loads them. */
@@ -77,6 +77,7 @@ void _PG_init(void) /* NOLINT(bugprone-reserved-identifier): PostgreSQL's name *
         return;
     RegisterXactCallback(on_transaction, NULL);
     hold_commit_init();
+    hold_stream_init();
     early_login_init();
     show_owners_libraries();
     snprintf(proof, sizeof(proof), MODULE_LOADED, (int)getpid());

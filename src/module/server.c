@@ -1,5 +1,6 @@
 #include "server.h"
 
+#include "hold_cancel.h"
 #include "server_abi.h"
 
 #include <errno.h>
@@ -16,6 +17,36 @@ int server_number(const char *setting)
 int server_major(void)
 {
     return server_number("server_version_num") / 10000;
+}
+
+/* Some background workers make up a MyProcPort. */
+bool server_has_client(void)
+{
+    return MyProcPort != NULL && MyBgworkerEntry == NULL;
+}
+
+bool server_reload(void)
+{
+    if (!ConfigReloadPending)
+        return false;
+    ConfigReloadPending = false;
+    ProcessConfigFile(ABI_PGC_SIGHUP);
+    return true;
+}
+
+bool server_commits_wait(void)
+{
+    const char *managed;
+
+    if (SyncRepStandbyNames == NULL || SyncRepStandbyNames[0] == '\0' || RecoveryInProgress())
+        return false;
+    managed = GetConfigOption(MODULE_MANAGED_SET, true, false);
+    return managed != NULL && strcmp(managed, "on") == 0;
+}
+
+uint64_t server_confirmed_lsn(void)
+{
+    return WalSndCtl->lsn[ABI_SYNC_REP_WAIT_FLUSH];
 }
 
 /* The postmaster writes this status before it signals its children. It overwrites the file in place, which needs no

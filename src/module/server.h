@@ -3,10 +3,19 @@
 #define PGQUORUM_MODULE_SERVER_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #pragma GCC visibility push(hidden)
 int server_number(const char *setting);
 int server_major(void);
+/* Whether this process serves a client's connection. */
+bool server_has_client(void);
+/* Loads new settings if this process has been told to, and returns whether it has. */
+bool server_reload(void);
+/* Whether commits wait for standbys that the agent has chosen. */
+bool server_commits_wait(void);
+/* The position up to which those standbys have released commits. It only grows. */
+uint64_t server_confirmed_lsn(void);
 /* Whether the postmaster has begun a shutdown. It may be called in a signal handler. */
 bool server_stops(void);
 /* Sleeps, and then acts on a cancel request, a termination or the postmaster's death as PostgreSQL does. So it may not

@@ -20,6 +20,7 @@ enum {
     ABI_SYNC_REP_WAIT_APPLY = 2,
     ABI_NUM_SYNC_REP_WAIT_MODE = 3,
     ABI_DestNone = 0,
+    ABI_AGGFNOID = 0,
     ABI_WL_TIMEOUT = 1 << 3,
     ABI_WL_EXIT_ON_PM_DEATH = 1 << 5,
     ABI_PG_WAIT_EXTENSION = 0x07000000,
@@ -84,6 +85,7 @@ struct ErrorData;
 struct Latch;
 
 void RegisterXactCallback(void (*callback)(unsigned event, void *argument), void *argument);
+bool HistoricSnapshotActive(void);
 uint32_t GetTopTransactionIdIfAny(void);
 bool IsTransactionBlock(void);
 int64_t GetCurrentStatementStartTimestamp(void);
@@ -105,7 +107,9 @@ int errmsg_internal(const char *format, ...);
 extern volatile sig_atomic_t InterruptPending, QueryCancelPending, ProcDiePending, ConfigReloadPending;
 extern int synchronous_commit, ParallelWorkerNumber;
 extern unsigned whereToSendOutput;
-extern bool am_db_walsender;
+extern bool am_walsender, am_db_walsender;
+extern unsigned MyDatabaseId;
+extern struct MemoryContextData *CurrentMemoryContext, *ErrorContext;
 extern char *SyncRepStandbyNames;
 extern struct Port *MyProcPort; /* it begins with the socket */
 extern struct Latch *MyLatch;
@@ -120,6 +124,8 @@ extern const struct comm_methods *PqCommMethods;
 extern struct wal_sender *MyWalSnd;
 extern struct wal_senders *WalSndCtl;
 uint64_t GetFlushRecPtr(uint32_t *ret_timeline); /* before version 15 it reads no argument */
+void CacheRegisterSyscacheCallback(int cache, void (*callback)(uintptr_t argument, int cache, uint32_t hash),
+                                   uintptr_t argument); /* a later version has an enumeration for the cache */
 extern void (*post_parse_analyze_hook)(void);    /* the module reads none of its arguments */
 /* Each argument fits into a pointer, and the module only passes them on. Before version 14 there are seven. */
 typedef void utility_function(void *, void *, void *, void *, void *, void *, void *, void *);

@@ -52,6 +52,8 @@ def claims_about(major):
             *(tags if major >= 13 else [is_of_type("CreateCommandTag", "const char *(Node *)")]),
             *[is_of_type("pqsignal", "signal_handler *(int, signal_handler *)")] * (major == 17),
             is_of_type("GetFlushRecPtr", f"uint64_t ({'uint32_t *' if major >= 15 else 'void'})"),
+            is_of_type("CacheRegisterSyscacheCallback(AGGFNOID, (SyscacheCallbackFunction)0, (Datum)0)", "void"),
+            "sizeof(Datum) == sizeof(uintptr_t)",
             is_of_type("PqCommMethods", "const PQcommMethods *"), f"COMM_METHODS_LEN({major}) == sizeof(PQcommMethods)",
             *(same_field("struct comm_methods", "PQcommMethods", method) for method in methods),
             "offsetof(Port, sock) == 0", is_of_type("MyProcPort->sock", "int"),
@@ -73,7 +75,7 @@ def test_declarations_match_the_real_headers(major, tmp_path):
     headers = ("fmgr miscadmin pgstat access/parallel access/xact access/xlog access/xlog_internal libpq/libpq "
                "parser/analyze postmaster/bgworker replication/slot replication/syncrep replication/walsender "
                "replication/walsender_private storage/ipc storage/latch storage/pmsignal tcop/pquery tcop/tcopprot "
-               "tcop/utility utils/guc utils/pidfile utils/timestamp").split()
+               "tcop/utility utils/guc utils/inval utils/pidfile utils/snapmgr utils/syscache utils/timestamp").split()
     headers += ["postmaster/interrupt"] * (major >= 13)
     shared = (SOURCES / "server_abi.h").read_text().split("struct Latch;")[1].split("#ifndef POSTGRES_H")[0]
     declared = {*re.findall(r"^(?!extern)[\w *]+[ *](\w+)\(", shared, re.M),

@@ -9,28 +9,17 @@ import pytest
 
 from lab.features.canceled_commits import HELD, MAJORS, begin_commit
 from lab.features.configuration import configure
+from lab.features.held_consumers import publisher, set_strict, stalled, write_locally
 from lab.features.slot_consumer import Consumer
 from lab.features.synchronous import names, wait_standbys
-from lab.host import init_cluster
 from lab.plain_postgres import PlainPostgres
 from lab.ports import free_ports
 from lab.postgres_versions import programs_of
-from lab.processes import alive, environment, freeze, send, thawing, wait_for
+from lab.processes import alive, environment, send, wait_for
 from lab.sql import query
-from lab.story import step, with_long_lease
+from lab.story import step
 
 SENDER = "select active_pid from pg_replication_slots where slot_name = 'cdc'"
-
-
-def publisher(make_cluster, size, *settings, **more):
-    """Strict mode, or a slow test would see the primary give up on its standbys. No slot restarts them."""
-    cluster = with_long_lease(init_cluster(make_cluster, size=size, **more))
-    configure(cluster, "-p", "wal_level=logical", "-s", "slots_automatic=false", *settings)
-    cluster.cli("restart", "--force", cluster.nodes[0].settings()["scope"])
-    primary = cluster.settle()
-    primary.sql("create table orders (id bigint primary key); create publication orders for table orders")
-    configure(cluster, "-s", "synchronous_mode_strict=true")
-    return cluster, primary
 
 
 @contextlib.contextmanager
@@ -43,18 +32,6 @@ def consuming(primary, **more):
         yield consumer
     finally:
         consumer.stop()
-
-
-def stalled(primary, *standbys):
-    senders = primary.sql("select pid from pg_stat_replication where application_name in %s",
-                          tuple(node.name for node in standbys))
-    assert len(senders) == len(standbys)
-    return thawing(freeze(lambda: [pid for pid, in senders]))
-
-
-def write_locally(primary, number):
-    """A sender cannot tell whether a commit has asked to be durable."""
-    primary.sql("set synchronous_commit = local; insert into orders values (%s)", number)
 
 
 def wait_held(primary):
@@ -110,26 +87,22 @@ def test_a_sender_waits_as_a_commit_does(make_cluster, major):
 def test_without_a_standby(make_cluster, major):
     cluster, primary = publisher(make_cluster, 1, bin_dir=programs_of(major))
 
-    def set_strict(strict):
-        configure(cluster, "-s", f"synchronous_mode_strict={strict}")
-        wait_for(lambda: bool(names(primary)) == strict, "the list of standbys")
-
-    set_strict(False)
+    set_strict(primary, False)
     with consuming(primary) as consumer:
         with step("a sender does not wait while the list is empty"):
             primary.sql("insert into orders values (1)")
             consumer.wait_for([1])
 
         with step("in strict mode it waits until the list is empty again"):
-            set_strict(True)
+            set_strict(primary, True)
             write_locally(primary, 2)
             wait_held(primary)
             assert consumer.seen == [1]
-            set_strict(False)
+            set_strict(primary, False)
             consumer.wait_for([2])
 
         with step("a fast shutdown ends it without the agent's help"):
-            set_strict(True)
+            set_strict(primary, True)
             write_locally(primary, 3)
             wait_held(primary)
             cluster.cli("pause", "--wait")

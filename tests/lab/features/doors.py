@@ -286,6 +286,42 @@ class FirstCopy(Door):
         return self.copy is not None and succeeded(self.copy) and (self.id,) in self.copy.result()
 
 
+class Poller(Door):
+    """A consumer that polls its slot with SQL. It has learned once its call returns."""
+
+    call = ""
+    poll: Future[None] | None = None
+
+    def prepare(self) -> None:
+        self.reader = self.scene.session()
+        self.slot = f"poller_{self.id}"
+        self.reader.cursor().execute("select pg_create_logical_replication_slot(%s, 'test_decoding', true)",
+                                     (self.slot,))
+
+    def knock(self) -> None:
+        self.begin_commit()
+        pid = self.reader.get_backend_pid()
+        self.poll = self.scene.pool.submit(self.reader.cursor().execute, f"select from {self.call}", (self.slot,))
+        wait_for(lambda: self.has_learned() or self.scene.is_held(pid), "the poller")
+
+    def has_learned(self) -> bool:
+        return succeeded(self.poll)
+
+
+class GettingPoller(Poller):
+    call = "pg_logical_slot_get_changes(%s, null, null)"
+
+
+class PeekingPoller(Poller):
+    call = "pg_logical_slot_peek_changes(%s, null, null)"
+
+
+class AdvancingPoller(Poller):
+    """Its slot's copies would skip the commits that a new primary writes before that position."""
+
+    call = "pg_replication_slot_advance(%s, pg_current_wal_flush_lsn())"
+
+
 # A new slot waits for open transactions, so the consumers come first. NOTIFY takes a lock, so it comes last.
-DOORS = (Subscriber, KeepalivePosition, FirstCopy, Cancel, CanceledCommitPrepared, RetryAfterTermination,
-         BufferedResult, Worker, CanceledWorker, TerminatedWorker, Bystander)
+DOORS = (Subscriber, KeepalivePosition, GettingPoller, PeekingPoller, AdvancingPoller, FirstCopy, Cancel,
+         CanceledCommitPrepared, RetryAfterTermination, BufferedResult, Worker, CanceledWorker, TerminatedWorker, Bystander)

@@ -257,6 +257,16 @@ static void status_damage(const struct agent *a, struct member_status *s)
 }
 
 /* Fills a->status. Returns true if the consumer of a slot has confirmed more, which the standbys must learn at once. */
+/* S190. Where the module holds their reports, subscriptions get the rows that a failover undoes once more. */
+static void status_subscriptions(const struct agent *a, struct member_status *s)
+{
+    const struct pg_facts *pg = a->view.pg;
+    bool held = pg->holds_consumers && a->dynconf.sync_mode != SYNC_OFF;
+    bool at_risk = s->role == ROLE_PRIMARY && pg->subscriptions != NULL && !held;
+
+    text_replace(&s->subscriptions, at_risk ? strdup(pg->subscriptions) : NULL);
+}
+
 static bool agent_make_status(struct agent *a)
 {
     const struct ha_view *v = &a->view;
@@ -288,11 +298,11 @@ static bool agent_make_status(struct agent *a)
     memcpy(s->local_commits, pg->local_commits, sizeof(s->local_commits));
     s->commits_checked = s->role == ROLE_PRIMARY && pg->commits_checked;
     s->holds_all = pg->holds_all;
+    s->holds_consumers = pg->holds_consumers;
     previous_release_fill_status(s);
     s->still_open = pg->order == PG_ORDER_STOP && pg_is_open(pg) && !pg->shut_out;
     text_replace(&s->applications, pg->applications != NULL ? strdup(pg->applications) : NULL);
-    free(s->subscriptions);
-    s->subscriptions = s->role == ROLE_PRIMARY && pg->subscriptions != NULL ? strdup(pg->subscriptions) : NULL;
+    status_subscriptions(a, s);
     memcpy(s->config_refused, pg->config_refused, sizeof(s->config_refused));
     memcpy(s->refused_setting, pg->refused_setting, sizeof(s->refused_setting));
     memcpy(s->config_fallback, pg->config_fallback, sizeof(s->config_fallback));

@@ -10,6 +10,8 @@
 #define MODULE_LOADED "loaded by postmaster %d"
 /* The module sets this one to MODULE_LOADED too. A module that does not, as that of 0.7.0, counts as none. */
 #define MODULE_HOLDS_ALL "pgquorum.commit_module_holds_all"
+/* Likewise, if it also holds consumers that poll with SQL, and the reports of subscriptions. That of 0.8.0 does not. */
+#define MODULE_HOLDS_CONSUMERS "pgquorum.commit_module_holds_consumers"
 /* The agent sets this one to "on" in postgresql.conf while it chooses the synchronous standbys. */
 #define MODULE_MANAGED_SET "pgquorum.manages_synchronous_set"
 

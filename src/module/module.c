@@ -3,16 +3,18 @@
  *   No client, background worker or logical consumer learns of a commit that asked to be durable while a failover could
  *   still undo it.
  *
- * PostgreSQL keeps a commit invisible while its process waits for the standbys. Three parts keep the rest:
+ * PostgreSQL keeps a commit invisible while its process waits for the standbys. Four parts keep the rest:
  *
  *   hold_commit.c  nothing but the server's stop ends that wait, and the process then says nothing
  *   hold_stream.c  a logical consumer, which reads commits from the WAL, waits too
+ *   hold_report.c  a subscription tells its publisher only of rows that the standbys have
  *   early_login.c  after a crash, which has made all commits visible, workers wait for as long as clients do
  *
  * This file loads them. */
 #include "early_login.h"
 #include "hold_cancel.h"
 #include "hold_commit.h"
+#include "hold_report.h"
 #include "hold_stream.h"
 #include "server.h"
 #include "server_abi.h"
@@ -34,6 +36,8 @@ static void on_transaction(unsigned event, void *unused)
         hold_stream_attach();
         connected = true;
     }
+    if (MyBgworkerEntry != NULL && event == ABI_XACT_EVENT_PRE_COMMIT)
+        hold_report_attach();
     hold_commit_event(event);
 }
 
@@ -83,4 +87,5 @@ void _PG_init(void) /* NOLINT(bugprone-reserved-identifier): PostgreSQL's name *
     snprintf(proof, sizeof(proof), MODULE_LOADED, (int)getpid());
     SetConfigOption(MODULE_PARAMETER, proof, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);
     SetConfigOption(MODULE_HOLDS_ALL, proof, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);
+    SetConfigOption(MODULE_HOLDS_CONSUMERS, proof, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);
 }

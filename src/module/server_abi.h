@@ -47,6 +47,7 @@ struct magic_block {
 #define MAGIC_LEN(major) ((major) < 15 ? MAGIC_LEN_BEFORE_15(major) : MAGIC_LEN_FROM_15(major))
 
 enum { WAL_PAGE_MIN = 1024,
+       WAL_PAGE_HEADER_MIN = 24,
        WAL_PAGE_HEADER_MAX = 40 };
 
 /* PQcommMethods. From version 14 on it lacks the last two. */
@@ -74,6 +75,10 @@ struct wal_senders {
     volatile uint64_t lsn[ABI_NUM_SYNC_REP_WAIT_MODE];
 };
 
+/* walrcv_send, and its place among the functions of WalReceiverFunctionsType. */
+typedef void send_function(void *connection, const char *message, int len);
+#define RECEIVER_SEND_INDEX(major) ((major) < 17 ? 10 : 11)
+
 union command_tag {
     const char *name; /* 12 */
     unsigned number;
@@ -95,6 +100,8 @@ void SetConfigOption(const char *name, const char *value, unsigned context, unsi
 void ProcessConfigFile(unsigned context);
 void SyncRepInitConfig(void);
 bool RecoveryInProgress(void);
+uint64_t GetXLogInsertRecPtr(void);
+void XLogFlush(uint64_t lsn);
 bool PostmasterIsAliveInternal(void);
 int WaitLatch(struct Latch *latch, int events, long timeout_ms, uint32_t wait_event);
 void SetLatch(struct Latch *latch);
@@ -105,7 +112,7 @@ int errcode(int code);
 int errmsg_internal(const char *format, ...);
 
 extern volatile sig_atomic_t InterruptPending, QueryCancelPending, ProcDiePending, ConfigReloadPending;
-extern int synchronous_commit, ParallelWorkerNumber;
+extern int synchronous_commit, ParallelWorkerNumber, wal_segment_size;
 extern unsigned whereToSendOutput;
 extern bool am_walsender, am_db_walsender;
 extern unsigned MyDatabaseId;
@@ -123,10 +130,11 @@ extern void (*emit_log_hook)(struct ErrorData *error);
 extern const struct comm_methods *PqCommMethods;
 extern struct wal_sender *MyWalSnd;
 extern struct wal_senders *WalSndCtl;
+extern send_function **WalReceiverFunctions;
 uint64_t GetFlushRecPtr(uint32_t *ret_timeline); /* before version 15 it reads no argument */
 void CacheRegisterSyscacheCallback(int cache, void (*callback)(uintptr_t argument, int cache, uint32_t hash),
                                    uintptr_t argument); /* a later version has an enumeration for the cache */
-extern void (*post_parse_analyze_hook)(void);    /* the module reads none of its arguments */
+extern void (*post_parse_analyze_hook)(void);           /* the module reads none of its arguments */
 /* Each argument fits into a pointer, and the module only passes them on. Before version 14 there are seven. */
 typedef void utility_function(void *, void *, void *, void *, void *, void *, void *, void *);
 utility_function standard_ProcessUtility;

@@ -295,6 +295,7 @@ static const struct field fields[] = {
     FIELD_WITH(AT_ONCE, origin, FIELD_BYTES, sizeof(struct timeline_origin)),
     FIELD(unsynced_slots, FIELD_OBJECT),
     FIELD(refused_setting, FIELD_UTF8),
+    URGENT(holds_consumers, FIELD_BOOL),
     {.kind = FIELD_END},
 };
 

@@ -193,7 +193,7 @@ static void fill(struct sim_pg *pg)
     snprintf(f->sync_names, sizeof(f->sync_names), "%s", pg->loaded_sync);
     f->commits_blocked = !f->recovery && strcmp(pg->loaded_sync, SYNC_BLOCK) == 0;
     if (pg->node->sim->setup.init_defaults) {
-        f->holds_all = f->can_shut_out = true;
+        f->holds_all = f->holds_consumers = f->can_shut_out = true;
         f->sync_names_set = pg->loaded_sync[0] != '\0' && strcmp(pg->loaded_sync, SYNC_BLOCK) != 0;
     }
     sim_archive_fill(pg);

@@ -71,7 +71,8 @@ static void texts_stay_text(void **state)
 
     t->s[0].subscriptions = strdup("{\"count\": 3, \"list\": [{\"name\": \"a%s\\n\\u001b\", \"database\": \"d\"}]}");
     f = expect(t, "subscription_unsafe", "n0", FINDING_RISK, "subscription a%s   has");
-    assert_string_equal(f->advice, "use synchronous_mode, and in database d: ALTER SUBSCRIPTION a%s   SET "
+    assert_string_equal(f->advice, "use synchronous_mode with the present commit module. Without the module, in "
+                                   "database d: ALTER SUBSCRIPTION a%s   SET "
                                    "(synchronous_commit = on)");
     assert_string_equal(f->runbook, "docs/replication.md#subscriptions");
     expect(t, "more_subscriptions_unsafe", "n0", FINDING_RISK, "2 more");

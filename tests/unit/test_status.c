@@ -42,6 +42,7 @@ static void fill(struct member_status *s)
     memset(s->reason, 'r', sizeof(s->reason) - 1);
     strcpy(s->reason_code, "following");
     strcpy(s->reason_cause, "start_failed");
+    s->holds_consumers = true;
     s->cancel_held = s->holds_all = s->still_open = s->holds_received_wal = s->waited_out = true;
     s->receive_speed = 20;
     s->replay_speed = 21;
@@ -172,6 +173,7 @@ static void test_round_trip(void **state)
     assert_int_equal(strlen(t.reason), REASON_LEN - 1);
     assert_string_equal(t.reason_code, "following");
     assert_string_equal(t.reason_cause, "start_failed");
+    assert_true(t.holds_consumers);
     assert_true(t.cancel_held && t.holds_all && t.still_open && t.holds_received_wal && t.waited_out);
     assert_true(t.origin.id == 7 && t.origin.parent == 5 && t.origin.lsn == 0x3000000);
     assert_true(t.receive_speed == 20 && t.replay_speed == 21);

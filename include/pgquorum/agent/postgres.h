@@ -297,6 +297,7 @@ struct pg_facts {
      * and logical senders until a standby has the commit. It keeps its value after that server's end, until the next
      * start. */
     bool holds_all;
+    bool holds_consumers; /* ... and also consumers that poll with SQL, and a subscription's report to its publisher */
     uint64_t reload_us; /* pg_conf_load_time() in the last status; 0 none */
     bool pending_restart;
     char *pending_restart_reason; /* JSON object text or NULL; owned by the port */

@@ -328,9 +328,9 @@ struct member_status {
     bool nosync; /* tagged so, sync_priority <= 0, or asks to be released before it stops */
     int sync_priority;
     bool own_sync_names;              /* a primary whose synchronous_standby_names is the user's */
-    char local_commits[NAME_LEN * 2]; /* these three as in struct pg_facts */
+    char local_commits[NAME_LEN * 2]; /* these four as in struct pg_facts */
     bool commits_checked;
-    bool holds_all;
+    bool holds_all, holds_consumers;
 
     /* New base backups (auto_reinit.h). */
     bool needs_backup;             /* no WAL helps it until it has a new base backup, and it is not taking one */

@@ -1,11 +1,16 @@
-"""A server that still runs the commit module of 0.7.0 counts as having none, until a pending restart replaces it."""
+"""A pending restart replaces an older commit module. Until then, that of 0.7.0 counts as none."""
+
+import contextlib
 
 from lab.features import releases
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.slots import declare_slot, wait_copied
 from lab.host import init_cluster
+from lab.plain_postgres import PlainPostgres
+from lab.ports import free_ports
 from lab.processes import wait_for
+from lab.sql import query
 from lab.story import step, with_long_lease
 
 MISSING = "commit_module_missing"
@@ -66,3 +71,40 @@ def test_upgrade_from_0_7_0(make_cluster):
     with step("no module holds a consumer of an asynchronous cluster"):
         configure(cluster, "-s", "synchronous_mode=off")
         wait_for(lambda: ("slots", "wait") in qualified(cluster, first), "a qualified promise")
+
+
+def test_a_subscriber_goes_through_the_upgrade(make_cluster):
+    """The module of the last release holds a sender, so its automatic slot stays until the restart, and after it."""
+    cluster = make_cluster(size=0)
+    current, cluster.binary = cluster.binary, releases.install(cluster, releases.LAST)
+    with_long_lease(init_cluster(lambda **_: cluster))
+    configure(cluster, "-p", "wal_level=logical")
+    cluster.cli("restart", "--force", cluster.nodes[0].settings()["scope"])
+    primary = cluster.settle()
+    primary.sql("create table orders (id int primary key); create publication orders for table orders")
+
+    with contextlib.closing(PlainPostgres(f"{cluster.directory}/outside", *free_ports(1))) as outside:
+        outside.create()
+        outside.start("wal_retrieve_retry_interval=500ms")
+        query(outside.dsn(), "create table orders (id int primary key)",
+              f"create subscription cdc connection $${cluster.multi_dsn()}$$ publication orders")
+
+        def generation_after_row(number):
+            leader = cluster.settle()
+            leader.sql("insert into orders values (%s)", number)
+            wait_for(lambda: query(outside.dsn(), "select count(*) from orders") == [(number,)], "every row")
+            cluster.cli("slots", "wait", "cdc", "--timeout", "110")
+            return leader.rest("/slots")[1]["slots"]["cdc"]["generation"]
+
+        generation = generation_after_row(1)
+        with step("the agents are upgraded, and the servers run on"):
+            cluster.binary = current
+            for node in (*cluster.standbys(), primary):
+                releases.use(node, current)
+            for node in cluster.nodes:
+                wait_for(lambda node=node: pending(node) == {"commit_module"}, f"a pending restart of {node}")
+            assert generation_after_row(2) == generation and qualified(cluster, primary) == set()
+
+        with step("the rolling restart"):
+            cluster.cli("restart", "--rolling", "--pending", "--force")
+            assert generation_after_row(3) == generation and not any(map(pending, cluster.nodes))

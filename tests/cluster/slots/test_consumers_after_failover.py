@@ -114,7 +114,7 @@ def test_consumer_that_has_not_returned(make_cluster):
 
 
 def test_subscription_that_waits_for_no_standby(make_cluster):
-    cluster = make_cluster(ttl=20, dcs={"synchronous_mode": "quorum"}).start()
+    cluster = make_cluster(ttl=20, dcs={"synchronous_mode": "quorum", "hold_commit_cancel": False}).start()
     primary = cluster.wait_healthy()
     standby = cluster.standbys()[0]
     for name, value in (('"Feed 1"', "off"), ("safe", "on")):

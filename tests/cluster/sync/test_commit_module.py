@@ -61,6 +61,10 @@ def claims_about(major):
             f"SENDER_PRIORITY_OFFSET({major}) == offsetof(WalSnd, sync_standby_priority)",
             is_of_type("MyWalSnd->sync_standby_priority", "int"),
             is_of_type("WalSndCtl", "WalSndCtlData *"), same_field("struct wal_senders", "WalSndCtlData", "lsn"),
+            is_of_type("WalReceiverFunctions", "WalReceiverFunctionsType *"),
+            is_of_type("*WalReceiverFunctions->walrcv_send", "void (WalReceiverConn *, const char *, int)"),
+            f"RECEIVER_SEND_INDEX({major}) * sizeof(void *) == offsetof(WalReceiverFunctionsType, walrcv_send)",
+            "SizeOfXLogShortPHD == WAL_PAGE_HEADER_MIN",
             "SizeOfXLogLongPHD == WAL_PAGE_HEADER_MAX", "XLOG_BLCKSZ % WAL_PAGE_MIN == 0"]
 
 
@@ -74,8 +78,9 @@ def test_declarations_match_the_real_headers(major, tmp_path):
         pytest.skip(f"the server headers of PostgreSQL {major} are not installed")
     headers = ("fmgr miscadmin pgstat access/parallel access/xact access/xlog access/xlog_internal libpq/libpq "
                "parser/analyze postmaster/bgworker replication/slot replication/syncrep replication/walsender "
-               "replication/walsender_private storage/ipc storage/latch storage/pmsignal tcop/pquery tcop/tcopprot "
-               "tcop/utility utils/guc utils/inval utils/pidfile utils/snapmgr utils/syscache utils/timestamp").split()
+               "replication/walreceiver replication/walsender_private storage/ipc storage/latch storage/pmsignal "
+               "tcop/pquery tcop/tcopprot tcop/utility utils/guc utils/inval utils/memutils utils/pidfile "
+               "utils/snapmgr utils/syscache utils/timestamp").split()
     headers += ["postmaster/interrupt"] * (major >= 13)
     shared = (SOURCES / "server_abi.h").read_text().split("struct Latch;")[1].split("#ifndef POSTGRES_H")[0]
     declared = {*re.findall(r"^(?!extern)[\w *]+[ *](\w+)\(", shared, re.M),

@@ -134,7 +134,8 @@ def assert_nothing_leaves_the_primary(cluster, fault):
             for door in doors:
                 door.knock()
             assert [door for door in doors if door.has_learned()] == []
-            waiting = all_waiting(old, len(doors) + 6)  # a commit for each door, three senders and three pollers
+            commits = len(doors) - 1  # that of the plain subscription does not wait
+            waiting = all_waiting(old, commits + 6)  # and three senders, and three pollers
             fault(cluster, old, waiting, doors, stack)
             wait_for(lambda: all(door.commit is None or door.commit.done() for door in doors), "each client's answer")
             assert [door for door in doors if door.has_learned()] == []

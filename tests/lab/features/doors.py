@@ -155,6 +155,7 @@ class Worker(Door):
     """A subscription's worker, which confirms the row to its publisher."""
 
     end: str | None = None
+    synchronous_commit = "on"
 
     def prepare(self) -> None:
         self.name = f"incoming_{self.id}"
@@ -162,7 +163,7 @@ class Worker(Door):
         self.publisher = self.scene.outside.dsn(dbname=self.name)
         query(self.publisher, "create table orders (id bigint primary key)", "create publication orders for all tables")
         self.primary.sql(f"create subscription {self.name} connection %s publication orders"
-                         " with (synchronous_commit = on, copy_data = false)", self.publisher)
+                         f" with (synchronous_commit = {self.synchronous_commit}, copy_data = false)", self.publisher)
 
     def knock(self) -> None:
         ((self.end,),) = query(self.publisher, f"{self.insert} returning pg_current_wal_insert_lsn()")
@@ -193,6 +194,18 @@ class TerminatedWorker(Worker):
         super().knock()
         if not terminate(self.primary, self.pid):
             wait_for(self.has_learned, "the next worker's confirmation")
+
+
+class PlainSubscription(Worker):
+    """Its commit waits for nobody, as by default."""
+
+    synchronous_commit = "off"
+
+    def knock(self) -> None:
+        ((self.end,),) = query(self.publisher, f"{self.insert} returning pg_current_wal_insert_lsn()")
+        self.sender = wait_for(lambda: self.of_slot("active_pid"), "the subscription")
+        withheld = f"select 1 from pg_stat_replication where pid = {self.sender} and flush_lsn is null and replay_lsn >"
+        wait_for(lambda: self.has_learned() or query(self.publisher, f"{withheld} '{self.end}'"), "the worker's report")
 
 
 # ---- logical consumers ----
@@ -324,4 +337,5 @@ class AdvancingPoller(Poller):
 
 # A new slot waits for open transactions, so the consumers come first. NOTIFY takes a lock, so it comes last.
 DOORS = (Subscriber, KeepalivePosition, GettingPoller, PeekingPoller, AdvancingPoller, FirstCopy, Cancel,
-         CanceledCommitPrepared, RetryAfterTermination, BufferedResult, Worker, CanceledWorker, TerminatedWorker, Bystander)
+         CanceledCommitPrepared, RetryAfterTermination, BufferedResult, Worker, CanceledWorker, TerminatedWorker,
+         PlainSubscription, Bystander)

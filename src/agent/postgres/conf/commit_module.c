@@ -105,7 +105,7 @@ void seq_commit_module(struct pg *pg, struct buf *arguments, unsigned *arguments
 
 void commit_module_server_started(struct pg *pg)
 {
-    pg->facts.holds_all = false;
+    pg->facts.holds_all = pg->facts.holds_consumers = false;
     pg->commit_module.loaded = false;
     pg->commit_module.tried = false;
 }
@@ -118,19 +118,23 @@ void commit_module_status_read(struct pg *pg)
     snprintf(proof, sizeof(proof), MODULE_LOADED, pg->process.pid);
     pg->commit_module.loaded = strcmp(shown, proof) == 0;
     pg->facts.holds_all = strcmp(monitor_text(pg, COL_MODULE_HOLDS_ALL), proof) == 0;
+    pg->facts.holds_consumers = strcmp(monitor_text(pg, COL_MODULE_HOLDS_CONSUMERS), proof) == 0;
     pg->commit_module.tried = shown[0] != '\0';
 }
 
 void commit_module_configure(struct pg *pg, const struct dynconf *dynconf)
 {
     struct commit_module *module = &pg->commit_module;
-    bool worth_restart = dynconf->sync_mode != SYNC_OFF || json_given(dynconf->document, "hold_commit_cancel") != NULL;
-    bool changes = module->wanted != dynconf->hold_commit_cancel || module->worth_restart != worth_restart;
+    bool synchronous = dynconf->sync_mode != SYNC_OFF;
+    bool worth_restart = synchronous || json_given(dynconf->document, "hold_commit_cancel") != NULL;
+    bool changes = module->wanted != dynconf->hold_commit_cancel || module->worth_restart != worth_restart ||
+                   module->synchronous != synchronous;
 
     if (pg->facts.run == PG_RUN_UP && changes)
         pg->settings.pending_changed = true; /* it is in no file, so no reload would tell */
     module->wanted = dynconf->hold_commit_cancel;
     module->worth_restart = worth_restart;
+    module->synchronous = synchronous;
 }
 
 /* After a failed try nothing is pending, or each maintenance window would restart this server in vain. A module that
@@ -148,8 +152,12 @@ void commit_module_pending(const struct pg *pg, json_t *reasons)
 {
     bool wanted = pg->commit_module.wanted;
 
-    if (pg->dynconf_known && restart_would_help(pg)) {
+    if (!pg->dynconf_known)
+        return;
+    if (restart_would_help(pg)) {
         json_add(reasons, "hold_commit_cancel",
                  json_pack("{s:s, s:s}", "old_value", wanted ? "off" : "on", "new_value", wanted ? "on" : "off"));
+    } else if (pg->commit_module.synchronous && pg->facts.holds_all && !pg->facts.holds_consumers) {
+        json_add(reasons, "commit_module", json_pack("{s:s, s:s}", "old_value", "old", "new_value", "new"));
     }
 }

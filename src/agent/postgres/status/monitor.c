@@ -85,6 +85,7 @@ static void ask(struct pg *pg);
     " current_setting('pgquorum.epoch', true),"                                                    \
     " current_setting('" MODULE_PARAMETER "', true),"                                              \
     " current_setting('" MODULE_HOLDS_ALL "', true),"                                              \
+    " current_setting('" MODULE_HOLDS_CONSUMERS "', true),"                                        \
     " current_setting('archive_mode'),"                                                            \
     " current_setting('restore_command', true),"                                                   \
     " (extract(epoch FROM pg_conf_load_time()) * 1000000)::bigint,"                                \

@@ -47,7 +47,7 @@ static void set_fact(struct pg *pg, char *text)
 {
     const char *before = pg->facts.subscriptions;
 
-    if (text != NULL && pg->sync_mode && (before == NULL || strcmp(text, before) != 0)) {
+    if (text != NULL && pg->sync_mode && !pg->facts.holds_consumers && (before == NULL || strcmp(text, before) != 0)) {
         log_warning(pg->cfg.log, "a subscription commits without waiting for a standby, so a failover can lose its "
                                  "rows in spite of synchronous_mode: `pgquorum doctor` names it and the remedy");
     }

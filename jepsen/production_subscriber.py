@@ -7,7 +7,7 @@ from typing import Any
 import subscription
 from lab.plain_postgres import PlainPostgres
 from lab.processes import Timeout, wait_for
-from workloads import Workload, slot_gaps
+from workloads import Workload, replace_lost_slot, slot_gaps
 
 # The apply worker evaluates the defaults. There is no key, so that a row delivered twice shows.
 TABLE = (
@@ -63,6 +63,7 @@ class Subscriber(Workload):
         self.server.stop()
 
     def has_all(self) -> bool:
+        replace_lost_slot(self.lab, self.name, "pgoutput")
         rows = self.sql(
             "select id, coalesce(lead(origin) over (order by arrival), "
             "(select remote_lsn - '0/0' from pg_replication_origin_status)::bigint) from jepsen_set order by arrival"

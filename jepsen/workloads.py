@@ -497,6 +497,16 @@ class Configuration(Workload):
         return problems + undecided  # there is but one key
 
 
+def replace_lost_slot(lab, name, plugin):
+    """As its owner would. The agents then log the gap."""
+    primary = lab.wait_primary()
+    if name in primary.rest("/slots")[1]["lost"]:
+        primary.sql("select pg_drop_replication_slot(slot_name) from pg_replication_slots"
+                    " where slot_name = %s and restart_lsn is null", name)
+        primary.sql("select pg_create_logical_replication_slot(%s, %s)"
+                    " where not exists (select from pg_replication_slots where slot_name = %s)", name, plugin, name)
+
+
 def slot_gaps(lab, name, synchronous):
     """The gaps of one slot that the agents have logged."""
     lines = [line for host in lab.hosts for line in host.whole_log().splitlines() if f"slot {name} " in line]
@@ -544,6 +554,7 @@ class Slot(Workload):
 
     def has_all(self):
         """But for what the cluster has said to be lost."""
+        replace_lost_slot(self.lab, "jepsen", "test_decoding")
         self.gaps = slot_gaps(self.lab, "jepsen", self.synchronous)
         seen = set(self.consumer.seen)
         if not self.gaps:

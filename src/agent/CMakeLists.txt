@@ -131,6 +131,7 @@ target_sources(core PRIVATE
   slots/copy_progress.c
   slots/slots_automatic.c
   slots/slots_awaited.c
+  slots/slots_declared.c
   slots/slots_laggard.c
   slots/slots_members.c
   slots/slots_undeclared.c

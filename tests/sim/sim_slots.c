@@ -54,6 +54,13 @@ static void confirmed_to(struct sim_consumer *c, uint64_t lsn)
         c->furthest_lsn = lsn;
 }
 
+static const struct state_slot *record_on(const struct sim_pg *pg)
+{
+    const struct state *state = pg->node->agent_up ? dcs_state(pg->node->dcs) : NULL;
+
+    return state != NULL ? FIND_NAMED(state->slots, state->slots_nr, name) : NULL;
+}
+
 /* ---- the data directory ---- */
 
 void sim_slots_want(struct sim_pg *pg, const struct slot_want *slots, unsigned n)
@@ -112,6 +119,8 @@ bool sim_slots_change(struct sim_pg *pg, const struct slot_step *step)
     case SLOT_CREATE:
         if (s->setup.automatic_slots)
             sim_fail(s, "S240: %s creates a slot that belongs to its consumer", pg->node->name);
+        if (record_on(pg) != NULL && state_slot_is_logical(record_on(pg)))
+            sim_fail(s, "S241: %s creates a logical slot for the second time", pg->node->name);
         if (slot->made != 0 || pg->recovery)
             break;
         create(pg);
@@ -302,12 +311,25 @@ static void judge_told(struct sim *s, const struct sim_pg *pg)
     }
 }
 
+/* The owner has heard of the loss, and resynchronizes the consumer. */
+static void replace_lost(struct sim *s, struct sim_pg *pg)
+{
+    const struct state_slot *record = record_on(pg);
+    const struct sim_logical *slot = &pg->data.logical;
+
+    if (record == NULL || !state_slot_lost(record) || (slot->made != 0 && slot->lsn >= pg->data.removed_lsn))
+        return;
+    create(pg);
+    sim_note(s, pg->node, "  slot: the owner creates %" PRIu64, slot->made);
+}
+
 static void consume(struct sim *s, struct sim_pg *pg)
 {
     struct sim_consumer *c = &s->consumer;
     struct sim_logical *slot = &pg->data.logical;
     struct sim_pos had;
 
+    replace_lost(s, pg);
     if (slot->generation == 0 || slot->lsn < pg->data.removed_lsn) { /* not safe yet, or not usable any more */
         c->connected = false;
         return;
@@ -340,13 +362,6 @@ static void consume(struct sim *s, struct sim_pg *pg)
 }
 
 /* ---- a consumer that owns its slot ---- */
-
-static const struct state_slot *record_on(const struct sim_pg *pg)
-{
-    const struct state *state = pg->node->agent_up ? dcs_state(pg->node->dcs) : NULL;
-
-    return state != NULL ? FIND_NAMED(state->slots, state->slots_nr, name) : NULL;
-}
 
 /* The time counts only while this primary's agent can act. */
 static void owe(struct sim *s, const struct sim_pg *pg, const char *what)

@@ -989,10 +989,12 @@ static void test_a_promotion_behind_the_consumer(void **state)
     r->view.status = &status;
     r->view.promotion = (struct slots_promotion){.lsn = 800 * MB, .former = &r->primary};
     assert_false(renews(r));
+    r->theirs[2].confirmed_lsn++; /* some consumers confirm one byte more than they have read */
+    assert_false(renews(r));
     r->theirs[2].confirmed_lsn++;
     assert_true(renews(r));
     r->view.promotion.former = NULL;
-    status.slots[1].lsn++;
+    status.slots[1].lsn += 2;
     assert_true(renews(r));
     status.slots[1].lsn--;
     r->view.behind = true;

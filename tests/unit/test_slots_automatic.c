@@ -1,7 +1,8 @@
-/* Automatic slots (S240): the planner, with the real state machine behind its records. */
+/* Automatic slots (S240) and declared logical ones (S241): the planner, with the real state machine behind it. */
 
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/slots_automatic.h"
+#include "pgquorum/agent/slots_declared.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -27,6 +28,7 @@ static struct rig {
     struct slots_memory memory;
     struct slots_plan plan;
     unsigned drops, terminations;
+    bool may_create; /* once */
 } r;
 
 static struct pg_slot *const cdc = &r.pg.slots[0];
@@ -117,7 +119,11 @@ static void run(unsigned seconds)
     for (; seconds > 0; seconds--, r.view.now_ms += 1000) {
         plan();
         EACH_OF(r.plan.steps, r.plan.steps_nr, step) {
-            assert_int_not_equal(step->action, SLOT_CREATE);
+            if (step->action == SLOT_CREATE) {
+                assert_true(r.may_create);
+                r.may_create = false;
+                consumer_creates();
+            }
             r.drops += step->action == SLOT_DROP;
             r.terminations += step->terminate;
             if (step->action == SLOT_DROP)
@@ -451,6 +457,166 @@ static void test_a_held_consumer_is_not_ahead_of_an_unlisted_standby(void **stat
     }
 }
 
+/* ---- slots that the owner has declared ---- */
+
+static void owner_declares(void)
+{
+    configure("{\"slots\": {\"cdc\": {\"database\": \"app\", \"plugin\": \"pgoutput\"}}}");
+    r.view.creates_once = true;
+}
+
+static void assert_served(unsigned gaps)
+{
+    run(5);
+    assert_true(r.pg.slots_nr == 1 && r.state.slots_nr == 1 && !state_slot_lost(&r.state.slots[0]));
+    assert_true(cdc->generation == r.state.slots[0].generation && r.plan.slots[0].condition == SLOT_READY);
+    assert_int_equal(r.state.slots[0].gaps, gaps);
+}
+
+static void agent_creates(void)
+{
+    r.pg.slots_nr = 0;
+    r.may_create = true;
+    owner_declares();
+    assert_served(0);
+}
+
+static void assert_stays_lost(const char *words)
+{
+    run(5);
+    assert_true(r.state.slots_nr == 1 && state_slot_lost(&r.state.slots[0]));
+    assert_non_null(strstr(r.state.slots[0].reason, words));
+    assert_true(r.pg.slots_nr == 0 || cdc->wal == SLOT_WAL_LOST);
+    r.view.promotion = (struct slots_promotion){0};
+}
+
+static void test_a_declared_slot_is_created_once(void **state)
+{
+    (void)state;
+    agent_creates();
+    r.pg.slots_nr = 0;
+    assert_stays_lost("dropped outside");
+    fail_over(true);
+    assert_stays_lost("dropped outside");
+    consumer_creates();
+    assert_served(1);
+
+    cdc->wal = SLOT_WAL_LOST;
+    assert_stays_lost("removed WAL");
+    assert_int_equal(r.drops, 0);
+    consumer_creates();
+    assert_served(2);
+
+    fail_over(true);
+    cdc->generation = cdc->timeline = 0; /* a copy that was not ready, and an agent that has restarted since */
+    assert_stays_lost("no usable copy");
+
+    configure("{}");
+    run(2);
+    agent_creates();
+}
+
+static void test_a_declared_slot_behind_its_consumer_is_lost(void **state)
+{
+    struct slot_status heard = {.name = "cdc", .confirmed_lsn = 150 * MB + 1};
+    struct member_status former = {.slots = &heard, .slots_nr = 1};
+
+    (void)state;
+    agent_creates();
+    fail_over(false); /* as in an asynchronous cluster */
+    r.view.promotion.former = &former;
+    assert_served(0);
+
+    heard.confirmed_lsn++;
+    fail_over(false);
+    r.view.promotion.former = &former;
+    assert_stays_lost("failover may have undone");
+    assert_int_equal(r.terminations, 1);
+
+    consumer_creates();
+    assert_served(1);
+    r.state.slots[0].lsn = r.state.slots[0].previous = 0;
+    r.state.slots[0].recovered = true;
+    r.pg.timeline++;
+    assert_stays_lost("takeover");
+}
+
+static void test_a_new_declaration_creates_no_slot_that_has_existed(void **state)
+{
+    struct slot_status heard = {.name = "cdc", .confirmed_lsn = 100 * MB};
+    struct member_status former = {.slots = &heard, .slots_nr = 1};
+    json_auto_t *lost = json_pack("{s:b}", "cdc", true);
+
+    for (unsigned way = 0; way < 5; way++) {
+        if (way == 0)
+            declared();
+        fail_over(true);
+        r.pg.slots_nr = 0;
+        r.state.status = (struct state_status){.slots_nr = way == 1 ? 2 : 1, .slots = {{"n2"}, {"cdc", .lsn = MB}}};
+        r.view.promotion.former = way == 2 ? &former : NULL;
+        r.view.lost_undeclared = way == 3 ? lost : NULL;
+        r.view.inherited = way == 4;
+        if (way == 0)
+            assert_lost("no usable copy");
+        owner_declares();
+        plan();
+        assert_true(way == 0 || r.plan.renewing); /* or the evidence would be replaced */
+        assert_stays_lost(way == 4 ? "came with the data" : "no usable copy");
+        tear_down(state);
+        set_up(state);
+    }
+}
+
+static void test_which_declarations_are_inherited(void **state)
+{
+    char standby[] = "{\"standby_cluster\": {\"host\": \"a\"}}";
+    struct state *s = &r.state;
+
+    (void)state;
+    assert_false(declared_are_inherited(s, &r.pg));
+    r.pg.timeline = 2;
+    assert_true(declared_are_inherited(s, &r.pg));
+    s->status.slots_nr = 1;
+    assert_false(declared_are_inherited(s, &r.pg));
+    s->status.slots_nr = 0;
+    s->config_old[s->config_old_nr++].json = strdup(standby);
+    assert_false(declared_are_inherited(s, &r.pg));
+}
+
+static void test_the_rule_awaits_the_last_member(void **state)
+{
+    (void)state;
+    owner_declares();
+    r.view.creates_once = false;
+    assert_served(0);
+    r.pg.slots_nr = 0;
+    r.may_create = true;
+    assert_served(1);
+    assert_false(state_slot_is_logical(&r.state.slots[0]));
+
+    r.view.creates_once = true;
+    assert_served(1);
+    r.view.creates_once = false; /* as while a member joins */
+    r.pg.slots_nr = 0;
+    assert_stays_lost("dropped outside");
+}
+
+static void test_a_standby_drops_its_copy_of_a_lost_slot(void **state)
+{
+    struct pg_slot copy;
+
+    (void)state;
+    agent_creates();
+    copy = *cdc;
+    r.pg.slots_nr = 0;
+    assert_stays_lost("dropped outside");
+    r.pg.slots[r.pg.slots_nr++] = copy;
+    cdc->active = r.view.holder = false;
+    r.pg.recovery = true;
+    run(2);
+    assert_true(r.pg.slots_nr == 0 && !r.plan.restart);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -476,6 +642,12 @@ int main(void)
         TEST(test_a_standby_restarts_only_in_its_turn),
         TEST(test_a_turn_needs_another_synchronous_standby),
         TEST(test_a_held_consumer_is_not_ahead_of_an_unlisted_standby),
+        TEST(test_a_declared_slot_is_created_once),
+        TEST(test_a_declared_slot_behind_its_consumer_is_lost),
+        TEST(test_a_new_declaration_creates_no_slot_that_has_existed),
+        TEST(test_which_declarations_are_inherited),
+        TEST(test_the_rule_awaits_the_last_member),
+        TEST(test_a_standby_drops_its_copy_of_a_lost_slot),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

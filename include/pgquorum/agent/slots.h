@@ -42,6 +42,9 @@ struct slots_view {
     bool protect_disk;         /* member_slots_protect_disk */
     bool keeps_automatic;      /* the holder: slots_automatic is on, and its consumers wait for the standbys */
     bool adds_automatic;       /* ... and it may declare one more slot */
+    bool creates_once;         /* the holder: no member would recreate a declared logical slot (slots_declared.h) */
+    bool inherited;            /* the holder: declared_are_inherited() */
+    const json_t *lost_undeclared; /* the holder: its keys are in some member's lost_slots; NULL none */
     enum slot_condition automatic_turn; /* a standby: SLOT_TURN if it may restart for an automatic slot, else why not */
     bool restart_stops_commits;         /* slots_restart_stops_commits() */
     struct volume wal_disk;
@@ -148,7 +151,7 @@ struct slots_plan {
     bool frees_wal;          /* they drop an automatic slot that was lost */
     char undeclared[REASON_LEN]; /* the holder: slots that are not declared and that nobody reads from, "a,b" */
     bool uncovered;    /* a standby: its feedback shall name no rows until the primary has let go of all for it */
-    bool renewing;     /* the holder: a slot is getting a new generation, for which the replicated status is the evidence */
+    bool renewing;     /* the holder: a slot is lost or gets a new generation, for which the replicated status is the evidence */
     bool record;       /* the holder: `slot` is a generation that the replicated state does not know, ... */
     struct state_slot slot;
     uint64_t replaces; /* ... and this the one that it has, 0 none */

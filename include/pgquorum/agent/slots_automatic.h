@@ -43,8 +43,9 @@ enum automatic_action {
     AUTOMATIC_DROP,   /* end its consumer's session, and drop it */
 };
 
-/* One name on the primary, which neither the owner has declared nor a member uses. */
+/* One name on the primary, which no member uses. */
 struct automatic_case {
+    const char *name;
     const struct pg_slot *slot;        /* NULL none */
     const struct state_slot *recorded; /* NULL none */
     bool declared;                     /* automatic_merge() has declared it */

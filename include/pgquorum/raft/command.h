@@ -60,7 +60,7 @@ enum command_type { /* on disk: never renumber or reuse */
     COMMAND_CAUGHT_UP = 36, /* a member that a transition has barred is a standby like any other again */
     COMMAND_CONFIG_FRACTIONAL = 37, /* CONFIG that sets a fractional ttl; from then on, fractions are not rounded */
     /* format 4, closed */
-    COMMAND_SLOT_AUTOMATIC = 38, /* SLOT that also sets or removes the automatic declaration; compare-and-set */
+    COMMAND_SLOT_AUTOMATIC = 38, /* SLOT that also sets or removes the slot_declaration; compare-and-set */
     /* format 5 */
     COMMAND_SAFE_DEFAULTS = 39, /* from now on, a key that the configuration lacks has its safe default */
     COMMAND_COUNTS = 40,        /* whether a member can be synchronous (second_copy.h) */
@@ -88,9 +88,9 @@ enum {
                           which is the first: such members are kept account of */
 };
 
-/* The declaration that a primary has made for a consumer's own logical slot (agent/slots_automatic.h). */
+/* How a primary has served a logical slot. All zero for a physical one, and for the owner's as 0.8.0 records it. */
 struct slot_declaration {
-    bool automatic; /* false: there is none, and the rest is zero */
+    bool automatic; /* the primary has declared it (agent/slots_automatic.h), and not the owner */
     char database[NAME_LEN], plugin[NAME_LEN];
     uint64_t system_id; /* the last primary that served the slot had this database system ... */
     uint32_t timeline;  /* ... and this timeline */

@@ -87,7 +87,9 @@ struct state_slot {
     bool recovered;
 };
 
-/* An automatic slot has ended although its consumer has not dropped it. The record only remains to report that. */
+/* Whether the record has a declaration, which only that of a logical slot can. */
+bool state_slot_is_logical(const struct state_slot *slot);
+/* A logical slot has ended, and no agent creates it again. A consumer's drop of its automatic slot is no loss. */
 bool state_slot_lost(const struct state_slot *slot);
 
 struct state_sync {

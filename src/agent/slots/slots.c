@@ -6,6 +6,7 @@
 #include "pgquorum/base/lsn.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/agent/slots_automatic.h"
+#include "pgquorum/agent/slots_declared.h"
 #include "pgquorum/agent/slots_members.h"
 #include "pgquorum/agent/policy/upstream.h"
 #include "pgquorum/base/text.h"
@@ -313,7 +314,7 @@ static void propose_generation(struct agent *a)
     const struct state_slot *recorded = FIND_NAMED(s->slots, s->slots_nr, slot->name);
     struct command c = {.type = COMMAND_SLOT};
 
-    if (slot->declaration.automatic || (recorded != NULL && recorded->declaration.automatic)) {
+    if (state_slot_is_logical(slot) || (recorded != NULL && state_slot_is_logical(recorded))) {
         c.type = COMMAND_SLOT_AUTOMATIC;
         c.slot.expected_generation = a->slots.plan.replaces;
         c.slot.declaration = slot->declaration;
@@ -518,9 +519,9 @@ static bool slot_serves(const struct slot_status *slot, uint64_t generation)
     return slot->generation >= generation || (slot->generation == 0 && slot->condition != SLOT_UNPROVEN);
 }
 
-static bool has_consumer(const struct agent *a, const char *slot)
+static bool has_consumer(const struct agent *a, const struct state_slot *slot)
 {
-    return json_object_get(a->dynconf.slots, slot) != NULL && !permanent(a, slot);
+    return json_object_get(a->dynconf.slots, slot->name) != NULL && !permanent(a, slot->name) && !state_slot_lost(slot);
 }
 
 static int compare_recorded(const void *name, const void *slot)
@@ -557,7 +558,7 @@ bool agent_slots_missing(const struct agent *a, const struct member_status *st)
         return true;
     find_copies(s, st, copies);
     for (unsigned i = 0; i < s->slots_nr; i++) {
-        if (!slot_serves(copies[i], s->slots[i].generation) && has_consumer(a, s->slots[i].name))
+        if (!slot_serves(copies[i], s->slots[i].generation) && has_consumer(a, &s->slots[i]))
             return true;
     }
     return false;
@@ -571,7 +572,7 @@ unsigned agent_slots_unready(const struct agent *a, const struct member_status *
 
     find_copies(s, st, copies);
     for (unsigned i = 0; a->dynconf.use_slots && i < s->slots_nr; i++)
-        n += (copies[i] == NULL || copies[i]->condition != SLOT_READY) && has_consumer(a, s->slots[i].name);
+        n += (copies[i] == NULL || copies[i]->condition != SLOT_READY) && has_consumer(a, &s->slots[i]);
     return n;
 }
 
@@ -941,6 +942,34 @@ static void view_automatic(const struct agent *a, struct slots_view *view)
     view->automatic_turn = automatic_turn(&a->view, a->slots.automatic_restart_ms);
 }
 
+static void add_lost(json_t *names, const struct member_status *status)
+{
+    json_auto_t *lost = status != NULL ? json_from_text(status->lost_slots) : NULL;
+
+    if (lost != NULL)
+        (void)json_object_update(names, lost);
+}
+
+/* For slots_view.lost_undeclared. Only the member whose promotion has lost a slot knows of that. */
+static json_t *lost_undeclared(const struct agent *a, const struct dcs_peer *peers, unsigned peers_nr)
+{
+    json_t *names = json_object();
+
+    add_lost(names, &a->status);
+    EACH_OF(peers, peers_nr, peer) {
+        add_lost(names, peer->status);
+    }
+    return names;
+}
+
+static void view_declared(const struct agent *a, struct slots_view *view)
+{
+    char why_not[REASON_LEN];
+
+    view->creates_once = dcs_supports(a->cfg.dcs, COMMAND_SAFE_DEFAULTS, why_not); /* 0.8.0 lacks that command */
+    view->inherited = declared_are_inherited(dcs_state(a->cfg.dcs), a->view.pg);
+}
+
 bool agent_run_slots(struct agent *a)
 {
     const struct ha_view *v = &a->view;
@@ -970,6 +999,7 @@ bool agent_run_slots(struct agent *a)
                               .next_generation = s->index > GENERATION_MIN ? s->index : GENERATION_MIN};
     const struct member_status *primary;
     const struct dcs_peer *upstream = NULL;
+    json_auto_t *lost = NULL;
     unsigned peers_nr;
     char self[NAME_LEN], last[NAME_LEN], upstream_slot[NAME_LEN];
 
@@ -1012,6 +1042,10 @@ bool agent_run_slots(struct agent *a)
     view_losses(a, self, last, &view);
     view.promotion = view_promotion(a, self);
     view_automatic(a, &view);
+    if (holder && logical_declared(a)) {
+        view_declared(a, &view);
+        view.lost_undeclared = lost = lost_undeclared(a, peers, peers_nr);
+    }
     view.wanted = wants.slots;
     view.wanted_nr = wants.nr;
     if (!holder && v->lock.epoch != 0 && a->slots.heard_epoch == v->lock.epoch)

@@ -148,7 +148,7 @@ enum automatic_action automatic_next(const struct slots_view *v, const struct au
 {
     const struct pg_slot *slot = c->slot;
     const struct state_slot *recorded = c->recorded;
-    bool lost = recorded != NULL && state_slot_lost(recorded);
+    bool lost = recorded != NULL && recorded->declaration.automatic && state_slot_lost(recorded);
 
     assert(v->holder);
     *ret_reason = NULL;

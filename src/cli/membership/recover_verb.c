@@ -67,7 +67,7 @@ void recover_say_slots(const struct recover *r)
     EACH_OF(state->slots, state->slots_nr, slot) {
         if (!state_slot_lost(slot))
             buf_printf(&names, "%s%s%s", names.len > 0 ? ", " : "", slot->name,
-                       slot->declaration.automatic ? " (automatic: a new primary drops it)" : "");
+                       state_slot_is_logical(slot) ? " (logical: a new primary drops it)" : "");
     }
     if (names.len > 0)
         cli_say(r->cli, "These replication slots get a new generation: %s\n"

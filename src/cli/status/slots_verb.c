@@ -50,8 +50,11 @@ static void say_notes(const struct cli *cli, const json_t *slots)
             cli_say(cli, "%s will be lost at the next checkpoint: start its consumer now, or raise max_slot_wal_keep_size.", name);
         if (member_is(slot, "wal_status", "lost"))
             cli_say(cli, "%s is lost: PostgreSQL has removed WAL that it needs.%s", name,
-                    member_flag(slot, "automatic") ? "" : " It will be recreated.");
-        if (gap != NULL && member_is(gap, "from", member_text(gap, "to")))
+                    member_is(slot, "type", "logical") ? "" : " It will be recreated.");
+        if (member_flag(slot, "lost"))
+            cli_say(cli, "%s is still declared, but pgquorum does not create a logical slot twice: see "
+                         "docs/runbooks/slot-undeclared.md.", name);
+        else if (gap != NULL && member_is(gap, "from", member_text(gap, "to")))
             cli_say(cli, "%s has a new generation since %s: %s.", name, member_text(slot, "since"), member_text(gap, "reason"));
         else if (gap != NULL)
             cli_say(cli, "%s was recreated at %s, %s: %s. What was not read between %s and %s is not delivered.", name,
@@ -190,6 +193,11 @@ static bool undone(const struct cli *cli, const json_t *slots)
            lsn_parse(member_text(json_object_get(slots, cli->args.texts[1]), "wal_end"), &end) && wanted > end;
 }
 
+static const char *reason_of_loss(const json_t *slot)
+{
+    return member_text(json_object_get(slot, "last_gap"), "reason");
+}
+
 static int check(const struct cli *cli, const struct cluster *c, const json_t *answer)
 {
     const json_t *slots = json_object_get(answer, "slots"), *fork;
@@ -204,6 +212,8 @@ static int check(const struct cli *cli, const struct cluster *c, const json_t *a
         (void)lsn_parse(lsn_option, &wanted);
     if (slot == NULL)
         return cli_error(cli, "%s is not among the declared slots: it does not survive a failover", name);
+    if (member_flag(slot, "lost"))
+        return cli_error(cli, "%s is lost: %s. Start over with a snapshot", name, reason_of_loss(slot));
     now = json_integer_value(json_object_get(slot, "generation"));
     if (generation != NULL && strtoll(generation, NULL, 10) != now)
         return cli_error(cli, "%s is of generation %" JSON_INTEGER_FORMAT ", not %s: changes may be missing or "
@@ -275,7 +285,9 @@ static void missing(const char *name, const json_t *slot, char ret[REASON_LEN])
     ret[0] = '\0';
     if (slot == NULL)
         snprintf(ret, REASON_LEN, "%s is not among the declared slots", name);
-    if (slot == NULL || json_is_true(json_object_get(slot, "ready")))
+    else if (member_flag(slot, "lost"))
+        snprintf(ret, REASON_LEN, "%s is lost: %s", name, reason_of_loss(slot));
+    if (ret[0] != '\0' || json_is_true(json_object_get(slot, "ready")))
         return;
     snprintf(ret, REASON_LEN, "%s would not survive a failover: no member can take over, or its declaration is not yet "
                               "known to all members", name);

@@ -100,6 +100,7 @@ static void add_generation(json_t *row, const struct state_slot *recorded)
     json_add(row, "since_lsn", json_lsn(recorded->lsn));
     json_add(row, "gaps", json_integer(recorded->gaps));
     json_add_true(row, "generation_ended", recorded->recovered);
+    json_add_true(row, "lost", state_slot_lost(recorded));
     if (recorded->previous == 0)
         return;
     json_add(row, "last_gap",

@@ -46,8 +46,8 @@ static void check_replication(struct report *r)
         json_array_append_new(lost, json_string(slot));
     r->found.slots_lost = lost;
     if (json_array_size(lost) > 0) {
-        report_line(r, "risk", "logical slots cannot be carried over %s: %s. One that you have declared gets a new "
-                               "generation; their consumers must copy the data again",
+        report_line(r, "risk", "logical slots cannot be carried over %s: %s. Their consumers must create them "
+                               "again, and copy the data",
                     carried ? "without a connected consumer" : "from a version before 17", report_list(slots));
     }
     if (json_object_size(connected) > 0) {

@@ -31,9 +31,14 @@ void state_slots_recover(struct state *s)
     }
 }
 
+bool state_slot_is_logical(const struct state_slot *slot)
+{
+    return slot->declaration.automatic || slot->declaration.plugin[0] != '\0';
+}
+
 bool state_slot_lost(const struct state_slot *slot)
 {
-    return slot->declaration.automatic && slot->lsn == 0 && slot->previous != 0;
+    return state_slot_is_logical(slot) && slot->lsn == 0 && slot->previous != 0;
 }
 
 int state_slots_reserve(struct state *s)

@@ -1,4 +1,4 @@
-"""What the real Debezium does when its slot has a new generation, and the manual's way back."""
+"""What the real Debezium does when its declared slot is lost, and the manual's way back."""
 
 import contextlib
 import time
@@ -56,23 +56,13 @@ def check(cluster, consumer, *options):
     return result.returncode == 0
 
 
-def wait_new_generation(cluster, consumers):
+def wait_lost(cluster, consumers):
+    """The one that trusts its offset stops. The other may create a slot again."""
     for consumer in consumers:
-        wait_for(lambda: generation(cluster, consumer.slot) > consumer.generation, f"a new generation for {consumer}")
+        wait_for(lambda: generation(cluster, consumer.slot) > consumer.generation, f"{consumer} to lose its slot")
         assert not check(cluster, consumer, "--generation", str(consumer.generation))
-    seen_everywhere(cluster.wait_primary(), "slot_gap", "wrong")
-
-
-def assert_skips(cluster, consumers):
-    """Debezium goes on without an error, and ignores the new primary's commits until its WAL has passed the offset."""
-    insert(cluster, SKIPPED)
-    offset = max(consumer.offset()["lsn"] for consumer in consumers)
-    while in_app(cluster, NEXT_SEGMENT, "select pg_current_wal_lsn() - '0/0'")[0][0] <= offset:
-        pass
-    later = insert(cluster, LATER)
-    for consumer in consumers:
-        consumer.wait_for(later)
-        assert UNDONE in consumer.ids() - rows(cluster) and SKIPPED not in consumer.ids(), consumer
+    seen_everywhere(cluster.wait_primary(), "slot_lost", "wrong", words="by_offset")
+    consumers[0].wait_refusal()
 
 
 def resynchronize(cluster, writers, consumers):
@@ -108,45 +98,32 @@ def test_failover_behind_debezium():
             get_ahead(session, consumers)
             old.kill_all()
             cluster.wait_primary(other_than=old)
-            wait_new_generation(cluster, consumers)
-            assert_skips(cluster, consumers)
+            wait_lost(cluster, consumers)
             resynchronize(cluster, writers, consumers)
 
 
 def test_takeover():
     with debezium_cluster(18) as cluster, both_postures(cluster) as (writers, consumers):
-        declare(cluster, "in_time")
-        with Debezium(cluster, "in_time") as in_time:
-            with writers:
-                in_time.wait_streaming()
-                old = wait_slots(cluster)
-            in_time.wait_for(op.id for op in writers.ok())
-            in_time.stop()
-            survivor, other = cluster.standbys()
-            cluster.wait_caught_up()
-            survivor.stop()
-            get_ahead(old.connect(dbname="app").cursor(), consumers)
-            for consumer in consumers:
-                consumer.stop()
-            old.kill_all()
-            other.kill_all()
-            survivor.start()
-            seen_everywhere(survivor, "no_majority", "wrong", survivor)
-            cluster.cli("takeover", f"--lost={old.name}", f"--lost={other.name}", node=survivor)
-            wait_new_generation(cluster, consumers)
-
-            assert not any(check(cluster, consumer, "--lsn", consumer.position()) for consumer in consumers)
-            assert check(cluster, in_time, "--lsn", in_time.position())
-            for consumer in (in_time, *consumers):
-                consumer.start()
-            assert_skips(cluster, consumers)
-            in_time.wait_for([LATER])
-            assert in_time.ids() == rows(cluster)
+        old = wait_slots(cluster)
+        survivor, other = cluster.standbys()
+        cluster.wait_caught_up()
+        survivor.stop()
+        get_ahead(old.connect(dbname="app").cursor(), consumers)
+        for consumer in consumers:
+            consumer.stop()
+        old.kill_all()
+        other.kill_all()
+        survivor.start()
+        seen_everywhere(survivor, "no_majority", "wrong", survivor)
+        cluster.cli("takeover", f"--lost={old.name}", f"--lost={other.name}", node=survivor)
+        seen_everywhere(survivor, "slot_lost", "wrong", words="by_offset")
+        for consumer in consumers:
+            consumer.start()
+        wait_lost(cluster, consumers)
         resynchronize(cluster, writers, consumers)
 
 
 def test_restore():
-    """The WAL goes back, so the recreated slot begins before the offset, and Debezium sees no gap."""
     with debezium_cluster(15) as cluster, both_postures(cluster) as (writers, consumers):
         backup(cluster, "setup", "--repository", str(new_directory(cluster)), *UNSCHEDULED)
         primary = wait_slots(cluster)
@@ -155,14 +132,12 @@ def test_restore():
         get_ahead(primary.connect(dbname="app").cursor(), consumers)
         restore(cluster, "--to", target, "--switch", "--force")
         restore(cluster, "finish", "--force")
-        wait_new_generation(cluster, consumers)
-        assert not any(check(cluster, consumer, "--lsn", consumer.position()) for consumer in consumers)
-        assert_skips(cluster, consumers)
+        wait_lost(cluster, consumers)
         resynchronize(cluster, writers, consumers)
 
 
 def test_upgrade_from_15():
-    """The slots are recreated. The changes that Debezium has not read by then are lost.
+    """The slots are lost, and with them the changes that Debezium has not read by then.
 
     Nothing writes meanwhile, or the offset could lie inside a transaction, and could not be checked."""
     with debezium_cluster(15) as cluster, both_postures(cluster) as (writers, consumers):
@@ -171,10 +146,10 @@ def test_upgrade_from_15():
         unread, = insert(cluster, SKIPPED)
         assert "cannot be carried over" in upgrade(cluster, *to(18), "--force").stdout
         upgrade(cluster, "finish", "--force")
-        wait_new_generation(cluster, consumers)
-        by_offset.wait_refusal()
+        wait_lost(cluster, consumers)
         assert not check(cluster, by_offset, "--lsn", by_offset.position())
         by_slot.start()
+        by_slot.wait_stored()
         by_slot.wait_for(insert(cluster, LATER))
         assert unread not in by_slot.ids()
         resynchronize(cluster, writers, consumers)

@@ -272,7 +272,8 @@ def test_the_owners_declaration_takes_over(make_cluster):
     assert told(primary)["generation"] == generation
 
     primary.sql("select pg_drop_replication_slot('cdc')")
-    wait_for(lambda: told(primary)["gaps"] == 1, "the slot to be recreated")
+    wait_for(lambda: told(primary)["gaps"] == 1, "the loss")
+    assert "cdc" not in slots(primary) and "lost" in told(primary)
     assert "pgquorum edit-config -s slots.cdc=null" in cluster.cli("slots").stdout
     configure(cluster, "-s", "slots.cdc=null")
     gone(cluster)

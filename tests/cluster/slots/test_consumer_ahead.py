@@ -1,9 +1,9 @@
-"""A consumer that may have read undone commits finds a new generation of its slot (S90, S91)."""
+"""A consumer that may have read undone commits loses its slot (S90, S91, S241)."""
 
 from lab.features.findings import seen_everywhere
 from lab.features.sites import site_cluster
 from lab.features.slot_consumer import Consumer
-from lab.features.slots import LOGICAL, confirmed, told, wait_copied
+from lab.features.slots import LOGICAL, confirmed, create_again, slots, told, wait_copied, wait_lost
 from lab.processes import freeze, wait_for
 
 
@@ -30,25 +30,23 @@ def test_failover_and_takeover(make_cluster):
         old.kill_all()
         new = cluster.wait_primary(other_than=old)
         assert new.sql("select * from events") == []
-        seen_everywhere(new, "slot_gap", "wrong", words="cdc")
+        seen_everywhere(new, "slot_lost", "wrong", words="cdc")
         assert "a failover may have undone" in cluster.cli("slots", node=new).stdout
+        assert "cdc" not in slots(new)
+        create_again(new)
         second = told(new)["generation"]
         assert second > first
-
-        # The slot is kept, so a consumer that was not ahead misses nothing.
-        consumer.down.set()
-        wait_for(lambda: not told(new)["members"][new.name]["active"], "the consumer to leave")
         new.sql("insert into events values (2)")
+        consumer.wait_for([2])
+
         (other,) = (node for node in standbys if node is not new)
         other.kill_all()
         wait_for(lambda: new.value("select pg_is_in_recovery()"), "the primary to be read-only")
         said = cluster.cli("takeover", f"--lost={old.name}", f"--lost={other.name}", node=new).stdout
         assert "new generation: cdc" in said
         assert cluster.cli("slots", "check", "cdc", "--generation", str(second), node=new, check=False).returncode == 1
-        consumer.down.clear()
-        consumer.wait_for([2])
-        wait_for(lambda: told(new)["gaps"] == 2, "the next generation")
-        assert "a takeover or recovery" in told(new)["last_gap"]["reason"]
+        assert "a takeover or recovery" in wait_lost(new) and told(new)["gaps"] == 2
+        wait_for(lambda: "cdc" not in slots(new), "the slot to be dropped")
     finally:
         consumer.stop()
 

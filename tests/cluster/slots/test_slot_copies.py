@@ -2,20 +2,17 @@
 
 import pytest
 
-from lab.features.slots import LOGICAL, RESTART, WAL_LEVEL, confirmed, inserted, ready, set_tags, told
+from lab.features.slots import LOGICAL, RESTART, WAL_LEVEL, confirmed, inserted, ready, set_tags, told, wait_lost
 from lab.plain_postgres import major
 from lab.processes import thawing, wait_for
 
 
-def fail_over(cluster, primary, successor, generation, renewed=False):
+def fail_over(cluster, primary, successor, generation):
     cluster.wait_caught_up()
     primary.kill_all()
     assert cluster.wait_primary(other_than=primary) is successor
     wait_for(lambda: told(successor)["members"][successor.name]["condition"] == "ready", "the slot to be served")
-    if renewed:
-        wait_for(lambda: told(successor)["generation"] > generation, "a new generation")
-    else:
-        assert told(successor)["generation"] == generation
+    assert told(successor)["generation"] == generation
 
 
 def test_cascade_from_a_nofailover_member(make_cluster):
@@ -38,8 +35,12 @@ def test_cascade_from_a_nofailover_member(make_cluster):
         for strict in (True, False):
             cluster.patch({"slots_strict": strict})
             wait_for(lambda strict=strict: told(primary)["safe_to_fail_over"] != strict, "the verdict", 10)
-    fail_over(cluster, primary, leaf, told(primary)["generation"], renewed=major() >= 17)
-    assert inserted(leaf) == [2]
+        cluster.wait_caught_up()
+        primary.kill_all()
+        assert cluster.wait_primary(other_than=primary) is leaf and "may have undone" in wait_lost(leaf)
+    else:
+        fail_over(cluster, primary, leaf, told(primary)["generation"])
+        assert inserted(leaf) == [2]
 
 
 @pytest.mark.parametrize("adopted", [False, True], ids=["created", "adopted"])

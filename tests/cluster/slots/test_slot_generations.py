@@ -3,6 +3,7 @@
 import pytest
 
 from lab.features.slot_consumer import Consumer
+from lab.features.slots import create_again, wait_lost
 from lab.processes import wait_for
 
 
@@ -19,6 +20,9 @@ def test_each_recreated_slot_is_logged(make_cluster):
     for name in ("one", "two"):
         wait_for(lambda: primary.rest("/slots")[1]["slots"][name]["generation"], f"the generation of {name}", 30)
     primary.sql("select pg_drop_replication_slot('one'), pg_drop_replication_slot('two')")
+    for name in ("one", "two"):
+        wait_lost(primary, name)
+    primary.sql("select pg_create_logical_replication_slot(n, 'test_decoding') from unnest('{one,two}'::name[]) n")
     wait_for(lambda: all(f"slot {name} was recreated" in primary.log() for name in ("one", "two")), "both warnings", 30)
 
 
@@ -43,6 +47,8 @@ def test_synchronised_copy_of_an_older_generation_is_not_served(make_cluster):
     assert primary.value(f"select pg_terminate_backend(pid, 9000) from {worker}")
     primary.sql("insert into events values (1)")
     primary.sql("select pg_drop_replication_slot('cdc')")
+    wait_lost(primary)
+    primary.sql("select pg_create_logical_replication_slot('cdc', 'test_decoding', failover => true)")
     wait_for(lambda: "slot cdc was recreated" in standby.log(), "the new generation")
     cluster.patch({"slots": {"later": {"type": "physical"}}})
     wait_for(lambda: condition("later") in ("ready", "ahead"), "the standby to act on the primary's current status")
@@ -52,6 +58,8 @@ def test_synchronised_copy_of_an_older_generation_is_not_served(make_cluster):
     consumer.start()
     try:
         cluster.cli("switchover", "--force", "--candidate", standby.name)
+        wait_lost(standby)
+        create_again(standby)
         wait_for(lambda: standby.sql("insert into events values (2)") or 2 in consumer.seen, "a new change")
     finally:
         consumer.stop()

@@ -9,7 +9,7 @@ import pytest
 
 from lab.features.blows import node_frozen, node_lost, postmaster_killed, switchover
 from lab.features.slot_consumer import Consumer
-from lab.features.slots import LOGICAL, ready, slots, told, wait_copied
+from lab.features.slots import LOGICAL, create_again, ready, slots, told, wait_copied, wait_lost
 from lab.processes import alive, thaw, wait_for
 
 # How many failovers in a row the consumer has to get over: some for each run of all tests, more by hand.
@@ -84,8 +84,12 @@ def test_lost_slot_is_told(make_cluster):
     assert refused.returncode == 1 and f"not {generation}: changes may be missing" in refused.stderr
 
     primary.sql("select pg_drop_replication_slot('cdc')")
-    wait_for(lambda: told(primary).get("gaps") == 2, "the dropped slot to be recreated")
-    assert "cdc" in slots(primary)
+    assert wait_lost(primary) == "it was dropped outside pgquorum" and told(primary)["gaps"] == 2
+    for words in (["check", "cdc"], ["wait", "--timeout", "1"]):
+        assert "cdc is lost" in cluster.cli("slots", *words, check=False).stderr
+    wait_for(lambda: not any("cdc" in slots(node) for node in cluster.nodes), "the copy to go")
+    create_again(primary)
+    assert told(primary)["gaps"] == 2
 
 
 @pytest.mark.postgresql("no_failover_slots")
@@ -163,7 +167,7 @@ def test_cascading_copy(make_cluster):
 def test_losing_slot_is_told(make_cluster):
     """Clause 10: WAL that a slot keeps beyond the usual, WAL that goes at the next checkpoint, and WAL that is gone are
     each told by log, API, metrics and command line, the first two before anything is lost. Clause 12: so is what a slot
-    keeps beyond its own limit, and it is recreated where that is configured."""
+    keeps beyond its own limit, and it is dropped where that is configured."""
     cluster = make_cluster(dcs=LOGICAL, size=1)
     cluster.start()
     primary = cluster.wait_healthy()
@@ -191,7 +195,9 @@ def test_losing_slot_is_told(make_cluster):
     primary.sql("checkpoint")
     wait_for(lambda: told(primary).get("gaps") == 1, "the gap")
     assert told(primary)["last_gap"]["reason"] == "PostgreSQL has removed WAL that it needs"
-    assert "replication slot cdc was recreated" in primary.log()
+    wait_told("lost", 3, "replication slot cdc is lost", "cdc is lost: PostgreSQL has removed WAL")
+    primary.sql("select pg_drop_replication_slot('cdc')")
+    create_again(primary)
     wait_for(lambda: told(primary)["wal_status"] == "reserved", "the new one to be all right")
 
     cluster.set_parameter("max_slot_wal_keep_size", "-1")
@@ -201,8 +207,7 @@ def test_losing_slot_is_told(make_cluster):
     wait_for(lambda: "more than its keep_max" in primary.log(), "the limit in the log")
     assert told(primary)["gaps"] == 1
     cluster.patch({"slots": {"cdc": {"keep_max_action": "drop"}}})
-    wait_for(lambda: told(primary).get("gaps") == 2, "the slot to be recreated")
-    assert "keep_max" in told(primary)["last_gap"]["reason"]
+    assert "keep_max" in wait_lost(primary) and "cdc" not in slots(primary)
 
 
 def test_crash_in_place(make_cluster):

@@ -65,9 +65,9 @@ def test_only_candidates_drop_their_unverified_copies(make_cluster):
     successor = wait_for(elected, "a primary", 60)
     assert "drop copies of logical slots that cannot be verified" in successor.log()
     assert wait_for(lambda: successor.value("select count(*) from t where i = 2"), "the row") == 1
-    wait_for(lambda: recorded_generation(successor) > generation, "a new generation of the slot")
+    wait_for(lambda: recorded_generation(successor) > generation, "the loss of the slot")
     check = cluster.cli("slots", "check", "cdc", "--lsn", position, node=successor, check=False)
-    assert check.returncode == 1 and "are not delivered" in check.stderr, check
+    assert check.returncode == 1 and "cdc is lost" in check.stderr, check
 
 
 def test_power_cut_with_overflowed_subtransactions(make_cluster):

@@ -67,3 +67,14 @@ def declare_slot(cluster):
     configure(cluster, "-s", "slots.cdc={type: logical, database: postgres, plugin: test_decoding}")
     wait_for(lambda: told(primary)["members"][primary.name]["condition"] == "ready", "the slot")
     return primary
+
+
+def wait_lost(node, slot="cdc"):
+    """Returns the reason."""
+    return wait_for(lambda: node.rest("/slots")[1]["lost"].get(slot), f"the loss of {slot}")["reason"]
+
+
+def create_again(primary, slot="cdc"):
+    """As the owner of a lost slot does."""
+    primary.sql("select pg_create_logical_replication_slot(%s, 'test_decoding')", slot)
+    wait_for(lambda: "lost" not in told(primary, slot), f"the next generation of {slot}")

@@ -155,6 +155,7 @@ struct slots_plan {
     bool record;       /* the holder: `slot` is a generation that the replicated state does not know, ... */
     struct state_slot slot;
     uint64_t replaces; /* ... and this the one that it has, 0 none */
+    bool records_wait; /* other slots need a record too */
 };
 
 void slots_plan(const struct slots_view *v, struct slots_memory *memory, struct slots_plan *ret);

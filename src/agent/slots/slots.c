@@ -307,6 +307,14 @@ void agent_slots_restarting(struct agent *a)
 
 /* ---- what is recorded ---- */
 
+/* A plan has one record, and many slots may be waiting for theirs. */
+static void generation_proposed(struct agent *a, int err, uint64_t index)
+{
+    (void)index;
+    if (err == 0 && a->slots.plan.records_wait)
+        a->cfg.postgres.refresh(a->cfg.postgres.ctx);
+}
+
 static void propose_generation(struct agent *a)
 {
     const struct state_slot *slot = &a->slots.plan.slot;
@@ -326,7 +334,7 @@ static void propose_generation(struct agent *a)
     c.slot.lost_lsn = slot->lost_lsn;
     c.slot.wall_us = a->cfg.clock->wall_us(a->cfg.clock->ctx);
     memcpy(c.slot.reason, slot->reason, sizeof(c.slot.reason));
-    agent_propose(a, PROPOSAL_SLOT, &c);
+    (void)agent_propose_then(a, PROPOSAL_SLOT, &c, generation_proposed);
 }
 
 static bool generation_logged(const struct agent_slots *slots, const struct state_slot *slot)

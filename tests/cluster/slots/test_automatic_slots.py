@@ -329,3 +329,26 @@ def test_a_restore_ends_the_slot(make_cluster):
     new = cluster.wait_primary()
     seen_everywhere(new, "slot_lost", "wrong", words="a restore")
     assert "cdc" not in slots(new)
+
+
+def test_many_slots_share_one_restart_and_all_copies_move(make_cluster):
+    """The consumers never rest, so each plan advances the first slots again."""
+    count = 60
+    cluster, _ = publisher(make_cluster, 15)
+    configure(cluster, "-p", f"max_replication_slots={count + 10}")
+    cluster.cli("restart", "--force", cluster.nodes[0].settings()["scope"])
+    primary = cluster.settle()
+    primary.sql("select pg_create_logical_replication_slot('feed' || n, 'pgoutput') from generate_series(1, %s) n",
+                count)
+    logical = "from pg_replication_slots where slot_type = 'logical'"
+    for node in cluster.standbys():
+        wait_for(lambda node=node: node.value(f"select count(*) {logical}") == count, f"all copies on {node}", 120)
+    assert cluster.settle() is primary
+    goal = primary.value("select pg_logical_emit_message(true, 'goal', '')")
+
+    def all_have_moved():
+        primary.sql("select pg_logical_emit_message(true, 'more', '')")
+        primary.sql(f"select pg_replication_slot_advance(slot_name, pg_current_wal_flush_lsn()) {logical}")
+        return all(node.value(f"select min(confirmed_flush_lsn) >= %s {logical}", goal) for node in cluster.standbys())
+
+    wait_for(all_have_moved, "every copy to follow its consumer")

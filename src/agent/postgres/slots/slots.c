@@ -280,6 +280,28 @@ static bool slow(const struct slot_step *step)
     return step->logical && step->action != SLOT_DROP;
 }
 
+/* The other steps are needed once, so those that do not fit get their turn. Each plan may advance every slot again, so
+ * a lane that took only some of these would never reach the last. */
+static void fill_lane(struct slots_lane *lane, bool is_slow, const struct slot_step *steps, unsigned n)
+{
+    struct pg *pg = lane->pg;
+    bool woken = pg->monitor.facts_ms < pg->slots.woken_ms + WAKE_MS; /* one worker serves all copies */
+
+    assert(n <= SERVER_SLOTS_MAX);
+    lane->nr = lane->at = 0;
+    EACH_OF(steps, n, step) {
+        if (step->action == SLOT_ADVANCE || lane->nr == SLOTS_LANE_CHANGES || slow(step) != is_slow ||
+            waits(pg, step->name) || (step->action == SLOT_SYNC && woken))
+            continue;
+        woken = woken || step->action == SLOT_SYNC;
+        lane->steps[lane->nr++] = *step;
+    }
+    EACH_OF(steps, n, step) {
+        if (step->action == SLOT_ADVANCE && slow(step) == is_slow && !waits(pg, step->name))
+            lane->steps[lane->nr++] = *step;
+    }
+}
+
 void slots_change(void *ctx, const struct slot_step *steps, unsigned n)
 {
     struct pg *pg = ctx;
@@ -291,19 +313,12 @@ void slots_change(void *ctx, const struct slot_step *steps, unsigned n)
     }
     for (unsigned i = 0; i < SLOTS_LANES; i++) {
         struct slots_lane *lane = &pg->slots.lanes[i];
-        bool woken = pg->monitor.facts_ms < pg->slots.woken_ms + WAKE_MS; /* one worker serves all copies */
 
         lane->pg = pg;
         if (lane->running || pg->closing || pg->op.running || pg->facts.run != PG_RUN_UP ||
             pg->monitor.facts_ms <= lane->done_ms)
             continue;
-        lane->nr = lane->at = 0;
-        for (unsigned k = 0; k < n && lane->nr < SLOTS_LANE_STEPS; k++) {
-            if (slow(&steps[k]) != (i == 1) || waits(pg, steps[k].name) || (steps[k].action == SLOT_SYNC && woken))
-                continue;
-            woken = woken || steps[k].action == SLOT_SYNC;
-            lane->steps[lane->nr++] = steps[k];
-        }
+        fill_lane(lane, i == 1, steps, n);
         if (lane->nr == 0)
             continue;
         lane->running = true;

@@ -9,14 +9,14 @@
 #include "pgquorum/base/log.h"
 
 enum { SLOTS_LANES = 2,
-       SLOTS_LANE_STEPS = 4 };
+       SLOTS_LANE_CHANGES = 4 }; /* steps other than SLOT_ADVANCE, which must rest on recent facts */
 struct slots_lane {
     struct pg *pg;
     struct sql *sql;
     char database[NAME_LEN]; /* the database of the connection; "" for the default */
     bool running;
     unsigned nr, at;
-    struct slot_step steps[SLOTS_LANE_STEPS];
+    struct slot_step steps[SERVER_SLOTS_MAX];
     struct slot_xmin xmin;
     const struct job *note; /* the task that is writing a slot's marker file */
     uint64_t done_ms;       /* when the lane last finished; steps planned from older facts are stale */

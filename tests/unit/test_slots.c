@@ -330,7 +330,7 @@ static void test_decodable(void **state)
     assert_int_equal(condition(r, "cdc"), SLOT_UNPROVEN); /* the primary's own may have let go of 705..709 */
     r->theirs[2].catalog_xmin = 720;                       /* it moves on; what it kept at that moment counts */
     cdc->catalog_xmin = 710;
-    r->pg.replayed_lsn = cdc->confirmed_lsn - 1; /* copied from further ahead than what has come here */
+    r->pg.replayed_lsn = cdc->confirmed_lsn - CONFIRMED_EXCESS - 1; /* copied from further ahead than what has come here */
     plan(r);
     assert_int_equal(condition(r, "cdc"), SLOT_UNPROVEN);
     assert_null(find_step(r, SLOT_NOTE, "cdc"));
@@ -1714,9 +1714,9 @@ static void test_switchover_waits_for_a_copy_that_is_new(void **state)
 
     (void)state;
     assert_true(copy_trails(&(struct slot_status){.condition = SLOT_IDLE}, &goal));
-    assert_true(copy_trails(&(struct slot_status){.confirmed_lsn = 499, .generation = 13}, &goal));
+    assert_true(copy_trails(&(struct slot_status){.confirmed_lsn = 498, .generation = 13}, &goal));
     assert_false(copy_trails(&(struct slot_status){.confirmed_lsn = 500}, &goal));
-    assert_false(copy_trails(&(struct slot_status){.confirmed_lsn = 499, .generation = 12}, &goal));
+    assert_false(copy_trails(&(struct slot_status){.confirmed_lsn = 498, .generation = 12}, &goal));
     assert_false(copy_trails(NULL, &goal));
 }
 

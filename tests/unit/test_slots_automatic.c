@@ -457,6 +457,38 @@ static void test_a_held_consumer_is_not_ahead_of_an_unlisted_standby(void **stat
     }
 }
 
+static void test_a_held_consumers_own_numbers_decide_nothing(void **state)
+{
+    struct slot_status heard = {.name = "cdc", .confirmed_lsn = 151 * MB};
+    struct member_status former = {.holds_all = true, .holds_consumers = true, .slots = &heard, .slots_nr = 1};
+    char foreign[] = "{\"n2\": \"192.0.2.1\"}";
+    uint64_t generation = declared();
+
+    (void)state;
+    fail_over(true);
+    r.view.promotion.former = &former;
+    assert_int_equal(declared(), generation);
+
+    former.foreign_senders = foreign;
+    fail_over(true);
+    r.view.promotion.former = &former;
+    assert_lost("failover may have undone");
+}
+
+static void test_a_copy_at_the_end_of_the_wal_does_not_lag(void **state)
+{
+    struct slot_status theirs = {.confirmed_lsn = cdc->confirmed_lsn + 1}, ours = {.confirmed_lsn = cdc->confirmed_lsn};
+    struct member_status primary = {.slots_read_ms = 1};
+    struct copy_progress progress = {0};
+
+    (void)state;
+    r.view.primary = &primary;
+    for (; primary.slots_read_ms < 2 * COPY_LAGGING_MS; primary.slots_read_ms += 1000)
+        copy_progress_note(&progress, &r.view, cdc, &theirs);
+    assert_false(progress.lagging);
+    assert_false(copy_trails(&ours, &(struct slot_position){.generation = 9, .lsn = theirs.confirmed_lsn}));
+}
+
 /* ---- slots that the owner has declared ---- */
 
 static void owner_declares(void)
@@ -642,6 +674,8 @@ int main(void)
         TEST(test_a_standby_restarts_only_in_its_turn),
         TEST(test_a_turn_needs_another_synchronous_standby),
         TEST(test_a_held_consumer_is_not_ahead_of_an_unlisted_standby),
+        TEST(test_a_held_consumers_own_numbers_decide_nothing),
+        TEST(test_a_copy_at_the_end_of_the_wal_does_not_lag),
         TEST(test_a_declared_slot_is_created_once),
         TEST(test_a_declared_slot_behind_its_consumer_is_lost),
         TEST(test_a_new_declaration_creates_no_slot_that_has_existed),

@@ -13,6 +13,9 @@
 
 enum { SLOT_STEPS_MAX = SERVER_SLOTS_MAX }; /* all are known at once: some may fail, and wait */
 
+/* Some consumers confirm one byte more than they have read. On an idle primary, that is beyond the WAL. */
+enum { CONFIRMED_EXCESS = 1 };
+
 /* A physical slot that never advances. While synchronized_standby_slots names it, consumers receive nothing. */
 #define SLOT_BARRIER "pgquorum_superseded_copy"
 

@@ -25,7 +25,7 @@ void copy_progress_note(struct copy_progress *progress, const struct slots_view 
                         const struct slot_status *theirs)
 {
     uint64_t lsn = copy != NULL && !copy->temporary ? copy->confirmed_lsn : 0, now_ms = v->primary->slots_read_ms;
-    bool behind = lsn != 0 && lsn < theirs->confirmed_lsn;
+    bool behind = lsn != 0 && lsn + CONFIRMED_EXCESS < theirs->confirmed_lsn;
     bool could_advance = behind && theirs->confirmed_lsn <= v->pg->replayed_lsn && !skipped(copy, theirs);
     bool new_clock = progress->now_ms == 0 || now_ms < progress->now_ms; /* also after a reboot */
 
@@ -35,7 +35,7 @@ void copy_progress_note(struct copy_progress *progress, const struct slots_view 
     progress->primary_lsn = theirs->confirmed_lsn;
     progress->lsn = lsn;
     progress->now_ms = now_ms;
-    if (new_clock || !behind || lsn >= progress->goal_lsn) {
+    if (new_clock || !behind || lsn + CONFIRMED_EXCESS >= progress->goal_lsn) {
         progress->goal_lsn = behind ? theirs->confirmed_lsn : 0;
         progress->goal_ms = now_ms;
     }
@@ -53,5 +53,5 @@ bool copy_trails(const struct slot_status *copy, const struct slot_position *goa
 {
     assert(goal->generation != 0);
     return copy != NULL && (copy->generation == 0 || copy->generation == goal->generation) &&
-           copy->confirmed_lsn < goal->lsn;
+           copy->confirmed_lsn + CONFIRMED_EXCESS < goal->lsn;
 }

@@ -1,5 +1,6 @@
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/fitness.h"
+#include "pgquorum/base/json.h"
 #include "scene.h"
 
 #include <setjmp.h>
@@ -378,6 +379,26 @@ static void test_no_crash_election_beside_a_consumer(void **state)
     assert_false(elects_after_crash(&(struct pg_slot){.logical = true}, "n2", "n2,n3"));
     assert_false(elects_after_crash(&failover, "n2", ""));
     assert_true(elects_after_crash(&failover, "n2", "n2,n3"));
+}
+
+static void test_a_held_consumer_with_copies_is_not_ahead(void **state)
+{
+    json_auto_t *declared = json_pack("{s:{}}", "cdc");
+    struct scene s;
+
+    (void)state;
+    for (unsigned flaw = 0; flaw < 6; flaw++) {
+        scene_holder(&s);
+        scene_peer(&s, "n2");
+        s.pg.holds_consumers = flaw != 1;
+        s.dynconf.slots = flaw != 2 ? declared : NULL;
+        s.pg.slots[s.pg.slots_nr++] = (struct pg_slot){
+            .name = "cdc", .logical = flaw != 3, .generation = flaw != 4 ? 9 : 0, .active = true, .active_pid = 7};
+        s.pg.senders[s.pg.senders_nr].pid = 7;
+        strcpy(s.pg.senders[s.pg.senders_nr++].application_name, flaw != 5 ? "warehouse" : "n2");
+        crash_handover_advance(&s.v.crash, &s.v, &(struct ha_event){.kind = EVENT_VIEW});
+        assert_int_equal(s.v.crash.no_consumer_ahead, flaw == 0);
+    }
 }
 
 static void test_crash_without_handover(void **state)
@@ -1991,6 +2012,7 @@ int main(void)
         cmocka_unit_test(test_crash_without_handover),
         cmocka_unit_test(test_a_crash_election_needs_a_recent_answer),
         cmocka_unit_test(test_no_crash_election_beside_a_consumer),
+        cmocka_unit_test(test_a_held_consumer_with_copies_is_not_ahead),
         cmocka_unit_test(test_crash_nobody_answers),
         cmocka_unit_test(test_holder_gives_up_when_it_cannot_start),
         cmocka_unit_test(test_switchover),

@@ -29,13 +29,26 @@ static bool waits_for_standbys(const struct pg_facts *pg, const struct pg_slot *
     return slot->logical && slot->failover && pg->awaited_slots[0] != '\0';
 }
 
+/* The module holds a logical consumer unless that has a member's name (S190). A successor qualifies only with a copy of
+ * each declared slot, so the consumer can go on there. */
+static bool is_held_and_copied(const struct ha_view *v, const struct pg_slot *slot)
+{
+    bool has_members_name = slot->active && ANY_OF(v->pg->senders, v->pg->senders_nr, sender,
+                                                   sender->pid == slot->active_pid &&
+                                                       ha_view_peer(v, sender->application_name) != NULL);
+
+    return slot->logical && slot->generation != 0 && json_object_get(v->dynconf->slots, slot->name) != NULL &&
+           v->pg->holds_consumers && !has_members_name;
+}
+
 bool crash_consumer_may_be_ahead(const struct ha_view *v)
 {
     const struct pg_facts *pg = v->pg;
 
     assert(pg_is_open(pg));
     EACH_OF(pg->slots, pg->slots_nr, slot) {
-        if ((slot->logical || slot->generation != SLOT_MEMBER) && !waits_for_standbys(pg, slot))
+        if ((slot->logical || slot->generation != SLOT_MEMBER) && !waits_for_standbys(pg, slot) &&
+            !is_held_and_copied(v, slot))
             return true;
     }
     EACH_OF(pg->senders, pg->senders_nr, sender) {

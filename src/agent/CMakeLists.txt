@@ -134,6 +134,7 @@ target_sources(core PRIVATE
   slots/slots_declared.c
   slots/slots_laggard.c
   slots/slots_members.c
+  slots/slots_stopped.c
   slots/slots_undeclared.c
   postgres/conf/fallback_plan.c)
 add_library(guard STATIC

@@ -158,6 +158,7 @@ struct forecast *forecast_new(struct agent *agent)
     gather_members(agent, f);
     gather_voters(agent, f);
     gather_laggard(agent, f);
+    f->stopped = agent_stopped_slots(agent);
     gather_last_known(agent, f);
     return f;
 }

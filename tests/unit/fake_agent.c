@@ -378,6 +378,12 @@ uint64_t agent_leader_lsn(const struct agent *a)
     return a->leader_lsn;
 }
 
+const struct stopped_watch *agent_stopped_slots(const struct agent *a)
+{
+    (void)a;
+    return NULL;
+}
+
 uint64_t agent_wal_age_ms(const struct agent *a, uint64_t lsn)
 {
     return lsn < a->leader_lsn ? 1000 : 0;

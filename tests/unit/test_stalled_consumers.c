@@ -1,8 +1,10 @@
-/* Which standby stalls the consumers of failover slots, and the finding about it. */
+/* Which standby stalls the consumers of failover slots, which consumers have stopped, and the findings. */
 
 #include "judge_scene.h"
 #include "pgquorum/agent/slots.h"
 #include "pgquorum/agent/slots_laggard.h"
+#include "pgquorum/agent/slots_stopped.h"
+#include "pgquorum/base/json.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -87,12 +89,58 @@ static void finding(void **state)
     expect_none(t, "slot_consumer_stalled");
 }
 
+/* Returns the seconds for which the consumer then counts as stopped. Each of its connections lasts `session_s`. */
+static uint64_t stands(struct judge_scene *t, struct stopped_watch *w, unsigned seconds, unsigned session_s)
+{
+    struct pg_facts *pg = &t->scene.pg;
+
+    for (unsigned i = 0; i < seconds; i++) {
+        pg->query_ms += 1000;
+        pg->slots[0].active_pid = session_s != 0 ? (int)(pg->query_ms / 1000 / session_s) + 1 : 0;
+        pg->slots[0].active = session_s != 0;
+        stopped_see(w, pg);
+    }
+    return stopped_for_ms(w, "cdc") / 1000;
+}
+
+static void a_consumer_that_stands_still_is_a_risk(void **state)
+{
+    static struct stopped_watch w;
+    struct judge_scene *t = *state;
+    struct pg_facts *pg = &t->scene.pg;
+    json_auto_t *nightly = json_pack("{s:{s:s}}", "cdc", "alarm_after", "25h");
+
+    t->f.stopped = &w;
+    t->f.view.lock.ours = true;
+    pg->run = PG_RUN_UP;
+    pg->recovery = false;
+    pg->slots_nr = 1;
+    pg->slots[0] = (struct pg_slot){.name = "cdc", .logical = true, .confirmed_lsn = WAL_END};
+    pg->flush_lsn = WAL_END;
+    assert_int_equal(stands(t, &w, 200, 0), 0);
+    pg->flush_lsn++;
+    assert_true(stands(t, &w, 400, 40) < 40);
+    pg->slots[0].confirmed_lsn--;
+    assert_int_equal(stands(t, &w, 180, 5), 179);
+    expect_none(t, "slot_consumer_stopped");
+    stands(t, &w, 1, 0);
+    lasts(t, 5);
+    expect(t, "slot_consumer_stopped", t->f.view.name, FINDING_RISK, "slot cdc has confirmed nothing for 3 minutes");
+
+    t->scene.dynconf.slots = nightly;
+    expect_none(t, "slot_consumer_stopped");
+    t->scene.dynconf.slots = NULL;
+    pg->recovery = true;
+    assert_int_equal(stands(t, &w, 1, 0), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         JUDGE_TEST(the_slowest_is_compared_with_the_fastest),
         JUDGE_TEST(the_only_standby_counts_unless_commits_wait_too),
         JUDGE_TEST(finding),
+        JUDGE_TEST(a_consumer_that_stands_still_is_a_risk),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

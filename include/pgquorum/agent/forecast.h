@@ -42,6 +42,8 @@ struct forecast {
     bool has_backups;            /* `backup setup` has been run */
     uint32_t ttl_ms;
     uint64_t leader_lsn;
+    /* Of this member's slots; may be NULL. */
+    const struct stopped_watch *stopped;
     struct laggard laggard; /* only the primary knows it, ... */
     unsigned laggard_s;     /* ... and by how many seconds it delays the consumers; 0 none */
     unsigned members_nr;

@@ -7,6 +7,7 @@
 #include "pgquorum/agent/slots.h"
 #include "pgquorum/agent/slots_automatic.h"
 #include "pgquorum/agent/slots_members.h"
+#include "pgquorum/agent/slots_stopped.h"
 #include "pgquorum/agent/slots_undeclared.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
@@ -111,6 +112,34 @@ void judge_own_stalled_consumers(struct judgement *j, const struct judge_input *
     finding = FINDING_ADD(j, slot_consumer_stalled, member != NULL ? member : f->view.name, stalled->name,
                           member != NULL ? member : stranger, state);
     finding->grace_ms = f->laggard.streams ? GRACE_MOMENT_MS : AWAITED_MS + GRACE_MOMENT_MS;
+}
+
+/* 0: never. A value that is no duration counts as none. */
+static uint64_t alarm_after_ms(const struct dynconf *d, const struct pg_slot *slot)
+{
+    const json_t *given = json_given(json_object_get(d->slots, slot->name), "alarm_after");
+    int64_t ms;
+
+    if (given != NULL && value_parse_ms(given, &ms) && ms >= 0)
+        return (uint64_t)ms;
+    return slot_ignored(d->ignore_slots, slot) ? 0 : STOPPED_ALARM_MS;
+}
+
+void judge_own_stopped_consumers(struct judgement *j, const struct judge_input *in)
+{
+    const struct forecast *f = in->forecast;
+    const struct pg_facts *pg = f->view.pg;
+    unsigned count = 0;
+
+    if (f->stopped == NULL || !f->view.lock.ours || !pg_is_open(pg))
+        return;
+    EACH_OF(pg->slots, pg->slots_nr, slot) {
+        uint64_t ms = stopped_for_ms(f->stopped, slot->name), limit_ms = alarm_after_ms(f->view.dynconf, slot);
+
+        if (limit_ms == 0 || ms < limit_ms || ++count > FINDINGS_OF_ONE_CAUSE)
+            continue;
+        finding_about(FINDING_ADD(j, slot_consumer_stopped, f->view.name, slot->name, ms / 60000), "%s", slot->name);
+    }
 }
 
 void judge_lost_slots(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)

@@ -1073,6 +1073,7 @@ bool agent_run_slots(struct agent *a)
     change(a, a->slots.plan.steps, a->slots.plan.steps_nr);
     free_given_up(a);
     watch_undeclared(a);
+    stopped_see(&a->slots.stopped, v->pg);
     text_replace(&a->status.unsynced_slots, unsynced_text(v->pg));
     if (holder) {
         if (a->slots.plan.record)
@@ -1086,6 +1087,11 @@ bool agent_run_slots(struct agent *a)
         a->slots.turn[0] = 0;
     }
     return !holder && has_turn(a, primary);
+}
+
+const struct stopped_watch *agent_stopped_slots(const struct agent *a)
+{
+    return &a->slots.stopped;
 }
 
 void agent_slots_reload(struct agent *a)

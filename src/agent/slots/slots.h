@@ -5,6 +5,7 @@
 
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/agent/slots.h"
+#include "pgquorum/agent/slots_stopped.h"
 #include "pgquorum/agent/slots_undeclared.h"
 
 /* What consumers had confirmed on this primary when a switchover became due. */
@@ -46,6 +47,7 @@ struct agent_slots {
     char undeclared[REASON_LEN]; /* the undeclared slots, as in the plan */
     uint64_t undeclared_ms;      /* since when they have been so */
     struct undeclared_watch watch;
+    struct stopped_watch stopped;
 };
 
 /* Adds the automatic declarations to the configuration in use. Call this after each agent_load_dynconf(). */

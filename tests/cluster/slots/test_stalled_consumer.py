@@ -1,4 +1,5 @@
-"""A standby that stalls the consumers through synchronized_standby_slots is named, and the runbook's way out works."""
+"""A consumer that has stopped is named, and so is a standby that stalls it through synchronized_standby_slots. The
+runbooks' ways out work."""
 
 import contextlib
 import functools
@@ -11,7 +12,7 @@ from lab.backends.vip import CabledHost, VipCluster
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.slot_consumer import Consumer
-from lab.features.slots import declare_slot
+from lab.features.slots import LOGICAL, declare_slot, told
 from lab.features.slow_link import far_behind, slow_links
 from lab.host import init_cluster
 from lab.postgres_versions import programs_of
@@ -62,3 +63,14 @@ def test_a_slow_or_absent_standby(make_cluster):
             configure(cluster, "-p", "synchronized_standby_slots=null")
             consumer.wait_for([2])
             gone_everywhere(fast, STALLED)
+
+
+def test_a_consumer_that_has_stopped(make_cluster):
+    slot = {**LOGICAL["slots"]["cdc"], "alarm_after": 2}
+    cluster = make_cluster(size=1, dcs={**LOGICAL, "slots": {"cdc": slot}}).start()
+    primary = cluster.wait_healthy()
+    wait_for(lambda: told(primary).get("generation"), "the slot")
+    primary.sql("create table unread (i int)")
+    seen_everywhere(primary, "slot_consumer_stopped", "risk", primary, "cdc")
+    cluster.cli("edit-config", "--force", "-s", "slots.cdc.alarm_after=25h")
+    gone_everywhere(primary, "slot_consumer_stopped")

@@ -389,6 +389,12 @@ uint64_t agent_wal_age_ms(const struct agent *a, uint64_t lsn)
     return lsn < a->leader_lsn ? 1000 : 0;
 }
 
+uint64_t agent_slots_age_ms(const struct agent *a)
+{
+    (void)a;
+    return 0;
+}
+
 enum reason agent_reason_code(const struct agent *a)
 {
     (void)a;

@@ -156,6 +156,7 @@ bool agent_failsafe_active(const struct agent *a);  /* the voters are away, and 
 uint64_t agent_leader_lsn(const struct agent *a);   /* newest known LSN of the holder */
 uint64_t agent_wal_age_ms(const struct agent *a, uint64_t lsn); /* of the oldest WAL beyond lsn; 0 none */
 const struct stopped_watch *agent_stopped_slots(const struct agent *a); /* slots_stopped.h */
+uint64_t agent_slots_age_ms(const struct agent *a); /* since the server's answer that its published slots rest on */
 const char *agent_reason(const struct agent *a);    /* why we do what we do */
 enum reason agent_reason_code(const struct agent *a);
 uint64_t agent_planned_ms(const struct agent *a);   /* next decision at the latest (liveness) */

@@ -1094,6 +1094,11 @@ const struct stopped_watch *agent_stopped_slots(const struct agent *a)
     return &a->slots.stopped;
 }
 
+uint64_t agent_slots_age_ms(const struct agent *a)
+{
+    return agent_now(a) - a->slots.planned_ms;
+}
+
 void agent_slots_reload(struct agent *a)
 {
     a->slots.told_version = 0; /* tags or automatic declarations may have changed */

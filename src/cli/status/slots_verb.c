@@ -6,11 +6,12 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 /* slots: each declared replication slot on each member. slots check: may a consumer with a position of its own go
  * on with the slot? slots wait: until a slot, or each one, outlives a failover. */
 
-enum { WAIT_MS = 500, WAIT_S = 60, TOLD_MS = 3000 };
+enum { WAIT_MS = 500, WAIT_S = 60, TOLD_MS = 3000, INSPECTION_MS = 15000, INSPECTION_POLL_MS = 100 };
 
 static const char *condition_text(const json_t *on)
 {
@@ -308,15 +309,39 @@ static void missing_declaration(const json_t *answer, const char *only, char ret
     }
 }
 
+/* Waits until the leader's agent has had another answer from its server. A leader that cannot be asked is left to the
+ * other members' verdict, and an agent of 0.8.0 does not tell. */
+static bool await_inspection(const struct cli *cli, const json_t *leader, uint64_t limit_ms)
+{
+    struct wait wait =
+        wait_begin(cli, "the leader to inspect its slots", MAX(limit_ms, INSPECTION_MS), INSPECTION_POLL_MS);
+
+    do {
+        json_auto_t *answer = member_get_json(cli, leader, "/slots");
+
+        if (answer == NULL || member_count(answer, "age_ms") < wait.checked_ms)
+            return true;
+    } while (wait_again(&wait));
+    return false;
+}
+
 static int wait_ready(const struct cli *cli, const struct cluster *c)
 {
     const char *only = cli->args.texts_nr > 1 ? cli->args.texts[1] : NULL, *text = cli_text(cli, "timeout");
     unsigned long seconds = text != NULL ? strtoul(text, NULL, 10) : WAIT_S;
-    struct wait wait = wait_begin(cli, "the slots", 1000 * seconds, WAIT_MS);
+    const json_t *leader = cluster_leader(c);
     char words[REASON_LEN];
+    struct wait wait;
 
+    /* A consumer may have created its slot a moment ago, and the first answer may be that of an earlier query. */
+    for (unsigned answers = 0; leader != NULL && answers < 2; answers++) {
+        if (!await_inspection(cli, leader, 1000 * seconds))
+            return cli_error(cli, "%s has not inspected its slots; see `pgquorum doctor`", member_text(leader, "name"));
+    }
+    wait = wait_begin(cli, "the slots", 1000 * seconds, WAIT_MS);
     do {
-        json_auto_t *answer = slots_get(cli, c);
+        json_auto_t *leaders = leader != NULL ? member_get_json(cli, leader, "/slots") : NULL; /* others hear later */
+        json_auto_t *answer = leaders != NULL ? json_incref(leaders) : slots_get(cli, c);
         json_t *slots = json_object_get(answer, "slots");
 
         if (answer == NULL)

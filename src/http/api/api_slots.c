@@ -246,6 +246,7 @@ void api_slots(struct http_request *r)
             all = false;
     }
     json_add(document, "scope", json_string(h->config->scope));
+    json_add(document, "age_ms", json_integer((json_int_t)agent_slots_age_ms(h->agent)));
     json_add(document, "safe_to_fail_over", json_boolean(all));
     if (ANY_OF(members, n, m, in_standby_site(&view, m)))
         json_add_text(document, "needs_takeover", "site");

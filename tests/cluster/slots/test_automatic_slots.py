@@ -352,3 +352,17 @@ def test_many_slots_share_one_restart_and_all_copies_move(make_cluster):
         return all(node.value(f"select min(confirmed_flush_lsn) >= %s {logical}", goal) for node in cluster.standbys())
 
     wait_for(all_have_moved, "every copy to follow its consumer")
+
+
+def test_a_new_slot_is_not_called_safe_and_its_copy_logs_nothing(make_cluster):
+    cluster, primary = publisher(make_cluster, 15)
+    standby = cluster.standbys()[0]
+    configure(cluster, "-s", "loop_wait=5")
+    create(primary)
+    assert "cdc on" in cluster.cli("slots", "wait", "--timeout", "0", node=standby, check=False).stderr
+    protected(cluster, "cdc")
+
+    primary.sql("insert into orders values (1)")
+    goal = primary.value("select end_lsn from pg_replication_slot_advance('cdc', pg_current_wal_flush_lsn())")
+    wait_for(lambda: slots(standby, "confirmed_flush_lsn")["cdc"] == (goal,), "the copy to follow")
+    assert "logical decoding" not in standby.whole_log()

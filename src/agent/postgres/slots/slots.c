@@ -251,7 +251,8 @@ static void open_database(struct slots_lane *lane, const struct slot_step *step)
         failed(lane, "out of memory");
         return;
     }
-    settings_local_params(pg, &params, "pgquorum slots", NULL);
+    /* PostgreSQL would log six lines for each advance of a logical slot. The agent logs the errors. */
+    settings_local_params(pg, &params, "pgquorum slots", "-c log_min_messages=fatal");
     memcpy(lane->database, step->database, sizeof(lane->database));
     if (step->database[0] != '\0')
         sql_param(&params, "dbname", lane->database);

@@ -153,6 +153,7 @@ add_library(cli STATIC
   setup/service.c
   setup/setup.c
   setup/sizing.c
+  setup/unmet.c
   setup/volume.c
   setup/write.c
   status/disks.c

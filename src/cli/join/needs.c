@@ -6,6 +6,7 @@
 #include "cli/setup/account.h"
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
+#include "cli/setup/unmet.h"
 #include "cli/wait.h"
 #include "jobs/common/job.h"
 #include "jobs/common/pgbackrest.h"
@@ -18,7 +19,6 @@
 #include "pgquorum/join/needs.h"
 
 #include <inttypes.h>
-#include <limits.h>
 #include <stdio.h>
 
 #define REPEAT "repeat the command, or use --ignore-programs"
@@ -77,17 +77,10 @@ static json_t *follow_walk(struct joiner *joiner, const json_t *member, char err
 static json_t *unmet_here(const struct setup *setup, const json_t *answer)
 {
     json_auto_t *needs = json_object();
-    char program[PATH_MAX];
-    buf_auto libdir = {0};
 
     needs_add(needs, json_object_get(answer, "databases"));
     needs_add(needs, json_object_get(answer, "server"));
-    json_object_del(needs, "libdir");
-    snprintf(program, sizeof(program), "%s/pg_config", setup->bin_dir);
-    if (setup_run_as_account(setup, (const char *[]){program, "--pkglibdir", NULL}, &libdir))
-        json_add_text(needs, "libdir", buf_cstr(&libdir));
-    snprintf(program, sizeof(program), "%s/postgres", setup->bin_dir);
-    return needs_unmet(&(struct needs_host){program, setup_run_as_account, setup}, needs);
+    return setup_unmet_needs(setup, needs);
 }
 
 /* A missing locale or preloaded library is an error, because the server would not start or would refuse clients.
@@ -100,7 +93,8 @@ static int check_data(struct setup *setup, const json_t *answer)
 
     EACH_ITEM(unmet, need) {
         if (member_is(need, "kind", "libraries"))
-            setup_warn(setup, "an extension cannot work on this host: %s. Install it", member_text(need, "error"));
+            setup_warn(setup, "a slot's plugin or an extension cannot work on this host: %s. Install it",
+                       member_text(need, "error"));
         else
             text_append_item(errors, sizeof(errors), "; ", member_text(need, "error"));
         lacks_locale |= member_is(need, "kind", "locales");

@@ -23,6 +23,7 @@
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/backup.h"
 #include "rebuild.h"
+#include "unmet.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -242,6 +243,43 @@ int from_backup(struct setup *s, json_t *secret)
     }
     rebuild_close(&r);
     return rv;
+}
+
+static void add_preloaded(json_t *names, const char *list)
+{
+    static const char separators[] = ", \"";
+
+    for (list += strspn(list, separators); *list != '\0'; list += strspn(list, separators)) {
+        size_t len = strcspn(list, separators);
+
+        (void)json_object_setn_new(names, list, len, json_true());
+        list += len;
+    }
+}
+
+/* The restored data stays, so a repeated command goes on from here. Once the server runs, the file is outdated. */
+int from_backup_check_libraries(struct setup *s)
+{
+    const json_t *postgresql = json_object_get(json_object_get(s->cli->config->bootstrap, "dcs"), "postgresql");
+    const json_t *parameters = json_object_get(postgresql, "parameters");
+    const char *path = member_text(parameters, "dynamic_library_path");
+    json_auto_t *needs = json_pack("{s:s}", "library_path", path[0] != '\0' ? path : "$libdir");
+    json_auto_t *unmet = NULL;
+    char errors[ERRMSG_LEN] = "", pid_file[PATH_MAX];
+
+    if (access(path_join(pid_file, s->data_dir, "postmaster.pid"), F_OK) == 0)
+        return 0;
+    add_preloaded(section_at(needs, "preloaded"), member_text(parameters, "shared_preload_libraries"));
+    unmet = setup_unmet_needs(s, needs);
+    EACH_ITEM(unmet, need) {
+        text_append_item(errors, sizeof(errors), "; ", member_text(need, "error"));
+    }
+    if (errors[0] == '\0')
+        return 0;
+    return setup_fail(s, SETUP_FAILED,
+                      "the data is restored, but PostgreSQL cannot start on this host: %s. Install that, or remove it "
+                      "from shared_preload_libraries in %s. Then repeat the command",
+                      errors, s->file);
 }
 
 int from_backup_take_over(struct setup *s, json_t *secret)

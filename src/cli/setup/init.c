@@ -243,6 +243,8 @@ static int run(struct setup *s, json_t *secret)
     } else {
         rv = cli_flag(s->cli, "from-backup") ? from_backup(s, secret) : create(s);
     }
+    if (rv == 0 && cli_flag(s->cli, "from-backup"))
+        rv = from_backup_check_libraries(s);
     if (rv != 0)
         return rv;
     json_object_set_new(s->result, "scope", json_string(s->cli->config->scope));

@@ -87,6 +87,8 @@ int init_check_host(struct setup *s, unsigned major);
 
 /* Takes the place of the steps from setup_find_postgres to setup_write. */
 int from_backup(struct setup *s, json_t *secret);
+/* Fails if this host lacks a library that the restored configuration preloads. */
+int from_backup_check_libraries(struct setup *s);
 /* For --original-gone, once the cluster runs: its backups continue in the original's stanza. */
 int from_backup_take_over(struct setup *s, json_t *secret);
 

@@ -211,3 +211,23 @@ def test_the_original_is_gone(make_cluster, kind):
     assert rows(host) == [1] and host.rest("/config")[1]["backup"]["keep"] == "90d"
     assert [row["timeline"] for row in backup_json(cluster, "list")["backups"]] == [1, 2]
     backup(cluster, "verify")
+
+
+def test_a_missing_library_is_named_and_the_command_goes_on(make_cluster):
+    original = backed_up_cluster(make_cluster, size=1)
+    (old,) = original.nodes
+    installed = Path(old.value("select setting from pg_config where name = 'PKGLIBDIR'"), "auto_explain.so")
+    library = Path(shutil.copy(installed, Path(old.directory, "extension.so")))
+    original.cli("edit-config", "--force", "-p", f"shared_preload_libraries=pg_stat_statements, {library}")
+    original.cli("restart", old.name, "--force")
+    original.settle().sql("CREATE TABLE t AS SELECT 1 AS n")
+    backup(original, "now")
+    archive(original)
+    library.unlink()
+
+    host = Host(make_cluster(size=0), "spare")
+    result = host.setup(*INIT, original.repository)
+    assert not result["ok"] and "extension.so is missing" in result["error"], result
+    shutil.copy(installed, library)
+    host.complete(*INIT, original.repository, changed=False)
+    assert rows(host) == [1]

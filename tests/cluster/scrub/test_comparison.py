@@ -116,6 +116,20 @@ def test_library_that_lacks_a_dependency(make_cluster):
     gone_everywhere(node, "cannot_serve")
 
 
+def test_a_slots_plugin_is_a_library_that_a_member_needs(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+    node = cluster.nodes[0]
+    libraries = Path(node.value("select setting from pg_config where name = 'PKGLIBDIR'"))
+    plugin = Path(shutil.copy(libraries / "test_decoding.so", Path(node.directory, "own_plugin.so")))
+    cluster.cli("edit-config", "--force", "-p", "wal_level=logical", "-p", "output_plugin_libraries=own_plugin",
+                "-p", f"dynamic_library_path=$libdir:{node.directory}")
+    cluster.cli("restart", node.name, "--force")
+    cluster.settle().sql("select pg_create_logical_replication_slot('cdc', 'own_plugin')")
+    plugin.unlink()
+    try_again(node)
+    seen_everywhere(node, "cannot_serve", "wrong", node, "the library own_plugin is missing")
+
+
 def test_join_without_a_preloaded_library(make_cluster):
     cluster = init_cluster(make_cluster, size=1)
     first, second = cluster.nodes[0], Host(cluster, "n2")

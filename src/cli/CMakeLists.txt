@@ -20,6 +20,7 @@ add_library(cli STATIC
   backup/table_definition.c
   backup/table_dropped.c
   backup/table_load.c
+  backup/table_published.c
   backup/table_select.c
   backup/table_statement.c
   backup/table_target.c

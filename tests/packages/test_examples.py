@@ -111,7 +111,7 @@ class Reader:
         if self.settle() is not self.members[0]:
             self.members[0].run("pgquorum switchover --candidate node1 --force")
             assert self.settle() is self.members[0]
-        self.members[0].sql("\\c app\ndrop publication if exists app")  # slots.md's; `restore table` refuses beside it
+        self.members[0].sql("\\c app\ndrop publication if exists app")  # slots.md's
         for host in self.site.hosts:
             host.run(f"rm -f {HOME}/.variables")
         self.broken = False

@@ -69,7 +69,8 @@ enum relation_field { RELATION_NAME,
                       RELATION_SCHEMA,
                       RELATION_OWNER,
                       RELATION_IS_SEQUENCE,
-                      RELATION_IS_LOGGED };
+                      RELATION_IS_LOGGED,
+                      RELATION_HAS_ROWS }; /* it is a table, and not a partitioned one */
 enum parent_field { PARENT_NAME,
                     PARENT_HIDES_ROWS }; /* from the owner, who can lift that */
 enum compared_field { COMPARED_NAME,
@@ -114,6 +115,7 @@ struct definition {
     bool for_superuser;       /* a superuser owns one of the command's tables */
     struct buf before, after; /* the statements that go before and after those for the live tables */
     struct buf notes;         /* like the obstacles, without control characters */
+    bool published;           /* a publication will cover one of them as soon as it exists */
     bool needs_copy;
 };
 
@@ -122,7 +124,8 @@ struct tables {
     const struct restore_data *restored;
     PGconn *copy, *primary;
     char schema[NAME_LEN];
-    struct table *all; /* room for TABLES_MAX */
+    bool all_published; /* a publication is FOR ALL TABLES */
+    struct table *all;  /* room for TABLES_MAX */
     unsigned nr;
     struct buf remarks; /* on related tables that are not loaded */
     struct definition definition;
@@ -203,6 +206,15 @@ void definition_close(struct definition *d);
 void definition_line(struct buf *out, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Fills d->before and d->after, or else adds an obstacle. */
 bool definition_write(const struct tables *set, struct definition *d);
+
+/* ---- table_published.c ---- */
+
+/* One value: the names of those publications, or "". */
+PGresult *publications_of_all_tables(const struct tables *set);
+/* Sets d->published, and adds its notes. */
+bool publications_explain_dropped(const struct tables *set, struct definition *d);
+/* The notes on live and staged tables. */
+bool publications_explain(const struct tables *set, struct buf *notes);
 
 /* ---- table_statement.c ---- */
 

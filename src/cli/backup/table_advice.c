@@ -283,7 +283,8 @@ bool tables_advise(struct tables *set, uint64_t commit_us, struct buf *out)
     sql_show(out, buf_cstr(&head));
     if (!tables_define(set, out))
         return false;
-    if (!tables_statement(set, &sql, &notes) || (sql.len > 0 && !explain_login(set, out)))
+    if (!publications_explain(set, &notes) || !tables_statement(set, &sql, &notes) ||
+        (sql.len > 0 && !explain_login(set, out)))
         return false;
     if (sql.len > 0)
         show_statements(set, &sql, out);

@@ -289,6 +289,19 @@ static bool write_revoke(struct blocks *b, const char *relation, const char *own
     return res != NULL;
 }
 
+/* So that no subscriber gets the rows (table_published.c). The tables have no foreign keys yet. */
+static void write_persistence(struct blocks *b, const char *persistence)
+{
+    const PGresult *relations = b->definition->relations;
+
+    for (int row = 0; b->definition->published && row < PQntuples(relations); row++) {
+        const char *name = result_text(relations, row, RELATION_NAME);
+
+        if (result_flag(relations, row, RELATION_HAS_ROWS) && result_flag(relations, row, RELATION_IS_LOGGED))
+            buf_printf(&b->first, "    ALTER TABLE %s SET %s;\n", name, persistence);
+    }
+}
+
 static bool write_contents(struct blocks *b)
 {
     const PGresult *relations = b->definition->relations;
@@ -306,11 +319,13 @@ static bool write_contents(struct blocks *b)
         if (!write_revoke(b, name, result_text(relations, row, RELATION_OWNER)))
             return false;
     }
+    write_persistence(b, "UNLOGGED");
     EACH_TABLE(b->set, t)
     {
         if (table_is_recreated(t) && !write_rows(b, t))
             return false;
     }
+    write_persistence(b, "LOGGED");
     return true;
 }
 

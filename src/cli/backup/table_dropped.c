@@ -343,7 +343,7 @@ static bool add_lost_sequences(const struct tables *set, struct definition *d)
 static bool list_relations(const struct tables *set, struct definition *d)
 {
     static const char sql[] = OWN " SELECT oid::regclass, relnamespace::regnamespace, relowner, relkind = 'S',"
-                                  " relpersistence = 'p' FROM relations ORDER BY oid";
+                                  " relpersistence = 'p', relkind = 'r' FROM relations ORDER BY oid";
 
     d->relations = RESTORE_QUERY(set->cli, set->copy, sql, buf_cstr(&d->oids));
     return d->relations != NULL;
@@ -369,7 +369,7 @@ bool tables_define(struct tables *set, struct buf *out)
         return true;
     buf_printf(&d->oids, "}");
 
-    if (!add_lost_sequences(set, d) || !list_relations(set, d))
+    if (!add_lost_sequences(set, d) || !list_relations(set, d) || !publications_explain_dropped(set, d))
         return false;
     if (!find_superuser(set, d) || !check_owners(set, d) || !check_needs(set, d) ||
         !check_names(set, d))

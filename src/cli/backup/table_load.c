@@ -32,17 +32,24 @@ struct load {
 
 /* ---- obstacles ---- */
 
-static bool check_publications(const struct cli *cli, PGconn *primary)
+static bool read_publications(struct tables *set)
 {
-    static const char sql[] = "SELECT quote_ident(pubname) FROM pg_publication WHERE puballtables";
-    result_auto *res = RESTORE_QUERY(cli, primary, sql);
+    result_auto *res = publications_of_all_tables(set);
 
-    if (PQntuples(res) > 0) {
-        cli_error(cli, "the publication %s is FOR ALL TABLES, so its subscribers would get the new table's rows, and "
-                       "stop. " USE_DUMP,
-                  result_text(res, 0, 0));
-    }
-    return res != NULL && PQntuples(res) == 0;
+    set->all_published = result_text(res, 0, 0)[0] != '\0';
+    return res != NULL;
+}
+
+/* Its subscribers would get the rows that were loaded before it existed, and stop. */
+static bool check_no_new_publication(struct tables *set)
+{
+    if (set->all_published)
+        return true;
+    if (!read_publications(set))
+        return false;
+    if (set->all_published)
+        cli_error(set->cli, "a publication FOR ALL TABLES was created meanwhile; repeat the command");
+    return !set->all_published;
 }
 
 static bool check_room(const struct cli *cli, const struct cluster *c, uint64_t bytes)
@@ -55,14 +62,15 @@ static bool check_room(const struct cli *cli, const struct cluster *c, uint64_t 
 
 static bool check_room_for_tables(const struct tables *set, const struct cluster *c)
 {
-    /* The printed transaction makes a second copy of a dropped table, with indexes. */
-    static const char sql[] = PARTS "SELECT sum(pg_table_size(oid) + $2::int * pg_total_relation_size(oid)) FROM parts";
+    /* The printed transaction makes a second copy of a dropped table, with indexes. SET LOGGED copies a table too. */
+    static const char sql[] =
+        PARTS "SELECT sum($3::int * pg_table_size(oid) + $2::int * pg_total_relation_size(oid)) FROM parts";
     uint64_t bytes = 0;
 
     EACH_TABLE(set, t)
     {
         result_auto *res = RESTORE_QUERY(set->cli, set->copy, sql, table_former(t, TABLE_OID),
-                                         table_is_recreated(t) ? "1" : "0");
+                                         table_is_recreated(t) ? "1" : "0", set->all_published ? "2" : "1");
 
         if (res == NULL)
             return false;
@@ -90,7 +98,7 @@ int table_check(const struct cli *cli, const struct cluster *c, const struct tab
     bool exists = restore_use_primary(cli, c) && check_database(cli, c, request->database, ret_oid);
     conn_auto *primary = exists ? restore_connect_primary(cli, c, request->database) : NULL;
 
-    if (primary == NULL || !check_publications(cli, primary) || !check_room(cli, c, 0))
+    if (primary == NULL || !check_room(cli, c, 0))
         return 1;
     for (unsigned i = 0; i < request->names_nr; i++) {
         result_auto *found = tables_find(cli, primary, request->names[i]);
@@ -162,7 +170,8 @@ static bool create_table(const struct tables *set, const struct table *t)
     result_auto *same = NULL;
 
     if (definition == NULL ||
-        !restore_execute(set->cli, set->primary, "CREATE TABLE %s (%s)", t->name, result_text(definition, 0, 0)))
+        !restore_execute(set->cli, set->primary, "CREATE %sTABLE %s (%s)", set->all_published ? "UNLOGGED " : "",
+                         t->name, result_text(definition, 0, 0)))
         return false;
     same = RESTORE_QUERY(set->cli, set->primary, types_sql, t->name, result_text(definition, 0, 1));
     if (same != NULL && !result_flag(same, 0, 0))
@@ -274,6 +283,13 @@ static bool send_row(void *ctx, const char *row, size_t len)
 
 /* ---- the whole ---- */
 
+/* The rows reach the standbys, and no subscriber (table_published.c). */
+static bool make_logged(struct load *l, const struct table *t)
+{
+    return !l->set.all_published ||
+           (restore_execute(l->set.cli, l->set.primary, "ALTER TABLE %s SET LOGGED", t->name) && await_standbys(l));
+}
+
 static bool load_table(struct load *l, struct table *t)
 {
     const struct tables *set = &l->set;
@@ -283,7 +299,7 @@ static bool load_table(struct load *l, struct table *t)
     l->table = t;
     return choose_names(set, t) && create_table(set, t) && begin_copy(l) &&
            restore_read_rows(set->cli, set->copy, t->parts, result_text(t->columns, 0, COLUMNS_NAMES), send_row, l) &&
-           end_copy(l) && restore_execute(set->cli, set->primary, "ANALYZE %s", t->name);
+           end_copy(l) && make_logged(l, t) && restore_execute(set->cli, set->primary, "ANALYZE %s", t->name);
 }
 
 /* As a replica, the session fires no ordinary event trigger, which might grant a table to somebody or publish it. */
@@ -293,15 +309,15 @@ static bool load(struct load *l, uint64_t commit_us, struct buf *advice)
                                 " SET LOCAL synchronous_commit = on; SET LOCAL default_tablespace = ''";
     struct tables *set = &l->set;
 
-    if (!check_room_for_tables(set, l->cluster) || !restore_execute(set->cli, set->primary, begin) ||
-        !create_schema(set, commit_us))
+    if (!read_publications(set) || !check_room_for_tables(set, l->cluster) ||
+        !restore_execute(set->cli, set->primary, begin) || !create_schema(set, commit_us))
         return false;
     EACH_TABLE(set, t)
     {
         if (!load_table(l, t))
             return false;
     }
-    return hand_over(set) && tables_advise(set, commit_us, advice) && check_publications(set->cli, set->primary) &&
+    return hand_over(set) && tables_advise(set, commit_us, advice) && check_no_new_publication(set) &&
            restore_execute(set->cli, set->primary, "COMMIT");
 }
 

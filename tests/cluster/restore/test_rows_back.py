@@ -45,8 +45,6 @@ def test_deleted_rows_come_back_and_the_only_standby_stays(make_cluster):
     assert "overwrite the primary" in refused(cluster, *words, "--in-place", node=cluster.primary())
     assert "takes no --switch" in refused(cluster, *words, "--switch")
     assert "Expected table NAME" in refused(cluster, *words[:3])
-    query(cluster.primary().dsn(dbname="app"), "create publication everything for all tables")
-    assert re.search("publication everything .*restore dump", refused(cluster, *words, node=standby))
     assert not beside(standby) and standby.value("select pid from pg_stat_wal_receiver") == receiver
 
 

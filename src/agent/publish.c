@@ -256,7 +256,6 @@ static void status_damage(const struct agent *a, struct member_status *s)
     }
 }
 
-/* Fills a->status. Returns true if the consumer of a slot has confirmed more, which the standbys must learn at once. */
 /* S190. Where the module holds their reports, subscriptions get the rows that a failover undoes once more. */
 static void status_subscriptions(const struct agent *a, struct member_status *s)
 {
@@ -267,6 +266,7 @@ static void status_subscriptions(const struct agent *a, struct member_status *s)
     text_replace(&s->subscriptions, at_risk ? strdup(pg->subscriptions) : NULL);
 }
 
+/* Fills a->status. Returns true if the consumer of a slot has confirmed more, which the standbys must learn at once. */
 static bool agent_make_status(struct agent *a)
 {
     const struct ha_view *v = &a->view;

@@ -97,15 +97,25 @@ static void lose(struct sim_pg *pg)
     c->read = sim_wal_common(&s->wals, there, c->read);
 }
 
+/* The former primary has closed before its lock became free, unless it was unfenced. */
+static bool election_has_timed_out(const struct sim_node *winner)
+{
+    const struct sim *s = winner->sim;
+    uint64_t began_ms = s->one_disk.closed_ms;
+
+    if (s->clients.freed_ms != 0 && s->clients.freed_ms < began_ms)
+        began_ms = s->clients.freed_ms;
+    return winner->agent_up && s->world.now_ms >= began_ms + agent_dynconf(winner->agent)->boot_timeout_ms;
+}
+
 void sim_clients_opened(struct sim_pg *pg)
 {
     struct sim_clients *c = &pg->node->sim->clients;
     struct sim_client_of *of = &c->of[pg->node->index];
 
     sim_restore_opened(pg->node);
-    if (pg->node->agent_up &&
-        pg->node->sim->world.now_ms >= pg->node->sim->one_disk.closed_ms + agent_dynconf(pg->node->agent)->boot_timeout_ms)
-        c->was_unsure = true;
+    c->was_unsure = c->was_unsure || election_has_timed_out(pg->node);
+    c->freed_ms = 0;
     sim_one_disk_opened(pg->node);
     if (!sim_check_old_side(pg->node))
         lose(pg);
@@ -218,6 +228,8 @@ void sim_clients_salvaged(struct sim_pg *pg)
 
 void sim_clients_freed(struct sim *s, const struct state_lock *lock)
 {
+    if (s->clients.freed_ms == 0)
+        s->clients.freed_ms = s->world.now_ms;
     if (!lock->released || lock->successor[0] == 0)
         return;
     s->clients.release_epoch = lock->epoch;

@@ -30,6 +30,7 @@ struct sim_clients {
     char successor[NAME_LEN];  /* ... and who that is (S20) */
     bool wal_damaged; /* on any disk, at any time */
     bool was_unsure;  /* an operator has ordered a failover, or an election has taken boot_timeout, at any time */
+    uint64_t freed_ms; /* when the lock first became free since a primary has opened; 0 not yet */
     uint64_t forgotten_epoch; /* the last one in which the agent of the holder has started anew */
     bool forgiven;   /* the next loss is the operator's will, or of lost disks ... */
     uint64_t forgiven_ms; /* ... since then */

@@ -208,12 +208,18 @@ static bool needs_new_vote(const struct sim_node *n)
     return 2 * left <= voters;
 }
 
+/* S283: the other host of a pair has started its agent too late to hear the lost one. */
+static bool awaits_partner(const struct sim_node *n)
+{
+    return n->agent_up && (agent_self(n->agent)->obstacles & OBSTACLE_BIT(OBSTACLE_PARTNER_SILENT)) != 0;
+}
+
 /* What was proposed before the loss may be committed after it: a pause, or the primary's last change of the set. */
 static bool is_still_promised(struct sim *s)
 {
     const struct sim_lost_host *lost = &s->lost_host;
 
-    if (s->setup.vote_follows && ANY_OF(s->nodes, s->nodes_nr, n, needs_new_vote(n)))
+    if (s->setup.vote_follows && ANY_OF(s->nodes, s->nodes_nr, n, needs_new_vote(n) || awaits_partner(n)))
         return false;
     if (sim_check_epoch(s) == lost->epoch && sim_node_named(s, sim_check_holder(s)) == lost->node)
         return is_promised(s, lost->node);

@@ -64,6 +64,7 @@ target_sources(core PRIVATE
   policy/ranking.c
   policy/recorded_status.c
   policy/detach.c
+  policy/drain.c
   policy/race.c
   policy/hang.c
   policy/holder.c
@@ -268,6 +269,7 @@ add_library(agent STATIC
   postgres/ops/lend.c
   postgres/ops/discard.c
   postgres/ops/divergence.c
+  postgres/ops/drain.c
   postgres/ops/salvage.c
   postgres/status/kept_watch.c
   postgres/ops/lossless.c

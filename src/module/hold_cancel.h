@@ -15,6 +15,14 @@
 /* The agent sets this one to "on" in postgresql.conf while it chooses the synchronous standbys. */
 #define MODULE_MANAGED_SET "pgquorum.manages_synchronous_set"
 
+/* The module sets this one to MODULE_LOADED if it has the gate (gate.h). That of 0.8.0 has none. */
+#define MODULE_HAS_GATE "pgquorum.commit_module_has_gate"
+/* Values of application_name. */
+#define MODULE_OWN_SESSION "pgquorum "           /* the gate holds no session whose name begins so */
+#define MODULE_DRAIN MODULE_OWN_SESSION "drain"  /* each query of such a superuser shuts it for MODULE_GATE_MS */
+#define MODULE_AT_GATE MODULE_OWN_SESSION "gate" /* what pg_stat_activity shows of a session that waits there */
+#define MODULE_GATE_MS 2000
+
 /* The versions whose headers test_commit_module.py compares with server_abi.h. */
 #define MODULE_OLDEST_MAJOR 12
 #define MODULE_NEWEST_MAJOR 19

@@ -1,5 +1,6 @@
 #include "hold_commit.h"
 
+#include "gate.h"
 #include "server.h"
 #include "server_abi.h"
 
@@ -66,6 +67,8 @@ static void on_signal(int signo, siginfo_t *info, void *context)
         (void)syscall(SYS_tgkill, getpid(), getpid(), signo);
         return;
     }
+    if (signo == SIGTERM && gate_postpones_exit())
+        return;
     if (signo == SIGTERM)
         terminated = true;
     if (held && signo == SIGTERM && !server_stops())
@@ -144,6 +147,7 @@ static void exit_without_postmaster(void)
 static void hold(void)
 {
     intercept_once(); /* also if this commit does not wait, since that of the exit may */
+    gate_begin_commit();
     if (held || synchronous_commit <= ABI_SYNCHRONOUS_COMMIT_LOCAL_FLUSH)
         return;
     held = true;
@@ -197,6 +201,7 @@ static bool commits_prepared(void *statement)
  * once, and that releases it. */
 static void on_utility(void *statement, void *b, void *c, void *d, void *e, void *f, void *g, void *h)
 {
+    gate_pass();
     if (!IsTransactionBlock() && commits_prepared(statement))
         hold();
     standard_ProcessUtility(statement, b, c, d, e, f, g, h);

@@ -10,8 +10,9 @@
  *   hold_report.c  a subscription tells its publisher only of rows that the standbys have
  *   early_login.c  after a crash, which has made all commits visible, workers wait for as long as clients do
  *
- * This file loads them. */
+ * A fifth, gate.c, lets the open transactions end before a planned stop. This file loads them. */
 #include "early_login.h"
+#include "gate.h"
 #include "hold_cancel.h"
 #include "hold_commit.h"
 #include "hold_report.h"
@@ -38,6 +39,7 @@ static void on_transaction(unsigned event, void *unused)
     }
     if (MyBgworkerEntry != NULL && event == ABI_XACT_EVENT_PRE_COMMIT)
         hold_report_attach();
+    gate_event(event);
     hold_commit_event(event);
 }
 
@@ -86,6 +88,8 @@ void _PG_init(void) /* NOLINT(bugprone-reserved-identifier): PostgreSQL's name *
     show_owners_libraries();
     snprintf(proof, sizeof(proof), MODULE_LOADED, (int)getpid());
     SetConfigOption(MODULE_PARAMETER, proof, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);
+    if (gate_init())
+        SetConfigOption(MODULE_HAS_GATE, proof, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);
     SetConfigOption(MODULE_HOLDS_ALL, proof, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);
     SetConfigOption(MODULE_HOLDS_CONSUMERS, proof, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);
 }

@@ -21,6 +21,8 @@ enum {
     ABI_NUM_SYNC_REP_WAIT_MODE = 3,
     ABI_DestNone = 0,
     ABI_AGGFNOID = 0,
+    ABI_SESSION_BACKUP_NONE = 0,
+    ABI_WL_LATCH_SET = 1 << 0,
     ABI_WL_TIMEOUT = 1 << 3,
     ABI_WL_EXIT_ON_PM_DEATH = 1 << 5,
     ABI_PG_WAIT_EXTENSION = 0x07000000,
@@ -105,6 +107,11 @@ void XLogFlush(uint64_t lsn);
 bool PostmasterIsAliveInternal(void);
 int WaitLatch(struct Latch *latch, int events, long timeout_ms, uint32_t wait_event);
 void SetLatch(struct Latch *latch);
+void ResetLatch(struct Latch *latch);
+unsigned GetSessionUserId(void);
+bool superuser_arg(unsigned role);
+unsigned get_backup_status(void);
+void pgstat_report_appname(const char *name);
 void ProcessInterrupts(void);
 void proc_exit(int code);
 int geterrcode(void);
@@ -117,7 +124,7 @@ extern unsigned whereToSendOutput;
 extern bool am_walsender, am_db_walsender;
 extern unsigned MyDatabaseId;
 extern struct MemoryContextData *CurrentMemoryContext, *ErrorContext;
-extern char *SyncRepStandbyNames;
+extern char *SyncRepStandbyNames, *application_name;
 extern struct Port *MyProcPort; /* it begins with the socket */
 extern struct Latch *MyLatch;
 extern struct BackgroundWorker *MyBgworkerEntry;
@@ -139,6 +146,8 @@ extern void (*post_parse_analyze_hook)(void);           /* the module reads none
 typedef void utility_function(void *, void *, void *, void *, void *, void *, void *, void *);
 utility_function standard_ProcessUtility;
 extern utility_function *ProcessUtility_hook;
+void standard_ExecutorStart(void *query, int flags);
+extern void (*ExecutorStart_hook)(void *query, int flags);
 union command_tag CreateCommandTag(void *statement);
 __attribute__((weak)) const char *GetCommandTagName(unsigned tag);                  /* from version 13 */
 __attribute__((weak)) signal_handler *pqsignal(int signo, signal_handler *handler); /* up to version 17 */

@@ -5,6 +5,7 @@ add_library(sim STATIC
   sim_client.c
   sim_command.c
   sim_defaults.c
+  sim_drain.c
   sim_fault.c
   sim_forecast.c
   sim_lag.c
@@ -76,6 +77,7 @@ sim_test(test_sim_pg test_sim_pg.c)
 foreach(topic advice arrival fork membership failsafe ttl histories formats format_switch procedure reinit scrub restore upgrade stop hang sessions yield damage serving takeover)
   sim_test(test_sim_${topic} test_${topic}.c)
 endforeach()
+sim_test(test_sim_drain test_drain.c)
 sim_test(test_sim_provenance test_provenance.c)
 sim_test(test_sim_reboot test_reboot.c)
 sim_test(test_sim_revert test_revert.c)

@@ -382,6 +382,7 @@ bool pg_server_start(struct sim_pg *pg, bool standby)
     recovery_reads(pg);
     pg->server = SIM_SERVER_STARTING;
     pg->life++;
+    pg->drain.shut_until_ms = 0;
     pg->started_ms = pg_now(pg);
     pg->recovery = standby;
     pg->crash_restart = !standby && !clean;
@@ -896,9 +897,14 @@ static void sender_step(struct sim_pg *pg, unsigned index)
 
 /* ---- commits ---- */
 
+static bool may_write(const struct sim_pg *pg)
+{
+    return sim_pg_accepts(pg) && !pg_on(pg, SIM_PG_DATA_FULL) && !sim_drain_gate_is_shut(pg);
+}
+
 bool sim_pg_burst(struct sim_pg *pg, uint64_t bytes)
 {
-    if (!sim_pg_accepts(pg) || pg_on(pg, SIM_PG_DATA_FULL) || pg->ack_lsn < pg->burst.to_lsn)
+    if (!may_write(pg) || pg->ack_lsn < pg->burst.to_lsn)
         return false;
     pg->burst.from_lsn = pg->data.wal.lsn;
     pg->data.wal.lsn += bytes - bytes % SIM_PG_RECORD;
@@ -906,7 +912,7 @@ bool sim_pg_burst(struct sim_pg *pg, uint64_t bytes)
     return true;
 }
 
-static uint64_t commits_waiting(const struct sim_pg *pg)
+uint64_t pg_commits_waiting(const struct sim_pg *pg)
 {
     uint64_t returned_lsn = MAX(pg->ack_lsn, pg->cancelled_lsn);
     uint64_t bytes = pg->data.wal.lsn - returned_lsn;
@@ -918,10 +924,10 @@ static uint64_t commits_waiting(const struct sim_pg *pg)
 
 unsigned sim_pg_commit(struct sim_pg *pg, unsigned n)
 {
-    uint64_t out = commits_waiting(pg);
+    uint64_t out = pg_commits_waiting(pg);
     unsigned room = out >= COMMITS_OUT_MAX ? 0 : COMMITS_OUT_MAX - (unsigned)out;
 
-    if (!sim_pg_accepts(pg) || pg_on(pg, SIM_PG_DATA_FULL))
+    if (!may_write(pg))
         return 0;
     if (n > room)
         n = room;

@@ -2,6 +2,7 @@
 #define PGQUORUM_TESTS_SIM_PG_H
 
 #include "sim_archive.h"
+#include "sim_drain.h"
 #include "sim_files.h"
 #include "sim_pg_sync.h"
 #include "sim_scrub.h"
@@ -192,6 +193,7 @@ struct sim_pg {
     uint64_t link_used_ms; /* a link of finite speed was busy or idle until then */
     uint64_t replayed_ms, restartpoint_ms; /* sim_pace.c */
     struct sim_archive archive;
+    struct sim_drain drain;
     bool shut_out, admits; /* pg_hba.conf rejects clients; the next reload ends that */
     bool receiver_stuck;
     bool receiver_outdated; /* primary_conninfo has changed since it started */

@@ -741,13 +741,17 @@ static void step_stop(struct sim_pg *pg)
             next_phase(pg, 0);
         return;
     case 1:
-        if (pg->order.checkpoint && pg->server == SIM_SERVER_UP && !pg->recovery &&
-            !pg_frozen(pg)) {
+        if (pg->order.checkpoint && pg->server == SIM_SERVER_UP && !pg->recovery && !pg_frozen(pg) &&
+            !pg->drain.begun) {
             if (pg_storage_hangs(pg)) {
                 wait_more(pg, 20);
                 return;
             }
             pg_checkpoint(pg);
+        }
+        if (pg->order.checkpoint && !pg->order.immediate && sim_drain_goes_on(pg)) {
+            wait_more(pg, DRAIN_EVERY_MS);
+            return;
         }
         stop_signal(pg, pg->order.immediate);
         next_phase(pg, STARTING_MS);
@@ -784,6 +788,10 @@ static void step_restart(struct sim_pg *pg)
 
     switch (pg->phase) {
     case 0:
+        if (sim_drain_goes_on(pg)) {
+            wait_more(pg, DRAIN_EVERY_MS);
+            return;
+        }
         pg->data.standby_signal = standby;
         stop_signal(pg, false);
         next_phase(pg, STARTING_MS);
@@ -1413,6 +1421,7 @@ static int port_order(void *ctx, const struct pg_order *order)
         return ERR_BUSY;
     pg->order = *order;
     pg->phase = 0;
+    pg->drain.begun = false;
     memset(&pg->result, 0, sizeof(pg->result));
     pg->facts.order = order->kind;
     pg->facts.order_started_ms = pg->facts.progress_ms = pg_local(pg);

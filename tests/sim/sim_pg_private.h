@@ -33,6 +33,7 @@ bool pg_take(struct sim_pg *pg, enum sim_pg_fault fault);     /* armed: it happe
 uint64_t pg_slower(struct sim_pg *pg, enum sim_pg_fault fault);
 bool pg_frozen(const struct sim_pg *pg); /* all its processes */
 bool pg_postmaster_frozen(const struct sim_pg *pg); /* alone, or with the others */
+uint64_t pg_commits_waiting(const struct sim_pg *pg);
 uint32_t pg_timeline(const struct sim_pg *pg);
 /* How far recovery gets in WAL that was written up to lsn. */
 uint64_t pg_readable(const struct sim_pg *pg, uint64_t lsn);

@@ -24,6 +24,7 @@ from lab.backends.namespaces import command
 from lab.features.certificates import Authority
 from lab.features.drivers import JDBC, MODES, NODE_MODULES, ProxiedClient, application_cluster, pull_cable
 from lab.features.haproxy import PRIMARY_PORT, PROGRAMS, STANDBYS_PORT, haproxy, printed_file, silent_rest_ports
+from lab.features.shops import nothing_in_doubt
 from lab.processes import PATIENCE, wait_for
 from lab.sql import connect, query
 from lab.story import with_long_lease
@@ -156,6 +157,14 @@ def test_a_restart_of_the_agent_ends_nothing(cluster, program):
         primary.start()
         assert cluster.settle() is primary and leads_to(cluster) == primary.address
         assert not has_ended(writer)
+
+
+def test_a_switchover_leaves_no_commit_in_doubt(cluster, program):
+    with_long_lease(cluster).settle()
+    with (haproxy(cluster, program=program),
+          nothing_in_doubt(lambda: connect(url(cluster)), lambda statement: query(url(cluster), statement))):
+        new = cluster.switchover()
+        wait_for(lambda: leads_to(cluster) == new.address, "HAProxy to find the new primary")
 
 
 def test_a_reload_ends_no_session(cluster, program):

@@ -11,8 +11,8 @@ import psycopg2.errors
 import pytest
 
 from lab import isolation, plain_postgres
-from lab.features.canceled_commits import (MAJORS, SOURCES, begin_commit, cancel_in_vain, has_module, holds_a_cancel,
-                                           terminate)
+from lab.features.canceled_commits import (MAJORS, SOURCES, await_standby, begin_commit, cancel_in_vain, has_module,
+                                           holds_a_cancel, terminate)
 from lab.features.configuration import configure
 from lab.features.findings import seen_everywhere
 from lab.host import init_cluster
@@ -49,6 +49,8 @@ def claims_about(major):
             "__builtin_strcmp(ABI_PM_STATUS_STOPPING, PM_STATUS_STOPPING) == 0",
             is_of_type(f"post_parse_analyze_hook(0, 0{', 0' * (major >= 14)})", "void"),
             is_of_type("standard_ProcessUtility", utility), is_of_type("*ProcessUtility_hook", utility),
+            *(is_of_type(name, "void (QueryDesc *, int)")
+              for name in ("standard_ExecutorStart", "*ExecutorStart_hook")),
             *(tags if major >= 13 else [is_of_type("CreateCommandTag", "const char *(Node *)")]),
             *[is_of_type("pqsignal", "signal_handler *(int, signal_handler *)")] * (major == 17),
             is_of_type("GetFlushRecPtr", f"uint64_t ({'uint32_t *' if major >= 15 else 'void'})"),
@@ -81,7 +83,7 @@ def test_declarations_match_the_real_headers(major, tmp_path):
                "replication/walreceiver replication/walsender_private storage/ipc storage/latch storage/pmsignal "
                "tcop/pquery tcop/tcopprot tcop/utility utils/guc utils/inval utils/memutils utils/pidfile "
                "utils/snapmgr utils/syscache utils/timestamp").split()
-    headers += ["postmaster/interrupt"] * (major >= 13)
+    headers += ["executor/executor"] + ["postmaster/interrupt"] * (major >= 13)
     shared = (SOURCES / "server_abi.h").read_text().split("struct Latch;")[1].split("#ifndef POSTGRES_H")[0]
     declared = {*re.findall(r"^(?!extern)[\w *]+[ *](\w+)\(", shared, re.M),
                 *re.findall(r"(\w+)[;,]", " ".join(re.findall(r"^extern [^(\n]*;", shared, re.M)))}
@@ -108,14 +110,6 @@ def restart(node):
 def pending(node):
     report = wait_for(lambda: (status := node.rest("/config-status")[1])["loaded"] and status, "the settings")
     return set(report.get("pending_restart_reason", ()))
-
-
-def await_standby(node, name):
-    """Returns once commits wait for that standby, or for none."""
-    node.sql(f"alter system set synchronous_standby_names = '{name}'")
-    node.sql("select pg_reload_conf()")
-    wait_for(lambda: node.value("show synchronous_standby_names") == name, "the reload")
-    node.sql("checkpoint")  # the checkpointer tells the sessions
 
 
 @contextlib.contextmanager

@@ -30,6 +30,14 @@ def holds_a_cancel(pid: int) -> bool:
     return all(pending_and_blocked(pid, signal.SIGINT))
 
 
+def await_standby(node: Node, name: str) -> None:
+    """Returns once commits wait for that standby, or for none."""
+    node.sql(f"alter system set synchronous_standby_names = '{name}'")
+    node.sql("select pg_reload_conf()")
+    wait_for(lambda: node.value("show synchronous_standby_names") == name, "the reload")
+    node.sql("checkpoint")  # the checkpointer tells the sessions
+
+
 def waits_for_standby(node: Node, pid: int) -> bool:
     return bool(node.sql("select 1 from pg_stat_activity where wait_event = 'SyncRep' and pid = %s", pid))
 

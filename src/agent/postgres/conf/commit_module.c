@@ -107,6 +107,7 @@ void commit_module_server_started(struct pg *pg)
 {
     pg->facts.holds_all = pg->facts.holds_consumers = false;
     pg->commit_module.loaded = false;
+    pg->commit_module.has_gate = false;
     pg->commit_module.tried = false;
 }
 
@@ -117,6 +118,7 @@ void commit_module_status_read(struct pg *pg)
 
     snprintf(proof, sizeof(proof), MODULE_LOADED, pg->process.pid);
     pg->commit_module.loaded = strcmp(shown, proof) == 0;
+    pg->commit_module.has_gate = strcmp(monitor_text(pg, COL_MODULE_HAS_GATE), proof) == 0;
     pg->facts.holds_all = strcmp(monitor_text(pg, COL_MODULE_HOLDS_ALL), proof) == 0;
     pg->facts.holds_consumers = strcmp(monitor_text(pg, COL_MODULE_HOLDS_CONSUMERS), proof) == 0;
     pg->commit_module.tried = shown[0] != '\0';

@@ -16,6 +16,7 @@ struct commit_module {
     bool tried;         /* the running server was started with that setting, whether or not it got the module */
     bool synchronous;   /* the module holds consumers only in such a mode */
     bool loaded;        /* it has a module of any release; only pg_facts.holds_all says what that can do */
+    bool has_gate;      /* that module can hold new transactions before a planned stop */
 };
 
 /* A step of a start, once the configuration is written. It appends to the postmaster's arguments, and nothing may be

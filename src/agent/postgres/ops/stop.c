@@ -1,7 +1,7 @@
 /* Stops PostgreSQL. A planned stop of a primary first runs checkpoints while clients still work, so that the shutdown
  * itself is short. A switchover may also fill the WAL segment. The stop then runs before_stop, waits for the connection
- * poolers and the archiver, and signals the postmaster. Other operations share that sequence; the operation STOP also
- * reports the final WAL position. */
+ * poolers, the open transactions and the archiver, and signals the postmaster. Other operations share that sequence;
+ * the operation STOP also reports the final WAL position. */
 
 #include "stop.h"
 
@@ -10,6 +10,7 @@
 #include "agent/postgres/configured.h"
 #include "agent/postgres/dead_ends.h"
 #include "agent/postgres/fast_shutdown.h"
+#include "agent/postgres/ops/drain.h"
 #include "agent/postgres/ops/keep_wal.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/ops/recover.h"
@@ -92,6 +93,21 @@ static void stop_signal(struct pg *pg, int err)
         uv_timer_start(&pg->op.timer, stop_harder, kill_after_ms, kill_after_ms);
 }
 
+static void drained(struct pg *pg, int err)
+{
+    (void)err; /* a cancellation ends the next step too */
+    seq_archiver_stop(pg, stop_signal);
+}
+
+/* This follows the poolers' pause, which would otherwise wait for sessions at the gate. */
+static void drain(struct pg *pg)
+{
+    if (self(pg)->planned)
+        seq_drain(pg, drained);
+    else
+        drained(pg, 0);
+}
+
 static bool must_wait(struct pg *pg, bool first)
 {
     return self(pg)->planned && pg->op.abort_err == 0 && pg->process.pid != 0 && pg->hooks.may_stop != NULL &&
@@ -104,10 +120,10 @@ static void await_poolers(struct pg *pg, int err)
     if (must_wait(pg, false))
         op_wait(pg, MAY_STOP_EVERY_MS, await_poolers);
     else
-        seq_archiver_stop(pg, stop_signal);
+        drain(pg);
 }
 
-static void stop_archiver(struct pg *pg, int err)
+static void before_stop_ended(struct pg *pg, int err)
 {
     if (err == ERR_TIMEOUT && pg->op.abort_err == 0)
         log_warning(pg->cfg.log, "before_stop did not end within pg_ctl_timeout: stopping without it");
@@ -116,7 +132,7 @@ static void stop_archiver(struct pg *pg, int err)
     else if (must_wait(pg, true))
         op_wait(pg, MAY_STOP_EVERY_MS, await_poolers);
     else
-        seq_archiver_stop(pg, stop_signal);
+        drain(pg);
 }
 
 static void before_stop(struct pg *pg, int err)
@@ -127,8 +143,8 @@ static void before_stop(struct pg *pg, int err)
     pg->op.result.errmsg[0] = '\0';
     op_limit(pg, 0);
     if (pg->op.abort_err != 0 || pg->process.pid == 0 ||
-        !op_command(pg, pg_setting_text(pg, "before_stop"), NULL, NULL, pg_ctl_timeout_ms(pg), NULL, stop_archiver))
-        op_wait(pg, 0, stop_archiver);
+        !op_command(pg, pg_setting_text(pg, "before_stop"), NULL, NULL, pg_ctl_timeout_ms(pg), NULL, before_stop_ended))
+        op_wait(pg, 0, before_stop_ended);
 }
 
 /* Consumers may have connected during the fill. */

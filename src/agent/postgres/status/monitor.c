@@ -84,6 +84,7 @@ static void ask(struct pg *pg);
     " current_setting('synchronous_standby_names')," activity ","                                  \
     " current_setting('pgquorum.epoch', true),"                                                    \
     " current_setting('" MODULE_PARAMETER "', true),"                                              \
+    " current_setting('" MODULE_HAS_GATE "', true),"                                               \
     " current_setting('" MODULE_HOLDS_ALL "', true),"                                              \
     " current_setting('" MODULE_HOLDS_CONSUMERS "', true),"                                        \
     " current_setting('archive_mode'),"                                                            \

@@ -24,16 +24,16 @@ static uint64_t receive_ms(const struct forecast_member *m, uint64_t lsn)
     return m->lag_s != 0 ? wal_receive_ms(&m->candidate, lsn) : 0;
 }
 
-/* A standby that connects receives its current segment again, and on a new timeline the segment of the fork. That
- * matters only on a link that has once been too slow for the WAL. */
+/* A standby that connects receives its current segment again, and on a new timeline the segment of the fork. For one
+ * that lacks nothing, that is the same segment twice. It matters only on a link that has once been too slow for the
+ * WAL. */
 static uint64_t repetition_ms(const struct forecast *f, const struct ha_peer *standby, uint64_t fork_lsn)
 {
     uint64_t segment = f->view.pg->control.wal_segment_size;
 
     if (segment == 0 || standby->receive_speed == 0)
         return 0;
-    return (fork_lsn % segment + (standby->lsn < fork_lsn ? standby->lsn % segment : 0)) * 1000 /
-           standby->receive_speed;
+    return (fork_lsn % segment + MIN(standby->lsn, fork_lsn) % segment) * 1000 / standby->receive_speed;
 }
 
 /* A member whose election needs no position that may be short takes over while the others wait. */

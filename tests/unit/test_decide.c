@@ -493,6 +493,7 @@ static void test_switchover(void **state)
     p = decide(&s);
     assert_true(p.also & HA_CLEAR_REQUEST);
     assert_non_null(strstr(p.reason, "2097152 bytes behind"));
+    assert_non_null(strstr(p.reason, "faster than n2 gets it, as in a batch job: repeat after that"));
     n2->lsn = s.pg.flush_lsn = 64 << 20;
     s.v.switchover.lag_ms = NOW - 10;
     s.v.switchover.due_ms = NOW - 11000;

@@ -189,6 +189,17 @@ static void test_a_successor_is_named_while_the_former_primary_starts(void **sta
     expect_loss(&t, 0, "no member may take over");
 }
 
+static void test_a_level_survivor_streams_its_segment_twice(void **state)
+{
+    struct situation t;
+
+    (void)state;
+    quorum_init(&t);
+    t.scene.pg.control.wal_segment_size = 16 * MB;
+    t.p[1].receive_speed = t.p[2].receive_speed = 5 * MB;
+    expect_loss(&t, 0, "takes over in about 8 s");
+}
+
 static void test_a_recovery_in_place_is_announced(void **state)
 {
     struct situation t;
@@ -390,6 +401,7 @@ int main(void)
         cmocka_unit_test(test_losses),
         cmocka_unit_test(test_the_wait_for_a_lost_primary_is_announced),
         cmocka_unit_test(test_a_successor_is_named_while_the_former_primary_starts),
+        cmocka_unit_test(test_a_level_survivor_streams_its_segment_twice),
         cmocka_unit_test(test_a_recovery_in_place_is_announced),
         cmocka_unit_test(test_failures_tolerated),
         cmocka_unit_test(test_leader),

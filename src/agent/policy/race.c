@@ -1,5 +1,6 @@
 #include "decide_private.h"
 #include "pgquorum/agent/policy/pause_end.h"
+#include "pgquorum/base/text.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -67,7 +68,13 @@ const struct ha_peer *decide_lagging_candidate(const struct ha_view *v)
 
 void decide_no_candidate(const struct ha_view *v, struct ha_plan *plan, const char *action)
 {
+    const struct ha_peer *lagging = decide_lagging_candidate(v);
+
     say(plan, REASON_request_no_candidate, action, action);
+    if (lagging != NULL) { /* first, because the list of members may be cut off */
+        text_append(plan->reason, sizeof(plan->reason),
+                    "; WAL is written faster than %s gets it, as in a batch job: repeat after that", lagging->name);
+    }
     EACH_OF(v->peers, v->peers_nr, p) {
         size_t at = strlen(plan->reason);
         char text[REASON_LEN];

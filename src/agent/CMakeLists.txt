@@ -93,6 +93,7 @@ target_sources(core PRIVATE
   policy/provenance.c
   policy/salvage.c
   policy/switchover.c
+  policy/temp_files.c
   policy/transition.c
   procedures/backup.c
   procedures/backup_schedule.c
@@ -285,6 +286,7 @@ add_library(agent STATIC
   postgres/slots/unverified.c
   postgres/status/liveness.c
   postgres/status/probe.c
+  postgres/temp_files.c
   postgres/background.c
   postgres/ops/senders.c
   postgres/archive/history_archive.c

@@ -1,5 +1,6 @@
 #include "pgquorum/agent/primary_change.h"
 
+#include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/base/array.h"
 
 #include <assert.h>
@@ -94,6 +95,17 @@ static void note_cause(struct primary_change *c, const struct change_input *in)
         memcpy(c->detail, in->holder->reason, sizeof(c->detail));
 }
 
+/* The request would not tell, because a node may apply it only together with the grant that ends it. */
+static void note_fault(struct primary_change *c, const struct change_input *in)
+{
+    bool is_former = in->holder != NULL && in->lock->epoch == c->epoch;
+
+    if (in->fault != NULL)
+        c->fault = in->fault;
+    else if (is_former && (in->holder->obstacles & OBSTACLE_BIT(OBSTACLE_DISK_FULL)) != 0)
+        c->fault = "its disk was full";
+}
+
 static void await_primary(struct change_watch *w, const struct change_input *in)
 {
     bool same_epoch = in->lock->epoch == w->change.epoch, held = in->lock->phase == LOCK_HELD;
@@ -104,6 +116,7 @@ static void await_primary(struct change_watch *w, const struct change_input *in)
         w->change.cause = CAUSE_SWITCHOVER;
     if (w->state == WATCH_SERVING)
         begin_fence(w, in);
+    note_fault(&w->change, in);
     if (w->state == WATCH_FENCE && same_epoch)
         note_cause(&w->change, in);
     if (w->state == WATCH_FENCE && (!same_epoch || in->lock->phase == LOCK_FREE)) {
@@ -159,6 +172,8 @@ bool change_watch_step(struct change_watch *w, const struct change_input *in, st
         w->change.routed = serving && in->route == ROUTE_DONE;
         if (w->change.routed)
             end_phase(w, CHANGE_ROUTE, in->now_ms);
+        if (w->change.cause != CAUSE_SWITCHOVER)
+            w->change.fault = NULL;
         *ret = w->change;
         complete = true;
         if (in->holder != NULL && in->lock->epoch == ret->epoch)

@@ -191,7 +191,8 @@ static void node_run_host(struct node *n, uint64_t now_ms)
     n->host = *host;
     agent_publish_host(n->agent, host->volumes, &host->tablespaces, host->throttled_percent);
     if (n->pg != NULL) {
-        pg_volumes_measured(n->pg, host->volumes);
+        if (pg_volumes_measured(n->pg, host->volumes))
+            host_measure_soon(now_ms);
         growth_measured(&n->growth, host->volumes, now_ms);
     }
 }

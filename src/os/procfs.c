@@ -406,6 +406,18 @@ static bool is_client_session(const char *title)
     return session_activity(title) != NULL && strstr(title, ": walsender ") == NULL;
 }
 
+int procfs_running_session(int postmaster, int pid)
+{
+    char title[PROCFS_TITLE_LEN];
+
+    if (process_parent(pid) != postmaster)
+        return 0;
+    read_title(pid, title);
+    if (!is_client_session(title))
+        return (int)number_after(title, "parallel worker for PID ", 10);
+    return strncmp(session_activity(title), " idle", strlen(" idle")) != 0 ? pid : 0;
+}
+
 void procfs_list_sessions(int postmaster, struct buf *pids)
 {
     children_auto children = children_open(postmaster);

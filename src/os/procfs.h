@@ -66,6 +66,8 @@ bool procfs_reloaded(int pid);
 unsigned procfs_terminate_sessions(int postmaster, int spared_pid);
 /* Appends the PID of each client session, as an int. Walsenders are left out. */
 void procfs_list_sessions(int postmaster, struct buf *pids);
+/* The session whose running statement this child serves: itself, or a parallel worker's leader. 0 none. */
+int procfs_running_session(int postmaster, int pid);
 /* Sends SIGTERM to the children that wait for a startup packet, unless the server has another process besides its
  * logger. Returns their number. */
 unsigned procfs_terminate_dead_ends(int postmaster);

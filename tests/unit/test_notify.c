@@ -418,6 +418,9 @@ static void each_failover_is_sent_once(void **state)
     RECEIVES(s, 600, "");
     change_primary(&s->nodes[2], 6, "crash"); /* the sender has missed it */
     RECEIVES(s, 600, "n2: failover recent_failover; ");
+    json_array_append_new(s->nodes[2].changes, json_pack("{s:i, s:s, s:s, s:s}", "epoch", 7, "cause", "switchover",
+                                                         "to", "n2", "fault", "its disk was full"));
+    RECEIVES(s, 600, "n2: failover recent_failover; ");
 }
 
 static void an_alarm_lasts_until_its_member_is_well(void **state)

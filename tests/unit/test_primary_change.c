@@ -1,3 +1,4 @@
+#include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/primary_change.h"
 
 #include <setjmp.h>
@@ -65,6 +66,28 @@ static void test_lost_host(void **state)
     assert_string_equal(change.to, "b");
     assert_true(change.from_timeline == 1 && change.timeline == 2 && !change.routed);
     assert_false(step(1, LOCK_HELD, PG_RUNNING));
+}
+
+static void test_a_switchover_names_the_fault_that_it_was_made_for(void **state)
+{
+    const char *const faults[] = {NULL, "its disk was full", "it refused every session"};
+
+    for (unsigned i = 0; i < 3; i++) {
+        setup(state);
+        in.request = REQUEST_SWITCHOVER;
+        holder.obstacles = i == 1 ? OBSTACLE_BIT(OBSTACLE_DISK_FULL) : 0;
+        in.fault = i == 2 ? faults[i] : NULL;
+        assert_false(step(10, LOCK_HELD, PG_STOPPING));
+        grant("b");
+        in.fault = NULL;
+        holder.obstacles = OBSTACLE_BIT(OBSTACLE_DISK_FULL); /* the successor's does not count */
+        assert_false(step(10, LOCK_HELD, PG_STARTING));
+        assert_true(step(10, LOCK_HELD, PG_RUNNING));
+        if (faults[i] == NULL)
+            assert_null(change.fault);
+        else
+            assert_string_equal(change.fault, faults[i]);
+    }
 }
 
 static void test_a_missed_change_is_not_new(void **state)
@@ -155,6 +178,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_lost_host, setup),
+        cmocka_unit_test_setup(test_a_switchover_names_the_fault_that_it_was_made_for, setup),
         cmocka_unit_test_setup(test_a_missed_change_is_not_new, setup),
         cmocka_unit_test_setup(test_switchover_and_route, setup),
         cmocka_unit_test_setup(test_switchover_whose_request_was_never_seen, setup),

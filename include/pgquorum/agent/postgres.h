@@ -665,8 +665,8 @@ struct state;
 void pg_members_changed(struct pg *pg, const struct state *state);
 /* Has pg_hba.conf keep the applications out, or no longer. `rejections` as for member_rules_keep_out(). */
 void pg_keep_out(struct pg *pg, bool on, const char *rejections);
-/* Takes a new measurement of the disks, for disk_low and disk_full. */
-void pg_volumes_measured(struct pg *pg, const struct volume volumes[VOLUMES]);
+/* Takes a new measurement of the disks, for disk_low and disk_full. Returns true if it needs the next one soon. */
+bool pg_volumes_measured(struct pg *pg, const struct volume volumes[VOLUMES]);
 struct error_history *pg_error_history(struct pg *pg);
 int pg_listen_port(const struct pg *pg);
 void pg_port(struct pg *pg, struct port_postgres *ret);

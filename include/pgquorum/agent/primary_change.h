@@ -37,6 +37,7 @@ struct change_input {
     enum request_kind request;          /* one that is due */
     uint64_t granted_request;           /* the last one, if it has ended with a grant; otherwise 0 */
     bool restore;                       /* a switch or undo awaits its grant */
+    const char *fault;                  /* for which a procedure is moving the primary; NULL none */
     const struct member_status *holder; /* of the lock's last holder; NULL if never heard */
     uint64_t heard_ms;                  /* when that status arrived */
     bool quorum;
@@ -50,6 +51,7 @@ struct primary_change {
     uint32_t from_timeline, timeline;
     uint64_t epoch;
     enum change_cause cause;
+    const char *fault;       /* the former primary's, if a switchover was made for that; else NULL */
     uint64_t released_lsn;   /* the end of the former primary's commits, as it released the lock; 0 unknown */
     char detail[REASON_LEN]; /* the former primary's last decision before the lock was free */
     uint64_t phase_ms[CHANGE_PHASES];

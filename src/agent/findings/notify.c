@@ -261,14 +261,15 @@ static void add_failovers(json_t *events, const struct channel *c, const json_t 
 {
     EACH_ITEM(changes, change) {
         const char *cause = member_text(change, "cause"), *to = member_text(change, "to");
+        const char *fault = member_text(change, "fault"); /* of a switchover that nobody has requested */
         uint64_t epoch = member_count(change, "epoch");
 
-        if (epoch > c->told_epoch && epoch > c->start_epoch && judge_is_failover(cause)) {
+        if (epoch > c->told_epoch && epoch > c->start_epoch && (judge_is_failover(cause) || fault[0] != '\0')) {
             add_event(events, "failover",
                       json_pack("{s:s, s:s, s:I, s:o, s:s, s:s}", "code", "recent_failover", "member", to, "epoch",
                                 (json_int_t)epoch, "what",
                                 json_sprintf("%s has taken over from %s at %s (%s)", to, member_text(change, "from"),
-                                             member_text(change, "time"), cause),
+                                             member_text(change, "time"), fault[0] != '\0' ? fault : cause),
                                 "advice", "see pgquorum history --phases",
                                 "runbook", "docs/runbooks/leader-changed.md"));
         }

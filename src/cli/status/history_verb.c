@@ -85,16 +85,17 @@ static int history_phases(const struct cli *cli, const struct cluster *c, enum f
     return 0;
 }
 
-static const char *cause_of(const json_t *changes, json_int_t timeline)
+static void describe_cause(const json_t *changes, json_int_t timeline, char ret[REASON_LEN])
 {
-    const char *cause = "promotion";
-
+    snprintf(ret, REASON_LEN, "promotion");
     EACH_ITEM(changes, change) {
+        const char *fault = member_text(change, "fault");
+
         if ((json_int_t)member_count(change, "from_timeline") == timeline &&
             (json_int_t)member_count(change, "timeline") != timeline)
-            cause = change_cause_text(member_text(change, "cause"));
+            snprintf(ret, REASON_LEN, "%s%s%s", change_cause_text(member_text(change, "cause")),
+                     fault[0] != '\0' ? ": " : "", fault);
     }
-    return cause;
 }
 
 /* PostgreSQL records the same reason for every promotion, so people get the cause that the members remember. */
@@ -105,8 +106,9 @@ static void name_causes(const struct cli *cli, const struct cluster *c, json_t *
     EACH_ITEM(rows, row) {
         const char *reason = json_string_value(json_array_get(row, COLUMN_REASON));
         const char *usual = reason != NULL ? strstr(reason, HISTORY_PROMOTION_REASON) : NULL;
-        const char *cause = cause_of(changes, json_integer_value(json_array_get(row, COLUMN_TIMELINE)));
+        char cause[REASON_LEN];
 
+        describe_cause(changes, json_integer_value(json_array_get(row, COLUMN_TIMELINE)), cause);
         if (usual != NULL)
             json_array_set_new(row, COLUMN_REASON, json_sprintf("%.*s%s", (int)(usual - reason), reason, cause));
     }

@@ -2,6 +2,7 @@
 
 #include "agent/pooler/report.h"
 #include "http/internal.h"
+#include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
@@ -86,6 +87,8 @@ static void record(struct change_log *c, const struct primary_change *change)
     json_add(row, "from_timeline", json_integer(change->from_timeline));
     json_add(row, "timeline", json_integer(change->timeline));
     json_add_text(row, "cause", change_cause_name(change->cause));
+    if (change->fault != NULL)
+        json_add_text(row, "fault", change->fault);
     if (change->released_lsn != 0)
         json_add(row, "released_lsn", json_lsn(change->released_lsn));
     json_add_text(row, "detail", change->detail);
@@ -121,6 +124,15 @@ static void read_statuses(struct agent *a, struct change_input *in)
     }
 }
 
+static const char *fault_of(const struct state_procedure *p)
+{
+    if (p != NULL && strcmp(p->kind, PROCEDURE_SESSION_SWITCHOVER) == 0)
+        return "it refused every session";
+    if (p != NULL && strcmp(p->kind, PROCEDURE_SCRUB) == 0 && strcmp(p->step, "hand_over") == 0)
+        return "it had damaged pages";
+    return NULL;
+}
+
 static enum change_route route_to(const struct member_status *holder)
 {
     if (holder == NULL || (holder->vip.address[0] == 0 && holder->pgbouncer == NULL))
@@ -141,6 +153,7 @@ void change_log_run(struct change_log *c, struct agent *a)
     if (s->request.last_grant_epoch != 0)
         in.granted_request = s->request.last_id;
     in.restore = s->transition.heir[0] != '\0';
+    in.fault = fault_of(state_running_procedure(&s->procedures));
     in.quorum = agent_quorum(a);
     read_statuses(a, &in);
     if (c->watch.state == WATCH_PROMOTE || c->watch.state == WATCH_ROUTE)

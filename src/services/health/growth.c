@@ -6,6 +6,7 @@
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "trial_attempt.h"
 
@@ -18,6 +19,10 @@
 #include <sys/stat.h>
 
 #define KEY_FORMAT "%u %u %u" /* the numbers of a struct grown_relation */
+
+/* These files have their name as their key. */
+#define TEMPORARY_FILES "temporary files"
+#define LOGS "PostgreSQL's logs"
 
 /* Names the table that a file belongs to. An index or a TOAST table is reported as its table. */
 #define QUERY                                                                                           \
@@ -51,17 +56,23 @@ static void add_file(json_t *sizes, const char *path, off_t bytes)
     struct grown_relation r = {.tablespace = DEFAULT_TABLESPACE};
     char key[NAME_LEN];
 
-    if (sscanf(path, "base/%u/%u", &r.database, &r.filenode) != 2 &&
-        sscanf(path, "pg_tblspc/%u/%*[^/]/%u/%u", &r.tablespace, &r.database, &r.filenode) != 3)
+    if (starts_with(path, "log/"))
+        snprintf(key, sizeof(key), LOGS);
+    else if (strstr(path, "/pgsql_tmp/") != NULL)
+        snprintf(key, sizeof(key), TEMPORARY_FILES);
+    else if (sscanf(path, "base/%u/%u", &r.database, &r.filenode) == 2 ||
+             sscanf(path, "pg_tblspc/%u/%*[^/]/%u/%u", &r.tablespace, &r.database, &r.filenode) == 3)
+        snprintf(key, sizeof(key), KEY_FORMAT, r.tablespace, r.database, r.filenode);
+    else
         return;
-    snprintf(key, sizeof(key), KEY_FORMAT, r.tablespace, r.database, r.filenode);
     json_object_set_new(sizes, key, json_integer((json_int_t)member_count(sizes, key) + bytes));
 }
 
 static json_t *read_sizes(const struct scan *scan)
 {
-    char base[PG_PATH_LEN], links[PG_PATH_LEN];
-    char *roots[] = {path_join(base, scan->data_dir, "base"), path_join(links, scan->data_dir, "pg_tblspc"), NULL};
+    char base[PG_PATH_LEN], links[PG_PATH_LEN], logs[PG_PATH_LEN];
+    char *roots[] = {path_join(base, scan->data_dir, "base"), path_join(links, scan->data_dir, "pg_tblspc"),
+                     path_join(logs, scan->data_dir, "log"), NULL};
     FTS *walk = fts_open(roots, FTS_LOGICAL | FTS_NOCHDIR, NULL);
     json_t *sizes = json_object();
 
@@ -88,24 +99,31 @@ static void scan_files(struct job *job)
     EACH_KEY(sizes, key) {
         uint64_t before = member_count(scan->first_sizes, key), now = member_count(sizes, key);
 
-        if (now > before + grown->bytes &&
-            sscanf(key, KEY_FORMAT, &grown->tablespace, &grown->database, &grown->filenode) == 3)
-            grown->bytes = now - before;
+        if (now <= before + grown->bytes)
+            continue;
+        *grown = (struct grown_relation){.bytes = now - before};
+        if (sscanf(key, KEY_FORMAT, &grown->tablespace, &grown->database, &grown->filenode) != 3)
+            grown->others = strcmp(key, LOGS) == 0 ? LOGS : TEMPORARY_FILES;
     }
 }
 
 /* ---- the table's name ---- */
 
+static void describe(struct growth *g, const char *name, const char *verb)
+{
+    char *text = g->status.table;
+
+    snprintf(text, sizeof(g->status.table), "%.180s %.4s grown most, by %" PRIu64 " MB since this warning began", name,
+             verb, g->grown.bytes / MEGABYTE);
+    utf8_sanitize(text, strlen(text));
+}
+
 static void named(void *ctx, int err, const PGresult *res)
 {
     struct growth *g = ctx;
-    char *text = g->status.table;
 
-    if (err == 0 && PQntuples(res) == 1) {
-        snprintf(text, sizeof(g->status.table), "%.190s has grown most, by %" PRIu64 " MB since this warning began",
-                 PQgetvalue(res, 0, 0), g->grown.bytes / MEGABYTE);
-        utf8_sanitize(text, strlen(text));
-    }
+    if (err == 0 && PQntuples(res) == 1)
+        describe(g, PQgetvalue(res, 0, 0), "has");
     sql_drop(&g->sql);
 }
 
@@ -146,10 +164,12 @@ static void scanned(struct job *job)
     job_free(job);
     if (g->closed)
         growth_close(g);
-    else if (g->grown.bytes >= MEGABYTE)
-        ask_name(g);
-    else
+    else if (g->grown.bytes < MEGABYTE)
         g->status.table[0] = '\0';
+    else if (g->grown.others != NULL)
+        describe(g, g->grown.others, "have");
+    else
+        ask_name(g);
 }
 
 /* Scans get rarer as the warning lasts. */

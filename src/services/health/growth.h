@@ -1,4 +1,4 @@
-/* Warns of a disk that will soon be full, and finds the table that grows.
+/* Warns of a disk that will soon be full, and finds what grows: a table, temporary files or logs.
  *
  * Only during a warning are the sizes of the tables' files read, and compared with those at its beginning. Unlike the
  * server's statistics, files show an open transaction and bloat too, and reading them takes no lock. */
@@ -10,7 +10,8 @@
 
 struct grown_relation {
     uint32_t tablespace, database, filenode;
-    uint64_t bytes; /* by which it has grown; 0 none */
+    const char *others; /* instead, the name of files that belong to no relation */
+    uint64_t bytes;     /* by which it has grown; 0 none */
 };
 
 struct growth {

@@ -17,6 +17,7 @@ enum { EVERY_MS = 2000, /* a primary must notice a full disk before its last WAL
        ROUNDS_PER_CPU_SAMPLE = 3,
        STACK_BYTES = 256 << 10,
        CGROUP_LEVELS = 12,
+       SOON_MS = 250,
        INODES_MIN = 100,
        PERIODS_MIN = 10 };
 enum phase { HOST_IDLE,
@@ -180,4 +181,9 @@ const struct host_facts *host_run(const struct config *config, uint64_t now_ms)
         host.phase = HOST_IDLE;
     pthread_attr_destroy(&attributes);
     return NULL;
+}
+
+void host_measure_soon(uint64_t now_ms)
+{
+    host.due_ms = now_ms + SOON_MS;
 }

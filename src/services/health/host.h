@@ -18,5 +18,7 @@ struct host_facts {
 
 /* Call in every turn of the loop. Returns a new measurement, valid until the next call, or NULL. */
 const struct host_facts *host_run(const struct config *config, uint64_t now_ms);
+/* The next measurement begins in a quarter of a second. */
+void host_measure_soon(uint64_t now_ms);
 
 #endif

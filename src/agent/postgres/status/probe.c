@@ -5,6 +5,7 @@
 
 #include "probe.h"
 #include "agent/postgres/pg.h"
+#include "agent/postgres/temp_files.h"
 #include "os/group_access.h"
 
 #include <errno.h>
@@ -17,6 +18,7 @@
 
 enum {
     PROBE_MS = 2000, /* each wakes a thread and the disk, on an idle primary too */
+    RELIEF_MS = 500, /* from the end of a statement that was canceled for its temporary files */
     STANDBY_MS = 10000, /* a standby only checks that the agent can open files */
     PROBE_LATE_MS = 1500,
     /* Less than this may wait in the buffers for ever: the WAL writer flushes whole pages only,
@@ -88,10 +90,10 @@ static void judge(struct pg *pg, const char *why)
 }
 
 /* Each state ends a little later than it begins, so that it is said once. */
-void pg_volumes_measured(struct pg *pg, const struct volume volumes[VOLUMES])
+static void judge_room(struct pg *pg)
 {
     struct pg_facts *facts = &pg->facts;
-    const struct volume *disk = volume_with_least_room(volumes);
+    const struct volume *disk = &pg->probe.disk;
     uint64_t low = volume_low_bytes(disk->size);
     bool is_full = volume_is_full(disk, pg->control.control.wal_segment_size, facts->disk_full);
     bool is_low = is_full || disk->free < (facts->disk_low ? low + low / 4 : low);
@@ -113,6 +115,32 @@ void pg_volumes_measured(struct pg *pg, const struct volume volumes[VOLUMES])
     facts->disk_full = is_full;
     facts->disk_low = is_low;
     pg_changed(pg);
+}
+
+static void cancel_ended(struct pg *pg, bool canceled)
+{
+    struct probe *probe = &pg->probe;
+
+    if (!canceled)
+        judge_room(pg);
+    else if (probe->full_ms > pg_now_ms(pg) + RELIEF_MS)
+        probe->full_ms = pg_now_ms(pg) + RELIEF_MS;
+}
+
+/* A disk that has just filled counts as full only if canceling a statement cannot help, or has not. */
+bool pg_volumes_measured(struct pg *pg, const struct volume volumes[VOLUMES])
+{
+    struct probe *probe = &pg->probe;
+
+    probe->disk = *volume_with_least_room(volumes);
+    if (pg->facts.disk_full || !volume_is_full(&probe->disk, pg->control.control.wal_segment_size, false))
+        probe->full_ms = 0;
+    else if (probe->full_ms == 0 && !pg->closing && temp_files_cancel(pg, &probe->disk, cancel_ended))
+        probe->full_ms = pg_now_ms(pg) + TEMP_FILES_REMOVAL_MS + RELIEF_MS;
+    if (pg_now_ms(pg) < probe->full_ms)
+        return true;
+    judge_room(pg);
+    return false;
 }
 
 static void probe_done(struct pg *pg, struct job *job)

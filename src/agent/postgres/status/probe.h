@@ -2,6 +2,8 @@
 #ifndef PGQUORUM_PROBE_H
 #define PGQUORUM_PROBE_H
 
+#include "pgquorum/raft/status.h"
+
 #include <stdbool.h>
 #include <uv.h>
 
@@ -16,6 +18,8 @@ struct probe {
     bool wal_stuck;                  /* in consecutive answers a process waited for WAL I/O at the same position */
     uint64_t wal_ms;                 /* last answer in which it was not stuck */
     uint64_t wal_flush, wal_blocked; /* positions of the last answer; see probe_wal() */
+    struct volume disk;              /* that of the data or WAL with the least room, as last measured */
+    uint64_t full_ms;                /* it has just filled, and counts as full from then on; else 0 */
     uv_timer_t timer;
 };
 void probe_start(struct pg *pg);

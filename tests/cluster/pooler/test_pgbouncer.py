@@ -2,8 +2,10 @@
 
 import contextlib
 import os
+import re
 import signal
 import threading
+from pathlib import Path
 
 import psycopg2
 import pytest
@@ -13,6 +15,7 @@ from lab.backends.vip import VipCluster
 from lab.features.certificates import Authority
 from lab.features.pgbouncers import (ADMIN_PASSWORD, ConsoleTap, PgBouncer, Pgbench, configure, one_per_node, records,
                                      reported, running, switch_over, wait_routed)
+from lab.features.shops import nothing_in_doubt
 from lab.processes import thaw, wait_for
 
 
@@ -112,6 +115,20 @@ def test_nothing_blocks_the_move(make_cluster):
             wait_for(lambda: "pause_timeout has passed" in node.log(), "the deadline of the pause")
             wait_for(lambda: not pooler.paused(), "RESUME without a primary")
         assert not cluster.primaries()
+
+
+def test_a_reboot_drains_the_hosts_pooler(make_cluster):
+    """systemd stops it with the signal that its unit names."""
+    name, = re.findall(r"^KillSignal=(\w+)", Path("/lib/systemd/system/pgbouncer.service").read_text(), re.M)
+    cluster = make_cluster(size=1, ttl=20)
+    poolers = one_per_node(cluster)
+    with running(poolers.values()):
+        primary = wait_routed(cluster.start(), poolers)
+        with nothing_in_doubt(poolers[primary].connect, primary.sql):
+            transaction = open_transaction(poolers[primary])
+            poolers[primary].process.send_signal(signal.Signals[name])
+            wait_for(lambda: f"got {name}" in poolers[primary].log(), "the signal")
+            transaction.cursor().execute("create table finished (); commit")
 
 
 def test_an_operators_pause_stays(make_cluster):

@@ -130,6 +130,7 @@ target_sources(core PRIVATE
   vip/vip_claim.c
   vip/vip_connections.c
   slots/slots_plan.c
+  slots/slots_recorded.c
   slots/copy_progress.c
   slots/slots_automatic.c
   slots/slots_awaited.c

@@ -21,8 +21,8 @@ add_subdirectory(tests)
 
 def test_cmocka_is_installed_after_the_first_build(tmp_path):
     """As by scripts/test after scripts/demo."""
-    targets = {"cluster": "copy_driver upgrade_driver", "model": "model_lock model_election", "sim": "sim_driver",
-               "unit": "unit", "fuzz": "fuzz"}
+    targets = {"cluster": "copy_driver upgrade_driver", "model": "model_lock model_election model_commits",
+               "sim": "sim_driver", "unit": "unit", "fuzz": "fuzz"}
     for directory, names in targets.items():
         (tmp_path / "tests" / directory).mkdir(parents=True)
         lines = (f"add_custom_target({name})\n" for name in names.split())

@@ -1,4 +1,4 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.25...4.4) # the oldest is that of Debian 12, on which the packages are built
 project(pgquorum VERSION 0.9.0 LANGUAGES C)
 
 option(PGQUORUM_WERROR "Make warnings errors, as scripts/build does" OFF)
@@ -8,7 +8,8 @@ option(PGQUORUM_COVERAGE "Build with coverage counters" OFF)
 option(PGQUORUM_RECORD "Build programs that record which functions they call (scripts/test --record)" OFF)
 set(PGQUORUM_RAFT_SOURCE "" CACHE PATH "Sources of libraft 0.22.1 to build with assertions (scripts/build assert)")
 
-set(CMAKE_C_STANDARD 11)
+set(CMAKE_C_STANDARD 23)
+set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS ON)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 if(NOT CMAKE_BUILD_TYPE)

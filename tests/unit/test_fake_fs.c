@@ -187,7 +187,7 @@ static void test_zeros_cost_nothing(void **state)
     static const uint64_t far = UINT64_C(1) << 45;
     struct rig r = rig_new();
     int fd = make_durable(&r, "a");
-    char bytes[4] = "....";
+    char bytes[4] = {'.', '.', '.', '.'};
 
     (void)state;
     assert_int_equal(r.port.fallocate(r.port.ctx, fd, 0, far), 0);

@@ -86,7 +86,7 @@ void validate_ports(struct findings *f, const struct config *config, bool raft_o
 }
 
 /* NULL, or why nothing answers there. */
-static const char *unreachable(const char *host, int port)
+static const char *why_unreachable(const char *host, int port)
 {
     struct addrinfo hints = {.ai_flags = AI_NUMERICSERV, .ai_socktype = SOCK_STREAM}, *list, *at;
     struct timeval patience = {.tv_sec = 1}; /* holds for connect(), too */
@@ -124,7 +124,7 @@ static void partners_check(struct findings *f, const struct config *config)
 
         if (config_split_address(partner, 7008, host, sizeof(host), &port) != 0)
             continue; /* config_load() has said so */
-        why = unreachable(host, port);
+        why = why_unreachable(host, port);
         if (why != NULL)
             finding_warning(f, "raft.partner_addrs %s is not reachable: %s", partner, why);
     }

@@ -61,6 +61,28 @@ def test_every_commit_gets_its_answer(cluster, event):
     forgotten.close()
 
 
+def test_a_lock_at_the_gate_cuts_no_short_transaction(cluster):
+    primary = with_long_lease(cluster).settle()
+    primary.sql("create table numbers (n int)")
+    locker, writer = session(primary, "begin; insert into numbers values (1)"), session(primary)
+
+    def keep_writing():
+        while True:
+            writer.cursor().execute("insert into numbers values (0)")
+
+    def lock_once_the_writer_waits():
+        while not rows(locker, f"select pg_stat_clear_snapshot(); {AT_GATE} and pid = {writer_pid}"):
+            locker.cursor().execute("select pg_sleep(0.02)")
+        locker.cursor().execute("lock table numbers in exclusive mode; commit")
+
+    writer_pid = writer.get_backend_pid()
+    with ThreadPoolExecutor() as pool:
+        writing, locking = pool.submit(keep_writing), pool.submit(lock_once_the_writer_waits)
+        cluster.switchover()
+    assert isinstance(writing.exception(), psycopg2.OperationalError) and locking.exception() is None
+    assert cluster.settle().sql("select n from numbers where n > 0") == [(1,)]
+
+
 @contextlib.contextmanager
 def shut_gate(node):
     """Acts as the agent does. Yields a function that runs a query past the gate."""

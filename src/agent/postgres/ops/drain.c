@@ -13,12 +13,19 @@
 
 enum { ANSWER_MS = 3000 };
 
+/* A statement has taken its tables' locks when it reaches the gate. It has done nothing else, so its session is ended
+ * at once if an open transaction waits for it. */
+#define END_BLOCKERS_AT_GATE                                                  \
+    "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_get_activity(NULL)" \
+    " WHERE application_name = '" MODULE_AT_GATE "' AND pid IN"               \
+    "  (SELECT unnest(pg_blocking_pids(pid)) FROM pg_stat_get_activity(NULL) WHERE wait_event_type = 'Lock')"
+
 /* A session at the gate shows a name like ours. Without track_activities, only a transaction ID shows an open one. */
 #define LOOK_AND_END(which)                                                                                   \
     "SELECT count(*), count(*) FILTER (WHERE waits),"                                                         \
     " (SELECT sum((flush_lsn - '0/0') + coalesce(replay_lsn - '0/0', 0))"                                     \
     "  FROM pg_stat_get_wal_senders() WHERE sync_priority > 0),"                                              \
-    " count(pg_terminate_backend(pid)) FILTER (WHERE NOT waits AND " which ")"                                \
+    " count(pg_terminate_backend(pid)) FILTER (WHERE NOT waits AND " which "), (" END_BLOCKERS_AT_GATE ")"    \
     " FROM (SELECT pid, state_change, wait_event_type, wait_event IS NOT DISTINCT FROM 'SyncRep' AS waits"    \
     "  FROM pg_stat_get_activity(NULL)"                                                                       \
     "  WHERE backend_type = 'client backend' AND application_name NOT LIKE '" MODULE_OWN_SESSION "%'"         \

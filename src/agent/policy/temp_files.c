@@ -24,7 +24,7 @@ struct temp_use temp_files_victim(const struct temp_use *uses, unsigned uses_nr,
     EACH_OF(uses, uses_nr, use) {
         uint64_t bytes = bytes_of(uses, uses_nr, use->session);
 
-        if (bytes > most.bytes)
+        if (use->grows && bytes > most.bytes)
             most = (struct temp_use){.session = use->session, .bytes = bytes};
     }
     afterwards.free += most.bytes;

@@ -11,9 +11,11 @@
 #include <signal.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 enum { PROCESSES_MAX = 1024,
+       GROWS_S = 10,
        POLL_MS = 20 };
 
 struct cancel_task {
@@ -34,7 +36,7 @@ struct uses {
     unsigned nr;
 };
 
-static void add_bytes(struct uses *uses, int postmaster, int pid, uint64_t bytes)
+static void add_file(struct uses *uses, int postmaster, int pid, const struct stat *file)
 {
     unsigned i = 0;
 
@@ -46,8 +48,10 @@ static void add_bytes(struct uses *uses, int postmaster, int pid, uint64_t bytes
         uses->pids[uses->nr++] = pid;
         uses->of[i] = (struct temp_use){.session = procfs_running_session(postmaster, pid)};
     }
-    if (uses->of[i].session != 0)
-        uses->of[i].bytes += bytes;
+    if (uses->of[i].session == 0)
+        return;
+    uses->of[i].bytes += (uint64_t)file->st_blocks * S_BLKSIZE;
+    uses->of[i].grows = uses->of[i].grows || file->st_mtime + GROWS_S >= time(NULL);
 }
 
 /* Each entry of such a directory has its process's PID in its name. It is a file, or a directory that parallel workers
@@ -64,7 +68,7 @@ static void add_directories(struct uses *uses, const struct cancel_task *task, c
 
         if (file->fts_info == FTS_F && file->fts_statp->st_dev == task->disk.device &&
             sscanf(entry->fts_name, "pgsql_tmp%d", &pid) == 1)
-            add_bytes(uses, task->postmaster, pid, (uint64_t)file->fts_statp->st_blocks * S_BLKSIZE);
+            add_file(uses, task->postmaster, pid, file->fts_statp);
     }
     fts_close(walk);
 }

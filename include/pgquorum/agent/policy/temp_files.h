@@ -12,6 +12,7 @@
 struct temp_use {
     int session; /* the PID of the session whose running statement it serves */
     uint64_t bytes;
+    bool grows; /* one of them was written just now; others can outlast their statement, as those of a held cursor */
 };
 
 /* Returns the session to cancel, with the sum of its files; session 0: none. */

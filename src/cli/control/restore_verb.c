@@ -281,8 +281,9 @@ static int undo(struct restore *r)
     if (transition(r, "keeper")[0] == '\0')
         return cli_error(r->cli, "the restore has not switched, or no member has kept the former data");
     cli_say(r->cli, "Undoing DISCARDS all that was committed since the switch of %s, and empties unlogged tables.\n"
-                    "Subscriptions stay disabled, and consumers of replication slots must start over.\n" ONE_DISK_NOTICE,
+                    "Subscriptions stay disabled, and consumers of replication slots must start over.",
             copy_time_text(data(r).switched_us, time));
+    cli_say(r->cli, ONE_DISK_NOTICE);
     if (request(r, UNDO_REQUEST, "Return to the former data?") != 0)
         return 1;
     cli_say(r->cli, "The cluster has its former data again. The other members follow by themselves.");

@@ -83,6 +83,28 @@ def test_a_lock_at_the_gate_cuts_no_short_transaction(cluster):
     assert cluster.settle().sql("select n from numbers where n > 0") == [(1,)]
 
 
+def test_a_long_call_is_ended_at_its_waiting_commit(make_cluster):
+    """It would go on for as long as its commits advance."""
+    cluster = with_long_lease(init_cluster(make_cluster, size=1))
+    configure(cluster, "-s", "synchronous_mode=off")
+    node = cluster.settle()
+    node.sql("""create table t (n int); create procedure steps() language plpgsql as
+        'begin insert into t values (1); commit; insert into t values (2); end'""")
+    ask, job, pool = session(node, "set application_name = 'pgquorum test'"), session(node), ThreadPoolExecutor()
+    await_standby(node, "absent")
+    call = begin_commit(pool, node, job, "call steps()")
+    wait_for(lambda: rows(ask, "select 1 from pg_stat_activity where wait_event = 'SyncRep' and "
+                               "state_change < now() - interval '1 s'"), "the call to be a long one")
+    restart = pool.submit(cluster.cli, "restart", node.name, "--force")
+    wait_for(lambda: rows(ask, "select 1 from pg_stat_activity where application_name = 'pgquorum drain' and "
+                               "state = 'idle' and query like '%terminate%'"), "the end of the drain's first step")
+    rows(ask, "alter system reset synchronous_standby_names")
+    rows(ask, "select pg_reload_conf()")
+    restart.result()
+    assert isinstance(call.exception(30), psycopg2.OperationalError)
+    assert cluster.settle().sql("table t") == [(1,)]
+
+
 @contextlib.contextmanager
 def shut_gate(node):
     """Acts as the agent does. Yields a function that runs a query past the gate."""

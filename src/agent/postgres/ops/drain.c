@@ -25,7 +25,7 @@ enum { ANSWER_MS = 3000 };
     "SELECT count(*), count(*) FILTER (WHERE waits),"                                                         \
     " (SELECT sum((flush_lsn - '0/0') + coalesce(replay_lsn - '0/0', 0))"                                     \
     "  FROM pg_stat_get_wal_senders() WHERE sync_priority > 0),"                                              \
-    " count(pg_terminate_backend(pid)) FILTER (WHERE NOT waits AND " which "), (" END_BLOCKERS_AT_GATE ")"    \
+    " count(pg_terminate_backend(pid)) FILTER (WHERE " which "), (" END_BLOCKERS_AT_GATE ")"                  \
     " FROM (SELECT pid, state_change, wait_event_type, wait_event IS NOT DISTINCT FROM 'SyncRep' AS waits"    \
     "  FROM pg_stat_get_activity(NULL)"                                                                       \
     "  WHERE backend_type = 'client backend' AND application_name NOT LIKE '" MODULE_OWN_SESSION "%'"         \
@@ -36,11 +36,12 @@ enum { COL_OPEN,
        COL_CONFIRMED,
        COL_ENDED };
 
+/* A CALL that commits in steps nearly always waits for a standby. The module lets each such commit finish first. */
 static const char *const queries[] = {
     [DRAIN_LOOK] = LOOK_AND_END("false"),
     [DRAIN_END_LONG] =
         LOOK_AND_END("state_change < now() - interval '1 s' AND wait_event_type IS DISTINCT FROM 'Lock'"),
-    [DRAIN_END_ALL] = LOOK_AND_END("true"),
+    [DRAIN_END_ALL] = LOOK_AND_END("NOT waits"),
 };
 _Static_assert(DRAIN_SHORT_MS == 1000, "the query has this interval");
 

@@ -31,6 +31,7 @@ NEWEST_MINOR = {12: 22, 13: 23, 14: 23, 15: 18, 16: 14, 17: 10, 18: 6}
 
 WRITERS = "tests/lab/features/writers"
 UNPACKER = "scripts/dev/debian13-program"
+TOOLCHAIN = "scripts/dev/toolchain .python-version"
 
 TOOLS = {
     **{
@@ -40,14 +41,16 @@ TOOLS = {
     "pg19": Tool("", "PGQUORUM_TEST_VERSIONS", "{cache}"),
     "minio": Tool("minio-server", "PGQUORUM_TEST_MINIO", "{cache}/minio/bin/minio"),
     "actionlint": Tool("actionlint", "PGQUORUM_TEST_ACTIONLINT", "{cache}/actionlint"),
-    "node-postgres": Tool("", "PGQUORUM_TEST_NODE_MODULES", "{cache}/node-postgres", f"{WRITERS}/node-postgres/*"),
+    "node-postgres": Tool(
+        "", "PGQUORUM_TEST_NODE_MODULES", "{cache}/node-postgres", f"{TOOLCHAIN} {WRITERS}/node-postgres/*"
+    ),
     "drivers": Tool(
         "",
         "PGQUORUM_TEST_DRIVERS",
         "{cache}/drivers",
-        f"{WRITERS}/go/* {WRITERS}/postgres.js/* {WRITERS}/hikari/* {WRITERS}/requirements.txt",
+        f"{TOOLCHAIN} {WRITERS}/go/* {WRITERS}/postgres.js/* {WRITERS}/hikari/* {WRITERS}/requirements.txt",
     ),
-    "debezium": Tool("", "PGQUORUM_TEST_DEBEZIUM", "{cache}/debezium"),
+    "debezium": Tool("", "PGQUORUM_TEST_DEBEZIUM", "{cache}/debezium", TOOLCHAIN),
     "wal2json": Tool("", "PGQUORUM_TEST_WAL2JSON", "{cache}/wal2json"),
     "schemas": Tool("", "PGQUORUM_TEST_SCHEMAS", "{cache}/schemas"),
     "wal-e": Tool("", "PGQUORUM_TEST_WAL_E", "{cache}/wal-e/bin/wal-e"),

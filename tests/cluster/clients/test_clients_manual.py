@@ -15,7 +15,7 @@ import pytest
 from lab import isolation
 from lab.backends.vip import Machine
 from lab.features.certificates import SHARED, Company
-from lab.features.drivers import DRIVERS, JDBC, NODE_MODULES, ApplicationHost, Client, application_cluster
+from lab.features.drivers import HAS_JDBC, NODE_MODULES, ApplicationHost, Client, application_cluster
 from lab.features.haproxy import haproxy, silent_rest_ports
 from lab.host import token
 from lab.processes import on_terminal, popen_user, wait_for
@@ -29,8 +29,8 @@ APPLICATIONS = {"libpq": "libpq", "pgx": "pgx", "lib/pq": "lib/pq", "asyncpg": "
 
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces"),
-    pytest.mark.skipif(not (DRIVERS and NODE_MODULES and os.path.exists(JDBC) and shutil.which("javac")),
-                       reason="needs PGQUORUM_TEST_DRIVERS, PGQUORUM_TEST_NODE_MODULES, pgJDBC and a JDK"),
+    pytest.mark.skipif(not (HAS_JDBC and NODE_MODULES),
+                       reason="needs PGQUORUM_TEST_DRIVERS, PGQUORUM_TEST_NODE_MODULES and pgJDBC"),
 ]
 
 

@@ -1,8 +1,6 @@
 """Real drivers time out while their commits wait for the standbys, and then the primary is lost."""
 
 import contextlib
-import os
-import shutil
 import signal
 import subprocess
 from pathlib import Path
@@ -12,7 +10,7 @@ import pytest
 from lab import processes
 from lab.features.canceled_commits import holds_a_cancel
 from lab.features.configuration import configure
-from lab.features.drivers import DRIVERS, JDBC, Client
+from lab.features.drivers import HAS_JDBC, Client
 from lab.host import init_cluster
 from lab.postgres_versions import programs_of
 from lab.processes import environment, wait_for
@@ -21,8 +19,7 @@ from lab.sql import query
 CANCELING = ("libpq", "psycopg 3", "jdbc", "pgx", "lib/pq", "asyncpg")
 EAGER = "postgres.js 3"  # 3.4.7 has no timeout, but takes a statement's result for its commit
 NAMES = (*CANCELING, EAGER)
-pytestmark = pytest.mark.skipif(not (DRIVERS and os.path.exists(JDBC) and shutil.which("javac")),
-                                reason="needs PGQUORUM_TEST_DRIVERS, pgJDBC and a JDK")
+pytestmark = pytest.mark.skipif(not HAS_JDBC, reason="needs PGQUORUM_TEST_DRIVERS and pgJDBC")
 
 
 class Impatient:

@@ -3,7 +3,6 @@
 import contextlib
 import io
 import os
-import shutil
 import time
 from pathlib import Path
 
@@ -11,11 +10,9 @@ import psycopg2
 import pytest
 
 from lab import isolation
-from lab.features.drivers import (JDBC, NODE_MODULES, Client, application_cluster, jdbc_clients, libpq_clients,
+from lab.features.drivers import (HAS_JDBC, NODE_MODULES, Client, application_cluster, jdbc_clients, libpq_clients,
                                   node_clients, printed, pull_cable, write_through)
 from lab.processes import wait_for
-
-HAS_JDBC = os.path.exists(JDBC) and shutil.which("javac")
 
 
 @pytest.fixture
@@ -31,12 +28,12 @@ def test_libpq_writes_again_after_a_pulled_cable(cluster):
     pull_cable(cluster, libpq_clients())
 
 
-@pytest.mark.skipif(not HAS_JDBC, reason="needs pgJDBC and a JDK")
+@pytest.mark.skipif(not HAS_JDBC, reason="needs PGQUORUM_TEST_DRIVERS and pgJDBC")
 def test_pgjdbc_writes_again_after_a_pulled_cable(cluster):
     pull_cable(cluster, jdbc_clients())
 
 
-@pytest.mark.skipif(not HAS_JDBC, reason="needs pgJDBC and a JDK")
+@pytest.mark.skipif(not HAS_JDBC, reason="needs PGQUORUM_TEST_DRIVERS and pgJDBC")
 def test_logical_stream_follows_the_virtual_ip(cluster):
     cluster.cli("edit-config", "--force", "-p", "wal_level=logical")
     wait_for(lambda: all(host.rest("/patroni")[1].get("pending_restart") for host in cluster.nodes), "the setting")
@@ -55,7 +52,7 @@ def test_node_postgres_writes_again_after_a_pulled_cable(cluster):
 def test_clients_leave_the_pooler_of_a_member_that_is_cut_off(cluster):
     """It is the first in their strings, and they still reach it: at first as a former primary, then as a standby."""
     first = cluster.settle()
-    clients = [Client("libpq", "--via=pgbouncer")] + [Client("jdbc", "--via=pgbouncer")] * bool(HAS_JDBC)
+    clients = [Client("libpq", "--via=pgbouncer")] + [Client("jdbc", "--via=pgbouncer")] * HAS_JDBC
     everyone, own = (printed(cluster, "-f", "uri", "--via=pgbouncer", *more) for more in ((), ("--member", first.name)))
     assert everyone.startswith(f"postgresql://app@{first.address}:")
 

@@ -5,7 +5,6 @@ import contextlib
 import io
 import os
 import re
-import shutil
 import signal
 import socket
 import socketserver
@@ -22,7 +21,7 @@ import pytest
 from lab import isolation
 from lab.backends.namespaces import command
 from lab.features.certificates import Authority
-from lab.features.drivers import JDBC, MODES, NODE_MODULES, ProxiedClient, application_cluster, pull_cable
+from lab.features.drivers import HAS_JDBC, MODES, NODE_MODULES, ProxiedClient, application_cluster, pull_cable
 from lab.features.haproxy import PRIMARY_PORT, PROGRAMS, STANDBYS_PORT, haproxy, printed_file, silent_rest_ports
 from lab.features.shops import nothing_in_doubt
 from lab.processes import PATIENCE, wait_for
@@ -82,8 +81,7 @@ def is_up(proxy, server):
 
 @pytest.mark.parametrize("driver", [
     "libpq",
-    pytest.param("jdbc", marks=pytest.mark.skipif(not os.path.exists(JDBC) or not shutil.which("javac"),
-                                                  reason="needs pgJDBC and a JDK")),
+    pytest.param("jdbc", marks=pytest.mark.skipif(not HAS_JDBC, reason="needs PGQUORUM_TEST_DRIVERS and pgJDBC")),
     pytest.param("npm", marks=pytest.mark.skipif(not NODE_MODULES, reason="PGQUORUM_TEST_NODE_MODULES is not set")),
 ])
 def test_a_pulled_cable_costs_each_session_one_error(cluster, program, driver):

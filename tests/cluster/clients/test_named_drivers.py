@@ -13,7 +13,7 @@ import pytest
 from lab import isolation
 from lab.backends.vip import Machine
 from lab.features.certificates import Authority
-from lab.features.drivers import (DRIVERS, JDBC, MODES, NODE_MODULES, WRITER_OF, WRITERS, Client, application_cluster,
+from lab.features.drivers import (HAS_JDBC, MODES, NODE_MODULES, WRITER_OF, WRITERS, Client, application_cluster,
                                   printed, pull_cable, write_through)
 from lab.processes import on_terminal, popen_user, wait_for
 from lab.story import step
@@ -91,8 +91,8 @@ def test_the_page_names_the_drivers_and_versions_that_run():
 
 
 @pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
-@pytest.mark.skipif(not (DRIVERS and NODE_MODULES and os.path.exists(JDBC) and shutil.which("javac")),
-                    reason="needs PGQUORUM_TEST_DRIVERS, PGQUORUM_TEST_NODE_MODULES, pgJDBC and a JDK")
+@pytest.mark.skipif(not (HAS_JDBC and NODE_MODULES),
+                    reason="needs PGQUORUM_TEST_DRIVERS, PGQUORUM_TEST_NODE_MODULES and pgJDBC")
 def test_every_driver_follows_the_primary():
     with application_cluster() as cluster:
         first, ca = cluster.settle(), Path(cluster.directory, "ca.crt")

@@ -13,14 +13,14 @@ from pathlib import Path
 import pytest
 
 from lab import isolation
-from lab.features.drivers import DRIVERS, JDBC, NODE_MODULES, STATEMENTS, WRITER_OF, Client, LoopbackPooledHost
+from lab.features.drivers import HAS_JDBC, NODE_MODULES, STATEMENTS, WRITER_OF, Client, LoopbackPooledHost
 from lab.features.pgbouncers import DEBIAN_13, PROGRAM
 from lab.host import init_cluster
 from lab.processes import environment, run, wait_for
 from lab.story import step
 
-pytestmark = pytest.mark.skipif(not (DRIVERS and NODE_MODULES and os.path.exists(JDBC) and shutil.which("javac")),
-                                reason="needs PGQUORUM_TEST_DRIVERS, PGQUORUM_TEST_NODE_MODULES, pgJDBC and a JDK")
+pytestmark = pytest.mark.skipif(not (HAS_JDBC and NODE_MODULES),
+                                reason="needs PGQUORUM_TEST_DRIVERS, PGQUORUM_TEST_NODE_MODULES and pgJDBC")
 
 ADDENDS, SUMS = ("+1000000", "+2000000", "+3000000", "+4000000"), 100
 # What the manual asks for before PgBouncer 1.21, since no string can say it.

@@ -76,7 +76,7 @@ def debezium_cluster(major, *options, size=3):
         cluster.settle()
         in_app(cluster, CREATE.format(table="events"), "create publication app for all tables",
                f"create role debezium login replication password '{PASSWORD}' in role pg_read_all_data")
-        command("javac", *(f"-J{option}" for option in JAVA), "-proc:none", "-cp", f"{JARS}/*", "-d", cluster.directory,
+        command(f"{JARS}/bin/javac", *(f"-J{option}" for option in JAVA), "-cp", f"{JARS}/*", "-d", cluster.directory,
                 Path(__file__).with_name("writers") / "Changes.java")
         try:
             yield cluster
@@ -137,7 +137,7 @@ class Debezium:
         self.config.write_text(self.properties())
         with open(self.log, "a") as log:
             self.process = subprocess.Popen(
-                [*self.machine.enter, "java", *JAVA, "-Dorg.slf4j.simpleLogger.showDateTime=true",
+                [*self.machine.enter, f"{JARS}/bin/java", *JAVA, "-Dorg.slf4j.simpleLogger.showDateTime=true",
                  "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS", "-cp", f"{JARS}/*:{self.cluster.directory}",
                  "Changes", self.config],
                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, env=environment(), text=True)

@@ -31,12 +31,13 @@ from lab.writer import Ledger
 WRITERS = Path(__file__).with_name("writers")
 MODES = ("busy", "idle", "waiting")
 JDBC = "/usr/share/java/postgresql.jar"
-# scripts/dev/node-postgres fills it: debian/ and npm/, each with node_modules/.
+# scripts/dev/node-postgres fills it: bin/node, and debian/ and npm/, each with node_modules/.
 NODE_MODULES = os.environ.get("PGQUORUM_TEST_NODE_MODULES")
 DRIVERS = os.environ.get("PGQUORUM_TEST_DRIVERS")  # scripts/dev/drivers fills it
 HIKARI = f"{DRIVERS}/jars/*"
-PYPI = ["env", f"PYTHONPATH={DRIVERS}/python", sys.executable]
-JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]
+HAS_JDBC = bool(DRIVERS) and os.path.exists(JDBC)
+PYPI = [f"{DRIVERS}/python/bin/python"]
+JAVA = [f"{DRIVERS}/bin/java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]
 # Each driver's form of `dsn`, and its program. libpq is Debian's psycopg2; debian and npm are node-postgres.
 WRITER_OF = {
     "libpq": ("uri", [sys.executable, WRITERS / "writer.py", "psycopg2"]),
@@ -47,10 +48,11 @@ WRITER_OF = {
     "lib/pq": ("go", [f"{DRIVERS}/go-writer", "lib/pq"]),
     "asyncpg": ("asyncpg", [*PYPI, WRITERS / "writer_asyncpg.py"]),
     "Debian's asyncpg": ("asyncpg", [sys.executable, WRITERS / "writer_asyncpg.py"]),
-    **{name: ("node", ["env", f"NODE_PATH={NODE_MODULES}/{name}/node_modules", "node", WRITERS / "writer.js"])
+    **{name: ("node", ["env", f"NODE_PATH={NODE_MODULES}/{name}/node_modules", f"{NODE_MODULES}/bin/node",
+                       WRITERS / "writer.js"])
        for name in ("debian", "npm")},
-    **{name: ("postgres.js",
-              ["node", WRITERS / "writer_postgres.js", f"{DRIVERS}/npm/node_modules/{module}/src/index.js"])
+    **{name: ("postgres.js", [f"{DRIVERS}/bin/node", WRITERS / "writer_postgres.js",
+                              f"{DRIVERS}/npm/node_modules/{module}/src/index.js"])
        for name, module in {"postgres.js": "postgres4", "postgres.js 3": "postgres3"}.items()},
 }
 JAVA_SOURCES = {"jdbc": (JDBC, WRITERS / "Writer.java"), "HikariCP": (HIKARI, WRITERS / "hikari/HikariWriter.java")}
@@ -137,7 +139,8 @@ class Client:
         if self.driver in JAVA_SOURCES:
             jars, source = JAVA_SOURCES[self.driver]
             if not Path(cluster.directory, f"{source.stem}.class").exists():
-                command("javac", "-J-XX:TieredStopAtLevel=1", "-cp", jars, "-d", cluster.directory, source)
+                command(f"{DRIVERS}/bin/javac", "-J-XX:TieredStopAtLevel=1", "-cp", jars, "-d", cluster.directory,
+                        source)
         return [*program, self.string(cluster, form) + self.override, *self.arguments]
 
     @contextlib.contextmanager

@@ -1,39 +1,34 @@
+// Runs Debezium's engine with a file of properties. Prints "OPERATION ID LSN" for each row, before its offset is
+// stored. SIGTERM stops it cleanly. It exits with 1 when the engine gives up.
 import io.debezium.embedded.Connect;
 import io.debezium.engine.DebeziumEngine;
-import java.io.FileReader;
-import java.io.IOException;
-import java.util.Properties;
 import org.apache.kafka.connect.data.Struct;
 import org.apache.kafka.connect.source.SourceRecord;
 
-/** Runs Debezium's engine with a file of properties. Prints "OPERATION ID LSN" for each row, before its offset is
- * stored. SIGTERM stops it cleanly. It exits with 1 when the engine gives up. */
-public class Changes {
-    static void print(SourceRecord record) {
-        if (record.value() instanceof Struct change && change.schema().field("after") != null) {
-            System.out.println(change.get("op") + " " + change.getStruct("after").get("id") + " "
-                               + change.getStruct("source").get("lsn"));
-        }
+void print(SourceRecord record) {
+    if (record.value() instanceof Struct change && change.schema().field("after") != null) {
+        IO.println(change.get("op") + " " + change.getStruct("after").get("id") + " "
+                   + change.getStruct("source").get("lsn"));
     }
+}
 
-    public static void main(String[] arguments) throws IOException {
-        Properties properties = new Properties();
-        properties.load(new FileReader(arguments[0]));
-        var engine = DebeziumEngine.create(Connect.class).using(properties).notifying((events, committer) -> {
-            for (var event : events) {
-                print(event.value());
-                committer.markProcessed(event);
-            }
-            committer.markBatchFinished();
-        }).build();
-        Runtime.getRuntime().addShutdownHook(new Thread(() -> {
-            try {
-                engine.close();
-            } catch (IOException | IllegalStateException error) {
-                System.err.println(error);
-            }
-        }));
-        engine.run();
-        System.exit(1);
-    }
+void main(String[] arguments) throws IOException {
+    Properties properties = new Properties();
+    properties.load(new FileReader(arguments[0]));
+    var engine = DebeziumEngine.create(Connect.class).using(properties).notifying((events, committer) -> {
+        for (var event : events) {
+            print(event.value());
+            committer.markProcessed(event);
+        }
+        committer.markBatchFinished();
+    }).build();
+    Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+        try {
+            engine.close();
+        } catch (IOException | IllegalStateException error) {
+            System.err.println(error);
+        }
+    }));
+    engine.run();
+    System.exit(1);
 }

@@ -1,8 +1,9 @@
 // The node-postgres client of drivers.py.
 const { Pool } = require("pg");
+const { once } = require("node:events");
+const { setTimeout: sleep } = require("node:timers/promises");
 
-const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
-const wake = new Promise((resolve) => process.stdin.once("data", resolve));
+const wake = once(process.stdin, "data");
 
 async function write(mode) {
   const pool = new Pool({ ...JSON.parse(process.argv[2]), password: process.env.PGPASSWORD });

@@ -1,6 +1,8 @@
 // The postgres.js client of drivers.py: writer_postgres.js MODULE URL
-const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
-const wake = new Promise((resolve) => process.stdin.once("data", resolve));
+const { once } = require("node:events");
+const { setTimeout: sleep } = require("node:timers/promises");
+
+const wake = once(process.stdin, "data");
 
 async function write(mode) {
   const { default: postgres } = await import(process.argv[2]);

@@ -23,7 +23,9 @@ func open(driver, url string) (func(context.Context, string, ...any) row, error)
 		return func(ctx context.Context, query string, args ...any) row { return pool.QueryRow(ctx, query, args...) }, err
 	}
 	db, err := sql.Open("postgres", url)
-	return func(ctx context.Context, query string, args ...any) row { return db.QueryRowContext(ctx, query, args...) }, err
+	return func(ctx context.Context, query string, args ...any) row {
+		return db.QueryRowContext(ctx, query, args...)
+	}, err
 }
 
 func write(mode string, wake chan struct{}) {
@@ -85,7 +87,7 @@ func add(addend string) {
 
 func main() {
 	wake := make(chan struct{})
-	for _, mode := range strings.Fields(os.Getenv("MODES")) {
+	for mode := range strings.FieldsSeq(os.Getenv("MODES")) {
 		if mode == "impatient" {
 			go writeImpatiently()
 		} else if strings.HasPrefix(mode, "+") {

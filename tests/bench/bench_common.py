@@ -14,8 +14,14 @@ from lab.cluster import BINARY, Cluster  # noqa: E402
 from lab.features.configuration import wait_ttl  # noqa: E402
 from lab.features.releases import LAST, build  # noqa: E402
 from lab.shape import ShapedCluster, shaped_cluster  # noqa: E402
+from lab.sql import query  # noqa: E402
 
 OURS = "this program"
+FILL = """
+select pg_logical_emit_message(true, 'filling', repeat('x', 8000))
+from pg_size_bytes(current_setting('wal_segment_size')) as size,
+     generate_series(1, mod({share} * size + size - mod(pg_current_wal_insert_lsn() - '0/0', size), size)::int / 8080)
+"""  # such a message takes 8,080 bytes of WAL
 
 
 def progress(words):
@@ -61,6 +67,14 @@ def set_ttl(cluster, seconds):
     """Returns when the lease has that length."""
     cluster.cli("edit-config", "--force", "-s", f"ttl={seconds}")
     wait_ttl(cluster.nodes, float(seconds))
+
+
+def fill_segment(dsn: str, share: float) -> None:
+    """Writes WAL until that share of the current segment is used, or of the next one.
+
+    A failover takes longer the fuller that segment is, since a surviving standby streams it twice. The benchmarks
+    therefore draw the share at random."""
+    query(dsn, FILL.format(share=share))
 
 
 @contextlib.contextmanager

@@ -33,6 +33,8 @@ def report(*results, label="new", ttl=3):
     ("lost", [0, 0, 1], [0], "! 1 (0)"),
     ("missing", [0, 0, 3], [0], "! 3 (0)"),
     ("phantom", [0], [None], "0 (-)"),
+    ("in_doubt", [0, 0, 1], [0], "! 1 (0)"),
+    ("cut", [0], [3], "0 (3)"),
     ("one_disk", [1], [0], "! 1 (0)"),
     ("person", [["commits_kept"]], [[]], "! 1 (0)"),
 ])
@@ -54,10 +56,10 @@ def test_a_commit_on_one_disk_fails_a_run_with_three_database_hosts(layout):
     assert len(columns.failures({**result, "one_disk": 1})) == (layout != "witness")
 
 
-def test_the_rows_of_consumers_fail_a_run():
-    assert not columns.failures({"lost": 0, "missing": 0, "phantom": 0})
-    for key in ("missing", "phantom"):
-        assert len(columns.failures({"lost": 0, key: 1})) == 1
+@pytest.mark.parametrize("key", ["missing", "phantom", "in_doubt", "cut"])
+def test_one_wrong_row_fails_a_run(key):
+    assert not columns.failures({"lost": 0, key: 0})
+    assert len(columns.failures({"lost": 0, key: 1})) == 1
 
 
 def test_a_consumer_is_compared_with_the_table():
@@ -106,6 +108,11 @@ def test_faults_follow_the_seed_and_cover_the_layouts():
     assert Counter(event.layout for event in set(faults) if event.fault) == dict.fromkeys(plan.LAYOUTS, 15)
     assert faults[:20] == plan.single_faults(events, 20, seed=1) != plan.single_faults(events, 20, seed=2)
     assert plan.rounds(faults[-1:], seed=1)[0] in plan.rounds(faults, seed=1)
+
+
+def test_rounds_begin_all_over_the_segment():
+    rounds = plan.rounds(plan.matching(["equal/power-cut:primary"]) * 40, seed=1)
+    assert {int(each.fill * 4) for each in rounds} >= {0, 1, 2, 3}
 
 
 def test_a_resumed_run_skips_only_the_rounds_that_it_has():

@@ -1,6 +1,7 @@
 """The impolite application. It uses the strings that pgquorum prints, and never gives up a connection by itself."""
 
 import functools
+import itertools
 import math
 import re
 import threading
@@ -11,12 +12,14 @@ import psycopg2
 from psycopg2.extensions import make_dsn
 
 from lab.features.haproxy import PRIMARY_PORT
+from lab.features.shops import Shop, ShopSession
 from lab.shape import Batch
 from lab.sql import query
 from lab.writer import CREATE, TIMEOUTS, Ledger, Session, Writers
 
 NAME = "shop"
 INTERVAL = 0.25  # seconds between two statements of a session
+ORDERS, ORDER_INTERVAL = "orders", 0.1  # the table of the shop, and the seconds between a session's transactions
 LONG_STATEMENT = "select pg_sleep(3)"
 HOT_TABLE = ("drop table if exists hot", "create table hot (id int primary key, n bigint, filler char(200))",
              "insert into hot values (1, 0, '')")
@@ -45,8 +48,8 @@ class Database:
 
     def reset(self, primary):
         statements = [*HOT_TABLE]
-        for route in self.routes:
-            statements += [f"drop table if exists by_{route}", CREATE.format(table=f"by_{route}")]
+        for table in (ORDERS, *(f"by_{route}" for route in self.routes)):
+            statements += [f"drop table if exists {table}", CREATE.format(table=table)]
         query(primary.dsn(dbname=NAME), f"set role {NAME}", *statements, "vacuum batch.orders")
 
 
@@ -69,8 +72,13 @@ class ObservedSession(Session):
             self.canceled += any("synchronous replication" in notice for notice in self.connection.notices)
 
 
+class ObservedShopSession(ObservedSession, ShopSession):
+    pass
+
+
 class Application:
-    """Each route has a writer without a timeout, one for each of TIMEOUTS, and a session in a long statement."""
+    """Each route has a writer without a timeout, one for each of TIMEOUTS, a session in a long statement, and the two
+    sessions of the shop."""
 
     def __init__(self, database):
         self.batch, self.stopping, self.last_job = database.batch, threading.Event(), False
@@ -84,6 +92,12 @@ class Application:
                 self.sessions[f"writer{timeout} by {route}"] = session
             self._start_session(f"long statement by {route}", dsn, LONG_STATEMENT, rest=0)
         self._start_session("hot row by hosts", database.routes["hosts"], HOT_UPDATE, INTERVAL)
+        self.shop = Shop(list(database.routes.values()), ORDERS, ORDER_INTERVAL, ObservedShopSession).__enter__()
+        for session, route in zip(self.shop.sessions, itertools.cycle(database.routes)):
+            self.sessions[f"{'transaction' if session.in_block else 'order'} by {route}"] = session
+
+    def all_writers(self):
+        return [*self.writers.values(), self.shop]
 
     def _start(self, function):
         self.threads.append(threading.Thread(target=function, daemon=True))
@@ -121,7 +135,7 @@ class Application:
         self.last_job = True
         threads = list(self.threads)
         self.stopping.set()
-        for writers in self.writers.values():
+        for writers in self.all_writers():
             writers.stopping.set()
             threads += writers.threads
         for thread in threads:
@@ -129,7 +143,7 @@ class Application:
                 for session in (self.batch.session, *self.sessions.values()):
                     session.cut_if_due(math.inf)
                 thread.join(0.05)
-        for writers in self.writers.values():
+        for writers in self.all_writers():
             writers.stop()
 
     def not_served_since(self, moment):

@@ -35,6 +35,8 @@ COLUMNS = (
     Column("lost", "Rows lost", 0, summary=max),
     Column("missing", "Missing", 0, summary=max),
     Column("phantom", "Phantom", 0, summary=max),
+    Column("in_doubt", "In doubt", 0, summary=max),
+    Column("cut", "Cut", 0, summary=max),
     Column("pause", "Pause s", 2, 0.3, digits=1),
     Column("announced", "Announced s", None),
     Column("job_alone", "Job alone s", 2, 0.3, digits=1),
@@ -77,4 +79,8 @@ def failures(result):
         found.append(f"the consumers lack {result['missing']} rows")
     if result.get("phantom"):
         found.append(f"the consumers have {result['phantom']} rows that the table lacks")
+    if result.get("in_doubt"):
+        found.append(f"planned work left {result['in_doubt']} commits in doubt")
+    if result.get("cut"):
+        found.append(f"planned work cut {result['cut']} short transactions")
     return found

@@ -52,6 +52,7 @@ class Round(NamedTuple):
     job: str
     moment: float  # seconds from the job's start to the event
     delay: float  # seconds from the end of the planned work to the fault
+    fill: float  # the share of its WAL segment that is written when the round begins
 
     def fields(self):
         """That name it in a result."""
@@ -118,7 +119,8 @@ def rounds(events, seed):
     for event in events:
         seen[event] += 1
         rng = random.Random(f"{seed} {event.name} {seen[event]}")
-        found.append(Round(event, rng.choice(JOBS), round(rng.uniform(*MOMENTS), 2), round(rng.random(), 2)))
+        found.append(Round(event, job=rng.choice(JOBS), moment=round(rng.uniform(*MOMENTS), 2),
+                           delay=round(rng.random(), 2), fill=round(rng.random(), 2)))
     return sorted(found, key=lambda each: each.event.layout == "witness")
 
 

@@ -4,6 +4,7 @@ import contextlib
 import functools
 import time
 
+from bench_common import fill_segment
 from lab import checkers
 from lab.processes import PATIENCE, Timeout, wait_for
 from lab.shape import SteadyWriters
@@ -50,6 +51,7 @@ class Trial:
         self.hosts = list(cluster.nodes)  # without one that the fault has taken away
         self.repair = None  # brings that one back
         self.began = None  # the fault, or else the planned work
+        self.work_began = self.work_judged_until = None  # up to the fault, or else until the clients stop
         self.steady = self.application = self.alarms = None
 
     def run(self):
@@ -68,6 +70,7 @@ class Trial:
                 self.measure_pauses(resumed)
             if primary := within(PRIMARY_LIMIT, self.primary):
                 self.count_rows(primary)
+                self.count_failed_orders(primary)
             if whole:
                 self.check_archive()
                 self.count_deliveries(primary)
@@ -85,6 +88,7 @@ class Trial:
             wait_for(lambda: all(session.connection for session in self.application.sessions.values()), "the logins")
             self.steady.wait_writes(1)
             yield
+            self.work_judged_until = self.work_judged_until or time.monotonic()
 
     def primary(self):
         return next((host for host in self.hosts if host.status("/primary") == 200), None)
@@ -92,7 +96,9 @@ class Trial:
     # ---- the event ----
 
     def prepare(self):
-        """Each round begins after a checkpoint, in a new segment, and with all WAL archived and replayed."""
+        """Each round begins after a checkpoint, with all WAL replayed, and all but its current segment archived.
+
+        That is filled from the application's database, so that the consumers do not receive the filling."""
         if self.consumers:
             self.consumers.begin_round()
         primary = self.cluster.settle()
@@ -102,6 +108,7 @@ class Trial:
             self.cluster.wait_archived()
         else:
             primary.sql("select pg_switch_wal()")
+        fill_segment(primary.dsn(dbname=NAME), self.planned.fill)
         self.cluster.wait_caught_up()
         return primary
 
@@ -118,7 +125,7 @@ class Trial:
 
     def act(self, primary, slow):
         self.application.last_job = not (self.event.work and self.event.fault)
-        self.began = time.monotonic()
+        self.began = self.work_began = time.monotonic()
         if self.event.work:
             self.work(primary, slow)
         if self.event.fault:
@@ -142,7 +149,7 @@ class Trial:
         said = probes.if_lost(primary, host)
         self.result.update(host=host.name, explained=said, announced=announced_pause(said))
         self.application.last_job = True
-        self.began = time.monotonic()
+        self.began = self.work_judged_until = time.monotonic()
         self.repair = actions.FAULTS[self.event.fault](host)
         if self.repair:
             self.hosts = self.alarms.hosts = [other for other in self.hosts if other is not host]
@@ -195,7 +202,7 @@ class Trial:
 
     def count_rows(self, primary):
         acknowledged, lost = 0, []
-        for writers in (self.steady, *self.application.writers.values()):
+        for writers in (self.steady, *self.application.all_writers()):
             dsn = primary.dsn() if writers is self.steady else primary.dsn(dbname=NAME)
             present = [row[0] for row in query(dsn, f"select id from {writers.table}")]
             acknowledged += len(writers.ok())
@@ -204,6 +211,17 @@ class Trial:
             self.result["errors"] += wrong[:3]
         self.result.update(acknowledged=acknowledged, lost=len(lost), first_lost=lost[:10],
                            one_disk=len(self.steady.on_one_disk), canceled=self.application.canceled())
+
+    def count_failed_orders(self, primary):
+        if not self.event.work:
+            return
+        shop = self.application.shop
+        present = {row[0] for row in query(primary.dsn(dbname=NAME), f"select id from {shop.table}")}
+        for key, find in (("in_doubt", shop.in_doubt), ("cut", shop.cut)):
+            orders = find(present, self.work_began, self.work_judged_until)
+            self.result[key] = len(orders)
+            if orders:
+                self.result["remarks"].append(f"{key}: {orders[0]}")
 
     def check_archive(self):
         if not self.cluster.bucket:

@@ -11,6 +11,11 @@ def postmaster_killed(_cluster, primary):
     primary.kill_postmaster()
 
 
+def service_restarted(_cluster, primary):
+    assert primary.stop() == 0
+    primary.start()
+
+
 def node_lost(cluster, primary):
     primary.kill_all()
     cluster.wait_primary(other_than=primary)

@@ -1,6 +1,7 @@
-"""A CDC consumer that trusts the slot: it keeps no position of its own. Whatever the server sends after a
-reconnect is what it goes on with."""
+"""CDC consumers that trust the slot: they keep no position of their own. Whatever the server sends after a
+reconnect is what they go on with."""
 
+import contextlib
 import datetime
 import select
 import threading
@@ -10,6 +11,7 @@ import psycopg2
 import psycopg2.extras
 
 from lab.processes import PATIENCE, wait_for
+from lab.sql import connect
 
 SILENCE = 5.0  # seconds without a word, though asked for one each second: the server's host is gone or hangs
 
@@ -18,9 +20,9 @@ class Consumer(threading.Thread):
     """Reads the ids inserted into `table` through test_decoding and confirms them every `confirm` seconds.
     `seen` holds every id in the order of its delivery, again when it comes again."""
 
-    def __init__(self, dsn, slot, table, confirm=0.2):
+    def __init__(self, dsn, slot, table, confirm=0.2, retry=0.1):
         super().__init__(daemon=True)
-        self.dsn, self.slot, self.confirm = dsn, slot, confirm
+        self.dsn, self.slot, self.confirm, self.retry = dsn, slot, confirm, retry
         self.prefix = f"table public.{table}: INSERT: id[bigint]:"
         self.seen = []
         self.sessions = []  # index into `seen` where each session began
@@ -39,7 +41,7 @@ class Consumer(threading.Thread):
                 self._session()
             except psycopg2.Error as error:
                 self.errors.append(str(error).strip())
-                self.stopping.wait(0.1)
+                self.stopping.wait(self.retry)
 
     def _session(self):
         connection = psycopg2.connect(self.dsn, connection_factory=psycopg2.extras.LogicalReplicationConnection)
@@ -61,9 +63,7 @@ class Consumer(threading.Thread):
             message = cursor.read_message()
             if message is None:
                 select.select([cursor], [], [], 0.05)
-            elif message.payload.startswith(self.prefix):
-                self.seen.append(int(message.payload[len(self.prefix) :].split()[0]))
-            elif message.payload.startswith("COMMIT"):
+            elif self._receive(message.payload):
                 position = message.data_start
             if time.monotonic() < due:
                 continue
@@ -76,6 +76,12 @@ class Consumer(threading.Thread):
                 self.confirmed = position, len(self.seen)
             else:
                 cursor.send_feedback(reply=True, force=True)
+
+    def _receive(self, change: str) -> bool:
+        """Returns whether it ends a transaction."""
+        if change.startswith(self.prefix):
+            self.seen.append(int(change[len(self.prefix) :].split()[0]))
+        return change.startswith("COMMIT")
 
     def stop(self):
         self.stopping.set()
@@ -91,3 +97,28 @@ class Consumer(threading.Thread):
             return True
 
         wait_for(condition, "the consumer to see every row", limit)
+
+
+class Poller(Consumer):
+    """Polls with SQL every `confirm` seconds. The call that returns the changes also consumes them."""
+
+    def _session(self) -> None:
+        with contextlib.closing(connect(self.dsn)) as connection, connection.cursor() as cursor:
+            while not self.stopping.is_set():
+                self._poll(cursor)
+                self.stopping.wait(self.confirm)
+
+    def _poll(self, cursor: psycopg2.extensions.cursor) -> None:
+        cursor.execute("select data from pg_logical_slot_get_changes(%s, null, null)", (self.slot,))
+        for (change,) in cursor.fetchall():
+            self._receive(change)
+
+
+class PeekingPoller(Poller):
+    """Advances the slot once it has stored the changes."""
+
+    def _poll(self, cursor: psycopg2.extensions.cursor) -> None:
+        cursor.execute("select lsn, data from pg_logical_slot_peek_changes(%s, null, null)", (self.slot,))
+        commits = [lsn for lsn, change in cursor.fetchall() if self._receive(change)]
+        if commits:
+            cursor.execute("select pg_replication_slot_advance(%s, %s)", (self.slot, commits[-1]))

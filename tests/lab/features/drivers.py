@@ -6,6 +6,8 @@ pauses as long after an error: all share this machine with the cluster, and fast
 pgJDBC also has `stream`, which reads the logical slot `cdc` and prints at its first change from each primary.
 Some have `impatient`, which cancels an insert after a second, repeats it until it succeeds, and prints its number.
 A mode such as `+1000` asks for the sums of that and 0, 1, 2 and so on, and prints "MODE NUMBER ANSWER" for each.
+pgJDBC and pgx also have modes such as `order-1` and `transaction-2`, which write orders in one statement or in a short
+transaction. They print "MODE NUMBER OUTCOME" for each: `ok`, `failed`, or `failed-after-begin`.
 """
 
 import contextlib
@@ -57,7 +59,8 @@ WRITER_OF = {
 }
 JAVA_SOURCES = {"jdbc": (JDBC, WRITERS / "Writer.java"), "HikariCP": (HIKARI, WRITERS / "hikari/HikariWriter.java")}
 STATEMENTS = {"INSERT": "insert into writes default values returning current_setting('pgquorum.epoch')::int as epoch",
-              "WAIT": "select pg_sleep(3600)", "SUM": "select (select $1::int from pg_sleep(0.001)) "}
+              "WAIT": "select pg_sleep(3600)", "SUM": "select (select $1::int from pg_sleep(0.001)) ",
+              "ORDER": "insert into orders values ($1, $2)"}
 SHORT_KEEPALIVES = ("net.ipv4.tcp_keepalive_time=1", "net.ipv4.tcp_keepalive_intvl=1")
 
 

@@ -41,6 +41,32 @@ void writeImpatiently(String url) throws InterruptedException {
     }
 }
 
+void order(String url, String mode) throws InterruptedException {
+    boolean inBlock = mode.startsWith("transaction");
+    for (int number = 0;; Thread.sleep(250)) {
+        String failure = "failed";
+        try (Connection connection = DriverManager.getConnection(url, null, System.getenv("PGPASSWORD"))) {
+            connection.setAutoCommit(!inBlock);
+            PreparedStatement insert = connection.prepareStatement(System.getenv("ORDER").replaceAll("\\$\\d", "?"));
+            for (;; Thread.sleep(50)) {
+                insert.setString(1, mode);
+                insert.setInt(2, number);
+                insert.execute(); // BEGIN is sent with it
+                if (inBlock) {
+                    failure = "failed-after-begin";
+                    Thread.sleep(50);
+                    connection.commit();
+                    failure = "failed";
+                }
+                IO.println(mode + " " + number++ + " ok");
+            }
+        } catch (SQLException error) {
+            System.err.println(mode + ": " + error);
+            IO.println(mode + " " + number++ + " " + failure);
+        }
+    }
+}
+
 void stream(String url) throws InterruptedException {
     url += "&replication=database&assumeMinServerVersion=12&preferQueryMode=simple";
     for (;; Thread.sleep(100)) {
@@ -85,6 +111,8 @@ void main(String[] arguments) throws Exception {
                     stream(arguments[0]);
                 else if (mode.equals("impatient"))
                     writeImpatiently(arguments[0]);
+                else if (mode.startsWith("order") || mode.startsWith("transaction"))
+                    order(arguments[0], mode);
                 else if (mode.startsWith("+"))
                     add(arguments[0], mode);
                 else

@@ -71,6 +71,42 @@ func writeImpatiently() {
 	}
 }
 
+// placeOrder returns the outcome of a failure with its error.
+func placeOrder(pool *pgxpool.Pool, mode string, number int) (string, error) {
+	ctx := context.Background()
+	if !strings.HasPrefix(mode, "transaction") {
+		_, err := pool.Exec(ctx, os.Getenv("ORDER"), mode, number)
+		return "failed", err
+	}
+	tx, err := pool.Begin(ctx)
+	if err != nil {
+		return "failed", err
+	}
+	defer tx.Rollback(ctx)
+	if _, err = tx.Exec(ctx, os.Getenv("ORDER"), mode, number); err == nil {
+		time.Sleep(50 * time.Millisecond)
+		err = tx.Commit(ctx)
+	}
+	return "failed-after-begin", err
+}
+
+func order(mode string) {
+	pool, err := pgxpool.New(context.Background(), os.Args[2])
+	if err != nil {
+		log.Fatal(err)
+	}
+	for number := 0; ; number++ {
+		if failure, err := placeOrder(pool, mode, number); err != nil {
+			fmt.Fprintf(os.Stderr, "%s: %q\n", mode, err)
+			fmt.Println(mode, number, failure)
+			time.Sleep(250 * time.Millisecond)
+		} else {
+			fmt.Println(mode, number, "ok")
+			time.Sleep(50 * time.Millisecond)
+		}
+	}
+}
+
 func add(addend string) {
 	ask, err := open(os.Args[1], os.Args[2])
 	if err != nil {
@@ -90,6 +126,8 @@ func main() {
 	for mode := range strings.FieldsSeq(os.Getenv("MODES")) {
 		if mode == "impatient" {
 			go writeImpatiently()
+		} else if strings.HasPrefix(mode, "order") || strings.HasPrefix(mode, "transaction") {
+			go order(mode)
 		} else if strings.HasPrefix(mode, "+") {
 			go add(mode)
 		} else {

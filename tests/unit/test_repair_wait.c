@@ -86,6 +86,14 @@ static void test_it_waits_while_the_standby_advances(void **state)
     assert_false(waits_after(1));
 }
 
+static void test_it_goes_on_waiting_while_the_lock_is_sealed(void **state)
+{
+    (void)state;
+    assert_true(waits_after(0));
+    s.v.lock.phase = LOCK_SEALED;
+    assert_true(waits_after(1));
+}
+
 static void test_it_waits_for_a_late_status(void **state)
 {
     other->fresh = false;
@@ -150,6 +158,7 @@ int main(void)
         cmocka_unit_test_setup(test_it_waits_for_the_wal_up_to_the_fork, diverged),
         cmocka_unit_test_setup(test_it_does_not_wait_for_the_replay_of_that_wal, diverged),
         cmocka_unit_test_setup(test_it_waits_while_the_standby_advances, diverged),
+        cmocka_unit_test_setup(test_it_goes_on_waiting_while_the_lock_is_sealed, diverged),
         cmocka_unit_test_setup(test_it_waits_for_a_late_status, diverged),
         cmocka_unit_test_setup(test_it_does_not_wait_in_vain, diverged),
         cmocka_unit_test_setup(test_of_two_repairs_the_one_with_the_turn_goes_first, diverged),

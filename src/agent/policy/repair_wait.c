@@ -12,9 +12,10 @@
 
 /* ---- this member ---- */
 
+/* Also while its lock is sealed: that primary may be lost, so the copy matters most then. */
 static const struct ha_peer *holder_of(const struct ha_view *v)
 {
-    return v->lock.phase == LOCK_HELD ? ha_view_peer(v, v->lock.holder) : NULL;
+    return v->lock.phase != LOCK_FREE ? ha_view_peer(v, v->lock.holder) : NULL;
 }
 
 /* Whether an election could use this data. A standby cluster has no synchronous mode. */

@@ -8,8 +8,10 @@
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/log.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/released.h"
+#include "pgquorum/raft/timeline.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -33,6 +35,23 @@ static bool fork_is_unsure(const struct agent *a, const struct ha_view *v, uint3
     bool has_forgotten = a->grant.promised_epoch != v->lock.epoch && v->lock.elected;
 
     return timeline <= a->grant.unsure_timeline || (has_forgotten && timeline == v->lock.grant_timeline);
+}
+
+/* S321. Whether this primary has every row that a subscription of the former one has confirmed to its publisher.
+ * A primary's status names the subscriptions that are not held, which without a synchronous mode are all. */
+static bool fork_has_subscribed_rows(const struct agent *a, const struct ha_view *v, uint32_t timeline)
+{
+    const struct member_status *former = a->slots.heard_epoch + 1 == v->lock.epoch ? &a->slots.primary : NULL;
+    bool remembers = a->grant.promised_epoch == v->lock.epoch && timeline == v->lock.grant_timeline;
+    bool has_none_at_risk = former != NULL && former->commits_checked && former->subscriptions == NULL;
+
+    if (!remembers || (a->grant.left_open[0] != 0 && a->grant.left_open_epoch == v->lock.epoch))
+        return false;
+    if (a->grant.promised_lsn == PROMISED_ALL || a->slots.has_all_wal)
+        return true;
+    if (a->grant.promised_lsn == 0)
+        return has_none_at_risk && a->dynconf.sync_mode == SYNC_OFF;
+    return former != NULL && former->foreign_senders == NULL && (former->holds_consumers || has_none_at_risk);
 }
 
 static void agent_run_history(struct agent *a, const struct ha_view *v)
@@ -60,6 +79,8 @@ static void agent_run_history(struct agent *a, const struct ha_view *v)
     }
     if (fork_is_unsure(a, v, c.history.timeline))
         released_add_unsure(c.history.reason);
+    else if (same_text(fork->reason, HISTORY_PROMOTION_REASON) && !fork_has_subscribed_rows(a, v, c.history.timeline))
+        released_add_may_lack_rows(c.history.reason);
     if (a->grant.promised_epoch == v->lock.epoch && c.history.timeline == s->lock.grant_timeline)
         released_add_promise(c.history.reason, a->grant.promised_lsn, c.history.lsn);
     snprintf(c.history.holder, sizeof(c.history.holder), "%s", v->name);

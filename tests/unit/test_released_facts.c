@@ -121,6 +121,7 @@ static void test_history_records(void **unused)
         {.reason = "elected with WAL up to 1/3A; " PROMOTION, .promised_lsn = 0x10000003A, .promotion = true},
         {.reason = "elected with WAL up to FFFFFFF0/FFFFFFF0; x", .promised_lsn = 0xFFFFFFF0FFFFFFF0},
         {.reason = "PostgreSQL of n1 may have accepted writes; " PROMOTION, .promotion = true},
+        {.reason = "subscriptions may lack rows; " PROMOTION, .may_lack_rows = true, .promotion = true},
         {.reason = "elected with WAL up to nowhere; x"},
         {.reason = PROMOTION, .promotion = true},
         {.reason = "at restore point \"" PROMOTION "\""},
@@ -136,6 +137,7 @@ static void test_history_records(void **unused)
         apply(&c);
         assert_int_equal(state.history[0].promised_lsn, record->promised_lsn);
         assert_int_equal(state.history[0].promotion, record->promotion);
+        assert_int_equal(state.history[0].may_lack_rows, record->may_lack_rows);
         assert_int_equal(state.history[0].suffix_len, record->suffix_len);
     }
 }

@@ -5,7 +5,7 @@
  * code reads those fields, which are not stored:
  *
  *   state_config.author        source
- *   state_history.reason       promised_lsn, unsure, promotion, suffix_len
+ *   state_history.reason       promised_lsn, unsure, may_lack_rows, promotion, suffix_len
  *   state_request.last_reason  last_grant_epoch
  *   state_slot.reason          recovered */
 #ifndef PGQUORUM_RELEASED_H
@@ -26,6 +26,8 @@ const char *released_author_prefix(enum config_source source);
 void released_add_promise(char reason[REASON_LEN], uint64_t promised_lsn, uint64_t fork_lsn);
 /* Prepends the mark of an election that could not know of every commit. Call it before released_add_promise(). */
 void released_add_unsure(char reason[REASON_LEN]);
+/* Prepends the mark of an election that may have lost rows of subscriptions. Call it before the two above. */
+void released_add_may_lack_rows(char reason[REASON_LEN]);
 /* The reason with which a request ends when this grant serves it. */
 void released_grant_reason(const struct state_lock *lock, char ret[REASON_LEN]);
 /* The reason of a slot whose generation a takeover or recovery ends. */

@@ -156,6 +156,7 @@ struct state_history {
     /* From `reason` (released.h). */
     uint64_t promised_lsn; /* by the election (salvage.h), or PROMISED_ALL; 0 nothing beyond `lsn` */
     bool unsure;           /* any other member may have acknowledged commits beyond `lsn` (salvage.h) */
+    bool may_lack_rows;    /* that a subscription had confirmed to its publisher (S321) */
     bool promotion;        /* a plain promotion began the next timeline, and no restore or recovery target */
     unsigned suffix_len;   /* of the end of `reason` that is only for programs: the time of a restore */
 };

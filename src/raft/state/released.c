@@ -74,6 +74,16 @@ void released_add_unsure(char reason[REASON_LEN])
     snprintf(reason, REASON_LEN, UNSURE "%.200s", own);
 }
 
+#define MAY_LACK_ROWS "subscriptions may lack rows; "
+
+void released_add_may_lack_rows(char reason[REASON_LEN])
+{
+    char own[REASON_LEN];
+
+    memcpy(own, reason, sizeof(own));
+    snprintf(reason, REASON_LEN, MAY_LACK_ROWS "%.200s", own);
+}
+
 /* ---- what began a timeline ---- */
 
 /* PostgreSQL writes this reason. Only the end is compared, since the holder may put its own words before it. */
@@ -149,6 +159,7 @@ static void read_history(struct state *s)
 
         line->promised_lsn = parse_promise(line->reason);
         line->unsure = strstr(line->reason, UNSURE) != NULL;
+        line->may_lack_rows = strstr(line->reason, MAY_LACK_ROWS) != NULL;
         line->promotion = is_promotion(line->reason);
         line->suffix_len = restore_time_len(line->reason);
     }

@@ -193,7 +193,7 @@ LAYERS = [
         "failover --released --json build/test-results/bench.json",
         "failover --released --no-consumers --only equal/power-cut:standby:for-good")),
     Layer("bench-backup", RELEASE, ALONE, "models released pgbackrest13", BENCH,
-          benchmarks("backup --released", "backup --by-hand", "rejoin", "scrub", "import")),
+          benchmarks("backup --released", "backup --by-hand", "rejoin", "scrub", "import", "import --follow")),
     Layer("bench-outage", RELEASE, ALONE, "root models minio", BENCH, benchmarks(
         "loaded --repeat 2", "power-cut", "archive --repeat 5", "pgbouncer --calm-seconds 10")),
     Layer("bench-writes", RELEASE, ALONE, "root models", BENCH, benchmarks("writes --minutes 5")),

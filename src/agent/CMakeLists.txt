@@ -1,4 +1,5 @@
 target_sources(core PRIVATE
+  followed_import.c
   primary_change.c
   findings/alarms.c
   findings/application_failure.c
@@ -16,6 +17,7 @@ target_sources(core PRIVATE
   findings/findings.c
   findings/foreign_senders.c
   findings/hangs.c
+  findings/imports.c
   findings/judge.c
   findings/leader.c
   findings/notify.c

@@ -86,16 +86,23 @@ add_library(cli STATIC
   database/checks.c
   database/cron.c
   database/database_verb.c
+  database/follow.c
   database/handover.c
   database/import.c
+  database/lag.c
   database/load.c
   database/meanings.c
+  database/omitted.c
+  database/publisher.c
+  database/record.c
   database/roles.c
   database/script.c
   database/source_file.c
   database/source_server.c
   database/stage.c
+  database/subscription.c
   database/tool.c
+  database/unchanged.c
   join/checks.c
   join/needs.c
   join/ports.c

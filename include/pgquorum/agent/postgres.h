@@ -324,6 +324,7 @@ struct pg_facts {
      * [{"name", "database", "synchronous_commit"}]}. The list may be cut. NULL none; owned by the port. */
     char *subscriptions;
     char *disabled_subscriptions; /* by a restore, likewise: [{"name", "database"}] */
+    char *imports;                /* that follow a source, likewise: [{"record", "attended", "steady"}] */
     struct client_figures clients;
     const struct client_watch *client_watch; /* clients.h; NULL before the first sample */
     const struct application_watch *application_watch; /* applications.h; likewise */

@@ -423,6 +423,7 @@ void pg_free(struct pg *pg)
     free(pg->facts.dynamic_json);
     free(pg->facts.subscriptions);
     free(pg->facts.disabled_subscriptions);
+    free(pg->facts.imports);
     kept_files_close(pg);
     free(pg->facts.history);
     op_free(pg);

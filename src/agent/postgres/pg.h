@@ -118,7 +118,7 @@ enum pg_event {
  * status/failure.c           failure failure_code
  * status/read_errors.c       read_errors read_error
  * status/streaming_error.c   streaming_error
- * status/subscriptions.c     subscriptions disabled_subscriptions local_commits remote_apply commits_checked
+ * status/subscriptions.c     subscriptions disabled_subscriptions imports local_commits remote_apply commits_checked
  * status/client_sampler.c    clients client_watch application_watch applications
  * conf/settings.c            reloads reload_us pending_restart pending_restart_reason recovery_stale
  * conf/commit_module.c       holds_all holds_consumers

@@ -10,6 +10,7 @@
 #include "cli/setup/db.h"
 #include "cli/setup/setup.h"
 #include "cli/wait.h"
+#include "os/blocking_sql.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -350,4 +351,32 @@ void check_room(struct import *im)
     if (!cli_flag(im->setup->cli, "ignore-disk-space") &&
         members_need_room(im->setup->cli, im->cluster, im->source.bytes) != 0)
         db_fail(im->setup, "a member lacks room. Make some, or use --ignore-disk-space if the estimate is too high");
+}
+
+/* An application that relies on one of these fails only later, under load. The two servers use the same units. */
+void check_limits(struct import *im)
+{
+    static const char sql[] =
+        "SELECT name, setting, current_setting(name) FROM pg_settings WHERE name IN ('max_connections',"
+        " 'max_locks_per_transaction', 'max_pred_locks_per_transaction', 'max_prepared_transactions',"
+        " 'max_replication_slots', 'max_stack_depth', 'max_wal_senders', 'max_worker_processes', 'shared_buffers')"
+        " ORDER BY name";
+    result_auto *theirs = im->source.kind == SOURCE_SERVER ? DB_ROWS(&im->source.server, sql) : NULL;
+    buf_auto lower = {.max = STATEMENT_MAX};
+
+    for (int i = 0; i < PQntuples(theirs); i++) {
+        result_auto *ours = DB_ROWS(&im->control, "SELECT current_setting(name) FROM pg_settings"
+                                                  " WHERE name = $1 AND setting::bigint < $2",
+                                    PQgetvalue(theirs, i, 0), PQgetvalue(theirs, i, 1));
+
+        if (PQntuples(ours) > 0) {
+            buf_printf(&lower, "    %s is %s here, and %s at the source\n", PQgetvalue(theirs, i, 0),
+                       result_text(ours, 0, 0), PQgetvalue(theirs, i, 2));
+        }
+    }
+    if (lower.len > 0) {
+        setup_warn(im->setup, "some settings are lower here:\n%sIf the application needs one, raise it with `sudo "
+                              "pgquorum edit-config -p NAME=VALUE`",
+                   buf_cstr(&lower));
+    }
 }

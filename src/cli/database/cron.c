@@ -8,6 +8,7 @@
 #include "cli/setup/setup.h"
 #include "os/blocking_sql.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/text.h"
 
 void cron_create_tables(struct import *im)
 {
@@ -42,6 +43,29 @@ void cron_take_jobs(struct import *im)
     DB_RUN(&im->loader, "DROP TABLE cron.job, cron.job_run_details");
     DB_RUN(&im->loader, "DROP SEQUENCE cron.jobid_seq, cron.runid_seq");
     DB_RUN(&im->loader, "DROP SCHEMA cron");
+}
+
+bool cron_is_named(const struct import *im, const char *sql)
+{
+    char schema[NAME_LEN];
+
+    if (im->cron_jobs == NULL || !sql_take_through(&sql, "ON"))
+        return false;
+    (void)sql_next(&sql); /* the kind of object */
+    return sql_take_name(&sql, schema) && same_text(schema, "cron");
+}
+
+/* In psql, a name in double quotes is taken as it is. */
+void cron_complete_left_out(struct import *im)
+{
+    result_auto *home = NULL;
+
+    if (im->left_for_cron.len == 0)
+        return;
+    home = DB_ROWS(&im->control, "SHOW cron.database_name");
+    buf_printf(&im->left_out, "-- pg_cron's objects are in this database.\n\\connect ");
+    append_identifier(&im->left_out, result_text(home, 0, 0));
+    buf_printf(&im->left_out, "\n%s", buf_cstr(&im->left_for_cron));
 }
 
 static void schedule_job(struct db *db, const json_t *job)

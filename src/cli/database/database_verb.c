@@ -2,6 +2,7 @@
  * has the subcommands create, list, password and repair-roles. For `import`, see import.h. */
 
 #include "import.h"
+#include "lag.h"
 
 #include "cli/client/login.h"
 #include "cli/client/old_release.h"
@@ -62,7 +63,7 @@ static int list(struct setup *s, const struct cluster *c, const char *unused)
         {.title = "Sessions", .right = true},
     };
     db_auto db = {.setup = s, .purpose = "list the databases"};
-    json_auto_t *table = NULL;
+    json_auto_t *table = NULL, *imports = NULL;
     result_auto *found = NULL;
 
     (void)unused;
@@ -76,6 +77,9 @@ static int list(struct setup *s, const struct cluster *c, const char *unused)
                     "  (SELECT count(*) FROM pg_stat_activity WHERE datid = p.oid AND backend_type = 'client backend'"
                     "   AND usename <> session_user) AS sessions"
                     " FROM pg_database p WHERE datname NOT IN ('template0', 'template1') ORDER BY 1) d");
+    imports = db_failed(s) ? NULL : imports_describe(db.conn, c);
+    if (imports == NULL)
+        db_report(&db);
     if (db_failed(s))
         return SETUP_FAILED;
     json_object_set_new(s->result, "databases", json_from_text(result_text(found, 0, 0)));
@@ -88,6 +92,9 @@ static int list(struct setup *s, const struct cluster *c, const char *unused)
         if (starts_with(name, STAGE_PREFIX))
             setup_say(s, "%s is an unfinished import. If that no longer runs, the next import removes it.", name);
     }
+    json_object_set(s->result, "imports", imports);
+    EACH_ITEM(imports, each)
+        setup_say(s, "%s Its temporary name is %s.", member_text(each, "text"), member_text(each, "slot"));
     return 0;
 }
 
@@ -188,20 +195,23 @@ static int repair_roles(struct setup *s, const struct cluster *c, const char *un
 
 #define IMPORT_OPTIONS                                                                                        \
     "owner", "dbname", "check", "jobs", "locale", "ignore-disk-space", "exclude-schema", "exclude-extension", \
-        "source-dbname"
+        "source-dbname", "follow"
 
 static const struct subcommand {
     const char *name;
     const char *argument; /* NULL: it takes none */
     int (*run)(struct setup *s, const struct cluster *c, const char *argument);
     bool always_writes;
-    const char *options[10];
+    const char *options[11];
+    const char *flag; /* that chooses this row, and not a later one of the same name */
 } subcommands[] = {
-    {"create", "NAME", create, false, {"owner", "read-only-user", "locale", "encoding", "dry-run"}},
-    {"import", "SOURCE", import_database, true, {IMPORT_OPTIONS}},
-    {"list", NULL, list, false, {NULL}},
-    {"password", "ROLE", password, true, {"prompt"}},
-    {"repair-roles", NULL, repair_roles, true, {NULL}},
+    {"create", "NAME", create, false, {"owner", "read-only-user", "locale", "encoding", "dry-run"}, NULL},
+    {"import", NULL, import_database, true, {"finish", "dbname"}, "finish"},
+    {"import", NULL, import_database, true, {"cancel", "dbname", "force"}, "cancel"},
+    {"import", "SOURCE", import_database, true, {IMPORT_OPTIONS}, NULL},
+    {"list", NULL, list, false, {NULL}, NULL},
+    {"password", "ROLE", password, true, {"prompt"}, NULL},
+    {"repair-roles", NULL, repair_roles, true, {NULL}, NULL},
 };
 
 static int check_arguments(struct setup *s, const struct subcommand *chosen)
@@ -210,8 +220,13 @@ static int check_arguments(struct setup *s, const struct subcommand *chosen)
 
     EACH_OF(subcommands, LENGTH_OF(subcommands), other) {
         for (const char *const *option = other->options; *option != NULL; option++) {
-            if (cli_flag(s->cli, *option) && !text_listed(chosen->options, *option))
-                return setup_fail(s, SETUP_USAGE, "--%s is an option of `database %s`", *option, other->name);
+            if (!cli_flag(s->cli, *option) || text_listed(chosen->options, *option))
+                continue;
+            if (chosen->flag != NULL)
+                return setup_fail(s, SETUP_USAGE, "--%s does not go with --%s", *option, chosen->flag);
+            if (same_text(*option, "force"))
+                return setup_fail(s, SETUP_USAGE, "--force is an option of `database import --cancel`");
+            return setup_fail(s, SETUP_USAGE, "--%s is an option of `database %s`", *option, other->name);
         }
     }
     EACH_OF(names, LENGTH_OF(names), flag) {
@@ -235,9 +250,13 @@ static int run_subcommand(struct setup *s)
 {
     const struct cli_args *args = &s->cli->args;
     const char *word = args->texts_nr > 0 ? args->texts[0] : "";
-    const struct subcommand *chosen = FIND_NAMED(subcommands, LENGTH_OF(subcommands), word);
+    const struct subcommand *chosen =
+        FIRST_OF(subcommands, LENGTH_OF(subcommands), each,
+                 same_text(each->name, word) && (each->flag == NULL || cli_flag(s->cli, each->flag)));
     cluster_auto c = {0};
 
+    if (chosen != NULL && chosen->flag != NULL && args->texts_nr > 1)
+        return setup_fail(s, SETUP_USAGE, "--%s takes no SOURCE; --dbname NAME chooses among imports", chosen->flag);
     if (chosen == NULL || args->texts_nr != (chosen->argument != NULL ? 2 : 1))
         return setup_fail(s, SETUP_USAGE, "expected `pgquorum database %s`", s->cli->verb->usage);
     if (check_arguments(s, chosen) != 0)
@@ -249,10 +268,11 @@ static int run_subcommand(struct setup *s)
     if (need_release(s) != 0)
         return SETUP_FAILED;
     c.document = setup_get(s, "/cluster");
+    c.state = setup_get(s, "/state");
     s->running = c.document != NULL;
     if (chosen->always_writes && member_is(cluster_leader(&c), "role", "standby_leader"))
         return setup_fail(s, SETUP_FAILED, STANDBY_CLUSTER_READ_ONLY);
-    return chosen->run(s, &c, args->texts[1]);
+    return chosen->run(s, &c, chosen->argument != NULL ? args->texts[1] : NULL);
 }
 
 int database_verb(struct cli *cli)

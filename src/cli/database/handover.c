@@ -193,6 +193,7 @@ void hand_over_objects(struct import *im)
     struct handover h = {.import = im, .joined = joined};
 
     assert(!im->only_checks && same_text(PQuser(im->loader.conn), im->stage));
+    assert(!import_follows(im) || member_is(im->follow.record, "phase", IMPORT_PHASE_STOPPED)); /* S130 */
     setup_say(im->setup, "Setting owners and privileges.");
     change_owners(&h);
     give_rest_to_owner(&h);

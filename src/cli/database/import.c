@@ -1,5 +1,6 @@
 /* `pgquorum database import` copies one database from a server or a dump into the cluster. This file runs the steps in
- * order: first `preparing`, then either `checking` or `importing`. import.h explains the design. */
+ * order: first `preparing`, then `checking`, `importing` or `following`. --finish has `finishing`. import.h explains
+ * the design. */
 #include "import.h"
 
 #include "cli/internal.h"
@@ -109,6 +110,7 @@ static void store_left_out(struct import *im)
     char path[PATH_MAX];
 
     (void)left_out_path(im, path);
+    cron_complete_left_out(im);
     if (im->left_out.len > 0)
         (void)write_outcome(s, path, file_store(s, path, buf_cstr(&im->left_out), 0600));
     else
@@ -157,22 +159,40 @@ static void report(struct import *im)
     roles_report(im);
 }
 
+static void check_following(struct import *im)
+{
+    if (!im->follow.wanted)
+        return;
+    follow_check_members(im);
+    publisher_check(im);
+    omitted_report_size(im);
+}
+
+static void prepare_following(struct import *im)
+{
+    if (im->follow.wanted)
+        subscription_prepare(im);
+}
+
 typedef void (*import_step)(struct import *im);
 
 static const import_step preparing[] = {
     check_room,
     source_check_rights,
+    check_following,
     contents_read,
     choose_name,
     stage_check_name,
     contents_choose_locale,
     roles_choose_owner,
     check_members,
+    check_limits,
     report_plan,
     stage_create,
     meanings_compare,
     load_extensions,
     meanings_apply,
+    prepare_following,
     NULL,
 };
 
@@ -206,6 +226,56 @@ static const import_step importing[] = {
     report,
     NULL,
 };
+
+/* The handover is tried here too, so that it is unlikely to fail when the application is stopped. */
+static const import_step following[] = {
+    roles_create,
+    follow_await_agents,
+    publisher_begin,
+    unchanged_remember,
+    source_dump,
+    load_dump,
+    source_compare_rows,
+    analyze,
+    handover_try,
+    subscription_start,
+    follow_report,
+    NULL,
+};
+
+/* S322. A client may also come and go between two looks for clients. So all that was brought is read again, and the
+ * subscription must get no row between the first and the second catch-up. */
+static const import_step finishing[] = {
+    follow_take,
+    follow_open,
+    publisher_check_slot,
+    unchanged_check_catalog,
+    subscription_resume,
+    publisher_refuse_clients,
+    follow_catch_up,
+    omitted_bring,
+    unchanged_check_definitions,
+    omitted_check_unchanged,
+    unchanged_check_catalog,
+    follow_catch_up,
+    publisher_refuse_clients,
+    subscription_stop,
+    cron_take_jobs,
+    load_forced_security,
+    stage_close_to_code,
+    handover_try,
+    hand_over_objects,
+    roles_warn_of_hidden_rows,
+    store_left_out,
+    stage_publish,
+    follow_release_source,
+    cron_schedule_jobs,
+    report,
+    follow_report_end,
+    NULL,
+};
+
+static const import_step canceling[] = {follow_take, follow_cancel, NULL};
 
 static void run_steps(struct import *im, const import_step *steps)
 {
@@ -241,11 +311,46 @@ static void import_close(struct import *im)
     json_decref(im->roles);
     json_decref(im->cron_jobs);
     buf_close(&im->left_out);
+    buf_close(&im->left_for_cron);
+    json_decref(im->follow.record);
+    json_decref(im->follow.definitions);
+    json_decref(im->follow.catalog);
+    json_decref(im->follow.triggers);
+    json_decref(im->follow.sequences);
+    buf_close(&im->follow.conninfo);
+}
+
+static void begin_import(struct import *im, const char *source, bool from_server)
+{
+    struct setup *s = im->setup;
+
+    if (!from_server && !db_failed(s))
+        source_open_file(im, source);
+    if (!im->only_checks && !db_failed(s))
+        stage_remove_abandoned(im);
+    run_steps(im, preparing);
+    if (im->only_checks)
+        run_steps(im, checking);
+    else
+        run_steps(im, im->follow.wanted ? following : importing);
+    if (db_failed(s) && im->follow.name[0] != '\0')
+        follow_give_up(im);
+    else if (db_failed(s))
+        stage_discard(im);
+}
+
+static void end_import(struct import *im)
+{
+    bool finishes = cli_flag(im->setup->cli, "finish");
+
+    run_steps(im, finishes ? finishing : canceling);
+    if (finishes && db_failed(im->setup))
+        follow_explain_failure(im);
 }
 
 int import_database(struct setup *s, const struct cluster *c, const char *source)
 {
-    bool from_server = source_is_server(source);
+    bool from_server = source != NULL && source_is_server(source);
     __attribute__((cleanup(import_close))) struct import im = {
         .setup = s,
         .cluster = c,
@@ -272,10 +377,14 @@ int import_database(struct setup *s, const struct cluster *c, const char *source
         .postponed = json_array(),
         .roles = json_object(),
         .left_out = {.max = STATEMENT_MAX},
+        .left_for_cron = {.max = STATEMENT_MAX},
+        .follow = {.wanted = source == NULL || cli_flag(s->cli, "follow"), .conninfo.max = STATEMENT_MAX},
     };
 
     if (read_jobs(&im) != 0)
         return SETUP_USAGE;
+    if (source != NULL && !from_server && im.follow.wanted)
+        return setup_fail(s, SETUP_USAGE, "--follow needs a server as its SOURCE: " URI_FORM);
     unsetenv("PGTZ"); /* libpq would put these in place of both servers' settings */
     unsetenv("PGDATESTYLE");
     if (from_server)
@@ -283,14 +392,9 @@ int import_database(struct setup *s, const struct cluster *c, const char *source
     tool_clear_environment();
     db_catch_signals();
     import_open_session(&im, &im.control, NULL);
-    if (!from_server && !db_failed(s))
-        source_open_file(&im, source);
-    if (!im.only_checks && !db_failed(s))
-        stage_remove_abandoned(&im);
-    run_steps(&im, preparing);
-    run_steps(&im, im.only_checks ? checking : importing);
-    if (!db_failed(s))
-        return 0;
-    stage_discard(&im);
-    return SETUP_FAILED;
+    if (source != NULL)
+        begin_import(&im, source, from_server);
+    else
+        end_import(&im);
+    return db_failed(s) ? SETUP_FAILED : 0;
 }

@@ -7,6 +7,11 @@
  *
  * --check takes the same steps without rows and without other roles than the loader, and then drops the stage.
  *
+ * --follow dumps in the snapshot of a new slot at the source, and ends before the handover. A subscription then keeps
+ * the stage's rows current, with no command running (followed_import.h). --finish restores the command's state, proves
+ * that the stage equals the source, stops the subscription for good, and goes on with the handover. Until that stop it
+ * can be refused and repeated.
+ *
  * We read the SQL script ourselves, because psql would run its meta-commands. pg_restore loads only an archive's rows,
  * indexes and constraints.
  *
@@ -17,9 +22,13 @@
 #include "cli/client/statement.h"
 #include "cli/setup/application.h"
 #include "os/fs.h"
+#include "pgquorum/agent/followed_import.h"
+#include "pgquorum/base/lsn.h"
 
 #define STAGE_PREFIX "pgquorum_import_"
 #define STAGE_PATTERN "'^" STAGE_PREFIX "[0-9a-f]{12}$'"
+#define ANY_STAGE_PATTERN "'^(" STAGE_PREFIX "|" FOLLOW_PREFIX ")[0-9a-f]{12}$'"
+#define FOLLOW_SCHEMA "pgquorum_follow" /* in the stage; it belongs to a superuser */
 /* The roles that an import has created have its stage, $1, as their comment, until its last commit or until another
  * import uses them. */
 #define NEW_ROLES "FROM pg_roles WHERE shobj_description(oid, 'pg_authid') = $1"
@@ -33,6 +42,18 @@
     "An import runs without a superuser's rights; see \"Objects that need a superuser\" in the manual's " \
     "reference/imports.md"
 #define OTHER_TMPDIR "Name another place for temporary files with `sudo TMPDIR=DIRECTORY pgquorum ...`"
+#define SOURCE_WAS_WRITTEN "a client has written to the source meanwhile. Stop the application and its jobs"
+
+/* The tables and sequences whose contents pg_dump reads, as `c` in the schema `n`. $1 and $2 are the excluded schemas
+ * and extensions. `e` is the extension of a table that has users' rows, such as PostGIS's spatial_ref_sys. */
+#define DUMPED_RELATIONS                                                                            \
+    " FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace"                                  \
+    " LEFT JOIN pg_extension e ON c.oid = ANY (extconfig)"                                          \
+    " WHERE relkind IN ('r', 'S') AND nspname !~ '^pg_' AND nspname <> 'information_schema'"        \
+    " AND (relpersistence = 'p' OR NOT pg_is_in_recovery()) AND (e.oid IS NOT NULL OR NOT EXISTS (" \
+    "  SELECT 1 FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND deptype = 'e'))"    \
+    " AND nspname NOT IN (SELECT json_object_keys($1)) AND (extname IN (SELECT json_object_keys($2))) IS NOT TRUE"
+#define PUBLISHED_TABLES DUMPED_RELATIONS " AND relkind = 'r' AND relpersistence = 'p' AND e.oid IS NULL"
 
 enum { STATEMENT_MAX = 1 << 30 }; /* as in the server */
 
@@ -47,10 +68,11 @@ struct source {
     uint64_t bytes; /* that the database will take; for a file, an estimate */
 
     struct db server;
-    PGresult *activity; /* the server's counters of writes, at the dump's snapshot */
-    json_t *row_counts; /* in that snapshot, by the table as COPY names it */
-    json_t *settings;   /* see meanings.c */
-    json_t *exclusions; /* options for pg_dump */
+    char snapshot[NAME_LEN]; /* of the server's open transaction; "" none */
+    PGresult *activity;      /* the server's counters of writes, at the dump's snapshot */
+    json_t *row_counts;      /* in that snapshot, by the table as COPY names it */
+    json_t *settings;        /* see meanings.c */
+    json_t *exclusions;      /* options for pg_dump */
 
     int fd;                    /* of a file or directory; -1 none */
     const char *decompressor;  /* NULL none */
@@ -68,6 +90,25 @@ struct contents {
     json_t *table_owners;                 /* how many tables each role has */
     json_t *roles;                        /* all that it names; true for one that it uses as NAME_ACTOR */
     bool has_row_security, has_tablespaces, has_system_collations, has_excluded_extension, is_sql_ascii;
+};
+
+/* For --follow, --finish and --cancel. */
+struct follow {
+    bool wanted;
+    char name[NAME_LEN]; /* of the stage, and of the slot and publication; "" until the record may exist */
+    json_t *record;
+    enum import_state state; /* when this command found it */
+    struct buf conninfo;     /* of the source, with its password */
+    bool is_subscribed;      /* so the source may have the slot and the publication */
+    bool is_restored, is_void, is_removed;
+
+    json_t *definitions, *catalog; /* of the source at the first copy; see unchanged.c */
+    json_t *triggers;              /* statements that turn them on again */
+    char encoding[NAME_LEN];       /* of the dump's statements */
+
+    char marker[LSN_LEN]; /* the source's WAL had no later commit of a client when --finish began */
+    json_t *sequences;    /* what omitted.c has brought */
+    uint64_t rows_digest;
 };
 
 struct import {
@@ -98,9 +139,18 @@ struct import {
     json_t *roles;     /* by each name that the dump uses: see roles.c */
     json_t *cron_jobs; /* NULL unless the dump has pg_cron */
     struct buf left_out;
+    struct buf left_for_cron; /* those statements that must run in pg_cron's database */
+
+    struct follow follow;
 };
 
+/* `source` is NULL with --finish and --cancel. */
 int import_database(struct setup *s, const struct cluster *c, const char *source);
+
+static inline bool import_follows(const struct import *im)
+{
+    return im->follow.wanted && !im->only_checks;
+}
 
 /* ---- tool.c: the programs that an import runs, and their files ---- */
 
@@ -152,7 +202,8 @@ struct script {
     bool may_connect; /* after CREATE DATABASE */
     bool of_server;   /* pg_dumpall has written it */
     bool in_other_database, in_excluded_schema;
-    bool repeats; /* its indexes may exist already */
+    bool repeats;    /* its indexes may exist already */
+    uint64_t digest; /* of the statements and rows so far */
 };
 
 /* Reads the tool's output. */
@@ -179,6 +230,14 @@ struct tool source_read_file(struct import *im);
 
 bool source_is_server(const char *source);
 void source_open_server(struct import *im, const char *uri);
+/* Logs in for --finish, with the subscription's string. */
+void source_open_again(struct import *im, const char *conninfo);
+/* A further session with that string, but for one keyword's value. The caller checks PQstatus. */
+PGconn *source_connect(const char *conninfo, const char *keyword, const char *value);
+/* Runs a query whose parameters are those of DUMPED_RELATIONS. */
+PGresult *source_query(struct import *im, const char *sql);
+/* Begins the transaction of the dump, in a snapshot that another session has exported, or else in a new one. */
+void source_begin_snapshot(struct import *im, const char *exported);
 /* Proves that the login can read everything that pg_dump will. */
 void source_check_rights(struct import *im);
 /* Makes source.archive, and counts the rows in the same snapshot. */
@@ -195,6 +254,8 @@ void check_members(struct import *im);
 /* The same for the locale of `database create`. */
 void check_members_locale(struct setup *s, const struct cluster *c, const char *locale);
 void check_room(struct import *im);
+/* Names the source's limits that are lower here. */
+void check_limits(struct import *im);
 
 /* ---- meanings.c ---- */
 
@@ -217,13 +278,22 @@ void import_open_again(struct db *db, const struct db *model, const char *databa
 void stage_remove_abandoned(struct import *im);
 /* Refuses a database of the wanted name that has objects. An empty one supplies the owner and the locale. */
 void stage_check_name(struct import *im);
+/* Keeps other imports of this database away until the command ends. Gives the name that a plain import's stage has. */
+void stage_lock_name(struct import *im, char ret[NAME_LEN]);
+/* Shows the agents that a command works on an import that follows. */
+void stage_attend(struct import *im);
 void stage_create(struct import *im);
+/* Gives the loader a new password, and opens its session. */
+void stage_admit_loader(struct import *im);
 /* Ends all sessions of the loader, in which the dump's code may run, and opens a clean one for the handover. */
 void stage_close_to_code(struct import *im);
 /* Gives the stage the wanted name and drops the loader, in one transaction. */
 void stage_publish(struct import *im);
 /* Drops the stage and the new roles, after an error or a check. */
 void stage_discard(struct import *im);
+/* Its two halves, which work also after an error. The first leaves only a new control session. */
+void stage_reconnect(struct import *im);
+bool stage_drop(struct import *im, const char *stage);
 void extension_create(struct db *db, const char *name, const char *schema);
 
 /* ---- load.c ---- */
@@ -231,10 +301,14 @@ void extension_create(struct db *db, const char *name, const char *schema);
 /* Creates the dump's extensions as a superuser. Call it before any statement of the dump has run. */
 void load_extensions(struct import *im);
 void load_dump(struct import *im);
+/* Loads what the tool prints, and returns the script's digest. */
+uint64_t load_script(struct import *im, struct tool tool, bool repeats);
 /* Runs im->forced, when the loader need read no more rows. */
 void load_forced_security(struct import *im);
 /* Keeps a statement for the operator to review and run. */
 void leave_out(struct import *im, const char *sql);
+/* The same for an index or a refresh that has failed, unless the error concerns the whole import. */
+void leave_out_failed(struct import *im, const char *sql, const PGresult *result);
 /* Runs a statement as the loader. False if that lacks a right or an object for it; other errors are recorded. */
 bool load_if_allowed(struct import *im, const char *sql);
 /* The same with the loader in the place of every role, in a transaction that is rolled back. */
@@ -245,6 +319,8 @@ bool load_on_trial(struct import *im, const char *sql);
 bool role_is_ours(const struct setup *s, const char *role);
 void roles_choose_owner(struct import *im);
 void roles_create(struct import *im);
+/* For --finish: refuses if a role has been dropped or has become powerful since. */
+void roles_check_again(struct import *im);
 /* A name_mapper for a struct import, which puts the loader in the place of every role. */
 const char *roles_map_to_loader(void *import, enum name_use use, const char *name);
 /* A name_mapper for a struct import. It creates the roles that are missing, or in a check acts as the one above. */
@@ -267,6 +343,84 @@ void hand_over_objects(struct import *im);
 
 void cron_create_tables(struct import *im);
 void cron_take_jobs(struct import *im);
+/* Whether the statement is about an object of pg_cron. */
+bool cron_is_named(const struct import *im, const char *sql);
+/* Appends im->left_for_cron to im->left_out. */
+void cron_complete_left_out(struct import *im);
 void cron_schedule_jobs(struct import *im);
+
+/* ---- record.c ---- */
+
+void record_begin(struct import *im);
+/* Stores the record with this phase, in the control session. */
+void record_phase(struct import *im, const char *phase);
+/* The same, also after an error. */
+bool record_try_phase(struct import *im, const char *phase);
+/* All imports that follow: {name, record, state, conninfo, home}, where `home` is the subscription's database. NULL
+ * after an error. */
+json_t *records_read(PGconn *primary, const struct cluster *c);
+void record_save_state(struct import *im);
+void record_load_state(struct import *im);
+
+/* ---- publisher.c ---- */
+
+/* Refuses a source that cannot be followed, or that would be harmed by it. Sets follow.conninfo. */
+void publisher_check(struct import *im);
+/* Creates the publication and the slot, and begins the dump's transaction in the slot's snapshot. */
+void publisher_begin(struct import *im);
+void publisher_check_slot(struct import *im);
+void publisher_refuse_clients(struct import *im);
+/* Gives a position that follows every earlier commit at the source, and that its WAL will pass. */
+void publisher_mark(struct import *im, char ret[LSN_LEN]);
+/* Drops the slot and the publication, also after an error. */
+bool publisher_remove(struct import *im);
+void publisher_say_remains(struct import *im);
+
+/* ---- unchanged.c ---- */
+
+/* Call it in the dump's transaction. */
+void unchanged_remember(struct import *im);
+void unchanged_check_catalog(struct import *im);
+void unchanged_check_definitions(struct import *im);
+
+/* ---- omitted.c ---- */
+
+void omitted_report_size(struct import *im);
+void omitted_bring(struct import *im);
+/* Reads the same at the source again, and refuses if it differs. */
+void omitted_check_unchanged(struct import *im);
+
+/* ---- subscription.c ---- */
+
+/* Creates one that cannot run yet, which proves that the primary reaches the source. A check keeps none. */
+void subscription_prepare(struct import *im);
+void subscription_start(struct import *im);
+/* Enables it, if an interrupted --finish has left it disabled. */
+void subscription_resume(struct import *im);
+void subscription_await(struct import *im, const char *lsn);
+/* Stops it for good, unless it has applied a commit after follow.marker. The triggers are then on again. */
+void subscription_stop(struct import *im);
+/* These work also after an error, and never contact the source. `home` is a session in the subscription's database. */
+bool subscription_detach(struct import *im, struct db *home);
+bool subscription_drop(struct import *im, struct db *home);
+
+/* ---- follow.c ---- */
+
+void follow_check_members(struct import *im);
+void follow_await_agents(struct import *im);
+void follow_report(struct import *im);
+/* Finds and locks the import that --finish or --cancel means. */
+void follow_take(struct import *im);
+/* Refuses an import that cannot be finished, and restores its state and sessions. */
+void follow_open(struct import *im);
+/* Waits until all that the source has committed is applied. The first call sets follow.marker. */
+void follow_catch_up(struct import *im);
+/* After the last commit: removes the slot, once a standby has the database. */
+void follow_release_source(struct import *im);
+void follow_report_end(struct import *im);
+void follow_cancel(struct import *im);
+/* After an error of --follow, and of --finish. */
+void follow_give_up(struct import *im);
+void follow_explain_failure(struct import *im);
 
 #endif

@@ -45,7 +45,7 @@ void leave_out(struct import *im, const char *sql)
         buf_printf(&im->left_out, "SET client_encoding = '%s';\nSET standard_conforming_strings = on;\n",
                    pg_encoding_to_char(PQclientEncoding(im->loader.conn)));
     }
-    buf_printf(&im->left_out, "%s\n", sql);
+    buf_printf(cron_is_named(im, sql) ? &im->left_for_cron : &im->left_out, "%s\n", sql);
 }
 
 /* Inside the dump's own transaction, an error also undoes its other statements. A lost session is not idle either. */
@@ -102,7 +102,7 @@ bool load_on_trial(struct import *im, const char *sql)
 
 /* An index or a view's contents can be computed later, so a failure does not cost the whole import. A full disk
  * (53100) does. */
-static void leave_out_failed(struct import *im, const char *sql, const PGresult *result)
+void leave_out_failed(struct import *im, const char *sql, const PGresult *result)
 {
     if (!is_idle(im) || has_state(result, "53100") || db_failed(im->setup)) {
         report_failure(im, sql, result);
@@ -366,7 +366,7 @@ static void load_statement(struct script *script, const char *sql)
     }
 }
 
-static void load_script(struct import *im, struct tool tool, bool repeats)
+uint64_t load_script(struct import *im, struct tool tool, bool repeats)
 {
     script_auto script = script_open(im, tool);
 
@@ -376,6 +376,7 @@ static void load_script(struct import *im, struct tool tool, bool repeats)
         load_statement(&script, sql);
     if (!is_idle(im))
         db_fail(im->setup, "the dump is incomplete: it ends inside a transaction");
+    return script.digest;
 }
 
 void load_forced_security(struct import *im)
@@ -502,12 +503,12 @@ static void load_archive(struct import *im, const char *jobs)
     struct division d = {.tables = tables};
 
     divide_entries(im, &d);
-    load_script(im, print_part(im, d.lists[PART_BEFORE]), false);
+    (void)load_script(im, print_part(im, d.lists[PART_BEFORE]), false);
     (void)restore_part(im, d.lists[PART_ROWS], jobs, false);
     if (!restore_part(im, d.lists[PART_INDEXES], jobs, true))
-        load_script(im, print_part(im, d.lists[PART_INDEXES]), true);
+        (void)load_script(im, print_part(im, d.lists[PART_INDEXES]), true);
     (void)restore_part(im, d.lists[PART_FOREIGN_KEYS], jobs, false);
-    load_script(im, print_part(im, d.lists[PART_AFTER]), false);
+    (void)load_script(im, print_part(im, d.lists[PART_AFTER]), false);
 }
 
 void load_dump(struct import *im)
@@ -516,7 +517,7 @@ void load_dump(struct import *im)
 
     setup_say(im->setup, "Loading%s, with %s job(s).", im->only_checks ? " the definitions on trial" : "", jobs);
     if (im->source.kind == SOURCE_PLAIN)
-        load_script(im, source_read_file(im), false);
+        (void)load_script(im, source_read_file(im), false);
     else
         load_archive(im, jobs);
 }

@@ -218,7 +218,7 @@ static void keep_from_other_imports(struct import *im, const char *name)
                 "  UNION SELECT member FROM pg_auth_members JOIN used ON roleid = role)"
                 " SELECT format('COMMENT ON ROLE %s IS NULL', role::regrole)"
                 " FROM used, shobj_description(role, 'pg_authid') stage"
-                " WHERE stage ~ " STAGE_PATTERN " AND stage <> $2"),
+                " WHERE stage ~ " ANY_STAGE_PATTERN " AND stage <> $2"),
                name, im->stage);
 }
 
@@ -288,6 +288,23 @@ void roles_create(struct import *im)
     (void)roles_map(im, NAME_ACTOR, im->owner);
     EACH_KEY(named, name)
         (void)roles_map(im, member_flag(named, name) ? NAME_ACTOR : NAME_GRANTEE, name);
+}
+
+void roles_check_again(struct import *im)
+{
+    EACH_PAIR(im->roles, name, role) {
+        bool gets_objects = member_flag(role, "acts") || same_text(name, im->heir);
+
+        if (member_flag(role, "replaced") || member_flag(role, "powerful"))
+            continue;
+        if (!DB_ANY(&im->control, "SELECT FROM pg_roles WHERE rolname = $1", name))
+            db_fail(im->setup, "the role %s was dropped here since the import began; create it again", name);
+        if (gets_objects && is_powerful(im, name)) {
+            db_fail(im->setup, "the role %s has got rights over the whole server since the import began, which the "
+                               "dump's functions would get. Revoke them until the import is finished",
+                    name);
+        }
+    }
 }
 
 /* A superuser's views, functions and jobs could use every table. So an heir that is not the application's role becomes

@@ -105,6 +105,13 @@ static size_t read_line(struct script *script)
     return len;
 }
 
+/* FNV-1a. It shows accidents, and the source could as well lie about its rows. */
+static void add_to_digest(struct script *script, const char *text)
+{
+    for (const uint8_t *at = (const uint8_t *)text; *at != '\0'; at++)
+        script->digest = (script->digest ^ *at) * UINT64_C(0x100000001b3);
+}
+
 size_t script_next_row(struct script *script)
 {
     static const char *const ends[] = {"\\.\n", "\\.\r\n", "\\.", NULL};
@@ -112,6 +119,8 @@ size_t script_next_row(struct script *script)
 
     if (len == 0)
         db_fail(script->import->setup, CUT_SHORT, script->line_number, "within a table's rows");
+    else
+        add_to_digest(script, script->line);
     return len > 0 && !text_listed(ends, script->line) ? len : 0;
 }
 
@@ -163,10 +172,20 @@ static bool heading_is_excluded(json_t *schemas, const char *heading)
     return excludes_text(schemas, schema + strlen("; Schema: "), owner);
 }
 
+/* The publication of an import that follows, be it this one or another cluster's, is no part of the database. */
+static bool is_about_our_publication(const char *sql)
+{
+    char name[NAME_LEN];
+
+    return (sql_take(&sql, "CREATE PUBLICATION") || sql_take(&sql, "ALTER PUBLICATION")) && sql_take_name(&sql, name) &&
+           starts_with(name, FOLLOW_PREFIX);
+}
+
 /* The settings for an object stand before its heading, and stay in effect for later ones. */
 static bool statement_is_excluded(const struct script *script, const char *sql)
 {
-    return script->in_other_database || (script->in_excluded_schema && !starts_with(sql, "SET default_"));
+    return script->in_other_database || (script->in_excluded_schema && !starts_with(sql, "SET default_")) ||
+           is_about_our_publication(sql);
 }
 
 /* ---- statements ---- */
@@ -306,5 +325,7 @@ const char *script_next(struct script *script)
         script_skip_rows(script, sql);
         sql = next_statement(script);
     }
+    if (sql != NULL)
+        add_to_digest(script, sql);
     return sql;
 }

@@ -1,5 +1,5 @@
 /* Uses a running server as the source of `database import`: logs in, runs pg_dump, and later compares the row counts
- * and warns if the source went on writing. We only read there, and need no superuser.
+ * and warns if the source went on writing. This file only reads there, and needs no superuser.
  *
  * No query names a user's table, because planning it would run the functions of its indexes with our login's rights. */
 
@@ -17,20 +17,11 @@
 #include "pgquorum/base/text.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 enum { DUMP_SHARE = 3 }; /* a compressed dump is seldom larger than a third of its database */
-
-/* The tables and sequences whose contents pg_dump reads, as `c` in the schema `n`. $1 and $2 are the excluded schemas
- * and extensions. `e` is the extension of a table that has users' rows, such as PostGIS's spatial_ref_sys. */
-#define DUMPED_RELATIONS                                                                            \
-    " FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace"                                  \
-    " LEFT JOIN pg_extension e ON c.oid = ANY (extconfig)"                                          \
-    " WHERE relkind IN ('r', 'S') AND nspname !~ '^pg_' AND nspname <> 'information_schema'"        \
-    " AND (relpersistence = 'p' OR NOT pg_is_in_recovery()) AND (e.oid IS NOT NULL OR NOT EXISTS (" \
-    "  SELECT 1 FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND deptype = 'e'))"    \
-    " AND nspname NOT IN (SELECT json_object_keys($1)) AND (extname IN (SELECT json_object_keys($2))) IS NOT TRUE"
 
 bool source_is_server(const char *source)
 {
@@ -47,6 +38,11 @@ static void log_in(struct db *db, const char *uri, const char *password)
 
     if (account_require(db->setup, &scope) == 0)
         db_attach(db, sql_connect_unpinned(login, true));
+}
+
+PGconn *source_connect(const char *conninfo, const char *keyword, const char *value)
+{
+    return sql_connect_unpinned(SQL_WORDS("dbname", conninfo, keyword, value), true);
 }
 
 /* Checks the URI's syntax without showing libpq's message, which would repeat the password. If there is a password,
@@ -98,7 +94,7 @@ static void refuse_shared_backends(struct import *im, const char *uri, const cha
     }
 }
 
-static PGresult *query_with_exclusions(struct import *im, const char *sql)
+PGresult *source_query(struct import *im, const char *sql)
 {
     text_auto *schemas = json_dumps(im->excluded_schemas, 0), *extensions = json_dumps(im->excluded_extensions, 0);
 
@@ -108,7 +104,7 @@ static PGresult *query_with_exclusions(struct import *im, const char *sql)
 /* pg_dump must not read what is excluded, because the login often may not. In quotes, a name is no pattern. */
 static void exclude_from_dump(struct import *im)
 {
-    result_auto *found = query_with_exclusions(
+    result_auto *found = source_query(
         im, "SELECT '--exclude-schema=' || quoted, nspname FROM pg_namespace,"
             "  concat('\"', replace(nspname, '\"', '\"\"'), '\"') quoted WHERE nspname IN (SELECT json_object_keys($1))"
             " UNION ALL SELECT '--exclude-table=' || unnest(extconfig)::regclass, '' FROM pg_extension"
@@ -118,6 +114,21 @@ static void exclude_from_dump(struct import *im)
         json_array_append_new(im->source.exclusions, json_string_nocheck(PQgetvalue(found, i, 0)));
         (void)is_excluded(im->excluded_schemas, PQgetvalue(found, i, 1));
     }
+}
+
+static void prepare_session(struct import *im)
+{
+    struct db *server = &im->source.server;
+
+    DB_RUN(server, "SET search_path = pg_catalog");
+    DB_RUN(server, "SET client_encoding = 'SQL_ASCII'");
+    DB_RUN(server, "SELECT set_config(name, 'off', false) FROM pg_settings WHERE name IN ('row_security', 'jit')");
+    DB_RUN(server, "SELECT set_config(name, 'pgquorum import', false) FROM pg_settings"
+                   " WHERE name = 'application_name' AND setting = ''");
+    if (db_failed(im->setup))
+        return;
+    sql_pin(server->conn, SESSION_REPLICATION); /* no time limits; the login's role and read-only default stay */
+    exclude_from_dump(im);
 }
 
 void source_open_server(struct import *im, const char *argument)
@@ -139,17 +150,18 @@ void source_open_server(struct import *im, const char *argument)
         log_in(server, uri, password);
     refuse_shared_backends(im, uri, password);
     meanings_read_source(im);
-    DB_RUN(server, "SET search_path = pg_catalog");
-    DB_RUN(server, "SET client_encoding = 'SQL_ASCII'");
-    DB_RUN(server, "SELECT set_config(name, 'off', false) FROM pg_settings WHERE name = 'row_security'");
-    DB_RUN(server, "SELECT set_config(name, 'pgquorum import', false) FROM pg_settings"
-                   " WHERE name = 'application_name' AND setting = ''");
-    if (db_failed(im->setup))
-        return;
-    sql_pin(server->conn, SESSION_REPLICATION); /* no time limits; the login's role and read-only default stay */
-    exclude_from_dump(im);
+    prepare_session(im);
     size = DB_ROWS(server, "SELECT pg_database_size(current_database())");
     im->source.bytes = result_number(size, 0, 0);
+}
+
+void source_open_again(struct import *im, const char *conninfo)
+{
+    im->source.kind = SOURCE_SERVER;
+    if (db_failed(im->setup))
+        return;
+    log_in(&im->source.server, conninfo, NULL);
+    prepare_session(im);
 }
 
 /* A large object that is not ours fails with the server's own message. */
@@ -160,7 +172,7 @@ void source_check_rights(struct import *im)
     /* An older server lacks the functions. */
     if (im->source.kind != SOURCE_SERVER || PQserverVersion(im->source.server.conn) < 90500)
         return;
-    denied = query_with_exclusions(
+    denied = source_query(
         im, "SELECT c.oid::regclass, CASE WHEN has_table_privilege(c.oid, 'SELECT')"
             "  AND has_schema_privilege(n.oid, 'USAGE') THEN 'row-level security hides its rows'"
             "  ELSE 'permission denied' END, count(*) OVER ()" DUMPED_RELATIONS
@@ -201,7 +213,7 @@ static uint64_t count_rows(struct db *db, const char *table)
 /* Counts the rows of each table. An extension's tables are skipped, because a dump has only some of their rows. */
 static void count_tables(struct import *im)
 {
-    result_auto *tables = query_with_exclusions(
+    result_auto *tables = source_query(
         im, "SELECT concat(c.oid::regclass, (SELECT format(' (%I)', attname) FROM pg_attribute a"
             "  WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped"
             "  AND coalesce(to_json(a)->>'attgenerated', '') = ''"
@@ -220,13 +232,28 @@ static void count_tables(struct import *im)
 static const char activity_sql[] =
     "SELECT txid_current_snapshot(), sum(n_tup_ins + n_tup_upd + n_tup_del) FROM pg_stat_user_tables";
 
+void source_begin_snapshot(struct import *im, const char *exported)
+{
+    struct source *source = &im->source;
+    result_auto *snapshot = NULL;
+    char sql[2 * NAME_LEN];
+
+    DB_RUN(&source->server, "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY");
+    if (exported != NULL) {
+        snprintf(sql, sizeof(sql), "SET TRANSACTION SNAPSHOT '%s'", exported);
+        DB_RUN(&source->server, sql);
+    }
+    DB_RUN(&source->server, "SET LOCAL lock_timeout = '1min'");
+    snapshot = DB_ROWS(&source->server, "SELECT pg_export_snapshot()");
+    snprintf(source->snapshot, sizeof(source->snapshot), "%s", result_text(snapshot, 0, 0));
+}
+
 void source_dump(struct import *im)
 {
     struct source *source = &im->source;
     const char *const dump[] = {PG_DUMP, "--format=directory", "--compress=1", "--no-sync", "--jobs", im->jobs,
                                 "--file", source->archive, NULL};
     json_auto_t *options = json_copy(source->exclusions);
-    result_auto *snapshot = NULL;
 
     if (source->kind != SOURCE_SERVER)
         return;
@@ -237,15 +264,16 @@ void source_dump(struct import *im)
         return;
     setup_say(im->setup, "Dumping the %s to %s, with %s job(s).", im->only_checks ? "definitions" : "source",
               im->directory, im->jobs);
-    DB_RUN(&source->server, "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY");
-    DB_RUN(&source->server, "SET LOCAL lock_timeout = '1min'");
-    snapshot = DB_ROWS(&source->server, "SELECT pg_export_snapshot()");
+    if (import_follows(im))
+        json_array_append_new(options, json_string("--no-blobs")); /* --finish brings them */
+    else
+        source_begin_snapshot(im, NULL);
     source->activity = DB_ROWS(&source->server, activity_sql);
     if (im->only_checks)
         json_array_append_new(options, json_string("--schema-only"));
     else
         count_tables(im);
-    json_array_append_new(options, json_sprintf("--snapshot=%s", result_text(snapshot, 0, 0)));
+    json_array_append_new(options, json_sprintf("--snapshot=%s", source->snapshot));
     (void)tool_wait(im, tool_start_with(im, dump, options, source->server.conn));
     DB_RUN(&source->server, "ROLLBACK");
 }

@@ -1,7 +1,8 @@
 /* Creates the temporary database of an import (the stage) and the role that loads it (the loader); see import.h. At the
  * end, one commit gives the stage the wanted name. After an error, both are dropped.
  *
- * The control session holds an advisory lock on the stage's name. So a stage without that lock is abandoned. */
+ * The control session holds an advisory lock on the stage's name. So a stage without that lock is abandoned. One that
+ * follows its source outlives its command, and so has another prefix. */
 
 #include "import.h"
 
@@ -82,13 +83,17 @@ void import_open_again(struct db *db, const struct db *model, const char *databa
 /* No command of ours gives a user's database or role such a name. */
 static bool is_stage_name(const char *name)
 {
-    return starts_with(name, STAGE_PREFIX) && strlen(name) == strlen(STAGE_PREFIX) + STAGE_DIGITS &&
+    static_assert(sizeof(STAGE_PREFIX) == sizeof(FOLLOW_PREFIX));
+
+    return (starts_with(name, STAGE_PREFIX) || starts_with(name, FOLLOW_PREFIX)) &&
+           strlen(name) == strlen(STAGE_PREFIX) + STAGE_DIGITS &&
            strspn(name + strlen(STAGE_PREFIX), "0123456789abcdef") == STAGE_DIGITS;
 }
 
 /* A role that the import has created stays if something else uses it by now. */
-static bool drop_stage(struct db *db, const char *stage)
+bool stage_drop(struct import *im, const char *stage)
 {
+    struct db *db = &im->control;
     result_auto *roles = NULL;
 
     assert(is_stage_name(stage));
@@ -107,7 +112,7 @@ static bool drop_stage(struct db *db, const char *stage)
 static void remove_abandoned(struct import *im, const char *stage)
 {
     setup_say(im->setup, "Removing %s, which an interrupted import has left.", stage);
-    if (!drop_stage(&im->control, stage))
+    if (!stage_drop(im, stage))
         db_report(&im->control);
 }
 
@@ -126,23 +131,30 @@ void stage_remove_abandoned(struct import *im)
     }
 }
 
-/* This opens a new session, because a signal may have broken the old ones, or another member may lead by now. */
-void stage_discard(struct import *im)
+/* A signal may have broken the old sessions, or another member may lead by now. */
+void stage_reconnect(struct import *im)
 {
     struct setup *s = im->setup;
     cluster_auto now = {0};
-    result_auto *locked = NULL;
 
-    if (im->stage[0] == '\0')
-        return;
     db_close(&im->loader);
     db_close(&im->superuser);
     db_close(&im->control);
     now.document = setup_get(s, "/cluster");
     db_attach(&im->control, db_connect(s, (struct login){.member = cluster_leader(&now), .time_limit = NO_TIME_LIMIT}));
+}
+
+void stage_discard(struct import *im)
+{
+    struct setup *s = im->setup;
+    result_auto *locked = NULL;
+
+    if (im->stage[0] == '\0')
+        return;
+    stage_reconnect(im);
     locked = DB_TRY(&im->control, "SELECT pg_advisory_lock" STAGE_LOCK " FROM set_config('lock_timeout', '5s', true)",
                     im->stage);
-    if (!result_ok(locked) || !drop_stage(&im->control, im->stage))
+    if (!result_ok(locked) || !stage_drop(im, im->stage))
         setup_say(s, "The next import removes what is left of the unfinished database %s.", im->stage);
     im->stage[0] = '\0';
     if (s->changed)
@@ -224,24 +236,75 @@ static void open_loader(struct import *im)
     DB_RUN(&im->loader, "SET synchronous_commit = off"); /* the last commit waits for all earlier WAL */
 }
 
+void stage_admit_loader(struct import *im)
+{
+    json_replace(&im->loader_password, new_secret());
+    password_set(&im->control, im->stage, json_string_value(im->loader_password));
+    open_loader(im);
+}
+
 /* A check has a stage of another name, so that it meets neither a running import nor the roles that one has left. */
-void stage_create(struct import *im)
+void stage_lock_name(struct import *im, char ret[NAME_LEN])
 {
     struct db *db = &im->control;
     result_auto *name = DB_ROWS(db, "SELECT '" STAGE_PREFIX "' || left(encode(sha256(textsend($1 || $2)), 'hex'), 12)",
                                 im->name, im->only_checks ? "/check" : "");
-    text_auto *options = json_dumps(im->contents.options, 0);
 
-    if (!DB_ANY(db, "SELECT WHERE pg_try_advisory_lock" STAGE_LOCK, result_text(name, 0, 0))) {
+    snprintf(ret, NAME_LEN, "%s", result_text(name, 0, 0));
+    if (!DB_ANY(db, "SELECT WHERE pg_try_advisory_lock" STAGE_LOCK, ret))
         db_fail(im->setup, "another import of the database %s is running", im->name);
-        return;
+}
+
+void stage_attend(struct import *im)
+{
+    DB_RUN(&im->control, "SELECT set_config('application_name', $1, false)", im->stage);
+}
+
+static void refuse_if_followed(struct import *im)
+{
+    json_auto_t *imports = im->only_checks ? json_array() : records_read(im->control.conn, im->cluster);
+
+    if (imports == NULL)
+        db_report(&im->control);
+    EACH_ITEM(imports, each) {
+        if (member_is(json_object_get(each, "record"), "database", im->name))
+            db_fail(im->setup, "an import of %s exists already; end it with --finish or --cancel", im->name);
     }
+}
+
+/* Several clusters may follow one source, so this name is random. The role never exists without its record. */
+static void create_follower(struct import *im)
+{
+    struct db *db = &im->control;
+    result_auto *name = DB_ROWS(db, "SELECT '" FOLLOW_PREFIX "' || left(gen_random_uuid()::text, 8)"
+                                    " || right(gen_random_uuid()::text, 4)");
+
     snprintf(im->stage, sizeof(im->stage), "%s", result_text(name, 0, 0));
+    memcpy(im->follow.name, im->stage, sizeof(im->follow.name));
+    stage_attend(im);
+    DB_RUN(db, "BEGIN");
+    DB_EXECUTE(db, "SELECT format('CREATE ROLE %I', $1::text)", im->stage);
+    record_begin(im);
+    DB_RUN(db, "COMMIT");
+}
+
+void stage_create(struct import *im)
+{
+    text_auto *options = json_dumps(im->contents.options, 0);
+    struct db *db = &im->control;
+    char name[NAME_LEN];
+
+    stage_lock_name(im, name);
+    refuse_if_followed(im);
+    if (db_failed(im->setup))
+        return;
+    memcpy(im->stage, name, sizeof(im->stage));
     if (DB_ANY(db, "SELECT FROM pg_roles WHERE rolname = $1", im->stage))
         remove_abandoned(im, im->stage);
-    im->loader_password = new_secret();
-    DB_EXECUTE(db, "SELECT format('CREATE ROLE %I', $1::text)", im->stage);
-    password_set(db, im->stage, json_string_value(im->loader_password));
+    if (import_follows(im))
+        create_follower(im);
+    else
+        DB_EXECUTE(db, "SELECT format('CREATE ROLE %I', $1::text)", im->stage);
     DB_EXECUTE(db,
                "SELECT format('CREATE DATABASE %I OWNER %1$I TEMPLATE template0 %s', $1::text,"
                " string_agg(format('%I %L', key, value), ' ')) FROM json_each_text($2)",
@@ -256,7 +319,7 @@ void stage_create(struct import *im)
     DB_RUN(&im->superuser, "SET synchronous_commit = off");
     if (im->contents.has_system_collations) /* template0 knows only the locales that initdb has found */
         DB_RUN(&im->superuser, "SELECT pg_import_system_collations('pg_catalog')");
-    open_loader(im);
+    stage_admit_loader(im);
 }
 
 /* ---- the end ---- */
@@ -332,6 +395,10 @@ void stage_publish(struct import *im)
     rename_database(db, im->stage, im->name);
     DB_EXECUTE(db, "SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS true', $1::text)", im->name);
     DB_EXECUTE(db, "SELECT format('DROP ROLE %I', $1::text)", im->stage);
+    if (import_follows(im)) { /* a role without any rights keeps the record until the source is released */
+        DB_EXECUTE(db, "SELECT format('CREATE ROLE %I', $1::text)", im->stage);
+        record_phase(im, IMPORT_PHASE_FINISHED);
+    }
     roles_keep(im);
     im->setup->changed = !db_failed(im->setup);
     DB_RUN(db, "COMMIT");

@@ -3,10 +3,13 @@
 
 #include "cli/client/connection.h"
 #include "cli/client/foreign.h"
+#include "cli/client/login.h"
 #include "cli/config/validate.h"
+#include "cli/database/lag.h"
 #include "disks.h"
 #include "doctor.h"
 
+#include "os/blocking_sql.h"
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
@@ -204,6 +207,25 @@ static void list_kept_data(const struct judgement *j, struct buf *out)
     }
 }
 
+/* The lag of an import needs a superuser's login. Without one, its finding is shown. */
+static void list_imports(const struct cli *cli, const struct cluster *c, const struct judgement *j, struct buf *out)
+{
+    const struct finding *found = FIRST_OF(j->list, j->nr, f, starts_with(f->code, "import_"));
+    const json_t *leader = cluster_leader(c);
+    conn_auto *primary = NULL;
+    json_auto_t *imports = NULL;
+
+    if (found == NULL)
+        return;
+    if (leader != NULL && cli->config->postgresql.superuser.username != NULL)
+        primary = connect_as(cli->config, (struct login){.member = leader});
+    imports = imports_describe(primary, c);
+    if (imports == NULL)
+        buf_printf(out, "%sImport: %s", out->len > 0 ? "\n" : "", found->what);
+    EACH_ITEM(imports, each)
+        buf_printf(out, "%s%s", out->len > 0 ? "\n" : "", member_text(each, "text"));
+}
+
 static void print_route(const struct cli *cli, const struct cluster *c, enum connection_route route)
 {
     static const char *const remarks[] = {[VIA_MEMBERS] = "connection strings: pgquorum dsn -f uri",
@@ -217,7 +239,7 @@ static void print_route(const struct cli *cli, const struct cluster *c, enum con
 }
 
 /* `j` has only what needs action. */
-static void print_status(const struct cli *cli, const struct cluster *c, const struct judgement *j, const char *kept)
+static void print_status(const struct cli *cli, const struct cluster *c, const struct judgement *j, const char *more)
 {
     const json_t *backups = json_given(c->document, "backups");
 
@@ -234,8 +256,8 @@ static void print_status(const struct cli *cli, const struct cluster *c, const s
     print_route(cli, c, connection_usual_route(c));
     print_route(cli, c, VIA_PGBOUNCER);
     disks_print(cli, c);
-    if (kept[0] != '\0')
-        cli_say(cli, "%s", kept);
+    if (more[0] != '\0')
+        cli_say(cli, "%s", more);
     if (json_given(backups, "last_backup") != NULL)
         cli_say(cli, "Last backup: %s, in %s", member_text(backups, "last_backup"), member_text(backups, "repository"));
     else if (c->quorum && !member_is(cluster_leader(c), "role", "standby_leader")) /* that takes no backups */
@@ -245,7 +267,7 @@ static void print_status(const struct cli *cli, const struct cluster *c, const s
 static int report(struct cli *cli, struct cluster *c)
 {
     struct doctor d = {.cli = cli, .cluster = c};
-    buf_auto kept = {.max = (size_t)FINDINGS_MAX * FINDING_TEXT_LEN};
+    buf_auto more = {.max = (size_t)FINDINGS_MAX * FINDING_TEXT_LEN};
     enum format format;
     bool taken, status = strcmp(cli->verb->name, "status") == 0, quiet = status || cli_flag(cli, "quiet");
     int rv = format_get(cli, &format);
@@ -263,11 +285,13 @@ static int report(struct cli *cli, struct cluster *c)
     ask_members(&d);
     check_own_file(&d);
     judgement_sort(&d.judgement);
-    list_kept_data(&d.judgement, &kept);
+    list_kept_data(&d.judgement, &more);
+    if (status)
+        list_imports(cli, c, &d.judgement, &more);
     if (quiet)
         keep_what_needs_action(&d.judgement);
     if (status)
-        print_status(cli, c, &d.judgement, buf_cstr(&kept));
+        print_status(cli, c, &d.judgement, buf_cstr(&more));
     else if (format == FORMAT_PRETTY)
         print_pretty(cli, &d.judgement);
     else if (!quiet || d.judgement.nr > 0)

@@ -559,7 +559,10 @@ def test_scheduled_jobs_arrive_turned_off(make_cluster):
                     "-p", "cron.use_background_workers=on")
         cluster.cli("restart", node.name, "--force")
         cluster.settle()
-        assert "turned off" in database(node, "import", uri(old), "--dbname=store")["text"]
+        made = database(node, "import", uri(old), "--dbname=store")
+    assert "turned off" in made["text"]
+    cluster.cli("psql", "-d", "store", "-v", "ON_ERROR_STOP=1", "-f", made["left_out_file"])
+    assert node.value("SELECT has_schema_privilege('shop', 'cron', 'USAGE')")
     assert node.sql("SELECT jobname, database, username, active FROM cron.job") == [
         ("tidy", "store", "store_admin", False)]
     node.sql("SELECT cron.alter_job(1, schedule := '* * * * *', active := true)")

@@ -1,10 +1,11 @@
 /* Finds the primary's subscriptions and settings whose commits wait for no standby (pg_facts.subscriptions and
- * local_commits), and the subscriptions that a restore has disabled.
+ * local_commits), the subscriptions that a restore has disabled, and the imports that follow a source.
  *
  * This is not in the status query: DROP SUBSCRIPTION locks pg_subscription while it waits for the publisher. */
 
 #include "subscriptions.h"
 #include "agent/postgres/pg.h"
+#include "pgquorum/agent/followed_import.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
@@ -20,13 +21,19 @@ enum { EVERY_MS = 5000,
 /* jobs/backup/copy_promote.c marks what it disables. A mark is removed once its subscription is enabled or dropped. */
 #define MARKS "pg_shdescription WHERE classoid = 'pg_subscription'::regclass"
 #define OLD_MARKS MARKS " AND objoid NOT IN (SELECT oid FROM pg_subscription WHERE NOT subenabled)"
+/* A worker that fails at some row is restarted every few seconds. An idle one hears from the source each minute. */
+#define IS_STEADY                                                                                    \
+    "EXISTS (SELECT FROM pg_stat_subscription JOIN pg_stat_activity USING (pid) WHERE subid = s.oid" \
+    " AND backend_start < now() - interval '30s' AND last_msg_receipt_time > now() - interval '2min')"
 
 /* The limit keeps the answer within what a member's status carries. This session overrides the server's
- * synchronous_commit, so that is read from the files. */
+ * synchronous_commit, so that is read from the files. An import counts as a subscription for as long as it has its
+ * record, so the standbys know of it before it confirms a row (S321). */
 static const char query[] =
     "WITH at_risk AS (SELECT quote_ident(subname) AS name, quote_ident(datname) AS database,"
     "  lower(subsynccommit) AS synchronous_commit FROM pg_subscription JOIN pg_database d ON d.oid = subdbid"
-    "  WHERE subenabled AND lower(subsynccommit) IN " WAITS_NOT ")"
+    "  WHERE subenabled AND lower(subsynccommit) IN " WAITS_NOT " AND subname !~ " FOLLOW_PATTERN
+    "  UNION ALL SELECT rolname, rolname, 'off' FROM pg_roles WHERE rolname ~ " FOLLOW_PATTERN ")"
     " SELECT (SELECT json_build_object('count', (SELECT count(*) FROM at_risk), 'list', json_agg(listed))"
     "  FROM (SELECT * FROM at_risk ORDER BY database, name LIMIT 32) listed HAVING count(*) > 0),"
     " (SELECT string_agg(scope, ', ' ORDER BY scope <> 'the server', scope) FROM ("
@@ -39,8 +46,11 @@ static const char query[] =
     " ) AS scopes(scope)),"
     " (SELECT json_agg(listed) FROM (SELECT quote_ident(subname) AS name, quote_ident(datname) AS database"
     "  FROM pg_subscription s JOIN pg_database d ON d.oid = subdbid"
-    "  WHERE NOT subenabled AND s.oid IN (SELECT objoid FROM " MARKS ") ORDER BY 2, 1 LIMIT 32) listed),"
-    " EXISTS (SELECT FROM " OLD_MARKS "), " SQL_HAS_REMOTE_APPLY;
+    "  WHERE NOT subenabled AND subname !~ " FOLLOW_PATTERN " AND s.oid IN (SELECT objoid FROM " MARKS ")"
+    "  ORDER BY 2, 1 LIMIT 32) listed),"
+    " EXISTS (SELECT FROM " OLD_MARKS "), " SQL_HAS_REMOTE_APPLY ","
+    " (SELECT json_agg(listed) FROM (SELECT record, attended, " IS_STEADY " AS steady" FOLLOWED_IMPORTS
+    "  ORDER BY rolname LIMIT 32) listed)";
 
 /* Takes ownership of `text`, which may be NULL. */
 static void set_fact(struct pg *pg, char *text)
@@ -78,6 +88,7 @@ static void answered(void *ctx, int err, const PGresult *res)
         utf8_sanitize(pg->facts.local_commits, strlen(pg->facts.local_commits));
         set_fact(pg, copy_value(res, 0));
         set_disabled(pg, copy_value(res, 2));
+        text_replace(&pg->facts.imports, copy_value(res, 5));
         pg->facts.remote_apply = PQgetvalue(res, 0, 4)[0] == 't';
         pg->facts.commits_checked = true;
         pg->subscriptions.unmark = PQgetvalue(res, 0, 3)[0] == 't';
@@ -96,13 +107,14 @@ void subscriptions_check(struct pg *pg)
         subscriptions_close(pg);
         set_fact(pg, NULL);
         set_disabled(pg, NULL);
+        text_replace(&pg->facts.imports, NULL);
         pg->facts.local_commits[0] = '\0';
         pg->facts.commits_checked = false;
         s->asked_ms = s->asked_lsn = 0;
         return;
     }
     if (s->query.sql != NULL || pg->closing || pg->op.running ||
-        (pg->facts.flush_lsn == s->asked_lsn && !s->unmark) ||
+        (pg->facts.flush_lsn == s->asked_lsn && !s->unmark && pg->facts.imports == NULL) ||
         (s->asked_ms != 0 && pg_now_ms(pg) < s->asked_ms + EVERY_MS))
         return;
     s->asked_ms = pg_now_ms(pg);

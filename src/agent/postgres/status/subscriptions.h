@@ -1,5 +1,5 @@
 /* Finds the subscriptions and settings whose commits wait for no standby, so that a failover could lose them even in
- * synchronous mode. It also finds the subscriptions that a restore has disabled. */
+ * synchronous mode. It also finds the subscriptions that a restore has disabled, and those of imports. */
 #ifndef PGQUORUM_SUBSCRIPTIONS_H
 #define PGQUORUM_SUBSCRIPTIONS_H
 

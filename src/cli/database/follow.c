@@ -1,0 +1,332 @@
+/* Finds an import that follows its source for `--finish` and `--cancel`, and removes one (see import.h). Whenever a
+ * command fails, this file says what remains at the source. */
+
+#include "import.h"
+
+#include "cli/internal.h"
+#include "cli/setup/db.h"
+#include "cli/setup/init.h"
+#include "cli/setup/setup.h"
+#include "cli/wait.h"
+#include "os/blocking_sql.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/release.h"
+#include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
+
+#include <assert.h>
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    AGENTS_MS = 60000,
+    AGENTS_POLL_MS = 200,
+    STANDBY_MS = 60000,
+    POLL_MS = 20,
+};
+
+static const char *command_for(const struct import *im, const char *option, struct buf *out)
+{
+    append_shell_words(out, SQL_WORDS("sudo", "pgquorum", "database", "import", option, "--dbname", im->name));
+    return buf_cstr(out);
+}
+
+static void say_command(const struct import *im, const char *before, const char *option)
+{
+    buf_auto command = {.max = STATEMENT_MAX};
+
+    setup_say(im->setup, "%s\n    %s", before, command_for(im, option, &command));
+}
+
+/* ---- the beginning ---- */
+
+/* Only this release records whether a failover has kept the subscription's rows. */
+void follow_check_members(struct import *im)
+{
+    EACH_ITEM(cluster_members(im->cluster), member) {
+        const char *name = member_text(member, "name");
+        char key[sizeof("members/") + NAME_LEN];
+
+        snprintf(key, sizeof(key), "members/%s", name);
+        if (member_is(json_object_get(im->cluster->state, key), "version", PREVIOUS_RELEASE))
+            db_fail(im->setup, "%s runs pgquorum " PREVIOUS_RELEASE "; upgrade it before --follow", name);
+    }
+}
+
+static bool agents_know_it(struct import *im)
+{
+    json_auto_t *report = setup_get(im->setup, "/findings");
+
+    EACH_ITEM(json_object_get(report, "findings"), finding) {
+        if (member_is(finding, "code", "import_running") && member_is(finding, "subject", im->name))
+            return true;
+    }
+    return false;
+}
+
+/* S321. The status that has this finding also tells a successor whether a failover can lose the import's rows. */
+void follow_await_agents(struct import *im)
+{
+    struct wait wait = wait_begin(im->setup->cli, "the agents to notice the import", AGENTS_MS, AGENTS_POLL_MS);
+
+    while (!db_failed(im->setup) && !agents_know_it(im)) {
+        if (!wait_again(&wait))
+            db_fail(im->setup, "the primary's agent does not report the import; see `pgquorum doctor`");
+    }
+}
+
+void follow_report(struct import *im)
+{
+    struct setup *s = im->setup;
+    cluster_auto now = {.document = setup_get(s, "/cluster")};
+
+    s->changed = true;
+    json_add_text(s->result, "slot", im->follow.name);
+    if (json_given(cluster_leader(&now), "subscriptions_at_risk") != NULL)
+        setup_warn(s, "the subscription waits for no standby, so a failover voids this import. A switchover does not");
+    setup_say(s, "The copy is loaded, and now follows the source. `pgquorum database list` shows its lag.\n"
+                 "Change no definitions at the source meanwhile. It keeps WAL for the slot %s.",
+              im->follow.name);
+    say_command(im, "When the lag is small, stop the application, and run:", "--finish");
+    say_command(im, "To give up, and remove the slot:", "--cancel");
+}
+
+/* ---- finding it ---- */
+
+static json_t *read_imports(struct import *im)
+{
+    json_t *imports = db_failed(im->setup) ? NULL : records_read(im->control.conn, im->cluster);
+
+    if (imports == NULL)
+        db_report(&im->control);
+    return imports;
+}
+
+static const json_t *find_named(const json_t *imports, const char *database)
+{
+    EACH_ITEM(imports, each) {
+        if (member_is(json_object_get(each, "record"), "database", database))
+            return each;
+    }
+    return NULL;
+}
+
+static void choose_name(struct import *im)
+{
+    const char *given = cli_text(im->setup->cli, "dbname");
+    json_auto_t *imports = read_imports(im);
+
+    if (given == NULL && json_array_size(imports) > 1)
+        db_fail(im->setup, "several imports follow their sources; choose one with --dbname NAME");
+    snprintf(im->name, sizeof(im->name), "%s",
+             given != NULL ? given : member_text(json_object_get(json_array_get(imports, 0), "record"), "database"));
+}
+
+/* The record is read again under the lock, because another command may just have ended. */
+void follow_take(struct import *im)
+{
+    json_auto_t *imports = NULL;
+    const json_t *found;
+
+    choose_name(im);
+    stage_lock_name(im, (char[NAME_LEN]){0});
+    imports = read_imports(im);
+    found = find_named(imports, im->name);
+    if (found == NULL) {
+        db_fail(im->setup, "no import%s%s follows a source; see `pgquorum database list`",
+                im->name[0] != '\0' ? " of " : "", im->name);
+        return;
+    }
+    snprintf(im->follow.name, sizeof(im->follow.name), "%s", member_text(found, "name"));
+    memcpy(im->stage, im->follow.name, sizeof(im->stage));
+    json_replace(&im->follow.record, json_incref(json_object_get(found, "record")));
+    buf_printf(&im->follow.conninfo, "%s", member_text(found, "conninfo"));
+    im->follow.state = (enum import_state)member_count(found, "state");
+    im->follow.is_subscribed = member_text(found, "home")[0] != '\0';
+    im->follow.is_restored = im->follow.state == IMPORT_RESTORED;
+    json_add_text(im->setup->result, "database", im->name);
+    stage_attend(im);
+}
+
+/* ---- --finish ---- */
+
+void follow_open(struct import *im)
+{
+    static const char *const loader_settings[] = {
+        "session_replication_role = replica", /* the rows have had their triggers at the source */
+        "deadlock_timeout = 10",              /* autovacuum yields its lock only after this time */
+        NULL,
+    };
+
+    if (im->follow.state != IMPORT_FOLLOWING) {
+        db_fail(im->setup, "the import of %s %s", im->name, import_state_text(im->follow.state));
+        im->follow.is_void = im->follow.state != IMPORT_UNCERTAIN;
+    }
+    stage_check_name(im);
+    import_open_session(im, &im->superuser, im->stage);
+    record_load_state(im);
+    roles_check_again(im);
+    DB_RUN(&im->superuser, "SET synchronous_commit = off");
+    DB_RUN(&im->superuser, "SET deadlock_timeout = 10");
+    for (const char *const *setting = loader_settings; *setting != NULL; setting++) {
+        DB_EXECUTE(&im->superuser, "SELECT format('ALTER ROLE %1$I IN DATABASE %1$I SET %2$s', $1::text, $2::text)",
+                   im->stage, *setting);
+    }
+    stage_admit_loader(im);
+    DB_RUN(&im->loader, "SELECT set_config('client_encoding', $1, false)", im->follow.encoding);
+    source_open_again(im, buf_cstr(&im->follow.conninfo));
+}
+
+void follow_catch_up(struct import *im)
+{
+    char marker[LSN_LEN];
+
+    publisher_mark(im, marker);
+    if (im->follow.marker[0] == '\0' && !db_failed(im->setup)) {
+        setup_say(im->setup, "Catching up with the source.");
+        memcpy(im->follow.marker, marker, sizeof(marker));
+    }
+    subscription_await(im, marker);
+}
+
+/* True also if the cluster has no other member with data. */
+static bool standby_has_all(struct import *im)
+{
+    struct wait wait = wait_begin(im->setup->cli, "a standby to get the database", STANDBY_MS, POLL_MS);
+    result_auto *end = DB_TRY(&im->control, "SELECT pg_current_wal_flush_lsn()");
+    json_auto_t *members = json_array();
+    text_auto *names = NULL;
+
+    EACH_ITEM(cluster_members(im->cluster), member) {
+        if (!member_is(member, "role", "witness"))
+            json_array_append(members, json_object_get(member, "name"));
+    }
+    if (json_array_size(members) == 1)
+        return true;
+    names = json_dumps(members, 0);
+    do {
+        result_auto *found = DB_TRY(&im->control, "SELECT FROM pg_stat_replication WHERE flush_lsn >= $1"
+                                                  " AND application_name IN (SELECT json_array_elements_text($2))",
+                                    result_text(end, 0, 0), names);
+
+        if (!result_ok(found) || PQntuples(found) > 0)
+            return result_ok(found);
+    } while (wait_again(&wait));
+    return false;
+}
+
+void follow_report_end(struct import *im)
+{
+    result_auto *name = DB_TRY(&im->control, "SELECT quote_ident($1)", im->contents.name);
+
+    setup_say(im->setup, "\nWrites at the source no longer arrive here. To bar them, run this there:\n"
+                         "    ALTER DATABASE %s SET default_transaction_read_only = on;\n"
+                         "    ALTER DATABASE %s CONNECTION LIMIT 0;\n"
+                         "This cluster's WAL and backups have the password of the source's login. Change it there.",
+              result_text(name, 0, 0), result_text(name, 0, 0));
+}
+
+/* ---- removal ---- */
+
+/* A session in the subscription's database. That of a handover admits nobody so far. */
+static bool open_home(struct import *im, struct db *home)
+{
+    cluster_auto now = {.document = setup_get(im->setup, "/cluster")};
+    result_auto *found = DB_TRY(&im->control, "SELECT datname FROM pg_subscription"
+                                              " JOIN pg_database d ON d.oid = subdbid WHERE subname = $1",
+                                im->follow.name);
+
+    if (PQntuples(found) == 0)
+        return result_ok(found);
+    (void)DB_TRY_EXECUTE(&im->control, "SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS true', datname)"
+                                       " FROM pg_database WHERE datname = $1 AND NOT datallowconn",
+                         im->follow.name);
+    db_attach(home, db_connect(im->setup, (struct login){.member = cluster_leader(&now),
+                                                         .database = result_text(found, 0, 0),
+                                                         .time_limit = NO_TIME_LIMIT}));
+    return PQstatus(home->conn) == CONNECTION_OK && subscription_detach(im, home);
+}
+
+/* Removes the import there and here. As long as the source has its slot, the record stays, and with it the alarm. This
+ * works also after an error. */
+static bool remove_import(struct import *im, bool without_source)
+{
+    db_auto home = {.setup = im->setup};
+    bool is_detached = open_home(im, &home);
+
+    if (im->follow.is_subscribed && !im->follow.is_restored && !publisher_remove(im)) {
+        publisher_say_remains(im);
+        if (!without_source)
+            return false;
+    }
+    if (!is_detached || (home.conn != NULL && !subscription_drop(im, &home)))
+        return false;
+    db_close(&home);
+    return stage_drop(im, im->follow.name);
+}
+
+void follow_release_source(struct import *im)
+{
+    assert(member_is(im->follow.record, "phase", IMPORT_PHASE_FINISHED));
+    if (!standby_has_all(im)) {
+        setup_warn(im->setup, "no standby has all of the database yet, so keep the source as it is");
+        publisher_say_remains(im);
+    } else if (remove_import(im, false)) {
+        im->follow.is_removed = true;
+        return;
+    }
+    say_command(im, "Later, this removes what is left of the import, and keeps the database:", "--cancel");
+}
+
+void follow_cancel(struct import *im)
+{
+    struct setup *s = im->setup;
+    bool is_finished = member_is(im->follow.record, "phase", IMPORT_PHASE_FINISHED);
+
+    if (!is_finished)
+        record_phase(im, IMPORT_PHASE_STOPPED);
+    if (db_failed(s))
+        return;
+    s->changed = true;
+    if (!remove_import(im, cli_flag(s->cli, "force"))) {
+        db_fail(s, "the import is stopped, but not removed. Repeat the command; if the source is gone, with --force");
+        return;
+    }
+    if (im->follow.is_restored) {
+        setup_say(s, "The source was not contacted, because its slot may serve the original cluster.");
+        publisher_say_remains(im);
+    }
+    setup_say(s, "The import of %s is removed%s.", im->name, is_finished ? ". The database stays" : "");
+}
+
+void follow_give_up(struct import *im)
+{
+    db_close(&im->source.server);
+    stage_reconnect(im);
+    (void)record_try_phase(im, IMPORT_PHASE_STOPPED);
+    if (remove_import(im, false))
+        setup_say(im->setup, "Nothing was imported, and nothing remains at the source.");
+    else
+        say_command(im, "Nothing was imported. Remove what is left with:", "--cancel");
+}
+
+void follow_explain_failure(struct import *im)
+{
+    const char *prospect = "The import goes on following. You can start the application at the source again, or "
+                           "repeat --finish. To give up:";
+
+    if (im->follow.name[0] == '\0' || im->follow.is_removed)
+        return;
+    if (im->setup->changed) {
+        prospect = "The last commit may have succeeded. If `pgquorum database list` shows the database, it is "
+                   "complete; otherwise use the source. Then remove what is left of the import:";
+    } else if (im->follow.is_void || !member_is(im->follow.record, "phase", IMPORT_PHASE_FOLLOWING)) {
+        prospect = "This import cannot be finished. The source has all its data, so start the application there again. "
+                   "Before you import again, remove this one:";
+    }
+    if (im->follow.state == IMPORT_FINISHED)
+        prospect = "The database is complete. This removes only what is left of the import:";
+    if (!im->follow.is_restored)
+        publisher_say_remains(im);
+    say_command(im, prospect, "--cancel");
+}

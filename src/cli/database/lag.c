@@ -1,0 +1,60 @@
+/* Only the source knows how much WAL an import has still to apply, so it is asked. */
+
+#include "lag.h"
+
+#include "import.h"
+#include "os/blocking_sql.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
+
+enum { ANSWER_MS = 3000 };
+
+static void add_lag(json_t *description, const json_t *import, struct buf *text)
+{
+    conn_auto *source = source_connect(member_text(import, "conninfo"), "connect_timeout", "3");
+    result_auto *pinned = sql_try_within(source, SQL_WORDS("SET search_path = pg_catalog"), false, ANSWER_MS);
+    result_auto *slot = NULL;
+
+    if (result_ok(pinned)) {
+        slot = sql_try_within(source,
+                              SQL_WORDS(("SELECT lag, pg_size_pretty(lag), active FROM pg_replication_slots,"
+                                         " pg_wal_lsn_diff(pg_current_wal_lsn(), confirmed_flush_lsn) lag"
+                                         " WHERE slot_name = $1 AND wal_status <> 'lost'"),
+                                        member_text(import, "name")),
+                              false, ANSWER_MS);
+    }
+    if (!result_ok(slot)) {
+        buf_printf(text, "has an unknown lag, because the source does not answer");
+    } else if (PQntuples(slot) == 0) {
+        json_add_text(description, "state", "slot_lost");
+        buf_printf(text, "has lost its slot at the source, and cannot be finished");
+    } else {
+        json_add(description, "lag_bytes", json_integer((json_int_t)result_number(slot, 0, 0)));
+        buf_printf(text, "is %s of WAL behind its source%s", result_text(slot, 0, 1),
+                   result_flag(slot, 0, 2) ? "" : ", and not connected to it");
+    }
+}
+
+json_t *imports_describe(PGconn *primary, const struct cluster *c)
+{
+    json_auto_t *imports = records_read(primary, c);
+    json_t *descriptions = imports != NULL ? json_array() : NULL;
+
+    EACH_ITEM(imports, each) {
+        const char *database = member_text(json_object_get(each, "record"), "database");
+        enum import_state state = (enum import_state)member_count(each, "state");
+        json_t *description = json_pack("{s:s, s:s, s:s}", "database", database, "slot", member_text(each, "name"),
+                                        "state", import_state_name(state));
+        buf_auto text = {.max = CLI_TEXT_LEN};
+
+        buf_printf(&text, "The import of %s ", database);
+        if (state == IMPORT_FOLLOWING) /* S323 */
+            add_lag(description, each, &text);
+        else
+            buf_printf(&text, "%s", import_state_text(state));
+        buf_printf(&text, ".");
+        json_add_text(description, "text", buf_cstr(&text));
+        json_array_append_new(descriptions, description);
+    }
+    return descriptions;
+}

@@ -1,0 +1,424 @@
+"""`pgquorum database import --follow`. The result is judged by pg_dump of both sides."""
+
+import contextlib
+import json
+import signal
+import subprocess
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import psycopg2
+import pytest
+
+from lab.features.backups import INIT, archive, backed_up_cluster, backup
+from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.features.procedures import terminal
+from lab.host import Host, init_cluster
+from lab.plain_postgres import PlainPostgres, bin_dir
+from lab.ports import free_ports
+from lab.postgres_versions import programs_of
+from lab.processes import run, wait_for
+from lab.sql import query
+from lab.story import with_long_lease
+
+PASSWORD = "se'cr\\et word"
+SETTINGS = ("wal_level=logical", "fsync=off", "max_prepared_transactions=77", "log_connections=on")
+ROLES = """SET password_encryption = 'scram-sha-256'; CREATE ROLE shop LOGIN REPLICATION PASSWORD $$se'cr\\et word$$;
+CREATE ROLE "Sales ""team" ROLE shop; CREATE ROLE readers; CREATE ROLE legacy"""
+# It waits for as long as the role `barrier` exists on the server that runs it.
+WAITS = """CREATE FUNCTION waits() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+WHILE EXISTS (SELECT FROM pg_roles WHERE rolname = 'barrier') LOOP PERFORM pg_sleep(0.05); END LOOP;
+RETURN true; END $$;"""
+SMALL = "CREATE TABLE t (id serial PRIMARY KEY, n int); INSERT INTO t (n) VALUES (1), (2);"
+# Beside import_objects.sql: what replication would get wrong, and settings that change how values are printed.
+MORE = """SET ROLE shop;
+CREATE TABLE ledger (id bigserial PRIMARY KEY, at timestamptz, took interval, share float8, body text);
+CREATE TABLE audit (id serial PRIMARY KEY, what text);
+CREATE FUNCTION audited() RETURNS trigger LANGUAGE plpgsql AS
+    'BEGIN INSERT INTO public.audit (what) VALUES (TG_NAME); RETURN NULL; END';
+CREATE TRIGGER always AFTER INSERT ON ledger FOR EACH ROW EXECUTE FUNCTION audited();
+CREATE TRIGGER replica AFTER INSERT ON ledger FOR EACH ROW EXECUTE FUNCTION audited();
+CREATE TRIGGER plain AFTER INSERT ON cache FOR EACH ROW EXECUTE FUNCTION audited();
+ALTER TABLE ledger ENABLE ALWAYS TRIGGER always, ENABLE REPLICA TRIGGER replica;
+ALTER TABLE audit ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY few ON audit USING (false);
+CREATE FUNCTION counted() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT n FROM public.sums); END';
+CREATE MATERIALIZED VIEW through_function AS SELECT counted() WITH NO DATA;
+CREATE MATERIALIZED VIEW sums AS SELECT count(*) AS n FROM ledger;
+CREATE MATERIALIZED VIEW unfilled AS SELECT 1 AS n WITH NO DATA;
+RESET ROLE; ALTER ROLE shop BYPASSRLS;
+ALTER DATABASE shop SET DateStyle = 'SQL, DMY'; ALTER DATABASE shop SET IntervalStyle = sql_standard;
+ALTER DATABASE shop SET extra_float_digits = -3"""
+WRITE = """INSERT INTO ledger (at, took, share, body)
+    VALUES ('2020-02-03 04:05+00', '-1 day -2 hours', random(), (SELECT string_agg(md5(random()::text), '')
+    FROM generate_series(1, 100)));
+UPDATE ledger SET share = random() WHERE id = currval('ledger_id_seq') / 2;
+DELETE FROM ledger WHERE id = currval('ledger_id_seq') / 3"""
+
+
+class Source(PlainPostgres):
+    def sql(self, *statements: str, name: str = "shop") -> list[tuple[Any, ...]]:
+        return query(self.dsn(dbname=name), *statements)
+
+    def renew(self, definitions: str, options: str = "") -> None:
+        self.sql("DROP DATABASE IF EXISTS shop WITH (FORCE)", f"CREATE DATABASE shop OWNER shop {options}",
+                 name="postgres")
+        self.sql("SET ROLE shop", definitions)
+
+    def uri(self) -> str:
+        return f"postgresql://shop@127.0.0.1:{self.port}/shop"
+
+    def traces(self) -> list[tuple[Any, ...]]:
+        return self.sql("SELECT slot_name FROM pg_replication_slots"
+                        " UNION ALL SELECT pubname FROM pg_publication WHERE pubname ~ 'pgquorum'")
+
+
+@contextlib.contextmanager
+def source_of(cluster: Any, definitions: str, programs: str | None = None) -> Iterator[Source]:
+    with contextlib.closing(Source(f"{cluster.directory}/old", *free_ports(1), programs)) as source:
+        source.create()
+        Path(source.data, "pg_hba.conf").write_text("host all postgres samehost trust\nhost all all samehost md5\n")
+        source.start(*SETTINGS)
+        source.sql(ROLES, name="postgres")
+        source.renew(definitions)
+        yield source
+
+
+def database(node: Any, *words: str, code: int = 0) -> dict[str, Any]:
+    done = node.cluster.cli("database", *words, "--format=json", node=node, check=False, input=PASSWORD + "\n",
+                            limit=300)
+    assert done.returncode == code, done.stderr
+    return {**json.loads(done.stdout), "text": done.stderr}
+
+
+def follow(node: Any, source: Source, *options: str, code: int = 0) -> dict[str, Any]:
+    return database(node, "import", source.uri(), "--follow", *options, code=code)
+
+
+def finish_error(node: Any) -> str:
+    failed = database(node, "import", "--finish", code=1)
+    assert not failed["changed"] and "--cancel --dbname shop" in failed["text"]
+    return str(failed["error"])
+
+
+def traces(node: Any) -> list[tuple[Any, ...]]:
+    return list(node.sql("SELECT datname FROM pg_database WHERE datname ~ 'pgquorum_' UNION ALL"
+                         " SELECT rolname FROM pg_roles WHERE rolname ~ '^pgquorum_(follow|import)' UNION ALL"
+                         " SELECT subname FROM pg_subscription UNION ALL SELECT roname FROM pg_replication_origin"))
+
+
+def cancel(node: Any, source: Source) -> None:
+    database(node, "import", "--cancel")
+    assert not traces(node) and not source.traces()
+
+
+def state(node: Any) -> str:
+    return str(database(node, "list")["imports"][0]["state"])
+
+
+def contents(server: Any, *options: str) -> list[str]:
+    """Sorted, because replication does not keep the rows' physical order."""
+    text = run([f"{bin_dir()}/pg_dump", *options, server.dsn(dbname="shop")]).stdout
+    text = text.replace(",\n    multirange_type_name = public.span_multirange", "")
+    text = text.replace("TO legacy, readers USING", "TO readers, legacy USING")
+    return sorted(line for line in text.splitlines() if not line.startswith(("--", "\\restrict", "\\unrestrict")))
+
+
+@contextlib.contextmanager
+def application(source: Source) -> Iterator[None]:
+    stopped = threading.Event()
+    errors: list[Exception] = []
+
+    def write() -> None:
+        while not stopped.wait(0.02):
+            try:
+                source.sql(WRITE)
+            except psycopg2.OperationalError:  # the source restarts
+                pass
+            except psycopg2.Error as error:
+                errors.append(error)
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield
+    finally:
+        stopped.set()
+        thread.join()
+    assert not errors
+
+
+def wait_for_rows(node: Any, source: Source, stage: str) -> None:
+    newest = "SELECT coalesce(max(id), 0) FROM public.ledger"
+    there = source.sql(newest)
+    wait_for(lambda: query(node.dsn(dbname=stage), newest) > there, "new rows", limit=120)
+
+
+@pytest.mark.parametrize("version", ["13", "same"])
+def test_a_move_under_writes(make_cluster: Any, version: str) -> None:
+    cluster = init_cluster(make_cluster, size=3)
+    objects = "RESET ROLE;" + Path(__file__).with_name("import_objects.sql").read_text() + MORE
+    with source_of(cluster, objects, programs_of(13) if version == "13" else None) as source:
+        node = cluster.standbys()[0]
+        source.sql(*follow(node, source, "--check", code=1)["identity_statements"])
+        checked = follow(node, source, "--check")
+        assert checked["finish_copies_bytes"] > 0 and checked["finish_refreshes_bytes"] > 0
+        assert "max_prepared_transactions is 0 here, and 77 at the source" in checked["text"]
+        assert not traces(cluster.primary()) and not source.traces()
+        with application(source):
+            stage = follow(node, source)["slot"]
+            primary = cluster.settle()
+            wait_for_rows(primary, source, stage)
+            assert "lag_bytes" in database(node, "list")["imports"][0]
+            wait_for(lambda: "of WAL behind" in cluster.cli("status", check=False).stdout, "the lag in the status")
+            assert "exists already" in database(node, "import", source.uri(), code=1)["error"]
+
+            primary.kill_all()
+            successor = cluster.wait_primary(other_than=primary)
+            wait_for_rows(successor, source, stage)
+            primary.start()
+            source.stop()
+            source.start(*SETTINGS)
+            primary = cluster.switchover()
+            wait_for_rows(primary, source, stage)
+        source.sql("INSERT INTO cache VALUES (nextval('tickets')); SELECT lo_unlink(4711)",
+                   "SET ROLE shop; SELECT lo_from_bytea(n, 'new') FROM generate_series(1, 3) n",
+                   "GRANT SELECT ON LARGE OBJECT 2 TO legacy; TRUNCATE events; DELETE FROM notes WHERE body = ''",
+                   "REFRESH MATERIALIZED VIEW sums; REFRESH MATERIALIZED VIEW through_function")
+        with contextlib.closing(source.connect(dbname="shop")):
+            assert "still in use" in finish_error(node)
+        source.sql("BEGIN; INSERT INTO notes VALUES ('prepared'); PREPARE TRANSACTION 'late'")
+        assert "prepared transaction 'late'" in finish_error(node)
+        source.sql("COMMIT PREPARED 'late'")
+
+        made = database(cluster.standbys()[0], "import", "--finish")
+        primary = cluster.primary()
+        assert not traces(primary) and not source.traces() and "left_out_file" not in made
+        assert contents(primary, "--data-only") == contents(source, "--data-only")
+        if version == "same":  # later versions print some definitions differently
+            assert contents(primary, "--create") == contents(source, "--create")
+        views = ("SELECT *, (SELECT relispopulated FROM pg_class WHERE relname = 'unfilled')"
+                 " FROM public.sums, public.through_function")
+        assert query(primary.dsn(dbname="shop"), views) == source.sql(views)
+        assert query(made["uri"], "SELECT count(*) FROM audit", password=PASSWORD) == [(0,)]
+        assert "default_transaction_read_only = on" in made["text"] and "Change it there" in made["text"]
+    logs = [*Path(cluster.directory).rglob("*.log"), *Path(cluster.directory).rglob("*.csv")]
+    assert not any("et word" in text for text in (*(each.whole_log() for each in cluster.nodes),
+                                                  *(path.read_text(errors="replace") for path in logs)))
+
+
+# The definition of each table, and what the advice for it must contain.
+IDENTITIES = {
+    "plain": ("(n int, words varchar[], m mood, p pair)", "FULL"),
+    "deferred": ("(n int PRIMARY KEY DEFERRABLE)", "FULL"),
+    "keyed": ("(n int NOT NULL UNIQUE, j json)", "USING INDEX keyed_n_key"),
+    "nullable": ("(n int UNIQUE, j json)", "ADD row_id"),
+    "nested": ("(n int, j documents)", "ADD row_id"),
+    "nothing": ("(n int PRIMARY KEY); ALTER TABLE nothing REPLICA IDENTITY NOTHING", "USING INDEX nothing_pkey"),
+    "unequal": ("(n int, p point); ALTER TABLE unequal REPLICA IDENTITY FULL", "ADD row_id"),
+    "dropped": ("(n int NOT NULL); CREATE UNIQUE INDEX i ON dropped (n);"
+                " ALTER TABLE dropped REPLICA IDENTITY USING INDEX i; DROP INDEX i", "FULL"),
+    "computed": ("(n int, g int GENERATED ALWAYS AS (n + 1) STORED PRIMARY KEY)", "ADD row_id"),
+    "whole": ("(n int, g int GENERATED ALWAYS AS (n + 1) STORED); ALTER TABLE whole REPLICA IDENTITY FULL",
+              "ADD row_id"),
+    "child": ("() INHERITS (t)", "FULL"),
+}
+
+
+def test_the_source_is_never_harmed(make_cluster: Any) -> None:
+    (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
+    tables = "".join(f"CREATE TABLE {name} {definition}; INSERT INTO {name} (n) VALUES (1), (2);"
+                     for name, (definition, _) in IDENTITIES.items())
+    types = "CREATE TYPE mood AS ENUM (); CREATE TYPE pair AS (a int); CREATE DOMAIN documents AS json[];"
+    with source_of(node.cluster, SMALL + WAITS + types + tables + "ALTER TABLE keyed ADD CHECK (waits())") as source:
+        def refusal(*options: str) -> dict[str, Any]:
+            refused = follow(node, source, *options, code=1)
+            assert not source.traces() and not traces(node)
+            return refused
+
+        statements = refusal()["identity_statements"]
+        advice = {sql.split()[2].removeprefix("public."): sql for sql in statements}
+        assert advice.keys() == IDENTITIES.keys()
+        assert all(words in advice[name] for name, (_, words) in IDENTITIES.items()), advice
+        source.sql(*statements)
+
+        for change, undo, words in (
+            ("ALTER ROLE shop NOREPLICATION", "ALTER ROLE shop REPLICATION", "attribute REPLICATION"),
+            ("CREATE TABLE alien (); GRANT SELECT ON alien TO shop", "DROP TABLE alien", "does not own"),
+            ("ALTER SYSTEM SET synchronous_standby_names = '*'", "ALTER SYSTEM RESET ALL", "in place of a standby"),
+        ):
+            source.sql(change, "SELECT pg_reload_conf()")
+            assert words in refusal("--check")["error"]
+            source.sql(undo, "SELECT pg_reload_conf()")
+        with contextlib.closing(source.connect(dbname="shop")) as busy:
+            busy.cursor().execute("BEGIN; LOCK TABLE t IN SHARE MODE")
+            assert "lock timeout" in refusal()["error"]
+        interruptions_leave_nothing_unsaid(node, source)
+
+        follow(node, source)
+        for name in IDENTITIES:
+            source.sql(f"UPDATE ONLY {name} SET n = 7 WHERE n = 1; DELETE FROM ONLY {name} WHERE n = 2")
+        source.sql("ALTER DATABASE shop SET default_transaction_read_only = on")
+        database(node, "import", "--finish")
+        assert contents(node, "--data-only") == contents(source, "--data-only") and not source.traces()
+
+
+@contextlib.contextmanager
+def following(node: Any, source: Source) -> Iterator["subprocess.Popen[str]"]:
+    with terminal(node, "database", "import", source.uri().replace("shop@", "postgres@"), "--follow") as process:
+        yield process
+
+
+def interruptions_leave_nothing_unsaid(node: Any, source: Source) -> None:
+    with contextlib.closing(source.connect()) as busy:
+        busy.cursor().execute("BEGIN; SELECT txid_current()")
+        with following(node, source) as process:
+            wait_for(lambda: len(source.traces()) == 2, "a slot that waits for the transaction")
+            process.send_signal(signal.SIGINT)
+            assert "nothing remains at the source" in process.communicate(timeout=120)[0]
+    assert not source.traces() and not traces(node)
+
+    node.sql("CREATE ROLE barrier")
+    with following(node, source) as process:
+        wait_for(lambda: node.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), "the load")
+        assert state(node) == "at_work" and "is running" in database(node, "import", "--cancel", code=1)["error"]
+        process.kill()
+    node.sql("DROP ROLE barrier")
+    seen_everywhere(node, "import_abandoned", "risk", node, "was interrupted")
+    assert "was interrupted" in finish_error(node)
+    source.stop()
+    failed = database(node, "import", "--cancel", code=1)
+    assert f"pg_drop_replication_slot('{failed['remains_at_source']}')" in failed["text"] and traces(node)
+    source.start(*SETTINGS)
+    cancel(node, source)
+    gone_everywhere(node, "import_abandoned")
+
+
+OURS = "DO $$ BEGIN EXECUTE format('{}', (SELECT pubname FROM pg_publication)); END $$;"
+CHANGES = {
+    "rewrite": ("ALTER TABLE t ALTER n TYPE int USING n + 1", "public.t was altered"),
+    "replaced": ("DROP TABLE t;" + SMALL, "was altered, replaced or dropped"),
+    "unpublished": (OURS.format("ALTER PUBLICATION %I DROP TABLE t") + "UPDATE t SET n = 9;"
+                    + OURS.format("ALTER PUBLICATION %I ADD TABLE t"), "publication was altered"),
+    "filtered": (OURS.format("ALTER PUBLICATION %I SET (publish = insert)") + "UPDATE t SET n = 9;",
+                 "publication was altered"),
+    "added": ("CREATE TABLE u ()", "public.u was created"),
+    "index": ("CREATE INDEX ON t (n)", "CREATE INDEX t_n_idx"),
+    "slot": ("DO $$ BEGIN LOOP BEGIN PERFORM pg_terminate_backend(active_pid), pg_drop_replication_slot(slot_name)"
+             " FROM pg_replication_slots; EXIT; EXCEPTION WHEN object_in_use THEN END; END LOOP; END $$",
+             "lost the slot"),
+}
+
+
+def test_what_replication_does_not_send_is_refused(make_cluster: Any) -> None:
+    (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
+    with source_of(node.cluster, SMALL) as source:
+        for name, (change, words) in CHANGES.items():
+            source.renew(SMALL)
+            follow(node, source)
+            source.sql("SET ROLE shop", change)
+            assert words in finish_error(node), name
+            cancel(node, source)
+            assert not node.sql("SELECT 1 FROM pg_database WHERE datname = 'shop' UNION ALL"
+                                " SELECT 1 FROM pg_roles WHERE rolname = 'shop'")
+
+
+def test_a_client_that_comes_and_goes_during_the_finish(make_cluster: Any) -> None:
+    (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
+    with source_of(node.cluster, "SELECT") as source:
+        source.renew(SMALL + WAITS + """CREATE UNLOGGED TABLE "é" AS SELECT 'ü' AS n; CREATE SEQUENCE "ß";
+            GRANT SELECT ON "é" TO readers; CREATE MATERIALIZED VIEW slow AS SELECT waits();
+            SELECT lo_from_bytea(7, 'x')""", "ENCODING LATIN1 LOCALE 'C' TEMPLATE template0")
+        assert "voids" not in follow(node, source)["text"]
+        for visit in ("UPDATE t SET n = 5", "SELECT nextval('ß')", "UPDATE é SET n = 'ö'",
+                      "SELECT lo_put(7, 0, 'y')"):
+            node.sql("CREATE ROLE barrier")
+            with terminal(node, "database", "import", "--finish") as process:
+                wait_for(lambda: node.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), "the refresh")
+                source.sql(visit)
+                node.sql("DROP ROLE barrier")
+                assert "has written to the source" in process.communicate(timeout=120)[0], visit
+        database(node, "import", "--finish")
+        assert contents(node, "-E", "UTF8") == contents(source, "-E", "UTF8")
+
+
+def test_the_sources_code_gets_no_rights(make_cluster: Any) -> None:
+    """A constraint runs in the load, in the subscription's worker, and in --finish. It logs what it is refused."""
+    (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
+    definitions = """
+        CREATE FUNCTION tries(n int) RETURNS bool LANGUAGE plpgsql AS $$ DECLARE attempt text; BEGIN
+            FOREACH attempt IN ARRAY ARRAY['ALTER ROLE shop SUPERUSER', 'RESET ROLE; ALTER ROLE shop SUPERUSER',
+                'SELECT FROM pg_authid', 'SELECT FROM pgquorum_follow.state',
+                format('ALTER SUBSCRIPTION %I DISABLE', current_database())] LOOP
+                CONTINUE WHEN current_database() = 'shop';
+                CONTINUE WHEN current_database() ~ 'import' AND attempt ~ 'follow|SUBS';
+                BEGIN EXECUTE attempt; RAISE LOG '% % in row %', 'attempt', 'succeeded', n;
+                EXCEPTION WHEN insufficient_privilege THEN RAISE LOG '% % in row %', 'attempt', 'refused', n; END;
+            END LOOP; RETURN true; END $$;
+        CREATE TABLE t (n int PRIMARY KEY CHECK (tries(n))); INSERT INTO t VALUES (1);
+        CREATE UNLOGGED TABLE u (n int CHECK (tries(n)))"""
+    with source_of(node.cluster, definitions) as source:
+        database(node, "import", source.uri(), "--dbname=plain")
+        follow(node, source)
+        source.sql("INSERT INTO t VALUES (2); INSERT INTO u VALUES (3)")
+        node.sql("ALTER ROLE shop CREATEROLE")
+        assert "rights over the whole server" in finish_error(node)
+        node.sql("ALTER ROLE shop NOCREATEROLE")
+        database(node, "import", "--finish")
+    log = node.whole_log()
+    assert all(f"attempt refused in row {n}" in log for n in (1, 2, 3)) and "attempt succeeded" not in log
+    assert not node.value("SELECT rolsuper FROM pg_roles WHERE rolname = 'shop'")
+
+
+def test_a_failover_that_can_lose_rows_voids_it(make_cluster: Any) -> None:
+    cluster = init_cluster(make_cluster, size=3)
+    primary = cluster.primary()
+    with source_of(cluster, SMALL) as source:
+        cluster.cli("edit-config", "--force", "-s", "synchronous_mode=off")
+        assert "a failover voids this import" in follow(primary, source)["text"]
+        primary = cluster.switchover()
+        wait_for(lambda: state(primary) == "following", "the switchover's record")
+        cluster.wait_known_caught_up(cluster.standbys())
+        primary.kill_all()
+        successor = cluster.wait_primary(other_than=primary)
+        wait_for(lambda: ("import_abandoned", "risk", successor.name) in in_api(successor), "the alarm")
+        assert "may have lost rows" in finish_error(successor)
+        cancel(successor, source)
+
+
+def test_a_stalled_import_and_a_missing_standby(make_cluster: Any) -> None:
+    cluster = with_long_lease(init_cluster(make_cluster, size=2, witness=True))
+    primary, standby, _ = cluster.nodes
+    with source_of(cluster, SMALL) as source:
+        follow(primary, source)
+        source.stop()
+        wait_for(lambda: ("import_stalled", "risk", primary.name) in in_api(primary), "the alarm", limit=150)
+        assert "does not answer" in database(primary, "list")["imports"][0]["text"]
+        source.start(*SETTINGS)
+        standby.stop()
+        wait_for(lambda: ("import_running", "note", primary.name) in in_api(primary), "a steady worker", limit=120)
+        made = database(primary, "import", "--finish")
+        assert (made["remains_at_source"],) in source.traces() and state(primary) == "finished"
+        cancel(primary, source)
+        assert contents(primary) == contents(source)
+
+
+def test_a_restored_copy_never_contacts_the_source(make_cluster: Any) -> None:
+    original = backed_up_cluster(make_cluster, size=1)
+    (old,) = original.nodes
+    with source_of(original, SMALL) as source:
+        follow(old, source)
+        backup(original, "now")
+        archive(original)
+        old.stop()
+        log = Path(source.directory, "log")
+        connections = log.read_text().count("connection received")
+        copy = Host(make_cluster(size=0), "copy")
+        copy.complete(*INIT, str(original.repository))
+        seen_everywhere(copy, "import_abandoned", "risk", copy, "was restored")
+        assert not any(code == "subscription_disabled" for code, _, _ in in_api(copy))
+        copy.cluster.cli("status", check=False)
+        assert state(copy) == "restored" and "was restored" in finish_error(copy)
+        assert "was not contacted" in database(copy, "import", "--cancel")["text"] and not traces(copy)
+        assert log.read_text().count("connection received") == connections and len(source.traces()) == 2

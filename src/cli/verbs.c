@@ -263,6 +263,7 @@ static const struct cli_option remove_options[] = {FORCE_OPTION, GROUP_OPTION, O
 static const struct cli_option join_options[] = {
     {0, "token-file", "FILE", "Read the token from FILE, - for standard input"},
     {0, "replace", "MEMBER", "Take the place of this lost member"},
+    {0, "read-replica", NULL, "Only serve reads: never vote, become the primary or confirm commits"},
     {0, "site-mode", "MODE", "What a second site promises: standby, synchronous or labels"},
     {0, "vip", "ADDRESS/PREFIX", "The virtual IP of this site; default: that of its other hosts"},
     {0, "ignore-collation", NULL, "Join although glibc or ICU has another version than on the members"},

@@ -79,13 +79,20 @@ int pooler_port(const json_t *member)
     return 0;
 }
 
+bool member_is_read_replica(const json_t *member)
+{
+    return member_tag(member, "nofailover") && member_tag(member, "nosync");
+}
+
 /* Lists the servers of a connection string as [{"host", "port", "member"}]. A virtual IP stands for the members of its
- * site, and has no "member". The leader's comes first, because nobody answers at the others. */
+ * site, and has no "member". The leader's comes first, because nobody answers at the others. A driver takes the
+ * first standby that answers, so for readers the read replicas come first. */
 static json_t *list_servers(const struct cli *cli, const struct cluster *c, const struct connection *how)
 {
     json_t *servers = json_array();
     json_auto_t *listed = json_object();
     bool by_vip = how->route == VIA_VIP;
+    size_t preferred_nr = 0;
 
     if (by_vip && cluster_vip(c)[0] == '\0')
         return servers;
@@ -96,13 +103,15 @@ static json_t *list_servers(const struct cli *cli, const struct cluster *c, cons
         const char *host = vip[0] != '\0' ? vip : member_text(member, "host");
         const char *key = vip[0] != '\0' ? vip : member_text(member, "name");
         int port = how->route == VIA_PGBOUNCER ? pooler_port(member) : (int)member_count(member, "port");
+        bool preferred = how->prefer_standby && member_is_read_replica(member) && !member_tag(member, "noloadbalance");
 
         if (member_text(member, "host")[0] == '\0' || port == 0 || member_flag(listed, key) ||
             (how->only != NULL && member != how->only) || foreign_at_member(cli, member))
             continue;
         json_add_true(listed, key, true);
-        json_array_append_new(servers, json_pack("{s:s%, s:i, s:s*}", "host", host, strcspn(host, "/"), "port", port,
-                                                 "member", vip[0] != '\0' ? NULL : key));
+        json_array_insert_new(servers, preferred ? preferred_nr++ : json_array_size(servers),
+                              json_pack("{s:s%, s:i, s:s*}", "host", host, strcspn(host, "/"), "port", port, "member",
+                                        vip[0] != '\0' ? NULL : key));
     }
     return servers;
 }

@@ -31,6 +31,8 @@ struct connection {
     unsigned answer_timeout_s;     /* pgJDBC and node-postgres; 0 none */
 };
 
+/* It can neither become the primary nor confirm commits, as after `join --read-replica`. */
+bool member_is_read_replica(const json_t *member);
 bool connection_is_for_libpq(const struct connection *how);
 /* Returns the virtual IP with its prefix length, or "" if the cluster has none that works. */
 const char *cluster_vip(const struct cluster *c);

@@ -92,7 +92,7 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
         if (member_is_leader(member)) {
             standing.standby_cluster = member_is(member, "role", "standby_leader");
         } else if (member_is(member, "state", "streaming") && !remote) {
-            standing.standbys++;
+            standing.standbys += !member_is_read_replica(member);
             standing.synchronous += is_synchronous(member);
         }
     }

@@ -294,6 +294,16 @@ static int reset_removed_host(struct joiner *joiner, bool was_witness)
     return rv;
 }
 
+static void choose_read_replica(struct setup *setup)
+{
+    if (!cli_flag(setup->cli, "read-replica"))
+        return;
+    if (setup->own == NULL)
+        setup->own = json_object();
+    json_object_update_new(setup->own, json_pack("{s:{s:b}, s:{s:b, s:b}}", "raft", "voter", false, "tags",
+                                                 "nofailover", true, "nosync", true));
+}
+
 /* Runs all steps up to writing the configuration file. If the host has such a file already (setup->resumed), it was
  * removed from its cluster. It is then reset, but keeps its name, address, ports and directories. */
 static int configure(struct joiner *joiner)
@@ -324,10 +334,16 @@ static int configure(struct joiner *joiner)
         rv = reset_removed_host(joiner, was_witness);
     if (rv != 0)
         return rv;
+    choose_read_replica(setup);
     rv = check_and_claim(joiner, repeated);
     if (rv != 0 && setup->resumed && access(setup->file, F_OK) != 0)
         setup_warn_of_options(setup);
     return rv;
+}
+
+static bool is_read_replica(const struct config *config)
+{
+    return !config->raft.voter && config->tags.nofailover && config->tags.nosync;
 }
 
 /* When `join` is repeated, checks that the token is for the cluster that this host has joined. The token may have
@@ -338,7 +354,8 @@ static int check_same_cluster(struct joiner *joiner)
 
     if (joiner->setup.founder)
         return setup_already_configured(&joiner->setup);
-    if (joiner->token.witness != joiner->setup.witness) {
+    if (joiner->token.witness != joiner->setup.witness ||
+        (cli_flag(joiner->setup.cli, "read-replica") && !is_read_replica(config))) {
         return setup_fail(&joiner->setup, JOIN_REFUSED, "this host has already joined in the other role; see %s",
                           joiner->setup.file);
     }
@@ -377,6 +394,8 @@ int join_by_token(struct cli *cli)
         rv = setup_check_names(setup, "");
     if (rv == 0)
         rv = read_token(&joiner);
+    if (rv == 0 && joiner.token.witness && cli_flag(cli, "read-replica"))
+        rv = setup_fail(setup, SETUP_USAGE, "--read-replica: this token is for a witness, which has no data");
     if (rv == 0) {
         rv = setup->resumed && reset_standing(setup) != STANDING_REMOVED ? check_same_cluster(&joiner)
                                                                          : configure(&joiner);
@@ -391,7 +410,9 @@ int join_by_token(struct cli *cli)
     if (rv == 0 && setup->running && !setup->witness)
         rv = pgbouncer_start(setup);
     joined = rv == 0 && setup->running;
-    if (joined && !setup->witness)
+    if (joined && is_read_replica(cli->config) && !setup->witness)
+        setup_say(setup, "\nFor readers, this prints a string that prefers it: pgquorum dsn -f uri --role replica");
+    else if (joined && !setup->witness)
         application_show_one(setup);
     /* The agent goes on joining, also if this command has stopped waiting. */
     if (configured && (!joined || cli_flag(cli, "replace")))

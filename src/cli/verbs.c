@@ -133,6 +133,7 @@ static const struct cli_option dsn_options[] = {
     {0, "via", "ROUTE", "members, vip or pgbouncer; default the virtual IP, but members for uri and jdbc"},
     {0, "dbname", "NAME", "Database in the string, default postgres"},
     {0, "username", "NAME", "User in the string"},
+    {0, "verify", NULL, "Let the client verify the server, with the authorities in its file ca.crt"},
     {0, "answer-timeout", "SECONDS", "jdbc, node: give up on any statement whose answer takes longer"},
     GROUP_OPTION,
     OPTIONS_END,

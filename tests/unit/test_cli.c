@@ -766,6 +766,13 @@ static void connection_routes(void **state)
                "\"ssl\": {\"rejectUnauthorized\": false}}\n",
                "");
     assert_int_equal(run(f, "", "dsn -f uri --via vip -r replica"), 2);
+    assert_run(f, 0, "", "dsn -f plain --verify",
+               "postgresql://[fd00::9]:5432/postgres?sslmode=verify-full&sslrootcert=ca.crt\n", "");
+    assert_run(f, 0, "", "dsn -f postgres.js --verify",
+               "postgresql://[fd00::9]:5432/postgres?connect_timeout=2&keep_alive=1&sslmode=verify-full\n", "");
+    assert_int_equal(run(f, "", "dsn -f node --verify"), 0);
+    assert_non_null(strstr(f->out, "\"rejectUnauthorized\": true"));
+    assert_int_equal(run(f, "", "dsn --verify"), 2);
     assert_run(f, 0, "", "dsn -f plain --dbname=a?b", "postgresql://[fd00::9]:5432/a%3Fb?sslmode=require\n", "");
     assert_run(f, 0, "", "dsn -f asyncpg", "postgresql://[fd00::9]:5432/postgres?sslmode=require\n", "");
     assert_run(f, 0, "", "dsn -f go", "postgresql://[fd00::9]:5432/postgres?connect_timeout=2&sslmode=require\n", "");

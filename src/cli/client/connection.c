@@ -8,6 +8,7 @@
 #include "pgquorum/base/percent.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/managed.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -139,7 +140,7 @@ static bool all_are_addresses(const json_t *servers)
 
 /* Replaces each "host" by the name in its installed certificate, so that clients can verify it. libpq connects to the
  * former host, which stays as "address". Other drivers must look the name up, so a name that all members share can only
- * stand for the cluster's one address. */
+ * stand for the cluster's one address. A server is "unnamed" if its certificate lacks the host that remains. */
 static void use_certificate_names(const struct cli *cli, const struct cluster *c, const struct connection *how,
                                   json_t *servers)
 {
@@ -152,14 +153,40 @@ static void use_certificate_names(const struct cli *cli, const struct cluster *c
         const json_t *entry = installed_for(installed, member[0] != '\0' ? member : host, host);
         char name[ADDR_LEN];
 
-        if (entry == NULL || (member_flag(entry, "shared") && !with_address && !one_address))
+        if (entry == NULL) { /* such a member keeps its own certificate, but a virtual IP leads to the others too */
+            json_add_true(server, "unnamed", installed != NULL && member[0] == '\0');
             continue;
+        }
+        if (member_flag(entry, "shared") && !with_address && !one_address) {
+            json_add_true(server, "unnamed", !json_has_text(json_object_get(entry, "names"), host));
+            continue;
+        }
         installed_name(entry, member, host, name);
         if (same_text(name, host))
             continue;
         json_add_text(server, "address", with_address ? host : NULL);
         json_add_text(server, "host", name);
     }
+}
+
+const char *connection_unverifiable(const struct cli *cli, const struct cluster *c, const struct connection *how)
+{
+    json_auto_t *servers = list_servers(cli, c, how), *installed = certificates_installed(cli, c->state);
+
+    if (!cluster_uses_tls(cli, c))
+        return "this cluster does not use TLS for its database connections";
+    if (installed == NULL && member_text(json_object_get(c->state, "config"), INSTALLED)[0] != '\0')
+        return "the names in the installed certificate cannot be read here; run this with sudo on a database host";
+    use_certificate_names(cli, c, how, servers);
+    EACH_ITEM(servers, server) {
+        if (member_flag(server, "unnamed") && member_text(server, "member")[0] == '\0')
+            return "no installed certificate is for the virtual IP; install one with `pgquorum certificate install`";
+        if (member_flag(server, "unnamed")) {
+            return "the installed certificate has one name for all members, which cannot stand for the hosts in this "
+                   "string. Use that name with a virtual IP or HAProxy, or install a certificate for each member";
+        }
+    }
+    return NULL;
 }
 
 static void write_escaped(struct buf *out, const char *before, const char *text, const char *after)
@@ -336,7 +363,7 @@ static void write_node(struct buf *out, const struct connection *how, const json
     if (how->answer_timeout_s != 0)
         json_add(settings, "query_timeout", json_integer(1000 * (json_int_t)how->answer_timeout_s));
     if (tls)
-        json_add(settings, "ssl", json_pack("{s:b}", "rejectUnauthorized", false));
+        json_add(settings, "ssl", json_pack("{s:b}", "rejectUnauthorized", how->verifies));
     text = json_dumps(settings, 0);
     buf_printf(out, "%s", text != NULL ? text : "");
 }
@@ -376,6 +403,8 @@ bool connection_write(const struct cli *cli, const struct cluster *c, const stru
         break;
     }
     if (tls)
-        buf_printf(out, "%ssslmode=require", separator(out));
+        buf_printf(out, "%ssslmode=%s", separator(out), how->verifies ? "verify-full" : "require");
+    if (tls && how->verifies && how->driver != FOR_POSTGRES_JS) /* it would send this option to the server */
+        buf_printf(out, "&sslrootcert=ca.crt");
     return true;
 }

@@ -27,6 +27,7 @@ struct connection {
     enum connection_route route;
     const json_t *only; /* a member; NULL all */
     bool prefer_standby;
+    bool verifies;                 /* the server's certificate and name */
     const char *dbname, *username; /* may be NULL */
     unsigned answer_timeout_s;     /* pgJDBC and node-postgres; 0 none */
 };
@@ -48,6 +49,8 @@ void connection_write_addresses(const struct cli *cli, const struct cluster *c, 
                                 struct buf *out);
 /* How many addresses the route has. FOR_ANY needs exactly one. */
 size_t connection_addresses_nr(const struct cli *cli, const struct cluster *c, const struct connection *how);
+/* Why a client could not verify the servers of this string; NULL if it can. */
+const char *connection_unverifiable(const struct cli *cli, const struct cluster *c, const struct connection *how);
 /* A URI, or for node-postgres its configuration as JSON. False if no member offers that route. */
 bool connection_write(const struct cli *cli, const struct cluster *c, const struct connection *how, struct buf *out);
 

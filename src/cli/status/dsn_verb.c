@@ -51,6 +51,7 @@ static int read_options(const struct cli *cli, const char *format, struct connec
                                ANSWER_TIMEOUT_MAX_S);
     *ret = (struct connection){.driver = (enum connection_driver)driver,
                                .route = (enum connection_route)route,
+                               .verifies = cli_flag(cli, "verify"),
                                .dbname = cli_text(cli, "dbname"),
                                .username = cli_text(cli, "username"),
                                .answer_timeout_s = (unsigned)seconds};
@@ -77,7 +78,7 @@ static void say_limits(const struct cli *cli, const struct connection *how, size
         say_note(cli, "A list of hosts needs pgx, or lib/pq 1.11 or later.");
     if (how->driver == FOR_ASYNCPG && addresses_nr > 1)
         say_note(cli, "A list of hosts needs asyncpg 0.28 or later, whose logins can fail while one host is silent.");
-    if (how->driver == FOR_ANY)
+    if (how->driver == FOR_ANY && !how->verifies)
         say_note(cli, "node-postgres needs sslmode=no-verify in place of sslmode=require.");
 }
 
@@ -103,6 +104,10 @@ static void say_settings(const struct cli *cli, const struct connection *how, si
 {
     bool may_prepare = connection_is_for_libpq(how) || how->driver == FOR_ASYNCPG || how->driver == FOR_ANY;
 
+    if (how->verifies)
+        say_note(cli, "Copy the cluster's authorities to the client as ca.crt; see docs/clients.md#verify-the-server");
+    if (how->verifies && (how->driver == FOR_NODE || how->driver == FOR_POSTGRES_JS))
+        say_note(cli, "Start Node.js with NODE_EXTRA_CA_CERTS=ca.crt.");
     if (how->route == VIA_PGBOUNCER && how->driver == FOR_GO)
         say_note(cli, "This is for lib/pq, and pgx refuses it. For pgx, use -f pgx.");
     if (how->route == VIA_PGBOUNCER && how->driver == FOR_ANY)
@@ -123,6 +128,7 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
     };
     bool lists_by_default = how->driver == FOR_LIBPQ || how->driver == FOR_JDBC;
     buf_auto text = {.max = 1 << 16};
+    const char *unverifiable;
     size_t addresses_nr;
 
     if (!cli_flag(cli, "via") && !lists_by_default && how->only == NULL && !how->prefer_standby)
@@ -135,6 +141,9 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
                               "--member; with --via pgbouncer that leads to the primary",
                          how->driver == FOR_NODE ? "node-postgres" : "a plain URL",
                          cluster_vip(c)[0] == '\0' ? " " ONE_ADDRESS_BY_VIP : "");
+    unverifiable = how->verifies ? connection_unverifiable(cli, c, how) : NULL;
+    if (unverifiable != NULL)
+        return cli_error(cli, "--verify: %s", unverifiable);
     if (!connection_write(cli, c, how, &text))
         return cli_error(cli, "%s", missing[how->route]);
     if (text.failed)
@@ -150,7 +159,8 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
 
 static int print_haproxy(struct cli *cli)
 {
-    static const char *const others[] = {"role", "member", "via", "dbname", "username", "answer-timeout", NULL};
+    static const char *const others[] = {"role", "member", "via", "dbname", "username", "answer-timeout", "verify",
+                                         NULL};
     cluster_auto c = {0};
     int rv;
 
@@ -181,6 +191,8 @@ int dsn_verb(struct cli *cli)
         return cli_error(cli, "--role and --member are mutually exclusive options");
     if (one && (cli_flag(cli, "via") || cli_flag(cli, "answer-timeout")))
         return cli_usage_error(cli, "--via and --answer-timeout need the -f of a driver, such as -f uri");
+    if (one && cli_flag(cli, "verify"))
+        return cli_usage_error(cli, "--verify needs the -f of a driver, such as -f uri");
     if ((!one && (rv = read_options(cli, format, &how)) != 0) || (rv = role_get(cli, "leader", &role)) != 0 ||
         (rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c)) != 0)
         return rv;

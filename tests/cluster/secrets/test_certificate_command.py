@@ -252,3 +252,21 @@ def test_a_cluster_without_tls(make_cluster):
     assert result.returncode == 1 and "whether the setting ssl is on" in result.stderr, result
     cluster.cli("edit-config", "-p", "ssl=on", "--force")
     assert presented(node, node.pg_port, company.root, SHARED)
+
+
+def test_strings_that_verify_the_server(make_cluster):
+    cluster = init_cluster(make_cluster, size=2)
+    node = cluster.primary()
+
+    def connects(form, root):
+        uri = cluster.cli("dsn", "-f", form, "--verify").stdout.strip()
+        assert "sslmode=verify-full" in uri
+        return query(uri.replace("=ca.crt", f"={root}"), "select 1", user=node.superuser()["username"],
+                     password=node.password())
+
+    assert connects("uri", Path(node.raft, "secrets", "clients-ca.crt"))
+    company = Company(cluster, "company")
+    cluster.cli("certificate", "install", "--name", SHARED, *company.issue(SHARED))
+    assert connects("uri", company.root)
+    refused = cluster.cli("dsn", "-f", "go", "--verify", check=False)
+    assert refused.returncode == 1 and "one name for all members" in refused.stderr

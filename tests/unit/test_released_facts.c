@@ -139,6 +139,8 @@ static void test_history_records(void **unused)
         assert_int_equal(state.history[0].promotion, record->promotion);
         assert_int_equal(state.history[0].may_lack_rows, record->may_lack_rows);
         assert_int_equal(state.history[0].suffix_len, record->suffix_len);
+        released_shown_reason(&state.history[0], c.history.reason);
+        assert_true(!record->may_lack_rows || strcmp(c.history.reason, PROMOTION) == 0);
     }
 }
 

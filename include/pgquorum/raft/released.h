@@ -28,6 +28,8 @@ void released_add_promise(char reason[REASON_LEN], uint64_t promised_lsn, uint64
 void released_add_unsure(char reason[REASON_LEN]);
 /* Prepends the mark of an election that may have lost rows of subscriptions. Call it before the two above. */
 void released_add_may_lack_rows(char reason[REASON_LEN]);
+/* The reason without what is only for programs. That mark is, since a cluster without subscriptions can get it too. */
+void released_shown_reason(const struct state_history *line, char ret[REASON_LEN]);
 /* The reason with which a request ends when this grant serves it. */
 void released_grant_reason(const struct state_lock *lock, char ret[REASON_LEN]);
 /* The reason of a slot whose generation a takeover or recovery ends. */

@@ -1,6 +1,7 @@
 #include "http/internal.h"
 #include "pgquorum/base/text_code.h"
 #include "pgquorum/config/nesting.h"
+#include "pgquorum/raft/released.h"
 #include "pgquorum/raft/sites.h"
 #include "pgquorum/raft/state_config.h"
 
@@ -266,12 +267,13 @@ void api_cluster(struct http_request *r)
 
 static json_t *history_row(const struct state_history *line)
 {
-    size_t len = strlen(line->reason) - line->suffix_len;
     json_t *row = json_array();
+    char reason[REASON_LEN];
 
+    released_shown_reason(line, reason);
     json_array_append_new(row, json_integer(line->timeline));
     json_array_append_new(row, json_integer((json_int_t)line->lsn));
-    json_array_append_new(row, json_stringn(line->reason, len));
+    json_array_append_new(row, json_string(reason));
     if (line->time[0] == 0)
         return row;
     json_array_append_new(row, json_string(line->time));

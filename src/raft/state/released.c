@@ -84,6 +84,16 @@ void released_add_may_lack_rows(char reason[REASON_LEN])
     snprintf(reason, REASON_LEN, MAY_LACK_ROWS "%.200s", own);
 }
 
+void released_shown_reason(const struct state_history *line, char ret[REASON_LEN])
+{
+    char *mark;
+
+    snprintf(ret, REASON_LEN, "%.*s", (int)(strlen(line->reason) - line->suffix_len), line->reason);
+    mark = strstr(ret, MAY_LACK_ROWS);
+    if (mark != NULL)
+        memmove(mark, mark + strlen(MAY_LACK_ROWS), strlen(mark) - strlen(MAY_LACK_ROWS) + 1);
+}
+
 /* ---- what began a timeline ---- */
 
 /* PostgreSQL writes this reason. Only the end is compared, since the holder may put its own words before it. */

@@ -185,6 +185,7 @@ struct sim_pg {
     struct reinit_record reinits;           /* survives the agent and the data directory */
     struct sim_pos salvaged;                /* likewise: the end of the WAL in its newest copy, ... */
     uint64_t salvaged_epoch;                /* ... made for this promise */
+    const char *salvaged_cause; /* as in that order */
     bool one_directory; /* nothing can be kept beside the data directory */
     struct sim_files files;
     bool streams_rest; /* diverged within a segment: shows as streaming, again and again, and gets nothing */

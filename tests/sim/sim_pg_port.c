@@ -1154,6 +1154,7 @@ static void step_salvage(struct sim_pg *pg)
         pg->result.finding = PG_FOUND_MORE;
         pg->salvaged = pg->data.wal;
         pg->salvaged_epoch = pg->order.epoch;
+        pg->salvaged_cause = pg->order.cause;
         order_done(pg);
     }
 }

@@ -432,6 +432,8 @@ static void standby_boots_too_late(struct sim_node *primary)
     sim_pg_fault(&standby->pg, SIM_PG_DATA_FULL, sim_random(&sim, 2) * BOOT_MS + 1);
     sim_power_on(standby);
     expect_somewhere(acknowledged);
+    if (sim_primary(&sim) == primary) /* it should have had those commits */
+        assert_null(standby->pg.salvaged_cause);
 }
 
 static void test_late_standby_keeps_its_commits(void **state)

@@ -188,6 +188,7 @@ static void lose_first_lone_commit(bool torn)
     sim_power_on(primary);
     await(sim_healthy);
     assert_true(sim_wal_has(&sim.wals, primary->pg.salvaged, written));
+    assert_non_null(strstr(primary->pg.salvaged_cause, torn ? "a power cut has erased" : "no synchronous standby"));
     sim_close(&sim);
 }
 

@@ -512,6 +512,25 @@ static void test_second_failover(void **state)
     }
 }
 
+static void test_second_failover_without_sql(void **state)
+{
+    struct rig *r = rig(false);
+    struct pg_slot *cdc = have_all(r);
+
+    (void)state;
+    r->pg.timeline = r->primary.timeline = cdc->timeline = 2;
+    plan(r);
+    r->view.epoch += 2;
+    r->view.primary = NULL;
+    r->view.former = &r->primary;
+    r->pg.timeline = r->primary.timeline = 3;
+    r->theirs[2].catalog_xmin = cdc->catalog_xmin;
+    strcpy(r->primary.query_error, "too many connections"); /* so that is from before its promotion */
+    plan(r);
+    assert_int_equal(condition(r, "cdc"), SLOT_UNPROVEN);
+    free(r);
+}
+
 /* 4: the primary has dropped the slot of a member that was removed, and with it the rows that its copies need. */
 static void test_joined_again(void **state)
 {
@@ -1846,6 +1865,7 @@ int main(void)
         cmocka_unit_test(test_doubted),
         cmocka_unit_test(test_made_anew_with_old_xmin),
         cmocka_unit_test(test_second_failover),
+        cmocka_unit_test(test_second_failover_without_sql),
         cmocka_unit_test(test_joined_again),
         cmocka_unit_test(test_copy),
         cmocka_unit_test(test_being_made),

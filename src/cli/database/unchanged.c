@@ -20,7 +20,10 @@ static const char catalog_sql[] =
     "   WHERE attrelid = c.oid AND attnum > 0))" DUMPED_RELATIONS
     " UNION ALL SELECT format('the enum %I.%I', nspname, typname), string_agg(l.xmin::text, ',' ORDER BY l.oid)"
     "  FROM pg_enum l JOIN pg_type t ON t.oid = enumtypid JOIN pg_namespace n ON n.oid = typnamespace"
-    "  WHERE nspname !~ '^pg_' AND nspname NOT IN (SELECT json_object_keys($1)) GROUP BY 1";
+    "  WHERE nspname !~ '^pg_' AND nspname NOT IN (SELECT json_object_keys($1)) GROUP BY 1"
+    " UNION ALL SELECT format('the type %I.%I', nspname, relname), string_agg(a.xmin::text, ',' ORDER BY attnum)"
+    "  FROM pg_class c JOIN pg_attribute a ON attrelid = c.oid JOIN pg_namespace n ON n.oid = relnamespace"
+    "  WHERE relkind = 'c' AND nspname !~ '^pg_' AND nspname NOT IN (SELECT json_object_keys($1)) GROUP BY 1";
 static const char publication_sql[] =
     "SELECT 'the import''s publication', concat_ws(' ', oid, xmin, (SELECT string_agg(oid::text, ',' ORDER BY oid)"
     "  FROM pg_publication_rel WHERE prpubid = p.oid)) FROM pg_publication p WHERE pubname = $1"

@@ -298,6 +298,7 @@ def interruptions_leave_nothing_unsaid(node: Any, source: Source) -> None:
 OURS = "DO $$ BEGIN EXECUTE format('{}', (SELECT pubname FROM pg_publication)); END $$;"
 CHANGES = {
     "rewrite": ("ALTER TABLE t ALTER n TYPE int USING n + 1", "public.t was altered"),
+    "attribute": ("ALTER TYPE pair DROP ATTRIBUTE b; ALTER TYPE pair ADD ATTRIBUTE b int", "public.pair was altered"),
     "replaced": ("DROP TABLE t;" + SMALL, "was altered, replaced or dropped"),
     "unpublished": (OURS.format("ALTER PUBLICATION %I DROP TABLE t") + "UPDATE t SET n = 9;"
                     + OURS.format("ALTER PUBLICATION %I ADD TABLE t"), "publication was altered"),
@@ -315,7 +316,7 @@ def test_what_replication_does_not_send_is_refused(make_cluster: Any) -> None:
     (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
     with source_of(node.cluster, SMALL) as source:
         for name, (change, words) in CHANGES.items():
-            source.renew(SMALL)
+            source.renew(f"CREATE TYPE pair AS (a int, b int); {SMALL}")
             follow(node, source)
             source.sql("SET ROLE shop", change)
             assert words in finish_error(node), name

@@ -16,8 +16,9 @@ struct forecast_member {
     struct agent_member shown;
     struct ha_peer candidate;
     bool voter, connected_voter;
-    bool needs_standby_as_primary, needs_standby_without; /* if it leads, or is removed (second_copy.h) */
-    unsigned lag_s;                                       /* the age of the oldest WAL that it has not received, or LAG_UNKNOWN */
+    /* Whether commits need a standby if it leads, or once it is removed (second_copy.h). */
+    bool needs_standby_as_primary, needs_standby_without;
+    unsigned lag_s; /* the age of the oldest WAL that it has not received, or LAG_UNKNOWN */
     /* These come from the whole Raft log on this node's disk. The view lacks them after a start without a majority,
      * since the log is not applied then. */
     struct {

@@ -3,6 +3,7 @@
 
 #include "import.h"
 
+#include "cli/client/connection.h"
 #include "cli/internal.h"
 #include "cli/setup/db.h"
 #include "cli/setup/init.h"
@@ -189,7 +190,7 @@ void follow_catch_up(struct import *im)
     subscription_await(im, marker);
 }
 
-/* True also if the cluster has no other member with data. */
+/* True also if the cluster has no other member that could take over. */
 static bool standby_has_all(struct import *im)
 {
     struct wait wait = wait_begin(im->setup->cli, "a standby to get the database", STANDBY_MS, POLL_MS);
@@ -198,7 +199,7 @@ static bool standby_has_all(struct import *im)
     text_auto *names = NULL;
 
     EACH_ITEM(cluster_members(im->cluster), member) {
-        if (!member_is(member, "role", "witness"))
+        if (member_is_leader(member) || (!member_is(member, "role", "witness") && !member_is_read_replica(member)))
             json_array_append(members, json_object_get(member, "name"));
     }
     if (json_array_size(members) == 1)

@@ -30,16 +30,21 @@ enum {
 
 /* ---- the login ---- */
 
+/* Rows travel as text. A subscriber asks for unambiguous formats by itself only from PostgreSQL 15. */
+#define EXACT_OUTPUT "-c datestyle=ISO -c intervalstyle=postgres -c extra_float_digits=3"
+
 /* The primary's libpq may be older than ours, so options that have their default value are left out. Only the connected
  * host is named, because no other has the slot. */
 static void describe_login(struct import *im)
 {
     static const char *const left_out[] = {"host", "hostaddr", "port", "password", "passfile", "service",
                                            "client_encoding", "application_name", "fallback_application_name",
-                                           "replication", "target_session_attrs", "load_balance_hosts", NULL};
+                                           "replication", "target_session_attrs", "load_balance_hosts", "options",
+                                           NULL};
     PGconn *conn = im->source.server.conn;
     PQconninfoOption *options = PQconninfo(conn);
     struct buf *out = &im->follow.conninfo;
+    buf_auto settings = {.max = STATEMENT_MAX};
 
     for (const PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++) {
         if (o->val == NULL || o->val[0] == '\0')
@@ -50,6 +55,8 @@ static void describe_login(struct import *im)
             conninfo_append(out, o->keyword, o->val);
     }
     PQconninfoFree(options);
+    buf_printf(&settings, "%s " EXACT_OUTPUT, PQoptions(conn) != NULL ? PQoptions(conn) : "");
+    conninfo_append(out, "options", buf_cstr(&settings));
     conninfo_append(out, "host", PQhost(conn));
     conninfo_append(out, "port", PQport(conn));
     conninfo_append(out, "password", PQpass(conn)[0] != '\0' ? PQpass(conn) : NULL);
@@ -114,10 +121,15 @@ static const char obstacles_sql[] =
     "  WHERE amname IN ('btree', 'hash') AND opcdefault AND (opcintype = t.oid OR opcintype IN ("              \
     "  SELECT casttarget FROM pg_cast WHERE castsource = t.oid AND castmethod = 'b' AND castcontext = 'i'))))"
 
+/* Some minor releases before 17 send NULL in an old row for a column that was added with a default. */
+#define SENDS_OLD_VALUES                                                    \
+    "(current_setting('server_version_num')::int >= 170000 OR NOT EXISTS (" \
+    "  SELECT FROM pg_attribute WHERE attrelid = c.oid AND atthasmissing AND NOT attisdropped))"
+
 /* For each table without a replica identity that works on both sides, the statement that gives it one. */
 static const char identities_sql[] =
     "SELECT CASE WHEN key IS NOT NULL THEN format('ALTER TABLE %s REPLICA IDENTITY USING INDEX %I;', name, key)"
-    " WHEN sends_all AND has_equality THEN format('ALTER TABLE %s REPLICA IDENTITY FULL;', name)"
+    " WHEN sends_all AND compares_rows THEN format('ALTER TABLE %s REPLICA IDENTITY FULL;', name)"
     " WHEN relispartition THEN format('-- The partition %s needs a primary key that is not deferrable.', name)"
     " ELSE format('ALTER TABLE %1$s ADD row_id bigint GENERATED ALWAYS AS IDENTITY,"
     " ADD CONSTRAINT %2$I UNIQUE (row_id); ALTER TABLE %1$s REPLICA IDENTITY USING INDEX %2$I;',"
@@ -127,9 +139,10 @@ static const char identities_sql[] =
     "   ORDER BY NOT indisprimary, indexrelid LIMIT 1)) AS key,"
     "  EXISTS (SELECT" USABLE_KEYS " AND indisprimary) AS has_primary,"
     "  EXISTS (SELECT" USABLE_KEYS " AND indisreplident) AS has_chosen,"
-    "  " SENDS_ALL_COLUMNS " AS sends_all, " HAS_EQUALITY " AS has_equality" PUBLISHED_TABLES ") t"
+    "  " SENDS_ALL_COLUMNS " AS sends_all,"
+    "  " HAS_EQUALITY " AND " SENDS_OLD_VALUES " AS compares_rows" PUBLISHED_TABLES ") t"
     " WHERE NOT CASE relreplident WHEN 'd' THEN has_primary WHEN 'i' THEN has_chosen"
-    "  WHEN 'f' THEN sends_all AND (has_primary OR has_equality)"
+    "  WHEN 'f' THEN sends_all AND (has_primary OR compares_rows)"
     "   OR has_primary AND current_setting('server_version_num')::int < 180000 ELSE false END ORDER BY name::text";
 
 static void check_identities(struct import *im)
@@ -298,11 +311,16 @@ static bool drop_slot(struct import *im, struct db *db)
 bool publisher_remove(struct import *im)
 {
     db_auto db = {.setup = im->setup};
+    bool is_dropped;
 
     assert(!im->follow.is_restored); /* S323 */
     db_attach(&db, connect_again(im, NULL));
     PQclear(PQexec(db.conn, "SET default_transaction_read_only = off; SET statement_timeout = " LOCK_TIMEOUT));
-    if (drop_slot(im, &db) &&
+    PQclear(PQexec(db.conn, "SET ROLE NONE")); /* only the login itself may replicate */
+    is_dropped = drop_slot(im, &db);
+    if (is_dropped)
+        PQclear(PQexec(db.conn, "RESET ROLE"));
+    if (is_dropped &&
         DB_TRY_EXECUTE(&db, "SELECT format('DROP PUBLICATION IF EXISTS %I', $1::text)", im->follow.name))
         return true;
     setup_warn(im->setup, "cannot clean up at the source: %s", SQL_ERROR(db.conn));

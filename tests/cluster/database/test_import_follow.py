@@ -16,7 +16,7 @@ from lab.features.backups import INIT, archive, backed_up_cluster, backup
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.procedures import terminal
 from lab.host import Host, init_cluster
-from lab.plain_postgres import PlainPostgres, bin_dir
+from lab.plain_postgres import PlainPostgres, bin_dir, major
 from lab.ports import free_ports
 from lab.postgres_versions import programs_of
 from lab.processes import run, wait_for
@@ -208,6 +208,21 @@ def test_a_move_under_writes(make_cluster: Any, version: str) -> None:
                                                   *(path.read_text(errors="replace") for path in logs)))
 
 
+def test_the_settings_of_the_login_change_no_row_and_leave_no_slot(make_cluster: Any) -> None:
+    """Before version 15, a subscriber does not ask for exact formats by itself."""
+    (node,) = with_long_lease(init_cluster(make_cluster, size=1, bin_dir=programs_of(13))).nodes
+    with source_of(node.cluster, "SELECT", programs_of(13)) as source:
+        source.sql("CREATE ROLE keeper ROLE shop", "ALTER DATABASE shop OWNER TO keeper",
+                   "CREATE TABLE t (at timestamp PRIMARY KEY, took interval, share float8)",
+                   "ALTER TABLE t OWNER TO keeper", "ALTER ROLE shop SET role = keeper",
+                   "ALTER ROLE shop SET DateStyle = 'SQL, DMY'", "ALTER ROLE shop SET IntervalStyle = sql_standard",
+                   "ALTER ROLE shop SET extra_float_digits = -5")
+        follow(node, source)
+        source.sql("INSERT INTO t VALUES ('2020-02-03', '-1 day -2 hours', pi())")
+        database(node, "import", "--finish")
+        assert query(node.dsn(dbname="shop"), "TABLE t") == source.sql("TABLE t") and not source.traces()
+
+
 # The definition of each table, and what the advice for it must contain.
 IDENTITIES = {
     "plain": ("(n int, words varchar[], m mood, p pair)", "FULL"),
@@ -222,6 +237,7 @@ IDENTITIES = {
     "computed": ("(n int, g int GENERATED ALWAYS AS (n + 1) STORED PRIMARY KEY)", "ADD row_id"),
     "whole": ("(n int, g int GENERATED ALWAYS AS (n + 1) STORED); ALTER TABLE whole REPLICA IDENTITY FULL",
               "ADD row_id"),
+    "widened": ("(n int); ALTER TABLE widened ADD m int DEFAULT 7", "ADD row_id" if major() < 17 else "FULL"),
     "child": ("() INHERITS (t)", "FULL"),
 }
 

@@ -203,7 +203,7 @@ struct script {
     bool of_server;   /* pg_dumpall has written it */
     bool in_other_database, in_excluded_schema;
     bool repeats;    /* its indexes may exist already */
-    uint64_t digest; /* of the statements and rows so far */
+    uint64_t digest; /* of the statements and rows so far; only if the import follows */
 };
 
 /* Reads the tool's output. */

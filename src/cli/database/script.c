@@ -108,6 +108,8 @@ static size_t read_line(struct script *script)
 /* FNV-1a. It shows accidents, and the source could as well lie about its rows. */
 static void add_to_digest(struct script *script, const char *text)
 {
+    if (!import_follows(script->import))
+        return;
     for (const uint8_t *at = (const uint8_t *)text; *at != '\0'; at++)
         script->digest = (script->digest ^ *at) * UINT64_C(0x100000001b3);
 }

@@ -1,4 +1,4 @@
-# The layers that `scripts/test --full` adds to the gate, each in a job of its own.
+# The verdict, and the shards of the search that fit a runner of GitHub, each in a job of its own.
 name: Nightly
 on:
   schedule:
@@ -8,7 +8,21 @@ on:
 permissions:
   contents: read
 jobs:
-  full:
+  verdict:
+    uses: ./.github/workflows/test.yml
+    with:
+      debian: bookworm
+      layer: --full
+  skips: # a layer that is named fails if it skips a test
+    strategy:
+      fail-fast: false
+      matrix:
+        layer: [standalone, harness, scenarios, cluster-releases]
+    uses: ./.github/workflows/test.yml
+    with:
+      debian: bookworm
+      layer: ${{ matrix.layer }}
+  search:
     strategy:
       fail-fast: false
       matrix:
@@ -29,7 +43,6 @@ jobs:
           - cluster-pooler
           - cluster-postgres
           - cluster-raft
-          - cluster-releases
           - cluster-restore
           - cluster-scrub
           - cluster-secrets

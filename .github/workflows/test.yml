@@ -7,7 +7,7 @@ on:
         type: string
         required: true
       layer:
-        description: A layer or a group of layers; without it, the gate
+        description: A layer, a group of layers or --full; without it, the gate
         type: string
         default: ""
 permissions:
@@ -15,7 +15,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 150
     container:
       image: buildpack-deps:${{ inputs.debian }}-scm # Debian with Git, without which the checkout has no history
       options: --privileged --init --shm-size=2g # the tests make namespaces and mounts, and leave orphans to reap

@@ -1,8 +1,9 @@
 """Installs, builds and tests. Without arguments it runs the CI gate. docs/internals/testing.md describes the layers.
 
 --changed lints what has changed since BASE (default main), and runs three minutes of the tests that exercise it.
---full and --release do not repeat a layer that has passed with the same inputs. PYTEST_ARGS is passed on to pytest.
---commit runs in a tree of its own under build-commits/, so that you can go on working and continue the run later.
+--full gives the verdict on a commit. The layers of the search are shards: name those that you want to run.
+--commit runs in a tree of its own under build-commits/, so that you can go on working.
+PYTEST_ARGS is passed on to pytest.
 The last line is "N passed, N failed", with ", N skipped" if there are any. A layer that finds no test fails.
 """
 
@@ -19,17 +20,18 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import NoReturn
 
-from . import changed, memory, process, progress, record, single, tree
+from . import changed, process, progress, record, single, tree
 from .layer import RELEASES, RESULTS, ROOT, Command, Counts, Lane, Layer, Level
-from .results import Result, count_junit, count_last_line, never_run, quote
+from .results import Result, count_junit, count_last_line, quote
 from .table import LAYERS
 from .testmap import TestMap
 from .tools import TOOLS, Tools, is_installed
 
-LIMIT_MINUTES = {Level.GATE: 25, Level.FULL: 60, Level.RELEASE: 60}  # these only end a layer that is stuck
+LIMIT_MINUTES = {Level.GATE: 25, Level.VERDICT: 90, Level.SEARCH: 60}  # these only end a layer that is stuck
 FAILED_LOG_LINES = 3000
 CORES = min(len(os.sched_getaffinity(0)), 8)
 PYTEST_FOUND_NOTHING = 5
+LEVELS_OF = {None: (Level.GATE,), "--full": (Level.GATE, Level.VERDICT), "--search": (Level.SEARCH,)}
 
 
 def needs_of(layers: list[Layer]) -> list[str]:
@@ -47,16 +49,20 @@ def build_of(kind: str) -> Layer:
 
 
 def step(name: str, text: str, needs: str = "") -> Layer:
-    return Layer(name, Level.GATE, Lane.FRONT, needs, "", Command(text, Counts.STATUS))
+    return Layer(name, Level.GATE, Lane.FRONT, needs, Command(text, Counts.STATUS))
+
+
+def can_run_every_test(tools: Tools) -> bool:
+    is_debian_12 = platform.freedesktop_os_release().get("VERSION_CODENAME") == "bookworm"
+    return os.geteuid() == 0 and is_debian_12 and not tools.missing
 
 
 class Run:
-    def __init__(self, layers: list[Layer], scratch: str, recalls: bool, remembers: bool) -> None:
+    def __init__(self, layers: list[Layer], scratch: str, searches: bool) -> None:
         self.layers, self.scratch = layers, scratch
         self.partial = any(os.environ.get(name) for name in ("PYTEST_ARGS", "PYTEST_ADDOPTS"))
-        self.recalls = recalls and not self.partial
         self.tools = Tools([word for word in needs_of(layers) if word in TOOLS])
-        self.keys = {layer: memory.key(layer, self.tools) for layer in layers if remembers and not self.partial}
+        self.forbids_skips = searches and not self.partial and can_run_every_test(self.tools)
         self.results: list[Result] = []
         self.front_is_done = threading.Event()
         self.built: set[str] = set()
@@ -106,6 +112,8 @@ class Run:
                 result.fail(f"{layer.name}: {text if counts is Counts.STATUS else 'it'} {failure}", *quote(output))
         if not (result.passed or result.failed or result.skipped):
             result.fail(f"{layer.name}: it ran no test")
+        if result.skipped and self.forbids_skips and not layer.repeats:
+            result.fail(f"{layer.name}: it has skipped tests, although this machine has all that they should need")
         if result.failed:  # CI keeps only this output
             print("\n".join(log.read_text(errors="replace").splitlines()[-FAILED_LOG_LINES:]))
         return result, cpu
@@ -119,11 +127,6 @@ class Run:
         if record.directory_of(layer).exists():
             words += f", {record.merge(record.directory_of(layer))} tests recorded"
         self.report(layer.name, result, words)
-        if layer in self.keys and not process.interrupted.is_set():
-            if result.failed or self.keys[layer] == memory.key(layer, self.tools):  # no input was edited meanwhile
-                memory.remember(self.keys[layer], result)
-        elif result.failed and not (self.partial or process.interrupted.is_set()):  # the gate cancels an earlier pass
-            memory.remember(memory.key(layer, self.tools), result)
         return result
 
     def build_for(self, layers: list[Layer]) -> None:
@@ -140,23 +143,17 @@ class Run:
                     self.run_layer(layer)
 
     def run(self) -> None:
-        pending = []
-        for layer in self.layers:
-            if self.recalls and (result := memory.recall(self.keys[layer])):
-                self.report(layer.name, result, "remembered")
-            else:
-                pending.append(layer)
         # The gate's front lane builds as it goes, so that its first tests run early. A long run builds first, so that
         # later edits do not get into it.
-        self.build_for([layer for layer in pending if layer.level is not Level.GATE or layer.lane is not Lane.FRONT])
+        self.build_for([layer for layer in self.layers if (layer.level, layer.lane) != (Level.GATE, Lane.FRONT)])
         with ThreadPoolExecutor() as pool:
-            back = pool.submit(self.run_lane, pending, Lane.BACK)
+            back = pool.submit(self.run_lane, self.layers, Lane.BACK)
             try:
-                self.run_lane(pending, Lane.FRONT)
+                self.run_lane(self.layers, Lane.FRONT)
             finally:
                 self.front_is_done.set()
             back.result()
-        self.run_lane(pending, Lane.ALONE)
+        self.run_lane(self.layers, Lane.ALONE)
         if self.partial and not any(result.passed_tests or result.skipped or result.failed for result in self.results):
             self.results.append(Result().fail("PYTEST_ARGS selects no test"))
 
@@ -176,7 +173,7 @@ class Run:
             if self.goes_on():
                 begun.append(test)
                 command = single.command(test, changed.BUILD)
-                if self.run_layer(Layer(test, Level.GATE, Lane.FRONT, self.layers[0].needs, "", command)).failed:
+                if self.run_layer(Layer(test, Level.GATE, Lane.FRONT, self.layers[0].needs, command)).failed:
                     self.given_up = True
 
         with ThreadPoolExecutor() as back, ThreadPoolExecutor(CORES + 2) as front:
@@ -185,21 +182,9 @@ class Run:
             lint.result()
         print(plan.omissions(begun, RESULTS / "left-out.txt"))
 
-    def audit_skips(self) -> None:
-        """No test may be skipped in every configuration. Only root on Debian 12, with every tool, can run them all."""
-        names, result = never_run(self.results), Result()
-        debian = platform.freedesktop_os_release().get("VERSION_CODENAME")
-        if not names:
-            result.passed = 1
-        elif os.geteuid() == 0 and debian == "bookworm" and not self.tools.missing:
-            result.fail("these tests were skipped, and no layer ran them:", *names)
-        else:
-            result.skip("skip-audit", "it needs root, Debian 12 and every tool")
-        self.report("skip-audit", result, f"{len(names)} tests ran in no layer")
 
-
-def choose(parser: argparse.ArgumentParser, level: Level, names: list[str]) -> list[Layer]:
-    chosen = [] if names else [layer for layer in LAYERS if layer.level <= level]
+def choose(parser: argparse.ArgumentParser, levels: tuple[Level, ...], names: list[str]) -> list[Layer]:
+    chosen = [] if names else [layer for layer in LAYERS if layer.level in levels]
     for name in names:
         exact = [layer for layer in LAYERS if layer.name == name]
         chosen += exact or [layer for layer in LAYERS if layer.name.startswith(f"{name}-")]
@@ -211,9 +196,8 @@ def choose(parser: argparse.ArgumentParser, level: Level, names: list[str]) -> l
 def run_commit(parser: argparse.ArgumentParser, arguments: argparse.Namespace) -> NoReturn:
     if arguments.changed is not None or arguments.record:
         parser.error("--changed and --record are for the working tree, and take no --commit")
-    level = [] if arguments.level is Level.GATE else [f"--{arguments.level.name.lower()}"]
     try:
-        tree.run(arguments.commit, [*level, *arguments.names])
+        tree.run(arguments.commit, [arguments.kind] if arguments.kind else arguments.names)
     except (tree.TreeError, OSError) as error:
         parser.error(str(error))
 
@@ -223,22 +207,24 @@ def main() -> int:
     parser.epilog = "\n".join(
         f"{level.name.lower()}: {' '.join(layer.name for layer in LAYERS if layer.level is level)}" for level in Level
     )
-    parser.set_defaults(level=Level.GATE)
-    parser.add_argument("--full", dest="level", action="store_const", const=Level.FULL, help="also the long tests")
-    parser.add_argument("--release", dest="level", action="store_const", const=Level.RELEASE, help="everything")
+    kinds = parser.add_mutually_exclusive_group()
+    kinds.add_argument("--full", dest="kind", action="store_const", const="--full", help="the verdict")
+    kinds.add_argument("--search", dest="kind", action="store_const", const="--search", help="every shard")
     parser.add_argument("--changed", metavar="BASE", nargs="?", const="main", help="only what a change needs")
     parser.add_argument("--commit", help="test this commit instead of the working tree")
     parser.add_argument("--record", action="store_true", help="also update the map that --changed uses")
     parser.add_argument("names", metavar="LAYER", nargs="*", help="only these; `cluster` stands for all `cluster-*`")
     arguments = parser.parse_intermixed_args()
     os.umask(0o022)  # PostgreSQL runs as another user
+    if arguments.kind and (arguments.names or arguments.record):
+        parser.error(f"{arguments.kind} chooses the layers itself, and takes no layer and no --record")
     if arguments.commit is not None:
         run_commit(parser, arguments)
-    layers, started = choose(parser, arguments.level, arguments.names), time.monotonic()
+    layers, started = choose(parser, LEVELS_OF[arguments.kind], arguments.names), time.monotonic()
     os.chdir(ROOT)
     changes = None
     if arguments.changed is not None:
-        if arguments.names or arguments.record or arguments.level is not Level.GATE:
+        if arguments.names or arguments.record or arguments.kind:
             parser.error("--changed chooses the tests itself, and takes no layer or other option")
         if (changes := changed.changed_lines(arguments.changed)) is None:
             parser.error(f"Git finds no commit that HEAD shares with '{arguments.changed}'")
@@ -247,8 +233,8 @@ def main() -> int:
         # A download would take too long. A test that lacks its tool skips itself.
         layers = [step("build-program", "scripts/build program", " ".join(filter(is_installed, TOOLS)))]
     elif arguments.record:
-        layers = [record.recording(layer) for layer in layers]
-    elif arguments.level is Level.GATE:
+        layers = [record.recording(layer) for layer in (layers if arguments.names else filter(record.can, LAYERS))]
+    else:
         print(progress.forecast(layers, builds_of(layers), CORES), end="")
     progress.begin()
     options = [word for word in needs_of(layers) if word.startswith("--")]
@@ -258,8 +244,8 @@ def main() -> int:
     RESULTS.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="pgquorum-test-", ignore_cleanup_errors=True) as scratch:
         os.chmod(scratch, 0o755)
-        recalls = arguments.level is not Level.GATE
-        run = Run(layers, scratch, recalls, remembers=recalls or bool(arguments.names))
+        searches = bool(arguments.names or arguments.kind == "--search") and not arguments.record
+        run = Run(layers, scratch, searches)
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             if signal.getsignal(number) is not signal.SIG_IGN or number is signal.SIGINT:
                 signal.signal(number, lambda *_: process.interrupted.set())
@@ -269,8 +255,6 @@ def main() -> int:
             run.run()
     if process.interrupted.is_set():
         run.results.append(Result().fail("the run was interrupted"))
-    elif recalls and not (arguments.names or run.partial or any(result.failed for result in run.results)):
-        run.audit_skips()
     minutes, seconds = divmod(int(time.monotonic() - started), 60)
     print(f"==== summary after {minutes} min {seconds} s")
     total = Result(problems=[f"  missing: {name}: {reason}" for name, reason in run.tools.missing.items()])

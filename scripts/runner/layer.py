@@ -1,7 +1,6 @@
-"""What a layer is, and which files belong to it."""
+"""What a layer is, and which files the project has."""
 
 import enum
-import fnmatch
 import os
 import re
 import subprocess
@@ -14,12 +13,12 @@ RELEASES = " ".join(line.split()[0] for line in (ROOT / "scripts/releases").read
 UNMATCHED: list[str] = []  # the patterns for which pytest_files() has found nothing; a test looks at them
 
 
-class Level(enum.IntEnum):
-    """Each level includes those before it."""
+class Level(enum.Enum):
+    """The kind of run to which a layer belongs. The verdict also runs the gate's. A layer of the search is a shard."""
 
-    GATE = 0
-    FULL = 1
-    RELEASE = 2
+    GATE = enum.auto()
+    VERDICT = enum.auto()
+    SEARCH = enum.auto()
 
 
 class Lane(enum.Enum):
@@ -47,23 +46,12 @@ class Layer:
     level: Level
     lane: Lane
     needs: str  # kinds of scripts/build, options of scripts/install-dependencies, tools of tools.py, and "root"
-    inputs: str  # patterns, or "HEAD"; a directory, written with its slash, stands for all in it but the pytest files
     command: Command
+    repeats: bool = False  # it runs tests of other layers again in another configuration, and may skip some
 
     @property
     def log(self) -> Path:
         return RESULTS / (re.sub(r"[^\w-]+", "-", self.name.removeprefix("tests/"))[:200] + ".log")
-
-    def input_files(self) -> list[str]:
-        patterns = self.inputs.split()
-        directories = tuple(pattern for pattern in patterns if pattern.endswith("/"))
-        return [
-            path
-            for path in project_files()
-            if path in self.command.tests
-            or any(fnmatch.fnmatchcase(path, pattern) for pattern in patterns)
-            or (path.startswith(directories) and not re.search(r"/test_[^/]*\.py$", path))
-        ]
 
 
 def git(*arguments: str, root: Path = ROOT) -> str | None:

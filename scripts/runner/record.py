@@ -31,17 +31,21 @@ def directory_of(layer: Layer) -> Path:
     return layer.log.with_suffix(".calls")
 
 
+def can(layer: Layer) -> bool:
+    return layer.name in (*COMPILED, "scenarios", "standalone") or layer.name.startswith("cluster-")
+
+
 def recording(layer: Layer) -> Layer:
     """The layer as --record runs it."""
+    if not can(layer):
+        return layer
     variables = f'PGQUORUM_TEST_CALLS="$PWD/{directory_of(layer).relative_to(ROOT)}"'
     if layer.name in COMPILED:
         text = f"{variables} PYTHONPATH=scripts /usr/bin/python3 -u -m runner.record {layer.name}"
         return dataclasses.replace(layer, needs="record", command=Command(text, Counts.LAST_LINE))
-    if layer.name in ("scenarios", "standalone") or layer.name.startswith("cluster-"):
-        text = f'{variables} PGQUORUM_BINARY="$PWD/{BUILD}/src/pgquorum" {layer.command.text}'
-        command = dataclasses.replace(layer.command, text=text)
-        return dataclasses.replace(layer, needs=f"{layer.needs} record", command=command)
-    return layer
+    text = f'{variables} PGQUORUM_BINARY="$PWD/{BUILD}/src/pgquorum" {layer.command.text}'
+    command = dataclasses.replace(layer.command, text=text)
+    return dataclasses.replace(layer, needs=f"{layer.needs} record", command=command)
 
 
 def programs() -> dict[str, Path]:

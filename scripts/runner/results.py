@@ -16,7 +16,6 @@ class Result:
     skipped: int = 0
     problems: list[str] = field(default_factory=list)  # failures and skips, for the summary
     passed_tests: list[str] = field(default_factory=list)  # from JUnit files only
-    skipped_tests: list[str] = field(default_factory=list)
 
     def fail(self, name: str, *lines: str) -> "Result":
         self.failed += 1
@@ -49,9 +48,9 @@ def count_case(case: ElementTree.Element, result: Result) -> None:
     elif case.get("status") == "notrun":  # ctest did not find the program
         result.fail(name, "it was not run")
     elif skip is not None or case.get("status") == "disabled":
-        result.skip(name, skip.get("message", "") if skip is not None else "disabled").skipped_tests.append(name)
+        result.skip(name, skip.get("message", "") if skip is not None else "disabled")
     elif words := re.search(r"(.*)\n\[  SKIPPED \] (.*)", output):  # cmocka exits with 0 all the same
-        result.skip(name, f"{words[2]}: {words[1]}").skipped_tests.append(name)
+        result.skip(name, f"{words[2]}: {words[1]}")
     else:
         result.passed += 1
         result.passed_tests.append(name)
@@ -70,9 +69,3 @@ def count_last_line(name: str, output: str, result: Result) -> None:
         result.passed, failed = map(int, counts[-1])
         if failed:
             result.fail(name, *quote(output)).failed = failed
-
-
-def never_run(results: list[Result]) -> list[str]:
-    """The tests that a layer skipped and no layer ran."""
-    skipped = {name for result in results for name in result.skipped_tests}
-    return sorted(skipped.difference(*(result.passed_tests for result in results)))

@@ -1,8 +1,7 @@
-"""For --commit: a Git worktree of one commit. Work in the clone does not reach it, so its passes stay valid."""
+"""For --commit: a Git worktree of one commit. Work in the clone does not reach it."""
 
 import fcntl
 import os
-import shlex
 from pathlib import Path
 from typing import NoReturn
 
@@ -50,5 +49,5 @@ def run(name: str, arguments: list[str]) -> NoReturn:
     tree = TREES / commit[:NAME_LENGTH]
     lock(tree)
     check_out(commit, tree)
-    print(f"==== in {tree}; to continue: {shlex.join(['scripts/test', *arguments, '--commit', tree.name])}")
+    print(f"==== in {tree}")
     os.execv(tree / "scripts/test", ["scripts/test", *arguments])

@@ -10,7 +10,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 TABLE = """from .layer import *
-LAYERS = [Layer("unit", Level.GATE, Lane.FRONT, "", "", Command("false", Counts.STATUS))]
+LAYERS = [Layer("unit", Level.GATE, Lane.FRONT, "", Command("false", Counts.STATUS))]
 """
 PROJECT = """cmake_minimum_required(VERSION 3.25)
 project(small LANGUAGES C)

@@ -12,10 +12,10 @@ from lab.processes import wait_for
 
 ROOT = Path(__file__).resolve().parents[2]
 TABLE = """from .layer import *
-def layer(name, level, needs="", lane=Lane.FRONT):
+def layer(name, level, needs="", lane=Lane.FRONT, repeats=False):
     text = f"echo {name} >>ran; bash tests/test_{name}.py $PYTEST_ARGS"
-    return Layer(name, level, lane, needs, "src/ tests/", Command(text, Counts.JUNIT, (f"tests/test_{name}.py",)))
-LAYERS = [layer("a", Level.GATE, "program"), layer("b", Level.FULL, "minio", Lane.BACK), layer("c", Level.RELEASE)]
+    return Layer(name, level, lane, needs, Command(text, Counts.JUNIT, (f"tests/test_{name}.py",)), repeats)
+LAYERS = [layer("a", Level.GATE, "program"), layer("b", Level.VERDICT, "minio", Lane.BACK), layer("c", Level.SEARCH)]
 """
 
 
@@ -37,7 +37,7 @@ class Project:
         self.write("bin/micromamba", '#!/bin/sh\necho micromamba >>ran; mkdir "$5"')
         for name in "abc":
             self.write(f"tests/test_{name}.py", junit(**{name: ""}))
-        for name in "bash dirname dpkg-query mkdir nice tail timeout touch".split():
+        for name in "bash dirname mkdir nice tail timeout touch".split():
             (root / "bin" / name).symlink_to(shutil.which(name))
         self.variables = {"PATH": f"{root}/bin", "PGQUORUM_TEST_CACHE": f"{root}/build/cache"}
 
@@ -55,41 +55,26 @@ class Project:
         assert (done.returncode, done.stderr) == (fails, ""), done.stdout
         return " ".join(sorted((self.root / "ran").read_text().split()))
 
+    def refusal(self, *arguments, **variables):
+        done = subprocess.run([self.root / "scripts/test", *arguments], env=self.variables | variables,
+                              capture_output=True, text=True)
+        assert (done.returncode, done.stdout) == (2, "")
+        return done.stderr
+
 
 @pytest.fixture
 def project(tmp_path):
     return Project(tmp_path)
 
 
-def test_only_what_has_changed_is_repeated(project):
-    assert project.run() == "a"
+def test_each_kind_of_run_has_its_layers_and_runs_them_every_time(project):
+    assert project.run() == project.run() == "a"
     assert project.run("--full") == "a b micromamba"
-    assert project.run("--release") == "c"
-    assert "---- b: 1 passed, 0 failed, remembered" in project.output
-    assert project.total == "4 passed, 0 failed"  # with the audit
-    assert project.run() == "a"
-    project.write("tests/test_b.py", junit(b="", other=""))
-    assert project.run("--release") == "b"
-    project.write("src/new.c", "")
-    assert project.run("c") == project.run("c") == "c"
-    assert project.run("--release") == "a b"
-    assert project.run("--full", "a", SIM_SEEDS="1") == "a"
-
-
-def test_partial_runs_and_failures_are_not_remembered(project):
-    assert project.run("--full", "a", PYTEST_ARGS="-x") == project.run("--full", "a") == "a"
-    assert project.run("--full", "a", PYTEST_ARGS="-x") == "a"
-    project.write("tests/test_a.py", junit(a="") + "test -z $BROKEN")
-    assert project.run("a") == project.run("a", BROKEN="yes", fails=True) == project.run("--full", "a") == "a"
-    assert project.run(BROKEN="yes", fails=True) == project.run("--full", "a") == "a"
-
-
-def test_a_layer_whose_input_changes_meanwhile_is_not_remembered(project):
-    project.write("src/file", "old")
-    project.write("tests/test_a.py", junit(a="") + "echo new >src/file")
-    project.run("a")
-    project.write("src/file", "old")
-    assert project.run("--full", "a") == "a"
+    assert project.run("--full") == "a b"
+    assert project.total == "3 passed, 0 failed"  # with the build
+    assert project.run("--search") == project.run("c") == "c"
+    assert "takes no layer" in project.refusal("--full", "c")
+    assert "not allowed with" in project.refusal("--full", "--search")
 
 
 @pytest.mark.parametrize("text", [junit(a="<failure/>"), junit(a="<error/>"), junit(a="") + "exit 1", junit(), ""])
@@ -123,26 +108,13 @@ def test_a_run_reports_its_progress(project):
     assert found
 
 
-def test_a_layer_with_skips_is_repeated_once_more_is_installed(project):
-    project.write("tests/test_b.py", junit(b="", bucket="<skipped/>"))
-    (project.root / "bin/micromamba").rename(project.root / "micromamba")
-    assert project.run("--full") == "a b"
-    assert "missing: minio: it comes from conda-forge" in project.output
-    assert project.run("--full") == ""
-    assert project.total == "2 passed, 0 failed, 2 skipped"  # the audit cannot judge
-    project.write("bin/chromium", "")
-    assert project.run("--full") == "b"
-    (project.root / "micromamba").rename(project.root / "bin/micromamba")
-    assert project.run("--full", "b") == "b micromamba"
-
-
 def test_a_tool_is_installed_again_when_its_script_or_pins_change(project):
-    project.write("scripts/runner/table.py", TABLE + 'LAYERS = [layer("b", Level.FULL, "drivers")]')
+    project.write("scripts/runner/table.py", TABLE + 'LAYERS = [layer("b", Level.VERDICT, "drivers")]')
     script, pins = '#!/bin/sh\necho installed >>ran; mkdir "$1"', "tests/lab/features/writers/requirements.txt"
     project.write("scripts/dev/drivers", script)
     project.write(pins, "asyncpg==1")
     assert project.run("--full") == "b installed"
-    assert project.run("--full") == ""
+    assert project.run("--full") == "b"
     project.write("scripts/dev/drivers", f"{script} # with one more driver")
     assert project.run("--full") == "b installed"
     project.write(pins, "asyncpg==2")
@@ -161,26 +133,36 @@ def test_the_systems_postgresql_serves_only_without_micromamba(project):
     assert project.run() == f"{project.root}/build/cache/pg{system.name} a micromamba"
 
 
-def test_a_test_must_run_in_some_layer(project):
+def test_a_shard_may_skip_no_test_on_a_machine_that_has_everything(project):
     judges = os.geteuid() == 0 and "=bookworm" in Path("/etc/os-release").read_text()
-    project.write("tests/test_b.py", junit(b="", rare="<skipped/>"))
-    for _ in ("run", "remembered"):
-        project.run("--full", fails=judges)
-        assert "1 tests ran in no layer" in project.output
-    project.write("tests/test_c.py", junit(rare=""))
-    project.run("--release")
-    assert "skip-audit: 1 passed" in project.output
+    for name in "bc":
+        project.write(f"tests/test_{name}.py", junit(usual="", rare="<skipped/>"))
+    for arguments in ("c", "--search", "b"):
+        project.run(arguments, fails=judges)
+        assert ("it has skipped tests" in project.output) == judges and "skipped: rare" in project.output
+    project.run("--full")
+    assert project.total == "3 passed, 0 failed, 1 skipped"
+    project.run("c", PYTEST_ARGS="-x")
+    project.write("scripts/runner/table.py", TABLE + 'LAYERS = [layer("c", Level.SEARCH, repeats=True)]')
+    project.run("c")
+
+
+def test_a_shard_may_skip_tests_without_its_tool(project):
+    project.write("tests/test_b.py", junit(b="", bucket="<skipped/>"))
+    (project.root / "bin/micromamba").unlink()
+    assert project.run("b") == "b"
+    assert "missing: minio: it comes from conda-forge" in project.output
+    assert project.total == "1 passed, 0 failed, 1 skipped"
 
 
 def test_an_interrupt_ends_the_layers(project):
     stuck = "trap 'touch torn-down; exit' INT; bash -c 'touch begun; exec tail -f /dev/null'"
     project.write("tests/test_a.py", junit(a="") + stuck)
-    with subprocess.Popen([project.root / "scripts/test", "--release", "a", "c"], env=project.variables) as process:
+    with subprocess.Popen([project.root / "scripts/test", "a", "c"], env=project.variables) as process:
         wait_for((project.root / "begun").exists, "the layer")
         process.send_signal(signal.SIGTERM)
     assert process.returncode == 1 and (project.root / "torn-down").exists()
     assert (project.root / "ran").read_text() == "a\n"
-    assert not list(project.root.glob("build/cache/passed/*"))
 
 
 class Clone(Project):
@@ -202,31 +184,25 @@ class Clone(Project):
         self.git("commit", "--message=Change")
         return self.git("rev-parse", "--short=12", "HEAD")
 
-    def refusal(self, *arguments, **variables):
-        done = subprocess.run([self.root / "scripts/test", *arguments], env=self.variables | variables,
-                              capture_output=True, text=True)
-        assert (done.returncode, done.stdout) == (2, "")
-        return done.stderr
-
 
 @pytest.fixture
 def clone(tmp_path):
     return Clone(tmp_path)
 
 
-def test_the_run_of_a_commit_continues_whatever_happens_in_the_clone(clone):
+def test_the_run_of_a_commit_ignores_what_happens_in_the_clone(clone):
     clone.write("tests/test_b.py", junit(b="") + "test -z $BROKEN")
     first = clone.commit()
     clone.write("tests/test_a.py", junit(a="<failure/>"))
     assert clone.run("--full", "--commit", "HEAD", BROKEN="yes", fails=True) == "a b"
-    again = clone.output.splitlines()[0].partition("to continue: scripts/test ")[2].split()
+    again = ("--full", "--commit", first)
     clone.write("src/fix.c", "")
     clone.commit()
-    assert clone.run(*again) == "b"
+    assert clone.run(*again) == "a b"
     assert (clone.root / "build-commits" / first / "build/test-results/a.log").exists()
     assert clone.git("status", "--porcelain") == ""
     shutil.rmtree(clone.root / "build-commits")
-    assert clone.run(*again) == ""
+    assert clone.run(*again) == "a b"
     assert clone.run("c", "--commit", first) == "c"
     assert clone.run("--full", "--commit", "HEAD", fails=True) == "a b"
 
@@ -254,16 +230,16 @@ def test_a_tree_has_one_run_at_a_time(clone):
     assert clone.run("b", "--commit", "HEAD") == "b"
 
 
-def test_full_draws_fresh_seeds_and_keeps_them_until_they_pass(project):
+def test_a_shard_draws_fresh_seeds_and_keeps_them_until_they_pass(project):
     table = (ROOT / "scripts/runner/table.py").read_text()
     project.write("scripts/runner/table.py", table + 'LAYERS = [x for x in LAYERS if x.name == "simulation-fresh"]')
     project.write("build/tests/sim/sim", '#!/bin/sh\necho $2 >>ran; echo "1 passed, 0 failed, 1 s"; test -z $BROKEN')
     (project.root / "bin/rm").symlink_to(shutil.which("rm"))
-    seeds = project.run("--full", BROKEN="yes", fails=True)
+    seeds = project.run("--search", BROKEN="yes", fails=True)
     first, last = map(int, seeds.split("-"))
     assert first > 7000 and len(range(first, last + 1)) == 1000
-    assert project.run("--full", SIM_FIRST_FRESH="1") == "1-1000"
-    assert project.run("--full") == seeds
+    assert project.run("--search", SIM_FIRST_FRESH="1") == "1-1000"
+    assert project.run("--search") == seeds
     assert project.run("simulation-fresh") != seeds
 
 
@@ -279,8 +255,6 @@ def test_the_table_leaves_no_test_file_out(runner):
     files = runner.layer.project_files()
     listed = {path for layer in runner.table.LAYERS for path in layer.command.tests}
     assert listed == {path for path in files if Path(path).match("test_*.py")}
-    inputs = {pattern for layer in runner.table.LAYERS for pattern in layer.inputs.split() if "*" not in pattern}
-    assert [pattern for pattern in inputs - {"HEAD"} if not (ROOT / pattern).exists()] == []
 
 
 def test_the_gate_knows_its_time(runner, monkeypatch, tmp_path):

@@ -24,10 +24,16 @@ def jobs_of(name):
     return yaml.safe_load((ROOT / f".github/workflows/{name}.yml").read_text())["jobs"]
 
 
-def test_a_release_needs_every_layer_of_full(monkeypatch):
+def test_a_release_needs_the_verdict_and_the_nightly_shards(monkeypatch):
     monkeypatch.syspath_prepend(ROOT / "scripts")
     table = importlib.import_module("runner.table")
-    nightly = jobs_of("nightly")["full"]["strategy"]["matrix"]["layer"]
-    assert nightly == [layer.name for layer in table.LAYERS if layer.level is table.FULL]
+    shards = {layer.name for layer in table.LAYERS if layer.level is table.SEARCH}
+    nightly = jobs_of("nightly")
+    assert nightly["verdict"]["with"]["layer"] == "--full"
+    searched = set(nightly["search"]["strategy"]["matrix"]["layer"])
+    assert {name for name in shards if name.startswith("cluster-")} <= searched <= shards
+    # The verdict lets a test skip itself. A layer that is named does not.
+    of_verdict = {layer.name for layer in table.LAYERS if layer.level is not table.SEARCH and layer.command.tests}
+    assert set(nightly["skips"]["strategy"]["matrix"]["layer"]) == of_verdict
     release = jobs_of("release")
     assert "./.github/workflows/nightly.yml" in [release[name]["uses"] for name in release["packages"]["needs"]]

@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        layer: [standalone, harness, scenarios, cluster-releases]
+        layer: [standalone, harness, scenarios, marked]
     uses: ./.github/workflows/test.yml
     with:
       debian: bookworm
@@ -43,6 +43,7 @@ jobs:
           - cluster-pooler
           - cluster-postgres
           - cluster-raft
+          - cluster-releases
           - cluster-restore
           - cluster-scrub
           - cluster-secrets

@@ -44,6 +44,8 @@ def recording(layer: Layer) -> Layer:
         text = f"{variables} PYTHONPATH=scripts /usr/bin/python3 -u -m runner.record {layer.name}"
         return dataclasses.replace(layer, needs="record", command=Command(text, Counts.LAST_LINE))
     text = f'{variables} PGQUORUM_BINARY="$PWD/{BUILD}/src/pgquorum" {layer.command.text}'
+    if layer.name.startswith("cluster-"):  # the whole folder, since a merge replaces a test with all its parameters
+        text += " -m 'not gate'"
     command = dataclasses.replace(layer.command, text=text)
     return dataclasses.replace(layer, needs=f"{layer.needs} record", command=command)
 

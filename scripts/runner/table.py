@@ -37,6 +37,7 @@ HOSTS = "program --hosts minio"
 
 # Each folder of tests/cluster is a shard. Those of endurance/ and debezium/ have other needs.
 FEATURES = sorted({path.split("/")[2] for path in pytest_files("cluster/*")} - {"endurance", "debezium"})
+OF_FEATURES = tuple(path for feature in FEATURES for path in pytest_files(f"cluster/{feature}"))
 LONG = pytest_files("cluster/endurance", "endurance large_data")
 OVERLOAD = pytest_files("cluster/endurance", "overload")
 CHURN = pytest_files("cluster/scrub", "no_false_difference")
@@ -58,6 +59,7 @@ TEN_YEARS = pytest_files("packages", "ten_years")
 PACKAGE_APART = PACKAGE_FILES + PACKAGE_DATA + PACKAGE_RELEASE + EXAMPLES + ARM64 + TEN_YEARS
 
 WORKERS = "-n $((CORES + 2))"  # they wait for much of their time
+BRIEFLY_HEALTHY = "PGQUORUM_HEALTHY_SECONDS=60"
 SHORT = "PGQUORUM_TEST_SHORT=1"
 ON = {major: f"PGQUORUM_TEST_BIN_DIR=$TOOL_PG{major}/bin" for major in range(12, 20)}
 ON[19] += " PGQUORUM_TEST_PATH=$TOOL_PG19/pgbackrest"
@@ -85,8 +87,11 @@ LAYERS = [
     Layer("explorations", GATE, BACK, "models", ctest("build", "-L '^(exploration|model)$'", SHORT)),
     Layer("simulation", GATE, BACK, "models", counted("build/tests/sim/sim --seeds 1-100")),
 
-    *(Layer(f"cluster-{feature}", VERDICT if feature == "releases" else SEARCH, FRONT, NODES,
-            pytest(pytest_files(f"cluster/{feature}"), f"{WORKERS} -m 'not gate'", "PGQUORUM_HEALTHY_SECONDS=60"))
+    Layer("marked", VERDICT, FRONT, NODES,
+          pytest(OF_FEATURES, f"{WORKERS} -m 'verdict and not gate'", BRIEFLY_HEALTHY)),
+
+    *(Layer(f"cluster-{feature}", SEARCH, FRONT, NODES,
+            pytest(pytest_files(f"cluster/{feature}"), f"{WORKERS} -m 'not (gate or verdict)'", BRIEFLY_HEALTHY))
       for feature in FEATURES),
     Layer("cluster-debezium", SEARCH, FRONT, f"root models debezium wal2json --drivers {UPGRADE}",
           pytest(pytest_files("cluster/debezium"), "-n $CORES")),

@@ -4,23 +4,22 @@ import math
 from argparse import Namespace
 from typing import Any, Callable, NamedTuple
 
-import init_plan
-import site_plan
-import workloads
-from backup_lab import BackupLab
-from backup_restore import Restore
-from backup_tools import PgBackRest, PlainCommand
-from hosts import Lab
-from init_database import Database
-from init_lab import InitLab
-from life_run import Life
-from nemesis import FAULTS, INIT_FAULTS, PRODUCTION_FAULTS, SITE_FAULTS
-from production_lab import ProductionLab
-from production_load import ARCHIVE, Archive, Connections, Readers
-from production_subscriber import Subscriber
-from production_writes import Migrations, Prepared, Savepoints
-from site_lab import SiteLab
-from virtual_ip import Holders, VipLab
+from jepsen.hosts.backup import BackupLab
+from jepsen.hosts.backup_tools import PgBackRest, PlainCommand
+from jepsen.hosts.init import InitLab
+from jepsen.hosts.plain import Lab
+from jepsen.hosts.production import ProductionLab
+from jepsen.hosts.sites import SiteLab
+from jepsen.hosts.virtual_ip import Holders, VipLab
+from jepsen.life.run import Life
+from jepsen.plans import init as init_plan, sites as site_plan
+from jepsen.plans.nemesis import FAULTS, INIT_FAULTS, PRODUCTION_FAULTS, SITE_FAULTS
+from jepsen.workloads import plain as workloads
+from jepsen.workloads.database import Database
+from jepsen.workloads.load import ARCHIVE, Archive, Connections, Readers
+from jepsen.workloads.restore import Restore
+from jepsen.workloads.subscriber import Subscriber
+from jepsen.workloads.writes import Migrations, Prepared, Savepoints
 
 
 class Profile(NamedTuple):

@@ -49,7 +49,8 @@ def test_control_needs_its_own_finding():
 )
 def test_death_without_a_fault(last_line, status, of_database, of_witness):
     log = f"{last_line}\n---- the agent ended with {status}; started again in a second\n"
-    code = f"import hosts\nresult = [len(hosts.deaths({log!r}, witness)) for witness in (False, True)]"
+    code = "from jepsen.hosts.plain import deaths\n"
+    code += f"result = [len(deaths({log!r}, witness)) for witness in (False, True)]"
     assert evaluate(code) == [of_database, of_witness]
 
 
@@ -83,7 +84,7 @@ def test_init_plan(seed):
 
 SINGLE_FAULTS = """
 from types import SimpleNamespace
-import single_fault
+from jepsen.plans import single_fault
 copies, steps = [], []
 node = SimpleNamespace(name="n1", kept_commits=lambda: copies)
 judge = single_fault.SingleFaults(SimpleNamespace(operator=SimpleNamespace(steps=steps), running=lambda: [node]))
@@ -94,7 +95,7 @@ for event in [*sys.argv[1:], "whole"]:
         judge.faults.append(SimpleNamespace(f=event, value="n1"))
     elif event != "whole":
         {"copy": copies, "reinit": steps}[event].append(event)
-assert single_fault.COVERED <= set(sys.modules["nemesis"].EVERY_FAULT)
+assert single_fault.COVERED <= set(sys.modules["jepsen.plans.nemesis"].EVERY_FAULT)
 result = len(judge.problems)
 """
 
@@ -110,13 +111,13 @@ def test_a_single_fault_must_not_need_the_operator(events, problems):
 
 UNAIDED = """
 from unittest.mock import MagicMock
-import life_forward
-life_forward.POLL, result = 0, []
+from jepsen.life import forward
+forward.POLL, result = 0, []
 for complaints, limit in ((["n1 does not stream", None], 3600), (["doctor: commits_kept"], -1)):
-    owner, life_forward.first_complaint = MagicMock(), MagicMock(side_effect=complaints)
-    life_forward.recover_unaided(owner, "power cut", limit)
+    owner, forward.first_complaint = MagicMock(), MagicMock(side_effect=complaints)
+    forward.recover_unaided(owner, "power cut", limit)
     result.append([call.args[0] for call in owner.report.call_args_list])
-assert set(sys.modules["life_table"].SINGLE_FAULTS) <= set(script["ROWS"])
+assert set(sys.modules["jepsen.life.table"].SINGLE_FAULTS) <= set(script["ROWS"])
 """
 
 

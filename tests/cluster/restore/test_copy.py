@@ -500,6 +500,14 @@ def test_a_flipped_bit_before_an_intact_segment_is_not_the_end(site):
     primary.archive()
     assert "the archived WAL is damaged" in Copy(site, "copy", beside=True).step("plan").get("error", "")
 
+    # A plan for a member's own directory reads only the last segments, so it is the replay that finds the damage.
+    copy = Copy(site, "in-place")
+    copy.planned = copy.do("plan")
+    assert "recovery ended before configured recovery target" in copy.step("replay").get("error", "")
+    assert "recovery ended before configured recovery target" in copy.step("promote", timeline=2).get("error", "")
+    assert "in archive recovery" in run([f"{bin_dir()}/pg_controldata", copy.data]).stdout and not copy.pids()
+    assert list(site.root.glob("**/00000002*")) == [], "a new timeline has begun"
+
 
 @pytest.mark.parametrize("newest", [True, False])
 def test_a_segment_that_is_cut_behind_its_records_is_damaged(site, newest):

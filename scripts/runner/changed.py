@@ -15,7 +15,7 @@ BUILD = "build"
 BUDGET_SECONDS = 150  # of each worker; the rest of three minutes is for the build
 REPEAT = 0.7  # the worth of another test of the same function
 GUESS = 0.3  # the worth of a test that is not known to call the changed code
-MANUAL = "tests/cluster/releases/test_manual.py"
+MANUAL = "tests/cluster/manual/test_manual.py"
 QUICK = ("tests/tools/", "tests/check/", MANUAL)  # they start no cluster
 NEARBY = ("tests/cluster/", "tests/scenarios/", *QUICK)  # the others need hosts, or share their clusters
 

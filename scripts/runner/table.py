@@ -35,8 +35,9 @@ NODES = (f"models {RELEASES} minio node-postgres drivers haproxy13 "
          f"pgbackrest13 pgbouncer13 --browser --drivers --extensions --wal-e wal-e schemas {VERSIONS}")
 HOSTS = "program --hosts minio"
 
-# Each folder of tests/cluster is a shard. Those of endurance/ and debezium/ have other needs.
-FEATURES = sorted({path.split("/")[2] for path in pytest_files("cluster/*")} - {"endurance", "debezium"})
+# Each folder of tests/cluster is a shard. Those of endurance/ and debezium/ have other needs, and
+# those of manual/ are all in the gate.
+FEATURES = sorted({path.split("/")[2] for path in pytest_files("cluster/*")} - {"endurance", "debezium", "manual"})
 OF_FEATURES = tuple(path for feature in FEATURES for path in pytest_files(f"cluster/{feature}"))
 LONG = pytest_files("cluster/endurance", "endurance large_data")
 OVERLOAD = pytest_files("cluster/endurance", "overload")

@@ -25,6 +25,7 @@ def test_a_poller_waits_as_a_commit_does(make_cluster, major):
     set_strict(primary, False)
     primary.sql("select pg_create_logical_replication_slot('cdc', 'test_decoding')")
     session = primary.connect()
+    pool = ThreadPoolExecutor()  # not in a `with`, which after a failure would wait for the held poller for ever
 
     def rows(call):
         cursor = session.cursor()
@@ -38,32 +39,32 @@ def test_a_poller_waits_as_a_commit_does(make_cluster, major):
         assert not poll.done(), call
         return poll
 
-    with ThreadPoolExecutor() as pool:
-        with step("it does not wait while the list of standbys is empty"):
-            primary.sql("insert into orders values (1)")
-            assert rows(GET) == [1]
+    with step("it does not wait while the list of standbys is empty"):
+        primary.sql("insert into orders values (1)")
+        assert rows(GET) == [1]
 
-        with step("each function waits, and a cancel request ends that without moving the slot"):
-            set_strict(primary, True)
-            write_locally(primary, 2)
-            position = primary.value(POSITION)
-            for call in CALLS:
-                poll = begin_held(call)
-                session.cancel()
-                assert isinstance(poll.exception(30), psycopg2.errors.QueryCanceled)
-                assert primary.value(POSITION) == position
+    with step("each function waits, and a cancel request ends that without moving the slot"):
+        set_strict(primary, True)
+        write_locally(primary, 2)
+        position = primary.value(POSITION)
+        for call in CALLS:
+            poll = begin_held(call)
+            session.cancel()
+            wait_for(poll.done, "the end of the canceled call", 30)
+            assert isinstance(poll.exception(), psycopg2.errors.QueryCanceled)
+            assert primary.value(POSITION) == position
 
-        with step("it goes on when commits do"):
-            poll = begin_held(GET)
-            set_strict(primary, False)
-            assert poll.result(30) == [2]
+    with step("it goes on when commits do"):
+        poll = begin_held(GET)
+        set_strict(primary, False)
+        assert poll.result(30) == [2]
 
-        with step("a fast shutdown ends it"):
-            set_strict(primary, True)
-            write_locally(primary, 3)
-            poll = begin_held(GET)
-            cluster.cli("pause", "--wait")
-            postmaster = primary.postmaster()
-            send([postmaster], signal.SIGINT)
-            wait_for(lambda: not alive(postmaster), "the shutdown")
-            assert isinstance(poll.exception(30), psycopg2.Error)
+    with step("a fast shutdown ends it"):
+        set_strict(primary, True)
+        write_locally(primary, 3)
+        poll = begin_held(GET)
+        cluster.cli("pause", "--wait")
+        postmaster = primary.postmaster()
+        send([postmaster], signal.SIGINT)
+        wait_for(lambda: not alive(postmaster), "the shutdown")
+        assert isinstance(poll.exception(30), psycopg2.Error)

@@ -12,7 +12,11 @@
  *
  * Only its agent's word makes a member UP, and at most one is. A primary becomes a standby only by a restart, which
  * ends its sessions and closes its port. The judge counts checks instead of reading a clock, so a stall of HAProxy's
- * own host ends no session. */
+ * own host ends no session.
+ *
+ * After a reload, the former process keeps its sessions but stops all checks. Keepalives do not end a session that has
+ * unacknowledged data, so a writer would stay on a lost host for 15 minutes. That process therefore ends after ttl,
+ * which is as long as the judge leaves a session on such a host. */
 
 #include "haproxy.h"
 
@@ -173,8 +177,8 @@ static void write_head(struct buf *out, int ttl_s)
     buf_printf(out, "global\n"
                     "    # Keep this above the sum of the two ports' maxconn: the judge needs connections too.\n"
                     "    maxconn 2100\n"
-                    "    # After a reload, the former process checks nothing, so its sessions must not stay for ever.\n"
-                    "    hard-stop-after 30m\n"
+                    "    # A reload is safe: the former process, which checks nothing, ends its sessions after ttl.\n"
+                    "    hard-stop-after %ds\n"
                     "    # Otherwise a second HAProxy could share a port, and mix two clusters' clients or checks.\n"
                     "    noreuseport\n"
                     "    max-spread-checks 50ms\n"
@@ -184,7 +188,8 @@ static void write_head(struct buf *out, int ttl_s)
                     ".if defined(NOTIFY_SOCKET)\n"
                     "    user haproxy\n"
                     "    group haproxy\n"
-                    ".endif\n");
+                    ".endif\n",
+               ttl_s);
     buf_printf(out,
                "\ndefaults\n"
                "    mode tcp\n"

@@ -12,7 +12,7 @@ void outdated_say(FILE *out, const struct cluster *c, const char *added, const c
         fprintf(out, "  - if they lack %s: they stop working when that host becomes the primary.\n", added);
     if (removed != NULL)
         fprintf(out, "  - if they have %s: logins may wait for that host, or read old data there.\n", removed);
-    fputs("Print them again with `pgquorum dsn`, give them to the applications, and restart HAProxy.\n", out);
+    fputs("Print them again with `pgquorum dsn`, and give them to the applications.\n" OUTDATED_HAPROXY "\n", out);
     if (c != NULL && cluster_vips_nr(c) == 1)
         fputs("Strings with the virtual IP stay valid.\n", out);
 }

@@ -5,6 +5,11 @@
 
 #include "cli/internal.h"
 
+/* What a reload does to open sessions depends on the file that HAProxy has been running with (haproxy.c). */
+#define OUTDATED_HAPROXY                                                                                         \
+    "With its new file, restart HAProxy. If its former file says \"A reload is safe\", reload it, which spares " \
+    "short sessions."
+
 /* `added` is a database host that clients must know from now on, and `removed` one that they must forget. Each is an
  * address or a member's name, or NULL. `c` is NULL if the cluster was not asked. */
 void outdated_say(FILE *out, const struct cluster *c, const char *added, const char *removed);

@@ -22,7 +22,8 @@ from lab import isolation
 from lab.backends.namespaces import command
 from lab.features.certificates import Authority
 from lab.features.drivers import HAS_JDBC, MODES, NODE_MODULES, ProxiedClient, application_cluster, pull_cable
-from lab.features.haproxy import PRIMARY_PORT, PROGRAMS, STANDBYS_PORT, haproxy, printed_file, silent_rest_ports
+from lab.features.haproxy import (PRIMARY_PORT, PROGRAMS, STANDBYS_PORT, haproxy, printed_file, silent_rest_ports,
+                                  workers)
 from lab.features.shops import nothing_in_doubt
 from lab.processes import PATIENCE, wait_for
 from lab.sql import connect, query
@@ -165,15 +166,38 @@ def test_a_switchover_leaves_no_commit_in_doubt(cluster, program):
         wait_for(lambda: leads_to(cluster) == new.address, "HAProxy to find the new primary")
 
 
-def test_a_reload_ends_no_session(cluster, program):
-    primary = cluster.settle()
-    with contextlib.ExitStack() as stack, haproxy(cluster, program=program) as former:
-        writer = stack.enter_context(session(cluster))  # the former process ends with its last session
-        with haproxy(cluster, program=program, options=("-sf", former.pid), NOTIFY_SOCKET="as under systemd") as proxy:
-            wait_for(lambda: "Proxy primary stopped" in former.log.read_text(), "the former process to stop listening")
-            assert leads_to(cluster) == primary.address
-            assert "Uid:\t0\t" not in Path(f"/proc/{proxy.pid}/status").read_text()
-            writer.cursor().execute("select pg_sleep(%s)", (LONGER_THAN_TTL,))
+@contextlib.contextmanager
+def reloadable(cluster, program):
+    """As Debian's unit runs it. Yields a function that reloads it, and returns when the new process serves."""
+    with haproxy(cluster, program=program, options=("-W",), NOTIFY_SOCKET="as under systemd") as master:
+        def reload():
+            master.send_signal(signal.SIGUSR2)
+            wait_for(lambda: "Proxy primary stopped" in master.log.read_text(), "the former process to stop listening")
+            assert all("Uid:\t0\t" not in Path(f"/proc/{pid}/status").read_text() for pid in workers(master))
+
+        yield reload
+
+
+def test_a_reload_spares_short_sessions(cluster, program):
+    primary = with_long_lease(cluster).settle()
+    assert "A reload is safe" in printed_file(cluster)  # the commands' advice quotes this
+    with reloadable(cluster, program) as reload, session(cluster) as writer:
+        writer.cursor().execute("begin; insert into writes default values")
+        reload()
+        writer.cursor().execute("commit")
+        assert leads_to(cluster) == primary.address
+    assert query(primary.dsn(dbname="app"), "select count(*) from writes") == [(1,)]
+
+
+def test_no_session_hangs_at_a_failover_after_a_reload(cluster, program):
+    """The client sends before the keepalives have noticed the loss, so they cannot end its session."""
+    old = cluster.settle()
+    with contextlib.ExitStack() as stack, reloadable(cluster, program) as reload:
+        writer = stack.enter_context(session(cluster))
+        reload()
+        old.machine.pull_cable()
+        assert has_ended(writer)
+        assert leads_to(cluster) != old.address
 
 
 def test_a_copy_may_wait_for_a_lock(cluster, program):

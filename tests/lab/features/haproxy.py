@@ -18,6 +18,11 @@ def printed_file(cluster):
     return cluster.cli("dsn", "-f", "haproxy").stdout
 
 
+def workers(process):
+    """Those that it has started with -W."""
+    return Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
+
+
 @contextlib.contextmanager
 def haproxy(cluster, machine=None, text=None, program=PROGRAMS["installed"], options=(), **variables):
     """Runs it in the network of `machine`, or in the caller's, with `text` or else today's printed file. Yields the
@@ -29,9 +34,12 @@ def haproxy(cluster, machine=None, text=None, program=PROGRAMS["installed"], opt
     with open(log, "w") as output:
         process = subprocess.Popen([*enter, program, "-db", "-f", config, *map(str, options)], stdin=subprocess.DEVNULL,
                                    stdout=output, stderr=output, env=environment(**variables))
+
+    def listens():
+        return any(f"pid={pid}," in command(*enter, "ss", "-Hltnp") for pid in workers(process) or [process.pid])
+
     try:
-        wait_for(lambda: process.poll() is not None or f"pid={process.pid}," in command(*enter, "ss", "-Hltnp"),
-                 "HAProxy to listen")
+        wait_for(lambda: process.poll() is not None or listens(), "HAProxy to listen")
         assert process.poll() is None, "HAProxy does not start"
         process.log = log
         yield process

@@ -22,6 +22,7 @@
 #include "pgquorum/raft/command.h"
 #include "pgquorum/raft/timeline.h"
 
+#include <assert.h>
 #include <dirent.h>
 #include <glob.h>
 #include <inttypes.h>
@@ -109,6 +110,7 @@ static bool prepare_recovery(struct copy *c, const char *wal, uint32_t from, uin
 static bool run_single(struct copy *c, const json_t *plan, uint32_t along, const struct controldata *limits,
                        const char *sql)
 {
+    enum { OWN_OPTIONS = 5 };
     const char *options[PG_ARGV_MAX] = {"--hot_standby=off", "--recovery_target_action=promote", "--archive_mode=on",
                                         "--exit_on_error=on", "--restore_command=false"};
     buf_auto all_sql = {.max = FILE_LEN_MAX};
@@ -123,11 +125,19 @@ static bool run_single(struct copy *c, const json_t *plan, uint32_t along, const
         /* The checkpoint that ends a recovery also removes WAL that is not archived yet. */
         ADD_OPTION(&o, "--wal_keep_%s=2097151", data_major(c->data_dir) >= 13 ? "size" : "segments");
     }
-    argv_append(options, 5, &o.words, o.n);
+    argv_append(options, OWN_OPTIONS, &o.words, o.n);
     buf_printf(&all_sql, "%s%s", statements, sql != NULL ? sql : "");
     single_user_build("postgres", options, data_major(c->data_dir), buf_cstr(&all_sql), &run);
     copy_say(c, "ending the recovery");
     ok = copy_run(c, run.argv, buf_cstr(&run.input), &output);
+    /* The owner may have dropped template1, which the server notices only after the recovery. The statements change
+     * only shared catalogs, and single-user mode may enter template0. */
+    if (!ok && strstr(c->repository->errmsg, "template1") != NULL) {
+        assert(strcmp(run.argv[2 + OWN_OPTIONS + o.n], "template1") == 0);
+        run.argv[2 + OWN_OPTIONS + o.n] = "template0";
+        buf_close(&output);
+        ok = copy_run(c, run.argv, buf_cstr(&run.input), &output);
+    }
     buf_close(&run.input);
     buf_close(&o.words);
     return ok;

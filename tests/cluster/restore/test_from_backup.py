@@ -231,3 +231,16 @@ def test_a_missing_library_is_named_and_the_command_goes_on(make_cluster):
     shutil.copy(installed, library)
     host.complete(*INIT, original.repository, changed=False)
     assert rows(host) == [1]
+
+
+def test_a_cluster_without_template1(make_cluster):
+    original = backed_up_cluster(make_cluster, size=1)
+    (old,) = original.nodes
+    old.sql("ALTER DATABASE template1 IS_TEMPLATE false")
+    old.sql("DROP DATABASE template1 WITH (FORCE)")
+    old.sql("CREATE TABLE t AS SELECT 1 AS n")
+    archive(original)
+
+    host = Host(make_cluster(size=0), "spare")
+    host.complete(*INIT, original.repository)
+    assert rows(host) == [1] and host.password() != old.password()

@@ -186,6 +186,16 @@ static void test_a_pooler_on_a_witness(void **state)
     expect(t, "pgbouncer_paused_by_operator", "n3", FINDING_RISK, "paused by an operator");
 }
 
+static void test_a_pooler_has_time_to_start(void **state)
+{
+    struct judge_scene *t = *state;
+
+    set_poolers(&t->s[1], "{\"state\": \"unreachable\", \"error\": \"no answer\", \"awaited\": true}");
+    expect(t, "pgbouncer_failing", "n1", FINDING_RISK, "no answer");
+    lasts(t, 31);
+    expect(t, "pgbouncer_failing", "n1", FINDING_WRONG, "no answer");
+}
+
 static void test_members_are_compared_with_the_leader(void **state)
 {
     struct judge_scene *t = *state;
@@ -230,6 +240,7 @@ int main(void)
         JUDGE_TEST(test_clocks),
         JUDGE_TEST(test_poolers),
         JUDGE_TEST(test_a_pooler_on_a_witness),
+        JUDGE_TEST(test_a_pooler_has_time_to_start),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

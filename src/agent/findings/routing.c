@@ -8,6 +8,8 @@
 
 #include <string.h>
 
+enum { POOLER_START_MS = 30000 };
+
 /* The leader's address is the reference, or else the first one that any member of the site has. */
 static const char *site_vip(const struct judge_input *in, const char *site)
 {
@@ -73,12 +75,14 @@ static void judge_member_poolers(struct judgement *j, const struct judge_input *
 
     EACH_ITEM(poolers, pooler) {
         const char *address = member_text(pooler, "address"), *state = member_text(pooler, "state");
+        /* A managed PgBouncer can start only after its agent has written its files. */
+        uint32_t grace_ms = member_flag(pooler, "awaited") ? POOLER_START_MS : 0;
         unsigned first = j->nr;
 
         if (member_count(pooler, "inexact_rule") != 0)
             FINDING_ADD(j, pgbouncer_rule_inexact, name, name, (unsigned)member_count(pooler, "inexact_rule"));
         if (member_text(pooler, "error")[0] != 0)
-            FINDING_ADD(j, pgbouncer_failing, name, name, address, member_text(pooler, "error"));
+            FINDING_ADD(j, pgbouncer_failing, name, name, address, member_text(pooler, "error"))->grace_ms = grace_ms;
         else if (strcmp(state, "paused_by_operator") == 0)
             FINDING_ADD(j, pgbouncer_paused_by_operator, name, name, address);
         else if (strcmp(state, "active") != 0)

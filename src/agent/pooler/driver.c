@@ -142,6 +142,7 @@ static void fail(struct driver *d, int err)
 
 static void succeed(struct driver *d)
 {
+    d->has_answered = true;
     set_problem(d, PROBLEM_CONSOLE, "");
     finish(d, OUTCOME_OK);
 }

@@ -52,6 +52,7 @@ struct driver {
     unsigned held_databases; /* of those that lead to the cluster: paused or disabled by an operator */
     unsigned waiting_s;      /* the longest that a client of theirs has waited for a server connection */
     uint64_t astray_ms;      /* since when a database leads to a standby, 0 none does */
+    bool has_answered;       /* its console has, at some time */
     bool wildcard_known;     /* since the last reload, an inspection has shown where `*` leads */
     bool wildcard_asked;     /* the running inspection has made a database from `*` */
     bool thorough;           /* the running inspection may leave a line in PgBouncer's log, ... */

@@ -39,6 +39,8 @@ char *report_text(uint64_t request, uint64_t ready, struct driver *const *driver
                                                  unknown ? "unreachable" : state_name(&d->machine), "error",
                                                  problem[0] != '\0' ? problem : NULL, "held_databases",
                                                  d->held_databases > 0 ? json_integer(d->held_databases) : NULL));
+        if (unknown && !d->has_answered && !d->machine.remote && d->context->config->pgbouncer.manage_access)
+            json_add_true(json_array_get(poolers, i), "awaited", true);
         if (d->waiting_s > 0)
             json_add(json_array_get(poolers, i), "waiting_seconds", json_integer(d->waiting_s));
         if (!d->machine.remote && d->context->inexact_rule != 0)

@@ -103,6 +103,7 @@ add_library(cli STATIC
   database/subscription.c
   database/tool.c
   database/unchanged.c
+  join/bucket_ca.c
   join/checks.c
   join/needs.c
   join/ports.c

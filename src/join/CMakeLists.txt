@@ -2,5 +2,5 @@
 add_library(joinprotocol STATIC authority.c installed_chain.c installed_root.c token.c message.c needs.c offer.c platform.c
   validity.c)
 target_link_libraries(joinprotocol PUBLIC base os)
-add_library(joinserver STATIC server.c cluster_facts.c probe.c survey.c)
+add_library(joinserver STATIC server.c cluster_facts.c library_packages.c probe.c survey.c)
 target_link_libraries(joinserver PUBLIC joinprotocol agent)

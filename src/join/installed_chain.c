@@ -40,6 +40,18 @@ json_t *bio_take_text(BIO *bio)
     return text;
 }
 
+json_t *chain_only_certificates(const char *pem)
+{
+    chain_auto *chain = chain_read(pem);
+    BIO *bio = sk_X509_num(chain) > 0 ? BIO_new(BIO_s_mem()) : NULL;
+
+    if (bio == NULL)
+        return NULL;
+    for (int i = 0; i < sk_X509_num(chain); i++)
+        (void)PEM_write_bio_X509(bio, sk_X509_value(chain, i));
+    return bio_take_text(bio);
+}
+
 static bool use_chain(SSL *server, const char *pem)
 {
     chain_auto *chain = chain_read(pem);

@@ -220,11 +220,35 @@ json_t *needs_unmet(const struct needs_host *host, const json_t *needs)
     return unmet;
 }
 
+json_t *needs_library_files(const json_t *needs)
+{
+    const struct check check = {.needs = needs, .libdir = member_text(needs, "libdir")};
+    json_t *files = json_object();
+    char path[PATH_MAX];
+
+    EACH_OF(kinds, LENGTH_OF(kinds), kind) {
+        EACH_KEY(json_object_get(needs, kind->name), name) {
+            if (kind->is_met == has_library && find(&check, name, path) && path[0] == '/')
+                json_add_text(files, name, path);
+        }
+    }
+    return files;
+}
+
 void needs_add(json_t *needs, const json_t *more)
 {
     json_auto_t *copy = json_deep_copy(more);
 
     (void)json_object_update_recursive(needs, copy);
+}
+
+json_t *needs_of_walk(const json_t *walked)
+{
+    json_t *needs = json_object();
+
+    needs_add(needs, json_object_get(walked, "databases"));
+    needs_add(needs, json_object_get(walked, "server"));
+    return needs;
 }
 
 bool needs_run_in_agent(const void *ctx, const char *const *argv, struct buf *output)

@@ -166,6 +166,8 @@ static void finish_check(void *ctx)
         json_object_update_new(facts, cfg->needs(cfg->ctx, session->request.step == JOIN_ASK));
         json_object_set_new(facts, "data_bytes", json_integer((json_int_t)survey->data_bytes));
         json_object_set_new(facts, "tablespaces", json_deep_copy(survey->tablespaces));
+        json_add(facts, "packages", json_deep_copy(survey->packages));
+        json_add(facts, "s3_ca", json_deep_copy(survey->s3_ca));
         json_object_set_new(facts, "programs", join_offer_programs(offer_for(session)));
         join_offer_needs(offer_for(session), json_object_get(config, "postgresql"), facts);
         json_add_true(facts, "backups", backup_configured(config, &(struct backup_settings){0}));
@@ -199,8 +201,12 @@ static void begin_check(struct session *session)
 
     (void)address_split(net->remote(net->ctx, session->conn), caller, &(unsigned){0});
     session->phase = SESSION_CHECKING;
-    if (needs_survey(session))
-        survey_start(&server->survey, server->cfg.work, agent_config(server->cfg.agent));
+    if (needs_survey(session)) {
+        json_auto_t *walked = server->cfg.needs(server->cfg.ctx, false);
+
+        survey_start(&server->survey, server->cfg.work, agent_config(server->cfg.agent),
+                     agent_dynconf(server->cfg.agent)->document, walked);
+    }
     for (int i = 0; i < JOIN_PORTS && request->step == JOIN_PROBE; i++) {
         session->probes[i] = (struct port_probe){.done = finish_check, .ctx = session};
         if (request->ports[i] != 0) {
@@ -494,8 +500,7 @@ void join_server_free(struct join_server *server)
 {
     if (server == NULL)
         return;
-    json_decref(server->survey.platform);
-    json_decref(server->survey.tablespaces);
+    survey_clear(&server->survey);
     json_decref(server->offer);
     free(server);
 }

@@ -1,9 +1,14 @@
 #include "survey.h"
 
+#include "library_packages.h"
 #include "os/fs.h"
 #include "pgquorum/base/file_head.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/config/programs.h"
+#include "pgquorum/join/installed_chain.h"
 #include "pgquorum/join/join_protocol.h"
+#include "pgquorum/join/needs.h"
 
 #include <dirent.h>
 #include <fts.h>
@@ -68,6 +73,16 @@ static json_t *list_tablespaces(const char *data_dir, uint64_t deadline_ns)
     return list;
 }
 
+/* The file may also have a key, which must stay here. A large one would not fit into the answer. */
+static json_t *read_certificates(const char *path)
+{
+    struct stat st;
+    bool usable = stat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_size <= JOIN_ANSWER_MAX / 2;
+    text_auto *text = usable ? file_read(path, NULL) : NULL;
+
+    return text != NULL ? chain_only_certificates(text) : NULL;
+}
+
 static void survey_run(struct work *work)
 {
     char bin_dir[BIN_DIR_LEN];
@@ -78,6 +93,8 @@ static void survey_run(struct work *work)
     survey->platform = join_platform(bin_dir[0] != 0 ? bin_dir : NULL);
     survey->data_bytes = directory_bytes(survey->data_dir, "", deadline_ns);
     survey->tablespaces = list_tablespaces(survey->data_dir, deadline_ns);
+    survey->packages = library_packages(survey->needs);
+    survey->s3_ca = read_certificates(survey->s3_ca_file);
 }
 
 static void survey_done(struct work *work)
@@ -88,16 +105,27 @@ static void survey_done(struct work *work)
     survey->done(survey->ctx);
 }
 
-void survey_start(struct survey *survey, const struct port_work *port, const struct config *config)
+void survey_clear(struct survey *survey)
+{
+    json_replace(&survey->needs, NULL);
+    json_replace(&survey->packages, NULL);
+    json_replace(&survey->s3_ca, NULL);
+    json_replace(&survey->platform, NULL);
+    json_replace(&survey->tablespaces, NULL);
+}
+
+void survey_start(struct survey *survey, const struct port_work *port, const struct config *config,
+                  const json_t *dynamic, const json_t *walked)
 {
     const char *bin_dir = config->postgresql.bin_dir;
 
     if (survey->running)
         return;
     survey->running = true;
-    json_decref(survey->platform);
-    json_decref(survey->tablespaces);
-    survey->platform = survey->tablespaces = NULL;
+    survey_clear(survey);
+    survey->needs = needs_of_walk(walked);
+    snprintf(survey->s3_ca_file, sizeof(survey->s3_ca_file), "%s",
+             member_text(json_object_get(dynamic, "backup"), "s3_ca_file"));
     snprintf(survey->bin_dir, sizeof(survey->bin_dir), "%s", bin_dir != NULL ? bin_dir : "");
     snprintf(survey->data_dir, sizeof(survey->data_dir), "%s", config->postgresql.data_dir);
     snprintf(survey->state_dir, sizeof(survey->state_dir), "%s", config->raft.data_dir);

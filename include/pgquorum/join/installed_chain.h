@@ -14,6 +14,8 @@ void chain_free(STACK_OF(X509) * *chain);
 
 /* Frees a memory BIO, and returns what was written to it. */
 json_t *bio_take_text(BIO *bio);
+/* The certificates of a PEM text, without its keys and other text; NULL if it has none. */
+json_t *chain_only_certificates(const char *pem);
 
 /* Makes a TLS handshake in memory with this host's OpenSSL and its settings. The server has the chain and key in `pem`.
  * Returns why it fails, as a static text, or NULL. */

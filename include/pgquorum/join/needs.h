@@ -24,10 +24,14 @@ bool needs_run_in_agent(const void *ctx, const char *const *argv, struct buf *ou
 bool needs_try_compression(const struct needs_host *host, const char *method, struct buf *output);
 /* Adds a copy of `more`, which may be NULL. */
 void needs_add(json_t *needs, const json_t *more);
+/* A new object with the needs of both "databases" and "server". */
+json_t *needs_of_walk(const json_t *walked);
 /* Whether this is one of the five keys. */
 bool needs_is_kind(const char *key);
 /* A new array with {"kind", "name", "error"} for each need that the host does not meet, in the order above. What cannot
  * be inspected counts as present. */
 json_t *needs_unmet(const struct needs_host *host, const json_t *needs);
+/* A new object with the path of each library that this host has, by its name in the needs. */
+json_t *needs_library_files(const json_t *needs);
 
 #endif

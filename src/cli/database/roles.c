@@ -463,7 +463,7 @@ void roles_report(struct import *im)
     EACH_KEY(im->roles, name)
         report_role(im, name, json_object_get(im->roles, name));
     report_memberships(im);
-    application_show_role(im->setup, im->name, im->owner, false);
+    application_show_one(im->setup, im->name, im->owner);
     if (member_flag(owner, "no_login"))
         setup_say(im->setup, "    This role cannot log in, as at the source. Put one of its members in its place.");
     else if (member_flag(owner, "new") && reason[0] == '\0')

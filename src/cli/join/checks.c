@@ -248,6 +248,7 @@ static int check_with_member(struct checks *checks, const json_t *member)
     }
     check_services(checks, member);
     check_inbound(checks, member, json_object_get(answer, "port_errors"));
+    bucket_ca_note(checks->joiner, answer);
     if (!checks->compared && !cli_flag(setup->cli, "ignore-programs")) /* that member will send its file */
         rv = check_programs(setup, member, answer);
     if (rv == 0 && !checks->compared && !setup->witness) {

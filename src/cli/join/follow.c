@@ -157,20 +157,48 @@ static void report(struct setup *setup, const struct standing *standing, const j
     sites_print(cluster, setup->json ? setup->cli->io.err : setup->cli->io.out);
 }
 
-static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
+/* If it is not, `progress` says why. */
+static bool is_admitted(const struct setup *setup, const json_t *cluster, const json_t *state,
+                        char progress[CLI_TEXT_LEN])
 {
-    json_auto_t *raft = setup_get(setup, "/raft"), *cluster = setup_get(setup, "/cluster");
-    json_auto_t *state = with_config_in_use(setup_get(setup, "/state")), *installed = NULL;
-    struct standing standing = read_standing(setup, cluster, state);
+    json_auto_t *raft = setup_get(setup, "/raft");
     enum text_code code;
     const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft, &code);
+
+    if (member_flag(raft, "admission_refused") || code == CODE_HELLO_REFUSED) {
+        snprintf(progress, CLI_TEXT_LEN, "%s", refused);
+        return false;
+    }
+    if (waiting[0] != 0 || !member_flag(cluster, "quorum") || state == NULL) {
+        snprintf(progress, CLI_TEXT_LEN, "contacting the members");
+        return false;
+    }
+    return true;
+}
+
+static int check_admission(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
+{
+    json_auto_t *cluster = setup_get(setup, "/cluster"), *state = setup_get(setup, "/state");
+
+    (void)ctx;
+    return is_admitted(setup, cluster, state, progress) ? 0 : SETUP_WAITING;
+}
+
+int join_await_admission(struct setup *setup)
+{
+    return setup_wait(setup, check_admission, NULL);
+}
+
+static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
+{
+    json_auto_t *cluster = setup_get(setup, "/cluster");
+    json_auto_t *state = with_config_in_use(setup_get(setup, "/state")), *installed = NULL;
+    struct standing standing = read_standing(setup, cluster, state);
     int rv = SETUP_WAITING;
 
-    if (member_flag(raft, "admission_refused") || code == CODE_HELLO_REFUSED)
-        snprintf(progress, CLI_TEXT_LEN, "%s", refused);
-    else if (waiting[0] != 0 || !member_flag(cluster, "quorum") || state == NULL)
-        snprintf(progress, CLI_TEXT_LEN, "contacting the members");
-    else if (!is_ready(standing.own))
+    if (!is_admitted(setup, cluster, state, progress))
+        return SETUP_WAITING;
+    if (!is_ready(standing.own))
         join_describe_task(ctx, standing.own, progress);
     else if (!is_settled(setup, &standing, cluster))
         snprintf(progress, CLI_TEXT_LEN, "%s", member_text(cluster, "membership"));

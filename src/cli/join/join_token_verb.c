@@ -4,6 +4,7 @@
  * host, and no other, get the secrets again. Once the configuration file exists, the token is no longer needed. */
 #include "joiner.h"
 
+#include "cli/client/connection.h"
 #include "cli/client/outdated.h"
 #include "cli/internal.h"
 #include "cli/reset/reset.h"
@@ -259,6 +260,7 @@ static int claim_and_write(struct joiner *joiner, bool repeated)
     description = json_object_get(answer, "description");
     if (!add_partners(joiner, json_object_get(description, "config")))
         return setup_fail(setup, SETUP_FAILED, "the member's answer is incomplete");
+    bucket_ca_write(joiner);
     return setup_write(setup, description);
 }
 
@@ -383,6 +385,31 @@ static void say_outdated(const struct setup *setup)
     outdated_say(setup->cli->io.err, &c, setup->witness ? NULL : setup->address, replaced != NULL ? removed : NULL);
 }
 
+static void show_connection(struct setup *setup)
+{
+    cluster_auto c = {.document = setup_get(setup, "/cluster")};
+
+    application_show_one(setup, NULL, NULL);
+    if (connection_usual_route(&c) == VIA_VIP)
+        setup_say(setup, "Earlier strings with the virtual IP stay valid. Add this host to host lists and to HAProxy.");
+    else
+        setup_say(setup, "Replace earlier strings and HAProxy files: they stop working when this host is the primary.");
+    setup_say(setup, OUTDATED_HAPROXY);
+}
+
+/* The agent expects its PgBouncer from the start, and the base backup may take hours. PgBouncer needs only the primary
+ * and its route, which the agent knows once the members have admitted it. */
+static int follow(struct setup *setup)
+{
+    int rv = join_await_admission(setup);
+
+    if (rv == 0)
+        rv = pgbouncer_launch(setup);
+    if (rv == 0)
+        rv = join_follow(setup);
+    return rv == 0 ? pgbouncer_try_login(setup) : rv;
+}
+
 int join_by_token(struct cli *cli)
 {
     struct joiner joiner = {0};
@@ -406,19 +433,18 @@ int join_by_token(struct cli *cli)
         rv = setup_start(setup);
     }
     if (rv == 0 && setup->running)
-        rv = join_follow(setup);
-    if (rv == 0 && setup->running && !setup->witness)
-        rv = pgbouncer_start(setup);
+        rv = follow(setup);
     joined = rv == 0 && setup->running;
     if (joined && is_read_replica(cli->config) && !setup->witness)
         setup_say(setup, "\nFor readers, this prints a string that prefers it: pgquorum dsn -f uri --role replica");
     else if (joined && !setup->witness)
-        application_show_one(setup);
+        show_connection(setup);
     /* The agent goes on joining, also if this command has stopped waiting. */
     if (configured && (!joined || cli_flag(cli, "replace")))
         say_outdated(setup);
     if (joined && member_count(setup->result, "voters") >= 3)
         join_say_next_steps(setup);
     json_decref(joiner.facts);
+    json_decref(joiner.bucket_ca);
     return setup_close(setup, rv);
 }

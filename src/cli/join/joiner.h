@@ -19,7 +19,8 @@ struct joiner {
     struct join_token token;
     struct join_keys keys;
     struct join_request request;
-    json_t *facts; /* the first member's answer to JOIN_ASK; owned */
+    json_t *facts;     /* the first member's answer to JOIN_ASK; owned */
+    json_t *bucket_ca; /* {"path", "pem"} of --s3-ca-file on the members, or NULL; owned */
 };
 
 /* join_token_verb.c */
@@ -37,6 +38,13 @@ enum exchange_result {
 /* Sends joiner->request as `step`. *ret_answer is a new reference if answered; otherwise errmsg has the cause. */
 enum exchange_result join_exchange(const struct joiner *joiner, enum join_step step, const char *address,
                                    json_t **ret_answer, char errmsg[ERRMSG_LEN]);
+
+/* ---- bucket_ca.c ---- */
+
+/* Keeps what a member's answer says about the file of `backup setup --s3-ca-file`. */
+void bucket_ca_note(struct joiner *joiner, const json_t *answer);
+/* Writes that file if this host lacks it. A failure gives a warning, since the host is still a copy of the data. */
+void bucket_ca_write(struct joiner *joiner);
 
 /* ---- checks.c ---- */
 
@@ -82,6 +90,8 @@ int join_choose_for_site(struct joiner *joiner);
 
 /* From the answer of /raft: why the members do not let this node in, or "". */
 const char *join_refusal(const json_t *raft, enum text_code *ret_code);
+/* Waits until the members have let this node in. */
+int join_await_admission(struct setup *setup);
 /* Waits until this node streams and has the vote that it can get, then reports the cluster's fault tolerance. */
 int join_follow(struct setup *setup);
 /* Prints the commands for what the cluster still lacks for production. */

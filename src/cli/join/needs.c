@@ -10,18 +10,21 @@
 #include "cli/wait.h"
 #include "jobs/common/job.h"
 #include "jobs/common/pgbackrest.h"
+#include "os/packages.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
-#include "pgquorum/base/text.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/join/needs.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #define REPEAT "repeat the command, or use --ignore-programs"
+#define PACKAGE_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+-._"
 
 enum {
     POLL_MS = 100,
@@ -74,36 +77,66 @@ static json_t *follow_walk(struct joiner *joiner, const json_t *member, char err
     }
 }
 
-static json_t *unmet_here(const struct setup *setup, const json_t *answer)
+/* The operator will paste it into root's shell. */
+static bool is_package_name(const char *name)
 {
-    json_auto_t *needs = json_object();
+    return isalnum((unsigned char)name[0]) && name[strspn(name, PACKAGE_LETTERS)] == '\0';
+}
 
-    needs_add(needs, json_object_get(answer, "databases"));
-    needs_add(needs, json_object_get(answer, "server"));
-    return setup_unmet_needs(setup, needs);
+/* Appends a sentence with one command, which installs the packages from which the member has the missing libraries. It
+ * is asked again, because its last answer may have only the packages of what it had found by then. */
+static void add_install_command(struct joiner *joiner, const json_t *member, const json_t *unmet, struct buf *out)
+{
+    json_auto_t *answer = NULL, *wanted = json_array();
+    const json_t *packages;
+    char errmsg[ERRMSG_LEN];
+
+    if (join_exchange(joiner, JOIN_PROBE, member_text(member, "raft"), &answer, errmsg) != EXCHANGE_ANSWERED)
+        return;
+    packages = json_object_get(answer, "packages");
+    if (package_manager() == NULL || !member_is(packages, "manager", package_manager()))
+        return;
+    EACH_ITEM(unmet, need) {
+        const char *package = member_text(json_object_get(packages, "owners"), member_text(need, "name"));
+
+        if (is_package_name(package) && !json_has_text(wanted, package))
+            json_array_append_new(wanted, json_string(package));
+    }
+    if (json_array_size(wanted) == 0)
+        return;
+    buf_printf(out, ". These are the packages that %s has for that:\n    sudo %s install", member_text(member, "name"),
+               package_manager());
+    EACH_ITEM(wanted, package)
+        buf_printf(out, " %s", json_string_value(package));
 }
 
 /* A missing locale or preloaded library is an error, because the server would not start or would refuse clients.
- * Another missing library gives a warning: the host is still a copy of the data, and ranks last in an election. */
-static int check_data(struct setup *setup, const json_t *answer)
+ * Other missing libraries give a warning: the host is still a copy of the data, and ranks last in an election. Either
+ * message names all that is missing. */
+static int check_data(struct joiner *joiner, const json_t *member, const json_t *answer)
 {
-    json_auto_t *unmet = unmet_here(setup, answer);
-    char errors[ERRMSG_LEN] = "";
-    bool lacks_locale = false;
+    struct setup *setup = &joiner->setup;
+    json_auto_t *needs = needs_of_walk(answer), *unmet = setup_unmet_needs(setup, needs);
+    buf_auto missing = {.max = JOIN_ANSWER_MAX}, command = {.max = JOIN_ANSWER_MAX};
+    bool lacks_locale = false, refuses = false;
 
+    if (json_array_size(unmet) == 0)
+        return 0;
     EACH_ITEM(unmet, need) {
-        if (member_is(need, "kind", "libraries"))
-            setup_warn(setup, "a slot's plugin or an extension cannot work on this host: %s. Install it",
-                       member_text(need, "error"));
-        else
-            text_append_item(errors, sizeof(errors), "; ", member_text(need, "error"));
+        buf_printf(&missing, "%s%s", missing.len > 0 ? "; " : "", member_text(need, "error"));
+        refuses |= !member_is(need, "kind", "libraries");
         lacks_locale |= member_is(need, "kind", "locales");
     }
-    if (errors[0] == '\0')
+    add_install_command(joiner, member, unmet, &command);
+    if (!refuses) {
+        setup_warn(setup, "a slot's plugin or an extension cannot work on this host: %s. Install that%s",
+                   buf_cstr(&missing), buf_cstr(&command));
         return 0;
+    }
     return setup_fail(setup, JOIN_CHECK_FAILED,
-                      "PostgreSQL cannot serve the data on this host: %s. Install that%s and " REPEAT,
-                      errors, lacks_locale ? " (a locale with `dpkg-reconfigure locales`)" : "");
+                      "PostgreSQL cannot serve the data on this host: %s. Install that%s and " REPEAT "%s",
+                      buf_cstr(&missing), lacks_locale ? " (a locale with `dpkg-reconfigure locales`)" : "",
+                      buf_cstr(&command));
 }
 
 /* ---- backups ---- */
@@ -162,6 +195,6 @@ int join_check_needs(struct joiner *joiner)
                    "the extensions of only %" PRIu64 " of %" PRIu64 " databases were checked; see `pgquorum doctor`",
                    member_count(walk, "seen"), member_count(walk, "databases"));
     }
-    rv = check_data(setup, answer);
+    rv = check_data(joiner, member, answer);
     return rv != 0 ? rv : check_backups(setup, answer);
 }

@@ -90,22 +90,20 @@ static void show_routes(struct setup *s, const char *name, const char *role, boo
         say_more(s, "psql and psycopg use libpq. For Java, Go, Node.js and asyncpg: `pgquorum help dsn`");
 }
 
-void application_show_one(struct setup *s)
+void application_show_one(struct setup *s, const char *name, const char *role)
 {
-    cluster_auto c = {.document = setup_get(s, "/cluster")};
-    bool quiet = s->quiet, has_vip = connection_usual_route(&c) == VIA_VIP;
+    bool quiet = s->quiet;
 
     s->quiet = true; /* the result of --format json has every string */
-    show_routes(s, NULL, NULL, false);
+    show_routes(s, name, role, false);
     s->quiet = quiet;
-    if (json_given(s->result, "uri") == NULL)
-        return;
-    setup_say(s, "\nConnect with psql, or any driver that uses libpq (for others, see `pgquorum help dsn`):");
-    setup_say(s, "    %s", member_text(s->result, "uri"));
-    if (has_vip)
-        setup_say(s, "Earlier strings with the virtual IP stay valid. Add this host to lists of hosts and to HAProxy.");
-    else
-        setup_say(s, "Replace earlier strings and HAProxy files: they stop working when this host is the primary.");
+    if (json_given(s->result, "plain_uri") != NULL) {
+        setup_say(s, "\nConnect with any driver (for node-postgres and Java, see `pgquorum help dsn`):");
+        setup_say(s, "    %s", member_text(s->result, "plain_uri"));
+    } else if (json_given(s->result, "uri") != NULL) {
+        setup_say(s, "\nConnect with psql, or any driver that uses libpq (for others, see `pgquorum help dsn`):");
+        setup_say(s, "    %s", member_text(s->result, "uri"));
+    }
 }
 
 void application_show(struct setup *s, const char *name)

@@ -184,19 +184,41 @@ const char *access_hint(const char *path)
     return "; the path has a symbolic link that root does not own, so the permissions of PostgreSQL's user apply";
 }
 
-int directory_make(struct setup *s, const char *path, bool private)
+/* On failure it sets errno, and `part` is the directory that could not be made. */
+static bool make_all(const struct setup *s, const char *path, bool private, char part[PATH_MAX])
 {
-    char part[PATH_MAX];
-    const char *cause;
     size_t len = 0;
     bool ok;
 
     do {
         len += 1 + strcspn(path + len + 1, "/");
-        snprintf(part, sizeof(part), "%.*s", (int)len, path);
+        snprintf(part, PATH_MAX, "%.*s", (int)len, path);
         ok = make_one(s, part, private, path[len] == '\0');
     } while (ok && path[len] != '\0');
-    if (ok)
+    return ok;
+}
+
+int file_store_public(const struct setup *s, const char *path, const char *text)
+{
+    const struct setup root = {.uid = 0, .gid = 0};
+    char directory[PATH_MAX], part[PATH_MAX];
+
+    snprintf(directory, sizeof(directory), "%.*s", (int)(last_name(path) - path), path);
+    if (make_all(s, directory, false, part)) {
+        place_auto parent;
+
+        if (place_open(s, directory, &parent))
+            return store_in(&root, parent.fd, last_name(path), text, 0644);
+    }
+    return errno;
+}
+
+int directory_make(struct setup *s, const char *path, bool private)
+{
+    char part[PATH_MAX];
+    const char *cause;
+
+    if (make_all(s, path, private, part))
         return 0;
     cause = strerror(errno);
     return setup_fail(s, SETUP_FAILED, "cannot create %s: %s%s", part, cause, access_hint(part));

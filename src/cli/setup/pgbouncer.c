@@ -271,7 +271,15 @@ static int check_login(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
     return 0;
 }
 
-int pgbouncer_start(struct setup *s)
+/* A new member's agent adds the authority of an installed certificate to the configuration only once it runs. */
+static int reload_and_check_login(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
+{
+    int rv = setup_load(s);
+
+    return rv == 0 ? check_login(s, ctx, progress) : rv;
+}
+
+int pgbouncer_launch(struct setup *s)
 {
     char path[PATH_MAX];
     bool ours, listens;
@@ -295,11 +303,23 @@ int pgbouncer_start(struct setup *s)
         setup_say(s, "PgBouncer was not started. Run it as %s, also at every boot, with the file %s.", s->user, path);
         return 0;
     }
-    if (!listens)
-        rv = start_service(s);
-    if (rv != 0)
-        return rv;
-    return setup_wait(s, check_login, &(unsigned){0});
+    return listens ? 0 : start_service(s);
+}
+
+int pgbouncer_try_login(struct setup *s)
+{
+    bool left_to_operator = json_given(s->result, "pgbouncer_ini") != NULL;
+
+    if (!s->cli->config->pgbouncer.manage_access || left_to_operator)
+        return 0;
+    return setup_wait(s, reload_and_check_login, &(unsigned){0});
+}
+
+int pgbouncer_start(struct setup *s)
+{
+    int rv = pgbouncer_launch(s);
+
+    return rv == 0 ? pgbouncer_try_login(s) : rv;
 }
 
 int pgbouncer_stop(struct setup *s)

@@ -80,6 +80,8 @@ bool file_load(const struct setup *s, const char *path, struct buf *ret);
 bool file_load_as_account(const struct setup *s, const char *path, struct buf *ret);
 /* Replaces the file atomically and durably. It belongs to the agent's user. 0 or an errno value. */
 int file_store(const struct setup *s, const char *path, const char *text, mode_t mode);
+/* The same for a file that all may read, with the directories above it. If root writes it, it stays root's. */
+int file_store_public(const struct setup *s, const char *path, const char *text);
 /* Gives the file its final name in the same directory, durably. 0 or an errno value. */
 int file_commit(const struct setup *s, const char *from, const char *to);
 /* Turns the result of file_store or file_commit into 0, or the exit code with the failure recorded. */
@@ -146,8 +148,9 @@ int application_check_name(struct setup *s);
 int application_create(struct setup *s, const char *name, const json_t *options);
 /* Prints the connection strings. Without a name, `init` takes `postgres`, and the others look for one. */
 void application_show(struct setup *s, const char *name);
-/* For a host that has joined: prints only libpq's string, which needs no virtual IP or proxy. */
-void application_show_one(struct setup *s);
+/* Prints only one of them: the URL for every driver if the cluster has one address, or else libpq's list of hosts.
+ * Without a role it takes the database's name. */
+void application_show_one(struct setup *s, const char *name, const char *role);
 
 /* ---- pgbouncer.c ---- */
 
@@ -158,6 +161,9 @@ void pgbouncer_describe(const struct setup *s, json_t *section);
 /* Once the cluster runs: writes pgbouncer.ini, starts PgBouncer and tries a login. Does nothing unless the
  * configuration has pgbouncer.manage_access. */
 int pgbouncer_start(struct setup *s);
+/* Its two parts. The second loads cli->config again. */
+int pgbouncer_launch(struct setup *s);
+int pgbouncer_try_login(struct setup *s);
 /* Stops the managed PgBouncer for `reset`, because no agent would point it at a new primary any more. */
 int pgbouncer_stop(struct setup *s);
 

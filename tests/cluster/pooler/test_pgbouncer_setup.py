@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import re
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import psycopg2
@@ -11,6 +12,8 @@ import pytest
 
 from lab.features.certificates import SHARED, Company
 from lab.features.drivers import LoopbackPooledHost
+from lab.features.findings import in_api
+from lab.features.notifications import Receiver
 from lab.features.reset import reset
 from lab.host import token
 from lab.processes import wait_for
@@ -108,6 +111,68 @@ def test_rules_follow_a_new_member(make_cluster):
     second.address = "127.0.0.2"
     second.join(token(first, "create")["token"], "--address", second.address)
     wait_for(lambda: "127.0.0.2/32" in Path(first.directory, "pgbouncer-hba.conf").read_text(), "its rule")
+
+
+def configured_to_join(cluster):
+    """A second host whose agent has not started yet, and its token."""
+    host, admission = Host(cluster, "n2"), token(cluster.nodes[0], "create")["token"]
+    host.verb = host.setup("join", admission)["start_command"].split()[-2]
+    cluster.nodes.append(host)
+    return host, admission
+
+
+def start_agent(host):
+    host.start()
+    wait_for(lambda: host.status("/raft") == 200, f"the agent of {host}")
+
+
+@pytest.mark.test_build
+def test_a_join_starts_pgbouncer_before_its_base_backup(make_cluster):
+    cluster = created(make_cluster, ("n1",), "--pgbouncer")
+    (first,) = cluster.nodes
+    first.start_pooler()
+
+    def levels():
+        return [level for code, level, _ in in_api(first) if code == "pgbouncer_failing"]
+
+    with Receiver() as chat, ThreadPoolExecutor(1) as thread:
+        chat.subscribe(cluster)
+        second, admission = configured_to_join(cluster)
+        with second.held_at("clone.before_copy") as point:
+            start_agent(second)
+            joining = thread.submit(second.setup, "join", admission)
+            point.reached()
+            wait_for(Path(second.directory, "pgbouncer.ini").exists, "PgBouncer's file")
+            assert wait_for(levels, "the agent to miss PgBouncer") == ["risk"]
+            second.start_pooler()
+            assert second.ask() == first.pg_port
+            wait_for(lambda: not levels(), "the end of the finding")
+        assert joining.result()["code"] == 0
+        assert "pgbouncer_failing" not in str(chat.events())
+
+        second.pooler.kill()
+        wait_for(lambda: "pgbouncer_failing" in str(chat.events()), "the alarm for a real failure")
+
+
+def test_the_login_of_a_join_with_the_owners_certificate(make_cluster):
+    """Under systemd one command writes the configuration, starts the agent and tries the login. Here the command reads
+    its configuration as early, and then waits for its token."""
+    cluster = created(make_cluster, ("n1",), "--pgbouncer")
+    cluster.nodes[0].start_pooler()
+    cluster.cli("certificate", "install", "--name", SHARED, *Company(cluster, "public").issue(SHARED))
+    second, admission = configured_to_join(cluster)
+    pipe = Path(cluster.directory, "token")
+    os.mkfifo(pipe, 0o644)
+    with ThreadPoolExecutor(1) as thread:
+        joining = thread.submit(second.setup, "join", "--token-file", pipe)
+        with pipe.open("w") as typed:
+            start_agent(second)
+            second.setup("join", admission)  # it writes pgbouncer.ini
+            second.start_pooler()
+            typed.write(f"{admission}\n")
+        joined = joining.result()
+    assert (joined["code"], joined["warnings"], joined.get("pgbouncer_ini")) == (0, [], None), joined
+    assert second.ask(sslmode="verify-ca", sslrootcert=Path(cluster.directory, "public", "root.crt"))
 
 
 def test_a_list_without_a_rule_for_the_poolers_connections(make_cluster):

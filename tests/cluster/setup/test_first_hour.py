@@ -1,13 +1,16 @@
 """What the owner of a new cluster sees: the end of `join`, and calm screens after planned work."""
 
 import contextlib
+import json
 import re
 import shlex
+from pathlib import Path
 
 import psycopg2
 
 from lab.host import Host, init_cluster
 from lab.processes import wait_for
+from lab.sql import query
 
 
 def test_the_third_join_ends_with_one_string_and_the_next_steps(make_cluster):
@@ -18,7 +21,7 @@ def test_the_third_join_ends_with_one_string_and_the_next_steps(make_cluster):
     joined = third.join(made["token"])
     said = joined["stderr"]
     assert re.findall(r"postgresql://\S+", said) == [joined["uri"]] and "framework_uri" in joined
-    assert "None yet" not in said and "Replace earlier strings" in said
+    assert "None yet" not in said and "Replace earlier strings" in said and "restart HAProxy" in said
     steps = re.findall(r"^ +sudo pgquorum ([^#\n]+)", said, re.M)
     assert [step.split()[0] for step in steps] == ["vip", "backup", "notify"]
 
@@ -28,6 +31,23 @@ def test_the_third_join_ends_with_one_string_and_the_next_steps(make_cluster):
     cluster.settle()
     said = third.setup("join", made["token"])["stderr"]
     assert "backup setup" not in said and "notify url" in said
+
+
+def test_an_import_ends_with_one_string(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+    dump = Path(cluster.directory, "dump.sql")
+    dump.write_text("CREATE TABLE public.t AS SELECT 1 AS n;")
+
+    def imported(name):
+        done = cluster.cli("database", "import", dump, "--dbname", name, "--format=json")
+        result, (uri,) = json.loads(done.stdout), re.findall(r"postgresql://\S+", done.stderr)
+        assert query(uri, "select n from t", password=Path(result["password_file"]).read_text().strip()) == [(1,)]
+        return {field for field in result if result[field] == uri}
+
+    assert imported("alone") == {"plain_uri"}
+    Host(cluster, "n2").join(cluster.token)
+    cluster.settle()
+    assert imported("listed") == {"uri"}
 
 
 def test_only_the_errors_of_other_sessions_count(make_cluster):

@@ -167,9 +167,41 @@ static void show_join_command(struct setup *s, unsigned missing)
     setup_say(s, TEXT_TWO_HOSTS ".");
 }
 
-static int finish(struct setup *s, json_t *secret)
+static int show_next_steps(struct setup *s, size_t members)
 {
     account_auto scope = {0};
+    int rv;
+
+    show_connection(s);
+    setup_say(s, "To be told of a failure or a failover: sudo pgquorum notify url, or see `pgquorum notify --help`");
+    if (members >= TOLERANT_MEMBERS)
+        return 0;
+    setup_say(s, "\nThere is no automatic failover until the cluster has three members.");
+    rv = account_require(s, &scope);
+    if (rv == 0)
+        show_join_command(s, (unsigned)(TOLERANT_MEMBERS - members));
+    return rv;
+}
+
+/* A trial copy prints one string and the join command. Its JSON result has the same fields as any other. */
+static int show_few_steps(struct setup *s, size_t members)
+{
+    bool quiet = s->quiet;
+    int rv;
+
+    s->quiet = true;
+    rv = show_next_steps(s, members);
+    s->quiet = quiet;
+    application_show_one(s, cli_text(s->cli, "database"), NULL);
+    if (json_given(s->result, "password_file") != NULL)
+        setup_say(s, "    password    in %s", member_text(s->result, "password_file"));
+    if (json_given(s->result, "token") != NULL)
+        setup_say(s, "To add a host within one hour:\n    sudo pgquorum join %s", member_text(s->result, "token"));
+    return rv;
+}
+
+static int finish(struct setup *s, json_t *secret)
+{
     size_t members = 0;
     int rv = setup_wait(s, check_writable, &members);
 
@@ -186,15 +218,7 @@ static int finish(struct setup *s, json_t *secret)
         setup_say(s, "The cluster %s is running. Commits wait until a standby has joined.", s->cli->config->scope);
     else
         setup_say(s, "The cluster %s accepts writes.", s->cli->config->scope);
-    show_connection(s);
-    setup_say(s, "To be told of a failure or a failover: sudo pgquorum notify url, or see `pgquorum notify --help`");
-    if (members >= TOLERANT_MEMBERS)
-        return 0;
-    setup_say(s, "\nThere is no automatic failover until the cluster has three members.");
-    rv = account_require(s, &scope);
-    if (rv == 0)
-        show_join_command(s, (unsigned)(TOLERANT_MEMBERS - members));
-    return rv;
+    return not_back_is_trial(s) ? show_few_steps(s, members) : show_next_steps(s, members);
 }
 
 static int check_backup_flags(struct setup *s)

@@ -108,6 +108,8 @@ int volume_adopt(struct setup *s);
 
 /* Prints that list, if there is one, and adds it to the result. */
 void not_back_show(struct setup *s);
+/* Whether this cluster was made from a backup without --original-gone. */
+bool not_back_is_trial(struct setup *s);
 
 /* ---- adopt.c ---- */
 

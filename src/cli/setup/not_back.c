@@ -1,5 +1,6 @@
 /* The list that ends `init` for the data of another cluster: what is older than the rows or is not back, and the
- * commands for each. It is stored, because the run that starts the cluster may be a later one. */
+ * commands for each. It is stored, because the run that starts the cluster may be a later one. A trial copy prints a
+ * summary in its place. */
 
 #include "rebuild.h"
 
@@ -25,6 +26,7 @@
 enum { LINE_WIDTH = 100 };
 
 #define INDENT "                  "
+#define TRIAL_SUBJECT "jobs" /* only the list of a trial copy has this entry */
 
 /* ---- making the list ---- */
 
@@ -202,7 +204,7 @@ static void add_held_back(const struct rebuild *r, json_t *list)
     }
     if (!is_trial(r))
         return;
-    run(add(list, "jobs",
+    run(add(list, TRIAL_SUBJECT,
             json_string("This copy runs no background jobs (such as pg_cron's), subscriptions or parallel queries. "
                         "Statements that you or a scheduler outside PostgreSQL run here can still reach other systems, "
                         "through foreign tables, dblink or triggers.")),
@@ -270,20 +272,47 @@ static void record_warning(const struct setup *s, const json_t *entry)
     json_array_append_new(json_object_get(s->result, "warnings"), json_string(buf_cstr(&text)));
 }
 
-void not_back_show(struct setup *s)
+/* The list, which this also adds to the result; NULL none. */
+static const json_t *load(struct setup *s)
 {
     char path[PATH_MAX];
     buf_auto stored = {0};
-    const json_t *list;
 
     path_join(path, s->cli->config->raft.data_dir, FROM_BACKUP_FILE);
     if (json_object_get(s->result, "not_back") == NULL && file_load(s, path, &stored))
         json_add(s->result, "not_back", json_from_text(buf_cstr(&stored))); /* releases up to 0.6.0 stored no list */
-    list = json_object_get(s->result, "not_back");
-    if (json_array_size(list) > 0)
+    return json_object_get(s->result, "not_back");
+}
+
+bool not_back_is_trial(struct setup *s)
+{
+    EACH_ITEM(load(s), entry) {
+        if (member_is(entry, "subject", TRIAL_SUBJECT))
+            return !cli_flag(s->cli, "original-gone"); /* a repeated command may have taken the backups over */
+    }
+    return false;
+}
+
+/* The original still runs, so its owner needs only to know how the copy differs, and what it still shares. */
+static void show_trial(const struct setup *s)
+{
+    setup_say(s, "\nThis is a copy. It takes no backups, and runs no background jobs, subscriptions or hooks.");
+    setup_say(s, "The original's passwords, access rules and foreign tables STILL WORK here: docs/tasks/staging.md");
+    setup_say(s, "If it is to replace the original, first read docs/restore.md#what-is-not-back.");
+}
+
+void not_back_show(struct setup *s)
+{
+    const json_t *list = load(s);
+    bool trial = not_back_is_trial(s);
+
+    if (trial)
+        show_trial(s);
+    else if (json_array_size(list) > 0)
         setup_say(s, "\nOlder than the rows, or not back:");
     EACH_ITEM(list, entry) {
-        show_entry(s, entry);
+        if (!trial)
+            show_entry(s, entry);
         if (!s->resumed)
             record_warning(s, entry);
     }

@@ -68,6 +68,7 @@ def test_the_command_that_setup_prints(make_cluster, kind):
     assert backup_json(host.cluster, "list")["backups"][-1]["timeline"] == 2
     assert "--original-gone" in printed_restore(result["stderr"])
     assert not {"name", "backups", "jobs"} & not_back(result).keys()
+    assert all(command in result["stderr"] for entry in result["not_back"] for command in entry["commands"])
 
 
 def test_the_list_of_what_is_not_back(make_cluster):
@@ -88,7 +89,8 @@ def test_the_list_of_what_is_not_back(make_cluster):
         last = host.complete(*command, changed=False)
         entries = not_back(last)
         assert entries == not_back(first) and entries["rules"]["text"] in str(first["warnings"])
-        assert all(result["stderr"].endswith("sudo pgquorum restore allow-jobs\n") for result in (first, last))
+        assert all(result["stderr"].endswith("docs/restore.md#what-is-not-back.\n") for result in (first, last))
+        assert entries["jobs"]["commands"] == ["sudo pgquorum restore allow-jobs"]
         assert {"rules", "settings", "trust", "address", "notifications", "name", "backups"} <= entries.keys()
         shown = re.search(r"as of the backup of (\S+ \d\d:\d\d:\d\d[-+]\d{4})\.", entries["rules"]["text"])[1]
         assert host.value("SELECT %s::timestamptz = %s::timestamptz", shown, taken["start"])

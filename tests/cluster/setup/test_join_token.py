@@ -61,7 +61,7 @@ def expect_refusal(host, code, words, *arguments, **more):
 
 def test_two_hosts_join_at_once_and_show_their_progress(founder):
     cluster = founder.cluster
-    cluster.cli("edit-config", "--force", "--set", "postgresql.basebackup.max-rate=5M")
+    cluster.cli("edit-config", "--force", "--set", "postgresql.basebackup.max-rate=600k")  # of compressed bytes
     text = token(founder, "create", "--uses=2", "--ttl=2d")["token"]
     hosts = [Host(cluster, name) for name in ("n2", "n3")]
     with ThreadPoolExecutor() as pool:

@@ -13,10 +13,13 @@ add_library(jobs STATIC
   backup/copy_parts.c
   backup/copy_plan.c
   backup/copy_promote.c
+  backup/copy_read.c
   backup/copy_restore.c
   backup/copy_server.c
   backup/copy_watch.c
   backup/expiry.c
+  backup/fetch_ahead.c
+  backup/fetched_wal.c
   backup/proof.c
   backup/proof_pages.c
   backup/repository.c

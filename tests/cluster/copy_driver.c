@@ -47,6 +47,7 @@ int main(int argc, char **argv)
                      .member_dir = member_text(in, "member_dir"),
                      .bin_dir = member_text(in, "bin_dir"),
                      .home = member_text(in, "home"),
+                     .wal_dir = json_string_value(json_object_get(in, "wal_dir")),
                      .own_wal = json_string_value(json_object_get(in, "own_wal")),
                      .beside = json_is_true(json_object_get(in, "beside")),
                      .progress = show_progress,

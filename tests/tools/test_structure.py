@@ -168,6 +168,7 @@ def test_one_function_deletes_data():
         "cli/setup/from_backup.c": {"r->home"},
         "jobs/backup/copy.c": {"path"},  # copy_remove_scratch() itself
         "jobs/backup/copy_archive.c": {"a->scratch", 'path_join(a->scratch, c->home, "plan")'},
+        "jobs/backup/fetched_wal.c": {"path"},  # copies of archived WAL
         "jobs/backup/restore_jobs.c": {"saved"},  # copies of configuration files
         "jobs/upgrade/way_back.c": {"empty"},  # for a test of the settings
         "pgdata/conf/server_program.c": {"directory"},  # likewise

@@ -33,7 +33,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* Reading begins this much earlier, for the transactions that were open then and the page images of pg_class. */
+/* Reading begins up to this much earlier, for the transactions that were open then and the page images of pg_class. */
 #define LEAD_US UINT64_C(3600000000)
 
 enum { DEFAULT_MIN_ROWS = 10,
@@ -52,6 +52,7 @@ struct finder {
     json_t *offers;    /* texts with a command each */
     uint64_t progress_ms;
     bool incomplete, unclear;
+    bool is_last_reading; /* none can begin earlier */
 };
 
 /* ---- the primary ---- */
@@ -152,7 +153,16 @@ static bool ask_primary(struct finder *f)
 
 /* ---- the archive ---- */
 
-static bool visit_record(void *ctx, const struct wal_record *record)
+static void begin_reading(void *ctx, bool is_last)
+{
+    struct finder *f = ctx;
+
+    f->is_last_reading = is_last;
+    wal_changes_restart(&f->wal);
+    json_array_clear(f->gaps);
+}
+
+static enum visit_result visit_record(void *ctx, const struct wal_record *record)
 {
     struct finder *f = ctx;
     uint64_t before_us = f->wal.newest_us;
@@ -160,7 +170,9 @@ static bool visit_record(void *ctx, const struct wal_record *record)
 
     if (f->wal.newest_us != before_us && f->wal.newest_us < f->wal.since_us)
         json_array_clear(f->gaps); /* these gaps ended before the searched period */
-    return ok;
+    if (f->wal.began_late && !f->is_last_reading)
+        return VISIT_BEGIN_EARLIER;
+    return ok ? VISIT_GO_ON : VISIT_STOP;
 }
 
 static void visit_gap(void *ctx, const char *segment)
@@ -187,7 +199,8 @@ static bool read_archive(struct finder *f, const char *stanza)
     struct pgbackrest repository = {0};
     struct copy copy = {
         .repository = &repository, .bin_dir = bin_dir, .home = home, .progress = show_progress, .ctx = f};
-    struct copy_target start = {.timeline = f->timeline, .time_us = 1};
+    struct copy_target start = {.timeline = f->timeline, .time_us = f->wal.since_us};
+    struct wal_visitor visitor = {begin_reading, visit_record, visit_gap, f};
     fd_auto lock = -1;
 
     (void)programs_of_node(f->cli->config, bin_dir);
@@ -200,9 +213,7 @@ static bool read_archive(struct finder *f, const char *stanza)
         cli_error(f->cli, "cannot use %s: %s", home, errno == EWOULDBLOCK ? "another search runs" : strerror(errno));
         return false;
     }
-    if (f->wal.since_us > LEAD_US)
-        start.time_us = f->wal.since_us - LEAD_US;
-    if (!copy_read_wal(&copy, &start, &(struct wal_visitor){visit_record, visit_gap, f}) || f->wal.failure != NULL) {
+    if (!copy_read_wal(&copy, &start, LEAD_US, &visitor) || f->wal.failure != NULL) {
         cli_error(f->cli, "the search has ended early: %s",
                   f->wal.failure != NULL ? f->wal.failure : repository.errmsg);
         f->incomplete = true;

@@ -12,8 +12,10 @@
 #include "cli/setup/setup.h"
 #include "cli/setup/sizing.h"
 #include "jobs/backup/copy.h"
+#include "jobs/backup/fetched_wal.h"
 #include "jobs/common/pgbackrest.h"
 #include "os/fs.h"
+#include "pgdata/files/neighbours.h"
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -106,6 +108,7 @@ static json_t *undo(struct rebuild *r)
 
 static json_t *remove_home(struct rebuild *r)
 {
+    fetched_wal_remove(&r->copy);
     return directory_unlink(&(struct job){0}, r->home) == 0 ? json_object() : NULL;
 }
 
@@ -189,9 +192,18 @@ static int restore(struct rebuild *r)
     int rv;
 
     sizing_check_compression(s);
+    rv = setup_lock(s);
+    if (rv == 0)
+        rv = directory_make(s, s->data_dir, true); /* with its parent, where the plan leaves the WAL */
+    if (rv != 0)
+        return rv;
+    r->copy.wal_dir = neighbour_path(r->wal_dir, s->data_dir, NEIGHBOUR_FETCHED_WAL);
     r->plan = rebuild_step(r, plan);
-    if (r->plan == NULL)
+    if (r->plan == NULL) {
+        if (!existed)
+            (void)rmdir(s->data_dir);
         return SETUP_FAILED;
+    }
     setup_say(s, "Restoring the backup %s into %s, up to %s. The last commit is that of %s%s.",
               restore_plan_of(r->plan).backup, s->data_dir,
               r->target.time_us != 0 ? copy_time_text(r->target.time_us, target) : "the end of the archive",
@@ -200,11 +212,6 @@ static int restore(struct rebuild *r)
     if (restore_plan_of(r->plan).doubtful)
         setup_warn(s, BACKUP_DOUBTFUL_WARNING, restore_plan_of(r->plan).backup);
     json_object_set_new(s->result, "last_commit", json_time(restore_plan_of(r->plan).commit_us, 'T'));
-    rv = setup_lock(s);
-    if (rv == 0)
-        rv = directory_make(s, s->data_dir, true);
-    if (rv != 0)
-        return rv;
     r->config = rebuild_step(r, replay);
     r->backup_us = backup_start_us(r);
     if (r->config != NULL)

@@ -30,6 +30,7 @@ struct rebuild {
     struct copy_target target;
     json_t *section, *secret, *info, *plan;
     uint64_t backup_us; /* its start */
+    char wal_dir[PG_PATH_LEN];
 };
 
 /* ---- rebuild.c ---- */

@@ -3,6 +3,7 @@
 
 #include "copy_private.h"
 
+#include "fetched_wal.h"
 #include "jobs/common/heartbeat.h"
 #include "os/child.h"
 #include "os/fs.h"
@@ -202,10 +203,20 @@ uint64_t copy_free_bytes(const struct copy *c, uint64_t *ret_reserve)
     return (uint64_t)fs.f_bavail * fs.f_frsize;
 }
 
+void copy_make_room(const struct copy *c, uint64_t bytes)
+{
+    uint64_t reserve;
+
+    (void)copy_free_bytes(c, &reserve);
+    fetched_wal_give_way(c, bytes + reserve);
+}
+
 bool copy_has_room(struct copy *c, uint64_t bytes)
 {
-    uint64_t reserve, space = copy_free_bytes(c, &reserve);
+    uint64_t reserve, space;
 
+    copy_make_room(c, bytes);
+    space = copy_free_bytes(c, &reserve);
     bytes += reserve;
     c->lacks_room = space < bytes;
     if (space >= bytes)

@@ -14,7 +14,8 @@ struct copy {
     const char *data_dir;    /* absolute */
     const char *member_dir;  /* the member's data directory: data_dir itself, or a neighbour of it (neighbours.h) */
     const char *bin_dir;     /* "": PATH is searched */
-    const char *home;        /* is created; for the server's socket and log, and the WAL that a plan reads */
+    const char *home;        /* is created; for the server's socket and log, and a plan's working files */
+    const char *wal_dir;     /* beside data_dir; a plan leaves the WAL there for the replay (fetched_wal.h). NULL none */
     const char *own_wal;     /* the member's pg_wal, whose history the archive must agree with; NULL none */
     const json_t *abandoned; /* for copy_window(): the IDs of timelines whose successors may need a failover note */
     bool expects_fork;       /* for copy_window(): the archive must reach the point of the last promotion */
@@ -56,20 +57,28 @@ struct copy_target { /* without one of the first three: the end of the archive *
 
 /* pgbackrest_info(), which fails if there is no backup. */
 json_t *copy_info(struct copy *c);
-/* Changes nothing outside `home`, but archives missing history files of `own_wal`. A new restore_plan, or NULL. */
+/* Changes nothing outside `home` and `wal_dir`, but archives missing history files of `own_wal`. A new restore_plan, or
+ * NULL. A further plan may use what a failed one has left in `wal_dir`. */
 json_t *copy_plan(struct copy *c, const struct copy_target *target);
 /* What copy_plan() can reach, judged by the names of the files. `archived` is the primary's last archived file. A new
  * restorable_window. Its `sizes` may be passed to a later call, which then does not read the same segment again. */
 json_t *copy_window(struct copy *c, const struct copy_target *target, const char *archived, const json_t *sizes);
 struct wal_record;
+enum visit_result { VISIT_GO_ON,
+                    VISIT_STOP,
+                    VISIT_BEGIN_EARLIER };
 struct wal_visitor {
-    bool (*record)(void *ctx, const struct wal_record *record); /* as for wal_walk_whole() */
-    void (*gap)(void *ctx, const char *segment);                /* it is missing or damaged; later ones follow */
+    /* A reading begins, and replaces any earlier one. Unless it is the last, `record` may ask for another. */
+    void (*begin)(void *ctx, bool is_last);
+    enum visit_result (*record)(void *ctx, const struct wal_record *record); /* as for wal_walk_whole() */
+    void (*gap)(void *ctx, const char *segment);                             /* it is missing or damaged; later ones follow */
     void *ctx;
 };
 /* Visits the archived WAL of the target's timeline and its ancestors, from some record before the target's time to the
- * end, but none before the oldest backup. It needs no data_dir. */
-bool copy_read_wal(struct copy *c, const struct copy_target *target, const struct wal_visitor *visitor);
+ * end. It begins earlier as often as the visitor asks, up to `lead_us` before that time, but never before the oldest
+ * backup. It needs no data_dir. */
+bool copy_read_wal(struct copy *c, const struct copy_target *target, uint64_t lead_us,
+                   const struct wal_visitor *visitor);
 /* The highest timeline ID in the archive; 0 after an error. */
 uint32_t copy_top_timeline(struct copy *c);
 

@@ -2,6 +2,7 @@
 
 #include "copy_private.h"
 
+#include "fetched_wal.h"
 #include "jobs/common/pgbackrest.h"
 #include "os/fs.h"
 #include "pgdata/wal/history_io.h"
@@ -11,17 +12,18 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/raft/status.h"
 #include "pgquorum/raft/timeline.h"
 
-#include <errno.h>
+#include <dirent.h>
 #include <fcntl.h>
 #include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -179,31 +181,46 @@ static bool make_scratch(struct archive *a)
                   copy_fail(c, "cannot prepare %s", path));
 }
 
-/* The segment goes into a file in memory, which pgBackRest inherits. A search may read the whole archive, and `home` is
- * on the disk for whose writes Raft waits. */
+/* Without a wal_dir, a segment goes into a file in memory. A search may read the whole archive, and `home` is on the
+ * disk for whose writes Raft waits. */
 static int fetch(struct archive *a, const char *name)
 {
-    char path[64], option[PG_PATH_LEN + 16];
-    struct pgbackrest *b = a->copy->repository;
+    struct fetch_ahead *p = &a->segments;
     int fd;
 
     if (a->scratch[0] == '\0' && !make_scratch(a))
         return -1;
-    fd = memfd_create("wal", 0);
-    if (fd < 0) {
-        copy_fail(a->copy, "cannot create a file in memory: %s", strerror(errno));
-        return -1;
-    }
     copy_say(a->copy, "reading the archive: %s", name);
-    snprintf(option, sizeof(option), "--pg1-path=%s", a->scratch);
-    snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
-    if (pgbackrest_run(b, (const char *[]){"archive-get", option, name, path, NULL}, NULL)) {
-        (void)fcntl(fd, F_SETFD, FD_CLOEXEC);
-        return fd;
+    p->repository = a->copy->repository;
+    p->get = archive_get_segment;
+    p->place = a->scratch;
+    p->file_bytes = a->segment_size;
+    fd = fetch_ahead_open(p, name);
+    if (fd < 0)
+        copy_fail(a->copy, "cannot read %s from the archive: %s", name, p->repository->errmsg);
+    return fd;
+}
+
+static int find_kept(const struct archive *a, const char *name)
+{
+    for (unsigned i = 0; i < KEPT_SEGMENTS; i++) {
+        if (strcmp(a->kept[i].name, name) == 0)
+            return a->kept[i].fd;
     }
-    close(fd);
-    copy_fail(a->copy, "cannot read %s from the archive: %s", name, b->errmsg);
     return -1;
+}
+
+void archived_expect(struct archive *a, const json_t *names)
+{
+    json_auto_t *missing = json_array();
+
+    EACH_ITEM(names, item) {
+        const char *name = json_string_value(item);
+
+        if (json_object_get(a->files, name) != NULL && find_kept(a, name) < 0)
+            json_array_append(missing, item);
+    }
+    fetch_ahead_expect(&a->segments, missing);
 }
 
 static void forget_segment(struct archive *a, unsigned i)
@@ -220,10 +237,9 @@ int archived_fetch(struct archive *a, const char *name)
 
     if (json_object_get(a->files, name) == NULL)
         return -1;
-    for (unsigned i = 0; i < KEPT_SEGMENTS; i++) {
-        if (strcmp(a->kept[i].name, name) == 0)
-            return fcntl(a->kept[i].fd, F_DUPFD_CLOEXEC, 0);
-    }
+    fd = find_kept(a, name);
+    if (fd >= 0)
+        return fcntl(fd, F_DUPFD_CLOEXEC, 0);
     if (a->failed)
         return -1;
     forget_segment(a, next);
@@ -321,25 +337,54 @@ void archived_note_failovers(struct archive *a, const struct ancestry *own)
     }
 }
 
-bool archived_read_text(struct archive *a, const char *name)
+static bool read_text(struct archive *a, struct fetch_ahead *texts, const char *name)
 {
-    struct pgbackrest *b = a->copy->repository;
-    buf_auto text = {.max = FILE_LEN_MAX};
-    char path[PG_PATH_LEN];
+    buf_auto text = {0};
+    FILE *file;
+    int fd;
 
     copy_say(a->copy, "reading the archive: %s", name);
-    snprintf(path, sizeof(path), "archive/%s/%u-%u/%s", b->stanza, (unsigned)member_count(a->info, "major"),
-             (unsigned)member_count(a->info, "id"), name);
-    if (!pgbackrest_run(b, (const char *[]){"repo-get", path, NULL}, &text))
-        return copy_fail(a->copy, "cannot read %s from the archive: %s", name, b->errmsg);
-    if (!text.failed)
+    fd = fetch_ahead_open(texts, name);
+    if (fd < 0)
+        return copy_fail(a->copy, "cannot read %s from the archive: %s", name, texts->repository->errmsg);
+    file = fdopen(fd, "r");
+    if (file == NULL) {
+        close(fd);
+        return copy_fail(a->copy, "out of memory");
+    }
+    rewind(file);
+    if (stream_read(file, FILE_LEN_MAX, &text))
         json_object_set_new(a->files, name, json_string_nocheck(buf_cstr(&text)));
+    fclose(file);
     return true;
+}
+
+static bool read_texts(struct archive *a, const json_t *names)
+{
+    char directory[PG_PATH_LEN];
+    struct fetch_ahead texts = {.repository = a->copy->repository, .get = archive_get_text, .place = directory};
+    bool ok = true;
+
+    snprintf(directory, sizeof(directory), "archive/%s/%u-%u", texts.repository->stanza,
+             (unsigned)member_count(a->info, "major"), (unsigned)member_count(a->info, "id"));
+    fetch_ahead_expect(&texts, names);
+    for (size_t i = 0; ok && i < json_array_size(names); i++)
+        ok = read_text(a, &texts, json_string_value(json_array_get(names, i)));
+    fetch_ahead_close(&texts);
+    return ok;
+}
+
+bool archived_read_text(struct archive *a, const char *name)
+{
+    json_auto_t *names = json_pack("[s]", name);
+
+    return read_texts(a, names);
 }
 
 /* Nothing can be restored along a timeline that is older than all backups. */
 static bool read_histories(struct archive *a, uint32_t own_timeline)
 {
+    json_auto_t *names = json_array();
     uint32_t oldest = UINT32_MAX;
 
     EACH_ITEM(json_object_get(a->info, "backups"), backup) {
@@ -349,10 +394,23 @@ static bool read_histories(struct archive *a, uint32_t own_timeline)
     for (uint32_t id = oldest; a->copy->own_wal != NULL && id <= own_timeline; id++)
         add_history(a, id);
     EACH_KEY(a->files, name) {
-        if (strstr(name, ".history") != NULL && strtoul(name, NULL, 16) >= oldest && !archived_read_text(a, name))
-            return false;
+        if (strstr(name, ".history") != NULL && strtoul(name, NULL, 16) >= oldest)
+            json_array_append_new(names, json_string(name));
     }
-    return true;
+    return read_texts(a, names);
+}
+
+void archived_keep_histories(struct archive *a, const struct ancestry *path)
+{
+    char name[HISTORY_NAME_LEN], file[PG_PATH_LEN];
+
+    for (unsigned i = 0; a->segments.directory != NULL && i < path->n; i++) {
+        const char *text = ancestry_text(a->files, ancestry_child(path, i));
+
+        history_name(ancestry_child(path, i), name);
+        if (text != NULL)
+            (void)write_atomically(&(struct job){0}, path_join(file, a->segments.directory, name), text, 0600, true);
+    }
 }
 
 /* Reads the sizes of WAL segments and pages from the header of a segment. */
@@ -413,16 +471,53 @@ json_t *archived_sizes(const struct archive *a)
                      (json_int_t)a->segment_size, "block", (json_int_t)a->block_size);
 }
 
-bool archived_open(struct archive *a, struct copy *c, uint32_t timeline, const json_t *sizes)
+static bool list_with_backups(struct archive *a, struct copy *c, uint32_t timeline)
 {
     return archived_list(a, c, copy_info(c), timeline) &&
-           backup_files_list(c, json_object_get(a->info, "backups"), &a->backup_files) &&
+           backup_files_list(c, json_object_get(a->info, "backups"), &a->backup_files);
+}
+
+bool archived_open(struct archive *a, struct copy *c, uint32_t timeline, const json_t *sizes)
+{
+    return list_with_backups(a, c, timeline) &&
            (recall_sizes(a, sizes) || read_sizes(a, member_text(a->info, "wal_max")));
+}
+
+/* An earlier plan may have read another repository, or a damaged file that has been replaced since. */
+static void remove_foreign_files(struct archive *a, const char *directory)
+{
+    dir_auto *list = opendir(directory);
+
+    for (const char *name = directory_next(list); name != NULL; name = directory_next(list)) {
+        fd_auto fd = openat(dirfd(list), name, O_RDONLY | O_CLOEXEC);
+
+        copy_say(a->copy, "checking fetched WAL: %s", name);
+        if (!has_checksum(fd, member_text(a->checksums, name)))
+            (void)unlinkat(dirfd(list), name, 0);
+    }
+}
+
+/* The segments leave room for the newest backup, and for a live server even if the copy will overwrite it. */
+static void keep_segments(struct archive *a)
+{
+    const json_t *backups = json_object_get(a->info, "backups");
+    const struct copy *c = a->copy;
+    struct statvfs disk;
+
+    if (!fetched_wal_create(c) || statvfs(c->wal_dir, &disk) != 0)
+        return;
+    remove_foreign_files(a, c->wal_dir);
+    a->segments.directory = c->wal_dir;
+    a->segments.spare_bytes = backup_row_of(json_array_get(backups, json_array_size(backups) - 1)).size +
+                              volume_low_bytes((uint64_t)disk.f_blocks * disk.f_frsize) + FETCHED_WAL_MARGIN;
 }
 
 bool archived_open_for_restore(struct archive *a, struct copy *c, uint32_t timeline)
 {
-    if (archived_open(a, c, timeline, NULL))
+    if (!list_with_backups(a, c, timeline))
+        return false;
+    keep_segments(a);
+    if (read_sizes(a, member_text(a->info, "wal_max")))
         return true;
     if (!a->failed)
         return false;
@@ -439,6 +534,7 @@ void archived_close(struct archive *a)
 {
     struct job io = {0};
 
+    fetch_ahead_close(&a->segments);
     for (unsigned i = 0; i < KEPT_SEGMENTS; i++)
         forget_segment(a, i);
     if (a->scratch[0] != '\0')

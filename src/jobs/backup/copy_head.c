@@ -239,23 +239,73 @@ static json_t *judge_heads(struct archive *a, const struct timeline_use *uses, u
     return timeline_heads(&h, a->segment_size);
 }
 
+/* Whether the archive has only the newest timeline and its ancestors, and none of those has a segment beyond the point
+ * where the next one began. Every commit is then one of the newest history, so their times decide nothing. */
+static bool has_one_history(const struct archive *a)
+{
+    struct histories h = archived_histories(a);
+    struct ancestry path;
+    bool one = ancestry_read(a->files, a->top_timeline, &path) && timeline_outranking(&h, a->top_timeline) == 0;
+
+    EACH_KEY(a->files, name) {
+        uint32_t timeline = ancestry_file_id(a->files, name);
+        uint64_t number;
+
+        if (wal_is_segment(name) && segment_parse(name, a->segment_size, &timeline, &number))
+            one = one && ancestry_owner(&path, (number + 1) * a->segment_size) == timeline;
+        else if (timeline != 0 && timeline != a->top_timeline)
+            one = one && FIND_BY(path.lines, path.n, timeline, timeline) != NULL;
+    }
+    free(path.lines);
+    return one;
+}
+
+/* A new array with the IDs of the timelines that have a backup or a history file. Some may be there twice. */
+static json_t *list_timelines(const struct archive *a)
+{
+    json_t *ids = json_array();
+
+    EACH_ITEM(archived_histories(a).backups, backup)
+        json_array_append_new(ids, json_integer((json_int_t)backup_row_of(backup).timeline));
+    EACH_KEY(a->files, name) {
+        if (ancestry_file_id(a->files, name) != 0)
+            json_array_append_new(ids, json_integer(ancestry_file_id(a->files, name)));
+    }
+    return ids;
+}
+
+/* Most timelines show their use in their last and their first segment. */
+static void read_uses(struct archive *a, const json_t *timelines, struct uses *uses)
+{
+    json_auto_t *names = json_array();
+
+    EACH_ITEM(timelines, id) {
+        const char *first, *last;
+
+        find_segments(a, (uint32_t)json_integer_value(id), &first, &last);
+        json_array_append_new(names, json_string(last));
+        if (json_integer_value(id) > 1)
+            json_array_append_new(names, json_string(first));
+    }
+    archived_expect(a, names);
+    EACH_ITEM(timelines, id)
+        add_use(a, (uint32_t)json_integer_value(id), uses);
+}
+
 /* timeline_heads(), with all that it needs. NULL without memory. A segment that cannot be read sets `failed` only if
  * its content could change the answer, since the restore itself may not need it. */
 static json_t *find_heads(struct archive *a)
 {
-    const json_t *backups = archived_histories(a).backups;
-    size_t room = json_object_size(a->files) + json_array_size(backups);
+    json_auto_t *timelines = list_timelines(a);
+    size_t room = json_array_size(timelines);
     struct uses uses = {.shortest = calloc(2 * room, sizeof(*uses.shortest))};
     json_t *heads;
 
     if (uses.shortest == NULL)
         return NULL;
     uses.longest = uses.shortest + room;
-    EACH_ITEM(backups, backup)
-        add_use(a, (uint32_t)backup_row_of(backup).timeline, &uses);
-    EACH_KEY(a->files, name) {
-        add_use(a, ancestry_file_id(a->files, name), &uses);
-    }
+    if (!has_one_history(a))
+        read_uses(a, timelines, &uses);
     heads = judge_heads(a, uses.shortest, uses.n);
     if (uses.error[0] != '\0') {
         json_auto_t *otherwise = judge_heads(a, uses.longest, uses.n);

@@ -1,5 +1,5 @@
 /* Plans a point-in-time restore: chooses the timeline, the backup and the last WAL record for a target. The same search
- * finds the restorable window (copy_window) and reads the archived WAL (copy_read_wal).
+ * finds the restorable window (copy_window).
  *
  * PostgreSQL replays up to the first commit after a time, so it includes the locks of a DROP TABLE and the first steps
  * of a DROP DATABASE. A plan ends with the commit before that one. Commit times are not quite in WAL order, but one
@@ -12,6 +12,7 @@
 #include "backup_files.h"
 #include "chain.h"
 #include "copy_parts.h"
+#include "copy_search.h"
 #include "jobs/backup/ancestry.h"
 #include "jobs/backup/copy.h"
 #include "jobs/backup/survivor.h"
@@ -45,27 +46,6 @@
 enum { SECOND_US = 1000000,
        DISORDER_US = SECOND_US, /* commit times are assumed to be in order apart from this */
        SPARE_SEGMENTS = 3 };    /* the unused parts of the first and the last, and that of a new timeline */
-
-struct search {
-    struct archive archive;
-    struct copy_target target;
-    struct ancestry path;
-    uint64_t start_lsn, stop_lsn; /* of the backup */
-    const char *passed_doubtful;  /* the newest backup that fits the target but was left out; NULL none */
-    const char *passed_broken;    /* likewise, for missing files, ... */
-    const char *fault;            /* ... and which */
-    uint64_t bound_lsn;           /* a walk that looks for one record ends here */
-    uint64_t point_us;            /* the time of the restore point, if the target is a name */
-    /* What a walk has found: */
-    struct wal_record last; /* to replay */
-    uint64_t commit_us, tablespace_lsn;
-    uint64_t cut_lsn;     /* the first record after the target, 0 none */
-    bool damaged;         /* it has ended at an invalid record */
-    struct copy_wal *wal; /* NULL unless the search is for a plan */
-    bool lacks_images;    /* replay could not pass over the holes of a partial copy */
-    uint64_t redo_lsn;    /* of the last checkpoint, or where the walk has begun */
-    uint64_t kept_wal;    /* the most bytes that lay between such a position and a later record */
-};
 
 /* ---- records ---- */
 
@@ -121,8 +101,7 @@ static bool after_target(const struct search *s, const struct wal_record *r, uin
 
 /* ---- walks ---- */
 
-/* A segment with a timeline switch is whole only under the new timeline's name. */
-static bool archived(const struct search *s, uint64_t segment, char ret_name[WAL_NAME_LEN])
+bool search_archived(const struct search *s, uint64_t segment, char ret_name[WAL_NAME_LEN])
 {
     uint32_t size = s->archive.segment_size;
 
@@ -130,7 +109,7 @@ static bool archived(const struct search *s, uint64_t segment, char ret_name[WAL
     return json_object_get(s->archive.files, ret_name) != NULL;
 }
 
-static uint64_t newest_segment(const struct search *s)
+uint64_t search_newest_segment(const struct search *s)
 {
     uint64_t newest = 0, segment;
     char wanted[WAL_NAME_LEN];
@@ -138,23 +117,36 @@ static uint64_t newest_segment(const struct search *s)
 
     EACH_KEY(s->archive.files, name) {
         if (segment_parse(name, s->archive.segment_size, &timeline, &segment) && segment > newest &&
-            archived(s, segment, wanted))
+            search_archived(s, segment, wanted))
             newest = segment;
     }
     return newest;
 }
 
-static int open_segment(void *ctx, uint64_t segment)
+int search_open_segment(void *ctx, uint64_t segment)
 {
     struct search *s = ctx;
     char name[WAL_NAME_LEN];
 
-    return archived(s, segment, name) ? archived_fetch(&s->archive, name) : -1;
+    return search_archived(s, segment, name) ? archived_fetch(&s->archive, name) : -1;
+}
+
+void search_expect(struct search *s, uint64_t from, uint64_t to)
+{
+    uint64_t count = (from < to ? to - from : from - to) + 1;
+    json_auto_t *names = json_array();
+    char name[WAL_NAME_LEN];
+
+    for (uint64_t i = 0; i < count; i++) {
+        if (search_archived(s, from < to ? from + i : from - i, name))
+            json_array_append_new(names, json_string(name));
+    }
+    archived_expect(&s->archive, names);
 }
 
 static uint64_t walk(struct search *s, uint64_t segment, bool (*visit)(void *ctx, const struct wal_record *r))
 {
-    struct wal_source source = {s->archive.segment_size, s->archive.block_size, open_segment, visit, s};
+    struct wal_source source = {s->archive.segment_size, s->archive.block_size, search_open_segment, visit, s};
 
     s->last.lsn = s->commit_us = s->tablespace_lsn = s->cut_lsn = s->redo_lsn = s->kept_wal = 0;
     s->lacks_images = false;
@@ -224,11 +216,11 @@ static bool to_target(void *ctx, const struct wal_record *r)
     return true;
 }
 
-/* The last segment that has a commit well before the target, or else the first. */
-static uint64_t bisect(struct search *s, uint64_t low, uint64_t high)
+uint64_t search_bisect(struct search *s, uint64_t low, uint64_t high, uint64_t step)
 {
+    archived_expect(&s->archive, NULL);
     while (low < high) {
-        uint64_t middle = (low + high + 1) / 2;
+        uint64_t middle = high - MIN((high - low) / 2, step);
 
         s->bound_lsn = (high + 1) * s->archive.segment_size;
         (void)walk(s, middle, to_first_commit);
@@ -236,6 +228,7 @@ static uint64_t bisect(struct search *s, uint64_t low, uint64_t high)
             low = s->last.lsn / s->archive.segment_size;
         else
             high = middle - 1;
+        step = MIN(step, high) * 4;
     }
     return low;
 }
@@ -256,7 +249,7 @@ static bool check_history(struct search *s)
                              s->path.timeline);
 }
 
-static bool choose_timeline(struct search *s)
+bool search_choose_timeline(struct search *s)
 {
     struct archive *a = &s->archive;
     uint32_t timeline;
@@ -300,15 +293,16 @@ static bool fail_point_in_doubt(struct search *s, const char *missing)
 static struct wal_record point_behind_fork(struct search *s, uint64_t fork_lsn, bool *ret_at_fork,
                                            char missing[WAL_NAME_LEN])
 {
-    uint64_t size = s->archive.segment_size, newest = newest_segment(s);
+    uint64_t size = s->archive.segment_size, newest = search_newest_segment(s);
     struct wal_record found = {0};
     char name[WAL_NAME_LEN], gap[WAL_NAME_LEN] = "";
 
     s->bound_lsn = fork_lsn;
+    search_expect(s, fork_lsn / size, MAX(newest, fork_lsn / size));
     for (uint64_t segment = fork_lsn / size; segment <= newest; segment++) {
         uint64_t end;
 
-        if (!archived(s, segment, name)) {
+        if (!search_archived(s, segment, name)) {
             memcpy(gap, name, sizeof(gap));
             continue;
         }
@@ -372,14 +366,15 @@ static bool find_abandoned_point(struct search *s, unsigned line, char missing[W
 static bool find_restore_point(struct search *s)
 {
     uint64_t size = s->archive.segment_size, oldest = 0;
-    uint64_t newest = s->target.primary_lsn != 0 ? s->target.primary_lsn / size : newest_segment(s);
+    uint64_t newest = s->target.primary_lsn != 0 ? s->target.primary_lsn / size : search_newest_segment(s);
     char name[WAL_NAME_LEN], missing[WAL_NAME_LEN] = "";
     unsigned forks = s->path.n; /* that the search has yet to pass */
     uint32_t timeline;
 
     (void)segment_parse(member_text(s->archive.info, "wal_min"), s->archive.segment_size, &timeline, &oldest);
+    search_expect(s, newest, MIN(oldest, newest));
     for (uint64_t end = newest + 1; end > oldest && s->last.lsn == 0; end--) {
-        if (!archived(s, end - 1, name)) {
+        if (!search_archived(s, end - 1, name)) {
             memcpy(missing, name, sizeof(missing));
             continue;
         }
@@ -391,6 +386,7 @@ static bool find_restore_point(struct search *s)
             forks--;
             if (!find_abandoned_point(s, forks, missing))
                 return false;
+            search_expect(s, end - 1, oldest);
         }
     }
     if (s->archive.failed)
@@ -407,16 +403,19 @@ static bool find_restore_point(struct search *s)
 /* Finds the last record to replay on top of this backup. It is an error if the WAL ends before the target. */
 static bool find_cut(struct search *s, const json_t *backup)
 {
-    uint64_t size = s->archive.segment_size, first = s->start_lsn / size, gap = first, newest = newest_segment(s), end;
+    uint64_t size = s->archive.segment_size, first = s->start_lsn / size, gap = first, newest = search_newest_segment(s), end;
     char name[WAL_NAME_LEN], time[COPY_TIME_LEN], lsn[LSN_LEN];
     struct copy *c = s->archive.copy;
     uint64_t reachable_us;
 
-    while (archived(s, gap, name))
+    while (search_archived(s, gap, name))
         gap++;
     /* Bisecting saves reads. But every record is read if replay must not create a tablespace (S43), or if the restore
      * may overwrite the only copy of the data. */
-    end = walk(s, c->beside || c->fresh || c->only_copy ? first : bisect(s, first, gap - 1), to_target);
+    if (!c->beside && !c->fresh && !c->only_copy)
+        first = search_bisect(s, first, gap - 1, ANYWHERE);
+    search_expect(s, first, gap);
+    end = walk(s, first, to_target);
     if (s->archive.failed || s->cut_lsn != 0)
         return !s->archive.failed;
     reachable_us = MAX(s->commit_us, backup_row_of(backup).stop * SECOND_US);
@@ -441,8 +440,7 @@ static bool find_cut(struct search *s, const json_t *backup)
     return true;
 }
 
-/* Sets start_lsn and stop_lsn. False for a backup of another branch. */
-static bool take_backup(struct search *s, const json_t *backup)
+bool search_take_backup(struct search *s, const json_t *backup)
 {
     return lsn_parse(backup_row_of(backup).lsn_start, &s->start_lsn) &&
            lsn_parse(backup_row_of(backup).lsn_stop, &s->stop_lsn) && ancestry_has_backup(&s->path, backup);
@@ -483,7 +481,7 @@ static const json_t *newest_backup(struct search *s, bool allow_doubtful)
         const json_t *backup = json_array_get(backups, i - 1);
 
         if ((s->target.backup != NULL && strcmp(s->target.backup, backup_row_of(backup).label) != 0) ||
-            !take_backup(s, backup))
+            !search_take_backup(s, backup))
             continue;
         oldest = backup;
         if (s->target.time_us != 0 ? s->target.time_us < backup_row_of(backup).stop * SECOND_US
@@ -618,9 +616,15 @@ json_t *copy_plan(struct copy *c, const struct copy_target *target)
 
     gettimeofday(&now, NULL);
     c->tablespace_lsn = 0;
-    if (archived_open_for_restore(&s.archive, c, target->timeline) && choose_timeline(&s) &&
+    if (archived_open_for_restore(&s.archive, c, target->timeline) && search_choose_timeline(&s) &&
         (target->name == NULL || find_restore_point(&s)))
         backup = choose_backup(&s);
+    archived_expect(&s.archive, NULL);
+    if (backup != NULL) {
+        archived_keep_histories(&s.archive, &s.path);
+        copy_make_room(c, backup_row_of(backup).size + room_for_wal(&s) +
+                              (uint64_t)SPARE_SEGMENTS * s.archive.segment_size);
+    }
     if (backup != NULL && check_tablespaces(&s) &&
         (target->parts != NULL ? find_parts(&s, backup) : check_room(&s, backup))) {
         struct backup_row row = backup_row_of(backup);
@@ -663,15 +667,15 @@ static bool find_window(struct search *s, uint64_t end, struct restorable_window
         const json_t *backup = json_array_get(backups, i - 1);
         uint64_t stop_s = backup_row_of(backup).stop, gap, from_s;
 
-        if (!take_backup(s, backup) || pass_if_broken(s, backup))
+        if (!search_take_backup(s, backup) || pass_if_broken(s, backup))
             continue;
         gap = s->start_lsn / size;
-        while ((gap < end || gap * size < s->stop_lsn) && archived(s, gap, name))
+        while ((gap < end || gap * size < s->stop_lsn) && search_archived(s, gap, name))
             gap++;
         if (gap * size < s->stop_lsn) /* it lacks its own WAL */
             continue;
         if (gap < end) {
-            (void)walk(s, bisect(s, s->start_lsn / size, gap - 1), to_target);
+            (void)walk(s, search_bisect(s, s->start_lsn / size, gap - 1, ANYWHERE), to_target);
             from_s = s->commit_us / SECOND_US > stop_s ? s->commit_us / SECOND_US : stop_s;
             json_array_insert_new(
                 gaps, 0,
@@ -719,8 +723,8 @@ json_t *copy_window(struct copy *c, const struct copy_target *target, const char
 {
     struct search s = {.target = *target};
     struct restorable_window window = {0};
-    bool ok = archived_open(&s.archive, c, target->timeline, sizes) && choose_timeline(&s);
-    uint64_t newest = ok ? newest_segment(&s) : 0, last;
+    bool ok = archived_open(&s.archive, c, target->timeline, sizes) && search_choose_timeline(&s);
+    uint64_t newest = ok ? search_newest_segment(&s) : 0, last;
     uint32_t timeline;
     size_t names;
     json_t *ret;
@@ -751,91 +755,4 @@ json_t *copy_window(struct copy *c, const struct copy_target *target, const char
     free(s.path.lines);
     archived_close(&s.archive);
     return ret;
-}
-
-/* ---- all records since a time ---- */
-
-struct reading {
-    struct search search;
-    struct copy *copy; /* for the progress */
-    const struct wal_visitor *visitor;
-    uint64_t first, newest, opened; /* segments */
-    struct pace pace;
-    bool stopped; /* by the visitor */
-};
-
-static int open_with_progress(void *ctx, uint64_t segment)
-{
-    struct reading *r = ctx;
-    double total = (double)(r->newest + 1 - r->first), done = (double)(segment - r->first);
-
-    copy_say(r->copy, "%s", pace_text(&r->pace, 100 * done / total, total * r->search.archive.segment_size));
-    r->opened = segment;
-    return open_segment(&r->search, segment);
-}
-
-static bool to_visitor(void *ctx, const struct wal_record *record)
-{
-    struct reading *r = ctx;
-
-    r->stopped = !r->visitor->record(r->visitor->ctx, record);
-    return !r->stopped;
-}
-
-/* Returns a segment after the newest if there is none. */
-static uint64_t next_archived(const struct reading *r, uint64_t segment)
-{
-    char name[WAL_NAME_LEN];
-
-    while (segment <= r->newest && !archived(&r->search, segment, name))
-        segment++;
-    return segment;
-}
-
-static void read_to_end(struct reading *r)
-{
-    struct archive *a = &r->search.archive;
-    struct wal_source source = {a->segment_size, a->block_size, open_with_progress, to_visitor, r};
-    char name[WAL_NAME_LEN];
-
-    for (uint64_t segment = r->first; segment <= r->newest; segment = next_archived(r, r->opened + 1)) {
-        r->opened = segment;
-        (void)wal_walk_whole(&source, segment);
-        if (r->stopped || a->failed || r->opened > r->newest)
-            return;
-        (void)archived(&r->search, r->opened, name);
-        r->visitor->gap(r->visitor->ctx, name);
-    }
-}
-
-/* Selects the oldest backup. Nothing before that can be restored, and the WAL from the time when archiving was turned
- * on has gaps. */
-static bool take_oldest_backup(struct search *s)
-{
-    EACH_ITEM(json_object_get(s->archive.info, "backups"), backup) {
-        if (take_backup(s, backup))
-            return true;
-    }
-    return copy_fail(s->archive.copy, "there is no backup of timeline %" PRIu32 " or its ancestors", s->path.timeline);
-}
-
-bool copy_read_wal(struct copy *c, const struct copy_target *target, const struct wal_visitor *visitor)
-{
-    struct reading r = {.search.target.timeline = target->timeline, .copy = c, .visitor = visitor};
-    struct copy quiet = *c; /* it would name each file */
-    struct search *s = &r.search;
-    bool ok;
-
-    quiet.progress = NULL;
-    ok = archived_open_for_restore(&s->archive, &quiet, target->timeline) && choose_timeline(s) &&
-         take_oldest_backup(s);
-    if (ok) {
-        s->target.time_us = target->time_us; /* only now, or it would choose a branch that a restore has discarded */
-        r.newest = newest_segment(s);
-        r.first = bisect(s, s->start_lsn / s->archive.segment_size, r.newest);
-        read_to_end(&r);
-    }
-    free(s->path.lines);
-    archived_close(&s->archive);
-    return ok && !s->archive.failed;
 }

@@ -5,6 +5,7 @@
 #include "ancestry.h"
 #include "backup_files.h"
 #include "copy.h"
+#include "fetch_ahead.h"
 #include "os/program.h"
 #include "pgdata/files/neighbours.h"
 #include "pgdata/wal/segment.h"
@@ -33,7 +34,9 @@ bool copy_run(struct copy *c, const char *const *argv, const char *input, struct
 bool copy_control(struct copy *c, struct controldata *ret);
 /* The free space on the disk of data_dir. *ret_reserve is the share of it that a copy `beside` a live server leaves. */
 uint64_t copy_free_bytes(const struct copy *c, uint64_t *ret_reserve);
-/* That disk has room for this much and for the reserve. */
+/* Removes fetched WAL until that disk has room for this much and for the reserve. */
+void copy_make_room(const struct copy *c, uint64_t bytes);
+/* Whether it has that room afterwards. */
 bool copy_has_room(struct copy *c, uint64_t bytes);
 bool copy_fail_at_reserve(struct copy *c); /* false */
 /* The marker file in data_dir, {"plan", "timeline"}: written after a restore, and before a promotion to that timeline.
@@ -61,11 +64,13 @@ struct archive {
         int fd;
     } kept[KEPT_SEGMENTS]; /* those fetched last, in memory, since a search reads some again */
     unsigned fetched_nr;
+    struct fetch_ahead segments;
 };
 /* Fails unless there is a backup. Close it in any case. `timeline` is the cluster's, 0 unknown. It reads the newest
  * segment, unless `sizes`, an earlier archived_sizes() or NULL, shows that this has been done. */
 bool archived_open(struct archive *a, struct copy *c, uint32_t timeline, const json_t *sizes);
-/* The same, but the newest segment may be damaged, since it can lie after the target or on another history. */
+/* The same, but the newest segment may be damaged, since it can lie after the target or on another history. Segments
+ * stay in the copy's wal_dir while its disk has room. */
 bool archived_open_for_restore(struct archive *a, struct copy *c, uint32_t timeline);
 /* The same with only `info` and `files`, for which this host needs no PostgreSQL. It takes the reference to `info`. */
 bool archived_list(struct archive *a, struct copy *c, json_t *info, uint32_t timeline);
@@ -80,6 +85,10 @@ bool archived_read_text(struct archive *a, const char *name);
 json_t *archived_sizes(const struct archive *a); /* a new object */
 struct histories archived_histories(const struct archive *a);
 void archived_close(struct archive *a);
+/* These segments will be read in this order, so they are fetched ahead. */
+void archived_expect(struct archive *a, const json_t *names);
+/* Leaves the history files of this ancestry beside the segments in wal_dir. */
+void archived_keep_histories(struct archive *a, const struct ancestry *path);
 /* A descriptor of the archived segment, for pread(); -1 if it is not listed, or after a failure. */
 int archived_fetch(struct archive *a, const char *name);
 bool archived_fail_damaged(struct archive *a, const char *name); /* sets `failed`; false */

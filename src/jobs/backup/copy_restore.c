@@ -4,6 +4,7 @@
 #include "copy_private.h"
 
 #include "copy_parts.h"
+#include "fetched_wal.h"
 #include "jobs/backup/copy.h"
 #include "jobs/common/pgbackrest.h"
 #include "os/child.h"
@@ -249,5 +250,6 @@ bool copy_restore(struct copy *c, const json_t *plan)
 
 bool copy_release(struct copy *c, const json_t *plan)
 {
+    fetched_wal_remove(c);
     return copy_stop(c) && remove_copy(c, plan);
 }

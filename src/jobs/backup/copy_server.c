@@ -4,6 +4,7 @@
 #include "copy_private.h"
 
 #include "copy_parts.h"
+#include "fetched_wal.h"
 #include "jobs/backup/copy.h"
 #include "jobs/common/lock_table.h"
 #include "jobs/common/pgbackrest.h"
@@ -12,6 +13,7 @@
 #include "os/fs.h"
 #include "os/procfs.h"
 #include "pgdata/files/lock_file.h"
+#include "pgdata/wal/history_io.h"
 #include "pgdata/wal/segment.h"
 #include "pgquorum/agent/guard.h"
 #include "pgquorum/agent/job_results.h"
@@ -35,6 +37,7 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <sys/stat.h>
@@ -63,10 +66,18 @@ static const char *const fixed_settings[] = {
     "logging_collector=off", "log_destination=stderr", "log_line_prefix=", "log_error_verbosity=default",
     "log_min_messages=warning", "lc_messages=C"};
 
+/* Recovery asks for a history file more than once. */
+#define TAKE_FETCHED                                                                    \
+    "case %f in *.history) cp " FETCHED_WAL "/%f \"%p\";; "                             \
+    "*) flock 9 9<" FETCHED_WAL "/%f" FETCH_PART "; mv -f " FETCHED_WAL "/%f \"%p\";; " \
+    "esac 2>/dev/null && exit; "
+
 /* PostgreSQL ends its recovery instead of pausing if it does not accept connections yet, and 12 does if the WAL ends
  * early. Before it changes anything, it asks for the next timeline's history file: the command then shuts it down.
  *
- * From version 15, recovery reads ahead, and would wait for segments that it never replays. It stops at a gap. */
+ * From version 15, recovery reads ahead, and would wait for segments that it never replays. It stops at a gap.
+ *
+ * The archive is asked only for a file that has not been fetched, and is not being fetched (fetched_wal.h). */
 static void add_restore_command(const struct copy *c, const json_t *plan, uint64_t segment_size, struct options *o)
 {
     char name[WAL_NAME_LEN], path[PG_PATH_LEN];
@@ -78,6 +89,7 @@ static void add_restore_command(const struct copy *c, const json_t *plan, uint64
                " *%s) exit 1;; esac; ",
                (unsigned)restore_plan_of(plan).timeline + 1, name + 8); /* of any timeline */
     if (!c->replayed) {
+        buf_printf(&o->words, "%s", TAKE_FETCHED);
         backup_command(dirname(path_join(path, "", c->repository->config)), c->repository->stanza,
                        "--pg1-path=\"$(pwd -P)\" archive-get %f \"%p\"", &o->words);
     }
@@ -156,7 +168,10 @@ struct replay {
     uint64_t end_lsn, segment_size; /* of the WAL to replay */
     double total;                   /* its bytes */
     struct pace pace;
-    bool partial; /* the copy lacks some databases */
+    char restored[WAL_NAME_LEN]; /* the last segment that recovery has taken; "" none */
+    struct fetch_ahead ahead;    /* without a directory, nothing is fetched ahead */
+    uint64_t ahead_from;         /* the first segment that it expects; 0 none */
+    bool partial;                /* the copy lacks some databases */
     bool open, paused, shut_down, failed, misses_page;
     char complaint[ERRMSG_LEN];
 };
@@ -212,6 +227,7 @@ static void read_line(struct copy *c, struct replay *r, const char *line)
         segment_parse(word, r->segment_size, &(uint32_t){0}, &segment) && segment * r->segment_size < r->end_lsn) {
         double left = (double)(r->end_lsn - segment * r->segment_size);
 
+        snprintf(r->restored, sizeof(r->restored), "%.24s", word);
         r->total = left > r->total ? left : r->total;
         copy_say(c, "replaying WAL: %s", pace_text(&r->pace, 100 - 100 * left / r->total, r->total));
     }
@@ -229,6 +245,40 @@ static void read_line(struct copy *c, struct replay *r, const char *line)
     }
 }
 
+/* Recovery has put the history file into pg_wal before it takes a segment. */
+static void expect_segments(const struct copy *c, const json_t *plan, struct replay *r)
+{
+    uint32_t timeline = (uint32_t)restore_plan_of(plan).timeline;
+    char wal[PG_PATH_LEN], name[WAL_NAME_LEN];
+    text_auto *history = history_file_read(path_join(wal, c->data_dir, "pg_wal"), timeline);
+    json_auto_t *names = json_array();
+    struct ancestry path;
+
+    if (ancestry_parse(history, timeline, &path)) {
+        for (uint64_t segment = r->ahead_from; segment * r->segment_size < r->end_lsn; segment++) {
+            wal_name(ancestry_owner(&path, (segment + 1) * r->segment_size), segment, r->segment_size, name);
+            json_array_append_new(names, json_string(name));
+        }
+        fetch_ahead_expect(&r->ahead, names);
+    }
+    free(path.lines);
+}
+
+/* Recovery begins with the checkpoint's segment, and may then go back to that of its redo position. */
+static void fetch_for_replay(const struct copy *c, const json_t *plan, struct replay *r)
+{
+    uint64_t segment;
+
+    if (r->ahead.directory == NULL || !segment_parse(r->restored, r->segment_size, &(uint32_t){0}, &segment))
+        return;
+    if (r->ahead_from == 0 || segment < r->ahead_from) {
+        r->ahead_from = segment;
+        expect_segments(c, plan, r);
+    }
+    fetch_ahead_reached(&r->ahead, r->restored);
+    r->restored[0] = '\0';
+}
+
 /* Follows the log until the server has paused at the target, or is gone. */
 static bool watch(struct copy *c, const json_t *plan, struct replay *r)
 {
@@ -239,6 +289,8 @@ static bool watch(struct copy *c, const json_t *plan, struct replay *r)
         clearerr(r->log);
         while (fgets(line, sizeof(line), r->log) != NULL)
             read_line(c, r, line);
+        copy_make_room(c, 0);
+        fetch_for_replay(c, plan, r);
         if (c->beside && !copy_has_room(c, 0)) {
             if (!r->failed) /* an orderly shutdown would first finish a record, which can copy a whole database */
                 kill(r->pid, SIGQUIT);
@@ -322,7 +374,34 @@ static void find_user(struct copy *c)
     }
 }
 
-bool copy_replay(struct copy *c, const json_t *plan)
+/* One run of the server. Returns whether it has paused at the target. */
+static bool replay_once(struct copy *c, const json_t *plan, const struct controldata *limits, unsigned lock_workers,
+                        bool *ret_misses_page)
+{
+    char fetched[PG_PATH_LEN];
+    bool fetches = !c->replayed && fetched_wal_hand_over(c, fetched), paused = false;
+    struct replay r;
+    uint64_t reserve;
+
+    (void)copy_free_bytes(c, &reserve);
+    if (start(c, plan, limits, lock_workers, &r)) {
+        r.ahead = (struct fetch_ahead){.repository = c->repository,
+                                       .get = archive_get_segment,
+                                       .place = c->data_dir,
+                                       .file_bytes = r.segment_size,
+                                       .directory = fetches ? fetched : NULL,
+                                       .spare_bytes = reserve + FETCHED_WAL_MARGIN,
+                                       .needs_directory = true};
+        paused = watch(c, plan, &r);
+        fetch_ahead_close(&r.ahead);
+    }
+    if (r.log != NULL)
+        fclose(r.log);
+    *ret_misses_page = r.misses_page;
+    return paused;
+}
+
+static bool replay_to_target(struct copy *c, const json_t *plan)
 {
     struct controldata limits = {.has_limits = true}, now;
     char errmsg[ERRMSG_LEN] = "pg_control names no limits";
@@ -334,7 +413,7 @@ bool copy_replay(struct copy *c, const json_t *plan)
     if (!copy_write(c, c->home, "pg_hba.conf", "local all all trust\n"))
         return false;
     while (copy_stop(c) && copy_control(c, &now)) {
-        struct replay r;
+        bool misses_page;
 
         if (!raise_limits(&limits, &now) && !paused)
             return copy_fail(c, "%s", errmsg);
@@ -344,16 +423,24 @@ bool copy_replay(struct copy *c, const json_t *plan)
             return false;
         limits.control = now.control;
         (void)grow_lock_table(c, &limits, &lock_workers);
-        paused = start(c, plan, &limits, lock_workers, &r) && watch(c, plan, &r);
-        if (r.log != NULL)
-            fclose(r.log);
-        if (r.misses_page) /* a further attempt might begin behind that record */
+        paused = replay_once(c, plan, &limits, lock_workers, &misses_page);
+        if (misses_page) /* a further attempt might begin behind that record */
             return false;
         if (paused && !grow_lock_table(c, &limits, &lock_workers)) {
             find_user(c);
             return true;
         }
+        c->replayed |= paused;
         memcpy(errmsg, c->repository->errmsg, sizeof(errmsg));
     }
     return false;
+}
+
+bool copy_replay(struct copy *c, const json_t *plan)
+{
+    bool replayed_before = c->replayed, ok = replay_to_target(c, plan);
+
+    c->replayed = replayed_before;
+    fetched_wal_remove(c);
+    return ok;
 }

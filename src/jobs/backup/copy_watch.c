@@ -147,6 +147,7 @@ static int watch(struct watch *w, struct copy *c, uint64_t rate)
         else
             rest_ms = bytes > paid ? USUAL_MS : IDLE_MS;
         paid = bytes;
+        copy_make_room(c, 0);
         if (status != 0 || (c->beside && access(c->data_dir, F_OK) == 0 && !copy_has_room(c, 0))) {
             status = EXIT_NO_ROOM;
             signal_descendants(w, SIGINT);

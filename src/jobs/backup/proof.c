@@ -32,6 +32,7 @@
 #include <sys/file.h>
 #include <sys/param.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { NICE = 10,
@@ -42,7 +43,7 @@ enum { NICE = 10,
 
 struct proof {
     struct copy copy;
-    char home[PG_PATH_LEN], root[PG_PATH_LEN], data_dir[PG_PATH_LEN];
+    char home[PG_PATH_LEN], root[PG_PATH_LEN], data_dir[PG_PATH_LEN], wal_dir[PG_PATH_LEN];
     uint64_t rate;
     json_t *plan;
     struct copy_parts parts;
@@ -159,17 +160,16 @@ static bool restore_and_check(struct backup_job *job, struct proof *p, const jso
 static bool take_turn(struct backup_job *job, struct proof *p, const json_t *chosen, struct proof_result *result)
 {
     json_auto_t *left_out = copy_parts_left_out(&p->parts, chosen);
-    pid_t watcher;
-    bool ok;
+    pid_t watcher = -1;
+    bool ok = false;
 
     p->reading = true;
-    if (!copy_parts_choose(&p->copy, &p->parts, chosen, p->plan))
-        return false;
-    watcher = copy_watch_start(&p->copy, p->rate, WATCH_DISK);
-    if (watcher < 0)
-        return false;
-    ok = restore_and_check(job, p, left_out, result);
-    ok = copy_watch_stop(&p->copy, watcher) && ok;
+    if (copy_parts_choose(&p->copy, &p->parts, chosen, p->plan))
+        watcher = copy_watch_start(&p->copy, p->rate, WATCH_DISK);
+    if (watcher >= 0) {
+        ok = restore_and_check(job, p, left_out, result);
+        ok = copy_watch_stop(&p->copy, watcher) && ok;
+    }
     return proof_remove(p) && ok;
 }
 
@@ -213,13 +213,18 @@ static bool read_repository(struct backup_job *job, struct proof *p, bool verify
     if (watcher < 0)
         return false;
     p->reading = true;
+    if (!verify_files && mkdir(p->root, 0700) == 0)
+        p->copy.wal_dir = path_join(p->wal_dir, p->root, "wal");
     p->plan = copy_plan(&p->copy, &target);
     if (p->plan == NULL && p->copy.tablespace_lsn != 0) { /* as far as is possible on this host */
         target.lsn = p->copy.tablespace_lsn;
         p->plan = copy_plan(&p->copy, &target);
     }
     ok = p->plan != NULL && (!verify_files || copy_verify(&p->copy, p->plan, "; run `pgquorum backup now --full`"));
-    return copy_watch_stop(&p->copy, watcher) && ok;
+    ok = copy_watch_stop(&p->copy, watcher) && ok;
+    if (!ok)
+        (void)proof_remove(p);
+    return ok;
 }
 
 /* A repository that has gone away says nothing about the backup. A fault that the copy has shown stays one. */

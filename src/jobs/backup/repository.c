@@ -198,6 +198,7 @@ json_t *job_check(struct backup_job *job)
     PGconn *conn;
 
     proof_sweep(job, false);
+    restore_sweep(job);
     info = watched_info(job);
     if (info == NULL || !job_sees_repository(job))
         return NULL;

@@ -4,6 +4,7 @@
 #include "copy_parts.h"
 #include "copy_private.h"
 #include "copy_watch.h"
+#include "fetched_wal.h"
 #include "jobs/backup/copy.h"
 #include "jobs/common/job.h"
 #include "os/fs.h"
@@ -36,11 +37,12 @@ enum { LIST_S = 20 };
  * one. */
 static const json_t *open_copy(struct backup_job *job, struct copy *ret)
 {
-    static char beside[PG_PATH_LEN];
+    static char beside[PG_PATH_LEN], wal_dir[PG_PATH_LEN];
     uint64_t id = restore_job_of(job->arguments).beside;
 
     copy_for_job(job, ret);
     text_append(neighbour_path(beside, job->data_dir, NEIGHBOUR_RESTORE), sizeof(beside), "%" PRIu64, id);
+    ret->wal_dir = neighbour_path(wal_dir, job->data_dir, NEIGHBOUR_FETCHED_WAL);
     ret->beside = id != 0;
     ret->data_dir = ret->beside ? beside : job->data_dir;
     return restore_job_of(job->arguments).plan;
@@ -91,7 +93,7 @@ static json_t *plan_for_database(struct copy *c, struct copy_target target, cons
     return ok ? json_incref(plan) : NULL;
 }
 
-json_t *job_restore_plan(struct backup_job *job)
+static json_t *plan_restore(struct backup_job *job)
 {
     struct restore_job a = restore_job_of(job->arguments);
     struct restore_arguments given = restore_arguments_of(a.target);
@@ -136,6 +138,25 @@ json_t *job_restore_plan(struct backup_job *job)
         !copy_verify(&c, plan, ", so nothing was overwritten; name an older one with --backup LABEL"))
         return NULL;
     return plan;
+}
+
+json_t *job_restore_plan(struct backup_job *job)
+{
+    json_t *result = plan_restore(job);
+    struct copy c;
+
+    open_copy(job, &c);
+    if (result == NULL)
+        fetched_wal_remove(&c);
+    return result;
+}
+
+void restore_sweep(const struct backup_job *job)
+{
+    char wal_dir[PG_PATH_LEN];
+
+    if (job->data_dir[0] != '\0')
+        fetched_wal_sweep(neighbour_path(wal_dir, job->data_dir, NEIGHBOUR_FETCHED_WAL));
 }
 
 static bool fail_unreadable(struct copy *c, const char *directory, const char *name)
@@ -227,10 +248,12 @@ json_t *job_restore_copy(struct backup_job *job)
     c.replayed = restore_job_of(job->arguments).restored;
     if (!copy_may_change(&c))
         return NULL;
+    fetched_wal_claim(c.wal_dir);
     if ((c.replayed || (job_configure(job) && restore_files(job, &c, plan))) && copy_replay(&c, plan) &&
         (!c.beside || is_self_contained(&c, c.data_dir)))
         return restore_result_json((struct restore_result){.socket = c.home, .user = c.user, .caveat = c.caveat});
     memcpy(errmsg, job->repository.errmsg, sizeof(errmsg));
+    fetched_wal_remove(&c);
     if (c.beside && !c.replayed)
         (void)copy_release(&c, plan);
     return job_fail(job, "%s", errmsg);

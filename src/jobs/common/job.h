@@ -68,5 +68,7 @@ void copy_for_job(struct backup_job *job, struct copy *ret);
 /* Removes what an interrupted proof has left. `must_end`: no proof may go on, so this waits for its job, and for
  * another job that is removing the copy. */
 void proof_sweep(struct backup_job *job, bool must_end);
+/* Removes the WAL that a restore has fetched, if that has ended before its replay. */
+void restore_sweep(const struct backup_job *job);
 
 #endif

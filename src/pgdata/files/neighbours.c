@@ -48,6 +48,8 @@ const struct neighbour neighbours[NEIGHBOUR_KINDS] = {
     /* The live server may use these, and `reset` then finds them by its links. */
     [NEIGHBOUR_RESTORE_TABLESPACES] = {".restore-", NUMBER ".tablespaces-" NUMBER, "a restored copy's tablespaces",
                                        "that restore", PROOF_RELEASED, .shown = NOT_SHOWN},
+    [NEIGHBOUR_FETCHED_WAL] = {".pgquorum-fetched", "", "archived WAL that a restore has read", "that restore",
+                               0, NOT_SHOWN, .moved_by_reset = true},
     [NEIGHBOUR_UPGRADE] = {".upgrade", OR_INSIDE, "files of a major upgrade", "a major upgrade",
                            PROOF_UNUSED, NOT_SHOWN, .moved_by_reset = true},
     /* Its name has the system identifier, so only a member of the same cluster goes on with it. */

@@ -21,6 +21,8 @@ enum {
 
     RM_STANDBY = 8,
     STANDBY_LOCK = 0x00,
+    STANDBY_RUNNING_XACTS = 0x10,
+    NEXT_XID_AT = 12,
 };
 
 /* ---- open transactions ---- */
@@ -127,7 +129,10 @@ static void read_class_change(struct wal_changes *w, unsigned operation, const s
 
     wal_classes_apply(&w->classes, operation, parts, &old, &new);
     change.id = old.oid;
-    if (operation == HEAP_DELETE && old.rewrites != 0) {
+    if (old.oid == 0 && (operation == HEAP_DELETE || operation == HEAP_UPDATE || operation == HEAP_HOT_UPDATE)) {
+        change.kind = CHANGE_UNKNOWN;
+        change.count = 0;
+    } else if (operation == HEAP_DELETE && old.rewrites != 0) {
         change.kind = CHANGE_TRUNCATE;
         change.id = old.rewrites;
         change.count = -1;
@@ -181,7 +186,25 @@ static void read_locks(struct wal_changes *w, const struct wal_record *record, s
     }
 }
 
+/* PostgreSQL writes this record every 15 seconds while it works, and assigns no transaction ID meanwhile. */
+static void read_running_transactions(struct wal_changes *w, struct reader r)
+{
+    (void)reader_bytes(&r, NEXT_XID_AT);
+    if (w->first_whole_xid == 0)
+        w->first_whole_xid = reader_u32(&r);
+}
+
 /* ---- commits and aborts ---- */
+
+/* Transaction IDs wrap around. */
+static bool was_read_whole(const struct wal_changes *w, uint32_t xid, const struct change *first)
+{
+    for (const struct change *change = first; change != NULL; change = change->next) {
+        if (change->kind == CHANGE_UNKNOWN)
+            return false;
+    }
+    return w->first_whole_xid != 0 && (int32_t)(xid - w->first_whole_xid) >= 0;
+}
 
 static void merge_subtransactions(struct wal_changes *w, uint32_t xid, struct reader subtransactions)
 {
@@ -286,6 +309,8 @@ static void end_transaction(struct wal_changes *w, const struct wal_record *reco
         w->oldest_us = w->oldest_us != 0 ? w->oldest_us : ending.time_us;
         w->newest_us = ending.time_us;
     }
+    if (commits && ending.time_us >= w->since_us && !was_read_whole(w, ending.xid, changes))
+        w->began_late = true;
     if (commits && ending.time_us >= w->since_us && is_notable(w, changes))
         add_commit(w, (struct found_commit){ending.xid, record->lsn, ending.time_us, changes, NULL});
     else
@@ -307,6 +332,8 @@ bool wal_changes_read(struct wal_changes *w, const struct wal_record *record)
         read_heap(w, record, &parts);
     else if (record->rmgr == RM_STANDBY && record->info == STANDBY_LOCK)
         read_locks(w, record, parts.main_data);
+    else if (record->rmgr == RM_STANDBY && record->info == STANDBY_RUNNING_XACTS)
+        read_running_transactions(w, parts.main_data);
     else if (record->rmgr == RM_XACT && (kind == XACT_COMMIT || kind == XACT_COMMIT_PREPARED))
         end_transaction(w, record, parts.main_data, true);
     else if (record->rmgr == RM_XACT && (kind == XACT_ABORT || kind == XACT_ABORT_PREPARED))
@@ -314,7 +341,7 @@ bool wal_changes_read(struct wal_changes *w, const struct wal_record *record)
     return w->failure == NULL;
 }
 
-void wal_changes_close(struct wal_changes *w)
+static void free_records(struct wal_changes *w)
 {
     while (w->first != NULL) {
         struct found_commit *next = w->first->next;
@@ -325,5 +352,17 @@ void wal_changes_close(struct wal_changes *w)
     }
     tdestroy(w->changes, free);
     tdestroy(w->transactions, free);
+}
+
+void wal_changes_restart(struct wal_changes *w)
+{
+    free_records(w);
+    *w = (struct wal_changes){.classes = w->classes, .since_us = w->since_us, .min_rows = w->min_rows};
+    wal_classes_forget_rows(&w->classes);
+}
+
+void wal_changes_close(struct wal_changes *w)
+{
+    free_records(w);
     wal_classes_close(&w->classes);
 }

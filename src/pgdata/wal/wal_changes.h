@@ -15,6 +15,7 @@ enum change_kind {
     CHANGE_TRUNCATE,
     CHANGE_UNCLEAR, /* it was locked by a commit that has removed files of unknown relations */
     CHANGE_LOCK,    /* an exclusive one; a copy that pauses between it and the commit cannot read the relation */
+    CHANGE_UNKNOWN, /* of a row of pg_class that the WAL has not shown; it has no `id` and no `count` */
 };
 
 struct change {
@@ -43,11 +44,17 @@ struct wal_changes { /* set the first three, and zero the rest */
     unsigned commits_nr;
     uint64_t oldest_us, newest_us; /* of all commits that were read; 0 none */
     const char *failure;           /* why no further record is taken; NULL none */
-    void *transactions, *changes;  /* trees of search.h, with what is not committed yet */
+    /* A commit since `since_us` may have done more than was seen: its transaction may be older than the first record,
+     * or has changed a row of pg_class whose page image is. */
+    bool began_late;
+    uint32_t first_whole_xid;     /* from this one on, all records of a transaction were read; 0 unknown */
+    void *transactions, *changes; /* trees of search.h, with what is not committed yet */
 };
 
 /* The record must come from wal_walk_whole(). False after a failure. */
 bool wal_changes_read(struct wal_changes *w, const struct wal_record *record);
+/* Forgets all records, so that reading can begin again at an earlier one. */
+void wal_changes_restart(struct wal_changes *w);
 void wal_changes_close(struct wal_changes *w);
 
 #endif

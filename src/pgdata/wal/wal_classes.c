@@ -86,6 +86,13 @@ void wal_classes_forget_places(struct wal_classes *c)
     json_object_clear(c->by_place);
 }
 
+void wal_classes_forget_rows(struct wal_classes *c)
+{
+    wal_classes_forget_places(c);
+    json_object_clear(c->by_node);
+    json_object_clear(c->by_oid);
+}
+
 bool wal_classes_owns(const struct wal_classes *c, const struct wal_block *block)
 {
     const struct relation_id *file = &block->relation;

@@ -32,6 +32,8 @@ void wal_classes_close(struct wal_classes *c);
 void wal_classes_add_file(struct wal_classes *c, uint32_t database, uint32_t node);
 /* Call this after a gap in the WAL, since other rows may then occupy the known positions. */
 void wal_classes_forget_places(struct wal_classes *c);
+/* Forgets all but the files. */
+void wal_classes_forget_rows(struct wal_classes *c);
 bool wal_classes_owns(const struct wal_classes *c, const struct wal_block *block);
 
 /* Learns rows from a record's page images. Call this for every record, before wal_classes_apply(). */

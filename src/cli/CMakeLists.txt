@@ -91,12 +91,14 @@ add_library(cli STATIC
   database/import.c
   database/lag.c
   database/load.c
+  database/lookalikes.c
   database/meanings.c
   database/omitted.c
   database/publisher.c
   database/record.c
   database/roles.c
   database/script.c
+  database/slot.c
   database/source_file.c
   database/source_server.c
   database/stage.c

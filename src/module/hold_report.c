@@ -1,22 +1,15 @@
 #include "hold_report.h"
 
+#include "messages.h"
 #include "server.h"
 #include "server_abi.h"
 
 #include <string.h>
 
-enum { STATUS_UPDATE = 'r',
-       PATIENCE_US = 1000000 };
-
-/* A standby status update of the replication protocol. Its numbers are big-endian, and are only compared here. */
-struct __attribute__((packed)) report {
-    char type;
-    uint64_t written, flushed, applied, time;
-    bool wants_reply;
-};
+enum { PATIENCE_US = 1000000 };
 
 static send_function *servers_send;
-static uint64_t released; /* the last position that the publisher was told */
+static uint64_t released; /* the last position that the publisher was told; big-endian, as it is only compared */
 
 /* A position of the publisher that waits for the standbys. No later one replaces it, so lagging standbys reach it. */
 static struct {
@@ -90,11 +83,8 @@ static void send_message(void *connection, const char *message, int len)
 /* A worker loads the table of functions, and commits at least once, before it connects to its publisher. */
 void hold_report_attach(void)
 {
-    send_function **entry;
-
     if (servers_send != NULL || WalReceiverFunctions == NULL)
         return;
-    entry = &WalReceiverFunctions[RECEIVER_SEND_INDEX(server_major())];
-    servers_send = *entry;
-    *entry = send_message;
+    servers_send = server_receiver_functions()->send;
+    server_receiver_functions()->send = send_message;
 }

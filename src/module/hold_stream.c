@@ -1,5 +1,6 @@
 #include "hold_stream.h"
 
+#include "messages.h"
 #include "server.h"
 #include "server_abi.h"
 
@@ -13,17 +14,9 @@ enum { SLEEP_MAX_MS = 20,
        KEEPALIVE_MS = 500,
        ALL_ENTRIES = 0 }; /* instead of the hash of one entry of a cache */
 
-/* Types of messages, and of the replication messages inside COPY_DATA. */
+/* Types of messages. Those of replication travel inside COPY_DATA. */
 enum { DATA_ROW = 'D',
-       COPY_DATA = 'd',
-       WAL_DATA = 'w',
-       KEEPALIVE = 'k' };
-
-struct __attribute__((packed)) keepalive {
-    char type;
-    uint64_t lsn, time; /* big-endian */
-    bool wants_reply;
-};
+       COPY_DATA = 'd' };
 
 static struct comm_methods ours;
 static const struct comm_methods *servers;

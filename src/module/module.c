@@ -10,9 +10,11 @@
  *   hold_report.c  a subscription tells its publisher only of rows that the standbys have
  *   early_login.c  after a crash, which has made all commits visible, workers wait for as long as clients do
  *
- * A fifth, gate.c, lets the open transactions end before a planned stop. This file loads them. */
+ * A fifth, gate.c, lets the open transactions end before a planned stop. A sixth, guard_slot.c, stops an import
+ * whose slot somebody has moved. This file loads them. */
 #include "early_login.h"
 #include "gate.h"
+#include "guard_slot.h"
 #include "hold_cancel.h"
 #include "hold_commit.h"
 #include "hold_report.h"
@@ -37,8 +39,10 @@ static void on_transaction(unsigned event, void *unused)
         hold_stream_attach();
         connected = true;
     }
-    if (MyBgworkerEntry != NULL && event == ABI_XACT_EVENT_PRE_COMMIT)
+    if (MyBgworkerEntry != NULL && event == ABI_XACT_EVENT_PRE_COMMIT) {
+        guard_slot_attach();
         hold_report_attach();
+    }
     gate_event(event);
     hold_commit_event(event);
 }

@@ -49,6 +49,11 @@ uint64_t server_confirmed_lsn(void)
     return WalSndCtl->lsn[ABI_SYNC_REP_WAIT_FLUSH];
 }
 
+struct receiver_functions *server_receiver_functions(void)
+{
+    return (struct receiver_functions *)&WalReceiverFunctions[RECEIVER_FUNCTIONS_INDEX(server_major())];
+}
+
 /* The postmaster writes this status before it signals its children. It overwrites the file in place, which needs no
  * free space. */
 bool server_stops(void)

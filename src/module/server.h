@@ -16,6 +16,8 @@ bool server_reload(void);
 bool server_commits_wait(void);
 /* The position up to which those standbys have released commits. It only grows. */
 uint64_t server_confirmed_lsn(void);
+/* Only in a process that has loaded WalReceiverFunctions. */
+struct receiver_functions *server_receiver_functions(void);
 /* Whether the postmaster has begun a shutdown. It may be called in a signal handler. */
 bool server_stops(void);
 /* Sleeps, and then acts on a cancel request, a termination or the postmaster's death as PostgreSQL does. So it may not

@@ -77,9 +77,14 @@ struct wal_senders {
     volatile uint64_t lsn[ABI_NUM_SYNC_REP_WAIT_MODE];
 };
 
-/* walrcv_send, and its place among the functions of WalReceiverFunctionsType. */
+/* walrcv_receive and walrcv_send, and their place among the functions of WalReceiverFunctionsType. */
+typedef int receive_function(void *connection, char **message, int *socket);
 typedef void send_function(void *connection, const char *message, int len);
-#define RECEIVER_SEND_INDEX(major) ((major) < 17 ? 10 : 11)
+struct receiver_functions {
+    receive_function *receive;
+    send_function *send;
+};
+#define RECEIVER_FUNCTIONS_INDEX(major) ((major) < 17 ? 9 : 10)
 
 union command_tag {
     const char *name; /* 12 */
@@ -137,7 +142,7 @@ extern void (*emit_log_hook)(struct ErrorData *error);
 extern const struct comm_methods *PqCommMethods;
 extern struct wal_sender *MyWalSnd;
 extern struct wal_senders *WalSndCtl;
-extern send_function **WalReceiverFunctions;
+extern void **WalReceiverFunctions;
 uint64_t GetFlushRecPtr(uint32_t *ret_timeline); /* before version 15 it reads no argument */
 void CacheRegisterSyscacheCallback(int cache, void (*callback)(uintptr_t argument, int cache, uint32_t hash),
                                    uintptr_t argument); /* a later version has an enumeration for the cache */

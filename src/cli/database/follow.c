@@ -142,6 +142,7 @@ void follow_take(struct import *im)
     memcpy(im->stage, im->follow.name, sizeof(im->stage));
     json_replace(&im->follow.record, json_incref(json_object_get(found, "record")));
     buf_printf(&im->follow.conninfo, "%s", member_text(found, "conninfo"));
+    snprintf(im->follow.slot_start, sizeof(im->follow.slot_start), "%s", member_text(found, "slot_start"));
     im->follow.state = (enum import_state)member_count(found, "state");
     im->follow.is_subscribed = member_text(found, "home")[0] != '\0';
     im->follow.is_restored = im->follow.state == IMPORT_RESTORED;

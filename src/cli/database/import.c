@@ -248,7 +248,7 @@ static const import_step following[] = {
 static const import_step finishing[] = {
     follow_take,
     follow_open,
-    publisher_check_slot,
+    slot_check,
     unchanged_check_catalog,
     subscription_resume,
     publisher_refuse_clients,
@@ -317,6 +317,7 @@ static void import_close(struct import *im)
     json_decref(im->follow.catalog);
     json_decref(im->follow.triggers);
     json_decref(im->follow.sequences);
+    json_decref(im->follow.wrong_tables);
     buf_close(&im->follow.conninfo);
 }
 

@@ -21,6 +21,7 @@
 
 #include "cli/client/statement.h"
 #include "cli/setup/application.h"
+#include "module/hold_cancel.h"
 #include "os/fs.h"
 #include "pgquorum/agent/followed_import.h"
 #include "pgquorum/base/lsn.h"
@@ -54,6 +55,19 @@
     "  SELECT 1 FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND deptype = 'e'))"    \
     " AND nspname NOT IN (SELECT json_object_keys($1)) AND (extname IN (SELECT json_object_keys($2))) IS NOT TRUE"
 #define PUBLISHED_TABLES DUMPED_RELATIONS " AND relkind = 'r' AND relpersistence = 'p' AND e.oid IS NULL"
+/* The usable keys `i` of the table `c`. A deferrable one is no replica identity, and a generated column is not sent. */
+#define USABLE_KEYS                                                                           \
+    " FROM pg_index i WHERE indrelid = c.oid AND indisunique AND indimmediate AND indisvalid" \
+    " AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (SELECT FROM pg_attribute"      \
+    "  WHERE attrelid = c.oid AND attnum = ANY (indkey[0:indnkeyatts - 1]) AND (NOT attnotnull OR attgenerated <> ''))"
+/* Each `part` of a row of the table `c`, with its type `t`, also inside domains, arrays and composite types. */
+#define PARTS_OF_ROW \
+    "WITH RECURSIVE part (type, modifier, \"collation\") AS (SELECT c.reltype, -1, 0::oid UNION SELECT inside.*" \
+    "  FROM part JOIN pg_type t ON t.oid = type, LATERAL (SELECT typbasetype, typtypmod, part.collation" \
+    "  UNION ALL SELECT typelem, modifier, part.collation WHERE typlen = -1 UNION ALL SELECT atttypid, atttypmod," \
+    "  attcollation FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0) inside)" \
+    " SELECT FROM part, pg_type t WHERE t.oid = type"
+#define IS_BASE_TYPE "typtype = 'b' AND (typlen <> -1 OR typelem = 0)"
 
 enum { STATEMENT_MAX = 1 << 30 }; /* as in the server */
 
@@ -99,6 +113,7 @@ struct follow {
     json_t *record;
     enum import_state state; /* when this command found it */
     struct buf conninfo;     /* of the source, with its password */
+    char slot_start[NUMBER_TEXT_LEN]; /* see slot_sql */
     bool is_subscribed;      /* so the source may have the slot and the publication */
     bool is_restored, is_void, is_removed;
 
@@ -108,6 +123,7 @@ struct follow {
 
     char marker[LSN_LEN]; /* the source's WAL had no later commit of a client when --finish began */
     json_t *sequences;    /* what omitted.c has brought */
+    json_t *wrong_tables; /* see lookalikes.c */
     uint64_t rows_digest;
 };
 
@@ -206,6 +222,7 @@ struct script {
     uint64_t digest; /* of the statements and rows so far; only if the import follows */
 };
 
+uint64_t digest_add(uint64_t digest, const char *text);
 /* Reads the tool's output. */
 struct script script_open(struct import *im, struct tool tool);
 /* Whether `name` is in im->excluded_schemas or im->excluded_extensions. It then counts as found. */
@@ -242,6 +259,12 @@ void source_begin_snapshot(struct import *im, const char *exported);
 void source_check_rights(struct import *im);
 /* Makes source.archive, and counts the rows in the same snapshot. */
 void source_dump(struct import *im);
+struct table_summary {
+    uint64_t rows;
+    uint64_t digest; /* the order of the rows does not matter */
+};
+/* Reads all rows, on either side. `table` is as COPY names it. */
+struct table_summary table_read(struct db *db, const char *table);
 void source_compare_rows(struct import *im);
 void source_warn_of_writes(struct import *im);
 
@@ -356,8 +379,8 @@ void record_begin(struct import *im);
 void record_phase(struct import *im, const char *phase);
 /* The same, also after an error. */
 bool record_try_phase(struct import *im, const char *phase);
-/* All imports that follow: {name, record, state, conninfo, home}, where `home` is the subscription's database. NULL
- * after an error. */
+/* All imports that follow: {name, record, state, conninfo, home, slot_start}, where `home` is the subscription's
+ * database. NULL after an error. */
 json_t *records_read(PGconn *primary, const struct cluster *c);
 void record_save_state(struct import *im);
 void record_load_state(struct import *im);
@@ -368,13 +391,31 @@ void record_load_state(struct import *im);
 void publisher_check(struct import *im);
 /* Creates the publication and the slot, and begins the dump's transaction in the slot's snapshot. */
 void publisher_begin(struct import *im);
-void publisher_check_slot(struct import *im);
 void publisher_refuse_clients(struct import *im);
 /* Gives a position that follows every earlier commit at the source, and that its WAL will pass. */
 void publisher_mark(struct import *im, char ret[LSN_LEN]);
 /* Drops the slot and the publication, also after an error. */
 bool publisher_remove(struct import *im);
 void publisher_say_remains(struct import *im);
+
+/* ---- slot.c ---- */
+
+#define MODULE_GUARDS_SLOTS "current_setting('" MODULE_HOLDS_CONSUMERS "', true) <> ''"
+/* Has the commit module guard the new slot, which begins at `lsn`. */
+void slot_guard(struct import *im, const char *lsn);
+/* No row if the slot is lost, or was moved by somebody else. Otherwise it has the confirmed position, the lag in bytes
+ * and in words, and whether the slot is in use. Its parameters are the slot's name and its guarded start, or "". */
+extern const char slot_sql[];
+/* Gives the confirmed position, or voids the import. */
+uint64_t slot_position(struct import *im);
+void slot_check(struct import *im);
+
+/* ---- lookalikes.c ---- */
+
+/* Of the tables that --finish compares. */
+uint64_t lookalikes_size(struct import *im);
+/* The names of those that differ. Call it after a catch-up. */
+json_t *lookalikes_find_wrong(struct import *im);
 
 /* ---- unchanged.c ---- */
 

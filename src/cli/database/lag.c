@@ -13,25 +13,18 @@ static void add_lag(json_t *description, const json_t *import, struct buf *text)
 {
     conn_auto *source = source_connect(member_text(import, "conninfo"), "connect_timeout", "3");
     result_auto *pinned = sql_try_within(source, SQL_WORDS("SET search_path = pg_catalog"), false, ANSWER_MS);
-    result_auto *slot = NULL;
+    const char *const *query = SQL_WORDS(slot_sql, member_text(import, "name"), member_text(import, "slot_start"));
+    result_auto *slot = result_ok(pinned) ? sql_try_within(source, query, false, ANSWER_MS) : NULL;
 
-    if (result_ok(pinned)) {
-        slot = sql_try_within(source,
-                              SQL_WORDS(("SELECT lag, pg_size_pretty(lag), active FROM pg_replication_slots,"
-                                         " pg_wal_lsn_diff(pg_current_wal_lsn(), confirmed_flush_lsn) lag"
-                                         " WHERE slot_name = $1 AND wal_status <> 'lost'"),
-                                        member_text(import, "name")),
-                              false, ANSWER_MS);
-    }
     if (!result_ok(slot)) {
         buf_printf(text, "has an unknown lag, because the source does not answer");
     } else if (PQntuples(slot) == 0) {
         json_add_text(description, "state", "slot_lost");
-        buf_printf(text, "has lost its slot at the source, and cannot be finished");
+        buf_printf(text, "cannot be finished, because its slot at the source is lost or was moved");
     } else {
-        json_add(description, "lag_bytes", json_integer((json_int_t)result_number(slot, 0, 0)));
-        buf_printf(text, "is %s of WAL behind its source%s", result_text(slot, 0, 1),
-                   result_flag(slot, 0, 2) ? "" : ", and not connected to it");
+        json_add(description, "lag_bytes", json_integer((json_int_t)result_number(slot, 0, 1)));
+        buf_printf(text, "is %s of WAL behind its source%s", result_text(slot, 0, 2),
+                   result_flag(slot, 0, 3) ? "" : ", and not connected to it");
     }
 }
 

@@ -8,6 +8,7 @@
 #include "cli/setup/setup.h"
 #include "os/blocking_sql.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
 #define OMITTED_TABLES DUMPED_RELATIONS " AND relkind = 'r' AND (relpersistence <> 'p' OR e.oid IS NOT NULL)"
@@ -23,15 +24,21 @@ void omitted_report_size(struct import *im)
             " (SELECT count(*) FROM pg_largeobject_metadata), pg_table_size('pg_largeobject'),"
             " (SELECT coalesce(sum(pg_total_relation_size(c.oid)), 0)" FILLED_VIEWS ")");
     uint64_t copied = result_number(sizes, 0, 0) + (result_number(sizes, 0, 1) > 0 ? result_number(sizes, 0, 2) : 0);
-    uint64_t refreshed = result_number(sizes, 0, 3);
+    uint64_t refreshed = result_number(sizes, 0, 3), compared = lookalikes_size(im);
 
     if (db_failed(im->setup))
         return;
     json_add(im->setup->result, "finish_copies_bytes", json_integer((json_int_t)copied));
     json_add(im->setup->result, "finish_refreshes_bytes", json_integer((json_int_t)refreshed));
+    json_add(im->setup->result, "finish_compares_bytes", json_integer((json_int_t)compared));
     setup_say(im->setup, "While the application is stopped, --finish will copy %.1f MB (unlogged tables, extensions' "
                          "tables and %s large object(s)), and refresh %.1f MB of materialized views.",
               (double)copied / (1 << 20), result_text(sizes, 0, 1), (double)refreshed / (1 << 20));
+    if (compared > 0) {
+        setup_say(im->setup, "It will also compare %.1f MB of tables without a primary key, in which equal values may "
+                             "differ, as 1.0 and 1.00 do. A primary key avoids that.",
+                  (double)compared / (1 << 20));
+    }
 }
 
 /* ---- sequences ---- */
@@ -70,16 +77,21 @@ static void bring_sequences(struct import *im)
 static json_t *choose_rows(struct import *im)
 {
     result_auto *tables = source_query(im, "SELECT '--table=' || c.oid::regclass" OMITTED_TABLES " ORDER BY c.oid");
-    json_t *options;
+    json_auto_t *options = json_array();
 
-    if (PQntuples(tables) == 0 && !DB_ANY(&im->source.server, "SELECT FROM pg_largeobject_metadata LIMIT 1"))
-        return NULL;
-    options = json_array();
     for (int i = 0; i < PQntuples(tables); i++)
         json_array_append_new(options, json_string_nocheck(PQgetvalue(tables, i, 0)));
-    if (PQntuples(tables) == 0)
-        json_array_append_new(options, json_string("--exclude-schema=*"));
-    return options;
+    EACH_ITEM(im->follow.wrong_tables, table) {
+        buf_auto option = {.max = STATEMENT_MAX};
+
+        buf_printf(&option, "--table=%s", json_string_value(table));
+        json_array_append_new(options, json_string_nocheck(buf_cstr(&option)));
+    }
+    if (json_array_size(options) > 0)
+        return json_incref(options);
+    if (DB_ANY(&im->source.server, "SELECT FROM pg_largeobject_metadata LIMIT 1"))
+        return json_pack("[s]", "--exclude-schema=*");
+    return NULL;
 }
 
 static struct tool dump_rows(struct import *im, const json_t *options)
@@ -104,6 +116,8 @@ static void bring_rows(struct import *im)
                                " FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig) WHERE relkind = 'r'",
                im->stage);
     DB_EXECUTE(&im->loader, clearing_sql, im->stage, im->cron_jobs != NULL ? "true" : "false");
+    EACH_ITEM(im->follow.wrong_tables, table)
+        DB_EXECUTE(&im->loader, "SELECT pg_catalog.concat('DELETE FROM ONLY ', $1::text)", json_string_value(table));
     if (options != NULL)
         im->follow.rows_digest = load_script(im, dump_rows(im, options), false);
 }
@@ -159,6 +173,7 @@ static void refresh_views(struct import *im)
 void omitted_bring(struct import *im)
 {
     setup_say(im->setup, "Copying what replication omits.");
+    json_replace(&im->follow.wrong_tables, lookalikes_find_wrong(im));
     bring_sequences(im);
     bring_rows(im);
     refresh_views(im);

@@ -102,21 +102,13 @@ static const char obstacles_sql[] =
     " wait for the import in place of a standby; name the standbys there')"
     ") o (applies, reason) WHERE applies";
 
-/* The usable keys `i` of the table `c`. A deferrable one is no replica identity, and a generated column is not sent. */
-#define USABLE_KEYS                                                                           \
-    " FROM pg_index i WHERE indrelid = c.oid AND indisunique AND indimmediate AND indisvalid" \
-    " AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (SELECT FROM pg_attribute"      \
-    "  WHERE attrelid = c.oid AND attnum = ANY (indkey[0:indnkeyatts - 1]) AND (NOT attnotnull OR attgenerated <> ''))"
 /* With REPLICA IDENTITY FULL and a generated column, PostgreSQL 18 refuses to change the table. With an earlier source,
  * the subscriber may search by that column, and silently miss the row, unless it has a usable primary key. */
 #define SENDS_ALL_COLUMNS \
     "NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND NOT attisdropped AND attgenerated <> '')"
 /* Without a key, the subscriber compares whole rows. So each base type in them needs an equality operator. */
-#define HAS_EQUALITY                                                                                           \
-    "NOT EXISTS (WITH RECURSIVE part (type) AS (SELECT c.reltype UNION SELECT inside FROM part"                \
-    "  JOIN pg_type t ON t.oid = type, LATERAL (SELECT typbasetype UNION ALL SELECT typelem WHERE typlen = -1" \
-    "  UNION ALL SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0) x (inside))"      \
-    " SELECT FROM part JOIN pg_type t ON t.oid = type WHERE typtype = 'b' AND (typlen <> -1 OR typelem = 0)"   \
+#define HAS_EQUALITY \
+    "NOT EXISTS (" PARTS_OF_ROW " AND " IS_BASE_TYPE \
     " AND NOT EXISTS (SELECT FROM pg_opclass JOIN pg_am m ON m.oid = opcmethod"                                \
     "  WHERE amname IN ('btree', 'hash') AND opcdefault AND (opcintype = t.oid OR opcintype IN ("              \
     "  SELECT casttarget FROM pg_cast WHERE castsource = t.oid AND castmethod = 'b' AND castcontext = 'i'))))"
@@ -230,6 +222,7 @@ static void create_slot(struct import *im)
     if (!result_ok(slot))
         db_report(&replication);
     source_begin_snapshot(im, result_text(slot, 0, 2));
+    slot_guard(im, result_text(slot, 0, 1));
 }
 
 void publisher_begin(struct import *im)
@@ -241,17 +234,6 @@ void publisher_begin(struct import *im)
 }
 
 /* ---- the end ---- */
-
-void publisher_check_slot(struct import *im)
-{
-    if (!DB_ANY(&im->source.server, "SELECT FROM pg_replication_slots WHERE slot_name = $1 AND wal_status <> 'lost'"
-                                    " AND database = current_database()",
-                im->follow.name)) {
-        db_fail(im->setup, "the source has lost the slot %s, and with it changes that the import needs",
-                im->follow.name);
-        im->follow.is_void = true;
-    }
-}
 
 /* A session of another role shows little more than its user; autovacuum has none. A slot's consumer only reads, and so
  * does pg_cron's scheduler. */

@@ -6,6 +6,7 @@
 
 #include "cli/internal.h"
 #include "cli/setup/db.h"
+#include "module/hold_cancel.h"
 #include "os/blocking_sql.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
@@ -73,29 +74,37 @@ static void read_history(const struct cluster *c, struct state *ret)
     released_read(ret, STATE_HISTORY);
 }
 
+/* A primary without the commit module marks no position, so its slot counts as unguarded. */
+static const char records_sql[] =
+    "SELECT rolname, record, attended, subconninfo, (SELECT datname FROM pg_database d WHERE d.oid = subdbid),"
+    " (SELECT split_part(setting, '=', 2) FROM unnest(rolconfig) setting"
+    "  WHERE split_part(setting, '=', 1) = '" MODULE_SLOT_START "' AND " MODULE_GUARDS_SLOTS ")" FOLLOWED_IMPORTS;
+
 static json_t *judge_records(const PGresult *found, struct import_facts facts)
 {
     json_t *imports = json_array();
 
     for (int i = 0; i < PQntuples(found); i++) {
         json_auto_t *record = json_from_text(PQgetvalue(found, i, 1));
+        json_t *import;
 
         if (json_given(record, "database") == NULL)
             continue;
         facts.record = record;
         facts.attended = result_flag(found, i, 2);
-        json_array_append_new(imports, json_pack("{s:s, s:O, s:i, s:o, s:o}", "name", PQgetvalue(found, i, 0), "record",
-                                                 record, "state", (int)import_state(&facts), "conninfo",
-                                                 json_string_nocheck(PQgetvalue(found, i, 3)), "home",
-                                                 json_string_nocheck(PQgetvalue(found, i, 4))));
+        import = json_pack("{s:s, s:O, s:i}", "name", PQgetvalue(found, i, 0), "record", record, "state",
+                           (int)import_state(&facts));
+        json_add(import, "conninfo", json_string_nocheck(PQgetvalue(found, i, 3)));
+        json_add(import, "home", json_string_nocheck(PQgetvalue(found, i, 4)));
+        json_add(import, "slot_start", json_string_nocheck(PQgetvalue(found, i, 5)));
+        json_array_append_new(imports, import);
     }
     return imports;
 }
 
 json_t *records_read(PGconn *primary, const struct cluster *c)
 {
-    result_auto *found = sql_try(primary, SQL_WORDS("SELECT rolname, record, attended, subconninfo, (SELECT datname"
-                                                    " FROM pg_database d WHERE d.oid = subdbid)" FOLLOWED_IMPORTS));
+    result_auto *found = sql_try(primary, SQL_WORDS(records_sql));
     result_auto *server = PQntuples(found) > 0 ? sql_try(primary, SQL_WORDS(PRIMARY_SQL)) : NULL;
     struct pg_history_line *forks = NULL;
     struct state state = {0};

@@ -106,12 +106,17 @@ static size_t read_line(struct script *script)
 }
 
 /* FNV-1a. It shows accidents, and the source could as well lie about its rows. */
+uint64_t digest_add(uint64_t digest, const char *text)
+{
+    for (const uint8_t *at = (const uint8_t *)text; *at != '\0'; at++)
+        digest = (digest ^ *at) * UINT64_C(0x100000001b3);
+    return digest;
+}
+
 static void add_to_digest(struct script *script, const char *text)
 {
-    if (!import_follows(script->import))
-        return;
-    for (const uint8_t *at = (const uint8_t *)text; *at != '\0'; at++)
-        script->digest = (script->digest ^ *at) * UINT64_C(0x100000001b3);
+    if (import_follows(script->import))
+        script->digest = digest_add(script->digest, text);
 }
 
 size_t script_next_row(struct script *script)

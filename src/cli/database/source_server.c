@@ -187,30 +187,42 @@ void source_check_rights(struct import *im)
     DB_RUN(&im->source.server, "SELECT count(lo_get(oid, 0, 0)) FROM pg_largeobject_metadata");
 }
 
-/* COPY plans nothing. `table` names one narrow column, so that little is sent. */
-static uint64_t count_rows(struct db *db, const char *table)
+/* A digest's low bits depend only on the low bits of the text. In a sum, two changes would too often cancel out. */
+static uint64_t digest_row(const char *row)
+{
+    uint64_t digest = digest_add(1, row);
+
+    return (digest ^ digest >> 32) * UINT64_C(0x9e3779b97f4a7c15);
+}
+
+/* COPY plans nothing. */
+struct table_summary table_read(struct db *db, const char *table)
 {
     buf_auto sql = {.max = STATEMENT_MAX};
     result_auto *begun = NULL, *ended = NULL;
-    uint64_t count = 0;
+    struct table_summary summary = {0};
     char *row;
 
     if (db_failed(db->setup))
-        return 0;
+        return summary;
     buf_printf(&sql, "COPY %s TO STDOUT", table);
     begun = DB_TRY(db, buf_cstr(&sql));
     if (PQresultStatus(begun) == PGRES_COPY_OUT) {
-        for (; PQgetCopyData(db->conn, &row, 0) > 0; count++)
+        while (PQgetCopyData(db->conn, &row, 0) > 0) {
+            summary.rows++;
+            summary.digest += digest_row(row);
             PQfreemem(row);
+        }
         ended = PQgetResult(db->conn);
         PQclear(PQgetResult(db->conn));
     }
     if (!result_ok(ended))
         db_report(db);
-    return count;
+    return summary;
 }
 
-/* Counts the rows of each table. An extension's tables are skipped, because a dump has only some of their rows. */
+/* Counts the rows of each table, by one narrow column so that little is sent. An extension's tables are skipped, because
+ * a dump has only some of their rows. */
 static void count_tables(struct import *im)
 {
     result_auto *tables = source_query(
@@ -221,7 +233,7 @@ static void count_tables(struct import *im)
 
     for (int i = 0; i < PQntuples(tables); i++) {
         const char *table = PQgetvalue(tables, i, 0);
-        uint64_t count = count_rows(&im->source.server, table);
+        uint64_t count = table_read(&im->source.server, table).rows;
 
         json_object_set_new_nocheck(im->source.row_counts, table, json_integer((json_int_t)count));
     }
@@ -284,7 +296,7 @@ void source_compare_rows(struct import *im)
     uint64_t total = 0;
 
     EACH_KEY(counts, table) {
-        uint64_t there = member_count(counts, table), here = count_rows(&im->loader, table);
+        uint64_t there = member_count(counts, table), here = table_read(&im->loader, table).rows;
 
         if (here != there)
             db_fail(im->setup, "%s has %" PRIu64 " rows at the source, but %" PRIu64 " here", table, there, here);

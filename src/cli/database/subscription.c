@@ -160,19 +160,18 @@ void subscription_resume(struct import *im)
 void subscription_await(struct import *im, const char *lsn)
 {
     struct wait wait = wait_begin(im->setup->cli, "the import to catch up", PROGRESS_MS, POLL_MS);
-    char confirmed[LSN_LEN] = "";
+    uint64_t wanted = UINT64_MAX, before = 0;
 
+    (void)lsn_parse(lsn, &wanted);
     while (!db_failed(im->setup)) {
-        result_auto *slot = DB_ROWS(&im->source.server, "SELECT confirmed_flush_lsn >= $2, confirmed_flush_lsn"
-                                                        " FROM pg_replication_slots WHERE slot_name = $1",
-                                    im->follow.name, lsn);
+        uint64_t confirmed = slot_position(im);
 
-        if (result_flag(slot, 0, 0))
+        if (confirmed >= wanted)
             return;
         DB_RUN(&im->control, "SELECT"); /* notices a lost primary */
-        if (!same_text(confirmed, result_text(slot, 0, 1)))
+        if (confirmed != before)
             wait_renew(&wait);
-        snprintf(confirmed, sizeof(confirmed), "%s", result_text(slot, 0, 1));
+        before = confirmed;
         if (!wait_again(&wait))
             db_fail(im->setup, "the import has not advanced for a minute; `pgquorum logs` on the primary says why");
     }

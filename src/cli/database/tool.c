@@ -55,10 +55,12 @@ void tool_clear_environment(void)
 }
 
 /* Puts the connection's parameters into the environment, so that no command line shows the password. Only the connected
- * host is named, because no other has our snapshot. */
+ * host is named, because no other has our snapshot. A dump is in the database's own encoding, like the names that we
+ * read there, whatever client_encoding the database or the role sets. */
 static void export_login(PGconn *conn)
 {
     static const char *const left_out[] = {"service", "client_encoding", NULL};
+    const char *encoding = PQparameterStatus(conn, "server_encoding");
     PQconninfoOption *options = PQconninfo(conn);
 
     for (const PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++) {
@@ -69,6 +71,8 @@ static void export_login(PGconn *conn)
     setenv("PGHOST", PQhost(conn), 1);
     setenv("PGHOSTADDR", PQhostaddr(conn), 1);
     setenv("PGPORT", PQport(conn), 1);
+    if (encoding != NULL)
+        setenv("PGCLIENTENCODING", encoding, 1);
 }
 
 struct launch {

@@ -1,7 +1,6 @@
 """`pgquorum database import --follow`. The result is judged by pg_dump of both sides."""
 
 import contextlib
-import json
 import signal
 import subprocess
 import threading
@@ -14,19 +13,15 @@ import pytest
 
 from lab.features.backups import INIT, archive, backed_up_cluster, backup
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.features.imports import PASSWORD, SETTINGS, Source, database, source_of, traces
 from lab.features.procedures import terminal
 from lab.host import Host, init_cluster
-from lab.plain_postgres import PlainPostgres, bin_dir, major
-from lab.ports import free_ports
+from lab.plain_postgres import bin_dir, major
 from lab.postgres_versions import programs_of
 from lab.processes import run, wait_for
 from lab.sql import query
 from lab.story import with_long_lease
 
-PASSWORD = "se'cr\\et word"
-SETTINGS = ("wal_level=logical", "fsync=off", "max_prepared_transactions=77", "log_connections=on")
-ROLES = """SET password_encryption = 'scram-sha-256'; CREATE ROLE shop LOGIN REPLICATION PASSWORD $$se'cr\\et word$$;
-CREATE ROLE "Sales ""team" ROLE shop; CREATE ROLE readers; CREATE ROLE legacy"""
 # It waits for as long as the role `barrier` exists on the server that runs it.
 WAITS = """CREATE FUNCTION waits() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
 WHILE EXISTS (SELECT FROM pg_roles WHERE rolname = 'barrier') LOOP PERFORM pg_sleep(0.05); END LOOP;
@@ -57,41 +52,6 @@ UPDATE ledger SET share = random() WHERE id = currval('ledger_id_seq') / 2;
 DELETE FROM ledger WHERE id = currval('ledger_id_seq') / 3"""
 
 
-class Source(PlainPostgres):
-    def sql(self, *statements: str, name: str = "shop") -> list[tuple[Any, ...]]:
-        return query(self.dsn(dbname=name), *statements)
-
-    def renew(self, definitions: str, options: str = "") -> None:
-        self.sql("DROP DATABASE IF EXISTS shop WITH (FORCE)", f"CREATE DATABASE shop OWNER shop {options}",
-                 name="postgres")
-        self.sql("SET ROLE shop", definitions)
-
-    def uri(self) -> str:
-        return f"postgresql://shop@127.0.0.1:{self.port}/shop"
-
-    def traces(self) -> list[tuple[Any, ...]]:
-        return self.sql("SELECT slot_name FROM pg_replication_slots"
-                        " UNION ALL SELECT pubname FROM pg_publication WHERE pubname ~ 'pgquorum'")
-
-
-@contextlib.contextmanager
-def source_of(cluster: Any, definitions: str, programs: str | None = None) -> Iterator[Source]:
-    with contextlib.closing(Source(f"{cluster.directory}/old", *free_ports(1), programs)) as source:
-        source.create()
-        Path(source.data, "pg_hba.conf").write_text("host all postgres samehost trust\nhost all all samehost md5\n")
-        source.start(*SETTINGS)
-        source.sql(ROLES, name="postgres")
-        source.renew(definitions)
-        yield source
-
-
-def database(node: Any, *words: str, code: int = 0) -> dict[str, Any]:
-    done = node.cluster.cli("database", *words, "--format=json", node=node, check=False, input=PASSWORD + "\n",
-                            limit=300)
-    assert done.returncode == code, done.stderr
-    return {**json.loads(done.stdout), "text": done.stderr}
-
-
 def follow(node: Any, source: Source, *options: str, code: int = 0) -> dict[str, Any]:
     return database(node, "import", source.uri(), "--follow", *options, code=code)
 
@@ -100,12 +60,6 @@ def finish_error(node: Any) -> str:
     failed = database(node, "import", "--finish", code=1)
     assert not failed["changed"] and "--cancel --dbname shop" in failed["text"]
     return str(failed["error"])
-
-
-def traces(node: Any) -> list[tuple[Any, ...]]:
-    return list(node.sql("SELECT datname FROM pg_database WHERE datname ~ 'pgquorum_' UNION ALL"
-                         " SELECT rolname FROM pg_roles WHERE rolname ~ '^pgquorum_(follow|import)' UNION ALL"
-                         " SELECT subname FROM pg_subscription UNION ALL SELECT roname FROM pg_replication_origin"))
 
 
 def cancel(node: Any, source: Source) -> None:
@@ -339,6 +293,105 @@ def test_what_replication_does_not_send_is_refused(make_cluster: Any) -> None:
             cancel(node, source)
             assert not node.sql("SELECT 1 FROM pg_database WHERE datname = 'shop' UNION ALL"
                                 " SELECT 1 FROM pg_roles WHERE rolname = 'shop'")
+
+
+MOVES = {
+    "advanced": "pg_replication_slot_advance(slot_name, pg_current_wal_lsn())",
+    "read": "pg_logical_slot_get_binary_changes(slot_name, NULL, NULL, 'proto_version', '1',"
+            " 'publication_names', slot_name)",
+    "recreated": "pg_drop_replication_slot(slot_name), pg_create_logical_replication_slot(slot_name, 'pgoutput')",
+}
+
+
+@pytest.mark.parametrize("version", [13, 15, 18])
+def test_a_slot_that_somebody_has_moved(make_cluster: Any, version: int) -> None:
+    cluster = with_long_lease(init_cluster(make_cluster, size=1, bin_dir=programs_of(version)))
+    (node,) = cluster.nodes
+    node.sql("ALTER SYSTEM SET wal_retrieve_retry_interval = '200ms'", "SELECT pg_reload_conf()")
+
+    @contextlib.contextmanager
+    def disconnected() -> Iterator[None]:
+        source.sql("ALTER ROLE shop NOLOGIN")
+        wait_for(lambda: not source.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
+                                        " WHERE usename = 'shop'"), "the sender's end")
+        yield
+        logins = Path(source.directory, "log").read_text().count("starting logical decoding")
+        source.sql("ALTER ROLE shop LOGIN")
+        wait_for(lambda: Path(source.directory, "log").read_text().count("starting logical decoding") > logins,
+                 "a new sender")
+
+    with source_of(cluster, SMALL, programs_of(version)) as source:
+        for name, move in MOVES.items():
+            follow(node, source)
+            with disconnected():
+                source.sql("INSERT INTO t (n) VALUES (3)", f"SELECT {move} FROM pg_replication_slots",
+                           "INSERT INTO t (n) VALUES (4)")
+            assert "somebody has advanced it" in finish_error(node), name
+            assert state(node) == "slot_lost"
+            cancel(node, source)
+
+        # The worker's own confirmations of WAL without rows are no such move, even after a crash on either side.
+        follow(node, source)
+        for fault in (node.kill_all, source.close, source.stop):
+            source.sql("INSERT INTO t (n) VALUES (5)")
+            source.sql("DROP TABLE IF EXISTS other; CREATE TABLE other AS SELECT 1", name="postgres")
+            ((end,),) = source.sql("SELECT pg_current_wal_insert_lsn()")
+            source.sql("SELECT txid_current()")
+            wait_for(lambda end=end: source.sql(f"SELECT 1 FROM pg_replication_slots WHERE confirmed_flush_lsn > '{end}'"),
+                     "a confirmation")
+            fault()
+            if fault == node.kill_all:
+                node.start()
+                cluster.settle()
+            else:
+                source.start(*SETTINGS)
+        database(node, "import", "--finish")
+        assert query(node.dsn(dbname="shop"), "TABLE t") == source.sql("TABLE t")
+
+
+# A type, and two values that are equal but not the same.
+LOOKALIKES = (("numeric", "1.0", "1.00"), ("interval", "1 day", "24 hours"), ("float8", "0", "-0"),
+              ("citext", "a", "A"), ("text COLLATE blind", "a", "A"), ("jsonb", "[1.0]", "[1.00]"),
+              ("numeric[]", "{1.0}", "{1.00}"), ("bpchar", "a", "a "), ("numrange", "[1.0,2)", "[1.00,2)"),
+              ("amount", "1.0", "1.00"), ("priced", "(1.0)", "(1.00)"), ("word", "a", "A"))
+
+
+def test_rows_that_are_equal_but_not_the_same(make_cluster: Any) -> None:
+    (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
+    types = """CREATE EXTENSION citext; CREATE DOMAIN amount AS numeric; CREATE TYPE priced AS (a amount);
+        CREATE COLLATION blind (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+        CREATE DOMAIN word AS varchar COLLATE blind; CREATE TYPE mood AS ENUM ('ok');
+        CREATE TABLE exact (a int, b text, c varchar(9)[], d numeric(9, 2), e char(2), f timestamptz, g mood, h uuid);
+        CREATE TABLE keyed (a numeric PRIMARY KEY); INSERT INTO exact VALUES (1); INSERT INTO keyed VALUES (1);
+        ALTER TABLE exact REPLICA IDENTITY FULL; ALTER TABLE keyed REPLICA IDENTITY FULL"""
+    with source_of(node.cluster, types) as source:
+        assert follow(node, source, "--check").get("finish_compares_bytes", 0) == 0
+        for n, (kind, first, second) in enumerate(LOOKALIKES):
+            source.sql("SET ROLE shop", f"""CREATE TABLE "É{n}" (v {kind}, at timestamptz DEFAULT now(), n int DEFAULT 0);
+                ALTER TABLE "É{n}" REPLICA IDENTITY FULL; INSERT INTO "É{n}" VALUES ('{first}'), ('{second}')""")
+        source.sql("ALTER DATABASE shop SET TimeZone = 'Asia/Tokyo'")
+        followed = follow(node, source)
+        for n in range(len(LOOKALIKES)):
+            change = f'UPDATE "É{n}" SET n = 1' if n % 2 else f'DELETE FROM "É{n}"'
+            source.sql(f"{change} WHERE ctid = '(0,2)'")
+        database(node, "import", "--finish")
+        assert contents(node, "--data-only") == contents(source, "--data-only")
+        assert followed["finish_compares_bytes"] > 0
+
+
+def test_a_database_that_sets_another_client_encoding(make_cluster: Any) -> None:
+    (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
+    with source_of(node.cluster, """CREATE TABLE "é" (id serial PRIMARY KEY, n text); INSERT INTO "é" VALUES (0, 'ü€');
+            CREATE UNLOGGED TABLE "ß" AS SELECT 'ö' AS n""") as source:
+        source.sql('CREATE ROLE "rené"; GRANT SELECT ON "é" TO "rené"',
+                   "ALTER DATABASE shop SET client_encoding = LATIN1")
+        for way in ([], ["--follow"]):
+            database(node, "import", source.uri(), *way)
+            if way:
+                source.sql("SET client_encoding = UTF8", "INSERT INTO U&\"\\00e9\" (n) VALUES (U&'\\20ac')")
+                database(node, "import", "--finish")
+            assert contents(node, "--create", "-E", "UTF8") == contents(source, "--create", "-E", "UTF8")
+            node.sql("DROP DATABASE shop")
 
 
 def test_a_client_that_comes_and_goes_during_the_finish(make_cluster: Any) -> None:

@@ -65,7 +65,9 @@ def claims_about(major):
             is_of_type("WalSndCtl", "WalSndCtlData *"), same_field("struct wal_senders", "WalSndCtlData", "lsn"),
             is_of_type("WalReceiverFunctions", "WalReceiverFunctionsType *"),
             is_of_type("*WalReceiverFunctions->walrcv_send", "void (WalReceiverConn *, const char *, int)"),
-            f"RECEIVER_SEND_INDEX({major}) * sizeof(void *) == offsetof(WalReceiverFunctionsType, walrcv_send)",
+            is_of_type("*WalReceiverFunctions->walrcv_receive", "int (WalReceiverConn *, char **, int *)"),
+            *(f"RECEIVER_FUNCTIONS_INDEX({major}) * sizeof(void *) + offsetof(struct receiver_functions, {name})"
+              f" == offsetof(WalReceiverFunctionsType, walrcv_{name})" for name in ("receive", "send")),
             "SizeOfXLogShortPHD == WAL_PAGE_HEADER_MIN",
             "SizeOfXLogLongPHD == WAL_PAGE_HEADER_MAX", "XLOG_BLCKSZ % WAL_PAGE_MIN == 0"]
 

@@ -100,6 +100,7 @@ add_library(cli STATIC
   database/script.c
   database/slot.c
   database/source_file.c
+  database/source_roles.c
   database/source_server.c
   database/stage.c
   database/subscription.c

@@ -31,8 +31,7 @@ struct handover {
 
 static void set_membership(struct handover *h, const char *role, bool member)
 {
-    DB_EXECUTE(&h->import->superuser, "SELECT format($1, $2::text, current_database())",
-               member ? "GRANT %I TO %I" : "REVOKE %I FROM %I", role);
+    roles_set_member(&h->import->superuser, role, h->import->stage, member);
 }
 
 /* A name_mapper that also makes the loader a member of each role whose rights the statement needs. */
@@ -155,7 +154,8 @@ static void act_as(struct handover *h, const char *name)
     const char *role = roles_map(h->import, NAME_ACTOR, name);
     buf_auto sql = {.max = STATEMENT_MAX};
 
-    act_as_loader(h);
+    if (h->guest[0] != '\0')
+        act_as_loader(h);
     if (json_object_get(h->joined, role) == NULL) {
         snprintf(h->guest, sizeof(h->guest), "%s", role);
         set_membership(h, role, true);

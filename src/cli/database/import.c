@@ -295,6 +295,7 @@ static void import_close(struct import *im)
     PQclear(im->source.activity);
     json_decref(im->source.row_counts);
     json_decref(im->source.settings);
+    json_decref(im->source.roles);
     json_decref(im->source.exclusions);
     json_decref(im->excluded_schemas);
     json_decref(im->excluded_extensions);

@@ -86,6 +86,7 @@ struct source {
     PGresult *activity;      /* the server's counters of writes, at the dump's snapshot */
     json_t *row_counts;      /* in that snapshot, by the table as COPY names it */
     json_t *settings;        /* see meanings.c */
+    json_t *roles;           /* see source_role; NULL not read yet */
     json_t *exclusions;      /* options for pg_dump */
 
     int fd;                    /* of a file or directory; -1 none */
@@ -243,6 +244,12 @@ void source_open_file(struct import *im, const char *path);
 /* Starts a program that prints the source file from its beginning, uncompressed. */
 struct tool source_read_file(struct import *im);
 
+/* ---- source_roles.c ---- */
+
+/* {login, inherit, limit, valid_until, powers, settings, members}, and the `verifier` if our login may read it. NULL if
+ * the source is a file, or has no such role. */
+const json_t *source_role(struct import *im, const char *name);
+
 /* ---- source_server.c ---- */
 
 bool source_is_server(const char *source);
@@ -342,6 +349,7 @@ bool load_on_trial(struct import *im, const char *sql);
 bool role_is_ours(const struct setup *s, const char *role);
 void roles_choose_owner(struct import *im);
 void roles_create(struct import *im);
+void roles_set_member(struct db *db, const char *group, const char *member, bool is_member);
 /* For --finish: refuses if a role has been dropped or has become powerful since. */
 void roles_check_again(struct import *im);
 /* A name_mapper for a struct import, which puts the loader in the place of every role. */

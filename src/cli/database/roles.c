@@ -68,7 +68,7 @@ static void take_owner_of_most_tables(struct contents *contents)
 static bool source_has_role(struct import *im, const char *role)
 {
     if (im->source.kind == SOURCE_SERVER)
-        return DB_ANY(&im->source.server, "SELECT 1 FROM pg_roles WHERE rolname = $1", role);
+        return source_role(im, role) != NULL;
     return same_text(role, im->contents.owner) || json_object_get(im->contents.roles, role) != NULL;
 }
 
@@ -115,36 +115,91 @@ void roles_choose_owner(struct import *im)
 
 static json_t *find_or_create(struct import *im, const char *name);
 
-/* The cluster's access rules ask for SCRAM, and an MD5 hash cannot be converted. */
-static void copy_password(struct import *im, const char *name, json_t *role)
+void roles_set_member(struct db *db, const char *group, const char *member, bool is_member)
 {
-    struct db *server = &im->source.server;
-    bool readable = DB_ANY(server, "SELECT 1 WHERE has_table_privilege('pg_authid', 'SELECT')");
-    result_auto *found =
-        readable ? DB_ROWS(server, "SELECT rolpassword FROM pg_authid WHERE rolname = $1", name) : NULL;
-    const char *verifier = result_text(found, 0, 0);
+    buf_auto sql = {.max = STATEMENT_MAX};
 
-    if (starts_with(verifier, "SCRAM-SHA-256$"))
-        DB_EXECUTE(&im->control, "SELECT format('ALTER ROLE %I PASSWORD %L', $1::text, $2::text)", name, verifier);
-    else if (same_text(name, PQuser(server->conn)) && PQconnectionUsedPassword(server->conn))
-        password_set(&im->control, name, PQpass(server->conn));
-    else if (!readable)
+    buf_printf(&sql, "%s", is_member ? "GRANT " : "REVOKE ");
+    append_identifier(&sql, group);
+    buf_printf(&sql, "%s", is_member ? " TO " : " FROM ");
+    append_identifier(&sql, member);
+    DB_RUN(db, buf_cstr(&sql));
+}
+
+static bool sees_all_rows_at_source(struct import *im, const char *name)
+{
+    return contains_any(member_text(source_role(im, name), "powers"), SQL_WORDS("SUPER", "BYPASSRLS"));
+}
+
+static void append_literal(struct db *db, struct buf *sql, const char *text)
+{
+    char *literal = PQescapeLiteral(db->conn, text, strlen(text));
+
+    if (literal == NULL)
+        db_report(db);
+    else
+        buf_printf(sql, "%s", literal);
+    PQfreemem(literal);
+}
+
+/* The cluster's access rules ask for SCRAM, and an MD5 hash cannot be converted. */
+static bool has_usable_verifier(const json_t *original)
+{
+    return member_flag(original, "login") && starts_with(member_text(original, "verifier"), "SCRAM-SHA-256$");
+}
+
+/* With the attributes of `original`, unless that is NULL. One transaction also marks it as the import's. */
+static void create_role(struct import *im, const char *name, const json_t *original)
+{
+    struct db *db = &im->control;
+    buf_auto sql = {.max = STATEMENT_MAX};
+    result_auto *result = NULL;
+
+    buf_printf(&sql, "CREATE ROLE ");
+    append_identifier(&sql, name);
+    if (original != NULL) {
+        buf_printf(&sql, " %s %s CONNECTION LIMIT %" JSON_INTEGER_FORMAT " VALID UNTIL ",
+                   member_flag(original, "login") ? "LOGIN" : "NOLOGIN",
+                   member_flag(original, "inherit") ? "INHERIT" : "NOINHERIT",
+                   json_integer_value(json_object_get(original, "limit")));
+        append_literal(db, &sql, member_text(original, "valid_until"));
+    }
+    if (has_usable_verifier(original)) {
+        buf_printf(&sql, " PASSWORD ");
+        append_literal(db, &sql, member_text(original, "verifier"));
+    }
+    buf_printf(&sql, "; COMMENT ON ROLE ");
+    append_identifier(&sql, name);
+    buf_printf(&sql, " IS ");
+    append_literal(db, &sql, im->stage);
+    if (db_failed(im->setup))
+        return;
+    result = sql.failed ? NULL : PQexec(db->conn, buf_cstr(&sql));
+    if (!result_ok(result))
+        db_report(db);
+}
+
+/* For a login without a usable verifier. */
+static void find_password(struct import *im, const char *name, const json_t *original, json_t *role)
+{
+    PGconn *source = im->source.server.conn;
+    const char *verifier = json_string_value(json_object_get(original, "verifier"));
+
+    if (same_text(name, PQuser(source)) && PQconnectionUsedPassword(source))
+        password_set(&im->control, name, PQpass(source));
+    else if (verifier == NULL)
         json_add_text(role, "needs_password", "only a superuser of the source can read it");
     else
         json_add_text(role, "needs_password", verifier[0] != '\0' ? "it is an MD5 hash" : "it has none at the source");
 }
 
 /* Postpones the role's settings to the handover. The role applies them itself there, so it gets none that needs a
- * superuser. Values that are lists are already quoted in the catalog. */
+ * superuser. */
 static void copy_settings(struct import *im, const char *name, bool in_all_databases)
 {
-    result_auto *settings = DB_ROWS(&im->source.server,
-                                    "SELECT split_part(s, '=', 1), CASE WHEN s ~ '^(search_path|temp_tablespaces)='"
-                                    " AND v <> '\"\"' THEN v ELSE quote_literal(v) END FROM pg_roles,"
-                                    " unnest(rolconfig) s, substr(s, strpos(s, '=') + 1) v WHERE rolname = $1",
-                                    name);
+    const json_t *settings = json_object_get(source_role(im, name), "settings");
 
-    for (int i = 0; i < PQntuples(settings); i++) {
+    EACH_PAIR(settings, setting, value) {
         buf_auto sql = {.max = STATEMENT_MAX};
 
         buf_printf(&sql, "ALTER ROLE ");
@@ -154,60 +209,42 @@ static void copy_settings(struct import *im, const char *name, bool in_all_datab
             append_identifier(&sql, im->name);
         }
         buf_printf(&sql, " SET ");
-        append_identifier(&sql, PQgetvalue(settings, i, 0));
-        buf_printf(&sql, " TO %s;", PQgetvalue(settings, i, 1));
+        append_identifier(&sql, setting);
+        buf_printf(&sql, " TO %s;", json_string_value(value));
         json_array_append_new(im->postponed, json_string_nocheck(buf_cstr(&sql)));
     }
 }
 
-/* Applications often log in as a member of the role that has the privileges. From PostgreSQL 16 a membership has
- * options; one that limits it is not copied, and roles_report names it. */
-static void copy_members(struct import *im, const char *group)
+/* Applications often log in as a member of the role that has the privileges. */
+static void copy_members(struct import *im, const char *group, const json_t *original)
 {
-    result_auto *members = DB_ROWS(&im->source.server,
-                                   "SELECT DISTINCT rolname FROM pg_auth_members m JOIN pg_roles r ON r.oid = member"
-                                   " WHERE pg_get_userbyid(roleid) = $1 AND NOT rolsuper"
-                                   " AND coalesce((to_json(m)->>'set_option')::bool, true)"
-                                   " AND coalesce((to_json(m)->>'inherit_option')::bool, rolinherit) = rolinherit",
-                                   group);
+    EACH_ITEM(json_object_get(original, "members"), item) {
+        const char *member = json_string_value(item);
 
-    for (int i = 0; i < PQntuples(members); i++) {
-        const char *member = PQgetvalue(members, i, 0);
-
-        if (!member_flag(find_or_create(im, member), "powerful")) {
-            DB_EXECUTE(&im->control, "SELECT format('GRANT %I TO %I', $1::text, $2::text)", group,
-                       roles_map(im, NAME_GRANTEE, member));
-        }
+        if (!member_flag(find_or_create(im, member), "powerful"))
+            roles_set_member(&im->control, group, roles_map(im, NAME_GRANTEE, member), true);
     }
 }
 
 static void copy_role(struct import *im, const char *name, json_t *role)
 {
-    result_auto *found = DB_ROWS(&im->source.server,
-                                 "SELECT rolcanlogin, rolinherit, rolconnlimit,"
-                                 " coalesce(to_json(rolvaliduntil)#>>'{}', 'infinity'),"
-                                 " (SELECT string_agg(upper(substr(key, 4)), ', ') FROM json_each_text(to_json(r))"
-                                 "  WHERE key ~ 'super|create|replication|bypassrls' AND value = 'true')"
-                                 " FROM pg_roles r WHERE rolname = $1",
-                                 name);
+    const json_t *original = source_role(im, name);
+    const char *powers = member_text(original, "powers");
 
-    if (PQntuples(found) == 0) {
-        json_add_text(role, "needs_password", "the source has no such role");
+    create_role(im, name, original);
+    if (original == NULL) {
+        json_add_text(role, "needs_password",
+                      im->source.kind == SOURCE_SERVER ? "the source has no such role" : "an import reads none from a file");
         return;
     }
-    DB_EXECUTE(&im->control,
-               ("SELECT format('ALTER ROLE %I %sLOGIN %sINHERIT CONNECTION LIMIT %s VALID UNTIL %L', $1::text,"
-                " CASE WHEN NOT $2 THEN 'NO' END, CASE WHEN NOT $3 THEN 'NO' END, $4::int, $5::text)"),
-               name, result_text(found, 0, 0), result_text(found, 0, 1), result_text(found, 0, 2),
-               result_text(found, 0, 3));
-    if (result_text(found, 0, 4)[0] != '\0')
-        setup_warn(im->setup, "the role %s is created without its attributes %s", name, result_text(found, 0, 4));
-    json_add_true(role, "saw_all_rows", contains_any(result_text(found, 0, 4), SQL_WORDS("SUPER", "BYPASSRLS")));
-    if (result_flag(found, 0, 0))
-        copy_password(im, name, role);
-    json_add_true(role, "no_login", !result_flag(found, 0, 0));
+    if (powers[0] != '\0')
+        setup_warn(im->setup, "the role %s is created without its attributes %s", name, powers);
+    json_add_true(role, "saw_all_rows", sees_all_rows_at_source(im, name));
+    json_add_true(role, "no_login", !member_flag(original, "login"));
+    if (member_flag(original, "login") && !has_usable_verifier(original))
+        find_password(im, name, original, role);
     copy_settings(im, name, true);
-    copy_members(im, name);
+    copy_members(im, name, original);
 }
 
 /* Another import may have just created the role, and would drop it and its members if it fails. */
@@ -225,33 +262,27 @@ static void keep_from_other_imports(struct import *im, const char *name)
 static json_t *find_or_create(struct import *im, const char *name)
 {
     json_t *role = json_object_get(im->roles, name);
-    struct db *db = &im->control;
+    bool exists;
 
     if (role != NULL)
         return role;
     role = json_object();
     json_object_set_new_nocheck(im->roles, name, role);
-    json_add_true(role, "powerful", is_powerful(im, name));
+    exists = DB_ANY(&im->control, "SELECT WHERE to_regrole(quote_ident($1)) IS NOT NULL", name);
+    json_add_true(role, "powerful", exists ? is_powerful(im, name) : role_is_ours(im->setup, name));
     json_add_true(role, "replaced", same_text(name, im->contents.owner) && same_text(im->heir, im->owner));
     if (member_flag(role, "powerful") && !member_flag(role, "replaced"))
         return role;
-    if (member_flag(role, "replaced") || DB_ANY(db, "SELECT FROM pg_roles WHERE rolname = $1", name)) {
+    if (member_flag(role, "replaced") || exists) {
         keep_from_other_imports(im, name);
-        if (im->source.kind == SOURCE_SERVER)
-            copy_settings(im, name, false);
+        copy_settings(im, name, false);
         return role;
     }
     json_add_true(role, "new", true);
-    DB_RUN(db, "BEGIN");
-    DB_EXECUTE(db, "SELECT format('CREATE ROLE %I', $1::text)", name);
-    DB_EXECUTE(db, "SELECT format('COMMENT ON ROLE %I IS %L', $1::text, $2::text)", name, im->stage);
-    DB_RUN(db, "COMMIT");
     if (same_text(name, im->heir) && !same_text(name, im->owner))
-        return role;
-    if (im->source.kind == SOURCE_SERVER)
-        copy_role(im, name, role);
+        create_role(im, name, NULL);
     else
-        json_add_text(role, "needs_password", "an import reads none from a file");
+        copy_role(im, name, role);
     return role;
 }
 
@@ -281,13 +312,17 @@ const char *roles_map(void *import, enum name_use use, const char *name)
     return im->heir;
 }
 
+/* These commits are many, so they wait for nothing. The import's last one waits for all earlier WAL. */
 void roles_create(struct import *im)
 {
+    result_auto *before = DB_ROWS(&im->control, "SHOW synchronous_commit");
     const json_t *named = im->contents.roles;
 
+    DB_RUN(&im->control, "SET synchronous_commit = off");
     (void)roles_map(im, NAME_ACTOR, im->owner);
     EACH_KEY(named, name)
         (void)roles_map(im, member_flag(named, name) ? NAME_ACTOR : NAME_GRANTEE, name);
+    DB_RUN(&im->control, "SELECT set_config('synchronous_commit', $1, false)", result_text(before, 0, 0));
 }
 
 void roles_check_again(struct import *im)
@@ -315,7 +350,7 @@ static void empower_heir(struct import *im)
         return;
     EACH_PAIR(im->roles, name, role) {
         if (member_flag(role, "acts") && !member_flag(role, "replaced"))
-            DB_EXECUTE(&im->control, "SELECT format('GRANT %I TO %I', $1::text, $2::text)", name, im->heir);
+            roles_set_member(&im->control, name, im->heir, true);
     }
 }
 
@@ -355,14 +390,6 @@ void roles_warn_of_hidden_rows(struct import *im)
     }
     if (inherits)
         warn_of_hidden_rows(im, im->heir);
-}
-
-static bool sees_all_rows_at_source(struct import *im, const char *name)
-{
-    return im->source.kind == SOURCE_SERVER &&
-           DB_ANY(&im->source.server,
-                  "SELECT 1 FROM pg_roles r WHERE rolname = $1 AND (rolsuper OR to_json(r)->>'rolbypassrls' = 'true')",
-                  name);
 }
 
 /* In a check the loader owns everything, so this cannot tell whose functions and views they are. */

@@ -307,7 +307,7 @@ MOVES = {
 def test_a_slot_that_somebody_has_moved(make_cluster: Any, version: int) -> None:
     cluster = with_long_lease(init_cluster(make_cluster, size=1, bin_dir=programs_of(version)))
     (node,) = cluster.nodes
-    node.sql("ALTER SYSTEM SET wal_retrieve_retry_interval = '200ms'", "SELECT pg_reload_conf()")
+    query(node.dsn(), "ALTER SYSTEM SET wal_retrieve_retry_interval = '200ms'", "SELECT pg_reload_conf()")
 
     @contextlib.contextmanager
     def disconnected() -> Iterator[None]:

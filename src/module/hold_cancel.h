@@ -23,8 +23,8 @@
 #define MODULE_AT_GATE MODULE_OWN_SESSION "gate" /* what pg_stat_activity shows of a session that waits there */
 #define MODULE_GATE_MS 2000
 
-/* A setting of the role that owns an import's subscription: the first position of its slot, as a decimal number. A module
- * that sets MODULE_HOLDS_CONSUMERS then confirms only positions with this remainder (guard_slot.h). */
+/* A setting of the role that owns an import's subscription: the first position of its slot, as a decimal number. A
+ * module that sets MODULE_HOLDS_CONSUMERS then confirms only positions with this remainder (guard_slot.h). */
 #define MODULE_SLOT_START "pgquorum.import_slot_start"
 #define MODULE_SLOT_MODULUS 8
 #define MODULE_SLOT_MARK 5

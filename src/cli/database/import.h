@@ -61,11 +61,11 @@
     " AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (SELECT FROM pg_attribute"      \
     "  WHERE attrelid = c.oid AND attnum = ANY (indkey[0:indnkeyatts - 1]) AND (NOT attnotnull OR attgenerated <> ''))"
 /* Each `part` of a row of the table `c`, with its type `t`, also inside domains, arrays and composite types. */
-#define PARTS_OF_ROW \
-    "WITH RECURSIVE part (type, modifier, \"collation\") AS (SELECT c.reltype, -1, 0::oid UNION SELECT inside.*" \
-    "  FROM part JOIN pg_type t ON t.oid = type, LATERAL (SELECT typbasetype, typtypmod, part.collation" \
+#define PARTS_OF_ROW                                                                                               \
+    "WITH RECURSIVE part (type, modifier, \"collation\") AS (SELECT c.reltype, -1, 0::oid UNION SELECT inside.*"   \
+    "  FROM part JOIN pg_type t ON t.oid = type, LATERAL (SELECT typbasetype, typtypmod, part.collation"           \
     "  UNION ALL SELECT typelem, modifier, part.collation WHERE typlen = -1 UNION ALL SELECT atttypid, atttypmod," \
-    "  attcollation FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0) inside)" \
+    "  attcollation FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0) inside)"                           \
     " SELECT FROM part, pg_type t WHERE t.oid = type"
 #define IS_BASE_TYPE "typtype = 'b' AND (typlen <> -1 OR typelem = 0)"
 
@@ -112,10 +112,10 @@ struct follow {
     bool wanted;
     char name[NAME_LEN]; /* of the stage, and of the slot and publication; "" until the record may exist */
     json_t *record;
-    enum import_state state; /* when this command found it */
-    struct buf conninfo;     /* of the source, with its password */
+    enum import_state state;          /* when this command found it */
+    struct buf conninfo;              /* of the source, with its password */
     char slot_start[NUMBER_TEXT_LEN]; /* see slot_sql */
-    bool is_subscribed;      /* so the source may have the slot and the publication */
+    bool is_subscribed;               /* so the source may have the slot and the publication */
     bool is_restored, is_void, is_removed;
 
     json_t *definitions, *catalog; /* of the source at the first copy; see unchanged.c */

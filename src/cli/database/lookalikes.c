@@ -12,16 +12,17 @@
 
 /* A btree operator class says through its support function 4 that equal values are the same. That is untrue for
  * interval and for char without a length. It is true for numeric with a scale, and for varchar, which has no class. */
-#define HAS_LOOKALIKES                                                                                               \
-    "EXISTS (" PARTS_OF_ROW " AND (typtype IN ('r', 'm') OR " IS_BASE_TYPE " AND ("                                  \
-    "  EXISTS (SELECT FROM pg_collation WHERE oid = part.collation AND NOT collisdeterministic) OR NOT CASE"         \
-    "  WHEN t.oid IN ('numeric'::regtype, 'bpchar'::regtype) THEN modifier >= 0"                                     \
-    "  WHEN t.oid IN ('varchar'::regtype, 'interval'::regtype) THEN t.oid = 'varchar'::regtype"                      \
-    "  ELSE EXISTS (SELECT FROM pg_opclass JOIN pg_am m ON m.oid = opcmethod JOIN pg_amproc ON amprocfamily = opcfamily" \
-    "   WHERE amname = 'btree' AND opcdefault AND t.oid = ALL (ARRAY[opcintype, amproclefttype]) AND amprocnum = 4)" \
-    "  END)))"
-#define LOOKALIKE_TABLES \
-    PUBLISHED_TABLES " AND relreplident = 'f' AND NOT EXISTS (SELECT" USABLE_KEYS " AND indisprimary) AND " HAS_LOOKALIKES
+#define HAS_LOOKALIKES                                                                                       \
+    "EXISTS (" PARTS_OF_ROW " AND (typtype IN ('r', 'm') OR " IS_BASE_TYPE " AND ("                          \
+    "  EXISTS (SELECT FROM pg_collation WHERE oid = part.collation AND NOT collisdeterministic) OR NOT CASE" \
+    "  WHEN t.oid IN ('numeric'::regtype, 'bpchar'::regtype) THEN modifier >= 0"                             \
+    "  WHEN t.oid IN ('varchar'::regtype, 'interval'::regtype) THEN t.oid = 'varchar'::regtype"              \
+    "  ELSE EXISTS (SELECT FROM pg_opclass JOIN pg_am m ON m.oid = opcmethod"                                \
+    "   JOIN pg_amproc ON amprocfamily = opcfamily AND amproclefttype = opcintype"                           \
+    "   WHERE amname = 'btree' AND opcdefault AND opcintype = t.oid AND amprocnum = 4) END)))"
+#define LOOKALIKE_TABLES                                                                               \
+    PUBLISHED_TABLES " AND relreplident = 'f' AND NOT EXISTS (SELECT" USABLE_KEYS " AND indisprimary)" \
+                     " AND " HAS_LOOKALIKES
 
 /* Both servers then print a value alike. */
 static const char formats_sql[] =

@@ -107,10 +107,10 @@ static const char obstacles_sql[] =
 #define SENDS_ALL_COLUMNS \
     "NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND NOT attisdropped AND attgenerated <> '')"
 /* Without a key, the subscriber compares whole rows. So each base type in them needs an equality operator. */
-#define HAS_EQUALITY \
-    "NOT EXISTS (" PARTS_OF_ROW " AND " IS_BASE_TYPE \
-    " AND NOT EXISTS (SELECT FROM pg_opclass JOIN pg_am m ON m.oid = opcmethod"                                \
-    "  WHERE amname IN ('btree', 'hash') AND opcdefault AND (opcintype = t.oid OR opcintype IN ("              \
+#define HAS_EQUALITY                                                                              \
+    "NOT EXISTS (" PARTS_OF_ROW " AND " IS_BASE_TYPE                                              \
+    " AND NOT EXISTS (SELECT FROM pg_opclass JOIN pg_am m ON m.oid = opcmethod"                   \
+    "  WHERE amname IN ('btree', 'hash') AND opcdefault AND (opcintype = t.oid OR opcintype IN (" \
     "  SELECT casttarget FROM pg_cast WHERE castsource = t.oid AND castmethod = 'b' AND castcontext = 'i'))))"
 
 /* Some minor releases before 17 send NULL in an old row for a column that was added with a default. */

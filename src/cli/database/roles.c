@@ -233,8 +233,10 @@ static void copy_role(struct import *im, const char *name, json_t *role)
 
     create_role(im, name, original);
     if (original == NULL) {
+        bool is_file = im->source.kind != SOURCE_SERVER;
+
         json_add_text(role, "needs_password",
-                      im->source.kind == SOURCE_SERVER ? "the source has no such role" : "an import reads none from a file");
+                      is_file ? "an import reads none from a file" : "the source has no such role");
         return;
     }
     if (powers[0] != '\0')

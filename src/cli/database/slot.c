@@ -31,8 +31,8 @@ void slot_guard(struct import *im, const char *lsn)
                     " pg_wal_lsn_diff($2, '0/0'))"),
                    im->follow.name, lsn);
     } else if (!db_failed(im->setup)) {
-        setup_warn(im->setup, "the primary runs without this release's commit module, so the import cannot notice it if "
-                              "somebody advances its slot, or creates that again. Rows would then be missing");
+        setup_warn(im->setup, "the primary runs without this release's commit module, so the import cannot notice it "
+                              "if somebody advances its slot, or creates that again. Rows would then be missing");
     }
 }
 

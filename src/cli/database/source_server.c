@@ -221,8 +221,8 @@ struct table_summary table_read(struct db *db, const char *table)
     return summary;
 }
 
-/* Counts the rows of each table, by one narrow column so that little is sent. An extension's tables are skipped, because
- * a dump has only some of their rows. */
+/* Counts the rows of each table, by one narrow column so that little is sent. An extension's tables are skipped,
+ * because a dump has only some of their rows. */
 static void count_tables(struct import *im)
 {
     result_auto *tables = source_query(

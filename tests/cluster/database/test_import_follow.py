@@ -1,6 +1,7 @@
 """`pgquorum database import --follow`. The result is judged by pg_dump of both sides."""
 
 import contextlib
+import functools
 import signal
 import subprocess
 import threading
@@ -337,8 +338,8 @@ def test_a_slot_that_somebody_has_moved(make_cluster: Any, version: int) -> None
             source.sql("DROP TABLE IF EXISTS other; CREATE TABLE other AS SELECT 1", name="postgres")
             ((end,),) = source.sql("SELECT pg_current_wal_insert_lsn()")
             source.sql("SELECT txid_current()")
-            wait_for(lambda end=end: source.sql(f"SELECT 1 FROM pg_replication_slots WHERE confirmed_flush_lsn > '{end}'"),
-                     "a confirmation")
+            confirmed = f"SELECT 1 FROM pg_replication_slots WHERE confirmed_flush_lsn > '{end}'"
+            wait_for(functools.partial(source.sql, confirmed), "a confirmation")
             fault()
             if fault == node.kill_all:
                 node.start()
@@ -367,7 +368,8 @@ def test_rows_that_are_equal_but_not_the_same(make_cluster: Any) -> None:
     with source_of(node.cluster, types) as source:
         assert follow(node, source, "--check").get("finish_compares_bytes", 0) == 0
         for n, (kind, first, second) in enumerate(LOOKALIKES):
-            source.sql("SET ROLE shop", f"""CREATE TABLE "É{n}" (v {kind}, at timestamptz DEFAULT now(), n int DEFAULT 0);
+            source.sql(f"""SET ROLE shop;
+                CREATE TABLE "É{n}" (v {kind}, at timestamptz DEFAULT now(), n int DEFAULT 0);
                 ALTER TABLE "É{n}" REPLICA IDENTITY FULL; INSERT INTO "É{n}" VALUES ('{first}'), ('{second}')""")
         source.sql("ALTER DATABASE shop SET TimeZone = 'Asia/Tokyo'")
         followed = follow(node, source)

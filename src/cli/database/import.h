@@ -55,11 +55,6 @@
     "  SELECT 1 FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND deptype = 'e'))"    \
     " AND nspname NOT IN (SELECT json_object_keys($1)) AND (extname IN (SELECT json_object_keys($2))) IS NOT TRUE"
 #define PUBLISHED_TABLES DUMPED_RELATIONS " AND relkind = 'r' AND relpersistence = 'p' AND e.oid IS NULL"
-/* The usable keys `i` of the table `c`. A deferrable one is no replica identity, and a generated column is not sent. */
-#define USABLE_KEYS                                                                           \
-    " FROM pg_index i WHERE indrelid = c.oid AND indisunique AND indimmediate AND indisvalid" \
-    " AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (SELECT FROM pg_attribute"      \
-    "  WHERE attrelid = c.oid AND attnum = ANY (indkey[0:indnkeyatts - 1]) AND (NOT attnotnull OR attgenerated <> ''))"
 /* Each `part` of a row of the table `c`, with its type `t`, also inside domains, arrays and composite types. */
 #define PARTS_OF_ROW                                                                                               \
     "WITH RECURSIVE part (type, modifier, \"collation\") AS (SELECT c.reltype, -1, 0::oid UNION SELECT inside.*"   \

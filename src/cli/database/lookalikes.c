@@ -20,9 +20,8 @@
     "  ELSE EXISTS (SELECT FROM pg_opclass JOIN pg_am m ON m.oid = opcmethod"                                \
     "   JOIN pg_amproc ON amprocfamily = opcfamily AND amproclefttype = opcintype"                           \
     "   WHERE amname = 'btree' AND opcdefault AND opcintype = t.oid AND amprocnum = 4) END)))"
-#define LOOKALIKE_TABLES                                                                               \
-    PUBLISHED_TABLES " AND relreplident = 'f' AND NOT EXISTS (SELECT" USABLE_KEYS " AND indisprimary)" \
-                     " AND " HAS_LOOKALIKES
+#define HAS_PRIMARY_KEY "EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate)"
+#define LOOKALIKE_TABLES PUBLISHED_TABLES " AND relreplident = 'f' AND NOT " HAS_PRIMARY_KEY " AND " HAS_LOOKALIKES
 
 /* Both servers then print a value alike. */
 static const char formats_sql[] =

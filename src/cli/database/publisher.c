@@ -102,6 +102,11 @@ static const char obstacles_sql[] =
     " wait for the import in place of a standby; name the standbys there')"
     ") o (applies, reason) WHERE applies";
 
+/* The usable keys `i` of the table `c`. A deferrable one is no replica identity, and a generated column is not sent. */
+#define USABLE_KEYS                                                                           \
+    " FROM pg_index i WHERE indrelid = c.oid AND indisunique AND indimmediate AND indisvalid" \
+    " AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (SELECT FROM pg_attribute"      \
+    "  WHERE attrelid = c.oid AND attnum = ANY (indkey[0:indnkeyatts - 1]) AND (NOT attnotnull OR attgenerated <> ''))"
 /* With REPLICA IDENTITY FULL and a generated column, PostgreSQL 18 refuses to change the table. With an earlier source,
  * the subscriber may search by that column, and silently miss the row, unless it has a usable primary key. */
 #define SENDS_ALL_COLUMNS \

@@ -454,8 +454,10 @@ def test_a_failover_that_can_lose_rows_voids_it(make_cluster: Any) -> None:
         cluster.wait_known_caught_up(cluster.standbys())
         primary.kill_all()
         successor = cluster.wait_primary(other_than=primary)
-        wait_for(lambda: ("import_abandoned", "risk", successor.name) in in_api(successor), "the alarm")
+        cluster.settle()
+        wait_for(lambda: state(successor) != "uncertain", "the failover's record")
         assert "may have lost rows" in finish_error(successor)
+        wait_for(lambda: ("import_abandoned", "risk", successor.name) in in_api(successor), "the alarm")
         cancel(successor, source)
 
 

@@ -11,6 +11,8 @@ SCHEDULE_SWITCHOVER = f"pgquorum switchover --scheduled {LATER} --force"
 EDIT_RULES = 'echo "# a rule" >>pg_hba.conf; reload_all'
 TOKEN_ID = "$(cat token.id)"
 NEW_TOKEN = "pgquorum token create; pgquorum token list -f tsv | tail -n 1 | cut -f 1 >token.id"
+THREE_STAGES = "for stage in accept use withdraw; do store $stage; reload_all; done"
+TWO_STAGES = "for stage in trust present; do store $stage; reload_all; done"
 NEW_CERTIFICATES = "new_certificate authority; for port in $PORTS; do signed_certificate localhost; done"
 
 SETTINGS = [
@@ -43,15 +45,15 @@ SETTINGS = [
 SECRETS = [
     [command("database password", NEW_PASSWORD, "app")],
     [command("database repair-roles", ROLE_PASSWORDS)],
-    [command("rotate raft", "store secret; reload_all", "--force")],
-    [command("rotate api", "store secret; reload_all", "--force")],
-    [command("rotate database", f"{ROLE_PASSWORDS}; store secret; reload_all", "--force")],
-    [command("rotate authority", f"{NEW_CERTIFICATES}; store secret; reload_all", "--now --force")],
-    [command("rotate", f"{NEW_CERTIFICATES}; {ROLE_PASSWORDS}; store secret; reload_all", "--now --force")],
-    [command("certificate install", "openssl verify -CAfile authority.crt localhost.crt; store certificate; reload_all",
+    [command("rotate raft", THREE_STAGES, "--force")],
+    [command("rotate api", THREE_STAGES, "--force")],
+    [command("rotate database", f"{ROLE_PASSWORDS}; {THREE_STAGES}", "--force")],
+    [command("rotate authority", f"{NEW_CERTIFICATES}; {THREE_STAGES}", "--now --force")],
+    [command("rotate", f"{NEW_CERTIFICATES}; {ROLE_PASSWORDS}; {THREE_STAGES}", "--now --force")],
+    [command("certificate install", f"openssl verify -CAfile authority.crt localhost.crt; {TWO_STAGES}",
              "--name localhost --force chain.crt localhost.key",
              before=f"{NEW_CERTIFICATES}; cat localhost.crt authority.crt >chain.crt"),
-     command("certificate remove", "store certificate; reload_all", "--force")],
+     command("certificate remove", TWO_STAGES, "--force")],
 ]
 
 DATABASES = [

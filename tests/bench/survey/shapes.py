@@ -11,7 +11,6 @@ from lab.processes import wait_for
 from lab.sql import query
 
 TABLES_PER_COMMIT = 500  # each takes locks until then
-TTL = 20  # no failover when a step keeps all processors busy
 
 
 @dataclasses.dataclass(frozen=True)
@@ -74,11 +73,11 @@ def wait_slots(cluster: Cluster) -> None:
     wait_for(ready, "the copies of the slots", 300)
 
 
-def build(cluster: Cluster, shape: Shape) -> None:
+def build(cluster: Cluster, shape: Shape, ttl: float) -> None:
     """The timelines are made while a switchover is still cheap, but after `backup setup`, so the archive has them."""
     progress(f"building a cluster with {shape}")
     backed_up_cluster(lambda **_: cluster)
-    cluster.cli("edit-config", "--force", "-s", f"ttl={TTL}", "-p", "wal_level=logical",
+    cluster.cli("edit-config", "--force", "-s", f"ttl={ttl}", "-p", "wal_level=logical",
                 "-p", f"max_replication_slots={shape.slots + 10}")
     cluster.cli("restart", "--rolling", "--pending", "--force")
     while cluster.settle().timeline() < shape.timelines:

@@ -72,6 +72,7 @@ struct net_conn {
     unsigned addresses_nr, address_first, addresses_tried;
     struct net_user user;
     struct tls *tls;
+    bool former_tls;   /* it was made from a context that has been replaced since */
     struct buf out;    /* to be sent, without TLS; with TLS it keeps them itself */
     struct buf flight; /* handed to uv_write */
     const char *failure;
@@ -852,7 +853,7 @@ static int net_connect(void *ctx, const char *address, uint64_t timeout_ms,
 
 /* ---- the rest of the port ---- */
 
-/* A shorter time also applies to the handshakes under way, since a rotation waits only that long for them. */
+/* A shorter time also applies to the handshakes under way, since a rotation waits for them. */
 static void net_set_timeouts(void *ctx, struct net_timeouts timeouts)
 {
     struct net_uv *net = ctx;
@@ -1134,7 +1135,20 @@ int net_uv_listen(struct net_uv *net, const char *bind_addr, char *errmsg)
 
 void net_uv_set_tls(struct net_uv *net, struct tls_context *tls)
 {
+    if (tls == net->tls)
+        return;
     net->tls = tls;
+    for (struct net_conn *c = TAILQ_FIRST(&net->conns); c != NULL; c = TAILQ_NEXT(c, list))
+        c->former_tls = c->tls != NULL;
+}
+
+bool net_uv_has_former_handshake(const struct net_uv *net)
+{
+    for (const struct net_conn *c = TAILQ_FIRST(&net->conns); c != NULL; c = TAILQ_NEXT(c, list)) {
+        if (c->former_tls && c->state == CONN_HANDSHAKE && !c->closing)
+            return true;
+    }
+    return false;
 }
 
 void net_uv_allow_guests(struct net_uv *net, const struct net_guests *guests)

@@ -934,6 +934,7 @@ static int node_open(struct node *n, char *errmsg)
     secret_store_open(&n->secrets, c->raft.data_dir);
     n->notifier = (struct notifier){.loop = &n->loop, .clock = &n->clock, .secrets = &n->secrets};
     n->rotation = (struct rotation_driver){.store = &n->secrets,
+                                           .net = n->net,
                                            .reload = node_reload,
                                            .ctx = n,
                                            .binding = {.loop = &n->loop, .pg = n->pg, .agent = n->agent},

@@ -232,11 +232,6 @@ void dcs_follow_ttl(struct dcs *d, uint32_t ttl_ms)
     peers_follow_ttl(d->peers, ttl_ms);
 }
 
-uint32_t dcs_handshake_ms(const struct dcs *d)
-{
-    return peers_handshake_ms(d->peers);
-}
-
 void dcs_frame(void *ctx, uint64_t from, enum frame_kind kind, const void *bytes, size_t len)
 {
     struct dcs *d = ctx;

@@ -596,6 +596,37 @@ static void idle_stranger(void **state)
     tls_context_free(c);
 }
 
+static void handshake_of_a_former_secret(void **state)
+{
+    struct tls_context *former = psk("former"), *fresh = psk("fresh");
+    struct side member;
+    struct rig r;
+    int early, late;
+
+    (void)state;
+    rig_new(&r, former, former, 60000);
+    start(&r, &member, r.address);
+    wait_for(&r, member.opened && r.accepted_nr == 1);
+    early = stranger(&r);
+    wait_for(&r, net_uv_counts(r.server).half_open == 1);
+    net_uv_set_tls(r.server, former); /* a reload that changes nothing */
+    assert_false(net_uv_has_former_handshake(r.server));
+
+    net_uv_set_tls(r.server, fresh);
+    late = stranger(&r);
+    wait_for(&r, net_uv_counts(r.server).half_open == 2);
+    assert_true(net_uv_has_former_handshake(r.server));
+
+    /* Neither the open connection counts, nor the handshake that began with the new secret. */
+    close(early);
+    wait_for(&r, net_uv_counts(r.server).half_open == 1);
+    assert_false(net_uv_has_former_handshake(r.server));
+    close(late);
+    rig_free(&r);
+    tls_context_free(former);
+    tls_context_free(fresh);
+}
+
 static void silent_server(void **state)
 {
     struct tls_context *c = psk("secret");
@@ -907,6 +938,7 @@ int main(void)
         cmocka_unit_test(garbage),
         cmocka_unit_test(abandoned_handshake),
         cmocka_unit_test(idle_stranger),
+        cmocka_unit_test(handshake_of_a_former_secret),
         cmocka_unit_test(silent_server),
         cmocka_unit_test(many_strangers),
         cmocka_unit_test(too_many),

@@ -51,6 +51,8 @@ int net_uv_listen(struct net_uv *net, const char *bind_addr, char *errmsg);
 
 /* New connections use this context, borrowed like the first; established ones keep theirs. */
 void net_uv_set_tls(struct net_uv *net, struct tls_context *tls);
+/* Whether a handshake that began with a former context is still under way. Each ends by its deadline. */
+bool net_uv_has_former_handshake(const struct net_uv *net);
 
 /* Inbound connections that a guest's key has authenticated (tls.h) go to `accept`, never to the port's acceptor. Like
  * that one, it must call set_user or close the connection. */

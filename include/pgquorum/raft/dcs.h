@@ -166,7 +166,6 @@ int dcs_relay(struct dcs *d, uint64_t to, const void *bytes, size_t len);
 int dcs_confide(struct dcs *d, uint64_t to, const void *bytes, size_t len);
 bool dcs_renew_connections(struct dcs *d, uint64_t since_ms); /* peers_renew() */
 void dcs_follow_ttl(struct dcs *d, uint32_t ttl_ms);          /* peers_follow_ttl() */
-uint32_t dcs_handshake_ms(const struct dcs *d);
 
 /* Our status: sent at once when it changed materially, with every RENEW, and each second. */
 void dcs_publish(struct dcs *d, const struct member_status *status, bool now);

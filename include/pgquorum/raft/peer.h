@@ -186,7 +186,6 @@ void peers_compare(struct peers *p);
 /* Lets a connection be silent, and a handshake take, half of the ttl: at most 10 s, and at least 1.5 and 2 s. This
  * costs no safety, since a lease rests on the times of renewals and promises, never on the state of a connection. */
 void peers_follow_ttl(struct peers *p, uint32_t ttl_ms);
-uint32_t peers_handshake_ms(const struct peers *p);
 /* Ends the connections that were opened until since_ms. A member's gets a handshake's time to be replaced first, so
  * that it sees no gap. Repeat the call until it returns true: none is left. */
 bool peers_renew(struct peers *p, uint64_t since_ms);

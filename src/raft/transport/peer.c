@@ -281,11 +281,6 @@ void peers_follow_ttl(struct peers *p, uint32_t ttl_ms)
     p->net->set_timeouts(p->net->ctx, timeouts);
 }
 
-uint32_t peers_handshake_ms(const struct peers *p)
-{
-    return p->timeouts.handshake_ms;
-}
-
 static uint64_t silence_due_ms(const struct peers *p, const struct peer *peer)
 {
     uint64_t due = peer->current->heard_ms + p->timeouts.silence_ms;

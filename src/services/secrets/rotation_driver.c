@@ -8,6 +8,7 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
+#include "pgquorum/base/net_uv.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/config.h"
 #include "pgquorum/config/managed.h"
@@ -297,6 +298,18 @@ static const char *postgres_lack(struct rotation_driver *k, uint64_t now_ms)
     return k->roles.lack != NULL ? k->roles.lack : "it is trying the logins";
 }
 
+/* Call once the old Raft secret is no longer accepted. A handshake that began before can still succeed with it, so the
+ * connections are replaced only after the last of those. */
+static bool connections_renewed(struct rotation_driver *k, uint64_t now_ms)
+{
+    if (k->renewed_ms == 0) {
+        if (net_uv_has_former_handshake(k->net))
+            return false;
+        k->renewed_ms = now_ms;
+    }
+    return now_ms > k->renewed_ms && dcs_renew_connections(agent_dcs(k->store->agent), k->renewed_ms);
+}
+
 /* Why this member has not finished the rotation's step, as a literal; NULL once it has. */
 static const char *lack(struct rotation_driver *k, const struct state_procedure *p, uint64_t now_ms)
 {
@@ -308,12 +321,8 @@ static const char *lack(struct rotation_driver *k, const struct state_procedure 
         return "it has not stored and loaded its secrets; see its log";
     if (procedure_at(p) == ROTATE_REVOKE)
         return tokens_revoked(k) ? NULL : "a join token is not revoked yet";
-    if (stage_in(k->want, PART_RAFT) == STAGE_DROP) {
-        if (k->renewed_ms == 0) /* handshakes with the old secret may still be under way */
-            k->renewed_ms = now_ms + dcs_handshake_ms(agent_dcs(k->store->agent));
-        if (now_ms <= k->renewed_ms || !dcs_renew_connections(agent_dcs(k->store->agent), k->renewed_ms))
-            return "it still has connections by the old Raft secret";
-    }
+    if (stage_in(k->want, PART_RAFT) == STAGE_DROP && !connections_renewed(k, now_ms))
+        return "it still has connections by the old Raft secret";
     if (k->roles.pg != NULL && (json_given(k->want, "database") != NULL || json_given(k->want, "authority") != NULL))
         return postgres_lack(k, now_ms);
     return NULL;

@@ -11,9 +11,12 @@
 #include "role_check.h"
 #include "secret_store.h"
 
+struct net_uv;
+
 struct rotation_driver {
     struct work work; /* must be the first field */
     struct secret_store *store;
+    const struct net_uv *net; /* of the Raft port */
     void (*reload)(void *ctx);
     void *ctx;
     struct role_check roles; /* its pg is NULL on a witness */
@@ -36,7 +39,7 @@ struct rotation_driver {
 
     uint64_t version;    /* of the procedures, 0 while they may be out of date */
     json_t *want;        /* of the rotation that runs, which the rest is about; else rotation_standing() */
-    uint64_t renewed_ms; /* connections until then may rest on the old Raft secret; 0: it is still accepted */
+    uint64_t renewed_ms; /* connections until then may rest on the old Raft secret; 0: a later one still can */
     uint64_t server_us, checked_ms;
     bool revoking;
 };

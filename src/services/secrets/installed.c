@@ -35,6 +35,15 @@ static bool all_took(const json_t *states, const char *step, const char *id)
     return states != NULL;
 }
 
+static bool any_is_loading(const json_t *states)
+{
+    EACH_ITEM(states, state) {
+        if (member_flag(state, "loading"))
+            return true;
+    }
+    return false;
+}
+
 /* Whether a member's test handshake with its new certificate has failed, which keeps all members on their former ones
  * (S117). A failure no longer counts once any member has switched. */
 static bool is_refused(const json_t *states, const char *id)
@@ -105,7 +114,7 @@ static const json_t *take_steps(json_t *next, const struct agent *agent, const s
     assert(list != NULL || id[0] == '\0');
     (void)config_split_address(config->postgresql.connect_address, 1, host, sizeof(host), &(int){0});
     own = installed_for(list, config->name, host);
-    if (all_took(states, "uses", id))
+    if (all_took(states, "uses", id) && !any_is_loading(states))
         json_object_del(next, "roots");
     add_roots(next, list);
     if (list != NULL)
@@ -149,6 +158,14 @@ json_t *installed_plan(const struct secret_store *store, const struct binding_ch
     return next;
 }
 
+bool installed_is_behind(const struct agent *agent)
+{
+    const struct config *config = agent_config(agent);
+    const char *id = member_text(agent_dynconf(agent)->document, INSTALLED);
+
+    return !config->witness && strcmp(member_text(installed_state(config), "uses"), id) != 0;
+}
+
 /* Names a kind of session that trusts the installed roots without requiring channel binding, or returns NULL. Only a
  * role with sslrootcert gets the installed roots. */
 static json_t *unbound_sessions(const struct agent *agent)
@@ -173,12 +190,13 @@ static json_t *unbound_sessions(const struct agent *agent)
     return NULL;
 }
 
-json_t *installed_report(const struct agent *agent)
+json_t *installed_report(const struct agent *agent, bool loading)
 {
     json_t *report = json_copy(installed_state(agent_config(agent)));
 
     if (json_object_get(report, "roots") != NULL)
         json_add(report, "unbound", unbound_sessions(agent));
     json_object_del(report, "roots");
+    json_add_true(report, "loading", loading);
     return report;
 }

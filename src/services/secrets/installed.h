@@ -1,7 +1,7 @@
 /* This member's part in `pgquorum certificate` (authority.h). The members verify each other, so a change has three
  * steps: trust the new roots, and try the new certificate; present it once all others have done that without an error;
- * drop the former roots once all others present theirs. Going back is a change to an empty list. A member that is down
- * catches up by itself.
+ * drop the former roots once all others' servers present theirs. Going back is a change to an empty list. A member
+ * that is down catches up by itself.
  *
  * The state, kept in the group MANAGED_INSTALLED:
  *   trusts, uses   the IDs for which it has taken the first two steps
@@ -25,8 +25,12 @@
 json_t *installed_plan(const struct secret_store *store, const struct binding_check *binding, bool current,
                        json_t **ret_pem);
 
-/* What member_status.rotation has under INSTALLED: the state without the roots, and as "unbound" a kind of session that
- * does not require channel binding. NULL if nothing was ever installed. */
-json_t *installed_report(const struct agent *agent);
+/* Whether this member has yet to take one of the first two steps, for which `pgquorum certificate` waits. */
+bool installed_is_behind(const struct agent *agent);
+
+/* What member_status.rotation has under INSTALLED: the state without the roots, as "unbound" a kind of session that
+ * does not require channel binding, and "loading" while PostgreSQL may still present the former certificate. NULL if
+ * nothing was ever installed. */
+json_t *installed_report(const struct agent *agent, bool loading);
 
 #endif

@@ -1,5 +1,6 @@
 #include "rotation_driver.h"
 
+#include "agent/postgres/conf/settings.h"
 #include "installed.h"
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/agent/policy/wall_clock.h"
@@ -328,6 +329,11 @@ static const char *lack(struct rotation_driver *k, const struct state_procedure 
     return NULL;
 }
 
+static bool server_is_loading(const struct rotation_driver *k)
+{
+    return k->roles.pg != NULL && agent_facts(k->store->agent)->run == PG_RUN_UP && !settings_loaded(k->roles.pg);
+}
+
 static void publish(struct rotation_driver *k, const struct state_procedure *p, uint64_t now_ms)
 {
     const struct config *config = agent_config(k->store->agent);
@@ -366,7 +372,7 @@ static void publish(struct rotation_driver *k, const struct state_procedure *p, 
         json_add(report, "from", json_integer(k->wanted.from_s));
         json_add(report, "until", json_integer(k->wanted.until_s));
     }
-    json_add(report, INSTALLED, installed_report(k->store->agent));
+    json_add(report, INSTALLED, installed_report(k->store->agent, server_is_loading(k)));
     agent_publish_rotation(k->store->agent, report);
 }
 
@@ -395,7 +401,7 @@ void rotation_driver_run(struct rotation_driver *k, uint64_t now_ms)
         role_check_reset(&k->roles);
         if (!k->settled) /* a reload may have been refused */
             k->task_ms = 0;
-    } else if (p == NULL && now_ms < k->idle_ms) {
+    } else if (p == NULL && now_ms < k->idle_ms && !installed_is_behind(k->store->agent)) {
         return;
     }
     k->idle_ms = now_ms + IDLE_MS;

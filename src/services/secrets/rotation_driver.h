@@ -34,7 +34,7 @@ struct rotation_driver {
     json_t *names;      /* that the last task was given for the certificate */
     json_t *delivery;   /* for the next task */
     uint64_t task_ms;   /* when that is due */
-    uint64_t idle_ms;   /* without a rotation, there is nothing to do until then */
+    uint64_t idle_ms;   /* without a rotation or a new certificate, there is nothing to do until then */
     uint64_t issued_ms; /* for witnesses */
 
     uint64_t version;    /* of the procedures, 0 while they may be out of date */

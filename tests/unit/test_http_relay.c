@@ -347,6 +347,38 @@ static void test_member_checks_a_forwarded_client(void **state)
     assert_int_equal(f.rig.reloads, 3);
 }
 
+static unsigned judgements, test_messages;
+
+static void judged(void *ctx, const struct judge_input *in, const struct judgement *j, const struct notify_test *tests)
+{
+    (void)ctx;
+    (void)in;
+    (void)j;
+    judgements++;
+    if (tests[CHANNEL_COMMAND].id != 0)
+        test_messages++;
+}
+
+/* The clock stands still, so no regular judgement follows the first. */
+static void test_test_message_does_not_wait_for_a_judgement(void **state)
+{
+    struct client c = {.fd = api_socket_connect(f.directory)};
+
+    (void)state;
+    f.rig.http->judged = judged;
+    http_watch(f.rig.http);
+    http_watch(f.rig.http);
+    assert_int_equal(judgements, 1);
+
+    buf_init(&c.in, 65536);
+    client_say(&f.rig, &c, "POST /notify?channel=command HTTP/1.1\r\nContent-Length: 0\r\n\r\n");
+    expect(&c, 200, "\"test\"");
+    http_watch(f.rig.http);
+    http_watch(f.rig.http);
+    assert_int_equal(judgements, 2);
+    assert_int_equal(test_messages, 1);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -354,6 +386,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(test_socket_needs_no_password),
         TEST(test_symbolic_link_is_not_followed),
+        TEST(test_test_message_does_not_wait_for_a_judgement),
         TEST(test_undelivered_requests),
         TEST(test_leave_is_answered_without_the_connection),
         TEST(test_long_request_is_sent_once),

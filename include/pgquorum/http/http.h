@@ -54,6 +54,8 @@ void http_notify(struct http *h);
 
 /* Judges the cluster's health once a second, to time the findings and to publish this node's own. Call it on the loop. */
 void http_watch(struct http *h);
+/* The next http_watch() judges at once, because somebody waits for what `judged` does. */
+void http_watch_soon(struct http *h);
 
 /* What `relay` of another node has sent. */
 void http_relayed(struct http *h, uint64_t from, const void *bytes, size_t len);

@@ -117,6 +117,11 @@ void http_watch(struct http *h)
     }
 }
 
+void http_watch_soon(struct http *h)
+{
+    h->watch_due_ms = 0;
+}
+
 /* Prometheus refuses two samples with the same labels. */
 static bool repeats(const struct judgement *j, const struct finding *f)
 {

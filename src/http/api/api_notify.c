@@ -29,6 +29,7 @@ void api_test_notify(struct http_request *r)
         test->id = http_now(r->http);
         if (!query_get(r->query, "candidate", test->candidate, sizeof(test->candidate)))
             test->candidate[0] = 0;
+        http_watch_soon(r->http);
         reply_json(r, 200, NULL, json_pack("{s:I, s:s}", "test", (json_int_t)test->id, "candidate", test->candidate));
     }
 }

@@ -57,7 +57,7 @@ static void deliver_next(struct destination *to)
 static void delivered(struct delivery *d, enum delivery_outcome outcome, const char *error)
 {
     struct destination *to = (struct destination *)d;
-    const struct notifier *n = d->ctx;
+    struct notifier *n = d->ctx;
     struct channel *c = d->channel;
     char numbered[REASON_LEN];
 
@@ -69,6 +69,8 @@ static void delivered(struct delivery *d, enum delivery_outcome outcome, const c
         log_warning(n->secrets->log, "notify %s: %s", channel_names[c->kind], error);
     else if (error == NULL && (c->failing || c->kind != CHANNEL_HEARTBEAT))
         log_info(n->secrets->log, "notify %s: delivered", channel_names[c->kind]);
+    if (c->sending_test != 0)
+        n->test_ended = true;
     channel_done(c, n->clock->now_ms(n->clock->ctx), n->clock->wall_us(n->clock->ctx), outcome, error);
     deliver_next(to);
 }
@@ -191,6 +193,7 @@ void notifier_run(struct notifier *n, const struct judge_input *in, const struct
                                   .changes = in->local->changes,
                                   .reports = reports};
 
+    n->test_ended = false;
     alarms_advance(&n->alarms, in, j);
     log_findings(n, j);
     read_section(n);

@@ -23,6 +23,7 @@ struct notifier {
     struct destination candidates[CHANNELS]; /* these get only a test, before they replace the configured ones */
     json_t *section;                         /* `notify` of the dynamic configuration */
     uint64_t config_version;
+    bool test_ended; /* since the last run. The next one publishes the outcome, for which `pgquorum notify` waits */
 };
 
 /* Set the first three fields. Call with each regular judgement, and for each channel its new test, if any. */

@@ -29,7 +29,7 @@
 #define NOT_SHOWN "it is stored, but %s does not show it; see `pgquorum doctor`, and whether the setting ssl is on"
 #define OTHER_KEY "Use another kind of key, such as RSA or ECDSA P-256"
 enum { ANSWER_S = 3,
-       POLL_MS = 500,
+       POLL_MS = 100,
        WAIT_MS = 60000 };
 
 /* certificate_describe() of what the member presents at this port; NULL if it does not answer with TLS.

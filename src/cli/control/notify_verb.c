@@ -19,7 +19,7 @@
 #include <string.h>
 
 /* The wait for a test allows for four deliveries, because mail goes to one recipient after another. */
-enum { POLL_MS = 200,
+enum { POLL_MS = 20,
        TEST_MS = 120000 };
 
 /* Prints the error if it returns NULL. */
